@@ -1,6 +1,23 @@
 package main
 
-import "testing"
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"go/ast"
+	"go/importer"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
 
 // TestBugsFit: every bug's text is still there, once, so that the list does not rot.
 func TestBugsFit(t *testing.T) {
@@ -14,4 +31,106 @@ func TestBugsFit(t *testing.T) {
 			t.Errorf("%s: %v", b.name, err)
 		}
 	}
+}
+
+// TestBugsCanBePlanted: every bug compiles, and has a test of the name that it gives. Only some are planted for each
+// commit, and a change beside a bug's text would otherwise be found out by a later commit that has nothing to do with it.
+func TestBugsCanBePlanted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("checks a package's types for each bug")
+	}
+	m := loadModule(t)
+	for _, b := range bugs {
+		if err := m.compiles(b); err != nil {
+			t.Errorf("%s does not compile: %v", b.name, err)
+		}
+		top, _, _ := strings.Cut(b.run, "/")
+		if !slices.ContainsFunc(m.tests[filepath.Join(m.root, b.pkg)], regexp.MustCompile(top).MatchString) {
+			t.Errorf("%s: %s has no test %s", b.name, b.pkg, top)
+		}
+	}
+}
+
+// module is our own packages, parsed, by their directories.
+type module struct {
+	root    string
+	fset    *token.FileSet
+	files   map[string][]*ast.File // without tests
+	tests   map[string][]string
+	imports types.Importer // of what the compiler made
+}
+
+func loadModule(t *testing.T) *module {
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	list := exec.Command("go", "list", "-export", "-deps", "-json", "./...")
+	list.Dir, list.Stderr = root, t.Output()
+	out, err := list.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &module{root: root, fset: token.NewFileSet(), files: map[string][]*ast.File{}, tests: map[string][]string{}}
+	exports := map[string]string{}
+	m.imports = importer.ForCompiler(m.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
+		var p struct {
+			ImportPath, Dir, Export            string
+			DepOnly                            bool
+			GoFiles, TestGoFiles, XTestGoFiles []string
+		}
+		if err := d.Decode(&p); err != nil {
+			t.Fatal(err)
+		}
+		exports[p.ImportPath] = p.Export
+		if !p.DepOnly {
+			m.files[p.Dir] = m.parse(t, p.Dir, p.GoFiles)
+			m.tests[p.Dir] = testsOf(m.parse(t, p.Dir, slices.Concat(p.TestGoFiles, p.XTestGoFiles)))
+		}
+	}
+	return m
+}
+
+func (m *module) parse(t *testing.T, dir string, names []string) (files []*ast.File) {
+	for _, name := range names {
+		f, err := parser.ParseFile(m.fset, filepath.Join(dir, name), nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, f)
+	}
+	return files
+}
+
+// testsOf names what go test -run chooses from.
+func testsOf(files []*ast.File) (names []string) {
+	isTest := regexp.MustCompile("^(Test|Fuzz|Example)").MatchString
+	for _, f := range files {
+		for _, d := range f.Decls {
+			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil && isTest(fn.Name.Name) {
+				names = append(names, fn.Name.Name)
+			}
+		}
+	}
+	return names
+}
+
+// compiles checks the types of a package with a bug in it.
+func (m *module) compiles(b bug) error {
+	text, err := b.changed(m.root)
+	if err != nil {
+		return err
+	}
+	name := filepath.Join(m.root, b.file)
+	files := slices.Clone(m.files[filepath.Dir(name)])
+	at := slices.IndexFunc(files, func(f *ast.File) bool { return m.fset.File(f.Pos()).Name() == name })
+	if at < 0 {
+		return fmt.Errorf("%s is no part of this build", b.file)
+	}
+	if files[at], err = parser.ParseFile(m.fset, b.file, text, parser.SkipObjectResolution); err != nil {
+		return err
+	}
+	_, err = (&types.Config{Importer: m.imports}).Check(filepath.Dir(b.file), m.fset, files, nil)
+	return err
 }

@@ -175,7 +175,7 @@ var userBugs = []bug{
 	{"blamed-for-nothing", "a leader is not blamed for a revocation that revokes nothing any more", "ledger/node/pursue.go",
 		[]edit{{"	if forGood {", "	if false {"}}, "ledger/node", "TestRevokedByAnother"},
 	{"withheld-for-ever", "a revocation that a leader withholds makes the state grow stale", "ledger/node/pursue.go",
-		[]edit{{"n.machine.LetStale(waits > staleAfter*n.cfg.Withheld)", "n.machine.LetStale(false)"}}, "ledger/node", "TestWithheldGrowsStale"},
+		[]edit{{"n.machine.LetStale(waits > staleAfter*n.cfg.Withheld)", "n.machine.LetStale(waits < 0)"}}, "ledger/node", "TestWithheldGrowsStale"},
 	{"starting-serves-nothing", "who asks a node that is starting is told to ask again", "cmd/quorate/starting.go",
 		[]edit{{"why = reason.Starting", "why = reason.NotFound"}}, "cmd/quorate", "TestScripts/^node$"},
 	{"nobody-missed", "a node that waits for others says for whom", "ledger/peer/network.go",
