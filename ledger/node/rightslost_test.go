@@ -142,26 +142,30 @@ func TestHoldOfTheRefused(t *testing.T) {
 		}
 	}
 	s.once.Store(true)
-	answers := make(chan error, 2)
-	submit := func(raw []byte) {
+	// Either may be answered first: the revocation is refused as soon as the new key is executed, before that is final.
+	rotated, revoked := make(chan error, 1), make(chan error, 1)
+	submit := func(answer chan<- error, raw []byte) {
 		_, err := n.Submit(t.Context(), raw)
-		answers <- err
+		answer <- err
 	}
-	go submit(c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c)}, "other-cells/admin-1"))
+	go submit(rotated, c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c)}, "other-cells/admin-1"))
 	<-s.reached
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/OTHER-1")), Leaf: &leaf, Reason: ledger.Superseded}
 	revocation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{ledgertest.Change(change)}, "other-cells/admin-1")
-	go submit(revocation)
+	go submit(revoked, revocation)
 	until(true, "it is not held")
 	close(s.release)
-	if err := <-answers; err != nil {
+	if err := <-rotated; err != nil {
 		t.Errorf("the new key: %v", err)
 	}
-	if code, _ := reason.CodeOf(<-answers); code != reason.NotAuthenticated {
+	if code, _ := reason.CodeOf(<-revoked); code != reason.NotAuthenticated {
 		t.Errorf("the revocation: %v", code)
 	}
 	clock.Advance(time.Minute)
 	until(false, "it is held on")
+	if err := n.Close(); err != nil { // the file goes a moment after the hold
+		t.Fatal(err)
+	}
 	if left, err := mem.List("node/" + layout.Holds); err != nil || len(left) > 0 {
 		t.Errorf("its file is still there: %v, %v", left, err)
 	}
