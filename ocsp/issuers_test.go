@@ -171,7 +171,7 @@ func (l *fakeLedger) register(t *testing.T, cas ...*testCA) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.issuers = append(l.issuers, RegisteredCA{Name: cert.RawSubject, KeyBits: bits})
+		l.issuers = append(l.issuers, RegisteredCA{Name: cert.RawSubject, KeyBits: bits, SPKI: cert.RawSubjectPublicKeyInfo})
 	}
 	l.version++
 }

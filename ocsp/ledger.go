@@ -85,7 +85,7 @@ func (s *LedgerSource) Issuers(ctx context.Context) (out []RegisteredCA, err err
 		if err := ledger.Decode(rec.Value, &ca); err != nil {
 			return nil, fmt.Errorf("reading a registered CA: %w", err)
 		}
-		out = append(out, RegisteredCA{Name: ca.Name, KeyBits: ca.KeyBits})
+		out = append(out, RegisteredCA{Name: ca.Name, KeyBits: ca.KeyBits, SPKI: ca.SPKI})
 	}
 	return out, nil
 }

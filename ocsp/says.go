@@ -3,6 +3,7 @@ package ocsp
 import (
 	"context"
 	"crypto"
+	"crypto/x509"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -10,7 +11,7 @@ import (
 
 // Says is what an answer about a certificate, in DER, says now: good, unknown, or revoked and the reason; else the name
 // of the error that is answered, such as tryLater. Nothing is signed, and it counts as no request. The issuer of a
-// certificate that is not its own is looked for among the registered CAs, by its name.
+// certificate that is not its own is looked for among the registered CAs.
 func (r *Responder) Says(ctx context.Context, certificate []byte) (string, error) {
 	said, err := r.says(ctx, certificate)
 	if status := statusOf(err); status != successful && status != internalError {
@@ -29,7 +30,7 @@ func (r *Responder) says(ctx context.Context, certificate []byte) (string, error
 		return "", err
 	}
 	said := unknownWord
-	for _, bits := range r.issuerKeys(parts) {
+	for _, bits := range r.issuerKeys(certificate, parts) {
 		id := CertID{Hash: crypto.SHA256, IssuerNameHash: digest(crypto.SHA256, parts.issuer), IssuerKeyHash: digest(crypto.SHA256, bits), Serial: parts.serial}
 		standing, m, err := r.standing(ctx, &id, nowhere, m)
 		if err != nil {
@@ -58,16 +59,30 @@ func revokedWord(reason int) string {
 	return fmt.Sprintf("revoked, %s", ledger.ReasonName(uint64(reason)))
 }
 
-// issuerKeys are the keys that may have issued a certificate: its own, and those of the registered CAs of its issuer's
-// name.
-func (r *Responder) issuerKeys(parts certificateParts) [][]byte {
+// issuerKeys are the keys that a request about a certificate may name: that of the registered CA which signed it, since
+// another of its name may have used the same serial number. Else its own, and those of all CAs of its issuer's name.
+func (r *Responder) issuerKeys(certificate []byte, parts certificateParts) [][]byte {
 	keys := [][]byte{parts.keyBits}
 	if on := r.registered.Load(); on != nil {
 		for _, ca := range on.on {
-			if string(ca.Name) == string(parts.issuer) {
-				keys = append(keys, ca.KeyBits)
+			if string(ca.Name) != string(parts.issuer) {
+				continue
 			}
+			if ca.signed(certificate) {
+				return [][]byte{ca.KeyBits}
+			}
+			keys = append(keys, ca.KeyBits)
 		}
 	}
 	return keys
+}
+
+// signed says whether a stock client would take the CA for a certificate's issuer. No verdict depends on it.
+func (ca RegisteredCA) signed(certificate []byte) bool {
+	c, err := x509.ParseCertificate(certificate)
+	if err != nil {
+		return false
+	}
+	key, err := x509.ParsePKIXPublicKey(ca.SPKI)
+	return err == nil && (&x509.Certificate{PublicKey: key}).CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
 }

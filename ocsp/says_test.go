@@ -70,6 +70,29 @@ func TestSays(t *testing.T) {
 	}
 }
 
+// TestSaysAfterRollover: a CA has a new key under its old name, and counts its serial numbers from one again.
+func TestSaysAfterRollover(t *testing.T) {
+	source, key := newLedger(t, time.Now()), newP256(t)
+	cas := []*testCA{newCA(t, "one name"), newCA(t, "one name"), newCA(t, "one name")}
+	r := responder(t, source, func(c *Config) {
+		c.Key, c.Certificate = key, responderCertificate(t, key)
+		for _, ca := range cas {
+			c.Issuers = append(c.Issuers, Issuer{Certificate: ca.der, Responder: ca.delegate(t, &key.PublicKey, nil)})
+		}
+	})
+	source.register(t, cas...)
+	for i, standing := range []Standing{{Known: true, State: Good}, {Known: true, State: Revoked, At: time.Now(), Reason: 1}, {}} {
+		der := cas[i].issue(t, "issued", 1, &newP256(t).PublicKey, nil)
+		id := cas[i].id(t, crypto.SHA256, der)
+		source.standings[indexKey(id)] = standing
+		source.version++
+		said, err := r.Says(t.Context(), der)
+		if answered := answeredWord(t, r, id); err != nil || said != answered {
+			t.Errorf("by key %d: says %q (%v) and answers %q", i, said, err, answered)
+		}
+	}
+}
+
 // answeredWord asks by OCSP and puts the answer in the words of Says.
 func answeredWord(t *testing.T, r *Responder, id CertID) string {
 	t.Helper()
