@@ -110,6 +110,19 @@ func (n *Node) Deposed(ctx context.Context) (bool, error) {
 	return look(ctx, n, func() (bool, error) { return n.asked > 0, nil })
 }
 
+// Hold holds a revocation, and waits for no verdict.
+func (n *Node) Hold(ctx context.Context, raw []byte) error {
+	tx, err := n.parsed.submission(raw)
+	if err != nil {
+		return err
+	}
+	x, err := n.hold(ctx, tx, raw)
+	if x == nil {
+		return err
+	}
+	return n.keepHold(ctx, x)
+}
+
 // HoldDecided holds a leaf for a transaction that is decided, as a node does that has caught up with its decision and
 // shows it only now.
 func (n *Node) HoldDecided(id ledger.Hash, leaf uint64) {

@@ -78,7 +78,7 @@ const (
 	maxHeldLeaves = holdShares * layout.MaxHeldLeaves
 	holdAgain     = 2 * time.Second // between handing a held transaction to the orderer
 	maxToldEach   = 64              // transactions told to the others again at one tick
-	maxLooked     = 64              // transactions judged again at one tick: the oldest, for which leaders are blamed
+	maxLooked     = 64              // transactions judged again at one tick, and as many of those that are idle
 	staleAfter    = 6               // times Config.Withheld
 )
 

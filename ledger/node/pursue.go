@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -70,13 +71,14 @@ func (n *Node) pursue() {
 		n.outlived(id)
 	}
 	var again, tell [][]byte
-	for i, x := range due {
+	judged := toJudge(due)
+	for _, x := range due {
 		if _, err := n.Result(n.running, x.id); err == nil {
 			n.lift(x.id) // decided in a part of the log that was caught up with before it could be shown
 			continue
 		}
 		why := n.hopeless(x)
-		if why == nil && i < maxLooked && now.Sub(x.since) > n.cfg.Withheld/2 {
+		if why == nil && judged[x] && now.Sub(x.since) > n.cfg.Withheld/2 {
 			why = n.overtaken(x)
 		}
 		if why != nil {
@@ -113,6 +115,28 @@ func (n *Node) pursue() {
 			_ = n.engine().Submit(n.running, raw) // and again, until it is decided
 		}
 	}()
+}
+
+// toJudge chooses the holds that are judged again at one tick: those that leaders are blamed for first, and by turns
+// those that the ledger would refuse, which may stay for long. On the loop.
+func toJudge(due []*hold) map[*hold]bool {
+	var ready, idle []*hold
+	for _, x := range due {
+		if x.idle {
+			idle = append(idle, x)
+		} else {
+			ready = append(ready, x)
+		}
+	}
+	slices.SortStableFunc(ready, func(a, b *hold) int { return a.ready.Compare(b.ready) })
+	slices.SortStableFunc(idle, func(a, b *hold) int { return cmp.Compare(a.looked, b.looked) })
+	chosen := map[*hold]bool{}
+	for _, kind := range [][]*hold{ready, idle} {
+		for _, x := range kind[:min(len(kind), maxLooked)] {
+			chosen[x] = true
+		}
+	}
+	return chosen
 }
 
 // letStale has this member renew its signature no more while a revocation has waited for too long, and returns the one

@@ -332,3 +332,57 @@ func TestHeldThroughSuspension(t *testing.T) {
 		t.Errorf("%s, %v", st.Status, err)
 	}
 }
+
+// TestManyHeldThroughSuspension: more revocations wait for a suspension to end than are judged again at one tick. Those
+// that were found to be so keep no other from being looked at, for which the leader would be blamed.
+func TestManyHeldThroughSuspension(t *testing.T) {
+	const many = 70
+	c, clock, leader, n, _ := withholding(t)
+	defer n.Close()
+	var publications, suspensions, resumptions [][]byte
+	for i := range many {
+		publications = append(publications, ledgertest.Publish(c.Device("ACME-"+strconv.Itoa(i), "acme-cells.example", 0)))
+	}
+	published, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{}, publications, "acme-cells/line"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	leader.on.Store(true)
+	for i, v := range published.Verdicts {
+		device := "device/ACME-" + strconv.Itoa(i)
+		change := func(action ledger.Action, why uint64, spki []byte) []byte {
+			return ledgertest.Change(ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI(device)), Leaf: &v.Leaf, Reason: why, SPKI: spki})
+		}
+		suspensions = append(suspensions, change(ledger.Suspend, ledger.CertificateHold, nil))
+		resumptions = append(resumptions, change(ledger.Resume, ledger.RemoveFromCRL, nil))
+		clock.Advance(time.Millisecond)
+		if err := n.Hold(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{}, [][]byte{change(ledger.Revoke, ledger.Superseded, c.SPKI(device))}, device)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	withheldAfter := func(bodies [][]byte) bool {
+		t.Helper()
+		tx := c.Tx(clock.Now(), ledgertest.TxOptions{}, bodies, "acme-cells/admin-1", "acme-cells/admin-2")
+		leader.but.Store(&tx)
+		if _, err := n.Submit(t.Context(), tx); err != nil {
+			t.Fatal(err)
+		}
+		for range 5 {
+			clock.Advance(4 * time.Second)
+			if err := n.Pursue(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		h, err := n.Health(t.Context())
+		if err != nil || h.Held.Revocations != many {
+			t.Fatalf("health says %+v, %v", h.Held, err)
+		}
+		return h.Held.Oldest != 0
+	}
+	if withheldAfter(suspensions) {
+		t.Error("the leader answers for what the ledger would refuse")
+	}
+	if !withheldAfter(resumptions[many-1:]) {
+		t.Error("the newest could be ordered again, and nobody answers for it")
+	}
+}
