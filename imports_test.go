@@ -143,13 +143,14 @@ func TestForeignImports(t *testing.T) {
 
 // TestOneImporter holds heavy libraries to the one package that wraps them.
 func TestOneImporter(t *testing.T) {
+	pkgs := list(t)
 	for lib, owner := range map[string]string{
 		"github.com/hashicorp/raft":                      "ledger/order",
 		"github.com/prometheus/client_golang/prometheus": "cmd/quorate",
 		"github.com/hashicorp/raft-boltdb/v2":            "ledger/order",
 		"go.starlark.net/starlark":                       "policies",
 	} {
-		for name, p := range list(t) {
+		for name, p := range pkgs {
 			if name != owner && slices.Contains(p.Imports, lib) {
 				t.Errorf("%s imports %s: only %s does", name, lib, owner)
 			}
