@@ -3,17 +3,13 @@
 package problem
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
-	"github.com/quorate-pki/quorate/internal/share"
 )
 
 // ContentType is the media type of RFC 9457 section 3.
@@ -57,26 +53,6 @@ func Status(c reason.Code) int {
 		return http.StatusBadRequest
 	}
 	return http.StatusUnprocessableEntity
-}
-
-// Admit gives a request one of the places until leave is called. Else the error is the *reason.Error to answer with. The
-// context of a request that has to make room for another client ends: who waits for what is to be final is answered; who
-// sends no more, or has not taken his answer in a second, is cut off.
-func Admit(p *share.Places, w http.ResponseWriter, r *http.Request) (leave func(), err error) {
-	ctx, end := context.WithCancel(r.Context()) // which ends it when the request does
-	leave, err = p.Occupy(ctx, share.Client(r.RemoteAddr), func() {
-		end()
-		c, now := http.NewResponseController(w), time.Now()
-		_ = errors.Join(c.SetReadDeadline(now), c.SetWriteDeadline(now.Add(time.Second))) // no connection of net/http's refuses
-	})
-	*r = *r.WithContext(ctx) // for all who have the request
-	switch {
-	case errors.Is(err, share.ErrShare):
-		return nil, reason.New(reason.RateLimited, "this address has as many such requests under way as one may have")
-	case err != nil:
-		return nil, reason.New(reason.Busy, "%v", err)
-	}
-	return leave, nil
 }
 
 // Write answers with a problem; with Retry-After where waiting helps.

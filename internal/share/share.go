@@ -74,6 +74,7 @@ func Parted(total, parts int, proxied bool) *Places {
 }
 
 // Shared has Occupy wait for a place while all are taken, and those who have held one for longer than patience make room.
+// With patience zero nobody does.
 func (p *Places) Shared(patience, wait time.Duration) *Places {
 	p.patience, p.wait = patience, wait
 	return p

@@ -372,6 +372,9 @@ func body(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return nil, reason.New(reason.TooLarge, "at most %d bytes", limit)
 	}
+	if err != nil && problem.MadeRoom(r) {
+		return nil, reason.New(reason.Busy, "the body was slow to come, and others wait")
+	}
 	if err != nil {
 		return nil, reason.New(reason.BadRequest, "reading the body")
 	}

@@ -33,12 +33,16 @@ type Capacity struct {
 }
 
 // While all places are taken, who has fewer than others waits for one for so long, and who has held one for longer than
-// patience makes room: largePatience for large answers.
+// patience makes room: largePatience for bundles.
 const (
 	patience      = 3 * time.Second
 	largePatience = 30 * time.Second
 	placeWait     = patience + time.Second
 )
+
+// snapshotWait is how long a place for a snapshot is waited for, in line: one of ten million leaves is sent or cut off by
+// then. Nobody makes room, since each has one only, and sites behind slow lines would drive each other out.
+const snapshotWait = time.Minute
 
 // NewCapacity returns one with all places free. One address may have so many followers at a time, 64 by default.
 // Danger: behind a proxy all clients have one address. Proxied says that all come by a proxy that sees to it that none
@@ -55,7 +59,7 @@ func NewCapacity(followers int, proxied bool) *Capacity {
 		bodies: of(maxBodies).Shared(patience, placeWait), urgent: of(maxUrgent), judged: of(maxJudged).Shared(patience, placeWait),
 		batches: of(maxBatches).Shared(patience, placeWait), pages: of(maxPages).Shared(patience, placeWait),
 		evidence: of(maxEvidence).Shared(patience, placeWait), delegations: of(maxGiven).Shared(patience, placeWait),
-		snapshots: of(maxSnapshots).Shared(largePatience, placeWait), bundles: of(maxBundles).Shared(largePatience, placeWait),
+		snapshots: of(maxSnapshots).Shared(0, snapshotWait), bundles: of(maxBundles).Shared(largePatience, placeWait),
 		followers: share.NewPlaces(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }

@@ -9,24 +9,31 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // TestSlowMakeRoom: four addresses take all places for submissions, by bodies that never come. Others' certificates are
-// published within seconds all the same.
+// published within seconds all the same, and who had to make room is told to come again: nothing was wrong with him.
 func TestSlowMakeRoom(t *testing.T) {
+	ledgertest.NotBrief(t)
 	t.Parallel()
 	s := serve(t, 1)
 	web := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node, Logger: slog.New(slog.DiscardHandler)}))
 	defer web.Close()
 	at := web.Listener.Addr().String()
+	refused := make(chan string, 4*65)
 	for slow := byte(2); slow < 6; slow++ {
-		refused := make(chan string, 65)
-		for range cap(refused) {
+		for range 65 {
 			c, err := from(slow)(t.Context(), "tcp", at)
 			if err != nil {
 				t.Fatal(err)
@@ -52,8 +59,53 @@ func TestSlowMakeRoom(t *testing.T) {
 	}
 	resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		t.Errorf("answered %s", resp.Status)
+		t.Fatalf("answered %s", resp.Status)
 	}
+	if got := <-refused; !strings.Contains(got, "503") {
+		t.Errorf("who made room is answered %q", got)
+	}
+}
+
+// stuck is a ledger whose receipts never come.
+type stuck struct{ ledger.Reader }
+
+func (stuck) Receipt(ctx context.Context, _ uint64) ([]byte, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// TestQuestionMakesRoom: a question that had to make room is told that the node is busy, so that another one is asked.
+func TestQuestionMakesRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := api.New(api.Config{Channel: "main", Reader: stuck{}, Logger: slog.New(slog.DiscardHandler)})
+		var asked []<-chan *http.Response
+		for i := range 17 {
+			asked = append(asked, askAs(t, h, i/4, http.MethodPost, "/v1/main/receipts", `{"leaves":[1]}`))
+		}
+		time.Sleep(time.Minute)
+		asked = slices.DeleteFunc(asked[:16], func(a <-chan *http.Response) bool { return len(a) == 0 })
+		if len(asked) != 1 {
+			t.Fatalf("%d made room for one", len(asked))
+		}
+		if code, _ := reason.CodeOf(problem.Read(<-asked[0])); code != reason.Busy {
+			t.Errorf("answered %v", code)
+		}
+	})
+}
+
+// askAs has the client of a number ask a handler, by the test's clock, and returns when he is answered or waits.
+func askAs(t *testing.T, h http.Handler, client int, method, path, body string) <-chan *http.Response {
+	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
+	r.RemoteAddr = fmt.Sprintf("127.0.0.%d:1", client)
+	answer := make(chan *http.Response, 1)
+	go func() {
+		h.ServeHTTP(w, r)
+		resp := w.Result()
+		resp.Request = r
+		answer <- resp
+	}()
+	synctest.Wait()
+	return answer
 }
 
 // from dials from an address of the loopback interface.

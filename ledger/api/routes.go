@@ -97,10 +97,13 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	refusal := e.a.refusal(r, err)
+	if refusal.Code == reason.Timeout && problem.MadeRoom(r) && !slices.Contains(e.refusals, reason.Timeout) {
+		refusal = reason.New(reason.Busy, "") // a question, of which nothing is under way: another node may answer it
+	}
 	if !slices.Contains(e.refusals, refusal.Code) && !slices.Contains(everyRoute, refusal.Code) && r.Context().Err() == nil {
 		e.a.cfg.Logger.Error("a refusal that openapi.json does not have", "path", r.URL.Path, "reason", refusal.Code.String())
 	}
-	problem.Write(w, refusal)
+	problem.Refuse(w, r, refusal)
 }
 
 //go:embed openapi.json

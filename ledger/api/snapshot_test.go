@@ -6,11 +6,10 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
@@ -72,60 +71,57 @@ func (e epochs) Snapshot(_ context.Context, begin func(int64) io.Writer) error {
 	return e.snapshot(begin)
 }
 
-func serveEpochs(t *testing.T, snapshot func(begin func(int64) io.Writer) error) string {
+// withEpochs is a node of two channels, main and other.
+func withEpochs(snapshot func(begin func(int64) io.Writer) error) http.Handler {
 	mux, capacity := http.NewServeMux(), api.NewCapacity(0, false)
 	for _, channel := range []string{"main", "other"} {
 		mux.Handle("/v1/"+channel+"/", api.New(api.Config{Channel: channel, Capacity: capacity, Epochs: epochs{snapshot: snapshot}, Logger: slog.New(slog.DiscardHandler)}))
 	}
-	s := httptest.NewServer(mux)
+	return mux
+}
+
+func serveEpochs(t *testing.T, snapshot func(begin func(int64) io.Writer) error) string {
+	s := httptest.NewServer(withEpochs(snapshot))
 	t.Cleanup(s.Close)
 	return s.URL + "/v1/main/snapshot"
 }
 
 // TestSnapshotPlaces: one client has one at a time, and who takes his time does not keep more than four places, on all
-// channels of a node together.
+// channels of a node together. Others wait in line, for as long as the snapshot of ten million leaves may take.
 func TestSnapshotPlaces(t *testing.T) {
-	entered, leave := make(chan struct{}), make(chan struct{})
-	url := serveEpochs(t, func(begin func(int64) io.Writer) error {
-		entered <- struct{}{}
-		<-leave
-		_, err := begin(1).Write([]byte("x"))
-		return err
-	})
-	get := func(from byte, url string) (*http.Response, error) {
-		dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, from)}}
-		return (&http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}}).Get(url)
-	}
-	answers := make(chan string)
-	for from := range byte(4) {
-		go func() {
-			resp, err := get(2+from, url)
-			if err != nil {
-				answers <- err.Error()
-				return
+	synctest.Test(t, func(t *testing.T) {
+		leave := make(chan struct{})
+		defer close(leave)
+		h := withEpochs(func(begin func(int64) io.Writer) error {
+			<-leave
+			_, err := begin(1).Write([]byte("x"))
+			return err
+		})
+		var served []<-chan *http.Response
+		for client := range 4 {
+			served = append(served, askAs(t, h, client, http.MethodGet, "/v1/main/snapshot", ""))
+		}
+		for client, want := range map[int]reason.Code{0: reason.RateLimited, 4: reason.Busy} {
+			resp := <-askAs(t, h, client, http.MethodGet, "/v1/other/snapshot", "")
+			e := problem.Read(resp)
+			if code, _ := reason.CodeOf(e); code != want || resp.Header.Get("Retry-After") == "" {
+				t.Errorf("the fifth, from client %d: %s, %v; want %v", client, resp.Status, e, want)
 			}
-			defer resp.Body.Close()
-			answers <- resp.Status
-		}()
-		<-entered
-	}
-	for from, want := range map[byte]reason.Code{2: reason.RateLimited, 6: reason.Busy} {
-		resp, err := get(from, strings.Replace(url, "main", "other", 1))
-		if err != nil {
-			t.Fatal(err)
 		}
-		defer resp.Body.Close()
-		e := problem.Read(resp)
-		if code, _ := reason.CodeOf(e); code != want || resp.Header.Get("Retry-After") == "" {
-			t.Errorf("the fifth, from 127.0.0.%d: %s, %v; want %v", from, resp.Status, e, want)
+		served = append(served, askAs(t, h, 4, http.MethodGet, "/v1/other/snapshot", ""))
+		time.Sleep(58 * time.Second)
+		if len(served[4]) > 0 {
+			t.Fatalf("who waits in line is answered %s", (<-served[4]).Status)
 		}
-	}
-	close(leave)
-	for range 4 {
-		if a := <-answers; a != "200 OK" {
-			t.Errorf("one of the four: %s", a)
+		for range served {
+			leave <- struct{}{}
 		}
-	}
+		for client, answer := range served {
+			if resp := <-answer; resp.StatusCode != http.StatusOK {
+				t.Errorf("client %d: %s", client, resp.Status)
+			}
+		}
+	})
 }
 
 // TestSnapshotBroken: an error before the first byte is a problem; one after it is a cut connection and never a short
