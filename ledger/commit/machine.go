@@ -96,7 +96,7 @@ func New(cfg Config) (*Machine, error) {
 	for _, s := range cfg.Cosigners {
 		v, ok := m.verify(cp, s)
 		if !ok {
-			continue // a note may have lines by others, and a peer may have added some to the one that this member caught up with
+			continue // a note may have lines by others: older builds stored it as a peer showed it
 		}
 		cosigners = append(cosigners, s)
 		m.hear(v)

@@ -9,11 +9,11 @@ import (
 )
 
 // TestRestartKeepsCosigners: what a quorum cosigned before a restart still counts after it, and is told to whoever
-// asks.
+// asks. A stranger's line among them is passed over.
 func TestRestartKeepsCosigners(t *testing.T) {
 	w := newWorld(t, 4)
 	w.grow(2)
-	var stored []tlog.Signature
+	stored := []tlog.Signature{tlog.Cosign(w.checkpoint(0), w.c.Set.CosignerName("nobody"), 1, w.c.Key("nobody/cosigning"))}
 	for i := 1; i <= 3; i++ {
 		stored = append(stored, w.cosign(i, w.checkpoint(0), w.now()).Signature)
 	}
