@@ -136,6 +136,7 @@ func TestWhichNode(t *testing.T) {
 		{"busy everywhere", []reason.Code{reason.Busy, reason.Busy}, false, ledger.ErrBusy, []int{2, 2}},
 		{"busy, and one that serves no such channel", []reason.Code{reason.Busy, reason.UnknownChannel}, false, ledger.ErrBusy, []int{2, 2}},
 		{"the same in the other order", []reason.Code{reason.UnknownChannel, reason.Busy}, false, ledger.ErrBusy, []int{2, 2}},
+		{"one that stops, and one that serves no such channel", []reason.Code{reason.Stopping, reason.UnknownChannel}, false, ledger.ErrStopping, []int{2, 2}},
 		{"busy, and one that starts", []reason.Code{reason.Busy, reason.Starting}, false, ledger.ErrBusy, []int{2, 2}},
 		{"the same in the other order", []reason.Code{reason.Starting, reason.Busy}, false, ledger.ErrBusy, []int{2, 2}},
 		{"held without a quorum: the next", []reason.Code{reason.Held, 0}, true, nil, []int{1, 2}},
