@@ -55,7 +55,7 @@ var memberBugs = []bug{
 		[]edit{{"[]*state.State{final, n.machine.Head()} {", "[]*state.State{final, final} {"}, {"			passes = true\n", "			why = reason.New(v.Code, \"\")\n"}}, "ledger/node", "TestCutOffByFewerAdmins"},
 	{"lifted-for-a-while", "a revocation is held on while somebody higher has suspended the certificate", "ledger/node/pursue.go",
 		[]edit{{"			passes = true\n", "			why = reason.New(v.Code, \"\")\n"}}, "ledger/node", "TestHeldThroughSuspension"},
-	{"idle-holds-hide-others", "no leader is blamed because more is held than is judged at a tick", "ledger/node/pursue.go",
+	{"idle-holds-hide-others", "holds that the ledger would refuse keep no others from being judged", "ledger/node/pursue.go",
 		[]edit{{"		if x.idle {\n", "		if false {\n"}}, "ledger/node", "TestManyHeldThroughSuspension"},
 	{"idle-for-ever", "every revocation that can be ordered again is found to be so", "ledger/node/pursue.go",
 		[]edit{{"cmp.Compare(a.looked, b.looked)", "cmp.Compare(0, 0)"}}, "ledger/node", "TestManyHeldThroughSuspension"},

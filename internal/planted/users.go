@@ -80,6 +80,8 @@ var userBugs = []bug{
 		[]edit{{"if err != nil && problem.MadeRoom(r) {", "if false {"}}, "ledger/api", "TestSlowMakeRoom"},
 	{"no-line-for-snapshots", "four who are slow keep nobody from a snapshot", "ledger/api/capacity.go",
 		[]edit{{"Shared(0, snapshotWait)", "Shared(0, placeWait)"}}, "ledger/api", "TestSnapshotPlaces"},
+	{"snapshot-asked-once", "a node that is too busy for a snapshot is asked again", "ledger/client/snapshot.go",
+		[]edit{{"c.Insist(ctx, func() error { return c.snapshot(ctx, take) })", "c.snapshot(ctx, take)"}}, "ledger/api", "TestSnapshotAsksAgain"},
 	{"no-share-of-snapshots", "a client is held to its share of what is costly", "ledger/api/capacity.go",
 		[]edit{{"share.Parted(total, 4, proxied)", "share.Parted(total, 1, proxied)"}}, "ledger/api", "TestSnapshotPlaces"},
 	{"undescribed-refusal", "openapi.json has every reason of every address", "ledger/api/routes.go",

@@ -23,7 +23,7 @@ func (a *api) v1(r routes) {
 		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Diverged, reason.Busy, reason.RateLimited, reason.Timeout, reason.Held)
 	r.get("/transactions/{id}", a.result, reason.BadRequest, reason.NotFound)
 	r.post("/judge", a.judge, reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.WrongChannel, reason.Expired,
-		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Busy, reason.RateLimited, reason.Timeout)
+		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Busy, reason.RateLimited)
 	r.get("/entries/{index}", a.entry, reason.BadRequest, reason.NotFound)
 	r.get("/receipts/{index}", a.receipt, reason.BadRequest, reason.NotFound)
 	r.post("/receipts", a.receipts, reason.BadRequest, reason.NotFound, reason.TooLarge, reason.Busy, reason.RateLimited)

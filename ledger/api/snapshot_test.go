@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,16 +50,40 @@ func TestSnapshotPassesOver(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // a test that hangs says nothing
 		defer cancel()
-		if err := cl.Snapshot(ctx, func(trust tlog.NoteVerifier, snapshot io.Reader) error {
-			_, err := verify.ReadSnapshot(trust, snapshot)
-			return err
-		}); err != nil {
+		if err := cl.Snapshot(ctx, verifySnapshot); err != nil {
 			t.Error(err)
 		}
 	}
 	pull(time.Second, slow, s.server.URL) // for one that answers at once, on a machine that has other work
 	time.AfterFunc(100*time.Millisecond, answers)
 	pull(20*time.Millisecond, slow, slow+"/")
+}
+
+// TestSnapshotAsksAgain: two sites have one address, and pull at the same time.
+func TestSnapshotAsksAgain(t *testing.T) {
+	t.Parallel()
+	s := serve(t, 1)
+	var asked atomic.Bool
+	busy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !asked.Swap(true) {
+			problem.Write(w, reason.New(reason.RateLimited, ""))
+			return
+		}
+		s.server.Config.Handler.ServeHTTP(w, r)
+	}))
+	defer busy.Close()
+	cl, err := client.New(client.Config{Nodes: []string{busy.URL}, Policy: s.c.Policy()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cl.Snapshot(t.Context(), verifySnapshot); err != nil {
+		t.Error(err)
+	}
+}
+
+func verifySnapshot(trust tlog.NoteVerifier, snapshot io.Reader) error {
+	_, err := verify.ReadSnapshot(trust, snapshot)
+	return err
 }
 
 // epochs is a node whose snapshots are as the test wants them.

@@ -28,8 +28,12 @@ func (h Halt) Unwrap() error { return h.Err }
 // Snapshot hands the status snapshot of one node after the other to take, until take accepts one, or fails with Halt.
 // What is handed over is not verified: verify.ReadSnapshot does that as it reads, by trust, and stops where the
 // snapshot ends. It is for whoever has the policy file alone: when newer members signed it, it brings the member sets
-// that lead to them.
+// that lead to them. Nodes that are busy are asked again, for Config.Wait.
 func (c *Client) Snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {
+	return c.Insist(ctx, func() error { return c.snapshot(ctx, take) })
+}
+
+func (c *Client) snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {
 	patient := *c.cfg.HTTP
 	patient.Timeout = 0 // each node has a time of its own
 	slow := false       // a node was not waited for any longer
