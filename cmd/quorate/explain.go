@@ -32,7 +32,8 @@ what a relying party should see.
 
 What is printed is proved: each leaf by its receipt, the status by its proof. That there is nothing else, the
 node tells. What was refused before the log (a signature, the form, the expiry) left no trace: the submitter
-alone was told. With --json it is the page of GET /v1/<channel>/explain/<leaf>, once it was checked.
+alone was told. With --json it is the page of GET /v1/<channel>/explain/<leaf>, once it was checked, with
+the changes of all its earlier pages.
 
 The exit code is that of quorate status.`,
 		Example: "  quorate explain --node http://127.0.0.1:8440 --policy q/policy dev1/cert.pem",

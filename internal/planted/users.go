@@ -82,6 +82,8 @@ var userBugs = []bug{
 		[]edit{{"Shared(0, snapshotWait)", "Shared(0, placeWait)"}}, "ledger/api", "TestSnapshotPlaces"},
 	{"snapshot-asked-once", "a node that is too busy for a snapshot is asked again", "ledger/client/snapshot.go",
 		[]edit{{"c.Insist(ctx, func() error { return c.snapshot(ctx, take) })", "c.snapshot(ctx, take)"}}, "ledger/api", "TestSnapshotAsksAgain"},
+	{"a-page-twice", "the changes of an earlier page are earlier", "ledger/client/explain.go",
+		[]edit{{"last >= before", "last == 0"}}, "ledger/api", "TestExplainIsBounded"},
 	{"no-share-of-snapshots", "a client is held to its share of what is costly", "ledger/api/capacity.go",
 		[]edit{{"share.Parted(total, 4, proxied)", "share.Parted(total, 1, proxied)"}}, "ledger/api", "TestSnapshotPlaces"},
 	{"undescribed-refusal", "openapi.json has every reason of every address", "ledger/api/routes.go",

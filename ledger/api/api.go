@@ -271,6 +271,22 @@ func index(r *http.Request) (uint64, error) {
 	return n, nil
 }
 
+// logEnd is an index that all leaves are before.
+const logEnd = 1 << 63
+
+// leafBefore is the leaf that a page ends before: ?before=, or logEnd.
+func leafBefore(r *http.Request) (uint64, error) {
+	s := r.URL.Query().Get("before")
+	if s == "" {
+		return logEnd, nil
+	}
+	n, ok := decimal(s)
+	if !ok {
+		return 0, reason.New(reason.BadRequest, "before is a leaf index")
+	}
+	return n, nil
+}
+
 func (a *api) entry(w http.ResponseWriter, r *http.Request) error {
 	i, err := index(r)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-const maxChanges = 100 // status changes told of one publication, the newest
+const maxChanges = 100 // status changes of a publication on one page, the newest
 
 // Explanation is all that the log says of a certificate. What is Proved carries its receipt; that nothing else is on
 // the log, the node tells.
@@ -48,7 +48,7 @@ type holder interface {
 // Course is what became of a leaf that has a status: a publication, or a claim.
 type Course struct {
 	Changes     []Proved `json:"changes"`                // oldest first
-	MoreChanges bool     `json:"more_changes"`           // older ones are left out
+	MoreChanges bool     `json:"more_changes"`           // older ones are left out: /explain has them by ?before=
 	Status      string   `json:"status"`                 // good, suspended, revoked; "no status" when not published
 	StatusProof string   `json:"status_proof,omitempty"` // as /status has it
 }
@@ -107,13 +107,17 @@ func (a *api) explainCertificate(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *api) explain(w http.ResponseWriter, r *http.Request, der []byte) error {
+	before, err := leafBefore(r)
+	if err != nil {
+		return err
+	}
 	leave, err := problem.Admit(a.places.pages, w, r)
 	if err != nil {
 		return err
 	}
 	defer leave()
 	x := explainer{r.Context(), a.cfg.Reader}
-	out, err := x.explain(der, a.cfg.Now())
+	out, err := x.explain(der, before, a.cfg.Now())
 	if err != nil {
 		return err
 	}
@@ -131,7 +135,7 @@ type explainer struct {
 	reader ledger.Reader
 }
 
-func (x explainer) explain(der []byte, now time.Time) (*Explanation, error) {
+func (x explainer) explain(der []byte, before uint64, now time.Time) (*Explanation, error) {
 	h, err := x.reader.Head(x.ctx)
 	if err != nil {
 		return nil, err
@@ -147,7 +151,7 @@ func (x explainer) explain(der []byte, now time.Time) (*Explanation, error) {
 		}
 	}
 	if info != nil {
-		if err := x.published(out, info); err != nil {
+		if err := x.published(out, info, before); err != nil {
 			return nil, err
 		}
 		if r, ok := x.reader.(holder); ok {
@@ -221,7 +225,7 @@ func (x explainer) cutBy(p *Publication, leaf uint64) (out []uint64, err error) 
 }
 
 // published tells what entitled a publication, and what became of it.
-func (x explainer) published(out *Explanation, info *ledger.CertificateInfo) error {
+func (x explainer) published(out *Explanation, info *ledger.CertificateInfo, before uint64) error {
 	p, err := x.prove(info.Leaf)
 	if err != nil {
 		return err
@@ -233,14 +237,15 @@ func (x explainer) published(out *Explanation, info *ledger.CertificateInfo) err
 	if err := x.grants(out, p.Publication); err != nil {
 		return err
 	}
-	out.Course, err = x.course(info.Leaf, maxChanges, p.Publication)
+	out.Course, err = x.course(info.Leaf, before, maxChanges, p.Publication)
 	return err
 }
 
-// course tells what became of a leaf's status: at most so many changes, the newest. Of a publication, the cut-offs of
-// who vouched are among them.
-func (x explainer) course(leaf uint64, most int, pub *Publication) (out Course, err error) {
-	leaves, more, err := x.newest(ledger.RecordChange, ledger.ChangeKey(leaf, 0)[:8], most, func(key []byte) (uint64, error) {
+// course tells what became of a leaf's status: at most so many changes, the newest before another leaf. Of a
+// publication, the cut-offs of who vouched are among them.
+func (x explainer) course(leaf, before uint64, most int, pub *Publication) (out Course, err error) {
+	after := ledger.ChangeKey(leaf, before)
+	leaves, more, err := x.newest(ledger.RecordChange, after[:8], after, most, func(key []byte) (uint64, error) {
 		_, change, err := ledger.ParseChangeKey(key)
 		return change, err
 	})
@@ -252,7 +257,7 @@ func (x explainer) course(leaf uint64, most int, pub *Publication) (out Course, 
 		if err != nil {
 			return out, err
 		}
-		leaves = append(leaves, cuts...)
+		leaves = append(leaves, slices.DeleteFunc(cuts, func(cut uint64) bool { return cut >= before })...)
 		slices.Sort(leaves)
 		if extra := len(leaves) - most; extra > 0 {
 			leaves, more = leaves[extra:], true
@@ -269,7 +274,7 @@ func (x explainer) course(leaf uint64, most int, pub *Publication) (out Course, 
 
 // life tells what happened to a device.
 func (x explainer) life(device ledger.Hash) ([]Proved, bool, error) {
-	leaves, more, err := x.newest(ledger.RecordLife, device[:], maxChanges, func(key []byte) (uint64, error) {
+	leaves, more, err := x.newest(ledger.RecordLife, device[:], nil, maxChanges, func(key []byte) (uint64, error) {
 		_, leaf, err := ledger.ParseLifeKey(key)
 		return leaf, err
 	})
@@ -282,8 +287,8 @@ func (x explainer) life(device ledger.Hash) ([]Proved, bool, error) {
 
 // newest finds the leaves that records name which find the newest first: at most so many, the oldest of them first, and
 // says whether there are more.
-func (x explainer) newest(kind ledger.RecordKind, prefix []byte, most int, parse func(key []byte) (uint64, error)) (leaves []uint64, more bool, err error) {
-	for rec, err := range x.reader.Records(x.ctx, kind, prefix, nil) {
+func (x explainer) newest(kind ledger.RecordKind, prefix, after []byte, most int, parse func(key []byte) (uint64, error)) (leaves []uint64, more bool, err error) {
+	for rec, err := range x.reader.Records(x.ctx, kind, prefix, after) {
 		if err != nil {
 			return nil, false, err
 		}

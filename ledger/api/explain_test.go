@@ -144,10 +144,10 @@ func TestExpectNow(t *testing.T) {
 	}
 }
 
-// TestExplainIsBounded: whoever fills the history of a certificate hides neither the newest of it nor holds up the
-// node.
+// TestExplainIsBounded: whoever fills the history of a certificate hides none of it, nor holds up the node: it comes in
+// pages.
 func TestExplainIsBounded(t *testing.T) {
-	s := serve(t, 1)
+	s := serveBy(t, 1, ledger.NewestRules)
 	der, foreign := s.c.Device("ACME-0", "acme-cells.example", 0), s.c.Device("ACME-500", "other-cells.example", 0)
 	nonce, last := uint64(9000), uint64(0)
 	send := func(signers []string, bodies ...[]byte) {
@@ -162,30 +162,53 @@ func TestExplainIsBounded(t *testing.T) {
 			last = res.Leaf
 		}
 	}
-	send([]string{"acme-cells/line"}, ledgertest.Publish(der))
-	leaf := last
-	target := ledger.Sum(s.c.SPKI("device/ACME-0"))
-	var flips [][]byte
-	for range 60 {
-		flips = append(flips, ledgertest.Change(ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCertificate, Reason: ledger.CertificateHold, Leaf: &leaf, Target: target}),
-			ledgertest.Change(ledger.StatusChange{Action: ledger.Resume, Scope: ledger.ScopeCertificate, Reason: ledger.RemoveFromCRL, Leaf: &leaf, Target: target}))
-	}
-	send([]string{"acme-cells/admin-1", "acme-cells/admin-2"}, flips...)
-	e, err := s.client(t).Explain(t.Context(), der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := len(e.Changes); n != 100 || !e.MoreChanges || e.Changes[n-1].Leaf != last {
-		t.Errorf("%d changes (more: %v)", n, e.MoreChanges)
-	}
 	for range 17 {
 		send([]string{"acme-cells/line"}, ledgertest.Publish(foreign))
 	}
-	if e, err = s.client(t).Explain(t.Context(), foreign); err != nil {
+	e, err := s.client(t).Explain(t.Context(), foreign)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if n := len(e.Refusals); n != 16 || !e.MoreRefusals || e.Refusals[n-1].Leaf != last {
 		t.Errorf("%d refusals (more: %v)", n, e.MoreRefusals)
+	}
+	send([]string{"acme-cells/line"}, ledgertest.Publish(der))
+	leaf := last
+	target := ledger.Sum(s.c.SPKI("device/ACME-0"))
+	var flips [][]byte
+	for range 105 {
+		flips = append(flips, ledgertest.Change(ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCertificate, Reason: ledger.CertificateHold, Leaf: &leaf, Target: target}),
+			ledgertest.Change(ledger.StatusChange{Action: ledger.Resume, Scope: ledger.ScopeCertificate, Reason: ledger.RemoveFromCRL, Leaf: &leaf, Target: target}))
+	}
+	send([]string{"acme-cells/admin-1", "acme-cells/admin-2"}, flips...)
+	line := ledger.Sum(s.c.SPKI("acme-cells/line"))
+	send([]string{"acme-cells/admin-1", "acme-cells/admin-2"},
+		ledger.EncodeBody(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeLineKey, Target: line[:], From: leaf, Reason: ledger.PrivilegeWithdrawn}))
+	var page api.Explanation
+	if err := json.Unmarshal(s.get(t, fmt.Sprint("/v1/main/explain/", leaf)), &page); err != nil {
+		t.Fatal(err)
+	}
+	if n := len(page.Changes); n != 100 || !page.MoreChanges || page.Changes[n-1].Leaf != last {
+		t.Errorf("%d changes on a page (more: %v)", n, page.MoreChanges)
+	}
+	if e, err = s.client(t).Explain(t.Context(), der); err != nil {
+		t.Fatal(err)
+	}
+	if n := len(e.Changes); n != len(flips)+1 || e.MoreChanges || e.Changes[n-1].Leaf != last {
+		t.Errorf("%d changes (more: %v)", n, e.MoreChanges)
+	}
+	for name, alter := range map[string]func(*api.Explanation){
+		"empty":           func(e *api.Explanation) { e.Changes = nil },
+		"the first again": func(e *api.Explanation) { e.Changes = page.Changes },
+		"altered":         func(e *api.Explanation) { e.Changes[0].Change.Reason = "keyCompromise" },
+	} {
+		if _, err := liar(t, s, func(e *api.Explanation) {
+			if !e.MoreChanges {
+				alter(e)
+			}
+		}).Explain(t.Context(), der); err == nil {
+			t.Errorf("the last page is %s, and believed", name)
+		}
 	}
 }
 

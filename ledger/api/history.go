@@ -98,7 +98,7 @@ func tellHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) 
 	for _, leaf := range leaves {
 		c := CertificateHistory{}
 		if c.Publication, err = x.prove(leaf); err == nil {
-			c.Course, err = x.course(leaf, maxCourse, c.Publication.Publication)
+			c.Course, err = x.course(leaf, logEnd, maxCourse, c.Publication.Publication)
 		}
 		if err != nil {
 			return nil, err
@@ -114,7 +114,7 @@ func tellHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) 
 			break
 		}
 		c := ClaimHistory{Leaf: e.Leaf}
-		if c.Course, err = x.course(e.Leaf, maxCourse, nil); err != nil {
+		if c.Course, err = x.course(e.Leaf, logEnd, maxCourse, nil); err != nil {
 			return nil, err
 		}
 		out.Claims = append(out.Claims, c)

@@ -151,13 +151,9 @@ func describeStanding(p *ledger.ProposalRecord) Standing {
 }
 
 func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
-	before, end := uint64(1<<63), r.URL.Query().Get("before")
-	if end != "" {
-		n, ok := decimal(end)
-		if !ok {
-			return reason.New(reason.BadRequest, "before is a leaf index")
-		}
-		before = n
+	before, err := leafBefore(r)
+	if err != nil {
+		return err
 	}
 	leave, err := problem.Admit(a.places.pages, w, r)
 	if err != nil {

@@ -41,7 +41,40 @@ func (c *Client) explain(ctx context.Context, der []byte) (*Explained, error) {
 	if err := p.prove(); err != nil {
 		return nil, err
 	}
+	if err := c.earlierChanges(ctx, &p); err != nil {
+		return nil, err
+	}
 	return p.out, nil
+}
+
+// earlierChanges adds the changes that a proved page had no room for. Beyond mostTold, some hundred thousand of them,
+// MoreChanges stays.
+func (c *Client) earlierChanges(ctx context.Context, p *explanation) error {
+	out := p.out
+	for size := 0; out.MoreChanges && size <= c.mostTold; {
+		if len(out.Changes) == 0 {
+			return untrusted("no change is told, and that there are more")
+		}
+		pub, before := out.Publication, out.Changes[0].Leaf
+		raw, err := c.do(ctx, http.MethodGet, c.v1("/explain/%d?before=%d", pub.Leaf, before), "", nil)
+		if err != nil {
+			return translate(err)
+		}
+		var page api.Course
+		if err := json.Unmarshal(raw, &page); err != nil {
+			return untrusted("the changes before leaf %d: %v", before, err)
+		}
+		last, err := p.changes(pub.Leaf, page.Changes, pub.Publication)
+		if err != nil {
+			return err
+		}
+		if len(page.Changes) == 0 || last >= before {
+			return untrusted("the changes before leaf %d are not told", before)
+		}
+		out.Changes, out.MoreChanges = append(page.Changes, out.Changes...), page.MoreChanges
+		size += len(raw)
+	}
+	return nil
 }
 
 // explanation is held against its proofs.

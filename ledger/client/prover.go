@@ -36,16 +36,9 @@ func (p *prover) leaf(told *api.Proved) error {
 // course proves what became of a leaf that has a status, and the status: the changes told are the leaf's, in order, and
 // lead to it. pub is what the leaf publishes, nil for a claim.
 func (p *prover) course(leaf uint64, told *api.Course, pub *api.Publication) (*verify.Standing, error) {
-	last := leaf
-	for i := range told.Changes {
-		change := &told.Changes[i]
-		if err := p.leaf(change); err != nil {
-			return nil, err
-		}
-		if change.Leaf <= last || !touches(change, leaf, pub) {
-			return nil, untrusted("leaf %d does not change leaf %d, or is out of order", change.Leaf, leaf)
-		}
-		last = change.Leaf
+	last, err := p.changes(leaf, told.Changes, pub)
+	if err != nil {
+		return nil, err
 	}
 	s, err := verify.Status(p.trust, []byte(told.StatusProof), leaf)
 	if err != nil {
@@ -59,6 +52,22 @@ func (p *prover) course(leaf uint64, told *api.Course, pub *api.Publication) (*v
 		return nil, untrusted("the changes told do not lead to the status proved")
 	}
 	return s, nil
+}
+
+// changes proves that those told are a leaf's, in order. It returns the last, or the leaf itself when there is none.
+func (p *prover) changes(leaf uint64, told []api.Proved, pub *api.Publication) (last uint64, err error) {
+	last = leaf
+	for i := range told {
+		change := &told[i]
+		if err := p.leaf(change); err != nil {
+			return 0, err
+		}
+		if change.Leaf <= last || !touches(change, leaf, pub) {
+			return 0, untrusted("leaf %d does not change leaf %d, or is out of order", change.Leaf, leaf)
+		}
+		last = change.Leaf
+	}
+	return last, nil
 }
 
 // touches reports whether a leaf changed the status of another: by itself, or by cutting off who vouched for what that
