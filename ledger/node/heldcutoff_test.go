@@ -105,9 +105,11 @@ func TestCutOffByFewerAdmins(t *testing.T) {
 	c.await(name, "a block that is not final", func(height uint64) bool { return height > final })
 	go leader.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{cutOffLine(c.C, "acme-cells/line", leaf)}, one))
 	c.awaitHeld(leader, leaf, true)
-	c.SetClock(name, 7*time.Second)
-	if err := leader.Pursue(ctx); err != nil {
-		t.Fatal(err)
+	for _, ahead := range []time.Duration{0, 7 * time.Second} { // it is judged again once somebody has led from tick to tick
+		c.SetClock(name, ahead)
+		if err := leader.Pursue(ctx); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if !isHeld(t, leader, leaf) {
 		t.Error("it is held no more")
