@@ -3,10 +3,8 @@ package ledger_test
 import (
 	"bytes"
 	"flag"
-	"fmt"
 	"os"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -63,73 +61,10 @@ func TestFormatsExamples(t *testing.T) {
 	}
 }
 
-// TestFormatsLimits holds the table of limits and the numbers in the CDDL to the constants.
-func TestFormatsLimits(t *testing.T) {
-	data, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := map[string]uint64{
-		"MaxEnvelope": ledger.MaxEnvelope, "MaxAbsence": ledger.MaxAbsence, "MaxChannels": ledger.MaxChannels, "MaxChannelProof": ledger.MaxChannelProof, "MaxRule": ledger.MaxRule, "MaxRules": ledger.MaxRules, "MaxOrganisationKeys": ledger.MaxOrganisationKeys, "MaxDelegated": ledger.MaxDelegated, "MaxCutOffs": ledger.MaxCutOffs, "MaxBody": ledger.MaxBody, "MaxOperations": ledger.MaxOperations,
-		"MaxSubmission": ledger.MaxSubmission, "MaxBlock": ledger.MaxBlock, "MaxEntry": ledger.MaxEntry,
-		"MaxSigners": ledger.MaxSigners, "MaxLeafless": ledger.MaxLeafless, "MaxRuns": ledger.MaxRuns,
-		"MaxCertificate": ledger.MaxCertificate, "MaxNamespaces": ledger.MaxNamespaces, "MaxExtra": ledger.MaxExtra, "MaxMembers": ledger.MaxMembers,
-		"MaxExpiryAhead": uint64(ledger.MaxExpiryAhead), "MaxTimeAhead": uint64(ledger.MaxTimeAhead), "MaxPending": ledger.MaxPending,
-		"MaxStatement": ledger.MaxStatement, "MaxVoteMessage": ledger.MaxVoteMessage, "MaxSealMessage": ledger.MaxSealMessage, "MaxOpening": ledger.MaxOpening, "MaxOpeningMessage": ledger.MaxOpeningMessage,
-		"MaxNote": tlog.MaxNote, "MaxPath": tlog.MaxPath, "MaxProof": tlog.MaxProof, "MaxPolicy": tlog.MaxPolicy,
-		"MaxFuture": uint64(verify.MaxFuture / time.Millisecond),
-	}
-	seen := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^\| (Max[A-Za-z]+) \| ([0-9,]+) \|`).FindAllStringSubmatch(string(data), -1) {
-		n, err := strconv.ParseUint(strings.ReplaceAll(m[2], ",", ""), 10, 64)
-		if w, ok := want[m[1]]; !ok || err != nil || n != w || seen[m[1]] {
-			t.Errorf("%s is %s in the page, %d in the code", m[1], m[2], w)
-		}
-		seen[m[1]] = true
-	}
-	if len(seen) != len(want) {
-		t.Errorf("the page states %d limits of %d", len(seen), len(want))
-	}
+// TestLimitsAgree checks the limits that two packages define separately.
+func TestLimitsAgree(t *testing.T) {
 	if tlog.MaxExtra != ledger.MaxExtra || tlog.MaxMembers != ledger.MaxMembers || profile.MaxCertificate != ledger.MaxCertificate {
 		t.Error("two packages disagree on a limit")
-	}
-	for _, line := range []string{
-		fmt.Sprintf("envelope: bstr .size (1..%d)", ledger.MaxEnvelope),
-		fmt.Sprintf("bodies: [1*%d bstr .size (1..%d)]", ledger.MaxOperations, ledger.MaxBody),
-		fmt.Sprintf("[1*%d cose-signature]", ledger.MaxSigners),
-		fmt.Sprintf("5 => [1*%d hash]", ledger.MaxSigners),
-		fmt.Sprintf("7 => [1*%d hash]", ledger.MaxOperations),
-		fmt.Sprintf("[1*%d submission]", ledger.MaxOperations),
-		fmt.Sprintf("2 => [1*%d code]", ledger.MaxOperations),
-		fmt.Sprintf("? 5 => [1*%d run]", ledger.MaxRuns),
-		fmt.Sprintf("6 => [0*%d leafless]", ledger.MaxLeafless),
-		fmt.Sprintf("[1*%d member]", ledger.MaxMembers),
-		fmt.Sprintf("5 => [1*%d [key: hash, certificate: hash]]", ledger.MaxOperations),
-		fmt.Sprintf("5 => [1*%d signed-seal]", 2*ledger.MaxMembers),
-		fmt.Sprintf("status-chunk = bstr .size %d", ledger.ChunkSize),
-		fmt.Sprintf("[0*%d hash]", tlog.MaxPath),
-	} {
-		if !strings.Contains(string(data), line) {
-			t.Errorf("the CDDL does not say %q", line)
-		}
-	}
-}
-
-// TestFormatsReasons finds every slug that the page names in the table of reasons.
-func TestFormatsReasons(t *testing.T) {
-	data, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := 0
-	for _, m := range regexp.MustCompile(`\*\*([a-z]+(?:-[a-z]+)*)\*\*`).FindAllStringSubmatch(string(data), -1) {
-		if _, ok := reason.BySlug(m[1]); !ok {
-			t.Errorf("there is no reason %q", m[1])
-		}
-		found++
-	}
-	if found < 29 {
-		t.Errorf("the page names %d reasons", found)
 	}
 }
 

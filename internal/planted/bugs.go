@@ -2,5 +2,5 @@ package main
 
 import "slices"
 
-// bugs are the planted ones. Each breaks one promise, in the way that a hurried change would.
-var bugs = slices.Concat(ruleBugs, memberBugs, userBugs)
+// bugs lists every planted bug. Only the packages that order, sign and store the log have them.
+var bugs = slices.Concat(commitBugs, cosignBugs, orderBugs, nodeBugs, durableBugs)

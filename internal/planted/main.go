@@ -1,11 +1,10 @@
-// Command planted proves that the tests can fail: it plants one bug after the other, each of which breaks a promise,
-// and demands that the test named beside it turns red. The working tree is not touched: a bug is an overlay of the
-// compiler's.
+// Command planted checks that the safety tests can fail. It plants one bug at a time and requires the test named with
+// the bug to fail. Bugs are applied as compiler overlays, so the working tree is not changed.
 //
 //	go run ./internal/planted [-only NAME] [-in FILE,FILE...] [-list] [-parts N -part K]
 //
-// Exit 0 when every bug was found. It must never call a bug found because something did not compile. That the tests are
-// green without it is taken as given: .ci/run has run them before.
+// It exits with 0 if every bug was caught. A compile error does not count as catching a bug. The command assumes that
+// the tests pass without the bugs.
 package main
 
 import (

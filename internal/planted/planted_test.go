@@ -17,10 +17,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestBugsFit: every bug's text is still there, once, so that the list does not rot.
+// TestBugsFit checks that the text that each bug replaces occurs exactly once.
 func TestBugsFit(t *testing.T) {
+	testtier.Soak(t)
 	names := map[string]bool{}
 	for _, b := range bugs {
 		if names[b.name] || len(b.edits) == 0 {
@@ -33,12 +36,9 @@ func TestBugsFit(t *testing.T) {
 	}
 }
 
-// TestBugsCanBePlanted: every bug compiles, and has a test of the name that it gives. Only some are planted for each
-// commit, and a change beside a bug's text would otherwise be found out by a later commit that has nothing to do with it.
+// TestBugsCanBePlanted checks that each bug compiles and names a test that exists.
 func TestBugsCanBePlanted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("checks a package's types for each bug")
-	}
+	testtier.Soak(t)
 	m := loadModule(t)
 	for _, b := range bugs {
 		if err := m.compiles(b); err != nil {

@@ -1,13 +1,11 @@
-// Package reason is the one table of reason codes: why an operation, a transaction, a request or a proof was
-// refused. A code is a number that goes on the log and into HTTP problems for ever; its slug and sentence are
-// for people and may be reworded, the number and what it means never change. docs/reasons.md is this table in
-// prose; a test holds the two together.
+// Package reason is the table of reason codes, which say why an operation, a request or a proof was rejected.
 //
-// The table is append-only. Ranges: 0-2 outcomes that are not refusals, 10-99 transactions and blocks, 100-199
-// certificates (strict DER and profiles), 200-259 ownership, uniqueness and authority, 260-279 the life of a device,
-// 300-399 what members and organisations decide, 400-469 offline verification, 470-489 what an audit finds, 500-599 the
-// HTTP edge (never on the log).
+// Codes appear on the log and in HTTP problem details, so a number is never reused and never changes its meaning. The
+// sentence that goes with a code may be reworded. ranges.go lists the ranges of codes and explains how to add one.
+// "go generate ./internal/reason" rewrites docs/reasons.md from the table.
 package reason
+
+//go:generate go run ./gendoc ../../docs/reasons.md
 
 import (
 	"errors"
@@ -37,26 +35,21 @@ var outcomes = []Reason{
 	{NotApplied, "not-applied", "Another operation of this all-or-nothing transaction was refused, so this one was undone."},
 }
 
-// parts are the table, in order of code.
-func parts() [16][]Reason {
-	return [16][]Reason{outcomes, transactions, certificates, authority, life, governance, members, rules, channels, authorities, recovery, findings, verification, audit, logs, edge}
-}
-
 // All returns every row, in order of code. The slice is the caller's own.
 func All() []Reason {
 	var all []Reason
-	for _, part := range parts() {
-		all = append(all, part...)
+	for _, r := range ranges {
+		all = append(all, r.Reasons...)
 	}
 	return all
 }
 
 // find returns the first row that is wanted.
 func find(wanted func(*Reason) bool) (Reason, bool) {
-	for _, part := range parts() {
-		for i := range part {
-			if wanted(&part[i]) {
-				return part[i], true
+	for _, r := range ranges {
+		for i := range r.Reasons {
+			if wanted(&r.Reasons[i]) {
+				return r.Reasons[i], true
 			}
 		}
 	}

@@ -1,0 +1,41 @@
+package reason
+
+import "slices"
+
+// Range is a block of codes that belongs to one area.
+type Range struct {
+	First, Last Code // inclusive
+	Title       string
+	Note        string // optional; shown under the title in docs/reasons.md
+	Reasons     []Reason
+}
+
+// ranges is the whole table, in order of code. To add a range, write a file with its constants and its []Reason, and
+// add one line here. Only codes below 400 can be verdicts on the log.
+var ranges = []Range{
+	{0, 2, "Outcomes that are not refusals", "", outcomes},
+	{10, 99, "Transactions and blocks", "The form of a transaction, its signatures and its time.", transactions},
+	{100, 199, "Certificates", "Strict DER and profiles. See docs/profiles.md.", certificates},
+	{200, 259, "Ownership, uniqueness and authority", "", authority},
+	{260, 279, "Device lifecycle", "Custody, use, rekey and retirement. See docs/life.md.", life},
+	{300, 339, "Governance", "Proposals, votes and registrations.", governance},
+	{340, 349, "Member sets", "Changes of membership. See docs/members.md.", members},
+	{350, 359, "Admission rules", "A rule that fails rejects the certificate. See docs/rules.md.", rules},
+	{360, 369, "Channels", "See docs/channels.md.", channels},
+	{370, 379, "CA certificates of organisations", "The codes for certificates apply as well. See docs/profiles.md.", authorities},
+	{380, 389, "Recovery from a dishonest leader", "See ledger/commit/DESIGN.md.", recovery},
+	{390, 399, "Misbehaviour of members", "Evidence of contradicting signatures. See docs/governance.md.", findings},
+	{400, 469, "Offline verification", "Errors from verifying receipts and status proofs.", verification},
+	{470, 489, "Audits", "Alarms raised by `quorate audit`. See docs/audit.md.", audit},
+	{490, 499, "Log numbers", "Errors from comparing a log with the one before it. See docs/formats.md.", logs},
+	{500, 599, "HTTP API", "Errors that a node returns to its caller.", edge},
+}
+
+// Ranges returns a copy of the table, in order of code.
+func Ranges() []Range {
+	out := slices.Clone(ranges)
+	for i := range out {
+		out[i].Reasons = slices.Clone(out[i].Reasons)
+	}
+	return out
+}

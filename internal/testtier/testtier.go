@@ -1,0 +1,46 @@
+// Package testtier sorts tests into two tiers and finds the programs that tests run as peers.
+//
+// The gate is what "go test ./..." runs. The soak adds the slow and the timing-sensitive tests, and runs when the
+// environment has QUORATE_LONG=1. See docs/testing.md.
+package testtier
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// Soaking reports whether the soak tests are enabled.
+func Soaking() bool { return os.Getenv("QUORATE_LONG") == "1" }
+
+// Long reports whether a test should run at full size: every crash step, every bit, all schedules. That is the case
+// in the soak, unless -short is given. Otherwise a test runs a sample.
+func Long() bool { return Soaking() && !testing.Short() }
+
+// Soak skips the test unless the soak tests are enabled.
+func Soak(t testing.TB) {
+	t.Helper()
+	if !Soaking() {
+		t.Skip("soak test: set QUORATE_LONG=1 to run it")
+	}
+}
+
+// Peer returns the path of a program that the test needs. If the program is not in $PATH, Peer calls [Missing].
+func Peer(t testing.TB, program string) string {
+	t.Helper()
+	path, err := exec.LookPath(program)
+	if err != nil {
+		Missing(t, program)
+	}
+	return path
+}
+
+// Missing skips the test because something that it needs is not installed. With CI=true it fails the test instead, so
+// that CI cannot pass by skipping.
+func Missing(t testing.TB, what string) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatalf("%s is not installed, and CI must run this test: add its package to .ci/peers", what)
+	}
+	t.Skipf("%s is not installed", what)
+}
