@@ -49,7 +49,7 @@ func Status(c reason.Code) int {
 		return http.StatusInternalServerError
 	case reason.BadSignature, reason.NotAuthenticated:
 		return http.StatusForbidden
-	case reason.Malformed, reason.BadRequest, reason.BodyMismatch:
+	case reason.Malformed, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate:
 		return http.StatusBadRequest
 	}
 	return http.StatusUnprocessableEntity

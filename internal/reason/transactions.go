@@ -15,6 +15,7 @@ const (
 	UnknownOperation Code = 20
 	Reserved         Code = 21
 	WrongSigners     Code = 22
+	NotACertificate  Code = 23
 )
 
 var transactions = []Reason{
@@ -31,4 +32,5 @@ var transactions = []Reason{
 	{UnknownOperation, "unknown-operation", "This operation number is not known at the rule version in force."},
 	{Reserved, "reserved", "This form is reserved and not accepted at the rule version in force."},
 	{WrongSigners, "wrong-signers", "The operation needs another set of signers than the transaction has."},
+	{NotACertificate, "not-a-certificate", "The data sent as a certificate is not one DER certificate. The node did not store or forward it."},
 }

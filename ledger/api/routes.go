@@ -19,10 +19,10 @@ import (
 func (a *api) v1(r routes) {
 	r.get("/", a.head)
 	r.get("/checkpoint", a.checkpoint)
-	r.post("/transactions", a.submit, reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.WrongChannel, reason.Expired,
+	r.post("/transactions", a.submit, reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
 		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Diverged, reason.Busy, reason.RateLimited, reason.Timeout, reason.Held)
 	r.get("/transactions/{id}", a.result, reason.BadRequest, reason.NotFound)
-	r.post("/judge", a.judge, reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.WrongChannel, reason.Expired,
+	r.post("/judge", a.judge, reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
 		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Busy, reason.RateLimited)
 	r.get("/entries/{index}", a.entry, reason.BadRequest, reason.NotFound)
 	r.get("/receipts/{index}", a.receipt, reason.BadRequest, reason.NotFound)

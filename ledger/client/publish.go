@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/verify"
@@ -77,7 +78,11 @@ func (p *Publisher) transaction(channel ledger.Hash, items []Item, purpose ledge
 	return signed(tx, bodies, purpose, append(p.Countersigners[:len(p.Countersigners):len(p.Countersigners)], p.Signer)...)
 }
 
+// signed signs and encodes a transaction. It fails if an operation carries something else in the place of a certificate.
 func signed(tx ledger.Tx, bodies [][]byte, purpose ledger.Purpose, signers ...ledger.Signer) ([]byte, ledger.Hash, error) {
+	if err := ledger.CheckCertificates(bodies, profile.CheckShape); err != nil {
+		return nil, ledger.Hash{}, err
+	}
 	s, err := ledger.SignTx(tx, bodies, purpose, signers...)
 	if err != nil {
 		return nil, ledger.Hash{}, err

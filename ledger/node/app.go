@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
@@ -199,6 +200,11 @@ func (a app) Validate(_ context.Context, view uint64, raw []byte) error {
 	}
 	if b.Header.Time > ledger.MillisOf(a.n.cfg.Now())+ledger.MaxTimeAhead {
 		return fmt.Errorf("height %d is ahead of this node's clock", b.Header.Height)
+	}
+	for _, tx := range b.Txs {
+		if err := ledger.CheckCertificates(tx.Bodies, profile.CheckShape); err != nil {
+			return fmt.Errorf("height %d: %w", b.Header.Height, err)
+		}
 	}
 	a.n.warmAhead(b)
 	return nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"sync"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -21,7 +22,20 @@ func (p *parsed) block(raw []byte) (*ledger.Block, error) {
 
 // submission parses a transaction that is meant for the ledger, unless it is kept. Nobody changes it.
 func (p *parsed) submission(raw []byte) (*ledger.Parsed, error) {
-	return p.submissions.parse(raw, func(raw []byte) (*ledger.Parsed, error) { return ledger.ParseSubmission(raw, ledger.ForLedger) })
+	return p.submissions.parse(raw, func(raw []byte) (*ledger.Parsed, error) { return parseSubmission(raw, ledger.ForLedger) })
+}
+
+// parseSubmission parses a transaction from a client or a peer. It rejects one that carries something else in the place
+// of a certificate, such as a private key, because the orderer stores even the operations that execution refuses.
+func parseSubmission(raw []byte, purpose ledger.Purpose) (*ledger.Parsed, error) {
+	tx, err := ledger.ParseSubmission(raw, purpose)
+	if err != nil {
+		return nil, err
+	}
+	if err := ledger.CheckCertificates(tx.Bodies, profile.CheckShape); err != nil {
+		return nil, err
+	}
+	return tx, nil
 }
 
 // recent are the last of one kind.

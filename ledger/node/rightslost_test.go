@@ -81,7 +81,7 @@ func TestRightsLostInABlock(t *testing.T) {
 	rotation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c)}, "other-cells/admin-1")
 	waiting := [][]byte{rotation}
 	for i := range uint64(ledger.MaxLeafless + 1) {
-		body := ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: []byte{1}}) // refused, and in the lane of the rotation
+		body := ledgertest.Publish(c.Device("ACME-2", "acme-cells.example", 0)) // refused, and in the lane of the rotation
 		waiting = append(waiting, c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 100 + i}, [][]byte{body}, "other-cells/admin-1"))
 	}
 	for _, raw := range waiting {

@@ -171,7 +171,7 @@ func (n *Node) now(head *state.State) ledger.Millis {
 
 // Judge implements ledger.Submitter.
 func (n *Node) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict, error) {
-	tx, err := ledger.ParseSubmission(submission, ledger.ForDryRun)
+	tx, err := parseSubmission(submission, ledger.ForDryRun)
 	if err == nil {
 		err = fewCutOffs(tx)
 	}
