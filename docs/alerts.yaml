@@ -125,12 +125,12 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Members of {{ $labels.channel }} vote on a rule version that this build does not know
-          description: Install the newer build, as "A newer rule version" in operations.md says.
+          summary: Members of {{ $labels.channel }} vote on a protocol version that this build does not know
+          description: Install the newer build, as "A newer protocol version" in operations.md says.
       - alert: QuorateNewerBuildNeeded
         expr: quorate_newer_build >= 2
         annotations:
-          summary: Members of {{ $labels.channel }} decided on a rule version that this build does not know
+          summary: Members of {{ $labels.channel }} decided on a protocol version that this build does not know
           description: Install the newer build now. Without it this member stops where that version begins.
       - alert: QuorateBuildTooOld
         expr: quorate_newest_rules < quorate_rules
