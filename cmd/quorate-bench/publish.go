@@ -1,0 +1,232 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/pprof"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+const (
+	benchCertificates = 24_000 // a turn: what begins and ends it is a small part
+	benchInFlight     = 4      // transactions at once
+)
+
+// publishBench is one run of `bench publish`.
+type publishBench struct {
+	bench
+	turns, samples int
+	profileFile    string
+}
+
+func (b *publishBench) run() (r *publishFigures, err error) {
+	r = &publishFigures{Members: b.members, Cores: runtime.NumCPU(), Preloaded: b.preload}
+	if err := b.establish(); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, server.StopAll(b.running)) }()
+	if err := b.throughput(r); err != nil {
+		return nil, fmt.Errorf("measuring throughput: %w", err)
+	}
+	r.ResidentMiB = residentMiB()
+	if err := b.latency(r); err != nil {
+		return nil, fmt.Errorf("measuring latency: %w", err)
+	}
+	return r, nil
+}
+
+// throughput takes turns, after one that warms caches and connections. Where the time goes is measured in a turn of its
+// own: taking the profile takes time as well.
+func (b *publishBench) throughput(r *publishFigures) error {
+	if _, err := b.turn(nil); err != nil {
+		return err
+	}
+	var rates, limits []float64
+	for i := range b.turns {
+		t, err := b.turn(nil)
+		if err != nil {
+			return err
+		}
+		rates, limits, r.Ratios = append(rates, t.rate), append(limits, t.limit), append(r.Ratios, t.rate/t.limit)
+		if t.share > 0 {
+			r.ProcessorRatios = append(r.ProcessorRatios, t.share)
+			r.ProcessorRatio = median(slices.Clone(r.ProcessorRatios))
+		}
+		b.say("turn %d of %d: %.0f certificates/s, limit %.0f, ratio %.2f, of the processors' time %.2f", i+1, b.turns, t.rate, t.limit, t.rate/t.limit, t.share)
+	}
+	r.PublishedPerSecond, r.LimitPerSecond, r.Ratio = median(rates), median(limits), median(slices.Clone(r.Ratios))
+	var raw bytes.Buffer
+	_, err := b.turn(&raw)
+	if err == nil {
+		r.Stages, err = stagesOf(raw.Bytes())
+	}
+	if err == nil && b.profileFile != "" {
+		err = os.WriteFile(b.profileFile, raw.Bytes(), 0o600)
+	}
+	return err
+}
+
+// turn is one measurement of the throughput.
+type turn struct {
+	rate, limit float64 // certificates a second
+	share       float64 // of the processors' time that the limit is; 0 where the system does not tell
+}
+
+// turn measures the limit, a load of transactions, and the limit. The load's CPU profile goes to profile, unless that
+// is nil.
+func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
+	ders, err := b.devices(benchCertificates)
+	if err != nil {
+		return t, err
+	}
+	loads, err := b.transactions(ders)
+	if err != nil {
+		return t, err
+	}
+	runtime.GC() // of what was made for the turn; the members' own garbage is theirs
+	before, verifying, err := verifiedPerSecond(ders)
+	if err != nil {
+		return t, err
+	}
+	if profile != nil {
+		if err := pprof.StartCPUProfile(profile); err != nil {
+			return t, err
+		}
+	}
+	begin := processorTime()
+	took, err := b.load(loads)
+	pprof.StopCPUProfile()
+	if err != nil {
+		return t, err
+	}
+	worked := processorTime() - begin
+	after, again, err := verifiedPerSecond(ders)
+	if worked > 0 {
+		// The lower one, because members may still be at work while the limit is measured.
+		t.share = float64(b.members*benchCertificates) * min(verifying, again).Seconds() / worked.Seconds()
+	}
+	t.rate, t.limit = benchCertificates/took.Seconds(), (before+after)/2/float64(b.members)
+	return t, err
+}
+
+// load has transactions published, some at once, at members in turn, until all members are final.
+func (b *publishBench) load(loads [][]byte) (time.Duration, error) {
+	begin := time.Now()
+	next := make(chan int)
+	errs := make([]error, benchInFlight)
+	var top uint64
+	var mu sync.Mutex // of top
+	var wg sync.WaitGroup
+	for w := range errs {
+		wg.Go(func() {
+			for i := range next {
+				res, err := b.submit(i, loads[i])
+				errs[w] = errors.Join(errs[w], err)
+				mu.Lock()
+				top = max(top, res.Height)
+				mu.Unlock()
+			}
+		})
+	}
+	for i := range loads {
+		next <- i
+	}
+	close(next)
+	wg.Wait()
+	err := errors.Join(errs...)
+	if err == nil {
+		err = b.level(top)
+	}
+	return time.Since(begin), err
+}
+
+// verifiedPerSecond is how many certificates all cores parse and verify in a second, and the processors' time for one.
+// It takes all of a turn's: a processor that is quick for some milliseconds is no limit of what takes seconds.
+func verifiedPerSecond(ders [][]byte) (float64, time.Duration, error) {
+	cores := runtime.NumCPU()
+	errs := make([]error, cores)
+	begin, worked := time.Now(), processorTime()
+	var wg sync.WaitGroup
+	for w := range cores {
+		wg.Go(func() {
+			for i := w; i < len(ders); i += cores {
+				cert, err := profile.Parse(ders[i])
+				if err == nil {
+					err = cert.CheckSelfSignature()
+				}
+				if err != nil {
+					errs[w] = err
+				}
+			}
+		})
+	}
+	wg.Wait()
+	n := len(ders)
+	return float64(n) / time.Since(begin).Seconds(), (processorTime() - worked) / time.Duration(n), errors.Join(errs...)
+}
+
+// latency takes turns: one commit of bare raft, one certificate on the idle consortium. Receipts are verified by the
+// way.
+func (b *publishBench) latency(r *publishFigures) error {
+	bare, err := order.NewBaseline(filepath.Join(b.dir, "raft"), b.members)
+	if err != nil {
+		return err
+	}
+	defer bare.Close()
+	ders, err := b.devices(b.samples + 1)
+	if err != nil {
+		return err
+	}
+	policy := b.consortium.Set.Policy(0)
+	var commits, receipts, checks []time.Duration
+	for i, der := range ders {
+		raw, err := b.transaction([][]byte{der})
+		if err != nil {
+			return err
+		}
+		begin := time.Now()
+		if err := bare.Commit(raw); err != nil {
+			return err
+		}
+		commit := time.Since(begin)
+		begin = time.Now()
+		res, err := b.submit(i, raw)
+		if err != nil {
+			return err
+		}
+		receipt, err := b.clients[i%len(b.clients)].Receipt(b.ctx, res.Verdicts[0].Leaf)
+		if err != nil {
+			return err
+		}
+		whole := time.Since(begin)
+		begin = time.Now()
+		if _, err := verify.Receipt(policy, receipt, der); err != nil {
+			return err
+		}
+		check := time.Since(begin)
+		if err := b.level(res.Height); err != nil {
+			return err
+		}
+		if i > 0 {
+			commits, receipts, checks = append(commits, commit), append(receipts, whole), append(checks, check)
+			r.ReceiptBytes = len(receipt)
+		}
+	}
+	ms := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+	r.ReceiptLatencyMS, r.RaftCommitMS, r.ReceiptVerifyUS = ms(median(receipts)), ms(median(commits)), ms(median(checks))*1000
+	r.ReceiptLatencyP90MS = ms(receipts[len(receipts)*9/10])
+	r.ReceiptLatencyRatio = r.ReceiptLatencyMS / r.RaftCommitMS
+	return nil
+}

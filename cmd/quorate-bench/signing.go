@@ -1,0 +1,178 @@
+package main
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ocsp"
+)
+
+// signingFigures are those of answers that are signed when they are asked for. The same by the processor time of the
+// whole process is for a machine that does other things meanwhile.
+type signingFigures struct {
+	SignedPerSecond     float64 `json:"signed_per_second"`     // answers to requests with a nonce, without a network
+	SignaturesPerSecond float64 `json:"signatures_per_second"` // of the same key, and nothing else
+	SigningRatio        float64 `json:"signing_ratio"`
+	FirstPerSecond      float64 `json:"first_per_second"` // first answers about a certificate: looked for in the index, and signed
+	FirstRatio          float64 `json:"first_ratio"`
+
+	SignedCPUMicroseconds    float64 `json:"signed_cpu_us"`
+	SignatureCPUMicroseconds float64 `json:"signature_cpu_us"`
+	FirstCPUMicroseconds     float64 `json:"first_cpu_us"`
+}
+
+func (f *signingFigures) rows(row func(what, format string, args ...any)) {
+	row("bare signatures", "%.0f/s", f.SignaturesPerSecond)
+	row("signed on demand (nonce), no network", "%.0f/s", f.SignedPerSecond)
+	row("ratio", "%.2f", f.SigningRatio)
+	row("first answers about a certificate", "%.0f/s", f.FirstPerSecond)
+	row("ratio", "%.2f", f.FirstRatio)
+	row("processor time of one", "%.1f us, first %.1f us, bare %.1f us", f.SignedCPUMicroseconds, f.FirstCPUMicroseconds, f.SignatureCPUMicroseconds)
+}
+
+const (
+	// signedInTurn is how many answers a turn of signing has at least, where there are so many certificates: fewer take
+	// no time to speak of.
+	signedInTurn = 200
+	// signedAtOnce is for how many the requests are made at a time. They are still in the processor's caches when they
+	// are answered then, as one is that was just read from a connection.
+	signedAtOnce = 500
+)
+
+// signing takes turns: bare signatures, first answers about some of the certificates, answers about the same to
+// requests with a nonce. In the end all were asked about.
+func (b *ocspBench) signing() (f signingFigures, err error) {
+	keys, err := server.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", b.running[0].Name))
+	if err != nil {
+		return f, err
+	}
+	var rates, costs, ratios [3][]float64 // of a bare signature, a first answer, one with a nonce
+	turns := max(1, min(b.turns, len(b.requests)/signedInTurn))
+	for turn := range turns {
+		runtime.GC()
+		var sides [3]loaded
+		for some := range slices.Chunk(b.requests[turn*len(b.requests)/turns:(turn+1)*len(b.requests)/turns], signedAtOnce) {
+			measured, err := b.signed(some, keys.Responder)
+			if err != nil {
+				return f, err
+			}
+			for i := range sides {
+				sides[i].add(measured[i])
+			}
+		}
+		for i, side := range sides {
+			rates[i], costs[i] = append(rates[i], side.perSecond()), append(costs[i], side.cpuMicroseconds())
+			ratios[i] = append(ratios[i], side.perSecond()/sides[0].perSecond())
+		}
+		b.say("turn %d of %d: %.0f signatures/s, %.0f first answers/s, %.0f answers/s with a nonce", turn+1, turns,
+			sides[0].perSecond(), sides[1].perSecond(), sides[2].perSecond())
+	}
+	return signingFigures{
+		SignaturesPerSecond: median(rates[0]), FirstPerSecond: median(rates[1]), SignedPerSecond: median(rates[2]),
+		SignatureCPUMicroseconds: median(costs[0]), FirstCPUMicroseconds: median(costs[1]), SignedCPUMicroseconds: median(costs[2]),
+		FirstRatio: median(ratios[1]), SigningRatio: median(ratios[2])}, nil
+}
+
+// signed measures as many bare signatures as there are requests, the first answers to them, and answers to the same
+// with a nonce.
+func (b *ocspBench) signed(requests [][]byte, key crypto.Signer) (sides [3]loaded, err error) {
+	first, fresh, err := b.signable(requests)
+	if err != nil {
+		return sides, err
+	}
+	digest := sha256.Sum256(requests[0])
+	if sides[0], err = onAllCores(len(requests), func(int) error {
+		_, err := key.Sign(rand.Reader, digest[:], crypto.SHA256)
+		return err
+	}); err != nil {
+		return sides, err
+	}
+	handler := b.running[0].Faces.All[0].Server.Handler
+	for i, asked := range [][]*http.Request{first, fresh} {
+		if sides[i+1], err = onAllCores(len(asked), func(i int) error {
+			w := &sink{header: http.Header{}}
+			handler.ServeHTTP(w, asked[i])
+			if w.status != 0 || w.n < 100 {
+				return fmt.Errorf("answered %d with %d octets", w.status, w.n)
+			}
+			return nil
+		}); err != nil {
+			return sides, err
+		}
+	}
+	return sides, nil
+}
+
+// signable makes the HTTP requests before they are answered, because that is the clients' work: as they are, and each
+// with a nonce.
+func (b *ocspBench) signable(requests [][]byte) (plain, fresh []*http.Request, err error) {
+	post := func(der []byte) (*http.Request, error) {
+		r, err := http.NewRequestWithContext(b.ctx, http.MethodPost, server.OCSPPrefix, bytes.NewReader(der))
+		if err == nil {
+			r.Header["Content-Type"] = []string{"application/ocsp-request"}
+		}
+		return r, err
+	}
+	for _, der := range requests {
+		parsed, err := ocsp.ParseRequest(der)
+		if err != nil {
+			return nil, nil, err
+		}
+		nonce := make([]byte, 32)
+		rand.Read(nonce)
+		own, err := ocsp.NewRequest(nonce, slices.Clone(parsed.Certs)...)
+		if err != nil {
+			return nil, nil, err
+		}
+		r, err1 := post(der)
+		n, err2 := post(bytes.Clone(own.Raw))
+		if err := errors.Join(err1, err2); err != nil {
+			return nil, nil, err
+		}
+		plain, fresh = append(plain, r), append(fresh, n)
+	}
+	return plain, fresh, nil
+}
+
+// sink counts what a handler answers.
+type sink struct {
+	header http.Header
+	status int // 0: the handler did not say
+	n      int
+}
+
+// Header implements http.ResponseWriter.
+func (s *sink) Header() http.Header { return s.header }
+
+// WriteHeader implements http.ResponseWriter.
+func (s *sink) WriteHeader(status int) { s.status = status }
+
+// Write implements http.ResponseWriter.
+func (s *sink) Write(p []byte) (int, error) { s.n += len(p); return len(p), nil }
+
+// onAllCores does something n times and tells what that took.
+func onAllCores(n int, do func(i int) error) (loaded, error) {
+	errs := make([]error, runtime.NumCPU())
+	begin, cpu := time.Now(), processorTime()
+	var wg sync.WaitGroup
+	for w := range errs {
+		wg.Go(func() {
+			for i := w; i < n && errs[w] == nil; i += len(errs) {
+				errs[w] = do(i)
+			}
+		})
+	}
+	wg.Wait()
+	return loaded{answers: n, wall: time.Since(begin), cpu: processorTime() - cpu}, errors.Join(errs...)
+}

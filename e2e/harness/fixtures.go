@@ -1,0 +1,80 @@
+package harness
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+)
+
+func SelfIssued(serial string) ([]byte, error) {
+	p, ok := profile.ByName("small-cell")
+	if !ok {
+		return nil, errors.New("no profile small-cell")
+	}
+	key, err := ca.GenerateKey(profile.P256, rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	return ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells",
+		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader})
+}
+
+// Patience is how long a page waits for what must come.
+const Patience = time.Minute
+
+// Contradiction makes evidence with the keys of a member of a consortium's directory.
+func Contradiction(dir, kind string, height uint64, member string) (*ledger.Contradiction, error) {
+	raw, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
+	if err != nil {
+		return nil, err
+	}
+	genesis, err := ledger.ParseBlock(raw)
+	if err != nil {
+		return nil, err
+	}
+	policy, err := input.ReadPolicy(filepath.Join(dir, bootstrap.PolicyName))
+	if err != nil {
+		return nil, err
+	}
+	name := "block.key"
+	if kind == "checkpoints" {
+		name = "cosigning.key"
+	}
+	signer, err := ca.ReadSigner(filepath.Join(dir, "orgs", member, name))
+	if err != nil {
+		return nil, err
+	}
+	key := signer.(ed25519.PrivateKey)
+	id := ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))
+	channel := genesis.Txs[0].ID
+	one := func() []byte {
+		var other ledger.Hash
+		rand.Read(other[:])
+		switch kind {
+		case "checkpoints":
+			cp := tlog.Checkpoint{Origin: policy.Origin, Size: height, Root: other}
+			for _, w := range policy.Witnesses {
+				if w.Name == member {
+					return tlog.FormatNote(cp, []tlog.Signature{tlog.Cosign(cp, w.Key.Name, 1, key)})
+				}
+			}
+			return nil
+		case "votes":
+			return ledger.Encode(ledger.SignVote(&ledger.LogVote{Version: 1, Channel: channel, Height: height, Header: other, Key: id}, key))
+		}
+		return ledger.Encode(ledger.SignHeader(&ledger.Header{Version: genesis.Header.Version, Channel: channel, Height: height, View: 1, Previous: other, Time: 1, Proposer: id}, key))
+	}
+	of := map[string]ledger.ContradictionKind{"headers": ledger.TwoHeaders, "checkpoints": ledger.TwoCheckpoints, "votes": ledger.TwoVotes}
+	return ledger.Contradict(of[kind], one(), one()), nil
+}

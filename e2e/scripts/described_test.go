@@ -1,0 +1,89 @@
+package scripts
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
+)
+
+// described URL [CHANNEL] reads all that a node answers in JSON about a channel: every leaf, explanation, history and
+// proposal. Each answer must be what the node's own OpenAPI document says. Pages that put something on the log end with
+// it.
+func scriptDescribed(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 1 || len(args) > 2 {
+		ts.Fatalf("usage: described URL [CHANNEL]")
+	}
+	channel := "main"
+	if len(args) == 2 {
+		channel = args[1]
+	}
+	resp, err := http.Get(args[0] + "/v1/openapi.json")
+	ts.Check(err)
+	document, err := io.ReadAll(resp.Body)
+	ts.Check(err)
+	ts.Check(resp.Body.Close())
+	d, err := ledgertest.ReadDescribed(document)
+	ts.Check(err)
+	kinds, err := (&describedLog{d: d, node: args[0], base: "/v1/" + channel}).read()
+	ts.Check(err)
+	ts.Logf("described: %v", kinds)
+}
+
+// describedLog is a channel that is read through a node.
+type describedLog struct {
+	d    *ledgertest.Described
+	node string
+	base string
+}
+
+func (l *describedLog) get(path string, v any) error {
+	body, err := l.d.Get(l.node, l.base+path)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, v)
+}
+
+// read reads everything and returns how many leaves of each kind there are.
+func (l *describedLog) read() (map[string]int, error) {
+	var head api.Head
+	if err := l.get("/", &head); err != nil {
+		return nil, err
+	}
+	kinds, also := map[string]int{}, map[string]bool{"/proposals": true, "/explain/999999999": true, "/transactions/00": true, "/events?from=x": true}
+	for from := uint64(0); from < head.Size; {
+		var page api.Events
+		if err := l.get(fmt.Sprintf("/events?from=%d", from), &page); err != nil {
+			return nil, err
+		}
+		for _, raw := range page.Events {
+			var e api.Event
+			if err := json.Unmarshal(raw, &e); err != nil {
+				return nil, err
+			}
+			kinds[e.Kind]++
+			switch {
+			case e.Kind == "propose":
+				also[fmt.Sprintf("/proposals/%d", e.Leaf)] = true
+			case e.Publication != nil:
+				also[fmt.Sprintf("/explain/%d", e.Leaf)] = true
+			case e.Life != nil:
+				also["/history/"+e.Life.Device] = true
+			}
+		}
+		from = page.Next
+	}
+	for path := range also {
+		var any json.RawMessage
+		if err := l.get(path, &any); err != nil {
+			return nil, err
+		}
+	}
+	return kinds, nil
+}

@@ -1,0 +1,422 @@
+// Package scripts runs the test scripts of testdata/script against the real binaries.
+package scripts
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate", "quorate-bench")) }
+
+// TestScripts runs the pages of testdata/script, which are the manual of the commands: each runs the real binary in a
+// directory of its own. testdata/script/README says what the words of this file mean.
+func TestScripts(t *testing.T) {
+	p := pages(t)
+	p.Dir = "testdata/script"
+	testscript.Run(t, p)
+}
+
+// TestDirectories goes on with every directory that an older build wrote, as the page beside them says.
+func TestDirectories(t *testing.T) {
+	ledgertest.NotBrief(t)
+	written, err := filepath.Glob("testdata/directories/*.tgz")
+	if err != nil || len(written) == 0 {
+		t.Fatalf("no directories: %v", err)
+	}
+	for _, file := range written {
+		t.Run(filepath.Base(file), func(t *testing.T) {
+			p := pages(t)
+			p.Files = []string{"testdata/directories/directory.txtar"}
+			setup := p.Setup
+			p.Setup = func(e *testscript.Env) error {
+				here, err := os.Getwd()
+				e.Setenv("DIRECTORY", filepath.Join(here, file))
+				return errors.Join(err, setup(e))
+			}
+			testscript.Run(t, p)
+		})
+	}
+}
+
+// pages is how a page is run, but not which.
+func pages(t *testing.T) testscript.Params {
+	harness.Uses(t)
+	releases := &builder{dir: t.TempDir()}
+	return testscript.Params{
+		RequireUniqueNames: true,
+		Condition: func(name string) (bool, error) {
+			if name != "brief" {
+				return false, fmt.Errorf("no condition %s", name)
+			}
+			return ledgertest.Brief(), nil
+		},
+		Setup: func(e *testscript.Env) error {
+			e.Values[backgroundKey{}] = &running{t: e.T(), members: map[string]*exec.Cmd{}}
+			e.Values[builderKey{}] = releases
+			return nil
+		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){
+			"quorate":       program("quorate"),
+			"quorate-bench": program("quorate-bench"),
+
+			"up":      scriptUp,
+			"started": scriptStarted,
+			"down":    scriptDown,
+			"exits":   scriptExits,
+			"needs":   scriptNeeds,
+			"flip":    scriptFlip,
+			"devices": scriptDevices,
+			"repeat":  scriptRepeat,
+
+			"ports":     scriptPorts,
+			"member":    scriptMember,
+			"build":     scriptBuild,
+			"released":  scriptReleased,
+			"ready":     scriptReady,
+			"crash":     scriptCrash,
+			"interrupt": scriptInterrupt,
+			"until":     scriptUntil,
+
+			"hides":   scriptHides,
+			"asks":    scriptAsks,
+			"replays": scriptReplays,
+
+			"leads": scriptLeads,
+
+			"contradicts": scriptContradicts,
+			"described":   scriptDescribed,
+		},
+	}
+}
+
+// program lets a script run one of the programs under test without writing "exec".
+func program(name string) func(*testscript.TestScript, bool, []string) {
+	return func(ts *testscript.TestScript, neg bool, args []string) {
+		if code := exitOf(ts, append([]string{name}, args...)); (code != 0) != neg {
+			ts.Fatalf("unexpected exit code %d", code)
+		}
+	}
+}
+
+// running is what a page has going on in the background.
+type running struct {
+	t      testscript.T
+	cmd    *exec.Cmd
+	stderr bytes.Buffer
+
+	members map[string]*exec.Cmd
+}
+
+type backgroundKey struct{}
+
+func background(ts *testscript.TestScript) *running { return ts.Value(backgroundKey{}).(*running) }
+
+// up DIR [FLAG...] starts `quorate up` on free ports, with one member unless a flag says otherwise, waits for a ready
+// line of each and sets $NODE, and $NODE_B, $NODE_C, ... of the further members.
+func scriptUp(ts *testscript.TestScript, neg bool, args []string) {
+	r := background(ts)
+	if neg || len(args) == 0 || r.cmd != nil {
+		ts.Fatalf("usage: up DIR [FLAG...], once until down")
+	}
+	members := 1
+	for i, a := range args[:len(args)-1] {
+		if a == "--members" {
+			var err error
+			members, err = strconv.Atoi(args[i+1])
+			ts.Check(err)
+		}
+	}
+	i := 0
+	launch(ts, append([]string{args[0], "--members", strconv.Itoa(members)}, args[1:]...), func(string) bool {
+		i++
+		return i == members
+	})
+}
+
+// started DIR NAME starts `quorate up` on free ports over a directory that is there, waits until the member is ready
+// and sets $NODE_E for ca-e.
+func scriptStarted(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 || background(ts).cmd != nil {
+		ts.Fatalf("usage: started DIR NAME, after down")
+	}
+	launch(ts, args[:1], func(member string) bool { return member == args[1] })
+}
+
+// launch starts `quorate up` and reads its ready lines until there are enough; each sets $NODE of ca-a, $NODE_B of
+// ca-b, ...
+func launch(ts *testscript.TestScript, args []string, enough func(member string) bool) {
+	r := background(ts)
+	cmd := exec.Command("quorate", append([]string{"up", "--listen", "127.0.0.1:0", "--dir"}, args...)...)
+	cmd.Dir, cmd.Stderr = ts.MkAbs("."), &r.stderr
+	out, err := cmd.StdoutPipe()
+	ts.Check(err)
+	ts.Check(cmd.Start())
+	r.cmd = cmd
+	ts.Defer(func() {
+		if r.cmd == cmd {
+			_ = cmd.Process.Kill()
+			_ = cmd.Wait()
+		}
+	})
+	for lines := bufio.NewReader(out); ; {
+		line, err := lines.ReadString('\n')
+		words := strings.Fields(line)
+		if err != nil || len(words) < 4 || words[0] != "ready" {
+			_ = cmd.Process.Kill()
+			_ = cmd.Wait()
+			r.cmd = nil
+			ts.Fatalf("quorate up said %q (%v)\n%s", line, err, r.stderr.String())
+		}
+		ts.Logf("%s", line)
+		name := "NODE"
+		if letter, ok := strings.CutPrefix(words[3], "ca-"); ok && letter != "a" {
+			name += "_" + strings.ToUpper(letter)
+		}
+		ts.Setenv(name, words[1])
+		if enough(words[3]) {
+			return
+		}
+	}
+}
+
+// down [N] sends SIGINT, as Ctrl-C does, and demands exit code 0, or N. What it said to standard error is in up.err.
+func scriptDown(ts *testscript.TestScript, neg bool, args []string) {
+	r, want := background(ts), 0
+	if len(args) == 1 {
+		n, err := strconv.Atoi(args[0])
+		ts.Check(err)
+		want = n
+	}
+	if neg || len(args) > 1 || r.cmd == nil {
+		ts.Fatalf("usage: down [N], after up")
+	}
+	cmd := r.cmd
+	r.cmd = nil
+	ts.Check(cmd.Process.Signal(os.Interrupt))
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != want {
+		ts.Fatalf("quorate up ended with %v\n%s", err, r.stderr.String())
+	}
+	ts.Check(os.WriteFile(ts.MkAbs("up.err"), r.stderr.Bytes(), 0o644))
+}
+
+// exits N COMMAND... demands this exit code exactly.
+func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: exits N COMMAND...")
+	}
+	want, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	if got := exitOf(ts, args[1:]); got != want {
+		ts.Fatalf("exit code %d, not %d", got, want)
+	}
+}
+
+func exitOf(ts *testscript.TestScript, command []string) int {
+	err := ts.Exec(command[0], command[1:]...)
+	if err == nil {
+		return 0
+	}
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		ts.Fatalf("%v", err)
+	}
+	return exit.ExitCode()
+}
+
+// needs TOOL... skips the page on a machine without the tool, but not where CI=true: there it must be installed.
+func scriptNeeds(ts *testscript.TestScript, neg bool, args []string) {
+	for _, tool := range args {
+		if _, err := exec.LookPath(tool); err == nil {
+			continue
+		}
+		if os.Getenv("CI") == "true" {
+			ts.Fatalf("%s is not installed", tool)
+		}
+		background(ts).t.Skip(tool + " is not installed")
+	}
+}
+
+// flip FILE OFFSET changes one bit of the byte at an offset; a negative one counts from the end.
+func scriptFlip(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: flip FILE OFFSET")
+	}
+	data := []byte(ts.ReadFile(args[0]))
+	i, err := strconv.Atoi(args[1])
+	ts.Check(err)
+	if i < 0 {
+		i += len(data)
+	}
+	data[i] ^= 1
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), data, 0o644))
+}
+
+// devices FIRST COUNT FILE writes COUNT self-issued certificates, serials ACME-<FIRST>.. , as one PEM stream.
+func scriptDevices(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 3 {
+		ts.Fatalf("usage: devices FIRST COUNT FILE")
+	}
+	first, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	count, err := strconv.Atoi(args[1])
+	ts.Check(err)
+	var out bytes.Buffer
+	for i := range count {
+		der, err := harness.SelfIssued(fmt.Sprintf("ACME-%d", first+i))
+		ts.Check(err)
+		out.Write(ca.EncodeCertificate(der))
+	}
+	ts.Check(os.WriteFile(ts.MkAbs(args[2]), out.Bytes(), 0o644))
+}
+
+// repeat COUNT TEXT FILE writes a text many times over.
+func scriptRepeat(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 3 {
+		ts.Fatalf("usage: repeat COUNT TEXT FILE")
+	}
+	n, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	ts.Check(os.WriteFile(ts.MkAbs(args[2]), bytes.Repeat([]byte(args[1]), n), 0o644))
+}
+
+// ports NAME... sets $PORT_NAME to free ports of the loopback interface.
+func scriptPorts(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) == 0 {
+		ts.Fatalf("usage: ports NAME...")
+	}
+	found, err := freeport.Find(len(args))
+	ts.Check(err)
+	for i, address := range found {
+		_, port, err := net.SplitHostPort(address)
+		ts.Check(err)
+		ts.Setenv("PORT_"+args[i], port)
+	}
+}
+
+// build TAG FILE builds a quorate with a tag.
+func scriptBuild(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: build TAG FILE")
+	}
+	ts.Check(harness.Build("quorate", ts.MkAbs(args[1]), args[0]))
+}
+
+// member NAME CONFIG [BINARY] starts `quorate node` in the background. What it says is in NAME.out and NAME.err.
+func scriptMember(ts *testscript.TestScript, neg bool, args []string) {
+	r := background(ts)
+	if neg || len(args) < 2 || len(args) > 3 || r.members[args[0]] != nil {
+		ts.Fatalf("usage: member NAME CONFIG [BINARY], once until crash or interrupt")
+	}
+	binary := "quorate"
+	if len(args) == 3 {
+		binary = ts.MkAbs(args[2])
+	}
+	cmd := exec.Command(binary, "node", "--config", args[1])
+	cmd.Dir = ts.MkAbs(".")
+	out, err := os.Create(ts.MkAbs(args[0] + ".out"))
+	ts.Check(err)
+	defer out.Close()
+	said, err := os.Create(ts.MkAbs(args[0] + ".err"))
+	ts.Check(err)
+	defer said.Close()
+	cmd.Stdout, cmd.Stderr = out, said
+	ts.Check(cmd.Start())
+	r.members[args[0]] = cmd
+	ts.Defer(func() {
+		if r.members[args[0]] == cmd {
+			_ = cmd.Process.Kill()
+			_ = cmd.Wait()
+		}
+	})
+}
+
+// ready NAME... waits for the ready line of each.
+func scriptReady(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) == 0 {
+		ts.Fatalf("usage: ready NAME...")
+	}
+	end := time.Now().Add(harness.Patience)
+	for _, name := range args {
+		for !strings.Contains(ts.ReadFile(name+".out"), " member "+name+"\n") {
+			if time.Now().After(end) {
+				ts.Fatalf("%s is not ready; it says\n%s", name, ts.ReadFile(name+".err"))
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+		ts.Logf("%s", ts.ReadFile(name+".out"))
+	}
+}
+
+// crash NAME... sends SIGKILL.
+func scriptCrash(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) == 0 {
+		ts.Fatalf("usage: crash NAME...")
+	}
+	for _, name := range args {
+		cmd := endMember(ts, name, os.Kill)
+		_ = cmd.Wait() // it says that it was killed
+	}
+}
+
+// interrupt NAME... sends SIGTERM, as systemd does, and demands exit code 0.
+func scriptInterrupt(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) == 0 {
+		ts.Fatalf("usage: interrupt NAME...")
+	}
+	var cmds []*exec.Cmd
+	for _, name := range args {
+		cmds = append(cmds, endMember(ts, name, syscall.SIGTERM))
+	}
+	for i, cmd := range cmds {
+		if err := cmd.Wait(); err != nil {
+			ts.Fatalf("%s ended with %v\n%s", args[i], err, ts.ReadFile(args[i]+".err"))
+		}
+	}
+}
+
+func endMember(ts *testscript.TestScript, name string, sig os.Signal) *exec.Cmd {
+	r := background(ts)
+	cmd := r.members[name]
+	if cmd == nil {
+		ts.Fatalf("%s does not run", name)
+	}
+	delete(r.members, name)
+	ts.Check(cmd.Process.Signal(sig))
+	return cmd
+}
+
+// until N COMMAND... runs a command again until it exits with this code.
+func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: until N COMMAND...")
+	}
+	want, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	for end := time.Now().Add(harness.Patience); ; time.Sleep(100 * time.Millisecond) {
+		got := exitOf(ts, args[1:])
+		if got == want {
+			return
+		}
+		if time.Now().After(end) {
+			ts.Fatalf("exit code %d, not %d", got, want)
+		}
+	}
+}

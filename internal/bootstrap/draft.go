@@ -1,0 +1,120 @@
+package bootstrap
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now time.Time) (*ledger.ChannelDraft, error) {
+	spec, err := input.ReadSmall(genesis, ledger.MaxSubmission)
+	if err != nil {
+		return nil, err
+	}
+	g, err := ParseGenesisFile(spec)
+	if err != nil {
+		return nil, err
+	}
+	if g.Consortium == "" {
+		g.Consortium = set.Consortium
+	}
+	if g.Consortium != set.Consortium || g.Channel == set.Channel {
+		return nil, fmt.Errorf("%s is of %s/%s: a further channel of %s has another name than %s", genesis, g.Consortium, g.Channel, set.Consortium, set.Channel)
+	}
+	f, _, _, err := g.Keys(KeySource{Dir: keys, reuse: true, main: set})
+	if err != nil {
+		return nil, err
+	}
+	f.Main, f.Time = main, ledger.MillisOf(now)
+	rand.Read(f.Nonce[:])
+	if err := Rehearse(*f); err != nil {
+		return nil, err
+	}
+	return f.Draft()
+}
+
+// Rehearse judges a founding as if its members had signed: with other governance and block keys than theirs.
+func Rehearse(f ledger.Founding) error {
+	var gov []ledger.Signer
+	var block ed25519.PrivateKey
+	f.Members = slices.Clone(f.Members)
+	for i := range f.Members {
+		m := &f.Members[i]
+		keys := map[uint64][]byte{}
+		for purpose, spki := range m.Keys {
+			keys[purpose] = spki
+		}
+		m.Keys = keys
+		for _, purpose := range []uint64{ledger.KeyGovernance, ledger.KeyBlock} {
+			pub, key, err := ed25519.GenerateKey(rand.Reader)
+			if err != nil {
+				return err
+			}
+			m.Keys[purpose] = ledger.Ed25519SPKI(pub)
+			if purpose == ledger.KeyBlock {
+				block = key
+				continue
+			}
+			s, err := ledger.NewSigner(key, m.Keys[purpose])
+			if err != nil {
+				return err
+			}
+			gov = append(gov, s)
+		}
+	}
+	raw, err := ledger.Found(f, gov, block)
+	if err != nil {
+		return err
+	}
+	_, err = GenesisMembers(raw)
+	return err
+}
+
+func ParseDraft(path string) (*ledger.ChannelDraft, error) {
+	raw, err := input.ReadSmall(path, ledger.MaxDraft)
+	if err != nil {
+		return nil, err
+	}
+	d, err := ledger.ParseChannelDraft(raw)
+	if err != nil {
+		return nil, input.Usage(fmt.Errorf("%s is no draft: %w", path, err))
+	}
+	return d, nil
+}
+
+// GenesisOf makes the genesis block of a draft and the files of its members' signatures, and judges it as every node
+// will.
+func GenesisOf(d *ledger.ChannelDraft, block string, files []string) ([]byte, *ledger.Channel, error) {
+	key, err := ca.ReadSigner(block)
+	if err != nil {
+		return nil, nil, err
+	}
+	own, ok := key.(ed25519.PrivateKey)
+	if !ok {
+		return nil, nil, fmt.Errorf("%s is no Ed25519 key", block)
+	}
+	var sigs []*ledger.DraftSignature
+	for _, f := range files {
+		raw, err := input.ReadSmall(f, 4<<10)
+		if err != nil {
+			return nil, nil, err
+		}
+		s, err := ledger.ParseDraftSignature(raw)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%s is no signature of a draft: %w", f, err)
+		}
+		sigs = append(sigs, s)
+	}
+	raw, c, err := d.Complete(sigs, own)
+	if err != nil {
+		return nil, nil, err
+	}
+	_, err = GenesisMembers(raw)
+	return raw, c, err
+}

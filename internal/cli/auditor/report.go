@@ -1,0 +1,226 @@
+package auditor
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/govern"
+	"github.com/quorate-pki/quorate/internal/cli/org"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/audit"
+)
+
+func printReport(w io.Writer, r *audit.Report) { _, _ = w.Write(reportText(r)) } // whoever closed the pipe has read enough
+
+// reportText is a report in plain language.
+func reportText(r *audit.Report) []byte {
+	var b bytes.Buffer
+	date := func(t time.Time) string { return t.UTC().Format("2 January 2006 15:04:05 UTC") }
+	section := func(title string) { fmt.Fprintf(&b, "\n%s\n%s\n", title, strings.Repeat("-", len(title))) }
+
+	title := fmt.Sprintf("Audit report: channel %s of consortium %s", r.Channel, r.Consortium)
+	fmt.Fprintf(&b, "%s\n%s\n", title, strings.Repeat("=", len(title)))
+	fmt.Fprintf(&b, "Period            %s to %s\n", date(r.Period.From), date(r.Period.To))
+	fmt.Fprintf(&b, "Blocks            height %d to %d, leaves %d to %d\n", r.Period.FirstHeight, r.Period.LastHeight, r.Period.FirstLeaf, r.Period.LastLeaf)
+	fmt.Fprintf(&b, "Channel id        %s\n", r.ChannelID)
+	fmt.Fprintf(&b, "The log followed  %d leaves, root %s\n", r.Log.Leaves, r.Log.Root)
+	if r.Log.CheckpointHash != "" {
+		fmt.Fprintf(&b, "Last checkpoint   SHA-256 %s\n", r.Log.CheckpointHash)
+	} else {
+		fmt.Fprintln(&b, "Last checkpoint   none of exactly this size yet: the log is being caught up with")
+	}
+	fmt.Fprintf(&b, "This audit        begun %s, last round %s, made %s\n", date(r.Period.Begun), date(r.Period.Last), date(r.Made))
+
+	section("Result")
+	switch n := len(r.Standing); n {
+	case 0:
+		fmt.Fprintln(&b, "No alarm stands.")
+	case 1:
+		fmt.Fprintln(&b, "ONE ALARM STANDS.")
+	default:
+		fmt.Fprintf(&b, "%d ALARMS STAND.\n", n)
+	}
+	for _, a := range r.Standing {
+		printAlarm(&b, a)
+	}
+
+	section("What was checked, since this audit was begun")
+	c := r.Checked
+	for _, row := range []struct {
+		n    uint64
+		what string
+	}{
+		{c.Blocks, "blocks folded into an own copy of the state, each with its status root, payload hash and proposer's signature"},
+		{c.Transactions, "transactions judged again: form, expiry, replay, signers and signatures"},
+		{c.Operations, "accepted operations judged again by the rules in force at their height, their effects compared byte by byte"},
+		{c.Refusals, "refusals judged again"},
+		{c.Checkpoints, "checkpoints of nodes verified and compared with one another"},
+		{c.Answers, "OCSP answers compared with the log"},
+		{c.Proofs, "status proofs verified and compared with the log"},
+	} {
+		fmt.Fprintf(&b, "%10d  %s\n", row.n, row.what)
+	}
+
+	section("What could not be checked, and why")
+	for _, line := range r.Unchecked {
+		fmt.Fprintf(&b, "- %s\n", line)
+	}
+
+	section("Members")
+	fmt.Fprintf(&b, "%d of %d must cosign. Rule version %d is in force.\n", r.Quorum, len(r.Members), r.Rules)
+	for _, m := range r.Members {
+		seen := "no cosignature was seen"
+		if m.Seen != nil {
+			seen = "last seen to cosign " + date(*m.Seen)
+		}
+		if m.Suspended {
+			seen = "suspended; " + seen
+		}
+		fmt.Fprintf(&b, "- %s (number %d): %s\n", m.Name, m.Number, seen)
+	}
+
+	section("Organisations, in the period")
+	for _, o := range r.Organisations {
+		printOrganisation(&b, o)
+	}
+	if len(r.Refused) > 0 {
+		var words []string
+		for _, x := range r.Refused {
+			words = append(words, fmt.Sprintf("%d %s", x.Count, x.Code))
+		}
+		fmt.Fprintf(&b, "Asked for in vain: %s.\n", strings.Join(words, ", "))
+	}
+
+	if len(r.Proposals) > 0 {
+		section("Proposals, in the period")
+	}
+	for _, p := range r.Proposals {
+		became := p.Standing.State
+		if p.Standing.Reason != "" {
+			became += ", " + p.Standing.Reason
+		}
+		fmt.Fprintf(&b, "leaf %-8d %s: %s\n", p.Leaf, cli.Printable(p.Title), became)
+	}
+
+	section("Decisions, in the period")
+	if len(r.Decisions) == 0 {
+		fmt.Fprintln(&b, "None.")
+	}
+	names := map[uint64]string{}
+	for _, m := range slices.Concat(r.Members, r.Former) {
+		names[m.Number] = m.Name
+	}
+	var named []string // organisations and namespaces are told by their names; the ids are in the JSON form
+	for _, o := range r.Organisations {
+		named = append(named, "organisation "+o.ID, "organisation "+o.Name)
+		for _, n := range o.Namespaces {
+			named = append(named, n.ID, n.Type+":"+n.Value)
+		}
+	}
+	by := strings.NewReplacer(named...)
+	for _, e := range r.Decisions {
+		fmt.Fprintf(&b, "leaf %-8d %s\n", e.Leaf, cli.Printable(by.Replace(decision(e, names))))
+	}
+
+	if len(r.Cleared) > 0 {
+		section("Alarms that were cleared")
+		for _, a := range r.Cleared {
+			printAlarm(&b, a)
+		}
+	}
+	return b.Bytes()
+}
+
+func printAlarm(w io.Writer, a audit.Alarm) {
+	fmt.Fprintf(w, "%d. %s (%d) %s, %s\n", a.Number, a.Code, uint16(a.Code), cli.Printable(a.Subject), time.Unix(a.Raised, 0).UTC().Format(time.RFC3339))
+	fmt.Fprintf(w, "   %s\n   %s\n", reason.Of(a.Code).Sentence, cli.Printable(a.Text))
+	for _, name := range a.Evidence {
+		fmt.Fprintf(w, "   evidence: %s\n", name)
+	}
+	if a.Cleared != 0 {
+		fmt.Fprintf(w, "   cleared %s: %s\n", time.Unix(a.Cleared, 0).UTC().Format(time.RFC3339), cli.Printable(a.Why))
+	}
+}
+
+func printOrganisation(w io.Writer, o audit.OrganisationRow) {
+	fmt.Fprintf(w, "- %s (%s; %s; %s)\n", cli.Printable(o.Name), cli.Printable(o.LegalName), strings.Join(o.Roles, ", "), o.State)
+	if o.Published+o.Revoked+o.CutOff+o.Suspended+o.Resumed+o.Life > 0 {
+		fmt.Fprintf(w, "  published %d, revoked %d, revoked by cut-offs %d, suspended %d, resumed %d, steps of devices' lives %d\n", o.Published, o.Revoked, o.CutOff, o.Suspended, o.Resumed, o.Life)
+	}
+	for _, n := range o.Namespaces {
+		ended := ""
+		if n.Ended {
+			ended = ", ended"
+		}
+		fmt.Fprintf(w, "  namespace %s %s%s: published %d\n", n.Type, cli.Printable(n.Value), ended, n.Published)
+	}
+}
+
+// decision says in a line what members, or an organisation's admins, decided in a leaf.
+func decision(e api.Event, names map[uint64]string) string {
+	member := func(n uint64) string {
+		if names[n] != "" {
+			return names[n]
+		}
+		return fmt.Sprintf("member %d", n)
+	}
+	switch {
+	case e.Kind == "consortium":
+		return "the consortium was founded"
+	case e.Opening != nil:
+		return fmt.Sprintf("log %d was sealed by %d members, and log %d goes on from height %d", e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
+	case e.Finding != nil:
+		line := fmt.Sprintf("%s  evidence against %s: %s", e.Finding.Time.Format(time.RFC3339), member(e.Finding.Member), e.Finding.What)
+		if e.Finding.Suspends {
+			line += "; the leaf proposes to suspend it"
+		}
+		return line
+	case e.Proposal != nil:
+		var what []string
+		for _, o := range e.Proposal.Operations {
+			what = append(what, govern.DescribeOperation(o))
+		}
+		return fmt.Sprintf("%s  %s proposed %q: %s", e.Proposal.Time.Format(time.RFC3339), member(e.Proposal.Member), e.Proposal.Title, strings.Join(what, "; "))
+	case e.Vote != nil:
+		var who []string
+		for _, n := range e.Vote.Members {
+			who = append(who, member(n))
+		}
+		line := fmt.Sprintf("%s voted %s on the proposal of leaf %d", strings.Join(who, ", "), e.Vote.Choice, e.Vote.Proposal)
+		if e.Vote.Decision != "" {
+			line += ", which is " + e.Vote.Decision + " by that"
+		}
+		for _, c := range e.CutOffs {
+			line += fmt.Sprintf("; %s %s cut off from leaf %d on, reason %s: certificates revoked %d", c.Scope, c.Target, c.From, c.Reason, c.Leaves)
+		}
+		return line
+	case e.Withdrawal != nil:
+		return fmt.Sprintf("the proposal of leaf %d was withdrawn", e.Withdrawal.Proposal)
+	case e.CA != nil:
+		return fmt.Sprintf("organisation %s registered CA certificate %s until %s", e.CA.Owner, e.CA.Certificate, e.CA.Until.Format(time.RFC3339))
+	case e.LineKey != nil:
+		x := e.LineKey
+		line := fmt.Sprintf("organisation %s registered line key %s: namespaces %s; profiles %s; %d publications a day, %d in all", x.Owner, x.ID,
+			strings.Join(x.Namespaces, ", "), input.ProfileNames(x.Profiles), x.QuotaDay, x.QuotaTotal)
+		if only := org.LineLimits(x); only != "" {
+			line += "; only " + only
+		}
+		return line
+	case len(e.CutOffs) > 0:
+		var what []string
+		for _, c := range e.CutOffs {
+			what = append(what, fmt.Sprintf("%s %s cut off by %s from leaf %d on, reason %s: certificates revoked %d", c.Scope, c.Target, c.By, c.From, c.Reason, c.Leaves))
+		}
+		return strings.Join(what, "; ")
+	case e.Registered != (api.Registered{}):
+		return govern.DescribeOperation(api.Operation{Registered: e.Registered})
+	}
+	return e.Kind
+}

@@ -1,0 +1,206 @@
+package device
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/rely"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// changing is one run of `quorate revoke`, `suspend` or `resume`.
+type changing struct {
+	out    io.Writer
+	json   bool
+	c      *client.Client
+	change ledger.StatusChange // what is asked for each certificate
+	keys   []ledger.Signer
+}
+
+// of is the change of one certificate that is published in a leaf.
+func (x *changing) of(it client.Item, leaf uint64) (client.StatusChange, error) {
+	out := client.StatusChange{StatusChange: x.change, Of: leaf}
+	cert, err := profile.Read(it.DER)
+	if err != nil {
+		return out, fmt.Errorf("%s: %w", it.Name, err)
+	}
+	out.Target = ledger.Sum(cert.SPKI)
+	if x.change.Scope == ledger.ScopeCertificate {
+		out.Leaf = &leaf
+	}
+	if slices.ContainsFunc(x.keys, func(k ledger.Signer) bool { return k.KeyID() == out.Target }) {
+		out.SPKI = cert.SPKI
+	}
+	return out, nil
+}
+
+// one changes one certificate, or the use of its device, and tells all that is proved afterwards.
+func (x *changing) one(ctx context.Context, name string) error {
+	der, err := input.ReadCertificate(name)
+	if err != nil {
+		return err
+	}
+	it, leaf := client.Item{Name: name, DER: der}, uint64(0)
+	if x.change.Scope != ledger.ScopeCustody {
+		f, err := rely.Find(ctx, x.c, name, der)
+		if err != nil {
+			return err
+		}
+		leaf = f.Leaf
+	}
+	change, err := x.of(it, leaf)
+	if err != nil {
+		return err
+	}
+	if x.change.Scope == ledger.ScopeCustody {
+		if err := x.claimed(ctx, &change); err != nil {
+			return err
+		}
+	}
+	done, err := x.c.Change(ctx, []client.StatusChange{change}, time.Now(), x.keys...)
+	if err != nil {
+		return err
+	}
+	if done[0].Err != nil {
+		return done[0].Err
+	}
+	already := x.already(done[0])
+	if done[0].Code != reason.Accepted && !already {
+		return refusedFile(x.out, name, done[0].Code)
+	}
+	standing := cli.ShowStanding(nil, done[0].Standing.Standing)
+	if already {
+		fmt.Fprintf(x.out, "already %s\n", standing.Status)
+	}
+	standing.Tell(x.out)
+	if x.bars() {
+		if more := cli.GoesOn(ctx, x.c, change.Target, done[0].Standing.Size-1); more != "" {
+			fmt.Fprintln(x.out, "device    ", more)
+		}
+	}
+	return nil
+}
+
+// bars says whether the change puts a whole key out for ever.
+func (x *changing) bars() bool {
+	c := x.change
+	return c.Action == ledger.Revoke && (c.Scope == ledger.ScopeKey || c.Scope == ledger.ScopeCertificate && c.Reason == ledger.KeyCompromise)
+}
+
+// claimed has a change be of the claim by which the device is used. Its key is the device's of today, whichever of its
+// certificates was given.
+func (x *changing) claimed(ctx context.Context, change *client.StatusChange) error {
+	life, err := cli.LifeOf(ctx, x.c, change.Target, 0)
+	if err != nil {
+		return err
+	}
+	if change.Target, err = ledger.ParseHash(life.Keys[len(life.Keys)-1]); err != nil {
+		return err
+	}
+	if len(life.Claims) == 0 {
+		return reason.New(reason.NotClaimed, "")
+	}
+	change.Of = life.Claims[len(life.Claims)-1].Leaf
+	return nil
+}
+
+// list changes certificates as they come, some in one transaction, so that a list of any length takes bounded memory.
+func (x *changing) list(ctx context.Context, names []string, in io.Reader) error {
+	if x.change.Scope == ledger.ScopeCustody {
+		return input.Usage(errors.New("--scope custody is for one certificate, without --json"))
+	}
+	items, err := cli.Readable(names, in)
+	if err != nil {
+		return err
+	}
+	t := cli.NewTally(x.out, x.json)
+	if err := cli.Batched(items, func(items []client.Item) error { return x.batch(ctx, t, items) }); err != nil {
+		return err
+	}
+	return t.End()
+}
+
+func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item) error {
+	ders, at := cli.Distinct(items)
+	places, err := x.c.LookupAgain(ctx, ders, rely.Lately)
+	if err != nil {
+		return err
+	}
+	var changes []client.StatusChange
+	done, keys := map[uint64]client.Changed{}, map[uint64]ledger.Hash{}
+	for i, p := range places {
+		if p.Found == nil {
+			continue
+		}
+		change, err := x.of(client.Item{Name: items[slices.Index(at, i)].Name, DER: ders[i]}, p.Found.Leaf)
+		if err != nil {
+			return err
+		}
+		changes, keys[p.Found.Leaf] = append(changes, change), change.Target
+	}
+	if len(changes) > 1 && slices.ContainsFunc(changes, func(c client.StatusChange) bool { return c.SPKI != nil }) {
+		return input.Usage(errors.New("a --signer is the own key of one of the certificates: that speaks for its own alone, which is changed alone"))
+	}
+	if len(changes) > 0 {
+		all, err := x.c.Change(ctx, changes, time.Now(), x.keys...)
+		if err != nil {
+			return err
+		}
+		for i, change := range changes {
+			done[change.Of] = all[i]
+		}
+	}
+	for i, it := range items {
+		p, j := places[at[i]], cli.JudgementOf(it, x.c.Trust())
+		if p.Found == nil {
+			err = t.Missing(j, p)
+		} else {
+			j.Published = cli.ShowPublished(p.Found.Published)
+			err = x.tell(ctx, t, j, keys[p.Found.Leaf], done[p.Found.Leaf])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// already reports whether what was refused stands as was asked for: whoever runs an interrupted run again is not told
+// no for what he did.
+func (x *changing) already(done client.Changed) bool {
+	return done.Standing != nil && done.Standing.Status == x.change.Action.Status() &&
+		slices.Contains([]reason.Code{reason.AlreadyRevoked, reason.AlreadySuspended, reason.NotSuspended}, done.Code)
+}
+
+// tell tells what became of one certificate of a list, over a key.
+func (x *changing) tell(ctx context.Context, t *cli.Tally, j *cli.Judgement, key ledger.Hash, done client.Changed) error {
+	if done.Err != nil {
+		return t.Verdict(j, done.Err)
+	}
+	j.Rule(done.Code, "")
+	if done.Standing != nil {
+		j.Standing = cli.ShowStanding(nil, done.Standing.Standing)
+		if x.bars() && done.Standing.Status == ledger.Revoked {
+			if more := cli.GoesOn(ctx, x.c, key, done.Standing.Size-1); more != "" {
+				j.Detail = "its device " + more
+			}
+		}
+	}
+	switch {
+	case done.Code == reason.Accepted:
+		return t.Say(j, j.Standing.Status, cli.ExitYes)
+	case x.already(done):
+		return t.Say(j, "already "+j.Standing.Status, cli.ExitYes)
+	default:
+		return t.Say(j, done.Code.String(), cli.ExitNo)
+	}
+}

@@ -1,0 +1,119 @@
+package device
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+)
+
+// takesKeys is a node without a ledger: it says yes to every transaction, once answer lets it, and hands over its id.
+func takesKeys(t *testing.T, answer func(id string)) string {
+	zero := fmt.Sprintf("%x", ledger.Hash{})
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPost {
+			_ = json.NewEncoder(w).Encode(api.Head{Channel: zero, Root: zero, Origin: "quorate.example/main/0"})
+			return
+		}
+		raw, _ := io.ReadAll(r.Body)
+		tx, err := ledger.ParseSubmission(raw, ledger.ForLedger)
+		if err != nil {
+			t.Errorf("a submission: %v", err)
+			return
+		}
+		id := fmt.Sprintf("%x", tx.ID)
+		answer(id)
+		_ = json.NewEncoder(w).Encode(api.Result{ID: id, Leaf: 1, Verdicts: []api.Verdict{{Code: reason.Accepted}}})
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+// TestKeyIsToldToAllAtOnce: no node says anything before all have been told, and of the same transaction.
+func TestKeyIsToldToAllAtOnce(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	var ids []string
+	all := make(chan struct{})
+	answer := func(id string) {
+		mu.Lock()
+		if ids = append(ids, id); len(ids) == 3 {
+			close(all)
+		}
+		mu.Unlock()
+		select {
+		case <-all:
+		case <-t.Context().Done():
+		}
+	}
+	dir := filepath.Join(t.TempDir(), "dev")
+	if code, out := runCommand("device", "new", "--org", "acme-cells", "--serial", "ACME-1", "--out", dir); code != cli.ExitYes {
+		t.Fatal(out)
+	}
+	nodes := []string{takesKeys(t, answer), takesKeys(t, answer), takesKeys(t, answer)}
+	code, out := runCommand("revoke", "--node", strings.Join(nodes, ","), "--signer", filepath.Join(dir, "key.pem"))
+	if code != cli.ExitUnknown {
+		t.Errorf("exit %d", code)
+	}
+	for _, n := range nodes {
+		if !strings.Contains(out, "and every certificate over it, as "+n+" tells\n") {
+			t.Errorf("%s was not told:\n%s", n, out)
+		}
+	}
+	if slices.Sort(ids); len(slices.Compact(ids)) != 1 {
+		t.Errorf("told of several transactions: %v", ids)
+	}
+}
+
+// TestHangingNodeIsGivenUp: once one took it the others have othersWait, whoever it is that hangs.
+func TestHangingNodeIsGivenUp(t *testing.T) {
+	t.Parallel()
+	says := func(node string, after time.Duration, code reason.Code) cli.KeyTeller {
+		return func(ctx context.Context, say func(cli.KeyWord)) {
+			select {
+			case <-time.After(after):
+				say(cli.KeyWord{Node: node, Verdict: ledger.Verdict{Code: code}})
+			case <-ctx.Done():
+				say(cli.KeyWord{Node: node, Err: ctx.Err()})
+			}
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		var heard []string
+		for w := range cli.AtOnce(t.Context(), []cli.KeyTeller{
+			says("hangs", time.Hour, reason.Accepted), says("slow", time.Minute+cli.OthersWait/2, reason.AlreadyRevoked),
+			says("takes", time.Minute, reason.Accepted), says("refuses", time.Second, reason.NotAuthenticated),
+		}) {
+			word := w.Node
+			if w.Err != nil {
+				word += ", given up"
+			}
+			heard = append(heard, word)
+		}
+		if want := []string{"refuses", "takes", "slow", "hangs, given up"}; !slices.Equal(heard, want) {
+			t.Errorf("heard %q, want %q", heard, want)
+		}
+		if took := time.Since(began); took != time.Minute+cli.OthersWait {
+			t.Errorf("took %v", took)
+		}
+	})
+}
+
+func runCommand(args ...string) (int, string) {
+	return cli.Execute(context.Background(), cli.NewRoot(Group()), args...)
+}

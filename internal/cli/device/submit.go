@@ -1,0 +1,312 @@
+package device
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/rely"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// submission is one run of `quorate submit`.
+type submission struct {
+	out      io.Writer
+	warn     io.Writer
+	p        *client.Publisher
+	channel  ledger.Hash
+	receipts func(client.Item) string // where an item's receipt goes
+	dryRun   bool
+	tried    int  // transactions of a dry run
+	stream   bool // the certificates come on standard input
+	json     bool
+	worst    int
+
+	underway []<-chan fate   // transactions, oldest first
+	errs     []error         // why the run ends
+	written  map[string]bool // directories that take receipts
+}
+
+func newSubmit() *cobra.Command {
+	var r cli.Remote
+	var signer, prof, outDir, issuer string
+	var countersigners []string
+	var dryRun, whole, asJSON bool
+	cmd := &cobra.Command{
+		Use:   "submit --node URL --policy FILE --signer KEY [--ca CACERT] [--profile small-cell] [--dry-run] [--all-or-nothing] [--json] CERT... | - --out DIR",
+		Short: "Publish certificates and check the receipts",
+		Long: `Publish certificates. They are cut into transactions of at most 480 KiB, signed by the line key, and the
+command returns when all are published; four may be under way at a time, so of two certificates for one device
+either may win. Files that are no certificates are told before anything is sent; what is published already is
+told and gets its receipt, so that a run that was interrupted is run again as it was. Every receipt is checked
+against the policy and written to CERT.tlog-proof. A directory stands for the certificates in it and below it.
+With "-" the certificates come as a PEM stream and the receipts go to DIR/<SHA-256 of the
+certificate>.tlog-proof.
+
+With --ca, a registered CA that issued the certificate vouches for it (quorate ca register --namespace).
+--signer then is the certificate's own key, which shows that it is there, and one certificate is submitted.
+
+One line per certificate: published, already published, or refused with the reason code and its sentence. With
+--json the line is an object of docs/status.md.`,
+		Example: `  quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key dev1/cert.pem
+  quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key devices/
+  cat batch.pem | quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer line.key --out receipts -
+  quorate submit --node http://127.0.0.1:8440 --policy q/policy --ca ca.pem --signer dev1.key dev1.pem`,
+		Args: cli.Args(cobra.MinimumNArgs(1)),
+		RunE: func(cmd *cobra.Command, files []string) error {
+			if err := cli.Needs(map[string]string{"signer": signer}); err != nil {
+				return err
+			}
+			r.MaxAge = rely.DefaultMaxAge // of how something stands that was published before
+			c, err := r.Client()
+			if err != nil {
+				return err
+			}
+			key, _, err := input.ReadSigner(signer)
+			if err != nil {
+				return err
+			}
+			admins, err := input.ReadSigners(countersigners)
+			if err != nil {
+				return err
+			}
+			p, err := input.ProfileNamed(prof)
+			if err != nil {
+				return err
+			}
+			s := &submission{out: cmd.OutOrStdout(), warn: cmd.ErrOrStderr(), dryRun: dryRun, json: asJSON, receipts: cli.ReceiptBeside, written: map[string]bool{},
+				p: &client.Publisher{Client: c, Signer: key, Countersigners: admins, Profile: uint64(p.ID), Whole: whole, Now: time.Now}}
+			if issuer != "" {
+				if s.p.CA, err = issuedBy(issuer, signer, key, files); err != nil {
+					return err
+				}
+			}
+			if s.stream = slices.Contains(files, "-"); s.stream {
+				if len(files) != 1 {
+					return input.Usage(errors.New("- goes alone: it is sent as it comes, and files are looked at before"))
+				}
+				if err := cli.Needs(map[string]string{"out": outDir}); err != nil && !dryRun {
+					return err
+				}
+			}
+			items, err := cli.Readable(files, cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			if outDir != "" {
+				if err := os.MkdirAll(outDir, 0o755); err != nil {
+					return input.Usage(err)
+				}
+				s.receipts = cli.ReceiptIn(outDir)
+			}
+			return s.run(cmd.Context(), items)
+		},
+	}
+	r.Flags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&signer, "signer", "", "line key file; with --ca the certificate's own key file")
+	f.StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the certificate, and vouches for it")
+	f.StringArrayVar(&countersigners, "countersigner", nil, "admin key file, may be repeated: only for a line key, or CA, that is cut off")
+	f.StringVar(&prof, "profile", "small-cell", input.ProfileHelp())
+	f.StringVar(&outDir, "out", "", "directory for the receipts; required with -")
+	f.BoolVar(&dryRun, "dry-run", false, "say what the verdicts would be; write nothing")
+	f.BoolVar(&whole, "all-or-nothing", false, "one refusal undoes the whole transaction it is in")
+	f.BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
+	return cmd
+}
+
+// issuedBy looks at what a CA is to vouch for before anything is sent: the one certificate, which the CA issued, and
+// whose own key signs. A node would refuse the rest without a word on the log, because it knows none of the keys.
+func issuedBy(issuer, signer string, key ledger.Signer, files []string) (*ledger.Hash, error) {
+	if len(files) != 1 || files[0] == "-" {
+		return nil, input.Usage(errors.New("--ca goes with one certificate file: each certificate's own key signs its submission"))
+	}
+	cert, id, err := readIssued(issuer, files[0])
+	if err != nil {
+		return nil, err
+	}
+	if ledger.Sum(cert.SPKI) != key.KeyID() {
+		return nil, input.Usage(fmt.Errorf("%s is not the key of %s", signer, files[0]))
+	}
+	return id, nil
+}
+
+// readIssued reads a certificate and that of the CA which is said to have issued it, and holds one against the other.
+// The id is the CA certificate's.
+func readIssued(issuer, path string) (*profile.Certificate, *ledger.Hash, error) {
+	raw, err := input.ReadCertificate(issuer)
+	if err != nil {
+		return nil, nil, err
+	}
+	authority, err := profile.ParseAuthority(raw)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", issuer, err)
+	}
+	der, err := input.ReadCertificate(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	cert, err := profile.ParseIssued(der)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if no := cert.NamesIssuer(authority.Subject, authority.KeyID()); no != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, no)
+	}
+	if !cert.IssuedBy(authority.Key) {
+		return nil, nil, fmt.Errorf("%s: %w", path, reason.New(reason.IssuerSignature, "by the key of %s", issuer))
+	}
+	id := ledger.Sum(raw)
+	return cert, &id, nil
+}
+
+// secondOpinion warns when the standard library reads a certificate otherwise than the strict profile, which alone
+// decides: a disagreement is worth a look, and may be a bug of either.
+func (s *submission) secondOpinion(it client.Item) {
+	if s.p.CA != nil {
+		return // issuedBy has read it, and stock software reads a CA's certificates every day
+	}
+	cert, err := profile.Parse(it.DER)
+	if err == nil {
+		err = cert.CheckSelfSignature()
+	}
+	if err != nil {
+		return // it will be refused with its code
+	}
+	if err := ca.SecondOpinion(it.DER); err != nil {
+		fmt.Fprintf(s.warn, "quorate: %s: the strict profile accepts it, and %v\n", it.Name, err)
+	}
+}
+
+// outcomes tells what became of each, and writes the receipts. What was published before counts only while it still
+// stands, in a tree that holds all that is known: an old proof would hide what happened since.
+func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
+	var leaves []uint64
+	var newest uint64
+	for _, o := range out {
+		if newest = max(newest, o.Tx); o.Code == reason.AlreadyPublished && o.Err == nil {
+			leaves, newest = append(leaves, o.Found.Leaf), max(newest, o.Found.Size-1)
+		}
+	}
+	var standings map[uint64]*client.Standing
+	var lost error
+	if len(leaves) > 0 {
+		lost = s.p.Client.Insist(ctx, func() (err error) {
+			standings, err = s.p.Client.Standings(ctx, leaves, newest)
+			return err
+		})
+	}
+	var errs []error // the others were published all the same, and have their receipts
+	for _, o := range out {
+		if err := s.outcome(o, standings, lost); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// writeReceipt writes a receipt so that readers see the old or the new. It does not wait for the disk, a million
+// times over: a receipt that a power cut takes is given again to whoever submits the same certificate again.
+func writeReceipt(path string, data []byte) error {
+	tmp := path + ".tmp"
+	err := os.WriteFile(tmp, data, 0o644)
+	if err == nil {
+		err = os.Rename(tmp, path)
+	}
+	if err != nil {
+		_ = os.Remove(tmp) // half a receipt on a full disk; it may not be there
+	}
+	return err
+}
+
+// takes demands that an item's receipt can be written, before it is submitted: what is published cannot be taken back.
+func (s *submission) takes(it client.Item) error {
+	dir := filepath.Dir(s.receipts(it))
+	if s.dryRun || s.written[dir] {
+		return nil
+	}
+	f, err := os.CreateTemp(dir, ".receipt-*")
+	if err != nil {
+		return input.Usage(fmt.Errorf("receipts cannot be written: %w", err))
+	}
+	s.written[dir] = true
+	return errors.Join(f.Close(), os.Remove(f.Name()))
+}
+
+// judged is the verdict on what was submitted.
+func (s *submission) judged(it client.Item, c reason.Code) *cli.Judgement {
+	if !c.OK() {
+		s.worst = max(s.worst, cli.ExitNo)
+	}
+	j := cli.JudgementOf(it, s.p.Client.Trust())
+	j.Rule(c, "")
+	j.DryRun = s.dryRun
+	return j
+}
+
+func (s *submission) say(j *cli.Judgement) error {
+	if s.json {
+		return j.Print(s.out)
+	}
+	switch c := j.Verdict.Code; {
+	case !c.OK():
+		_ = refusedFile(s.out, j.Name, c)
+	case c == reason.AlreadyPublished:
+		line := fmt.Sprintf("already published  leaf %d  %s  %s", j.Published.Leaf, j.Standing.Status, j.Name)
+		if j.Receipt != "" {
+			line += "  " + j.Receipt
+		}
+		fmt.Fprintln(s.out, line)
+	case s.dryRun:
+		fmt.Fprintln(s.out, j.Line("would be published"))
+	default:
+		fmt.Fprintln(s.out, j.Line("published"))
+	}
+	return nil
+}
+
+// outcome tells one. lost is why it is not known how those stand that were published before.
+func (s *submission) outcome(o client.Outcome, standings map[uint64]*client.Standing, lost error) error {
+	j := s.judged(o.Item, o.Code)
+	if !o.Code.OK() || s.dryRun && o.Code == reason.Accepted {
+		return s.say(j)
+	}
+	if o.Err != nil {
+		return fmt.Errorf("%s: %w", o.Name, o.Err)
+	}
+	j.Published = cli.ShowPublished(o.Found.Published)
+	var unwritten error // it is published all the same, and told
+	if !s.dryRun {
+		j.Receipt = s.receipts(o.Item)
+		if err := writeReceipt(j.Receipt, s.p.Client.Trust().Portable(o.Found.Receipt)); err != nil {
+			j.Receipt, unwritten = "", input.Usage(fmt.Errorf("%s is published, and its receipt cannot be written: %w", o.Name, err))
+		}
+	}
+	if o.Code == reason.AlreadyPublished {
+		if lost != nil {
+			return errors.Join(unwritten, fmt.Errorf("%s: %w", o.Name, lost))
+		}
+		st := standings[o.Found.Leaf]
+		if err := st.Fresh(time.Now(), rely.DefaultMaxAge); err != nil && st.Status != ledger.Revoked {
+			return errors.Join(unwritten, fmt.Errorf("%s: %w", o.Name, err))
+		}
+		if st.Status != ledger.Good {
+			s.worst = max(s.worst, cli.ExitNo)
+		}
+		j.Standing = cli.ShowStanding(o.Found.Published, st.Standing)
+	}
+	return errors.Join(unwritten, s.say(j))
+}

@@ -1,0 +1,43 @@
+package govern
+
+import (
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
+)
+
+// TestSignsNoForkOfMembers: of two changes proposed at one time, the second is not signed once the first is in force.
+// Its votes would count for nothing on the ledger, and to whoever checks member sets without it, it would follow the
+// same one as the first does.
+func TestSignsNoForkOfMembers(t *testing.T) {
+	c := ledgertest.Found(3, 4)
+	key := c.Signer("ca-b/governance")
+	page := func(document []byte) *api.ProposalPage {
+		body := ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: []ledger.MemberSignature{}})
+		p := &api.ProposalPage{}
+		p.Proposal.Proposal = &api.Proposal{Operations: []api.Operation{{Body: body}}}
+		return p
+	}
+	one, two := c.After(c.Set, ledgertest.Leaves("ca-c")), c.After(c.Set, ledgertest.Leaves("ca-d"))
+	now := c.Set
+	inForce := func() (*ledger.MemberSet, error) { return now, nil }
+	for _, document := range [][]byte{one, two} {
+		if s, err := signMembers(page(document), key, inForce); err != nil || len(s) != 1 {
+			t.Fatalf("%d signatures, %v", len(s), err)
+		}
+	}
+	var err error
+	if now, err = ledger.ParseMemberSet(one); err != nil {
+		t.Fatal(err)
+	}
+	s, err := signMembers(page(two), key, inForce)
+	if code, _ := reason.CodeOf(err); code != reason.MemberSetNotNext || len(s) > 0 {
+		t.Errorf("%d signatures, %v", len(s), err)
+	}
+	if s, err = signMembers(&api.ProposalPage{Proposal: api.Proved{Event: api.Event{Proposal: &api.Proposal{}}}}, key, nil); err != nil || len(s) > 0 {
+		t.Errorf("a proposal without a member set: %d signatures, %v", len(s), err)
+	}
+}

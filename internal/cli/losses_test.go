@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
+)
+
+// TestCutOffIsCounted: what a cut-off would revoke is counted from its first leaf on, and when not all runs of leaves
+// are read, that is said.
+func TestCutOffIsCounted(t *testing.T) {
+	t.Parallel()
+	net := devnettest.Start(t, 1)
+	net.Publish(t, "ACME-1")
+	second := net.Publish(t, "ACME-2").Index
+	net.Publish(t, "ACME-3")
+	id := net.Signer(t, "acme-cells", "line.key").KeyID()
+	h := &Holdings{Ctx: t.Context(), Client: net.Client}
+	for _, x := range []struct {
+		from, most uint64
+		count      uint64
+		all        bool
+	}{{0, 10, 3, true}, {0, 1, 2, false}, {second, 1, 2, true}, {second + 1, 10, 1, true}, {1 << 40, 10, 0, true}} {
+		n, all, err := h.vouchedFor(id[:], x.from, x.most)
+		if err != nil || n != x.count || all != x.all {
+			t.Errorf("from leaf %d on, %d runs at most: %d certificates, all %v, %v; want %d, %v", x.from, x.most, n, all, err, x.count, x.all)
+		}
+	}
+}

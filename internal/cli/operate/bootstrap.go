@@ -1,0 +1,79 @@
+package operate
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+func newFound() *cobra.Command {
+	var dir, genesis string
+	var rules uint64
+	var members int
+	cmd := &cobra.Command{
+		Use:   "found --dir DIR [--members 4] [--genesis FILE] [--rules N]",
+		Short: "Found a consortium that each member runs by itself: keys, genesis block, policy; nothing runs",
+		Long: `Found a consortium and end. What quorate up makes the first time is made, and no member signs anything after
+genesis: hand each organisation its keys, genesis.block and policy, over a channel you trust, and delete the
+keys here. Each member then runs quorate init, once, and quorate node (docs/node.md). Prints the channel's id,
+which quorate init prints too, and the fingerprint of the member set, by which others make a policy.
+
+Members who do not trust one machine with the keys of all found together: each makes its own, and hands over
+the public halves.
+
+  draft   say what the consortium begins with   one member
+  sign    agree to it                           each member
+  create  put the signatures together           one member`,
+		Example: "  quorate found --dir /tmp/q --genesis genesis.json",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cli.Needs(map[string]string{"dir": dir}); err != nil {
+				return err
+			}
+			if err := CheckMembers(cmd, members); err != nil {
+				return err
+			}
+			if bootstrap.Vacate(dir) != nil {
+				return input.Usage(fmt.Errorf("%s is there: a consortium is founded once, in a new directory", dir))
+			}
+			if err := bootstrap.Prepare(dir, genesis, members, rules); err != nil {
+				return err
+			}
+			raw, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
+			if err != nil {
+				return input.Usage(err)
+			}
+			b, err := ledger.ParseBlock(raw)
+			if err != nil {
+				return err
+			}
+			p, err := input.ReadPolicy(filepath.Join(dir, bootstrap.PolicyName))
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "channel      %x\nfingerprint  %x\n", b.Txs[0].ID, p.Set.Hash)
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; nothing may be in it")
+	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the genesis file has, or else 4")
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to found by (docs/genesis.md); default: built in")
+	cmd.Flags().Uint64Var(&rules, "rules", 0, "rule version to found with; default: what the genesis file says, or the newest that this build knows")
+	cmd.AddCommand(newFoundDraft(), newFoundSign(), newFoundCreate())
+	return cmd
+}
+
+// CheckMembers refuses a number of members that no consortium has.
+func CheckMembers(cmd *cobra.Command, members int) error {
+	if cmd.Flags().Changed("members") && (members < 1 || members > ledger.MaxMembers) {
+		return input.Usage(fmt.Errorf("--members %d: 1 to %d", members, ledger.MaxMembers))
+	}
+	return nil
+}

@@ -1,0 +1,96 @@
+package operate
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// channels checks the further channels of all members of a founded directory.
+func (f *FoundedCheck) channels() error {
+	members, err := os.ReadDir(filepath.Join(f.Dir, server.ChannelsName))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	raw, err := os.ReadFile(filepath.Join(f.Dir, bootstrap.GenesisName))
+	if err != nil {
+		return nil // told already
+	}
+	first, err := server.NewChannelOf(raw)
+	if err != nil {
+		return nil // told already
+	}
+	sets := f.sets(first.Set)
+	for _, m := range members {
+		prefix := server.ChannelsName + "/" + m.Name() + "/"
+		if len(rows(sets, m.Name())) == 0 {
+			f.differs(prefix, "is no member's")
+			continue
+		}
+		if err := f.channelsOf(m.Name(), filepath.Join(f.Dir, server.ChannelsName, m.Name()), prefix, first); err != nil {
+			return err
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(f.further)) {
+		of := f.further[name]
+		of.alike("channel " + name + " of ")
+		f.Findings = append(f.Findings, of.Findings...)
+	}
+	return nil
+}
+
+// channelsOf checks the further channels of one member: each directory in itself, and the node's data in it.
+func (f *FoundedCheck) channelsOf(member, dir, prefix string, first *server.ChannelID) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		name := e.Name()
+		if base, ok := strings.CutSuffix(name, bootstrap.Joining); ok && ledger.ValidName(base) {
+			f.note(prefix+name, "is left over from a crash; joining again replaces it")
+			continue
+		}
+		if !e.IsDir() || !ledger.ValidName(name) {
+			f.differs(prefix+name, "is no channel's directory")
+			continue
+		}
+		c, err := server.ReadChannel(filepath.Join(dir, name), name, first, member)
+		if err != nil {
+			f.differs(prefix+name, "is not run: %v", err)
+			continue
+		}
+		of := f.further[name]
+		if of == nil {
+			of = &FoundedCheck{Dir: f.Dir, Deep: f.Deep}
+			if f.further == nil {
+				f.further = map[string]*FoundedCheck{}
+			}
+			f.further[name] = of
+		}
+		findings := len(of.Findings)
+		if err := of.data(member, c.Data, prefix+name+"/"+server.ChannelData+"/"); err != nil {
+			return err
+		}
+		f.Findings = append(f.Findings, of.Findings[findings:]...)
+		of.Findings = of.Findings[:findings]
+		if g := of.Sums[len(of.Sums)-1].Genesis; g != nil && !bytes.Equal(g, c.GenesisBlock) {
+			f.differs(prefix+name+"/"+bootstrap.GenesisName, "is not the node's genesis block")
+		}
+	}
+	return nil
+}

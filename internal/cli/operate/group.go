@@ -1,0 +1,13 @@
+// Package operate holds the commands that set up, run and check a member's node.
+package operate
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+)
+
+// Group returns the commands that set up, run and check a member's node.
+func Group() cli.Group {
+	return cli.Group{Title: "Running a member:", Commands: []*cobra.Command{newFound(), newInit(), newNode(), newJoin(), newFsck()}}
+}

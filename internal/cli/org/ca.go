@@ -1,0 +1,185 @@
+package org
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+func newCA() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "ca",
+		Short:   "CAs of organisations",
+		Example: "  quorate ca register --node http://127.0.0.1:8440 --policy q/policy --key ca.key --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key ca.pem",
+		Args: func(cmd *cobra.Command, args []string) error {
+			return input.Usage(errors.New("a verb is missing; see quorate ca --help"))
+		},
+		RunE: func(*cobra.Command, []string) error { return nil },
+	}
+	cmd.AddCommand(newCARegister(), newCARetire(), newCACutOff(), newCAResponders(), newCAList())
+	return cmd
+}
+
+func newCARegister() *cobra.Command {
+	var r cli.Remote
+	var key string
+	var signers, namespaces []string
+	cmd := &cobra.Command{
+		Use:   "register --node URL --policy FILE --key CAKEY --signer KEY... [--namespace NAMESPACE]... CACERT",
+		Short: "Register an organisation's own CA",
+		Long: `Register a CA certificate on the ledger. The organisation is the one whose admin keys sign, as many as its
+registration asks for; no vote is needed. The CA's own key signs, too, so that nobody registers somebody
+else's CA. What a CA certificate must be is in docs/profiles.md.
+
+From then on every node answers "unauthorized" by OCSP about this CA's certificates until the CA gave it a
+responder certificate (docs/ocsp.md), where it answered "unknown" before. With --namespace the CA vouches in
+those namespaces of its organisation, named by value, type:value or id: what it issues there is published with
+the signature of the certificate's own key (quorate submit --ca). Without, it vouches in none. Registering the
+same certificate again with other namespaces puts these in the place of the old ones.`,
+		Example: "  quorate ca register --node http://127.0.0.1:8440 --policy q/policy --key ca.key --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key ca.pem",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, a []string) error {
+			return runRegisterCA(cmd, &r, a[0], key, signers, namespaces)
+		},
+	}
+	r.Flags(cmd)
+	caSigners(cmd, &key, &signers)
+	cmd.Flags().StringArrayVar(&namespaces, "namespace", nil, "namespace of the organisation that the CA vouches in: value, type:value or id; may be repeated")
+	return cmd
+}
+
+// caSigners are the flags of who signs a CA's registration.
+func caSigners(cmd *cobra.Command, key *string, signers *[]string) {
+	cmd.Flags().StringVar(key, "key", "", "file of the CA's private key; it signs the registration and goes nowhere")
+	cmd.Flags().StringArrayVar(signers, "signer", nil, "admin key file of the organisation, may be repeated")
+}
+
+// runRegisterCA registers a CA certificate for namespaces.
+func runRegisterCA(cmd *cobra.Command, r *cli.Remote, file, key string, signers, namespaces []string) error {
+	first := ""
+	if len(signers) > 0 {
+		first = signers[0]
+	}
+	if err := cli.Needs(map[string]string{"signer": first, "key": key}); err != nil {
+		return err
+	}
+	c, err := r.Client()
+	if err != nil {
+		return err
+	}
+	der, err := input.ReadCertificate(file)
+	if err != nil {
+		return err
+	}
+	admins, err := input.ReadSigners(signers)
+	if err != nil {
+		return err
+	}
+	return registerCA(cmd.Context(), cmd.OutOrStdout(), c, file, der, key, admins, namespaces)
+}
+
+func registerCA(ctx context.Context, out io.Writer, c *client.Client, name string, der []byte, key string, admins []ledger.Signer, namespaces []string) error {
+	cert, err := profile.ParseAuthority(der)
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	signer, spki, err := input.ReadSigner(key)
+	if err != nil {
+		return err
+	}
+	if string(spki) != string(cert.SPKI) {
+		return input.Usage(fmt.Errorf("%s is not the key of %s", key, name))
+	}
+	owner, err := ownerOf(ctx, c, admins[0])
+	if err != nil {
+		return err
+	}
+	a := ledger.CA{Owner: owner, Certificate: der, Alg: signer.Alg()}
+	if len(namespaces) > 0 {
+		all, err := c.Namespaces(ctx)
+		if err != nil {
+			return err
+		}
+		if a.Namespaces, err = namespacesOf(all, owner, namespaces); err != nil {
+			return err
+		}
+	}
+	if a.Possession, err = signer.SignCOSE(ledger.CAMessage(owner, der)); err != nil {
+		return fmt.Errorf("signing with %s: %w", key, err)
+	}
+	res, err := c.Operate(ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, a)}, ledger.EachAlone, time.Now(), admins...)
+	if err != nil {
+		return err
+	}
+	v := res.Verdicts[0]
+	if v.Code != reason.Accepted {
+		row := reason.Of(v.Code)
+		fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", name, row.Slug, v.Code, row.Sentence)
+		return cli.Exit(cli.ExitNo)
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "registered\tleaf %d\t%s\n", v.Leaf, name)
+	fmt.Fprintf(w, "owner\t%s\n", owner)
+	fmt.Fprintf(w, "key\t%x\n", cert.Key.ID())
+	fmt.Fprintf(w, "until\t%s\n", time.Unix(cert.NotAfter, 0).UTC().Format(time.RFC3339))
+	if cert.PathLen >= 0 {
+		fmt.Fprintf(w, "path length\t%d\n", cert.PathLen)
+	}
+	if cert.Constrained {
+		fmt.Fprintf(w, "constraints\tthe certificate has name constraints; relying parties apply them\n")
+	}
+	if len(namespaces) > 0 {
+		fmt.Fprintf(w, "namespaces\t%s\n", strings.Join(namespaces, ", "))
+	}
+	return w.Flush()
+}
+
+// ownerOf finds whose admin key a key is.
+func ownerOf(ctx context.Context, c *client.Client, admin ledger.Signer) (ledger.OrgID, error) {
+	k, err := c.RegisteredKey(ctx, admin.KeyID())
+	switch {
+	case errors.Is(err, ledger.ErrNotFound), err == nil && k.Role != ledger.KeyRoleAdmin:
+		return ledger.OrgID{}, reason.New(reason.NotAuthorised, "key %x is no organisation's admin key", admin.KeyID())
+	case err != nil:
+		return ledger.OrgID{}, err
+	}
+	return k.Owner, nil
+}
+
+// namespacesOf finds namespaces in force of an organisation, each by its value, by type:value or by its id. They come
+// in the order of their ids: who names the same ones again registers the same.
+func namespacesOf(all []client.Namespace, owner ledger.OrgID, names []string) (out []ledger.OrgID, err error) {
+	for _, name := range names {
+		var found []ledger.OrgID
+		for _, n := range all {
+			if n.Ended == 0 && n.Owner == owner && (name == n.Value || cli.IsNamespace(&n, name)) {
+				found = append(found, n.ID)
+			}
+		}
+		switch len(found) {
+		case 0:
+			return nil, reason.New(reason.UnknownNamespace, "%s", name)
+		case 1:
+			out = append(out, found[0])
+		default:
+			return nil, input.Usage(fmt.Errorf("%q are %d namespaces: name its type, as in dns:example.org, or its id", name, len(found)))
+		}
+	}
+	slices.SortFunc(out, func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) })
+	return out, nil
+}

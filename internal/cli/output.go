@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"unicode"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// Count is a number and what it counts.
+func Count(n int, what string) string {
+	if n != 1 {
+		what += "s"
+	}
+	return fmt.Sprintf("%d %s", n, what)
+}
+
+func PrintJSON(w io.Writer, v any) error {
+	enc := json.NewEncoder(w)
+	enc.SetIndent("", "  ")
+	return enc.Encode(v)
+}
+
+// Printable has no control characters: what a node said, or how a file is called, must not reach the terminal as
+// commands.
+func Printable(s string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, s)
+}
+
+// PrintLine prints a line in which others have a word: it stays one line, and printable.
+func PrintLine(w io.Writer, format string, args ...any) {
+	fmt.Fprintln(w, Printable(fmt.Sprintf(format, args...)))
+}
+
+// Conclude prints the verdict line and turns it into an exit code.
+func Conclude(w io.Writer, err error, publishedOnly bool) error {
+	if err == nil {
+		fmt.Fprintln(w, "verdict: good")
+		return nil
+	}
+	c, ok := reason.CodeOf(err)
+	if !ok {
+		return err
+	}
+	switch {
+	case c == reason.StatusNotChecked:
+		fmt.Fprintln(w, "verdict: published, status not checked")
+		if publishedOnly {
+			return nil
+		}
+	default:
+		fmt.Fprintf(w, "verdict: %s (%d): %s\n", err, c, reason.Of(c).Sentence)
+	}
+	code, _ := ExitCode(err)
+	return Exit(code)
+}

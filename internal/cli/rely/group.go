@@ -1,0 +1,13 @@
+// Package rely holds the commands that relying parties use to check certificates.
+package rely
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+)
+
+// Group returns the commands that relying parties use to check certificates.
+func Group() cli.Group {
+	return cli.Group{Title: "Relying parties:", Commands: []*cobra.Command{newPolicy(), newVerify(), newStatus(), newSnapshot(), newExplain(), newHistory()}}
+}

@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// Remote are the flags of every verb that talks to nodes.
+type Remote struct {
+	Cmd       *cobra.Command
+	Nodes     []string
+	Policy    string
+	ChannelID string
+	Proof     string // of the channel, when the policy is the main one's
+	wait      time.Duration
+	MaxAge    time.Duration // of what a command without --max-age believes; 0: any
+}
+
+func (r *Remote) Flags(cmd *cobra.Command) {
+	r.Cmd = cmd
+	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, may be repeated; none is trusted")
+	cmd.Flags().StringVar(&r.Policy, "policy", "", "policy file (C2SP tlog-policy): the one thing trusted")
+	cmd.Flags().StringVar(&r.ChannelID, "channel", "", "channel; default: that of the policy. With the main channel's policy and the name of another, that one is proved first")
+	cmd.Flags().StringVar(&r.Proof, "channel-proof", "", "file that proves the channel (quorate channel proof); default: nodes are asked for it")
+	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long a busy or slow ledger is asked again; each node may take 30s for its last answer")
+}
+
+func (r *Remote) Client() (*client.Client, error) {
+	first := ""
+	if len(r.Nodes) > 0 {
+		first = r.Nodes[0]
+	}
+	if err := Needs(map[string]string{"node": first, "policy": r.Policy}); err != nil {
+		return nil, err
+	}
+	p, err := input.ReadPolicy(r.Policy)
+	if err != nil {
+		return nil, err
+	}
+	own := ChannelOf(p.Origin)
+	maxAge := r.MaxAge
+	if r.Cmd != nil && r.Cmd.Flags().Lookup("max-age") != nil {
+		if maxAge, err = r.Cmd.Flags().GetDuration("max-age"); err != nil {
+			return nil, err
+		}
+	}
+	c, err := client.New(client.Config{Nodes: r.Nodes, Channel: own, Policy: p, Wait: r.wait, MaxAge: maxAge})
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	var f *verify.Further
+	switch {
+	case r.Proof != "":
+		if f, err = ReadChannelProof(r.Proof, c.Trust()); err == nil && r.ChannelID != "" && r.ChannelID != f.Name {
+			err = input.Usage(fmt.Errorf("%s proves channel %q, not %q", r.Proof, f.Name, r.ChannelID))
+		}
+	case r.ChannelID == "" || r.ChannelID == own:
+		return c, nil
+	default:
+		_, f, err = c.ChannelProof(r.Cmd.Context(), r.ChannelID)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c.Of(f)
+}
+
+// ToldHealth is what a node tells at /healthz of its channels, or below it of one.
+func ToldHealth(ctx context.Context, node, below string) (*server.HealthPage, error) {
+	data, _, err := ToldPage(ctx, node, server.HealthPrefix+below, 4<<20) // its status says only how it is
+	if err != nil {
+		return nil, err
+	}
+	var h server.HealthPage
+	if err := json.Unmarshal(data, &h); err != nil {
+		return nil, fmt.Errorf("the health of %s: %w", node, err)
+	}
+	return &h, nil
+}
+
+// ToldPage is a page of a node, of at most so many bytes, and its HTTP status. Nothing of it is proved.
+func ToldPage(ctx context.Context, node, path string, most int64) (data []byte, status int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(node, "/")+path, nil)
+	if err != nil {
+		return nil, 0, err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer resp.Body.Close()
+	data, err = io.ReadAll(io.LimitReader(resp.Body, most))
+	return data, resp.StatusCode, err
+}

@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// A Group is one section of the top-level help: the commands that one kind of user needs.
+type Group struct {
+	Title    string
+	Commands []*cobra.Command
+}
+
+// NewRoot returns the quorate command with the given groups of subcommands.
+func NewRoot(groups ...Group) *cobra.Command {
+	root := &cobra.Command{
+		Use:   "quorate",
+		Short: "Certificates published by a consortium instead of issued by an authority",
+		Long: `A device generates its own certificate, and its manufacturer submits it to a shared log. Every consortium member
+validates the certificate. It is published once a quorum of members has cosigned the log.
+
+Exit codes: 0 yes; 1 no (refused, invalid, revoked, suspended); 2 usage; 3 not established (status unchecked,
+unknown, stale, interrupted); 4 no node answered, or all were busy.`,
+		Example: `  quorate up --dir /tmp/q --members 1
+  quorate device new --org acme-cells --serial ACME-000001 --out dev1
+  quorate submit --node http://127.0.0.1:8440 --policy /tmp/q/policy --signer /tmp/q/orgs/acme-cells/line.key dev1/cert.pem`,
+		SilenceUsage: true, SilenceErrors: true,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return input.Usage(fmt.Errorf("there is no command %q; see quorate --help", args[0]))
+			}
+			return input.Usage(errors.New("a command is missing; see quorate --help"))
+		},
+		RunE:              func(*cobra.Command, []string) error { return nil },
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return Durations(cmd.Flags()) },
+	}
+	root.SetHelpCommand(&cobra.Command{Use: "help [command]", Short: "Help about a command",
+		RunE: func(_ *cobra.Command, words []string) error {
+			cmd, rest, err := root.Find(words)
+			if err != nil || len(rest) > 0 {
+				return input.Usage(fmt.Errorf("there is no command %q; see quorate --help", strings.Join(words, " ")))
+			}
+			return cmd.Help()
+		}})
+	root.Version = build()
+	root.SetVersionTemplate("{{.Version}}")
+	root.SetFlagErrorFunc(FlagError)
+	for _, g := range groups {
+		root.AddGroup(&cobra.Group{ID: g.Title, Title: g.Title})
+		for _, cmd := range g.Commands {
+			cmd.GroupID = g.Title
+			root.AddCommand(cmd)
+		}
+	}
+	completeFlags(root)
+	root.InitDefaultCompletionCmd()
+	for _, cmd := range root.Commands() {
+		if cmd.Name() == "completion" {
+			cmd.Args, cmd.RunE = Args(cobra.NoArgs), func(cmd *cobra.Command, _ []string) error {
+				return input.Usage(fmt.Errorf("a shell is missing; see %s --help", cmd.CommandPath()))
+			}
+			cmd.Example = "  source <(quorate completion bash)"
+			for _, shell := range cmd.Commands() {
+				shell.Example = "  quorate completion " + shell.Name()
+			}
+		}
+	}
+	return root
+}
+
+// build says which build this is, and which rule versions it knows: what a member has to know before a newer one is
+// voted.
+func build() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		info = &debug.BuildInfo{}
+	}
+	var out strings.Builder
+	fmt.Fprintf(&out, "quorate %s, %s\n", cmp.Or(info.Main.Version, "of unknown version"), cmp.Or(info.GoVersion, "unknown Go"))
+	for _, s := range info.Settings {
+		if name, ok := strings.CutPrefix(s.Key, "vcs."); ok && name != "modified" || s.Value == "true" && ok {
+			fmt.Fprintf(&out, "%s %s\n", name, s.Value)
+		}
+	}
+	fmt.Fprintf(&out, "rule versions 1 to %d\n", ledger.NewestRules)
+	return out.String()
+}
+
+// Durations refuses a duration below zero, which no flag has a use for.
+func Durations(flags *pflag.FlagSet) (err error) {
+	flags.Visit(func(f *pflag.Flag) {
+		if f.Value.Type() == "duration" && strings.HasPrefix(f.Value.String(), "-") {
+			err = input.Usage(fmt.Errorf("--%s %s: no duration is less than nothing", f.Name, f.Value))
+		}
+	})
+	return err
+}
+
+func NoCommand(of *cobra.Command, word string) error {
+	return input.Usage(fmt.Errorf("there is no command %q; see %s --help", strings.TrimPrefix(of.CommandPath()+" ", "quorate ")+word, of.CommandPath()))
+}
+
+// Args wraps cobra's argument checks as usage errors.
+func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, a []string) error {
+		if err := check(cmd, a); err != nil {
+			if cmd.HasSubCommands() && len(a) > 0 {
+				return NoCommand(cmd, a[0])
+			}
+			return input.Usage(fmt.Errorf("%w: %s; see %s --help", err, strings.TrimSuffix(cmd.UseLine(), " [flags]"), cmd.CommandPath()))
+		}
+		return nil
+	}
+}
+
+// Needs demands the flags that a command cannot do without.
+func Needs(flags map[string]string) error {
+	for _, name := range []string{"config", "dir", "member", "node", "policy", "signer", "receipt", "org", "serial", "country", "home-domain", "nf-type", "to", "new", "key", "main", "genesis", "draft", "keys", "block-key", "out", "why"} {
+		if v, ok := flags[name]; ok && v == "" {
+			return input.Usage(fmt.Errorf("--%s is missing", name))
+		}
+	}
+	return nil
+}
+
+// FlagError turns a flag parser's error into a usage error.
+func FlagError(cmd *cobra.Command, err error) error {
+	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 { // a command that there is not has no flags either
+		return NoCommand(cmd, words[0])
+	}
+	return input.Usage(fmt.Errorf("%w; see %s --help", err, cmd.CommandPath()))
+}

@@ -1,0 +1,107 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// TestEnding: exit code and last words of a command, however it ended.
+func TestEnding(t *testing.T) {
+	cut := fmt.Errorf("%w: Get: %w", client.ErrNoNode, context.Canceled)
+	for _, c := range []struct {
+		name        string
+		err         error
+		interrupted bool
+		code        int
+		text        string
+	}{
+		{"well", nil, false, ExitYes, ""},
+		{"well, by Ctrl-C", nil, true, ExitYes, ""},
+		{"Ctrl-C while a node is asked is no silence of the node's", cut, true, ExitUnknown, "interrupted: "},
+		{"a request that was given up by itself is", cut, false, ExitNoNode, "no node answered"},
+		{"a refusal stands, Ctrl-C or not", reason.New(reason.NotFound, "leaf 9"), true, ExitNo, "not-found"},
+		{"told already", Exit(ExitNo), false, ExitNo, ""},
+		{"usage", input.Usage(errors.New("--node is missing")), false, ExitUsage, "--node is missing"},
+		{"a node that diverged and has nothing to serve: no start helps", server.ExplainOpen(fmt.Errorf("opening: %w", reason.New(reason.Diverged, "why"))), false, ExitUsage, "data: "},
+	} {
+		if code, text := ending(c.err, c.interrupted); code != c.code || !strings.HasPrefix(text, c.text) || (c.text == "") != (text == "") {
+			t.Errorf("%s: %d %q, want %d %q", c.name, code, text, c.code, c.text)
+		}
+	}
+}
+
+// TestOutlet: what comes after a write that failed is not written, and the failure is not forgotten.
+func TestOutlet(t *testing.T) {
+	full := errors.New("no space left")
+	var got []string
+	o := &outlet{w: writerFunc(func(p []byte) (int, error) {
+		got = append(got, string(p))
+		if len(got) == 2 {
+			return 0, full
+		}
+		return len(p), nil
+	})}
+	for _, line := range []string{"a", "b", "c"} {
+		_, _ = o.Write([]byte(line))
+	}
+	if o.err != full || len(got) != 2 {
+		t.Errorf("%v, %q", o.err, got)
+	}
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// TestWorst: of a certificate that was asked for on several channels, a certain no counts more than what is not
+// established, that more than a yes, and a yes more than that there is no such certificate.
+func TestWorst(t *testing.T) {
+	t.Parallel()
+	none := NotThere(client.Place{Absent: []string{"ca-a"}})
+	stale, revoked, silent := Exit(ExitUnknown), Exit(ExitNo), fmt.Errorf("%w: b2b", client.ErrNoNode)
+	for _, c := range []struct {
+		answers []error
+		code    int
+	}{
+		{[]error{none, none}, ExitUnknown},
+		{[]error{none, nil}, ExitYes},
+		{[]error{nil, none}, ExitYes},
+		{[]error{nil, stale}, ExitUnknown},
+		{[]error{nil, NotThere(client.Place{})}, ExitUnknown},
+		{[]error{nil, none, silent}, ExitNoNode},
+		{[]error{revoked, silent, stale}, ExitNo},
+		{[]error{silent, nil, revoked}, ExitNo},
+	} {
+		if code, _ := ending(worst(c.answers), false); code != c.code {
+			t.Errorf("%v: exit %d, want %d", c.answers, code, c.code)
+		}
+	}
+}
+
+// TestInterruptedInput: a command that waits for standard input ends with its context.
+func TestInterruptedInput(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	never, w := io.Pipe()
+	defer w.Close()
+	in := &inlet{ctx: ctx, in: io.MultiReader(strings.NewReader("one"), never)}
+	b := make([]byte, 8)
+	if n, err := in.Read(b); err != nil || string(b[:n]) != "one" {
+		t.Fatalf("read %q, %v", b[:n], err)
+	}
+	interrupt()
+	if _, err := in.Read(b); !errors.Is(err, context.Canceled) {
+		t.Fatalf("interrupted, it says %v", err)
+	}
+	if got, err := io.ReadAll(&inlet{ctx: t.Context(), in: strings.NewReader("all of it")}); err != nil || string(got) != "all of it" {
+		t.Fatalf("read %q, %v", got, err)
+	}
+}

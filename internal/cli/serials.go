@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"slices"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+)
+
+// serials are a prefix of device serials, and whose it is.
+type serials struct {
+	id, Owner string // of the namespace, and of the organisation
+	Prefix    string
+	Comes     bool // to its owner, by the proposal
+	Changed   bool // since it was registered: the owner is told
+}
+
+// Serials are the prefixes in force, with the organisations read.
+func (h *Holdings) Serials() (out []serials, err error) {
+	if _, err := h.Organisations(); err != nil {
+		return nil, err
+	}
+	all, err := h.Client.Namespaces(h.Ctx)
+	for _, n := range all {
+		if n.Type == ledger.NamespaceSerial && n.Ended == 0 {
+			out = append(out, serials{id: n.ID.String(), Owner: n.Owner.String(), Prefix: n.Value, Changed: n.Changed})
+		}
+	}
+	return out, err
+}
+
+// After are the prefixes in force when operations have taken effect.
+func After(all []serials, operations []api.Operation) []serials {
+	for _, o := range operations {
+		if n := o.Namespace; n != nil && n.Type == ledger.NamespaceTypeName(ledger.NamespaceSerial) {
+			all = append(all, serials{id: n.ID, Owner: n.Owner, Prefix: n.Value, Comes: true})
+		}
+		c := o.NamespaceChange
+		if c == nil {
+			continue
+		}
+		i := slices.IndexFunc(all, func(s serials) bool { return s.id == c.Namespace })
+		switch {
+		case i < 0: // of names of another type
+		case c.Owner == "":
+			all = slices.Delete(all, i, i+1)
+		default:
+			all[i].Owner, all[i].Comes, all[i].Changed = c.Owner, true, false
+		}
+	}
+	return all
+}

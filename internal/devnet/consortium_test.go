@@ -1,0 +1,59 @@
+package devnet
+
+import (
+	"bytes"
+	"crypto/x509"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// TestResponderKeysInMemberSet: the key that a member's answers are signed with is the one that the member-set document
+// has.
+func TestResponderKeysInMemberSet(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "q")
+	g, err := bootstrap.ReadGenesisFile("", 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := bootstrap.Create(dir, g, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	c, err := Open(dir, bootstrap.QuietLog())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.close()
+	ders, err := bootstrap.ReadResponders(filepath.Join(dir, bootstrap.ResponderName))
+	if err != nil || len(ders) != len(c.Set.Members) {
+		t.Fatalf("%d certificates, %v", len(ders), err)
+	}
+	for i, m := range c.Set.Members {
+		cert, err := x509.ParseCertificate(ders[i])
+		if err != nil || !bytes.Equal(cert.RawSubjectPublicKeyInfo, m.Keys[ledger.KeyResponder]) {
+			t.Errorf("%s: %v", m.Name, err)
+		}
+		keys, err := server.ReadKeys(filepath.Join(dir, "orgs", m.Name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		// Another key in its place is refused before the member starts.
+		other := m
+		other.Keys = map[uint64][]byte{}
+		for p, k := range m.Keys {
+			other.Keys[p] = k
+		}
+		other.Keys[ledger.KeyResponder] = m.Keys[ledger.KeyTLS]
+		if _, err := keys.ResponderIn(&other); err == nil {
+			t.Errorf("%s: a responder key that the member set does not have was taken", m.Name)
+		}
+		if spki, err := ca.SPKI(keys.Responder.Public()); err != nil || !bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
+			t.Errorf("%s signs with another key: %v", m.Name, err)
+		}
+	}
+}

@@ -1,0 +1,95 @@
+// Package devnettest runs the development consortium inside a test's process.
+package devnettest
+
+import (
+	"context"
+	"crypto"
+	"crypto/rand"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/devnet"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// A Net is a running consortium with the organisations that "quorate up" creates.
+type Net struct {
+	Dir    string   // has the layout of "quorate up --dir"
+	Policy string   // path of the trust policy
+	Nodes  []string // the members' URLs
+	Client *client.Client
+}
+
+// Start runs a new consortium until the test ends. One member is enough for most tests, and much faster than four.
+func Start(t testing.TB, members int) *Net {
+	t.Helper()
+	n := &Net{Dir: filepath.Join(t.TempDir(), "q")}
+	n.Policy = filepath.Join(n.Dir, bootstrap.PolicyName)
+	genesis, err := bootstrap.ReadGenesisFile("", members)
+	check(t, err)
+	check(t, bootstrap.Create(n.Dir, genesis, time.Now()))
+	consortium, err := devnet.Open(n.Dir, bootstrap.QuietLog())
+	check(t, err)
+	running, err := consortium.Start(context.Background(), "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { check(t, server.StopAll(running)) })
+	for _, m := range running {
+		n.Nodes = append(n.Nodes, m.URL)
+	}
+	policy, err := input.ReadPolicy(n.Policy)
+	check(t, err)
+	n.Client, err = client.New(client.Config{Nodes: n.Nodes, Policy: policy})
+	check(t, err)
+	return n
+}
+
+// Signer returns the key in orgs/ORG/FILE, for example "acme-cells" and "line.key".
+func (n *Net) Signer(t testing.TB, org, file string) ledger.Signer {
+	t.Helper()
+	signer, _, err := input.ReadSigner(filepath.Join(n.Dir, "orgs", org, file))
+	check(t, err)
+	return signer
+}
+
+// Publish generates a small cell of acme-cells and publishes its certificate. The serial must start with "ACME-".
+func (n *Net) Publish(t testing.TB, serial string) Device {
+	t.Helper()
+	p, _ := profile.ByName("small-cell")
+	key, err := ca.GenerateKey(profile.P256, rand.Reader)
+	check(t, err)
+	der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells",
+		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second),
+		Rand: rand.Reader})
+	check(t, err)
+	channel, err := n.Client.Channel(t.Context())
+	check(t, err)
+	publisher := &client.Publisher{Client: n.Client, Signer: n.Signer(t, "acme-cells", "line.key"), Profile: 1, Now: time.Now}
+	outcomes, err := publisher.Publish(t.Context(), channel, []client.Item{{Name: serial, DER: der}})
+	check(t, err)
+	if o := outcomes[0]; o.Found == nil {
+		t.Fatalf("%s was not published: %v, %v", serial, o.Code, o.Err)
+	}
+	return Device{Key: key, DER: der, Found: outcomes[0].Found}
+}
+
+// A Device is a published self-issued certificate with its key and receipt.
+type Device struct {
+	Key crypto.Signer
+	DER []byte
+	*client.Found
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,95 @@
+package input
+
+import (
+	"crypto"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+func ReadPolicy(path string) (*tlog.Policy, error) {
+	data, err := ReadSmall(path, tlog.MaxPolicy)
+	if err != nil {
+		return nil, fmt.Errorf("policy: %w", err)
+	}
+	p, err := tlog.ParsePolicy(data)
+	if err != nil {
+		return nil, Usage(fmt.Errorf("policy %s: %w", path, err))
+	}
+	if _, err := verify.NewTrust(p, time.Now()); err != nil {
+		return nil, fmt.Errorf("policy %s: %w", path, err)
+	}
+	return p, nil
+}
+
+// ReadSmall reads a file the user named, within a limit in bytes.
+func ReadSmall(path string, limit int64) ([]byte, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, Usage(err)
+	}
+	if info.Size() > limit {
+		return nil, Usage(fmt.Errorf("%s has %d bytes, at most %d", path, info.Size(), limit))
+	}
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, Usage(err)
+	}
+	return data, nil
+}
+
+func ReadCertificate(path string) ([]byte, error) {
+	der, err := ca.ReadCertificate(path)
+	if err != nil {
+		return nil, Usage(err)
+	}
+	return der, nil
+}
+
+func ReadSigners(paths []string) (out []ledger.Signer, err error) {
+	if len(paths) > ledger.MaxSigners {
+		return nil, Usage(fmt.Errorf("%d keys sign, at most %d may", len(paths), ledger.MaxSigners))
+	}
+	for _, p := range paths {
+		s, _, err := ReadSigner(p)
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(out, func(o ledger.Signer) bool { return o.KeyID() == s.KeyID() }) {
+			return nil, Usage(fmt.Errorf("%s: this key signs already", p))
+		}
+		out = append(out, s)
+	}
+	return out, nil
+}
+
+// ReadSigner reads a key file and returns its SPKI beside it.
+func ReadSigner(path string) (ledger.Signer, []byte, error) {
+	key, err := ca.ReadSigner(path)
+	return SignerOf(key, err)
+}
+
+// SignerOf is a key that was read, and its SPKI.
+func SignerOf(key crypto.Signer, err error) (ledger.Signer, []byte, error) {
+	if err != nil {
+		return nil, nil, Usage(err)
+	}
+	spki, err := ca.SPKI(key.Public())
+	if err != nil {
+		return nil, nil, Usage(err)
+	}
+	s, err := ledger.NewSigner(key, spki)
+	if err != nil {
+		return nil, nil, Usage(err)
+	}
+	return s, spki, nil
+}
+
+// MaxProofFile bounds a tlog-proof file, in bytes.
+const MaxProofFile = 256 << 10

@@ -1,0 +1,33 @@
+package input
+
+import (
+	"encoding/pem"
+	"fmt"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+)
+
+var KeyKinds = map[string]profile.KeyKind{"p256": profile.P256, "p384": profile.P384, "ed25519": profile.Ed25519, "rsa3072": profile.RSA}
+
+// publicKeyType is the PEM type of a public key (RFC 7468 section 13).
+const publicKeyType = "PUBLIC KEY"
+
+func EncodePublic(spki []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: publicKeyType, Bytes: spki})
+}
+
+// ReadPublic reads a public key file: one PEM block, in the one form that the ledger takes.
+func ReadPublic(path string) ([]byte, error) {
+	data, err := ReadSmall(path, 16<<10)
+	if err != nil {
+		return nil, err
+	}
+	block, rest := pem.Decode(data)
+	if block == nil || block.Type != publicKeyType || len(rest) > 0 {
+		return nil, Usage(fmt.Errorf("%s is no public key in PEM; quorate key public makes one", path))
+	}
+	if _, err := profile.ParseSPKI(block.Bytes); err != nil {
+		return nil, Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	return block.Bytes, nil
+}

@@ -1,0 +1,102 @@
+package input
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// ProfileHelp is what a flag --profile says.
+func ProfileHelp() string { return "certificate profile: " + knownProfiles() }
+
+func knownProfiles() string {
+	var names []string
+	for _, p := range profile.All() {
+		names = append(names, p.Name)
+	}
+	return strings.Join(names, ", ")
+}
+
+// ProfileNamed finds a profile, and says which there are when there is none.
+func ProfileNamed(name string) (*profile.Profile, error) {
+	p, ok := profile.ByName(name)
+	if !ok {
+		return nil, Usage(fmt.Errorf("there is no profile %q; there are %s", name, knownProfiles()))
+	}
+	return p, nil
+}
+
+func ProfileName(id uint64) string {
+	if p, ok := profile.ByID(uint16(id)); ok && id <= 0xffff {
+		return p.Name
+	}
+	return fmt.Sprintf("profile %d", id)
+}
+
+// Named finds a value by its name, and says what there is when there is none.
+func Named[T any](what, name string, in map[string]T) (T, error) {
+	v, ok := in[name]
+	if !ok {
+		return v, Usage(fmt.Errorf("there is no %s %q; there are %s", what, name, strings.Join(slices.Sorted(maps.Keys(in)), ", ")))
+	}
+	return v, nil
+}
+
+func ProfileIDs(names []string) ([]uint64, error) {
+	out := []uint64{}
+	for _, name := range names {
+		p, err := ProfileNamed(name)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, uint64(p.ID))
+	}
+	return out, nil
+}
+
+// CutReasons are the reasons that who vouched can be cut off for.
+var CutReasons = map[string]uint64{"unspecified": ledger.Unspecified, "affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded,
+	"cessationOfOperation": ledger.Cessation, "privilegeWithdrawn": ledger.PrivilegeWithdrawn}
+
+// KnownRules refuses what this build could not go on with: a member whose node does not know the rules in force stops.
+func KnownRules(version uint64) error {
+	if version > ledger.NewestRules {
+		return Usage(fmt.Errorf("this build knows rule versions 1 to %d: install one that knows %d at every member first", ledger.NewestRules, version))
+	}
+	return nil
+}
+
+func ProfileNames(ids []uint64) string {
+	var out []string
+	for _, id := range ids {
+		name := fmt.Sprint(id)
+		if p, ok := profile.ByID(uint16(id)); ok && id <= 0xffff {
+			name = p.Name
+		}
+		out = append(out, name)
+	}
+	if len(out) == 0 {
+		return "none"
+	}
+	return strings.Join(out, ", ")
+}
+
+// Date is when a line key begins or ends: a day begins at 00:00 UTC.
+func Date(flag, text string) (ledger.Millis, error) {
+	if text == "" {
+		return 0, nil
+	}
+	t, err := time.Parse(time.DateOnly, text)
+	if err != nil {
+		t, err = time.Parse(time.RFC3339, text)
+	}
+	if err != nil || t.UnixMilli() <= 0 {
+		return 0, Usage(fmt.Errorf("--%s %q is neither a day, such as 2027-06-30, nor a moment, such as 2027-06-30T18:00:00Z", flag, text))
+	}
+	return ledger.MillisOf(t), nil
+}

@@ -1,0 +1,13 @@
+// Package input reads and writes the files that a user names, and parses the names that a user types. It reports a
+// user's mistake as a [UsageError].
+package input
+
+// UsageError is a mistake in the command line or in a file that it names. The command exits with code 2.
+type UsageError struct{ err error }
+
+// Usage marks err as a mistake in the user's input.
+func Usage(err error) error { return UsageError{err} }
+
+func (u UsageError) Error() string { return u.err.Error() }
+
+func (u UsageError) Unwrap() error { return u.err }

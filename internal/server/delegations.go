@@ -1,0 +1,173 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ocsp"
+)
+
+// delegations takes responder certificates from the CAs of a channel, for the responder at the address where it is
+// served.
+type delegations struct {
+	face   *face
+	dir    string // of the channel's node
+	reader ledger.Reader
+}
+
+// Delegate implements api.Delegations.
+func (d *delegations) Delegate(ctx context.Context, der []byte) (*api.Delegated, error) {
+	d.face.delegating.Lock() // a responder that is made meanwhile would not know of it
+	defer d.face.delegating.Unlock()
+	r := d.face.answers
+	cert, err := ocsp.ParseDelegated(der, r.cfg.Keys.Responder.Public(), r.now())
+	if err != nil {
+		return nil, err
+	}
+	issuer, err := issuerOf(ctx, d.reader, cert)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.take(d.dir, issuer, cert); err != nil {
+		return nil, err
+	}
+	id := ledger.Sum(cert.Raw)
+	return &api.Delegated{Certificate: hex.EncodeToString(id[:]), Until: cert.NotAfter}, nil
+}
+
+// issuerOf finds the registered CA that issued a certificate.
+func issuerOf(ctx context.Context, reader ledger.Reader, cert *x509.Certificate) (*x509.Certificate, error) {
+	for rec, err := range reader.Records(ctx, ledger.RecordCA, nil, nil) {
+		var registered ledger.CARecord
+		if err == nil {
+			err = ledger.Decode(rec.Value, &registered)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !bytes.Equal(registered.Name, cert.RawIssuer) {
+			continue
+		}
+		entry, err := reader.Entry(ctx, registered.Leaf)
+		if err != nil {
+			return nil, err
+		}
+		done, ok := ledger.DoneIn(entry).(*ledger.CA)
+		if !ok {
+			return nil, fmt.Errorf("leaf %d registers no CA", registered.Leaf)
+		}
+		if issuer, err := x509.ParseCertificate(done.Certificate); err == nil && cert.CheckSignatureFrom(issuer) == nil {
+			return issuer, nil
+		}
+	}
+	return nil, reason.New(reason.DelegationIssuer, "its issuer is %s", cert.Issuer)
+}
+
+// take keeps what a CA gave, and then answers by it.
+//
+//	X before the rename   the CA was told nothing, and gives it again
+//	X after it            in use at the next start
+func (r *responder) take(dir string, issuer, cert *x509.Certificate) error {
+	r.renewing.Lock()
+	defer r.renewing.Unlock()
+	current, now, name := r.current.Load(), r.now(), layout.DelegationOf(issuer)
+	if i := issuerNamed(current.issuers, name); i >= 0 {
+		held, err := x509.ParseCertificate(current.issuers[i].Responder)
+		switch {
+		case err != nil: // none
+		case held.Equal(cert):
+			return nil
+		case held.NotAfter.After(cert.NotAfter):
+			return reason.New(reason.DelegationEndsSooner, "that one ends at %s", held.NotAfter.Format(time.RFC3339))
+		}
+	}
+	if err := durable.MkdirAll(vfs.Default, dir, filepath.Join(dir, layout.Delegations)); err != nil {
+		return err
+	}
+	if err := durable.Replace(vfs.Default, filepath.Join(dir, name), layout.Delegation{CA: issuer.Raw, Responder: cert.Raw}.Encode()); err != nil {
+		return err
+	}
+	for _, answers := range append(slices.Collect(maps.Values(current.apart)), current.Responder) {
+		if err := answers.Delegate(ocsp.Issuer{Certificate: issuer.Raw, Responder: cert.Raw}); err != nil {
+			return err
+		}
+	}
+	r.cfg.Log.Info("a CA gave a responder certificate", "ca", issuer.Subject.String(), "notAfter", cert.NotAfter)
+	next := *current
+	next.issuers = r.delegated(current.issuers, now)
+	r.current.Store(&next)
+	return nil
+}
+
+// issuerNamed is the place of a CA, by the name of its delegation's file; -1: none.
+func issuerNamed(issuers []ocsp.Issuer, name string) int {
+	return slices.IndexFunc(issuers, func(x ocsp.Issuer) bool {
+		c, err := x509.ParseCertificate(x.Certificate)
+		return err == nil && layout.DelegationOf(c) == name
+	})
+}
+
+// delegated adds what CAs gave over the network. Of one that the configuration names too, that counts which ends later.
+// What is over a key that this member had before is passed over. What has ended is not, for as long as one may last: it
+// gives no right to answer, and is warned of.
+func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issuer {
+	issuers = slices.Clone(issuers)
+	spki, err := ca.SPKI(r.cfg.Keys.Responder.Public())
+	if err != nil {
+		return issuers // no key that answers
+	}
+	for _, x := range r.from {
+		files, err := os.ReadDir(filepath.Join(x.dir, layout.Delegations))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			r.cfg.Log.Warn("a responder certificate that a CA gave cannot be read", "err", err)
+		}
+		for _, f := range files {
+			name := path.Join(layout.Delegations, f.Name())
+			if strings.HasSuffix(name, layout.Temporary) {
+				continue
+			}
+			d, cert, err := readDelegation(x.dir, name)
+			if err != nil {
+				r.cfg.Log.Warn("a responder certificate that a CA gave cannot be read", "file", filepath.Join(x.dir, name), "err", err)
+				continue
+			}
+			if now.After(cert.NotAfter.Add(ocsp.MaxDelegation)) || !bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {
+				continue
+			}
+			i := issuerNamed(issuers, name)
+			if i < 0 {
+				issuers = append(issuers, ocsp.Issuer{Certificate: d.CA, Responder: d.Responder})
+			} else if held, err := x509.ParseCertificate(issuers[i].Responder); err != nil || held.NotAfter.Before(cert.NotAfter) {
+				issuers[i].Responder = d.Responder
+			}
+		}
+	}
+	return issuers
+}
+
+func readDelegation(dir, name string) (*layout.Delegation, *x509.Certificate, error) {
+	raw, err := durable.Read(vfs.Default, filepath.Join(dir, name), layout.MaxDelegation)
+	if err != nil {
+		return nil, nil, err
+	}
+	return layout.ParseDelegation(name, raw)
+}

@@ -1,0 +1,115 @@
+package server
+
+import (
+	"crypto/rand"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/layout"
+)
+
+// hand gives the node a responder certificate over the network.
+func (c *operatorCA) hand(serial int64, life time.Duration) error {
+	return c.take(c.dir, c.own, c.parse(c.issue(serial, c.cfg.Keys.Responder.Public(), life, "OCSP")))
+}
+
+// TestDelegationsLast: what a CA gave over the network is in use at once, after each hourly look and after a restart,
+// until it ends; of that and what the configuration names, what ends later counts.
+func TestDelegationsLast(t *testing.T) {
+	c := newOperatorCA(t)
+	c.start()
+	c.demand(true)
+	if err := c.hand(3, 48*time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	c.demand(false)
+	if code, _ := reason.CodeOf(c.hand(4, 47*time.Hour)); code != reason.DelegationEndsSooner {
+		t.Errorf("what ends sooner: %v", code)
+	}
+	c.time = c.time.Add(2 * time.Hour)
+	c.demand(false) // looked at
+	c.start()
+	c.demand(false)
+	c.give(5, 20*time.Hour) // by the configuration's file, and for a shorter time
+	c.time = c.time.Add(40 * time.Hour)
+	c.demand(false)
+	c.give(6, 100*time.Hour)
+	c.time = c.time.Add(20 * time.Hour)
+	c.demand(false)
+	if code, _ := reason.CodeOf(c.hand(7, 48*time.Hour)); code != reason.DelegationEndsSooner {
+		t.Errorf("what ends before that of the file: %v", code)
+	}
+	c.time = c.time.Add(100 * time.Hour)
+	c.demand(true)
+	if err := c.hand(8, 48*time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	c.demand(false)
+}
+
+// TestDelegationsTold: /metrics says when what a CA gave ends, also where nobody asks by OCSP, and for two weeks that
+// it has ended. What the member makes itself is renewed by then.
+func TestDelegationsTold(t *testing.T) {
+	c := newOperatorCA(t)
+	c.cfg.ocsp.Issuers = nil // the configuration names no CA
+	c.start()
+	told := func(after time.Duration, want string) {
+		t.Helper()
+		c.time = c.time.Add(after)
+		w := httptest.NewRecorder()
+		metrics(func() []*ChannelID { return nil }, c.responder, c.now, false).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+		got, own := "nothing", 0.0
+		for line := range strings.Lines(w.Body.String()) {
+			name, value, _ := strings.Cut(strings.TrimSpace(line), "} ")
+			switch name {
+			case `quorate_responder_certificate_seconds{ca="CN=Operator CA"`:
+				got = value
+			case `quorate_responder_certificate_seconds{ca="CN=ca-a OCSP responder"`:
+				own, _ = strconv.ParseFloat(value, 64)
+			}
+		}
+		if got != want || own < 3*24*3600 {
+			t.Errorf("at %v the CA's ends in %s s, want %s, and the member's own in %v:\n%s", c.time, got, want, own, w.Body)
+		}
+	}
+	told(0, "nothing")
+	if err := c.hand(3, 48*time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	told(0, "172800")
+	told(47*time.Hour, "3600")
+	told(3*time.Hour, "-7200")
+	told(13*24*time.Hour, "-1.1304e+06")
+	told(24*time.Hour, "nothing")
+}
+
+// TestDelegationsPassedOver: a damaged file, and one over a key that the member had before, keep no node from starting.
+func TestDelegationsPassedOver(t *testing.T) {
+	c := newOperatorCA(t)
+	c.start()
+	if err := c.hand(3, 48*time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	before := c.cfg.Keys.Responder
+	next, err := ca.GenerateKey(profile.P256, rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.startBy(next)
+	c.demand(true)
+	c.startBy(before)
+	c.demand(false)
+	c.write(layout.DelegationOf(c.own), []byte("rubbish"))
+	c.start()
+	c.demand(true)
+	if err := c.hand(4, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	c.demand(false)
+}
