@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli/operate"
 	"github.com/quorate-pki/quorate/internal/freeport"
@@ -94,6 +95,7 @@ type process struct {
 
 // newProcesses founds a consortium and writes a configuration for each member.
 func newProcesses(t *testing.T, ctx context.Context, n int) *processes {
+	harness.Uses(t)
 	t.Helper()
 	c := &processes{t: t, ctx: ctx, dir: filepath.Join(t.TempDir(), "q")}
 	g, err := bootstrap.ReadGenesisFile("", n)

@@ -2,12 +2,13 @@ package faults
 
 import (
 	"context"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // TestKilledHold: a device's key revokes its certificate at one of two members that are left, so that nothing orders

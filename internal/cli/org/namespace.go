@@ -133,7 +133,7 @@ func seen(method, document, checked string) (*ledger.Evidence, error) {
 	if method == "" || document == "" || checked == "" {
 		return nil, input.Usage(errors.New("--method, --document and --checked go together: how control was checked, what was seen, and when"))
 	}
-	return new(govern.Former).Evidence(&govern.EvidenceForm{method, document, checked})
+	return new(govern.Former).Evidence(&govern.EvidenceForm{Method: method, Document: document, Checked: checked})
 }
 
 func newNamespaceTakeBack() *cobra.Command {

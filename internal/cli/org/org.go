@@ -90,7 +90,7 @@ holds the public key and the signature; hand it to who changes the admin keys: t
 			if err != nil {
 				return input.Usage(err)
 			}
-			if err := input.WriteNamed(out, govern.Marshal(govern.AdminFile{o.ID.String(), spki, key.Alg(), sig})); err != nil {
+			if err := input.WriteNamed(out, govern.Marshal(govern.AdminFile{Organisation: o.ID.String(), SPKI: spki, Alg: key.Alg(), Possession: sig})); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s  key id %x agrees to be an admin of %s, %s\n", out, ledger.Sum(spki), o.Name, o.ID)
