@@ -29,6 +29,7 @@ var ranges = []Range{
 	{470, 489, "Audits", "Alarms raised by `quorate audit`. See docs/audit.md.", audit},
 	{490, 499, "Log numbers", "Errors from comparing a log with the one before it. See docs/formats.md.", logs},
 	{500, 599, "HTTP API", "Errors that a node returns to its caller.", edge},
+	{600, 659, "Enrolment", "Refusals by an operator's service. See docs/enrolment.md.", enrolment},
 }
 
 // Ranges returns a copy of the table, in order of code.

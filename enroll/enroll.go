@@ -1,0 +1,121 @@
+// Package enroll is the issuing path that ACME, CMP and EST share. It authenticates a client, authorises the request
+// against the ledger, journals it, signs the certificate, publishes it and only then returns it.
+//
+// The protocols are in the subpackages. Each declares the methods of [Issuer] that it needs. A refusal is a
+// *reason.Error, which a protocol maps to its own error form. Any other error is an internal failure whose text is not
+// for the client.
+package enroll
+
+import (
+	"context"
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"math/big"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+var (
+	// ErrUnavailable means that the ledger or the database cannot be reached. The client should retry later.
+	ErrUnavailable = errors.New("the ledger is unavailable; retry later")
+	// ErrPending means that a request is journalled, but its certificate is not published yet. The service keeps
+	// working on it, also after a restart. The caller polls with Result.
+	ErrPending = errors.New("the certificate is not published yet")
+	// ErrNotFound means that there is no such request or certificate.
+	ErrNotFound = errors.New("no such request or certificate")
+)
+
+// A Device is a device whose identity is published and good, and which this operator holds.
+type Device struct {
+	KeyID   ledger.Hash // SHA-256 of the SubjectPublicKeyInfo of its identity key
+	Vendor  string      // the vendor's short name on the ledger
+	Serial  string
+	DNSName string // the name that its operator certificates get, in the subdomain reserved for devices
+}
+
+// A Client is an authenticated requester.
+type Client struct {
+	// KeyID is the SHA-256 of the SubjectPublicKeyInfo that the client authenticated with.
+	KeyID ledger.Hash
+	// Device is set if the client authenticated with a device's identity key or with one of its operator certificates.
+	Device *Device
+	// Certificate is set if the client authenticated with a good certificate from this operator's CA.
+	Certificate *x509.Certificate
+}
+
+// Names are the names of a certificate for one of the operator's own systems.
+type Names struct {
+	DNS          []string // lower-case A-labels
+	NFInstanceID string   // the UUID of a 5G network function (3GPP TS 33.310 clause 6.1.3c); empty otherwise
+	NFTypes      []string // for example "AMF"; only with NFInstanceID
+}
+
+// A Request asks for one certificate. The protocol has already verified proof of possession of PublicKey.
+type Request struct {
+	// ID identifies the request across all instances of the service. It starts with the protocol's name, as in
+	// "cmp/<transaction id in hex>". A second request with the same ID is refused with reason.RequestReplayed.
+	ID string
+	// Client is the authenticated requester. A device gets a device template and its name from the ledger. The holder
+	// of any other operator certificate gets that certificate's template and names again. In both cases Template and
+	// Names are ignored. Client is nil if the protocol itself has authorised Template and Names.
+	Client *Client
+	// Template names a template of the CA: "server", "gateway", "nf" or "sepp". Empty means "nf" if Names has an
+	// NFInstanceID, and "server" otherwise.
+	Template string
+	Names    Names
+	// PublicKey is the key to certify.
+	PublicKey crypto.PublicKey
+	// Evidence is the protocol message that proved possession. The journal keeps it, and the log entry has its hash.
+	Evidence []byte
+	// ConfirmWithin, if not zero, is how long the service waits for Confirm after publication. Then it revokes the
+	// certificate (RFC 9483 section 4.1.1).
+	ConfirmWithin time.Duration
+	// State is the protocol's own data, at most 1 KiB. Result returns it, so that any instance can continue an exchange.
+	State []byte
+}
+
+// Issued is the outcome of a request.
+type Issued struct {
+	// Certificate is nil until a quorum has published it.
+	Certificate *x509.Certificate
+	// Chain has the issuing CA first and the root last.
+	Chain []*x509.Certificate
+	// Requester is the request's Client.KeyID, or zero if it had no client.
+	Requester ledger.Hash
+	State     []byte
+	// Revoked is set once the service knows that the certificate is revoked.
+	Revoked bool
+}
+
+// Issuer is the issuing path as the protocols see it. All methods are safe for concurrent use and may return
+// ErrUnavailable.
+type Issuer interface {
+	// Authenticate identifies the holder of a certificate's private key. The protocol has already verified a signature
+	// by that key. The certificate is a device's published identity, self-issued or from a vendor's CA, or a certificate
+	// from this operator's CA. Authenticate refuses a certificate that is not published, good and within its validity,
+	// and a device that this operator does not hold.
+	Authenticate(ctx context.Context, cert *x509.Certificate) (*Client, error)
+	// AuthenticateKey is Authenticate for a device's bare identity key.
+	AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*Client, error)
+	// CheckNames reports whether Issue would accept a template and names. It refuses names outside the operator's
+	// namespaces and names in the subdomain reserved for devices.
+	CheckNames(ctx context.Context, template string, names Names) error
+	// Issue signs and publishes a certificate. If ctx ends after the request was journalled, Issue returns ErrPending.
+	// A refusal means that no client ever receives a certificate for the request.
+	Issue(ctx context.Context, req Request) (*Issued, error)
+	// Result returns the outcome of an earlier request: a certificate, a refusal, ErrPending or ErrNotFound. With
+	// ErrPending and with a refusal it also returns an Issued that has only Requester and State.
+	Result(ctx context.Context, id string) (*Issued, error)
+	// Confirm records that the client has accepted the certificate of a request.
+	Confirm(ctx context.Context, id string) error
+	// Certificate returns a published certificate of this CA by its serial number, or ErrNotFound.
+	Certificate(ctx context.Context, serial *big.Int) (*Issued, error)
+	// Revoke revokes a certificate of this CA with a CRLReason of RFC 5280 section 5.3.1, and returns once that is final.
+	// A device may revoke its own certificates, and any other client only the one it authenticated with. A nil client
+	// means that the protocol has authorised the revocation. A second revocation is reason.CertificateAlreadyRevoked.
+	Revoke(ctx context.Context, client *Client, serial *big.Int, crlReason int) error
+	// Chain returns the CA certificates, with the issuing CA first and the root last.
+	Chain() []*x509.Certificate
+}

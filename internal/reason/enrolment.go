@@ -1,0 +1,46 @@
+package reason
+
+// Refusals by an operator's service. They reach a client in the error form of its protocol, and are never on the log.
+const (
+	RequestMalformed          Code = 600
+	RequestTooLarge           Code = 601
+	RequestReplayed           Code = 602
+	ClientUnauthenticated     Code = 603
+	BadProofOfPossession      Code = 604
+	KeyNotAccepted            Code = 605
+	ClientNotPublished        Code = 606
+	ClientRevoked             Code = 607
+	ClientSuspended           Code = 608
+	ClientExpired             Code = 609
+	DeviceNotHeld             Code = 610
+	NameNotAllowed            Code = 611
+	TemplateNotAllowed        Code = 612
+	NotOwnCertificate         Code = 613
+	CertificateAlreadyRevoked Code = 614
+	RevocationReasonRefused   Code = 615
+	RequestAbandoned          Code = 616
+	RequestUnsupported        Code = 617
+	LedgerUnavailable         Code = 618
+)
+
+var enrolment = []Reason{
+	{RequestMalformed, "request-malformed", "The request does not follow its protocol."},
+	{RequestTooLarge, "request-too-large", "The request exceeds the service's size limit."},
+	{RequestReplayed, "request-replayed", "The service has seen this request before, or it is too old. Send a new one."},
+	{ClientUnauthenticated, "client-unauthenticated", "The request has no valid signature, certificate or credential."},
+	{BadProofOfPossession, "bad-proof-of-possession", "The request is not signed by the key that it asks to certify."},
+	{KeyNotAccepted, "key-not-accepted", "The CA does not certify keys of this type or size."},
+	{ClientNotPublished, "client-not-published", "The client's certificate or key is not published on the ledger."},
+	{ClientRevoked, "client-revoked", "The client's certificate or device is revoked."},
+	{ClientSuspended, "client-suspended", "The client's certificate or device is suspended."},
+	{ClientExpired, "client-expired", "The client's certificate is expired or not valid yet."},
+	{DeviceNotHeld, "device-not-held", "This operator does not hold the device. Transfer the device to it first."},
+	{NameNotAllowed, "name-not-allowed", "The name is outside the operator's namespaces, or this client may not have it."},
+	{TemplateNotAllowed, "template-not-allowed", "The CA has no such template, or this client may not use it."},
+	{NotOwnCertificate, "not-own-certificate", "A client may renew or revoke only its own certificates."},
+	{CertificateAlreadyRevoked, "certificate-already-revoked", "The certificate is revoked already."},
+	{RevocationReasonRefused, "revocation-reason-refused", "The service does not accept this revocation reason from a client."},
+	{RequestAbandoned, "request-abandoned", "The certificate could not be published in time. Send a new request."},
+	{RequestUnsupported, "request-unsupported", "The service does not support this message or option."},
+	{LedgerUnavailable, "ledger-unavailable", "The service cannot reach the ledger. Retry later."},
+}

@@ -1,0 +1,2 @@
+-- +goose Up
+-- The journal of the issuing path.
