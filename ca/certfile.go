@@ -30,9 +30,15 @@ func WriteCertificate(path string, der []byte) error {
 // openssl -text writes.
 const maxCertificateFile = 64 << 10
 
-// ReadCertificate reads a file with one certificate, PEM or DER, and returns its DER. In PEM the chain of CAs that issued
-// it may follow, and its key be beside it, as TLS servers have them; those are passed over. Any other second certificate
-// is refused.
+// ErrNotCertificate is wrapped by the error for a file that holds something other than a certificate, such as a private
+// key. The error for a damaged certificate does not wrap it.
+var ErrNotCertificate = errors.New("not a certificate")
+
+// ReadCertificate reads a file with one certificate, PEM or DER, and returns its DER. The result always passes
+// profile.CheckShape, so it is never a key and has no key appended.
+//
+// A PEM file may also hold the certificate's private key and, after the certificate, the chain of CAs that issued it.
+// ReadCertificate ignores those. Any other content fails with reason.BadCertificateFile.
 func ReadCertificate(path string) ([]byte, error) {
 	data, err := readFile(path, maxCertificateFile, func(info fs.FileInfo) error {
 		if info.Size() > maxCertificateFile {
@@ -43,27 +49,59 @@ func ReadCertificate(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A SEQUENCE with a length in the long form: every certificate begins so, and no text does, though it may begin
-	// with '0', which is 0x30.
-	if len(data) > 1 && data[0] == 0x30 && data[1] >= 0x80 {
-		return data, nil
+	der := data
+	if !isDER(data) {
+		der, err = certificateInPEM(data)
+	}
+	if err == nil {
+		err = checkShape(der)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", reason.New(reason.BadCertificateFile, "%s", path), err)
+	}
+	return der, nil
+}
+
+// isDER reports whether data starts like a DER SEQUENCE. Text can start with the same byte, '0', so a SEQUENCE with a
+// short length, such as an elliptic curve key, counts only if the data has no PEM header.
+func isDER(data []byte) bool {
+	return len(data) > 1 && data[0] == 0x30 && (data[1] >= 0x80 || !bytes.Contains(data, []byte("-----BEGIN ")))
+}
+
+// checkShape applies profile.CheckShape and tells another structure apart from a damaged certificate.
+func checkShape(der []byte) error {
+	err := profile.CheckShape(der)
+	switch code, _ := reason.CodeOf(err); {
+	case err == nil:
+		return nil
+	case code == reason.DERTag:
+		return ErrNotCertificate
+	default:
+		return fmt.Errorf("not exactly one DER certificate (%v)", err)
+	}
+}
+
+// certificateInPEM returns the content of the first CERTIFICATE block, and checks that the other blocks belong with it.
+func certificateInPEM(data []byte) ([]byte, error) {
+	if bytes.Contains(data, []byte("-----BEGIN ")) && !bytes.Contains(data, []byte("-----BEGIN CERTIFICATE-----")) {
+		return nil, ErrNotCertificate
 	}
 	var found, last []byte
 	for {
 		var block *pem.Block
 		switch block, data = pem.Decode(data); {
 		case block == nil && found == nil:
-			return nil, reason.New(reason.BadCertificateFile, "%s: no certificate in PEM or DER", path)
+			return nil, errors.New("no certificate in PEM or DER")
 		case block == nil:
 			return found, nil
 		case strings.HasSuffix(block.Type, "PRIVATE KEY") || strings.HasSuffix(block.Type, " PARAMETERS"):
 			continue
 		case block.Type != "CERTIFICATE":
-			return nil, reason.New(reason.BadCertificateFile, "%s: a PEM block that is no certificate", path)
+			return nil, errors.New("a PEM block is not a certificate")
 		case found == nil:
 			found = block.Bytes
 		case !issued(block.Bytes, last):
-			return nil, reason.New(reason.BadCertificateFile, "%s: more than one certificate, and no chain", path)
+			return nil, errors.New("more than one certificate, and no chain")
 		}
 		last = block.Bytes
 	}
@@ -79,9 +117,9 @@ func issued(issuer, der []byte) bool {
 	return err == nil && bytes.Equal(below.RawIssuer, above.RawSubject)
 }
 
-// Stream reads certificates one after another from a PEM stream of any length. Lines of text between them are passed
-// over; another kind of block, or one that is cut, indented or too long, is an error and ends the stream, so that no
-// certificate is passed over silently.
+// Stream reads certificates one after another from a PEM stream of any length. It ignores text between them. A block
+// that is of another type, truncated, indented, too long or fails profile.CheckShape ends the stream with an error, so
+// that no certificate is skipped silently and no key is returned.
 func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		lines := bufio.NewScanner(r)
@@ -114,6 +152,10 @@ func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 			p, _ := pem.Decode(block.Bytes())
 			if p == nil || p.Type != "CERTIFICATE" {
 				yield(nil, reason.New(reason.BadCertificateFile, "a PEM block that is no certificate in the stream"))
+				return
+			}
+			if err := checkShape(p.Bytes); err != nil {
+				yield(nil, reason.New(reason.BadCertificateFile, "a CERTIFICATE block in the stream is %v", err))
 				return
 			}
 			if !yield(p.Bytes, nil) {

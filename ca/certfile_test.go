@@ -3,13 +3,16 @@ package ca_test
 import (
 	"bytes"
 	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/pem"
 	"errors"
 	"io"
 	"math/big"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -54,6 +57,47 @@ func TestCertificateFile(t *testing.T) {
 	}
 	if _, err := ca.ReadCertificate(dir); err == nil {
 		t.Error("a folder was read")
+	}
+}
+
+// pkcs8 returns a new Ed25519 private key in DER. It is short enough for a one-byte length.
+func pkcs8(t *testing.T) []byte {
+	_, key, err := ed25519.GenerateKey(nil)
+	must(t, err)
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	must(t, err)
+	return der
+}
+
+func TestReadCertificateNeverReturnsAKey(t *testing.T) {
+	cert, key := selfIssue(t, profile.Ed25519), pkcs8(t)
+	p256, err := ca.GenerateKey(profile.P256, rand.Reader)
+	must(t, err)
+	longKey, err := x509.MarshalPKCS8PrivateKey(p256)
+	must(t, err)
+	path := filepath.Join(t.TempDir(), "file")
+	for _, c := range []struct {
+		name  string
+		file  []byte
+		other bool // the file holds no certificate at all, so a directory walk may skip it
+	}{
+		{"short DER key", key, true},
+		{"long DER key", longKey, true},
+		{"DER key and a newline", slices.Concat(longKey, []byte("\n")), true},
+		{"PEM key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), true},
+		{"key labelled as a certificate", ca.EncodeCertificate(key), true},
+		{"key after a DER certificate", slices.Concat(cert, key), false},
+		{"key inside the PEM block", ca.EncodeCertificate(slices.Concat(cert, key)), false},
+		{"mislabelled key before a certificate", slices.Concat(ca.EncodeCertificate(key), ca.EncodeCertificate(cert)), false},
+		{"mislabelled key after a certificate", slices.Concat(ca.EncodeCertificate(cert), ca.EncodeCertificate(key)), false},
+		{"truncated certificate", cert[:len(cert)-1], false},
+	} {
+		must(t, os.WriteFile(path, c.file, 0o600))
+		der, err := ca.ReadCertificate(path)
+		code, _ := reason.CodeOf(err)
+		if der != nil || code != reason.BadCertificateFile || errors.Is(err, ca.ErrNotCertificate) != c.other {
+			t.Errorf("%s: got %d bytes and error %v", c.name, len(der), err)
+		}
 	}
 }
 
@@ -117,6 +161,8 @@ func TestStream(t *testing.T) {
 		{"byte order mark", "\ufeff" + pa, nil, true, reason.BadCertificateFile},
 		{"indented", "  " + strings.ReplaceAll(pa, "\n", "\n  "), nil, true, reason.BadCertificateFile},
 		{"wrong block", pa + strings.ReplaceAll(pb, "CERTIFICATE", "PRIVATE KEY") + pb, [][]byte{a}, true, reason.BadCertificateFile},
+		{"key labelled as a certificate", pa + string(ca.EncodeCertificate(pkcs8(t))) + pb, [][]byte{a}, true, reason.BadCertificateFile},
+		{"key inside the block", string(ca.EncodeCertificate(slices.Concat(a, pkcs8(t)))), nil, true, reason.BadCertificateFile},
 		{"trusted certificate", strings.ReplaceAll(pa, "CERTIFICATE", "TRUSTED CERTIFICATE"), nil, true, reason.BadCertificateFile},
 		{"END of another", strings.Replace(pa, "END CERTIFICATE", "END PUBLIC KEY", 1), nil, true, reason.BadCertificateFile},
 		{"bad base64", strings.Replace(pa, "MII", "M*I", 1), nil, true, reason.BadCertificateFile},
