@@ -32,6 +32,10 @@ func scriptHides(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	forms, always := map[string][]byte{}, map[string]bool{}
 	for _, s := range strings.Split(args[0], ",") {
+		if filepath.Ext(s) == ".der" {
+			forms[s], always[s] = []byte(ts.ReadFile(s)), true
+			continue
+		}
 		if filepath.Ext(s) != ".pem" {
 			forms[s], always[s] = []byte(s), true
 			continue

@@ -27,7 +27,7 @@ func TestReadme(t *testing.T) {
 	if example == nil {
 		t.Fatal("docs/rules.md has no example")
 	}
-	page := "needs openssl\nup q --members 4\n"
+	page := "needs openssl\ndevnet q --members 4\n"
 	commands := 0
 	for _, m := range regexp.MustCompile(`(?m)^\$ ((?:quorate|openssl) (?:.*\\\n)*.*)$`).FindAllSubmatch(text, -1) {
 		command := strings.ReplaceAll(string(m[1]), "\\\n", "")

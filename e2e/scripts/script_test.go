@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -78,6 +79,7 @@ func pages(t *testing.T) testscript.Params {
 			"quorate-bench": program("quorate-bench"),
 
 			"up":      scriptUp,
+			"devnet":  scriptDevnet,
 			"started": scriptStarted,
 			"down":    scriptDown,
 			"exits":   scriptExits,
@@ -129,26 +131,41 @@ type backgroundKey struct{}
 
 func background(ts *testscript.TestScript) *running { return ts.Value(backgroundKey{}).(*running) }
 
-// up DIR [FLAG...] starts `quorate up` on free ports, with one member unless a flag says otherwise, waits for a ready
-// line of each and sets $NODE, and $NODE_B, $NODE_C, ... of the further members.
+// up DIR [FLAG...] is like devnet, but a new consortium gets harness.FixedGenesis unless a flag names a genesis file.
+// Scripts can therefore rely on log indexes and on the list of organisations.
 func scriptUp(ts *testscript.TestScript, neg bool, args []string) {
-	r := background(ts)
-	if neg || len(args) == 0 || r.cmd != nil {
-		ts.Fatalf("usage: up DIR [FLAG...], once until down")
-	}
-	members := 1
-	for i, a := range args[:len(args)-1] {
-		if a == "--members" {
-			var err error
-			members, err = strconv.Atoi(args[i+1])
-			ts.Check(err)
+	if len(args) > 0 && !slices.Contains(args, "--genesis") {
+		if _, err := os.Stat(filepath.Join(ts.MkAbs(args[0]), "genesis.block")); err != nil {
+			file := ts.MkAbs(".genesis.json")
+			ts.Check(os.WriteFile(file, harness.FixedGenesis(membersFlag(ts, args)), 0o644))
+			args = append(args, "--genesis", file)
 		}
 	}
-	i := 0
+	scriptDevnet(ts, neg, args)
+}
+
+// devnet DIR [FLAG...] starts `quorate up` on free ports, with one member unless a flag says otherwise. It waits for
+// each member's ready line and sets $NODE, and $NODE_B, $NODE_C, ... for the further members.
+func scriptDevnet(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) == 0 || background(ts).cmd != nil {
+		ts.Fatalf("usage: up|devnet DIR [FLAG...], once until down")
+	}
+	members, ready := membersFlag(ts, args), 0
 	launch(ts, append([]string{args[0], "--members", strconv.Itoa(members)}, args[1:]...), func(string) bool {
-		i++
-		return i == members
+		ready++
+		return ready == members
 	})
+}
+
+// membersFlag returns the value of --members in args, or 1.
+func membersFlag(ts *testscript.TestScript, args []string) int {
+	i := slices.Index(args[:len(args)-1], "--members")
+	if i < 0 {
+		return 1
+	}
+	members, err := strconv.Atoi(args[i+1])
+	ts.Check(err)
+	return members
 }
 
 // started DIR NAME starts `quorate up` on free ports over a directory that is there, waits until the member is ready

@@ -37,7 +37,7 @@ func Prepare(dir, genesis string, members int, rules uint64) error {
 	}
 	raw, err := os.ReadFile(filepath.Join(dir, GenesisName))
 	if err != nil {
-		return input.Usage(fmt.Errorf("%s is not a directory that `quorate up` founded: %w", dir, err))
+		return input.Usage(fmt.Errorf("%s is not a directory that `quorate up` created: %w", dir, err))
 	}
 	set, err := GenesisMembers(raw)
 	if err != nil {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -30,13 +29,39 @@ func ReceiptIn(dir string) func(client.Item) string {
 	}
 }
 
-func fromFiles(files []string) iter.Seq2[client.Item, error] {
+// fromFiles reads one certificate from each file. If skipped is not nil, a file that holds something else is reported
+// there and skipped. A damaged certificate is always an error.
+func fromFiles(files []string, skipped io.Writer) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		for _, f := range files {
 			der, err := input.ReadCertificate(f)
+			if skipped != nil && errors.Is(err, ca.ErrNotCertificate) {
+				PrintLine(skipped, "quorate: skipped %s: not a certificate", f)
+				continue
+			}
 			if !yield(client.Item{Name: f, DER: der}, err) || err != nil {
 				return
 			}
+		}
+	}
+}
+
+// fromDirectory reads the certificates in and below dir, and reports each file that it skips. It fails if there is none.
+func fromDirectory(dir string, skipped io.Writer) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) {
+		files, err := certificateFiles(dir)
+		if err != nil {
+			yield(client.Item{}, input.Usage(err))
+			return
+		}
+		empty := true
+		for it, err := range fromFiles(files, skipped) {
+			if empty = false; !yield(it, err) {
+				return
+			}
+		}
+		if empty {
+			yield(client.Item{}, input.Usage(fmt.Errorf("no certificate in %s (.pem, .crt, .cer, .der)", dir)))
 		}
 	}
 }
@@ -59,9 +84,10 @@ func fromStream(in io.Reader) iter.Seq2[client.Item, error] {
 	}
 }
 
-// Certificates reads what a command line names, one certificate at a time: files, directories with all below them, and
-// "-" for a PEM stream.
-func Certificates(names []string, in io.Reader) iter.Seq2[client.Item, error] {
+// Certificates reads the certificates that a command line names, one at a time. A name is a file, a directory with all
+// that is below it, or "-" for a PEM stream on in. A file in a directory that holds something else, such as a private
+// key, is skipped with a line on skipped. Such a file is an error if it is named directly.
+func Certificates(names []string, in io.Reader, skipped io.Writer) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		for _, name := range names {
 			var items iter.Seq2[client.Item, error]
@@ -72,14 +98,9 @@ func Certificates(names []string, in io.Reader) iter.Seq2[client.Item, error] {
 				yield(client.Item{}, input.Usage(err))
 				return
 			case info.IsDir():
-				files, err := certificateFiles(name)
-				if err != nil {
-					yield(client.Item{}, input.Usage(err))
-					return
-				}
-				items = fromFiles(files)
+				items = fromDirectory(name, skipped)
 			default:
-				items = fromFiles([]string{name})
+				items = fromFiles([]string{name}, nil)
 			}
 			for it, err := range items {
 				if !yield(it, err) || err != nil {
@@ -90,19 +111,18 @@ func Certificates(names []string, in io.Reader) iter.Seq2[client.Item, error] {
 	}
 }
 
-// Readable is certificates where something is written for each: a file that is none is told before anything is sent,
-// however many there are before it. A stream is sent as it comes.
-func Readable(names []string, in io.Reader) (iter.Seq2[client.Item, error], error) {
-	items := Certificates(names, in)
+// Readable is like Certificates, but it reads all files once before it returns, so that a command can fail before it
+// has sent anything. A stream is not read ahead.
+func Readable(names []string, in io.Reader, skipped io.Writer) (iter.Seq2[client.Item, error], error) {
 	if slices.Contains(names, "-") {
-		return items, nil
+		return Certificates(names, in, skipped), nil
 	}
-	for _, err := range items {
+	for _, err := range Certificates(names, in, skipped) {
 		if err != nil {
 			return nil, err
 		}
 	}
-	return items, nil
+	return Certificates(names, in, io.Discard), nil
 }
 
 // Batched hands certificates on as they come, at most ledger.MaxOperations at a time, those before one that cannot be
@@ -142,9 +162,8 @@ func Distinct(items []client.Item) (ders [][]byte, at []int) {
 	return ders, at
 }
 
-// certificateFiles are the files of a directory, and below it, that may be a certificate by their names, in order. One
-// that holds only another kind of PEM, such as the key beside a certificate, is passed over; one that is spoiled is
-// not. A link to a file counts as the file; one to a directory is not followed, for it may lead in a circle.
+// certificateFiles lists the files in and below dir that have the extension of a certificate, in lexical order. It
+// follows links to files. It does not follow links to directories, which may form a cycle.
 func certificateFiles(dir string) (files []string, err error) {
 	root := dir + string(filepath.Separator) // else one that is itself a link would not be looked into
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -154,19 +173,9 @@ func certificateFiles(dir string) (files []string, err error) {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 			return err
 		}
-		data, err := input.ReadSmall(path, input.MaxProofFile)
-		if err != nil {
-			return err
-		}
-		if bytes.Contains(data, []byte("-----BEGIN ")) && !bytes.Contains(data, []byte("-----BEGIN CERTIFICATE-----")) {
-			return nil
-		}
 		files = append(files, path)
 		return nil
 	})
-	if err == nil && len(files) == 0 {
-		err = fmt.Errorf("no certificate in %s (.pem, .crt, .cer, .der)", dir)
-	}
 	return files, err
 }
 

@@ -30,9 +30,10 @@ validates the certificate. It is published once a quorum of members has cosigned
 
 Exit codes: 0 yes; 1 no (refused, invalid, revoked, suspended); 2 usage; 3 not established (status unchecked,
 unknown, stale, interrupted); 4 no node answered, or all were busy.`,
-		Example: `  quorate up --dir /tmp/q --members 1
+		Example: `  quorate up --dir /tmp/q &
+  until [ -f /tmp/q/env ]; do sleep 1; done; . /tmp/q/env
   quorate device new --org acme-cells --serial ACME-000001 --out dev1
-  quorate submit --node http://127.0.0.1:8440 --policy /tmp/q/policy --signer /tmp/q/orgs/acme-cells/line.key dev1/cert.pem`,
+  quorate submit --signer /tmp/q/orgs/acme-cells/line.key dev1/cert.pem`,
 		SilenceUsage: true, SilenceErrors: true,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
@@ -40,8 +41,13 @@ unknown, stale, interrupted); 4 no node answered, or all were busy.`,
 			}
 			return input.Usage(errors.New("a command is missing; see quorate --help"))
 		},
-		RunE:              func(*cobra.Command, []string) error { return nil },
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return Durations(cmd.Flags()) },
+		RunE: func(*cobra.Command, []string) error { return nil },
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			if err := applyEnvironment(cmd.Flags()); err != nil {
+				return err
+			}
+			return Durations(cmd.Flags())
+		},
 	}
 	root.SetHelpCommand(&cobra.Command{Use: "help [command]", Short: "Help about a command",
 		RunE: func(_ *cobra.Command, words []string) error {
@@ -61,7 +67,9 @@ unknown, stale, interrupted); 4 no node answered, or all were busy.`,
 			root.AddCommand(cmd)
 		}
 	}
+	root.AddCommand(newVersion())
 	completeFlags(root)
+	describeEnvironment(root)
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
@@ -75,6 +83,19 @@ unknown, stale, interrupted); 4 no node answered, or all were busy.`,
 		}
 	}
 	return root
+}
+
+func newVersion() *cobra.Command {
+	return &cobra.Command{
+		Use:     "version",
+		Short:   "Print the version of this program and the protocol versions that it supports",
+		Example: "  quorate version",
+		Args:    Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			_, err := fmt.Fprint(cmd.OutOrStdout(), build())
+			return err
+		},
+	}
 }
 
 // build says which build this is, and which rule versions it knows: what a member has to know before a newer one is
@@ -126,6 +147,9 @@ func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
 func Needs(flags map[string]string) error {
 	for _, name := range []string{"config", "dir", "member", "node", "policy", "signer", "receipt", "org", "serial", "country", "home-domain", "nf-type", "to", "new", "key", "main", "genesis", "draft", "keys", "block-key", "out", "why"} {
 		if v, ok := flags[name]; ok && v == "" {
+			if variable := variableFor(name); variable != "" {
+				return input.Usage(fmt.Errorf("--%s is missing; pass it or set %s", name, variable))
+			}
 			return input.Usage(fmt.Errorf("--%s is missing", name))
 		}
 	}

@@ -164,7 +164,7 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*server.Member
 				return
 			}
 			if errors.Is(errs[i], node.ErrNotInitialised) {
-				errs[i] = fmt.Errorf("%w; quorate join --dir %s --member %s makes it anew", errs[i], c.Dir, m.Name)
+				errs[i] = fmt.Errorf("%w; quorate recover --dir %s --member %s makes it anew", errs[i], c.Dir, m.Name)
 			}
 			if errs[i] != nil {
 				cancel() // the others may wait for it

@@ -278,13 +278,13 @@ func StopAll(members []*Member) error {
 func ExplainOpen(err error) error {
 	switch {
 	case errors.Is(err, node.ErrNotInitialised):
-		return input.Usage(fmt.Errorf("data: %w; quorate init makes it for a member that never ran, quorate join for one that lost it", err))
+		return input.Usage(fmt.Errorf("data: %w; quorate init makes it for a member that never ran, quorate recover for one that lost it", err))
 	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved):
 		return input.Usage(err)
 	case errors.Is(err, layout.ErrDamaged):
 		return input.Usage(fmt.Errorf("data: %w; quorate fsck says what else is, and docs/operations.md how the member comes back", err))
 	case errors.Is(err, node.ErrRolledBack):
-		return input.Usage(fmt.Errorf("data: %w; unless a copy of this member runs, move it away and quorate join", err))
+		return input.Usage(fmt.Errorf("data: %w; unless a copy of this member runs, move it away and quorate recover", err))
 	}
 	if code, _ := reason.CodeOf(err); code == reason.Diverged {
 		return input.Usage(fmt.Errorf("data: %w; docs/operations.md says how a member that diverged comes back", err))

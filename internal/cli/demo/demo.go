@@ -101,7 +101,7 @@ func (d *demo) run() error {
 		do   func() (string, error)
 	}
 	steps := []step{
-		{fmt.Sprintf("found a consortium of %s", cli.Count(d.size, "member")), d.establish},
+		{fmt.Sprintf("bootstrap a consortium of %s", cli.Count(d.size, "member")), d.establish},
 		{"start it", d.start},
 		{fmt.Sprintf("factory: make %d small cells with their own certificates", d.count), d.manufacture},
 		{"publish them, signed by the line key", func() (string, error) { return d.publish(0, d.count/2) }},

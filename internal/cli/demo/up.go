@@ -25,12 +25,16 @@ func newUp() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up --dir DIR [--members 4] [--listen 127.0.0.1:8440] [--genesis FILE]",
 		Short: "Run a consortium on this machine until Ctrl-C",
-		Long: `Run a consortium on this machine until Ctrl-C. The first time it founds one in DIR: keys under orgs/, the
-signed genesis block, the policy file that clients trust, the members' data under nodes/. The next time it
-goes on with everything there, with the members of the set in force whose keys are under orgs/: who joined is
-run, too, who was removed is not (docs/members.md).
+		Long: `Run a development consortium on this machine until Ctrl-C. The first run bootstraps it in DIR: keys under
+orgs/, the genesis block, the trust policy, and the members' data under nodes/. Later runs continue with that data.
+They start the current members whose keys are under orgs/ (docs/members.md).
 
-Prints one line "ready URL ..." for each member once a quorum answers. Any member's URL serves any command.`,
+Besides the members, the built-in genesis file has the vendors acme-cells and bolt-sensors, the operators op-one and
+op-two, and a regulator (docs/genesis.md).
+
+When everything is ready, the command writes DIR/env and prints a line "ready URL ..." for each member. Source DIR/env
+in a shell to set QUORATE_NODE and QUORATE_POLICY, the defaults of --node and --policy. The file is removed when the
+command stops.`,
 		Example: "  quorate up --dir /tmp/q\n  quorate up --dir /tmp/q1 --members 1",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -47,6 +51,9 @@ Prints one line "ready URL ..." for each member once a quorum answers. Any membe
 			if err := bootstrap.Prepare(dir, genesis, members, rules); err != nil {
 				return err
 			}
+			if err := devnet.RemoveStaleEnv(dir); err != nil {
+				return err
+			}
 			c, err := devnet.Open(dir, log)
 			if err != nil {
 				return err
@@ -55,36 +62,44 @@ Prints one line "ready URL ..." for each member once a quorum answers. Any membe
 			if err != nil {
 				return err
 			}
-			ends := make(chan ended, len(running))
-			for _, m := range running {
-				fmt.Fprintf(cmd.OutOrStdout(), "ready %s member %s policy %s\n", m.URL, m.Name, filepath.Join(dir, bootstrap.PolicyName))
-				go func() { ends <- endOf(m) }()
+			if err := devnet.WriteEnv(dir, running); err != nil {
+				return errors.Join(err, server.StopAll(running))
 			}
-			for _, m := range running {
-				m.Attend(operate.Announce(cmd.OutOrStdout(), m.Name))
-			}
-			var failed error
-			for range running {
-				select {
-				case <-cmd.Context().Done():
-					return errors.Join(failed, server.StopAll(running))
-				case e := <-ends:
-					if e.err == nil {
-						continue
-					}
-					failed = errors.Join(failed, e.err)
-					fmt.Fprintf(cmd.ErrOrStderr(), "%s; the others go on\n", cli.Message(e.err))
-				}
-			}
-			return errors.Join(failed, server.StopAll(running))
+			return errors.Join(serve(cmd, dir, running), devnet.RemoveEnv(dir), server.StopAll(running))
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; founded if it does not exist")
-	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as were founded, or the genesis file has, or else 4")
+	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; bootstrapped if it does not exist")
+	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the directory or the genesis file has, or else 4")
 	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "address of the first member; the others take the ports that follow")
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to found by (docs/genesis.md); default: built in")
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/genesis.md); default: built in")
 	cmd.Flags().Uint64Var(&rules, "rules", 0, "rule version to found with; default: what the genesis file says, or the newest that this build knows")
 	return cmd
+}
+
+// serve announces the members and waits until the command is interrupted or all of them have ended.
+func serve(cmd *cobra.Command, dir string, running []*server.Member) error {
+	ends := make(chan ended, len(running))
+	for _, m := range running {
+		fmt.Fprintf(cmd.OutOrStdout(), "ready %s member %s policy %s\n", m.URL, m.Name, filepath.Join(dir, bootstrap.PolicyName))
+		go func() { ends <- endOf(m) }()
+	}
+	for _, m := range running {
+		m.Attend(operate.Announce(cmd.OutOrStdout(), m.Name))
+	}
+	var failed error
+	for range running {
+		select {
+		case <-cmd.Context().Done():
+			return failed
+		case e := <-ends:
+			if e.err == nil {
+				continue
+			}
+			failed = errors.Join(failed, e.err)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s; the others go on\n", cli.Message(e.err))
+		}
+	}
+	return failed
 }
 
 // ended is why a member runs no more; nil when it was stopped, or left the consortium.

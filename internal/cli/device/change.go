@@ -62,6 +62,10 @@ one is not published. With --json it is an object of docs/status.md for each cer
 				if len(signers) > 1 || asJSON || f.Changed("reason") && why != "keyCompromise" || f.Changed("scope") && scope != "key" {
 					return input.Usage(errors.New("a certificate is missing; without one, a key revokes itself as compromised: one --signer, no --json, and no other --reason or --scope"))
 				}
+				if f.Changed("node") && !f.Changed("policy") {
+					// The key may belong to another consortium or channel than the policy in the environment.
+					r.Policy = ""
+				}
 				return revokeKey(cmd, &r, first)
 			}
 			c, err := r.Client()
@@ -78,7 +82,7 @@ one is not published. With --json it is an object of docs/status.md for each cer
 			if rely.One(names) && !asJSON {
 				return x.one(cmd.Context(), names[0])
 			}
-			return x.list(cmd.Context(), names, cmd.InOrStdin())
+			return x.list(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr())
 		},
 	}
 	r.Flags(cmd)

@@ -114,11 +114,11 @@ func (x *changing) claimed(ctx context.Context, change *client.StatusChange) err
 }
 
 // list changes certificates as they come, some in one transaction, so that a list of any length takes bounded memory.
-func (x *changing) list(ctx context.Context, names []string, in io.Reader) error {
+func (x *changing) list(ctx context.Context, names []string, in io.Reader, skipped io.Writer) error {
 	if x.change.Scope == ledger.ScopeCustody {
 		return input.Usage(errors.New("--scope custody is for one certificate, without --json"))
 	}
-	items, err := cli.Readable(names, in)
+	items, err := cli.Readable(names, in, skipped)
 	if err != nil {
 		return err
 	}

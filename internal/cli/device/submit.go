@@ -48,13 +48,15 @@ func newSubmit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "submit --node URL --policy FILE --signer KEY [--ca CACERT] [--profile small-cell] [--dry-run] [--all-or-nothing] [--json] CERT... | - --out DIR",
 		Short: "Publish certificates and check the receipts",
-		Long: `Publish certificates. They are cut into transactions of at most 480 KiB, signed by the line key, and the
-command returns when all are published; four may be under way at a time, so of two certificates for one device
-either may win. Files that are no certificates are told before anything is sent; what is published already is
-told and gets its receipt, so that a run that was interrupted is run again as it was. Every receipt is checked
-against the policy and written to CERT.tlog-proof. A directory stands for the certificates in it and below it.
-With "-" the certificates come as a PEM stream and the receipts go to DIR/<SHA-256 of the
-certificate>.tlog-proof.
+		Long: `Publish certificates. The command groups them into transactions of at most 480 KiB, signs those with the line
+key, and returns when all are published. Up to four transactions are in progress at a time, so of two certificates
+for one device either may win. Each receipt is checked against the policy and written to CERT.tlog-proof. A
+certificate that is already published gets its receipt too, so you can run an interrupted command again.
+
+Only certificates are sent. A directory stands for the .pem, .crt, .cer and .der files in and below it. Those that
+hold something else, such as a private key, are skipped and listed on standard error. If a certificate is damaged, or
+a file that you name is not a certificate, nothing is sent. With "-" the certificates come as a PEM stream, and the
+receipts go to DIR/<SHA-256 of the certificate>.tlog-proof.
 
 With --ca, a registered CA that issued the certificate vouches for it (quorate ca register --namespace).
 --signer then is the certificate's own key, which shows that it is there, and one certificate is submitted.
@@ -102,7 +104,7 @@ One line per certificate: published, already published, or refused with the reas
 					return err
 				}
 			}
-			items, err := cli.Readable(files, cmd.InOrStdin())
+			items, err := cli.Readable(files, cmd.InOrStdin(), cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}

@@ -62,10 +62,17 @@ func (m *mainChannel) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&m.genesis, "main", "", "genesis block of the main channel")
 }
 
+// online reports whether a node is to be asked for the current members. The environment counts only if it has both a
+// node and a policy, because the command also works with neither.
+func (m *mainChannel) online() bool {
+	hasNode, hasPolicy, flags := len(m.Nodes) > 0, m.Policy != "", m.Cmd.Flags()
+	return hasNode && hasPolicy || hasNode && flags.Changed("node") || hasPolicy && flags.Changed("policy")
+}
+
 // read is the main channel with the members that it began with, or with those in force, proved.
 func (m *mainChannel) read() (*server.ChannelID, error) {
 	first, err := readMain(m.genesis)
-	if err != nil || len(m.Nodes) == 0 && m.Policy == "" {
+	if err != nil || !m.online() {
 		return first, err
 	}
 	c, err := m.Client()
@@ -206,7 +213,7 @@ func readDraft(path string, main *mainChannel) (*ledger.ChannelDraft, *ledger.Me
 		return nil, nil, err
 	}
 	if d.Main == (ledger.Hash{}) {
-		return nil, nil, input.Usage(fmt.Errorf("%s founds a consortium, no further channel; see quorate found --help", path))
+		return nil, nil, input.Usage(fmt.Errorf("%s is the draft of a consortium, not of a further channel; see quorate bootstrap --help", path))
 	}
 	if d.Main != first.ID {
 		return nil, nil, input.Usage(fmt.Errorf("%s is to be created by channel %x, not by %x", path, d.Main, first.ID))

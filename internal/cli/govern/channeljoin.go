@@ -35,7 +35,7 @@ Who came to the channel after it began gives with --members the member sets up t
 quorate policy update --members writes them for a member of the channel: each signed by a quorum of the one
 before.
 
-With --lost the member took part in this channel before and has lost its data of it: as quorate join, for this
+With --lost the member took part in this channel before and has lost its data of it: as quorate recover, for this
 channel alone.`,
 		Example: "  quorate channel join --config node.json --listen 10.1.2.3:8450 b2b/genesis.block\n  quorate channel join --dir q --member ca-a b2b/genesis.block",
 		Args:    cli.Args(cobra.ExactArgs(1)),

@@ -13,25 +13,26 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-func newFound() *cobra.Command {
+func newBootstrap() *cobra.Command {
 	var dir, genesis string
 	var rules uint64
 	var members int
 	cmd := &cobra.Command{
-		Use:   "found --dir DIR [--members 4] [--genesis FILE] [--rules N]",
-		Short: "Found a consortium that each member runs by itself: keys, genesis block, policy; nothing runs",
-		Long: `Found a consortium and end. What quorate up makes the first time is made, and no member signs anything after
-genesis: hand each organisation its keys, genesis.block and policy, over a channel you trust, and delete the
-keys here. Each member then runs quorate init, once, and quorate node (docs/node.md). Prints the channel's id,
-which quorate init prints too, and the fingerprint of the member set, by which others make a policy.
+		Use:   "bootstrap --dir DIR [--members 4] [--genesis FILE] [--rules N]",
+		Short: "Create the keys, genesis block and trust policy of a new consortium",
+		Long: `Create a consortium whose members each run their own node. The command writes the same files as the first run
+of quorate up, and starts nothing. Give each organisation its keys, genesis.block and policy over a channel that you
+trust, and delete the keys here. Each member then runs quorate init once, and quorate node (docs/node.md).
 
-Members who do not trust one machine with the keys of all found together: each makes its own, and hands over
-the public halves.
+The command prints the channel id, which quorate init prints too, and the fingerprint of the member set, which others
+need for quorate policy fetch.
 
-  draft   say what the consortium begins with   one member
-  sign    agree to it                           each member
-  create  put the signatures together           one member`,
-		Example: "  quorate found --dir /tmp/q --genesis genesis.json",
+If no machine may hold all keys, the members bootstrap together. Each generates its own keys and shares the public ones:
+
+  draft   describe the new consortium   one member
+  sign    agree to the draft            each member
+  create  combine the signatures        one member`,
+		Example: "  quorate bootstrap --dir /tmp/q --genesis genesis.json",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.Needs(map[string]string{"dir": dir}); err != nil {
@@ -41,7 +42,7 @@ the public halves.
 				return err
 			}
 			if bootstrap.Vacate(dir) != nil {
-				return input.Usage(fmt.Errorf("%s is there: a consortium is founded once, in a new directory", dir))
+				return input.Usage(fmt.Errorf("%s is there: a consortium is bootstrapped once, in a new directory", dir))
 			}
 			if err := bootstrap.Prepare(dir, genesis, members, rules); err != nil {
 				return err
@@ -64,9 +65,9 @@ the public halves.
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; nothing may be in it")
 	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the genesis file has, or else 4")
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to found by (docs/genesis.md); default: built in")
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/genesis.md); default: built in")
 	cmd.Flags().Uint64Var(&rules, "rules", 0, "rule version to found with; default: what the genesis file says, or the newest that this build knows")
-	cmd.AddCommand(newFoundDraft(), newFoundSign(), newFoundCreate())
+	cmd.AddCommand(newBootstrapDraft(), newBootstrapSign(), newBootstrapCreate())
 	return cmd
 }
 

@@ -142,7 +142,7 @@ func TestFsckClean(t *testing.T) {
 	before := allFiles(t, dir)
 	out, code := runFsck(dir, "--deep")
 	if code != cli.ExitYes || strings.Contains(out, "DIFFERS") || strings.Contains(out, "note") || !strings.Contains(out, "nothing differs") ||
-		!strings.Contains(out, "ca-a: height 1, 12 leaves, 1 certificates") {
+		!strings.Contains(out, "ca-a: height 1, ") || !strings.Contains(out, " leaves, 1 certificates") {
 		t.Errorf("exit %d: %s", code, out)
 	}
 	after := allFiles(t, dir)

@@ -9,5 +9,5 @@ import (
 
 // Group returns the commands that set up, run and check a member's node.
 func Group() cli.Group {
-	return cli.Group{Title: "Running a member:", Commands: []*cobra.Command{newFound(), newInit(), newNode(), newJoin(), newFsck()}}
+	return cli.Group{Title: "Running a member:", Commands: []*cobra.Command{newBootstrap(), newInit(), newNode(), newRecover(), newFsck()}}
 }

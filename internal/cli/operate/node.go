@@ -27,7 +27,7 @@ func newNode() *cobra.Command {
 docs/node.md explains the configuration file.
 
 Prints one line "ready URL member NAME" once users are answered. The first time of all that is when a quorum
-of the members runs. Its directory is made by quorate init, once, or by quorate join after it was lost.
+of the members runs. Its directory is made by quorate init, once, or by quorate recover after it was lost.
 
 Never run two nodes of one member. A node that is refused because of its configuration or its directory exits
 with 2: starting it again cannot help.`,
@@ -58,7 +58,7 @@ func newInit() *cobra.Command {
 block founds: compare it with the other members' over a channel you trust, and write it into the
 configuration.
 
-A member that ever ran has signed, and must not forget what: if its directory is gone, use quorate join. A
+A member that ever ran has signed, and must not forget what: if its directory is gone, use quorate recover. A
 directory that holds anything is refused.`,
 		Example: "  quorate init --config /etc/quorate/node.json",
 		Args:    cli.Args(cobra.NoArgs),

@@ -14,19 +14,19 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 )
 
-func newJoin() *cobra.Command {
+func newRecover() *cobra.Command {
 	var dir, name, config string
 	cmd := &cobra.Command{
-		Use:   "join --config FILE | --dir DIR --member NAME",
-		Short: "Bring a member back that has its keys and lost its data",
-		Long: `Make the data directory of a member anew, after it was lost or found to be older than what the member signed.
-Until it has heard from a quorum of the members what its keys signed, and has caught up, the member neither
-signs nor votes. Start it afterwards, while a quorum of the others runs: quorate node, or quorate up.
+		Use:   "recover --config FILE | --dir DIR --member NAME",
+		Short: "Recover a member that has its keys but lost its data",
+		Long: `Create a new data directory for a member whose data is lost, or is older than what the member has signed. Then
+start the member with quorate node or quorate up, while a quorum of the others is running. It does not sign or vote
+until a quorum has reported what its keys signed and it has caught up.
 
-Nobody can tell from here whether a copy of the member still runs elsewhere: on the old machine, in a
-container, on a disk that somebody restored. If that cannot be ruled out, do not join: two copies of one key
-contradict each other. A directory that holds anything is refused; move it away first.`,
-		Example: "  quorate join --config node.json && quorate node --config node.json\n  quorate join --dir /tmp/q --member ca-d && quorate up --dir /tmp/q",
+First make sure that no other copy of the member is running, for example on the old machine or from a restored disk.
+This command cannot detect one, and two nodes with the same keys contradict each other. The data directory must be
+empty or absent.`,
+		Example: "  quorate recover --config node.json && quorate node --config node.json\n  quorate recover --dir /tmp/q --member ca-d && quorate up --dir /tmp/q",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if config != "" {
@@ -40,7 +40,7 @@ contradict each other. A directory that holds anything is refused; move it away 
 			}
 			genesis, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
 			if err != nil {
-				return input.Usage(fmt.Errorf("%s is not a directory that `quorate up` founded: %w", dir, err))
+				return input.Usage(fmt.Errorf("%s is not a directory that `quorate up` created: %w", dir, err))
 			}
 			set, err := bootstrap.GenesisMembers(genesis)
 			if err != nil {

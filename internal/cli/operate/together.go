@@ -22,18 +22,18 @@ import (
 // Founding a consortium without anybody who ever has the keys of two members: one drafts of public keys, each signs,
 // one puts it together.
 
-func newFoundDraft() *cobra.Command {
+func newBootstrapDraft() *cobra.Command {
 	var genesis, keys, out string
 	cmd := &cobra.Command{
 		Use:   "draft --genesis FILE --keys DIR --out FILE",
 		Short: "Say what a consortium begins with, of public keys alone",
 		Long: `Write the draft of a consortium's genesis: what its members then sign. The genesis file is as for quorate
-found (docs/genesis.md), without line keys, which their owners register once it runs. DIR/NAME/ has the public
+bootstrap (docs/genesis.md), without line keys, which their owners register once it runs. DIR/NAME/ has the public
 keys of each organisation, which made them itself: admin-1.pub, ... by quorate key new, and of a member
 log.pub, cosigning.pub, block.pub, tls.pub, responder.pub and governance.pub by quorate member keys.
 
 It is judged by the rules before it is written, signatures apart.`,
-		Example: "  quorate found draft --genesis genesis.json --keys public --out q.draft",
+		Example: "  quorate bootstrap draft --genesis genesis.json --keys public --out q.draft",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.Needs(map[string]string{"genesis": genesis, "keys": keys, "out": out}); err != nil {
@@ -83,21 +83,21 @@ func readFounding(path string) (*ledger.ChannelDraft, error) {
 		return nil, err
 	}
 	if d.Main != (ledger.Hash{}) {
-		return nil, input.Usage(fmt.Errorf("%s founds a further channel, no consortium; see quorate channel --help", path))
+		return nil, input.Usage(fmt.Errorf("%s is the draft of a further channel, not of a consortium; see quorate channel --help", path))
 	}
 	return d, nil
 }
 
-func newFoundSign() *cobra.Command {
+func newBootstrapSign() *cobra.Command {
 	var path, keys, signer, out string
 	cmd := &cobra.Command{
 		Use:   "sign --draft FILE --keys DIR --signer GOVERNANCE.KEY --out FILE",
-		Short: "Agree to be a member of a consortium that is founded",
+		Short: "Agree to be a member of a new consortium",
 		Long: `Sign a draft by a member's governance key, and print what it says. It is refused when any of the member's six
 keys in the draft is another than the public key in --keys, where the member made them: whoever had another
 one in there would speak for it. Tell the other members the fingerprint that is printed, by a way of its own,
 before the file goes back to whoever drafted.`,
-		Example: "  quorate found sign --draft q.draft --keys keys --signer keys/governance.key --out ca-b.sig",
+		Example: "  quorate bootstrap sign --draft q.draft --keys keys --signer keys/governance.key --out ca-b.sig",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.Needs(map[string]string{"draft": path, "keys": keys, "signer": signer, "out": out}); err != nil {
@@ -141,13 +141,13 @@ func writeFounding(dir string, genesis, policy []byte) error {
 	block, file := filepath.Join(dir, bootstrap.GenesisName), filepath.Join(dir, bootstrap.PolicyName)
 	there, err := os.ReadFile(block)
 	if err == nil && !bytes.Equal(there, genesis) || err != nil && !errors.Is(err, os.ErrNotExist) {
-		return input.Usage(fmt.Errorf("%s is there: a consortium is founded once", block))
+		return input.Usage(fmt.Errorf("%s is there: a consortium is bootstrapped once", block))
 	}
 	if _, err := os.Lstat(file); err == nil {
 		old, err1 := input.ReadPolicy(file)
 		own, err2 := tlog.ParsePolicy(policy)
 		if err1 != nil || err2 != nil || old.Set == nil || *old.Set != *own.Set {
-			return input.Usage(fmt.Errorf("%s is there, and is not of this founding", file))
+			return input.Usage(fmt.Errorf("%s exists and belongs to another consortium", file))
 		}
 	} else if err := input.WriteNamed(file, policy); err != nil {
 		return err
@@ -155,7 +155,7 @@ func writeFounding(dir string, genesis, policy []byte) error {
 	return input.WriteNamed(block, genesis)
 }
 
-func newFoundCreate() *cobra.Command {
+func newBootstrapCreate() *cobra.Command {
 	var path, block, out string
 	cmd := &cobra.Command{
 		Use:   "create --draft FILE --block-key BLOCK.KEY --out DIR SIGNATURE...",
@@ -165,7 +165,7 @@ The block is judged as every node will judge it. Each member then runs quorate i
 (docs/node.md). Prints the channel's id, the fingerprint of the member set, which each member saw when it
 signed, and the SHA-256 of the block, which quorate init prints too: all members must have the same, and
 another block key makes another.`,
-		Example: "  quorate found create --draft q.draft --block-key keys/block.key --out q ca-a.sig ca-b.sig ca-c.sig ca-d.sig",
+		Example: "  quorate bootstrap create --draft q.draft --block-key keys/block.key --out q ca-a.sig ca-b.sig ca-c.sig ca-d.sig",
 		Args:    cli.Args(cobra.MinimumNArgs(1)),
 		RunE: func(cmd *cobra.Command, signatures []string) error {
 			if err := cli.Needs(map[string]string{"draft": path, "block-key": block, "out": out}); err != nil {

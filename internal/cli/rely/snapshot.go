@@ -230,7 +230,7 @@ certificates one about the snapshot.`,
 			}
 			t := cli.NewTally(cmd.OutOrStdout(), asJSON)
 			by := &bySnapshot{trust: p, known: tlog.Remember(p), snapshot: s, file: f, maxAge: maxAge}
-			for it, err := range cli.Certificates(a[1:], cmd.InOrStdin()) {
+			for it, err := range cli.Certificates(a[1:], cmd.InOrStdin(), cmd.ErrOrStderr()) {
 				if err != nil {
 					return err
 				}

@@ -86,7 +86,7 @@ With --json it is an object of docs/status.md for each certificate, one a line, 
 				if all || save.any() {
 					return input.Usage(errors.New("--good goes with none of --all-channels, --save and --save-receipt"))
 				}
-				return q.keep(cmd.Context(), names, cmd.InOrStdin(), good)
+				return q.keep(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr(), good)
 			}
 			if all {
 				if !One(names) || save.any() || r.ChannelID != "" || r.Proof != "" || asJSON {
@@ -105,7 +105,7 @@ With --json it is an object of docs/status.md for each certificate, one a line, 
 			if save.any() {
 				return input.Usage(errors.New("--save and --save-receipt are for one certificate"))
 			}
-			return q.list(cmd.Context(), names, cmd.InOrStdin())
+			return q.list(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr())
 		},
 	}
 	r.Flags(cmd)
@@ -237,14 +237,14 @@ func Find(ctx context.Context, c *client.Client, name string, der []byte) (*clie
 }
 
 // keep is list, and writes the certificates that are good to a file, all of them or no file.
-func (q *question) keep(ctx context.Context, names []string, in io.Reader, path string) error {
+func (q *question) keep(ctx context.Context, names []string, in io.Reader, skipped io.Writer, path string) error {
 	if err := input.SparesKeys(path); err != nil {
 		return err
 	}
 	var answer error
 	err := input.WriteThrough(path, func(w io.Writer) error {
 		q.good = w
-		answer = q.list(ctx, names, in)
+		answer = q.list(ctx, names, in, skipped)
 		if _, told := errors.AsType[cli.Exit](answer); told {
 			return nil // of some certificates, which are not in the file
 		}
@@ -257,12 +257,12 @@ func (q *question) keep(ctx context.Context, names []string, in io.Reader, path 
 }
 
 // list asks about certificates as they come, so that a list of any length takes bounded memory.
-func (q *question) list(ctx context.Context, names []string, in io.Reader) error {
+func (q *question) list(ctx context.Context, names []string, in io.Reader, skipped io.Writer) error {
 	if err := q.begin(ctx); err != nil {
 		return err
 	}
 	t := cli.NewTally(q.out, q.json)
-	if err := cli.Batched(cli.Certificates(names, in), func(items []client.Item) error { return q.batch(ctx, t, items) }); err != nil {
+	if err := cli.Batched(cli.Certificates(names, in, skipped), func(items []client.Item) error { return q.batch(ctx, t, items) }); err != nil {
 		return err
 	}
 	return t.End()
