@@ -1,55 +1,68 @@
 package scripts
 
 import (
+	"context"
+	"fmt"
 	"os"
-	"path/filepath"
+	"os/exec"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
-	"github.com/rogpeppe/go-internal/testscript"
-
-	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestReadme gives the commands of README.md one after another, as a new user does, who has nothing but what the ones
-// before have made. (up is the page's own; follow has no end.)
+// TestReadme runs the README's quick start in one shell, as a new user would. Every command must succeed, and a comment
+// after a command must appear in its output. The Chinese README must have the same commands.
 func TestReadme(t *testing.T) {
-	text, err := os.ReadFile("../../README.md")
+	harness.Uses(t)
+	bash := testtier.Peer(t, "bash")
+	testtier.Peer(t, "openssl")
+	script := quickStart(t, "../../README.md", "Quick start")
+	if chinese := quickStart(t, "../../README.zh-CN.md", "快速入门"); chinese != script {
+		t.Errorf("the quick starts differ.\nREADME.md:\n%s\nREADME.zh-CN.md:\n%s", script, chinese)
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, bash, "-eux", "-c", "trap 'kill %1; wait' EXIT\n"+script)
+	cmd.Dir = t.TempDir()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// quickStart turns the shell blocks under a heading into a script. It leaves out "go install", because TestMain has put
+// quorate in $PATH, and makes "quorate up" listen on free ports.
+func quickStart(t *testing.T, file, heading string) string {
+	t.Helper()
+	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rules, err := os.ReadFile("../../docs/rules.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	example := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(rules)
-	if example == nil {
-		t.Fatal("docs/rules.md has no example")
-	}
-	page := "needs openssl\ndevnet q --members 4\n"
-	commands := 0
-	for _, m := range regexp.MustCompile(`(?m)^\$ ((?:quorate|openssl) (?:.*\\\n)*.*)$`).FindAllSubmatch(text, -1) {
-		command := strings.ReplaceAll(string(m[1]), "\\\n", "")
-		if !strings.HasPrefix(command, "quorate up ") && !strings.HasPrefix(command, "quorate follow ") {
-			commands++
-			page += "answers " + command + "\n"
+	_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+
+	var script strings.Builder
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		for line := range strings.Lines(strings.ReplaceAll(block[1], "\\\n", "")) {
+			command, want, _ := strings.Cut(strings.TrimSpace(line), " # ")
+			switch {
+			case strings.HasPrefix(command, "go install "):
+			case want != "":
+				fmt.Fprintf(&script, "out=$(%s)\ngrep -qF '%s' <<<\"$out\"\n", command, want)
+			default:
+				fmt.Fprintln(&script, strings.Replace(command, "quorate up ", "quorate up --listen 127.0.0.1:0 ", 1))
+			}
 		}
 	}
-	if commands < 14 {
-		t.Errorf("only %d commands", commands)
+	if !strings.Contains(script.String(), "quorate submit ") {
+		t.Fatalf("%s has no quick start under %q", file, heading)
 	}
-	page = strings.NewReplacer("http://127.0.0.1:8440", "$NODE", "http://127.0.0.1:8441", "$NODE_B").Replace(page)
-	file := filepath.Join(t.TempDir(), "readme.txtar")
-	if err := os.WriteFile(file, []byte(page+"down\nquorate fsck q\n-- small-cells.star --\n"+string(example[1])), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	p := pages(t)
-	p.Files = []string{file}
-	p.Cmds["answers"] = func(ts *testscript.TestScript, _ bool, command []string) {
-		if code := exitOf(ts, command); code != cli.ExitYes && code != cli.ExitNo {
-			ts.Fatalf("exit code %d", code)
-		}
-	}
-	testscript.Run(t, p)
+	return script.String()
 }
