@@ -15,7 +15,7 @@ const module = "github.com/quorate-pki/quorate/"
 // Paths in this module are relative to its root.
 var (
 	core     = []string{"ledger/...", "ocsp/...", "verify/...", "ca", "ca/profile", "policies/..."}
-	services = []string{"ca/authority/...", "ca/crl/...", "console/...", "enroll/...", "gateway/...", "identity/...",
+	services = []string{"ca/authority/...", "ca/crl/...", "ca/responders/...", "console/...", "enroll/...", "gateway/...", "identity/...",
 		"scenarios/...", "slicing/...", "internal/service/..."}
 	// deterministic packages compute verdicts, which must be the same on every member and in every build.
 	deterministic = []string{"ca/profile", "ledger", "ledger/state", "ledger/commit", "policies"}

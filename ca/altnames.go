@@ -90,3 +90,11 @@ func (cfg *SelfIssueConfig) extensions() (out []pkix.Extension, err error) {
 	}
 	return out, nil
 }
+
+// NFExtensions returns the two extensions that identify a 5G network function (3GPP TS 33.310 clause 6.1.3c.3): a
+// critical subjectAltName with the DNS names and the instance id, and nfTypes (RFC 9310). It does not validate them.
+func NFExtensions(dnsNames []string, instance string, types []string) ([]pkix.Extension, error) {
+	nf, _ := profile.ByID(profile.NF)
+	cfg := SelfIssueConfig{Profile: nf, DNSNames: dnsNames, Instance: instance, NFTypes: types}
+	return cfg.extensions()
+}

@@ -30,6 +30,7 @@ var ranges = []Range{
 	{490, 499, "Log numbers", "Errors from comparing a log with the one before it. See docs/formats.md.", logs},
 	{500, 599, "HTTP API", "Errors that a node returns to its caller.", edge},
 	{600, 659, "Enrolment", "Refusals by an operator's service. See docs/enrolment.md.", enrolment},
+	{660, 679, "Issuing CA and CRLs", "See docs/crl.md.", issuing},
 }
 
 // Ranges returns a copy of the table, in order of code.

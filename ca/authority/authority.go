@@ -1,0 +1,234 @@
+// Package authority is an operator's issuing CA. It creates CA certificates and signs end-entity certificates from
+// fixed templates, through smallstep's cas interface.
+//
+// The package knows neither the ledger nor a database. The caller authenticates the client, verifies proof of
+// possession, decides which names the client may have, and publishes the certificate before it hands it out.
+package authority
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"maps"
+	"math/big"
+	"net"
+	"net/url"
+	"slices"
+	"text/template"
+	"time"
+
+	casapi "github.com/smallstep/certificates/cas/apiv1"
+	"github.com/smallstep/certificates/cas/softcas"
+
+	"github.com/quorate-pki/quorate/ca/crl"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// backdate is how long before its signing a certificate becomes valid, for clients whose clocks are slow.
+const backdate = 5 * time.Minute
+
+// Config configures an Authority.
+type Config struct {
+	// Chain has the issuing CA first and the root last. It must pass CheckChain.
+	Chain []*x509.Certificate
+	// Key is the issuing CA's key.
+	Key crypto.Signer
+	// Organization is the subject's organizationName, 1 to 64 characters.
+	Organization string
+	// Country is the subject's countryName in two capital letters. If it is empty, only network functions get one: "XX".
+	Country string
+	// HomeDomain is the organizationName of network functions and SEPPs, such as "5gc.mnc001.mcc001.3gppnetwork.org"
+	// (3GPP TS 23.003 clause 28.2). If it is empty, the templates NF and SEPP are refused.
+	HomeDomain string
+	// DeviceDomain is the subdomain reserved for devices, such as "devices.op-one.example". Required.
+	DeviceDomain string
+	// OCSPURLs are the OCSP responders that certificates name. At least one is required.
+	OCSPURLs []string
+	// IssuerURL is where the issuing CA's certificate is served in DER. Required.
+	IssuerURL string
+	// CRL says which CRL a certificate names. Its BaseURL is required.
+	CRL crl.Layout
+	// Validity overrides the lifetime of a template's certificates. The default is 90 days for Server and 365 days for
+	// the others. No certificate outlives a CA of the chain.
+	Validity map[Template]time.Duration
+	// AllowRSA2048 admits RSA keys of 2048 to 3071 bits for SmallCell, IoT and Gateway.
+	AllowRSA2048 bool
+	// Now is the clock. Nil means time.Now.
+	Now func() time.Time
+}
+
+// A Request asks for one certificate. The caller has checked that the requester may have everything in it.
+type Request struct {
+	Template  Template
+	PublicKey crypto.PublicKey
+	// Vendor and Serial identify a device on the ledger. They are required for a device template, whose only DNS name
+	// is their DeviceName, and are refused for the others.
+	Vendor, Serial string
+	// DNSNames are lower-case host names outside the device domain, for templates other than those of devices. At least
+	// one is required, except for NF.
+	DNSNames []string
+	// NFInstanceID is a version 4 UUID in lower case. It is required for NF and SEPP, and is refused for the others.
+	NFInstanceID string
+	// NFTypes are types of network function, such as "AMF". NF needs at least one. SEPP always has just "SEPP".
+	NFTypes []string
+	// NotAfter, if not zero, shortens the certificate's validity.
+	NotAfter time.Time
+}
+
+// An Authority signs certificates with one issuing CA. It is safe for concurrent use.
+type Authority struct {
+	cfg      Config
+	cas      casapi.CertificateAuthorityService
+	template *template.Template
+	notAfter time.Time // the earliest expiry in the chain
+	keyID    [32]byte  // of the issuing CA
+}
+
+// New returns an Authority. If the chain or the key is unfit, the error has the code reason.CANotUsable.
+func New(cfg Config) (*Authority, error) {
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	cfg.Validity = maps.Clone(cfg.Validity)
+	if err := cfg.check(); err != nil {
+		return nil, err
+	}
+	if err := CheckChain(cfg.Chain, cfg.Key.Public(), cfg.Now()); err != nil {
+		return nil, err
+	}
+	a := &Authority{cfg: cfg, notAfter: slices.MinFunc(cfg.Chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter}
+	var err error
+	if a.cas, err = softcas.New(context.Background(), casapi.Options{CertificateChain: cfg.Chain, Signer: cfg.Key}); err != nil {
+		return nil, fmt.Errorf("opening the CA: %w", err)
+	}
+	a.keyID = sha256.Sum256(cfg.Chain[0].RawSubjectPublicKeyInfo)
+	if a.template, err = parseTemplate(); err != nil {
+		return nil, fmt.Errorf("parsing the certificate template: %w", err)
+	}
+	return a, nil
+}
+
+func (cfg *Config) check() error {
+	if err := checkSubject(cfg.Organization, cfg.Country); err != nil {
+		return err
+	}
+	if !profile.ValidDNSName(cfg.DeviceDomain) {
+		return fmt.Errorf("the device domain %q is not a lower-case DNS name", cfg.DeviceDomain)
+	}
+	if cfg.HomeDomain != "" && (!profile.ValidDNSName(cfg.HomeDomain) || len(cfg.HomeDomain) > maxAttribute) {
+		return fmt.Errorf("the home domain %q is not a lower-case DNS name of at most %d characters", cfg.HomeDomain, maxAttribute)
+	}
+	if len(cfg.OCSPURLs) == 0 {
+		return errors.New("the CA needs at least one OCSP URL")
+	}
+	for _, raw := range append([]string{cfg.IssuerURL, cfg.CRL.BaseURL}, cfg.OCSPURLs...) {
+		if u, err := url.Parse(raw); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+			return fmt.Errorf("the issuer, CRL and OCSP URLs must be HTTP URLs, and %q is not", raw)
+		}
+	}
+	for t, validity := range cfg.Validity {
+		k, ok := t.kind()
+		if !ok {
+			return fmt.Errorf("a validity is set for the unknown template %q", t)
+		}
+		if limit := time.Duration(k.profile.MaxYears) * year; validity <= 0 || validity > limit {
+			return fmt.Errorf("the validity of template %q is %v; it must be positive and at most %v", t, validity, limit)
+		}
+	}
+	return cfg.CRL.Check()
+}
+
+// Chain returns the CA certificates, with the issuing CA first and the root last.
+func (a *Authority) Chain() []*x509.Certificate { return slices.Clone(a.cfg.Chain) }
+
+// DeviceName returns the DNS name of a device in this CA's device domain.
+func (a *Authority) DeviceName(vendor, serial string) (string, error) {
+	return DeviceName(vendor, serial, a.cfg.DeviceDomain)
+}
+
+// Sign signs a certificate with a random serial number. It refuses what CheckNames or CheckKey refuses. Once the CA
+// has expired, the error has the code reason.CANotUsable.
+func (a *Authority) Sign(req Request) (*x509.Certificate, error) {
+	if err := a.CheckNames(req); err != nil {
+		return nil, err
+	}
+	if err := a.CheckKey(req.Template, req.PublicKey); err != nil {
+		return nil, err
+	}
+	k, _ := req.Template.kind()
+	cert, err := a.render(k, req)
+	if err != nil {
+		return nil, fmt.Errorf("applying template %q: %w", req.Template, err)
+	}
+	cert.SerialNumber = newSerial()
+	cert.OCSPServer = a.cfg.OCSPURLs
+	cert.IssuingCertificateURL = []string{a.cfg.IssuerURL}
+	cert.CRLDistributionPoints = []string{a.cfg.CRL.URL(a.cfg.CRL.Shard(cert.SerialNumber))}
+	return a.sign(cert, cmp.Or(a.cfg.Validity[req.Template], k.validity), req.NotAfter)
+}
+
+// SignListener signs a TLS server certificate for the service's own listener. The hosts come from its configuration and
+// may be IP addresses or "localhost", which nobody owns on the ledger. The certificate therefore is not meant to be
+// published and names no OCSP responder or CRL, so keep its validity short.
+func (a *Authority) SignListener(key crypto.PublicKey, hosts []string, validity time.Duration) (*x509.Certificate, error) {
+	if err := a.CheckKey(Server, key); err != nil {
+		return nil, err
+	}
+	if len(hosts) == 0 || validity <= 0 {
+		return nil, fmt.Errorf("a listener certificate needs a host and a positive validity; got %q and %v", hosts, validity)
+	}
+	cert := &x509.Certificate{SerialNumber: newSerial(), Subject: pkix.Name{Organization: []string{a.cfg.Organization}},
+		PublicKey: key, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		BasicConstraintsValid: true, IssuingCertificateURL: []string{a.cfg.IssuerURL}}
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			cert.IPAddresses = append(cert.IPAddresses, ip)
+		} else {
+			cert.DNSNames = append(cert.DNSNames, host)
+		}
+	}
+	return a.sign(cert, validity, time.Time{})
+}
+
+// sign sets the certificate's dates and signs it. It ends no later than limit, unless that is zero.
+func (a *Authority) sign(cert *x509.Certificate, validity time.Duration, limit time.Time) (*x509.Certificate, error) {
+	now := a.cfg.Now()
+	if !now.Before(a.notAfter) {
+		return nil, reason.New(reason.CANotUsable, "the CA expired at %s", a.notAfter.UTC().Format(time.RFC3339))
+	}
+	cert.NotBefore, cert.NotAfter = now.Add(-backdate), earlier(now.Add(validity), a.notAfter)
+	if !limit.IsZero() {
+		if !limit.After(now) {
+			return nil, reason.New(reason.RequestMalformed, "the requested notAfter %s is in the past", limit.UTC().Format(time.RFC3339))
+		}
+		cert.NotAfter = earlier(cert.NotAfter, limit)
+	}
+	cert.SignatureAlgorithm = signatureAlgorithm(a.cfg.Key)
+	res, err := a.cas.CreateCertificate(&casapi.CreateCertificateRequest{Template: cert, Lifetime: validity})
+	if err != nil {
+		return nil, fmt.Errorf("signing a certificate: %w", err)
+	}
+	return res.Certificate, nil
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// newSerial returns a positive serial number of 16 bytes with 126 random bits.
+func newSerial() *big.Int {
+	var b [16]byte
+	rand.Read(b[:])
+	b[0] = b[0]&0x7f | 0x40
+	return new(big.Int).SetBytes(b[:])
+}

@@ -1,0 +1,146 @@
+package authority
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.step.sm/crypto/x509util"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// issuingUsage has digitalSignature because the issuing CA's key also protects CMP responses (RFC 9483 section 3.2).
+const issuingUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature
+
+// CAConfig describes a CA certificate to create or to request.
+type CAConfig struct {
+	Key          crypto.Signer // the new CA's key: P-256, P-384, Ed25519, or RSA of at least 3072 bits
+	CommonName   string        // 1 to 64 characters
+	Organization string        // 1 to 64 characters
+	Country      string        // two capital letters; optional
+	Now          time.Time     // the certificate is valid from five minutes earlier; not used by NewCSR
+	Validity     time.Duration // counted from Now; not used by NewCSR
+}
+
+func (cfg *CAConfig) subject() (pkix.Name, error) {
+	name := pkix.Name{CommonName: cfg.CommonName, Organization: []string{cfg.Organization}}
+	if cfg.Country != "" {
+		name.Country = []string{cfg.Country}
+	}
+	return name, errors.Join(checkSubject(cfg.Organization, cfg.Country), checkAttribute("common name", cfg.CommonName))
+}
+
+// NewRoot creates a self-signed root that may have one level of CAs below it.
+func NewRoot(cfg CAConfig) (*x509.Certificate, error) {
+	return newCA(cfg, &x509.Certificate{KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, MaxPathLen: 1}, nil, cfg.Key)
+}
+
+// NewIssuingCA creates a CA that may sign only end-entity certificates. It does not outlive its parent.
+func NewIssuingCA(cfg CAConfig, parent *x509.Certificate, parentKey crypto.Signer) (*x509.Certificate, error) {
+	return newCA(cfg, &x509.Certificate{KeyUsage: issuingUsage, MaxPathLenZero: true}, parent, parentKey)
+}
+
+// newCA completes and signs a CA certificate. It is self-signed if parent is nil.
+func newCA(cfg CAConfig, template, parent *x509.Certificate, parentKey crypto.Signer) (cert *x509.Certificate, err error) {
+	if template.Subject, err = cfg.subject(); err != nil {
+		return nil, err
+	}
+	if cfg.Now.IsZero() || cfg.Validity <= 0 {
+		return nil, errors.New("a CA certificate needs the current time and a positive validity")
+	}
+	if template.SubjectKeyId, err = x509util.GenerateSubjectKeyID(cfg.Key.Public()); err != nil {
+		return nil, fmt.Errorf("creating CA %q: %w", cfg.CommonName, err)
+	}
+	template.SerialNumber, template.IsCA, template.BasicConstraintsValid = newSerial(), true, true
+	template.NotBefore, template.NotAfter = cfg.Now.Add(-backdate), cfg.Now.Add(cfg.Validity)
+	if parent == nil {
+		parent = template
+	}
+	template.NotAfter, template.AuthorityKeyId = earlier(template.NotAfter, parent.NotAfter), parent.SubjectKeyId
+	if cert, err = x509util.CreateCertificate(template, parent, cfg.Key.Public(), parentKey); err != nil {
+		return nil, fmt.Errorf("creating CA %q: %w", cfg.CommonName, err)
+	}
+	if _, err := profile.ParseAuthority(cert.Raw); err != nil {
+		return nil, reason.New(reason.CANotUsable, "the ledger would refuse %q: %v", cert.Subject, err)
+	}
+	return cert, nil
+}
+
+// NewCSR returns the DER of a PKCS#10 request for an issuing CA, for an existing CA to sign. It requests the extensions
+// that NewIssuingCA sets. Check the answer with CheckChain.
+func NewCSR(cfg CAConfig) ([]byte, error) {
+	subject, err := cfg.subject()
+	if err != nil {
+		return nil, err
+	}
+	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: subject, ExtraExtensions: []pkix.Extension{
+		// basicConstraints with CA:TRUE and pathlen:0, then keyUsage with digitalSignature, keyCertSign and cRLSign.
+		{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Critical: true, Value: []byte{0x30, 6, 1, 1, 0xff, 2, 1, 0}},
+		{Id: asn1.ObjectIdentifier{2, 5, 29, 15}, Critical: true, Value: []byte{3, 2, 1, 0x86}},
+	}}, cfg.Key)
+	if err != nil {
+		return nil, fmt.Errorf("creating the request for CA %q: %w", cfg.CommonName, err)
+	}
+	return der, nil
+}
+
+// CheckChain reports whether a chain can serve as the issuing CA for a key. The chain has the issuing CA first and the
+// root last. Each certificate must be valid now and signed by the next, and the ledger must be able to register the
+// first. The error has the code reason.CANotUsable.
+func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) error {
+	if len(chain) == 0 {
+		return reason.New(reason.CANotUsable, "the chain has no certificate")
+	}
+	issuing := chain[0]
+	if spki, err := ca.SPKI(key); err != nil || !bytes.Equal(spki, issuing.RawSubjectPublicKeyInfo) {
+		return reason.New(reason.CANotUsable, "the key does not belong to %q, the first certificate of the chain", issuing.Subject)
+	}
+	if _, err := profile.ParseAuthority(issuing.Raw); err != nil {
+		return reason.New(reason.CANotUsable, "the ledger would refuse %q: %v", issuing.Subject, err)
+	}
+	if issuing.KeyUsage&issuingUsage != issuingUsage {
+		return reason.New(reason.CANotUsable, "%q needs the key usages digitalSignature, keyCertSign and cRLSign", issuing.Subject)
+	}
+	if len(issuing.SubjectKeyId) == 0 {
+		return reason.New(reason.CANotUsable, "%q lacks a subject key identifier", issuing.Subject)
+	}
+	for i, cert := range chain {
+		if now.Before(cert.NotBefore) || now.After(cert.NotAfter) {
+			return reason.New(reason.CANotUsable, "%q is valid only from %s to %s", cert.Subject,
+				cert.NotBefore.Format(time.RFC3339), cert.NotAfter.Format(time.RFC3339))
+		}
+		if (cert.MaxPathLen > 0 || cert.MaxPathLenZero) && cert.MaxPathLen < i {
+			return reason.New(reason.CANotUsable, "%q allows %d CAs below it, and the chain has %d", cert.Subject, cert.MaxPathLen, i)
+		}
+		parent := chain[min(i+1, len(chain)-1)]
+		if !bytes.Equal(cert.RawIssuer, parent.RawSubject) {
+			return reason.New(reason.CANotUsable, "%q must be followed by its issuer %q", cert.Subject, cert.Issuer)
+		}
+		if cert == parent {
+			break // relying parties do not check a root's own signature, which may use a retired algorithm
+		}
+		if err := cert.CheckSignatureFrom(parent); err != nil {
+			return reason.New(reason.CANotUsable, "%q is not signed by %q: %v", cert.Subject, parent.Subject, err)
+		}
+	}
+	return nil
+}
+
+// signatureAlgorithm returns the algorithm for a CA's key, or 0 where the default is right. For RSA, softcas would copy
+// the algorithm that signed the CA certificate, and the ledger accepts only some.
+func signatureAlgorithm(key crypto.Signer) x509.SignatureAlgorithm {
+	if _, ok := key.Public().(*rsa.PublicKey); ok {
+		return x509.SHA256WithRSA
+	}
+	return x509.UnknownSignatureAlgorithm
+}

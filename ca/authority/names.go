@@ -1,0 +1,134 @@
+package authority
+
+import (
+	"encoding/base32"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const (
+	maxAttribute = 64 // characters in a commonName or organizationName (RFC 5280 appendix A.1)
+	maxLabel     = 63
+	maxNFType    = 32
+	maxNFTypes   = 16
+	maxNameBytes = 5000 // all DNS names together, so that a certificate stays below profile.MaxCertificate
+	typeSEPP     = "SEPP"
+	encodedLabel = "b32"
+
+	upper  = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	digits = "0123456789"
+)
+
+// MaxDNSNames is the largest number of DNS names in one certificate.
+const MaxDNSNames = 100
+
+// DeviceName returns the DNS name of a device below domain. Different devices always get different names.
+//
+// A serial of capital letters, digits and single inner hyphens becomes one label in lower case, as in
+// "acme-000001.acme-cells.devices.op-one.example". Any other serial is encoded in base32 (RFC 4648 section 6) and
+// followed by the label "b32", because DNS ignores case and lacks most punctuation.
+//
+// The error has the code reason.NameNotAllowed.
+func DeviceName(vendor, serial, domain string) (string, error) {
+	if !profile.ValidSerial(serial) {
+		return "", reason.New(reason.NameNotAllowed, "%q is not a device serial", serial)
+	}
+	host := strings.ToLower(serial)
+	if !consistsOf(serial, upper+digits+"-") || len(serial) > maxLabel || slices.Contains(strings.Split(serial, "-"), "") {
+		host = strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString([]byte(serial)))
+		if len(host) > maxLabel {
+			host = host[:maxLabel] + "." + host[maxLabel:]
+		}
+		host += "." + encodedLabel
+	}
+	name := host + "." + vendor + "." + domain
+	if strings.Contains(vendor, ".") || !profile.ValidDNSName(name) {
+		return "", reason.New(reason.NameNotAllowed, "vendor %q and serial %q do not form a DNS name below %q", vendor, serial, domain)
+	}
+	return name, nil
+}
+
+func consistsOf(s, alphabet string) bool { return strings.Trim(s, alphabet) == "" }
+
+// CheckNames reports whether Sign would accept a request's template and names. It ignores the key, and it does not know
+// which names the operator owns. The error has the code reason.TemplateNotAllowed or reason.NameNotAllowed.
+func (a *Authority) CheckNames(req Request) error {
+	t := req.Template
+	switch {
+	case t.Profile() == 0:
+		return reason.New(reason.TemplateNotAllowed, "there is no template %q", t)
+	case t.isNF() && a.cfg.HomeDomain == "":
+		return reason.New(reason.TemplateNotAllowed, "template %q needs a home domain, and this CA has none", t)
+	case !t.isNF() && (req.NFInstanceID != "" || len(req.NFTypes) > 0):
+		return reason.New(reason.NameNotAllowed, "template %q has no NF instance id or NF types", t)
+	case t.IsDevice() && len(req.DNSNames) > 0:
+		return reason.New(reason.NameNotAllowed, "a device cannot choose its DNS names")
+	case t.IsDevice():
+		_, err := a.DeviceName(req.Vendor, req.Serial)
+		return err
+	case req.Vendor != "" || req.Serial != "":
+		return reason.New(reason.TemplateNotAllowed, "template %q is not for devices", t)
+	case len(req.DNSNames) == 0 && t != NF:
+		return reason.New(reason.NameNotAllowed, "template %q needs a DNS name", t)
+	}
+	if err := a.checkDNSNames(req.DNSNames); err != nil || !t.isNF() {
+		return err
+	}
+	return checkNF(req)
+}
+
+func (a *Authority) checkDNSNames(names []string) error {
+	if len(names) > MaxDNSNames || len(strings.Join(names, "")) > maxNameBytes {
+		return reason.New(reason.NameNotAllowed, "a certificate holds at most %d DNS names of %d characters in total", MaxDNSNames, maxNameBytes)
+	}
+	for i, name := range names {
+		switch {
+		case !profile.ValidDNSName(name):
+			return reason.New(reason.NameNotAllowed, "%q is not a lower-case host name without a wildcard", name)
+		case strings.HasSuffix("."+name, "."+a.cfg.DeviceDomain):
+			return reason.New(reason.NameNotAllowed, "%s is in %s, which is reserved for devices", name, a.cfg.DeviceDomain)
+		case slices.Contains(names[:i], name):
+			return reason.New(reason.NameNotAllowed, "%s is requested twice", name)
+		}
+	}
+	return nil
+}
+
+func checkNF(req Request) error {
+	if _, ok := profile.ParseInstance(req.NFInstanceID); !ok {
+		return reason.New(reason.NameNotAllowed, "the NF instance id %q is not a version 4 UUID in lower case", req.NFInstanceID)
+	}
+	if req.Template == NF && len(req.NFTypes) == 0 || len(req.NFTypes) > maxNFTypes {
+		return reason.New(reason.NameNotAllowed, "a network function needs 1 to %d NF types; got %d", maxNFTypes, len(req.NFTypes))
+	}
+	for _, t := range req.NFTypes {
+		if t == "" || len(t) > maxNFType || !consistsOf(t, upper+digits+"_") {
+			return reason.New(reason.NameNotAllowed, "the NF type %q is not 1 to %d characters of A-Z, 0-9 and _", t, maxNFType)
+		}
+		if req.Template == SEPP && t != typeSEPP {
+			return reason.New(reason.NameNotAllowed, "template %q cannot have the NF type %s", SEPP, t)
+		}
+	}
+	return nil
+}
+
+// checkSubject checks an organizationName and an optional countryName.
+func checkSubject(organization, country string) error {
+	if country != "" && (len(country) != 2 || !consistsOf(country, upper)) {
+		return fmt.Errorf("the country %q is not two capital letters", country)
+	}
+	return checkAttribute("organization", organization)
+}
+
+func checkAttribute(what, value string) error {
+	if n := utf8.RuneCountInString(value); n == 0 || n > maxAttribute || !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl) {
+		return fmt.Errorf("the %s %q is not 1 to %d printable characters", what, value, maxAttribute)
+	}
+	return nil
+}

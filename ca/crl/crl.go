@@ -1,0 +1,181 @@
+// Package crl produces certificate revocation lists (RFC 5280 section 5) for a CA that is registered on the ledger.
+//
+// A [Follower] reads the log through the verifying client and keeps the CA's revoked and suspended certificates as a
+// [State]. A [Signer] turns a State into CRLs, one for each shard of a [Layout]. [NewHandler] serves them over HTTP.
+//
+// A CRL is dated by the ledger's cosignatures and never by the local clock. While the nodes are unreachable the last
+// CRL stays as it is and eventually expires, so old knowledge never looks new.
+package crl
+
+import (
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"errors"
+	"fmt"
+	"math/big"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// DefaultLifetime is the default time from a CRL's thisUpdate to its nextUpdate.
+const DefaultLifetime = 24 * time.Hour
+
+// MaxLifetime is the longest time from a CRL's thisUpdate to its nextUpdate.
+const MaxLifetime = 30 * 24 * time.Hour
+
+// MaxShards is the largest number of shards in a Layout.
+const MaxShards = 4096
+
+// A Layout divides a CA's certificates among CRLs. Certificates name their CRL, so a layout must not change while any
+// of them is valid. The zero Layout is one complete CRL without an issuing distribution point.
+type Layout struct {
+	// BaseURL is the plain HTTP URL of the directory that holds the CRLs. Shard n is at BaseURL/n.crl.
+	BaseURL string
+	// Shards is the number of CRLs, at most MaxShards. Zero means one.
+	Shards int
+}
+
+// Check reports whether the layout is valid.
+func (l Layout) Check() error {
+	if l.Shards < 0 || l.Shards > MaxShards {
+		return fmt.Errorf("the number of CRL shards is %d; it must be from 1 to %d", l.Shards, MaxShards)
+	}
+	if l.BaseURL == "" {
+		if l.Shards > 1 {
+			return errors.New("sharded CRLs need a base URL")
+		}
+		return nil
+	}
+	u, err := url.Parse(l.BaseURL)
+	if err != nil || u.Scheme != "http" || u.Host == "" || u.RawQuery != "" || u.String() != l.BaseURL {
+		return fmt.Errorf("the CRL base URL %q must have the form http://host/path", l.BaseURL)
+	}
+	return nil
+}
+
+// Count returns the number of shards.
+func (l Layout) Count() int { return max(l.Shards, 1) }
+
+// Shard returns the shard of a certificate: its serial number modulo the number of shards.
+func (l Layout) Shard(serial *big.Int) int {
+	return int(new(big.Int).Mod(serial, big.NewInt(int64(l.Count()))).Int64())
+}
+
+// URL returns the distribution point of a shard.
+func (l Layout) URL(shard int) string {
+	return strings.TrimRight(l.BaseURL, "/") + "/" + FileName(shard)
+}
+
+// FileName returns the last path element of a shard's URL.
+func FileName(shard int) string { return strconv.Itoa(shard) + ".crl" }
+
+// An Entry is a revoked or suspended certificate.
+type Entry struct {
+	Index    uint64 // log index of its publication
+	Serial   *big.Int
+	NotAfter time.Time
+	Since    time.Time // block time of the revocation or suspension
+	Reason   int       // CRLReason of RFC 5280 section 5.3.1; certificateHold (6) if it is suspended
+}
+
+// A State is what the ledger proved about a CA's certificates at one time. It must not be modified.
+type State struct {
+	Size    uint64    // number of log entries that were read
+	AsOf    time.Time // when a quorum attested that the log had this size
+	Entries []Entry   // in order of Index
+}
+
+// number returns the CRL number. It grows with the log and with time, so it needs no counter: a restarted process,
+// a second instance and the offline command all continue the same sequence.
+func (s *State) number() *big.Int {
+	n := new(big.Int).SetUint64(s.Size)
+	return n.Lsh(n, 40).Add(n, big.NewInt(s.AsOf.Unix()))
+}
+
+// SignerConfig configures a Signer.
+type SignerConfig struct {
+	CA     *x509.Certificate // must have the key usage cRLSign and a subject key identifier
+	Key    crypto.Signer     // the CA's key
+	Layout Layout
+	// Lifetime is the time from thisUpdate to nextUpdate, at most MaxLifetime. Zero means DefaultLifetime.
+	Lifetime time.Duration
+}
+
+// A Signer signs the CRLs of one CA. It is safe for concurrent use.
+type Signer struct{ cfg SignerConfig }
+
+// NewSigner returns a Signer. If the CA cannot sign CRLs with the key, the error has the code reason.CANotUsable.
+func NewSigner(cfg SignerConfig) (*Signer, error) {
+	if err := cfg.Layout.Check(); err != nil {
+		return nil, err
+	}
+	if cfg.Lifetime == 0 {
+		cfg.Lifetime = DefaultLifetime
+	}
+	if cfg.Lifetime < time.Second || cfg.Lifetime > MaxLifetime {
+		return nil, fmt.Errorf("the CRL lifetime is %v; it must be from 1s to %v", cfg.Lifetime, MaxLifetime)
+	}
+	public, ok := cfg.Key.Public().(interface{ Equal(crypto.PublicKey) bool })
+	switch {
+	case !ok || !public.Equal(cfg.CA.PublicKey):
+		return nil, reason.New(reason.CANotUsable, "the key does not belong to %q", cfg.CA.Subject)
+	case cfg.CA.KeyUsage&x509.KeyUsageCRLSign == 0:
+		return nil, reason.New(reason.CANotUsable, "%q lacks the key usage cRLSign", cfg.CA.Subject)
+	case len(cfg.CA.SubjectKeyId) == 0:
+		return nil, reason.New(reason.CANotUsable, "%q lacks a subject key identifier", cfg.CA.Subject)
+	}
+	return &Signer{cfg}, nil
+}
+
+// Sign returns the DER of one shard's CRL. Its thisUpdate is state.AsOf. An expired certificate stays listed for one
+// more lifetime, because RFC 5280 section 3.3 wants it on one CRL that is issued after its expiry.
+func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
+	layout := s.cfg.Layout
+	if shard < 0 || shard >= layout.Count() {
+		return nil, fmt.Errorf("there is no CRL shard %d among %d", shard, layout.Count())
+	}
+	list := &x509.RevocationList{Number: state.number(), ThisUpdate: state.AsOf, NextUpdate: state.AsOf.Add(s.cfg.Lifetime)}
+	for _, e := range state.Entries {
+		if layout.Shard(e.Serial) != shard || e.NotAfter.Add(s.cfg.Lifetime).Before(state.AsOf) {
+			continue
+		}
+		if e.Since.After(state.AsOf) { // a status proof may be newer than the checkpoint
+			e.Since = state.AsOf
+		}
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries,
+			x509.RevocationListEntry{SerialNumber: e.Serial, RevocationTime: e.Since, ReasonCode: e.Reason})
+	}
+	if layout.BaseURL != "" {
+		point, err := issuingDistributionPoint(layout.URL(shard))
+		if err != nil {
+			return nil, fmt.Errorf("encoding the distribution point of CRL %d: %w", shard, err)
+		}
+		list.ExtraExtensions = []pkix.Extension{point}
+	}
+	der, err := x509.CreateRevocationList(rand.Reader, list, s.cfg.CA, s.cfg.Key)
+	if err != nil {
+		return nil, fmt.Errorf("signing CRL %d: %w", shard, err)
+	}
+	return der, nil
+}
+
+// issuingDistributionPoint returns the extension of RFC 5280 section 5.2.5. It limits a CRL to the end-entity
+// certificates that name the URL, so that nobody can pass one shard off as another.
+func issuingDistributionPoint(url string) (pkix.Extension, error) {
+	type name struct {
+		FullName []asn1.RawValue `asn1:"tag:0"`
+	}
+	const tagURI = 6
+	value, err := asn1.Marshal(struct {
+		Name          name `asn1:"tag:0"`
+		OnlyUserCerts bool `asn1:"tag:1"`
+	}{name{[]asn1.RawValue{{Class: asn1.ClassContextSpecific, Tag: tagURI, Bytes: []byte(url)}}}, true})
+	return pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 28}, Critical: true, Value: value}, err
+}
