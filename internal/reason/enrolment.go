@@ -21,6 +21,9 @@ const (
 	RequestAbandoned          Code = 616
 	RequestUnsupported        Code = 617
 	LedgerUnavailable         Code = 618
+	TransactionUnknown        Code = 620
+	CertificateNotIssued      Code = 621
+	ServiceFailed             Code = 622
 )
 
 var enrolment = []Reason{
@@ -43,4 +46,7 @@ var enrolment = []Reason{
 	{RequestAbandoned, "request-abandoned", "The certificate could not be published in time. Send a new request."},
 	{RequestUnsupported, "request-unsupported", "The service does not support this message or option."},
 	{LedgerUnavailable, "ledger-unavailable", "The service cannot reach the ledger. Retry later."},
+	{TransactionUnknown, "transaction-unknown", "The message continues a CMP transaction that the service does not know."},
+	{CertificateNotIssued, "certificate-not-issued", "This CA has not issued the certificate that the request names."},
+	{ServiceFailed, "service-failed", "The service failed to process the request. The operator's log has the cause."},
 }

@@ -1,0 +1,215 @@
+package cmp
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const (
+	// maxKeySize limits a SubjectPublicKeyInfo in bytes, which allows RSA with up to 6144 bits. The limit bounds the
+	// cost of verifying a stranger's signature, and lets a client's key fit in enroll.Request.State.
+	maxKeySize    = 900
+	maxExtraCerts = 10
+)
+
+type algorithm struct {
+	oid  asn1.ObjectIdentifier
+	id   x509.SignatureAlgorithm
+	hash crypto.Hash // zero if the algorithm signs the message itself
+}
+
+var algorithms = []algorithm{
+	{asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}, x509.ECDSAWithSHA256, crypto.SHA256},
+	{asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 3}, x509.ECDSAWithSHA384, crypto.SHA384},
+	{asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 4}, x509.ECDSAWithSHA512, crypto.SHA512},
+	{asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 11}, x509.SHA256WithRSA, crypto.SHA256},
+	{asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 12}, x509.SHA384WithRSA, crypto.SHA384},
+	{asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 13}, x509.SHA512WithRSA, crypto.SHA512},
+	{asn1.ObjectIdentifier{1, 3, 101, 112}, x509.PureEd25519, 0},
+}
+
+// algorithmFor returns the algorithm with which this package signs by a key.
+func algorithmFor(key crypto.PublicKey) (algorithm, error) {
+	var id x509.SignatureAlgorithm
+	switch key := key.(type) {
+	case *ecdsa.PublicKey:
+		switch key.Params().BitSize {
+		case 384:
+			id = x509.ECDSAWithSHA384
+		case 521:
+			id = x509.ECDSAWithSHA512
+		default:
+			id = x509.ECDSAWithSHA256
+		}
+	case *rsa.PublicKey:
+		id = x509.SHA256WithRSA
+	case ed25519.PublicKey:
+		id = x509.PureEd25519
+	default:
+		return algorithm{}, fmt.Errorf("cannot sign with a key of type %T", key)
+	}
+	return algorithms[slices.IndexFunc(algorithms, func(a algorithm) bool { return a.id == id })], nil
+}
+
+// findAlgorithm returns the accepted signature algorithm that a peer names.
+func findAlgorithm(id pkix.AlgorithmIdentifier) (algorithm, error) {
+	for _, a := range algorithms {
+		if a.oid.Equal(id.Algorithm) {
+			return a, nil
+		}
+	}
+	return algorithm{}, refuse(badAlg, reason.RequestUnsupported,
+		"algorithm %v is not supported; sign with Ed25519, or with ECDSA or RSA PKCS #1 v1.5 and SHA-2", id.Algorithm)
+}
+
+func (a algorithm) identifier() pkix.AlgorithmIdentifier {
+	id := pkix.AlgorithmIdentifier{Algorithm: a.oid}
+	if a.id == x509.SHA256WithRSA || a.id == x509.SHA384WithRSA || a.id == x509.SHA512WithRSA {
+		id.Parameters = asn1.NullRawValue
+	}
+	return id
+}
+
+func (a algorithm) sign(key crypto.Signer, data []byte) (asn1.BitString, error) {
+	signature, err := crypto.SignMessage(key, rand.Reader, data, a.hash)
+	return asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}, err
+}
+
+func (a algorithm) verify(key crypto.PublicKey, data []byte, signature asn1.BitString) bool {
+	return (&x509.Certificate{PublicKey: key}).CheckSignature(a.id, data, signature.RightAlign()) == nil
+}
+
+func parseKey(spki []byte) (crypto.PublicKey, error) {
+	if len(spki) > maxKeySize {
+		return nil, reason.New(reason.KeyNotAccepted, "the public key has %d bytes; the limit is %d", len(spki), maxKeySize)
+	}
+	key, err := x509.ParsePKIXPublicKey(spki)
+	if err != nil {
+		return nil, reason.New(reason.KeyNotAccepted, "the public key is not a valid ECDSA, RSA or Ed25519 key")
+	}
+	return key, nil
+}
+
+// protectedPart returns the bytes that the protection covers (RFC 9810 section 5.1.3).
+func (m *pkiMessage) protectedPart() ([]byte, error) {
+	return asn1.Marshal([]asn1.RawValue{m.Header, m.Body})
+}
+
+// protect encodes and signs a message. The first certificate belongs to key, and all of them go into extraCerts.
+func protect(h header, bodyType int, body any, key crypto.Signer, certs []*x509.Certificate) ([]byte, error) {
+	alg, err := algorithmFor(key.Public())
+	if err != nil {
+		return nil, err
+	}
+	h.Sender, h.SenderKID = tagged(tagDirectoryName, certs[0].RawSubject), certs[0].SubjectKeyId
+	h.ProtectionAlg = alg.identifier()
+	m := pkiMessage{ExtraCerts: rawCertificates(certs)}
+	if m.Header.FullBytes, err = asn1.Marshal(h); err != nil {
+		return nil, err
+	}
+	content, err := asn1.Marshal(body)
+	if err != nil {
+		return nil, err
+	}
+	m.Body = tagged(bodyType, content)
+	signed, err := m.protectedPart()
+	if err != nil {
+		return nil, err
+	}
+	if m.Protection, err = alg.sign(key, signed); err != nil {
+		return nil, err
+	}
+	return asn1.Marshal(m)
+}
+
+// protectionAlgorithm returns the algorithm that signed the message.
+func (m *message) protectionAlgorithm() (algorithm, error) {
+	if m.Protection.BitLength == 0 {
+		return algorithm{}, reason.New(reason.ClientUnauthenticated, "the message is not signed")
+	}
+	return findAlgorithm(m.header.ProtectionAlg)
+}
+
+// verify checks that the message is signed by the key with the given SubjectPublicKeyInfo.
+func (m *message) verify(spki []byte) error {
+	alg, err := m.protectionAlgorithm()
+	if err != nil {
+		return err
+	}
+	key, err := parseKey(spki)
+	if err != nil {
+		return err
+	}
+	signed, err := m.protectedPart()
+	if err != nil {
+		return err
+	}
+	if !alg.verify(key, signed, m.Protection) {
+		return reason.New(reason.ClientUnauthenticated, "the signature of the message is invalid")
+	}
+	return nil
+}
+
+// signer returns the certificate in extraCerts whose key has signed the message. It does not decide whether that
+// certificate is trusted. RFC 9483 puts the certificate first, but TS 33.310 fixes no order, so signer goes by the
+// header's sender and senderKID.
+func (m *message) signer() (*x509.Certificate, error) {
+	if _, err := m.protectionAlgorithm(); err != nil {
+		return nil, err
+	}
+	if len(m.ExtraCerts) > maxExtraCerts {
+		return nil, reason.New(reason.RequestTooLarge, "extraCerts has more than %d certificates", maxExtraCerts)
+	}
+	kid := m.header.SenderKID
+	for _, raw := range m.ExtraCerts {
+		cert, err := x509.ParseCertificate(raw.FullBytes)
+		if err != nil || !isDirectoryName(m.header.Sender, cert.RawSubject) {
+			continue
+		}
+		if len(kid) == 0 || len(cert.SubjectKeyId) == 0 || bytes.Equal(kid, cert.SubjectKeyId) {
+			return cert, m.verify(cert.RawSubjectPublicKeyInfo)
+		}
+	}
+	return nil, reason.New(reason.ClientUnauthenticated,
+		"extraCerts has no certificate that matches sender and senderKID; with openssl, add -extracerts")
+}
+
+func isDirectoryName(name asn1.RawValue, dn []byte) bool {
+	return name.Class == asn1.ClassContextSpecific && name.Tag == tagDirectoryName && bytes.Equal(name.Bytes, dn)
+}
+
+// certHash returns the hash by which a certConf names a certificate (RFC 9810 section 5.3.18). Without hashAlg, it
+// uses the hash function of the certificate's signature, and SHA-512 for Ed25519 (RFC 9481 section 3.3).
+func certHash(cert *x509.Certificate, hashAlg asn1.ObjectIdentifier) ([]byte, error) {
+	hash := crypto.SHA256
+	switch hashAlg.String() {
+	case "":
+		switch cert.SignatureAlgorithm {
+		case x509.ECDSAWithSHA384, x509.SHA384WithRSA, x509.SHA384WithRSAPSS:
+			hash = crypto.SHA384
+		case x509.ECDSAWithSHA512, x509.SHA512WithRSA, x509.SHA512WithRSAPSS, x509.PureEd25519:
+			hash = crypto.SHA512
+		}
+	case "2.16.840.1.101.3.4.2.1":
+	case "2.16.840.1.101.3.4.2.2":
+		hash = crypto.SHA384
+	case "2.16.840.1.101.3.4.2.3":
+		hash = crypto.SHA512
+	default:
+		return nil, refuse(badAlg, reason.RequestUnsupported, "hash algorithm %v is not supported", hashAlg)
+	}
+	h := hash.New()
+	h.Write(cert.Raw)
+	return h.Sum(nil), nil
+}

@@ -1,0 +1,163 @@
+package cmp
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"math/big"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// The ASN.1 types in this file are those of CRMF (RFC 4211), whose tags are implicit.
+
+type certReqMsg struct {
+	Request asn1.RawValue // a certRequest, kept as it was signed
+	Proof   asn1.RawValue `asn1:"optional"`
+}
+
+type certRequest struct {
+	ID       int
+	Template certTemplate
+	Controls []typeAndValue `asn1:"optional"`
+}
+
+type certTemplate struct {
+	Version    asn1.RawValue `asn1:"optional,tag:0"`
+	Serial     *big.Int      `asn1:"optional,tag:1"`
+	SigningAlg asn1.RawValue `asn1:"optional,tag:2"`
+	Issuer     asn1.RawValue `asn1:"optional,tag:3"`
+	Validity   asn1.RawValue `asn1:"optional,tag:4"`
+	Subject    asn1.RawValue `asn1:"optional,tag:5"`
+	PublicKey  asn1.RawValue `asn1:"optional,tag:6"`
+}
+
+const tagSignatureProof = 1 // in ProofOfPossession
+
+type popoSigningKey struct {
+	Input     asn1.RawValue `asn1:"optional,tag:0"`
+	Algorithm pkix.AlgorithmIdentifier
+	Signature asn1.BitString
+}
+
+type popoSigningKeyInput struct {
+	Sender    asn1.RawValue `asn1:"tag:0"`
+	PublicKey asn1.RawValue
+}
+
+type certID struct {
+	Issuer asn1.RawValue
+	Serial *big.Int
+}
+
+// p10CertReqID is the certReqId in the response to a p10cr, which has none itself (RFC 9810 section 5.3.4).
+const p10CertReqID = -1
+
+// A keyRequest is what the service takes from an ir, cr, kur or p10cr. The CA chooses names, validity and extensions.
+type keyRequest struct {
+	id      int
+	key     crypto.PublicKey
+	oldCert *certID // the certificate that a kur updates, if it names one
+}
+
+// parseKeyRequest decodes a certificate request and verifies its proof of possession. The id is set even on error.
+func parseKeyRequest(m *message) (keyRequest, error) {
+	if m.Body.Tag == bodyP10CR {
+		key, err := parseCSR(m.Body.Bytes)
+		return keyRequest{id: p10CertReqID, key: key}, err
+	}
+	msg, err := unmarshalOne[certReqMsg](m.Body.Bytes, "CertReqMessages")
+	if err != nil {
+		return keyRequest{}, err
+	}
+	var req certRequest
+	if err := unmarshal(msg.Request.FullBytes, &req, "CertRequest"); err != nil {
+		return keyRequest{}, err
+	}
+	out := keyRequest{id: req.ID}
+	if value, ok := findType(req.Controls, oidOldCertID); ok {
+		out.oldCert = new(certID)
+		if err := unmarshal(value.FullBytes, out.oldCert, "oldCertID"); err != nil {
+			return out, err
+		}
+	}
+	spki := asSequence(req.Template.PublicKey)
+	if spki == nil {
+		return out, refuse(badCertTemplate, reason.RequestUnsupported, "the request has no public key; the CA generates none")
+	}
+	if out.key, err = parseKey(spki); err != nil {
+		return out, err
+	}
+	return out, msg.verifyProof(out.key, spki, m.header.Sender)
+}
+
+// verifyProof checks the proof of possession of a key (RFC 4211 section 4.1). Only a signature is accepted.
+func (msg *certReqMsg) verifyProof(key crypto.PublicKey, spki []byte, sender asn1.RawValue) error {
+	if msg.Proof.Class != asn1.ClassContextSpecific || msg.Proof.Tag != tagSignatureProof {
+		return reason.New(reason.BadProofOfPossession, "the proof of possession must be a signature by the new key")
+	}
+	var proof popoSigningKey
+	if err := unmarshal(asSequence(msg.Proof), &proof, "POPOSigningKey"); err != nil {
+		return err
+	}
+	signed := msg.Request.FullBytes
+	if der := asSequence(proof.Input); der != nil {
+		// A base station that does not know its name signs this instead (TS 33.310 clause 9.5.4.2).
+		var input popoSigningKeyInput
+		if unmarshal(der, &input, "POPOSigningKeyInput") != nil ||
+			!bytes.Equal(input.Sender.Bytes, sender.FullBytes) || !bytes.Equal(input.PublicKey.FullBytes, spki) {
+			return reason.New(reason.BadProofOfPossession, "poposkInput must have the message's sender and the new key")
+		}
+		signed = der
+	}
+	alg, err := findAlgorithm(proof.Algorithm)
+	if err != nil {
+		return err
+	}
+	if !alg.verify(key, signed, proof.Signature) {
+		return reason.New(reason.BadProofOfPossession, "the request's signature by the new key is invalid")
+	}
+	return nil
+}
+
+// parseCSR returns the key of a PKCS #10 request after verifying its signature.
+func parseCSR(der []byte) (crypto.PublicKey, error) {
+	csr, err := x509.ParseCertificateRequest(der)
+	if err != nil {
+		return nil, reason.New(reason.RequestMalformed, "the PKCS #10 request is not valid DER")
+	}
+	key, err := parseKey(csr.RawSubjectPublicKeyInfo)
+	if err != nil {
+		return nil, err
+	}
+	if csr.CheckSignature() != nil {
+		return nil, reason.New(reason.BadProofOfPossession, "the signature of the PKCS #10 request is invalid")
+	}
+	return key, nil
+}
+
+// newCertReqMsg returns a request for a key, with proof of possession. The subject is a DER Name.
+func newCertReqMsg(subject []byte, key crypto.Signer) (*certReqMsg, error) {
+	alg, err := algorithmFor(key.Public())
+	if err != nil {
+		return nil, err
+	}
+	spki, err := x509.MarshalPKIXPublicKey(key.Public())
+	if err != nil {
+		return nil, err
+	}
+	spki[0] = 0xa6 // the implicit tag of publicKey replaces that of SEQUENCE
+	template := certTemplate{Subject: tagged(5, subject), PublicKey: asn1.RawValue{FullBytes: spki}}
+	var msg certReqMsg
+	if msg.Request.FullBytes, err = asn1.Marshal(certRequest{Template: template}); err != nil {
+		return nil, err
+	}
+	proof := popoSigningKey{Algorithm: alg.identifier()}
+	if proof.Signature, err = alg.sign(key, msg.Request.FullBytes); err != nil {
+		return nil, err
+	}
+	msg.Proof.FullBytes, err = asn1.MarshalWithParams(proof, "tag:1")
+	return &msg, err
+}

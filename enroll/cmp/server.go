@@ -1,0 +1,281 @@
+// Package cmp serves the Certificate Management Protocol (RFC 9810) over HTTP, as profiled by RFC 9483 and 3GPP TS
+// 33.310 clause 9. It also has a minimal [Client].
+//
+// A client signs its requests with a device's published identity key or with the key of an operator certificate.
+// MAC-based protection is not supported. The handler keeps no state, so any instance of the service can answer any
+// message of a transaction. docs/cmp.md describes the protocol for device engineers.
+package cmp
+
+import (
+	"context"
+	"crypto"
+	"crypto/x509"
+	"encoding/asn1"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/big"
+	"mime"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// Path is where the handler serves CMP. Mount the handler at both Path and Path + "/", without stripping the prefix.
+const Path = "/.well-known/cmp"
+
+// Issuer is the part of [enroll.Issuer] that CMP needs.
+type Issuer interface {
+	Authenticate(ctx context.Context, cert *x509.Certificate) (*enroll.Client, error)
+	Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error)
+	Result(ctx context.Context, id string) (*enroll.Issued, error)
+	Confirm(ctx context.Context, id string) error
+	Certificate(ctx context.Context, serial *big.Int) (*enroll.Issued, error)
+	Revoke(ctx context.Context, client *enroll.Client, serial *big.Int, crlReason int) error
+	Chain() []*x509.Certificate
+}
+
+// Config configures the handler. Issuer, Signer and Chain are required.
+type Config struct {
+	Issuer Issuer
+	// Signer protects the responses. It has an ECDSA, RSA or Ed25519 key.
+	Signer crypto.Signer
+	// Chain has the certificate of Signer first, followed by its issuers. Clients accept that certificate only if its
+	// key usage includes digitalSignature.
+	Chain []*x509.Certificate
+	// Wait is how long a request waits for the ledger. A client whose certificate is not published by then is told to
+	// poll. The default is 10 seconds.
+	Wait time.Duration
+	// PollInterval is how long a client is told to wait between polls, in whole seconds. The default is 2 seconds.
+	PollInterval time.Duration
+	// ConfirmWithin is how long a client has to send certConf before its certificate is revoked. The default is 5
+	// minutes.
+	ConfirmWithin time.Duration
+	// MaxClockSkew is how far a request's messageTime may be from Now. The default is 10 minutes.
+	MaxClockSkew time.Duration
+	// Now is the clock. The default is time.Now.
+	Now func() time.Time
+	// Logger receives internal failures, and refusals at the debug level. The default discards them.
+	Logger *slog.Logger
+}
+
+type server struct{ Config }
+
+// NewHandler returns a handler for Path and the paths below it that RFC 9483 section 6.1 defines. The body of a message
+// selects the operation; the profile name and the operation label in the path have no effect.
+func NewHandler(cfg Config) (http.Handler, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, fmt.Errorf("cmp: %w", err)
+	}
+	cfg.setDefaults()
+	s, mux := &server{cfg}, http.NewServeMux()
+	for _, base := range []string{Path, Path + "/p/{profile}"} {
+		for _, operation := range []string{"", "/{$}", "/initialization", "/certification", "/keyupdate", "/pkcs10",
+			"/revocation", "/getcacerts"} {
+			mux.Handle("POST "+base+operation, s)
+		}
+	}
+	return mux, nil
+}
+
+func (c *Config) validate() error {
+	if c.Issuer == nil || c.Signer == nil || len(c.Chain) == 0 {
+		return errors.New("the configuration needs an Issuer, a Signer and a Chain")
+	}
+	cert := c.Chain[0]
+	if !certifies(cert, c.Signer.Public()) {
+		return fmt.Errorf("the signing key does not belong to the certificate of %q", cert.Subject)
+	}
+	if cert.KeyUsage != 0 && cert.KeyUsage&x509.KeyUsageDigitalSignature == 0 {
+		return fmt.Errorf("the certificate of %q needs the key usage digitalSignature to sign responses", cert.Subject)
+	}
+	_, err := algorithmFor(c.Signer.Public())
+	return err
+}
+
+func (c *Config) setDefaults() {
+	if c.Wait == 0 {
+		c.Wait = 10 * time.Second
+	}
+	if c.PollInterval == 0 {
+		c.PollInterval = 2 * time.Second
+	}
+	if c.ConfirmWithin == 0 {
+		c.ConfirmWithin = 5 * time.Minute
+	}
+	if c.MaxClockSkew == 0 {
+		c.MaxClockSkew = 10 * time.Minute
+	}
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+}
+
+// A reply is a response before it is addressed and signed.
+type reply struct {
+	bodyType int
+	body     any
+	info     []typeAndValue      // the header's generalInfo
+	nonce    []byte              // the header's senderNonce; random if nil
+	chain    []*x509.Certificate // added to extraCerts
+}
+
+// ServeHTTP answers one message. A refusal of a PKIMessage has HTTP status 200, because clients such as OpenSSL do not
+// read the body otherwise.
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	m, status, err := readMessage(w, r)
+	ctx, cancel := context.WithTimeout(r.Context(), s.Wait)
+	defer cancel()
+	var rep *reply
+	if err == nil {
+		rep, err = s.answer(ctx, m)
+	}
+	if err != nil {
+		rep = &reply{bodyType: bodyError, body: errorContent{s.rejection(ctx, err)}}
+	}
+	der, err := s.encode(m, rep)
+	if err != nil {
+		s.Logger.ErrorContext(ctx, "cannot sign a CMP response", "error", err)
+		http.Error(w, reason.ServiceFailed.String(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", contentType)
+	w.Header().Set("Content-Length", strconv.Itoa(len(der)))
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	w.Write(der)
+}
+
+// readMessage returns the request's message and the HTTP status of the response.
+func readMessage(w http.ResponseWriter, r *http.Request) (*message, int, error) {
+	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != contentType {
+		return nil, http.StatusUnsupportedMediaType, reason.New(reason.RequestMalformed, "Content-Type must be %s", contentType)
+	}
+	der, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxMessageSize))
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return nil, http.StatusRequestEntityTooLarge, reason.New(reason.RequestTooLarge, "the limit is %d bytes", maxMessageSize)
+	} else if err != nil {
+		return nil, http.StatusBadRequest, reason.New(reason.RequestMalformed, "the request body is incomplete")
+	}
+	m, err := parseMessage(der)
+	if err != nil {
+		return nil, http.StatusBadRequest, err
+	}
+	return m, http.StatusOK, nil
+}
+
+// answer processes a message. The caller turns an error into an error message. A refusal of the content of an
+// authenticated request is not an error: it goes into that request's own response type (RFC 9483 section 3.6.2).
+func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
+	if err := m.header.check(s.Now(), s.MaxClockSkew); err != nil {
+		return nil, err
+	}
+	switch m.Body.Tag {
+	case bodyCertConf, bodyPollReq, bodyError:
+		return s.resume(ctx, m)
+	case bodyIR, bodyCR, bodyP10CR, bodyKUR, bodyRR, bodyGenM:
+	default:
+		return nil, reason.New(reason.RequestUnsupported, "PKIBody type %d is not supported", m.Body.Tag)
+	}
+	cert, err := m.signer()
+	if err != nil {
+		return nil, err
+	}
+	client, err := s.Issuer.Authenticate(ctx, cert)
+	if err != nil {
+		return nil, err
+	}
+	switch m.Body.Tag {
+	case bodyRR:
+		var status statusInfo
+		if err := s.revoke(ctx, m, client); err != nil {
+			status = s.rejection(ctx, err)
+		}
+		return &reply{bodyType: bodyRP, body: revRepContent{[]statusInfo{status}}}, nil
+	case bodyGenM:
+		return s.caCertificates(m)
+	}
+	return s.begin(ctx, m, cert, client), nil
+}
+
+// check validates the header of a request (RFC 9483 section 3.5). TS 33.310 allows a transactionID of 8 bytes. A device
+// without a clock omits messageTime.
+func (h *header) check(now time.Time, maxSkew time.Duration) error {
+	switch {
+	case h.Version != cmp2000 && h.Version != cmp2021:
+		return refuse(unsupportedVersion, reason.RequestUnsupported, "pvno is %d; use 2 or 3", h.Version)
+	case len(h.TransactionID) < 8 || len(h.TransactionID) > 64:
+		return reason.New(reason.RequestMalformed, "transactionID has %d bytes; it needs 8 to 64", len(h.TransactionID))
+	case len(h.SenderNonce) < 16 || len(h.SenderNonce) > 64:
+		return refuse(badSenderNonce, reason.RequestMalformed, "senderNonce has %d bytes; it needs 16 to 64", len(h.SenderNonce))
+	case !h.MessageTime.IsZero() && now.Sub(h.MessageTime).Abs() > maxSkew:
+		return refuse(badTime, reason.RequestReplayed, "messageTime %s is more than %v from the service's time, %s",
+			h.MessageTime.UTC().Format(time.RFC3339), maxSkew, now.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+// encode addresses and signs the reply to a request. The request is nil if it could not be parsed.
+func (s *server) encode(request *message, rep *reply) ([]byte, error) {
+	h := header{Version: cmp2000, Recipient: nullDN(), MessageTime: s.Now().UTC(), SenderNonce: rep.nonce, GeneralInfo: rep.info}
+	if h.SenderNonce == nil {
+		h.SenderNonce = randomBytes(16)
+	}
+	if request != nil {
+		h.Version = min(max(request.header.Version, cmp2000), cmp2021)
+		h.Recipient = request.header.Sender
+		h.TransactionID, h.RecipNonce = request.header.TransactionID, request.header.SenderNonce
+	}
+	return protect(h, rep.bodyType, rep.body, s.Signer, slices.Concat(s.Chain, rep.chain))
+}
+
+// revoke processes an rr (RFC 9483 section 4.2).
+func (s *server) revoke(ctx context.Context, m *message, client *enroll.Client) error {
+	details, err := unmarshalOne[revDetails](m.Body.Bytes, "RevReqContent")
+	if err != nil {
+		return err
+	}
+	serial, issuer := details.Template.Serial, details.Template.Issuer.Bytes
+	if serial == nil || issuer == nil {
+		return reason.New(reason.RequestMalformed, "certDetails needs an issuer and a serialNumber")
+	}
+	var crlReason asn1.Enumerated
+	for _, extension := range details.Extensions {
+		if extension.Id.Equal(oidCRLReason) {
+			if err := unmarshal(extension.Value, &crlReason, "CRLReason"); err != nil {
+				return err
+			}
+		}
+	}
+	issued, err := s.Issuer.Certificate(ctx, serial)
+	if errors.Is(err, enroll.ErrNotFound) || err == nil && !slices.Equal(issued.Certificate.RawIssuer, issuer) {
+		return reason.New(reason.CertificateNotIssued, "this CA has no certificate with that issuer and serial number")
+	} else if err != nil {
+		return err
+	}
+	return s.Issuer.Revoke(ctx, client, serial, int(crlReason))
+}
+
+// caCertificates answers a genm (RFC 9483 section 4.3.1). An empty genm asks for whatever the CA offers.
+func (s *server) caCertificates(m *message) (*reply, error) {
+	var asked []typeAndValue
+	if err := unmarshal(m.Body.Bytes, &asked, "GenMsgContent"); err != nil {
+		return nil, err
+	}
+	if _, ok := findType(asked, oidCACerts); !ok && len(asked) > 0 {
+		return nil, reason.New(reason.RequestUnsupported, "infoType %v is not supported; only id-it-caCerts is", asked[0].Type)
+	}
+	certs, err := asn1.Marshal(rawCertificates(s.Issuer.Chain()))
+	if err != nil {
+		return nil, err
+	}
+	return &reply{bodyType: bodyGenP, body: []typeAndValue{{oidCACerts, asn1.RawValue{FullBytes: certs}}}}, nil
+}
