@@ -1,0 +1,214 @@
+// Package est serves Enrollment over Secure Transport (RFC 7030, as clarified by RFC 8951).
+//
+// A client authenticates with a TLS client certificate: a device's published identity, or an operator certificate. The
+// listener must use tls.RequestClientCert, because the ledger decides which certificates are trusted. It should also
+// set DynamicRecordSizingDisabled, because strongSwan's pki fails at random if a response spans several TLS records.
+//
+// docs/est.md describes the protocol for device engineers.
+package est
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"mime"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/smallstep/pkcs7"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// Path is the prefix of the EST operations. Mount the handler at Path + "/", without stripping the prefix.
+const Path = "/.well-known/est"
+
+const maxRequestSize = 16 << 10
+
+// Issuer is the part of [enroll.Issuer] that EST needs.
+type Issuer interface {
+	Authenticate(ctx context.Context, cert *x509.Certificate) (*enroll.Client, error)
+	Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error)
+	Result(ctx context.Context, id string) (*enroll.Issued, error)
+	Chain() []*x509.Certificate
+}
+
+// Config configures the handler. Only Issuer is required.
+type Config struct {
+	Issuer Issuer
+	// Wait is how long a request waits for the ledger. A client whose certificate is not published by then gets status
+	// 202. The default is 10 seconds.
+	Wait time.Duration
+	// RetryAfter is sent with the statuses 202 and 503, in whole seconds. The default is 5 seconds.
+	RetryAfter time.Duration
+	// Now is the clock. The default is time.Now.
+	Now func() time.Time
+	// Logger receives internal failures, and refusals at the debug level. The default discards them.
+	Logger *slog.Logger
+}
+
+type server struct{ Config }
+
+// NewHandler returns a handler for cacerts, simpleenroll, simplereenroll and csrattrs below Path. A label before the
+// operation (RFC 7030 section 3.2.2) is accepted and has no effect.
+func NewHandler(cfg Config) (http.Handler, error) {
+	if cfg.Issuer == nil {
+		return nil, errors.New("est: the configuration needs an Issuer")
+	}
+	if cfg.Wait == 0 {
+		cfg.Wait = 10 * time.Second
+	}
+	if cfg.RetryAfter == 0 {
+		cfg.RetryAfter = 5 * time.Second
+	}
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	s, mux := &server{cfg}, http.NewServeMux()
+	for _, base := range []string{Path, Path + "/{label}"} {
+		mux.HandleFunc("GET "+base+"/cacerts", s.serveCACerts)
+		mux.HandleFunc("GET "+base+"/csrattrs", serveCSRAttrs)
+		// The two are the same, because strongSwan calls simplereenroll whenever it has any client certificate.
+		mux.HandleFunc("POST "+base+"/simpleenroll", s.serveEnroll)
+		mux.HandleFunc("POST "+base+"/simplereenroll", s.serveEnroll)
+	}
+	return mux, nil
+}
+
+func (s *server) serveCACerts(w http.ResponseWriter, r *http.Request) {
+	if err := writeCertificates(w, r, "application/pkcs7-mime", s.Issuer.Chain()...); err != nil {
+		s.writeError(r.Context(), w, err)
+	}
+}
+
+// serveCSRAttrs says that the CA wants no attributes (RFC 7030 section 4.5.2). It takes only the key from a request.
+func serveCSRAttrs(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
+
+func (s *server) serveEnroll(w http.ResponseWriter, r *http.Request) {
+	body, err := readBody(w, r)
+	ctx, cancel := context.WithTimeout(r.Context(), s.Wait)
+	defer cancel()
+	var cert *x509.Certificate
+	if err == nil {
+		cert, err = s.enroll(ctx, r, body)
+	}
+	if err == nil {
+		err = writeCertificates(w, r, "application/pkcs7-mime; smime-type=certs-only", cert)
+	}
+	if err != nil {
+		s.writeError(ctx, w, err)
+	}
+}
+
+func (s *server) enroll(ctx context.Context, r *http.Request, body []byte) (*x509.Certificate, error) {
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+		return nil, reason.New(reason.ClientUnauthenticated, "the request needs a TLS client certificate")
+	}
+	peer := r.TLS.PeerCertificates[0]
+	client, err := s.Issuer.Authenticate(ctx, peer)
+	if err != nil {
+		return nil, err
+	}
+	csr, err := parseCSR(body)
+	if err != nil {
+		return nil, err
+	}
+	return s.issueOnce(ctx, peer, client, csr)
+}
+
+func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	// This check also keeps a web page from making a browser post a form with the browser's client certificate.
+	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/pkcs10" {
+		return nil, reason.New(reason.RequestUnsupported, "Content-Type must be application/pkcs10")
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestSize))
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return nil, reason.New(reason.RequestTooLarge, "the limit is %d bytes", maxRequestSize)
+	} else if err != nil {
+		return nil, reason.New(reason.RequestMalformed, "the request body is incomplete")
+	}
+	return body, nil
+}
+
+// writeCertificates sends a certs-only CMS message in base64.
+//
+// RFC 8951 lets a server choose whether to break lines, but clients differ. libest and "openssl base64 -d" need the
+// breaks. strongSwan's pki cannot read them, and is recognised by sending no User-Agent.
+func writeCertificates(w http.ResponseWriter, r *http.Request, contentType string, certs ...*x509.Certificate) error {
+	var raw []byte
+	for _, cert := range certs {
+		raw = append(raw, cert.Raw...)
+	}
+	der, err := pkcs7.DegenerateCertificate(raw)
+	if err != nil {
+		return fmt.Errorf("encoding certificates: %w", err)
+	}
+	var body []byte
+	if r.UserAgent() == "" {
+		body = base64.StdEncoding.AppendEncode(nil, der)
+	} else {
+		for line := range slices.Chunk(der, 48) {
+			body = append(base64.StdEncoding.AppendEncode(body, line), '\n')
+		}
+	}
+	w.Header().Set("Vary", "User-Agent")
+	w.Header().Set("Content-Type", contentType)
+	w.Header().Set("Content-Transfer-Encoding", "base64") // for clients that predate RFC 8951
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	w.Write(body)
+	return nil
+}
+
+// writeError answers a request that has no certificate. The text of an internal failure goes only to the log.
+func (s *server) writeError(ctx context.Context, w http.ResponseWriter, err error) {
+	retryAfter := strconv.Itoa(max(1, int(s.RetryAfter/time.Second)))
+	refusal, ok := errors.AsType[*reason.Error](err)
+	switch {
+	case errors.Is(err, enroll.ErrPending):
+		w.Header().Set("Retry-After", retryAfter)
+		w.WriteHeader(http.StatusAccepted)
+		return
+	case errors.Is(err, enroll.ErrUnavailable), !ok && ctx.Err() != nil:
+		refusal = &reason.Error{Code: reason.LedgerUnavailable}
+	case !ok:
+		s.Logger.ErrorContext(ctx, "EST request failed", "error", err)
+		refusal = &reason.Error{Code: reason.ServiceFailed}
+	}
+	s.Logger.DebugContext(ctx, "EST request refused", "reason", refusal.Code.String())
+	status := httpStatus(refusal.Code)
+	if status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", retryAfter)
+	}
+	detail := refusal.Detail
+	if detail == "" {
+		detail = reason.Of(refusal.Code).Sentence
+	}
+	http.Error(w, fmt.Sprintf("%s (%d): %s", refusal.Code, refusal.Code, detail), status)
+}
+
+// httpStatus never returns 401, which would ask the client for a password.
+func httpStatus(code reason.Code) int {
+	switch code {
+	case reason.RequestMalformed, reason.BadProofOfPossession, reason.KeyNotAccepted:
+		return http.StatusBadRequest
+	case reason.RequestTooLarge:
+		return http.StatusRequestEntityTooLarge
+	case reason.RequestUnsupported:
+		return http.StatusUnsupportedMediaType
+	case reason.LedgerUnavailable, reason.RequestAbandoned:
+		return http.StatusServiceUnavailable
+	case reason.ServiceFailed:
+		return http.StatusInternalServerError
+	}
+	return http.StatusForbidden
+}
