@@ -26,6 +26,19 @@ const (
 	ServiceFailed             Code = 622
 )
 
+// Refusals that only ACME has.
+const (
+	ACMECredentialRefused  Code = 630
+	ACMEAccountUnknown     Code = 631
+	ACMEAccountDeactivated Code = 632
+	ACMEAccountKeyInUse    Code = 633
+	ACMEResourceNotFound   Code = 634
+	ACMEChallengeFailed    Code = 635
+	ACMEOrderNotReady      Code = 636
+	ACMENamesDiffer        Code = 637
+	ACMEAlreadyReplaced    Code = 638
+)
+
 var enrolment = []Reason{
 	{RequestMalformed, "request-malformed", "The request does not follow its protocol."},
 	{RequestTooLarge, "request-too-large", "The request exceeds the service's size limit."},
@@ -49,4 +62,13 @@ var enrolment = []Reason{
 	{TransactionUnknown, "transaction-unknown", "The message continues a CMP transaction that the service does not know."},
 	{CertificateNotIssued, "certificate-not-issued", "This CA has not issued the certificate that the request names."},
 	{ServiceFailed, "service-failed", "The service failed to process the request. The operator's log has the cause."},
+	{ACMECredentialRefused, "acme-credential-refused", "The external account binding is unknown, wrong or used already. Ask the operator for a new one."},
+	{ACMEAccountUnknown, "acme-account-unknown", "The service has no such ACME account."},
+	{ACMEAccountDeactivated, "acme-account-deactivated", "The ACME account is deactivated. Create another one with a new key."},
+	{ACMEAccountKeyInUse, "acme-account-key-in-use", "The new key belongs to an ACME account already."},
+	{ACMEResourceNotFound, "acme-resource-not-found", "There is no such order, authorisation, challenge or certificate."},
+	{ACMEChallengeFailed, "acme-challenge-failed", "The client did not prove that it controls the identifier. Fix the cause and create a new order."},
+	{ACMEOrderNotReady, "acme-order-not-ready", "The order has open challenges, has failed or is finalised already."},
+	{ACMENamesDiffer, "acme-names-differ", "The names in the CSR differ from the identifiers of the order."},
+	{ACMEAlreadyReplaced, "acme-already-replaced", "Another order replaces this certificate already."},
 }

@@ -1,0 +1,245 @@
+package acme
+
+import (
+	"context"
+	"crypto"
+	"encoding/json"
+	"net/http"
+	"net/mail"
+	"strings"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const maxContacts = 10
+
+type account struct {
+	id      string
+	key     crypto.PublicKey
+	status  string
+	contact []string
+	rights  rights
+}
+
+func (a *account) isDevice() bool { return a.rights.Device != "" }
+
+func deactivated() *problem {
+	return refuse(reason.ACMEAccountDeactivated, "the account is deactivated")
+}
+
+func (s *Server) writeAccount(w http.ResponseWriter, status int, a *account) error {
+	w.Header().Set("Location", s.url("account", a.id))
+	return writeJSON(w, status, struct {
+		Status     string   `json:"status"`
+		Contact    []string `json:"contact,omitempty"`
+		Orders     string   `json:"orders"`
+		DeviceName string   `json:"deviceName,omitempty"` // an extension: the one name that a device can order
+	}{a.status, a.contact, s.url("account", a.id, "orders"), a.rights.Device})
+}
+
+// newAccount creates an account, or finds the account of the request's key (RFC 8555 section 7.3).
+func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *request) error {
+	var in struct {
+		Contact            []string         `json:"contact"`
+		OnlyReturnExisting bool             `json:"onlyReturnExisting"`
+		Binding            *json.RawMessage `json:"externalAccountBinding"`
+	}
+	if err := r.parse(&in); err != nil {
+		return err
+	}
+	if found, err := s.writeExistingAccount(ctx, w, r.key); found || err != nil {
+		return err
+	}
+	if in.OnlyReturnExisting {
+		return refuse(reason.ACMEAccountUnknown, "this key has no account")
+	}
+	err := checkContacts(in.Contact)
+	if err != nil {
+		return err
+	}
+	a := &account{id: newID(s.now()), key: r.key, status: statusValid, contact: in.Contact}
+	var credentialID string
+	if in.Binding != nil {
+		credentialID, a.rights, err = s.verifyBinding(ctx, r, *in.Binding)
+	} else {
+		a.rights, err = s.deviceRights(ctx, r.key)
+	}
+	if err != nil {
+		return err
+	}
+	created, err := s.db.insertAccount(ctx, a, credentialID, s.now())
+	if err != nil {
+		return err
+	}
+	if created {
+		return s.writeAccount(w, http.StatusCreated, a)
+	}
+	if found, err := s.writeExistingAccount(ctx, w, r.key); found || err != nil { // A parallel request was first.
+		return err
+	}
+	return refuse(reason.ACMECredentialRefused, "the credential has created an account already; ask for a new one")
+}
+
+func (s *Server) writeExistingAccount(ctx context.Context, w http.ResponseWriter, key crypto.PublicKey) (bool, error) {
+	a, err := s.db.accountByKey(ctx, key)
+	if a == nil || err != nil {
+		return false, err
+	}
+	if a.status != statusValid {
+		return true, deactivated()
+	}
+	return true, s.writeAccount(w, http.StatusOK, a)
+}
+
+// deviceRights returns the rights of a new account without a credential, whose key must be a device's identity key.
+func (s *Server) deviceRights(ctx context.Context, key crypto.PublicKey) (rights, error) {
+	client, err := s.authenticateDevice(ctx, key)
+	if code, _ := reason.CodeOf(err); code == reason.ClientNotPublished {
+		return rights{}, newProblem(http.StatusForbidden, "externalAccountRequired", code,
+			"the account key is not a published device key, so the request needs an external account binding")
+	}
+	if err != nil {
+		return rights{}, err
+	}
+	return rights{Device: client.Device.DNSName}, nil
+}
+
+// authenticateDevice checks that a key is the identity key of a good device that the operator holds at this moment.
+func (s *Server) authenticateDevice(ctx context.Context, key crypto.PublicKey) (*enroll.Client, error) {
+	client, err := s.issuer.AuthenticateKey(ctx, key)
+	if err == nil && client.Device == nil {
+		return nil, reason.New(reason.ClientNotPublished, "the key is not a device's identity key")
+	}
+	return client, err
+}
+
+func checkContacts(contacts []string) error {
+	if len(contacts) > maxContacts {
+		return malformed("an account can have at most %d contacts", maxContacts)
+	}
+	for _, contact := range contacts {
+		address, ok := strings.CutPrefix(contact, "mailto:")
+		if !ok {
+			return newProblem(http.StatusBadRequest, "unsupportedContact", reason.RequestUnsupported,
+				"a contact must be a mailto: URL")
+		}
+		parsed, err := mail.ParseAddress(address)
+		if err != nil || parsed.Address != address || len(address) > 254 || strings.Contains(address, "?") {
+			return newProblem(http.StatusBadRequest, "invalidContact", reason.RequestMalformed,
+				"a contact must be a single email address")
+		}
+	}
+	return nil
+}
+
+// updateAccount returns an account, changes its contacts or deactivates it (RFC 8555 sections 7.3.2 and 7.3.6).
+func (s *Server) updateAccount(ctx context.Context, w http.ResponseWriter, r *request) error {
+	a := r.account
+	if r.http.PathValue("id") != a.id {
+		return refuse(reason.ClientUnauthenticated, "the request is signed by another account")
+	}
+	if len(r.payload) == 0 {
+		return s.writeAccount(w, http.StatusOK, a)
+	}
+	var in struct {
+		Contact []string `json:"contact"`
+		Status  string   `json:"status"`
+	}
+	if err := r.parse(&in); err != nil {
+		return err
+	}
+	if err := checkContacts(in.Contact); err != nil {
+		return err
+	}
+	if in.Contact != nil {
+		a.contact = in.Contact
+	}
+	if in.Status == statusDeactivated {
+		a.status, a.contact = statusDeactivated, nil
+	}
+	updated, err := s.db.updateAccount(ctx, a)
+	if err != nil {
+		return err
+	}
+	if !updated {
+		return deactivated()
+	}
+	return s.writeAccount(w, http.StatusOK, a)
+}
+
+// listOrders returns a page of the account's current orders (RFC 8555 section 7.1.2.1).
+func (s *Server) listOrders(ctx context.Context, w http.ResponseWriter, r *request) error {
+	if r.http.PathValue("id") != r.account.id {
+		return refuse(reason.ClientUnauthenticated, "the request is signed by another account")
+	}
+	orders, err := s.db.liveOrders(ctx, r.account.id, r.http.URL.Query().Get("after"), s.now())
+	if err != nil {
+		return err
+	}
+	urls := make([]string, len(orders))
+	for i, o := range orders {
+		urls[i] = s.url("order", o.id)
+	}
+	if len(orders) == ordersPerPage {
+		w.Header().Add("Link", link(s.url("account", r.account.id, "orders?after="+orders[len(orders)-1].id), "next"))
+	}
+	return writeJSON(w, http.StatusOK, map[string]any{"orders": urls})
+}
+
+// changeKey replaces an account's key (RFC 8555 section 7.3.5).
+func (s *Server) changeKey(ctx context.Context, w http.ResponseWriter, r *request) error {
+	if r.account.isDevice() {
+		return refuse(reason.RequestUnsupported,
+			"a device's account key is its identity key; after a rekey, create an account with the new key")
+	}
+	key, err := parseKeyChange(r, s.url("account", r.account.id))
+	if err != nil {
+		return err
+	}
+	changed, err := s.db.changeKey(ctx, r.account, key)
+	if err != nil {
+		return err
+	}
+	if changed {
+		return s.writeAccount(w, http.StatusOK, r.account)
+	}
+	other, err := s.db.accountByKey(ctx, key)
+	if err != nil {
+		return err
+	}
+	if other == nil {
+		return refuse(reason.ClientUnauthenticated, "another request has changed the account")
+	}
+	w.Header().Set("Location", s.url("account", other.id))
+	return refuse(reason.ACMEAccountKeyInUse, "the new key has an account already")
+}
+
+// parseKeyChange verifies the inner JWS of a key change and returns the new key.
+func parseKeyChange(r *request, accountURL string) (crypto.PublicKey, error) {
+	inner, err := parseMessage(r.payload, accountAlgorithms())
+	if err != nil {
+		return nil, err
+	}
+	key, err := inner.embeddedKey()
+	if err != nil {
+		return nil, err
+	}
+	payload, err := inner.verify(key, r.url)
+	if err != nil {
+		return nil, err
+	}
+	var in struct {
+		Account string          `json:"account"`
+		OldKey  jose.JSONWebKey `json:"oldKey"`
+	}
+	if json.Unmarshal(payload, &in) != nil || inner.header.Nonce != "" {
+		return nil, malformed("the inner JWS must have a keyChange object and no nonce")
+	}
+	if in.Account != accountURL || !sameKey(r.key, in.OldKey.Key) {
+		return nil, refuse(reason.ClientUnauthenticated, "the inner JWS names another account or another old key")
+	}
+	return key, nil
+}

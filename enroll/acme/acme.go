@@ -1,0 +1,213 @@
+// Package acme is an ACME server (RFC 8555) in front of the issuing path of package enroll.
+//
+// An account is created with an external account binding ([Server.NewCredential]), or with the published identity key
+// of a device that the operator holds. The server supports the challenges http-01, dns-01 and tls-alpn-01 (RFC 8737),
+// renewal information (RFC 9773), and tkauth-01 for 5G network functions (RFC 9447; 3GPP TS 33.310 Annex J).
+//
+// All state is in SQL, so several instances can share one PostgreSQL database. docs/acme.md is the guide for users.
+package acme
+
+import (
+	"context"
+	"crypto"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/big"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// Issuer is the part of [enroll.Issuer] that the server uses.
+type Issuer interface {
+	AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*enroll.Client, error)
+	CheckNames(ctx context.Context, template string, names enroll.Names) error
+	Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error)
+	Result(ctx context.Context, id string) (*enroll.Issued, error)
+	Certificate(ctx context.Context, serial *big.Int) (*enroll.Issued, error)
+	Revoke(ctx context.Context, client *enroll.Client, serial *big.Int, crlReason int) error
+}
+
+// Config configures a [Server]. Issuer, DB and BaseURL are required.
+type Config struct {
+	Issuer Issuer
+	// DB is a database from store.Open.
+	DB *sql.DB
+	// BaseURL is the URL under which clients reach the service, such as "https://ca.op-one.example". The directory is
+	// at BaseURL + "/acme/directory". Instances that share a database have the same BaseURL.
+	BaseURL string
+	// Network says how challenges are validated. The zero value suits production.
+	Network Network
+	// Logger receives internal failures and failed challenges. Nil discards them.
+	Logger *slog.Logger
+	// Now is the clock. Nil means time.Now.
+	Now func() time.Time
+}
+
+// A Server is an http.Handler for the paths below /acme/. Its methods are safe for concurrent use.
+type Server struct {
+	issuer   Issuer
+	db       *database
+	base     string
+	network  Network
+	log      *slog.Logger
+	now      func() time.Time
+	nonceKey []byte
+	tokenKey []byte
+	mux      *http.ServeMux
+}
+
+// New returns a server. The context covers only the loading of its keys from the database. The caller should also run
+// [Server.Run].
+func New(ctx context.Context, cfg Config) (*Server, error) {
+	if cfg.Issuer == nil || cfg.DB == nil {
+		return nil, errors.New("acme: the configuration needs an issuer and a database")
+	}
+	if u, err := url.Parse(cfg.BaseURL); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
+		return nil, fmt.Errorf("acme: the base URL %q is not an absolute HTTP URL", cfg.BaseURL)
+	}
+	s := &Server{issuer: cfg.Issuer, db: newDatabase(cfg.DB), base: strings.TrimSuffix(cfg.BaseURL, "/"),
+		network: cfg.Network, log: cfg.Logger, now: cfg.Now, mux: http.NewServeMux()}
+	if s.log == nil {
+		s.log = slog.New(slog.DiscardHandler)
+	}
+	if s.now == nil {
+		s.now = time.Now
+	}
+	var err error
+	if s.nonceKey, err = s.db.secret(ctx, "nonce"); err != nil {
+		return nil, fmt.Errorf("acme: loading the nonce key: %w", err)
+	}
+	if s.tokenKey, err = s.db.secret(ctx, "token"); err != nil {
+		return nil, fmt.Errorf("acme: loading the token key: %w", err)
+	}
+	s.route()
+	return s, nil
+}
+
+func (s *Server) route() {
+	s.handle("directory", http.MethodGet, s.directory)
+	s.handle("new-nonce", http.MethodGet, s.serveNonce)
+	s.handle("renewal-info/{id}", http.MethodGet, s.renewalInfo)
+	s.post("directory", byAccount, func(_ context.Context, w http.ResponseWriter, r *request) error {
+		return s.directory(w, r.http)
+	})
+	s.post("new-nonce", byAccount, func(_ context.Context, w http.ResponseWriter, r *request) error {
+		return s.serveNonce(w, r.http)
+	})
+	s.post("new-account", byKey, s.newAccount)
+	s.post("account/{id}", byAccount, s.updateAccount)
+	s.post("account/{id}/orders", byAccount, s.listOrders)
+	s.post("key-change", byAccount, s.changeKey)
+	s.post("new-order", byAccount, s.newOrder)
+	s.post("order/{id}", byAccount, s.getOrder)
+	s.post("order/{id}/finalize", byAccount, s.finalize)
+	s.post("authz/{id}/{index}", byAccount, s.serveAuthorization)
+	s.post("challenge/{id}/{index}/{type}", byAccount, s.serveChallenge)
+	s.post("certificate/{id}", byAccount, s.getCertificate)
+	s.post("revoke-cert", byAccount|byKey, s.revoke)
+	s.mux.HandleFunc("/", s.noRoute)
+}
+
+// handle registers a handler whose error becomes a problem document.
+func (s *Server) handle(path, method string, h func(http.ResponseWriter, *http.Request) error) {
+	s.mux.HandleFunc(method+" /acme/"+path, func(w http.ResponseWriter, r *http.Request) {
+		if err := h(w, r); err != nil {
+			s.writeError(w, r, err)
+		}
+	})
+}
+
+// post registers a handler of signed requests.
+func (s *Server) post(path string, signers signerKind, h func(context.Context, http.ResponseWriter, *request) error) {
+	s.handle(path, http.MethodPost, func(w http.ResponseWriter, r *http.Request) error {
+		req, err := s.authenticate(w, r, signers)
+		if err != nil {
+			return err
+		}
+		return h(r.Context(), w, req)
+	})
+}
+
+// noRoute answers a request for an unknown path or with the wrong method (RFC 8555 section 6.3).
+func (s *Server) noRoute(w http.ResponseWriter, r *http.Request) {
+	for _, method := range []string{http.MethodPost, http.MethodGet} {
+		if _, pattern := s.mux.Handler(&http.Request{Method: method, URL: r.URL}); strings.HasPrefix(pattern, method) {
+			w.Header().Set("Allow", method)
+			s.writeError(w, r, newProblem(http.StatusMethodNotAllowed, "malformed", reason.RequestMalformed,
+				"this resource needs a %s request", method))
+			return
+		}
+	}
+	s.writeError(w, r, notFound("resource"))
+}
+
+// ServeHTTP serves the ACME API. It expects the whole path, with the prefix /acme/.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "no-store")
+	if r.URL.Path != "/acme/directory" {
+		w.Header().Add("Link", link(s.url("directory"), "index"))
+	}
+	if r.Method == http.MethodPost {
+		w.Header().Set("Replay-Nonce", s.newNonce())
+	}
+	s.mux.ServeHTTP(w, r)
+}
+
+func (s *Server) directory(w http.ResponseWriter, _ *http.Request) error {
+	return writeJSON(w, http.StatusOK, map[string]any{
+		"newNonce":    s.url("new-nonce"),
+		"newAccount":  s.url("new-account"),
+		"newOrder":    s.url("new-order"),
+		"revokeCert":  s.url("revoke-cert"),
+		"keyChange":   s.url("key-change"),
+		"renewalInfo": s.url("renewal-info"),
+		// A device has no credential, and clients that read "true" here do not even try without one.
+		"meta": map[string]any{"externalAccountRequired": false},
+	})
+}
+
+// Run calls [Server.Purge] once a minute until the context ends.
+func (s *Server) Run(ctx context.Context) {
+	ticker := time.NewTicker(time.Minute)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if err := s.Purge(ctx); err != nil && ctx.Err() == nil {
+			s.log.Warn("purging old ACME records failed", "error", err)
+		}
+	}
+}
+
+// Purge deletes the nonces that have expired, and old orders with their authorisations. It keeps the order of a
+// certificate until 30 days after the certificate expires, because the order says which account owns it.
+func (s *Server) Purge(ctx context.Context) error {
+	now := s.now()
+	return s.db.purge(ctx, nonceTime(now.Add(-nonceLifetime-maxClockSkew)), now)
+}
+
+func (s *Server) url(parts ...string) string { return s.base + "/acme/" + strings.Join(parts, "/") }
+
+func link(target, relation string) string { return "<" + target + `>;rel="` + relation + `"` }
+
+func writeJSON(w http.ResponseWriter, status int, v any) error {
+	body, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	w.Write(body)
+	return nil
+}

@@ -1,0 +1,203 @@
+package acme
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"math/big"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// published returns a certificate of the CA by its serial number.
+func (s *Server) published(ctx context.Context, serial *big.Int) (*enroll.Issued, error) {
+	issued, err := s.issuer.Certificate(ctx, serial)
+	if errors.Is(err, enroll.ErrNotFound) {
+		return nil, notFound("certificate")
+	}
+	return issued, err
+}
+
+// getCertificate returns an order's certificate and its chain without the root (RFC 8555 section 7.4.2).
+func (s *Server) getCertificate(ctx context.Context, w http.ResponseWriter, r *request) error {
+	o, err := s.loadOrder(ctx, r)
+	if err != nil {
+		return err
+	}
+	serial, ok := new(big.Int).SetString(o.Serial, 16)
+	if !ok || o.Status != statusValid {
+		return notFound("certificate")
+	}
+	issued, err := s.published(ctx, serial)
+	if err != nil {
+		return err
+	}
+	chain := issued.Chain
+	if len(chain) > 1 { // certbot needs at least one CA certificate.
+		chain = chain[:len(chain)-1]
+	}
+	w.Header().Set("Content-Type", "application/pem-certificate-chain")
+	for _, cert := range append([]*x509.Certificate{issued.Certificate}, chain...) {
+		pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
+	}
+	return nil
+}
+
+// revoke revokes a certificate (RFC 8555 section 7.6).
+func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) error {
+	var in struct {
+		Certificate string `json:"certificate"`
+		Reason      int    `json:"reason"`
+	}
+	if err := r.parse(&in); err != nil {
+		return err
+	}
+	der, err := decode(in.Certificate)
+	if err != nil {
+		return malformed("the certificate is not in base64url")
+	}
+	cert, err := x509.ParseCertificate(der)
+	if err != nil {
+		return malformed("the certificate is not valid: %v", err)
+	}
+	issued, err := s.published(ctx, cert.SerialNumber)
+	if err != nil {
+		return err
+	}
+	if !cert.Equal(issued.Certificate) { // Anyone can make a certificate with this serial number and their own key.
+		return notFound("certificate")
+	}
+	client, err := s.authorizeRevocation(ctx, r, cert)
+	if err != nil {
+		return err
+	}
+	if err := s.issuer.Revoke(ctx, client, cert.SerialNumber, in.Reason); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusOK)
+	return nil
+}
+
+// authorizeRevocation checks that the signer of a request may revoke a certificate. For a device's account it returns
+// the device instead, and leaves the decision to the issuer.
+func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509.Certificate) (*enroll.Client, error) {
+	if r.account == nil {
+		if !sameKey(r.key, cert.PublicKey) {
+			return nil, refuse(reason.NotOwnCertificate, "the request is not signed by the certificate's key")
+		}
+		return nil, nil
+	}
+	if r.account.isDevice() {
+		return s.authenticateDevice(ctx, r.key)
+	}
+	owner, err := s.db.owner(ctx, cert.SerialNumber.Text(16))
+	if err != nil || owner == r.account.id {
+		return nil, err
+	}
+	held, err := s.authorizedIdentifiers(ctx, r.account)
+	if err != nil {
+		return nil, err
+	}
+	ids := certificateIdentifiers(cert)
+	if len(ids) == 0 || slices.ContainsFunc(ids, func(id identifier) bool { return !held[id] }) {
+		return nil, refuse(reason.NotOwnCertificate, "the account did not order the certificate and is not authorised for all its names")
+	}
+	return nil, nil
+}
+
+// authorizedIdentifiers returns the names of an account's credential and the identifiers of its valid authorisations.
+func (s *Server) authorizedIdentifiers(ctx context.Context, a *account) (map[identifier]bool, error) {
+	held := map[identifier]bool{}
+	for _, name := range a.rights.Names {
+		held[identifier{identifierDNS, name}] = true
+	}
+	for after := ""; ; {
+		orders, err := s.db.liveOrders(ctx, a.id, after, s.now())
+		if len(orders) == 0 || err != nil {
+			return held, err
+		}
+		for _, o := range orders {
+			after = o.id
+			for _, authz := range o.Authorizations {
+				if authz.Status == statusValid {
+					held[authz.Identifier] = true
+				}
+			}
+		}
+	}
+}
+
+func certificateIdentifiers(cert *x509.Certificate) []identifier {
+	var ids []identifier
+	for _, name := range cert.DNSNames {
+		ids = append(ids, identifier{identifierDNS, name})
+	}
+	for _, uri := range cert.URIs {
+		if instance, ok := strings.CutPrefix(uri.String(), "urn:uuid:"); ok {
+			ids = append(ids, identifier{identifierNF, instance})
+		}
+	}
+	return ids
+}
+
+// certificateByID finds a certificate by its identifier in RFC 9773 section 4.1.
+func (s *Server) certificateByID(ctx context.Context, id string) (*enroll.Issued, error) {
+	first, second, _ := strings.Cut(id, ".")
+	keyID, err1 := decode(first)
+	serial, err2 := decode(second)
+	if err1 != nil || err2 != nil || len(serial) == 0 || len(serial) > 21 {
+		return nil, malformed("a certificate identifier is an authority key identifier and a serial number in base64url, joined by a dot")
+	}
+	issued, err := s.published(ctx, new(big.Int).SetBytes(serial))
+	if err == nil && !bytes.Equal(keyID, issued.Certificate.AuthorityKeyId) {
+		return nil, notFound("certificate")
+	}
+	return issued, err
+}
+
+// renewalInfo tells a client when to renew a certificate (RFC 9773 section 4.2). The window begins after two thirds of
+// the validity and ends after five sixths. For a revoked certificate it is in the past.
+func (s *Server) renewalInfo(w http.ResponseWriter, r *http.Request) error {
+	issued, err := s.certificateByID(r.Context(), r.PathValue("id"))
+	if err != nil {
+		return err
+	}
+	cert := issued.Certificate
+	sixth := cert.NotAfter.Sub(cert.NotBefore) / 6
+	start, end := cert.NotAfter.Add(-2*sixth), cert.NotAfter.Add(-sixth)
+	if issued.Revoked {
+		start, end = s.now().Add(-2*time.Hour), s.now().Add(-time.Hour)
+	}
+	w.Header().Set("Retry-After", strconv.Itoa(int(min(max(sixth/2, time.Minute), 6*time.Hour).Seconds())))
+	return writeJSON(w, http.StatusOK, map[string]any{"suggestedWindow": map[string]string{
+		"start": start.UTC().Format(time.RFC3339), "end": end.UTC().Format(time.RFC3339)}})
+}
+
+// checkReplaces checks the certificate that a new order replaces (RFC 9773 section 5), and returns its serial number in hex.
+func (s *Server) checkReplaces(ctx context.Context, o *order) (string, error) {
+	issued, err := s.certificateByID(ctx, o.Replaces)
+	if err != nil {
+		return "", err
+	}
+	serial := issued.Certificate.SerialNumber.Text(16)
+	owner, err := s.db.owner(ctx, serial)
+	if err != nil {
+		return "", err
+	}
+	if owner != o.accountID {
+		return "", refuse(reason.NotOwnCertificate, "this account did not order the certificate that it wants to replace")
+	}
+	ids := certificateIdentifiers(issued.Certificate)
+	if !slices.ContainsFunc(o.Authorizations, func(a authorization) bool { return slices.Contains(ids, a.Identifier) }) {
+		return "", malformed("the order shares no identifier with the certificate that it replaces")
+	}
+	return serial, nil
+}

@@ -1,0 +1,241 @@
+package acme
+
+import (
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+)
+
+// database holds the server's queries. A lookup returns nil without an error if there is no such row. A write reports
+// whether it changed a row, which is how a caller learns that it lost a race.
+type database struct {
+	sql    *sql.DB
+	writer *writer
+}
+
+func newDatabase(db *sql.DB) *database { return &database{sql: db, writer: newWriter(db)} }
+
+// unavailable marks a database error as one after which the client should retry.
+func unavailable(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: database: %w", enroll.ErrUnavailable, err)
+}
+
+// newID returns a random identifier that starts with the time, so that new rows are neighbours in an index.
+func newID(now time.Time) string {
+	return fmt.Sprintf("%012x%s", now.UnixMilli(), strings.ToLower(rand.Text()))
+}
+
+// plausibleID reports whether newID could have returned a string. PostgreSQL fails on some other strings.
+func plausibleID(id string) bool {
+	return len(id) <= 64 && !strings.ContainsFunc(id, func(c rune) bool { return (c < '0' || c > '9') && (c < 'a' || c > 'z') })
+}
+
+// nullable turns an empty string into NULL.
+func nullable(s string) sql.NullString { return sql.NullString{String: s, Valid: s != ""} }
+
+// toJSON encodes one of this package's own types, which cannot fail.
+func toJSON(v any) string {
+	data, _ := json.Marshal(v)
+	return string(data)
+}
+
+// scanOne reads a row and reports whether there was one.
+func scanOne(row *sql.Row, dest ...any) (bool, error) {
+	err := row.Scan(dest...)
+	if errors.Is(err, sql.ErrNoRows) {
+		return false, nil
+	}
+	return err == nil, unavailable(err)
+}
+
+// secret returns a key that all instances share. The first caller creates it.
+func (d *database) secret(ctx context.Context, name string) ([]byte, error) {
+	secret := make([]byte, 32)
+	rand.Read(secret)
+	_, err := d.writer.exec(ctx, `INSERT INTO acme_secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, secret)
+	if err != nil {
+		return nil, err
+	}
+	err = d.sql.QueryRowContext(ctx, `SELECT secret FROM acme_secrets WHERE name = $1`, name).Scan(&secret)
+	return secret, err
+}
+
+func (d *database) insertNonce(ctx context.Context, nonce []byte) (bool, error) {
+	return d.writer.exec(ctx, `INSERT INTO acme_nonces (nonce) VALUES ($1) ON CONFLICT DO NOTHING`, nonce)
+}
+
+// purge deletes the nonces that sort before a prefix, and the orders that are due. It deletes in small steps, so that
+// requests get the database in between.
+func (d *database) purge(ctx context.Context, noncesBefore []byte, now time.Time) error {
+	for query, limit := range map[string]any{
+		`DELETE FROM acme_nonces WHERE nonce IN (SELECT nonce FROM acme_nonces WHERE nonce < $1 LIMIT 2000)`: noncesBefore,
+		`DELETE FROM acme_orders WHERE id IN (SELECT id FROM acme_orders WHERE purge_at < $1 LIMIT 500)`:     now.UnixMilli(),
+	} {
+		for more := true; more; {
+			var err error
+			if more, err = changedRows(d.sql.ExecContext(ctx, query, limit)); err != nil {
+				return unavailable(err)
+			}
+		}
+	}
+	return nil
+}
+
+func (d *database) insertCredential(ctx context.Context, id string, c *credential, now time.Time) error {
+	_, err := d.writer.exec(ctx, `INSERT INTO acme_credentials (id, secret, rights, created_at) VALUES ($1, $2, $3, $4)`,
+		id, c.secret, toJSON(c.rights), now.UnixMilli())
+	return err
+}
+
+func (d *database) credential(ctx context.Context, id string) (*credential, error) {
+	if !plausibleID(id) {
+		return nil, nil
+	}
+	var c credential
+	var rights []byte
+	row := d.sql.QueryRowContext(ctx, `SELECT secret, rights FROM acme_credentials WHERE id = $1`, id)
+	if ok, err := scanOne(row, &c.secret, &rights); !ok {
+		return nil, err
+	}
+	return &c, json.Unmarshal(rights, &c.rights)
+}
+
+// insertAccount does nothing if the key or the credential has an account already.
+func (d *database) insertAccount(ctx context.Context, a *account, credentialID string, now time.Time) (bool, error) {
+	der, err := x509.MarshalPKIXPublicKey(a.key)
+	if err != nil {
+		return false, err
+	}
+	return d.writer.exec(ctx, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status, contact, rights, created_at)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
+		a.id, thumbprint(a.key), der, nullable(credentialID), a.status, toJSON(a.contact), toJSON(a.rights), now.UnixMilli())
+}
+
+const selectAccount = `SELECT id, public_key, status, contact, rights FROM acme_accounts `
+
+func (d *database) account(ctx context.Context, id string) (*account, error) {
+	if !plausibleID(id) {
+		return nil, nil
+	}
+	return scanAccount(d.sql.QueryRowContext(ctx, selectAccount+`WHERE id = $1`, id))
+}
+
+func (d *database) accountByKey(ctx context.Context, key crypto.PublicKey) (*account, error) {
+	return scanAccount(d.sql.QueryRowContext(ctx, selectAccount+`WHERE thumbprint = $1`, thumbprint(key)))
+}
+
+func scanAccount(row *sql.Row) (*account, error) {
+	var a account
+	var der, contact, rights []byte
+	ok, err := scanOne(row, &a.id, &der, &a.status, &contact, &rights)
+	if !ok {
+		return nil, err
+	}
+	a.key, err = x509.ParsePKIXPublicKey(der)
+	return &a, errors.Join(err, json.Unmarshal(contact, &a.contact), json.Unmarshal(rights, &a.rights))
+}
+
+// updateAccount stores an account's status and contacts, unless it is deactivated.
+func (d *database) updateAccount(ctx context.Context, a *account) (bool, error) {
+	return d.writer.exec(ctx, `UPDATE acme_accounts SET status = $1, contact = $2 WHERE id = $3 AND status = 'valid'`,
+		a.status, toJSON(a.contact), a.id)
+}
+
+// changeKey replaces an account's key, unless the account has changed or the new key has an account.
+func (d *database) changeKey(ctx context.Context, a *account, key crypto.PublicKey) (bool, error) {
+	der, err := x509.MarshalPKIXPublicKey(key)
+	if err != nil {
+		return false, err
+	}
+	return d.writer.exec(ctx, `UPDATE acme_accounts SET thumbprint = $1, public_key = $2
+		WHERE id = $3 AND thumbprint = $4 AND status = 'valid' AND NOT EXISTS (SELECT 1 FROM acme_accounts WHERE thumbprint = $1)`,
+		thumbprint(key), der, a.id, thumbprint(a.key))
+}
+
+// insertOrder stores a new order, unless another live order replaces the same certificate. The argument replaces is that
+// certificate's serial number in hex, or empty.
+func (d *database) insertOrder(ctx context.Context, o *order, replaces string, now time.Time) (bool, error) {
+	if replaces != "" {
+		_, err := d.writer.exec(ctx, `UPDATE acme_orders SET replaces = NULL WHERE replaces = $1
+			AND (status = 'invalid' OR status <> 'valid' AND expires_at <= $2)`, replaces, now.UnixMilli())
+		if err != nil {
+			return false, err
+		}
+	}
+	return d.writer.exec(ctx, `INSERT INTO acme_orders (id, account_id, version, status, data, replaces, expires_at, purge_at)
+		VALUES ($1, $2, 0, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,
+		o.id, o.accountID, o.Status, toJSON(o), nullable(replaces), o.Expires.UnixMilli(), o.purgeTime().UnixMilli())
+}
+
+// updateOrder stores an order, unless it has changed since it was read.
+func (d *database) updateOrder(ctx context.Context, o *order) (bool, error) {
+	ok, err := d.writer.exec(ctx, `UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4
+		WHERE id = $5 AND version = $6`, o.Status, toJSON(o), nullable(o.Serial), o.purgeTime().UnixMilli(), o.id, o.version)
+	if ok {
+		o.version++
+	}
+	return ok, err
+}
+
+// order returns an order if it belongs to the account.
+func (d *database) order(ctx context.Context, accountID, id string) (*order, error) {
+	if !plausibleID(id) {
+		return nil, nil
+	}
+	o := &order{id: id}
+	var data []byte
+	row := d.sql.QueryRowContext(ctx, `SELECT account_id, version, data FROM acme_orders WHERE id = $1`, id)
+	if ok, err := scanOne(row, &o.accountID, &o.version, &data); !ok || o.accountID != accountID {
+		return nil, err
+	}
+	return o, json.Unmarshal(data, o)
+}
+
+// owner returns the id of the account that ordered a certificate, or an empty string.
+func (d *database) owner(ctx context.Context, serial string) (string, error) {
+	var id string
+	_, err := scanOne(d.sql.QueryRowContext(ctx, `SELECT account_id FROM acme_orders WHERE serial = $1`, serial), &id)
+	return id, err
+}
+
+// ordersPerPage is the most that liveOrders returns.
+const ordersPerPage = 100
+
+// liveOrders returns the account's orders that have neither failed nor expired, starting after the given order id.
+func (d *database) liveOrders(ctx context.Context, accountID, after string, now time.Time) ([]*order, error) {
+	if !plausibleID(after) {
+		return nil, nil
+	}
+	rows, err := d.sql.QueryContext(ctx, `SELECT id, data FROM acme_orders
+		WHERE account_id = $1 AND id > $2 AND status <> 'invalid' AND expires_at > $3 ORDER BY id LIMIT $4`,
+		accountID, after, now.UnixMilli(), ordersPerPage)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	defer rows.Close()
+	var orders []*order
+	for rows.Next() {
+		o := &order{accountID: accountID}
+		var data []byte
+		if err := rows.Scan(&o.id, &data); err != nil {
+			return nil, unavailable(err)
+		}
+		if err := json.Unmarshal(data, o); err != nil {
+			return nil, err
+		}
+		orders = append(orders, o)
+	}
+	return orders, unavailable(rows.Err())
+}

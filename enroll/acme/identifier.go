@@ -1,0 +1,107 @@
+package acme
+
+import (
+	"crypto/x509"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const (
+	identifierDNS = "dns"
+	identifierNF  = "NfInstanceId" // 3GPP TS 33.310 Annex J
+
+	maxIdentifiers = 100
+)
+
+type identifier struct {
+	Type  string `json:"type"`
+	Value string `json:"value"`
+}
+
+// normalizeIdentifiers checks the identifiers of a new order. It returns them in lower case and without duplicates.
+func normalizeIdentifiers(ids []identifier) ([]identifier, error) {
+	if len(ids) == 0 || len(ids) > maxIdentifiers {
+		return nil, malformed("an order must have 1 to %d identifiers", maxIdentifiers)
+	}
+	var out []identifier
+	for _, id := range ids {
+		var err error
+		switch {
+		case id.Type == identifierDNS:
+			id.Value, err = normalizeDNSName(id.Value)
+		case strings.EqualFold(id.Type, identifierNF):
+			id.Value, err = normalizeUUID(id.Value)
+			id.Type = identifierNF
+			if slices.ContainsFunc(out, func(other identifier) bool { return other.Type == identifierNF }) {
+				err = malformed("an order can have only one %s", identifierNF)
+			}
+		default:
+			err = newProblem(http.StatusBadRequest, "unsupportedIdentifier", reason.RequestUnsupported,
+				"an identifier must have the type %s or %s, not %q", identifierDNS, identifierNF, id.Type)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(out, id) {
+			out = append(out, id)
+		}
+	}
+	return out, nil
+}
+
+// normalizeDNSName returns a host name or a wildcard name in lower case.
+func normalizeDNSName(name string) (string, error) {
+	labels := strings.Split(strings.TrimPrefix(name, "*."), ".")
+	numeric := strings.Trim(labels[len(labels)-1], "0123456789") == "" // as in an IP address
+	if len(name) > 253 || numeric || slices.ContainsFunc(labels, func(label string) bool { return !validLabel(label) }) {
+		return "", reason.New(reason.NameNotAllowed, "%q is not a DNS name in ASCII form", name)
+	}
+	return strings.ToLower(name), nil
+}
+
+func validLabel(label string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-"
+	return label != "" && len(label) <= 63 && strings.Trim(label, allowed) == "" && strings.Trim(label, "-") == label
+}
+
+// normalizeUUID returns a UUID in the form of RFC 9562 section 4, in lower case.
+func normalizeUUID(id string) (string, error) {
+	lower := strings.ToLower(id)
+	var lengths []int
+	for group := range strings.SplitSeq(lower, "-") {
+		lengths = append(lengths, len(group))
+	}
+	if !slices.Equal(lengths, []int{8, 4, 4, 4, 12}) || strings.Trim(lower, "0123456789abcdef-") != "" {
+		return "", reason.New(reason.NameNotAllowed, "the NF instance id %q is not a UUID", id)
+	}
+	return lower, nil
+}
+
+// checkCSRNames checks that a CSR asks for exactly the names of an order (RFC 8555 section 7.4). The CSR may leave out
+// the NF instance id, because few tools can express it. A common name counts only if it looks like a DNS name.
+func checkCSRNames(csr *x509.CertificateRequest, names enroll.Names) error {
+	if len(csr.IPAddresses) > 0 || len(csr.EmailAddresses) > 0 {
+		return refuse(reason.ACMENamesDiffer, "the CSR has an IP address or an email address")
+	}
+	for _, uri := range csr.URIs {
+		if names.NFInstanceID == "" || !strings.EqualFold(uri.String(), "urn:uuid:"+names.NFInstanceID) {
+			return refuse(reason.ACMENamesDiffer, "the CSR has the URI %q, which the order does not have", uri)
+		}
+	}
+	var got []string
+	for _, name := range csr.DNSNames {
+		got = append(got, strings.ToLower(name))
+	}
+	if name, err := normalizeDNSName(csr.Subject.CommonName); err == nil && strings.Contains(name, ".") {
+		got = append(got, name)
+	}
+	slices.Sort(got)
+	if got = slices.Compact(got); !slices.Equal(got, slices.Sorted(slices.Values(names.DNS))) {
+		return refuse(reason.ACMENamesDiffer, "the CSR has the DNS names %q, but the order has %q", got, names.DNS)
+	}
+	return nil
+}

@@ -1,0 +1,250 @@
+package acme
+
+import (
+	"context"
+	"crypto/rand"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// The states of accounts, orders, authorisations and challenges (RFC 8555 section 7.1.6).
+const (
+	statusPending     = "pending"
+	statusReady       = "ready"
+	statusProcessing  = "processing"
+	statusValid       = "valid"
+	statusInvalid     = "invalid"
+	statusDeactivated = "deactivated"
+	statusExpired     = "expired"
+)
+
+const (
+	orderLifetime = 24 * time.Hour
+	// orderRetention is how long an order without a certificate is kept after it expires.
+	orderRetention = 24 * time.Hour
+	// certificateRetention is how long an order is kept after its certificate expires. Until then, a new order can name
+	// the certificate in "replaces".
+	certificateRetention = 30 * 24 * time.Hour
+)
+
+// An order is one row of the database, with the exported fields as JSON. It contains its authorisations, which no other
+// order shares, so every change is one conditional write.
+type order struct {
+	id        string
+	accountID string
+	version   int64
+
+	Status         string          `json:"status"`
+	Expires        time.Time       `json:"expires"`
+	Authorizations []authorization `json:"authorizations"`
+	Replaces       string          `json:"replaces,omitempty"` // as the client sent it
+	NFTypes        []string        `json:"nfTypes,omitempty"`  // from the authority token
+	Error          *problem        `json:"error,omitempty"`
+
+	Finalized time.Time `json:"finalized,omitzero"` // when processing began
+	KeyHash   []byte    `json:"keyHash,omitempty"`  // SHA-256 of the CSR's SubjectPublicKeyInfo
+	Serial    string    `json:"serial,omitempty"`   // of the certificate, in hex
+	NotAfter  time.Time `json:"notAfter,omitzero"`  // of the certificate
+}
+
+type authorization struct {
+	Identifier identifier `json:"identifier"` // a wildcard name keeps its "*."
+	Status     string     `json:"status"`
+	// Token is the token of all its challenges. It is empty if the identifier needed no challenge.
+	Token string `json:"token,omitempty"`
+	// Attempted is the type of the challenge that decided the authorisation.
+	Attempted string    `json:"attempted,omitempty"`
+	Validated time.Time `json:"validated,omitzero"`
+	Error     *problem  `json:"error,omitempty"`
+}
+
+// status returns the order's state at a given time.
+func (o *order) status(now time.Time) string {
+	if (o.Status == statusPending || o.Status == statusReady) && !now.Before(o.Expires) {
+		return statusInvalid
+	}
+	return o.Status
+}
+
+// followAuthorizations derives the state of an order that is not finalised yet from its authorisations.
+func (o *order) followAuthorizations() {
+	if o.Status != statusPending && o.Status != statusReady {
+		return
+	}
+	o.Status = statusReady
+	for _, a := range o.Authorizations {
+		switch a.Status {
+		case statusValid:
+		case statusPending:
+			o.Status = statusPending
+		default:
+			o.Status, o.Error = statusInvalid, a.Error
+			return
+		}
+	}
+}
+
+func (o *order) names() enroll.Names {
+	names := enroll.Names{NFTypes: o.NFTypes}
+	for _, a := range o.Authorizations {
+		if a.Identifier.Type == identifierNF {
+			names.NFInstanceID = a.Identifier.Value
+		} else {
+			names.DNS = append(names.DNS, a.Identifier.Value)
+		}
+	}
+	return names
+}
+
+func (o *order) purgeTime() time.Time {
+	if o.Serial != "" {
+		return o.NotAfter.Add(certificateRetention)
+	}
+	return o.Expires.Add(orderRetention)
+}
+
+// makeOrder returns a new order. The names that the account has a right to are authorised from the start. That
+// is every name for a device, because [Server.authorize] lets it order only its own.
+func makeOrder(a *account, ids []identifier, now time.Time) *order {
+	o := &order{id: newID(now), accountID: a.id, Status: statusPending, Expires: now.Add(orderLifetime).UTC().Truncate(time.Second)}
+	for _, id := range ids {
+		authz := authorization{Identifier: id, Status: statusValid}
+		if id.Type != identifierDNS || !a.isDevice() && !slices.Contains(a.rights.Names, id.Value) {
+			token := make([]byte, 32)
+			rand.Read(token)
+			authz.Status, authz.Token = statusPending, encode(token)
+		}
+		o.Authorizations = append(o.Authorizations, authz)
+	}
+	o.followAuthorizations()
+	return o
+}
+
+// newOrder creates an order (RFC 8555 section 7.4).
+func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request) error {
+	var in struct {
+		Identifiers []identifier `json:"identifiers"`
+		NotBefore   string       `json:"notBefore"`
+		NotAfter    string       `json:"notAfter"`
+		Replaces    string       `json:"replaces"`
+	}
+	if err := r.parse(&in); err != nil {
+		return err
+	}
+	if in.NotBefore != "" || in.NotAfter != "" {
+		return refuse(reason.RequestUnsupported, "the CA's template sets the validity; leave out notBefore and notAfter")
+	}
+	ids, err := normalizeIdentifiers(in.Identifiers)
+	if err != nil {
+		return err
+	}
+	o := makeOrder(r.account, ids, s.now())
+	if _, err := s.authorize(ctx, r.account, o.names()); err != nil {
+		return err
+	}
+	var replaced string
+	if o.Replaces = in.Replaces; o.Replaces != "" {
+		if replaced, err = s.checkReplaces(ctx, o); err != nil {
+			return err
+		}
+	}
+	created, err := s.db.insertOrder(ctx, o, replaced, s.now())
+	if err != nil {
+		return err
+	}
+	if !created {
+		return refuse(reason.ACMEAlreadyReplaced, "another order replaces this certificate")
+	}
+	return s.writeOrder(w, http.StatusCreated, o)
+}
+
+// authorize checks that an account may have a certificate for some names, provided that it passes their challenges. For
+// a device's account it returns the device.
+func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) (*enroll.Client, error) {
+	if !a.isDevice() {
+		if names.NFInstanceID != "" && len(names.NFTypes) == 0 {
+			names.NFTypes = []string{"NRF"} // The token brings the real types. Any valid type lets the issuer check the rest.
+		}
+		return nil, s.issuer.CheckNames(ctx, a.rights.Template, names)
+	}
+	client, err := s.authenticateDevice(ctx, a.key)
+	if err != nil {
+		return nil, err
+	}
+	if name := client.Device.DNSName; names.NFInstanceID != "" || !slices.Equal(names.DNS, []string{name}) {
+		return nil, refuse(reason.NameNotAllowed, "this device can order only the name %s", name)
+	}
+	return client, nil
+}
+
+// loadOrder returns the order in the request's path, if it belongs to the request's account.
+func (s *Server) loadOrder(ctx context.Context, r *request) (*order, error) {
+	o, err := s.db.order(ctx, r.account.id, r.http.PathValue("id"))
+	if o == nil && err == nil {
+		return nil, notFound("order in this account")
+	}
+	return o, err
+}
+
+// changeOrder applies a change to an order and stores it. If another request has changed the order in the meantime, it
+// reloads the order and applies the change again. An error from change leaves the stored order as it is.
+func (s *Server) changeOrder(ctx context.Context, o *order, change func() error) error {
+	ctx = context.WithoutCancel(ctx) // The outcome must be stored even if the client has gone.
+	for {
+		if err := change(); err != nil {
+			return err
+		}
+		if stored, err := s.db.updateOrder(ctx, o); stored || err != nil {
+			return err
+		}
+		current, err := s.db.order(ctx, o.accountID, o.id)
+		if err != nil {
+			return err
+		}
+		if current == nil {
+			return notFound("order in this account")
+		}
+		*o = *current
+	}
+}
+
+func (s *Server) getOrder(ctx context.Context, w http.ResponseWriter, r *request) error {
+	o, err := s.loadOrder(ctx, r)
+	if err != nil {
+		return err
+	}
+	if err := s.resume(ctx, o); err != nil {
+		return err
+	}
+	return s.writeOrder(w, http.StatusOK, o)
+}
+
+func (s *Server) writeOrder(w http.ResponseWriter, status int, o *order) error {
+	out := struct {
+		Status         string       `json:"status"`
+		Expires        time.Time    `json:"expires"`
+		Identifiers    []identifier `json:"identifiers"`
+		Authorizations []string     `json:"authorizations"`
+		Finalize       string       `json:"finalize"`
+		Certificate    string       `json:"certificate,omitempty"`
+		Replaces       string       `json:"replaces,omitempty"`
+		Error          *problem     `json:"error,omitempty"`
+	}{Status: o.status(s.now()), Expires: o.Expires, Finalize: s.url("order", o.id, "finalize"), Replaces: o.Replaces, Error: o.Error}
+	for i, a := range o.Authorizations {
+		out.Identifiers = append(out.Identifiers, a.Identifier)
+		out.Authorizations = append(out.Authorizations, s.url("authz", o.id, strconv.Itoa(i)))
+	}
+	switch o.Status {
+	case statusValid:
+		out.Certificate = s.url("certificate", o.id)
+	case statusProcessing:
+		w.Header().Set("Retry-After", "1")
+	}
+	w.Header().Set("Location", s.url("order", o.id)) // Some clients need it in the answer to finalize too.
+	return writeJSON(w, status, out)
+}

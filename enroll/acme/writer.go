@@ -1,0 +1,97 @@
+package acme
+
+import (
+	"context"
+	"database/sql"
+	"sync"
+	"time"
+)
+
+// writeTimeout bounds one transaction.
+const writeTimeout = 15 * time.Second
+
+// A writer lets concurrent statements share a transaction, and therefore one sync of the disk. Every ACME request
+// writes at least its nonce, so the number of syncs would otherwise limit the request rate.
+//
+// A writer has no goroutine of its own. Whichever caller gets the turn commits all statements that are waiting.
+type writer struct {
+	db   *sql.DB
+	turn chan struct{} // holds a value while a caller commits
+
+	mu      sync.Mutex
+	waiting []*statement
+}
+
+type statement struct {
+	query   string
+	args    []any
+	changed bool
+	err     error
+	done    chan struct{}
+}
+
+func newWriter(db *sql.DB) *writer { return &writer{db: db, turn: make(chan struct{}, 1)} }
+
+// exec runs a statement and reports whether it changed a row. It returns once the change is durable. Cancelling the
+// context does not stop it, so that a client that disconnects leaves no doubt about the outcome.
+func (w *writer) exec(ctx context.Context, query string, args ...any) (bool, error) {
+	st := &statement{query: query, args: args, done: make(chan struct{})}
+	w.mu.Lock()
+	w.waiting = append(w.waiting, st)
+	w.mu.Unlock()
+	select {
+	case <-st.done:
+	case w.turn <- struct{}{}:
+		w.flush(context.WithoutCancel(ctx))
+		<-w.turn
+	}
+	return st.changed, unavailable(st.err)
+}
+
+// flush runs the waiting statements. If the shared transaction fails, it runs each statement alone, so that one bad
+// statement or a deadlock with another instance does not fail the others. That is safe because no statement of this
+// package takes effect twice.
+func (w *writer) flush(ctx context.Context) {
+	w.mu.Lock()
+	batch := w.waiting
+	w.waiting = nil
+	w.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	committed := len(batch) > 1 && w.commit(ctx, batch) == nil
+	for _, st := range batch {
+		if !committed {
+			st.changed, st.err = changedRows(w.db.ExecContext(ctx, st.query, st.args...))
+		}
+		close(st.done)
+	}
+}
+
+func (w *writer) commit(ctx context.Context, batch []*statement) error {
+	tx, err := w.db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	prepared := map[string]*sql.Stmt{} // closed with the transaction
+	for _, st := range batch {
+		if prepared[st.query] == nil {
+			if prepared[st.query], err = tx.PrepareContext(ctx, st.query); err != nil {
+				return err
+			}
+		}
+		if st.changed, err = changedRows(prepared[st.query].ExecContext(ctx, st.args...)); err != nil {
+			return err
+		}
+	}
+	return tx.Commit()
+}
+
+func changedRows(result sql.Result, err error) (bool, error) {
+	if err != nil {
+		return false, err
+	}
+	n, err := result.RowsAffected()
+	return n > 0, err
+}

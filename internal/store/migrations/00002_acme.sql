@@ -1,0 +1,47 @@
+-- +goose Up
+-- The ACME server (enroll/acme).
+
+-- Keys that all instances share. They authenticate nonces and authority tokens.
+CREATE TABLE acme_secrets (
+    name   TEXT PRIMARY KEY,
+    secret BYTEA NOT NULL
+);
+
+-- Nonces that have been used. A nonce starts with its creation time, so the key orders the rows by age.
+CREATE TABLE acme_nonces (
+    nonce BYTEA PRIMARY KEY
+);
+
+CREATE TABLE acme_credentials (
+    id         TEXT PRIMARY KEY,
+    secret     BYTEA NOT NULL,
+    rights     TEXT NOT NULL, -- JSON: the names and the template
+    created_at BIGINT NOT NULL
+);
+
+CREATE TABLE acme_accounts (
+    id            TEXT PRIMARY KEY,
+    thumbprint    TEXT NOT NULL UNIQUE, -- of the key, RFC 7638
+    public_key    BYTEA NOT NULL,       -- SubjectPublicKeyInfo
+    credential_id TEXT UNIQUE,          -- NULL for a device
+    status        TEXT NOT NULL,
+    contact       TEXT NOT NULL,        -- JSON array
+    rights        TEXT NOT NULL,        -- JSON: the credential's rights, or the device's name
+    created_at    BIGINT NOT NULL
+);
+
+CREATE TABLE acme_orders (
+    id         TEXT PRIMARY KEY,
+    account_id TEXT NOT NULL,
+    version    BIGINT NOT NULL, -- counts the updates, each of which is conditional on it
+    status     TEXT NOT NULL,
+    data       TEXT NOT NULL,   -- JSON: the whole order with its authorisations
+    serial     TEXT,            -- of the certificate, in hex
+    replaces   TEXT,            -- serial of the certificate that the order replaces, in hex
+    expires_at BIGINT NOT NULL,
+    purge_at   BIGINT NOT NULL
+);
+CREATE INDEX acme_orders_account ON acme_orders (account_id, id);
+CREATE INDEX acme_orders_purge ON acme_orders (purge_at);
+CREATE INDEX acme_orders_serial ON acme_orders (serial) WHERE serial IS NOT NULL;
+CREATE UNIQUE INDEX acme_orders_replaces ON acme_orders (replaces) WHERE replaces IS NOT NULL;
