@@ -2,9 +2,8 @@ package ledger
 
 import "fmt"
 
-// OpCA registers an organisation's own CA, since rule version 3 (Governed). Since rule version 4 (Accountable) it
-// vouches for what it issues, and registering the same certificate again says anew which namespaces it vouches in: with
-// none, it vouches no more.
+// OpCA registers an organisation's own CA, which then vouches for the certificates that it issues. Registering the same
+// certificate again replaces the namespaces that it vouches in. With none, it no longer vouches.
 const OpCA Op = 78
 
 // Limits of registered CAs.
@@ -53,12 +52,7 @@ type CARecord struct {
 	Namespaces []OrgID `cbor:"5,keyasint,omitempty"`
 	NotAfter   int64   `cbor:"6,keyasint"` // seconds since 1970
 	Leaf       uint64  `cbor:"7,keyasint"` // of the registration, the newest
-
-	// Since rule version 4: what a CA that was registered before vouches for nothing without.
-	SPKI      []byte `cbor:"8,keyasint,omitempty"`
-	KeyID     []byte `cbor:"9,keyasint,omitempty"`  // content of its subjectKeyIdentifier
-	NotBefore int64  `cbor:"10,keyasint,omitempty"` // seconds since 1970
+	SPKI       []byte  `cbor:"8,keyasint,omitempty"`
+	KeyID      []byte  `cbor:"9,keyasint,omitempty"`  // content of its subjectKeyIdentifier
+	NotBefore  int64   `cbor:"10,keyasint,omitempty"` // seconds since 1970
 }
-
-// Vouches reports whether the CA was registered to vouch for what it issues, in its namespaces.
-func (c *CARecord) Vouches() bool { return len(c.SPKI) > 0 }

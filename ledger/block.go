@@ -12,7 +12,7 @@ import (
 
 // Header is what a proposer signs. Its hash covers no vote and no engine data beyond the view.
 type Header struct {
-	Version  uint64 `cbor:"1,keyasint"` // HeaderVersion of the rules that judge the block; in genesis, of those that it founds
+	Version  uint64 `cbor:"1,keyasint"` // HeaderVersion
 	Channel  Hash   `cbor:"2,keyasint"` // zero in genesis: the channel id is the hash of what genesis holds
 	Log      uint64 `cbor:"3,keyasint"`
 	Height   uint64 `cbor:"4,keyasint"`
@@ -33,24 +33,13 @@ type SignedHeader struct {
 // HeaderContext precedes the header's bytes in what is signed, so that no other signature can pose as one.
 const HeaderContext = "quorate/header/1\n"
 
-// boundHeader is the version of headers whose hash covers the signature.
-const boundHeader = 2
+// HeaderVersion is the format version of every block header. Version 1 belonged to development builds. It is refused,
+// so that their genesis blocks are not mistaken for blocks of this protocol.
+const HeaderVersion = 2
 
-// HeaderVersion is the version of the headers that a rule version has: 2 since Binding, before 1.
-func HeaderVersion(rules uint64) uint64 {
-	if rules >= Binding {
-		return boundHeader
-	}
-	return 1
-}
-
-// Hash is the header hash: SHA-256 of the header's bytes, and of the signature after them if these are a header of
-// version 2.
+// Hash returns the SHA-256 of the header's bytes followed by the signature. It covers the signature because the epoch
+// leaf does: otherwise a proposer could sign one header twice and give members different trees under one hash.
 func (s *SignedHeader) Hash() Hash {
-	var h Header
-	if !h.decode(s.Header) || h.Version != boundHeader {
-		return Sum(s.Header)
-	}
 	return Sum(append(append(make([]byte, 0, 512), s.Header...), s.Signature...))
 }
 
@@ -72,7 +61,7 @@ func ParseHeader(raw []byte) (*Header, error) {
 	if err := Decode(raw, &h); err != nil {
 		return nil, err
 	}
-	if h.Version != 1 && h.Version != boundHeader {
+	if h.Version != HeaderVersion {
 		return nil, fmt.Errorf("header version %d", h.Version)
 	}
 	return &h, nil

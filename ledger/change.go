@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Operations by which members, and organisations' admins, change what is registered, since rule version 3.
+// Operations by which members, and organisations' admins, change what is registered.
 const (
 	OpOrganisationChange Op = 71 // within a proposal; admin keys also by the organisation's admins
 	OpNamespaceChange    Op = 72 // within a proposal; what was delegated is also taken back by who delegated it
@@ -17,15 +17,15 @@ const (
 const (
 	MaxDelegations = 256 // namespaces in force that are delegated from one
 	MaxCuts        = 64  // cut-offs of one line key or organisation
-	// MaxCutOffs bounds the cut-offs in one transaction, those in its proposals too, since rule version Binding: each
-	// may revoke all that somebody ever vouched for, and every member does it before the next block.
+	// MaxCutOffs bounds the cut-offs in one transaction, including those in its proposals. Each may revoke all that
+	// somebody ever vouched for, and every member does that work before the next block.
 	MaxCutOffs = 16
-	// MaxOrganisationKeys bounds the line keys and admin keys of one organisation, those that are no more in use too,
-	// since rule version Accountable: each is in every member's memory for ever. The members' vote still replaces admin
-	// keys beyond it, and since Binding those from before it do not count any more.
+	// MaxOrganisationKeys bounds the line keys and admin keys of one organisation, including those no longer in use,
+	// because each stays in every member's memory. The members can still replace the admin keys by vote, and the keys
+	// from before that vote no longer count.
 	MaxOrganisationKeys = 1024
-	// MaxDelegated bounds the namespaces that one organisation has delegated, those that have ended too, since rule
-	// version Accountable: they stay in memory as well, and one that is delegated may be delegable again.
+	// MaxDelegated bounds the namespaces that one organisation has delegated, including those that have ended. They
+	// stay in memory as well, and a delegated namespace may be delegable again.
 	MaxDelegated = 1024
 )
 
@@ -150,8 +150,7 @@ type NamespaceChange struct {
 	Namespace OrgID           `cbor:"1,keyasint"`
 	Action    NamespaceAction `cbor:"2,keyasint"`
 	Owner     *OrgID          `cbor:"3,keyasint,omitempty"` // of a transfer: the new one
-	Control   string          `cbor:"4,keyasint,omitempty"` // of a transfer: how the new owner's control was checked, for people
-	Evidence  *Evidence       `cbor:"5,keyasint,omitempty"` // of a transfer
+	Evidence  *Evidence       `cbor:"4,keyasint,omitempty"` // of a transfer: how the new owner's control was checked
 }
 
 // Methods of checking that an organisation controls a name.
@@ -177,7 +176,7 @@ func (e *Evidence) check() error {
 
 // CutOff revokes all that a line key, a CA or an organisation vouched for from a leaf on, and lets it publish no more.
 type CutOff struct {
-	Scope  Scope  `cbor:"1,keyasint"` // ScopeLineKey, ScopeOrganisation; since rule version 4 ScopeCA
+	Scope  Scope  `cbor:"1,keyasint"` // ScopeLineKey, ScopeCA or ScopeOrganisation
 	Target []byte `cbor:"2,keyasint"` // id of the line key or of the CA's key (32 bytes), or of the organisation (16)
 	From   uint64 `cbor:"3,keyasint"` // first leaf
 	Reason uint64 `cbor:"4,keyasint"` // RFC 5280
@@ -282,14 +281,14 @@ func CutsOf(target []byte, get func(kind RecordKind, key []byte, into any) (bool
 	return k.Cuts, err
 }
 
-// Countersigned reports whether what a line key or a CA vouches for needs its owner's admins, by the rules in force: it
-// was cut off, or, since rule version Accountable, its owner was since it was registered. Members that let the owner
-// publish again do not answer for what its keys had signed. owner is the owner's record; nil: it is not known.
-func (k *RegisteredKey) Countersigned(owner *OrgRecord, rules uint64) bool {
+// Countersigned reports whether what a line key or a CA vouches for needs the signatures of its owner's admins. It does
+// if the key was cut off, or if its owner was cut off after the key was registered. owner is the owner's record, or nil
+// if that is not known.
+func (k *RegisteredKey) Countersigned(owner *OrgRecord) bool {
 	if k.Role != KeyRoleLine && k.Role != KeyRoleCA {
 		return false
 	}
-	return len(k.Cuts) > 0 || rules >= Accountable && owner != nil && slices.ContainsFunc(owner.Cuts, func(c Cut) bool { return k.Leaf < c.Leaf })
+	return len(k.Cuts) > 0 || owner != nil && slices.ContainsFunc(owner.Cuts, func(c Cut) bool { return k.Leaf < c.Leaf })
 }
 
 // VouchedRun is consecutive leaves of one transaction that one line key, or CA, vouched for.
@@ -317,11 +316,8 @@ func checkNamespaceChange(c *NamespaceChange) error {
 	if c.Action != EndNamespace && c.Action != TransferNamespace {
 		return fmt.Errorf("namespace action %d", c.Action)
 	}
-	if (c.Action == TransferNamespace) != (c.Owner != nil) || c.Action == EndNamespace && (c.Control != "" || c.Evidence != nil) {
+	if (c.Action == TransferNamespace) != (c.Owner != nil) || c.Action == EndNamespace && c.Evidence != nil {
 		return errors.New("a new owner and evidence go with a transfer, and only with it")
-	}
-	if len(c.Control) > MaxControl {
-		return fmt.Errorf("control of %d bytes", len(c.Control))
 	}
 	return c.Evidence.check()
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// OpChannel is about a further channel of the consortium, since rule version 3. Within a proposal it creates one. By
+// OpChannel is about a further channel of the consortium. Within a proposal it creates one. By
 // itself, signed by one member, it restates one that is in force, and is refused unless it says exactly that: a receipt
 // of such a leaf proves the channel.
 const OpChannel Op = 77
@@ -244,7 +244,7 @@ func (d *ChannelDraft) Complete(sigs []*DraftSignature, block ed25519.PrivateKey
 		env.Signatures = append(env.Signatures, coseSignature{Protected: s.Protected, Signature: s.Signature})
 	}
 	raw := append(slices.Clone(coseTag), Encode(env)...)
-	genesis, err := genesisBlock(&Submission{Envelope: raw, Bodies: d.Bodies}, d.consortium.RuleVersion, d.Time(), block)
+	genesis, err := genesisBlock(&Submission{Envelope: raw, Bodies: d.Bodies}, d.Time(), block)
 	if err != nil || d.Main == (Hash{}) {
 		return genesis, nil, err
 	}

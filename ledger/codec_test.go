@@ -295,7 +295,7 @@ func TestBlockOfManyTransactions(t *testing.T) {
 			must(t, err)
 			txs = append(txs, p)
 		}
-		return ledger.EncodeBlock(ledger.SignHeader(&ledger.Header{Version: 1, Payload: ledger.PayloadHash(nil, txs)}, e.keys["block"]), nil, txs)
+		return ledger.EncodeBlock(ledger.SignHeader(&ledger.Header{Version: ledger.HeaderVersion, Payload: ledger.PayloadHash(nil, txs)}, e.keys["block"]), nil, txs)
 	}
 	if _, err := ledger.ParseBlock(build(ledger.MaxOperations)); err != nil {
 		t.Error(err)

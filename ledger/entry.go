@@ -13,10 +13,9 @@ import (
 type Kind uint64
 
 const (
-	KindTx    Kind = 1
-	KindOp    Kind = 2
-	KindEpoch Kind = 3
-	// KindOpening is of rule version Accountable.
+	KindTx      Kind = 1
+	KindOp      Kind = 2
+	KindEpoch   Kind = 3
 	KindOpening Kind = 4
 )
 
@@ -91,7 +90,7 @@ type Effects struct {
 	Time       Millis     `cbor:"10,keyasint"`           // block time
 	Batch      *BatchItem `cbor:"11,keyasint,omitempty"` // reserved
 	Custodian  *OrgID     `cbor:"12,keyasint,omitempty"` // who holds the device afterwards, if not its owner
-	Rules      uint64     `cbor:"13,keyasint"`           // rule version it was judged by
+	Rules      uint64     `cbor:"13,keyasint"`           // protocol version it was judged by
 	Authority  Authority  `cbor:"14,keyasint,omitempty"` // of a status change or life event, or of a line key's registration
 	Members    []uint64   `cbor:"15,keyasint,omitempty"` // members that propose or vote, by number; of a finding, whom it is about
 	Decision   Decision   `cbor:"16,keyasint,omitempty"` // of a vote that decided

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Operations that hold members to account, since rule version Accountable.
+// Operations that hold members to account.
 const (
 	OpFinding  Op = 79 // by whoever signs transactions, and by members' block keys
 	OpStanding Op = 80 // only within a proposal, or of a finding

@@ -188,7 +188,7 @@ func (e *example) next(t testing.TB, sub *ledger.Submission) []byte {
 	p, err := ledger.ParseSubmission(sub.Encode(), ledger.ForLedger)
 	must(t, err)
 	ch := e.state.Channel()
-	h := &ledger.Header{Version: ledger.HeaderVersion(ch.Rules), Channel: ch.Channel, Height: ch.Height + 1, View: 1, Previous: ch.Header,
+	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Height: ch.Height + 1, View: 1, Previous: ch.Header,
 		Payload: ledger.PayloadHash(nil, []*ledger.Parsed{p}), Time: ch.Time + 60_000, Proposer: ledger.Sum(e.spki("block"))}
 	return ledger.EncodeBlock(ledger.SignHeader(h, e.keys["block"]), nil, []*ledger.Parsed{p})
 }
@@ -234,10 +234,6 @@ func (e *example) publish(t testing.TB) {
 	e.hex("block-1", e.block1)
 	e.hex("header-1", b.Signed.Header)
 	e.blocks["text header-1"] = fmt.Sprintf("header hash  %x\nsignature    %x\n             %x\n", b.Hash, b.Signed.Signature[:32], b.Signed.Signature[32:])
-	h := *b.Header
-	h.Version = ledger.HeaderVersion(ledger.Binding)
-	bound := ledger.SignHeader(&h, e.keys["block"])
-	e.blocks["text header-2"] = fmt.Sprintf("header hash  %x\nsignature    %x\n             %x\n", bound.Hash(), bound.Signature[:32], bound.Signature[32:])
 	for i, name := range []string{"leaf-7", "leaf-8", "leaf-9"} {
 		e.hex(name, e.leaves[7+i])
 	}

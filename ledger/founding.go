@@ -10,7 +10,7 @@ import (
 type Founding struct {
 	Consortium    string
 	Channel       string
-	Rules         uint64 // rule version of the channel, 1 to NewestRules
+	Rules         uint64 // protocol version of the channel, 1 to NewestRules
 	Quorum        uint64 // 3*quorum > 2*members
 	Members       []FoundingMember
 	Organisations []Organisation
@@ -35,7 +35,7 @@ type FoundingNamespace struct {
 	Owner     string
 	Type      uint64
 	Value     string
-	Delegable bool // since rule version 3
+	Delegable bool
 }
 
 // FoundingLineKey is a line key; it gets all namespaces of its owner.
@@ -56,7 +56,7 @@ func Found(f Founding, governance []Signer, block ed25519.PrivateKey) ([]byte, e
 	if err != nil {
 		return nil, fmt.Errorf("founding: %w", err)
 	}
-	return genesisBlock(sub, f.Rules, f.Time, block)
+	return genesisBlock(sub, f.Time, block)
 }
 
 // tx is the genesis transaction without what SignTx completes.
@@ -94,7 +94,7 @@ func (f *Founding) bodies() ([][]byte, error) {
 	owned := map[string][]OrgID{}
 	for i, n := range f.Namespaces {
 		owned[n.Owner] = append(owned[n.Owner], RecordID(seed, uint16(1+len(f.Organisations)+i)))
-		bodies = append(bodies, EncodeBody(OpNamespace, Namespace{Owner: orgs[n.Owner], Type: n.Type, Value: n.Value, Control: "founding", Delegable: n.Delegable}))
+		bodies = append(bodies, EncodeBody(OpNamespace, Namespace{Owner: orgs[n.Owner], Type: n.Type, Value: n.Value, Delegable: n.Delegable}))
 	}
 	for _, l := range f.LineKeys {
 		k := l.LineKey
@@ -110,11 +110,11 @@ func (f *Founding) bodies() ([][]byte, error) {
 }
 
 // genesisBlock puts the signed genesis transaction into its block.
-func genesisBlock(sub *Submission, rules uint64, at Millis, block ed25519.PrivateKey) ([]byte, error) {
+func genesisBlock(sub *Submission, at Millis, block ed25519.PrivateKey) ([]byte, error) {
 	parsed, err := ParseSubmission(sub.Encode(), ForLedger)
 	if err != nil {
 		return nil, fmt.Errorf("founding: %w", err)
 	}
-	h := &Header{Version: HeaderVersion(rules), Payload: PayloadHash(nil, []*Parsed{parsed}), Time: at, Proposer: Sum(Ed25519SPKI(block.Public().(ed25519.PublicKey)))}
+	h := &Header{Version: HeaderVersion, Payload: PayloadHash(nil, []*Parsed{parsed}), Time: at, Proposer: Sum(Ed25519SPKI(block.Public().(ed25519.PublicKey)))}
 	return EncodeBlock(SignHeader(h, block), nil, []*Parsed{parsed}), nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Operations by which members decide, since rule version 3.
+// Operations by which members decide.
 const (
 	OpPropose  Op = 68
 	OpVote     Op = 69
@@ -16,40 +16,12 @@ const (
 	OpRules    Op = 75 // only within a proposal
 )
 
-// Governed are the operations that rule version 3 brought. Under older ones they do not exist.
-const Governed uint64 = 3
-
-// Accountable is the rule version that holds members to account for what they sign: votes, seals, findings.
-const Accountable uint64 = 4
-
-// Binding is the rule version under which a header's hash covers its proposer's signature: a block has one. Before, a
-// proposer could sign one header twice, by two nonces, and give members blocks that were one to all votes and another
-// in each tree, because the epoch leaf has the signature.
-const Binding uint64 = 5
-
-// Dated is the rule version under which a line key may begin and end at a block's time, and the owner of a PLMN
-// delegate DNS names of its domain.
-const Dated uint64 = 6
-
-// Attributed is the rule version under which a record says whose act something was: only what a quorum revoked denies
-// an operator a device, and a delegation counts for the organisation that made it.
-const Attributed uint64 = 7
-
-// Unanimous is the rule version under which members vote for blocks also where every one of them is needed, as of three
-// or two.
-const Unanimous uint64 = 8
-
-// Recoverable is the rule version under which nobody uses up what the members or an organisation need after a theft: a
-// quorum cuts off however often the owner did, and an organisation with new admin keys may delegate again. Under it
-// PLMNs have their public names as well.
-const Recoverable uint64 = 9
-
 // Limits of proposals.
 const (
 	MaxTitle          = 200                      // bytes
 	MaxProposalBodies = 16                       // operations in one proposal
 	MaxProposalAhead  = 90 * 24 * 60 * 60 * 1000 // ms from the block's time to a proposal's expiry, and of a hold
-	MaxLiveProposals  = 64                       // open or waiting, of all members; since Accountable, who has none may always make one
+	MaxLiveProposals  = 64                       // open or waiting, of all members; a member that has none may always make one
 	MaxOwnProposals   = 16                       // of one member
 )
 
@@ -116,8 +88,8 @@ type Vote struct {
 	Signatures []MemberSignature `cbor:"4,keyasint,omitempty"`
 }
 
-// Withdraw ends a proposal before it is decided, or while it waits. The member that made it signs it; since Accountable
-// the members may vote on it, too.
+// Withdraw ends a proposal before it is decided, or while it waits. Either the member that made the proposal signs it,
+// or the members vote on it.
 type Withdraw struct {
 	Proposal uint64 `cbor:"1,keyasint"` // leaf of the proposal
 }

@@ -30,7 +30,7 @@ type Rekey struct {
 	SPKI        []byte `cbor:"7,keyasint,omitempty"` // of the old key, when it signs the transaction; only then
 	Evidence    *Hash  `cbor:"8,keyasint,omitempty"` // SHA-256 of what the owner has on file; needed when the old key does not sign
 	// CA is the SHA-256 of the CA certificate that vouches for the names of the new certificate, which it issued; nil:
-	// a line key, or the owner's admins, do. Since rule version 4; under older ones a body with it does not decode.
+	// a line key, or the owner's admins, do.
 	CA *Hash `cbor:"9,keyasint,omitempty"`
 }
 

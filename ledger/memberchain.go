@@ -13,7 +13,7 @@ import (
 // governance keys: a quorum of the members of n, a quorum of its own members, and the member whose keys are new.
 // Whoever has document n can so check document n+1 by these bytes alone, however the members came to agree on it.
 
-// OpMemberSet changes the members, since rule version 3, within a proposal.
+// OpMemberSet changes the members, within a proposal.
 const OpMemberSet Op = 74
 
 // MemberSetContext comes before the bytes of a document when governance keys sign it.

@@ -1,5 +1,5 @@
-//go:build !rules3
+//go:build !nextversion
 
 package ledger
 
-const newestRules uint64 = 9
+const newestRules uint64 = 1

@@ -14,15 +14,15 @@ type Op uint64
 const (
 	OpPublish      Op = 1
 	OpStatus       Op = 2
-	OpRekey        Op = 3 // since rule version 3, as are the next four
+	OpRekey        Op = 3
 	OpTransfer     Op = 4
 	OpClaim        Op = 5
 	OpRetire       Op = 6
 	OpReturn       Op = 7
 	OpConsortium   Op = 64 // genesis only
-	OpOrganisation Op = 65 // in genesis, and since rule version 3 within a proposal
-	OpNamespace    Op = 66 // in genesis, and since rule version 3 within a proposal; a delegated one by its parent's owner
-	OpLineKey      Op = 67 // in genesis, and since rule version 3 by its organisation's admins
+	OpOrganisation Op = 65 // in genesis, and within a proposal
+	OpNamespace    Op = 66 // in genesis, and within a proposal; a delegated one by its parent's owner
+	OpLineKey      Op = 67 // in genesis, and by its organisation's admins
 	OpRule         Op = 76 // only within a proposal
 )
 
@@ -33,7 +33,7 @@ type Publish struct {
 	Certificate []byte `cbor:"2,keyasint,omitempty"` // DER
 	Commitment  *Hash  `cbor:"3,keyasint,omitempty"` // SHA-256(salt || DER); reserved, refused until its store exists
 	// CA is the SHA-256 of the CA certificate that vouches; nil: a line key does. The certificate's own key signs the
-	// transaction then. Since rule version 4; under older ones a body with it does not decode.
+	// transaction then.
 	CA *Hash `cbor:"4,keyasint,omitempty"`
 }
 
@@ -97,22 +97,10 @@ type StatusChange struct {
 	SPKI       []byte  `cbor:"8,keyasint,omitempty"` // when the key itself signs: its SPKI, so that the signature can be checked
 }
 
-// NewestRules is the newest rule version that this build judges by; it judges by every older one too.
+// NewestRules is the newest protocol version that this build knows. A channel records its protocol version, and its
+// members raise it by vote (see Rules). A build stops before the first block of a version that it does not know.
 //
-//   - 1: profile small-cell; namespaces of device serials and DNS names.
-//   - 2: also namespaces of PLMNs and hardware types, and the profiles server, gateway, iot and nf (docs/profiles.md says since when each is there).
-//   - 3: also proposals and votes of the members; line keys by the organisations' admins; changes of the member set; members' own admission rules
-//     (docs/rules.md); changes of organisations and namespaces, delegation, cut-offs (change.go); further channels (docs/channels.md); the life of
-//     a device: rekey, transfer, claim, retire, return, status changes of scope custody; CA certificates of organisations, by their admins.
-//   - 4: also what holds members to account: votes on headers, seals and further log numbers, findings; certificates that a registered CA vouches for.
-//   - 5: also headers of version 2, whose hash covers the proposer's signature. At most MaxCutOffs cut-offs in a transaction; no end to what a higher authority
-//     suspended but with the key; no new key under a serial alone that several organisations may publish; no suspension by a line key that is countersigned;
-//     no CA with a member's key; no cosigning key with the id of the one before; places for an organisation's keys anew when members replace its admins'.
-//   - 6: also line keys that begin and end at dates; delegation of DNS names below a PLMN's domain.
-//   - 7: also a claim anew after the owner's admins barred the device's key; delegations that count for who made them.
-//
-// What members read of a version when they vote for it is in cmd/quorate/govbuilds.go. The number itself is in
-// newest.go: a build with -tags rules3 is one that ends with version 3, which mixed builds are tested with.
+// The build tag nextversion adds one version that changes no behaviour, so that tests can perform an upgrade.
 const NewestRules = newestRules
 
 // Consortium opens genesis.
@@ -121,7 +109,7 @@ type Consortium struct {
 	Channel     string `cbor:"2,keyasint"` // [a-z0-9-]{1,32}
 	RuleVersion uint64 `cbor:"3,keyasint"` // 1..NewestRules
 	MemberSet   []byte `cbor:"4,keyasint"` // member-set document 1
-	// Main is the id of the channel that creates this one; absent in the first channel. Since rule version 3.
+	// Main is the id of the channel that creates this one; absent in the first channel.
 	Main *Hash `cbor:"5,keyasint,omitempty"`
 }
 
@@ -151,29 +139,20 @@ type Organisation struct {
 const (
 	NamespaceSerial uint64 = 1 // value is a prefix of device serials
 	NamespaceDNS    uint64 = 2 // value is a DNS suffix, lower-case A-labels
-	NamespacePLMN   uint64 = 4 // value is MCC and MNC, six digits, the MNC padded (15 is 015); since rule version 2
+	NamespacePLMN   uint64 = 4 // value is MCC and MNC, six digits, the MNC padded (15 is 015)
 	// 3 and 5 are kept for URI authorities and NIDs.
-	NamespaceHardware uint64 = 6 // value is a dotted OID: the hwTypes (RFC 4108) at or below it; since rule version 2
+	NamespaceHardware uint64 = 6 // value is a dotted OID: the hwTypes (RFC 4108) at or below it
 )
 
 // Namespace gives an organisation a part of the names.
 type Namespace struct {
-	Owner   OrgID  `cbor:"1,keyasint"`
-	Type    uint64 `cbor:"2,keyasint"`
-	Value   string `cbor:"3,keyasint"`           // at most 253 bytes
-	Control string `cbor:"4,keyasint,omitempty"` // how control was checked, for people; at most MaxControl bytes since rule version 3
-
-	// Since rule version 3; under older ones a body with any of them does not decode.
-	Parent    *OrgID    `cbor:"5,keyasint,omitempty"` // that it is delegated from
-	Delegable bool      `cbor:"6,keyasint,omitempty"` // its owner's admins may delegate parts of it
-	Evidence  *Evidence `cbor:"7,keyasint,omitempty"` // how control was checked
+	Owner     OrgID     `cbor:"1,keyasint"`
+	Type      uint64    `cbor:"2,keyasint"`
+	Value     string    `cbor:"3,keyasint"`           // at most 253 bytes
+	Parent    *OrgID    `cbor:"4,keyasint,omitempty"` // that it is delegated from
+	Delegable bool      `cbor:"5,keyasint,omitempty"` // its owner's admins may delegate parts of it
+	Evidence  *Evidence `cbor:"6,keyasint,omitempty"` // how control was checked
 }
-
-// MaxControl is the most bytes of a sentence on how control was checked.
-const MaxControl = 1024
-
-// Newer reports whether a namespace has a form that came with rule version 3.
-func (n *Namespace) Newer() bool { return n.Parent != nil || n.Delegable || n.Evidence != nil }
 
 // Range is a run of device serials: prefix followed by a decimal number from Low to High.
 type Range struct {
@@ -201,21 +180,13 @@ type LineKey struct {
 	Rights     uint64   `cbor:"8,keyasint"`
 	QuotaDay   uint64   `cbor:"9,keyasint"`
 	QuotaTotal uint64   `cbor:"10,keyasint"`
-	From       uint64   `cbor:"11,keyasint,omitempty"` // first height in force
-	Until      uint64   `cbor:"12,keyasint,omitempty"` // last height in force; 0: no end
-
-	// Since rule version Dated:
-	Begins Millis `cbor:"13,keyasint,omitempty"` // first block time in force
-	Ends   Millis `cbor:"14,keyasint,omitempty"` // block time from which on it is no more in force; 0: no end
+	Begins     Millis   `cbor:"11,keyasint,omitempty"` // first block time in force
+	Ends       Millis   `cbor:"12,keyasint,omitempty"` // block time from which on it is no more in force; 0: no end
 }
 
-// Dated reports whether the line key begins or ends at a date: builds before rule version Dated do not decode such a
-// body.
-func (l *LineKey) Dated() bool { return l.Begins != 0 || l.Ends != 0 }
-
-// InForce reports whether the line key is in force in a block of this height and time.
-func (l *LineKey) InForce(height uint64, now Millis) bool {
-	return height >= l.From && (l.Until == 0 || height <= l.Until) && now >= l.Begins && (l.Ends == 0 || now < l.Ends)
+// InForce reports whether the line key is in force in a block of this time.
+func (l *LineKey) InForce(now Millis) bool {
+	return now >= l.Begins && (l.Ends == 0 || now < l.Ends)
 }
 
 // PossessionContext precedes what a new line key signs to show that its holder agreed.

@@ -49,7 +49,7 @@ type KeyRecord struct {
 	Use       *Use   // the holder's claim, until the device changes hands
 	Retired   bool
 	Successor *Hash   // the key that a rekey put in place of this one; the device's life goes on in its record
-	Denied    []OrgID // since rule version 4: whose use a quorum revoked, once the use is forgotten; they claim the device no more
+	Denied    []OrgID // whose use a quorum revoked, once the use is forgotten; they claim the device no more
 }
 
 // Holder is who holds the device: the custodian, else the owner.

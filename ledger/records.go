@@ -120,7 +120,7 @@ type NamespaceRecord struct {
 	Leaf     uint64 `cbor:"20,keyasint"` // as OrgRecord's
 	Decision uint64 `cbor:"21,keyasint,omitempty"`
 	Ended    uint64 `cbor:"22,keyasint,omitempty"` // leaf that ended it; 0: in force
-	// Delegator is who delegated it, since rule version Attributed; nil: the owner of its parent, if it has one.
+	// Delegator is the organisation that delegated the namespace, or nil if it has no parent.
 	Delegator *OrgID `cbor:"23,keyasint,omitempty"`
 }
 
@@ -152,8 +152,7 @@ type Usage struct {
 	Suspended uint64 `cbor:"3,keyasint"` // that day
 	Total     uint64 `cbor:"4,keyasint"`
 
-	// What it vouched for since rule version 3, for cut-offs: the last run, and how many complete ones have a record
-	// (RunKey).
+	// What it vouched for, for cut-offs: the last run, and how many complete runs have a record (RunKey).
 	Runs  uint64 `cbor:"5,keyasint,omitempty"`
 	First uint64 `cbor:"6,keyasint,omitempty"`
 	Count uint64 `cbor:"7,keyasint,omitempty"`
@@ -185,7 +184,7 @@ type ChannelRecord struct {
 	View       uint64 `cbor:"9,keyasint"`
 	Time       Millis `cbor:"10,keyasint"`
 	Size       uint64 `cbor:"11,keyasint"`           // leaves, the last epoch included
-	NextRules  uint64 `cbor:"12,keyasint,omitempty"` // rule version from the next height on; 0: the same. Never on disk: the block's end clears it
+	NextRules  uint64 `cbor:"12,keyasint,omitempty"` // protocol version from the next height on; 0: the same. Never on disk: the block's end clears it
 	Hold       Millis `cbor:"13,keyasint,omitempty"` // that what widens trust waits at least
 	Main       *Hash  `cbor:"14,keyasint,omitempty"` // of a further channel: the one that created it
 }

@@ -23,7 +23,7 @@ type stuck struct {
 
 func newStuck(t testing.TB) *stuck {
 	t.Helper()
-	c := ledgertest.FoundBy(41, 4, ledger.Accountable)
+	c := ledgertest.Found(41, 4)
 	s := &stuck{c: c, set: c.Set, start: ledger.Position{Log: 0, Height: 7, Header: ledger.Hash{7}}, tree: tlog.Checkpoint{Size: 30, Root: ledger.Hash{30}}, by: "ca-b"}
 	s.opening = ledger.Opening{Version: 1, Channel: c.Channel, Log: 1, Start: s.start, Certificate: s.certificate(t, s.start, "ca-a", "ca-b", "ca-c"), Key: s.key("ca-b")}
 	for i, m := range []string{"ca-a", "ca-b", "ca-d"} {
@@ -248,7 +248,7 @@ func (s *stuck) message(h *ledger.Header) *ledger.VoteMessage {
 }
 
 func (s *stuck) header() *ledger.Header {
-	return &ledger.Header{Version: 1, Channel: s.c.Channel, Height: 7, View: 3, Time: 9, Proposer: s.key("ca-c")}
+	return &ledger.Header{Version: ledger.HeaderVersion, Channel: s.c.Channel, Height: 7, View: 3, Time: 9, Proposer: s.key("ca-c")}
 }
 
 // TestCertificateAmong: a key that was given up may vote, too. A certificate with its vote is none, and the same

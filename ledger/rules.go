@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Members' own admission rules, since rule version 3. The texts are on the log; package policies reads and runs them,
+// Members' own admission rules. The texts are on the log; package policies reads and runs them,
 // and whoever judges is given it as a RuleEngine.
 
 // MaxRules is the most rules that a channel has in force: each is in memory at every node.
@@ -59,13 +59,11 @@ func (a *RuleChange) check() error {
 // RuleRecord is the text of a scope from a height on. All that ever were are kept: what a certificate was judged by can
 // be found again.
 type RuleRecord struct {
-	Text     string `cbor:"1,keyasint"` // empty: none
-	Leaf     uint64 `cbor:"2,keyasint"` // of the proposal that has it
-	Decision uint64 `cbor:"3,keyasint"` // the vote that decided
-
-	// Since rule version Accountable:
-	Since  Millis `cbor:"4,keyasint,omitempty"` // time of the block that enacted it; 0: an older version did
-	Before *Hash  `cbor:"5,keyasint,omitempty"` // TextHash of what it took the place of; nil: there was none
+	Text     string `cbor:"1,keyasint"`           // empty: none
+	Leaf     uint64 `cbor:"2,keyasint"`           // of the proposal that has it
+	Decision uint64 `cbor:"3,keyasint"`           // the vote that decided
+	Since    Millis `cbor:"4,keyasint,omitempty"` // time of the block that enacted it
+	Before   *Hash  `cbor:"5,keyasint,omitempty"` // TextHash of what it took the place of; nil: there was none
 }
 
 // RuleKey is the key of a RuleRecord: u64 profile || organisation id || the complement of the u64 height from which it

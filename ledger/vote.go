@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Votes, seals and openings are how a channel recovers from a dishonest leader, since rule version Accountable: see
+// Votes, seals and openings are how a channel recovers from a dishonest leader: see
 // ledger/commit/DESIGN.md. They are signed by members' block keys (Ed25519), each kind under its own context.
 
 // LogVote says: in this log I hold no other header for this height, and never will. Or, with an opening: in this log I

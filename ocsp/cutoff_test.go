@@ -16,7 +16,7 @@ import (
 // TestCutOff: what a line key that is cut off vouched for is answered as revoked since the cut-off, for its reason;
 // what was revoked before keeps its own, and what its owner's admins countersigned since is good.
 func TestCutOff(t *testing.T) {
-	c := ledgertest.FoundBy(7, 1, ledger.NewestRules)
+	c := ledgertest.Found(7, 1)
 	clock := &ledgertest.Clock{}
 	cfg := nodetest.Config(c, vfs.NewMem(), clock)
 	if err := node.Init(cfg); err != nil {

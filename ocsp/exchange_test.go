@@ -24,10 +24,10 @@ func TestWithoutExchange(t *testing.T) {
 		}
 	}
 	demand("published", second.Good)
-	m.CutExchange(true)
+	m.DropCosignatures(true)
 	tx := m.change(1, ledger.Suspend, ledger.CertificateHold, "acme-cells/admin-1", "acme-cells/admin-2")
 	answers := make(chan error, 4)
-	for _, name := range m.Names() { // the way to the leader is cut, too
+	for _, name := range m.Names() {
 		go func() {
 			_, err := m.Submit(m.ctx, name, tx)
 			answers <- err
@@ -40,7 +40,7 @@ func TestWithoutExchange(t *testing.T) {
 		})
 	}
 	demand("executed, not final", second.Good)
-	m.CutExchange(false)
+	m.DropCosignatures(false)
 	for range m.Names() {
 		if err := <-answers; err != nil {
 			t.Error(err)

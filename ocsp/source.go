@@ -58,7 +58,7 @@ func statusAt(ctx context.Context, s Source, id CertID, leaf uint64) (Standing, 
 type RegisteredCA struct {
 	Name    []byte // DER of its subject
 	KeyBits []byte // content of the BIT STRING of its key
-	SPKI    []byte // DER of its key; nil when it was registered before rule version 4, and vouches for nothing
+	SPKI    []byte // DER of its key
 }
 
 // Freshness is how fresh the state is, and which it is.

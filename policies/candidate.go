@@ -52,8 +52,8 @@ func (c *candidate) Attr(name string) (starlark.Value, error) {
 	return v, nil
 }
 
-// Facts are the names of the facts of rule version 3, as docs/rules.md has them. Append-only: a later one needs a rule
-// version. None is a method's name in Starlark, so that no method is in reach without a call.
+// Facts returns the names of the facts that rules can read, as docs/rules.md lists them. Adding one changes the
+// protocol. None is the name of a Starlark method, so that no method is in reach without a call.
 func Facts() []string {
 	return strings.Fields(`
 		kind time profile organisation organisation_id roles voucher namespaces name_evidence

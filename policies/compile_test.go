@@ -281,7 +281,7 @@ func TestUniverse(t *testing.T) {
 	c := newChecker()
 	for name := range starlark.Universe {
 		if !c.taken(name) {
-			t.Errorf("%s means something in Starlark and could be bound, or used unbound, in a rule: add it to the list with a rule version", name)
+			t.Errorf("%s means something in Starlark and could be bound, or used unbound, in a rule: add it to the list with a protocol version", name)
 		}
 	}
 }

@@ -9,5 +9,5 @@
 // (rewrite.go). Nothing of the library's own library is in reach.
 //
 // An upgrade of go.starlark.net must leave every line of testdata/vectors.txt as it is: what compiles, every verdict,
-// and the work and size of each. An upgrade that changes one is a change of the rules and needs a rule version.
+// and the work and size of each. An upgrade that changes one is a change of the rules and needs a protocol version.
 package policies

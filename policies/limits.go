@@ -2,7 +2,7 @@ package policies
 
 import "github.com/quorate-pki/quorate/ledger"
 
-// Limits of rule version 3. They are part of the rules: another number is another verdict.
+// Limits of a rule. They are part of the rules: another number is another verdict.
 const (
 	// MaxText is the most bytes of a rule's text: an operation body's 16 KiB, without what else is in it.
 	MaxText = ledger.MaxRule

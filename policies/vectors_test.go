@@ -17,7 +17,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/vectors.txt: the rules change")
 
-// TestVectors holds every verdict, and what it takes, to what it was when rule version 3 was made. A line that changes,
+// TestVectors holds every verdict, and what it takes, to the recorded value. A line that changes,
 // with a newer go.starlark.net or with anything else, is a change of the rules: members whose builds differ in it would
 // part.
 func TestVectors(t *testing.T) {

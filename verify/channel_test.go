@@ -24,7 +24,6 @@ func furtherChannel(t testing.TB, name string, nonce byte, spoil ...func(*ledger
 	t.Helper()
 	c := ledgertest.Unfounded(7)
 	f, gov := c.Founding(4, ledgertest.Quotas{Day: 1_000_000, Total: 100_000_000})
-	f.Rules = ledger.NewestRules
 	must(t, c.Use(f, gov))
 	x := &channels{world: foundedBy(t, c, 4)}
 	of, _ := c.Founding(3, ledgertest.Quotas{Day: 1_000_000, Total: 100_000_000})

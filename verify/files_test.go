@@ -39,7 +39,7 @@ var written = map[string]string{
 	"log-7-revoked":        "log 7: revoked",
 	"log-leading-zero":     "receipt: origin with leading zeros",
 	"log-of-others":        "receipt: origin with another channel, log 1",
-	"block-of-log-7":       "epoch: a block of log 7 under log 1, rules 4",
+	"block-of-log-7":       "epoch: a block of log 7 under log 1",
 	"snapshot-good":        "snapshot: ACME-R2",
 	"snapshot-revoked":     "snapshot: ACME-K2",
 	"snapshot-old-bits":    "snapshot: the chunks of an older epoch",

@@ -13,7 +13,7 @@ import (
 
 // issuedWorld is a log with two devices to which a registered CA issued their certificates.
 func issuedWorld(t *testing.T) (*tlsWorld, *ledgertest.Authority) {
-	w := foundedBy(t, ledgertest.FoundBy(7, 4, ledger.NewestRules), 4)
+	w := foundedBy(t, ledgertest.Found(7, 4), 4)
 	a := w.c.Authority("acme-ca")
 	orgs := ledgertest.Registered(w.store.Records(ledger.RecordOrg, nil), func(o *ledger.OrgRecord) string { return o.Name })
 	names := ledgertest.Registered(w.store.Records(ledger.RecordNamespace, nil), func(n *ledger.NamespaceRecord) string { return n.Value })

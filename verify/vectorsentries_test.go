@@ -213,7 +213,7 @@ func (s *suite) entries() {
 	for name, e := range map[string]any{
 		"unknown key":           set(fx(), 15, uint64(1)),
 		"no time":               set(fx(), 10, nil),
-		"no rule version":       set(fx(), 13, nil),
+		"no protocol version":   set(fx(), 13, nil),
 		"owner of 15 bytes":     set(fx(), 1, make([]byte, 15)),
 		"evidence 0":            set(fx(), 2, uint64(0)),
 		"possession 0":          set(fx(), 4, uint64(0)),

@@ -14,8 +14,8 @@ func in(log uint64) func(*draft) {
 	return func(d *draft) { d.c.Origin = d.w.c.Set.Origin(log) }
 }
 
-// at is the epoch entry of the history's end as a block of some log would have left it, under some rule version.
-func (s *suite) at(log, rules uint64) []byte {
+// at is the epoch entry of the history's end as a block of some log would have left it.
+func (s *suite) at(log uint64) []byte {
 	w := s.four
 	entry, err := ledger.ParseEntry(w.leaves[w.size()-1])
 	if err != nil {
@@ -26,7 +26,7 @@ func (s *suite) at(log, rules uint64) []byte {
 	if err != nil {
 		panic(err)
 	}
-	h.Log, e.Rules = log, rules
+	h.Log = log
 	e.Header = ledger.SignHeader(h, w.c.Key("ca-a/block"))
 	return e.Encode()
 }
@@ -153,22 +153,21 @@ func (s *suite) epochsOfLogs() {
 	w := s.four
 	end, leaf := w.size()-1, w.leafOf["ACME-A"]
 	for _, c := range []struct {
-		block, checkpoint, rules uint64
-		want                     string
+		block, checkpoint uint64
+		want              string
 	}{
-		{0, 0, 4, "good"}, {0, 1, 4, "good"}, {0, 7, 4, "good"}, {1, 1, 4, "good"}, {1, 7, 4, "good"}, {7, 7, 5, "good"},
-		{0, 1, 3, "good"}, // no log opens under these rules: nothing to say about it here
-		{math.MaxUint64, math.MaxUint64, 4, "good"},
-		{1, 0, 4, "epoch-of-later-log"}, {1, 0, 5, "epoch-of-later-log"}, {7, 1, 4, "epoch-of-later-log"}, {2, 1, 3, "epoch-of-later-log"},
-		{math.MaxUint64, 1, 4, "epoch-of-later-log"},
+		{0, 0, "good"}, {0, 1, "good"}, {0, 7, "good"}, {1, 1, "good"}, {1, 7, "good"}, {7, 7, "good"},
+		{math.MaxUint64, math.MaxUint64, "good"},
+		{1, 0, "epoch-of-later-log"}, {7, 1, "epoch-of-later-log"}, {2, 1, "epoch-of-later-log"},
+		{math.MaxUint64, 1, "epoch-of-later-log"},
 	} {
-		other := w.with(map[uint64][]byte{end: s.at(c.block, c.rules)})
-		name := fmt.Sprintf("a block of log %d under log %d, rules %d", c.block, c.checkpoint, c.rules)
+		other := w.with(map[uint64][]byte{end: s.at(c.block)})
+		name := fmt.Sprintf("a block of log %d under log %d", c.block, c.checkpoint)
 		s.add("epoch: "+name, c.want, func(v *vector) { v.Status = other.statusOf(leaf, w.size(), 0).do(in(c.checkpoint)) })
 		s.add("snapshot: "+name, c.want, func(v *vector) { v.Status = other.snapshot(w.size(), in(c.checkpoint)) })
 	}
 	// Who only asks whether something was published is not told of blocks.
-	later := w.with(map[uint64][]byte{end: s.at(1, 4)})
+	later := w.with(map[uint64][]byte{end: s.at(1)})
 	s.add("receipt beside a block of a later log", "published", func(v *vector) {
 		v.PublishedOnly, v.Status = true, nil
 		v.Receipt = later.receiptOf(leaf, w.size(), v.Cert).file()
@@ -176,7 +175,7 @@ func (s *suite) epochsOfLogs() {
 	s.spoiledHeaders()
 }
 
-// spoiledHeaders are epochs whose header is none; before rule version 4 nobody looks into it.
+// spoiledHeaders are epochs whose header is none.
 func (s *suite) spoiledHeaders() {
 	w := s.four
 	end, leaf := w.size()-1, w.leafOf["ACME-A"]
@@ -188,30 +187,23 @@ func (s *suite) spoiledHeaders() {
 	if err != nil {
 		panic(err)
 	}
-	m := map[uint64]any{1: uint64(1), 2: real.Channel[:], 3: uint64(0), 4: real.Height, 5: real.View, 6: real.Previous[:], 7: real.Payload[:], 8: uint64(real.Time), 9: real.Proposer[:]}
+	m := map[uint64]any{1: real.Version, 2: real.Channel[:], 3: uint64(0), 4: real.Height, 5: real.View, 6: real.Previous[:], 7: real.Payload[:], 8: uint64(real.Time), 9: real.Proposer[:]}
 	headers := encoded(m)
 	headers["nothing"] = []byte{}
 	headers["version 0"] = ledger.Encode(&ledger.Header{})
+	headers["version 1"] = ledger.Encode(&ledger.Header{Version: 1})
 	headers["version 3"] = ledger.Encode(&ledger.Header{Version: 3})
 	for name, raw := range headers {
 		e := *entry.Epoch
-		e.Rules, e.Header.Header = 4, raw
+		e.Header.Header = raw
 		other := w.with(map[uint64][]byte{end: e.Encode()})
 		s.add("epoch, header: "+name, "not-an-epoch", func(v *vector) { v.Status = other.statusOf(leaf, w.size(), 0).file() })
-	}
-	for rules := ledger.Accountable; rules <= ledger.Binding; rules++ {
-		h := *real
-		h.Version = ledger.HeaderVersion(rules)
-		e := *entry.Epoch
-		e.Rules, e.Header = rules, ledger.SignHeader(&h, w.c.Key("ca-a/block"))
-		other := w.with(map[uint64][]byte{end: e.Encode()})
-		s.add(fmt.Sprintf("epoch, header: of rule version %d", rules), "good", func(v *vector) { v.Status = other.statusOf(leaf, w.size(), 0).file() })
 	}
 	e := *entry.Epoch
 	e.Header.Header = []byte{}
 	other := w.with(map[uint64][]byte{end: e.Encode()})
 	s.add("epoch: no header, under log 1", "not-an-epoch", func(v *vector) { v.Status = other.statusOf(leaf, w.size(), 0).do(in(1)) })
-	e.Rules, e.Header.Header, e.Header.Signature = 4, ledger.Encode(real), []byte{}
+	e.Header.Header, e.Header.Signature = ledger.Encode(real), []byte{}
 	other = w.with(map[uint64][]byte{end: e.Encode()})
 	s.add("epoch: no signature of the header", "good", func(v *vector) { v.Status = other.statusOf(leaf, w.size(), 0).file() })
 }

@@ -29,9 +29,9 @@ func (s *suite) statuses() {
 	}
 	s.epoch("epoch: the only leaf of its block", "good", epoch(func(e *ledger.Epoch) { e.First = end }))
 	s.epoch("epoch: begins at leaf 0", "good", epoch(func(e *ledger.Epoch) { e.First = 0 }))
-	s.epoch("epoch: another rule version and member set", "good", epoch(func(e *ledger.Epoch) { e.Rules, e.MemberSet = 9, ledger.Hash{} }))
+	s.epoch("epoch: another protocol version and member set", "good", epoch(func(e *ledger.Epoch) { e.Rules, e.MemberSet = 9, ledger.Hash{} }))
 	s.epoch("epoch: with the reserved key", "good", epoch(func(e *ledger.Epoch) { e.Keys = &ledger.Hash{} }))
-	s.epoch("epoch: a header that is none", "good", epoch(func(e *ledger.Epoch) { e.Header = ledger.SignedHeader{Header: []byte{}, Signature: []byte{1}} }))
+	s.epoch("epoch: a header that is none", "not-an-epoch", epoch(func(e *ledger.Epoch) { e.Header = ledger.SignedHeader{Header: []byte{}, Signature: []byte{1}} }))
 	s.epoch("epoch: 256 transactions without a leaf", "good", epoch(func(e *ledger.Epoch) { e.Leafless = make([]ledger.Leafless, 256) }))
 	s.epoch("epoch: begins after itself", "epoch-mismatch", epoch(func(e *ledger.Epoch) { e.First = end + 1 }))
 	s.epoch("epoch: begins at 2^64-1", "epoch-mismatch", epoch(func(e *ledger.Epoch) { e.First = math.MaxUint64 }))

@@ -163,11 +163,8 @@ func lastEpoch(proof *tlog.Proof, v *tlog.Verified, raw []byte) (*ledger.Epoch, 
 
 // ofLog demands that the epoch's block is of the checkpoint's log or of one before it: a log begins with the tree of
 // the log before, whose last block it cosigns again under its own number, and it may be sealed in turn before it has a
-// block. Before rule version Accountable there is log 0 alone.
+// block.
 func ofLog(log, leaf uint64, e *ledger.Epoch) error {
-	if log == 0 && e.Rules < ledger.Accountable {
-		return nil
-	}
 	h, err := ledger.ParseHeader(e.Header.Header)
 	if err != nil {
 		return reason.New(reason.NotAnEpoch, "leaf %d: its header: %v", leaf, err)

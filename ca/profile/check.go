@@ -38,7 +38,7 @@ func (p *Profile) key(c *Certificate, g Grant) *reason.Error {
 	case !g.LegacyRSA2048:
 		return reason.New(reason.LegacyKeyNotGranted, "%s of %d bits", c.Key.Kind, c.Key.Bits)
 	}
-	if c.Key.factored && !p.Trusting {
+	if c.Key.factored {
 		return reason.New(reason.KeyWeak, "RSA modulus has two primes that are next to each other")
 	}
 	if !slices.Contains(p.SigAlgs, c.SigAlg) {
@@ -156,7 +156,7 @@ func (p *Profile) commonName(c *Certificate) *reason.Error {
 		return nil
 	}
 	// A device serial may look like a host name, and who owns the one need not own the other.
-	if name == c.DeviceSerial && !p.hostLike(name) {
+	if name == c.DeviceSerial && !mayBeHost(name) {
 		return nil
 	}
 	return reason.New(reason.CommonName, "%q", name)
@@ -166,20 +166,17 @@ func (p *Profile) commonName(c *Certificate) *reason.Error {
 // 4.1.2.6), and nobody owns one here.
 func (p *Profile) email(c *Certificate) *reason.Error {
 	switch {
-	case c.email != nil && !p.Lenient:
+	case c.email != nil:
 		return reason.New(reason.NameForm, "emailAddress %q", c.email)
-	case c.mailbox != nil && !p.Trusting: // NSS takes it for the same
+	case c.mailbox != nil: // NSS takes it for the same
 		return reason.New(reason.NameForm, "mail %q", c.mailbox)
 	}
 	return nil
 }
 
-// hostLike reports whether clients may take a device serial for a host. They read more as one than is a valid DNS name:
+// mayBeHost reports whether clients may take a device serial for a host. They read more as one than is a valid DNS name:
 // a final dot, underscores, hyphens at the ends of labels, IPv6 addresses (eight groups, or fewer and "::"). A MAC
 // address of six octets has five colons.
-func (p *Profile) hostLike(serial string) bool {
-	if p.Lenient {
-		return ValidDNSName(strings.ToLower(serial))
-	}
+func mayBeHost(serial string) bool {
 	return strings.Contains(serial, ".") || strings.Contains(serial, "::") || strings.Count(serial, ":") >= 7
 }

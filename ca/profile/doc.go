@@ -7,5 +7,5 @@
 // code is the verdict; the detail beside it is for people and may be reworded.
 //
 // It must never import crypto/x509 or encoding/asn1, whose acceptance changes between Go releases, and must never
-// ask the clock. Changing what it accepts is a change of the rules and needs a new rule version.
+// ask the clock. Changing what it accepts is a change of the rules and needs a new protocol version.
 package profile

@@ -55,7 +55,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// agreeOn compares what a profile of rule version 2 reads deeper with what crypto/x509 found.
+// agreeOn compares what a profile other than small-cell reads deeper with what crypto/x509 found.
 func agreeOn(t *testing.T, p *Profile, c *Certificate, std *x509.Certificate) {
 	t.Helper()
 	id, ok := c.Instance()

@@ -158,9 +158,9 @@ func TestNetworkFunction(t *testing.T) {
 	}
 }
 
-// TestOldVerdictsStand: what a newer profile reads deeper is still unread where the profile has no use for it, so that
-// nothing changes under rule version 1.
-func TestOldVerdictsStand(t *testing.T) {
+// TestSmallCellIgnoresOtherFields checks that the small-cell profile does not look into fields that only other profiles
+// use.
+func TestSmallCellIgnoresOtherFields(t *testing.T) {
 	for name, r := range map[string]struct {
 		want   reason.Code
 		change func(*spec)

@@ -311,7 +311,7 @@ func digest(msg []byte) []byte {
 	return h[:]
 }
 
-// TestClosePrimes: a modulus of a prime and the next one is refused, since rule version 9; none whose primes were drawn
+// TestClosePrimes: a modulus of a prime and the next one is refused; none whose primes were drawn
 // is, nor a square's neighbour.
 func TestClosePrimes(t *testing.T) {
 	p, err := rand.Prime(rand.Reader, 1024)
@@ -339,12 +339,9 @@ func TestClosePrimes(t *testing.T) {
 		t.Fatal(err)
 	}
 	cert.Key.Bits = 3072 // so many, and nothing else is wrong with it
-	for trusting, want := range map[bool]reason.Code{false: reason.KeyWeak, true: 0} {
-		profile, _ := ByID(SmallCell)
-		profile.Trusting = trusting
-		if got := codeOf(profile.Check(cert, blockTime, Grant{})); got != want {
-			t.Errorf("trusting %v: %v", trusting, got)
-		}
+	profile, _ := ByID(SmallCell)
+	if got := codeOf(profile.Check(cert, blockTime, Grant{})); got != reason.KeyWeak {
+		t.Errorf("got %v, want %v", got, reason.KeyWeak)
 	}
 }
 

@@ -13,9 +13,8 @@ const (
 // prose. Everything that Check does is driven by these fields; what holds for every profile is in Parse. A
 // profile is a value of its asker's own; nothing in it is changed by Check.
 type Profile struct {
-	ID    uint16 // in transactions; never reused
-	Name  string // lower case, stable
-	Since uint64 // first rule version that has it: before, it is as unknown as a number never given
+	ID   uint16 // in transactions; never reused
+	Name string // lower case, stable
 
 	Keys    []KeyRule // kinds of key accepted, each once
 	SigAlgs []SigAlg  // algorithms of the signature accepted, the certificate's own or the CA's
@@ -44,19 +43,11 @@ type Profile struct {
 
 	Issued *Issued // what differs in a certificate that a CA issued; nil: the profile has none
 
-	// Lenient is set by who judges under a rule version before 5: fewer device serials pass for host names then (see
-	// hostLike), and a subject may have an emailAddress.
-	Lenient bool
-
-	// Trusting is set by who judges under a rule version before 9: a subject may have a mailbox by its other attribute
-	// (mail), and an RSA modulus two primes that are next to each other.
-	Trusting bool
 }
 
 // Issued is what differs in a profile's certificates when a registered CA issued them, and vouches for them.
 type Issued struct {
-	Since      uint64 // first rule version that has them
-	Extensions []OID  // accepted beside the profile's
+	Extensions []OID // accepted beside the profile's
 }
 
 // KeyRule accepts keys of a kind from MinBits on, and from LegacyBits on with a grant that says legacy.

@@ -17,13 +17,13 @@ func usualExtensions() []OID {
 
 // issuedSince4 is what every profile has: what CAs write into what they issue, for software that knows chains.
 func issuedSince4() *Issued {
-	return &Issued{Since: 4, Extensions: []OID{extAIA, extCRLDP, extPolicies}}
+	return &Issued{Extensions: []OID{extAIA, extCRLDP, extPolicies}}
 }
 
 // smallCell is for base stations of any size and the gateways they talk to.
 func smallCell() *Profile {
 	return &Profile{
-		ID: SmallCell, Name: "small-cell", Since: 1,
+		ID: SmallCell, Name: "small-cell",
 		Keys:         []KeyRule{{P256, 256, 0}, {P384, 384, 0}, {Ed25519, 256, 0}, {RSA, 3072, 2048}},
 		SigAlgs:      allSigAlgs(),
 		DeviceSerial: true,
@@ -45,7 +45,7 @@ func smallCell() *Profile {
 // be.
 func nf() *Profile {
 	return &Profile{
-		ID: NF, Name: "nf", Since: 2,
+		ID: NF, Name: "nf",
 		Keys:         []KeyRule{{P256, 256, 0}, {P384, 384, 0}, {RSA, 3072, 0}},
 		SigAlgs:      []SigAlg{ECDSAWithSHA256, ECDSAWithSHA384, RSAPKCS1SHA256, RSAPKCS1SHA384},
 		HomeDomain:   true,
@@ -70,7 +70,7 @@ func nf() *Profile {
 // one.
 func iot() *Profile {
 	return &Profile{
-		ID: IoT, Name: "iot", Since: 2,
+		ID: IoT, Name: "iot",
 		Keys:         []KeyRule{{P256, 256, 0}, {P384, 384, 0}, {Ed25519, 256, 0}, {RSA, 3072, 2048}},
 		SigAlgs:      allSigAlgs(),
 		DeviceSerial: true,
@@ -93,7 +93,7 @@ func iot() *Profile {
 // 6.1.1.
 func gateway() *Profile {
 	return &Profile{
-		ID: Gateway, Name: "gateway", Since: 2,
+		ID: Gateway, Name: "gateway",
 		Keys:         []KeyRule{{P256, 256, 0}, {P384, 384, 0}, {RSA, 3072, 2048}},
 		SigAlgs:      []SigAlg{ECDSAWithSHA256, ECDSAWithSHA384, RSAPKCS1SHA256, RSAPKCS1SHA384},
 		DeviceSerial: true,
@@ -117,7 +117,7 @@ func gateway() *Profile {
 // server is for TLS servers of an organisation: brokers, management and charging systems, web services.
 func server() *Profile {
 	return &Profile{
-		ID: Server, Name: "server", Since: 2,
+		ID: Server, Name: "server",
 		Keys:         []KeyRule{{P256, 256, 0}, {P384, 384, 0}, {Ed25519, 256, 0}, {RSA, 3072, 0}},
 		SigAlgs:      allSigAlgs(),
 		DeviceSerial: true,

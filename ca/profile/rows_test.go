@@ -16,7 +16,7 @@ type variant struct {
 	change func(*spec)
 }
 
-// row is how the tests make a certificate of a profile of rule version 2.
+// row is how the tests make a certificate of a profile other than small-cell.
 type row struct {
 	id       uint16
 	good     func(t testing.TB, key testKeys, kind KeyKind) *spec
@@ -68,14 +68,14 @@ func subject(serial string, more ...[]byte) func(*spec) {
 
 func commonName(v string) []byte { return attr(oidCN, tagUTF8String, v) }
 
-// TestRows holds every profile of rule version 2 to its own rules, and to those that only differ in a number.
+// TestRows holds every profile other than small-cell to its own rules, and to those that only differ in a number.
 func TestRows(t *testing.T) {
 	keys := newKeys(t)
 	now := blockClock()
 	for _, r := range rows() {
 		p, ok := ByID(r.id)
-		if !ok || p.Since != 2 {
-			t.Fatalf("profile %d is not there since rule version 2", r.id)
+		if !ok {
+			t.Fatalf("profile %d is not there", r.id)
 		}
 		of := func(kind KeyKind) *spec { return r.good(t, keys, kind) }
 		check := func(name string, s *spec, g Grant, want reason.Code) {
@@ -235,8 +235,7 @@ func subjectTwice(serial string) func(*spec) {
 	return name(attr(oidSerialNumber, tagUTF8String, serial), commonName(serial))
 }
 
-// TestEmailAddress: no profile has an e-mail address in the subject, but under rule versions before 5, and by its other
-// attribute before 9.
+// TestEmailAddress checks that no profile accepts an e-mail address in the subject, by either attribute.
 func TestEmailAddress(t *testing.T) {
 	keys := newKeys(t)
 	cell := row{id: SmallCell, good: func(t testing.TB, key testKeys, kind KeyKind) *spec { return good(t, key[kind], usual(kind)) }}
@@ -249,33 +248,10 @@ func TestEmailAddress(t *testing.T) {
 			s.issuer = s.subject
 			c, err := Parse(s.build(t))
 			must(t, err)
-			for before, want := range map[bool]reason.Code{false: reason.NameForm, true: 0} {
-				p, _ := ByID(r.id)
-				p.Lenient, p.Trusting = before && oid == oidEmailAddress, before && oid == oidMailbox
-				if got := codeOf(p.Check(c, blockTime, Grant{})); got != want {
-					t.Errorf("%s, %s, before it was refused %v: got %v, want %v", p.Name, oid, before, got, want)
-				}
+			p, _ := ByID(r.id)
+			if got := codeOf(p.Check(c, blockTime, Grant{})); got != reason.NameForm {
+				t.Errorf("%s, %s: got %v, want %v", p.Name, oid, got, reason.NameForm)
 			}
-		}
-	}
-}
-
-// TestLenient: rule versions before 5 accept what they accepted.
-func TestLenient(t *testing.T) {
-	keys := newKeys(t)
-	for _, serial := range append(hostLike, "METER.bank.example") {
-		s := goodIoT(t, keys, P256)
-		subjectTwice(serial)(s)
-		c, err := Parse(s.build(t))
-		must(t, err)
-		p, _ := ByID(IoT)
-		p.Lenient = true
-		want := reason.Code(0)
-		if serial == "METER.bank.example" {
-			want = reason.CommonName
-		}
-		if got := codeOf(p.Check(c, blockTime, Grant{})); got != want {
-			t.Errorf("%s: got %v, want %v", serial, got, want)
 		}
 	}
 }

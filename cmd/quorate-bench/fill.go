@@ -135,7 +135,7 @@ func (b *bench) extend(on *state.State, n int, key ed25519.PrivateKey) (*state.E
 		return nil, err
 	}
 	ch, txs := on.Channel(), []*ledger.Parsed{tx}
-	h := &ledger.Header{Version: ledger.HeaderVersion(ch.Rules), Channel: ch.Channel, Log: ch.Log, Height: ch.Height + 1, View: 1, Previous: ch.Header,
+	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Log: ch.Log, Height: ch.Height + 1, View: 1, Previous: ch.Header,
 		Payload: ledger.PayloadHash(nil, txs), Time: max(ledger.MillisOf(time.Now()), ch.Time+1),
 		Proposer: ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))}
 	block, err := ledger.ParseBlock(ledger.EncodeBlock(ledger.SignHeader(h, key), nil, txs))

@@ -35,32 +35,9 @@ func TestScripts(t *testing.T) {
 	testscript.Run(t, p)
 }
 
-// TestDirectories goes on with every directory that an older build wrote, as the page beside them says.
-func TestDirectories(t *testing.T) {
-	ledgertest.NotBrief(t)
-	written, err := filepath.Glob("testdata/directories/*.tgz")
-	if err != nil || len(written) == 0 {
-		t.Fatalf("no directories: %v", err)
-	}
-	for _, file := range written {
-		t.Run(filepath.Base(file), func(t *testing.T) {
-			p := pages(t)
-			p.Files = []string{"testdata/directories/directory.txtar"}
-			setup := p.Setup
-			p.Setup = func(e *testscript.Env) error {
-				here, err := os.Getwd()
-				e.Setenv("DIRECTORY", filepath.Join(here, file))
-				return errors.Join(err, setup(e))
-			}
-			testscript.Run(t, p)
-		})
-	}
-}
-
 // pages is how a page is run, but not which.
 func pages(t *testing.T) testscript.Params {
 	harness.Uses(t)
-	releases := &builder{dir: t.TempDir()}
 	return testscript.Params{
 		RequireUniqueNames: true,
 		Condition: func(name string) (bool, error) {
@@ -71,7 +48,6 @@ func pages(t *testing.T) testscript.Params {
 		},
 		Setup: func(e *testscript.Env) error {
 			e.Values[backgroundKey{}] = &running{t: e.T(), members: map[string]*exec.Cmd{}}
-			e.Values[builderKey{}] = releases
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -91,7 +67,6 @@ func pages(t *testing.T) testscript.Params {
 			"ports":     scriptPorts,
 			"member":    scriptMember,
 			"build":     scriptBuild,
-			"released":  scriptReleased,
 			"ready":     scriptReady,
 			"crash":     scriptCrash,
 			"interrupt": scriptInterrupt,

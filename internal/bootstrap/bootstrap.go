@@ -39,9 +39,8 @@ var DefaultGenesis []byte
 // genesisFile is the readable form of what a consortium starts with. docs/genesis.md is its manual. Unknown fields
 // are refused.
 type genesisFile struct {
-	Consortium    string          `json:"consortium"`      // a domain name of the consortium's
-	Channel       string          `json:"channel"`         // [a-z0-9-]{1,32}
-	Rules         uint64          `json:"rules,omitempty"` // rule version to begin with; default: the newest that this build knows
+	Consortium    string          `json:"consortium"` // a domain name of the consortium's
+	Channel       string          `json:"channel"`    // [a-z0-9-]{1,32}
 	Organisations []genesisOrg    `json:"organisations"`
 	Comment       json.RawMessage `json:"comment,omitempty"` // for people
 }
@@ -72,12 +71,6 @@ func ParseGenesisFile(data []byte) (*genesisFile, error) {
 	var g genesisFile
 	if err := input.StrictJSON(data, &g); err != nil {
 		return nil, fmt.Errorf("the genesis file: %w", err)
-	}
-	if g.Rules > ledger.NewestRules {
-		return nil, fmt.Errorf("the genesis file: rules %d: this build knows 1 to %d", g.Rules, ledger.NewestRules)
-	}
-	if g.Rules == 0 {
-		g.Rules = ledger.NewestRules
 	}
 	return &g, nil
 }
@@ -205,7 +198,7 @@ type KeySource struct {
 // Keys reads or makes every key the genesis file asks for and describes the founding with them. Where members' keys are
 // the main channel's, or only public, nobody has them here: gov and block are empty.
 func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Signer, block ed25519.PrivateKey, err error) {
-	f = &ledger.Founding{Consortium: g.Consortium, Channel: g.Channel, Rules: g.Rules}
+	f = &ledger.Founding{Consortium: g.Consortium, Channel: g.Channel, Rules: ledger.NewestRules}
 	for _, o := range g.Organisations {
 		org, err := o.Record()
 		if err != nil {

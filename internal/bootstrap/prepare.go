@@ -17,22 +17,16 @@ func QuietLog() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, n
 const DefaultMembers = 4
 
 // Prepare founds the directory if it is not there. members 0: whatever number there is.
-func Prepare(dir, genesis string, members int, rules uint64) error {
+func Prepare(dir, genesis string, members int) error {
 	if Vacate(dir) == nil {
 		g, err := ReadGenesisFile(genesis, members)
 		if err != nil {
 			return input.Usage(err)
 		}
-		if rules != 0 {
-			if err := input.KnownRules(rules); err != nil {
-				return err
-			}
-			g.Rules = rules
-		}
 		if err := Create(filepath.Clean(dir), g, time.Now()); err != nil {
 			return input.Usage(err)
 		}
-	} else if genesis != "" || rules != 0 {
+	} else if genesis != "" {
 		return input.Usage(fmt.Errorf("%s exists: its genesis cannot be changed", dir))
 	}
 	raw, err := os.ReadFile(filepath.Join(dir, GenesisName))

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
@@ -45,23 +47,14 @@ func (h *Holdings) Name(id ledger.OrgID) string {
 	return id.String()
 }
 
-// Rules is the rule version in force.
-func (h *Holdings) Rules() (uint64, error) {
-	_, c, err := h.Client.Members(h.Ctx)
-	if err != nil {
-		return 0, err
-	}
-	return c.Rules, nil
-}
-
 // Countersigning says of a line key, or a CA's, that what it vouches for needs its owner's admins, and since when;
 // empty: it does not.
-func (h *Holdings) Countersigning(k *ledger.RegisteredKey, rules uint64) string {
+func (h *Holdings) Countersigning(k *ledger.RegisteredKey) string {
 	var o *ledger.OrgRecord
 	if known := h.Orgs[k.Owner]; known != nil {
 		o = &known.OrgRecord
 	}
-	if !k.Countersigned(o, rules) {
+	if !k.Countersigned(o) {
 		return ""
 	}
 	cuts := k.Cuts // oldest first
@@ -222,15 +215,11 @@ func CutNames(cuts []ledger.Cut) string {
 	return fmt.Sprintf("  cut off from leaf %d on in leaf %d by %s, reason %s", from, last.Leaf, last.Authority, ledger.ReasonName(last.Reason))
 }
 
-// Dates refuses what the ledger would under the rules in force, in words: the ledger says, as older builds do, that it
-// does not know such a body.
-func (h *Holdings) Dates(l *ledger.LineKey) error {
-	if !l.Dated() {
-		return nil
+// DescribeControl says how control of a namespace was checked. The ledger accepts a namespace without evidence, so
+// members are told when there is none.
+func DescribeControl(e *api.Evidence) string {
+	if e == nil {
+		return "not stated"
 	}
-	rules, err := h.Rules()
-	if err != nil || rules >= ledger.Dated {
-		return err
-	}
-	return input.Usage(fmt.Errorf("--from and --until need rule version %d, and %d is in force: members vote for it first (quorate gov propose)", ledger.Dated, rules))
+	return fmt.Sprintf("%s, checked %s, document SHA-256 %s", e.Method, e.Checked.Format(time.RFC3339), e.Document)
 }

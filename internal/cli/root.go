@@ -88,7 +88,7 @@ unknown, stale, interrupted); 4 no node answered, or all were busy.`,
 func newVersion() *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
-		Short:   "Print the version of this program and the protocol versions that it supports",
+		Short:   "Print the version of this program and the newest protocol version that it knows",
 		Example: "  quorate version",
 		Args:    Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -98,8 +98,7 @@ func newVersion() *cobra.Command {
 	}
 }
 
-// build says which build this is, and which rule versions it knows: what a member has to know before a newer one is
-// voted.
+// build describes this build and the newest protocol version that it knows.
 func build() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -112,7 +111,7 @@ func build() string {
 			fmt.Fprintf(&out, "%s %s\n", name, s.Value)
 		}
 	}
-	fmt.Fprintf(&out, "rule versions 1 to %d\n", ledger.NewestRules)
+	fmt.Fprintf(&out, "protocol version %d\n", ledger.NewestRules)
 	return out.String()
 }
 

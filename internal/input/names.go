@@ -66,7 +66,7 @@ var CutReasons = map[string]uint64{"unspecified": ledger.Unspecified, "affiliati
 // KnownRules refuses what this build could not go on with: a member whose node does not know the rules in force stops.
 func KnownRules(version uint64) error {
 	if version > ledger.NewestRules {
-		return Usage(fmt.Errorf("this build knows rule versions 1 to %d: install one that knows %d at every member first", ledger.NewestRules, version))
+		return Usage(fmt.Errorf("this build knows protocol versions up to %d: install one that knows %d at every member first", ledger.NewestRules, version))
 	}
 	return nil
 }

@@ -25,5 +25,5 @@ var authorities = []Reason{
 	{CAOfAnotherOwner, "ca-of-another-owner", "This CA, or its key, is registered for another organisation."},
 	{TooManyCAs, "too-many-cas", "The organisation has registered the most CA certificates it may have."},
 	{CACutOff, "ca-cut-off", "This CA is cut off, for ever: make another key for a new one."},
-	{UnknownCA, "unknown-ca", "No CA that may vouch has this key: none is registered, or only under a rule version before 4. Register its certificate anew."},
+	{UnknownCA, "unknown-ca", "No registered CA has this key. Register its certificate first."},
 }

@@ -29,8 +29,8 @@ var transactions = []Reason{
 	{Replayed, "replayed", "A transaction with this id is already on the log; its recorded verdict stands."},
 	{BodyMismatch, "body-mismatch", "The operation bodies do not match the digests that were signed."},
 	{BadBody, "bad-body", "The operation's body does not decode as its operation."},
-	{UnknownOperation, "unknown-operation", "This operation number is not known at the rule version in force."},
-	{Reserved, "reserved", "This form is reserved and not accepted at the rule version in force."},
+	{UnknownOperation, "unknown-operation", "This operation number is not known."},
+	{Reserved, "reserved", "This form is reserved and not accepted."},
 	{WrongSigners, "wrong-signers", "The operation needs another set of signers than the transaction has."},
 	{NotACertificate, "not-a-certificate", "The data sent as a certificate is not one DER certificate. The node did not store or forward it."},
 }

@@ -66,9 +66,9 @@ func newHealthMetrics(channels func() []*ChannelID, now func() time.Time) *healt
 	add("held_revocations", "Revocations that are held here and that no final block has decided.", func(h node.Health) float64 { return float64(h.Held.Revocations) })
 	add("held_oldest_seconds", "Age of the oldest revocation that is held and undecided; 0 when there is none.", func(h node.Health) float64 { return h.Held.Oldest })
 	add("diverged", "1 once this node computed another log than it or a quorum signed.", func(h node.Health) float64 { return truth(h.Diverged != "") })
-	add("rules", "Rule version that the next block is judged by.", func(h node.Health) float64 { return float64(h.Rules) })
-	add("newest_rules", "Newest rule version that this build knows.", func(h node.Health) float64 { return float64(h.Newest) })
-	add("newer_build", "A newer build is needed: 1 when members vote on a rule version that this one does not know, 2 when it is decided, 3 when it is in force.", newerBuild)
+	add("rules", "Protocol version that the next block is judged by.", func(h node.Health) float64 { return float64(h.Rules) })
+	add("newest_rules", "Newest protocol version that this build knows.", func(h node.Health) float64 { return float64(h.Newest) })
+	add("newer_build", "A newer build is needed: 1 when members vote on a protocol version that this one does not know, 2 when it is decided, 3 when it is in force.", newerBuild)
 	return m
 }
 

@@ -170,7 +170,7 @@ func TestOperationsMessages(t *testing.T) {
 // linked are our source files that this binary is built from, but for the auditor's: docs/audit.md has its alarms.
 func linked(t *testing.T) []string {
 	t.Helper()
-	out, err := exec.Command("go", "list", "-deps", "-f", `{{with .Module}}{{if .Main}}{{range $.GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}{{end}}`, ".").Output()
+	out, err := exec.Command("go", "list", "-deps", "-f", `{{with .Module}}{{if .Main}}{{range $.GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}{{end}}`, ".", "../devnet").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}

@@ -54,13 +54,7 @@ type served struct {
 
 func serve(t *testing.T, certificates int) *served {
 	t.Helper()
-	return serveBy(t, certificates, 1)
-}
-
-// serveBy serves a channel of a rule version.
-func serveBy(t *testing.T, certificates int, rules uint64) *served {
-	t.Helper()
-	return serveOf(t, ledgertest.FoundBy(7, 1, rules), certificates)
+	return serveOf(t, ledgertest.Found(7, 1), certificates)
 }
 
 func serveOf(t *testing.T, c *ledgertest.Consortium, certificates int) *served {

@@ -14,7 +14,7 @@ import (
 // TestCutOffIsTold: a cut-off is proved as the cause of the status of what it revoked, and of nothing else; explain
 // tells it.
 func TestCutOffIsTold(t *testing.T) {
-	s := serveBy(t, 3, ledger.NewestRules)
+	s := serve(t, 3)
 	nonce := uint64(5000)
 	send := func(body []byte, signers ...string) uint64 {
 		t.Helper()

@@ -50,7 +50,7 @@ type Publication struct {
 	Possession  string    `json:"possession"`   // self-signature, challenge, signed-request
 	Protection  string    `json:"protection"`   // unknown, secure-element, attested
 	Device      string    `json:"device"`       // device hash
-	Rules       uint64    `json:"rules"`        // rule version it was judged by
+	Rules       uint64    `json:"rules"`        // protocol version it was judged by
 	Time        time.Time `json:"time"`         // block time
 	Transaction uint64    `json:"transaction"`
 }

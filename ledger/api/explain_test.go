@@ -147,7 +147,7 @@ func TestExpectNow(t *testing.T) {
 // TestExplainIsBounded: whoever fills the history of a certificate hides none of it, nor holds up the node: it comes in
 // pages.
 func TestExplainIsBounded(t *testing.T) {
-	s := serveBy(t, 1, ledger.NewestRules)
+	s := serve(t, 1)
 	der, foreign := s.c.Device("ACME-0", "acme-cells.example", 0), s.c.Device("ACME-500", "other-cells.example", 0)
 	nonce, last := uint64(9000), uint64(0)
 	send := func(signers []string, bodies ...[]byte) {

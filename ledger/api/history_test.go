@@ -30,7 +30,6 @@ func live(t *testing.T) *lived {
 	t.Helper()
 	c := ledgertest.Unfounded(7)
 	f, gov := c.Founding(1, ledgertest.Quotas{Day: 1000, Total: 1000})
-	f.Rules = ledger.NewestRules
 	if err := c.Use(f, gov); err != nil {
 		t.Fatal(err)
 	}

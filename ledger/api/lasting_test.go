@@ -12,7 +12,7 @@ import (
 // TestRevocationsLast: what changes a status is signed for as long as the ledger takes it, so that it outlasts a log
 // that stands still; all else for an hour. Who has a clock that is minutes ahead can revoke all the same.
 func TestRevocationsLast(t *testing.T) {
-	s := serveBy(t, 4, ledger.NewestRules)
+	s := serve(t, 4)
 	c, now := s.client(t), ledgertest.Start
 	admins := []ledger.Signer{s.c.Signer("acme-cells/admin-1"), s.c.Signer("acme-cells/admin-2")}
 	suspend := func(serial string, leaf uint64, now time.Time) uint64 {

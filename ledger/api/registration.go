@@ -43,11 +43,10 @@ type Organisation struct {
 
 // Namespace is a registered namespace.
 type Namespace struct {
-	ID      string `json:"id"`
-	Owner   string `json:"owner"` // organisation id
-	Type    string `json:"type"`  // serial, dns, plmn, hardware
-	Value   string `json:"value"`
-	Control string `json:"control,omitempty"` // how control was checked, for people
+	ID    string `json:"id"`
+	Owner string `json:"owner"` // organisation id
+	Type  string `json:"type"`  // serial, dns, plmn, hardware
+	Value string `json:"value"`
 
 	Parent    string    `json:"parent,omitempty"`    // id of the namespace it is delegated from
 	Delegable bool      `json:"delegable,omitempty"` // its owner's admins may delegate parts of it
@@ -64,8 +63,6 @@ type LineKey struct {
 	Rights     []string `json:"rights"`           // publish; suspend: what it published lately
 	QuotaDay   uint64   `json:"quota_day"`        // publications a UTC day
 	QuotaTotal uint64   `json:"quota_total"`      // publications in all
-	From       uint64   `json:"from,omitempty"`   // first height in force
-	Until      uint64   `json:"until,omitempty"`  // last height in force; absent: no end
 
 	Begins *time.Time `json:"begins,omitempty"` // first block time in force
 	Ends   *time.Time `json:"ends,omitempty"`   // block time from which on it is no more in force; absent: no end
@@ -151,7 +148,7 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 		kind, r.Organisation = "organisation", describeOrganisation(a, id)
 	case *ledger.Namespace:
 		kind, r.Namespace = "namespace", &Namespace{ID: id.String(), Owner: a.Owner.String(), Type: ledger.NamespaceTypeName(a.Type), Value: a.Value,
-			Control: a.Control, Delegable: a.Delegable, Evidence: describeEvidence(a.Evidence)}
+			Delegable: a.Delegable, Evidence: describeEvidence(a.Evidence)}
 		if a.Parent != nil {
 			r.Namespace.Parent = a.Parent.String()
 		}
@@ -200,7 +197,7 @@ func describeOrganisation(o *ledger.Organisation, id ledger.OrgID) *Organisation
 // DescribeLineKey says what a line key may do.
 func DescribeLineKey(l *ledger.LineKey) *LineKey {
 	out := &LineKey{ID: keyID(l.SPKI), Owner: l.Owner.String(), Namespaces: []string{}, Profiles: append([]uint64{}, l.Profiles...), Rights: ledger.RightNames(l.Rights),
-		QuotaDay: l.QuotaDay, QuotaTotal: l.QuotaTotal, From: l.From, Until: l.Until}
+		QuotaDay: l.QuotaDay, QuotaTotal: l.QuotaTotal}
 	for _, n := range l.Namespaces {
 		out.Namespaces = append(out.Namespaces, n.String())
 	}
@@ -255,7 +252,6 @@ type NamespaceChange struct {
 	Namespace string    `json:"namespace"`          // its id
 	Action    string    `json:"action"`             // end, transfer
 	Owner     string    `json:"owner,omitempty"`    // of a transfer: id of the new owner
-	Control   string    `json:"control,omitempty"`  // of a transfer: how control was checked, for people
 	Evidence  *Evidence `json:"evidence,omitempty"` // of a transfer
 }
 
@@ -308,7 +304,7 @@ func describeOrganisationChange(c *ledger.OrganisationChange) *OrganisationChang
 }
 
 func describeNamespaceChange(c *ledger.NamespaceChange) *NamespaceChange {
-	out := &NamespaceChange{Namespace: c.Namespace.String(), Action: c.Action.String(), Control: c.Control, Evidence: describeEvidence(c.Evidence)}
+	out := &NamespaceChange{Namespace: c.Namespace.String(), Action: c.Action.String(), Evidence: describeEvidence(c.Evidence)}
 	if c.Owner != nil {
 		out.Owner = c.Owner.String()
 	}

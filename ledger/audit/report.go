@@ -370,7 +370,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 	return w.decided(at, raw)
 }
 
-// decided lists a leaf, described as the change feed does: what a later rule version brings is listed, too.
+// decided lists a leaf, described as the change feed does: what a later protocol version brings is listed, too.
 func (w *walker) decided(at uint64, raw []byte) error {
 	event, err := api.Describe(at, raw)
 	if err == nil {

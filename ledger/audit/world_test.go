@@ -81,7 +81,7 @@ type member struct {
 }
 
 func newWorld(t testing.TB) *world {
-	w := &world{t: t, c: ledgertest.FoundBy(11, 4, ledger.NewestRules), fs: vfs.NewMem(), now: ledgertest.Start.Add(time.Hour)}
+	w := &world{t: t, c: ledgertest.Found(11, 4), fs: vfs.NewMem(), now: ledgertest.Start.Add(time.Hour)}
 	w.log = ledgertest.NewChronicle(w.c)
 	for _, name := range members {
 		m := &member{name: name, shows: w.log, states: w.log, key: name + "/responder"}

@@ -80,7 +80,6 @@ func FuzzFollow(f *testing.F) {
 func FuzzHistory(f *testing.F) {
 	world := ledgertest.Unfounded(7)
 	founding, gov := world.Founding(1, ledgertest.Quotas{Day: 9, Total: 9})
-	founding.Rules = ledger.NewestRules
 	if err := world.Use(founding, gov); err != nil {
 		f.Fatal(err)
 	}

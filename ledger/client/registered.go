@@ -145,9 +145,10 @@ func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
 		p := proofs{}
 		for i := range out {
 			a := &out[i]
-			a.Registered = ledger.RegisteredKey{Role: ledger.KeyRoleCA, Owner: a.Owner} // there is none of a CA that was registered before rule version 4
-			if _, err := ledger.RecordsOf(ctx, c).Into(ledger.RecordRegistry, a.Key[:], &a.Registered); err != nil {
+			if found, err := ledger.RecordsOf(ctx, c).Into(ledger.RecordRegistry, a.Key[:], &a.Registered); err != nil {
 				return nil, err
+			} else if !found {
+				return nil, untrusted("the key of CA %x has no record", a.ID)
 			}
 			p.want(a.Leaf, 0, a.Registered.Cuts)
 		}

@@ -26,7 +26,7 @@ type crossing struct {
 }
 
 func newCrossing(t *testing.T) *crossing {
-	c := ledgertest.FoundGovernedBy(31, 4, 0, ledger.Accountable-1) // without votes
+	c := ledgertest.Found(31, 4)
 	w := &world{t: t, c: c, policy: c.Set.Policy(0), store: &ledgertest.MemStore{}}
 	b, err := ledger.ParseBlock(c.Genesis)
 	if err != nil {
@@ -86,6 +86,9 @@ func (c *crossing) feed(in commit.Input) {
 func (c *crossing) delivered() {
 	for height, b := range c.w.blocks[1:] {
 		c.feed(commit.Deliver{Block: b, Index: uint64(height) + 1})
+		for _, vote := range c.w.votes(b) {
+			c.feed(vote)
+		}
 	}
 }
 

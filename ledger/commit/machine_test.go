@@ -3,6 +3,7 @@ package commit_test
 import (
 	"crypto/ed25519"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -90,6 +91,16 @@ func (w *world) cosign(member int, cp tlog.Checkpoint, at ledger.Millis) commit.
 }
 
 func (w *world) key(member int) ed25519.PrivateKey { return w.c.Key(name(member) + "/cosigning") }
+
+// votes returns the votes of all members but the first for a block. They are a quorum of 4 or 7 members.
+func (w *world) votes(b *ledger.Block) (in []commit.Input) {
+	for i := 1; i < len(w.c.Set.Members); i++ {
+		key := name(i) + "/block"
+		v := &ledger.LogVote{Version: 1, Channel: w.c.Channel, Height: b.Header.Height, Header: b.Hash, Key: ledger.Sum(w.c.SPKI(key))}
+		in = append(in, commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, w.c.Key(key)), Header: &b.Signed, Decoded: v}})
+	}
+	return in
+}
 
 // driver drives the machine of member 0 and demands what holds at every step, of every output.
 type driver struct {
@@ -232,8 +243,16 @@ func (d *driver) deliver(from, to int) {
 	d.w.t.Helper()
 	for h := from; h <= to; h++ {
 		d.now = max(d.now, d.w.blocks[h].Header.Time)
-		d.step(commit.Deliver{Block: d.w.blocks[h], Index: uint64(h)})
+		d.certified(d.w.blocks[h], uint64(h))
 	}
+}
+
+// certified delivers a block, and then the other members' votes for it. The machine has no block key, so it does not
+// vote itself: these tests are about cosigning, and the simulators cover voting.
+func (d *driver) certified(b *ledger.Block, index uint64) {
+	d.w.t.Helper()
+	d.step(commit.Deliver{Block: b, Index: index})
+	d.step(d.w.votes(b)...)
 }
 
 func (d *driver) height() uint64 { return d.m.Final().Channel().Height }
@@ -381,9 +400,12 @@ func TestSignatureCountsOnlyOnceRemembered(t *testing.T) {
 	w := newWorld(t, 4)
 	w.grow(1)
 	d := w.start(0, nil)
-	d.held = true
 	d.now = w.now()
-	d.step(commit.Deliver{Block: w.blocks[1], Index: 1}, w.cosign(1, w.checkpoint(1), d.now), w.cosign(2, w.checkpoint(1), d.now), commit.Tick{Heard: 7})
+	d.step(commit.Tick{Heard: 7}) // signs genesis
+	d.reset()
+	d.held = true
+	d.certified(w.blocks[1], 1)
+	d.step(w.cosign(1, w.checkpoint(1), d.now), w.cosign(2, w.checkpoint(1), d.now), commit.Tick{Heard: 7})
 	if d.height() != 0 || len(take[commit.Release](d)) > 0 || len(d.asked) != 1 {
 		t.Fatalf("final %d, asked %d times", d.height(), len(d.asked))
 	}
@@ -394,9 +416,12 @@ func TestSignatureCountsOnlyOnceRemembered(t *testing.T) {
 		t.Fatal("counted")
 	}
 	d = w.start(0, nil)
-	d.held = true
 	d.now = w.now()
-	d.step(commit.Deliver{Block: w.blocks[1], Index: 1}, w.cosign(1, w.checkpoint(1), d.now), w.cosign(2, w.checkpoint(1), d.now))
+	d.step(commit.Tick{Heard: 7}) // signs genesis
+	d.reset()
+	d.held = true
+	d.certified(w.blocks[1], 1)
+	d.step(w.cosign(1, w.checkpoint(1), d.now), w.cosign(2, w.checkpoint(1), d.now))
 	d.memory = &s
 	d.step(d.later...)
 	if d.height() != 1 || len(take[commit.Release](d)) != 1 {
@@ -421,11 +446,12 @@ func TestMemoryAheadOfTheTree(t *testing.T) {
 	d.now = w.now()
 	d.step(commit.Tick{Heard: 7})
 	d.deliver(1, 2)
-	if len(d.asked) > 0 || len(take[commit.Release](d)) > 0 {
+	if len(d.asked) > 0 || slices.ContainsFunc(take[commit.Release](d), func(r commit.Release) bool { return r.Signed.Statement != memory.Statement }) {
 		t.Fatal("signed below the memory")
 	}
+	d.reset()
 	d.held = true // the one to go out is the stored one, not a renewal
-	d.step(commit.Deliver{Block: w.blocks[3], Index: 3})
+	d.certified(w.blocks[3], 3)
 	r := take[commit.Release](d)
 	if len(r) != 1 || r[0].Signed.Time != memory.Time || r[0].Signed.Size != memory.Size {
 		t.Fatal("the stored signature was not released")
@@ -444,7 +470,6 @@ func TestMemoryAheadOfTheTree(t *testing.T) {
 func TestReexecutionGivesAnotherRoot(t *testing.T) {
 	w := newWorld(t, 4)
 	w.grow(3)
-	fork := w.on(w.states[1], w.now()+7, 1, "ACME-77")
 	check := func(t *testing.T, d *driver) {
 		t.Helper()
 		if d.m.Divergence() == nil || len(take[commit.Diverged](d)) != 1 {
@@ -462,9 +487,10 @@ func TestReexecutionGivesAnotherRoot(t *testing.T) {
 	}
 	t.Run("another root at the size", func(t *testing.T) {
 		w.t = t
-		d := w.start(1, w.signed(2, w.now()))
-		d.now = fork.Header.Time
-		d.step(commit.Deliver{Block: fork, Index: 2})
+		m := w.signed(2, w.now())
+		m.Root[0] ^= 1
+		d := w.start(1, m)
+		d.deliver(2, 2)
 		check(t, d)
 	})
 	t.Run("no such size", func(t *testing.T) {

@@ -228,7 +228,7 @@ func TestFinalAhead(t *testing.T) {
 	w := newWorld(t, 4)
 	d := w.start(0, nil)
 	d.step(commit.Tick{Heard: 7})
-	d.step(commit.Deliver{Block: w.on(w.states[0], d.now+ledger.MaxTimeAhead+60_000, 1, "ACME-1"), Index: 1})
+	d.certified(w.on(w.states[0], d.now+ledger.MaxTimeAhead+60_000, 1, "ACME-1"), 1)
 	cp := d.m.Head()
 	for i := 1; i <= 3; i++ {
 		d.step(w.cosign(i, tlog.Checkpoint{Origin: w.policy.Origin, Size: cp.Size(), Root: cp.Root()}, d.now+60_000))

@@ -23,7 +23,7 @@ type Signed struct {
 }
 
 // Promises are what binds a member beside its newest cosignature. They are in the signer memory, and replace what is
-// there as a whole. Nil under rules that have no votes: then the memory is what it was before.
+// there as a whole. They are nil until the member has promised something.
 type Promises struct {
 	Sealed      uint64                    `cbor:"1,keyasint"`           // in logs below this number it votes and cosigns never again
 	Log         uint64                    `cbor:"2,keyasint"`           // that Votes and Opening are of

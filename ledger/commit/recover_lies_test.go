@@ -38,7 +38,7 @@ func (t *town) propose(log uint64) {
 		return
 	}
 	t.stats["dishonest proposals"]++
-	if t.c.Rules >= ledger.Binding && t.rng.IntN(5) == 0 {
+	if !t.fewerFaults && t.rng.IntN(5) == 0 {
 		t.signTwice(o, c, func(int) bool { return t.rng.IntN(2) == 0 })
 		return
 	}
@@ -119,7 +119,6 @@ func (t *town) blockOn(o *ordering, c *citizen, on *ledger.Block, view uint64) *
 }
 
 func (t *town) make(c *citizen, opening *ledger.SignedOpening, on ledger.ChannelRecord, view uint64) *ledger.Block {
-	on.Rules = t.c.Rules           // which never change here
 	tx := t.txs[t.next%len(t.txs)] // the second time it is a replay, and its block as good as any
 	t.next++
 	txs, key := [][]byte{tx}, name(c.id)+"/block"

@@ -17,10 +17,7 @@ import (
 // machine at genesis and catches up; who was removed is not heard any more.
 
 // moving are the grounds of towns whose members change.
-var (
-	moving       = groundsBy(ledger.NewestRules, 3, 1)
-	movingBefore = groundsBy(ledger.Binding-1, 3, 1)
-)
+var moving = newGrounds(3, 1)
 
 // changed is what many schedules with changes together must have reached. What one in hundreds reaches, some hundreds
 // may all miss: see TestRecoverRare.
@@ -144,10 +141,9 @@ func (t *town) change(on *node, at ledger.Millis, opens bool) [][]byte {
 	return t.c.ChangeMembers(on.after, document, at.Time(), 1<<32+2*uint64(t.next), size)
 }
 
-// least is how many members stay. Under rules without votes where every one is needed, a log that one alone has sealed
-// would end.
+// least is how many members stay.
 func (t *town) least() int {
-	if t.c.Rules >= ledger.Unanimous {
+	if !t.fewerFaults {
 		return 2
 	}
 	return 4

@@ -70,7 +70,7 @@ func TestRecoverFindsForgottenPromises(t *testing.T) {
 	t.Errorf("not found in %d schedules", most)
 }
 
-// TestRecoverKept runs schedules that once found something, under the rules that they found it under.
+// TestRecoverKept runs schedules that once found something.
 func TestRecoverKept(t *testing.T) {
 	ledgertest.NotBrief(t)
 	for seed, found := range map[uint64]string{
@@ -79,7 +79,7 @@ func TestRecoverKept(t *testing.T) {
 		1795860154231347406: "the same, and it took itself for diverged",
 		1795860318200790807: "genesis had no quorum of cosignatures, and no log could open from it",
 	} {
-		if err := runTown(seed, kind{before: true}, stats{}, nil); err != nil {
+		if err := runTown(seed, kind{fewerFaults: true}, stats{}, nil); err != nil {
 			t.Errorf("%d (%s): %v", seed, found, err)
 		}
 	}
@@ -93,7 +93,7 @@ func TestRecoverKept(t *testing.T) {
 		38357127536177:      "a block above the certified one took out again whom that was to bring: nobody heard it, and no log could open",
 		181:                 "a log that started at a handover shown final ended without a block, and a removed member's seal was asked for again",
 	} {
-		if err := runTown(seed, kind{moves: true, before: true}, stats{}, nil); err != nil {
+		if err := runTown(seed, kind{moves: true, fewerFaults: true}, stats{}, nil); err != nil {
 			t.Errorf("%d (%s): %v", seed, found, err)
 		}
 	}
@@ -114,18 +114,16 @@ type kind struct {
 	moves   bool // the members change
 	forgets bool // a crash loses what was promised
 	few     bool // there are three members at first, not four or seven
-	before  bool // the rules are those of before Binding, and no leader signs one header twice: it would part the members
+
+	// fewerFaults keeps the seeds of TestRecoverKept reproducible: no leader signs one header twice, and at least four
+	// members stay.
+	fewerFaults bool
 }
 
 // grounds are those that schedules of a kind run on.
 func (k kind) grounds() map[int]func() (*ground, error) {
-	switch {
-	case k.moves && k.before:
-		return movingBefore
-	case k.moves:
+	if k.moves {
 		return moving
-	case k.before:
-		return groundsBefore
 	}
 	return grounds
 }
@@ -146,7 +144,7 @@ func runTown(seed uint64, k kind, s stats, report func(string, ...any)) error {
 	}
 	n = g.n
 	t := newTown(g, rng, s)
-	t.forgets = k.forgets
+	t.forgets, t.fewerFaults = k.forgets, k.fewerFaults
 	if !k.moves {
 		t.among = fmt.Sprintf(" among %d", n)
 	}

@@ -36,13 +36,13 @@ func (t *town) signTwice(o *ordering, c *citizen, other func(member int) bool) {
 }
 
 // TestHeaderSignedTwice: a dishonest leader signs one header twice, and gives members blocks that differ in that
-// signature alone. It is in the last leaf, so their trees would differ while all votes named one header. Where the hash
-// covers the signature these are two blocks: a quorum votes for one, which the others take too, or for none and the
+// signature alone. It is in the last leaf, so their trees would differ while all votes named one header. The hash
+// covers the signature, so these are two blocks: a quorum votes for one, which the others take too, or for none and the
 // members go on in the next log; and the leader is accused.
 func TestHeaderSignedTwice(t *testing.T) {
 	for name, victims := range map[string]string{"one has another": "c", "two have another": "bc"} {
 		t.Run(name, func(t *testing.T) {
-			w := signedTwice(t, grounds, victims)
+			w := signedTwice(t, victims)
 			if w.judge.err == nil {
 				w.judge.end()
 			}
@@ -56,19 +56,13 @@ func TestHeaderSignedTwice(t *testing.T) {
 				t.Errorf("%d recoveries", w.stats["recoveries"])
 			}
 		})
-		t.Run(name+", before", func(t *testing.T) {
-			w := signedTwice(t, groundsBefore, victims)
-			if w.judge.err == nil || !strings.Contains(w.judge.err.Error(), "root") || w.stats["equivocations"] > 0 {
-				t.Errorf("under the rules of before %v, and %d accuse the leader", w.judge.err, w.stats["equivocations"])
-			}
-		})
 	}
 }
 
 // signedTwice is a town of four whose leader, ca-d, does it once. Victims are members by their letter.
-func signedTwice(t *testing.T, of map[int]func() (*ground, error), victims string) *town {
+func signedTwice(t *testing.T, victims string) *town {
 	t.Helper()
-	g, err := of[4]()
+	g, err := grounds[4]()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,25 +34,21 @@ type ground struct {
 	facts   *facts
 }
 
-// grounds are of 4 members and of 7, which do not change. Those of before have the rules under which a header that is
-// signed twice is one.
-var (
-	grounds       = groundsBy(ledger.NewestRules, 0, 0)
-	groundsBefore = groundsBy(ledger.Binding-1, 0, 0)
-)
+// grounds are of 4 members and of 7, which do not change.
+var grounds = newGrounds(0, 0)
 
-// groundsBy founds them when they are needed; so many more may join the 3 or 4, and the 7.
-func groundsBy(rules uint64, four, seven int) map[int]func() (*ground, error) {
+// newGrounds founds them when they are needed; so many more may join the 3 or 4, and the 7.
+func newGrounds(four, seven int) map[int]func() (*ground, error) {
 	return map[int]func() (*ground, error){
-		3: sync.OnceValues(func() (*ground, error) { return newGround(rules, 3, four) }),
-		4: sync.OnceValues(func() (*ground, error) { return newGround(rules, 4, four) }),
-		7: sync.OnceValues(func() (*ground, error) { return newGround(rules, 7, seven) }),
+		3: sync.OnceValues(func() (*ground, error) { return newGround(3, four) }),
+		4: sync.OnceValues(func() (*ground, error) { return newGround(4, four) }),
+		7: sync.OnceValues(func() (*ground, error) { return newGround(7, seven) }),
 	}
 }
 
 // newGround founds a consortium of n members, which so many more may join.
-func newGround(rules uint64, n, spare int) (*ground, error) {
-	g := &ground{c: ledgertest.FoundGovernedBy(uint64(300+n), n, spare, rules), n: n + spare, moves: spare > 0, facts: &facts{}, store: &ledgertest.MemStore{},
+func newGround(n, spare int) (*ground, error) {
+	g := &ground{c: ledgertest.FoundGoverned(uint64(300+n), n, spare), n: n + spare, moves: spare > 0, facts: &facts{}, store: &ledgertest.MemStore{},
 		private: map[ledger.Hash]ed25519.PrivateKey{}}
 	g.f = n - int(g.c.Set.Quorum)
 	var err error
@@ -102,6 +98,7 @@ type town struct {
 	calm           bool          // the dishonest are silent from then on
 	stuck          ledger.Millis // how long a log stands still before members want it sealed; 0: as ever
 	forgets        bool          // a crash loses what was promised
+	fewerFaults    bool          // see kind
 	stats          stats
 	among          string // " among 4", for stats; "" where the members change
 	log            func(format string, args ...any)

@@ -15,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
-// TestSimulate runs a consortium through schedules of faults: in five of six 4 or 7 members, by odd seeds with votes;
+// TestSimulate runs a consortium through schedules of faults: in five of six 4 or 7 members;
 // in the others the members change. Each is the work of one seed; a failing one is run again, with every step, by
 //
 //	QUORATE_SEED=<seed> QUORATE_SCHEDULES=1 go test -v -run 'TestSimulate$' ./ledger/commit
@@ -86,17 +86,6 @@ func scheduled(t *testing.T, c counts, must []string, enough int, run func(seed 
 	}
 }
 
-// TestSimulateKept runs schedules that once found something.
-func TestSimulateKept(t *testing.T) {
-	for seed, found := range map[uint64]string{
-		1795850246810419211: "who left with a handover, and had the next height by a liar's cosignature given to him alone, told nobody again that he had signed it",
-	} {
-		if err := runScheduleOn(historyOf, changedBefore, 2, seed, noBug, stats{}, nil); err != nil {
-			t.Errorf("%d (%s): %v", seed, found, err)
-		}
-	}
-}
-
 // TestSimulateAgain: a seed gives the same schedule, step by step.
 func TestSimulateAgain(t *testing.T) {
 	ledgertest.NotBrief(t)
@@ -151,13 +140,10 @@ func TestSimulateQuorumCrashesBeforeItSigns(t *testing.T) {
 		s, ok := m.outputs[0].(commit.Sign)
 		return ok && s.Statement.Size > 0 // else it is a vote
 	}
-	for i := range 8 {
-		n, remembered, of, votes := 4+i%2*3, i&2 != 0, historyOf, i&4 != 0
-		if votes {
-			of = votingOf
-		}
-		t.Run(fmt.Sprintf("%d members, remembered %v, votes %v", n, remembered, votes), func(t *testing.T) {
-			h, err := of[n]()
+	for i := range 4 {
+		n, remembered := 4+i%2*3, i&2 != 0
+		t.Run(fmt.Sprintf("%d members, remembered %v", n, remembered), func(t *testing.T) {
+			h, err := steady[n]()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -45,23 +45,15 @@ func draw(rng *rand.Rand) faults {
 }
 
 // runSchedule is one schedule, from nothing but its seed. report hears every step when it is not nil.
+// In one schedule of six the members change.
 func runSchedule(seed uint64, b bug, s stats, report func(string, ...any)) error {
-	if seed%2 == 1 {
-		return runScheduleOn(votingOf, changing, 6, seed, b, s, report)
-	}
-	return runScheduleOn(historyOf, changing, 6, seed, b, s, report)
-}
-
-// runScheduleOn chooses between the histories of 4 and of 7 members, and in one schedule of so many among the others,
-// in which the members change.
-func runScheduleOn(steady map[int]func() (*history, error), changing []func() (*history, error), of int, seed uint64, b bug, s stats, report func(string, ...any)) error {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	n := 4
 	if rng.IntN(4) == 0 {
 		n = 7
 	}
 	found := steady[n]
-	if rng.IntN(of) == 0 {
+	if rng.IntN(6) == 0 {
 		found = changing[rng.IntN(len(changing))]
 	}
 	h, err := found()
@@ -315,7 +307,7 @@ func (w *sim) lie(f faults) {
 	w.stats["lies"]++
 	liar := liars[w.rng.IntN(len(liars))]
 	var made []commit.Input
-	if w.h.channel[0].Rules >= ledger.Accountable && w.rng.IntN(3) == 0 {
+	if w.rng.IntN(3) == 0 {
 		made = w.falseVotes(liar)
 	} else {
 		for _, c := range w.lies(liar) {

@@ -71,50 +71,35 @@ func (d disk) clone() disk { d.store, d.entries = d.store.Clone(), slices.Clip(d
 // historyLength is the height of the last block.
 const historyLength = 16
 
-// historyOf and votingOf are histories of 4 and of 7 whose members do not change: without votes, and with them.
-var (
-	historyOf = steady(1)
-	votingOf  = steady(ledger.NewestRules)
-)
-
-func steady(rules uint64) map[int]func() (*history, error) {
-	out := map[int]func() (*history, error){}
-	for _, n := range []int{4, 7} {
-		out[n] = sync.OnceValues(func() (*history, error) { return newHistory(n, rules, nil) })
-	}
-	return out
+// steady holds histories of 4 and of 7 members that do not change.
+var steady = map[int]func() (*history, error){
+	4: sync.OnceValues(func() (*history, error) { return newHistory(4, nil) }),
+	7: sync.OnceValues(func() (*history, error) { return newHistory(7, nil) }),
 }
 
-// changing are histories of which each changes its members in its own way; a third has no votes. changedBefore are the
-// same without any votes.
-var (
-	changing      = histories(func(i int) uint64 { return ledger.Accountable - uint64(i%3/2) })
-	changedBefore = histories(func(int) uint64 { return ledger.Accountable - 1 })
-)
+// changing holds histories that each change their members in their own way.
+var changing = histories()
 
-func histories(rules func(i int) uint64) (out []func() (*history, error)) {
+func histories() (out []func() (*history, error)) {
 	for i := range 12 {
 		out = append(out, sync.OnceValues(func() (*history, error) {
-			return newHistory(5+i%2, rules(i), rand.New(rand.NewPCG(uint64(i), 7)))
+			return newHistory(5+i%2, rand.New(rand.NewPCG(uint64(i), 7)))
 		}))
 	}
 	return out
 }
 
-// newHistory makes a history of n members under a rule version, of whom the last two come later when members is not
+// newHistory makes a history of n members, of whom the last two come later when members is not
 // nil, and says by what chance.
-func newHistory(n int, rules uint64, members *rand.Rand) (*history, error) {
+func newHistory(n int, members *rand.Rand) (*history, error) {
 	h := &history{n: n, facts: &facts{}, roots: map[uint64]ledger.Hash{}, effective: map[*ledger.Parsed]bool{}, made: map[string]statement{},
 		height: map[uint64]int{}, keys: map[string]ed25519.PrivateKey{}, vkeys: make([][]tlog.VKey, n)}
-	switch {
-	case members == nil && rules > 1:
-		h.c = ledgertest.FoundGovernedBy(uint64(100+n), n, 0, rules)
-	case members == nil:
+	if members == nil {
 		h.c = ledgertest.Found(uint64(100+n), n)
-	default:
+	} else {
 		h.n += 2
 		h.vkeys = make([][]tlog.VKey, h.n)
-		h.c = ledgertest.FoundGovernedBy(uint64(200+n), n, 2, rules)
+		h.c = ledgertest.FoundGoverned(uint64(200+n), n, 2)
 	}
 	h.origin = h.c.Set.Origin(0)
 	for i := range h.n {

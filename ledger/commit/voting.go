@@ -97,15 +97,9 @@ func sortedKeys[V any](m map[ledger.Hash]V) []ledger.Hash {
 	return out
 }
 
-// votable reports whether blocks on a state are voted for, by its rules: where its members can spare one, and since
-// Unanimous wherever there are several.
+// votable reports whether members vote for the blocks on a state. They do unless there is only one member.
 func (m *Machine) votable(on *state.State) bool {
-	rules := on.Channel().Rules
-	if on.Size() == 0 || rules < ledger.Accountable {
-		return false
-	}
-	b := m.electors(on).next
-	return b.spares() || rules >= ledger.Unanimous && len(b.members) > 1
+	return on.Size() > 0 && len(m.electors(on).next.members) > 1
 }
 
 // parent is the state that a pending one is built on.

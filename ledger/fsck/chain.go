@@ -303,7 +303,7 @@ func (ch *chain) operations(e *ledger.Epoch, h *ledger.Header, env *ledger.Envel
 		case op.Effects.Time != h.Time:
 			return 0, fmt.Errorf("leaf %d has another time than its block", leaf)
 		case op.Effects.Rules != ch.rules(e):
-			return 0, fmt.Errorf("leaf %d has another rule version than its block", leaf)
+			return 0, fmt.Errorf("leaf %d has another protocol version than its block", leaf)
 		}
 		if _, args, err := ledger.ParseBody(op.Body); err == nil && ledger.PublicationOf(args) != nil {
 			ch.certificates++

@@ -138,7 +138,7 @@ func TestChain(t *testing.T) {
 		{"another position", 1, func(e *ledger.Entry) { e.Op.Position = 1 }, "want operation 0"},
 		{"another transaction", 1, func(e *ledger.Entry) { e.Op.Tx = 16 }, "want operation 0"},
 		{"another time", 1, func(e *ledger.Entry) { e.Op.Effects.Time++ }, "another time than its block"},
-		{"other rules", 1, func(e *ledger.Entry) { e.Op.Effects.Rules++ }, "another rule version"},
+		{"other rules", 1, func(e *ledger.Entry) { e.Op.Effects.Rules++ }, "another protocol version"},
 		{"a refusal that was accepted", 0, func(e *ledger.Entry) { e.Tx.Codes[1] = reason.Accepted }, "is not the operation that leaf 14 says"},
 		{"an acceptance that was refused", 0, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.QuotaDay }, "operation without its transaction"},
 		{"one verdict more", 0, func(e *ledger.Entry) { e.Tx.Codes = append(e.Tx.Codes, reason.QuotaDay) }, "has 3 verdicts for 2 operations"},

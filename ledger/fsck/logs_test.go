@@ -30,7 +30,7 @@ type opened struct {
 
 func openLogs(t *testing.T) *opened {
 	t.Helper()
-	l := &opened{c: ledgertest.FoundBy(13, 4, ledger.Accountable)}
+	l := &opened{c: ledgertest.Found(13, 4)}
 	b, err := ledger.ParseBlock(l.c.Genesis)
 	if err != nil {
 		t.Fatal(err)

@@ -26,7 +26,6 @@ type Consortium struct {
 	Seed    uint64
 	Genesis []byte
 	Channel ledger.Hash
-	Rules   uint64                  // that genesis founded
 	Set     *ledger.MemberSet       // the first
 	orgs    map[string]ledger.OrgID // registered in genesis
 
@@ -74,8 +73,7 @@ type Quotas struct{ Day, Total uint64 }
 
 // Founding describes the consortium, for tests that spoil it before founding.
 func (c *Consortium) Founding(members int, q Quotas) (*ledger.Founding, []ledger.Signer) {
-	// Rule version 1, because the vectors that others verify by are of it; tests of newer rules set theirs.
-	f := &ledger.Founding{Consortium: "test.example", Channel: "main", Rules: 1, Quorum: uint64(2*members/3 + 1), Time: ledger.MillisOf(Start)}
+	f := &ledger.Founding{Consortium: "test.example", Channel: "main", Rules: ledger.NewestRules, Quorum: uint64(2*members/3 + 1), Time: ledger.MillisOf(Start)}
 	binary.BigEndian.PutUint64(f.Nonce[:], c.Seed)
 	org := func(name string, roles uint64, admins int, m uint64) {
 		o := ledger.Organisation{Name: name, LegalName: name, Roles: roles, AdminM: m, Profiles: []uint64{}}
@@ -123,14 +121,10 @@ func Unfounded(seed uint64) *Consortium {
 	return &Consortium{Seed: seed, mu: new(sync.Mutex), keys: map[string]ed25519.PrivateKey{}}
 }
 
-// Found founds a consortium with generous quotas, of rule version 1.
-func Found(seed uint64, members int) *Consortium { return FoundBy(seed, members, 1) }
-
-// FoundBy founds one of a rule version.
-func FoundBy(seed uint64, members int, rules uint64) *Consortium {
+// Found founds a consortium with generous quotas.
+func Found(seed uint64, members int) *Consortium {
 	c := Unfounded(seed)
 	f, gov := c.Founding(members, Quotas{Day: 1_000_000, Total: 100_000_000})
-	f.Rules = rules
 	if err := c.Use(f, gov); err != nil {
 		panic(err)
 	}
@@ -157,7 +151,6 @@ func (c *Consortium) Use(f *ledger.Founding, gov []ledger.Signer) error {
 		c.orgs[o.Name] = ledger.RecordID(ledger.GenesisSeed(f.Nonce), uint16(1+i))
 	}
 	founds := args.(*ledger.Consortium)
-	c.Rules = founds.RuleVersion
 	c.Set, err = ledger.ParseMemberSet(founds.MemberSet)
 	return err
 }
@@ -282,7 +275,7 @@ func (c *Consortium) BlockOf(key string, opening *ledger.SignedOpening, on ledge
 		}
 		log, opens = o.Log, opening.Encode()
 	}
-	h := &ledger.Header{Version: ledger.HeaderVersion(on.Rules), Channel: on.Channel, Log: log, Height: on.Height + 1, View: view, Previous: on.Header,
+	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: on.Channel, Log: log, Height: on.Height + 1, View: view, Previous: on.Header,
 		Payload: ledger.PayloadHash(opens, in), Time: max(ledger.MillisOf(now), on.Time+1), Proposer: ledger.Sum(c.SPKI(key))}
 	raw := ledger.EncodeBlock(ledger.SignHeader(h, c.Key(key)), opens, in)
 	b, err := ledger.ParseBlock(raw)

@@ -7,7 +7,7 @@ import (
 
 // TwoHeaders has a member's block key sign two headers, of the version that genesis has, that differ in time alone.
 func (c *Consortium) TwoHeaders(blockKey string, at ledger.Header) *ledger.Contradiction {
-	at.Version, at.Proposer = ledger.HeaderVersion(c.Rules), ledger.Sum(c.SPKI(blockKey))
+	at.Version, at.Proposer = ledger.HeaderVersion, ledger.Sum(c.SPKI(blockKey))
 	a := ledger.SignHeader(&at, c.Key(blockKey))
 	at.Time++
 	b := ledger.SignHeader(&at, c.Key(blockKey))

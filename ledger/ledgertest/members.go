@@ -11,17 +11,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// FoundGoverned founds a consortium under the newest rules, in which spare organisations may become members: those that
+// FoundGoverned founds a consortium in which spare organisations may become members: those that
 // follow the members in the alphabet, ca-e of four.
 func FoundGoverned(seed uint64, members, spare int) *Consortium {
-	return FoundGovernedBy(seed, members, spare, ledger.NewestRules)
-}
-
-// FoundGovernedBy founds one of a rule version that has governance.
-func FoundGovernedBy(seed uint64, members, spare int, rules uint64) *Consortium {
 	c := Unfounded(seed)
 	f, gov := c.Founding(members, Quotas{Day: 1_000_000, Total: 100_000_000})
-	f.Rules = rules
 	for i := range spare {
 		name := "ca-" + string(rune('a'+members+i))
 		f.Organisations = append(f.Organisations, ledger.Organisation{Name: name, LegalName: name, Roles: ledger.RoleMember, AdminM: 1,
@@ -125,7 +119,7 @@ func (c *Consortium) SignedByAll(before *ledger.MemberSet, document []byte) ledg
 // Way is a chain that some epoch ends, in a log of nothing else, which a quorum of a set cosigned: it names the
 // document of the last link.
 func (c *Consortium) Way(links []ledger.MemberSetLink, by *ledger.MemberSet) *ledger.ProvenChain {
-	epoch := ledger.Epoch{Header: ledger.SignedHeader{Header: []byte{}, Signature: []byte{}}, Rules: 1,
+	epoch := ledger.Epoch{Header: ledger.SignedHeader{Header: ledger.Encode(&ledger.Header{Version: ledger.HeaderVersion}), Signature: []byte{}}, Rules: 1,
 		MemberSet: ledger.Sum(links[len(links)-1].Document), Leafless: []ledger.Leafless{}}
 	entry := epoch.Encode()
 	cp := tlog.Checkpoint{Origin: by.Origin(0), Size: 1, Root: tlog.LeafHash(entry)}

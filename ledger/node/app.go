@@ -168,7 +168,7 @@ func (n *Node) assemble(prev order.Ref, view uint64, txs [][]byte) ([]byte, orde
 		}
 		opening = n.opened.Opening.Encode() // its first block brings it
 	}
-	h := &ledger.Header{Version: ledger.HeaderVersion(ch.Rules), Channel: ch.Channel, Log: log, Height: ch.Height + 1, View: view, Previous: ch.Header,
+	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Log: log, Height: ch.Height + 1, View: view, Previous: ch.Header,
 		Payload: ledger.PayloadHash(opening, in), Time: now, Proposer: ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))}
 	signed := ledger.SignHeader(h, key)
 	return ledger.EncodeBlock(signed, opening, in), order.Ref{Height: h.Height, Hash: signed.Hash(), View: view}, nil

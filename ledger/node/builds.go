@@ -11,19 +11,19 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Which rule versions the members' builds know, and what this one's operator must be told of versions that it does not
+// Which protocol versions the members' builds know, and what this one's operator must be told of versions that it does not
 // know.
 
-// headerRules is the newest rule version of a peer's build, in all it asks and answers.
+// headerRules is the newest protocol version of a peer's build, in all it asks and answers.
 const headerRules = "Quorate-Rules"
 
-// builds are the newest rule versions of the peers' builds, as each says of itself. It decides nothing.
+// builds are the newest protocol versions of the peers' builds, as each says of itself. It decides nothing.
 type builds struct {
 	mu    sync.Mutex
 	rules map[string]uint64 // by peer
 }
 
-// note takes what a peer says; one that says nothing is older than this header.
+// note takes what a peer says; a peer that says nothing valid is forgotten.
 func (b *builds) note(peer, rules string) {
 	n, err := strconv.ParseUint(rules, 10, 32)
 	b.mu.Lock()
@@ -53,7 +53,7 @@ func (x *exchange) told(self string) map[string]uint64 {
 	return out
 }
 
-// Upgrade is a rule version that this build does not know.
+// Upgrade is a protocol version that this build does not know.
 type Upgrade struct {
 	Version uint64     `json:"version"`
 	Stage   string     `json:"stage"`          // proposed, decided, in-force
@@ -62,7 +62,7 @@ type Upgrade struct {
 	Message string     `json:"message"`
 }
 
-// lookAhead sees what the newest executed block says of rule versions, and tells the operator of a new one that this
+// lookAhead sees what the newest executed block says of protocol versions, and tells the operator of a new one that this
 // build does not know: in time, for a proposal is seen before it is decided, and a decision before the first block that
 // is judged by it.
 func (n *Node) lookAhead(head *state.State) {
@@ -82,25 +82,25 @@ func (n *Node) lookAhead(head *state.State) {
 	}
 }
 
-// missing is the rule version that this build does not know; nil when there is none. On the loop.
+// missing is the protocol version that this build does not know; nil when there is none. On the loop.
 func (n *Node) missing() *Upgrade {
 	s := n.upgrade
 	if s.Version <= ledger.NewestRules {
 		return nil
 	}
 	u := &Upgrade{Version: s.Version, Stage: s.Stage.String(), Leaf: s.Leaf}
-	known := fmt.Sprintf("this build knows 1 to %d", ledger.NewestRules)
+	known := fmt.Sprintf("this build knows up to version %d", ledger.NewestRules)
 	if s.Stage != state.StageInForce {
 		at := time.UnixMilli(int64(s.At)).UTC()
 		u.At = &at
 	}
 	switch s.Stage {
 	case state.StageOpen:
-		u.Message = fmt.Sprintf("members vote on rule version %d (proposal of leaf %d), %s: install a newer build before it is in force, or vote against it", s.Version, s.Leaf, known)
+		u.Message = fmt.Sprintf("members vote on protocol version %d (proposal of leaf %d), %s: install a newer build before it is in force, or vote against it", s.Version, s.Leaf, known)
 	case state.StageDecided:
-		u.Message = fmt.Sprintf("rule version %d is decided (proposal of leaf %d) and takes effect from %s on, %s: install a newer build before", s.Version, s.Leaf, u.At.Format(time.RFC3339), known)
+		u.Message = fmt.Sprintf("protocol version %d is decided (proposal of leaf %d) and takes effect from %s on, %s: install a newer build before", s.Version, s.Leaf, u.At.Format(time.RFC3339), known)
 	case state.StageInForce:
-		u.Message = fmt.Sprintf("rule version %d is in force, %s: this node cosigns nothing that follows, and serves what it has; install a newer build, on the same directory", s.Version, known)
+		u.Message = fmt.Sprintf("protocol version %d is in force, %s: this node cosigns nothing that follows, and serves what it has; install a newer build, on the same directory", s.Version, known)
 	}
 	return u
 }

@@ -78,7 +78,7 @@ func (b *bundle) add(o bundle) {
 	}
 }
 
-// encode makes a message: of version 1 when that says all, because members of an older build know no other.
+// encode makes a message. It uses the shorter form, version 1, when the bundle holds only cosignatures.
 func (b *bundle) encode() []byte {
 	list := func(l [][]byte) [][]byte { return append([][]byte{}, l...) }
 	if b.plain() {

@@ -39,7 +39,7 @@ func TestCatchUpBetween(t *testing.T) {
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	height, leader := c.Level(c.ctx), c.leader()
-	c.CutExchange(true)
+	c.DropCosignatures(true)
 	type answer struct {
 		tx  nodetest.Submission
 		res ledger.Result
@@ -83,7 +83,7 @@ func TestCatchUpBetween(t *testing.T) {
 	if log := c.Node(behind).Tells(); log != nil {
 		t.Errorf("it goes on telling that it wants log %d sealed", *log)
 	}
-	c.CutExchange(false)
+	c.DropCosignatures(false)
 	for range 3 {
 		a := <-answers
 		if a.err != nil {
@@ -117,7 +117,7 @@ func TestSlowPeer(t *testing.T) {
 	c.Level(ctx)
 	var slow, all atomic.Int64 // bundles of leaves; each ends a part
 	c.Configure = func(_ string, cfg *node.Config) {
-		cfg.WithSays(func(way http.RoundTripper) http.RoundTripper {
+		cfg.WrapExchange = func(way http.RoundTripper) http.RoundTripper {
 			return roundTrip(func(r *http.Request) (*http.Response, error) {
 				if strings.HasPrefix(r.URL.Path, "/peer/1/tile/entries/") {
 					if all.Add(1); r.URL.Host == "ca-a" {
@@ -127,7 +127,7 @@ func TestSlowPeer(t *testing.T) {
 				}
 				return way.RoundTrip(r)
 			})
-		})
+		}
 	}
 	c.Start("ca-d")
 	if slow, all := slow.Load(), all.Load(); slow == 0 || slow > all/2 {
@@ -139,7 +139,7 @@ func TestSlowPeer(t *testing.T) {
 // TestPartOnASlowLine: a part that takes too long ends with the first block that is there, and is kept; the next one
 // goes on.
 func TestPartOnASlowLine(t *testing.T) {
-	c := ledgertest.FoundBy(23, 1, ledger.NewestRules)
+	c := ledgertest.Found(23, 1)
 	behind, _ := alone(t, c)
 	n, clock := alone(t, c)
 	for i := range uint64(3) {

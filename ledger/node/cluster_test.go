@@ -239,7 +239,7 @@ func TestWithoutExchange(t *testing.T) {
 	before := c.Level(c.ctx)
 	first := c.oracle.Acked[0]
 	leaf := first.Result.Verdicts[0].Leaf
-	c.CutExchange(true)
+	c.DropCosignatures(true)
 	cert, err := profile.Parse(first.DERs[0])
 	if err != nil {
 		t.Fatal(err)
@@ -290,7 +290,7 @@ func TestWithoutExchange(t *testing.T) {
 			t.Errorf("%s speaks for all that it cosigned: %v", name, err)
 		}
 	}
-	c.CutExchange(false)
+	c.DropCosignatures(false)
 	for _, name := range c.Names() {
 		err := c.Node(name).Settled(c.ctx)
 		if head, no := c.Node(name).Head(c.ctx); err != nil || no != nil || head.Height == before {

@@ -64,7 +64,7 @@ func TestComingMemberOpens(t *testing.T) {
 	var hold atomic.Bool
 	c.Configure = func(_ string, cfg *node.Config) {
 		cfg.StuckAfter = 2 * time.Second
-		cfg.WithSays(func(way http.RoundTripper) http.RoundTripper { return holding{way, &hold} })
+		cfg.WrapExchange = func(way http.RoundTripper) http.RoundTripper { return holding{way, &hold} }
 	}
 	founders := []string{"ca-a", "ca-b", "ca-c", "ca-d"}
 	c.Start(founders...)

@@ -73,8 +73,8 @@ const (
 func newExchange(n *Node) *exchange {
 	x := &exchange{n: n, http: n.cfg.Network.Client(), unproved: n.cfg.Network.Unproved(), boxes: map[string]*outbox{}, hears: map[string]time.Time{},
 		heeded: share.NewPlaces(heedEach*ledger.MaxMembers, heedEach)}
-	if says := n.cfg.says; says != nil {
-		x.http.Transport, x.unproved.Transport = says(x.http.Transport), says(x.unproved.Transport)
+	if wrap := n.cfg.WrapExchange; wrap != nil {
+		x.http.Transport, x.unproved.Transport = wrap(x.http.Transport), wrap(x.unproved.Transport)
 	}
 	x.follow(n.members())
 	return x

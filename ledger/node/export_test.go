@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"net"
-	"net/http"
 	"runtime"
 	"slices"
 	"time"
@@ -182,9 +181,6 @@ func MakeBundle(notes, votes, seals, openings [][]byte, want *uint64) []byte {
 
 // WithOrders has what a node orders for be another, for one that leads and orders nothing.
 func (c *Config) WithOrders(of func(order.App) order.App) { c.orders = of }
-
-// WithSays has a node reach the others' exchange by another way.
-func (c *Config) WithSays(of func(http.RoundTripper) http.RoundTripper) { c.says = of }
 
 // WithoutNotes is what a peer says, without the cosignatures that are not to be heard.
 func WithoutNotes(raw []byte, held func(note []byte) bool) ([]byte, error) {

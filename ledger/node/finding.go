@@ -51,9 +51,6 @@ func (n *Node) Accuse(ctx context.Context, evidence []byte) (uint64, error) {
 // transaction.
 func (n *Node) report(fact *ledger.Fact, evidence []byte) ([]byte, error) {
 	head := n.machine.Head()
-	if head.Channel().Rules < ledger.Accountable {
-		return nil, reason.New(reason.UnknownOperation, "rule version %d, findings came with %d", head.Channel().Rules, ledger.Accountable)
-	}
 	if old, err := head.Found(fact); err != nil {
 		return nil, err
 	} else if old != nil {
@@ -105,9 +102,6 @@ var settled = []reason.Code{reason.EvidenceKnown, reason.EvidenceOfNobody, reaso
 // on the loop, at a tick. A restart looks at all of it again. A report waits until it is final, and the leader may see
 // to it that it never is: the others are told beside it.
 func (n *Node) inform() {
-	if n.machine.Head().Channel().Rules < ledger.Accountable {
-		return
-	}
 	n.besides(&n.informing, n.informAll)
 	if n.exchange != nil {
 		n.besides(&n.warning, n.warnAll)

@@ -186,7 +186,7 @@ func (c *cluster) refusesBlockOf(at, bad string) {
 // TestEvidenceIsBounded: a member that contradicts itself at every height fills nobody's disk, and keeps no evidence
 // against others out.
 func TestEvidenceIsBounded(t *testing.T) {
-	c := ledgertest.FoundBy(20, 1, ledger.NewestRules)
+	c := ledgertest.Found(20, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	cfg := nodetest.Config(c, mem, &ledgertest.Clock{})

@@ -72,7 +72,7 @@ func TestCopyInThePool(t *testing.T) {
 // TestForgedCopy: a leader puts a copy of a revocation with a wrong signature into a block. That leaves no leaf, and
 // decides nothing: the revocation is held on, whoever sent it is told of no refusal, and the next block revokes.
 func TestForgedCopy(t *testing.T) {
-	c := ledgertest.FoundBy(18, 1, ledger.NewestRules)
+	c := ledgertest.Found(18, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	clock := &ledgertest.Clock{}

@@ -30,7 +30,7 @@ type Health struct {
 	Freshness time.Time            `json:"freshness"`
 	Rules     uint64               `json:"rules"`             // version that the next block is judged by
 	Newest    uint64               `json:"newest_rules"`      // version that this build judges by
-	Builds    map[string]uint64    `json:"builds"`            // by member: newest rule version of its build, as far as it told this node
+	Builds    map[string]uint64    `json:"builds"`            // by member: newest protocol version of its build, as far as it told this node
 	Upgrade   *Upgrade             `json:"upgrade,omitempty"` // a version that this build does not know
 	OK        bool                 `json:"ok"`
 

@@ -38,7 +38,7 @@ func TestCutOffIsHeld(t *testing.T) {
 	ledgertest.NotBrief(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Cluster: nodetest.NewClusterBy(t, 18, 4, ledger.NewestRules), t: t, ctx: ctx}
+	c := &cluster{Cluster: nodetest.NewCluster(t, 18, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	nonce := uint64(0)
 	tx := func(signers []string, bodies ...[]byte) []byte {
@@ -90,13 +90,13 @@ func TestCutOffByFewerAdmins(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Cluster: nodetest.NewClusterBy(t, 21, 4, ledger.Governed), t: t, ctx: ctx}
+	c := &cluster{Cluster: nodetest.NewCluster(t, 21, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	one, two := "acme-cells/admin-1", "acme-cells/admin-2"
 	leaf := c.operate("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
 	final, name := c.Level(ctx), c.leader()
 	leader := c.Node(name)
-	c.CutExchange(true) // blocks are ordered, and none becomes final
+	c.DropCosignatures(true) // blocks are ordered, and none becomes final
 	fewer := ledger.OrganisationChange{Organisation: c.C.Org("acme-cells"), AdminM: 1}
 	for _, admin := range []string{one, two} {
 		fewer.Admins = append(fewer.Admins, ledger.Admin{SPKI: c.C.SPKI(admin)})
@@ -114,7 +114,7 @@ func TestCutOffByFewerAdmins(t *testing.T) {
 	if !isHeld(t, leader, leaf) {
 		t.Error("it is held no more")
 	}
-	c.CutExchange(false)
+	c.DropCosignatures(false)
 	c.awaitHeld(leader, leaf, false)
 	if st, err := leader.Status(ctx, leaf); err != nil || st.Status != ledger.Revoked {
 		t.Errorf("%s, %v", st.Status, err)

@@ -101,7 +101,7 @@ func TestHeldWithoutAQuorum(t *testing.T) {
 // TestHoldEnds: who is told that a revocation is decided finds no hold of it; one that a node made out of season ends
 // by itself. A cut-off is held as well.
 func TestHoldEnds(t *testing.T) {
-	c := ledgertest.FoundBy(14, 1, ledger.NewestRules)
+	c := ledgertest.Found(14, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	clock := &ledgertest.Clock{}

@@ -43,7 +43,7 @@ const overSaid = "a revocation that was held can be ordered no more"
 // says so once, whether the node ran then or starts later; of one that was decided it says nothing.
 func TestExpiredHoldIsTold(t *testing.T) {
 	for _, stopped := range []bool{false, true} {
-		c := ledgertest.FoundBy(19, 1, ledger.NewestRules)
+		c := ledgertest.Found(19, 1)
 		mem := vfs.NewMem()
 		mustInit(t, c, mem)
 		clock, leader, log := &ledgertest.Clock{}, &withholds{dropped: make(chan struct{}, 1)}, &logged{}
@@ -107,12 +107,12 @@ func TestOrderedHoldStays(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Cluster: nodetest.NewClusterBy(t, 20, 4, ledger.Governed), t: t, ctx: ctx}
+	c := &cluster{Cluster: nodetest.NewCluster(t, 20, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	leaf := c.operate("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
 	final, name := c.Level(ctx), c.leader()
 	leader := c.Node(name)
-	c.CutExchange(true) // blocks are ordered, and none becomes final
+	c.DropCosignatures(true) // blocks are ordered, and none becomes final
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")), Leaf: &leaf, Reason: ledger.Superseded}
 	go leader.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)}, "other-cells/admin-1"))
 	c.await(name, "a block that is not final", func(height uint64) bool { return height > final })
@@ -123,7 +123,7 @@ func TestOrderedHoldStays(t *testing.T) {
 	if !isHeld(t, leader, leaf) {
 		t.Error("it is held no more")
 	}
-	c.CutExchange(false)
+	c.DropCosignatures(false)
 	for isHeld(t, leader, leaf) {
 		if ctx.Err() != nil {
 			t.Fatal("it is final, and held on")

@@ -12,7 +12,7 @@ import (
 // TestNoRoomToHold: a revocation that a node has no room to hold is refused as busy, and does not get to the orderer;
 // by other keys there is room, and the same bytes are taken once something is decided.
 func TestNoRoomToHold(t *testing.T) {
-	c := ledgertest.FoundBy(16, 1, ledger.NewestRules)
+	c := ledgertest.Found(16, 1)
 	n, clock := alone(t, c)
 	var leaves [3]uint64
 	for i, device := range []string{"ACME-0", "ACME-1", "ACME-2"} {

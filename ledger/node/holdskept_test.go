@@ -52,7 +52,7 @@ func oneToRevoke(t *testing.T, n *node.Node, c *ledgertest.Consortium, clock *le
 // decided. Once a reader was shown a hold, no crash takes it back: the node that starts on what is left shows the hold
 // before anything else, since the same time, or the revocation.
 func TestHoldIsNotForgotten(t *testing.T) {
-	c := ledgertest.FoundBy(15, 1, ledger.NewestRules)
+	c := ledgertest.Found(15, 1)
 	mem := vfs.NewCrashableMem()
 	mustInit(t, c, mem)
 	clock := &ledgertest.Clock{}
@@ -98,7 +98,7 @@ func TestHoldIsNotForgotten(t *testing.T) {
 // TestHeldThoughNobodyWaits: whoever brings a revocation goes just when the node holds it. It is written all the same:
 // the node, started again, shows it, although no leader orders it.
 func TestHeldThoughNobodyWaits(t *testing.T) {
-	c := ledgertest.FoundBy(16, 1, ledger.NewestRules)
+	c := ledgertest.Found(16, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	clock, leader := &ledgertest.Clock{}, &withholds{dropped: make(chan struct{}, 1)}
@@ -176,7 +176,7 @@ func (x crash) shows(c *ledgertest.Consortium, leaf uint64) error {
 
 // TestDamagedHold: a node does not start without what it told its readers; fsck names the file.
 func TestDamagedHold(t *testing.T) {
-	c := ledgertest.FoundBy(15, 1, ledger.NewestRules)
+	c := ledgertest.Found(15, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	leaf := uint64(3)
@@ -241,7 +241,7 @@ func TestDamagedHold(t *testing.T) {
 // TestAsMuchIsHeldAgain: what was held when a node ended is held when it starts, though it is read in another order
 // than it came. Two by two these revoke the same leaves: whichever comes last, there would be no room for it.
 func TestAsMuchIsHeldAgain(t *testing.T) {
-	c := ledgertest.FoundBy(15, 1, ledger.NewestRules)
+	c := ledgertest.Found(15, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	if err := durable.MkdirAll(mem, "node", "node/"+layout.Holds); err != nil {
@@ -280,7 +280,7 @@ func TestAsMuchIsHeldAgain(t *testing.T) {
 
 // TestHoldIsNotWritten: when the disk does not take a hold, nobody is shown one, and the node says that it failed.
 func TestHoldIsNotWritten(t *testing.T) {
-	c := ledgertest.FoundBy(15, 1, ledger.NewestRules)
+	c := ledgertest.Found(15, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	clock := &ledgertest.Clock{}
@@ -317,17 +317,17 @@ func TestHoldIsNotWritten(t *testing.T) {
 
 // TestHoldByANewKey: the key that signed a revocation was registered by a block that is not final when the member
 // stops. It starts where it reaches nobody, and has what is final alone: there the key is unknown, and the hold stays
-// all the same. Under rules without votes: with them no block is executed while nobody speaks.
+// all the same.
 func TestHoldByANewKey(t *testing.T) {
 	ledgertest.NotBrief(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Cluster: nodetest.NewClusterBy(t, 16, 4, ledger.Governed), t: t, ctx: ctx}
+	c := &cluster{Cluster: nodetest.NewCluster(t, 16, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	leaf := c.operate("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
 	c.Level(ctx)
-	c.CutExchange(true) // blocks are ordered, and none becomes final
+	c.DropCosignatures(true) // blocks are ordered, and none becomes final
 	rotation := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c.C)}, "other-cells/admin-1")
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")), Leaf: &leaf, Reason: ledger.Superseded}
 	revocation := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{ledgertest.Change(change)}, "other-cells/admin-9")

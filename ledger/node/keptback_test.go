@@ -7,20 +7,18 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 )
 
-// TestKeptBack: the orderers of the others are silent towards one member, as a dishonest leader may be, and where
-// blocks are not voted for nothing else tells it of them. It hears that others have cosigned more, and takes from them
-// what is final.
+// TestKeptBack: the orderers of the others are silent towards one member, as a dishonest leader may be.
+// It hears that the others are further, and gets what is final from them.
 func TestKeptBack(t *testing.T) {
 	ledgertest.NotBrief(t)
 	t.Parallel()
 	ctx := patience(t)
-	c := &cluster{Cluster: nodetest.NewClusterBy(t, 21, 4, ledger.Governed), t: t, ctx: ctx}
+	c := &cluster{Cluster: nodetest.NewCluster(t, 21, 4), t: t, ctx: ctx}
 	c.oracle = &nodetest.Oracle{C: c.C}
 	const victim = "ca-d"
 	var silent atomic.Bool

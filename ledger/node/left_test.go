@@ -154,7 +154,7 @@ func TestKeysOfALaterSet(t *testing.T) {
 		}
 		second := cfg.More[0]
 		cfg.LogKey, cfg.CosigningKey, cfg.BlockKey, cfg.More = second.Log, second.Cosigning, second.Block, nil
-		cfg.WithSays(func(way http.RoundTripper) http.RoundTripper {
+		cfg.WrapExchange = func(way http.RoundTripper) http.RoundTripper {
 			return roundTrip(func(r *http.Request) (*http.Response, error) {
 				resp, err := way.RoundTrip(r)
 				if r.URL.Host == "ca-c" && tried.Add(1) == 2 { // whether it shows what ca-a does, and what else it has
@@ -162,7 +162,7 @@ func TestKeysOfALaterSet(t *testing.T) {
 				}
 				return resp, err
 			})
-		})
+		}
 	}
 	began := make(chan struct{})
 	go func() {
@@ -225,14 +225,14 @@ func TestRejoinsAlone(t *testing.T) {
 	var said, asked atomic.Int64
 	c.Configure = func(_ string, cfg *node.Config) {
 		cfg.Log = slog.New(slog.NewTextHandler(counter{&said}, &slog.HandlerOptions{Level: slog.LevelWarn}))
-		cfg.WithSays(func(http.RoundTripper) http.RoundTripper {
+		cfg.WrapExchange = func(http.RoundTripper) http.RoundTripper {
 			return roundTrip(func(r *http.Request) (*http.Response, error) {
 				if r.URL.Path == "/peer/1/trace" && asked.Add(1) > 9 { // three rounds
 					cancel()
 				}
 				return nil, errors.New("it does not run")
 			})
-		})
+		}
 	}
 	if err := c.Refused(ctx, "ca-d"); !errors.Is(err, context.Canceled) {
 		t.Error(err)

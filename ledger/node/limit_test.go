@@ -79,7 +79,7 @@ func TestDeviceKeysAreLimited(t *testing.T) {
 // more onto the log than a device's key does. All of it is refused, and refusals use up no quota: the log would be
 // filled with them for ever. What somebody answers for who may publish is not limited.
 func TestCutOffKeysAreLimited(t *testing.T) {
-	c := ledgertest.FoundBy(6, 1, ledger.NewestRules)
+	c := ledgertest.Found(6, 1)
 	fs := vfs.NewMem()
 	mustInit(t, c, fs)
 	n, err := node.Open(t.Context(), nodetest.Config(c, fs, &ledgertest.Clock{}))

@@ -77,9 +77,11 @@ type Config struct {
 	Resign time.Duration // how often the last signature is renewed; default 30 s
 	Tick   time.Duration // how often time is looked at; default 1 s
 
-	dial   func(log uint64, dial dialFunc) dialFunc  // tests, and a build that equivocates, put a dishonest leader's lies here
-	orders func(order.App) order.App                 // and here what it does with its pool
-	says   func(http.RoundTripper) http.RoundTripper // and here what members say on the exchange
+	// WrapExchange wraps the transport over which this member sends to its peers, so that tests can change what it says.
+	WrapExchange func(http.RoundTripper) http.RoundTripper
+
+	dial   func(log uint64, dial dialFunc) dialFunc // tests, and a build that equivocates, put a dishonest leader's lies here
+	orders func(order.App) order.App                // and here what it does with its pool
 }
 
 // dialFunc connects to a member's orderer.
@@ -160,7 +162,7 @@ type Node struct {
 	stoodAt    *state.State      // the final state that stands was read from
 	coming     *ledger.MemberSet // whom it meets beside those in force; nil: nobody
 	removedAt  time.Time         // when this member was found to be none any more
-	upgrade    state.Upgrade     // the newest rule version that the log speaks of
+	upgrade    state.Upgrade     // the newest protocol version that the log speaks of
 	asked      int               // how often the leader was refused for withholding a revocation
 
 	mu      sync.Mutex // guards what follows

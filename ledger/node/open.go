@@ -366,7 +366,7 @@ func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Sign
 // may be contradicted: as with cosignatures this mitigates, and f counts a member without a memory.
 func (n *Node) promises(st *state.State, log uint64) *commit.Promises {
 	p := n.signer.Promises()
-	if p != nil || !n.rejoins || st.Channel().Rules < ledger.Accountable {
+	if p != nil || !n.rejoins {
 		return p
 	}
 	p = &commit.Promises{Sealed: log, Log: log}

@@ -65,7 +65,7 @@ func newEquivocal(t *testing.T, more ...func(name string, cfg *node.Config)) *ac
 	t.Helper()
 	t.Parallel()
 	ctx := patience(t)
-	c := &accountable{&cluster{Cluster: nodetest.NewClusterBy(t, 11, 4, ledger.NewestRules), t: t, ctx: ctx}, map[string]*liar{}}
+	c := &accountable{&cluster{Cluster: nodetest.NewCluster(t, 11, 4), t: t, ctx: ctx}, map[string]*liar{}}
 	c.oracle = &nodetest.Oracle{C: c.C, Trust: anyLog{c.C.Set}}
 	for _, name := range c.Names() {
 		c.liars[name] = newLiar(c.C.Key(name + "/block"))

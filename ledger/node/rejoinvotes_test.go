@@ -3,7 +3,6 @@ package node_test
 import (
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 )
@@ -31,7 +30,7 @@ func TestRejoinedVotes(t *testing.T) {
 func TestRejoinedIsNeeded(t *testing.T) {
 	ledgertest.NotBrief(t)
 	t.Parallel()
-	c := &cluster{Cluster: nodetest.NewGovernedClusterBy(t, 42, 3, ledger.NewestRules), t: t, ctx: patience(t)}
+	c := &cluster{Cluster: nodetest.NewGovernedCluster(t, 42, 3), t: t, ctx: patience(t)}
 	c.oracle = &nodetest.Oracle{C: c.C}
 	c.Start(c.Names()...)
 	c.publish("ca-a", 2)

@@ -56,7 +56,7 @@ func newAdmin(t *testing.T, c *ledgertest.Consortium) []byte {
 // for the same block. Were more of them in it than a block may have without a leaf, it would have no effect, and all
 // that honest others wait for would be lost with it.
 func TestRightsLostInABlock(t *testing.T) {
-	c := ledgertest.FoundBy(16, 1, ledger.NewestRules)
+	c := ledgertest.Found(16, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	clock := &ledgertest.Clock{}
@@ -110,7 +110,7 @@ func TestRightsLostInABlock(t *testing.T) {
 // will: the hold ends, long before the transaction expires, or it would be shown, and the leaders blamed for it, until
 // then.
 func TestHoldOfTheRefused(t *testing.T) {
-	c := ledgertest.FoundBy(17, 1, ledger.NewestRules)
+	c := ledgertest.Found(17, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	clock := &ledgertest.Clock{}

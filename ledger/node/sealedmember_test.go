@@ -1,10 +1,8 @@
 package node_test
 
 import (
-	"context"
 	"crypto/ed25519"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -20,14 +18,14 @@ import (
 )
 
 // newSealedAlone is a cluster of four of whom ca-b has sealed log 0, and the others, who stopped wanting that, have
-// not. It goes on without it. stuck is longer than a busy machine needs for a block, or the others seal it, too.
-func newSealedAlone(t *testing.T, seed, rules uint64, stuck time.Duration) *cluster {
+// not. It goes on without it. StuckAfter is longer than a busy machine needs for a block, or the others seal it, too.
+func newSealedAlone(t *testing.T, seed uint64) *cluster {
 	t.Helper()
 	ledgertest.NotBrief(t)
 	t.Parallel()
-	c := &cluster{Cluster: nodetest.NewGovernedClusterBy(t, seed, 4, rules), t: t, ctx: patience(t)}
+	c := &cluster{Cluster: nodetest.NewCluster(t, seed, 4), t: t, ctx: patience(t)}
 	c.oracle = &nodetest.Oracle{C: c.C, Trust: anyLog{c.C.Set}}
-	c.Configure = func(_ string, cfg *node.Config) { cfg.StuckAfter = stuck }
+	c.Configure = func(_ string, cfg *node.Config) { cfg.StuckAfter = 10 * time.Second }
 	c.Start(c.Names()...)
 	c.publish("ca-a", 1)
 	c.Level(c.ctx)
@@ -65,7 +63,7 @@ func (c *cluster) seals(name string) {
 // TestSealedAndNeeded: one member has sealed the log, and the removal of another leaves a set that needs everybody. The
 // others seal the log, too, and all go on in the next.
 func TestSealedAndNeeded(t *testing.T) {
-	c := newSealedAlone(t, 53, ledger.NewestRules, 10*time.Second)
+	c := newSealedAlone(t, 53)
 	c.change("ca-a", ledgertest.Leaves("ca-d"))
 	c.publish("ca-a", 1)
 	c.publish("ca-b", 1)
@@ -74,30 +72,10 @@ func TestSealedAndNeeded(t *testing.T) {
 	}
 }
 
-// TestSealedAndNeededBefore is of rule versions before Unanimous: nothing is final any more, and who sealed says what
-// to do: wiped, it rejoins, and the ledger goes on. docs/operations.md, "A log is sealed".
-func TestSealedAndNeededBefore(t *testing.T) {
-	c := newSealedAlone(t, 51, ledger.Unanimous-1, time.Hour)
-	c.change("ca-a", ledgertest.Leaves("ca-d"))
-	soon, cancel := context.WithTimeout(c.ctx, 5*time.Second)
-	defer cancel()
-	if _, err := c.Submit(soon, "ca-a", c.tx(1).Raw); err == nil {
-		t.Fatal("it is final without a member that is needed")
-	}
-	if h, err := c.Node("ca-b").Health(c.ctx); err != nil || !strings.Contains(h.Trouble, "rejoin") {
-		t.Errorf("it says %q, %v", h.Trouble, err)
-	}
-	c.Stop("ca-b")
-	c.Wipe("ca-b")
-	c.Start("ca-b")
-	c.publish("ca-a", 1)
-	c.publish("ca-b", 1)
-}
-
-// TestSealedBeforeARemoval: the same, but who is to leave is stopped first. Then the others need who has sealed, seal
-// the log too, and go on with it in the next: now the removal is safe.
+// TestSealedBeforeARemoval stops the member that is to leave first. The others then need the member that has sealed, so
+// they seal the log too and go on with it in the next. Now the removal is safe.
 func TestSealedBeforeARemoval(t *testing.T) {
-	c := newSealedAlone(t, 52, ledger.Unanimous-1, 10*time.Second)
+	c := newSealedAlone(t, 52)
 	c.Stop("ca-d")
 	c.publish("ca-a", 1)
 	if h, err := c.Node("ca-b").Health(c.ctx); err != nil || h.Recovery.Sealed || h.Recovery.Log == 0 {

@@ -251,8 +251,7 @@ func (p *parsed) classify(raw []byte) (string, order.Lane) {
 // else's; what is not urgent, however, would make a leader with a long queue look as if it withheld a revocation.
 const maxMixed = 16
 
-// fewCutOffs refuses, whatever the channel's rules, what they refuse since versions ledger.Binding and
-// ledger.Recoverable: before, the log had a place for it.
+// fewCutOffs refuses a transaction with too many cut-offs, or one that could undo a cut-off, before it is ordered.
 func fewCutOffs(tx *ledger.Parsed) error {
 	if n := ledger.CutOffs(tx.Bodies); n > ledger.MaxCutOffs {
 		return reason.New(reason.TooLarge, "%d cut-offs, at most %d; send the others by themselves", n, ledger.MaxCutOffs)

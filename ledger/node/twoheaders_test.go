@@ -12,7 +12,7 @@ import (
 // below it. A header in its place would be the second of one height and view, which proves a member dishonest: an
 // honest one gives up the term. In the next it may sign.
 func TestSignsNoOtherInItsPlace(t *testing.T) {
-	c := ledgertest.FoundBy(19, 1, ledger.NewestRules)
+	c := ledgertest.Found(19, 1)
 	n, clock := alone(t, c)
 	head, err := n.Health(t.Context())
 	if err != nil {

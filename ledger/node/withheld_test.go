@@ -62,7 +62,7 @@ func (w *withholds) Assemble(ctx context.Context, prev order.Ref, view uint64, t
 // whoever has it closes it.
 func withholding(t *testing.T) (c *ledgertest.Consortium, clock *ledgertest.Clock, leader *withholds, n *node.Node, cfg node.Config) {
 	t.Helper()
-	c = ledgertest.FoundBy(18, 1, ledger.NewestRules)
+	c = ledgertest.Found(18, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	clock, leader = &ledgertest.Clock{}, &withholds{dropped: make(chan struct{}, 1)}
@@ -163,7 +163,7 @@ func TestNoQuorumIsNobodysFault(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Cluster: nodetest.NewClusterBy(t, 22, 4, ledger.Governed), t: t, ctx: ctx}
+	c := &cluster{Cluster: nodetest.NewCluster(t, 22, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	leaf := c.operate("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
 	c.Level(ctx)

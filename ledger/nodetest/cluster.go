@@ -48,6 +48,7 @@ type Cluster struct {
 	relays    map[string]*Relay
 	signed    map[string]*signings // by each member's key, over all its directories
 	skew      map[string]*atomic.Int64
+	dropping  atomic.Bool // see DropCosignatures
 }
 
 // NewCluster founds n members, and starts none.
@@ -56,23 +57,11 @@ func NewCluster(t testing.TB, seed uint64, n int) *Cluster {
 	return newCluster(t, ledgertest.Found(seed, n), nil)
 }
 
-// NewClusterBy founds n members under a rule version, and starts none.
-func NewClusterBy(t testing.TB, seed uint64, n int, rules uint64) *Cluster {
-	t.Helper()
-	return newCluster(t, ledgertest.FoundBy(seed, n, rules), nil)
-}
-
-// NewGovernedCluster founds n members under the newest rules, and makes directories for them and for others that may
+// NewGovernedCluster founds n members, and makes directories for them and for others that may
 // join. Everybody has the keys of a second generation, too.
 func NewGovernedCluster(t testing.TB, seed uint64, n int, spare ...string) *Cluster {
 	t.Helper()
 	return newCluster(t, ledgertest.FoundGoverned(seed, n, len(spare)), spare)
-}
-
-// NewGovernedClusterBy is the same under a rule version, and nobody else may join.
-func NewGovernedClusterBy(t testing.TB, seed uint64, n int, rules uint64) *Cluster {
-	t.Helper()
-	return newCluster(t, ledgertest.FoundGovernedBy(seed, n, 0, rules), nil)
 }
 
 func newCluster(t testing.TB, founded *ledgertest.Consortium, spare []string) *Cluster {
@@ -128,7 +117,8 @@ func (c *Cluster) config(name string) node.Config {
 	return node.Config{FS: c.signed[name], Dir: c.Dir(name), Genesis: c.C.Genesis, Member: name, LogKey: c.C.Key(name + "/log"),
 		CosigningKey: c.C.Key(name + "/cosigning"), BlockKey: c.C.Key(name + "/block"),
 		More: []node.MemberKeys{{Log: second(ledger.KeyLog), Cosigning: second(ledger.KeyCosigning), Block: second(ledger.KeyBlock)}}, Now: c.clock(name), Log: log,
-		Tick: 100 * time.Millisecond, Heartbeat: c.Heartbeat, Withheld: c.Withheld, Entries: c.Entries, Part: 3}
+		Tick: 100 * time.Millisecond, Heartbeat: c.Heartbeat, Withheld: c.Withheld, Entries: c.Entries, Part: 3,
+		WrapExchange: func(next http.RoundTripper) http.RoundTripper { return dropper{next, &c.dropping} }}
 }
 
 // testWriter sends a node's warnings to the test's log, while the test runs.

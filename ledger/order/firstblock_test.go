@@ -12,7 +12,7 @@ import (
 // with the seals of as many members as there may be. Else no leader could begin a log while a lot waits, as it does
 // when a log was stuck.
 func TestFirstBlockOfALog(t *testing.T) {
-	c := ledgertest.FoundBy(5, ledger.MaxMembers, ledger.NewestRules)
+	c := ledgertest.Found(5, ledger.MaxMembers)
 	on := ledger.ChannelRecord{Channel: c.Channel, Height: 1 << 32, Header: ledger.Hash{1}}
 	o, err := c.Opening(on, 1).Decode()
 	if err != nil {

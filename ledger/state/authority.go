@@ -46,15 +46,9 @@ var rights = map[ledger.Authority]map[ledger.Scope]right{
 	},
 }
 
-// available says whether a scope exists at a rule version.
-func available(s ledger.Scope, rules uint64) bool {
-	switch s {
-	case ledger.ScopeCertificate, ledger.ScopeKey:
-		return true
-	case ledger.ScopeCustody:
-		return rules >= ledger.Governed
-	}
-	return false
+// available reports whether a status change may have a scope.
+func available(s ledger.Scope) bool {
+	return s == ledger.ScopeCertificate || s == ledger.ScopeKey || s == ledger.ScopeCustody
 }
 
 // allows reports whether an authority may do this at all.
@@ -117,9 +111,8 @@ func (s *State) enoughAdmins(org ledger.OrgID, signers []ledger.Hash) bool {
 	return o != nil && s.registry.admins(org, signers) >= o.AdminM
 }
 
-// vouched reports whether one of the signers is the line key, with the right to suspend, behind a publication. Since
-// rule version ledger.Binding one that does not publish by itself does not suspend by itself either: its owner was cut
-// off, and may not answer for who has it.
+// vouched reports whether one of the signers is the line key behind a publication and has the right to suspend it. A
+// line key that needs a countersignature to publish cannot suspend alone either, because it may have been stolen.
 func (s *State) vouched(signers []ledger.Hash, k *ledger.KeyRecord, leaf uint64) bool {
 	for _, c := range k.Certificates {
 		if c.Leaf != leaf || !slices.Contains(signers, c.Voucher) {
@@ -127,7 +120,7 @@ func (s *State) vouched(signers []ledger.Hash, k *ledger.KeyRecord, leaf uint64)
 		}
 		line := s.registry.keys[c.Voucher]
 		return line != nil && line.Line != nil && line.Line.Rights&ledger.RightSuspend != 0 && len(line.Cuts) == 0 &&
-			(s.channel.Rules < ledger.Binding || !s.countersigned(line))
+			!s.countersigned(line)
 	}
 	return false
 }

@@ -16,8 +16,7 @@ func (j *judge) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (
 	if !s.enoughAdmins(a.Owner, tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
-	rules := s.channel.Rules
-	if rules >= ledger.Accountable && s.registry.orgs[a.Owner].State != ledger.OrgActive {
+	if s.registry.orgs[a.Owner].State != ledger.OrgActive {
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
 	ca, err := profile.ParseAuthority(a.Certificate)
@@ -27,7 +26,7 @@ func (j *judge) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (
 	if err != nil {
 		return refuseError(err), nil
 	}
-	if no := s.registry.newCA(a, ca, rules); no != nil {
+	if no := s.registry.newCA(a, ca); no != nil {
 		return refuse(no), nil
 	}
 	if no, err := s.unpublished(ca.SPKI); err != nil {
@@ -40,28 +39,25 @@ func (j *judge) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (
 	return nil, nil
 }
 
-// newCA judges a CA's registration against those there are. A CA that gets a new certificate over its key registers
-// that beside the old. Since rule version 4 the same certificate is registered again to change the namespaces that it
-// vouches in.
-func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, rules uint64) *reason.Error {
+// newCA checks the registration of a CA against the existing ones. A CA that gets a new certificate for its key
+// registers it beside the old one. Registering the same certificate again changes the namespaces that the CA vouches
+// in.
+func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
 	id, old := ca.Key.ID(), r.cas[ledger.Sum(a.Certificate)]
 	owner, known := r.caKeys[id]
-	// Before rule version ledger.Accountable a CA's key could become a member's. As a CA it could then never be cut
-	// off.
-	member := rules >= ledger.Binding && r.memberKey(id)
 	switch {
-	case old != nil && (rules < ledger.Accountable || old.Vouches() && slices.Equal(old.Namespaces, a.Namespaces) && old.Owner == a.Owner):
+	case old != nil && slices.Equal(old.Namespaces, a.Namespaces) && old.Owner == a.Owner:
 		return reason.New(reason.CARegistered, "")
 	case known && owner != a.Owner:
 		return reason.New(reason.CAOfAnotherOwner, "key %x", id)
-	case !known && r.owned(id), member:
+	case !known && r.owned(id):
 		return reason.New(reason.KeyTaken, "key %x", id)
 	case len(r.cuts(id[:])) > 0:
 		return reason.New(reason.CACutOff, "")
 	case !ca.Key.VerifyCOSE(a.Alg, ledger.CAMessage(a.Owner, a.Certificate), a.Possession):
 		return reason.New(reason.CAPossession, "")
 	}
-	own, since := 0, r.renewed(a.Owner, rules)
+	own, since := 0, r.renewed(a.Owner)
 	for _, other := range r.cas {
 		if other.Owner == a.Owner && other.Leaf >= since {
 			own++
@@ -71,7 +67,7 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, rules uint64) *rea
 		return reason.New(reason.TooManyCAs, "%d", own)
 	}
 	for i, ns := range a.Namespaces {
-		if n := r.namespaces[ns]; n == nil || n.Owner != a.Owner || n.Ended != 0 && rules >= ledger.Accountable {
+		if n := r.namespaces[ns]; n == nil || n.Owner != a.Owner || n.Ended != 0 {
 			return reason.New(reason.UnknownNamespace, "%x, which a CA vouches in", ns)
 		}
 		for _, before := range a.Namespaces[:i] {
@@ -91,11 +87,9 @@ func (f *folder) addCA(a *ledger.CA, at uint64) error {
 	}
 	id := ledger.Sum(a.Certificate)
 	rec := &ledger.CARecord{Owner: a.Owner, Key: ca.Key.ID(), Name: ca.Subject, KeyBits: ca.KeyBits, Namespaces: a.Namespaces, NotAfter: ca.NotAfter, Leaf: at}
-	if f.st.channel.Rules >= ledger.Accountable {
-		rec.SPKI, rec.KeyID, rec.NotBefore = ca.SPKI, ca.KeyID(), ca.NotBefore
-		if f.st.registry.keys[rec.Key] == nil {
-			f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, Leaf: at})
-		}
+	rec.SPKI, rec.KeyID, rec.NotBefore = ca.SPKI, ca.KeyID(), ca.NotBefore
+	if f.st.registry.keys[rec.Key] == nil {
+		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, Leaf: at})
 	}
 	f.st.registry.putCA(id, rec)
 	f.st.put(ledger.RecordCA, id[:], rec)

@@ -140,15 +140,11 @@ func TestRegisterCA(t *testing.T) {
 	}
 }
 
-// TestRegisterCARules: before rule version 3 there is no such operation; and it is none of a proposal's.
+// TestRegisterCARules checks that a registration cannot be proposed, and that malformed ones are refused.
 func TestRegisterCARules(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = 2 })
+	x := start(t, 4, plenty, nil)
 	orgs, _ := x.ids()
 	a := x.registration(orgs["op-one"], x.caOf("op-ca", 1, nil), "op-ca")
-	expect(t, x.one(caBody(a), "op-one/admin-1"), reason.UnknownOperation)
-	x = start(t, 4, plenty, nil)
-	orgs, _ = x.ids()
-	a = x.registration(orgs["op-one"], x.caOf("op-ca", 1, nil), "op-ca")
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, caBody(a))), govA), reason.NotProposable)
 	for name, spoil := range map[string]func(*ledger.CA){
 		"no certificate":      func(a *ledger.CA) { a.Certificate = nil },
@@ -162,23 +158,5 @@ func TestRegisterCARules(t *testing.T) {
 		if got := x.one(caBody(bad), "op-one/admin-1"); got.Code != reason.BadBody {
 			t.Errorf("%s: %s", name, got.Code)
 		}
-	}
-}
-
-// TestCAOfAMember: under rule version 3 a member could take the key of a CA. That CA does not vouch, because nobody
-// could cut it off.
-func TestCAOfAMember(t *testing.T) {
-	for rules, want := range map[uint64]reason.Code{ledger.Binding - 1: reason.Accepted, ledger.Binding: reason.KeyTaken} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = ledger.Accountable - 1 })
-		ca := caBody(x.registration(x.org("acme-cells"), x.caOf("acme-ca", 1, nil), "acme-ca"))
-		expect(t, x.one(ca, adminOne, adminTwo), reason.Accepted)
-		document := x.c.After(x.members(), func(m *ledger.MemberSet) { m.ByName("ca-d").Keys[ledger.KeyGovernance] = x.c.SPKI("acme-ca") })
-		if code := x.setMembers(document, []string{"acme-ca"}, gov("ca-a", "ca-b", "ca-c")...); code != reason.Accepted {
-			t.Fatal(code)
-		}
-		for version := ledger.Accountable; version <= rules; version++ {
-			x.wantState(x.decide(x.proposal(byte(version), rulesBody(version, 0))), ledger.ProposalInForce)
-		}
-		expect(t, x.one(ca, adminOne, adminTwo), want)
 	}
 }

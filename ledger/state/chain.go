@@ -9,7 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Publication by chain, since rule version 4: the registered CA that issued a certificate vouches for its names, within
+// Publication by chain: the registered CA that issued a certificate vouches for its names, within
 // the namespaces of its registration, and the certificate's own key signs the transaction. So two signatures stand
 // behind an entry: the CA's says whose the names are, the device's that the key is there, in this transaction and no
 // other. A CA's key signs certificates and never a transaction.
@@ -27,7 +27,7 @@ type vouching struct {
 func (s *State) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.Millis) (*vouching, *reason.Error) {
 	r := s.registry
 	ca := r.cas[*p.CA]
-	if ca == nil || !ca.Vouches() {
+	if ca == nil {
 		return nil, reason.New(reason.IssuerNotRegistered, "%x", *p.CA)
 	}
 	org := r.orgs[ca.Owner]
@@ -166,7 +166,7 @@ func (f *folder) chained(p *ledger.Publish, e *ledger.Effects, possession uint64
 	}
 	ca := f.st.registry.cas[*p.CA]
 	switch {
-	case ca == nil || !ca.Vouches():
+	case ca == nil:
 		return fmt.Errorf("%w: vouched for by a CA that is not registered", ErrBadLeaves)
 	case e.Evidence != ledger.EvidenceChain || e.Possession != possession || e.Voucher == nil || *e.Voucher != ca.Key || *e.Owner != ca.Owner:
 		return fmt.Errorf("%w: a publication by chain with effects that are not its own", ErrBadLeaves)

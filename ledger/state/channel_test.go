@@ -1,7 +1,6 @@
 package state_test
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -185,26 +184,6 @@ func TestOnlyTheMainChannelCreates(t *testing.T) {
 	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Main = ledger.Hash{5} })
 	_, c := x.drafted("b2b", 1, 3)
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, channelBody(c))), govA), reason.NotTheMainChannel)
-	old := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = 2 })
-	expect(t, old.one(channelBody(c), govA), reason.UnknownOperation)
-}
-
-// TestGenesisOfAFurtherChannel refuses one under rules that have no channels.
-func TestGenesisOfAFurtherChannel(t *testing.T) {
-	x := start(t, 4, plenty, nil)
-	f, gov := x.c.Founding(3, plenty)
-	f.Channel, f.Main, f.Rules = "b2b", ledger.Hash{5}, 2
-	raw, err := ledger.Found(*f, gov, x.c.Key("ca-a/block"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	b, err := ledger.ParseBlock(raw)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := state.Execute(state.Empty(x.store), b, state.Direct{}); !errors.Is(err, state.ErrInvalidBlock) {
-		t.Error(err)
-	}
 }
 
 // TestDraft spoils what goes round among the members.

@@ -22,9 +22,6 @@ var cuttable = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Su
 // vouched notes that a leaf was published on somebody's word: a line key's, a CA's, or its owner's when there is none.
 // u is the voucher's usage.
 func (f *folder) vouched(voucher []byte, u *ledger.Usage, at uint64) {
-	if f.st.channel.Rules < ledger.Governed {
-		return
-	}
 	if u.Count > 0 && u.First+u.Count == at {
 		u.Count++
 		return
@@ -148,9 +145,6 @@ func (s *State) cuttable(c *ledger.CutOff) (ledger.OrgID, *reason.Error) {
 		}
 		owner = k.Owner
 	case ledger.ScopeCA:
-		if s.channel.Rules < ledger.Accountable {
-			return owner, reason.New(reason.ScopeUnavailable, "%s", c.Scope)
-		}
 		k := s.registry.keys[ledger.Hash(c.Target)]
 		if k == nil || k.Role != ledger.KeyRoleCA {
 			return owner, reason.New(reason.UnknownCA, "%x", c.Target)
@@ -172,11 +166,11 @@ func (s *State) cuttable(c *ledger.CutOff) (ledger.OrgID, *reason.Error) {
 
 // cuttingOff says why a cut-off would change nothing. One that cuts off for the first time always does; a later one
 // must revoke something. An owner may ask this a thousand times in a transaction, so no answer reads all that was ever
-// vouched for. Nor does he keep a quorum from it by having done it often, since rule version ledger.Recoverable.
+// vouched for. The limit on cut-offs does not apply to a quorum, so that an owner cannot use it up.
 func (s *State) cuttingOff(c *ledger.CutOff, by ledger.Authority) (*reason.Error, error) {
 	before := s.registry.cuts(c.Target)
 	switch {
-	case len(before) >= ledger.MaxCuts && (by != ledger.ByQuorum || s.channel.Rules < ledger.Recoverable):
+	case len(before) >= ledger.MaxCuts && by != ledger.ByQuorum:
 		return reason.New(reason.TooManyCutOffs, "%d", len(before)), nil
 	case len(before) == 0:
 		return nil, nil
@@ -348,20 +342,18 @@ func (f *folder) setRun(first, count uint64, st ledger.Status) error {
 
 // countersigned reports whether what a line key or a CA vouches for now needs its owner's admins.
 func (s *State) countersigned(k *ledger.RegisteredKey) bool {
-	return k != nil && k.Countersigned(s.registry.orgs[k.Owner], s.channel.Rules)
+	return k != nil && k.Countersigned(s.registry.orgs[k.Owner])
 }
 
-// voucher finds the line key that vouches for a publication, and counts the admins of its owner that sign with it.
-// Since rule version 3 one that is cut off publishes what as many of them sign as the organisation demands: what it had
-// signed before can still be anchored, if its owner answers for it. Else a publication has one signer.
+// voucher finds the line key that vouches for a publication, and counts the admins of its owner that sign with it. A
+// line key that is cut off can still publish if enough of those admins countersign. Any other publication has exactly
+// one signer.
 func (j *judge) voucher(signers []ledger.Hash) (id ledger.Hash, admins uint64, no *outcome) {
 	if len(signers) == 1 {
 		return signers[0], 0, nil
 	}
-	r, line := j.fold.st.registry, -1
-	if j.fold.st.channel.Rules >= ledger.Governed {
-		line = slices.IndexFunc(signers, func(id ledger.Hash) bool { return j.fold.st.countersigned(r.keys[id]) })
-	}
+	r := j.fold.st.registry
+	line := slices.IndexFunc(signers, func(id ledger.Hash) bool { return j.fold.st.countersigned(r.keys[id]) })
 	if line >= 0 {
 		if admins = r.admins(r.keys[signers[line]].Owner, signers); admins+1 == uint64(len(signers)) {
 			return signers[line], admins, nil

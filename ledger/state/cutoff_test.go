@@ -233,9 +233,6 @@ func TestCutOffTable(t *testing.T) {
 			}
 		}
 	}
-	// Before the rules had it.
-	old := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = 2 })
-	expect(t, old.one(body(ledger.ScopeLineKey, lineKey[:], withdrawn), owner...), reason.UnknownOperation)
 }
 
 func sum(spki []byte) []byte {
@@ -446,24 +443,22 @@ func TestTooManyCutOffs(t *testing.T) {
 // TestQuorumCutsOffAtLast: whoever has an organisation's admin keys cuts off one leaf after the other, the newest
 // first, until no more is allowed, and all that is older stays good. A quorum revokes it all the same.
 func TestQuorumCutsOffAtLast(t *testing.T) {
-	for rules, want := range map[uint64]reason.Code{ledger.Recoverable - 1: reason.TooManyCutOffs, ledger.Recoverable: reason.Accepted} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		var leaves []uint64
-		for i := range ledger.MaxCuts + 2 {
-			leaves = append(leaves, x.device(fmt.Sprintf("ACME-%d", i), "acme-cells/line").Leaf)
-		}
-		slices.Reverse(leaves)
-		for _, from := range leaves[:ledger.MaxCuts] {
-			expect(t, x.one(cutLine(x, "acme-cells/line", from, withdrawn), adminOne, adminTwo), reason.Accepted)
-		}
-		all := cutLine(x, "acme-cells/line", 0, withdrawn)
-		expect(t, x.one(all, adminOne, adminTwo), reason.TooManyCutOffs)
-		expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(7, all)), govA), want)
-		expect(t, x.one(all, strings.Fields(quorum)...), want)
-		x.reload()
-		if got := x.keyRecord("ACME-0").Certificates[0].Status; (got == ledger.Revoked) != (want == reason.Accepted) {
-			t.Errorf("rule version %d: the oldest certificate is %s", rules, got)
-		}
+	x := start(t, 4, plenty, nil)
+	var leaves []uint64
+	for i := range ledger.MaxCuts + 2 {
+		leaves = append(leaves, x.device(fmt.Sprintf("ACME-%d", i), "acme-cells/line").Leaf)
+	}
+	slices.Reverse(leaves)
+	for _, from := range leaves[:ledger.MaxCuts] {
+		expect(t, x.one(cutLine(x, "acme-cells/line", from, withdrawn), adminOne, adminTwo), reason.Accepted)
+	}
+	all := cutLine(x, "acme-cells/line", 0, withdrawn)
+	expect(t, x.one(all, adminOne, adminTwo), reason.TooManyCutOffs)
+	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(7, all)), govA), reason.Accepted)
+	expect(t, x.one(all, strings.Fields(quorum)...), reason.Accepted)
+	x.reload()
+	if got := x.keyRecord("ACME-0").Certificates[0].Status; got != ledger.Revoked {
+		t.Errorf("the oldest certificate is %s", got)
 	}
 }
 
@@ -501,23 +496,19 @@ func TestRestoredOrganisation(t *testing.T) {
 
 // TestRestoredLineKeySuspends: nor do such line keys suspend by themselves.
 func TestRestoredLineKeySuspends(t *testing.T) {
-	for rules, want := range map[uint64]reason.Code{ledger.Binding - 1: reason.Accepted, ledger.Binding: reason.NotAuthorised} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		leaf := x.device("ACME-1", "acme-cells/line").Leaf
-		expect(t, x.one(cutOrg(x, "acme-cells", leaf+1, withdrawn), adminOne, adminTwo), reason.Accepted)
-		x.wantState(x.decide(x.proposal(1, stateOf(x, "acme-cells", ledger.OrgActive))), ledger.ProposalInForce)
-		expect(t, x.one(x.change("ACME-1", on(leaf, ledger.Suspend, 6)), "acme-cells/line"), want)
-	}
+	x := start(t, 4, plenty, nil)
+	leaf := x.device("ACME-1", "acme-cells/line").Leaf
+	expect(t, x.one(cutOrg(x, "acme-cells", leaf+1, withdrawn), adminOne, adminTwo), reason.Accepted)
+	x.wantState(x.decide(x.proposal(1, stateOf(x, "acme-cells", ledger.OrgActive))), ledger.ProposalInForce)
+	expect(t, x.one(x.change("ACME-1", on(leaf, ledger.Suspend, 6)), "acme-cells/line"), reason.NotAuthorised)
 }
 
-// TestCutOffLineKeySuspendsNothing: whoever stole it has no say any more, under no rules.
+// TestCutOffLineKeySuspendsNothing: whoever stole it has no say any more.
 func TestCutOffLineKeySuspendsNothing(t *testing.T) {
-	for _, rules := range []uint64{ledger.Governed, ledger.NewestRules} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		leaf := x.device("ACME-1", "acme-cells/line").Leaf
-		expect(t, x.one(cutLine(x, "acme-cells/line", leaf+1, withdrawn), adminOne, adminTwo), reason.Accepted)
-		expect(t, x.one(x.change("ACME-1", on(leaf, ledger.Suspend, 6)), "acme-cells/line"), reason.NotAuthorised)
-	}
+	x := start(t, 4, plenty, nil)
+	leaf := x.device("ACME-1", "acme-cells/line").Leaf
+	expect(t, x.one(cutLine(x, "acme-cells/line", leaf+1, withdrawn), adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(x.change("ACME-1", on(leaf, ledger.Suspend, 6)), "acme-cells/line"), reason.NotAuthorised)
 }
 
 // TestRevocations: what a transaction would revoke is listed by name, and its cut-offs as they are; not what would be

@@ -118,29 +118,27 @@ func TestCutOffsInAnyOrder(t *testing.T) {
 
 // TestFewCutOffs: a transaction has so many cut-offs and no more, wherever they stand in it.
 func TestFewCutOffs(t *testing.T) {
-	for _, rules := range []uint64{ledger.Binding - 1, ledger.Binding} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		cut := cutLine(x, "acme-cells/line", 0, withdrawn)
-		proposed := ledger.EncodeBody(ledger.OpPropose, x.proposal(1, slices.Repeat([][]byte{cut}, ledger.MaxCutOffs)...))
-		for name, c := range map[string]struct {
-			bodies  [][]byte
-			signers []string
-			refused bool
-		}{
-			"the most":          {slices.Repeat([][]byte{cut}, ledger.MaxCutOffs), []string{adminOne, adminTwo}, false},
-			"one more":          {slices.Repeat([][]byte{cut}, ledger.MaxCutOffs+1), []string{adminOne, adminTwo}, true},
-			"a proposal":        {[][]byte{proposed}, []string{govA}, false},
-			"a proposal, twice": {[][]byte{proposed, proposed}, []string{govA}, true},
-			"beside a proposal": {[][]byte{cut, proposed}, []string{govA}, true},
-		} {
-			e, err := state.Execute(x.head, x.next(x.tx(c.bodies, c.signers...)), facts)
-			if err != nil {
-				t.Fatal(err)
-			}
-			refused := len(e.Refused) == 1 && e.Refused[0].Why.Code == reason.TooLarge
-			if want := c.refused && rules >= ledger.Binding; refused != want || !refused && len(e.Results) != 1 {
-				t.Errorf("rule version %d, %s: refused %v", rules, name, refused)
-			}
+	x := start(t, 4, plenty, nil)
+	cut := cutLine(x, "acme-cells/line", 0, withdrawn)
+	proposed := ledger.EncodeBody(ledger.OpPropose, x.proposal(1, slices.Repeat([][]byte{cut}, ledger.MaxCutOffs)...))
+	for name, c := range map[string]struct {
+		bodies  [][]byte
+		signers []string
+		refused bool
+	}{
+		"the most":          {slices.Repeat([][]byte{cut}, ledger.MaxCutOffs), []string{adminOne, adminTwo}, false},
+		"one more":          {slices.Repeat([][]byte{cut}, ledger.MaxCutOffs+1), []string{adminOne, adminTwo}, true},
+		"a proposal":        {[][]byte{proposed}, []string{govA}, false},
+		"a proposal, twice": {[][]byte{proposed, proposed}, []string{govA}, true},
+		"beside a proposal": {[][]byte{cut, proposed}, []string{govA}, true},
+	} {
+		e, err := state.Execute(x.head, x.next(x.tx(c.bodies, c.signers...)), facts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		refused := len(e.Refused) == 1 && e.Refused[0].Why.Code == reason.TooLarge
+		if refused != c.refused || !refused && len(e.Results) != 1 {
+			t.Errorf("%s: refused %v", name, refused)
 		}
 	}
 }
@@ -148,29 +146,27 @@ func TestFewCutOffs(t *testing.T) {
 // TestCutOffsAreNotUndone: a transaction that cuts off and undoes it all costs every member the reading of what it
 // revokes, as often as somebody likes. There is none.
 func TestCutOffsAreNotUndone(t *testing.T) {
-	for _, rules := range []uint64{ledger.Recoverable - 1, ledger.Recoverable} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		cut, fails := cutLine(x, "acme-cells/line", 0, withdrawn), cutLine(x, "nobody/line", 0, withdrawn)
-		proposed := ledger.EncodeBody(ledger.OpPropose, x.proposal(1, cut))
-		vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: 1, Choice: ledger.Approve})
-		for name, c := range map[string]struct {
-			bodies  [][]byte
-			signers []string
-			refused bool
-		}{
-			"alone":           {[][]byte{cut}, []string{adminOne, adminTwo}, false},
-			"with another":    {[][]byte{cut, fails}, []string{adminOne, adminTwo}, true},
-			"within proposal": {[][]byte{proposed, proposed}, []string{govA}, true},
-			"by two votes":    {[][]byte{vote, vote}, []string{govA}, true},
-		} {
-			e, err := state.Execute(x.head, x.next(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce + 1, Mode: ledger.AllOrNothing}, c.bodies, c.signers...)), facts)
-			if err != nil {
-				t.Fatal(err)
-			}
-			refused := len(e.Refused) == 1 && e.Refused[0].Why.Code == reason.Reserved
-			if want := c.refused && rules >= ledger.Recoverable; refused != want || !refused && len(e.Results) != 1 {
-				t.Errorf("rule version %d, %s: refused %v", rules, name, refused)
-			}
+	x := start(t, 4, plenty, nil)
+	cut, fails := cutLine(x, "acme-cells/line", 0, withdrawn), cutLine(x, "nobody/line", 0, withdrawn)
+	proposed := ledger.EncodeBody(ledger.OpPropose, x.proposal(1, cut))
+	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: 1, Choice: ledger.Approve})
+	for name, c := range map[string]struct {
+		bodies  [][]byte
+		signers []string
+		refused bool
+	}{
+		"alone":           {[][]byte{cut}, []string{adminOne, adminTwo}, false},
+		"with another":    {[][]byte{cut, fails}, []string{adminOne, adminTwo}, true},
+		"within proposal": {[][]byte{proposed, proposed}, []string{govA}, true},
+		"by two votes":    {[][]byte{vote, vote}, []string{govA}, true},
+	} {
+		e, err := state.Execute(x.head, x.next(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce + 1, Mode: ledger.AllOrNothing}, c.bodies, c.signers...)), facts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		refused := len(e.Refused) == 1 && e.Refused[0].Why.Code == reason.Reserved
+		if refused != c.refused || !refused && len(e.Results) != 1 {
+			t.Errorf("%s: refused %v", name, refused)
 		}
 	}
 }

@@ -1,14 +1,12 @@
 package state_test
 
 import (
-	"errors"
 	"testing"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
-	"github.com/quorate-pki/quorate/ledger/state"
 )
 
 // TestLineKeyDates: a line key publishes and suspends in blocks from one date on, and before another. The block's time
@@ -56,36 +54,4 @@ func TestLineKeyEndsAtItsDate(t *testing.T) {
 	x := start(t, 1, plenty, line(0, func(l *ledger.LineKey) { l.Ends = ledger.MillisOf(ledgertest.Start.Add(2 * time.Second)) }))
 	x.publish(x.c.Device("ACME-1", dns, 0))
 	expect(t, x.device("ACME-2", "acme-cells/line"), reason.LineKeyNotInForce)
-}
-
-// TestOlderRulesKnowNoDates: builds before rule version 6 decode no such line key. Until it is voted, this one refuses
-// what they refuse, with their code, wherever it is.
-func TestOlderRulesKnowNoDates(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = ledger.Dated - 1 })
-	l := lineOf(x, organisation(t, x, "acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...)
-	undated := ledger.EncodeBody(ledger.OpLineKey, l)
-	l.Ends = ledger.MillisOf(ledgertest.Start.Add(24 * time.Hour))
-	dated := ledger.EncodeBody(ledger.OpLineKey, l)
-	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, dated)), govA), reason.BadBody)
-	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, undated)), govA), reason.NotProposable)
-
-	e, err := state.Execute(x.head, x.next(x.tx([][]byte{dated}, adminOne, adminTwo)), facts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	refused, err := ledger.ParseEntry(e.Leaves[0])
-	if err != nil || len(e.Leaves) != 2 {
-		t.Fatal(len(e.Leaves), err)
-	}
-	expect(t, e.Results[0].Verdicts[0], reason.BadBody)
-	refused.Tx.Codes[0] = reason.Accepted
-	effects := ledger.Effects{Owner: &l.Owner, Time: e.State.Channel().Time, Rules: ledger.Dated - 1, Authority: ledger.ByOwner}
-	forged := &ledger.OpLeaf{Tx: x.head.Size(), Body: dated, Effects: effects}
-	if _, err := state.Fold(x.head, [][]byte{refused.Tx.Encode(), forged.Encode(), e.Leaves[1]}); !errors.Is(err, state.ErrBadLeaves) {
-		t.Errorf("folding one: %v", err)
-	}
-
-	x.decide(x.proposal(2, rulesBody(ledger.Dated, 0)))
-	expect(t, x.one(dated, adminOne, adminTwo), reason.Accepted)
-	expect(t, x.device("ACME-1", "acme-cells/line-9"), reason.Accepted)
 }

@@ -20,17 +20,15 @@ func (r *registry) inForce(id ledger.OrgID) *ledger.NamespaceRecord {
 	return nil
 }
 
-// delegable reports whether namespaces of a type have something below them: not prefixes of serials, which two
-// organisations may own alike. Below a PLMN are the DNS names of its domain, since rule version ledger.Dated.
-func (r registrar) delegable(kind uint64) bool {
-	return kind != ledger.NamespaceSerial && (kind != ledger.NamespacePLMN || r.rules >= ledger.Dated)
-}
+// delegable reports whether namespaces of a type can be delegated. Serial prefixes cannot, because two organisations
+// may own the same one. The owner of a PLMN delegates the DNS names of its domain.
+func delegable(kind uint64) bool { return kind != ledger.NamespaceSerial }
 
 // below reports whether a namespace lies below another; none is below itself.
-func (r registrar) below(n, parent *ledger.Namespace) bool {
+func below(n, parent *ledger.Namespace) bool {
 	switch {
 	case n.Type == ledger.NamespaceDNS && (parent.Type == ledger.NamespaceDNS || parent.Type == ledger.NamespacePLMN):
-		return inDomain(n.Value, parent, r.rules) && !slices.Contains(domains(parent, r.rules), n.Value)
+		return inDomain(n.Value, parent) && !slices.Contains(domains(parent), n.Value)
 	case n.Type == ledger.NamespaceHardware && parent.Type == ledger.NamespaceHardware:
 		return n.Value != parent.Value && withinArc(n.Value, parent.Value)
 	}
@@ -38,14 +36,14 @@ func (r registrar) below(n, parent *ledger.Namespace) bool {
 }
 
 // delegation judges what a new namespace says of a parent. Whether the parent's owner demands it is not asked here.
-func (r registrar) delegation(n *ledger.Namespace) *reason.Error {
+func (r *registry) delegation(n *ledger.Namespace) *reason.Error {
 	parent := r.inForce(*n.Parent)
 	switch {
 	case parent == nil:
 		return reason.New(reason.UnknownNamespace, "%x, to delegate from", *n.Parent)
 	case !parent.Delegable || n.Type == ledger.NamespaceSerial || n.Type == ledger.NamespacePLMN:
 		return reason.New(reason.NotDelegable, "%q", parent.Value)
-	case !r.below(n, &parent.Namespace):
+	case !below(n, &parent.Namespace):
 		return reason.New(reason.NotWithinParent, "%q in %q", n.Value, parent.Value)
 	case len(r.delegated[*n.Parent]) >= ledger.MaxDelegations:
 		return reason.New(reason.TooManyDelegations, "%q", parent.Value)
@@ -63,7 +61,7 @@ func (j *judge) judgeDelegation(tx *ledger.Parsed, n *ledger.Namespace, position
 		return no, nil
 	}
 	id := ledger.RecordID(tx.ID, position)
-	if no := (registrar{r, j.fold.st.channel.Rules}).namespace(id, n); no != nil {
+	if no := r.namespace(id, n); no != nil {
 		return refuse(no), nil
 	}
 	if no := j.fold.st.roomToDelegate(r.namespaces[*n.Parent].Owner); no != nil {
@@ -76,15 +74,9 @@ func (j *judge) judgeDelegation(tx *ledger.Parsed, n *ledger.Namespace, position
 
 // roomToDelegate says why an organisation delegates no more.
 func (s *State) roomToDelegate(org ledger.OrgID) *reason.Error {
-	if s.channel.Rules < ledger.Accountable {
-		return nil
-	}
-	ever, since := 0, uint64(0)
-	if s.channel.Rules >= ledger.Recoverable {
-		since = s.registry.renewed(org, s.channel.Rules)
-	}
+	ever, since := 0, s.registry.renewed(org)
 	for _, n := range s.registry.namespaces {
-		if n.Parent != nil && n.Leaf >= since && s.registry.delegator(n) == org {
+		if n.Delegator != nil && n.Leaf >= since && *n.Delegator == org {
 			ever++
 		}
 	}
@@ -92,14 +84,6 @@ func (s *State) roomToDelegate(org ledger.OrgID) *reason.Error {
 		return reason.New(reason.TooManyDelegations, "%d, those that have ended too", ever)
 	}
 	return nil
-}
-
-// delegator is for whom the delegation of a namespace counts.
-func (r *registry) delegator(n *ledger.NamespaceRecord) ledger.OrgID {
-	if n.Delegator != nil {
-		return *n.Delegator
-	}
-	return r.namespaces[*n.Parent].Owner
 }
 
 // ofOwner demands the admins of a namespace's owner, and that it is active.
@@ -124,21 +108,17 @@ func (f *folder) foldDelegation(l *ledger.OpLeaf, n *ledger.Namespace, at uint64
 	if n.Parent == nil || !slices.Equal(e.Namespaces, []ledger.OrgID{id}) || e.Owner == nil || *e.Owner != n.Owner || e.Authority != ledger.ByOwner {
 		return fmt.Errorf("%w: a delegated namespace with effects that are not its own", ErrBadLeaves)
 	}
-	if no := (registrar{f.st.registry, f.st.channel.Rules}).namespace(id, n); no != nil {
+	if no := f.st.registry.namespace(id, n); no != nil {
 		return orBadLeaves(no, nil)
 	}
 	f.own()
-	rec := &ledger.NamespaceRecord{Namespace: *n, Leaf: at}
-	if f.st.channel.Rules >= ledger.Attributed {
-		by := f.st.registry.namespaces[*n.Parent].Owner
-		rec.Delegator = &by
-	}
-	f.putNamespace(id, rec)
+	by := f.st.registry.namespaces[*n.Parent].Owner
+	f.putNamespace(id, &ledger.NamespaceRecord{Namespace: *n, Leaf: at, Delegator: &by})
 	return nil
 }
 
 // namespaceChange judges a change of a namespace; who demands it is not asked here.
-func (r registrar) namespaceChange(c *ledger.NamespaceChange) *reason.Error {
+func (r *registry) namespaceChange(c *ledger.NamespaceChange) *reason.Error {
 	n := r.inForce(c.Namespace)
 	if n == nil {
 		return reason.New(reason.UnknownNamespace, "%x", c.Namespace)
@@ -191,9 +171,8 @@ func (f *folder) foldTakeBack(l *ledger.OpLeaf, c *ledger.NamespaceChange, at ui
 func (f *folder) changeNamespace(c *ledger.NamespaceChange, at uint64) {
 	r := f.st.registry
 	if c.Action == ledger.TransferNamespace {
-		f.attribute(c.Namespace)
 		rec := *r.namespaces[c.Namespace]
-		rec.Owner, rec.Control, rec.Evidence = *c.Owner, c.Control, c.Evidence
+		rec.Owner, rec.Evidence = *c.Owner, c.Evidence
 		f.putNamespace(c.Namespace, &rec)
 		return
 	}
@@ -204,23 +183,6 @@ func (f *folder) changeNamespace(c *ledger.NamespaceChange, at uint64) {
 		rec := *r.namespaces[id]
 		rec.Ended = at
 		f.putNamespace(id, &rec)
-	}
-}
-
-// attribute writes down, before a namespace changes hands, that its owner delegated what older rules let be delegated
-// from it: else that would count for the new one. Since rule version ledger.Attributed.
-func (f *folder) attribute(parent ledger.OrgID) {
-	r := f.st.registry
-	if f.st.channel.Rules < ledger.Attributed {
-		return
-	}
-	by := r.namespaces[parent].Owner
-	for id, n := range r.namespaces {
-		if n.Parent != nil && *n.Parent == parent && n.Delegator == nil {
-			rec := *n
-			rec.Delegator = &by
-			f.putNamespace(id, &rec)
-		}
 	}
 }
 

@@ -12,10 +12,8 @@ import (
 )
 
 // estate is a chain on which acme-cells owns group.example and may delegate it; it is also in the hands of a line key.
-func estate(t *testing.T) (x *chain, group ledger.OrgID) { return estateUnder(t, ledger.NewestRules) }
-
-func estateUnder(t *testing.T, rules uint64) (x *chain, group ledger.OrgID) {
-	x = start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
+func estate(t *testing.T) (x *chain, group ledger.OrgID) {
+	x = start(t, 4, plenty, nil)
 	acme := organisation(t, x, "acme-cells")
 	p := x.proposal(1, ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: acme, Type: ledger.NamespaceDNS, Value: "group.example", Delegable: true,
 		Evidence: &ledger.Evidence{Method: ledger.MethodDNS, Document: ledger.Hash{1}, Checked: ledger.MillisOf(ledgertest.Start)}}))
@@ -39,7 +37,7 @@ func end(id ledger.OrgID) []byte {
 }
 
 func transfer(id, to ledger.OrgID) []byte {
-	return ledger.EncodeBody(ledger.OpNamespaceChange, ledger.NamespaceChange{Namespace: id, Action: ledger.TransferNamespace, Owner: &to, Control: "sale"})
+	return ledger.EncodeBody(ledger.OpNamespaceChange, ledger.NamespaceChange{Namespace: id, Action: ledger.TransferNamespace, Owner: &to})
 }
 
 // delegate registers a namespace by acme-cells' admins and returns its id.
@@ -224,26 +222,6 @@ func TestNamespaceChanges(t *testing.T) {
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(13, transfer(x.namespaces("other-cells")[0], organisation(t, x, "op-one")))), govA), reason.OrganisationEnded)
 }
 
-// TestOlderRulesKnowNoDelegation: a body that an older build does not decode is refused as that build refused it;
-// TestGenesisSpoiled has it in genesis.
-func TestOlderRulesKnowNoDelegation(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = 2 })
-	acme, other := organisation(t, x, "acme-cells"), organisation(t, x, "other-cells")
-	for _, body := range [][]byte{within(x.namespaces("acme-cells")[0], other, "x.acme-cells.example"),
-		newDNS(acme, "a.example", func(n *ledger.Namespace) { n.Delegable = true }),
-		newDNS(acme, "a.example", func(n *ledger.Namespace) { n.Evidence = &ledger.Evidence{Method: 1} })} {
-		expect(t, x.one(body, adminOne, adminTwo), reason.BadBody)
-	}
-	expect(t, x.one(newDNS(acme, "a.example"), adminOne, adminTwo), reason.NotGenesis)
-	expect(t, x.one(end(x.namespaces("acme-cells")[0]), adminOne, adminTwo), reason.UnknownOperation)
-	for i := range 2 { // the second would write the first one's run
-		expect(t, x.device(fmt.Sprintf("ACME-%d", i), "acme-cells/line"), reason.Accepted)
-	}
-	for rec, err := range x.store.Records(ledger.RecordRun, nil) {
-		t.Errorf("a record that version 2 has not: %x (%v)", rec.Key, err)
-	}
-}
-
 // TestDelegationsHaveAnEnd: what is delegated and taken back again stays known to every member, so an organisation does
 // it so often only, however deep it goes: one that is delegated to itself counts as every other.
 func TestDelegationsHaveAnEnd(t *testing.T) {
@@ -285,66 +263,46 @@ func TestDelegationsHaveAnEnd(t *testing.T) {
 // TestDelegationsStayTheirs: who gets a namespace does not get what its old owner delegated from it, and taken back, on
 // its count.
 func TestDelegationsStayTheirs(t *testing.T) {
-	for _, c := range []struct {
-		name               string
-		delegated, moved   uint64 // rule versions
-		newOwner, oldOwner reason.Code
-	}{
-		{"version 6", ledger.Attributed - 1, ledger.Attributed - 1, reason.TooManyDelegations, reason.Accepted},
-		{"version 7", ledger.Attributed, ledger.Attributed, reason.Accepted, reason.TooManyDelegations},
-		{"delegated under 6, transferred under 7", ledger.Attributed - 1, ledger.Attributed, reason.Accepted, reason.TooManyDelegations},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			x, group := estateUnder(t, c.delegated)
-			acme, other := organisation(t, x, "acme-cells"), organisation(t, x, "other-cells")
-			p := x.proposal(2, newDNS(acme, "own.example", func(n *ledger.Namespace) { n.Delegable = true }))
-			x.wantState(x.decide(p), ledger.ProposalInForce)
-			own := ledger.RecordID(ledger.ProposalSeed(p.Nonce, 1), 0)
-			for left := ledger.MaxDelegated; left > 0; {
-				n := min(left, 128)
-				var bodies, ends [][]byte
-				for i := range n {
-					bodies = append(bodies, within(group, other, fmt.Sprintf("n%d.group.example", i)))
-				}
-				v := x.block(x.tx(bodies, adminOne, adminTwo)).Results[0].Verdicts
-				for _, v := range v {
-					expect(t, v, reason.Accepted)
-					e, err := ledger.ParseEntry(x.all[v.Leaf])
-					if err != nil {
-						t.Fatal(err)
-					}
-					ends = append(ends, end(e.Op.Effects.Namespaces[0]))
-				}
-				for _, v := range x.block(x.tx(ends, adminOne, adminTwo)).Results[0].Verdicts {
-					expect(t, v, reason.Accepted)
-				}
-				left -= n
+	x, group := estate(t)
+	acme, other := organisation(t, x, "acme-cells"), organisation(t, x, "other-cells")
+	p := x.proposal(2, newDNS(acme, "own.example", func(n *ledger.Namespace) { n.Delegable = true }))
+	x.wantState(x.decide(p), ledger.ProposalInForce)
+	own := ledger.RecordID(ledger.ProposalSeed(p.Nonce, 1), 0)
+	for left := ledger.MaxDelegated; left > 0; {
+		n := min(left, 128)
+		var bodies, ends [][]byte
+		for i := range n {
+			bodies = append(bodies, within(group, other, fmt.Sprintf("n%d.group.example", i)))
+		}
+		v := x.block(x.tx(bodies, adminOne, adminTwo)).Results[0].Verdicts
+		for _, v := range v {
+			expect(t, v, reason.Accepted)
+			e, err := ledger.ParseEntry(x.all[v.Leaf])
+			if err != nil {
+				t.Fatal(err)
 			}
-			expect(t, x.one(within(own, other, "a.own.example"), adminOne, adminTwo), reason.TooManyDelegations)
-			if c.moved != c.delegated {
-				x.decide(x.proposal(20, rulesBody(c.moved, 0)))
-			}
-			x.wantState(x.decide(x.proposal(21, transfer(group, other))), ledger.ProposalInForce)
-			x.reload()
-			expect(t, x.one(within(group, acme, "b.group.example"), "other-cells/admin-1"), c.newOwner)
-			expect(t, x.one(within(own, other, "b.own.example"), adminOne, adminTwo), c.oldOwner)
-			agree(t, x.store, x.head)
-		})
+			ends = append(ends, end(e.Op.Effects.Namespaces[0]))
+		}
+		for _, v := range x.block(x.tx(ends, adminOne, adminTwo)).Results[0].Verdicts {
+			expect(t, v, reason.Accepted)
+		}
+		left -= n
 	}
+	expect(t, x.one(within(own, other, "a.own.example"), adminOne, adminTwo), reason.TooManyDelegations)
+	x.wantState(x.decide(x.proposal(21, transfer(group, other))), ledger.ProposalInForce)
+	x.reload()
+	expect(t, x.one(within(group, acme, "b.group.example"), "other-cells/admin-1"), reason.Accepted)
+	expect(t, x.one(within(own, other, "b.own.example"), adminOne, adminTwo), reason.TooManyDelegations)
+	agree(t, x.store, x.head)
 }
 
 // TestDelegationWithinPLMN: the names below an operator's domain are a subsidiary's once it delegates them, and its own
 // again afterwards.
 func TestDelegationWithinPLMN(t *testing.T) {
 	const core = "5gc.mnc015.mcc234.3gppnetwork.org"
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = ledger.Dated - 1 })
+	x := start(t, 4, plenty, nil)
 	acme, other := organisation(t, x, "acme-cells"), organisation(t, x, "other-cells")
-	grant := func(nonce byte) *ledger.Propose {
-		return x.proposal(nonce, ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: acme, Type: ledger.NamespacePLMN, Value: "234015", Delegable: true}))
-	}
-	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, grant(1)), govA), reason.RegistrationForm)
-	x.decide(x.proposal(2, rulesBody(ledger.Dated, 0)))
-	p := grant(3)
+	p := x.proposal(3, ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: acme, Type: ledger.NamespacePLMN, Value: "234015", Delegable: true}))
 	x.wantState(x.decide(p), ledger.ProposalInForce)
 	plmn := ledger.RecordID(ledger.ProposalSeed(p.Nonce, 1), 0)
 	key := ledger.EncodeBody(ledger.OpLineKey, lineOf(x, acme, "acme-cells/line-9", append(x.namespaces("acme-cells"), plmn)...))
@@ -384,31 +342,25 @@ func TestDelegationWithinPLMN(t *testing.T) {
 	agree(t, x.store, x.head)
 }
 
-// TestPublicNamesOfAPLMN: an operator's ePDG is found by phones below pub.3gppnetwork.org. That name is the operator's
-// since rule version 9, and nobody's before; no other operator's is, nor what lies above.
+// TestPublicNamesOfAPLMN: an operator's ePDG is found by phones below pub.3gppnetwork.org. That name is the operator's.
+// No other operator's is, nor what lies above.
 func TestPublicNamesOfAPLMN(t *testing.T) {
 	const epdg = "epdg.epc.mnc015.mcc234.pub.3gppnetwork.org"
-	for rules, want := range map[uint64]reason.Code{ledger.Recoverable - 1: reason.NameNotOwned, ledger.Recoverable: reason.Accepted} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		acme := organisation(t, x, "acme-cells")
-		p := x.proposal(1, ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: acme, Type: ledger.NamespacePLMN, Value: "234015", Delegable: true}))
-		x.wantState(x.decide(p), ledger.ProposalInForce)
-		plmn := ledger.RecordID(ledger.ProposalSeed(p.Nonce, 1), 0)
-		expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, lineOf(x, acme, "acme-cells/line-9", append(x.namespaces("acme-cells"), plmn)...)), adminOne, adminTwo), reason.Accepted)
-		for i, c := range []struct {
-			name string
-			want reason.Code
-		}{{epdg, want}, {"epdg.epc.mnc016.mcc234.pub.3gppnetwork.org", reason.NameNotOwned}, {"mcc234.pub.3gppnetwork.org", reason.NameNotOwned}, {"amf1.5gc.mnc015.mcc234.3gppnetwork.org", reason.Accepted}} {
-			if got := x.named(fmt.Sprintf("ACME-%d", i), c.name, "acme-cells/line-9"); got != c.want {
-				t.Errorf("version %d, %s: %s, want %s", rules, c.name, got, c.want)
-			}
+	x := start(t, 4, plenty, nil)
+	acme := organisation(t, x, "acme-cells")
+	p := x.proposal(1, ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: acme, Type: ledger.NamespacePLMN, Value: "234015", Delegable: true}))
+	x.wantState(x.decide(p), ledger.ProposalInForce)
+	plmn := ledger.RecordID(ledger.ProposalSeed(p.Nonce, 1), 0)
+	expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, lineOf(x, acme, "acme-cells/line-9", append(x.namespaces("acme-cells"), plmn)...)), adminOne, adminTwo), reason.Accepted)
+	for i, c := range []struct {
+		name string
+		want reason.Code
+	}{{epdg, reason.Accepted}, {"epdg.epc.mnc016.mcc234.pub.3gppnetwork.org", reason.NameNotOwned}, {"mcc234.pub.3gppnetwork.org", reason.NameNotOwned}, {"amf1.5gc.mnc015.mcc234.3gppnetwork.org", reason.Accepted}} {
+		if got := x.named(fmt.Sprintf("ACME-%d", i), c.name, "acme-cells/line-9"); got != c.want {
+			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
-		below := reason.Accepted
-		if want != reason.Accepted {
-			below = reason.NotWithinParent
-		}
-		other := organisation(t, x, "other-cells")
-		expect(t, x.one(within(plmn, other, "epc.mnc015.mcc234.pub.3gppnetwork.org"), adminOne, adminTwo), below)
-		expect(t, x.one(within(plmn, other, "mnc015.mcc234.pub.3gppnetwork.org"), adminOne, adminTwo), reason.NotWithinParent) // all of it
 	}
+	other := organisation(t, x, "other-cells")
+	expect(t, x.one(within(plmn, other, "epc.mnc015.mcc234.pub.3gppnetwork.org"), adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(within(plmn, other, "mnc015.mcc234.pub.3gppnetwork.org"), adminOne, adminTwo), reason.NotWithinParent) // all of it
 }

@@ -59,14 +59,14 @@ func (r *registry) kindOf(args any, m *ledger.MemberSet, c *ledger.ChannelRecord
 	case *ledger.CutOff:
 		return kind{quorum, narrows}, true
 	case *ledger.MemberSetChange:
-		return kind{quorum, effectOf(a, m, c.Rules)}, true
+		return kind{quorum, effectOf(a, m)}, true
 	case *ledger.StandingChange:
 		if a.Action == ledger.SuspendMember {
 			return kind{quorum, narrows}, true
 		}
 		return kind{quorum, widens}, true
 	case *ledger.Withdraw:
-		return kind{quorum, narrows}, c.Rules >= ledger.Accountable
+		return kind{quorum, narrows}, true
 	case *ledger.Channel: // who trusts the main channel may trust what is published there, too
 		return kind{quorum, widens}, true
 	}
@@ -79,19 +79,13 @@ type ballot struct {
 	widens, narrows bool
 }
 
-// ballotOf reads a proposal's operations, by the rules in force.
+// ballotOf reads a proposal's operations.
 func (r *registry) ballotOf(p *ledger.Propose, m *ledger.MemberSet, c *ledger.ChannelRecord) (ballot, *reason.Error) {
 	var b ballot
 	for _, raw := range p.Bodies {
-		op, args, err := ledger.ParseBody(raw)
-		if c.Rules < ledger.Accountable && accountable(op) {
-			return b, reason.New(reason.UnknownOperation, "%d", op)
-		}
+		_, args, err := ledger.ParseBody(raw)
 		if err != nil {
 			return b, reasonOf(err)
-		}
-		if no := undated(args, c.Rules); no != nil {
-			return b, no
 		}
 		k, ok := r.kindOf(args, m, c)
 		if !ok {
@@ -139,7 +133,7 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 	if err != nil {
 		return reasonOf(err), nil
 	}
-	id, r := ledger.RecordID(e.seed, position), registrar{e.st.registry, e.st.channel.Rules}
+	id, r := ledger.RecordID(e.seed, position), e.st.registry
 	switch a := args.(type) {
 	case *ledger.Organisation:
 		if no := r.organisation(id, a); no != nil {
@@ -206,7 +200,7 @@ func (e *enactment) stop(a *ledger.Withdraw) (*reason.Error, error) {
 	return nil, nil
 }
 
-// setRules changes the rules from the next height on: a block is judged by one rule version. The next one is accepted
+// setRules changes the rules from the next height on: a block is judged by one protocol version. The next one is accepted
 // whether or not this build knows it, because builds that do and builds that do not must agree; the one that does not
 // stops before the next block (ErrNewerRules).
 func (e *enactment) setRules(a *ledger.Rules) *reason.Error {
@@ -272,10 +266,10 @@ func (f *folder) enactDue() error {
 }
 
 // hasty reports whether what waited widens trust by now, and waited for less than the rules demand: when it was decided
-// it may have given nobody anything, and what it gives was taken away since. Since rule version ledger.Accountable.
+// it may have given nobody anything, and what it gives was taken away since.
 func (f *folder) hasty(p *ledger.ProposalRecord) (bool, error) {
 	c := &f.st.channel
-	if c.Rules < ledger.Accountable || p.Hold >= c.Hold {
+	if p.Hold >= c.Hold {
 		return false, nil
 	}
 	m, err := f.st.Members()

@@ -20,7 +20,7 @@ var ErrInvalidBlock = errors.New("the block has no effect")
 var ErrNewerRules = errors.New("the channel's rules are newer than this build")
 
 func newerRules(version uint64) error {
-	return fmt.Errorf("%w: rule version %d, this build knows 1 to %d; install a newer build", ErrNewerRules, version, ledger.NewestRules)
+	return fmt.Errorf("%w: protocol version %d, and this build knows up to version %d; install a newer build", ErrNewerRules, version, ledger.NewestRules)
 }
 
 // Executed is the effect of a block.
@@ -45,14 +45,13 @@ func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
 	if err := s.KnownRules(); err != nil {
 		return err
 	}
-	version := headerVersion(h, c.Rules)
 	switch {
+	case h.Version != ledger.HeaderVersion:
+		return fmt.Errorf("%w: header version %d", ErrInvalidBlock, h.Version)
 	case s.Size() == 0 && (h.Height != 0 || h.View != 0 || h.Log != 0 || h.Channel != ledger.Hash{} || h.Previous != ledger.Hash{} || o != nil):
 		return fmt.Errorf("%w: %w", ErrInvalidBlock, reason.New(reason.BadGenesis, "not a genesis header"))
 	case s.Size() == 0:
-		return nil // its version is that of the rules that it founds: found
-	case version != nil:
-		return fmt.Errorf("%w: %w", ErrInvalidBlock, version)
+		return nil
 	case h.Channel != c.Channel:
 		return fmt.Errorf("%w: of another channel", ErrInvalidBlock)
 	case h.Height != c.Height+1:
@@ -68,15 +67,6 @@ func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
 		return fmt.Errorf("%w: %w", ErrInvalidBlock, reason.New(reason.MemberSuspended, "%q proposes height %d", m.Name, h.Height))
 	}
 	return s.checkLog(h, o)
-}
-
-// headerVersion demands the version of header that the rules have which judge a block: only one whose hash covers the
-// signature is one block.
-func headerVersion(h *ledger.Header, rules uint64) error {
-	if want := ledger.HeaderVersion(rules); h.Version != want {
-		return fmt.Errorf("a header of version %d, where rule version %d has %d", h.Version, rules, want)
-	}
-	return nil
 }
 
 // Execute judges a block and folds what it leaves. The block's form was checked by ledger.ParseBlock, the
@@ -238,9 +228,6 @@ func refuseError(err error) *outcome {
 // operation judges one operation and folds it when it is accepted.
 func (j *judge) operation(tx *ledger.Parsed, position int, body []byte, txLeaf, at uint64) ([]byte, *outcome, error) {
 	x := j.facts.Operation(tx.Tx.Bodies[position], body)
-	if no := exists(x, j.fold.st.channel.Rules); no != nil {
-		return nil, no, nil
-	}
 	if x.Err != nil {
 		return nil, refuseError(x.Err), nil
 	}
@@ -271,43 +258,8 @@ func (j *judge) operation(tx *ledger.Parsed, position int, body []byte, txLeaf, 
 	return leaf.Encode(), nil, nil
 }
 
-// exists refuses operations, and forms of them, that the rule version in force does not have, as builds of that version
-// did.
-func exists(x *Examined, rules uint64) *outcome {
-	if rules < ledger.Accountable && accountable(x.Op) {
-		return refuse(reason.New(reason.UnknownOperation, "%d", x.Op))
-	}
-	if rules < ledger.Governed && (x.Op >= ledger.OpPropose || x.Op >= ledger.OpRekey && x.Op <= ledger.OpReturn) {
-		return refuse(reason.New(reason.UnknownOperation, "%d", x.Op))
-	}
-	if p := ledger.PublicationOf(x.Args); p != nil && p.CA != nil && rules < ledger.Accountable {
-		return refuse(reason.New(reason.BadBody, "a publication of rule version %d", ledger.Accountable))
-	}
-	if no := undated(x.Args, rules); no != nil {
-		return refuse(no)
-	}
-	if rules >= ledger.Governed {
-		return nil
-	}
-	if n, ok := x.Args.(*ledger.Namespace); ok && n.Newer() {
-		return refuse(reason.New(reason.BadBody, "a namespace of rule version %d", ledger.Governed))
-	}
-	return nil
-}
-
-// undated refuses a line key with dates under the rule versions before them, whose builds do not decode it.
-func undated(args any, rules uint64) *reason.Error {
-	if l, ok := args.(*ledger.LineKey); ok && l.Dated() && rules < ledger.Dated {
-		return reason.New(reason.BadBody, "a line key with dates: members vote for rule version %d first", ledger.Dated)
-	}
-	return nil
-}
-
 // governed judges what members and organisations' admins decide.
 func (j *judge) governed(tx *ledger.Parsed, x *Examined, at uint64, position uint16, e *ledger.Effects) (*outcome, error) {
-	if j.fold.st.channel.Rules < ledger.Governed {
-		return refuse(reason.New(reason.NotGenesis, "")), nil
-	}
 	switch a := x.Args.(type) {
 	case *ledger.Finding:
 		return j.finding(a, e)
@@ -366,9 +318,7 @@ func (s *State) checkTransaction(tx *ledger.Parsed, now ledger.Millis, facts Fac
 			return no, nil, err
 		}
 		if spki == nil {
-			if may, err := s.mayBeOwn(tx, sig.KeyID); err != nil {
-				return nil, nil, err
-			} else if may {
+			if s.mayBeOwn(tx, sig.KeyID) {
 				open = append(open, sig.KeyID)
 				continue
 			}
@@ -378,20 +328,17 @@ func (s *State) checkTransaction(tx *ledger.Parsed, now ledger.Millis, facts Fac
 			return reason.New(reason.BadSignature, "by key %x", sig.KeyID), nil, nil
 		}
 	}
-	return s.fewCutOffs(tx), open, nil
+	return fewCutOffs(tx), open, nil
 }
 
 // fewCutOffs refuses a transaction of more cut-offs than a block has time for, or that undoes some: each costs what it
 // revokes, and no count of them would remain. It is refused as a whole, without a leaf: who judges the log again does
 // not have the bodies of operations that were refused one by one, and could not count them.
-func (s *State) fewCutOffs(tx *ledger.Parsed) *reason.Error {
-	if s.channel.Rules < ledger.Binding {
-		return nil
-	}
+func fewCutOffs(tx *ledger.Parsed) *reason.Error {
 	if n := ledger.CutOffs(tx.Bodies); n > ledger.MaxCutOffs {
 		return reason.New(reason.TooLarge, "%d cut-offs, at most %d", n, ledger.MaxCutOffs)
 	}
-	if s.channel.Rules >= ledger.Recoverable && ledger.UndoesCutOffs(tx) {
+	if ledger.UndoesCutOffs(tx) {
 		return reason.New(reason.Reserved, "a cut-off or a vote with other operations, all or nothing")
 	}
 	return nil
@@ -424,14 +371,14 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 		if err != nil {
 			continue // refused in its turn; it authenticates nobody
 		}
-		if spki := s.ownKey(args); len(spki) > 0 && ledger.Sum(spki) == id {
+		if spki := ownKey(args); len(spki) > 0 && ledger.Sum(spki) == id {
 			r, err := s.KeyRecord(id)
 			if err != nil || r == nil {
 				return nil, nil, err
 			}
 			return spki, nil, nil
 		}
-		if p, ok := args.(*ledger.Publish); ok && p.CA != nil && s.channel.Rules >= ledger.Accountable {
+		if p, ok := args.(*ledger.Publish); ok && p.CA != nil {
 			switch x := facts.Operation(tx.Tx.Bodies[i], body); {
 			case x.Certificate == nil:
 				why = reasonOf(x.NoParse) // and so has no key
@@ -443,29 +390,20 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 	return nil, why, nil
 }
 
-// mayBeOwn reports whether a signer that nothing of a transaction authenticates may be authenticated by a body of it
-// that is missing.
-func (s *State) mayBeOwn(tx *ledger.Parsed, id ledger.Hash) (bool, error) {
-	whole := !slices.ContainsFunc(tx.Bodies, func(b []byte) bool { return b == nil })
-	if whole || len(tx.Bodies) > maxSelfSigned || s.Registered(id) {
-		return false, nil
-	}
-	if s.channel.Rules >= ledger.Accountable {
-		return true, nil // the key of a certificate that a CA issued and that was refused: nobody knows it
-	}
-	r, err := s.KeyRecord(id)
-	return r != nil, err
+// mayBeOwn reports whether a missing body of a transaction could authenticate a signer that nothing else does. That
+// may be any unregistered key, because the body may have been a refused certificate that a CA issued.
+func (s *State) mayBeOwn(tx *ledger.Parsed, id ledger.Hash) bool {
+	missing := slices.ContainsFunc(tx.Bodies, func(b []byte) bool { return b == nil })
+	return missing && len(tx.Bodies) <= maxSelfSigned && !s.Registered(id)
 }
 
 // ownKey is the SPKI that an operation carries because the key of a published certificate itself signs it.
-func (s *State) ownKey(args any) []byte {
+func ownKey(args any) []byte {
 	switch a := args.(type) {
 	case *ledger.StatusChange:
 		return a.SPKI
 	case *ledger.Rekey:
-		if s.channel.Rules >= ledger.Governed && (a.CA == nil || s.channel.Rules >= ledger.Accountable) {
-			return a.SPKI // with a CA it is no body at all to builds of version 3
-		}
+		return a.SPKI
 	}
 	return nil
 }
@@ -530,7 +468,7 @@ func try(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) ([]ledger.
 		return nil, nil, no
 	}
 	c := s.channel
-	j := &judge{facts: facts, fold: newFolder(s.next(1)), header: &ledger.Header{Version: ledger.HeaderVersion(c.Rules), Channel: c.Channel, Log: c.Log,
+	j := &judge{facts: facts, fold: newFolder(s.next(1)), header: &ledger.Header{Version: ledger.HeaderVersion, Channel: c.Channel, Log: c.Log,
 		Height: c.Height + 1, View: c.View, Previous: c.Header, Time: now}}
 	j.fold.head, j.fold.tried = j.header, true
 	if err := j.fold.enactDue(); err != nil {

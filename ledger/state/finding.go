@@ -17,16 +17,10 @@ import (
 // and knows nothing of standings. At most f = n - q members are suspended at a time, so that those who are left are a
 // quorum.
 
-// accountable are the operations that rule version ledger.Accountable brought.
-func accountable(op ledger.Op) bool { return op == ledger.OpFinding || op == ledger.OpStanding }
-
 // reporter is the SPKI of a member's block key that signed a transaction, if all that it does is to report findings: a
 // node has no other key that it could sign with, evidence needs nobody's word, and so the block key says nothing new to
 // anybody. A body that is missing (nil) may be a finding.
 func (s *State) reporter(tx *ledger.Parsed, id ledger.Hash) []byte {
-	if s.channel.Rules < ledger.Accountable {
-		return nil
-	}
 	m, _ := s.registry.newestSet().ByBlockKey(id)
 	if m == nil || len(tx.Bodies) > maxSelfSigned {
 		return nil

@@ -234,18 +234,6 @@ func TestFindingExpires(t *testing.T) {
 	}
 }
 
-// TestFindingsBefore4: under rule version 3 nothing of this exists.
-func TestFindingsBefore4(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = ledger.Governed })
-	body := findingBody(x.twoHeaders("ca-d/block", 7))
-	expect(t, x.one(body, govA), reason.UnknownOperation)
-	expect(t, x.one(standingBody(4, ledger.SuspendMember), govA), reason.UnknownOperation)
-	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, standingBody(4, ledger.SuspendMember))), govA), reason.UnknownOperation)
-	if e := x.block(x.tx([][]byte{body}, "ca-b/block")); len(e.Refused) != 1 || e.Refused[0].Why.Code != reason.NotAuthenticated {
-		t.Errorf("a block key signed a transaction: %v", e.Refused)
-	}
-}
-
 // TestReporter: a block key signs findings and nothing else.
 func TestReporter(t *testing.T) {
 	x := start(t, 4, plenty, nil)
@@ -322,7 +310,7 @@ func TestContradictions(t *testing.T) {
 		return &ledger.Contradiction{Version: 1, Kind: ledger.TwoCheckpoints, First: note(small.at(origin, m), 1), Second: note(large.at(origin, n), 2), Root: &root, Consistency: large.consistency(m, n)}
 	}
 	header := func(spoil func(a, b *ledger.Header), keys ...string) *ledger.Contradiction {
-		a := ledger.Header{Version: 1, Channel: ch, Height: 7, View: 3, Time: 5, Proposer: ledger.Sum(x.c.SPKI("ca-d/block"))}
+		a := ledger.Header{Version: ledger.HeaderVersion, Channel: ch, Height: 7, View: 3, Time: 5, Proposer: ledger.Sum(x.c.SPKI("ca-d/block"))}
 		b := a
 		b.Time++
 		spoil(&a, &b)

@@ -338,9 +338,9 @@ func (f *folder) statusChange(l *ledger.OpLeaf, c *ledger.StatusChange, at uint6
 			}
 			by := l.Effects.Authority
 			switch {
-			case f.st.keepsQuorum(k, t, r.Status):
+			case keepsQuorum(k, t, r.Status):
 				by = ledger.ByQuorum
-			case f.st.endsWithKey(k, t, c):
+			case endsWithKey(k, t, c):
 				by = ledger.BySelf
 			}
 			*t.Standing = ledger.Standing{Status: r.Status, Cause: at, Since: l.Effects.Time, Reason: c.Reason, Authority: by}
@@ -363,17 +363,16 @@ func (f *folder) statusChange(l *ledger.OpLeaf, c *ledger.StatusChange, at uint6
 }
 
 // keepsQuorum reports whether a use that ends stays a quorum's in its record, whoever ended it: a quorum suspended it,
-// and to bar the key and rekey the device is no way round that. Since rule version ledger.Attributed.
-func (s *State) keepsQuorum(k *ledger.KeyRecord, t target, to ledger.Status) bool {
-	return s.channel.Rules >= ledger.Attributed && k.Use != nil && t.Standing == &k.Use.Standing && to == ledger.Revoked &&
+// and to bar the key and rekey the device is no way round that.
+func keepsQuorum(k *ledger.KeyRecord, t target, to ledger.Status) bool {
+	return k.Use != nil && t.Standing == &k.Use.Standing && to == ledger.Revoked &&
 		t.Status == ledger.Suspended && t.Authority == ledger.ByQuorum
 }
 
-// endsWithKey reports whether a use ends because its key does, whoever barred that: nobody decided about the use, and
-// who had it may claim the device again once that has another key. Since rule version ledger.Recoverable; before, a
-// quorum that reported a lost key denied the operator the device.
-func (s *State) endsWithKey(k *ledger.KeyRecord, t target, c *ledger.StatusChange) bool {
-	return s.channel.Rules >= ledger.Recoverable && k.Use != nil && t.Standing == &k.Use.Standing && bars(c)
+// endsWithKey reports whether a use ends only because its key is barred. Nobody decided against the operator then, so
+// it may claim the device again once the device has another key.
+func endsWithKey(k *ledger.KeyRecord, t target, c *ledger.StatusChange) bool {
+	return k.Use != nil && t.Standing == &k.Use.Standing && bars(c)
 }
 
 // changed remembers that a leaf changed the status of others.

@@ -103,7 +103,7 @@ func TestFoldRefusesTamperedLeaves(t *testing.T) {
 		"genesis":                     func(l [][]byte) [][]byte { return blocks[0] },
 		"status root":                 epoch(func(e *ledger.Epoch) { e.StatusRoot[0] ^= 1 }),
 		"first leaf":                  epoch(func(e *ledger.Epoch) { e.First++ }),
-		"rule version":                epoch(func(e *ledger.Epoch) { e.Rules++ }),
+		"protocol version":            epoch(func(e *ledger.Epoch) { e.Rules++ }),
 		"member set":                  epoch(func(e *ledger.Epoch) { e.MemberSet[0] ^= 1 }),
 		"key dictionary":              epoch(func(e *ledger.Epoch) { e.Keys = &ledger.Hash{} }),
 		"a leafless transaction gone": epoch(func(e *ledger.Epoch) { e.Leafless = []ledger.Leafless{} }),

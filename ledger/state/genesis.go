@@ -75,7 +75,7 @@ func (g *genesis) check(position uint16, args any, e *ledger.Effects) error {
 		return g.found(c)
 	}
 	id := ledger.RecordID(g.seed, position)
-	r := registrar{g.fold.st.registry, g.consortium.RuleVersion}
+	r := g.fold.st.registry
 	var no *reason.Error
 	switch a := args.(type) {
 	case *ledger.Organisation:
@@ -88,9 +88,7 @@ func (g *genesis) check(position uint16, args any, e *ledger.Effects) error {
 	case *ledger.LineKey:
 		owner := a.Owner
 		e.Owner = &owner
-		if no = undated(a, r.rules); no == nil {
-			no = r.lineKey(a)
-		}
+		no = r.lineKey(a)
 	default:
 		return fmt.Errorf("not an operation of genesis")
 	}
@@ -112,13 +110,13 @@ func (g *genesis) found(c *ledger.Consortium) error {
 		return newerRules(c.RuleVersion)
 	}
 	if c.RuleVersion == 0 {
-		return fmt.Errorf("rule version 0: they begin with 1")
+		return fmt.Errorf("protocol versions begin with 1")
 	}
-	if c.Main != nil && (c.RuleVersion < ledger.Governed || *c.Main == ledger.Hash{}) {
-		return fmt.Errorf("a further channel names the one that creates it, since rule version %d", ledger.Governed)
+	if c.Main != nil && *c.Main == (ledger.Hash{}) {
+		return fmt.Errorf("a further channel names the one that creates it")
 	}
 	g.consortium, g.members = c, m
-	return headerVersion(g.fold.head, c.RuleVersion)
+	return nil
 }
 
 // complete demands that every member is an organisation with the member's role.

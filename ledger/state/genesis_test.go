@@ -147,10 +147,10 @@ func TestGenesisSpoiled(t *testing.T) {
 		{"consortium not first", func(p *parts) { p.bodies[0], p.bodies[1] = p.bodies[1], p.bodies[0] }, false},
 		{"consortium twice", func(p *parts) { p.bodies = append(p.bodies, p.bodies[0]) }, false},
 		{"no consortium", func(p *parts) { p.bodies = p.bodies[1:] }, false},
-		{"rule version 0", rules(0), false},
-		{"rule version 2", rules(2), true},
-		{"rule version 3", rules(3), true},
-		{"a rule version that this build does not know", rules(ledger.NewestRules + 1), false},
+		{"protocol version 0", rules(0), false},
+		{"a protocol version that this build does not know", rules(ledger.NewestRules + 1), false},
+		{"a further channel", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.Main = &ledger.Hash{5} }) }, true},
+		{"a further channel of a zero id", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.Main = &ledger.Hash{} }) }, false},
 		{"consortium name", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.Name = "other.example" }) }, false},
 		{"channel name", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.Channel = "other" }) }, false},
 		{"member set not a document", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.MemberSet = []byte{1} }) }, false},
@@ -188,44 +188,32 @@ func TestGenesisSpoiled(t *testing.T) {
 			})
 		}, false},
 		{"unknown profile", org(4, func(o *ledger.Organisation) { o.Profiles = []uint64{6} }), false},
-		{"unknown profile under rule version 2", func(p *parts) {
-			rules(2)(p)
-			edit(p, 4, func(o *ledger.Organisation) { o.Profiles = []uint64{6} })
-		}, false},
-		{"profile of rule version 2 under 1", org(4, func(o *ledger.Organisation) { o.Profiles = []uint64{5} }), false},
-		{"profile of rule version 2", func(p *parts) {
-			rules(2)(p)
+		{"two profiles", func(p *parts) {
 			edit(p, 4, func(o *ledger.Organisation) { o.Profiles = []uint64{1, 5} })
 		}, true},
 		{"profile that is 1 in 16 bits", org(4, func(o *ledger.Organisation) { o.Profiles = []uint64{0x10001} }), false},
 		{"33 profiles", org(4, func(o *ledger.Organisation) { o.Profiles = slices.Repeat([]uint64{1}, 33) }), false},
 		{"namespace of nobody", ns(0, func(n *ledger.Namespace) { n.Owner = ledger.OrgID{1} }), false},
 		{"namespace type", ns(0, func(n *ledger.Namespace) { n.Type = 3 }), false},
-		{"namespace type 3 under rule version 2", func(p *parts) { rules(2)(p); edit(p, 0, func(n *ledger.Namespace) { n.Type = 3 }) }, false},
-		{"PLMN under rule version 1", ns(0, plmn("234015")), false},
-		{"PLMN", func(p *parts) { rules(2)(p); edit(p, 0, plmn("234015")) }, true},
-		{"PLMN not padded", func(p *parts) { rules(2)(p); edit(p, 0, plmn("23415")) }, false},
-		{"PLMN of letters", func(p *parts) { rules(2)(p); edit(p, 0, plmn("23401a")) }, false},
-		{"PLMN of seven digits", func(p *parts) { rules(2)(p); edit(p, 0, plmn("2340150")) }, false},
-		{"PLMN of two", func(p *parts) { rules(2)(p); edit(p, 0, plmn("234015")); edit(p, 2, plmn("234015")) }, false},
-		{"PLMNs of one country", func(p *parts) { rules(2)(p); edit(p, 0, plmn("234015")); edit(p, 2, plmn("234016")) }, true},
-		{"hardware type under rule version 1", ns(0, hardware("1.3.6.1.4.1.32473")), false},
-		{"hardware type", func(p *parts) { rules(2)(p); edit(p, 0, hardware("1.3.6.1.4.1.32473")) }, true},
-		{"hardware type that is none", func(p *parts) { rules(2)(p); edit(p, 0, hardware("1.3.6.1.4.1.032473")) }, false},
-		{"hardware types of every enterprise", func(p *parts) { rules(2)(p); edit(p, 0, hardware("1.3.6.1.4.1")) }, false},
-		{"hardware types around every enterprise", func(p *parts) { rules(2)(p); edit(p, 0, hardware("1.3.6")) }, false},
+		{"PLMN", func(p *parts) { edit(p, 0, plmn("234015")) }, true},
+		{"PLMN not padded", func(p *parts) { edit(p, 0, plmn("23415")) }, false},
+		{"PLMN of letters", func(p *parts) { edit(p, 0, plmn("23401a")) }, false},
+		{"PLMN of seven digits", func(p *parts) { edit(p, 0, plmn("2340150")) }, false},
+		{"PLMN of two", func(p *parts) { edit(p, 0, plmn("234015")); edit(p, 2, plmn("234015")) }, false},
+		{"PLMNs of one country", func(p *parts) { edit(p, 0, plmn("234015")); edit(p, 2, plmn("234016")) }, true},
+		{"hardware type", func(p *parts) { edit(p, 0, hardware("1.3.6.1.4.1.32473")) }, true},
+		{"hardware type that is none", func(p *parts) { edit(p, 0, hardware("1.3.6.1.4.1.032473")) }, false},
+		{"hardware types of every enterprise", func(p *parts) { edit(p, 0, hardware("1.3.6.1.4.1")) }, false},
+		{"hardware types around every enterprise", func(p *parts) { edit(p, 0, hardware("1.3.6")) }, false},
 		{"hardware type of another", func(p *parts) {
-			rules(2)(p)
 			edit(p, 0, hardware("1.3.6.1.4.1.32473"))
 			edit(p, 2, hardware("1.3.6.1.4.1.32473"))
 		}, false},
 		{"hardware type within another's", func(p *parts) {
-			rules(2)(p)
 			edit(p, 0, hardware("1.3.6.1.4.1.32473"))
 			edit(p, 2, hardware("1.3.6.1.4.1.32473.1"))
 		}, false},
 		{"hardware type beside another's", func(p *parts) {
-			rules(2)(p)
 			edit(p, 0, hardware("1.3.6.1.4.1.32473"))
 			edit(p, 2, hardware("1.3.6.1.4.1.324731"))
 		}, true},
@@ -243,19 +231,12 @@ func TestGenesisSpoiled(t *testing.T) {
 		{"DNS suffix around another's", func(p *parts) {
 			edit(p, 1, func(n *ledger.Namespace) { n.Value = "x.other-cells.example" })
 		}, false},
-		{"delegable before its rules", func(p *parts) {
-			rules(2)(p)
-			edit(p, 1, func(n *ledger.Namespace) { n.Delegable = true })
-		}, false},
-		{"evidence before its rules", ns(1, func(n *ledger.Namespace) { n.Evidence = &ledger.Evidence{Method: ledger.MethodDNS} }), false},
 		{"delegable, with evidence", func(p *parts) {
-			rules(3)(p)
 			edit(p, 1, func(n *ledger.Namespace) {
 				n.Delegable, n.Evidence = true, &ledger.Evidence{Method: ledger.MethodDNS}
 			})
 		}, true},
 		{"delegable serials", func(p *parts) {
-			rules(3)(p)
 			edit(p, 0, func(n *ledger.Namespace) { n.Delegable = true })
 		}, false},
 		{"line key of RSA", line(func(l *ledger.LineKey) { l.SPKI = rsaSPKI }), false},
@@ -290,11 +271,8 @@ func TestGenesisSpoiled(t *testing.T) {
 		{"line key range prefix", line(func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: strings.Repeat("A", 33)}} }), false},
 		{"line key without rights", line(func(l *ledger.LineKey) { l.Rights = 0 }), false},
 		{"line key with an unknown right", line(func(l *ledger.LineKey) { l.Rights = 4 }), false},
-		{"line key ends before it begins", line(func(l *ledger.LineKey) { l.From, l.Until = 5, 4 }), false},
-		{"line key with a date before its rules", line(func(l *ledger.LineKey) { l.Ends = 1 << 50 }), false},
+		{"line key ends before it begins", line(func(l *ledger.LineKey) { l.Begins, l.Ends = 5, 4 }), false},
 		{"line key with a date", func(p *parts) {
-			rules(ledger.Dated)(p)
-			p.header.Version = 2
 			edit(p, 0, func(l *ledger.LineKey) { l.Ends = 1 << 50 })
 		}, true},
 		{"operation that is not genesis's", func(p *parts) { p.bodies = append(p.bodies, ledgertest.Publish(p.c.Device("ACME-1", dns, 0))) }, false},

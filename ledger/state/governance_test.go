@@ -29,7 +29,7 @@ func (x *chain) newOrg(name string, roles uint64, profiles ...uint64) []byte {
 }
 
 func newDNS(owner ledger.OrgID, value string, change ...func(*ledger.Namespace)) []byte {
-	n := ledger.Namespace{Owner: owner, Type: ledger.NamespaceDNS, Value: value, Control: "DNS TXT seen by ca-a"}
+	n := ledger.Namespace{Owner: owner, Type: ledger.NamespaceDNS, Value: value}
 	for _, c := range change {
 		c(&n)
 	}
@@ -174,8 +174,8 @@ func TestProposalRefusals(t *testing.T) {
 		{"another's names", [][]byte{newDNS(acme, "deep.other-cells.example")}, nil, nil, reason.NamespaceOverlap},
 		{"around another's names", [][]byte{newDNS(acme, "cells.example"), newDNS(acme, "x.cells.example")}, nil, nil, reason.NamespaceOverlap},
 		{"a reserved name", [][]byte{newDNS(acme, "mnc001.mcc001.3gppnetwork.org")}, nil, nil, reason.NamespaceReserved},
-		{"two rule versions at once", [][]byte{rulesBody(ledger.NewestRules+2, 0)}, nil, nil, reason.RuleVersionStep},
-		{"an older rule version", [][]byte{rulesBody(2, 0)}, nil, nil, reason.RuleVersionStep},
+		{"two protocol versions at once", [][]byte{rulesBody(ledger.NewestRules+2, 0)}, nil, nil, reason.RuleVersionStep},
+		{"an older protocol version", [][]byte{rulesBody(ledger.NewestRules-1, 0)}, nil, nil, reason.RuleVersionStep},
 		{"rules with an endless hold", [][]byte{rulesBody(ledger.NewestRules, 365*day)}, nil, nil, reason.RegistrationForm},
 	} {
 		p := x.proposal(1, c.bodies...)
@@ -502,7 +502,7 @@ func TestRecordIDsAreTheProposers(t *testing.T) {
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, p), govA), reason.RecordTaken)
 }
 
-// TestNewerRules: the next rule version can be voted for before a build knows it; what follows, such a build neither
+// TestNewerRules: the next protocol version can be voted for before a build knows it; what follows, such a build neither
 // judges nor folds.
 func TestNewerRules(t *testing.T) {
 	x := start(t, 4, plenty, nil)
@@ -518,7 +518,7 @@ func TestNewerRules(t *testing.T) {
 	}
 	x.reload()
 	if r := x.head.Channel().Rules; r != ledger.NewestRules+1 {
-		t.Fatalf("rule version %d in force", r)
+		t.Fatalf("protocol version %d in force", r)
 	}
 	b := x.next(x.tx([][]byte{ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-1", 0))}, "acme-cells/line"))
 	if _, err := state.Execute(x.head, b, state.Direct{}); !errors.Is(err, state.ErrNewerRules) || errors.Is(err, state.ErrInvalidBlock) {
@@ -527,18 +527,6 @@ func TestNewerRules(t *testing.T) {
 	if _, err := state.Fold(x.head, [][]byte{x.all[len(x.all)-1]}); !errors.Is(err, state.ErrNewerRules) {
 		t.Errorf("folding: %v", err)
 	}
-}
-
-// TestOlderRulesHaveNoProposals: a channel of rule version 2 answers as builds of that version did.
-func TestOlderRulesHaveNoProposals(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = 2 })
-	p := x.proposal(1, x.newOrg("new-cells", ledger.RoleVendor, 1))
-	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, p), govA), reason.UnknownOperation)
-	p.Title = "" // unknown before it is looked at
-	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, p), govA), reason.UnknownOperation)
-	expect(t, x.one(vote(1, ledger.Hash{}, ledger.Approve), govA), reason.UnknownOperation)
-	l := lineOf(x, organisation(t, x, "acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...)
-	expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, l), "acme-cells/admin-1", "acme-cells/admin-2"), reason.NotGenesis)
 }
 
 func hold(d ledger.Millis) []byte {

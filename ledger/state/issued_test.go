@@ -366,23 +366,17 @@ func TestChainAuthorities(t *testing.T) {
 	try(own, reason.Accepted, "device/ACME-1")
 }
 
-// TestChainRules: before rule version 4 no CA vouches, and one that was registered before does once it is registered
-// again.
-func TestChainRules(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = ledger.Governed })
-	ca := x.acmeCA("acme-ca")
+// TestChainNeedsRegistration checks that a CA vouches only once it is registered, and that it is registered only once.
+func TestChainNeedsRegistration(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	ca := x.caOf("acme-ca", 1, nil)
 	der := x.issueBy(ca, "acme-ca", "ACME-1", dns, nil)
-	expect(t, x.try(byCA(der, ca), "device/ACME-1"), reason.NotAuthenticated)
-	expect(t, x.one(byCA(der, ca), "acme-cells/line"), reason.BadBody)
-	expect(t, x.one(cutCA(x, "acme-ca", 0), adminOne, adminTwo), reason.ScopeUnavailable)
-	orgs, namespaces := x.ids()
-	again := x.registration(orgs["acme-cells"], ca, "acme-ca", namespaces["ACME-"], namespaces[dns])
-	expect(t, x.one(caBody(again), adminOne, adminTwo), reason.CARegistered)
-	x.decide(x.proposal(1, rulesBody(ledger.Accountable, 0)))
 	expect(t, x.try(byCA(der, ca), "device/ACME-1"), reason.IssuerNotRegistered)
 	expect(t, x.one(cutCA(x, "acme-ca", 0), adminOne, adminTwo), reason.UnknownCA)
-	expect(t, x.one(caBody(again), adminOne, adminTwo), reason.Accepted)
-	expect(t, x.one(caBody(again), adminOne, adminTwo), reason.CARegistered)
+	orgs, namespaces := x.ids()
+	registration := caBody(x.registration(orgs["acme-cells"], ca, "acme-ca", namespaces["ACME-"], namespaces[dns]))
+	expect(t, x.one(registration, adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(registration, adminOne, adminTwo), reason.CARegistered)
 	expect(t, x.one(byCA(der, ca), "device/ACME-1"), reason.Accepted)
 }
 

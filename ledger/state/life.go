@@ -84,10 +84,10 @@ func (s *State) entitled(signers []ledger.Hash, step ledger.LifeStep, k *ledger.
 	return by, nil
 }
 
-// disposes reports whether an organisation may hand devices on, and retire them for ever. Since rule version
-// ledger.Accountable one that is suspended does not: its admin keys may be somebody else's by now.
+// disposes reports whether an organisation may transfer and retire devices. A suspended one may not, because its admin
+// keys may have been stolen.
 func (s *State) disposes(org ledger.OrgID) bool {
-	return s.channel.Rules < ledger.Accountable || s.registry.orgs[org].State == ledger.OrgActive
+	return s.registry.orgs[org].State == ledger.OrgActive
 }
 
 // passage is what a life step makes of a device.
@@ -113,12 +113,12 @@ func (p *passage) holder() *ledger.OrgID {
 // be. Judgement and fold both go by it; who signed is judgement's business, and what the new certificate of a rekey
 // says. k becomes part of it.
 func (s *State) passage(step ledger.LifeStep, k *ledger.KeyRecord, by ledger.Authority, at uint64, now ledger.Millis) (*passage, *reason.Error) {
-	if s.held(k, step, by) {
+	if held(k, step, by) {
 		return nil, reason.New(reason.HigherAuthority, "a quorum suspended its use")
 	}
 	p := &passage{key: k}
 	k.Life = at
-	s.deny(k, step)
+	deny(k, step)
 	ended := ledger.Standing{Status: ledger.Revoked, Cause: at, Since: now, Authority: by}
 	if c := ledger.ChangeOf(step); c != nil {
 		ended.Reason = c.Reason
@@ -155,10 +155,10 @@ func (s *State) passage(step ledger.LifeStep, k *ledger.KeyRecord, by ledger.Aut
 }
 
 // held reports whether a step would end a use that a quorum suspended, so that the next could begin as if nothing were.
-// Since rule version ledger.Binding the quorum resumes it first, or ends it.
-func (s *State) held(k *ledger.KeyRecord, step ledger.LifeStep, by ledger.Authority) bool {
+// The quorum must resume or end the use first.
+func held(k *ledger.KeyRecord, step ledger.LifeStep, by ledger.Authority) bool {
 	u := k.Use
-	if s.channel.Rules < ledger.Binding || u == nil || u.Status != ledger.Suspended || u.Authority <= ledger.ByCustodian || by == ledger.ByQuorum {
+	if u == nil || u.Status != ledger.Suspended || u.Authority <= ledger.ByCustodian || by == ledger.ByQuorum {
 		return false
 	}
 	switch a := step.(type) {
@@ -170,18 +170,14 @@ func (s *State) held(k *ledger.KeyRecord, step ledger.LifeStep, by ledger.Author
 	return false
 }
 
-// denies reports whether a use was ended so that who had it does not claim the device again: by a quorum. Before rule
-// version ledger.Attributed the owner's admins did so as well when they barred the key, which is what they do about one
-// that was lost.
-func (s *State) denies(u *ledger.Use) bool {
-	return u.Status == ledger.Revoked && (u.Authority == ledger.ByQuorum || u.Authority == ledger.ByOwner && s.channel.Rules < ledger.Attributed)
-}
+// denies reports whether a quorum revoked a use. The operator that had it may not claim the device again.
+func denies(u *ledger.Use) bool { return u.Status == ledger.Revoked && u.Authority == ledger.ByQuorum }
 
 // deny remembers whose use a quorum revoked, before a step forgets the use: who had it does not claim the device again,
 // whoever held it meanwhile.
-func (s *State) deny(k *ledger.KeyRecord, step ledger.LifeStep) {
+func deny(k *ledger.KeyRecord, step ledger.LifeStep) {
 	u := k.Use
-	if s.channel.Rules < ledger.Accountable || u == nil || !s.denies(u) || slices.Contains(k.Denied, u.By) {
+	if u == nil || !denies(u) || slices.Contains(k.Denied, u.By) {
 		return
 	}
 	switch step.(type) {
@@ -210,7 +206,7 @@ func (s *State) claim(p *passage, at uint64, now ledger.Millis) *reason.Error {
 		switch {
 		case use.Status != ledger.Revoked:
 			return reason.New(reason.AlreadyClaimed, "in leaf %d", use.Leaf)
-		case s.denies(use) && use.By == holder:
+		case denies(use) && use.By == holder:
 			return reason.New(reason.HigherAuthority, "revoked by leaf %d", use.Cause)
 		}
 	}

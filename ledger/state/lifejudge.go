@@ -78,7 +78,7 @@ func (j *judge) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *ledger
 	if device(*e.Owner, prof, cert) != *e.Device {
 		return refuse(reason.New(reason.RekeyOfAnotherDevice, "")), nil
 	}
-	namespaces, refusal := s.registry.ownNames(line.Line, prof, cert, s.channel.Rules)
+	namespaces, refusal := s.registry.ownNames(line.Line, prof, cert)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}

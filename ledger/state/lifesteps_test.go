@@ -222,13 +222,12 @@ func TestLifeOrder(t *testing.T) {
 
 // TestUse: what becomes of a use when other things change.
 func TestUse(t *testing.T) {
-	usedBy := func(t *testing.T, rules uint64) (*chain, uint64) {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { operators(f); f.Rules = rules })
+	used := func(t *testing.T) (*chain, uint64) {
+		x := start(t, 4, plenty, operators)
 		x.publish(x.c.Device("ACME-1", dns, 0))
 		x.must(&ledger.Transfer{To: x.org("op-one")}, "ACME-1", acme, one)
 		return x, x.must(x.claim("ACME-1", "op-one"), "ACME-1", one)
 	}
-	used := func(t *testing.T) (*chain, uint64) { return usedBy(t, ledger.NewestRules) }
 	custody := func(a ledger.Action, why uint64) ledger.StatusChange {
 		return ledger.StatusChange{Action: a, Scope: ledger.ScopeCustody, Reason: why}
 	}
@@ -257,13 +256,6 @@ func TestUse(t *testing.T) {
 		x.must(x.claim("ACME-1", "op-one"), "ACME-1", one)
 		x.expectAt("ACME-1", "op-one, in use good: good")
 	})
-	t.Run("suspended by the quorum, before that bound anybody", func(t *testing.T) {
-		x, _ := usedBy(t, ledger.Binding-1)
-		expect(t, x.one(x.change("ACME-1", custody(ledger.Suspend, 6)), strings.Fields(quorum)...), reason.Accepted)
-		expect(t, x.one(x.change("ACME-1", custody(ledger.Revoke, 5)), one), reason.Accepted)
-		x.must(x.claim("ACME-1", "op-one"), "ACME-1", one)
-		x.expectAt("ACME-1", "op-one, in use good: good")
-	})
 	t.Run("what a former custodian suspended, the owner resumes", func(t *testing.T) {
 		x, _ := used(t)
 		leaf := x.keyRecord("ACME-1").Certificates[0].Leaf
@@ -288,22 +280,19 @@ func TestUse(t *testing.T) {
 		})
 	}
 	for _, c := range []struct {
-		rules     uint64
 		suspended bool // by a quorum, before
 		by        string
 		want      reason.Code
 	}{
-		{ledger.Attributed - 1, false, acme, reason.HigherAuthority},
-		{ledger.Attributed, false, acme, reason.Accepted},
-		{ledger.Attributed, false, "device/ACME-1", reason.Accepted},
-		{ledger.Attributed, true, acme, reason.HigherAuthority},
-		{ledger.Attributed, true, "device/ACME-1", reason.HigherAuthority},
-		{ledger.Recoverable - 1, false, quorum, reason.HigherAuthority},
-		{ledger.Recoverable, false, quorum, reason.Accepted},
-		{ledger.Recoverable, true, quorum, reason.HigherAuthority},
+		{false, acme, reason.Accepted},
+		{false, "device/ACME-1", reason.Accepted},
+		{true, acme, reason.HigherAuthority},
+		{true, "device/ACME-1", reason.HigherAuthority},
+		{false, quorum, reason.Accepted},
+		{true, quorum, reason.HigherAuthority},
 	} {
-		t.Run(fmt.Sprintf("a lost key barred by %s and rekeyed, rules %d, suspended %v", c.by, c.rules, c.suspended), func(t *testing.T) {
-			x, _ := usedBy(t, c.rules)
+		t.Run(fmt.Sprintf("a lost key barred by %s and rekeyed, suspended %v", c.by, c.suspended), func(t *testing.T) {
+			x, _ := used(t)
 			if c.suspended {
 				expect(t, x.one(x.change("ACME-1", custody(ledger.Suspend, 6)), strings.Fields(quorum)...), reason.Accepted)
 			}
@@ -332,36 +321,13 @@ func TestUse(t *testing.T) {
 	})
 }
 
-// TestClaimUnderOlderRules: what the quorum revoked was nobody's to claim again before denials were remembered, and is
-// not now that such a log is read.
-func TestClaimUnderOlderRules(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { operators(f); f.Rules = ledger.Governed })
+// TestClaimAfterQuorumRevoked checks that an operator cannot claim a device again after a quorum revoked its use.
+func TestClaimAfterQuorumRevoked(t *testing.T) {
+	x := start(t, 4, plenty, operators)
 	x.publish(x.c.Device("ACME-1", dns, 0))
 	x.must(&ledger.Transfer{To: x.org("op-one")}, "ACME-1", acme, one)
 	x.must(x.claim("ACME-1", "op-one"), "ACME-1", one)
 	revoke := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCustody, SPKI: x.c.SPKI("device/ACME-1"), Reason: 9}
 	expect(t, x.one(x.change("ACME-1", revoke), strings.Fields(quorum)...), reason.Accepted)
 	expect(t, x.step(x.claim("ACME-1", "op-one"), "ACME-1", one), reason.HigherAuthority)
-}
-
-// TestLifeNeedsItsRuleVersion: under older rules there are no such operations, nor the scope, whatever their arguments.
-func TestLifeNeedsItsRuleVersion(t *testing.T) {
-	for rules := range uint64(3) {
-		if rules == 0 {
-			continue
-		}
-		x := start(t, 1, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		x.publish(x.c.Device("ACME-1", dns, 0))
-		steps := []ledger.LifeStep{&ledger.Transfer{To: x.org("op-one")}, x.claim("ACME-1", "acme-cells"), &ledger.Return{}, &ledger.Retire{}, alone(x.rekey("ACME-1", "ACME-1b"))}
-		for _, s := range steps {
-			expect(t, x.step(s, "ACME-1", acme, one), reason.UnknownOperation)
-			expect(t, x.one(ledger.EncodeBody(s.Op(), map[int]int{1: 1}), "acme-cells/line"), reason.UnknownOperation)
-		}
-		// The old key's SPKI authenticates nobody.
-		e := x.block(x.tx([][]byte{x.body(x.rekey("ACME-1", "ACME-1b"), "ACME-1")}, "acme-cells/line", "device/ACME-1"))
-		if len(e.Results) != 0 || e.Refused[0].Why.Code != reason.NotAuthenticated {
-			t.Errorf("rules %d: a key that only a rekey carries", rules)
-		}
-		expect(t, x.one(x.change("ACME-1", ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCustody}), "acme-cells/line"), reason.ScopeUnavailable)
-	}
 }

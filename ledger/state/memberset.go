@@ -40,13 +40,13 @@ func (s *State) memberSetFits(c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 	}
 	for i := range next.Members {
 		old := now.ByNumber(next.Members[i].Number)
-		if no := r.registered(&next.Members[i], old == nil && s.channel.Rules >= ledger.Accountable); no != nil {
+		if no := r.registered(&next.Members[i], old == nil); no != nil {
 			return nil, no, nil
 		}
 		if no, err := s.newMemberKeys(&next.Members[i], old); no != nil || err != nil {
 			return nil, no, err
 		}
-		if old != nil && !s.tellsApart(next, old, &next.Members[i]) {
+		if old != nil && !tellsApart(next, old, &next.Members[i]) {
 			return nil, reason.New(reason.BadMemberSet, "%q would have another cosigning key of the same id", old.Name), nil
 		}
 	}
@@ -73,7 +73,7 @@ func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
 			return reason.New(reason.BadMemberSet, "key %d of %q: %v", p, m.Name, err), nil
 		}
 		_, ca := s.registry.caKeys[key.ID()]
-		if s.registry.keys[key.ID()] != nil || ca && s.channel.Rules >= ledger.Accountable {
+		if s.registry.keys[key.ID()] != nil || ca {
 			return reason.New(reason.MemberKeyReused, "key %d of %q is registered", p, m.Name), nil
 		}
 		k, err := s.KeyRecord(key.ID())
@@ -89,14 +89,14 @@ func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
 
 // tellsApart reports whether notes tell a member's new cosigning key from the old. Both sign the checkpoint at which
 // the members change, under one name, and a line has 32 bits of the key: a member can search for two that are alike,
-// and then nobody, the others' nodes included, could verify that checkpoint. Since rule version ledger.Binding.
-func (s *State) tellsApart(m *ledger.MemberSet, old, now *ledger.Member) bool {
+// and then nobody, the others' nodes included, could verify that checkpoint.
+func tellsApart(m *ledger.MemberSet, old, now *ledger.Member) bool {
 	id := func(x *ledger.Member) uint32 {
 		key, _ := ledger.Ed25519FromSPKI(x.Keys[ledger.KeyCosigning])
 		return tlog.VKey{Name: m.CosignerName(x.Name), Type: tlog.TypeCosignature, Public: key}.ID()
 	}
 	same := bytes.Equal(old.Keys[ledger.KeyCosigning], now.Keys[ledger.KeyCosigning])
-	return same || s.channel.Rules < ledger.Binding || id(old) != id(now)
+	return same || id(old) != id(now)
 }
 
 // changeMembers puts a member set in force from the next height on, if it is signed as it must be: by its own
@@ -113,7 +113,7 @@ func (e *enactment) changeMembers(c *ledger.MemberSetChange) (*reason.Error, err
 		}
 	}
 	r := e.st.registry
-	if r.next, err = newMemberSet(rec); err == nil && e.st.channel.Rules >= ledger.Accountable {
+	if r.next, err = newMemberSet(rec); err == nil {
 		r.announced = ledger.NewMemberHistory(r.next.MemberSet)
 	}
 	return nil, err
@@ -132,10 +132,9 @@ func changeIn(p *ledger.Propose) *ledger.MemberSetChange {
 	return nil
 }
 
-// effectOf says what a change does to trust: who leaves takes some away, new keys of the same member give nobody any.
-// Since rule version ledger.Accountable a quorum that more members may be missing from than before gives each of those
-// who are left more.
-func effectOf(c *ledger.MemberSetChange, m *ledger.MemberSet, rules uint64) effect {
+// effectOf says what a change of the member set does to trust. A member that leaves narrows it, and new keys of the
+// same member are neutral. A new member widens it, and so does a quorum from which more members may be missing.
+func effectOf(c *ledger.MemberSetChange, m *ledger.MemberSet) effect {
 	next, err := ledger.ParseMemberSet(c.Document)
 	if err != nil {
 		return widens // it is refused
@@ -149,7 +148,7 @@ func effectOf(c *ledger.MemberSetChange, m *ledger.MemberSet, rules uint64) effe
 	if len(next.Members) < len(m.Members) {
 		e |= narrows
 	}
-	if rules >= ledger.Accountable && uint64(len(next.Members))-next.Quorum > uint64(len(m.Members))-m.Quorum {
+	if uint64(len(next.Members))-next.Quorum > uint64(len(m.Members))-m.Quorum {
 		e |= widens
 	}
 	return e

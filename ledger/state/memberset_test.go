@@ -272,16 +272,13 @@ func TestKeysOfNextMembers(t *testing.T) {
 	expect(t, e.Results[1].Verdicts[0], reason.KeyTaken)
 }
 
-// TestMemberKeyOfCA: a CA's key is no member's, be it one that was registered before CAs vouched and is in no list of
-// keys.
+// TestMemberKeyOfCA checks that a CA's key cannot become a member's.
 func TestMemberKeyOfCA(t *testing.T) {
 	x := start(t, 4, plenty, func(f *ledger.Founding) {
-		f.Rules = ledger.Accountable - 1
 		f.Organisations = append(f.Organisations, ledger.Organisation{Name: "ca-e", LegalName: "ca-e", Roles: ledger.RoleMember, AdminM: 1,
 			AdminKeys: [][]byte{ledgertest.Unfounded(7).SPKI("ca-e/admin-1")}, Profiles: []uint64{}})
 	})
 	expect(t, x.one(caBody(x.registration(x.org("acme-cells"), x.caOf("acme-ca", 1, nil), "acme-ca")), adminOne, adminTwo), reason.Accepted)
-	x.wantState(x.decide(x.proposal(1, rulesBody(ledger.Accountable, 0))), ledger.ProposalInForce)
 	document := x.c.After(x.members(), func(m *ledger.MemberSet) {
 		x.c.Joins("ca-e")(m)
 		m.ByName("ca-e").Keys[ledger.KeyTLS] = x.c.SPKI("acme-ca")
@@ -297,19 +294,17 @@ func TestCosigningKeysAlike(t *testing.T) {
 		seed := binary.BigEndian.AppendUint64(make([]byte, 24), n)
 		return ledger.Ed25519SPKI(ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey))
 	}
-	for rules, want := range map[uint64]reason.Code{ledger.Binding - 1: reason.Accepted, ledger.Binding: reason.BadMemberSet} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		change := func(n uint64) reason.Code {
-			document := x.c.After(x.members(), func(m *ledger.MemberSet) { m.ByName("ca-d").Keys[ledger.KeyCosigning] = cosigning(n) })
-			return x.setMembers(document, gov("ca-d"), gov("ca-a", "ca-b", "ca-c")...)
-		}
-		for _, step := range []struct {
-			key  uint64
-			want reason.Code
-		}{{13_212, reason.Accepted}, {34_148, want}, {34_149, reason.Accepted}} {
-			if code := change(step.key); code != step.want {
-				t.Errorf("rule version %d, key %d: %s, want %s", rules, step.key, code, step.want)
-			}
+	x := start(t, 4, plenty, nil)
+	change := func(n uint64) reason.Code {
+		document := x.c.After(x.members(), func(m *ledger.MemberSet) { m.ByName("ca-d").Keys[ledger.KeyCosigning] = cosigning(n) })
+		return x.setMembers(document, gov("ca-d"), gov("ca-a", "ca-b", "ca-c")...)
+	}
+	for _, step := range []struct {
+		key  uint64
+		want reason.Code
+	}{{13_212, reason.Accepted}, {34_148, reason.BadMemberSet}, {34_149, reason.Accepted}} {
+		if code := change(step.key); code != step.want {
+			t.Errorf("key %d: %s, want %s", step.key, code, step.want)
 		}
 	}
 }

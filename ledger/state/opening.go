@@ -23,8 +23,6 @@ func (s *State) CheckOpening(o *ledger.SignedOpening, d *ledger.Opening) error {
 	}
 	c := &s.channel
 	switch {
-	case c.Rules < ledger.Accountable:
-		return reason.New(reason.BadOpening, "rule version %d has none", c.Rules)
 	case d.Log <= c.Log:
 		return reason.New(reason.BadOpening, "of log %d, and this is log %d", d.Log, c.Log)
 	case d.Start.Log < c.Log:

@@ -21,9 +21,9 @@ type ending struct {
 	nonce uint64
 }
 
-func newEnding(t *testing.T, rules uint64) *ending {
+func newEnding(t *testing.T) *ending {
 	t.Helper()
-	c := ledgertest.FoundBy(43, 4, rules)
+	c := ledgertest.Found(43, 4)
 	e := &ending{t: t, c: c, store: &ledgertest.MemStore{}}
 	b, err := ledger.ParseBlock(c.Genesis)
 	if err != nil {
@@ -81,7 +81,7 @@ func (e *ending) refused(b *ledger.Block, why string) {
 
 // TestFirstBlockOfALog: it brings the opening, as the first leaf; the tree goes on; the next blocks are of that log.
 func TestFirstBlockOfALog(t *testing.T) {
-	e := newEnding(t, ledger.Accountable)
+	e := newEnding(t)
 	size, o := e.head.Size(), e.c.Opening(e.head.Channel(), 1)
 	x := e.apply(e.block(o, 1)) // the orderer of a new log counts its views anew
 	entry, err := ledger.ParseEntry(x.Leaves[0])
@@ -112,7 +112,7 @@ func TestFirstBlockOfALog(t *testing.T) {
 
 // TestNoFirstBlock: a block of another log has no effect without an opening that follows from this very state.
 func TestNoFirstBlock(t *testing.T) {
-	e := newEnding(t, ledger.Accountable)
+	e := newEnding(t)
 	before := e.head.Channel()
 	early := e.c.Opening(before, 1)
 	later := before
@@ -131,13 +131,11 @@ func TestNoFirstBlock(t *testing.T) {
 	e.refused(e.block(e.c.Opening(back, 2), 1), "the same log again")
 	e.refused(e.block(e.c.Opening(back, 3), 1), "a start in an earlier log than the block is of")
 
-	old := newEnding(t, ledger.Accountable-1)
-	old.refused(old.block(old.c.Opening(old.head.Channel(), 1), 5), "under rules without openings")
 }
 
 // TestFirstBlockIsOneBlock: the header covers the opening, so that no two members are given one header with two.
 func TestFirstBlockIsOneBlock(t *testing.T) {
-	e := newEnding(t, ledger.Accountable)
+	e := newEnding(t)
 	b := e.block(e.c.Opening(e.head.Channel(), 1), 1)
 	for name, opening := range map[string][]byte{"none": nil, "another": e.c.Opening(e.head.Channel(), 2).Encode(), "of the same log, from elsewhere": e.c.Opening(ledger.ChannelRecord{Channel: e.c.Channel}, 1).Encode()} {
 		if _, err := ledger.ParseBlock(ledger.EncodeBlock(b.Signed, opening, b.Txs)); err == nil {
@@ -151,7 +149,7 @@ func TestFirstBlockIsOneBlock(t *testing.T) {
 
 // TestFoldOpening: the opening's leaf is the first of its block, or the block is not of the log.
 func TestFoldOpening(t *testing.T) {
-	e := newEnding(t, ledger.Accountable)
+	e := newEnding(t)
 	x, err := state.Execute(e.head, e.block(e.c.Opening(e.head.Channel(), 1), 1), state.Direct{})
 	if err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e ef
 }
 
 // organisationChange judges a change of an organisation; who demands it is not asked here.
-func (r registrar) organisationChange(c *ledger.OrganisationChange, member func(ledger.OrgID) bool) *reason.Error {
+func (r *registry) organisationChange(c *ledger.OrganisationChange, member func(ledger.OrgID) bool) *reason.Error {
 	o := r.orgs[c.Organisation]
 	if o == nil {
 		return reason.New(reason.UnknownOrganisation, "%x", c.Organisation)
@@ -64,7 +64,7 @@ func (r registrar) organisationChange(c *ledger.OrganisationChange, member func(
 	case member(c.Organisation) && (next.Roles&ledger.RoleMember == 0 || next.State == ledger.OrgEnded):
 		return reason.New(reason.MemberRole, "%s", o.Name)
 	}
-	if no := r.knownProfiles(next.Profiles); no != nil {
+	if no := knownProfiles(next.Profiles); no != nil {
 		return no
 	}
 	if c.Admins != nil {
@@ -104,7 +104,7 @@ func set[T any](field, to *T) {
 }
 
 // newAdmins judges the admin keys that an organisation would have: those that stay, and new ones whose holders agreed.
-func (r registrar) newAdmins(c *ledger.OrganisationChange, o *ledger.OrgRecord) *reason.Error {
+func (r *registry) newAdmins(c *ledger.OrganisationChange, o *ledger.OrgRecord) *reason.Error {
 	if c.AdminM > uint64(len(c.Admins)) {
 		return reason.New(reason.RegistrationForm, "organisation %q: %d of %d admin keys", o.Name, c.AdminM, len(c.Admins))
 	}
@@ -142,20 +142,19 @@ func addedAdmins(o *ledger.OrgRecord, c *ledger.OrganisationChange) (out [][]byt
 
 // changeable says why an organisation cannot be changed so, as of now.
 func (s *State) changeable(c *ledger.OrganisationChange) (*reason.Error, error) {
-	if no := (registrar{s.registry, s.channel.Rules}).organisationChange(c, s.isMember); no != nil {
+	if no := s.registry.organisationChange(c, s.isMember); no != nil {
 		return no, nil
 	}
 	return s.unpublished(addedAdmins(s.registry.orgs[c.Organisation], c)...)
 }
 
-// isMember reports whether an organisation is a member, or, since rule version ledger.Accountable, will be from the
-// next height on.
+// isMember reports whether an organisation is a member, or will be from the next height on.
 func (s *State) isMember(org ledger.OrgID) bool {
 	of := func(x ledger.Member) bool { return x.Org == org }
 	m, err := s.Members()
 	next := s.registry.next
 	return err == nil && slices.ContainsFunc(m.Members, of) ||
-		next != nil && s.channel.Rules >= ledger.Accountable && slices.ContainsFunc(next.Members, of)
+		next != nil && slices.ContainsFunc(next.Members, of)
 }
 
 // judgeAdmins judges a change of an organisation's admin keys by its admins.
@@ -186,10 +185,10 @@ func (j *judge) judgeAdmins(tx *ledger.Parsed, c *ledger.OrganisationChange, e *
 
 // roomForKeys says why an organisation's admins register so many keys no more.
 func (s *State) roomForKeys(org ledger.OrgID, more int) *reason.Error {
-	if s.channel.Rules < ledger.Accountable || more == 0 {
+	if more == 0 {
 		return nil
 	}
-	since := s.registry.renewed(org, s.channel.Rules)
+	since := s.registry.renewed(org)
 	for _, k := range s.registry.keys {
 		if k.Owner == org && k.Role != ledger.KeyRoleGovernance && max(k.Leaf, k.Decision) >= since {
 			more++
@@ -201,13 +200,10 @@ func (s *State) roomForKeys(org ledger.OrgID, more int) *reason.Error {
 	return nil
 }
 
-// renewed is the leaf of the last vote by which the members gave an organisation an admin key, since rule version
-// ledger.Binding; else 0. Whoever had its keys before may have filled all places for line keys and CAs, so what was
-// registered before takes none. Members vote for each 1,024 more.
-func (r *registry) renewed(org ledger.OrgID, rules uint64) (leaf uint64) {
-	if rules < ledger.Binding {
-		return 0
-	}
+// renewed returns the leaf of the last vote by which the members gave an organisation an admin key, or 0. A thief of
+// the earlier admin keys may have used up the limits on keys, CAs and delegations, so what was registered before that
+// leaf does not count against them.
+func (r *registry) renewed(org ledger.OrgID) (leaf uint64) {
 	for _, k := range r.keys {
 		if k.Owner == org && (k.Role == ledger.KeyRoleAdmin || k.Role == ledger.KeyRoleRetired) {
 			leaf = max(leaf, k.Decision)

@@ -275,14 +275,7 @@ func TestCAOfEndedNamespace(t *testing.T) {
 // TestKeysOfAnOrganisation: what admins register without a vote is in every member's memory for ever, so there is an
 // end to it.
 func TestKeysOfAnOrganisation(t *testing.T) {
-	for rules, want := range map[uint64]reason.Code{ledger.Binding - 1: reason.TooManyKeys, ledger.Binding: reason.Accepted} {
-		t.Run(fmt.Sprintf("rules %d", rules), func(t *testing.T) { testKeysOfAnOrganisation(t, rules, want) })
-	}
-}
-
-// testKeysOfAnOrganisation goes on until the members replace the admin keys; want is what becomes of a line key then.
-func testKeysOfAnOrganisation(t *testing.T, rules uint64, want reason.Code) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
+	x := start(t, 4, plenty, nil)
 	acme := x.org("acme-cells")
 	admins := []string{adminOne, adminTwo}
 	ns := x.namespaces("acme-cells")
@@ -318,27 +311,25 @@ func testKeysOfAnOrganisation(t *testing.T, rules uint64, want reason.Code) {
 	expect(t, x.one(line(5000), admins...), reason.TooManyKeys)
 	// Whose admin keys are lost, and whose registrations are at an end, the members still help.
 	x.wantState(x.decide(x.proposal(1, c)), ledger.ProposalInForce)
-	expect(t, x.one(line(5000), adminOne, "acme-cells/admin-9"), want)
+	expect(t, x.one(line(5000), adminOne, "acme-cells/admin-9"), reason.Accepted)
 }
 
 // TestCAsAfterATheft: a thief's CAs take no places from those that an organisation registers by the admin keys that
 // members gave it since.
 func TestCAsAfterATheft(t *testing.T) {
-	for rules, want := range map[uint64]reason.Code{ledger.Binding - 1: reason.TooManyCAs, ledger.Binding: reason.Accepted} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = rules })
-		acme := x.org("acme-cells")
-		register := func(n int, signers ...string) ledger.Verdict {
-			key := fmt.Sprintf("acme-ca-%d", n)
-			return x.one(caBody(x.registration(acme, x.caOf(key, 1, nil), key)), signers...)
-		}
-		for n := range ledger.MaxCAs {
-			expect(t, register(n, adminOne, adminTwo), reason.Accepted)
-		}
-		expect(t, register(99, adminOne, adminTwo), reason.TooManyCAs)
-		x.wantState(x.decide(x.proposal(1, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) {
-			c.Admins, c.AdminM = []ledger.Admin{x.admin(acme, "acme-cells/admin-9")}, 1
-		}))), ledger.ProposalInForce)
-		x.reload()
-		expect(t, register(99, "acme-cells/admin-9"), want)
+	x := start(t, 4, plenty, nil)
+	acme := x.org("acme-cells")
+	register := func(n int, signers ...string) ledger.Verdict {
+		key := fmt.Sprintf("acme-ca-%d", n)
+		return x.one(caBody(x.registration(acme, x.caOf(key, 1, nil), key)), signers...)
 	}
+	for n := range ledger.MaxCAs {
+		expect(t, register(n, adminOne, adminTwo), reason.Accepted)
+	}
+	expect(t, register(99, adminOne, adminTwo), reason.TooManyCAs)
+	x.wantState(x.decide(x.proposal(1, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) {
+		c.Admins, c.AdminM = []ledger.Admin{x.admin(acme, "acme-cells/admin-9")}, 1
+	}))), ledger.ProposalInForce)
+	x.reload()
+	expect(t, register(99, "acme-cells/admin-9"), reason.Accepted)
 }

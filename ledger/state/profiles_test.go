@@ -52,18 +52,15 @@ func publishAs(name string, der []byte) []byte {
 	return ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: uint64(p.ID), Certificate: der})
 }
 
-func TestProfilesNeedTheirRuleVersion(t *testing.T) {
+func TestProfilesNeedAGrant(t *testing.T) {
 	serial := ca.SelfIssueConfig{Serial: "ACME-1", DNSNames: []string{"x." + dns}}
-	x := start(t, 1, plenty, func(f *ledger.Founding) { f.Rules = 1 })
+	x := start(t, 1, plenty, nil)
 	for _, name := range []string{"iot", "gateway", "server"} {
 		der := x.issued(name, newKey(t), serial)
 		expect(t, x.one(publishAs(name, der), "acme-cells/line"), reason.ProfileNotGranted)
 	}
 	expect(t, x.one(publishAs("nf", x.function(newKey(t), dns, amf1, "amf1."+dns)), "acme-cells/line"), reason.ProfileNotGranted)
 	expect(t, x.one(ledgertest.Publish(x.c.Device("ACME-1", dns, 0)), "acme-cells/line"), reason.Accepted)
-	// Under rule version 2 a grant is still needed.
-	x = start(t, 1, plenty, nil)
-	expect(t, x.one(publishAs("server", x.issued("server", newKey(t), serial)), "acme-cells/line"), reason.ProfileNotGranted)
 	x = start(t, 1, plenty, granted)
 	for i, name := range []string{"iot", "gateway", "server"} {
 		cfg := serial
@@ -116,18 +113,15 @@ func TestHardwareTypes(t *testing.T) {
 	}
 }
 
-// TestStricterProfiles: the members vote for rule version 5. What its profiles refuse was published before, and is
-// refused from the next block on.
-func TestStricterProfiles(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { granted(f); f.Rules = ledger.Binding - 1 })
+// TestSerialLikeAHost checks that a commonName may not repeat a device serial that clients could take for a host.
+func TestSerialLikeAHost(t *testing.T) {
+	x := start(t, 4, plenty, granted)
 	made := func(serial string) []byte {
 		template := deviceCert(serial, dns)
 		template.Subject.CommonName = serial
 		key := x.c.Key("device/" + serial)
 		return publishAs("iot", createCertificate(t, template, template, key.Public(), key))
 	}
-	expect(t, x.one(made("ACME-1.bank.example."), "acme-cells/line"), reason.Accepted)
-	x.decide(x.proposal(1, rulesBody(ledger.Binding, 0)))
 	expect(t, x.one(made("ACME-2.bank.example."), "acme-cells/line"), reason.CommonName)
 	expect(t, x.one(made("ACME-3"), "acme-cells/line"), reason.Accepted)
 }
@@ -136,33 +130,27 @@ func TestStricterProfiles(t *testing.T) {
 // published that could be both's.
 func TestSharedSerials(t *testing.T) {
 	const typed = "1.3.6.1.4.1.32473.1"
-	for _, rules := range []uint64{ledger.Binding - 1, ledger.Binding} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { granted(f); f.Namespaces[2].Value, f.Rules = "ACME-", rules })
-		stolen, shared := reason.Accepted, reason.KeyOfAnotherOwner // the thief was first
-		if rules >= ledger.Binding {
-			stolen, shared = reason.SerialNotOwned, reason.SerialNotOwned
-		}
+	x := start(t, 4, plenty, func(f *ledger.Founding) { granted(f); f.Namespaces[2].Value = "ACME-" })
+	key := newKey(t)
+	plain := publishAs("iot", x.issued("iot", key, ca.SelfIssueConfig{Serial: "ACME-1"}))
+	expect(t, x.one(plain, "other-cells/line"), reason.SerialNotOwned)
+	expect(t, x.one(plain, "acme-cells/line"), reason.SerialNotOwned)
+	for i, cfg := range []ca.SelfIssueConfig{{Serial: "ACME-2", DNSNames: []string{"x." + dns}}, {Serial: "ACME-3", HardwareType: typed}} {
 		key := newKey(t)
-		plain := publishAs("iot", x.issued("iot", key, ca.SelfIssueConfig{Serial: "ACME-1"}))
-		expect(t, x.one(plain, "other-cells/line"), stolen)
-		expect(t, x.one(plain, "acme-cells/line"), shared)
-		for i, cfg := range []ca.SelfIssueConfig{{Serial: "ACME-2", DNSNames: []string{"x." + dns}}, {Serial: "ACME-3", HardwareType: typed}} {
-			key := newKey(t)
-			body := publishAs("iot", x.issued("iot", key, cfg))
-			expect(t, x.one(body, "other-cells/line"), []reason.Code{reason.NameNotOwned, reason.HardwareTypeNotOwned}[i])
-			expect(t, x.one(body, "acme-cells/line"), reason.Accepted)
-			// The key is its owner's now, whatever else is in its next certificate.
-			cfg.DNSNames, cfg.HardwareType = nil, ""
-			expect(t, x.one(publishAs("iot", x.issued("iot", key, cfg)), "acme-cells/line"), reason.Accepted)
-		}
-		// Each has a device of this serial, with a key of its own.
-		for _, org := range []string{"acme-cells", "other-cells"} {
-			expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-5", "x."+org+".example", "device/"+org, 0)), org+"/line"), reason.Accepted)
-		}
-		theirs := x.namespaces("other-cells")
-		x.wantState(x.decide(x.proposal(1, end(theirs[0]), end(theirs[1]))), ledger.ProposalInForce)
-		expect(t, x.one(publishAs("iot", x.issued("iot", newKey(t), ca.SelfIssueConfig{Serial: "ACME-4"})), "acme-cells/line"), reason.Accepted)
+		body := publishAs("iot", x.issued("iot", key, cfg))
+		expect(t, x.one(body, "other-cells/line"), []reason.Code{reason.NameNotOwned, reason.HardwareTypeNotOwned}[i])
+		expect(t, x.one(body, "acme-cells/line"), reason.Accepted)
+		// The key is its owner's now, whatever else is in its next certificate.
+		cfg.DNSNames, cfg.HardwareType = nil, ""
+		expect(t, x.one(publishAs("iot", x.issued("iot", key, cfg)), "acme-cells/line"), reason.Accepted)
 	}
+	// Each has a device of this serial, with a key of its own.
+	for _, org := range []string{"acme-cells", "other-cells"} {
+		expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-5", "x."+org+".example", "device/"+org, 0)), org+"/line"), reason.Accepted)
+	}
+	theirs := x.namespaces("other-cells")
+	x.wantState(x.decide(x.proposal(1, end(theirs[0]), end(theirs[1]))), ledger.ProposalInForce)
+	expect(t, x.one(publishAs("iot", x.issued("iot", newKey(t), ca.SelfIssueConfig{Serial: "ACME-4"})), "acme-cells/line"), reason.Accepted)
 }
 
 func newKey(t testing.TB) crypto.Signer {

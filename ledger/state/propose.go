@@ -61,7 +61,7 @@ func (j *judge) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledg
 		case 0: // of a finding: nobody made it, and there is one for each member at most
 		}
 	}
-	if own >= ledger.MaxOwnProposals || all >= ledger.MaxLiveProposals && !(own == 0 && s.channel.Rules >= ledger.Accountable) {
+	if own >= ledger.MaxOwnProposals || all >= ledger.MaxLiveProposals && own > 0 {
 		return refuse(reason.New(reason.TooManyProposals, "")), nil
 	}
 	need, no := s.registry.ballotOf(p, m, &s.channel)
@@ -111,7 +111,7 @@ func (j *judge) vote(tx *ledger.Parsed, v *ledger.Vote, at uint64, e *ledger.Eff
 	}
 	counted := s.registry.count(p, v, by, m, &s.channel, at)
 	again := !slices.ContainsFunc(by, func(n uint64) bool { return choiceOf(p, n) != v.Choice })
-	if again && (counted.decision == 0 || s.channel.Rules < ledger.Accountable) { // it may decide now that others have left
+	if again && counted.decision == 0 { // it may decide now that others have left
 		return refuse(reason.New(reason.VoteUnchanged, "")), nil
 	}
 	e.Members, e.Decision = by, counted.decision
@@ -181,7 +181,7 @@ func (j *judge) registerLine(tx *ledger.Parsed, l *ledger.LineKey, e *ledger.Eff
 	if !s.enoughAdmins(l.Owner, tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
-	if no := (registrar{s.registry, s.channel.Rules}).lineKey(l); no != nil {
+	if no := s.registry.lineKey(l); no != nil {
 		return refuse(no), nil
 	}
 	if no := s.roomForKeys(l.Owner, 1); no != nil {
@@ -277,11 +277,10 @@ func (r *registry) count(p *ledger.ProposalRecord, v *ledger.Vote, by []uint64, 
 		}
 	}
 	// Members come and go between votes, and with them what is needed: no vote decides the contrary of what it says.
-	decides := func(choice ledger.Choice) bool { return v.Choice == choice || c.Rules < ledger.Accountable }
 	switch {
-	case decides(ledger.Approve) && approved >= need.threshold && signedEnough(&rec, m):
+	case v.Choice == ledger.Approve && approved >= need.threshold && signedEnough(&rec, m):
 		return counted{rec, ledger.Approved, need.widens && rec.Hold < c.Hold}
-	case decides(ledger.Reject) && voting-rejected < need.threshold:
+	case v.Choice == ledger.Reject && voting-rejected < need.threshold:
 		return counted{rec: rec, decision: ledger.Rejected}
 	}
 	return counted{rec: rec}

@@ -35,7 +35,7 @@ func (j *judge) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at ui
 	if no != nil {
 		return no, nil
 	}
-	namespaces, refusal := s.registry.ownNames(v.line.Line, prof, cert, s.channel.Rules)
+	namespaces, refusal := s.registry.ownNames(v.line.Line, prof, cert)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -93,7 +93,7 @@ func (j *judge) vouching(id ledger.Hash, admins uint64, p *ledger.Publish) (line
 	}
 	org = r.orgs[line.Owner]
 	switch {
-	case !line.Line.InForce(j.header.Height, j.header.Time):
+	case !line.Line.InForce(j.header.Time):
 		no = refuse(reason.New(reason.LineKeyNotInForce, ""))
 	case org == nil || org.State != ledger.OrgActive:
 		no = refuse(reason.New(reason.OrganisationState, ""))
@@ -108,7 +108,7 @@ func (j *judge) vouching(id ledger.Hash, admins uint64, p *ledger.Publish) (line
 // profile checks the certificate against the profile it is submitted under.
 func (j *judge) profile(p *ledger.Publish, cert *profile.Certificate, org *ledger.OrgRecord) (*profile.Profile, *outcome) {
 	if j.prof == nil || uint64(j.prof.ID) != p.Profile {
-		prof, ok := knownProfile(p.Profile, j.fold.st.channel.Rules)
+		prof, ok := knownProfile(p.Profile)
 		if !ok {
 			return nil, refuse(reason.New(reason.ProfileNotGranted, "%d is not known", p.Profile))
 		}
@@ -120,15 +120,12 @@ func (j *judge) profile(p *ledger.Publish, cert *profile.Certificate, org *ledge
 	return j.prof, nil
 }
 
-// knownProfile finds a profile among those of a rule version, as that version judges by it: what a newer one brought
-// does not exist yet.
-func knownProfile(id, rules uint64) (*profile.Profile, bool) {
-	p, ok := profile.ByID(uint16(id))
-	if !ok || id > 0xffff || p.Since > rules {
+// knownProfile finds a profile by the number that operations give it.
+func knownProfile(id uint64) (*profile.Profile, bool) {
+	if id > 0xffff {
 		return nil, false
 	}
-	p.Lenient, p.Trusting = rules < ledger.Binding, rules < ledger.Recoverable
-	return p, true
+	return profile.ByID(uint16(id))
 }
 
 // alreadyPublished finds the old publication of the same bytes, or refuses the same content under other

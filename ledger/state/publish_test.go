@@ -71,10 +71,10 @@ func TestPublishRefusals(t *testing.T) {
 		{"signed by a member", plenty, nil, nil, first, []string{"ca-a/governance"}, reason.NotAPublisher},
 		{"line key without the right", plenty, line(0, func(l *ledger.LineKey) { l.Rights = ledger.RightSuspend }), nil, first, nil, reason.NotAPublisher},
 		{"two signers", plenty, nil, nil, first, []string{me, "acme-cells/line-2"}, reason.WrongSigners},
-		{"height before the first", plenty, line(0, func(l *ledger.LineKey) { l.From = 2 }), nil, first, nil, reason.LineKeyNotInForce},
-		{"first height", plenty, line(0, func(l *ledger.LineKey) { l.From = 1 }), nil, first, nil, reason.Accepted},
-		{"last height", plenty, line(0, func(l *ledger.LineKey) { l.Until = 1 }), nil, first, nil, reason.Accepted},
-		{"height after the last", plenty, line(0, func(l *ledger.LineKey) { l.Until = 1 }), func(x *chain) { x.publish(acme(x, 9)) }, first, nil, reason.LineKeyNotInForce},
+		{"before its first moment", plenty, line(0, func(l *ledger.LineKey) { l.Begins = timeOfBlock(1) + 1 }), nil, first, nil, reason.LineKeyNotInForce},
+		{"at its first moment", plenty, line(0, func(l *ledger.LineKey) { l.Begins = timeOfBlock(1) }), nil, first, nil, reason.Accepted},
+		{"before its end", plenty, line(0, func(l *ledger.LineKey) { l.Ends = timeOfBlock(2) }), nil, first, nil, reason.Accepted},
+		{"at its end", plenty, line(0, func(l *ledger.LineKey) { l.Ends = timeOfBlock(2) }), func(x *chain) { x.publish(acme(x, 9)) }, first, nil, reason.LineKeyNotInForce},
 		{"organisation gone", plenty, nil, func(x *chain) {
 			id := ledger.RecordID(ledger.GenesisSeed([16]byte{0, 0, 0, 0, 0, 0, 0, 7}), 2) // after the consortium and the one member
 			x.store.Delete(ledger.RecordOrg, id[:])
@@ -293,10 +293,15 @@ func TestSignatureTwin(t *testing.T) {
 	expect(t, x.one(ledgertest.Publish(twin), "acme-cells/line"), reason.SignatureDiffers)
 }
 
+// timeOfBlock is the time of a test chain's block: they follow genesis a second apart.
+func timeOfBlock(height uint64) ledger.Millis {
+	return ledger.MillisOf(ledgertest.Start) + ledger.Millis(1000*height)
+}
+
 // TestOrderOfChecks pins which fault names the verdict when a publication has two: the order is part of the rules.
 func TestOrderOfChecks(t *testing.T) {
 	x := start(t, 1, ledgertest.Quotas{Day: 1, Total: 1}, func(f *ledger.Founding) {
-		f.LineKeys[1].Until = 1
+		f.LineKeys[1].Ends = timeOfBlock(2)
 		for i := range f.Organisations {
 			f.Organisations[i].QuotaTotal *= 100
 		}
@@ -397,7 +402,7 @@ func TestStatusRefusals(t *testing.T) {
 }
 
 func TestLineKeyOutOfForceSuspendsNothing(t *testing.T) {
-	x := start(t, 1, plenty, line(0, func(l *ledger.LineKey) { l.Until = 1 }))
+	x := start(t, 1, plenty, line(0, func(l *ledger.LineKey) { l.Ends = timeOfBlock(2) }))
 	leaf := x.publish(x.c.Device("ACME-1", dns, 0))
 	expect(t, x.one(x.change("ACME-1", on(leaf, ledger.Suspend, 6)), "acme-cells/line"), reason.LineKeyNotInForce)
 }

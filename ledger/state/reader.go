@@ -57,7 +57,7 @@ func (r *reader) leaf(raw []byte) error {
 			return bad(err)
 		}
 		if e.Op.Effects.Rules != r.st.channel.Rules {
-			return bad(fmt.Errorf("judged by rule version %d", e.Op.Effects.Rules))
+			return bad(fmt.Errorf("judged by protocol version %d", e.Op.Effects.Rules))
 		}
 		r.append(raw)
 		return nil
@@ -131,31 +131,18 @@ func (r *reader) cutOffs(l *ledger.OpLeaf, x *Examined) error {
 	return nil
 }
 
-// placed holds operations to genesis, to the time after it, and to the rule version that has them.
+// placed checks that an operation may stand where it does: in genesis, or after it.
 func (r *reader) placed(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
-	if p := ledger.PublicationOf(x.Args); p != nil && p.CA != nil && r.st.channel.Rules < ledger.Accountable {
-		return fmt.Errorf("a publication by chain under rule version %d", r.st.channel.Rules)
-	}
-	if no := undated(x.Args, r.st.channel.Rules); no != nil {
-		return no
-	}
 	switch x.Args.(type) {
-	case *ledger.Publish, *ledger.StatusChange:
+	case *ledger.Publish, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
+		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, ledger.LifeStep:
 		if genesis {
 			return fmt.Errorf("not an operation of genesis")
 		}
 	case *ledger.LineKey, *ledger.Namespace:
-		if !genesis && r.st.channel.Rules < ledger.Governed || genesis && position == 0 {
+		if genesis && position == 0 {
 			return fmt.Errorf("an operation of genesis out of place")
-		}
-	case *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange, *ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, ledger.LifeStep:
-		if genesis || r.st.channel.Rules < ledger.Governed {
-			return fmt.Errorf("an operation that rule version %d does not have", r.st.channel.Rules)
-		}
-	case *ledger.Finding:
-		if genesis || r.st.channel.Rules < ledger.Accountable {
-			return fmt.Errorf("an operation that rule version %d does not have", r.st.channel.Rules)
 		}
 	default:
 		_, founds := x.Args.(*ledger.Consortium)
@@ -200,7 +187,7 @@ func (r *reader) end(e *ledger.Epoch) error {
 	case e.First != r.first:
 		return bad("another first leaf")
 	case e.Rules != r.st.channel.Rules || e.MemberSet != ledger.Sum(r.st.announced()):
-		return bad("another rule version or member set")
+		return bad("another protocol version or member set")
 	case len(r.st.channel.MemberSet) == 0:
 		return bad("nobody founded the channel")
 	case e.Keys != nil:

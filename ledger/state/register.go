@@ -50,9 +50,6 @@ func (f *folder) found(c *ledger.Consortium, at uint64) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadLeaves, err)
 	}
-	if err := headerVersion(f.head, c.RuleVersion); err != nil {
-		return fmt.Errorf("%w: %w", ErrBadLeaves, err)
-	}
 	ch := &f.st.channel
 	ch.Consortium, ch.Name, ch.Rules, ch.MemberSet, ch.Main = c.Name, c.Channel, c.RuleVersion, c.MemberSet, c.Main
 	f.st.registry.enrol(m)

@@ -10,14 +10,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// registrar judges registrations: of genesis, of a proposal, of an organisation's admins. It changes nothing.
-type registrar struct {
-	*registry
-	rules uint64
-}
+// The methods in this file check registrations, whether genesis, a proposal or an organisation's admins make them. They
+// change nothing.
 
 // organisation judges a new organisation, which would have this id.
-func (r registrar) organisation(id ledger.OrgID, o *ledger.Organisation) *reason.Error {
+func (r *registry) organisation(id ledger.OrgID, o *ledger.Organisation) *reason.Error {
 	switch {
 	case r.orgs[id] != nil:
 		return reason.New(reason.RecordTaken, "organisation %x", id)
@@ -42,20 +39,20 @@ func (r registrar) organisation(id ledger.OrgID, o *ledger.Organisation) *reason
 			return reason.New(reason.KeyTaken, "organisation %q: the same admin key twice", o.Name)
 		}
 	}
-	return r.knownProfiles(o.Profiles)
+	return knownProfiles(o.Profiles)
 }
 
-func (r registrar) knownProfiles(ids []uint64) *reason.Error {
+func knownProfiles(ids []uint64) *reason.Error {
 	for _, id := range ids {
-		if _, ok := knownProfile(id, r.rules); !ok {
-			return reason.New(reason.UnknownProfile, "profile %d is not known at rule version %d", id, r.rules)
+		if _, ok := knownProfile(id); !ok {
+			return reason.New(reason.UnknownProfile, "profile %d is not known", id)
 		}
 	}
 	return nil
 }
 
 // newKey demands a key that parses and is not registered yet: one key, one purpose.
-func (r registrar) newKey(spki []byte) *reason.Error {
+func (r *registry) newKey(spki []byte) *reason.Error {
 	k, err := profile.ParseSPKI(spki)
 	if err != nil {
 		return reason.New(reason.RegistrationForm, "a key: %v", err)
@@ -70,7 +67,7 @@ func (r registrar) newKey(spki []byte) *reason.Error {
 var reservedSuffixes = []string{"3gppnetwork.org"}
 
 // namespace judges a new namespace, which would have this id.
-func (r registrar) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error {
+func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error {
 	form := func() *reason.Error {
 		return reason.New(reason.RegistrationForm, "%s namespace %q", ledger.NamespaceTypeName(n.Type), n.Value)
 	}
@@ -79,9 +76,9 @@ func (r registrar) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 		return reason.New(reason.RecordTaken, "namespace %x", id)
 	case r.orgs[n.Owner] == nil:
 		return reason.New(reason.UnknownOrganisation, "of namespace %q", n.Value)
-	case r.rules >= ledger.Governed && (r.orgs[n.Owner].State == ledger.OrgEnded || len(n.Control) > ledger.MaxControl):
+	case r.orgs[n.Owner].State == ledger.OrgEnded:
 		return reason.New(reason.RegistrationForm, "namespace %q of %s", n.Value, r.orgs[n.Owner].Name)
-	case r.rules < ledger.Governed && n.Newer(), n.Delegable && !r.delegable(n.Type):
+	case n.Delegable && !delegable(n.Type):
 		return form()
 	}
 	if n.Parent != nil {
@@ -108,12 +105,12 @@ func (r registrar) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 		}
 		return r.alone(n)
 	case ledger.NamespacePLMN:
-		if len(n.Value) != 6 || strings.Trim(n.Value, "0123456789") != "" || r.rules < 2 {
+		if len(n.Value) != 6 || strings.Trim(n.Value, "0123456789") != "" {
 			return form()
 		}
 		return r.alone(n)
 	case ledger.NamespaceHardware:
-		if _, ok := profile.ParseOID(n.Value); !ok || r.rules < 2 {
+		if _, ok := profile.ParseOID(n.Value); !ok {
 			return form()
 		}
 		if withinArc(enterprises, n.Value) {
@@ -150,7 +147,7 @@ func Overlap(kind uint64, a, b string) bool {
 }
 
 // alone demands that no namespace of the same type is within a new one, or around it, but those it is delegated from.
-func (r registrar) alone(n *ledger.Namespace) *reason.Error {
+func (r *registry) alone(n *ledger.Namespace) *reason.Error {
 	from := map[*ledger.NamespaceRecord]bool{}
 	for id := n.Parent; id != nil; id = r.namespaces[*id].Parent {
 		from[r.namespaces[*id]] = true
@@ -164,7 +161,7 @@ func (r registrar) alone(n *ledger.Namespace) *reason.Error {
 }
 
 // lineKey judges a new line key; who may register it is not asked here.
-func (r registrar) lineKey(l *ledger.LineKey) *reason.Error {
+func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 	if no := r.newKey(l.SPKI); no != nil {
 		return no
 	}
@@ -183,8 +180,8 @@ func (r registrar) lineKey(l *ledger.LineKey) *reason.Error {
 		return reason.New(reason.OrganisationState, "%s", r.orgs[l.Owner].Name)
 	case len(l.Namespaces) == 0 || len(l.Namespaces) > 16 || len(l.Profiles) == 0 || len(l.Profiles) > 32 || len(l.Ranges) > 16:
 		return reason.New(reason.RegistrationForm, "a line key with %d namespaces, %d profiles, %d ranges", len(l.Namespaces), len(l.Profiles), len(l.Ranges))
-	case l.Rights == 0 || l.Rights > ledger.RightPublish|ledger.RightSuspend || (l.Until != 0 && l.Until < l.From) || (l.Ends != 0 && l.Ends <= l.Begins):
-		return reason.New(reason.RegistrationForm, "a line key's rights, heights or dates")
+	case l.Rights == 0 || l.Rights > ledger.RightPublish|ledger.RightSuspend || (l.Ends != 0 && l.Ends <= l.Begins):
+		return reason.New(reason.RegistrationForm, "a line key's rights or dates")
 	}
 	for _, id := range l.Namespaces {
 		if ns := r.inForce(id); ns == nil || ns.Owner != l.Owner {
@@ -196,5 +193,5 @@ func (r registrar) lineKey(l *ledger.LineKey) *reason.Error {
 			return reason.New(reason.RegistrationForm, "a line key's range %q %d-%d", g.Prefix, g.Low, g.High)
 		}
 	}
-	return r.knownProfiles(l.Profiles)
+	return knownProfiles(l.Profiles)
 }

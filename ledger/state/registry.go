@@ -24,7 +24,7 @@ type registry struct {
 	sets       []*memberSet                      // those that were in force, oldest first; replaced, never changed
 	next       *memberSet                        // in force from the next height on, while a block that changes the set is judged
 	past       *ledger.MemberHistory             // of sets
-	announced  *ledger.MemberHistory             // of next, since rule version ledger.Accountable; nil as next is
+	announced  *ledger.MemberHistory             // of next; nil as next is
 	book       ruleBook                          // members' own rules
 	channels   map[string]*ledger.FurtherChannel // by name
 	standing   map[uint64]*ledger.MemberStanding // by number of a member
@@ -115,7 +115,7 @@ func (r *registry) governors(signers []ledger.Hash) (n uint64) {
 
 // ownNames finds the namespaces that entitle a line key to what a certificate claims: device serial, DNS names, home
 // domain, hardware type. What was delegated from a namespace is not its owner's any more.
-func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate, rules uint64) ([]ledger.OrgID, *reason.Error) {
+func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
 	var used []ledger.OrgID
 	claim := func(kind uint64, covers func(*ledger.Namespace) bool) bool {
 		for _, id := range line.Namespaces {
@@ -139,7 +139,7 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 		}
 	}
 	ownDNS := func(name string) bool {
-		covers := func(n *ledger.Namespace) bool { return inDomain(name, n, rules) }
+		covers := func(n *ledger.Namespace) bool { return inDomain(name, n) }
 		return claim(ledger.NamespaceDNS, covers) || claim(ledger.NamespacePLMN, covers)
 	}
 	for _, name := range cert.DNSNames {
@@ -163,9 +163,9 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 
 // anybodys reports whether a self-issued certificate is another organisation's to publish as well: DNS names and
 // hardware types have one owner each, and a prefix of serials may have several. Whoever of them sees it first, as the
-// leader does, would have its key for ever. Since rule version ledger.Binding.
+// leader does, would have its key for ever.
 func (s *State) anybodys(owner ledger.OrgID, cert *profile.Certificate) bool {
-	if _, typed := cert.HardwareType(); typed || len(cert.DNSNames) > 0 || s.channel.Rules < ledger.Binding {
+	if _, typed := cert.HardwareType(); typed || len(cert.DNSNames) > 0 {
 		return false
 	}
 	for _, n := range s.registry.namespaces {
@@ -178,22 +178,18 @@ func (s *State) anybodys(owner ledger.OrgID, cert *profile.Certificate) bool {
 
 // domains are where a namespace has its names in the DNS. That of a PLMN is of six digits, MCC and padded MNC (3GPP TS
 // 23.003 clause 28.2): the names below them are the operator's, though it owns no part of the DNS there. Those below
-// pub, by which phones find its gateways from the Internet (clauses 19.4.2.9 and 28.3.2.2), are its own since rule
-// version ledger.Recoverable.
-func domains(n *ledger.Namespace, rules uint64) []string {
+// pub, by which phones find its gateways from the Internet (clauses 19.4.2.9 and 28.3.2.2), are its own too.
+func domains(n *ledger.Namespace) []string {
 	if n.Type != ledger.NamespacePLMN {
 		return []string{n.Value}
 	}
 	own := "mnc" + n.Value[3:] + ".mcc" + n.Value[:3]
-	if rules < ledger.Recoverable {
-		return []string{own + ".3gppnetwork.org"}
-	}
 	return []string{own + ".3gppnetwork.org", own + ".pub.3gppnetwork.org"}
 }
 
 // inDomain reports whether a DNS name is one of a namespace.
-func inDomain(name string, n *ledger.Namespace, rules uint64) bool {
-	return slices.ContainsFunc(domains(n, rules), func(domain string) bool { return withinDNS(name, domain) })
+func inDomain(name string, n *ledger.Namespace) bool {
+	return slices.ContainsFunc(domains(n), func(domain string) bool { return withinDNS(name, domain) })
 }
 
 // inRange reports whether a serial is the prefix followed by a decimal number within the range. Leading zeros

@@ -3,7 +3,6 @@ package state_test
 import (
 	"crypto/x509"
 	"errors"
-	"math/big"
 	"slices"
 	"testing"
 
@@ -135,8 +134,7 @@ func TestRekeyByChainRefusals(t *testing.T) {
 	}
 }
 
-// TestRekeyByChainFolds: leaves that say anything else of who vouched do not fold, and a rule version before 4 has no
-// such rekey.
+// TestRekeyByChainFolds checks that leaves do not fold if they misstate who vouched.
 func TestRekeyByChainFolds(t *testing.T) {
 	x, ca := chained(t)
 	e, err := state.Execute(x.head, x.next(x.tx([][]byte{x.body(x.byChain(x.newer(ca, "acme-ca", nil), ca), "ACME-1")}, "device/ACME-1")), facts)
@@ -161,14 +159,4 @@ func TestRekeyByChainFolds(t *testing.T) {
 			t.Errorf("%s: folds: %v", what, err)
 		}
 	}
-	old := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = ledger.Governed })
-	old.publish(old.c.Device("ACME-1", dns, 0))
-	authority := old.caOf("acme-ca", 1, nil)
-	r := old.byChain(old.issueBy(authority, "acme-ca", "ACME-1b", dns, func(c *x509.Certificate) {
-		c.Subject.SerialNumber, c.SerialNumber = "ACME-1", big.NewInt(77)
-	}), authority)
-	// To builds of that version it is no body: the SPKI in it authenticates nobody, and whoever else signs learns that
-	// it is none.
-	expect(t, old.try(old.body(r, "ACME-1"), "device/ACME-1", "acme-cells/line"), reason.NotAuthenticated)
-	expect(t, old.try(old.body(alone(r), "ACME-1"), adminOne, adminTwo), reason.BadBody)
 }

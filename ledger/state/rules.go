@@ -18,7 +18,7 @@ type ruleFrom struct {
 	from   uint64
 	text   string // empty: none
 	digest ledger.Hash
-	since  ledger.Millis // time of the block that enacted it; 0: not known
+	since  ledger.Millis // time of the block that enacted it
 	before ledger.Hash   // of the text that it took the place of; zero: none
 }
 
@@ -55,13 +55,13 @@ func (b ruleBook) newest(s ledger.RuleScope) (ruleFrom, bool) {
 
 // restores reports whether a change only brings back what a scope had until lately: it was replaced within the time
 // that whatever widens trust is held for. Else a rule that refuses too much, which takes effect at once, could not be
-// taken back for as long. Since rule version ledger.Accountable.
+// taken back for as long.
 func (b ruleBook) restores(a *ledger.RuleChange, c *ledger.ChannelRecord) bool {
 	now, before := b[a.Scope()], ledger.Hash{}
 	if a.Text != "" {
 		before = ledger.TextHash(a.Text)
 	}
-	return c.Rules >= ledger.Accountable && len(now) > 0 && now[0].since != 0 && c.Time < now[0].since+c.Hold && now[0].before == before
+	return len(now) > 0 && c.Time < now[0].since+c.Hold && now[0].before == before
 }
 
 // count is the number of scopes that have a rule, or will.
@@ -78,9 +78,9 @@ func (b ruleBook) clone() ruleBook { return maps.Clone(b) }
 
 // rule says why a change of the members' rules cannot be made. Whether the text compiles is told apart, by compile: it
 // does not depend on the state, and fold has nothing to compile with.
-func (r registrar) rule(a *ledger.RuleChange) *reason.Error {
+func (r *registry) rule(a *ledger.RuleChange) *reason.Error {
 	if a.Profile != 0 {
-		if _, ok := knownProfile(a.Profile, r.rules); !ok {
+		if _, ok := knownProfile(a.Profile); !ok {
 			return reason.New(reason.RuleScope, "profile %d", a.Profile)
 		}
 	}
@@ -123,12 +123,9 @@ func compile(p *ledger.Propose, facts Facts) (*reason.Error, error) {
 // setRule enacts a change that was checked; the caller has made the registry this layer's own.
 func (f *folder) setRule(a *ledger.RuleChange, by grant) {
 	book, from := f.st.registry.book, f.head.Height+1
-	rec := ledger.RuleRecord{Text: a.Text, Leaf: by.leaf, Decision: by.decision}
-	if f.st.channel.Rules >= ledger.Accountable {
-		rec.Since = f.head.Time
-		if old, ok := book.at(a.Scope(), f.head.Height); ok {
-			rec.Before = &old.digest
-		}
+	rec := ledger.RuleRecord{Text: a.Text, Leaf: by.leaf, Decision: by.decision, Since: f.head.Time}
+	if old, ok := book.at(a.Scope(), f.head.Height); ok {
+		rec.Before = &old.digest
 	}
 	book.set(a.Scope(), ruleOf(&rec, from))
 	f.st.put(ledger.RecordRule, ledger.RuleKey(a.Scope(), from), rec)
@@ -253,8 +250,8 @@ func (v *Vouching) entitle(e *ledger.Effects, rekey bool, namespaces []ledger.Or
 // Candidate is what rules were, or would be, asked of a certificate that is submitted to be published as a profile at a
 // block time, by itself or as what a rekey gives a device. It says why when the checks before the rules refuse it for
 // what it is, whatever else is published; whether those after them would, it does not say.
-func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now ledger.Millis, version uint64) (*ledger.Candidate, *reason.Error) {
-	prof, ok := knownProfile(id, version)
+func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now ledger.Millis) (*ledger.Candidate, *reason.Error) {
+	prof, ok := knownProfile(id)
 	if !ok {
 		return nil, reason.New(reason.ProfileNotGranted, "%d is not known", id)
 	}
@@ -263,7 +260,7 @@ func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now
 	}
 	r := newRegistry()
 	r.namespaces = v.Namespaces
-	namespaces, no := r.ownNames(v.Line, prof, cert, version)
+	namespaces, no := r.ownNames(v.Line, prof, cert)
 	if no != nil {
 		return nil, no
 	}

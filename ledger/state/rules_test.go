@@ -299,13 +299,6 @@ func TestBrokenRule(t *testing.T) {
 	expect(t, e.Results[0].Verdicts[0], reason.RuleNotCompiled)
 }
 
-// TestRulesBeforeVersion3: older channels know no such operation.
-func TestRulesBeforeVersion3(t *testing.T) {
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = 2 })
-	expect(t, x.one(ruleBody(0, nil, admit("return True"), ""), govA), reason.UnknownOperation)
-	x.want("ACME-1", reason.Accepted)
-}
-
 // TestRulesComeLate: what the checks before refuse keeps its verdict; the signature, which costs most, is checked of
 // what rules accept.
 func TestRulesComeLate(t *testing.T) {
@@ -350,7 +343,7 @@ func TestCandidate(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := ledger.MillisOf(x.now)
-	c, no := state.Candidate(v, false, 1, cert, now, ledger.NewestRules)
+	c, no := state.Candidate(v, false, 1, cert, now)
 	if no != nil {
 		t.Fatal(no)
 	}
@@ -423,13 +416,4 @@ func TestRuleIsTakenBack(t *testing.T) {
 	x.now = x.now.Add(48 * time.Hour)
 	x.want("ACME-12", reason.RuleRefused)
 	x.refusedHold(x.proposal(9, ruleBody(1, nil, "", even)))
-}
-
-// TestRuleStaysBefore: under rule versions before 4 what replaces or removes a rule always waits.
-func TestRuleStaysBefore(t *testing.T) {
-	none := admit(`return "no"`)
-	x := start(t, 4, plenty, func(f *ledger.Founding) { f.Rules = ledger.Accountable - 1 })
-	x.decide(x.proposal(1, rulesBody(ledger.Accountable-1, 2*day)))
-	x.decide(x.proposal(2, ruleBody(0, nil, none, "")))
-	x.refusedHold(x.proposal(3, ruleBody(0, nil, "", none)))
 }

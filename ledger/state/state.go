@@ -248,5 +248,5 @@ func (s *State) Entitled(id ledger.Hash) bool {
 		return false
 	}
 	// The next block's time is not known: later than the last one's.
-	return k.Line == nil || !s.countersigned(k) && k.Line.InForce(s.channel.Height+1, s.channel.Time+1)
+	return k.Line == nil || !s.countersigned(k) && k.Line.InForce(s.channel.Time+1)
 }

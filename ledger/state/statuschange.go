@@ -13,7 +13,7 @@ const recent ledger.Millis = 7 * 24 * 60 * 60 * 1000
 // statusChange judges a revocation, suspension or resumption.
 func (j *judge) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledger.Effects) (*outcome, error) {
 	s := j.fold.st
-	if !available(c.Scope, s.channel.Rules) {
+	if !available(c.Scope) {
 		return refuse(reason.New(reason.ScopeUnavailable, "%d", c.Scope)), nil
 	}
 	if (c.Action == ledger.Suspend) != (c.Reason == ledger.CertificateHold) ||
@@ -49,7 +49,7 @@ func (j *judge) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledge
 			return no, err
 		}
 	}
-	runs, no := transition(k, targets, c, by, s.channel.Rules)
+	runs, no := transition(k, targets, c, by)
 	if no != nil {
 		return no, nil
 	}
@@ -62,10 +62,9 @@ func (j *judge) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledge
 	return nil, nil
 }
 
-// mayResume refuses, since rule version ledger.Accountable, that an organisation which may not publish makes good again
-// what was suspended: its admin keys may be why it may not.
+// mayResume refuses a resumption by an organisation that is not active, because its admin keys may have been stolen.
 func (s *State) mayResume(by ledger.Authority, k *ledger.KeyRecord, c *ledger.StatusChange) *outcome {
-	if c.Action != ledger.Resume || s.channel.Rules < ledger.Accountable {
+	if c.Action != ledger.Resume {
 		return nil
 	}
 	org := k.Owner
@@ -136,7 +135,7 @@ func (s *State) authorise(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.
 // lineMaySuspend holds a line key to recent items and to its daily number.
 func (j *judge) lineMaySuspend(t *ledger.CertificateInfo) (*outcome, error) {
 	line := j.fold.st.registry.keys[t.Voucher].Line
-	if !line.InForce(j.header.Height, j.header.Time) {
+	if !line.InForce(j.header.Time) {
 		return refuse(reason.New(reason.LineKeyNotInForce, "")), nil
 	}
 	if j.header.Time > t.Published+recent {
@@ -153,11 +152,11 @@ func (j *judge) lineMaySuspend(t *ledger.CertificateInfo) (*outcome, error) {
 }
 
 // transition finds the status runs of a change, or why nothing changes.
-func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, by ledger.Authority, rules uint64) ([]ledger.Run, *outcome) {
+func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, by ledger.Authority) ([]ledger.Run, *outcome) {
 	var runs []ledger.Run
 	var no *outcome
 	for _, t := range targets {
-		status, refusal := step(t.Standing, c, by, rules)
+		status, refusal := step(t.Standing, c, by)
 		if refusal != nil {
 			no = refusal
 			// A higher authority's suspension is not lifted in part: the caller must see it.
@@ -181,14 +180,14 @@ func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, b
 }
 
 // step is the status machine of one publication, or use.
-func step(t *ledger.Standing, c *ledger.StatusChange, by ledger.Authority, rules uint64) (ledger.Status, *outcome) {
+func step(t *ledger.Standing, c *ledger.StatusChange, by ledger.Authority) (ledger.Status, *outcome) {
 	switch c.Action {
 	case ledger.Revoke:
 		if t.Status == ledger.Revoked && (c.Reason != ledger.KeyCompromise || t.Reason == ledger.KeyCompromise) {
 			return 0, refuse(reason.New(reason.AlreadyRevoked, ""))
 		}
 		// Else whom it suspended could end what is suspended, and begin anew over the same key.
-		if t.Status == ledger.Suspended && t.Authority > by && !bars(c) && rules >= ledger.Binding {
+		if t.Status == ledger.Suspended && t.Authority > by && !bars(c) {
 			return 0, refuse(reason.New(reason.HigherAuthority, ""))
 		}
 		return ledger.Revoked, nil

@@ -1,7 +1,6 @@
 package state_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -12,27 +11,25 @@ import (
 // TestSuspensionStands: whom a higher authority's suspension is about does not end it by a revocation after which the
 // key goes on. That a key is lost is always accepted.
 func TestSuspensionStands(t *testing.T) {
-	for _, rules := range []uint64{ledger.Binding - 1, ledger.Binding} {
-		x := start(t, 4, plenty, func(f *ledger.Founding) { operators(f); f.Rules = rules })
-		leaf, good := x.custody(), x.head
-		who := []string{"device/ACME-1", acme, quorum}
-		for i, by := range who {
-			x.head = good
-			x.head = x.suspended(on(leaf, ledger.Suspend, 6), by)
-			for k, other := range who {
-				want := reason.Accepted
-				if k < i && rules >= ledger.Binding {
-					want = reason.HigherAuthority
-				}
-				for change, want := range map[*ledger.StatusChange]reason.Code{
-					{Scope: ledger.ScopeCertificate, Leaf: &leaf, Reason: ledger.Superseded}:    want,
-					{Scope: ledger.ScopeCertificate, Leaf: &leaf, Reason: ledger.KeyCompromise}: reason.Accepted,
-					{Scope: ledger.ScopeKey, Reason: ledger.KeyCompromise}:                      reason.Accepted,
-				} {
-					change.Action = ledger.Revoke
-					if got := x.verdict(*change, other); got != want {
-						t.Errorf("rule version %d, suspended by %s, revoked by %s in scope %d for %d: %s, want %s", rules, by, other, change.Scope, change.Reason, got, want)
-					}
+	x := start(t, 4, plenty, operators)
+	leaf, good := x.custody(), x.head
+	who := []string{"device/ACME-1", acme, quorum}
+	for i, by := range who {
+		x.head = good
+		x.head = x.suspended(on(leaf, ledger.Suspend, 6), by)
+		for k, other := range who {
+			want := reason.Accepted
+			if k < i {
+				want = reason.HigherAuthority
+			}
+			for change, want := range map[*ledger.StatusChange]reason.Code{
+				{Scope: ledger.ScopeCertificate, Leaf: &leaf, Reason: ledger.Superseded}:    want,
+				{Scope: ledger.ScopeCertificate, Leaf: &leaf, Reason: ledger.KeyCompromise}: reason.Accepted,
+				{Scope: ledger.ScopeKey, Reason: ledger.KeyCompromise}:                      reason.Accepted,
+			} {
+				change.Action = ledger.Revoke
+				if got := x.verdict(*change, other); got != want {
+					t.Errorf("suspended by %s, revoked by %s in scope %d for %d: %s, want %s", by, other, change.Scope, change.Reason, got, want)
 				}
 			}
 		}
@@ -41,30 +38,28 @@ func TestSuspensionStands(t *testing.T) {
 
 // TestSuspendedUseStands: nor does the device change hands and come back, or get another key, to be used as before.
 func TestSuspendedUseStands(t *testing.T) {
-	for _, rules := range []uint64{ledger.Binding - 1, ledger.Binding} {
-		for name, c := range map[string]struct {
-			step    func(*chain) ledger.LifeStep
-			signers string
-			held    bool
-		}{
-			"return":                    {func(*chain) ledger.LifeStep { return &ledger.Return{} }, one, true},
-			"return by the quorum":      {func(*chain) ledger.LifeStep { return &ledger.Return{} }, quorum, false},
-			"transfer":                  {func(x *chain) ledger.LifeStep { return &ledger.Transfer{To: x.org("op-two")} }, one + " " + two, true},
-			"rekey by the owner":        {func(x *chain) ledger.LifeStep { return alone(x.rekey("ACME-1", "ACME-1b")) }, acme, true},
-			"rekey by the old key":      {func(x *chain) ledger.LifeStep { return x.rekey("ACME-1", "ACME-1b") }, "acme-cells/line device/ACME-1", false},
-			"retired: nobody uses that": {func(*chain) ledger.LifeStep { return &ledger.Retire{} }, acme + " " + one, false},
-		} {
-			t.Run(fmt.Sprintf("%s under %d", name, rules), func(t *testing.T) {
-				x := start(t, 4, plenty, func(f *ledger.Founding) { operators(f); f.Rules = rules })
-				x.custody()
-				suspend := ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCustody, Reason: 6}
-				expect(t, x.one(x.change("ACME-1", suspend), strings.Fields(quorum)...), reason.Accepted)
-				want := reason.Accepted
-				if c.held && rules >= ledger.Binding {
-					want = reason.HigherAuthority
-				}
-				expect(t, x.step(c.step(x), "ACME-1", c.signers), want)
-			})
-		}
+	for name, c := range map[string]struct {
+		step    func(*chain) ledger.LifeStep
+		signers string
+		held    bool
+	}{
+		"return":                    {func(*chain) ledger.LifeStep { return &ledger.Return{} }, one, true},
+		"return by the quorum":      {func(*chain) ledger.LifeStep { return &ledger.Return{} }, quorum, false},
+		"transfer":                  {func(x *chain) ledger.LifeStep { return &ledger.Transfer{To: x.org("op-two")} }, one + " " + two, true},
+		"rekey by the owner":        {func(x *chain) ledger.LifeStep { return alone(x.rekey("ACME-1", "ACME-1b")) }, acme, true},
+		"rekey by the old key":      {func(x *chain) ledger.LifeStep { return x.rekey("ACME-1", "ACME-1b") }, "acme-cells/line device/ACME-1", false},
+		"retired: nobody uses that": {func(*chain) ledger.LifeStep { return &ledger.Retire{} }, acme + " " + one, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := start(t, 4, plenty, operators)
+			x.custody()
+			suspend := ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCustody, Reason: 6}
+			expect(t, x.one(x.change("ACME-1", suspend), strings.Fields(quorum)...), reason.Accepted)
+			want := reason.Accepted
+			if c.held {
+				want = reason.HigherAuthority
+			}
+			expect(t, x.step(c.step(x), "ACME-1", c.signers), want)
+		})
 	}
 }

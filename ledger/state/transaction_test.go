@@ -158,7 +158,7 @@ func TestFormMakesTheBlockInvalid(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			bad := &ledger.Parsed{Envelope: p.Envelope, Bodies: tc.bodies}
 			c := x.head.Channel()
-			h := &ledger.Header{Version: ledger.HeaderVersion(c.Rules), Channel: c.Channel, Height: 1, View: 1, Previous: c.Header,
+			h := &ledger.Header{Version: ledger.HeaderVersion, Channel: c.Channel, Height: 1, View: 1, Previous: c.Header,
 				Payload: ledger.PayloadHash(nil, []*ledger.Parsed{bad}), Time: c.Time + 1}
 			_, err := ledger.ParseBlock(ledger.EncodeBlock(ledger.SignHeader(h, x.c.Key("ca-a/block")), nil, []*ledger.Parsed{bad}))
 			if code, _ := reason.CodeOf(err); code != tc.want {
@@ -287,6 +287,7 @@ func TestCheckHeader(t *testing.T) {
 	for name, h := range map[string]ledger.Header{
 		"height": {Height: 1}, "view": {View: 1}, "log": {Log: 1}, "channel": {Channel: ledger.Hash{1}}, "previous": {Previous: ledger.Hash{1}},
 	} {
+		h.Version = ledger.HeaderVersion
 		err := state.Empty(x.store).CheckHeader(&h, nil)
 		if code, _ := reason.CodeOf(err); code != reason.BadGenesis || !errors.Is(err, state.ErrInvalidBlock) {
 			t.Errorf("genesis with a %s: %v", name, err)

@@ -2,7 +2,7 @@ package state
 
 import "github.com/quorate-pki/quorate/ledger"
 
-// Upgrade is the newest rule version that a channel has, or may get by a proposal.
+// Upgrade is the newest protocol version that a channel has, or may get by a proposal.
 type Upgrade struct {
 	Version uint64
 	Stage   Stage
@@ -22,7 +22,7 @@ const (
 // String names a stage as /healthz does.
 func (s Stage) String() string { return [...]string{"in-force", "proposed", "decided"}[s] }
 
-// Upgrade finds the newest rule version that is in force at the next height, decided, or voted on. Builds that do not
+// Upgrade finds the newest protocol version that is in force at the next height, decided, or voted on. Builds that do not
 // know it have until it is in force to be replaced.
 func (s *State) Upgrade() Upgrade {
 	u := Upgrade{Version: s.channel.Rules}

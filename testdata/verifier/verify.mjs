@@ -95,7 +95,7 @@ const EFFECTS = table({ 10: uint(), 13: uint() }, {
   11: row(id, uint()), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16) });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) }, { 7: hash }));
-const HEADER = table({ 1: uint(1, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
+const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
 const published = table({ 1: uint() }, { 2: bstr(1, 16384), 3: hash, 4: hash });
 // An operation of these numbers, and one of several.
 const operation = (type, ...numbers) => (v) => Array.isArray(v) && v.length === 2 && numbers.some((n) => v[0] === BigInt(n)) && type(v[1]);
@@ -288,9 +288,7 @@ function lastEpoch(p) {
   need(p.index === p.size - 1n, "epoch-not-last");
   const epoch = decode(p.entry, EPOCH, "not-an-epoch")[2];
   need(epoch.get(2) <= p.index, "epoch-mismatch");
-  if (p.log > 0n || epoch.get(4) >= 4n) {
-    need(decode(epoch.get(1)[0], HEADER, "not-an-epoch").get(3) <= p.log, "epoch-of-later-log");
-  }
+  need(decode(epoch.get(1)[0], HEADER, "not-an-epoch").get(3) <= p.log, "epoch-of-later-log");
   return epoch;
 }
 function status(policy, file, leaf) {

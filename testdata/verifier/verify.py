@@ -51,7 +51,7 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
         20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16)})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)}, {7: HASH}))
-HEADER = table({1: uint(1, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
+HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
 either = lambda *rules: lambda v: any(r(v) for r in rules if v[0] in r.ops)
 def body(rule, *ops):  # an operation of these numbers
     whole = lambda v: type(v) is list and len(v) == 2 and type(v[0]) is int and v[0] in ops and rule(v[1])
@@ -180,8 +180,7 @@ def last_epoch(entry, index, size, number):
     need(index == size - 1, "epoch-not-last")  # check
     epoch = decode(entry, EPOCH, "not-an-epoch")[2]
     need(epoch[2] <= index, "epoch-mismatch")  # check
-    if number > 0 or epoch[4] >= 4:
-        need(decode(epoch[1][0], HEADER, "not-an-epoch")[3] <= number, "epoch-of-later-log")  # check
+    need(decode(epoch[1][0], HEADER, "not-an-epoch")[3] <= number, "epoch-of-later-log")  # check
     return epoch
 def status(policy, file, leaf):  # gives the status, its time, and the cut-offs that may be its cause
     x, index, size, root, number, when = proof(policy, file, STATUS, lambda x: x[2])

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ocsp"
@@ -17,7 +16,7 @@ import (
 // they hold none, and where one alone says so it hides no hold.
 func TestHeldByOne(t *testing.T) {
 	ledgertest.NotBrief(t)
-	c := nodetest.NewClusterBy(t, 34, 4, ledger.NewestRules)
+	c := nodetest.NewCluster(t, 34, 4)
 	c.Start(c.Names()...)
 	der := c.C.Device("ACME-1", "acme-cells.example", 0)
 	if _, err := c.Submit(t.Context(), "ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")); err != nil {

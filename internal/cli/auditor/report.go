@@ -74,7 +74,7 @@ func reportText(r *audit.Report) []byte {
 	}
 
 	section("Members")
-	fmt.Fprintf(&b, "%d of %d must cosign. Rule version %d is in force.\n", r.Quorum, len(r.Members), r.Rules)
+	fmt.Fprintf(&b, "%d of %d must cosign. Protocol version %d is in force.\n", r.Quorum, len(r.Members), r.Rules)
 	for _, m := range r.Members {
 		seen := "no cosignature was seen"
 		if m.Seen != nil {

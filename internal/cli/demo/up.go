@@ -20,7 +20,6 @@ import (
 
 func newUp() *cobra.Command {
 	var dir, listen, genesis string
-	var rules uint64
 	var members int
 	cmd := &cobra.Command{
 		Use:   "up --dir DIR [--members 4] [--listen 127.0.0.1:8440] [--genesis FILE]",
@@ -48,7 +47,7 @@ command stops.`,
 			if _, _, err := devnet.PortsFrom(listen); err != nil {
 				return err
 			}
-			if err := bootstrap.Prepare(dir, genesis, members, rules); err != nil {
+			if err := bootstrap.Prepare(dir, genesis, members); err != nil {
 				return err
 			}
 			if err := devnet.RemoveStaleEnv(dir); err != nil {
@@ -72,7 +71,6 @@ command stops.`,
 	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the directory or the genesis file has, or else 4")
 	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "address of the first member; the others take the ports that follow")
 	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/genesis.md); default: built in")
-	cmd.Flags().Uint64Var(&rules, "rules", 0, "rule version to found with; default: what the genesis file says, or the newest that this build knows")
 	return cmd
 }
 

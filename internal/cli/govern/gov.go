@@ -454,7 +454,7 @@ func (g *governed) sharedSerials(w io.Writer, operations []api.Operation) error 
 				continue
 			}
 			cli.PrintLine(w, "! serials %s of %s %s of %s, %s%s: neither can then publish a certificate whose only name is a serial that begins with %s, "+
-				"unless a CA vouches for it (serial-not-owned, since rule version %d)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix, cli.AsTold(b.Changed), common, ledger.Binding)
+				"unless a CA vouches for it (serial-not-owned)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix, cli.AsTold(b.Changed), common)
 		}
 	}
 	return nil

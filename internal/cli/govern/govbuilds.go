@@ -16,7 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// readiness is which members' builds know a rule version, as a node tells it: each member says it of itself to the
+// readiness is which members' builds know a protocol version, as a node tells it: each member says it of itself to the
 // others. It proves nothing, and decides nothing on the ledger; it is there so that nobody votes a consortium to a
 // halt.
 type readiness struct {
@@ -47,7 +47,7 @@ func toldBuilds(ctx context.Context, at, channel string) (map[string]uint64, err
 		return nil, err
 	}
 	if h.Builds == nil {
-		return nil, fmt.Errorf("%s does not tell which rule versions builds know", at)
+		return nil, fmt.Errorf("%s does not tell which protocol versions builds know", at)
 	}
 	return h.Builds, nil
 }
@@ -64,7 +64,7 @@ func (r *readiness) print(w io.Writer) {
 		case !heard:
 			unheard = append(unheard, m.Name)
 		case n < r.version:
-			old = append(old, fmt.Sprintf("%s (1 to %d)", m.Name, n))
+			old = append(old, fmt.Sprintf("%s (up to %d)", m.Name, n))
 		default:
 			knows = append(knows, m.Name)
 		}
@@ -88,14 +88,14 @@ func (r *readiness) print(w io.Writer) {
 // refuse says why a member must not approve: its own node would stop. A node that nobody heard of is no reason.
 func (r *readiness) refuse(member string) error {
 	if n, heard := r.builds[member]; heard && n < r.version {
-		return input.Usage(fmt.Errorf("the node of %s knows rule versions 1 to %d: it would cosign nothing once %d is in force; install a build that knows %d there first",
+		return input.Usage(fmt.Errorf("the node of %s knows protocol versions up to %d: it would cosign nothing once %d is in force; install a build that knows %d there first",
 			member, n, r.version, r.version))
 
 	}
 	return nil
 }
 
-// proposedRules is the rule version that a proposal would bring; 0 for none.
+// proposedRules is the protocol version that a proposal would bring; 0 for none.
 func proposedRules(operations []api.Operation) (version uint64) {
 	for _, o := range operations {
 		if o.Rules != nil {
@@ -105,27 +105,10 @@ func proposedRules(operations []api.Operation) (version uint64) {
 	return version
 }
 
-// novelties are what each rule version brings that members can vote for, in a sentence to who votes. docs/formats.md
-// has every check.
-var novelties = map[uint64]string{
-	4: "members are held to what they sign, and go on when a dishonest leader halted the log; registered CAs may vouch for certificates",
-	5: "a leader cannot give members two blocks under one hash any more; more certificates are refused for their names; older tools refuse status proofs from then on",
-	6: "line keys may begin and end at dates, and the owner of a PLMN may delegate DNS names below its domain; nothing is refused that was accepted before",
-	7: "an operator may claim a device again whose lost key its vendor reported and replaced, also one of whose use a quorum had suspended before this version; delegations count for who made them, whoever owns the namespace now",
-	8: "three or two members go on by themselves, too, after a log that stood still; nothing is judged otherwise",
-	9: "a quorum cuts off whatever was cut off too often before, an organisation with new admin keys delegates again, and an operator claims a device again whose lost key a quorum reports from then on; PLMNs have their names below pub.3gppnetwork.org, too",
-}
-
-// novel prints what the rule versions above the one in force bring, a line each.
-func novel(w io.Writer, inForce uint64, r *api.Rules) {
-	if r == nil {
-		return
-	}
-	for v := inForce + 1; v <= min(r.Version, ledger.NewestRules); v++ {
-		fmt.Fprintf(w, "brings    version %d: %s\n", v, novelties[v])
-	}
-	if r.Version > max(inForce, ledger.NewestRules) {
-		fmt.Fprintf(w, "brings    version %d: this build does not know what; install one that knows it\n", r.Version)
+// warnUnknownVersion prints a line if a proposal brings a protocol version that this build does not know.
+func warnUnknownVersion(w io.Writer, inForce uint64, r *api.Rules) {
+	if r != nil && r.Version > max(inForce, ledger.NewestRules) {
+		fmt.Fprintf(w, "! this build does not know protocol version %d; install one that does\n", r.Version)
 	}
 }
 
@@ -153,7 +136,7 @@ func (g *governed) approvable(p *api.ProposalPage, key ledger.Signer) error {
 	return r.refuse(r.set.Members[i].Name)
 }
 
-// builds prints who is ready for the rule version that operations bring, if they do and nothing is decided yet.
+// builds prints who is ready for the protocol version that operations bring, if they do and nothing is decided yet.
 func (g *governed) builds(w io.Writer, operations []api.Operation) error {
 	version := proposedRules(operations)
 	if version == 0 {

@@ -136,7 +136,6 @@ func (f *Former) namespaceChange(_ uint16, raw []byte) ([]byte, error) {
 		Namespace string        `json:"namespace"` // type:value, or id
 		Action    string        `json:"action"`
 		Owner     string        `json:"owner,omitempty"`
-		Control   string        `json:"control,omitempty"`
 		Evidence  *EvidenceForm `json:"evidence,omitempty"`
 	}
 	if err := input.StrictJSON(raw, &form); err != nil {
@@ -146,7 +145,7 @@ func (f *Former) namespaceChange(_ uint16, raw []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := ledger.NamespaceChange{Action: action, Control: form.Control}
+	c := ledger.NamespaceChange{Action: action}
 	n, err := (&cli.Holdings{Ctx: f.ctx, Client: f.client}).Namespace(form.Namespace)
 	if err != nil {
 		return nil, err
@@ -218,7 +217,7 @@ func describeRegistryChange(r api.Registered) (string, bool) {
 		if x.Owner == "" {
 			return fmt.Sprintf("namespace-change %s of namespace %s", x.Action, x.Namespace), true
 		}
-		return fmt.Sprintf("namespace-change %s of namespace %s to organisation %s, control: %s", x.Action, x.Namespace, x.Owner, describeControl(x.Control, x.Evidence)), true
+		return fmt.Sprintf("namespace-change %s of namespace %s to organisation %s, control: %s", x.Action, x.Namespace, x.Owner, cli.DescribeControl(x.Evidence)), true
 	case r.CutOff != nil:
 		x := r.CutOff
 		return fmt.Sprintf("cut-off of %s %s from leaf %d on, reason %s", x.Scope, x.Target, x.From, x.Reason), true

@@ -121,10 +121,9 @@ var namespaceTypes = map[string]uint64{"serial": ledger.NamespaceSerial, "dns": 
 
 func (f *Former) namespace(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
-		Owner   string `json:"owner"` // short name, also of an organisation that this proposal makes; or an id
-		Type    string `json:"type"`
-		Value   string `json:"value"`
-		Control string `json:"control,omitempty"` // how control was checked
+		Owner string `json:"owner"` // short name, also of an organisation that this proposal makes; or an id
+		Type  string `json:"type"`
+		Value string `json:"value"`
 
 		Delegable bool          `json:"delegable,omitempty"`
 		Evidence  *EvidenceForm `json:"evidence,omitempty"`
@@ -147,7 +146,7 @@ func (f *Former) namespace(_ uint16, raw []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: owner, Type: kind, Value: form.Value, Control: form.Control,
+	return ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: owner, Type: kind, Value: form.Value,
 		Delegable: form.Delegable, Evidence: evidence}), nil
 }
 
@@ -178,7 +177,7 @@ func (f *Former) rules(_ uint16, raw []byte) ([]byte, error) {
 }
 
 // hold is how long what widens trust is to wait: the operation says both what it changes and what it does not, so that
-// a vote for a rule version does not end the hold unawares. What is in force a node tells; the proposal says it again,
+// a vote for a protocol version does not end the hold unawares. What is in force a node tells; the proposal says it again,
 // to who proposes and to who votes.
 func (f *Former) hold(given *string) (ledger.Millis, error) {
 	if given != nil {

@@ -9,7 +9,6 @@ import (
 	"io"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
@@ -109,7 +108,7 @@ func (g *governed) show(w io.Writer, p *api.ProposalPage) error {
 		fmt.Fprintf(w, "operation %s\n", lines[i])
 		if pending(p.Standing) { // else it has them already, or never will
 			h.Losses(w, o)
-			novel(w, g.rules, o.Rules)
+			warnUnknownVersion(w, g.rules, o.Rules)
 			if o.MemberSet != nil {
 				g.newKeys(w, o.Body)
 			}
@@ -187,11 +186,11 @@ func DescribeOperation(o api.Operation) string {
 		if x.Delegable {
 			more = "; its owner may delegate parts of it"
 		}
-		return fmt.Sprintf("namespace %s %s of organisation %s, control: %s%s", x.Type, cli.Printable(x.Value), x.Owner, describeControl(x.Control, x.Evidence), more)
+		return fmt.Sprintf("namespace %s %s of organisation %s, control: %s%s", x.Type, cli.Printable(x.Value), x.Owner, cli.DescribeControl(x.Evidence), more)
 	case o.Rule != nil:
 		return describeRule(o.Rule)
 	case o.Rules != nil:
-		return fmt.Sprintf("rules version %d; what widens trust waits %s", o.Rules.Version, cli.Milliseconds(uint64(o.Rules.Hold)))
+		return fmt.Sprintf("protocol version %d; what widens trust waits %s", o.Rules.Version, cli.Milliseconds(uint64(o.Rules.Hold)))
 	case o.MemberSet != nil:
 		x := o.MemberSet
 		var names []string
@@ -215,22 +214,6 @@ func DescribeOperation(o api.Operation) string {
 	return "unknown to this build: " + hex.EncodeToString(o.Body)
 }
 
-// describeControl says how control of a namespace was checked, as it is stated. The ledger takes one of which nothing
-// is: whether that will do, who votes decides.
-func describeControl(words string, e *api.Evidence) string {
-	var out []string
-	if strings.ContainsFunc(words, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsNumber(r) }) { // blanks and dashes state nothing
-		out = append(out, cli.Printable(words))
-	}
-	if e != nil {
-		out = append(out, fmt.Sprintf("%s, checked %s, document SHA-256 %s", e.Method, e.Checked.Format(time.RFC3339), e.Document))
-	}
-	if len(out) == 0 {
-		return "not stated"
-	}
-	return strings.Join(out, "; ")
-}
-
 // differ tells what a proposal would change against what is in force, which a node tells.
 type differ struct {
 	ctx     context.Context
@@ -245,7 +228,7 @@ func (d *differ) proposal(p *api.Proposal) error {
 	h := &cli.Holdings{Ctx: d.ctx, Client: d.client}
 	for _, o := range p.Operations {
 		if o.Rules != nil {
-			fmt.Fprintf(d.out, "- rules version %d; what widens trust waits %s\n", d.channel.Rules, cli.Milliseconds(uint64(d.channel.Hold)))
+			fmt.Fprintf(d.out, "- protocol version %d; what widens trust waits %s\n", d.channel.Rules, cli.Milliseconds(uint64(d.channel.Hold)))
 		}
 		if o.MemberSet != nil {
 			d.members(o.Body)
@@ -266,7 +249,7 @@ func (d *differ) proposal(p *api.Proposal) error {
 		if err := d.line("+", told(line)); err != nil {
 			return err
 		}
-		novel(d.out, d.channel.Rules, o.Rules)
+		warnUnknownVersion(d.out, d.channel.Rules, o.Rules)
 		if o.Rule != nil {
 			fmt.Fprint(d.out, ruleChange(d.ctx, d.client, o.Rule))
 		}

@@ -113,13 +113,6 @@ unless --quorum says more. Who joins or has new keys signs the file by quorate m
 			fmt.Fprintf(cmd.OutOrStdout(), "member set %d  %d of %d  fingerprint %x\n", next.Number, next.Quorum, len(next.Members), ledger.Sum(document))
 			if next.Quorum == uint64(len(next.Members)) { // as of three it always is
 				fmt.Fprintln(cmd.OutOrStdout(), "! every member is needed: one that is silent halts the ledger")
-				_, channel, err := c.Members(cmd.Context())
-				if err != nil {
-					return err
-				}
-				if now.Quorum < uint64(len(now.Members)) && channel.Rules < ledger.Unanimous {
-					fmt.Fprintln(cmd.OutOrStdout(), "! before the vote, /healthz of each of them must say recovery.sealed false, or the ledger halts at this change (docs/operations.md, A log is sealed)")
-				}
 			}
 			return nil
 		},

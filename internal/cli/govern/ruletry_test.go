@@ -23,7 +23,7 @@ func TestRuleIsTriedWithinReach(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 { // These proposals push the publication out of the last four entries.
-		if code, out := cli.Execute(t.Context(), cli.NewRoot(Group()), "gov", "propose", "--node", net.Nodes[0], "--policy", net.Policy,
+		if code, out := cli.Execute(t.Context(), cli.NewRoot(Group()), "gov", "propose", "--title", "No hold", "--node", net.Nodes[0], "--policy", net.Policy,
 			"--signer", filepath.Join(net.Dir, "orgs", "ca-a", "governance.key"), proposal); code != cli.ExitYes {
 			t.Fatal(out)
 		}

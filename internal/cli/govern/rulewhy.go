@@ -171,7 +171,7 @@ func (j *judge) candidate(v *client.Vouching, rekey bool, prof uint64, der []byt
 		code, _ := reason.CodeOf(err)
 		return nil, reason.New(code, "%v", err)
 	}
-	return state.Candidate(state.Vouching{Key: v.Key, CA: v.CA, Line: v.Line, Organisation: v.Organisation, Namespaces: v.Namespaces}, rekey, prof, cert, b.time, b.rules)
+	return state.Candidate(state.Vouching{Key: v.Key, CA: v.CA, Line: v.Line, Organisation: v.Organisation, Namespaces: v.Namespaces}, rekey, prof, cert, b.time)
 }
 
 // refuses finds the first rule in force at a height that refuses a candidate; instead is asked in the place of its own
@@ -282,7 +282,6 @@ func (j *judge) vouchedFor(ctx context.Context, refused *api.Refused) (*client.V
 type blockOf struct {
 	height uint64
 	time   ledger.Millis
-	rules  uint64 // rule version in force after it: the block that decides on another is the only one that was judged by the one before
 }
 
 // ends reads where a block stands from the event of its last leaf, the epoch.
@@ -294,7 +293,7 @@ func (b *blockOf) ends(e api.Event) error {
 	if entry.Epoch == nil {
 		return reason.New(reason.AnswerNotTrusted, "leaf %d is no epoch", e.Leaf)
 	}
-	b.height, b.time, b.rules = e.Epoch.Height, ledger.MillisOf(e.Epoch.Time), entry.Epoch.Rules
+	b.height, b.time = e.Epoch.Height, ledger.MillisOf(e.Epoch.Time)
 	return nil
 }
 

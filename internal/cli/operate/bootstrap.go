@@ -15,10 +15,9 @@ import (
 
 func newBootstrap() *cobra.Command {
 	var dir, genesis string
-	var rules uint64
 	var members int
 	cmd := &cobra.Command{
-		Use:   "bootstrap --dir DIR [--members 4] [--genesis FILE] [--rules N]",
+		Use:   "bootstrap --dir DIR [--members 4] [--genesis FILE]",
 		Short: "Create the keys, genesis block and trust policy of a new consortium",
 		Long: `Create a consortium whose members each run their own node. The command writes the same files as the first run
 of quorate up, and starts nothing. Give each organisation its keys, genesis.block and policy over a channel that you
@@ -44,7 +43,7 @@ If no machine may hold all keys, the members bootstrap together. Each generates 
 			if bootstrap.Vacate(dir) != nil {
 				return input.Usage(fmt.Errorf("%s is there: a consortium is bootstrapped once, in a new directory", dir))
 			}
-			if err := bootstrap.Prepare(dir, genesis, members, rules); err != nil {
+			if err := bootstrap.Prepare(dir, genesis, members); err != nil {
 				return err
 			}
 			raw, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
@@ -66,7 +65,6 @@ If no machine may hold all keys, the members bootstrap together. Each generates 
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; nothing may be in it")
 	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the genesis file has, or else 4")
 	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/genesis.md); default: built in")
-	cmd.Flags().Uint64Var(&rules, "rules", 0, "rule version to found with; default: what the genesis file says, or the newest that this build knows")
 	cmd.AddCommand(newBootstrapDraft(), newBootstrapSign(), newBootstrapCreate())
 	return cmd
 }

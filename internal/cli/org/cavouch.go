@@ -107,16 +107,12 @@ func (l *caList) read(owner string) error {
 	if err != nil {
 		return err
 	}
-	rules, err := l.Rules()
-	if err != nil {
-		return err
-	}
 	for _, ca := range all {
 		if owner != "" && l.Name(ca.Owner) != owner {
 			continue
 		}
 		l.lines = append(l.lines, fmt.Sprintf("%x  %s  key %x  %s  until %s  in leaf %d%s%s", ca.ID, l.Name(ca.Owner), ca.Key, l.vouches(&ca.CARecord, ca.Registered.Cuts, names),
-			time.Unix(ca.NotAfter, 0).UTC().Format(time.RFC3339), ca.Leaf, cli.CutNames(ca.Registered.Cuts), l.Countersigning(&ca.Registered, rules)))
+			time.Unix(ca.NotAfter, 0).UTC().Format(time.RFC3339), ca.Leaf, cli.CutNames(ca.Registered.Cuts), l.Countersigning(&ca.Registered)))
 	}
 	return nil
 }
@@ -124,8 +120,6 @@ func (l *caList) read(owner string) error {
 // vouches says in what a CA vouches now.
 func (l *caList) vouches(ca *ledger.CARecord, cuts []ledger.Cut, names map[ledger.OrgID]string) string {
 	switch {
-	case !ca.Vouches():
-		return "vouches for nothing: registered before rule version 4"
 	case len(cuts) > 0:
 		return "vouches for nothing without its owner's admins"
 	case l.now > ca.NotAfter:

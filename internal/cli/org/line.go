@@ -39,7 +39,6 @@ type lineForm struct {
 	publishOnly          bool
 	day, total           uint64
 	from, until          string // dates
-	first, last          uint64 // heights
 }
 
 func newLineRegister() *cobra.Command {
@@ -52,8 +51,7 @@ func newLineRegister() *cobra.Command {
 many admins of the organisation sign as its registration demands.
 
 --from and --until are days, which begin at 00:00 UTC, or moments, as 2027-06-30T18:00:00Z: the key publishes in blocks of that time or later, and in blocks before the
-other. They need rule version 6. Heights are those of blocks, and no dates: one passes only when something is
-written. A node tells the height of now, and its time, at /v1/main/.`,
+other.`,
 		Example: `  quorate line register --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key \
     --org acme-cells --namespace serial:ACME- --namespace dns:acme-cells.example --range ACME-:1-500000 --until 2027-06-30 line-7.key`,
 		Args: cli.Args(cobra.ExactArgs(1)),
@@ -67,9 +65,6 @@ written. A node tells the height of now, and its time, at /v1/main/.`,
 			}
 			line, err := f.record(h)
 			if err != nil {
-				return err
-			}
-			if err := h.Dates(line); err != nil {
 				return err
 			}
 			key, spki, err := input.ReadSigner(paths[0])
@@ -99,13 +94,11 @@ written. A node tells the height of now, and its time, at /v1/main/.`,
 	x.Uint64Var(&f.total, "quota-total", 1_000_000, "publications in all")
 	x.StringVar(&f.from, "from", "", "first day in force, YYYY-MM-DD, or a moment; default: at once")
 	x.StringVar(&f.until, "until", "", "the day after the last, YYYY-MM-DD, or a moment; default: no end")
-	x.Uint64Var(&f.first, "from-height", 0, "first height in force, no date; 0: at once")
-	x.Uint64Var(&f.last, "until-height", 0, "last height in force, no date; 0: no end")
 	return cmd
 }
 
 func (f *lineForm) record(h *cli.Holdings) (*ledger.LineKey, error) {
-	l := &ledger.LineKey{Rights: ledger.RightPublish | ledger.RightSuspend, QuotaDay: f.day, QuotaTotal: f.total, From: f.first, Until: f.last}
+	l := &ledger.LineKey{Rights: ledger.RightPublish | ledger.RightSuspend, QuotaDay: f.day, QuotaTotal: f.total}
 	if f.publishOnly {
 		l.Rights = ledger.RightPublish
 	}
@@ -165,7 +158,7 @@ func newLineList() *cobra.Command {
 		Use:   "list --node URL --policy FILE [--org NAME]",
 		Short: "List line keys, what they may do, and whether they are cut off",
 		Long: `List line keys, with the namespaces, profiles and quotas of each. Below one that is held to more, a second
-line says to what: ranges of serials, fewer rights, dates, heights. One whose manifests its owner's admins
+line says to what: ranges of serials, fewer rights, dates. One whose manifests its owner's admins
 must countersign says so: it is cut off, or its organisation was since it was registered, and the members let
 that publish again. Each is proved by the leaf that registered it, and each cut-off by its own; that there is
 no other is told by a node.`,
@@ -178,10 +171,6 @@ no other is told by a node.`,
 			}
 			h := &cli.Holdings{Ctx: cmd.Context(), Client: c}
 			if _, err := h.Organisations(); err != nil {
-				return err
-			}
-			rules, err := h.Rules()
-			if err != nil {
 				return err
 			}
 			spaces, err := c.Namespaces(cmd.Context())
@@ -198,7 +187,7 @@ no other is told by a node.`,
 				}
 				x := api.DescribeLineKey(k.Line)
 				cli.PrintLine(cmd.OutOrStdout(), "%s  %s  %s  profiles %s  %d a day, %d in all%s%s", x.ID, h.Name(k.Owner), namespaceNames(k.Line.Namespaces, spaces),
-					input.ProfileNames(x.Profiles), x.QuotaDay, x.QuotaTotal, cli.CutNames(k.Cuts), h.Countersigning(&k.RegisteredKey, rules))
+					input.ProfileNames(x.Profiles), x.QuotaDay, x.QuotaTotal, cli.CutNames(k.Cuts), h.Countersigning(&k.RegisteredKey))
 				if o := h.Orgs[k.Owner]; o != nil && (o.QuotaDay < x.QuotaDay || o.QuotaTotal < x.QuotaTotal) {
 					cli.PrintLine(cmd.OutOrStdout(), "    with all of %s: %d a day, %d in all", o.Name, o.QuotaDay, o.QuotaTotal)
 				}
@@ -245,12 +234,6 @@ func LineLimits(x *api.LineKey) string {
 	}
 	if x.Ends != nil {
 		out = append(out, "before "+x.Ends.Format(time.RFC3339))
-	}
-	switch {
-	case x.Until != 0:
-		out = append(out, fmt.Sprintf("heights %d to %d", x.From, x.Until))
-	case x.From != 0:
-		out = append(out, fmt.Sprintf("heights from %d on", x.From))
 	}
 	return strings.Join(out, "; ")
 }

@@ -71,17 +71,17 @@ node tells, and the line says so; that there is no other, and that none has ende
 
 func newNamespaceDelegate() *cobra.Command {
 	var a cli.Administered
-	var parent, control, method, document, checked string
+	var parent, method, document, checked string
 	var delegable bool
 	cmd := &cobra.Command{
 		Use:   "delegate --node URL --policy FILE --signer ADMIN... --parent TYPE:VALUE [--method METHOD --document FILE --checked DATE] VALUE ORG",
 		Short: "Give a part of a namespace to another organisation",
 		Long: `Register a namespace below one of an organisation's own, for another organisation: from then on its names are
 the other's alone. Admins of the parent's owner sign. The parent's grant must say that it is delegable. Parts
-of plmn:234015 are DNS names below mnc015.mcc234.3gppnetwork.org, since rule version 6.
+of plmn:234015 are DNS names below mnc015.mcc234.3gppnetwork.org.
 
-How control of the names was checked goes on the log with them: in words by --control, and as a proposal's
-evidence by --method, --document and --checked, which go together.`,
+How control of the names was checked goes on the log with them: --method, --document and --checked
+go together.`,
 		Example: `  quorate namespace delegate --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key \
     --parent dns:group.example sub.group.example other-cells`,
 		Args: cli.Args(cobra.ExactArgs(2)),
@@ -102,7 +102,7 @@ evidence by --method, --document and --checked, which go together.`,
 			if err != nil {
 				return err
 			}
-			n := ledger.Namespace{Owner: to.ID, Type: from.Type, Value: names[0], Parent: &from.ID, Delegable: delegable, Control: control, Evidence: evidence}
+			n := ledger.Namespace{Owner: to.ID, Type: from.Type, Value: names[0], Parent: &from.ID, Delegable: delegable, Evidence: evidence}
 			if n.Type == ledger.NamespacePLMN { // below one are DNS names
 				n.Type = ledger.NamespaceDNS
 			}
@@ -117,7 +117,6 @@ evidence by --method, --document and --checked, which go together.`,
 	a.Flags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&parent, "parent", "", "namespace that it is a part of, type:value or id")
-	f.StringVar(&control, "control", "", "how control was checked, for people")
 	f.StringVar(&method, "method", "", "how control was checked: dns, registry or contract")
 	f.StringVar(&document, "document", "", "file of what was seen then; its SHA-256 goes on the log")
 	f.StringVar(&checked, "checked", "", "when that was, YYYY-MM-DD or a moment")

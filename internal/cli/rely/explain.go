@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -180,7 +179,7 @@ func expected(x api.Expectation) string {
 
 func explainPublication(w io.Writer, e *client.Explained) {
 	p := e.Publication.Publication
-	fmt.Fprintf(w, "published    leaf %d, %s, as %s, by rule version %d\n", e.Publication.Leaf, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile), p.Rules)
+	fmt.Fprintf(w, "published    leaf %d, %s, as %s, by protocol version %d\n", e.Publication.Leaf, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile), p.Rules)
 	names := map[string]string{}
 	for _, g := range grants(e) {
 		if g.Organisation != nil {
@@ -254,8 +253,8 @@ func explainGrant(w io.Writer, g grant) {
 		cli.PrintLine(w, "voucher      CA key %s, certificate %s, registered in %s", g.CA.Key, g.CA.Certificate, g.where)
 	case g.Namespace != nil:
 		control := ""
-		if g.Namespace.Control != "" {
-			control = ", control: " + strings.TrimSpace(g.Namespace.Control)
+		if g.Namespace.Evidence != nil {
+			control = ", control: " + cli.DescribeControl(g.Namespace.Evidence)
 		}
 		cli.PrintLine(w, "namespace    %s %s, granted in %s%s", g.Namespace.Type, g.Namespace.Value, g.where, control)
 	}

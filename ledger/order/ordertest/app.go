@@ -129,7 +129,7 @@ func (a *App) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][
 	if len(in) == 0 {
 		return nil, order.Ref{}, order.ErrNothing
 	}
-	h := &ledger.Header{Version: ledger.HeaderVersion(a.C.Rules), Channel: a.C.Channel, Height: prev.Height + 1, View: view, Previous: prev.Hash,
+	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: a.C.Channel, Height: prev.Height + 1, View: view, Previous: prev.Hash,
 		Payload: ledger.PayloadHash(nil, in), Time: ledger.MillisOf(ledgertest.Start) + ledger.Millis(prev.Height) + 1}
 	s := ledger.SignHeader(h, a.C.Key("ca-a/block"))
 	// A header is signed once for a height and view: anything else is equivocation.
