@@ -19,8 +19,8 @@ type problem struct {
 	Type       string                    `json:"type"`
 	Detail     string                    `json:"detail"`
 	Status     int                       `json:"status"`
-	Code       reason.Code               `json:"code,omitempty"`
-	Reason     string                    `json:"reason,omitempty"`
+	Code       reason.Code               `json:"code"`
+	Reason     string                    `json:"reason"`
 	Algorithms []jose.SignatureAlgorithm `json:"algorithms,omitempty"` // only with badSignatureAlgorithm
 }
 
@@ -54,7 +54,7 @@ func classify(code reason.Code) (status int, kind string) {
 		return http.StatusBadRequest, "malformed"
 	case reason.RequestTooLarge:
 		return http.StatusRequestEntityTooLarge, "malformed"
-	case reason.ACMEResourceNotFound:
+	case reason.ACMEResourceNotFound, reason.CertificateNotIssued:
 		return http.StatusNotFound, "malformed"
 	case reason.ACMEAccountKeyInUse:
 		return http.StatusConflict, "malformed"
@@ -76,7 +76,7 @@ func classify(code reason.Code) (status int, kind string) {
 		return http.StatusForbidden, "incorrectResponse"
 	case reason.ACMEAlreadyReplaced:
 		return http.StatusConflict, "alreadyReplaced"
-	case reason.RequestAbandoned:
+	case reason.RequestAbandoned, reason.ServiceFailed:
 		return http.StatusInternalServerError, "serverInternal"
 	case reason.LedgerUnavailable:
 		return http.StatusServiceUnavailable, "serverInternal"
@@ -98,8 +98,7 @@ func toProblem(err error) *problem {
 		}
 		return refuse(e.Code, "%s", e.Detail)
 	}
-	return &problem{Type: errorNamespace + "serverInternal", Status: http.StatusInternalServerError,
-		Detail: "the service failed; its log has the cause"}
+	return refuse(reason.ServiceFailed, "the service failed; its log has the cause")
 }
 
 func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {

@@ -1,0 +1,194 @@
+package acme_test
+
+import (
+	"context"
+	"crypto"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mholt/acmez/v3"
+	zacme "github.com/mholt/acmez/v3/acme"
+
+	"github.com/quorate-pki/quorate/enroll/enrolltest"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+// runClient runs a client program that trusts the service's root.
+func (s *service) runClient(program string, args ...string) {
+	s.t.Helper()
+	root := enrolltest.CertificateFile(s.t, s.ca.Root)
+	cmd := exec.CommandContext(s.t.Context(), testtier.Peer(s.t, program), args...)
+	cmd.Env = append(os.Environ(), "REQUESTS_CA_BUNDLE="+root, "LEGO_CA_CERTIFICATES="+root, "no_proxy=127.0.0.1")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		s.t.Fatalf("%s %q: %v\n%s", program, args, err, out)
+	}
+}
+
+// webroot returns a directory whose files answer http-01 challenges.
+func (s *service) webroot() string {
+	dir := s.t.TempDir()
+	s.serveHTTP01(http.FileServer(http.Dir(dir)))
+	return dir
+}
+
+func TestCertbot(t *testing.T) {
+	t.Parallel()
+	s, dir := newService(t), t.TempDir()
+	cred := s.credential(www)
+	common := []string{"-n", "--server", s.url("directory"), "--config-dir", dir, "--work-dir", dir, "--logs-dir", dir}
+	s.runClient("certbot", append(common, "certonly", "--agree-tos", "--register-unsafely-without-email",
+		"--eab-kid", cred.KID, "--eab-hmac-key="+cred.HMAC, "--webroot", "-w", s.webroot(), "-d", www, "-d", other)...)
+	chain := filepath.Join(dir, "live", www, "fullchain.pem")
+	cert := s.verify(must(os.ReadFile(chain)))
+	if !slices.Equal(cert.DNSNames, []string{www, other}) {
+		t.Errorf("the certificate has the names %q", cert.DNSNames)
+	}
+	s.runClient("certbot", append(common, "revoke", "--cert-path", chain, "--reason", "superseded", "--no-delete-after-revoke")...)
+	if r := s.ca.Record(cert); !r.Revoked || r.CRLReason != 4 {
+		t.Errorf("revoked is %t with the reason %d, want the reason 4", r.Revoked, r.CRLReason)
+	}
+}
+
+func TestLego(t *testing.T) {
+	t.Parallel()
+	s, dir := newService(t), t.TempDir()
+	cred := s.credential(other)
+	common := []string{"--server", s.url("directory"), "--path", dir, "--accept-tos", "--email", "ops@op-one.example",
+		"--eab", "--kid", cred.KID, "--hmac=" + cred.HMAC, "--http", "--http.webroot", s.webroot(), "-d", www, "-d", other}
+	s.runClient("lego", append(common, "run")...)
+	cert := s.verify(must(os.ReadFile(filepath.Join(dir, "certificates", www+".crt"))))
+	s.runClient("lego", append(common[:len(common)-2], "revoke")...) // lego takes each -d for a certificate.
+	if !s.ca.Record(cert).Revoked {
+		t.Error("the certificate is not revoked")
+	}
+}
+
+// A solver answers the challenges of acmez.
+type solver struct{ *service }
+
+func (s solver) Present(_ context.Context, ch zacme.Challenge) error {
+	switch ch.Type {
+	case "http-01":
+		mux := http.NewServeMux()
+		mux.HandleFunc(ch.Identifier.Value+ch.HTTP01ResourcePath(), func(w http.ResponseWriter, _ *http.Request) {
+			w.Write([]byte(ch.KeyAuthorization))
+		})
+		s.serveHTTP01(mux)
+	case "dns-01":
+		s.txt.Store(ch.DNS01TXTRecordName(), ch.DNS01KeyAuthorization())
+	case "tls-alpn-01":
+		server := httptest.NewUnstartedServer(nil)
+		server.TLS = &tls.Config{Certificates: []tls.Certificate{*must(acmez.TLSALPN01ChallengeCert(ch))}, NextProtos: []string{"acme-tls/1"}}
+		server.StartTLS()
+		s.t.Cleanup(server.Close)
+		s.ports.Store("443", server.Listener.Addr().String())
+	}
+	return nil
+}
+
+func (solver) CleanUp(context.Context, zacme.Challenge) error { return nil }
+
+// acmez returns a client and its new account, whose credential is bound to the names.
+func (s *service) acmez(names ...string) (*acmez.Client, zacme.Account) {
+	roots := x509.NewCertPool()
+	roots.AddCert(s.ca.Root)
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	c := &acmez.Client{Client: &zacme.Client{Directory: s.url("directory"), HTTPClient: web, PollInterval: time.Millisecond}}
+	cred := s.credential(names...)
+	account := zacme.Account{PrivateKey: enrolltest.NewKey(s.t), TermsOfServiceAgreed: true}
+	if err := account.SetExternalAccountBinding(s.t.Context(), c.Client, zacme.EAB{KeyID: cred.KID, MACKey: cred.HMAC}); err != nil {
+		s.t.Fatal(err)
+	}
+	return c, must(c.NewAccount(s.t.Context(), account))
+}
+
+func TestChallenges(t *testing.T) {
+	s := newService(t)
+	c, account := s.acmez()
+	for kind, name := range map[string]string{"http-01": www, "dns-01": "*." + www, "tls-alpn-01": other} {
+		c.ChallengeSolvers = map[string]acmez.Solver{kind: solver{service: s}}
+		certs, err := c.ObtainCertificateForSANs(t.Context(), account, enrolltest.NewKey(t), []string{name})
+		if err != nil {
+			t.Fatalf("%s: %v", kind, err)
+		}
+		if got := s.verify(certs[0].ChainPEM).DNSNames; !slices.Equal(got, []string{name}) {
+			t.Errorf("%s: the certificate has the names %q, want %q", kind, got, name)
+		}
+	}
+}
+
+func TestNetworkFunction(t *testing.T) {
+	s, ctx := newService(t), t.Context()
+	c, account := s.acmez(www)
+	order := must(c.NewOrder(ctx, account, zacme.Order{Identifiers: []zacme.Identifier{{Type: "NfInstanceId", Value: nfID}, {Type: "dns", Value: www}}}))
+	challenge := must(c.GetAuthorization(ctx, account, order.Authorizations[0])).Challenges[0]
+	if challenge.Type != "tkauth-01" || challenge.TkAuthType != "atc" {
+		t.Fatalf("got the challenge %+v", challenge)
+	}
+	challenge.Payload = s.token(account.PrivateKey, nfID)
+	must(c.InitiateChallenge(ctx, account, challenge))
+	order = must(c.FinalizeOrder(ctx, account, order, must(acmez.NewCSR(enrolltest.NewKey(t), []string{www})).Raw))
+	names := s.ca.Record(s.verify(must(c.GetCertificateChain(ctx, account, order.Certificate))[0].ChainPEM)).Request.Names
+	if names.NFInstanceID != nfID || !slices.Equal(names.NFTypes, []string{"AMF", "SMF"}) || !slices.Equal(names.DNS, []string{www}) {
+		t.Errorf("the request has the names %+v", names)
+	}
+}
+
+// testLifecycle takes acmez through a key change, a renewal, both kinds of revocation and the end of its account.
+func testLifecycle(t *testing.T, s *service) {
+	ctx := t.Context()
+	c, account := s.acmez()
+	c.ChallengeSolvers = map[string]acmez.Solver{"http-01": solver{service: s}}
+	wantProblem := func(err error, kind string) {
+		t.Helper()
+		if p, _ := errors.AsType[zacme.Problem](err); p.Type != zacme.ProblemTypeNamespace+kind {
+			t.Fatalf("got %v, want %s", err, kind)
+		}
+	}
+	obtain := func(replaces *x509.Certificate) (*x509.Certificate, crypto.Signer) {
+		key := enrolltest.NewKey(t)
+		params := must(acmez.OrderParametersFromCSR(account, must(acmez.NewCSR(key, []string{www}))))
+		params.Replaces = replaces
+		return s.verify(must(c.ObtainCertificate(ctx, params))[0].ChainPEM), key
+	}
+	first, firstKey := obtain(nil)
+
+	account.Contact = []string{"mailto:ops@op-one.example"}
+	must(c.UpdateAccount(ctx, account))
+	old := account
+	account = must(c.AccountKeyRollover(ctx, account, enrolltest.NewKey(t)))
+	if found := must(c.GetAccount(ctx, zacme.Account{PrivateKey: account.PrivateKey})); found.Location != old.Location || !slices.Equal(found.Contact, old.Contact) {
+		t.Errorf("the new key has the account %+v, want %+v", found, old)
+	}
+	_, err := c.UpdateAccount(ctx, old)
+	wantProblem(err, "unauthorized")
+
+	if window := must(c.GetRenewalInfo(ctx, first)).SuggestedWindow; window.Start.Before(first.NotBefore.Add(12*time.Hour)) || !window.End.Before(first.NotAfter) {
+		t.Errorf("the renewal window is %v", window)
+	}
+	second, _ := obtain(first)
+	_, err = c.NewOrder(ctx, account, zacme.Order{Identifiers: []zacme.Identifier{{Type: "dns", Value: www}}, Replaces: must(zacme.ARIUniqueIdentifier(first))})
+	wantProblem(err, "alreadyReplaced")
+
+	if err := errors.Join(c.RevokeCertificate(ctx, zacme.Account{}, first, firstKey, 1), c.RevokeCertificate(ctx, account, second, account.PrivateKey, 0)); err != nil {
+		t.Fatal(err)
+	}
+	wantProblem(c.RevokeCertificate(ctx, account, first, account.PrivateKey, 0), "alreadyRevoked")
+	if window := must(c.GetRenewalInfo(ctx, second)).SuggestedWindow; window.End.After(second.NotBefore) {
+		t.Errorf("a revoked certificate has the renewal window %v", window)
+	}
+
+	account.Status = "deactivated"
+	must(c.UpdateAccount(ctx, account))
+	_, err = c.GetAccount(ctx, account)
+	wantProblem(err, "unauthorized")
+}

@@ -1,0 +1,213 @@
+package acme_test
+
+import (
+	"context"
+	"database/sql"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/enroll/enrolltest"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/storetest"
+)
+
+// TestDatabases runs the tests that cover every query: on SQLite, and on two instances that share a PostgreSQL database.
+func TestDatabases(t *testing.T) {
+	run := func(t *testing.T, dbs ...*sql.DB) {
+		t.Run("acmez", func(t *testing.T) { testLifecycle(t, newService(t, dbs...)) })
+		t.Run("parallel", func(t *testing.T) { testParallel(t, newService(t, dbs...)) })
+		t.Run("purge", func(t *testing.T) { testPurge(t, newService(t, dbs...)) })
+	}
+	t.Run("SQLite", func(t *testing.T) { run(t, storetest.SQLite(t)) })
+	t.Run("PostgreSQL", func(t *testing.T) {
+		source := storetest.Postgres(t)
+		first, second := must(store.Open(t.Context(), source)), must(store.Open(t.Context(), source))
+		defer first.Close()
+		defer second.Close()
+		run(t, first, second)
+	})
+}
+
+// race sends eight requests at once. Exactly one must succeed, and race returns its reply.
+func race(t *testing.T, refusal reason.Code, send func() *reply) *reply {
+	t.Helper()
+	replies := make([]*reply, 8)
+	var wg sync.WaitGroup
+	for i := range replies {
+		wg.Go(func() { replies[i] = send() })
+	}
+	wg.Wait()
+	replies = slices.DeleteFunc(replies, func(r *reply) bool { return r.Code == refusal })
+	if len(replies) != 1 {
+		t.Fatalf("%d requests were not refused with %s, want 1", len(replies), refusal)
+	}
+	return replies[0]
+}
+
+func testParallel(t *testing.T, s *service) {
+	c := s.account(www)
+	body := sign(c.key, c.kid, s.url("new-order"), s.nonce(), identifiers("dns", www))
+	order := race(t, reason.RequestReplayed, func() *reply { return s.send(s.url("new-order"), body) }).want(t, "ready")
+
+	c.download(race(t, reason.ACMEOrderNotReady, func() *reply { return c.finalize(order, www) }))
+	if n := s.ca.Signed(); n != 1 {
+		t.Errorf("the CA signed %d certificates, want 1", n)
+	}
+	if got := c.post(c.kid+"/orders", nil).Orders; !slices.Equal(got, []string{order.location}) {
+		t.Errorf("the account has the orders %q, want only %q", got, order.location)
+	}
+
+	cred := s.credential()
+	race(t, reason.ACMECredentialRefused, func() *reply {
+		c := s.stranger()
+		return c.register(cred, c.key)
+	}).want(t, "valid")
+}
+
+func testPurge(t *testing.T, s *service) {
+	c := s.account(www)
+	unused, valid := c.order(www), c.finalize(c.order(www), www)
+	purge := func(after time.Duration) {
+		s.advance(after)
+		if err := s.Purge(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	body := sign(c.key, c.kid, c.kid, s.nonce(), nil)
+	s.send(c.kid, body).want(t, "valid")
+	for _, after := range []time.Duration{time.Minute, time.Hour} {
+		purge(after)
+		s.send(c.kid, body).wantProblem(t, 400, "badNonce", reason.RequestReplayed)
+	}
+	var nonces int
+	if err := s.db.QueryRow(`SELECT count(*) FROM acme_nonces`).Scan(&nonces); err != nil || nonces != 0 {
+		t.Errorf("%d old nonces are left: %v", nonces, err)
+	}
+	c.post(unused.location, nil).want(t, "ready")
+
+	purge(3 * 24 * time.Hour)
+	c.post(unused.location, nil).wantProblem(t, 404, "malformed", reason.ACMEResourceNotFound)
+	c.post(valid.location, nil).want(t, "valid")
+	purge(30 * 24 * time.Hour)
+	c.post(valid.location, nil).wantProblem(t, 404, "malformed", reason.ACMEResourceNotFound)
+}
+
+func TestProcessing(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	s.ca.SetPending(true)
+	failed := c.finalize(c.order(www), www).want(t, "processing")
+	s.ca.Abandon()
+	c.post(failed.location, nil).want(t, "invalid").Error.wantProblem(t, 500, "serverInternal", reason.RequestAbandoned)
+
+	order := c.finalize(c.order(www), www).want(t, "processing")
+	s.advance(time.Hour)
+	if r := c.post(order.location, nil).want(t, "processing"); r.Certificate != "" || r.http.Header().Get("Retry-After") == "" {
+		t.Errorf("a processing order has the headers %v and the body %s", r.http.Header(), r.http.Body)
+	}
+	c.post(strings.Replace(order.location, "/order/", "/certificate/", 1), nil).wantProblem(t, 404, "malformed", reason.ACMEResourceNotFound)
+	s.ca.SetPending(false)
+	c.download(c.post(order.location, nil))
+}
+
+func TestCrashDuringFinalize(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	crash := func(journalled bool) *reply {
+		s.ca.issue = func(ctx context.Context, req enroll.Request) (*enroll.Issued, error) {
+			if journalled {
+				s.ca.Issuer.Issue(ctx, req)
+			}
+			panic("crash")
+		}
+		order := c.order(www)
+		func() {
+			defer func() { recover() }()
+			c.finalize(order, www)
+		}()
+		return order
+	}
+	c.download(c.post(crash(true).location, nil))
+
+	order := crash(false)
+	c.post(order.location, nil).want(t, "processing")
+	s.advance(2 * time.Minute)
+	c.post(order.location, nil).want(t, "invalid").Error.wantProblem(t, 500, "serverInternal", reason.RequestAbandoned)
+}
+
+func TestLedgerUnavailable(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	order := c.order(www)
+	s.ca.SetUnavailable(true)
+	for _, r := range []*reply{c.order(www), c.finalize(order, www)} {
+		r.wantProblem(t, 503, "serverInternal", reason.LedgerUnavailable)
+		if h := r.http.Header(); h.Get("Retry-After") == "" || h.Get("Replay-Nonce") == "" {
+			t.Errorf("the client cannot retry with the headers %v", h)
+		}
+	}
+	s.ca.SetUnavailable(false)
+	c.download(c.finalize(order, www))
+}
+
+// The issuer can journal a request and still report an outage. A retry must not get a second certificate, nor one for a
+// key that it did not ask for.
+func TestRetryAfterUncertainFailure(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	csr := object{"csr": encode(newCSR(enrolltest.NewKey(t), www))}
+	first, second := c.order(www), c.order(www)
+	s.ca.issue = func(ctx context.Context, req enroll.Request) (*enroll.Issued, error) {
+		s.ca.Issuer.Issue(ctx, req)
+		return nil, enroll.ErrUnavailable
+	}
+	c.post(first.Finalize, csr).wantProblem(t, 503, "serverInternal", reason.LedgerUnavailable)
+	c.post(second.Finalize, csr).wantProblem(t, 503, "serverInternal", reason.LedgerUnavailable)
+	s.ca.issue = nil
+	c.download(c.post(first.Finalize, csr))
+	c.finalize(second, www).wantProblem(t, 400, "badCSR", reason.KeyNotAccepted)
+	if n := s.ca.Signed(); n != 2 {
+		t.Errorf("the CA signed %d certificates for 2 orders", n)
+	}
+}
+
+func TestDevice(t *testing.T) {
+	s := newService(t)
+	c, device := s.deviceAccount()
+	if name := c.post(c.kid, nil).DeviceName; name != device.DNSName {
+		t.Errorf("the account has the device name %q, want %q", name, device.DNSName)
+	}
+	if detail := c.order(www).Detail; !strings.Contains(detail, device.DNSName) {
+		t.Errorf("the refusal %q does not name the device", detail)
+	}
+	cert := c.download(c.post(c.order(device.DNSName).Finalize, object{"csr": encode(newCSR(device.Key, device.DNSName))}))
+	if client := s.ca.Record(cert).Request.Client; client == nil || client.Device.KeyID != device.KeyID {
+		t.Errorf("the request has the client %+v, want the device", client)
+	}
+	if r := c.revoke(cert, 4); r.http.Code != http.StatusOK || !s.ca.Record(cert).Revoked {
+		t.Errorf("revoking: %d %s", r.http.Code, r.http.Body)
+	}
+}
+
+func TestCredentialTemplate(t *testing.T) {
+	s := newService(t)
+	c := s.stranger()
+	cred := must(s.NewCredential(t.Context(), acme.CredentialRequest{Names: []string{strings.ToUpper(www)}, Template: "gateway"}))
+	c.kid = c.register(cred, c.key).location
+	cert := c.obtain(www)
+	if template := s.ca.Record(cert).Request.Template; template != "gateway" {
+		t.Errorf("the request has the template %q, want gateway", template)
+	}
+	// Another account that holds all names of a certificate may revoke it.
+	if r := s.account(www).revoke(cert, 0); r.http.Code != http.StatusOK || !s.ca.Record(cert).Revoked {
+		t.Errorf("revoking: %d %s", r.http.Code, r.http.Body)
+	}
+}
