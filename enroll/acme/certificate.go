@@ -181,7 +181,8 @@ func (s *Server) renewalInfo(w http.ResponseWriter, r *http.Request) error {
 		"start": start.UTC().Format(time.RFC3339), "end": end.UTC().Format(time.RFC3339)}})
 }
 
-// checkReplaces checks the certificate that a new order replaces (RFC 9773 section 5), and returns its serial number in hex.
+// checkReplaces checks the certificate that a new order replaces (RFC 9773 section 5), and returns its serial number in
+// hex.
 func (s *Server) checkReplaces(ctx context.Context, o *order) (string, error) {
 	issued, err := s.certificateByID(ctx, o.Replaces)
 	if err != nil {

@@ -80,7 +80,8 @@ func (s *Server) checkRights(ctx context.Context, r rights) error {
 	return nil
 }
 
-// verifyBinding checks the external account binding of a new-account request. It returns the credential's id and rights.
+// verifyBinding checks the external account binding of a new-account request. It returns the credential's id and
+// rights.
 func (s *Server) verifyBinding(ctx context.Context, r *request, binding []byte) (string, rights, error) {
 	m, err := parseMessage(binding, []jose.SignatureAlgorithm{jose.HS256})
 	if err != nil {

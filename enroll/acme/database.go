@@ -164,8 +164,8 @@ func (d *database) changeKey(ctx context.Context, a *account, key crypto.PublicK
 		thumbprint(key), der, a.id, thumbprint(a.key))
 }
 
-// insertOrder stores a new order, unless another live order replaces the same certificate. The argument replaces is that
-// certificate's serial number in hex, or empty.
+// insertOrder stores a new order, unless another live order replaces the same certificate. The argument replaces is
+// that certificate's serial number in hex, or empty.
 func (d *database) insertOrder(ctx context.Context, o *order, replaces string, now time.Time) (bool, error) {
 	if replaces != "" {
 		_, err := d.writer.exec(ctx, `UPDATE acme_orders SET replaces = NULL WHERE replaces = $1

@@ -182,7 +182,8 @@ func (s *Server) signer(ctx context.Context, m *message, signers signerKind) (cr
 	return nil, nil, refuse(reason.ACMEAccountUnknown, "there is no account %q", m.header.KeyID)
 }
 
-// thumbprint returns the SHA-256 thumbprint of a key (RFC 7638) in base64url. It is empty for a key that has no JWK form.
+// thumbprint returns the SHA-256 thumbprint of a key (RFC 7638) in base64url. It is empty for a key that has no JWK
+// form.
 func thumbprint(key crypto.PublicKey) string {
 	sum, _ := (&jose.JSONWebKey{Key: key}).Thumbprint(crypto.SHA256)
 	return encode(sum)

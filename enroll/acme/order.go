@@ -168,7 +168,8 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) (*enroll.Client, error) {
 	if !a.isDevice() {
 		if names.NFInstanceID != "" && len(names.NFTypes) == 0 {
-			names.NFTypes = []string{"NRF"} // The token brings the real types. Any valid type lets the issuer check the rest.
+			// The token brings the real types later. This type suits both NF templates, so the issuer can check the rest.
+			names.NFTypes = []string{"SEPP"}
 		}
 		return nil, s.issuer.CheckNames(ctx, a.rights.Template, names)
 	}

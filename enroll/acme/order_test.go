@@ -18,7 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 )
 
-// TestDatabases runs the tests that cover every query: on SQLite, and on two instances that share a PostgreSQL database.
+// TestDatabases runs the tests that cover every query: on SQLite, and on two instances that share a PostgreSQL
+// database.
 func TestDatabases(t *testing.T) {
 	run := func(t *testing.T, dbs ...*sql.DB) {
 		t.Run("acmez", func(t *testing.T) { testLifecycle(t, newService(t, dbs...)) })
