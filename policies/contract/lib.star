@@ -1,0 +1,184 @@
+"""The library that every contract can load. docs/contract-language.md describes it."""
+
+# The library's refusal codes. Contracts should keep their own codes below 240.
+MISSING_ROLE = 250
+BAD_AMOUNT = 251
+TOO_FEW_POINTS = 252
+ABOVE_CAP = 253
+BAD_FORMAT = 254
+
+# Roles
+
+def role(signer, name, scope = None, by = None, kind = None):
+    """Returns the signer's first role with this name, or None.
+
+    If they are given, the role must have this scope, and the organisation that made the appointment must be `by` and
+    be an active organisation of this kind.
+    """
+    for r in signer.roles:
+        if r.name != name or (scope != None and r.scope != scope) or (by != None and r.organisation != by):
+            continue
+        if kind == None:
+            return r
+        appointer = pki.organisation(r.organisation)
+        if appointer and appointer.active and kind in appointer.kinds:
+            return r
+    return None
+
+def signers_with(name, scope = None, by = None, kind = None):
+    """Returns the signers that have a role."""
+    return [s for s in signers() if role(s, name, scope, by, kind)]
+
+def require_role(name, scope = None, by = None, kind = None, code = MISSING_ROLE):
+    """Returns the first matching role of any signer, or refuses the call."""
+    for s in signers():
+        r = role(s, name, scope, by, kind)
+        if r:
+            return r
+    refuse(code, "the call needs a signer with the role " + name)
+
+# Rounding
+
+def div_round(a, b):
+    """Returns a / b, rounded half up. b must be positive."""
+    if b <= 0:
+        fail("div_round: the divisor must be positive")
+    return (2 * a + b) // (2 * b)
+
+def basis_points(part, whole):
+    """Returns part / whole in hundredths of a percent, rounded half up, or 0 if whole is 0."""
+    return div_round(10000 * part, whole) if whole else 0
+
+def shares(amount, others):
+    """Splits an amount. Each of the others gets its basis points, rounded down. The main payee, listed first, gets the rest."""
+    require(amount >= 0 and all([bp >= 0 for bp in others]) and sum(others) <= 10000, BAD_AMOUNT, "the shares are not valid")
+    parts = [amount * bp // 10000 for bp in others]
+    return [amount - sum(parts)] + parts
+
+def decimal(text, places):
+    """Converts a decimal number such as "20.5" or "2e-3" exactly, to a count of units of 10^-places."""
+    mantissa, e, exponent = str(text).lower().partition("e")
+    whole, _, fraction = mantissa.removeprefix("-").partition(".")
+    power = exponent[1:] if exponent[:1] in ("+", "-") else exponent
+    valid = whole.isdigit() and (whole + fraction).isdigit() and (not e or (power.isdigit() and len(power) <= 2))
+    require(valid, BAD_FORMAT, "%s is not a decimal number" % (text,))
+    shift = places - len(fraction) + (int(exponent, 10) if e else 0)
+    n = int(whole + fraction + "0" * shift, 10)
+    divisor = int("1" + "0" * -shift)
+    require(n % divisor == 0, BAD_FORMAT, "%s has more than %d decimals" % (text, places))
+    return -(n // divisor) if mantissa.startswith("-") else n // divisor
+
+def format_decimal(n, places):
+    """Is the inverse of decimal: format_decimal(1250, 2) is "12.50"."""
+    digits = str(abs(n))
+    digits = "0" * (places + 1 - len(digits)) + digits
+    point = len(digits) - places
+    return ("-" if n < 0 else "") + digits[:point] + ("." if places else "") + digits[point:]
+
+# Intervals. An interval is a pair [start, end] that includes its start and excludes its end.
+
+def overlaps(a, b):
+    """Reports whether two intervals have a point in common."""
+    return a[0] < b[1] and b[0] < a[1] and a[0] < a[1] and b[0] < b[1]
+
+def inside(inner, outer):
+    """Reports whether inner is not empty and lies within outer."""
+    return outer[0] <= inner[0] and inner[0] < inner[1] and inner[1] <= outer[1]
+
+def contains(interval, x):
+    """Reports whether x lies in an interval."""
+    return interval[0] <= x and x < interval[1]
+
+# Time. A time is a number of seconds since 1970 in UTC, and a month is a string such as "2030-01".
+
+MINUTE = 60
+HOUR = 3600
+DAY = 86400
+
+def timestamp(year, month, day, hour = 0, minute = 0, second = 0):
+    """Returns the time of a date in the Gregorian calendar."""
+
+    # Counting years from March puts the leap day last.
+    y = year - 1 if month <= 2 else year
+    days = 365 * y + y // 4 - y // 100 + y // 400 + (153 * ((month + 9) % 12) + 2) // 5 + day - 719469
+    return days * DAY + hour * HOUR + minute * MINUTE + second
+
+def date(time):
+    """Returns the (year, month, day) of a time."""
+    days = time // DAY + 719468
+    century = (4 * days + 3) // 146097
+    days -= 146097 * century // 4
+    year = (4 * days + 3) // 1461
+    days -= 1461 * year // 4
+    month = (5 * days + 2) // 153
+    return 100 * century + year + month // 10, (month + 2) % 12 + 1, days - (153 * month + 2) // 5 + 1
+
+def day_of(time):
+    """Returns the day of a time, such as "2030-01-31"."""
+    return "%04d-%02d-%02d" % date(time)
+
+def month_of(time):
+    """Returns the month of a time."""
+    return "%04d-%02d" % date(time)[:2]
+
+def month_interval(month):
+    """Returns the interval of times in a month. It refuses the call if the text is not a month."""
+    valid = len(month) == 7 and month[4] == "-" and (month[:4] + month[5:]).isdigit() and "01" <= month[5:] and month[5:] <= "12"
+    require(valid, BAD_FORMAT, "a month has the form 2030-01")
+    y, m = int(month[:4], 10), int(month[5:], 10)
+    return [timestamp(y, m, 1), timestamp(y + m // 12, m % 12 + 1, 1)]
+
+def next_month(month):
+    """Returns the month after a month."""
+    return month_of(month_interval(month)[1])
+
+# Points. They live under the keys "points/..." of the contract that calls these functions. No balance is negative,
+# and the balances and the escrow together always equal the points issued less those redeemed.
+
+def balance(account):
+    """Returns the points of an account, which is any string."""
+    return state.get("points/balance/" + account, 0)
+
+def escrowed(name):
+    """Returns the points that are held in escrow under a name."""
+    return state.get("points/escrow/" + name, 0)
+
+def supply():
+    """Returns the totals {"issued": ..., "redeemed": ...}."""
+    return state.get("points/supply", {"issued": 0, "redeemed": 0})
+
+def _move(source, target, amount):
+    require(type(amount) == "int" and amount >= 0, BAD_AMOUNT, "an amount of points cannot be negative")
+    if amount and source:
+        held = state.get(source, 0)
+        require(held >= amount, TOO_FEW_POINTS, "%d points are needed, but there are only %d" % (amount, held))
+        state.put(source, held - amount or None)
+    if amount and target:
+        state.put(target, state.get(target, 0) + amount)
+
+def issue_points(account, amount, cap = None):
+    """Creates points. The total ever issued may not exceed cap."""
+    _move(None, "points/balance/" + account, amount)
+    totals = supply()
+    totals["issued"] += amount
+    require(cap == None or totals["issued"] <= cap, ABOVE_CAP, "the cap on issued points would be exceeded")
+    state.put("points/supply", totals)
+
+def redeem_points(account, amount):
+    """Destroys points."""
+    _move("points/balance/" + account, None, amount)
+    totals = supply()
+    totals["redeemed"] += amount
+    state.put("points/supply", totals)
+
+def move_points(source, target, amount):
+    """Moves points from one account to another."""
+    _move("points/balance/" + source, "points/balance/" + target, amount)
+
+def escrow_points(account, name, amount):
+    """Moves points from an account into the escrow with this name."""
+    _move("points/balance/" + account, "points/escrow/" + name, amount)
+
+def release_points(name, account, amount):
+    """Moves points from the escrow with this name to an account."""
+    _move("points/escrow/" + name, "points/balance/" + account, amount)
