@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // stockServers are TLS servers that demand a client's certificate and trust dir's cert.pem alone; PORT is theirs to
@@ -36,7 +37,7 @@ func (s sample) clients(t *testing.T, dir string, want bool) {
 	others, err := tls.LoadX509KeyPair(filepath.Join(dir, "other.pem"), filepath.Join(dir, "other.key"))
 	must(t, err)
 	for _, server := range stockServers {
-		tool(t, server.command)
+		testtier.Peer(t, server.command)
 		address := serve(t, dir, server.command, server.args, regexp.MustCompile(server.ready))
 		for _, c := range []struct {
 			who  string

@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 var kinds = []profile.KeyKind{profile.P256, profile.P384, profile.Ed25519, profile.RSA}
@@ -203,7 +204,7 @@ func TestCanonicalKeyFile(t *testing.T) {
 			data, err := os.ReadFile(path)
 			must(t, err)
 			want, step := spki(t, key), 1
-			if kind == profile.RSA && testing.Short() {
+			if kind == profile.RSA && !testtier.Long() {
 				step = 61 // reading an RSA key checks it, which takes a millisecond
 			}
 			var wg sync.WaitGroup

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // sample is what the page says of making certificates of a profile, and what stock software makes of them.
@@ -73,8 +74,8 @@ func acceptBy(t *testing.T, name string, der []byte) *profile.Certificate {
 // TestSamples makes certificates by the page's configurations and by SelfIssue, with every kind of key, holds them to
 // the profile, and asks stock software what it makes of them.
 func TestSamples(t *testing.T) {
-	tool(t, "openssl")
-	tool(t, "certtool")
+	testtier.Peer(t, "openssl")
+	testtier.Peer(t, "certtool")
 	for _, s := range samples() {
 		for _, kind := range s.kinds {
 			t.Run(s.profile+"/"+kind.String(), func(t *testing.T) {
@@ -138,7 +139,7 @@ func (s sample) peers(t *testing.T, dir string, c *profile.Certificate) {
 	judged(t, false, dir, "openssl", "verify", "-CAfile", "cert.pem", "-verify_hostname", "bank.example", "cert.pem")
 	judged(t, true, dir, "certtool", "--certificate-info", "--infile", "cert.pem")
 	if s.ike {
-		tool(t, "pki")
+		testtier.Peer(t, "pki")
 		judged(t, true, dir, "pki", "--verify", "--in", "cert.pem", "--cacert", "cert.pem")
 	}
 	s.handshakes(t, dir, may(profile.EKUServerAuth))
@@ -149,7 +150,7 @@ func (s sample) peers(t *testing.T, dir string, c *profile.Certificate) {
 // (certtool --verify is no such peer: it takes no trusted certificate but a CA's, which the library's own sessions do.)
 func (s sample) handshakes(t *testing.T, dir string, server bool) {
 	t.Helper()
-	tool(t, "gnutls-cli")
+	testtier.Peer(t, "gnutls-cli")
 	cert, err := tls.LoadX509KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
 	must(t, err)
 	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{cert}})

@@ -12,19 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
-
-// tool skips where a tool is missing, but not in CI: there it must be.
-func tool(t *testing.T, name string) {
-	t.Helper()
-	if _, err := exec.LookPath(name); err == nil {
-		return
-	}
-	if os.Getenv("CI") == "true" {
-		t.Fatalf("%s is not installed", name)
-	}
-	t.Skipf("%s is not installed", name)
-}
 
 // run runs a tool in a folder, speaking English.
 func run(t *testing.T, dir, command string, args ...string) {
@@ -54,7 +43,7 @@ func made(t *testing.T, dir string) []byte {
 // TestOpenSSL makes every kind of key in every form that openssl writes, and certificates with the page's
 // configuration.
 func TestOpenSSL(t *testing.T) {
-	tool(t, "openssl")
+	testtier.Peer(t, "openssl")
 	config := example(t, "device.cnf")
 	for _, c := range []struct {
 		name  string
@@ -117,7 +106,7 @@ func verdict(t *testing.T, der []byte) reason.Code {
 
 // TestOpenSSLHabits holds what the page says about openssl's own additions.
 func TestOpenSSLHabits(t *testing.T) {
-	tool(t, "openssl")
+	testtier.Peer(t, "openssl")
 	// What the installed openssl.cnf usually says, so that the test does not hang on the one installed.
 	usual := "[req]\ndistinguished_name=dn\nx509_extensions=v3_ca\n[dn]\n[v3_ca]\nsubjectKeyIdentifier=hash\n" +
 		"authorityKeyIdentifier=keyid:always,issuer\nbasicConstraints=critical,CA:true\n"
@@ -160,7 +149,7 @@ func TestOpenSSLHabits(t *testing.T) {
 
 // TestCertTool does the same with the keys that certtool makes.
 func TestCertTool(t *testing.T) {
-	tool(t, "certtool")
+	testtier.Peer(t, "certtool")
 	template := example(t, "device.tmpl")
 	for _, c := range []struct {
 		name string

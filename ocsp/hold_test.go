@@ -7,15 +7,15 @@ import (
 
 	second "golang.org/x/crypto/ocsp"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // TestHeldAtOnce: two of four members run, so nothing is ordered. A revocation that one of them accepts is shown by
 // both, as a hold, and shown on by both when they start anew; one that was away hears of it when it is back. When
 // nobody decides it before it expires, the hold ends; when the others are back and it is decided, all four say revoked.
 func TestHeldAtOnce(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	m := newMembers(t, 33)
 	m.Stop("ca-c")
 	m.Stop("ca-d")

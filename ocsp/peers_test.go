@@ -18,23 +18,12 @@ import (
 	"time"
 
 	second "golang.org/x/crypto/ocsp"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // These tests ask the responder over loopback with the programs relying parties use. Where such a program is not
 // installed they are skipped, except under CI=true.
-
-// tool is the path of a program.
-func tool(t *testing.T, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("%s is not installed, and CI=true", name)
-		}
-		t.Skipf("%s is not installed", name)
-	}
-	return path
-}
 
 // run returns what a program wrote to both its outputs, and its exit code.
 func run(t *testing.T, program string, args ...string) (string, int) {
@@ -123,7 +112,7 @@ func (s *site) checkOpenSSL(t *testing.T, out string, c target) {
 }
 
 func TestPeerOpenSSL(t *testing.T) {
-	openssl := tool(t, "openssl")
+	openssl := testtier.Peer(t, "openssl")
 	for name, key := range keys(t) {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, key)
@@ -162,7 +151,7 @@ func TestPeerOpenSSL(t *testing.T) {
 
 // TestPeerOpenSSLSigned: a signed request is answered like any other.
 func TestPeerOpenSSLSigned(t *testing.T) {
-	openssl := tool(t, "openssl")
+	openssl := testtier.Peer(t, "openssl")
 	s := newSite(t, newP256(t))
 	dir := t.TempDir()
 	key, cert := filepath.Join(dir, "key.pem"), filepath.Join(dir, "cert.pem")
@@ -182,7 +171,7 @@ func TestPeerOpenSSLSigned(t *testing.T) {
 // TestPeerOpenSSLErrors: unsupported hashes and stale states get the status the package comment promises, and an
 // answer is not trusted when the responder certificate is not pinned.
 func TestPeerOpenSSLErrors(t *testing.T) {
-	openssl := tool(t, "openssl")
+	openssl := testtier.Peer(t, "openssl")
 	s := newSite(t, newP256(t))
 	c := s.certs[0]
 	args := []string{"ocsp", "-url", s.url, "-VAfile", s.signer, "-issuer", c.file, "-cert", c.file}
@@ -205,7 +194,7 @@ func TestPeerOpenSSLErrors(t *testing.T) {
 
 // TestPeerOpenSSLReadsExtendedRevoke reads an answer the responder itself does not give.
 func TestPeerOpenSSLReadsExtendedRevoke(t *testing.T) {
-	openssl := tool(t, "openssl")
+	openssl := testtier.Peer(t, "openssl")
 	key := newP256(t)
 	cert := responderCertificate(t, key)
 	signer, err := newSigner(key)
@@ -235,7 +224,7 @@ func TestPeerOpenSSLReadsExtendedRevoke(t *testing.T) {
 }
 
 func TestPeerOCSPTool(t *testing.T) {
-	ocsptool := tool(t, "ocsptool")
+	ocsptool := testtier.Peer(t, "ocsptool")
 	for name, key := range keys(t) {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, key)
@@ -268,7 +257,7 @@ func TestPeerOCSPTool(t *testing.T) {
 
 // TestPeerCurl asks by GET, plain and conditionally, and fetches the certificate to pin.
 func TestPeerCurl(t *testing.T) {
-	curl := tool(t, "curl")
+	curl := testtier.Peer(t, "curl")
 	s := newSite(t, newP256(t))
 	c := s.certs[0]
 	encoded := base64.StdEncoding.EncodeToString(newRequest(t, nil, certID(t, crypto.SHA256, c.der)))
@@ -299,7 +288,7 @@ func TestPeerCurl(t *testing.T) {
 
 // TestPeersDelegated: stock clients that trust nothing but the CA accept answers about its certificates.
 func TestPeersDelegated(t *testing.T) {
-	openssl, ocsptool := tool(t, "openssl"), tool(t, "ocsptool")
+	openssl, ocsptool := testtier.Peer(t, "openssl"), testtier.Peer(t, "ocsptool")
 	source, key, ca := newLedger(t, time.Now().Add(-20*time.Second)), newP256(t), newCA(t, "operator")
 	cert := ca.issue(t, "gateway", 5, &newP256(t).PublicKey, nil)
 	source.standings[indexKey(ca.id(t, crypto.SHA1, cert))] = Standing{Known: true, State: Good}
@@ -323,7 +312,7 @@ func TestPeersDelegated(t *testing.T) {
 // renewed, even when the earlier one has ended. ocsptool means the certificate, not the key, and needs the new one:
 // docs/ocsp.md says so.
 func TestPeersPinnedKey(t *testing.T) {
-	openssl, ocsptool := tool(t, "openssl"), tool(t, "ocsptool")
+	openssl, ocsptool := testtier.Peer(t, "openssl"), testtier.Peer(t, "ocsptool")
 	key := newP256(t)
 	s := newSite(t, key)
 	c := s.certs[0]

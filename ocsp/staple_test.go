@@ -17,13 +17,14 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	second "golang.org/x/crypto/ocsp"
 )
 
 // TestPeerNginxStaples has nginx fetch the answer about its own CA-signed certificate (it asks by GET), verify it and
 // staple it, and curl demand the staple. One that says revoked nginx reads, and does not staple.
 func TestPeerNginxStaples(t *testing.T) {
-	nginx, curl := tool(t, "nginx"), tool(t, "curl")
+	nginx, curl := testtier.Peer(t, "nginx"), testtier.Peer(t, "curl")
 	for _, c := range []struct {
 		name     string
 		standing Standing

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -63,7 +63,7 @@ func (v *vector) statusFile() string {
 
 // TestVectorFiles compares the files kept with the vectors, and asks both verifiers about them as files.
 func TestVectorFiles(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	for dir, name := range written {
 		v := named(t, name)
 		for file, want := range v.files() {
@@ -94,7 +94,7 @@ func TestVectorFiles(t *testing.T) {
 
 // TestIndependentProgram runs the independent verifier as its users do.
 func TestIndependentProgram(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	python(t, []vector{}, true) // skips, or fails in CI, where it cannot run
 	for dir, exit := range map[string]int{"good": 0, "revoked": 1, "one-liar-of-four": 3, "snapshot-good": 0, "snapshot-revoked": 1} {
 		v := named(t, written[dir])

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 const independent = "../testdata/verifier/verify.py"
@@ -59,10 +59,8 @@ func python(t *testing.T, vectors []vector, first bool, sources ...string) [][][
 	t.Helper()
 	const name = "/usr/bin/python3"
 	if out, err := exec.Command(name, "-c", "import cryptography").CombinedOutput(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("python3 with the package cryptography is needed: %v %s", err, out)
-		}
-		t.Skipf("no python3 with the package cryptography: %v", err)
+		t.Logf("%v: %s", err, out)
+		testtier.Missing(t, "python3-cryptography")
 	}
 	in, err := json.Marshal(map[string]any{"Vectors": vectors, "Sources": append([]string{}, sources...), "First": first})
 	must(t, err)
@@ -103,13 +101,7 @@ console.log(JSON.stringify(wrong));
 // javaScript asks the verifier in JavaScript; it skips the test where there is no Node, but not in CI.
 func javaScript(t *testing.T, vectors []vector) (wrong [][2]string) {
 	t.Helper()
-	node, err := exec.LookPath("node")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("node is needed: %v", err)
-		}
-		t.Skip("no node")
-	}
+	node := testtier.Peer(t, "node")
 	in, err := json.Marshal(vectors)
 	must(t, err)
 	module, err := filepath.Abs(inJavaScript)
@@ -128,7 +120,7 @@ func javaScript(t *testing.T, vectors []vector) (wrong [][2]string) {
 
 // TestIndependent asks the verifiers in other languages.
 func TestIndependent(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	all := vectors(t)
 	t.Run("Python", func(t *testing.T) {
 		text := source(t)
@@ -307,9 +299,7 @@ var rules = [][2]string{
 
 // TestEveryCheckCounts deletes every check of the independent verifier in turn: some vector must notice.
 func TestEveryCheckCounts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes a minute")
-	}
+	testtier.Soak(t)
 	text := source(t)
 	all := mutants(text)
 	deleted := len(all)
@@ -335,9 +325,9 @@ func TestEveryCheckCounts(t *testing.T) {
 
 // TestAgree spoils vectors at random: whatever comes out, all verifiers say the same.
 func TestAgree(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	rounds := 3000
-	if testing.Short() {
+	if !testtier.Long() {
 		rounds = 300
 	}
 	r := rand.New(rand.NewPCG(1, 2))

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -234,7 +234,7 @@ func small(t testing.TB, n int) *world {
 
 // TestVectors demands the right answer to every vector, and a vector for every slug that verification can give.
 func TestVectors(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	names, seen := map[string]bool{}, map[string]int{}
 	for _, v := range vectors(t) {
 		if names[v.Name] {

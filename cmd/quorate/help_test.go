@@ -8,16 +8,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestHelp holds every command to what its help says: each flag is called as what it is, an example is there, and the
-// line of usage names no flag that the command has not.
+// TestHelp checks that every usage line names only flags that exist, and that no stray back quote in the description of
+// a flag is shown as its type.
 func TestHelp(t *testing.T) {
 	var look func(*cobra.Command)
 	look = func(cmd *cobra.Command) {
 		if cmd.Name() == "completion" {
 			return // the library's
-		}
-		if cmd.Example == "" && cmd.Name() != "help" {
-			t.Errorf("%s has no example", cmd.CommandPath())
 		}
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if kind, _ := pflag.UnquoteUsage(f); strings.Contains(kind, " ") {

@@ -24,6 +24,7 @@ import (
 	xocsp "golang.org/x/crypto/ocsp"
 
 	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -37,9 +38,7 @@ import (
 // final, what they revoke is revoked, and every member alone answers them. Each of the stranger's loops is bounded in
 // time.
 func TestAbuse(t *testing.T) {
-	if testing.Short() {
-		t.Skip("members are abused in longer runs")
-	}
+	testtier.Soak(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	c := newProcesses(t, ctx, 4)

@@ -53,9 +53,7 @@ func (c *processes) until(what string, holds func(i int) bool) {
 // told before, and the new answer by every one after it. A revocation leans safe: whoever took it says at once that the
 // certificate is on hold, and nobody says more than that.
 func TestCutExchange(t *testing.T) {
-	if testing.Short() {
-		t.Skip("processes run in longer runs")
-	}
+	testtier.Soak(t)
 	testtier.Peer(t, "openssl")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -13,16 +13,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // TestFullDisk fills the disk of one member, up to a little that it may still write: it stops and says why, the others
 // go on, and with space again it starts and has what they have. Started before, it ends again, and never as if its
 // configuration were refused: systemd would not start it any more.
 func TestFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a disk is filled in longer runs")
-	}
+	testtier.Soak(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
 	c := newProcesses(t, ctx, 4)
@@ -34,7 +32,7 @@ func TestFullDisk(t *testing.T) {
 	load.start()
 	load.progress()
 	left := []int64{0, 100 << 10}
-	if ledgertest.Long() {
+	if testtier.Long() {
 		left = []int64{0, 4 << 10, 20 << 10, 100 << 10, 300 << 10, 1 << 20}
 	}
 	for _, left := range left {

@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/operate"
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 )
@@ -31,18 +32,17 @@ import (
 // must be there afterwards, at every member, and provable. QUORATE_KILLS says how many; docs/testing.md has the
 // command.
 func TestKill(t *testing.T) {
+	testtier.Soak(t)
 	kills := 10
-	switch {
-	case os.Getenv("QUORATE_KILLS") != "":
+	if testtier.Long() {
+		kills = 200
+	}
+	if os.Getenv("QUORATE_KILLS") != "" {
 		n, err := strconv.Atoi(os.Getenv("QUORATE_KILLS"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		kills = n
-	case testing.Short():
-		t.Skip("processes are killed in longer runs")
-	case ledgertest.Long():
-		kills = 200
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute+time.Duration(kills)*10*time.Second)
 	defer cancel()

@@ -15,9 +15,7 @@ import (
 // it. openssl is told that it is on hold, by both. Both are killed and started again: openssl is told the same at once,
 // as since the same time. When the others are back it is revoked.
 func TestKilledHold(t *testing.T) {
-	if testing.Short() {
-		t.Skip("processes are killed in longer runs")
-	}
+	testtier.Soak(t)
 	testtier.Peer(t, "openssl")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

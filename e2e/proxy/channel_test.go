@@ -14,9 +14,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/govern"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // channelVerbs are the verbs of further channels.
@@ -148,7 +148,7 @@ func (w *world) provesChannel(dir, out string) bool {
 // TestProxyLiesAboutChannels: what is told of a further channel is what the members of the main one created, or nothing
 // is.
 func TestProxyLiesAboutChannels(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	// A channel that was not created is not announced, whatever is answered.
@@ -180,7 +180,7 @@ func TestProxyLiesAboutChannels(t *testing.T) {
 // TestProxyHidesChannel: a certificate that stands on the main channel is revoked on a further one. The first of two
 // nodes keeps that channel back, or tells of one that there is not, or has no proof of any.
 func TestProxyHidesChannel(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	cert, channel := w.published(), filepath.Base(w.furthered())

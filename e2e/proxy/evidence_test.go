@@ -13,9 +13,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // evidenceVerbs are the verbs of what members contradict themselves in.
@@ -71,7 +71,7 @@ func shown(w *world, leaf string) bool {
 
 // TestProxyLiesAboutFindings: nobody is told that evidence is on the log, or who is accused of what, but by the log.
 func TestProxyLiesAboutFindings(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	other, leaf := w.finding(), w.finding()

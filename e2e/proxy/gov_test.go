@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/api"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // govVerbs are the verbs of what members decide.
@@ -128,7 +128,7 @@ func pageAs(change func(p *api.ProposalPage)) func(*answer) {
 // TestProxyLiesAboutProposals: nobody votes for what he was not shown, and no vote or decision is believed without its
 // leaf.
 func TestProxyLiesAboutProposals(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	decided := w.proposed()

@@ -4,13 +4,13 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // TestProxyBesideHonest: of two members that a command is given, the first lies. The command says yes, because the
 // second proves what is so: whatever the first does, it costs time and nothing else.
 func TestProxyBesideHonest(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	w.beside = true

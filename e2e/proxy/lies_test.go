@@ -16,9 +16,9 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -482,7 +482,7 @@ func TestProxyTooBusyToProve(t *testing.T) {
 // TestProxyBusyForAMoment: the only node has no room for a request about many certificates, twice, as when several such
 // commands run at once behind one address. Nothing is given up for that, and nothing left out.
 func TestProxyBusyForAMoment(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	for _, x := range [][2]string{{"submit", "many receipts"}, {"status", "certificates"}, {"status", "many receipts"}, {"status", "many statuses"}} {
@@ -506,7 +506,7 @@ func TestProxyBusyForAMoment(t *testing.T) {
 // TestProxyBehind: the first of two nodes has not heard of a certificate yet. Whoever asks for its story is told it by
 // the second.
 func TestProxyBehind(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	cert, before := w.device(), map[string][]byte{}

@@ -33,7 +33,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/org"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
 	"github.com/quorate-pki/quorate/internal/reason"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -312,7 +312,7 @@ func (w *world) get(format string, args ...any) []byte {
 // TestProxyUnaltered is the control: without alterations every verb says yes through the proxy, and asks for what the
 // other tests alter.
 func TestProxyUnaltered(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	for _, v := range verbs() {
@@ -368,7 +368,7 @@ func breaks() []brokenAnswer {
 
 // TestProxyBreaksAnswers replaces every kind of answer that a verb needs by none, or by one of another kind.
 func TestProxyBreaksAnswers(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	drowned := map[string]bool{} // kinds of answers: the limit is one for all who ask for it
@@ -411,7 +411,7 @@ func TestProxyBreaksAnswers(t *testing.T) {
 // the change was in what nobody reads, such as the block's height or the number of another certificate, and the
 // certificate's state at the honest node is then what the command said.
 func TestProxyFlipsBits(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 2)
 	told := []string{"transactions", "records", "certificates", "many statuses", "explain", "history", "proposals", "ocsp", "entries", "events", "delegations"} // of many
@@ -472,7 +472,7 @@ func TestProxyFlipsBits(t *testing.T) {
 
 // TestProxyFlipsRequests changes one bit of what the commands send: the certificate, its profile, the change.
 func TestProxyFlipsRequests(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 2)
 	for _, v := range verbs() {

@@ -7,14 +7,14 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/api"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // TestProxyTellsOthersRecords: a record that a node tells may be another's: of another organisation, key, namespace.
 // Nothing is signed for, and nothing is said of, whom nobody named.
 func TestProxyTellsOthersRecords(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 2)
 	for _, v := range verbs() {

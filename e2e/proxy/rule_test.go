@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // ruleVerbs are the verbs of members' own rules.
@@ -65,7 +65,7 @@ func recordAs[T any](change func(key *string, r *T)) func(*answer) {
 // TestProxyLiesAboutRules: no text is shown as a rule, and none is asked why it refused, but one that the members
 // approved for these certificates.
 func TestProxyLiesAboutRules(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	undecided := w.proposed()

@@ -22,7 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/freeport"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate", "quorate-bench")) }
@@ -41,10 +41,10 @@ func pages(t *testing.T) testscript.Params {
 	return testscript.Params{
 		RequireUniqueNames: true,
 		Condition: func(name string) (bool, error) {
-			if name != "brief" {
+			if name != "soak" {
 				return false, fmt.Errorf("no condition %s", name)
 			}
-			return ledgertest.Brief(), nil
+			return testtier.Soaking(), nil
 		},
 		Setup: func(e *testscript.Env) error {
 			e.Values[backgroundKey{}] = &running{t: e.T(), members: map[string]*exec.Cmd{}}

@@ -25,6 +25,15 @@ func Soak(t testing.TB) {
 	}
 }
 
+// SkipShort skips a gate test that takes seconds when -short is given. In the soak it never skips, so that the race
+// detector and the planted bugs, which use -short for the smaller sizes, see every test.
+func SkipShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() && !Soaking() {
+		t.Skip("takes seconds: run without -short")
+	}
+}
+
 // Peer returns the path of a program that the test needs. If the program is not in $PATH, Peer calls [Missing].
 func Peer(t testing.TB, program string) string {
 	t.Helper()

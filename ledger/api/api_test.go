@@ -21,6 +21,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -137,7 +138,7 @@ func (s *served) get(t *testing.T, path string) []byte {
 
 // TestRemoteIsReader runs the oracle over HTTP: the client is as good a Reader as the node.
 func TestRemoteIsReader(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	s := serve(t, 700)
 	if err := s.oracle.Check(t.Context(), remote{s.client(t)}); err != nil {
 		t.Error(err)

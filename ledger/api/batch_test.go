@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -59,7 +60,7 @@ func (s *served) post(t *testing.T, path string, body []byte) []byte {
 
 // TestStatuses: thousands at once, each proved; neighbours share a proof, and whoever needs a cause has his own.
 func TestStatuses(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	s := serve(t, 2500)
 	leaves := s.published()
 	s.suspend(t, "ACME-7", leaves[7])

@@ -12,10 +12,10 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -43,7 +43,7 @@ func (s slowTiles) Tile(_ context.Context, t tlog.Tile) ([]byte, error) {
 // TestBundlePlaces: one address has eight bundles of entries at a time, and tiles of hashes beside them, as another
 // address has bundles. A client of ours waits for its place.
 func TestBundlePlaces(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	log := slowTiles{entered: make(chan struct{}), leave: make(chan struct{})}
 	s := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: log, Logger: slog.New(slog.DiscardHandler)}))
 	t.Cleanup(s.Close)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -151,7 +152,7 @@ func TestStream(t *testing.T) {
 
 // TestFollower: the client follows over pages of any kind, and ends with the log's own root.
 func TestFollower(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	s := serve(t, 700)
 	web := s.again(t, api.Config{}, nil)
 	c, err := client.New(client.Config{Nodes: []string{web.URL}, Policy: s.c.Policy()})
@@ -194,7 +195,7 @@ func TestFollower(t *testing.T) {
 
 // TestFollowerBelievesNothing alters pages, and no leaf of them may be shown.
 func TestFollowerBelievesNothing(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	s := serve(t, 300)
 	get := func(path string) (page api.Events) {
 		if err := json.Unmarshal(s.get(t, path), &page); err != nil {
@@ -300,7 +301,7 @@ func (p *pipes) dial(context.Context, string, string) (net.Conn, error) {
 
 // TestSlowFollower: one that reads nothing holds up neither the node nor another follower, and loses its place.
 func TestSlowFollower(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	s := serve(t, 300)
 	network, gone := newPipes(), make(chan net.Conn, 1)
 	web := s.again(t, api.Config{Slow: time.Second, Capacity: api.NewCapacity(1, false)}, func(h *httptest.Server) {
@@ -352,7 +353,7 @@ func TestSlowFollower(t *testing.T) {
 
 // TestPollOutlivesTimeouts: a server's times for reading and answering requests are none for waiting.
 func TestPollOutlivesTimeouts(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	s := serve(t, 1)
 	web := s.again(t, api.Config{}, func(h *httptest.Server) {
 		h.Config.ReadTimeout, h.Config.WriteTimeout = 100*time.Millisecond, 100*time.Millisecond
@@ -413,7 +414,7 @@ func (c *counting) Tile(ctx context.Context, t tlog.Tile) ([]byte, error) {
 
 // TestManyFollowers: those at one place share one reading, and a failure is nobody's after it.
 func TestManyFollowers(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	s := serve(t, 300)
 	reader := &counting{Reader: s.node, broken: true}
 	h := api.New(api.Config{Channel: "main", Reader: reader, Submit: s.node, Capacity: api.NewCapacity(300, false), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -25,7 +26,7 @@ import (
 // TestSlowMakeRoom: four addresses take all places for submissions, by bodies that never come. Others' certificates are
 // published within seconds all the same, and who had to make room is told to come again: nothing was wrong with him.
 func TestSlowMakeRoom(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	s := serve(t, 1)
 	web := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node, Logger: slog.New(slog.DiscardHandler)}))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -175,7 +176,7 @@ func TestHistory(t *testing.T) {
 
 // TestHistoryBelievesNothing alters histories; whatever is told without proof, or left out, is refused.
 func TestHistoryBelievesNothing(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	l := live(t)
 	l.all()
 	cut := func(events []api.Proved, i int) []api.Proved { return slices.Delete(slices.Clone(events), i, i+1) }

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -119,7 +120,7 @@ func TestLookupFromLiars(t *testing.T) {
 
 // TestLookupAsksAll: two of four members must say so, each under its own key, and one proof outweighs them.
 func TestLookupAsksAll(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := nodetest.NewCluster(t, 7, 4)
 	c.Start(c.Names()...)
 	never, der := c.C.Device("ACME-never", "acme-cells.example", 0), c.C.Device("ACME-1", "acme-cells.example", 0)
@@ -182,7 +183,7 @@ func TestLookupAsksAll(t *testing.T) {
 // TestLookupPassesOver: a node that hangs keeps nobody from what another one says, and is waited for when nobody else
 // says enough.
 func TestLookupPassesOver(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	s := serve(t, 1)
 	ders := [][]byte{s.oracle.Acked[0].DERs[0], s.c.Device("ACME-never", "acme-cells.example", 0)}
 	slow, answers := hanging(t, s.server.URL)

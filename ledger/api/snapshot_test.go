@@ -15,10 +15,10 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -39,7 +39,7 @@ func TestSnapshot(t *testing.T) {
 // TestSnapshotPassesOver: a node that hangs keeps nobody from the snapshot of another one, and is waited for when all
 // do.
 func TestSnapshotPassesOver(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	s := serve(t, 1)
 	slow, answers := hanging(t, s.server.URL)
 	pull := func(patience time.Duration, nodes ...string) {

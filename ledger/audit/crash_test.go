@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/audit"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -42,12 +43,12 @@ func grown(t *testing.T) *world {
 // TestCrash crashes the machine at every step of the file system while a copy is made, in three ways, and once more by
 // an error. Whatever is left, the next run ends with the same copy, the same alarms, each once, and their evidence.
 func TestCrash(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	w := grown(t)
 	want := []reason.Code{reason.AgainstRules, reason.WrongGood}
 	mem := vfs.NewCrashableMem()
 	rng := rand.New(rand.NewPCG(ledgertest.Seed(t), 0))
-	every := ledgertest.Every(11, 37)
+	every := ledgertest.Every(37)
 	type left struct {
 		fs vfs.FS
 		op string

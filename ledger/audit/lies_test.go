@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/audit"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -121,7 +122,7 @@ func TestIssuedBySampling(t *testing.T) {
 // TestOtherAnswers: unknown of what was published; an answer of nobody's; one that is too old; revoked of what is good,
 // for longer than a revocation may be held.
 func TestOtherAnswers(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Run("unknown", func(t *testing.T) {
 		w := newWorld(t)
 		empty := w.log.Fork()

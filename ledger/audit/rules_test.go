@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/audit"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -15,7 +16,7 @@ import (
 
 // TestManyAlarms: members who do wrong by the thousand do not fill the auditor's disk; what is not kept is counted.
 func TestManyAlarms(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	w := newWorld(t)
 	var bodies [][]byte
 	for i := range 300 {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/audit"
@@ -43,7 +44,7 @@ var covered = map[reason.Code]bool{}
 // TestMain demands a test of every alarm, when all of them ran.
 func TestMain(m *testing.M) {
 	code := m.Run()
-	if code == 0 && !ledgertest.Brief() && flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.fuzz").Value.String() == "" {
+	if code == 0 && testtier.Soaking() && flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.fuzz").Value.String() == "" {
 		for _, r := range reason.All() {
 			if r.Code >= reason.SplitView && r.Code <= reason.CopyDamaged && !covered[r.Code] {
 				fmt.Printf("no test raises %d %s\n", r.Code, r.Slug)

@@ -11,9 +11,9 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // answers is a node that answers every request in one way, and counts them.
@@ -80,7 +80,7 @@ func TestBusyBesideSilent(t *testing.T) {
 // TestSlowNode: a node that hangs keeps nobody from what another one answers; when all are slow they are waited for,
 // and a refusal by one that answers is an answer.
 func TestSlowNode(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	waits := func(until <-chan time.Time) *httptest.Server {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			select {

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -328,16 +328,17 @@ func spoil(w *world, change func(*ledger.Header)) *ledger.Block {
 // TestRandomSchedules: whatever order things come in, with crashes and with cosigners that lie, nothing is final but
 // the agreed history, signatures only grow, and in the end all is final.
 func TestRandomSchedules(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	rounds := 12
-	if !testing.Short() {
+	if testtier.Long() {
 		rounds = 400
 	}
 	for _, n := range []int{1, 4, 7} {
 		w := newWorld(t, n)
 		w.grow(12)
-		for range rounds {
-			seed := uint64(time.Now().UnixNano())
+		first := ledgertest.Seed(t)
+		for round := range rounds {
+			seed := first + uint64(round)
 			if !t.Run(fmt.Sprintf("%d members, seed %d", n, seed), func(t *testing.T) { w.t = t; schedule(t, w, n, seed) }) {
 				return
 			}

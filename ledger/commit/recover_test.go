@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -19,7 +20,7 @@ import (
 // In every second one the members change on the way.
 func TestRecover(t *testing.T) {
 	must := append(slices.Clone(recovered), changed...)
-	scheduled(t, counts{short: 60, usual: 400, long: 600}, must, 400, func(seed uint64, s stats, report func(string, ...any)) error {
+	scheduled(t, counts{short: 60, long: 600}, must, 400, func(seed uint64, s stats, report func(string, ...any)) error {
 		return runTown(seed, kind{moves: seed%2 == 1}, s, report)
 	})
 }
@@ -28,7 +29,7 @@ func TestRecover(t *testing.T) {
 // dishonest as long as that is so.
 func TestRecoverFew(t *testing.T) {
 	must := []string{"crashes", "votes", "seals", "logs opened", "strays", "catches up", "recoveries", "a member added", "a member removed", "a member replaced", "handovers final", "handovers final in a later log"}
-	scheduled(t, counts{short: 30, usual: 200, long: 600}, must, 200, func(seed uint64, s stats, report func(string, ...any)) error {
+	scheduled(t, counts{short: 30, long: 600}, must, 200, func(seed uint64, s stats, report func(string, ...any)) error {
 		return runTown(seed, kind{moves: true, few: true}, s, report)
 	})
 }
@@ -36,7 +37,7 @@ func TestRecoverFew(t *testing.T) {
 // TestRecoverNeeded runs schedules in which one member alone had sealed a log when it became one whom the others cannot
 // do without.
 func TestRecoverNeeded(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	for seed, few := range map[uint64]bool{49: false, 60: true, 1076: true, 1211: true, 2217: true, 3131: true, 3278: true} {
 		if err := runTown(seed, kind{moves: true, few: few}, stats{}, nil); err != nil {
 			t.Errorf("%d: %v", seed, err)
@@ -51,7 +52,7 @@ var recovered = []string{"crashes", "votes", "seals", "openings proposed", "dish
 
 // TestRecoverAgain: a seed gives the same schedule, step by step.
 func TestRecoverAgain(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	twice(t, 8, func(seed uint64, report func(string, ...any)) error {
 		return runTown(seed, kind{moves: seed%2 == 1}, stats{}, report)
 	})
@@ -72,7 +73,7 @@ func TestRecoverFindsForgottenPromises(t *testing.T) {
 
 // TestRecoverKept runs schedules that once found something.
 func TestRecoverKept(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	for seed, found := range map[uint64]string{
 		1795860229614108850: "a member whose orderer gave it another chain after a crash than it had voted for forgot its votes",
 		1795860183317471337: "after a crash the orderer gave a member again what it had left for the block of a certificate, and it took the others for liars",

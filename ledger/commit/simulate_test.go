@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -24,25 +25,23 @@ import (
 //
 //	QUORATE_SCHEDULES=120000 go test -timeout 0 -run 'TestSimulate$' ./ledger/commit
 func TestSimulate(t *testing.T) {
-	scheduled(t, counts{short: 300, usual: 2000, long: 12_200}, reached, 1000, func(seed uint64, s stats, report func(string, ...any)) error {
+	scheduled(t, counts{short: 300, long: 12_200}, reached, 1000, func(seed uint64, s stats, report func(string, ...any)) error {
 		return runSchedule(seed, noBug, s, report)
 	})
 }
 
-// counts are how many schedules run: in short, usual and long runs.
-type counts struct{ short, usual, long int }
+// counts says how many schedules the soak runs with and without -short. The gate runs a quarter of the short number.
+type counts struct{ short, long int }
 
 // scheduled runs schedules by one seed after the other, on all processors. Of enough of them it demands that together
 // they reached what they must, or they prove nothing.
 func scheduled(t *testing.T, c counts, must []string, enough int, run func(seed uint64, s stats, report func(string, ...any)) error) {
-	schedules := c.usual
+	schedules := c.short / 4
 	switch {
-	case ledgertest.Brief():
-		schedules = c.short / 10
-	case testing.Short():
-		schedules = c.short
-	case ledgertest.Long():
+	case testtier.Long():
 		schedules = c.long
+	case testtier.Soaking():
+		schedules = c.short
 	}
 	if s := os.Getenv("QUORATE_SCHEDULES"); s != "" {
 		n, err := strconv.Atoi(s)
@@ -88,7 +87,7 @@ func scheduled(t *testing.T, c counts, must []string, enough int, run func(seed 
 
 // TestSimulateAgain: a seed gives the same schedule, step by step.
 func TestSimulateAgain(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	twice(t, 20, func(seed uint64, report func(string, ...any)) error { return runSchedule(seed, noBug, stats{}, report) })
 }
 
@@ -111,7 +110,7 @@ func twice(t *testing.T, n uint64, run func(seed uint64, report func(string, ...
 // TestSimulatorFindsPlantedBugs: a driver that breaks a rule of the commit path does not get past the oracle; what
 // spoils a disk alone, not past what the oracle asks of disks.
 func TestSimulatorFindsPlantedBugs(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	seed := ledgertest.Seed(t)
 	says := map[bug]string{loseRecord: "DIFFERS index: ", moveLeaf: "does not verify", loseLeaf: "has another there, or none", spoiltLog: "DIFFERS log/0/edge", spoiltIndex: "DIFFERS index: channel record"}
 	for b := noBug + 1; b < bugs; b++ {

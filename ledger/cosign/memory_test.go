@@ -8,7 +8,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -150,8 +149,7 @@ func TestNeverContradicts(t *testing.T) {
 // TestCrashInSign crashes at every step of Sign: the memory is the old or the new, whole, and the new once Sign
 // returned.
 func TestCrashInSign(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := ledgertest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for _, first := range []bool{true, false} {
 		fs := mem(t)

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -183,8 +183,7 @@ func TestNeverBreaksPromises(t *testing.T) {
 // TestCrashInPromise crashes at every step of the first promise, which makes the file, and of those that are written in
 // place: the memory is the old one or the new, and the new once Sign returned.
 func TestCrashInPromise(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := ledgertest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for before := range 4 {
 		fs := mem(t)
@@ -241,7 +240,7 @@ func TestCrashInPromise(t *testing.T) {
 
 // TestDamagedSector: one damaged place anywhere in the memory makes it forget nothing.
 func TestDamagedSector(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	fs := mem(t)
 	s, err := openBlock(fs, true)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -232,7 +233,7 @@ func TestDeep(t *testing.T) {
 
 // TestTree: 65,536 leaves and some, so that there is a full tile of level 1.
 func TestTree(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	const size = 65536 + 256 + 3
 	fs := vfs.NewMem()
 	var tree tlog.TileTree

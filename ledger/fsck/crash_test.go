@@ -26,7 +26,7 @@ import (
 
 // TestCrash: what a crash leaves at any step is nothing that differs.
 func TestCrash(t *testing.T) {
-	every := ledgertest.Every(5, 17)
+	every := ledgertest.Every(17)
 	seed := ledgertest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c := ledgertest.Found(7, 1)

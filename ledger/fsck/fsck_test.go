@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -207,13 +208,14 @@ func TestInUse(t *testing.T) {
 func (d dir) flips(t *testing.T, name string, data []byte, sample int, judge func(bit int, findings []fsck.Finding, sum fsck.Summary)) {
 	t.Helper()
 	bits := []int{0, 7, 8*len(data) - 1, 8*len(data) - 8}
-	if ledgertest.Long() {
+	if testtier.Long() {
 		sample *= 8
 	}
+	rng := rand.New(rand.NewPCG(ledgertest.Seed(t), 0))
 	for range sample {
-		bits = append(bits, rand.IntN(8*len(data)))
+		bits = append(bits, rng.IntN(8*len(data)))
 	}
-	if ledgertest.Long() && len(data) <= 512 {
+	if testtier.Long() && len(data) <= 512 {
 		bits = bits[:0]
 		for i := range 8 * len(data) {
 			bits = append(bits, i)
@@ -231,7 +233,7 @@ func (d dir) flips(t *testing.T, name string, data []byte, sample int, judge fun
 
 // TestFlippedBit: one flipped bit in any file outside the index is found, and the file is named.
 func TestFlippedBit(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	d := build(t)
 	kinds := map[string]bool{}
 	for name, data := range contents(t, d.fs, "node") {

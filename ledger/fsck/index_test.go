@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -23,7 +24,7 @@ import (
 // TestFlippedIndexBit: a flipped bit in a file of Pebble's is found where it changes a record, and the file is named.
 // Where nothing is found, every record was compared and is right.
 func TestFlippedIndexBit(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	d := build(t)
 	_, clean := d.check(t, false)
 	manifest := d.manifest(t)
@@ -70,7 +71,7 @@ func (d dir) manifest(t *testing.T) string {
 // TestFlippedTrailerBit: Pebble ends a log at a chunk with the next log's number, whatever else that chunk says. The
 // check reads the rest too.
 func TestFlippedTrailerBit(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	d := build(t)
 	logs := 0
 	for name, data := range contents(t, d.fs, "node/index") {
@@ -182,7 +183,7 @@ var kindNames = map[ledger.RecordKind]string{'k': "key", 'd': "device", 'i': "Ce
 
 // TestRecords: of every kind of record, one changed bit, a deletion and an addition are named.
 func TestRecords(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	d := build(t)
 	seen := map[byte]bool{}
 	all := d.records(t)
@@ -236,7 +237,7 @@ func TestFinalRecord(t *testing.T) {
 	d := build(t)
 	value := d.records(t)[layout.FinalKey]
 	step := 7
-	if testing.Short() {
+	if !testtier.Long() {
 		step = 307
 	}
 	for bit := 0; bit < 8*len(value); bit += step {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -25,33 +26,12 @@ func Seed(t testing.TB) uint64 {
 	return seed
 }
 
-// Long reports whether the long schedules are asked for (QUORATE_LONG=1), as CI does: every step, every bit. Without
-// it, tests sample, and with -short they sample less.
-func Long() bool { return os.Getenv("QUORATE_LONG") != "" && !testing.Short() }
-
-// Every picks how many steps of an exhaustive test are skipped to the next: long 1, by default normal, with -short
-// short.
-func Every(normal, short int) int {
-	switch {
-	case Long():
+// Every returns the stride of an exhaustive test: 1 when the test runs at full size, and sample otherwise.
+func Every(sample int) int {
+	if testtier.Long() {
 		return 1
-	case testing.Short():
-		return short
 	}
-	return normal
-}
-
-// Brief reports whether a developer waits for the result: -short alone, which stays within about a minute. What takes
-// several seconds is left out. With QUORATE_LONG=1 beside it every test runs, in its short form: so bugs are planted,
-// and so the race detector runs.
-func Brief() bool { return testing.Short() && os.Getenv("QUORATE_LONG") == "" }
-
-// NotBrief skips a test in brief runs.
-func NotBrief(t testing.TB) {
-	t.Helper()
-	if Brief() {
-		t.Skip("takes several seconds: it runs without -short")
-	}
+	return sample
 }
 
 // Clock advances by a millisecond each time it is asked, so that runs repeat.

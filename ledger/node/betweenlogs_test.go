@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
@@ -13,7 +13,7 @@ import (
 // yet. What it catches up with is cosigned in that log, and how it opened no leaf tells. It starts, is told, and is
 // needed for the next quorum.
 func TestStartsBetweenTwoLogs(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	var still atomic.Bool // nobody makes a block in any log but the first
 	engines := map[string]*atomic.Int64{"ca-a": {}, "ca-b": {}, "ca-c": {}, "ca-d": {}}
 	c := newEquivocal(t, func(name string, cfg *node.Config) {

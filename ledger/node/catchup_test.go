@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -35,7 +36,7 @@ func (c *cluster) await(name, what string, holds func(height uint64) bool) {
 // TestCatchUpBetween: a member that has executed three blocks catches up with a peer for which only the first is final.
 // It has the other two from the orderer, which does not bring them again, and goes on with them.
 func TestCatchUpBetween(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	height, leader := c.Level(c.ctx), c.leader()
@@ -105,7 +106,7 @@ func TestCatchUpBetween(t *testing.T) {
 // TestSlowPeer: the first that a member which is behind asks is slow, and gives every part in time. The others bring
 // most.
 func TestSlowPeer(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	ctx := patience(t)
 	c := &cluster{Cluster: nodetest.NewCluster(t, 4, 4), t: t, ctx: ctx}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
@@ -72,7 +73,7 @@ func TestClockSetBack(t *testing.T) {
 // TestFounderWithoutASignature: a founder whose clock was slow has signed nothing, and what the others made final is on
 // its disk. It can be started again.
 func TestFounderWithoutASignature(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	c := &cluster{Cluster: nodetest.NewCluster(t, 31, 4), t: t, ctx: patience(t)}
 	c.oracle = &nodetest.Oracle{C: c.C}

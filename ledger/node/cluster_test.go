@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -113,7 +114,7 @@ func TestCluster(t *testing.T) {
 		c.publish(name, 70)
 	}
 	for i, gone := range c.Names() {
-		if i == 1 && ledgertest.Brief() || i == 2 && testing.Short() {
+		if i == 1 && !testtier.Soaking() || i == 2 && !testtier.Long() {
 			break
 		}
 		c.Stop(gone)
@@ -131,7 +132,7 @@ func TestCluster(t *testing.T) {
 // TestCatchUp: a member that was away for longer than the orderer's log reaches takes leaves from its peers and goes
 // on, and what a client waits for there is answered.
 func TestCatchUp(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newCluster(t, 4, 8)
 	c.publish("ca-a", 2)
 	c.Stop("ca-d")
@@ -183,7 +184,7 @@ func (c *cluster) awaitSnapshots() {
 // and may vote again.
 func TestRejoin(t *testing.T) {
 	for _, entries := range []uint64{0, 8} {
-		if entries > 0 && testing.Short() {
+		if entries > 0 && !testtier.Long() {
 			continue
 		}
 		t.Run(fmt.Sprintf("%d entries", entries), func(t *testing.T) {
@@ -335,7 +336,7 @@ func (c *cluster) cosignedBy(at, name string) {
 // TestRolledBack: a directory from before what the member signed last is not started; as a wiped one the member
 // returns.
 func TestRolledBack(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.Stop("ca-d")

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 )
@@ -56,7 +56,7 @@ func (h holding) held(body io.ReadCloser) ([]byte, error) {
 // be left, and one of the four is silent. The next log needs four of five: it opens because the fifth is heard before
 // it is a member.
 func TestComingMemberOpens(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	ctx := patience(t)
 	c := &accountable{cluster: &cluster{Cluster: nodetest.NewGovernedCluster(t, 14, 4, "ca-e"), t: t, ctx: ctx}}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -118,8 +119,8 @@ func TestWorkload(t *testing.T) {
 // everything unsynced lost, everything kept, and (at steps of our own files) a random part. What was acknowledged
 // before must be there, every checkpoint seen must be a prefix, and the node must go on.
 func TestCrashEverywhere(t *testing.T) {
-	ledgertest.NotBrief(t)
-	every := ledgertest.Every(7, 23)
+	testtier.Soak(t)
+	every := ledgertest.Every(23)
 	seed := ledgertest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c := ledgertest.Found(2, 1)
@@ -218,10 +219,10 @@ var errInjected = errors.New("injected fault")
 // TestFaults fails every write of the node's own files once, before or after it was done. The node must not
 // acknowledge anything from then on, and a restart must have everything that was acknowledged.
 func TestFaults(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	steps := 400
 	for _, persisted := range []bool{false, true} {
-		stride := ledgertest.Every(5, 17)
+		stride := ledgertest.Every(17)
 		for k := 1; k < steps; k += stride {
 			if !faultAt(t, k, persisted) {
 				t.Logf("persisted %v: %d steps", persisted, k)
@@ -306,7 +307,7 @@ func TestFailure(t *testing.T) {
 // TestDiskHangs: while a write does not return, the node says so, and whoever asks gives up when they like. What waits
 // is acknowledged when the write returns.
 func TestDiskHangs(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := ledgertest.Found(12, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -75,7 +76,7 @@ func isDiverged(err error) bool {
 // TestDivergedUnsigned: a member finds a quorum on another root than its own, which it had right by all that is on its
 // disk. A restart does not make it forget that; wiped it returns.
 func TestDivergedUnsigned(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.Level(c.ctx)
@@ -104,7 +105,7 @@ func TestDivergedUnsigned(t *testing.T) {
 // starts, finds that when it catches up, and serves what it has. Wiped it is told what it signed, and does not start:
 // its key can say nothing true any more.
 func TestDivergedSigned(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.Level(c.ctx)

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -84,7 +85,7 @@ func (c *cluster) found(at string) ledger.FindingRecord {
 // TestClusterSuspendsItsLeader: who leads is proved to have signed two headers, by whoever brings them; the others
 // suspend it, another leads, and what the suspended member cosigns counts on. Then it is restored.
 func TestClusterSuspendsItsLeader(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	c := newAccountable(t, 31)
 	c.publish("ca-a", 1)
@@ -131,7 +132,7 @@ func TestClusterSuspendsItsLeader(t *testing.T) {
 // TestOwnEvidenceIsReported: a cosignature on another tree that a node was shown becomes a finding as soon as its
 // signer has cosigned the log as well.
 func TestOwnEvidenceIsReported(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	c := newAccountable(t, 32)
 	c.publish("ca-a", 2)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -25,13 +26,13 @@ func TestFaultAtAHandover(t *testing.T) {
 		{"rename", layout.Log(0) + "/" + layout.Checkpoint},
 	}
 	most := 2
-	if ledgertest.Long() {
+	if testtier.Long() {
 		most = 6
 	}
-	if testing.Short() {
+	if !testtier.Long() {
 		kinds = kinds[:1]
 	}
-	if ledgertest.Brief() {
+	if !testtier.Soaking() {
 		most = 1
 	}
 	for _, at := range kinds {

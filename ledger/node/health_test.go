@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -14,7 +14,7 @@ import (
 // TestSilentMember: a member that stopped is told with the time of its last cosignature, however much becomes final
 // without it; by a node that started since, as one that it never heard of, which grows old from that start on.
 func TestSilentMember(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.cosignedBy("ca-a", "ca-d")
@@ -67,7 +67,7 @@ func TestAnyTimeIsTold(t *testing.T) {
 // TestHealthOfTheBusy: a node that is at one thing for long says so, and tells what it knew before: nothing that is
 // watched falls to zero.
 func TestHealthOfTheBusy(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.Level(c.ctx)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -35,7 +36,7 @@ func (c *cluster) awaitHeld(n *node.Node, leaf uint64, held bool) {
 // he vouched for from the first leaf on, however much that is; and after a restart. What was vouched for before, or by
 // others whom the same transaction cannot cut off, is good.
 func TestCutOffIsHeld(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	c := &cluster{Cluster: nodetest.NewCluster(t, 18, 4), t: t, ctx: ctx}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -17,7 +18,7 @@ import (
 // TestWithheldRevocation: no transaction reaches the leader, as if it dropped them. A revocation that a member accepts
 // is decided all the same: the others follow that leader no more.
 func TestWithheldRevocation(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newClusterWith(t, 4, func(c *nodetest.Cluster) { c.Withheld = time.Second })
 	c.publish("ca-a", 1)
 	c.Level(c.ctx)

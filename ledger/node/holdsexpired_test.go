@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -104,6 +105,7 @@ func TestExpiredHoldIsTold(t *testing.T) {
 // TestOrderedHoldStays: a block has the revocation, and no quorum cosigns it before the revocation expires. It is
 // decided, and may be final any moment: the hold stays.
 func TestOrderedHoldStays(t *testing.T) {
+	testtier.Soak(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)

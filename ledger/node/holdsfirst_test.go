@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
 // TestFirstRevocation: what revokes something that is held is not first, but what is held itself; nor what cuts
@@ -74,7 +74,7 @@ func TestHoldsAreBounded(t *testing.T) {
 // TestHoldsAreShared: one key has a quarter of each bound, in whatever company it signs; what is decided makes room for
 // it.
 func TestHoldsAreShared(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	one, other := ledger.Hash{1}, ledger.Hash{2}
 	for _, c := range []struct {
 		name  string

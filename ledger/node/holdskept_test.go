@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -319,7 +320,7 @@ func TestHoldIsNotWritten(t *testing.T) {
 // stops. It starts where it reaches nobody, and has what is final alone: there the key is unknown, and the hold stays
 // all the same.
 func TestHoldByANewKey(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)

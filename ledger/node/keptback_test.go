@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 )
@@ -15,7 +15,7 @@ import (
 // TestKeptBack: the orderers of the others are silent towards one member, as a dishonest leader may be.
 // It hears that the others are further, and gets what is final from them.
 func TestKeptBack(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	ctx := patience(t)
 	c := &cluster{Cluster: nodetest.NewCluster(t, 21, 4), t: t, ctx: ctx}

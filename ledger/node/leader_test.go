@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -50,7 +50,7 @@ func (c *cluster) leader() string {
 // TestLeadershipMoves hands leadership on every 50 ms under load. Whatever is submitted gets one verdict, the same from
 // whoever is asked, and nobody takes another for dishonest.
 func TestLeadershipMoves(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	begun := c.term()
@@ -73,7 +73,7 @@ func TestLeadershipMoves(t *testing.T) {
 		}
 	})
 	n := 40
-	if ledgertest.Long() {
+	if testtier.Long() {
 		n = 200
 	}
 	work, results := make([]nodetest.Submission, n), make([]ledger.Result, n)
@@ -116,7 +116,7 @@ func TestLeadershipMoves(t *testing.T) {
 // TestLeaderDiverges: a leader that finds that its key signed elsewhere signs nothing more, takes nothing, and leads no
 // more; the others go on without it, and its orderer keeps nothing that it does not execute.
 func TestLeaderDiverges(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.Level(c.ctx)
@@ -166,7 +166,7 @@ func (c *cluster) view(name string) uint64 {
 // TestClockAnHourOff: a leader whose clock is an hour ahead, or behind, does not lead for long. Put right, it counts
 // again.
 func TestClockAnHourOff(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
 		t.Run(off.String(), func(t *testing.T) {
 			c := newCluster(t, 4, 0)

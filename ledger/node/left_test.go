@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -23,7 +24,7 @@ import (
 // TestWhoLeftReadsNothing: a member is removed while it is away. By its key, which the others still answer, nobody gets
 // a leaf, or a checkpoint; its node is told that it left, with proof, and does not start, nor one that begins anew.
 func TestWhoLeftReadsNothing(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	c := governed(t, 15)
 	ctx := c.ctx
@@ -85,7 +86,7 @@ func TestOneSaysThatItLeft(t *testing.T) {
 // TestOneSaysThatAnotherJoined: such a change would have let a fifth member in. One that was wiped is shown the
 // document, and does not wait for four of five.
 func TestOneSaysThatAnotherJoined(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	deceived(t, ledgertest.FoundGoverned(15, 4, 1).Joins("ca-e"), func(c *cluster) { c.Wipe("ca-d") })
 }
@@ -134,7 +135,7 @@ func deceived(t *testing.T, edit func(*ledger.MemberSet), away func(*cluster)) *
 // TestKeysOfALaterSet: a member that was wiped has only the keys that a later member set gives it. The first that tells
 // of that set is one alone, and it waits for more.
 func TestKeysOfALaterSet(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	c := governed(t, 16)
 	ctx := c.ctx
@@ -194,7 +195,7 @@ func TestWhoLeftDoesNotCount(t *testing.T) {
 // that is new, know only the keys of genesis, by which nobody answers any more: the sets that followed prove
 // themselves, whoever brings them.
 func TestNobodyHasItsFirstKey(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	c := governed(t, 17, "ca-e")
 	ctx := c.ctx
@@ -216,7 +217,7 @@ func TestNobodyHasItsFirstKey(t *testing.T) {
 // TestRejoinsAlone: a member that rejoins before anybody else runs says of each why it does not answer, and not again
 // every half second.
 func TestRejoinsAlone(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	ctx, cancel := context.WithCancel(patience(t))
 	defer cancel()

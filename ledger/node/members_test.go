@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -77,7 +78,7 @@ func (c *cluster) links(name string) (out []ledger.MemberSetLink) {
 // TestClusterMembersChange: while certificates are published all the time, a fifth member comes, one gets new keys, and
 // the first leaves. What was published before and after is proved from the first policy.
 func TestClusterMembersChange(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	c := governed(t, 12, "ca-e")
 	ctx := c.ctx

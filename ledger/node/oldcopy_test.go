@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/node"
 )
 
@@ -30,7 +30,7 @@ func (c *cluster) signedSince() (restore func()) {
 // final there and signs nothing. Once it reaches the others it learns from them that it signed more, and ends. The
 // cluster watches every signature: none is of a smaller tree than one before.
 func TestRolledBackUnheard(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
 	restore := c.signedSince()
 	c.Stop("ca-d")
@@ -57,7 +57,7 @@ func TestRolledBackUnheard(t *testing.T) {
 // TestRolledBackTogether: all members were stopped, and one comes back with an old copy of its directory, first. The
 // others have forgotten what it signed, and know what is final: it signs nothing smaller, and goes on with them.
 func TestRolledBackTogether(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
 	restore := c.signedSince()
 	c.Stop("ca-d")

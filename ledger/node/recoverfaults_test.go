@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -17,14 +18,14 @@ import (
 // done. That member stops; the others go on without it; started again it is in the next log with them, has promised
 // nothing twice, and its directory is sound.
 func TestFaultWhileALogOpens(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	steps := []struct{ kind, file string }{
 		{"sync", layout.Signer}, // a vote, a seal, a vote for the opening, a cosignature in the next log: whichever comes first
 		{"rename", layout.Opened},
 		{"rename", layout.Evidence + "/"},
 		{"rename", layout.Log(1) + "/" + layout.Checkpoint},
 	}
-	if testing.Short() {
+	if !testtier.Long() {
 		steps = steps[:2]
 	}
 	for _, step := range steps {
@@ -84,7 +85,7 @@ func (c *accountable) failOnTheWay(armed *atomic.Pointer[string]) (leader, victi
 // TestFirstCheckpointOfALog: a member that stops right after it showed its first checkpoint of the next log, before any
 // block of that, shows it again when it starts, though nobody else is there.
 func TestFirstCheckpointOfALog(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	var armed atomic.Pointer[string]
 	c := newEquivocal(t, func(name string, cfg *node.Config) {
 		cfg.FS = &ledgertest.HookFS{FS: cfg.FS, Before: func(op ledgertest.Op) error {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -132,7 +133,7 @@ func (c *accountable) inLogBy(ctx context.Context, log uint64, names ...string) 
 // third. No root gets a quorum. The members seal the log and open the next: nothing that was acknowledged is lost, all
 // go on with one state, the proof is on the disk, and who lied leads no more.
 func TestLeaderEquivocates(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newEquivocal(t)
 	for _, name := range c.Names() {
 		c.publish(name, 3)
@@ -210,13 +211,13 @@ func TestLeaderEquivocates(t *testing.T) {
 // TestOneVictim: the leader sends one member alone another block. The others have their quorum; the victim takes theirs
 // and goes on, in the same log.
 func TestOneVictim(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	newEquivocal(t).oneVictim()
 }
 
 // TestOneVictimOfASignature: the same, and the other block differs in the signature of its header alone.
 func TestOneVictimOfASignature(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newEquivocal(t)
 	for name, l := range c.liars {
 		l.Again = func(s ledger.SignedHeader) ledger.SignedHeader {
@@ -260,7 +261,7 @@ func (c *accountable) oneVictim() {
 // TestAllShunTheSame: one member alone has the proof that another signed two headers. It shows it to the others, or
 // these would elect whom it does not follow; also while it waits for a report that the leader puts in no block.
 func TestAllShunTheSame(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newEquivocal(t)
 	c.publish("ca-a", 1)
 	c.Level(c.ctx)

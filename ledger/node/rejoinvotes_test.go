@@ -3,14 +3,14 @@ package node_test
 import (
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 )
 
 // TestRejoinedVotes: a member that was wiped and is back is as good as any other: with it and without another one,
 // blocks are voted for.
 func TestRejoinedVotes(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	c := newAccountable(t, 41)
 	c.publish("ca-a", 2)
@@ -28,7 +28,7 @@ func TestRejoinedVotes(t *testing.T) {
 // TestRejoinedIsNeeded: the same where no block is final without it. It was stopped while blocks were ordered that
 // lacked its vote alone.
 func TestRejoinedIsNeeded(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	t.Parallel()
 	c := &cluster{Cluster: nodetest.NewGovernedCluster(t, 42, 3), t: t, ctx: patience(t)}
 	c.oracle = &nodetest.Oracle{C: c.C}

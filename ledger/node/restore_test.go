@@ -88,7 +88,7 @@ func restored(t *testing.T, fs vfs.FS, head ledger.Head) {
 // TestRestoreCrashEverywhere crashes the machine while a log is restored: what is left is sound, and restoring goes on
 // from there. TestRestoreLies has what must not be believed.
 func TestRestoreCrashEverywhere(t *testing.T) {
-	every := ledgertest.Every(11, 29)
+	every := ledgertest.Every(29)
 	rng := rand.New(rand.NewPCG(ledgertest.Seed(t), 0))
 	c := ledgertest.Found(9, 1)
 	n, head := donor(t, c)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -21,7 +22,7 @@ import (
 // not. It goes on without it. StuckAfter is longer than a busy machine needs for a block, or the others seal it, too.
 func newSealedAlone(t *testing.T, seed uint64) *cluster {
 	t.Helper()
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	t.Parallel()
 	c := &cluster{Cluster: nodetest.NewCluster(t, seed, 4), t: t, ctx: patience(t)}
 	c.oracle = &nodetest.Oracle{C: c.C, Trust: anyLog{c.C.Set}}
@@ -75,6 +76,7 @@ func TestSealedAndNeeded(t *testing.T) {
 // TestSealedBeforeARemoval stops the member that is to leave first. The others then need the member that has sealed, so
 // they seal the log too and go on with it in the next. Now the removal is safe.
 func TestSealedBeforeARemoval(t *testing.T) {
+	testtier.Soak(t)
 	c := newSealedAlone(t, 52)
 	c.Stop("ca-d")
 	c.publish("ca-a", 1)

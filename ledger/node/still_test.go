@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -60,7 +61,7 @@ func (c *cluster) hurry(ctx context.Context) {
 // others seal the log, the next one opens, under another leader, and what waited is final there. Nobody is accused:
 // that nothing is ordered proves nothing.
 func TestStandsStill(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	// Of the next log it is true as well that what waits there is old: StuckAfter is several elections' time, and all
 	// that a busy machine needs for a block.
 	c, idle := newIdle(t, func(cfg *node.Config) {

@@ -3,12 +3,12 @@ package order_test
 import (
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
 func TestBaseline(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	b, err := order.NewBaseline(t.TempDir(), 4)
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
@@ -66,7 +67,7 @@ func TestRaftAlone(t *testing.T) {
 // TestRaftCloseEarly: Close ends a start whose first delivery hangs. What is not final is delivered again, and whatever
 // else the engine begins with waits behind it. Which of them sees the end first is a matter of luck: many rounds.
 func TestRaftCloseEarly(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	cons, dir := ledgertest.Found(5, 1), t.TempDir()
@@ -416,7 +417,7 @@ func TestRaftThree(t *testing.T) {
 // TestRaftRefused: a leader whose blocks the others refuse to store gives up leadership, and what it had is ordered by
 // another, once.
 func TestRaftRefused(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newTrio(t, 0)
 	c.start(c.names...)
 	c.order("ca-a")
@@ -443,7 +444,7 @@ func TestRaftRefused(t *testing.T) {
 
 // TestRaftUnfit: who says that it is not fit to lead does not lead for long; whoever is fit does.
 func TestRaftUnfit(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newTrio(t, 0)
 	c.start(c.names...)
 	for i := range 6 {
@@ -484,7 +485,7 @@ func (c *trio) hang(ending func()) (hanging, other string) {
 // TestRaftHangs: a leader whose library hangs over a block does not lead for long, however slow the others are to elect
 // another, and may be closed.
 func TestRaftHangs(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newTrio(t, 0)
 	c.start("ca-a") // it leads, and the others are in no hurry to
 	c.patience = 10 * heartbeat
@@ -523,7 +524,7 @@ func TestRaftRetiresBesideTheSilent(t *testing.T) {
 // TestRaftCloseFailed: closing an engine that has failed waits for the library's goroutines as any other close does:
 // they use the store.
 func TestRaftCloseFailed(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newTrio(t, 0)
 	entered, closed := make(chan struct{}), make(chan struct{})
 	var once sync.Once
@@ -545,7 +546,7 @@ func TestRaftCloseFailed(t *testing.T) {
 // TestRaftFetch: a member that is further behind than the log reaches takes what is final from the app's peers, and
 // goes on.
 func TestRaftFetch(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newTrio(t, 4)
 	c.start(c.names...)
 	c.order("ca-a")

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/order/ordertest"
 )
@@ -19,7 +19,7 @@ import (
 // TestRaftHandsOn: a leader that is stopped hands leadership on. Nobody here stands for election by himself for an
 // hour, so there is another leader only when the one that goes asked him to be.
 func TestRaftHandsOn(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newTrio(t, 0)
 	c.start("ca-a") // the only one that does, to begin with
 	c.patience = time.Hour

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
@@ -62,7 +62,7 @@ func (c *trio) founders() []byte {
 // is, or leaves out blocks. None is installed, and the member votes and orders with the honest one as before. One that
 // ends where the honest member is, is installed, once: it brings nobody back.
 func TestRaftPosition(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newTrio(t, 0)
 	for _, n := range c.names {
 		c.apps[n].Lag = 2
@@ -237,7 +237,7 @@ func TestRaftOutgoingVotes(t *testing.T) {
 // TestRaftOutgoingApart: members that saw different ones lead when a log was sealed, and so have nobody whom enough of
 // them follow, elect one all the same.
 func TestRaftOutgoingApart(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newTrio(t, 0)
 	c.leaving = []string{"ca-b"}
 	c.start("ca-a")

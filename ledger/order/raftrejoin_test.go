@@ -10,13 +10,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
 // TestRaftRejoin: a member that lost its log elects nobody until it has it back.
 func TestRaftRejoin(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newTrio(t, 0)
 	c.start(c.names...)
 	c.order("ca-a")
@@ -54,7 +54,7 @@ func TestRaftRejoin(t *testing.T) {
 // TestRaftRejoinIdle: all that the members have is in a snapshot, and nothing new comes: a member that lost its log is
 // back all the same, and elects.
 func TestRaftRejoinIdle(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newTrio(t, 4)
 	c.start(c.names...)
 	leader := c.leader()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
@@ -38,7 +38,7 @@ func (c *trio) disturb(ctx context.Context, name string, others ...string) *sync
 // TestRaftDisturbed: a member that ends every term keeps the others from ordering until its turn comes to be passed
 // over, and not for ever.
 func TestRaftDisturbed(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newTrio(t, 0)
 	c.start("ca-a", "ca-b")
 	c.order("ca-a")

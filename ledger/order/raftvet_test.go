@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order/ordertest"
 )
 
@@ -128,7 +128,7 @@ func TestRaftHostile(t *testing.T) {
 // TestRaftEndlessTail: a leader that commits nothing of what it sends is refused before the member's disk is full; with
 // an honest one the member orders, or leads itself.
 func TestRaftEndlessTail(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := newTrio(t, 0)
 	c.start("ca-a")
 	as, header := c.as("ca-b", "ca-a")
@@ -208,7 +208,7 @@ func (c *trio) answer(name string, term func() uint64) {
 
 // TestRaftLyingAnswers: members that answer every request for a vote in the last term there is change nobody's term.
 func TestRaftLyingAnswers(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := newTrio(t, 0)
 	for _, name := range []string{"ca-b", "ca-c"} {
 		c.answer(name, func() uint64 { return 1<<64 - 1 })
@@ -322,7 +322,7 @@ func TestRaftLongAnswer(t *testing.T) {
 
 // TestRaftLongMessage: a message longer than any that an honest member sends is not read to its end.
 func TestRaftLongMessage(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	// AppendEntries, a map of one field whose value is 4 GiB long.
 	sent, err := newTrio(t, 0).tells("\x00\x81\xa6Leader\xc6\xff\xff\xff\xff", make([]byte, 1<<20), 256<<20)
 	if err == nil || errors.Is(err, net.ErrClosed) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
@@ -51,7 +52,7 @@ func TestSilence(t *testing.T) {
 }
 
 func TestPatience(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	c := ledgertest.Found(7, 4)
 	s := sides(t, c, nil, "ca-a", "ca-b")
 	a, b := s[0], s[1]

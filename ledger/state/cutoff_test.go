@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -307,9 +308,9 @@ func TestCutOffByVote(t *testing.T) {
 // TestCutOffTenThousand: one operation of bounded size, whatever it revokes; who executed, who folded and who loaded
 // hold the same.
 func TestCutOffTenThousand(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	n, each := 10_000, 250
-	if testing.Short() {
+	if !testtier.Long() {
 		n = 2_500
 	}
 	x := start(t, 4, plenty, nil)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -47,13 +48,13 @@ func (r *replica) finalise(n int) {
 func TestStateEquality(t *testing.T) {
 	blocks, runs := 1000, 1
 	switch {
-	case ledgertest.Brief():
+	case !testtier.Soaking():
 		blocks = 300
-	case !testing.Short():
+	case testtier.Long():
 		blocks, runs = 1200, 4
 	}
-	for range runs {
-		seed := uint64(time.Now().UnixNano())
+	for run := range runs {
+		seed := ledgertest.Seed(t) + uint64(run)
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { equality(t, seed, blocks, nil) })
 	}
 }
@@ -63,7 +64,7 @@ const varied = 1
 
 // TestStateEqualityCovers holds the generator of histories to what they must meet, by one of them.
 func TestStateEqualityCovers(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	equality(t, varied, 1000, covers)
 }
 

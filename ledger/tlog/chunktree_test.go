@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -32,7 +33,7 @@ func checkChunkTree(t *testing.T, tree *tlog.ChunkTree, want []tlog.Hash) {
 
 func TestChunkTreeSizes(t *testing.T) {
 	last := uint64(600)
-	if testing.Short() {
+	if !testtier.Long() {
 		last = 150
 	}
 	hashes := chunkHashes(last)
@@ -48,7 +49,7 @@ func TestChunkTreeSizes(t *testing.T) {
 // Every overlay has its own content, however many are stacked and in whatever order they are looked at.
 func TestChunkTreeOverlays(t *testing.T) {
 	rounds := 300
-	if testing.Short() {
+	if !testtier.Long() {
 		rounds = 60
 	}
 	rnd := testRand()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -310,7 +311,7 @@ func TestPolicyFlips(t *testing.T) {
 
 // flips are the changes to try on every byte.
 func flips(t *testing.T) []byte {
-	if testing.Short() {
+	if !testtier.Long() {
 		return []byte{0x01, 0x20}
 	}
 	return []byte{0x01, 0x02, 0x04, 0x08, 0x10, 0x20, 0x40, 0x80, 0xff}

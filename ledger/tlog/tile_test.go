@@ -11,6 +11,7 @@ import (
 
 	xtlog "golang.org/x/mod/sumdb/tlog"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -179,7 +180,7 @@ func (x xTiles) ReadTiles(tiles []xtlog.Tile) ([][]byte, error) {
 
 func TestTilesServeReference(t *testing.T) {
 	sizes := []uint64{1, 2, 255, 256, 257, 511, 512, 513, 1000, 1100}
-	if !testing.Short() {
+	if testtier.Long() {
 		sizes = append(sizes, 70_000)
 	}
 	rnd := testRand()

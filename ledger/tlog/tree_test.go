@@ -9,6 +9,7 @@ import (
 	xtlog "golang.org/x/mod/sumdb/tlog"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -65,7 +66,7 @@ func TestFrontierIsAValue(t *testing.T) {
 // Everything that this package computes about a tree equals what golang.org/x/mod computes, at every size.
 func TestTreeAgainstReference(t *testing.T) {
 	last := uint64(1100)
-	if testing.Short() {
+	if !testtier.Long() {
 		last = 300
 	}
 	rnd := testRand()
@@ -92,7 +93,7 @@ func TestTreeAgainstReference(t *testing.T) {
 }
 
 func TestLargeTreeAgainstReference(t *testing.T) {
-	if testing.Short() {
+	if !testtier.Long() {
 		t.Skip("builds 70,000 leaves")
 	}
 	const size = 70_000 // the example of c2sp.org/tlog-tiles
@@ -192,7 +193,7 @@ func checkProofs(t *testing.T, r tlog.TileReader, ref *reference, size uint64, i
 // The verifiers accept exactly what golang.org/x/mod accepts, whatever is wrong with a proof.
 func TestVerifyDecidesAsReference(t *testing.T) {
 	rounds := 20_000
-	if testing.Short() {
+	if !testtier.Long() {
 		rounds = 2_000
 	}
 	rnd := testRand()

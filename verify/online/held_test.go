@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ocsp"
@@ -15,7 +16,7 @@ import (
 // TestHeldByOne: of four members one may lie. That it holds a revocation keeps no certificate out where two say that
 // they hold none, and where one alone says so it hides no hold.
 func TestHeldByOne(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	c := nodetest.NewCluster(t, 34, 4)
 	c.Start(c.Names()...)
 	der := c.C.Device("ACME-1", "acme-cells.example", 0)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -278,7 +279,7 @@ func TestPatience(t *testing.T) {
 // TestFarNode: the first node answers after its share of the time, and the second never does. The first may still
 // answer then.
 func TestFarNode(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.Soak(t)
 	s := newSite()
 	defer s.stop()
 	der, _ := s.publish("ACME-1")
@@ -315,7 +316,7 @@ func TestFarNode(t *testing.T) {
 // them, and so does TLS by the same client; a policy alone does not. A node that keeps the change back costs a question
 // to the next.
 func TestMembersChanged(t *testing.T) {
-	ledgertest.NotBrief(t)
+	testtier.SkipShort(t)
 	s := newSite()
 	defer s.stop()
 	policy := s.Set.PolicyUntil(0, ledgertest.Start.Add(24*time.Hour).Unix())

@@ -22,9 +22,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ocsp"
 )
@@ -217,7 +217,7 @@ func TestFsckFlippedBit(t *testing.T) {
 		for range 20 {
 			bits = append(bits, mathrand.IntN(8*len(data)))
 		}
-		if ledgertest.Long() && rel != bootstrap.GenesisName { // every byte
+		if testtier.Long() && rel != bootstrap.GenesisName { // every byte
 			for i := range data {
 				bits = append(bits, 8*i+mathrand.IntN(8))
 			}

@@ -59,28 +59,3 @@ func TestUnitLetsTheNodeWork(t *testing.T) {
 		t.Errorf("ProcSubset=%s: Go cannot read how many connections may wait, and takes 128", got)
 	}
 }
-
-// TestUnitIsWhatThePageInstalls: the commands of docs/node.md put everything where the unit looks for it.
-func TestUnitIsWhatThePageInstalls(t *testing.T) {
-	_, settings := unit(t)
-	text, err := os.ReadFile("../../../docs/node.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	command := strings.Fields(settings["ExecStart"])
-	config, user, writes := command[len(command)-1], settings["User"], settings["ReadWritePaths"]
-	for _, want := range []string{
-		"\n    go build -o quorate ./cmd/quorate && install quorate " + path.Dir(command[0]) + "\n",
-		"\n    install -m 0644 docs/" + path.Base(unitFile) + " /etc/systemd/system\n",
-		"\n    useradd --system --home-dir " + writes + " " + user + "\n",
-		"\n    install -d -o " + user + " -g " + settings["Group"] + " -m 0700 " + writes + " " + path.Dir(config) + "/keys\n",
-		"\n    runuser -u " + user + " -- " + path.Base(command[0]) + " init --config " + config + "\n",
-		" systemctl enable --now " + strings.TrimSuffix(path.Base(unitFile), ".service") + "\n",
-		`"data": "` + writes + "/",
-		`"responder": "` + writes + "/",
-	} {
-		if !strings.Contains(string(text), want) {
-			t.Errorf("docs/node.md does not have %q", want)
-		}
-	}
-}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
@@ -330,7 +331,7 @@ func Crashes(t *testing.T, newOrderer New) {
 	app := NewApp(c)
 	app.Lag = 2
 	n := 8
-	if !testing.Short() {
+	if testtier.Long() {
 		n = 30
 	}
 	crashy(vfs.NewCrashableMem(), app, 1, n, 0)
