@@ -4,6 +4,7 @@ import (
 	"debug/elf"
 	"debug/gosym"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 // TestStageMarks: every mark of a stage is in the name of a function that this binary has. One that moved would leave
 // its row out of the bench without a word.
 func TestStageMarks(t *testing.T) {
+	runtime.KeepAlive(newBench()) // Otherwise the linker leaves the benchmarks out of the test binary.
 	names := functions(t)
 	for _, st := range stages {
 		for _, mark := range st.marks {

@@ -105,7 +105,11 @@ func newWorld(t *testing.T, members int) *world {
 	out, in := io.Pipe()
 	done := make(chan error, 1)
 	up := newRoot()
-	up.SetArgs([]string{"up", "--dir", w.dir, "--members", fmt.Sprint(members), "--listen", "127.0.0.1:0"})
+	genesis := filepath.Join(t.TempDir(), "genesis.json")
+	if err := os.WriteFile(genesis, harness.FixedGenesis(members), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	up.SetArgs([]string{"up", "--dir", w.dir, "--genesis", genesis, "--listen", "127.0.0.1:0"})
 	up.SetOut(in)
 	go func() {
 		err := up.ExecuteContext(ctx)
