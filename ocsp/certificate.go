@@ -73,7 +73,7 @@ func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.Pu
 		ExtraExtensions:       []pkix.Extension{{Id: noCheck, Value: []byte(derNull)}},
 	}
 	if ca == nil {
-		ca = template
+		ca, template.AuthorityKeyId = template, keyID
 	} else if template.RawSubject, err = nameBeside(ca, name); err != nil {
 		return nil, fmt.Errorf("making a responder certificate: the name of its CA: %w", err)
 	}

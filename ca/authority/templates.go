@@ -144,7 +144,9 @@ func (a *Authority) render(k kind, req Request) (*x509.Certificate, error) {
 func (a *Authority) templateData(k kind, req Request) (*templateData, error) {
 	data := &templateData{Country: a.cfg.Country, Organization: a.cfg.Organization, Vendor: req.Vendor, Serial: req.Serial,
 		DNSNames: req.DNSNames, KeyUsage: []string{"digitalSignature"}}
-	if _, ok := req.PublicKey.(*rsa.PublicKey); ok && k.profile.KeyUsageMay&profile.KeyEncipherment != 0 {
+	// Only a server has a use for RSA key transport (RFC 5280 section 4.2.1.12).
+	_, isRSA := req.PublicKey.(*rsa.PublicKey)
+	if isRSA && k.profile.KeyUsageMay&profile.KeyEncipherment != 0 && slices.Contains(k.profile.EKUs, profile.EKUServerAuth) {
 		data.KeyUsage = append(data.KeyUsage, "keyEncipherment")
 	}
 	for _, usage := range k.profile.EKUs {

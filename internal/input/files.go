@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/verify"
@@ -62,17 +63,16 @@ func ReadSigners(paths []string) (out []ledger.Signer, err error) {
 			return nil, err
 		}
 		if slices.ContainsFunc(out, func(o ledger.Signer) bool { return o.KeyID() == s.KeyID() }) {
-			return nil, Usage(fmt.Errorf("%s: this key signs already", p))
+			return nil, Usage(fmt.Errorf("%s: this key signs already", keystore.Redact(p)))
 		}
 		out = append(out, s)
 	}
 	return out, nil
 }
 
-// ReadSigner reads a key file and returns its SPKI beside it.
-func ReadSigner(path string) (ledger.Signer, []byte, error) {
-	key, err := ca.ReadSigner(path)
-	return SignerOf(key, err)
+// ReadSigner opens the key that a file path or a KMS URI names, and returns it with its SubjectPublicKeyInfo.
+func ReadSigner(name string) (ledger.Signer, []byte, error) {
+	return SignerOf(keystore.Open(name))
 }
 
 // SignerOf is a key that was read, and its SPKI.

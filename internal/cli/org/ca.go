@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -103,7 +104,7 @@ func registerCA(ctx context.Context, out io.Writer, c *client.Client, name strin
 		return err
 	}
 	if string(spki) != string(cert.SPKI) {
-		return input.Usage(fmt.Errorf("%s is not the key of %s", key, name))
+		return input.Usage(fmt.Errorf("%s is not the key of %s", keystore.Redact(key), name))
 	}
 	owner, err := ownerOf(ctx, c, admins[0])
 	if err != nil {
@@ -120,7 +121,7 @@ func registerCA(ctx context.Context, out io.Writer, c *client.Client, name strin
 		}
 	}
 	if a.Possession, err = signer.SignCOSE(ledger.CAMessage(owner, der)); err != nil {
-		return fmt.Errorf("signing with %s: %w", key, err)
+		return fmt.Errorf("signing with %s: %w", keystore.Redact(key), err)
 	}
 	res, err := c.Operate(ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, a)}, ledger.EachAlone, time.Now(), admins...)
 	if err != nil {

@@ -1,0 +1,105 @@
+package crl_test
+
+import (
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"maps"
+	"math/big"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/ca/crl"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func newKey() crypto.Signer { return must(ca.GenerateKey(profile.P256, rand.Reader)) }
+
+// newCA returns a CA certificate. All of them have the same name.
+func newCA(key crypto.Signer) *x509.Certificate {
+	return must(authority.NewRoot(authority.CAConfig{Key: key, CommonName: "CA", Organization: "Acme", Now: time.Now(), Validity: time.Hour}))
+}
+
+// reasons maps the serial numbers in a CRL to their reason codes.
+type reasons = map[int64]int
+
+func wantListed(t *testing.T, list *x509.RevocationList, want reasons) {
+	t.Helper()
+	got := reasons{}
+	for _, e := range list.RevokedCertificateEntries {
+		got[e.SerialNumber.Int64()] = e.ReasonCode
+		if e.RevocationTime.After(list.ThisUpdate) || e.RevocationTime.Before(time.Now().Add(-time.Hour)) {
+			t.Errorf("serial %d was revoked at %v in a CRL of %v", e.SerialNumber, e.RevocationTime, list.ThisUpdate)
+		}
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("the CRL lists %v, want %v", got, want)
+	}
+}
+
+type fixedSource struct{ state *crl.State }
+
+func (s *fixedSource) State() *crl.State { return s.state }
+
+func TestHandler(t *testing.T) {
+	key, source, now := newKey(), new(fixedSource), time.Now().Truncate(time.Second)
+	issuer := newCA(key)
+	h := crl.NewHandler(must(crl.NewSigner(crl.SignerConfig{CA: issuer, Key: key, Lifetime: time.Hour,
+		Layout: crl.Layout{BaseURL: "http://pki.example/crl", Shards: 2}})), source, nil)
+	get := func(name string) *httptest.ResponseRecorder {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/crl/"+name, nil))
+		return w
+	}
+	fetch := func(name string) *x509.RevocationList {
+		list := must(x509.ParseRevocationList(get(name).Body.Bytes()))
+		if err := list.CheckSignatureFrom(issuer); err != nil {
+			t.Error(err)
+		}
+		return list
+	}
+	for name, want := range map[string]int{"0.crl": 503, "2.crl": 404, "-1.crl": 404, "01.crl": 404, "1": 404} {
+		if got := get(name).Code; got != want {
+			t.Errorf("%s: status %d, want %d", name, got, want)
+		}
+	}
+
+	entries := []crl.Entry{
+		{Index: 1, Serial: big.NewInt(11), NotAfter: now.Add(time.Hour), Since: now.Add(time.Second), Reason: ledger.KeyCompromise},
+		{Index: 2, Serial: big.NewInt(12), NotAfter: now.Add(-time.Minute), Since: now},
+		{Index: 3, Serial: big.NewInt(13), NotAfter: now.Add(-2 * time.Hour), Since: now},
+		{Index: 4, Serial: big.NewInt(15), NotAfter: now.Add(time.Hour), Since: now, Reason: ledger.CertificateHold},
+	}
+	source.state = &crl.State{Size: 10, AsOf: now, Entries: entries[:3]}
+	wantListed(t, fetch("0.crl"), reasons{12: 0})
+	first := fetch("1.crl")
+	wantListed(t, first, reasons{11: ledger.KeyCompromise})
+	if !first.ThisUpdate.Equal(now) || !first.NextUpdate.Equal(now.Add(time.Hour)) {
+		t.Errorf("the CRL is valid from %v to %v", first.ThisUpdate, first.NextUpdate)
+	}
+
+	source.state = &crl.State{Size: 11, AsOf: now.Add(time.Second), Entries: entries[:3]}
+	if fetch("1.crl").Number.Cmp(first.Number) != 0 {
+		t.Error("an unchanged CRL was signed again after one second")
+	}
+	source.state = &crl.State{Size: 12, AsOf: now.Add(time.Second), Entries: entries}
+	second := fetch("1.crl")
+	wantListed(t, second, reasons{11: ledger.KeyCompromise, 15: ledger.CertificateHold})
+	source.state = &crl.State{Size: 12, AsOf: now.Add(2 * time.Minute), Entries: entries}
+	third := fetch("1.crl")
+	if first.Number.Cmp(second.Number) >= 0 || second.Number.Cmp(third.Number) >= 0 || !third.ThisUpdate.Equal(source.state.AsOf) {
+		t.Errorf("CRL numbers %v, %v, %v; the last is of %v", first.Number, second.Number, third.Number, third.ThisUpdate)
+	}
+}

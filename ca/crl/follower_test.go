@@ -1,0 +1,176 @@
+package crl_test
+
+import (
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"fmt"
+	"math/big"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/crl"
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// A vendor is acme-cells in a running consortium.
+type vendor struct {
+	t       *testing.T
+	net     *devnettest.Net
+	admins  []ledger.Signer
+	devices int
+}
+
+func newVendor(t *testing.T) *vendor {
+	n := devnettest.Start(t, 1)
+	return &vendor{t: t, net: n, admins: []ledger.Signer{n.Signer(t, "acme-cells", "admin-1.key"), n.Signer(t, "acme-cells", "admin-2.key")}}
+}
+
+func signerOf(key crypto.Signer) ledger.Signer {
+	return must(ledger.NewSigner(key, must(ca.SPKI(key.Public()))))
+}
+
+func (v *vendor) operate(body []byte, signers ...ledger.Signer) uint64 {
+	v.t.Helper()
+	verdict := must(v.net.Client.Operate(v.t.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), signers...)).Verdicts[0]
+	if verdict.Code != reason.Accepted {
+		v.t.Fatalf("refused: %s", verdict.Code)
+	}
+	return verdict.Leaf
+}
+
+func (v *vendor) register(key crypto.Signer) *x509.Certificate {
+	cert, signer := newCA(key), signerOf(key)
+	owner := must(v.net.Client.RegisteredKey(v.t.Context(), v.admins[0].KeyID())).Owner
+	op := ledger.CA{Owner: owner, Certificate: cert.Raw, Alg: signer.Alg(), Possession: must(signer.SignCOSE(ledger.CAMessage(owner, cert.Raw)))}
+	for _, n := range must(v.net.Client.Namespaces(v.t.Context())) {
+		if n.Owner == owner {
+			op.Namespaces = append(op.Namespaces, n.ID)
+		}
+	}
+	v.operate(ledger.EncodeBody(ledger.OpCA, op), v.admins...)
+	return cert
+}
+
+type device struct {
+	index uint64
+	key   ledger.Hash
+}
+
+func (v *vendor) publish(issuer *x509.Certificate, issuerKey crypto.Signer, serial int64) device {
+	v.devices++
+	key := newKey()
+	der := must(x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(serial),
+		Subject: pkix.Name{SerialNumber: fmt.Sprint("ACME-", v.devices)}, DNSNames: []string{fmt.Sprintf("d%d.acme-cells.example", v.devices)},
+		NotBefore: time.Now(), NotAfter: time.Now().Add(time.Hour), KeyUsage: x509.KeyUsageDigitalSignature}, issuer, key.Public(), issuerKey))
+	signer := signerOf(key)
+	return device{v.operate(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der, CA: new(ledger.Sum(issuer.Raw))}), signer), signer.KeyID()}
+}
+
+func (v *vendor) change(d device, action ledger.Action, why uint64) {
+	v.t.Helper()
+	change := ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Target: d.key, Leaf: &d.index, Reason: why}
+	if done := must(v.net.Client.Change(v.t.Context(), []client.StatusChange{{StatusChange: change, Of: d.index}}, time.Now(), v.admins...)); done[0].Code != reason.Accepted {
+		v.t.Fatalf("refused: %s", done[0].Code)
+	}
+}
+
+// flakyClient returns a client that reaches the node only while down is false.
+func (v *vendor) flakyClient(down *atomic.Bool) *client.Client {
+	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(v.net.Nodes[0])))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if down.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	v.t.Cleanup(server.Close)
+	return must(client.New(client.Config{Nodes: []string{server.URL}, Policy: must(input.ReadPolicy(v.net.Policy))}))
+}
+
+func TestFollower(t *testing.T) {
+	v, key, namesakeKey := newVendor(t), newKey(), newKey()
+	old, renewed, namesake := v.register(key), v.register(key), v.register(namesakeKey)
+	first, second := v.publish(old, key, 1), v.publish(renewed, key, 2)
+	v.change(first, ledger.Revoke, ledger.AffiliationChanged)
+	v.change(v.publish(namesake, namesakeKey, 3), ledger.Revoke, ledger.Superseded)
+
+	var down atomic.Bool
+	cfg := crl.FollowerConfig{Client: v.flakyClient(&down), CA: renewed, Path: filepath.Join(t.TempDir(), "state")}
+	f, signer := must(crl.OpenFollower(cfg)), must(crl.NewSigner(crl.SignerConfig{CA: renewed, Key: key}))
+	defer func() { f.Close() }()
+	if f.State() != nil {
+		t.Fatal("a new follower has a state")
+	}
+	current := func() *x509.RevocationList { return must(x509.ParseRevocationList(must(signer.Sign(f.State(), 0)))) }
+	last := &x509.RevocationList{Number: new(big.Int)}
+	syncAndWant := func(want reasons) {
+		t.Helper()
+		if err := f.Sync(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		list := current()
+		wantListed(t, list, want)
+		if list.Number.Cmp(last.Number) <= 0 {
+			t.Errorf("CRL number %v follows %v", list.Number, last.Number)
+		}
+		last = list
+	}
+	syncAndWant(reasons{1: ledger.AffiliationChanged})
+	v.change(second, ledger.Suspend, ledger.CertificateHold)
+	syncAndWant(reasons{1: ledger.AffiliationChanged, 2: ledger.CertificateHold})
+	v.change(second, ledger.Resume, ledger.RemoveFromCRL)
+	v.publish(renewed, key, 4)
+	third := v.publish(renewed, key, 5)
+	v.publish(renewed, key, 6)
+	v.change(third, ledger.Suspend, ledger.CertificateHold)
+	syncAndWant(reasons{1: ledger.AffiliationChanged, 5: ledger.CertificateHold})
+
+	// The follower restarts while the node is down. It has the same CRL, with the same date.
+	down.Store(true)
+	f.Close()
+	foreign := cfg
+	foreign.CA = namesake
+	if _, err := crl.OpenFollower(foreign); err == nil {
+		t.Fatal("another CA could use the state file")
+	}
+	f = must(crl.OpenFollower(cfg))
+	id := signerOf(key).KeyID()
+	v.operate(ledger.EncodeBody(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeCA, Target: id[:], From: third.index, Reason: ledger.Superseded}), v.admins...)
+	if err := f.Sync(t.Context()); err == nil {
+		t.Error("Sync succeeded without a node")
+	}
+	if string(current().RawTBSRevocationList) != string(last.RawTBSRevocationList) {
+		t.Error("the CRL changed while the node was down")
+	}
+	down.Store(false)
+	syncAndWant(reasons{1: ledger.AffiliationChanged, 5: ledger.Superseded, 6: ledger.Superseded})
+
+	// Run picks up a revocation by itself.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	var running sync.WaitGroup
+	running.Go(func() { f.Run(ctx) })
+	defer running.Wait()
+	defer cancel()
+	v.change(second, ledger.Revoke, ledger.Cessation)
+	start := time.Now()
+	for poll := time.Tick(10 * time.Millisecond); len(f.State().Entries) < 4 && ctx.Err() == nil; {
+		<-poll
+	}
+	t.Logf("the revocation took %v to appear", time.Since(start))
+	wantListed(t, current(), reasons{1: ledger.AffiliationChanged, 2: ledger.Cessation, 5: ledger.Superseded, 6: ledger.Superseded})
+}

@@ -1,0 +1,150 @@
+package org
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca/crl"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// crlCommand holds the flags of "quorate crl".
+type crlCommand struct {
+	cli.Remote
+	key, out, state  string
+	layout           crl.Layout
+	der              bool
+	lifetime, maxAge time.Duration
+}
+
+func newCRL() *cobra.Command {
+	var c crlCommand
+	cmd := &cobra.Command{
+		Use:   "crl --node URL --policy FILE --key CAKEY --out FILE CACERT",
+		Short: "Write the certificate revocation list of a registered CA",
+		Long: `Read the log, verify the status of the certificates that the CA has published, and sign a CRL of those that
+are revoked or suspended. Run the command from a timer, well within --lifetime. With --state it reads only
+the log entries that are new since the last run.
+
+The CRL covers all of the CA's published certificates. With --base-url, --out is a directory, and the command
+writes one DER file for each shard, 0.crl and so on, each limited to the certificates that name its URL.`,
+		Example: "  quorate crl --node http://127.0.0.1:8440 --policy q/policy --key ca.key --out ca.crl ca.pem",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE:    func(cmd *cobra.Command, a []string) error { return c.run(cmd.Context(), cmd.OutOrStdout(), a[0]) },
+	}
+	c.Flags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.key, "key", "", "the CA's key, a file or a KMS URI")
+	f.StringVar(&c.out, "out", "", "file to write or replace; a directory with --base-url")
+	f.BoolVar(&c.der, "der", false, "write DER, the format of a distribution point, instead of PEM")
+	f.StringVar(&c.state, "state", "", "file that remembers the position in the log between runs")
+	f.StringVar(&c.layout.BaseURL, "base-url", "", "HTTP URL of the directory that serves the shards")
+	f.IntVar(&c.layout.Shards, "shards", 1, "number of shards; a certificate is in shard (serial number mod shards)")
+	f.DurationVar(&c.lifetime, "lifetime", crl.DefaultLifetime, "time from thisUpdate to nextUpdate; at most 720h")
+	f.DurationVar(&c.maxAge, "max-age", time.Hour, "how old the ledger's newest cosignatures may be")
+	return cmd
+}
+
+func (c *crlCommand) run(ctx context.Context, out io.Writer, file string) error {
+	if err := cli.Needs(map[string]string{"key": c.key, "out": c.out}); err != nil {
+		return err
+	}
+	der, err := input.ReadCertificate(file)
+	if err != nil {
+		return err
+	}
+	issuer, err := x509.ParseCertificate(der)
+	if err != nil {
+		return input.Usage(fmt.Errorf("%s: %w", file, err))
+	}
+	key, err := keystore.Open(c.key)
+	if err != nil {
+		return input.Usage(err)
+	}
+	signer, err := crl.NewSigner(crl.SignerConfig{CA: issuer, Key: key, Layout: c.layout, Lifetime: c.lifetime})
+	if err != nil {
+		return input.Usage(err)
+	}
+	nodes, err := c.Client()
+	if err != nil {
+		return err
+	}
+	if _, err := nodes.VouchingCA(ctx, ledger.Sum(der)); errors.Is(err, ledger.ErrNotFound) {
+		return reason.New(reason.CANotUsable, "%s is not registered; run quorate ca register first", file)
+	} else if err != nil {
+		return err
+	}
+	state, err := c.readState(ctx, nodes, issuer)
+	if err != nil {
+		return err
+	}
+	if err := (&verify.Epoch{AsOf: state.AsOf}).Fresh(time.Now(), min(c.maxAge, c.lifetime)); err != nil {
+		return err
+	}
+	return c.write(out, signer, state)
+}
+
+// readState reads the log to its end. Without --state it uses a temporary state file.
+func (c *crlCommand) readState(ctx context.Context, nodes *client.Client, issuer *x509.Certificate) (*crl.State, error) {
+	path := c.state
+	if path == "" {
+		dir, err := os.MkdirTemp("", "quorate-crl-")
+		if err != nil {
+			return nil, err
+		}
+		defer os.RemoveAll(dir)
+		path = filepath.Join(dir, "state")
+	}
+	follower, err := crl.OpenFollower(crl.FollowerConfig{Client: nodes, CA: issuer, Path: path})
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	err = nodes.Insist(ctx, func() error { return follower.Sync(ctx) })
+	return follower.State(), errors.Join(err, follower.Close())
+}
+
+func (c *crlCommand) write(out io.Writer, signer *crl.Signer, state *crl.State) error {
+	sharded := c.layout.BaseURL != ""
+	if sharded {
+		if err := os.MkdirAll(c.out, 0o755); err != nil {
+			return input.Usage(err)
+		}
+	}
+	for shard := range c.layout.Count() {
+		data, err := signer.Sign(state, shard)
+		if err != nil {
+			return err
+		}
+		list, err := x509.ParseRevocationList(data)
+		if err != nil {
+			return err
+		}
+		path := c.out
+		if sharded {
+			path = filepath.Join(c.out, crl.FileName(shard))
+		} else if !c.der {
+			data = pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: data})
+		}
+		if err := input.WriteNamed(path, data); err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "written  %s  %d listed  as of %s  next update %s\n", path, len(list.RevokedCertificateEntries),
+			list.ThisUpdate.Format(time.RFC3339), list.NextUpdate.Format(time.RFC3339))
+	}
+	return nil
+}
