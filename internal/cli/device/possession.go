@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -69,7 +70,7 @@ func (p *possession) sign(message, spki []byte) (alg int64, sig []byte, done boo
 		return 0, nil, false, err
 	}
 	if !bytes.Equal(own, spki) {
-		return 0, nil, false, input.Usage(fmt.Errorf("%s: another key than the certificate's", p.key))
+		return 0, nil, false, input.Usage(fmt.Errorf("%s: another key than the certificate's", keystore.Redact(p.key)))
 	}
 	sig, err = s.SignCOSE(message)
 	return s.Alg(), sig, true, err

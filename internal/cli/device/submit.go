@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -141,7 +142,7 @@ func issuedBy(issuer, signer string, key ledger.Signer, files []string) (*ledger
 		return nil, err
 	}
 	if ledger.Sum(cert.SPKI) != key.KeyID() {
-		return nil, input.Usage(fmt.Errorf("%s is not the key of %s", signer, files[0]))
+		return nil, input.Usage(fmt.Errorf("%s is not the key of %s", keystore.Redact(signer), files[0]))
 	}
 	return id, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -193,7 +194,7 @@ func Summarise(w io.Writer, d *ledger.ChannelDraft) error {
 func SignDraft(w io.Writer, d *ledger.ChannelDraft, key ledger.Signer, signer, out string) error {
 	sig, err := d.Sign(key)
 	if err != nil {
-		return input.Usage(fmt.Errorf("%s: %w", signer, err))
+		return input.Usage(fmt.Errorf("%s: %w", keystore.Redact(signer), err))
 	}
 	if err := input.WriteNamed(out, ledger.Encode(sig)); err != nil {
 		return err
