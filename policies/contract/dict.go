@@ -272,7 +272,7 @@ func dictAccess(m *machine, a arguments) starlark.Value {
 	case a.function == "pop" && found:
 		m.check(d.checkMutable())
 		for _, e := range d.entries {
-			m.read(bytesPerWork + len(e.id.text))
+			m.read(2*bytesPerWork + len(e.id.text))
 		}
 		id, _ := keyOf(key)
 		i := d.find(id)

@@ -20,7 +20,7 @@ const (
 
 // Costs in units of work, and sizes in bytes. They decide the outcome of calls, so all members must use the same.
 const (
-	builtinWork  = 3  // calling an operator or a built-in function
+	builtinWork  = 4  // calling an operator or a built-in function
 	elementWork  = 2  // visiting or copying an element of a list
 	entryWork    = 6  // inserting an entry into a dict
 	bytesPerWork = 32 // reading or allocating bytes
@@ -152,7 +152,7 @@ func (m *machine) read(n int) { m.charge(1 + n/bytesPerWork) }
 
 // allocate charges for n bytes of new memory.
 func (m *machine) allocate(n int) {
-	if n > m.memory {
+	if n < 0 || n > m.memory {
 		m.failf("the memory limit is exhausted")
 	}
 	m.memory -= n

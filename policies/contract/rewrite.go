@@ -333,6 +333,7 @@ func (r *rewriter) slice(e *syntax.SliceExpr) syntax.Expr {
 
 func (r *rewriter) call(e *syntax.CallExpr) {
 	e.Fn = r.expr(e.Fn)
+	r.add(cost{memory: len(e.Args) * elementSize / 2}) // A function with *args can keep them.
 	for i, arg := range e.Args {
 		if named, ok := arg.(*syntax.BinaryExpr); ok && named.Op == syntax.EQ {
 			r.add(cost{work: builtinWork})

@@ -17,6 +17,7 @@ type printer struct {
 func (p *printer) write(s string) {
 	p.m.charge(1)
 	p.m.allocate(2 * len(s))
+	p.Grow(len(s)) // Grow doubles the buffer, which copies less than append.
 	p.WriteString(s)
 }
 
