@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/auditor"
+	"github.com/quorate-pki/quorate/internal/cli/contracts"
 	"github.com/quorate-pki/quorate/internal/cli/demo"
 	"github.com/quorate-pki/quorate/internal/cli/device"
 	"github.com/quorate-pki/quorate/internal/cli/govern"
@@ -25,6 +26,7 @@ func newRoot() *cobra.Command {
 		device.Group(),
 		org.Group(),
 		rely.Group(),
+		contracts.Group(),
 		operate.Group(),
 		govern.Group(),
 		auditor.Group(),

@@ -1,0 +1,67 @@
+package contracts
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
+)
+
+func newTest() *cobra.Command {
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "test FILE",
+		Short: "Run a contract's tests in memory",
+		Long: `Run the functions of a contract whose names start with test_. Each gets an empty ledger in memory, with a clock that
+it can set. No node is needed. The exit code is 1 if the contract does not load or a test fails.`,
+		Example: "  quorate contract test parking.star",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			source, err := input.ReadSmall(args[0], contract.MaxSource)
+			if err != nil {
+				return input.Usage(err)
+			}
+			results, err := starlark.RunTests(args[0], source)
+			if err != nil {
+				return err
+			}
+			if !asJSON {
+				printTestResults(cmd.OutOrStdout(), results)
+			} else if err := cli.PrintJSON(cmd.OutOrStdout(), results); err != nil {
+				return err
+			}
+			if slices.ContainsFunc(results, func(r starlark.TestResult) bool { return r.Failure != "" }) {
+				return cli.Exit(cli.ExitNo)
+			}
+			return nil
+		},
+	}
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the results as JSON")
+	return cmd
+}
+
+func printTestResults(w io.Writer, results []starlark.TestResult) {
+	var work uint64
+	failed := 0
+	for _, r := range results {
+		verdict, lines := "ok  ", r.Output
+		if r.Failure != "" {
+			verdict, lines = "FAIL", slices.Concat(lines, strings.Split(r.Failure, "\n"))
+			failed++
+		}
+		cli.PrintLine(w, "%s %s", verdict, r.Name)
+		for _, line := range lines {
+			cli.PrintLine(w, "     %s", line)
+		}
+		work = max(work, r.Work)
+	}
+	fmt.Fprintf(w, "%d passed, %d failed. The most expensive call used %d of %d units of work.\n",
+		len(results)-failed, failed, work, contract.MaxCallWork)
+}
