@@ -47,6 +47,9 @@ const (
 	PossessionProof uint64 = 2 // a signature over a ProofMessage, which counts once
 	// PossessionRequest is that the key signed the transaction, which counts once; of what a CA vouches for.
 	PossessionRequest uint64 = 4
+	// PossessionAttested means that the operator states that it checked an enrolment protocol's proof. The ledger has
+	// only the hash of that proof.
+	PossessionAttested uint64 = 5
 )
 
 // Authority is in which capacity a status was changed, lowest first.

@@ -38,7 +38,7 @@ type FoundingNamespace struct {
 	Delegable bool
 }
 
-// FoundingLineKey is a line key; it gets all namespaces of its owner.
+// FoundingLineKey is a line key or a service key. With RightPublish, it gets all namespaces of its owner.
 type FoundingLineKey struct {
 	Owner  string
 	Signer Signer // signs its possession
@@ -98,7 +98,10 @@ func (f *Founding) bodies() ([][]byte, error) {
 	}
 	for _, l := range f.LineKeys {
 		k := l.LineKey
-		k.Owner, k.Namespaces, k.Alg = orgs[l.Owner], owned[l.Owner], l.Signer.Alg()
+		k.Owner, k.Alg = orgs[l.Owner], l.Signer.Alg()
+		if k.Rights&RightPublish != 0 {
+			k.Namespaces = owned[l.Owner]
+		}
 		sig, err := l.Signer.SignCOSE(PossessionMessage(k.Owner, k.SPKI))
 		if err != nil {
 			return nil, fmt.Errorf("founding: line key of %s: %w", l.Owner, err)

@@ -42,13 +42,15 @@ type Transfer struct {
 	Evidence *Hash  `cbor:"4,keyasint,omitempty"` // SHA-256 of a contract or delivery note
 }
 
-// Claim takes a device into use: the operator that holds it signs, and the device shows that it has its key.
+// Claim activates a device. The operator that holds it signs. Either the device proves possession of its key with SPKI,
+// Alg and Proof, or the operator attests possession with Attested.
 type Claim struct {
 	Target   Hash   `cbor:"1,keyasint"`
 	Previous uint64 `cbor:"2,keyasint"`
-	SPKI     []byte `cbor:"3,keyasint"` // of the device's key
-	Alg      int64  `cbor:"4,keyasint"` // of the proof
-	Proof    []byte `cbor:"5,keyasint"` // by the device's key over ProofMessage, for who claims
+	SPKI     []byte `cbor:"3,keyasint,omitempty"` // of the device's key
+	Alg      int64  `cbor:"4,keyasint,omitempty"` // of the proof
+	Proof    []byte `cbor:"5,keyasint,omitempty"` // by the device's key over ProofMessage, for the operator
+	Attested *Hash  `cbor:"6,keyasint,omitempty"` // SHA-256 of the enrolment message that authenticated the device
 }
 
 // Retire ends a device for ever.
@@ -109,6 +111,15 @@ func (a *Rekey) check() error {
 }
 
 func (a *Claim) check() error {
+	if a.Attested != nil {
+		if len(a.SPKI) > 0 || a.Alg != 0 || len(a.Proof) > 0 {
+			return errors.New("an attestation together with a proof")
+		}
+		return nil
+	}
+	if a.Alg == 0 {
+		return errors.New("no algorithm")
+	}
 	if len(a.SPKI) == 0 || len(a.SPKI) > maxSPKI || Sum(a.SPKI) != a.Target {
 		return fmt.Errorf("SPKI of %d bytes is not the target's", len(a.SPKI))
 	}

@@ -118,6 +118,8 @@ func PossessionName(n uint64) string {
 		return "challenge"
 	case PossessionRequest:
 		return "signed-request"
+	case PossessionAttested:
+		return "attested"
 	}
 	return fmt.Sprintf("possession-%d", n)
 }
@@ -171,9 +173,6 @@ func RoleByName(name string) (uint64, bool) {
 	i := slices.Index(roleNames, name)
 	return 1 << max(i, 0), i >= 0
 }
-
-// RightNames names the rights of a line key that are set.
-func RightNames(rights uint64) []string { return bitNames(rights, []string{"publish", "suspend"}) }
 
 func (a NamespaceAction) String() string {
 	switch a {

@@ -168,14 +168,14 @@ const (
 	RightSuspend uint64 = 2 // suspend its own recent publications
 )
 
-// LineKey registers a factory line's key.
+// LineKey registers a factory line's key, or a service key (see IsService).
 type LineKey struct {
 	Owner      OrgID    `cbor:"1,keyasint"`
 	SPKI       []byte   `cbor:"2,keyasint"`           // P-256, P-384 or Ed25519
 	Alg        int64    `cbor:"3,keyasint"`           // of the possession signature
 	Possession []byte   `cbor:"4,keyasint"`           // over PossessionContext || owner || SPKI
-	Namespaces []OrgID  `cbor:"5,keyasint"`           // 1..16
-	Profiles   []uint64 `cbor:"6,keyasint"`           // 1..32
+	Namespaces []OrgID  `cbor:"5,keyasint"`           // at most 16; at least 1 with RightPublish
+	Profiles   []uint64 `cbor:"6,keyasint"`           // at most 32; at least 1 with RightPublish
 	Ranges     []Range  `cbor:"7,keyasint,omitempty"` // none: all serials of its namespaces
 	Rights     uint64   `cbor:"8,keyasint"`
 	QuotaDay   uint64   `cbor:"9,keyasint"`

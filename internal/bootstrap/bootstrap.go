@@ -65,6 +65,7 @@ type genesisOrg struct {
 	PLMNs          []string `json:"plmns,omitempty"`          // MCC-MNC, as 234-15
 	HardwareTypes  []string `json:"hardware_types,omitempty"` // OIDs that its hwTypes are at or below
 	LineKeys       int      `json:"line_keys,omitempty"`      // factory line keys to make: line.key, line-2.key, ...
+	ServiceKey     bool     `json:"service_key,omitempty"`    // generate and register service.key
 }
 
 func ParseGenesisFile(data []byte) (*genesisFile, error) {
@@ -80,7 +81,7 @@ func (g *genesisFile) withMembers(n int) {
 	first, rest := g.Organisations[:1:1], g.Organisations[1:]
 	for i := 1; i < n; i++ {
 		letter := string(rune('a' + i))
-		first = append(first, genesisOrg{Admins: 1, OrgForm: OrgForm{Name: "ca-" + letter, LegalName: "Certification Authority " + strings.ToUpper(letter),
+		first = append(first, genesisOrg{Admins: 1, ServiceKey: true, OrgForm: OrgForm{Name: "ca-" + letter, LegalName: "Certification Authority " + strings.ToUpper(letter),
 			Roles: []string{"member"}, AdminsNeeded: 1}})
 	}
 	g.Organisations = append(first, rest...)
@@ -211,6 +212,9 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		if from.Public && o.LineKeys > 0 {
 			return nil, nil, nil, fmt.Errorf("organisation %q: line_keys: leave them out; its admins register them once the consortium runs (quorate line register)", o.Name)
 		}
+		if from.Public && o.ServiceKey {
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate service-key register once the consortium runs", o.Name)
+		}
 		if !from.Public {
 			if err := os.MkdirAll(k.dir, 0o700); err != nil {
 				return nil, nil, nil, err
@@ -239,6 +243,9 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		f.Organisations = append(f.Organisations, *org)
 		o.namespaces(f)
 		if err := o.lineKeys(f, k, org.Profiles); err != nil {
+			return nil, nil, nil, err
+		}
+		if err := o.serviceKey(f, k, org.Roles); err != nil {
 			return nil, nil, nil, err
 		}
 		if k.err != nil {

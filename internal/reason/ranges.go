@@ -18,6 +18,7 @@ var ranges = []Range{
 	{100, 199, "Certificates", "Strict DER and profiles. See docs/profiles.md.", certificates},
 	{200, 259, "Ownership, uniqueness and authority", "", authority},
 	{260, 279, "Device lifecycle", "Custody, use, rekey and retirement. See docs/life.md.", life},
+	{280, 299, "Service keys and operator certificates", "See docs/life.md.", operators},
 	{300, 339, "Governance", "Proposals, votes and registrations.", governance},
 	{340, 349, "Member sets", "Changes of membership. See docs/members.md.", members},
 	{350, 359, "Admission rules", "A rule that fails rejects the certificate. See docs/rules.md.", rules},

@@ -233,6 +233,8 @@ func (out *Event) describeLife(step ledger.LifeStep, op *ledger.OpLeaf) error {
 	switch a := step.(type) {
 	case *ledger.Transfer:
 		evidence = a.Evidence
+	case *ledger.Claim:
+		evidence = a.Attested
 	case *ledger.Retire:
 		evidence = a.Evidence
 	case *ledger.Return:

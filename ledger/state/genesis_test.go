@@ -270,7 +270,7 @@ func TestGenesisSpoiled(t *testing.T) {
 		{"line key range backwards", line(func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "A", Low: 2, High: 1}} }), false},
 		{"line key range prefix", line(func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: strings.Repeat("A", 33)}} }), false},
 		{"line key without rights", line(func(l *ledger.LineKey) { l.Rights = 0 }), false},
-		{"line key with an unknown right", line(func(l *ledger.LineKey) { l.Rights = 4 }), false},
+		{"line key with an unknown right", line(func(l *ledger.LineKey) { l.Rights = ledger.AllRights + 1 }), false},
 		{"line key ends before it begins", line(func(l *ledger.LineKey) { l.Begins, l.Ends = 5, 4 }), false},
 		{"line key with a date", func(p *parts) {
 			edit(p, 0, func(l *ledger.LineKey) { l.Ends = 1 << 50 })

@@ -33,24 +33,28 @@ func (s *State) living(step ledger.LifeStep) (*ledger.KeyRecord, *reason.Error, 
 }
 
 // entitled says in which capacity the signers may ask for a life step, or whose signatures are missing.
-func (s *State) entitled(signers []ledger.Hash, step ledger.LifeStep, k *ledger.KeyRecord) (ledger.Authority, *reason.Error) {
+func (s *State) entitled(signers []ledger.Hash, step ledger.LifeStep, k *ledger.KeyRecord, now ledger.Millis) (ledger.Authority, *reason.Error) {
 	holder, by := s.enoughAdmins(k.Holder(), signers), ledger.ByCustodian
 	if k.Custodian.IsZero() {
 		by = ledger.ByOwner
 	}
 	switch a := step.(type) {
 	case *ledger.Transfer:
-		switch {
+		switch taker := s.actsFor(signers, a.To, ledger.RightAccept, now, reason.TakerNotSigned); {
 		case s.registry.orgs[a.To] == nil:
 			return 0, reason.New(reason.UnknownOrganisation, "%s", a.To)
 		case !holder:
 			return 0, reason.New(reason.NotTheHolder, "")
-		case !s.enoughAdmins(a.To, signers):
-			return 0, reason.New(reason.TakerNotSigned, "")
+		case taker != nil:
+			return 0, taker
 		case s.registry.orgs[a.To].State != ledger.OrgActive || !s.disposes(k.Holder()):
 			return 0, reason.New(reason.OrganisationState, "")
 		}
 		return by, nil
+	case *ledger.Claim:
+		if !holder {
+			return by, s.serviceActivates(signers, k, now)
+		}
 	case *ledger.Return:
 		if s.quorum(signers) {
 			return ledger.ByQuorum, nil

@@ -21,7 +21,7 @@ func (j *judge) lifeStep(tx *ledger.Parsed, step ledger.LifeStep, x *Examined, a
 	if no != nil {
 		return refuse(no), nil
 	}
-	by, no := s.entitled(tx.Tx.Signers, step, k)
+	by, no := s.entitled(tx.Tx.Signers, step, k, j.header.Time)
 	if no != nil {
 		return refuse(no), nil
 	}
@@ -33,6 +33,10 @@ func (j *judge) lifeStep(tx *ledger.Parsed, step ledger.LifeStep, x *Examined, a
 	e.Owner, e.Device, e.Runs, e.Custodian, e.Authority = &owner, &device, p.runs, p.holder(), by
 	switch a := step.(type) {
 	case *ledger.Claim:
+		if a.Attested != nil {
+			e.Possession = ledger.PossessionAttested
+			return nil, nil
+		}
 		e.Possession = ledger.PossessionProof
 		if !j.possession(a, k.Holder(), a.SPKI, a.Alg, a.Proof) {
 			return refuse(reason.New(reason.PossessionProof, "")), nil

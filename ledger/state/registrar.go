@@ -169,6 +169,7 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 	if err != nil {
 		return reason.New(reason.RegistrationForm, "a line key: %v", err)
 	}
+	needsGrant := l.Rights&ledger.RightPublish != 0
 	switch {
 	case key.Kind == profile.RSA:
 		return reason.New(reason.RegistrationForm, "a line key is P-256, P-384 or Ed25519")
@@ -178,9 +179,9 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 		return reason.New(reason.UnknownOrganisation, "of a line key")
 	case r.orgs[l.Owner].State != ledger.OrgActive:
 		return reason.New(reason.OrganisationState, "%s", r.orgs[l.Owner].Name)
-	case len(l.Namespaces) == 0 || len(l.Namespaces) > 16 || len(l.Profiles) == 0 || len(l.Profiles) > 32 || len(l.Ranges) > 16:
+	case needsGrant && (len(l.Namespaces) == 0 || len(l.Profiles) == 0) || len(l.Namespaces) > 16 || len(l.Profiles) > 32 || len(l.Ranges) > 16:
 		return reason.New(reason.RegistrationForm, "a line key with %d namespaces, %d profiles, %d ranges", len(l.Namespaces), len(l.Profiles), len(l.Ranges))
-	case l.Rights == 0 || l.Rights > ledger.RightPublish|ledger.RightSuspend || (l.Ends != 0 && l.Ends <= l.Begins):
+	case l.Rights == 0 || l.Rights > ledger.AllRights || (l.Ends != 0 && l.Ends <= l.Begins):
 		return reason.New(reason.RegistrationForm, "a line key's rights or dates")
 	}
 	for _, id := range l.Namespaces {

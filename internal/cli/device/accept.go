@@ -67,7 +67,7 @@ func accept(ctx context.Context, w io.Writer, c *client.Client, path string, key
 	}
 	for _, k := range keys {
 		if err := o.Sign(k); err != nil {
-			return input.Usage(err)
+			return input.Usage(fmt.Errorf("%w; an offer fixes its signers, so ask for one made with --service-key or --cosigner", err))
 		}
 	}
 	if show {
@@ -181,6 +181,9 @@ func keyOwner(ctx context.Context, c *client.Client, id ledger.Hash) string {
 		return fmt.Sprintf("key %x", id)
 	}
 	role := map[uint64]string{ledger.KeyRoleAdmin: "admin key", ledger.KeyRoleLine: "line key", ledger.KeyRoleGovernance: "governance key"}[k.Role]
+	if k.Line != nil && k.Line.IsService() {
+		role = "service key"
+	}
 	org, err := c.OrganisationOf(ctx, k.Owner)
 	if err != nil {
 		return fmt.Sprintf("%s %x", role, id)

@@ -1,6 +1,7 @@
 package device
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/pem"
@@ -36,7 +37,8 @@ type lifeStep struct {
 	c       *client.Client
 	channel ledger.Hash
 	keys    []ledger.Signer
-	ids     []ledger.Hash // of keys
+	ids     []ledger.Hash   // of keys
+	service *client.LineKey // signs the offer instead of its organisation's admins; may be nil
 }
 
 func (v *lifeStep) flags(cmd *cobra.Command) {
@@ -196,10 +198,16 @@ func (v *lifeStep) allSigners(ctx context.Context, parties []string) ([]ledger.H
 		}
 		add(id)
 	}
+	if v.service != nil {
+		add(v.service.ID)
+	}
 	if len(v.cosigners) > 0 {
 		return ids, nil
 	}
 	for _, id := range parties {
+		if v.service != nil && id == v.service.Owner.String() {
+			continue
+		}
 		org, err := v.organisation(ctx, id)
 		if err != nil {
 			return nil, err
@@ -268,13 +276,17 @@ func deliver(ctx context.Context, w io.Writer, c *client.Client, s *ledger.Submi
 func newTransfer() *cobra.Command {
 	var v lifeStep
 	var to string
+	var service bool
 	cmd := &cobra.Command{
 		Use:   "transfer --node URL --policy FILE --to ORG --signer KEY... [--offer FILE] CERT...",
 		Short: "Hand devices on to another organisation",
 		Long: `Hand devices on: from the organisation that holds them to another, the admins of both of which sign. With the
 keys of both sides the transaction is submitted; else --offer writes it to a file for the other side to sign
 with quorate device accept. Of several certificates, at most 1,024, all or none change hands. The former
-holder's use of a device ends. docs/life.md`,
+holder's use of a device ends. docs/life.md
+
+The receiving side may sign with a service key that has the right to accept. An offer fixes its signers, so
+pass --service-key, or name the key with --cosigner, if a service key is to accept it.`,
 		Example: `  quorate device transfer --node http://127.0.0.1:8440 --policy q/policy --to op-one --offer delivery.offer \
     --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem`,
 		Args: cli.Args(cobra.RangeArgs(1, ledger.MaxOperations)),
@@ -296,6 +308,11 @@ holder's use of a device ends. docs/life.md`,
 			if err != nil {
 				return err
 			}
+			if service {
+				if err := v.offerToService(cmd.Context(), id, to); err != nil {
+					return err
+				}
+			}
 			return v.each(cmd.Context(), files, func(d *device, doc *ledger.Hash) (ledger.LifeStep, []string) {
 				return &ledger.Transfer{Target: d.key, Previous: d.life.Next, To: id, Evidence: doc}, []string{d.life.Holder, taker.ID}
 			})
@@ -304,7 +321,29 @@ holder's use of a device ends. docs/life.md`,
 	v.flags(cmd)
 	v.evidenceFlag(cmd, "a contract or delivery note")
 	cmd.Flags().StringVar(&to, "to", "", "short name of the organisation that the devices are handed to")
+	cmd.Flags().BoolVar(&service, "service-key", false, "with --offer: the newest service key of --to accepts, instead of its admins")
 	return cmd
+}
+
+// offerToService makes the organisation's newest usable service key with the right to accept a signer of the offer.
+func (v *lifeStep) offerToService(ctx context.Context, org ledger.OrgID, name string) error {
+	if v.offer == "" {
+		return input.Usage(errors.New("--service-key goes with --offer"))
+	}
+	keys, err := v.c.LineKeys(ctx)
+	if err != nil {
+		return err
+	}
+	now := ledger.MillisOf(time.Now())
+	keys = slices.DeleteFunc(keys, func(k client.LineKey) bool {
+		return k.Owner != org || k.Line.Rights&ledger.RightAccept == 0 || len(k.Cuts) > 0 || !k.Line.InForce(now)
+	})
+	if len(keys) == 0 {
+		return reason.New(reason.RightMissing, "%s has no service key with the right to accept", name)
+	}
+	newest := slices.MaxFunc(keys, func(a, b client.LineKey) int { return cmp.Compare(a.Leaf, b.Leaf) })
+	v.service = &newest
+	return nil
 }
 
 // each makes a step of each certificate and does them together.

@@ -9,5 +9,5 @@ import (
 
 // Group returns the commands that manage an organisation's keys, CAs and namespaces.
 func Group() cli.Group {
-	return cli.Group{Title: "Organisations:", Commands: []*cobra.Command{newKey(), newLine(), newCA(), newCRL(), newOrg(), newNamespace()}}
+	return cli.Group{Title: "Organisations:", Commands: []*cobra.Command{newKey(), newLine(), newServiceKey(), newCA(), newCRL(), newOrg(), newNamespace()}}
 }

@@ -67,20 +67,7 @@ other.`,
 			if err != nil {
 				return err
 			}
-			key, spki, err := input.ReadSigner(paths[0])
-			if err != nil {
-				return err
-			}
-			line.SPKI, line.Alg = spki, key.Alg()
-			if line.Possession, err = key.SignCOSE(ledger.PossessionMessage(line.Owner, spki)); err != nil {
-				return input.Usage(err)
-			}
-			v, err := cli.Operate(cmd, h.Client, ledger.EncodeBody(ledger.OpLineKey, line), keys...)
-			if err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "registered  line key %x in leaf %d\n", ledger.Sum(spki), v.Leaf)
-			return err
+			return registerKey(cmd, h, "line key", line, paths[0], keys)
 		},
 	}
 	a.Flags(cmd)
@@ -95,6 +82,24 @@ other.`,
 	x.StringVar(&f.from, "from", "", "first day in force, YYYY-MM-DD, or a moment; default: at once")
 	x.StringVar(&f.until, "until", "", "the day after the last, YYYY-MM-DD, or a moment; default: no end")
 	return cmd
+}
+
+// registerKey completes a registration with the key in a file and its proof of possession, and submits it.
+func registerKey(cmd *cobra.Command, h *cli.Holdings, kind string, l *ledger.LineKey, path string, admins []ledger.Signer) error {
+	key, spki, err := input.ReadSigner(path)
+	if err != nil {
+		return err
+	}
+	l.SPKI, l.Alg = spki, key.Alg()
+	if l.Possession, err = key.SignCOSE(ledger.PossessionMessage(l.Owner, spki)); err != nil {
+		return input.Usage(err)
+	}
+	v, err := cli.Operate(cmd, h.Client, ledger.EncodeBody(ledger.OpLineKey, l), admins...)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "registered  %s %x in leaf %d\n", kind, ledger.Sum(spki), v.Leaf)
+	return err
 }
 
 func (f *lineForm) record(h *cli.Holdings) (*ledger.LineKey, error) {
@@ -145,10 +150,13 @@ at once, however much it is, and it publishes nothing any more but what its owne
 (quorate submit --countersigner). Nothing undoes it. The owner's admins sign, as many as its registration
 demands, or governance keys of a quorum of members.`,
 		Example: "  quorate key public q/orgs/acme-cells/line.key > line.pub\n  quorate line cutoff --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key --from 120 line.pub",
-	}, ledger.ScopeLineKey, func(_ *cli.Holdings, name string) ([]byte, error) {
-		id, err := cli.KeyNamed(name)
-		return id[:], err
-	})
+	}, ledger.ScopeLineKey, keyTarget)
+}
+
+// keyTarget returns the id of the key that a command's argument names.
+func keyTarget(_ *cli.Holdings, name string) ([]byte, error) {
+	id, err := cli.KeyNamed(name)
+	return id[:], err
 }
 
 func newLineList() *cobra.Command {
@@ -182,7 +190,7 @@ no other is told by a node.`,
 				return err
 			}
 			for _, k := range all {
-				if owner != "" && h.Name(k.Owner) != owner {
+				if k.Line.IsService() && k.Line.Rights&ledger.RightPublish == 0 || owner != "" && h.Name(k.Owner) != owner {
 					continue
 				}
 				x := api.DescribeLineKey(k.Line)
@@ -226,14 +234,19 @@ func LineLimits(x *api.LineKey) string {
 	if len(serials) > 0 {
 		out = append(out, "serials "+strings.Join(serials, ", "))
 	}
-	if len(x.Rights) < 2 {
+	if !slices.Equal(x.Rights, ledger.RightNames(ledger.RightPublish|ledger.RightSuspend)) {
 		out = append(out, "the right to "+strings.Join(x.Rights, ", "))
 	}
+	return strings.Join(append(out, validity(x)...), "; ")
+}
+
+// validity describes the dates that limit a key.
+func validity(x *api.LineKey) (out []string) {
 	if x.Begins != nil {
 		out = append(out, "from "+x.Begins.Format(time.RFC3339)+" on")
 	}
 	if x.Ends != nil {
 		out = append(out, "before "+x.Ends.Format(time.RFC3339))
 	}
-	return strings.Join(out, "; ")
+	return out
 }

@@ -1,0 +1,56 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// serviceKey returns the first signer that is a usable service key of an organisation and has a right. If there is none,
+// it returns why the last of the organisation's keys does not count, or absent if no such key signed. It does not check
+// that the organisation is active.
+func (s *State) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) (ledger.Hash, *reason.Error) {
+	why := absent
+	for _, id := range signers {
+		switch k := s.registry.keys[id]; {
+		case k == nil || k.Role != ledger.KeyRoleLine || k.Owner != org || !k.Line.IsService():
+		case k.Line.Rights&right == 0:
+			why = reason.RightMissing
+		case s.countersigned(k):
+			why = reason.ServiceKeyRevoked
+		case !k.Line.InForce(now):
+			why = reason.LineKeyNotInForce
+		default:
+			return id, nil
+		}
+	}
+	return ledger.Hash{}, reason.New(why, "")
+}
+
+// actsFor checks that the signers include enough admins of an organisation, or its service key with a right.
+func (s *State) actsFor(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) *reason.Error {
+	if s.enoughAdmins(org, signers) {
+		return nil
+	}
+	_, no := s.serviceKey(signers, org, right, now, absent)
+	return no
+}
+
+// serviceActivates checks that a service key of the holder may activate a device. It may not undo a revocation of the
+// activation, unless the activation only ended because the device's key was blocklisted.
+func (s *State) serviceActivates(signers []ledger.Hash, k *ledger.KeyRecord, now ledger.Millis) *reason.Error {
+	if _, no := s.serviceKey(signers, k.Holder(), ledger.RightActivate, now, reason.NotTheHolder); no != nil {
+		return no
+	}
+	if activationRevoked(k) {
+		return reason.New(reason.ActivationRevoked, "")
+	}
+	return nil
+}
+
+// activationRevoked reports whether the holder's admins or a quorum revoked the holder's activation of a device.
+func activationRevoked(k *ledger.KeyRecord) bool {
+	u := k.Use
+	return slices.Contains(k.Denied, k.Holder()) || u != nil && u.Status == ledger.Revoked && u.Authority >= ledger.ByCustodian
+}
