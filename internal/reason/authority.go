@@ -49,7 +49,7 @@ const (
 
 var authority = []Reason{
 	{NotAPublisher, "not-a-publisher", "The signer is not a line key with the right to publish."},
-	{LineKeyNotInForce, "line-key-not-in-force", "The line key is not yet, or no longer, in force at this height, or at this time."},
+	{LineKeyNotInForce, "line-key-not-in-force", "The line key is not yet, or no longer, in force at this time."},
 	{OrganisationState, "organisation-not-active", "The organisation behind the signer is not active."},
 	{ProfileNotGranted, "profile-not-granted", "The organisation or its line key may not publish this profile (quorate org list, quorate line list); --profile of quorate submit says which one is meant."},
 	{SerialNotOwned, "serial-not-owned", "The device serial is in no serial namespace of this organisation and line key (quorate line list); or it is in another organisation's as well, and the certificate has neither a DNS name nor a hardware type to say whose it is."},

@@ -29,7 +29,7 @@ type Config struct {
 	Resign    ledger.Millis    // how often the last signature is renewed with a new time; default 30 s
 	Facts     state.Facts
 
-	// Of recovery, under rules that have it.
+	// Settings of recovery.
 	FinalLog       uint64                 // in the origin of Cosigners; the final state's own log when that is later
 	Opened         *ledger.OpeningMessage // of the newest log, with its certificate, as Opened made it durable; nil in log 0
 	Promises       *Promises              // of the signer memory; nil: none yet
@@ -96,7 +96,7 @@ func New(cfg Config) (*Machine, error) {
 	for _, s := range cfg.Cosigners {
 		v, ok := m.verify(cp, s)
 		if !ok {
-			continue // a note may have lines by others: older builds stored it as a peer showed it
+			continue // a note may have lines by others
 		}
 		cosigners = append(cosigners, s)
 		m.hear(v)

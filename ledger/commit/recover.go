@@ -7,7 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// recovery is what a machine knows of votes, seals and openings. Under rules without them all of it stays empty.
+// recovery is what a machine knows of votes, seals and openings. It stays empty in a member that is alone.
 type recovery struct {
 	promises Promises // as remembered
 	asked    *Promises

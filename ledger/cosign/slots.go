@@ -12,7 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Under rules that have votes the memory is written twice as often, and each time somebody waits. So it is then no file
+// When members vote, the memory is written twice as often, and each time somebody waits. So it is then no file
 // that is replaced (two fsyncs and a rename, 2 to 10 ms) but one of fixed size, written in place (one fsync): two
 // slots, in turn, so that what a crash tears is never the newest that anybody relied on. A slot has its record twice,
 // far apart: a torn write spoils both copies or leaves one whole; a damaged sector spoils one, and does not make the
