@@ -16,7 +16,7 @@ var commitBugs = []bug{
 	{"execute-before-the-votes", "nobody executes what no quorum voted for", "ledger/commit/ordered.go",
 		[]edit{{"			if !m.elected(next.Block) {", "			if false {"}}, "ledger/commit", "TestCosignsWhatAQuorumVotedFor"},
 	{"no-votes-among-three", "a log goes on that one member had sealed before it was needed", "ledger/commit/voting.go",
-		[]edit{{" || rules >= ledger.Unanimous && len(b.members) > 1", ""}}, "ledger/commit", "TestRecoverNeeded"},
+		[]edit{{"len(m.electors(on).next.members) > 1", "len(m.electors(on).next.members) > 3"}}, "ledger/commit", "TestRecoverNeeded"},
 	{"one-wants-all-seal", "where every member is needed, what one wants binds no other", "ledger/commit/sealing.go",
 		[]edit{{"b.spares() && len(logs) > f", "len(logs) > f"}}, "ledger/commit", "TestEveryMemberIsNeeded"},
 	{"slow-clock-seals", "whose own clock keeps it from voting does not have the log sealed for that", "ledger/commit/sealing.go",
