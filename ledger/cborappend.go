@@ -137,6 +137,13 @@ func (w *keyWire) append(b []byte) []byte {
 			b = appendBytes(b, d[:])
 		}
 	}
+	if len(w.Issued) > 0 {
+		pair(9)
+		b = appendHead(b, majorArray, uint64(len(w.Issued)))
+		for _, leaf := range w.Issued {
+			b = appendUint(b, leaf)
+		}
+	}
 	b[start] |= pairs
 	return b
 }
@@ -229,6 +236,10 @@ func (e *Effects) append(b []byte) []byte {
 	if e.Suspension {
 		pairs++
 		b = append(b, 21, simpleTrue)
+	}
+	if e.ServiceKey != nil {
+		pairs++
+		b = appendBytes(appendUint(b, 26), e.ServiceKey[:])
 	}
 	b[start] |= pairs
 	return b

@@ -2,8 +2,8 @@ package ledger
 
 import "github.com/quorate-pki/quorate/internal/reason"
 
-// CheckCertificates calls check on the certificate of every publication, rekey and CA registration among the operation
-// bodies, including those inside a proposal. It reports the first failure as reason.NotACertificate.
+// CheckCertificates calls check on the certificate of every publication, rekey, issuance and CA registration among the
+// operation bodies, including those inside a proposal. It reports the first failure as reason.NotACertificate.
 func CheckCertificates(bodies [][]byte, check func(der []byte) error) error {
 	for i, body := range bodies {
 		for _, der := range certificatesIn(body, true) {
@@ -36,6 +36,10 @@ func certificatesIn(body []byte, openProposal bool) (ders [][]byte) {
 		return [][]byte{a.Certificate}
 	case OpRekey:
 		var a Rekey
+		_ = Decode(w.Arguments, &a)
+		return [][]byte{a.Certificate}
+	case OpIssue:
+		var a Issue
 		_ = Decode(w.Arguments, &a)
 		return [][]byte{a.Certificate}
 	case OpCA:

@@ -202,6 +202,9 @@ func (c *CutEffect) Covers(leaf, at uint64, p *Effects) bool {
 	}
 	switch c.Scope {
 	case ScopeLineKey, ScopeCA:
+		if c.Scope == ScopeLineKey && p.ServiceKey != nil {
+			return string(p.ServiceKey[:]) == string(c.Target)
+		}
 		return p.Voucher != nil && string(p.Voucher[:]) == string(c.Target) && (p.Evidence == EvidenceChain) == (c.Scope == ScopeCA)
 	case ScopeOrganisation:
 		return p.Owner != nil && string(p.Owner[:]) == string(c.Target)

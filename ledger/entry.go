@@ -57,7 +57,7 @@ type Authority uint64
 
 const (
 	BySelf      Authority = 1 // the key itself
-	ByLineKey   Authority = 2
+	ByLineKey   Authority = 2 // a line key or a service key
 	ByCustodian Authority = 3
 	ByOwner     Authority = 4 // the owner's admin keys, m of n
 	ByQuorum    Authority = 5 // governance keys of a quorum of members
@@ -101,6 +101,8 @@ type Effects struct {
 	Cuts []CutEffect `cbor:"20,keyasint,omitempty"` // of a cut-off, and of a vote that decided on some: fold makes the same list
 
 	Suspension bool `cbor:"21,keyasint,omitempty"` // of a finding: its leaf is a proposal to suspend the member, too (Fact.Suspension)
+
+	ServiceKey *Hash `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
 }
 
 // BatchItem is a position in a batch. Reserved.

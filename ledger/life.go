@@ -152,25 +152,33 @@ func ProofMessage(channel Hash, org OrgID, step LifeStep) []byte {
 	return binary.BigEndian.AppendUint64(b, previous)
 }
 
-// PublicationOf is the publication that an operation makes: a publication itself, or a rekey's; nil for every other.
+// PublicationOf is the publication that an operation makes: a publication itself, a rekey's, or that of an operator
+// certificate. It is nil for every other operation.
 func PublicationOf(args any) *Publish {
 	switch a := args.(type) {
 	case *Publish:
 		return a
 	case *Rekey:
 		return &Publish{Profile: a.Profile, Certificate: a.Certificate, CA: a.CA}
+	case *Issue:
+		return &Publish{Profile: OperatorProfile, Certificate: a.Certificate, CA: &a.CA}
 	}
 	return nil
 }
 
 // ChangeOf is the status change that an operation amounts to, for the leaves in its effects other than its own: a
-// status change itself, or that of a life step; nil for every other.
+// status change itself, that of a life step, or the replacement of a device's oldest operator certificate. It is nil for
+// every other operation.
 func ChangeOf(args any) *StatusChange {
 	switch a := args.(type) {
 	case *StatusChange:
 		return a
 	case *Rekey:
 		return &StatusChange{Action: Revoke, Scope: ScopeKey, Target: a.Target, Reason: Superseded}
+	case *Issue:
+		if a.Device != nil {
+			return &StatusChange{Action: Revoke, Scope: ScopeCertificate, Target: *a.Device, Reason: Superseded}
+		}
 	case *Transfer:
 		return &StatusChange{Action: Revoke, Scope: ScopeCustody, Target: a.Target, Reason: Cessation}
 	case *Return:

@@ -234,6 +234,8 @@ func ParseBody(raw []byte) (Op, any, error) {
 		args = new(Retire)
 	case OpReturn:
 		args = new(Return)
+	case OpIssue:
+		args = new(Issue)
 	case OpConsortium:
 		args = new(Consortium)
 	case OpOrganisation:
@@ -322,6 +324,8 @@ func checkBody(args any) error {
 		if len(a.SPKI) > maxSPKI {
 			return fmt.Errorf("SPKI of %d bytes", len(a.SPKI))
 		}
+	case *Issue:
+		return a.check()
 	case *Namespace:
 		return a.Evidence.check()
 	case *OrganisationChange:

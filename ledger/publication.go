@@ -48,8 +48,9 @@ type KeyRecord struct {
 	Life      uint64 // leaf of the device's last life event; 0: none
 	Use       *Use   // the holder's claim, until the device changes hands
 	Retired   bool
-	Successor *Hash   // the key that a rekey put in place of this one; the device's life goes on in its record
-	Denied    []OrgID // whose use a quorum revoked, once the use is forgotten; they claim the device no more
+	Successor *Hash    // the key that a rekey put in place of this one; the device's life goes on in its record
+	Denied    []OrgID  // whose use a quorum revoked, once the use is forgotten; they claim the device no more
+	Issued    []uint64 // leaves of the device's operator certificates, oldest first: all that are live, and at most MaxOperatorCertificates
 }
 
 // Holder is who holds the device: the custodian, else the owner.
@@ -108,6 +109,7 @@ type keyWire struct {
 	Retired      bool         `cbor:"6,keyasint,omitempty"`
 	Successor    *Hash        `cbor:"7,keyasint,omitempty"`
 	Denied       []OrgID      `cbor:"8,keyasint,omitempty"`
+	Issued       []uint64     `cbor:"9,keyasint,omitempty"`
 }
 
 // statusWire is where a certificate stands. Cause and Since are 0 while they are the publication itself and its time.
@@ -120,7 +122,7 @@ type statusWire struct {
 // Encode returns the key's record; the publications' are their own.
 func (k *KeyRecord) Encode() []byte {
 	w := keyWire{Custodian: k.Custodian, Barred: k.Barred, Certificates: make([]statusWire, len(k.Certificates)),
-		Life: k.Life, Use: k.Use, Retired: k.Retired, Successor: k.Successor, Denied: k.Denied}
+		Life: k.Life, Use: k.Use, Retired: k.Retired, Successor: k.Successor, Denied: k.Denied, Issued: k.Issued}
 	for i, c := range k.Certificates {
 		s := statusWire{Leaf: c.Leaf, Standing: c.Standing}
 		if c.Cause == c.Leaf && c.Since == c.Published {
@@ -193,7 +195,7 @@ func ReadKey(get GetRecord, key Hash) (*KeyRecord, error) {
 		return nil, err
 	}
 	k := &KeyRecord{Custodian: w.Custodian, Barred: w.Barred, Certificates: make([]CertificateInfo, len(w.Certificates)),
-		Life: w.Life, Use: w.Use, Retired: w.Retired, Successor: w.Successor, Denied: w.Denied}
+		Life: w.Life, Use: w.Use, Retired: w.Retired, Successor: w.Successor, Denied: w.Denied, Issued: w.Issued}
 	for i, s := range w.Certificates {
 		p, err := ReadPublication(get, s.Leaf)
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 // states can be compared byte by byte; it is no wire format and may change with a rebuild.
 
 // InstanceRecord binds the instance id of a network function, for ever, to who published it first and to the first DNS
-// name of that certificate.
+// name of that certificate. An operator certificate leaves the name empty.
 type InstanceRecord struct {
 	Owner OrgID  `cbor:"1,keyasint"`
 	Name  string `cbor:"2,keyasint"`

@@ -73,6 +73,8 @@ const RecordRekey RecordKind = 'v'
 // Known reports whether k is one of the kinds of the final state: what else a store holds is nobody's business.
 func (k RecordKind) Known() bool {
 	switch k {
+	case RecordOperator, RecordOperatorDER, RecordAttestedKey:
+		return true
 	case RecordKey, RecordPublication, RecordDevice, RecordInstance, RecordCertID, RecordTx, RecordOrg, RecordNamespace, RecordRegistry, RecordUsage, RecordChunk, RecordChange, RecordLife,
 		RecordRefusal, RecordProposal, RecordRule, RecordRun, RecordMemberSet, RecordFurther, RecordCA, RecordOpening, RecordFinding, RecordStanding, RecordHeight, RecordChannel:
 		return true

@@ -145,6 +145,11 @@ func (s *LedgerSource) StatusOf(ctx context.Context, leaf uint64) (Standing, err
 		return Standing{Known: true, State: Good, Leaf: leaf}, nil
 	}
 	get := ledger.RecordsOf(ctx, s.reader)
+	if c, err := ledger.ReadOperatorCertificate(get, leaf, get.Cuts); err != nil {
+		return Standing{}, err
+	} else if c != nil {
+		return standing(ledger.CertificateInfo{Leaf: leaf, Standing: c.Standing})
+	}
 	publication, err := ledger.ReadPublication(get, leaf)
 	if err != nil {
 		return Standing{}, err
@@ -154,7 +159,7 @@ func (s *LedgerSource) StatusOf(ctx context.Context, leaf uint64) (Standing, err
 		return Standing{}, err
 	}
 	if key != nil {
-		if err := key.CutOff(func(target []byte) ([]ledger.Cut, error) { return ledger.CutsOf(target, get.Into) }); err != nil {
+		if err := key.CutOff(get.Cuts); err != nil {
 			return Standing{}, err
 		}
 		for _, c := range key.Certificates {

@@ -134,6 +134,9 @@ func (p *Profile) names(c *Certificate) *reason.Error {
 	if len(c.DNSNames) > 0 && !slices.Contains(p.SANs, SANDNS) {
 		return reason.New(reason.SANKind, "dNSName")
 	}
+	if i := slices.IndexFunc(c.DNSNames, isWildcard); i >= 0 && !p.Wildcards {
+		return reason.New(reason.DNSName, "%q", c.DNSNames[i])
+	}
 	for _, n := range c.otherNames {
 		if !slices.Contains(p.SANs, n.kind) {
 			return reason.New(reason.SANKind, "GeneralName [%d]", n.kind)

@@ -154,7 +154,7 @@ func (c *Certificate) alternativeNames(value *der) {
 			s.fail(reason.SANDuplicate, "%q", name)
 		case kind != SANDNS:
 			c.otherNames = append(c.otherNames, otherName{kind, tag, content})
-		case !ValidDNSName(name):
+		case !ValidDNSName(name) && !(c.issued && isWildcard(name)):
 			s.fail(reason.DNSName, "%q", name)
 		default:
 			c.DNSNames = append(c.DNSNames, name)

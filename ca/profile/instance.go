@@ -80,7 +80,7 @@ func (p *Profile) instance(c *Certificate) *reason.Error {
 		return reason.New(reason.InstanceMissing, "")
 	case seen > 1:
 		return reason.New(reason.InstanceForm, "%d instance ids", seen)
-	case len(c.DNSNames) == 0:
+	case len(c.DNSNames) == 0 && p.ID != Operator: // an operator's network function may be only a client
 		return reason.New(reason.DNSNameMissing, "")
 	}
 	return nil

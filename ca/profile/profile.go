@@ -36,6 +36,7 @@ type Profile struct {
 	EKUMust      []OID     // usages that must be in it
 	SANs         []SANKind // kinds of alternative name accepted
 	SANRequired  bool      // at least one alternative name
+	Wildcards    bool      // a dNSName may be a wildcard
 	SANCritical  bool      // the extension must be critical
 	Instance     bool      // one URI, an instance id (see Instance), and at least one dNSName; the id is the device
 	NFTypes      bool      // the nfTypes extension must be there, not critical

@@ -32,6 +32,9 @@ func ProfileNamed(name string) (*profile.Profile, error) {
 }
 
 func ProfileName(id uint64) string {
+	if id == uint64(profile.Operator) {
+		return "operator certificate"
+	}
 	if p, ok := profile.ByID(uint16(id)); ok && id <= 0xffff {
 		return p.Name
 	}

@@ -42,16 +42,18 @@ type Transaction struct {
 type Publication struct {
 	Certificate string    `json:"certificate"` // SHA-256 of the DER, hex
 	Profile     uint64    `json:"profile"`
-	Owner       string    `json:"owner"`        // organisation id
-	Voucher     string    `json:"voucher"`      // key id of the line key, or of the CA's key
-	CA          string    `json:"ca,omitempty"` // SHA-256 of the CA certificate that vouches, hex
-	Namespaces  []string  `json:"namespaces"`   // namespace ids
-	Evidence    string    `json:"evidence"`     // line-key, chain, token
-	Possession  string    `json:"possession"`   // self-signature, challenge, signed-request
-	Protection  string    `json:"protection"`   // unknown, secure-element, attested
-	Device      string    `json:"device"`       // device hash
-	Rules       uint64    `json:"rules"`        // protocol version it was judged by
-	Time        time.Time `json:"time"`         // block time
+	Owner       string    `json:"owner"`                 // organisation id
+	Voucher     string    `json:"voucher"`               // key id of the line key, or of the CA's key
+	CA          string    `json:"ca,omitempty"`          // SHA-256 of the CA certificate that vouches, hex
+	ServiceKey  string    `json:"service_key,omitempty"` // of an operator certificate: id of the service key that published it
+	Attestation string    `json:"attestation,omitempty"` // of an operator certificate: SHA-256 of the enrolment message, hex
+	Namespaces  []string  `json:"namespaces"`            // namespace ids
+	Evidence    string    `json:"evidence"`              // line-key, chain, token
+	Possession  string    `json:"possession"`            // self-signature, challenge, signed-request, attested
+	Protection  string    `json:"protection"`            // unknown, secure-element, attested
+	Device      string    `json:"device"`                // device hash
+	Rules       uint64    `json:"rules"`                 // protocol version it was judged by
+	Time        time.Time `json:"time"`                  // block time
 	Transaction uint64    `json:"transaction"`
 }
 
@@ -187,6 +189,8 @@ func (out *Event) describeOp(op *ledger.OpLeaf) error {
 		return out.describeLife(a, op)
 	case *ledger.Publish:
 		out.Kind, out.Publication = "publish", describePublication(a, op)
+	case *ledger.Issue:
+		out.describeIssue(a, op)
 	case *ledger.StatusChange:
 		out.Kind, out.Change = "status", describeChange(a, op)
 	case *ledger.Consortium:
@@ -252,12 +256,26 @@ func (out *Event) describeLife(step ledger.LifeStep, op *ledger.OpLeaf) error {
 	if evidence != nil {
 		life.Evidence = hex.EncodeToString(evidence[:])
 	}
+	out.describeOthers(step, op)
+	return nil
+}
+
+func (out *Event) describeIssue(a *ledger.Issue, op *ledger.OpLeaf) {
+	out.Kind, out.Publication = ledger.OpIssue.String(), describePublication(ledger.PublicationOf(a), op)
+	out.Publication.Attestation = hex.EncodeToString(a.Evidence[:])
+	if key := op.Effects.ServiceKey; key != nil {
+		out.Publication.ServiceKey = hex.EncodeToString(key[:])
+	}
+	out.describeOthers(a, op)
+}
+
+// describeOthers sets Change if an operation changed the status of other leaves than its own.
+func (out *Event) describeOthers(args any, op *ledger.OpLeaf) {
 	others := *op
-	others.Effects.Runs = slices.DeleteFunc(slices.Clone(e.Runs), func(r ledger.Run) bool { return r.First == out.Leaf })
-	if c := ledger.ChangeOf(step); c != nil && len(others.Effects.Runs) > 0 {
+	others.Effects.Runs = slices.DeleteFunc(slices.Clone(op.Effects.Runs), func(r ledger.Run) bool { return r.First == out.Leaf })
+	if c := ledger.ChangeOf(args); c != nil && len(others.Effects.Runs) > 0 {
 		out.Change = describeChange(c, &others)
 	}
-	return nil
 }
 
 func describePublication(p *ledger.Publish, op *ledger.OpLeaf) *Publication {

@@ -178,6 +178,9 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*Explanati
 func (x explainer) find(out *Explanation, cert *profile.Certificate, sum ledger.Hash) (info *ledger.CertificateInfo, err error) {
 	key := ledger.Sum(cert.SPKI)
 	out.Key = hex.EncodeToString(key[:])
+	if info, err := x.findOperator(out, sum); info != nil || err != nil {
+		return info, err
+	}
 	k, err := ledger.ReadKey(ledger.RecordsOf(x.ctx, x.reader), key)
 	if err != nil || k == nil {
 		return nil, err
@@ -206,7 +209,10 @@ func (x explainer) cuts(target []byte) ([]ledger.Cut, error) {
 
 // cutBy are the leaves whose cut-offs cover a publication.
 func (x explainer) cutBy(p *Publication, leaf uint64) (out []uint64, err error) {
-	for _, id := range []string{p.Voucher, p.Owner} {
+	for _, id := range []string{p.Voucher, p.Owner, p.ServiceKey} {
+		if id == "" {
+			continue
+		}
 		target, err := hex.DecodeString(id)
 		if err != nil {
 			return nil, err
@@ -335,6 +341,9 @@ func (x explainer) grants(out *Explanation, p *Publication) error {
 		all = append(all, grant{ledger.RecordCA, p.CA, &ca, &ca.Leaf, new(uint64)})
 	case p.Voucher != "": // else the owner's admins vouched themselves
 		all = append(all, grant{ledger.RecordRegistry, p.Voucher, &key, &key.Leaf, &key.Decision})
+	}
+	if p.ServiceKey != "" {
+		all = append(all, grant{ledger.RecordRegistry, p.ServiceKey, &key, &key.Leaf, &key.Decision})
 	}
 	for _, id := range p.Namespaces {
 		n := new(ledger.NamespaceRecord)

@@ -36,6 +36,9 @@ type History struct {
 	MoreCertificates bool                 `json:"more_certificates"`
 	Claims           []ClaimHistory       `json:"claims"` // of those in life, oldest first
 	MoreClaims       bool                 `json:"more_claims"`
+
+	// OperatorCertificates are the newest operator certificates, oldest first. All that are live are among them.
+	OperatorCertificates []CertificateHistory `json:"operator_certificates,omitempty"`
 }
 
 // CertificateHistory is a certificate of a device and what became of it.
@@ -120,6 +123,9 @@ func tellHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) 
 		out.Claims = append(out.Claims, c)
 	}
 	slices.Reverse(out.Claims)
+	if out.OperatorCertificates, err = x.operatorCertificates(newest.Key); err != nil {
+		return nil, err
+	}
 	return out, x.organisations(out, owner)
 }
 

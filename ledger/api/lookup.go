@@ -142,16 +142,23 @@ func (a *api) wait(w http.ResponseWriter, r *http.Request, until func(context.Co
 
 // place is the leaf that a certificate is published at, nil for none.
 func (a *api) place(ctx context.Context, n ledger.CertificateName) (*uint64, error) {
-	k, err := ledger.ReadKey(ledger.RecordsOf(ctx, a.cfg.Reader), n.Key)
-	if err != nil || k == nil {
+	get := ledger.RecordsOf(ctx, a.cfg.Reader)
+	k, err := ledger.ReadKey(get, n.Key)
+	if err != nil {
 		return nil, err
 	}
-	for _, c := range k.Certificates {
-		if c.DER == n.Certificate {
-			return &c.Leaf, nil
+	if k != nil {
+		for _, c := range k.Certificates {
+			if c.DER == n.Certificate {
+				return &c.Leaf, nil
+			}
 		}
 	}
-	return nil, nil
+	leaf, found, err := ledger.FindOperatorCertificate(get, n.Certificate)
+	if err != nil || !found {
+		return nil, err
+	}
+	return &leaf, nil
 }
 
 // tell signs that certificates are absent from the tree that an epoch ends.

@@ -282,7 +282,7 @@ type CutOffEffect struct {
 
 // Covers reports whether the cut-off of a leaf revoked a publication.
 func (c *CutOffEffect) Covers(at, leaf uint64, p *Publication) bool {
-	return c.From <= leaf && leaf < at && (c.Scope == ledger.ScopeLineKey.String() && c.Target == p.Voucher && p.CA == "" ||
+	return c.From <= leaf && leaf < at && (c.Scope == ledger.ScopeLineKey.String() && (c.Target == p.Voucher && p.CA == "" || c.Target == p.ServiceKey) ||
 		c.Scope == ledger.ScopeCA.String() && c.Target == p.Voucher && p.CA != "" ||
 		c.Scope == ledger.ScopeOrganisation.String() && c.Target == p.Owner)
 }

@@ -359,7 +359,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 		}
 	}
 	switch args.(type) {
-	case *ledger.Publish, *ledger.StatusChange:
+	case *ledger.Publish, *ledger.Issue, *ledger.StatusChange:
 		return nil // counted; there may be millions
 	case ledger.LifeStep:
 		if e.Op.Effects.Owner != nil {

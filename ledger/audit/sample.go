@@ -374,6 +374,12 @@ func (c *ledgerCopy) sampled(leaf uint64) (*sampled, error) {
 			return bad(err)
 		}
 	}
+	if operator, err := c.state.OperatorCertificate(leaf); err != nil {
+		return bad(err)
+	} else if operator != nil {
+		x.status, x.cause, x.since = operator.Status, operator.Cause, operator.Since.Time()
+		return x, nil
+	}
 	p, err := ledger.ReadPublication(c.index.record, leaf)
 	if err != nil {
 		return bad(err)

@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -52,6 +53,7 @@ type Client struct {
 	cfg Config
 	*learned
 
+	names    sync.Map     // verified short names, by ledger.OrgID
 	last     atomic.Int64 // index of the node that answered last
 	mostTold int          // see mostTold
 	least    uint64       // how certificates stand is believed in trees of so many leaves and more: see Newest

@@ -161,6 +161,9 @@ func (p *explanation) grants(pub *api.Publication) error {
 	case pub.Voucher != "": // else the owner's admins vouched themselves
 		missing["line-key "+pub.Voucher] = true
 	}
+	if pub.ServiceKey != "" {
+		missing["line-key "+pub.ServiceKey] = true
+	}
 	for _, id := range pub.Namespaces {
 		missing["namespace "+id] = true
 	}

@@ -28,6 +28,8 @@ type Lived struct {
 	Certificates []*verify.Standing // of History.Certificates, one for one
 	Claims       []*verify.Standing // of History.Claims
 	Names        map[string]string  // of organisations, by id
+
+	OperatorCertificates []*verify.Standing // of History.OperatorCertificates, one for one
 }
 
 // History asks for the life of a device, and proves it, in a tree that holds the leaf at: an older one is refused as
@@ -92,6 +94,9 @@ func (h *lived) prove(device string) (err error) {
 		return err
 	}
 	if err := h.claims(); err != nil {
+		return err
+	}
+	if err := h.operatorCertificates(device); err != nil {
 		return err
 	}
 	if len(out.Life) == 0 {
@@ -162,7 +167,7 @@ func (h *lived) certificates(device string) error {
 			return err
 		}
 		pub := c.Publication.Publication
-		if pub == nil || pub.Device != device || i > 0 && (pub.Owner != out.Owner || c.Publication.Leaf <= out.History.Certificates[i-1].Publication.Leaf) {
+		if pub == nil || pub.ServiceKey != "" || pub.Device != device || i > 0 && (pub.Owner != out.Owner || c.Publication.Leaf <= out.History.Certificates[i-1].Publication.Leaf) {
 			return untrusted("leaf %d is no certificate of this device, or out of order", c.Publication.Leaf)
 		}
 		out.Owner = pub.Owner

@@ -50,6 +50,13 @@ func (c *Client) find(ctx context.Context, der []byte) (*Found, error) {
 		return nil, err
 	}
 	spki, want := ledger.Sum(cert.SPKI), sha256.Sum256(der)
+	if cert.Issued() {
+		if leaf, found, err := ledger.FindOperatorCertificate(ledger.RecordsOf(ctx, c), want); err != nil {
+			return nil, err
+		} else if found {
+			return c.Published(ctx, leaf, der)
+		}
+	}
 	k, err := c.keyRecord(ctx, spki)
 	if err != nil {
 		return nil, err

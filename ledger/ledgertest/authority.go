@@ -44,6 +44,11 @@ func (c *Consortium) Issue(a *Authority, number int64, serial, dns, key string) 
 		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: Start, NotAfter: Start.AddDate(1, 0, 0)}, a.cert, c.Key(key).Public(), a.key)
 }
 
+// Sign issues a certificate from a template.
+func (a *Authority) Sign(template *x509.Certificate, key crypto.PublicKey) []byte {
+	return sign(template, a.cert, key, a.key)
+}
+
 func sign(template, parent *x509.Certificate, key crypto.PublicKey, by crypto.Signer) []byte {
 	der, err := x509.CreateCertificate(bytes.NewReader(make([]byte, 64)), template, parent, key, by)
 	if err != nil {

@@ -91,7 +91,11 @@ func (n *Node) Held(ctx context.Context, leaf uint64) (since time.Time, held boo
 		if err != nil {
 			return since, false, fmt.Errorf("who vouched for leaf %d: %w", leaf, err)
 		}
-		since = n.holds.cutOff(p, since)
+		var operator ledger.OperatorCertificate
+		if _, err := ledger.RecordsOf(ctx, n).Into(ledger.RecordOperator, ledger.PublicationKey(leaf), &operator); err != nil {
+			return since, false, fmt.Errorf("the service key of leaf %d: %w", leaf, err)
+		}
+		since = n.holds.cutOff(p, operator.Issuer, since)
 	}
 	return since, !since.IsZero(), nil
 }
@@ -110,11 +114,11 @@ func (h *holds) held(leaf uint64) (since time.Time, cuts bool) {
 }
 
 // cutOff says since when a publication is held that is held by name since then, or not: its key may be revoked before,
-// or who vouched for it cut off, or its owner.
-func (h *holds) cutOff(p *ledger.PublicationRecord, since time.Time) time.Time {
+// or who vouched for it cut off, or its owner, or the service key of an operator certificate.
+func (h *holds) cutOff(p *ledger.PublicationRecord, service ledger.Hash, since time.Time) time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, target := range [][]byte{p.Key[:], p.Voucher[:], p.Owner[:]} {
+	for _, target := range [][]byte{p.Key[:], p.Voucher[:], p.Owner[:], service[:]} {
 		for _, c := range h.cuts[string(target)] {
 			if c.from <= p.Leaf {
 				since = c.first(since)

@@ -174,6 +174,11 @@ func (n *Node) caused(v *view, leaf uint64) (uint64, error) {
 		}
 		return leaf, nil
 	}
+	if c, err := ledger.ReadOperatorCertificate(v.record, leaf, ledger.GetRecord(v.record).Cuts); err != nil {
+		return 0, err
+	} else if c != nil {
+		return c.Cause, nil
+	}
 	k, err := ledger.ReadKey(v.record, p.Key)
 	if err != nil || k == nil {
 		return leaf, err

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -103,12 +104,16 @@ func (s *State) cutRuns(c *ledger.CutOff) ([]ledger.VouchedRun, error) {
 		out = append(out, runs...)
 	}
 	slices.SortFunc(out, func(a, b ledger.VouchedRun) int {
-		if a.First < b.First {
-			return -1
-		}
-		return 1 // no leaf has two vouchers
+		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(b.Count, a.Count))
 	})
-	return out, nil
+	// An operator certificate is in the runs of both its service key and its CA. Each leaf counts once.
+	distinct, next := out[:0], uint64(0)
+	for _, r := range out {
+		if first, end := max(r.First, next), r.First+r.Count; first < end {
+			distinct, next = append(distinct, ledger.VouchedRun{First: first, Count: end - first}), end
+		}
+	}
+	return distinct, nil
 }
 
 // cuts are the cut-offs of a line key, CA's key or organisation, by its id.

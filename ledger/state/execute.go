@@ -238,6 +238,8 @@ func (j *judge) operation(tx *ledger.Parsed, position int, body []byte, txLeaf, 
 	switch a := x.Args.(type) {
 	case *ledger.Publish:
 		no, err = j.publish(tx, a, x, at, &leaf.Effects)
+	case *ledger.Issue:
+		no, err = j.issue(tx, a, x, &leaf.Effects)
 	case *ledger.StatusChange:
 		no, err = j.statusChange(tx, a, &leaf.Effects)
 	case ledger.LifeStep:
@@ -248,8 +250,13 @@ func (j *judge) operation(tx *ledger.Parsed, position int, body []byte, txLeaf, 
 	if no != nil || err != nil {
 		return nil, no, err
 	}
-	if err := j.fold.operation(leaf, x, at); err != nil {
+	operators, err := j.fold.withOperators(leaf, x, at)
+	if err != nil {
 		return nil, nil, err
+	}
+	leaf.Effects.Runs = append(leaf.Effects.Runs, operators...)
+	if x.Op == ledger.OpIssue && len(operators) > 1 {
+		leaf.Effects.Authority = ledger.ByLineKey // it replaces a certificate
 	}
 	leaf.Effects.Cuts = j.fold.cuts
 	if _, vote := x.Args.(*ledger.Vote); vote && len(j.fold.cuts) > 0 {
@@ -373,8 +380,13 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 		}
 		if spki := ownKey(args); len(spki) > 0 && ledger.Sum(spki) == id {
 			r, err := s.KeyRecord(id)
-			if err != nil || r == nil {
+			if err != nil {
 				return nil, nil, err
+			}
+			if r == nil { // the key of an operator certificate may only revoke
+				if k, err := s.attestedKey(id); err != nil || k == nil || !ledger.IsRevocation(body) {
+					return nil, nil, err
+				}
 			}
 			return spki, nil, nil
 		}
@@ -444,7 +456,7 @@ func Revocations(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) (r
 		case *ledger.Vote:
 			continue
 		case *ledger.StatusChange:
-			if bars(a) {
+			if bars(a) && e.Op.Effects.Profile != ledger.OperatorProfile {
 				cuts = append(cuts, ledger.CutOff{Scope: ledger.ScopeKey, Target: a.Target[:], Reason: a.Reason})
 			}
 		}

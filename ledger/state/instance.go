@@ -34,10 +34,16 @@ func (j *judge) instance(owner ledger.OrgID, prof *profile.Profile, cert *profil
 		return nil, err
 	case bound.Owner != owner:
 		return refuse(reason.New(reason.InstanceOfAnother, "%s", id)), nil
-	case !slices.Contains(cert.DNSNames, bound.Name):
+	case !keepsName(bound, uint64(prof.ID), cert):
 		return refuse(reason.New(reason.InstanceHasAnotherName, "%s goes with %s", id, bound.Name)), nil
 	}
 	return nil, nil
+}
+
+// keepsName reports whether a certificate has the DNS name that its instance id is bound to. Operator certificates
+// neither bind a name nor need the bound one.
+func keepsName(bound *ledger.InstanceRecord, id uint64, cert *profile.Certificate) bool {
+	return bound.Name == "" || id == ledger.OperatorProfile || slices.Contains(cert.DNSNames, bound.Name)
 }
 
 // Instance finds what an instance id is bound to, nil when it is free.
@@ -55,20 +61,24 @@ func (f *folder) bind(l *ledger.OpLeaf, p *ledger.Publish, cert *profile.Certifi
 	if l.Effects.Profile != p.Profile {
 		return fmt.Errorf("%w: effects by another profile than the publication's", ErrBadLeaves)
 	}
-	if p.Profile != uint64(profile.NF) {
+	id, ok := cert.Instance()
+	if p.Profile != uint64(profile.NF) && !(ok && p.Profile == ledger.OperatorProfile) {
 		return nil
 	}
-	id, ok := cert.Instance()
-	if !ok || len(cert.DNSNames) == 0 {
-		return fmt.Errorf("%w: a network function without instance id or DNS name", ErrBadLeaves)
+	name := "" // an operator certificate binds the id only to its owner
+	if p.Profile != ledger.OperatorProfile {
+		if !ok || len(cert.DNSNames) == 0 {
+			return fmt.Errorf("%w: a network function without instance id or DNS name", ErrBadLeaves)
+		}
+		name = cert.DNSNames[0]
 	}
 	bound, err := f.st.Instance(id)
 	switch {
 	case err != nil:
 		return err
 	case bound == nil:
-		f.st.put(ledger.RecordInstance, id[:], ledger.InstanceRecord{Owner: *l.Effects.Owner, Name: cert.DNSNames[0], Leaf: at})
-	case bound.Owner != *l.Effects.Owner || !slices.Contains(cert.DNSNames, bound.Name):
+		f.st.put(ledger.RecordInstance, id[:], ledger.InstanceRecord{Owner: *l.Effects.Owner, Name: name, Leaf: at})
+	case bound.Owner != *l.Effects.Owner || !keepsName(bound, p.Profile, cert):
 		return fmt.Errorf("%w: instance id %s is bound to another owner or name", ErrBadLeaves, id)
 	}
 	return nil

@@ -249,8 +249,8 @@ func (p *passage) rekey(a *ledger.Rekey, ended ledger.Standing) *reason.Error {
 		p.endUse(k, ended)
 		use = nil
 	}
-	p.next = &ledger.KeyRecord{Owner: k.Owner, Device: k.Device, Custodian: k.Custodian, Life: ended.Cause, Use: use, Denied: k.Denied}
-	k.Denied = nil
+	p.next = &ledger.KeyRecord{Owner: k.Owner, Device: k.Device, Custodian: k.Custodian, Life: ended.Cause, Use: use, Denied: k.Denied, Issued: k.Issued}
+	k.Denied, k.Issued = nil, nil
 	p.runs = append(p.runs, ledger.Run{First: ended.Cause, Count: 1, Status: ledger.Good})
 	k.Custodian = ledger.OrgID{}
 	return nil

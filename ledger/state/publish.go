@@ -200,10 +200,14 @@ func (j *judge) otherKey(published uint64) (*outcome, error) {
 
 // nameable holds every certificate to an OCSP CertID of its own (RFC 6960 section 4.1.1): issuer name, issuer key and
 // serial. Two certificates under one would share an answer, and publishing the second would undo a revocation of the
-// first. Among self-issued ones a clash implies the same key, so a key never seen costs no read.
+// first. Among self-issued ones a clash implies the same key, so a key never seen costs no read. nameable also
+// refuses a key of the consortium, and the blocklisted key of an operator certificate.
 func (j *judge) nameable(known *ledger.KeyRecord, p *ledger.Publish, x *Examined) (*outcome, error) {
 	if j.fold.st.registry.owned(x.SPKI) {
 		return refuse(reason.New(reason.KeyOfTheConsortium, "")), nil
+	}
+	if no, err := j.fold.st.attestedBarred(x.SPKI); no != nil || err != nil {
+		return orRefuse(no, err)
 	}
 	if known == nil && p.CA == nil {
 		return nil, nil

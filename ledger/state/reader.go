@@ -50,7 +50,7 @@ func (r *reader) leaf(raw []byte) error {
 		if err != nil {
 			return bad(err)
 		}
-		if err := r.operation(e.Op, x, at); err != nil {
+		if err := r.logged(e.Op, x, at); err != nil {
 			return err
 		}
 		if err := r.cutOffs(e.Op, x); err != nil {
@@ -135,7 +135,7 @@ func (r *reader) cutOffs(l *ledger.OpLeaf, x *Examined) error {
 func (r *reader) placed(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
 	switch x.Args.(type) {
-	case *ledger.Publish, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
+	case *ledger.Publish, *ledger.Issue, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
 		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, ledger.LifeStep:
 		if genesis {
 			return fmt.Errorf("not an operation of genesis")

@@ -147,7 +147,7 @@ func load[T any](store Loader, kind ledger.RecordKind, size int, add func(key []
 }
 
 func (s *State) loadFilter(store Loader) error {
-	for _, kind := range []ledger.RecordKind{ledger.RecordKey, ledger.RecordDevice, ledger.RecordCertID} {
+	for _, kind := range []ledger.RecordKind{ledger.RecordKey, ledger.RecordDevice, ledger.RecordCertID, ledger.RecordAttestedKey, ledger.RecordOperatorDER} {
 		for rec, err := range store.Records(kind, nil) {
 			if err != nil {
 				return err

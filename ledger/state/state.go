@@ -112,7 +112,7 @@ func Uint64Key(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 // filtered kinds are those that every publication asks for and nearly never finds.
 func filtered(kind ledger.RecordKind, key []byte) bool {
 	switch kind {
-	case ledger.RecordKey, ledger.RecordDevice:
+	case ledger.RecordKey, ledger.RecordDevice, ledger.RecordAttestedKey, ledger.RecordOperatorDER:
 		return true
 	case ledger.RecordCertID:
 		return len(key) == len(ledger.Hash{}) // of SerialKey

@@ -24,10 +24,19 @@ func (j *judge) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledge
 	if err != nil {
 		return nil, err
 	}
+	cert, operator, err := s.operatorTarget(c, k)
+	if err != nil {
+		return nil, err
+	}
+	// An identity key that reports its own compromise is blocklisted as an identity, whichever certificate it names.
+	compromised := k != nil && cert != nil && cert.Key == c.Target && bars(c) && slices.Contains(tx.Tx.Signers, c.Target)
+	if operator && !compromised {
+		return j.operatorChange(tx.Tx.Signers, c, cert, e)
+	}
 	if k == nil {
 		return refuse(reason.New(reason.UnknownTarget, "")), nil
 	}
-	if c.Leaf != nil && !slices.ContainsFunc(k.Certificates, func(t ledger.CertificateInfo) bool { return t.Leaf == *c.Leaf }) {
+	if c.Leaf != nil && !compromised && !slices.ContainsFunc(k.Certificates, func(t ledger.CertificateInfo) bool { return t.Leaf == *c.Leaf }) {
 		return refuse(reason.New(reason.TargetMismatch, "")), nil
 	}
 	if c.Scope == ledger.ScopeCustody && k.Use == nil {

@@ -92,7 +92,7 @@ const hash = bstr(32, 32), id = bstr(16, 16);
 const CUT_EFFECT = row(uint(), bstr(), uint(), uint(), uint(), uint(), hash);
 const EFFECTS = table({ 10: uint(), 13: uint() }, {
   1: id, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: hash, 7: many(id, 1), 8: uint(1), 9: hash,
-  11: row(id, uint()), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16) });
+  11: row(id, uint()), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 26: hash });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) }, { 7: hash }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
@@ -102,9 +102,10 @@ const operation = (type, ...numbers) => (v) => Array.isArray(v) && v.length === 
 const either = (...types) => (v) => types.some((t) => t(v));
 const rekeyed = table({ 1: uint(), 2: bstr(1, 16384), 3: hash, 4: uint(), 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 1024) }, { 7: bstr(1, 2048), 8: hash });
 const REKEY = operation((v) => rekeyed(v) && (!v.has(7) || sha256(v.get(7)).equals(v.get(3))), 3);
-const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) && !(v.has(3) && v.has(4)), 1), REKEY);
+const issued = table({ 1: hash, 2: bstr(1, 16384), 3: hash }, { 4: hash });
+const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) && !(v.has(3) && v.has(4)), 1), REKEY, operation(issued, 9));
 const changed = table({ 1: uint(1, 3), 2: uint(1, 6), 3: hash, 5: uint() }, { 4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048) });
-const CHANGE = either(operation((v) => changed(v) && v.has(4) === (v.get(2) === 1n), 2), REKEY,
+const CHANGE = either(operation((v) => changed(v) && v.has(4) === (v.get(2) === 1n), 2), REKEY, operation((v) => issued(v) && v.has(4), 9),
   operation(table({ 1: hash, 2: uint(), 3: id }, { 4: hash }), 4), operation(table({ 1: hash, 2: uint() }, { 3: hash }), 6, 7));
 const VOTE = row(uint(69, 69), table({ 1: uint(), 2: uint(1, 3), 3: hash }, { 4: many(row(hash, bstr()), 1, 16) }));
 const cutOff = table({ 1: uint(5, 7), 2: bstr(), 3: uint(), 4: uint() });

@@ -48,7 +48,7 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
     {10: uint(), 13: uint()}, {
         1: ID, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: HASH,
         7: many(ID, 1), 8: uint(1), 9: HASH, 11: row(ID, uint()), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
-        20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16)})}, {}))
+        20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 26: HASH})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)}, {7: HASH}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
@@ -59,10 +59,11 @@ def body(rule, *ops):  # an operation of these numbers
     return whole
 REKEY = body(lambda v: table({1: uint(), 2: bstr(1, 16384), 3: HASH, 4: uint(), 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 1024)}, {
     7: bstr(1, 2048), 8: HASH})(v) and sha256(v.get(7, b"")) in (v[3], sha256()), 3)
+ISSUE = table({1: HASH, 2: bstr(1, 16384), 3: HASH}, {4: HASH})
 PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 16384), 3: HASH, 4: HASH})(v)
-    and (2 in v) != (3 in v) and not {3, 4} <= v.keys(), 1), REKEY)
+    and (2 in v) != (3 in v) and not {3, 4} <= v.keys(), 1), REKEY, body(ISSUE, 9))
 CHANGE = either(body(lambda v: table({1: uint(1, 3), 2: uint(1, 6), 3: HASH, 5: uint()}, {
-    4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048)})(v) and (4 in v) == (v[2] == 1), 2), REKEY,
+    4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048)})(v) and (4 in v) == (v[2] == 1), 2), REKEY, body(lambda v: ISSUE(v) and 4 in v, 9),
     body(table({1: HASH, 2: uint(), 3: ID}, {4: HASH}), 4), body(table({1: HASH, 2: uint()}, {3: HASH}), 6, 7))
 VOTE = body(table({1: uint(), 2: uint(1, 3), 3: HASH}, {4: many(row(HASH, bstr()), 1, 16)}), 69)
 CUT = body(lambda v: table({1: uint(5, 7), 2: bstr(), 3: uint(), 4: uint()}, {})(v) and len(v[2]) == (16 if v[1] == 7 else 32), 73)

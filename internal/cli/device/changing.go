@@ -49,13 +49,13 @@ func (x *changing) one(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	it, leaf := client.Item{Name: name, DER: der}, uint64(0)
+	it, leaf, operator := client.Item{Name: name, DER: der}, uint64(0), false
 	if x.change.Scope != ledger.ScopeCustody {
 		f, err := rely.Find(ctx, x.c, name, der)
 		if err != nil {
 			return err
 		}
-		leaf = f.Leaf
+		leaf, operator = f.Leaf, f.Profile == ledger.OperatorProfile
 	}
 	change, err := x.of(it, leaf)
 	if err != nil {
@@ -82,7 +82,7 @@ func (x *changing) one(ctx context.Context, name string) error {
 		fmt.Fprintf(x.out, "already %s\n", standing.Status)
 	}
 	standing.Tell(x.out)
-	if x.bars() {
+	if x.bars() && !operator {
 		if more := cli.GoesOn(ctx, x.c, change.Target, done[0].Standing.Size-1); more != "" {
 			fmt.Fprintln(x.out, "device    ", more)
 		}
@@ -136,7 +136,7 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		return err
 	}
 	var changes []client.StatusChange
-	done, keys := map[uint64]client.Changed{}, map[uint64]ledger.Hash{}
+	done, keys := map[uint64]client.Changed{}, map[uint64]ledger.Hash{} // keys has only those of identities
 	for i, p := range places {
 		if p.Found == nil {
 			continue
@@ -145,7 +145,10 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		if err != nil {
 			return err
 		}
-		changes, keys[p.Found.Leaf] = append(changes, change), change.Target
+		changes = append(changes, change)
+		if p.Found.Profile != ledger.OperatorProfile {
+			keys[p.Found.Leaf] = change.Target
+		}
 	}
 	if len(changes) > 1 && slices.ContainsFunc(changes, func(c client.StatusChange) bool { return c.SPKI != nil }) {
 		return input.Usage(errors.New("a --signer is the own key of one of the certificates: that speaks for its own alone, which is changed alone"))
@@ -189,7 +192,7 @@ func (x *changing) tell(ctx context.Context, t *cli.Tally, j *cli.Judgement, key
 	j.Rule(done.Code, "")
 	if done.Standing != nil {
 		j.Standing = cli.ShowStanding(nil, done.Standing.Standing)
-		if x.bars() && done.Standing.Status == ledger.Revoked {
+		if x.bars() && key != (ledger.Hash{}) && done.Standing.Status == ledger.Revoked {
 			if more := cli.GoesOn(ctx, x.c, key, done.Standing.Size-1); more != "" {
 				j.Detail = "its device " + more
 			}

@@ -263,7 +263,7 @@ func (t *trial) attempts(ctx context.Context, e api.Event) (out []attempt, err e
 	switch {
 	case entry.Op != nil:
 		_, args, err := ledger.ParseBody(entry.Op.Body)
-		if p := ledger.PublicationOf(args); err == nil && p != nil {
+		if p := ledger.PublicationOf(args); err == nil && p != nil && p.Profile != ledger.OperatorProfile {
 			_, rekey := args.(*ledger.Rekey)
 			out = append(out, attempt{leaf: e.Leaf, by: vouchedBy(p, &entry.Op.Effects), rekey: rekey, body: p})
 		}

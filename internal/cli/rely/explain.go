@@ -247,6 +247,8 @@ func explainGrant(w io.Writer, g grant) {
 	switch {
 	case g.Organisation != nil:
 		cli.PrintLine(w, "owner        %s (%s), %s, registered in %s", g.Organisation.Name, g.Organisation.LegalName, g.Organisation.ID, g.where)
+	case g.LineKey != nil && slices.Contains(g.LineKey.Rights, "issue"):
+		cli.PrintLine(w, "issuer       service key %s, registered in %s", g.LineKey.ID, g.where)
 	case g.LineKey != nil:
 		cli.PrintLine(w, "voucher      line key %s, registered in %s", g.LineKey.ID, g.where)
 	case g.CA != nil:

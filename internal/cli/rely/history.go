@@ -96,6 +96,15 @@ func historyOf(ctx context.Context, c *client.Client, what, org string) (*client
 		if err != nil {
 			return nil, err
 		}
+		if cert.Issued() { // an operator certificate may have another key than its device
+			f, err := c.Find(ctx, der)
+			if err == nil && f.Profile == ledger.OperatorProfile {
+				if f.Effects.Device == nil {
+					return nil, input.Usage(fmt.Errorf("%s is not for a device; use quorate explain", what))
+				}
+				return c.History(ctx, *f.Effects.Device, f.Leaf)
+			}
+		}
 		life, err := cli.LifeOf(ctx, c, ledger.Sum(cert.SPKI), 0)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", what, err)
@@ -137,6 +146,9 @@ func tellHistory(w io.Writer, l *client.Lived) {
 		}
 		fmt.Fprintln(w, line)
 	}
+	for _, s := range l.OperatorCertificates {
+		fmt.Fprintf(w, "operator     certificate in leaf %d: %s as of %s\n", s.Leaf, s.Status, s.AsOf.Format(time.RFC3339))
+	}
 	fmt.Fprintf(w, "now          %s\n", cli.Whereabouts(l))
 }
 
@@ -154,7 +166,7 @@ func merged(l *client.Lived) []api.Event {
 		}
 	}
 	add(l.Life)
-	for _, c := range l.History.Certificates {
+	for _, c := range slices.Concat(l.History.Certificates, l.History.OperatorCertificates) {
 		add([]api.Proved{c.Publication})
 		add(c.Changes)
 	}
@@ -208,6 +220,9 @@ func lifeText(names map[string]string, x *api.LifeEvent) string {
 		out = "to " + name(x.Holder)
 	case "claim":
 		out = "by " + name(x.Holder) + ", key proved by " + x.Possession
+		if x.Possession == ledger.PossessionName(ledger.PossessionAttested) {
+			out = "by " + name(x.Holder) + ", which attests that the device proved its key"
+		}
 	case "return":
 		out = "to " + name(x.Holder) + ", its owner, by " + x.By
 	case "retire":

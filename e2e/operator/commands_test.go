@@ -1,0 +1,71 @@
+package operator
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+func TestCommands(t *testing.T) {
+	harness.Uses(t)
+	binary := filepath.Join(t.TempDir(), "quorate")
+	if err := harness.Build("quorate", binary); err != nil {
+		t.Fatal(err)
+	}
+	w := start(t, 4)
+	dir := filepath.Dir(w.Dir)
+	expand := strings.NewReplacer("$V", "--signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key",
+		"$O", "--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key", "$S", "--signer q/orgs/op-one/service.key")
+	run := func(exit int, line, want string) []byte {
+		t.Helper()
+		cmd := exec.Command(binary, strings.Fields(expand.Replace(line))...)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "QUORATE_NODE="+strings.Join(w.Nodes, ","), "QUORATE_POLICY="+w.Policy)
+		out, _ := cmd.CombinedOutput()
+		if cmd.ProcessState.ExitCode() != exit || !regexp.MustCompile(want).Match(out) {
+			t.Fatalf("quorate %s: exit %d, want %d and %q:\n%s", line, cmd.ProcessState.ExitCode(), exit, want, out)
+		}
+		return out
+	}
+	write := func(name string, data []byte) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	run(0, "device new --org acme-cells --serial ACME-1 --out d", "")
+	run(0, "submit --signer q/orgs/acme-cells/line.key d/cert.pem", "")
+	run(0, "device transfer --to op-one --offer o --service-key $V d/cert.pem", "missing  service key of op-one")
+	run(0, "device accept $S o", "held by op-one")
+	run(0, "device claim $S --device-key d/key.pem d/cert.pem", "in use since")
+
+	d := must(w.Client.DeviceOf(t.Context(), must(ca.ReadCertificate(filepath.Join(dir, "d/cert.pem")))))
+	a, b := w.forDevice(d), w.forDevice(d)
+	w.issue(reason.Accepted, a, b)
+	write("a.pem", ca.EncodeCertificate(a.Certificate))
+	write("b.pem", ca.EncodeCertificate(b.Certificate))
+	run(0, "status --save a.status --save-receipt a.receipt a.pem", "status +good")
+	run(0, "verify --receipt a.receipt --status a.status a.pem", "good")
+	run(0, "explain a.pem", `(?s)as operator certificate.*service key.*of the key: attested`)
+	run(0, "revoke $O --reason keyCompromise a.pem", "revoked")
+	run(0, "suspend $V d/cert.pem", "suspended")
+	run(1, "status b.pem", "status +suspended")
+	run(1, "history b.pem", `(?s)ACME-1.*operator .*revoked.*operator .*suspended`)
+	run(0, "audit follow --dir copy --once", "")
+
+	run(0, "key new second", "")
+	run(0, "service-key register $O --org op-one --right accept,issue second.key", "registered  service key")
+	write("service.pub", run(0, "key public q/orgs/op-one/service.key", "PUBLIC KEY"))
+	run(0, "service-key revoke $O service.pub", "")
+	run(0, "service-key list --org op-one", `op-one  upload,accept,activate,issue,call,appoint .*; revoked\n`)
+	run(0, "service-key list --org op-one", `op-one  accept,issue .* in all\n`)
+	run(1, "status b.pem", "status +revoked")
+	run(0, "audit follow --dir copy --once", "")
+}

@@ -1,0 +1,176 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// MaxDevices bounds the devices of one request.
+const MaxDevices = 256
+
+// DeviceIDs asks for the current state of devices.
+type DeviceIDs struct {
+	// IDs has 1 to MaxDevices hashes in hex. Each is the id of an identity key, or a device hash. A device hash stands
+	// for the key that the device has now.
+	IDs []string `json:"ids"`
+}
+
+// Devices answers DeviceIDs, in the same order.
+type Devices struct {
+	Devices []DeviceState `json:"devices"`
+}
+
+// DeviceState has the proofs of one device's state. The node reports that they are complete, and that is not proved.
+type DeviceState struct {
+	Certificates []ProvedEntry `json:"certificates"`         // the identity certificates over the key, oldest first; empty if not published
+	Life         *ProvedEntry  `json:"life,omitempty"`       // the last lifecycle event, which names the holder
+	Activation   *ProvedEntry  `json:"activation,omitempty"` // the holder's activation
+}
+
+// ProvedEntry is a log entry in its shortest verifiable form.
+type ProvedEntry struct {
+	Receipt     string `json:"receipt"`                // a C2SP tlog-proof
+	Certificate []byte `json:"certificate,omitempty"`  // the DER that the entry publishes, which the receipt leaves out
+	StatusProof string `json:"status_proof,omitempty"` // of a certificate or an activation
+}
+
+func (a *api) devices(w http.ResponseWriter, r *http.Request) error {
+	var q DeviceIDs
+	if err := a.readJSON(w, r, 32<<10, MaxDevices+8, &q); err != nil {
+		return err
+	}
+	if len(q.IDs) == 0 || len(q.IDs) > MaxDevices {
+		return reason.New(reason.BadRequest, "%d ids; send 1 to %d", len(q.IDs), MaxDevices)
+	}
+	leave, err := problem.Admit(a.places.batches, w, r)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	x, out := deviceProver{ctx: r.Context(), reader: a.cfg.Reader}, Devices{}
+	for _, s := range q.IDs {
+		id, err := ledger.ParseHash(s)
+		if err != nil {
+			return reason.New(reason.BadRequest, "%v", err)
+		}
+		d, err := x.device(id)
+		if err != nil {
+			return err
+		}
+		out.Devices = append(out.Devices, d)
+	}
+	return writeJSON(w, out)
+}
+
+// deviceProver collects the proofs of one answer, and bounds their size.
+type deviceProver struct {
+	ctx    context.Context
+	reader ledger.Reader
+	size   answers
+}
+
+func (x *deviceProver) device(id ledger.Hash) (DeviceState, error) {
+	out := DeviceState{Certificates: []ProvedEntry{}}
+	k, err := keyOrDevice(ledger.RecordsOf(x.ctx, x.reader), id)
+	if err != nil || k == nil {
+		return out, err
+	}
+	for _, c := range k.Certificates {
+		p, err := x.entry(c.Leaf, true)
+		if err != nil {
+			return out, err
+		}
+		out.Certificates = append(out.Certificates, *p)
+	}
+	if k.Use != nil {
+		if out.Activation, err = x.entry(k.Use.Leaf, true); err != nil {
+			return out, err
+		}
+	}
+	if k.Life != 0 {
+		out.Life, err = x.entry(k.Life, false)
+	}
+	return out, err
+}
+
+// keyOrDevice returns the record of the key with an id, or of the current key of the device with that hash, or nil.
+func keyOrDevice(get ledger.GetRecord, id ledger.Hash) (*ledger.KeyRecord, error) {
+	if k, err := ledger.ReadKey(get, id); k != nil || err != nil {
+		return k, err
+	}
+	var d ledger.DeviceRecord
+	if found, err := get.Into(ledger.RecordDevice, id[:], &d); err != nil || !found {
+		return nil, err
+	}
+	p, err := ledger.ReadPublication(get, d.Leaf)
+	if err != nil {
+		return nil, err
+	}
+	return ledger.ReadKey(get, p.Key)
+}
+
+func (x *deviceProver) entry(leaf uint64, withStatus bool) (*ProvedEntry, error) {
+	entry, err := x.reader.Entry(x.ctx, leaf)
+	if err != nil {
+		return nil, err
+	}
+	receipt, err := x.reader.Receipt(x.ctx, leaf)
+	if err != nil {
+		return nil, err
+	}
+	var status ledger.StatusAnswer
+	if withStatus {
+		if status, err = x.reader.Status(x.ctx, leaf); err != nil {
+			return nil, err
+		}
+	}
+	out := &ProvedEntry{Receipt: string(receipt), Certificate: ledger.PublishedIn(entry)}
+	x.size.size += len(out.Receipt) + len(out.Certificate)
+	out.StatusProof, err = x.size.add(status.Proof)
+	return out, err
+}
+
+// operatorCertificates proves the operator certificates that a device's record lists, and what became of them.
+func (x explainer) operatorCertificates(key ledger.Hash) ([]CertificateHistory, error) {
+	k, err := ledger.ReadKey(ledger.RecordsOf(x.ctx, x.reader), key)
+	if err != nil || k == nil {
+		return nil, err
+	}
+	var out []CertificateHistory
+	for _, leaf := range k.Issued {
+		var c CertificateHistory
+		if c.Publication, err = x.prove(leaf); err != nil {
+			return nil, err
+		}
+		if c.Course, err = x.course(leaf, logEnd, maxCourse, c.Publication.Publication); err != nil {
+			return nil, err
+		}
+		out = append(out, c)
+	}
+	return out, nil
+}
+
+// findOperator looks for an operator certificate by its SHA-256. If there is one, it adds its device's lifecycle to the
+// explanation and returns its status.
+func (x explainer) findOperator(out *Explanation, der ledger.Hash) (*ledger.CertificateInfo, error) {
+	get := ledger.RecordsOf(x.ctx, x.reader)
+	leaf, found, err := ledger.FindOperatorCertificate(get, der)
+	if err != nil || !found {
+		return nil, err
+	}
+	c, err := ledger.ReadOperatorCertificate(get, leaf, get.Cuts)
+	if err != nil || c == nil {
+		return nil, err
+	}
+	var key ledger.AttestedKey
+	if _, err := get.Into(ledger.RecordAttestedKey, c.Key[:], &key); err != nil {
+		return nil, err
+	}
+	out.Barred = key.Barred
+	out.Life, out.MoreLife, err = x.life(c.Device)
+	return &ledger.CertificateInfo{Leaf: leaf, DER: der, Standing: c.Standing}, err
+}

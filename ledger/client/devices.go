@@ -1,0 +1,266 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// A Device is the verified state of a device under one of its identity keys. The node reports that it left out no
+// certificate and no later lifecycle event, and that is not verified. A good Activation does prove that Holder still
+// held the device at AsOf, because every change of holder revokes the activation.
+type Device struct {
+	ID      ledger.Hash // the device hash, which stays the same across rekeys
+	Key     ledger.Hash // SHA-256 of the identity key's SPKI
+	Owner   ledger.OrgID
+	Holder  ledger.OrgID
+	Vendor  string // the owner's short name
+	Serial  string
+	Profile uint64 // of the newest identity certificate
+
+	// Status is Suspended if any identity certificate is suspended, otherwise Good if any is good, otherwise Revoked.
+	// The key of a retired device and a key that a rekey replaced are Revoked. Expiry is not considered: see Valid.
+	Status       ledger.Status
+	Certificates []DeviceCertificate // the identity certificates over Key, oldest first
+	Activation   ledger.Status       // of the holder's activation; NoStatus if there is none
+	LastEvent    uint64              // the leaf that the device's next lifecycle step follows
+	AsOf         time.Time           // the time of the oldest status proof; the caller judges its age
+}
+
+// A DeviceCertificate is a published identity certificate with its verified status.
+type DeviceCertificate struct {
+	DER    []byte
+	Leaf   uint64
+	Status ledger.Status
+}
+
+// Certificate returns the identity certificate with the given DER, or nil.
+func (d *Device) Certificate(der []byte) *DeviceCertificate {
+	if i := slices.IndexFunc(d.Certificates, func(c DeviceCertificate) bool { return bytes.Equal(c.DER, der) }); i >= 0 {
+		return &d.Certificates[i]
+	}
+	return nil
+}
+
+// Valid reports whether the device's status is good and one of its good certificates is within its validity period.
+func (d *Device) Valid(now time.Time) bool {
+	return d.Status == ledger.Good && slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool {
+		return c.Status == ledger.Good && verify.Validity(c.DER, now) == nil
+	})
+}
+
+// DeviceOf returns the device that has a published identity certificate, or ledger.ErrNotFound.
+func (c *Client) DeviceOf(ctx context.Context, der []byte) (*Device, error) {
+	cert, err := profile.Read(der)
+	if err != nil {
+		return nil, ledger.ErrNotFound // the ledger publishes nothing that it cannot parse
+	}
+	found, err := c.Devices(ctx, []ledger.Hash{ledger.Sum(cert.SPKI)})
+	if err != nil {
+		return nil, err
+	}
+	if found[0] == nil || found[0].Certificate(der) == nil {
+		return nil, ledger.ErrNotFound
+	}
+	return found[0], nil
+}
+
+// Devices looks devices up and verifies the answers, with one request for up to api.MaxDevices. Each id is the id of an
+// identity key, or a Device.ID, which stands for the device's current key. The result has the order of ids. A nil element
+// means that one node reports no such device, which is not verified.
+func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
+	oldest := func(devices []*Device) time.Time {
+		t := c.cfg.Now()
+		for _, d := range devices {
+			if d != nil && d.AsOf.Before(t) {
+				t = d.AsOf
+			}
+		}
+		return t
+	}
+	var out []*Device
+	for part := range slices.Chunk(ids, api.MaxDevices) {
+		some, err := newer(c, oldest, func() ([]*Device, error) { return c.devices(ctx, part) })
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, some...)
+	}
+	return out, nil
+}
+
+func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
+	var q api.DeviceIDs
+	for _, id := range ids {
+		q.IDs = append(q.IDs, hex.EncodeToString(id[:]))
+	}
+	body, err := json.Marshal(q)
+	if err != nil {
+		return nil, err
+	}
+	raw, err := c.do(ctx, http.MethodPost, c.v1("/devices"), "application/json", body)
+	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(ids) > 1 {
+		first, err := c.devices(ctx, ids[:len(ids)/2])
+		if err != nil {
+			return nil, err
+		}
+		second, err := c.devices(ctx, ids[len(ids)/2:])
+		return append(first, second...), err
+	}
+	if err != nil {
+		return nil, translate(err)
+	}
+	var got api.Devices
+	if err := json.Unmarshal(raw, &got); err != nil || len(got.Devices) != len(ids) {
+		return nil, untrusted("asked for %d devices, got %d", len(ids), len(got.Devices))
+	}
+	trust, out := tlog.Remember(c.Following(ctx)), make([]*Device, len(ids))
+	for i, told := range got.Devices {
+		if len(told.Certificates) == 0 {
+			continue
+		}
+		if out[i], err = proveDevice(trust, ids[i], &told); err != nil {
+			return nil, err
+		}
+		if out[i].Vendor, err = c.organisationName(ctx, out[i].Owner); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// organisationName returns an organisation's verified short name. A name never changes, so it is fetched once.
+func (c *Client) organisationName(ctx context.Context, id ledger.OrgID) (string, error) {
+	if name, ok := c.names.Load(id); ok {
+		return name.(string), nil
+	}
+	org, err := c.OrganisationOf(ctx, id)
+	if err != nil {
+		return "", err
+	}
+	c.names.Store(id, org.Name)
+	return org.Name, nil
+}
+
+func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, told *api.DeviceState) (*Device, error) {
+	d := &Device{Status: ledger.Revoked}
+	for i := range told.Certificates {
+		if err := d.addCertificate(trust, &told.Certificates[i]); err != nil {
+			return nil, err
+		}
+	}
+	if id != d.Key && id != d.ID {
+		return nil, untrusted("asked for device %x, got another", id)
+	}
+	d.Holder, d.LastEvent = d.Owner, d.Certificates[0].Leaf
+	if told.Life != nil {
+		leaf, _, holder, err := d.event(trust, told.Life)
+		if err != nil {
+			return nil, err
+		}
+		d.Holder, d.LastEvent = holder, leaf
+	}
+	if told.Activation == nil {
+		return d, nil
+	}
+	leaf, op, holder, err := d.event(trust, told.Activation)
+	if err != nil {
+		return nil, err
+	}
+	if op != ledger.OpClaim || holder != d.Holder {
+		return nil, untrusted("leaf %d is not the holder's activation", leaf)
+	}
+	d.Activation, err = d.status(trust, told.Activation, leaf)
+	return d, err
+}
+
+// addCertificate verifies an identity certificate and its status, and adds it to the device.
+func (d *Device) addCertificate(trust tlog.NoteVerifier, told *api.ProvedEntry) error {
+	pub, err := verify.Receipt(trust, []byte(told.Receipt), told.Certificate)
+	if err != nil {
+		return err
+	}
+	cert, err := profile.Read(told.Certificate)
+	e := &pub.Effects
+	if err != nil || pub.Profile == ledger.OperatorProfile || e.Device == nil || e.Owner == nil {
+		return untrusted("leaf %d is no identity certificate", pub.Leaf)
+	}
+	key := ledger.Sum(cert.SPKI)
+	if n := len(d.Certificates); n > 0 && (key != d.Key || pub.Leaf <= d.Certificates[n-1].Leaf) {
+		return untrusted("leaf %d is over another key, or out of order", pub.Leaf)
+	}
+	status, err := d.status(trust, told, pub.Leaf)
+	if err != nil {
+		return err
+	}
+	d.ID, d.Key, d.Owner, d.Serial, d.Profile = *e.Device, key, *e.Owner, cert.DeviceSerial, pub.Profile
+	d.Certificates = append(d.Certificates, DeviceCertificate{DER: told.Certificate, Leaf: pub.Leaf, Status: status})
+	if status != ledger.Revoked && d.Status != ledger.Suspended {
+		d.Status = status
+	}
+	return nil
+}
+
+// status verifies the status proof of a leaf, and keeps the time of the oldest proof.
+func (d *Device) status(trust tlog.NoteVerifier, told *api.ProvedEntry, leaf uint64) (ledger.Status, error) {
+	s, err := verify.Status(trust, []byte(told.StatusProof), leaf)
+	if err != nil {
+		return 0, err
+	}
+	if d.AsOf.IsZero() || s.AsOf.Before(d.AsOf) {
+		d.AsOf = s.AsOf
+	}
+	return s.Status, nil
+}
+
+// event verifies a lifecycle event of the device, and returns the holder after it.
+func (d *Device) event(trust tlog.NoteVerifier, told *api.ProvedEntry) (leaf uint64, op ledger.Op, holder ledger.OrgID, err error) {
+	proof, _, raw, err := verify.Entry(trust, []byte(told.Receipt), told.Certificate)
+	if err != nil {
+		return 0, 0, holder, err
+	}
+	e, err := ledger.ParseEntry(raw)
+	if err != nil || e.Op == nil {
+		return 0, 0, holder, untrusted("leaf %d is no operation", proof.Index)
+	}
+	op, args, _ := ledger.ParseBody(e.Op.Body)
+	effects := &e.Op.Effects
+	if _, ok := args.(ledger.LifeStep); !ok || effects.Device == nil || *effects.Device != d.ID {
+		return 0, 0, holder, untrusted("leaf %d is no lifecycle event of this device", proof.Index)
+	}
+	if holder = d.Owner; effects.Custodian != nil {
+		holder = *effects.Custodian
+	}
+	return proof.Index, op, holder, nil
+}
+
+// operatorCertificates verifies the operator certificates in a device's history, and their statuses.
+func (h *lived) operatorCertificates(device string) error {
+	for i := range h.out.History.OperatorCertificates {
+		c := &h.out.History.OperatorCertificates[i]
+		if err := h.leaf(&c.Publication); err != nil {
+			return err
+		}
+		pub := c.Publication.Publication
+		if pub == nil || pub.Device != device || pub.ServiceKey == "" {
+			return untrusted("leaf %d is no operator certificate of this device", c.Publication.Leaf)
+		}
+		s, err := h.statused(c.Publication.Leaf, &c.Course, pub)
+		if err != nil {
+			return err
+		}
+		h.out.OperatorCertificates = append(h.out.OperatorCertificates, s)
+	}
+	return nil
+}

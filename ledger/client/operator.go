@@ -1,0 +1,214 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// An Operator publishes and revokes operator certificates with a service key. All exported fields are required. It is
+// safe for concurrent use, and several processes may use the same key at once.
+type Operator struct {
+	Client *Client
+	Signer ledger.Signer // a service key with ledger.RightIssue, and with ledger.RightActivate to activate devices
+	CA     ledger.Hash   // SHA-256 of the DER of the registered CA certificate that issues
+	Now    func() time.Time
+
+	channel atomic.Pointer[ledger.Hash]
+}
+
+// An Issuance is an operator certificate to publish.
+type Issuance struct {
+	Certificate []byte      // DER
+	Evidence    ledger.Hash // SHA-256 of the protocol message that proved possession of its key
+	Device      ledger.Hash // the device's Key; zero for the operator's own names
+	// Seen is the lookup of the device that the request was authorised with. It is optional. Without it, a device's first
+	// certificate costs a lookup and a second transaction.
+	Seen *Device
+}
+
+// Issue publishes operator certificates in as few transactions as possible, and returns their outcomes in the same
+// order. It activates a device that is not activated yet in the same transaction. If an outcome's Code is OK and its Err
+// is nil, Found has the verified receipt.
+//
+// After an error, or an outcome with Err, the certificate may or may not be published. Sending it again is safe: one that
+// is published gets reason.AlreadyPublished with its receipt, whatever its status is by now.
+func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, error) {
+	out, err := o.issueAll(ctx, items)
+	if err != nil {
+		return nil, err
+	}
+	// A device that turns out to need activation gets one more attempt, with a fresh lookup.
+	var again []Issuance
+	var ids []ledger.Hash
+	var at []int
+	for i := range out {
+		if out[i].Code == reason.NotClaimed {
+			again, ids, at = append(again, items[i]), append(ids, items[i].Device), append(at, i)
+		}
+	}
+	if len(again) == 0 {
+		return out, nil
+	}
+	devices, err := published(ctx, o.Client, func() ([]*Device, error) { return o.Client.Devices(ctx, ids) })
+	var second []Outcome
+	if err == nil {
+		for k := range again {
+			again[k].Seen = devices[k]
+		}
+		second, err = o.issueAll(ctx, again)
+	}
+	for k, i := range at {
+		if out[i].Err = err; err == nil {
+			out[i] = second[k]
+		}
+	}
+	return out, nil
+}
+
+// activates reports whether an activation goes with the certificate.
+func (it *Issuance) activates() bool {
+	d := it.Seen
+	return d != nil && d.Key == it.Device && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked)
+}
+
+// issueAll cuts the items into transactions and submits those one after another.
+func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcome, err error) {
+	const perOperation = 192 // an operation's bytes in a submission, without the certificate
+	for len(items) > 0 {
+		n, operations, size := 0, 0, 1024
+		for ; n < len(items); n++ {
+			more := 1
+			if items[n].activates() {
+				more = 2
+			}
+			operations, size = operations+more, size+more*perOperation+len(items[n].Certificate)
+			if n > 0 && (operations > ledger.MaxOperations || size > ledger.MaxSubmission) {
+				break
+			}
+		}
+		some, err := o.issue(ctx, items[:n])
+		if err != nil {
+			return nil, err
+		}
+		out, items = append(out, some...), items[n:]
+	}
+	return out, nil
+}
+
+// issue submits one transaction. The activations come first. If another instance has just activated a device, the
+// activation is refused and the certificate is accepted all the same.
+func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, error) {
+	var bodies [][]byte
+	activation := map[ledger.Hash]int{} // position by device key
+	for _, it := range items {
+		if _, done := activation[it.Device]; it.activates() && !done {
+			activation[it.Device] = len(bodies)
+			claim := ledger.Claim{Target: it.Device, Previous: it.Seen.LastEvent, Attested: &it.Evidence}
+			bodies = append(bodies, ledger.EncodeBody(ledger.OpClaim, claim))
+		}
+	}
+	for _, it := range items {
+		issue := ledger.Issue{CA: o.CA, Certificate: it.Certificate, Evidence: it.Evidence}
+		if it.Device != (ledger.Hash{}) {
+			issue.Device = &it.Device
+		}
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpIssue, issue))
+	}
+	res, err := o.transact(ctx, bodies)
+	if err != nil {
+		return nil, err
+	}
+	out, verdicts := make([]Outcome, len(items)), res.Verdicts[len(activation):]
+	for i, v := range verdicts {
+		out[i] = Outcome{Item: Item{DER: items[i].Certificate}, Code: v.Code, Tx: res.Leaf}
+		if at, ok := activation[items[i].Device]; ok && v.Code == reason.NotClaimed && res.Verdicts[at].Code == reason.RightMissing {
+			out[i].Code = reason.RightMissing
+		}
+	}
+	return out, o.receipts(ctx, out, verdicts)
+}
+
+// transact signs and submits operations that succeed or fail one by one, and returns the verified verdicts.
+func (o *Operator) transact(ctx context.Context, bodies [][]byte) (ledger.Result, error) {
+	channel := o.channel.Load()
+	if channel == nil {
+		id, err := o.Client.Channel(ctx)
+		if err != nil {
+			return ledger.Result{}, err
+		}
+		channel = &id
+		o.channel.Store(channel)
+	}
+	tx := ledger.Tx{Channel: *channel, Mode: ledger.EachAlone, Expiry: ledger.MillisOf(o.Now().Add(issueLife))}
+	rand.Read(tx.Nonce[:])
+	raw, id, err := signed(tx, bodies, ledger.ForLedger, o.Signer)
+	if err != nil {
+		return ledger.Result{}, err
+	}
+	return elsewhere(o.Client, func() (ledger.Result, error) { return o.Client.decide(ctx, raw, id, len(bodies)) })
+}
+
+// issueLife is how long after Operator.Issue signed a transaction the ledger may still accept it.
+const issueLife = 10 * time.Minute
+
+// receipts fetches and verifies the receipts of the certificates that are published.
+func (o *Operator) receipts(ctx context.Context, out []Outcome, verdicts []ledger.Verdict) error {
+	var leaves []uint64
+	var ders [][]byte
+	var at []int
+	for i, v := range verdicts {
+		switch v.Code {
+		case reason.Accepted:
+			leaves, ders, at = append(leaves, v.Leaf), append(ders, out[i].DER), append(at, i)
+		case reason.AlreadyPublished:
+			out[i].Found, out[i].Err = published(ctx, o.Client, func() (*Found, error) { return o.Client.Find(ctx, out[i].DER) })
+			if away(out[i].Err) {
+				return out[i].Err
+			}
+		}
+	}
+	if len(leaves) == 0 {
+		return nil
+	}
+	found, err := published(ctx, o.Client, func() ([]*Found, error) { return o.Client.Receipts(ctx, leaves, ders) })
+	if err != nil {
+		return fmt.Errorf("checking the receipts: %w", err)
+	}
+	for k, f := range found {
+		out[at[k]].Found = f
+	}
+	return nil
+}
+
+// A Revocation names an operator certificate to revoke.
+type Revocation struct {
+	Leaf   uint64
+	Key    ledger.Hash // SHA-256 of the certificate's SPKI
+	Reason uint64      // CRLReason of RFC 5280 section 5.3.1: 0, 1, 3, 4, 5 or 9
+}
+
+// Revoke revokes operator certificates that the service key issued, and returns the results in the same order. A Code of
+// reason.Accepted or reason.AlreadyRevoked means that the certificate is revoked. Even keyCompromise revokes only the
+// named certificate, because only a key's own signature can blocklist it. After an error, calling Revoke again is safe.
+func (o *Operator) Revoke(ctx context.Context, items []Revocation) (out []Changed, err error) {
+	for part := range slices.Chunk(items, ledger.MaxOperations) {
+		changes := make([]StatusChange, len(part))
+		for i, r := range part {
+			changes[i] = StatusChange{Of: r.Leaf, StatusChange: ledger.StatusChange{Action: ledger.Revoke,
+				Scope: ledger.ScopeCertificate, Target: r.Key, Leaf: &r.Leaf, Reason: r.Reason}}
+		}
+		some, err := o.Client.Change(ctx, changes, o.Now(), o.Signer)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, some...)
+	}
+	return out, nil
+}

@@ -1,0 +1,290 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// issue validates the publication of an operator certificate. The order of the checks is part of the rules. A repeated
+// certificate comes first, so that a service that resubmits after a crash learns that it is published.
+func (j *judge) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *ledger.Effects) (*outcome, error) {
+	s, cert, pub := j.fold.st, x.Certificate, ledger.PublicationOf(a)
+	if cert == nil {
+		return refuseError(x.NoParse), nil
+	}
+	if leaf, found, err := ledger.FindOperatorCertificate(s.raw, ledger.Sum(cert.Raw)); err != nil {
+		return nil, err
+	} else if found {
+		return &outcome{code: reason.AlreadyPublished, leaf: leaf}, nil
+	}
+	v, refusal := s.issuer(pub, tx.Tx.Signers, j.header.Time)
+	if refusal != nil {
+		return refuse(refusal), nil
+	}
+	service, refusal := s.serviceKey(tx.Tx.Signers, v.ca.Owner, ledger.RightIssue, j.header.Time, reason.NotTheIssuer)
+	if refusal != nil {
+		return refuse(refusal), nil
+	}
+	if refusal := cert.NamesIssuer(v.ca.Name, v.ca.KeyID); refusal != nil {
+		return refuse(refusal), nil
+	}
+	prof, err := profile.CheckOperator(cert, uint64(j.header.Time))
+	if err != nil {
+		return refuseError(err), nil
+	}
+	namespaces, refusal := s.registry.operatorNames(v.line.Line, prof, cert)
+	if refusal != nil {
+		return refuse(refusal), nil
+	}
+	if no, err := j.instance(v.ca.Owner, prof, cert); no != nil || err != nil {
+		return no, err
+	}
+	device, refusal, err := s.enrolled(a, cert, v.ca.Owner)
+	if refusal != nil || err != nil {
+		return orRefuse(refusal, err)
+	}
+	if refusal, err := s.attestable(a, x.SPKI); refusal != nil || err != nil {
+		return orRefuse(refusal, err)
+	}
+	if no, err := j.nameable(nil, pub, x); no != nil || err != nil {
+		return no, err
+	}
+	if no, err := j.quota(&service, s.registry.keys[service], v.org); no != nil || err != nil {
+		return no, err
+	}
+	v.entitle(e, namespaces)
+	e.Possession, e.Profile, e.ServiceKey = ledger.PossessionAttested, ledger.OperatorProfile, &service
+	if device != nil {
+		e.Device = &device.Device
+	}
+	if no, err := j.rules("issue", v.line, v.org, prof, x, e); no != nil || err != nil {
+		return no, err
+	}
+	return v.signed(x, j.facts), nil
+}
+
+// operatorNames returns the namespaces that entitle a CA to the names of an operator certificate. A device's serial is
+// its vendor's, so it needs no namespace here. A wildcard must not match a name that was delegated to somebody else.
+func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
+	names := *cert
+	names.DeviceSerial = ""
+	used, no := r.ownNames(ca, prof, &names)
+	if no != nil {
+		return nil, no
+	}
+	for _, name := range cert.DNSNames {
+		base, wildcard := strings.CutPrefix(name, "*.")
+		matches := func(n *ledger.Namespace) bool {
+			_, parent, _ := strings.Cut(n.Value, ".")
+			return parent == base
+		}
+		if wildcard && slices.ContainsFunc(used, func(id ledger.OrgID) bool { return r.delegatedAway(id, matches) }) {
+			return nil, reason.New(reason.NameNotOwned, "%q", name)
+		}
+	}
+	return used, nil
+}
+
+// enrolled returns the device that an operator certificate is for, or nil if it is for the operator's own names. The
+// device's identity must be good, and the operator must hold it and have a good activation of it.
+func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID) (*ledger.KeyRecord, *reason.Error, error) {
+	if a.Device == nil {
+		if cert.DeviceSerial != "" {
+			return nil, reason.New(reason.NotTheDevice, ""), nil
+		}
+		return nil, nil, nil
+	}
+	k, err := s.KeyRecord(*a.Device)
+	if err != nil {
+		return nil, nil, err
+	}
+	if k == nil {
+		return nil, reason.New(reason.UnknownTarget, ""), nil
+	}
+	var code reason.Code
+	switch identity := stands(k); {
+	case k.Successor != nil:
+		code = reason.KeySuperseded
+	case k.Retired:
+		code = reason.DeviceRetired
+	case k.Holder() != operator:
+		code = reason.NotTheHolder
+	case ledger.Device(k.Owner, ledger.DeviceSerial, cert.DeviceSerial) != k.Device:
+		code = reason.NotTheDevice
+	case identity != nil:
+		code = identity.Code
+	case activationRevoked(k):
+		code = reason.ActivationRevoked
+	case k.Use == nil || k.Use.Status == ledger.Revoked:
+		code = reason.NotClaimed
+	case k.Use.Status == ledger.Suspended:
+		code = reason.ActivationSuspended
+	default:
+		return k, nil, nil
+	}
+	return nil, reason.New(code, ""), nil
+}
+
+// attestable refuses a key that is the identity of anything but the certificate's own device.
+func (s *State) attestable(a *ledger.Issue, key ledger.Hash) (*reason.Error, error) {
+	if a.Device != nil && *a.Device == key {
+		return nil, nil // enrolled has checked it
+	}
+	k, err := s.KeyRecord(key)
+	switch {
+	case err != nil || k == nil:
+		return nil, err
+	case k.Barred:
+		return reason.New(reason.KeyBarred, ""), nil
+	case k.Successor != nil:
+		return reason.New(reason.KeySuperseded, ""), nil
+	}
+	return reason.New(reason.KeyOfAnotherDevice, ""), nil
+}
+
+// attestedKey returns the record of a key that has operator certificates, or nil.
+func (s *State) attestedKey(key ledger.Hash) (*ledger.AttestedKey, error) {
+	if !s.filter.MayHave(key[:]) {
+		return nil, nil
+	}
+	k := new(ledger.AttestedKey)
+	if found, err := s.get(ledger.RecordAttestedKey, key[:], k); err != nil || !found {
+		return nil, err
+	}
+	return k, nil
+}
+
+// attestedBarred refuses a key that has operator certificates and is blocklisted.
+func (s *State) attestedBarred(key ledger.Hash) (*reason.Error, error) {
+	k, err := s.attestedKey(key)
+	if err != nil || k == nil || !k.Barred {
+		return nil, err
+	}
+	return reason.New(reason.KeyBarred, ""), nil
+}
+
+// OperatorCertificate returns the operator certificate at a leaf with bulk revocations applied, or nil.
+func (s *State) OperatorCertificate(leaf uint64) (*ledger.OperatorCertificate, error) {
+	return ledger.ReadOperatorCertificate(s.raw, leaf, func(target []byte) ([]ledger.Cut, error) { return s.registry.cuts(target), nil })
+}
+
+// listed returns the operator certificate at a leaf that another record names.
+func (s *State) listed(leaf uint64) (*ledger.OperatorCertificate, error) {
+	c, err := s.OperatorCertificate(leaf)
+	if err == nil && c == nil {
+		err = fmt.Errorf("%w: leaf %d is no operator certificate", ledger.ErrBadRecord, leaf)
+	}
+	return c, err
+}
+
+// issue folds the publication of an operator certificate. It returns the runs: its own leaf, then the certificate that
+// it replaces, if any.
+func (f *folder) issue(l *ledger.OpLeaf, a *ledger.Issue, x *Examined, at uint64) ([]ledger.Run, error) {
+	e, cert, pub := &l.Effects, x.Certificate, ledger.PublicationOf(a)
+	if cert == nil || e.Owner == nil || e.ServiceKey == nil || (e.Device == nil) != (a.Device == nil) {
+		return nil, fmt.Errorf("%w: an operator certificate with effects that are not its own", ErrBadLeaves)
+	}
+	if err := f.chained(pub, e, ledger.PossessionAttested); err != nil {
+		return nil, err
+	}
+	if err := f.bind(l, pub, cert, at); err != nil {
+		return nil, err
+	}
+	rec := &ledger.OperatorCertificate{Leaf: at, Key: x.SPKI, Owner: *e.Owner, CAKey: *e.Voucher, Issuer: *e.ServiceKey,
+		NotAfter: cert.NotAfter, Standing: ledger.Standing{Status: ledger.Good, Cause: at, Since: e.Time}}
+	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
+	if a.Device != nil {
+		rec.Device = *e.Device
+		replaced, err := f.attach(a, cert, rec)
+		if err != nil {
+			return nil, err
+		}
+		runs = append(runs, replaced...)
+	}
+	if err := f.indexOperator(rec, cert, f.st.registry.issuerBits(pub, cert)); err != nil {
+		return nil, err
+	}
+	return runs, f.countIssued(rec)
+}
+
+// attach adds an operator certificate to its device's list. If the list is full, it drops those that are expired or
+// revoked. If there are none, it revokes the oldest and returns that run.
+func (f *folder) attach(a *ledger.Issue, cert *profile.Certificate, rec *ledger.OperatorCertificate) (runs []ledger.Run, err error) {
+	k, no, err := f.st.enrolled(a, cert, rec.Owner)
+	if no != nil || err != nil {
+		return nil, orBadLeaves(no, err)
+	}
+	if k.Device != rec.Device {
+		return nil, fmt.Errorf("%w: an operator certificate of another device than its key's", ErrBadLeaves)
+	}
+	if len(k.Issued) >= ledger.MaxOperatorCertificates {
+		var live []*ledger.OperatorCertificate
+		for _, leaf := range k.Issued {
+			c, err := f.st.listed(leaf)
+			if err != nil {
+				return nil, err
+			}
+			if c.Status != ledger.Revoked && c.NotAfter >= int64(rec.Since/1000) {
+				live = append(live, c)
+			}
+		}
+		if len(live) >= ledger.MaxOperatorCertificates {
+			runs = []ledger.Run{f.setOperator(live[0], ledger.Standing{Status: ledger.Revoked, Cause: rec.Leaf, Since: rec.Since,
+				Reason: ledger.Superseded, Authority: ledger.ByLineKey})}
+			live = live[1:]
+		}
+		k.Issued = nil
+		for _, c := range live {
+			k.Issued = append(k.Issued, c.Leaf)
+		}
+	}
+	k.Issued = append(k.Issued, rec.Leaf)
+	f.st.write(ledger.RecordKey, a.Device[:], k.Encode())
+	return runs, nil
+}
+
+// indexOperator writes the records of a new operator certificate. issuer is the content of the CA's key.
+func (f *folder) indexOperator(rec *ledger.OperatorCertificate, cert *profile.Certificate, issuer []byte) error {
+	if taken, err := f.st.certIDTaken(cert, issuer); err != nil {
+		return err
+	} else if taken {
+		return fmt.Errorf("%w: a CertID published twice", ErrBadLeaves)
+	}
+	key, err := f.st.attestedKey(rec.Key)
+	if err != nil {
+		return err
+	}
+	if key != nil {
+		rec.Previous = key.Newest
+	}
+	der, leaf := ledger.Sum(cert.Raw), ledger.PublicationKey(rec.Leaf)
+	pub := ledger.PublicationRecord{Leaf: rec.Leaf, Key: rec.Key, Owner: rec.Owner, Device: rec.Device, TBS: cert.TBSHash, DER: der,
+		Voucher: rec.CAKey, Published: rec.Since, Issuer: cert.Issuer, KeyBits: issuer}
+	f.st.write(ledger.RecordPublication, leaf, pub.Encode())
+	f.st.put(ledger.RecordOperator, leaf, rec)
+	f.st.write(ledger.RecordOperatorDER, der[:], ledger.CertIDRecord{Leaf: rec.Leaf}.Encode())
+	f.st.put(ledger.RecordAttestedKey, rec.Key[:], ledger.AttestedKey{Newest: rec.Leaf, Barred: key != nil && key.Barred})
+	return f.certIDs(cert, issuer, rec.Leaf)
+}
+
+// countIssued counts an operator certificate against the quotas. It also records the leaf for both the service key and
+// the CA, so that a bulk revocation of either finds it.
+func (f *folder) countIssued(rec *ledger.OperatorCertificate) error {
+	for i, key := range [][]byte{rec.Owner[:], rec.Issuer[:], rec.CAKey[:]} {
+		u, err := f.st.usage(key, rec.Since.Day())
+		if err != nil {
+			return err
+		}
+		u.Published, u.Total = u.Published+1, u.Total+1
+		if i > 0 {
+			f.vouched(key, &u, rec.Leaf)
+		}
+		f.st.count(key, u)
+	}
+	return nil
+}
