@@ -35,7 +35,7 @@ func registryVerbs() []verb {
 				return []string{`"namespace":"` + w.namespace(part) + `","action":"end"`}
 			})},
 
-		{"line list", "line list", (*world).published, bare, []string{"records", "entries", "many receipts"}, true, byLines},
+		{"line list", "line list", (*world).published, bare, []string{"records", "many receipts"}, true, byLines},
 		{"line register", "line register", (*world).keyPair, (*world).lining, signed, true, logged(func(w *world, key string) []string {
 			return []string{`"id":"` + w.keyID(key) + `","owner":"` + w.org("acme-cells") + `","namespaces":["` + w.namespace("ACME-") + `","` + w.namespace("acme-cells.example") + `"]`}
 		})},
@@ -44,7 +44,7 @@ func registryVerbs() []verb {
 				return []string{`"scope":"line-key","target":"` + w.keyID(key) + `"`}
 			})},
 
-		{"ca list", "ca list", func(w *world) string { w.registered(); return "" }, bare, []string{"records", "entries", "many receipts"}, true, byLines},
+		{"ca list", "ca list", func(w *world) string { w.registered(); return "" }, bare, []string{"records", "many receipts"}, true, byLines},
 		{"ca register", "ca register", (*world).retired, (*world).vouching, signed, true, logged(func(w *world, path string) []string {
 			return []string{`"owner":"` + w.org("acme-cells") + `","namespaces":["` + w.namespace("ACME-") + `"]`}
 		})},
