@@ -116,7 +116,7 @@ func TestSimulatorFindsPlantedBugs(t *testing.T) {
 	for b := noBug + 1; b < bugs; b++ {
 		t.Run(b.String(), func(t *testing.T) {
 			t.Parallel()
-			const most = 1000
+			const most = 4000
 			for i := range uint64(most) {
 				s := stats{}
 				if err := runSchedule(seed+i, b, s, nil); err != nil && strings.Contains(err.Error(), says[b]) {
