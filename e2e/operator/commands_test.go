@@ -19,7 +19,16 @@ func TestCommands(t *testing.T) {
 	if err := harness.Build("quorate", binary); err != nil {
 		t.Fatal(err)
 	}
-	w := start(t, 4)
+	var w *world
+	t.Cleanup(func() { // after the nodes have stopped
+		if w == nil {
+			return
+		}
+		if out, err := exec.Command(binary, "fsck", "--deep", w.Dir).CombinedOutput(); err != nil {
+			t.Errorf("quorate fsck: %v\n%s", err, out)
+		}
+	})
+	w = start(t, 4)
 	dir := filepath.Dir(w.Dir)
 	expand := strings.NewReplacer("$V", "--signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key",
 		"$O", "--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key", "$S", "--signer q/orgs/op-one/service.key")

@@ -301,6 +301,10 @@ func foundedKeys(b *ledger.Block, members *ledger.MemberSet) map[string][]byte {
 				keys[fmt.Sprintf("orgs/%s/admin-%d.key", a.Name, k+1)] = spki
 			}
 		case *ledger.LineKey:
+			if a.IsService() {
+				keys["orgs/"+names[a.Owner]+"/service.key"] = a.SPKI
+				continue
+			}
 			lines[a.Owner]++
 			name := "line.key"
 			if n := lines[a.Owner]; n > 1 {
