@@ -136,6 +136,8 @@ func ExitCode(err error) (code int, quiet bool) {
 	switch c {
 	case reason.Stale, reason.FromTheFuture, reason.StatusNotChecked, reason.UnknownCertificate, reason.LeafNotCovered, reason.Timeout, reason.Held, reason.PolicyExpired, reason.NoEvidence:
 		return ExitUnknown, false
+	case reason.DIDNotFound:
+		return ExitUnknown, false
 	case reason.Busy, reason.Stopping, reason.Starting, reason.Internal, reason.RateLimited:
 		return ExitNoNode, false
 	case reason.BadPolicy, reason.PolicyBreaksQuorum, reason.BadCertificateFile:

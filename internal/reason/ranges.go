@@ -32,6 +32,7 @@ var ranges = []Range{
 	{500, 599, "HTTP API", "Errors that a node returns to its caller.", edge},
 	{600, 659, "Enrolment", "Refusals by an operator's service. See docs/enrolment.md.", enrolment},
 	{660, 679, "Issuing CA and CRLs", "See docs/crl.md.", issuing},
+	{800, 819, "DID resolution", "See docs/did-method.md.", dids},
 }
 
 // Ranges returns a copy of the table, in order of code.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
@@ -70,6 +71,9 @@ func (fs *faces) open(address string) (*face, error) {
 // MaxConnections are open at an address at a time. Each costs some 10 KiB while it says nothing; a file descriptor each
 // is left for what else the node has open. An eighth of them is one client's.
 const MaxConnections = 4096
+
+// maxResolutions limits the DID resolutions in progress at an address. One client may have a quarter of them.
+const maxResolutions = 1024
 
 // ServeHTTP answers by the routes as they are now.
 func (f *face) ServeHTTP(w http.ResponseWriter, r *http.Request) { f.routes.Load().ServeHTTP(w, r) }
@@ -157,6 +161,10 @@ func (f *face) lay() error {
 		}
 		from = append(from, answeredFrom{c.Name, n, c.Data})
 		out = append(out, route{"/v1/" + c.Name, h}, route{"/log/" + c.Name, h})
+		if c == f.m.first {
+			resolver := did.NewHandler(did.Config{Ledger: n, Now: f.m.cfg.Now, Logger: f.m.cfg.Log})
+			out = append(out, route{did.Prefix, admitted(maxResolutions, f.m.cfg.proxied, resolver)})
+		}
 	}
 	var answers *responder
 	if first != nil {

@@ -1,0 +1,172 @@
+package did
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/x509"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// deriveDevice returns the derivation for devices that are named by ledger.DeviceSerial or by ledger.DeviceInstance.
+func deriveDevice(namedBy uint8) func(*resolution) (*state, error) {
+	return func(r *resolution) (*state, error) {
+		vendor, _, err := r.registration(r.Parts[0])
+		if err != nil {
+			return nil, err
+		}
+		d := &device{id: ledger.Device(vendor, namedBy, r.Parts[1])}
+		entries, err := r.entries("device", func(x *index) ([]uint64, error) { return x.deviceVersion(d.id, r.includes) })
+		if err != nil {
+			return nil, err
+		}
+		var last *entry
+		for _, e := range entries {
+			if !d.concerns(e) {
+				return nil, unproved("entry %d does not concern the device", e.index)
+			}
+			if r.includes(e) {
+				if err := d.apply(e); err != nil {
+					return nil, err
+				}
+				last = e
+			}
+		}
+		if len(d.certificates) == 0 {
+			return nil, r.notFound()
+		}
+		if err := d.checkComplete(r); err != nil {
+			return nil, err
+		}
+		s := &state{status: d.status(r.moment(last)), document: newDocument(r.DID), changes: entries}
+		s.document.Controller = Organisation(r.Consortium, r.Parts[0]).String()
+		if s.status != Active {
+			return s, nil
+		}
+		return s, addDeviceKey(s.document, d.certificates[0].SPKI)
+	}
+}
+
+// addDeviceKey adds a device's key under its thumbprint (RFC 7638).
+func addDeviceKey(doc *Document, spki []byte) error {
+	key, err := x509.ParsePKIXPublicKey(spki)
+	if err != nil {
+		return fmt.Errorf("reading the device's key: %w", err)
+	}
+	jwk := jose.JSONWebKey{Key: key}
+	thumbprint, err := jwk.Thumbprint(crypto.SHA256)
+	if err != nil {
+		return fmt.Errorf("hashing the device's key: %w", err)
+	}
+	jwk.KeyID = base64.RawURLEncoding.EncodeToString(thumbprint)
+	encoded, err := jwk.MarshalJSON()
+	if err != nil {
+		return fmt.Errorf("encoding the device's key: %w", err)
+	}
+	doc.Authentication = append(doc.Authentication, doc.addKey(jwk.KeyID, encoded))
+	return nil
+}
+
+// A device is the state that results from applying a device's entries in order.
+type device struct {
+	id           ledger.Hash
+	certificates []*certificate // over its latest key
+	retired      bool
+}
+
+type certificate struct {
+	*profile.Certificate
+	published *entry
+	status    ledger.Status
+	changed   uint64 // the index of the entry that last changed the status, or 0
+}
+
+// statusAfter returns the status that an operation gives the certificate, or ledger.NoStatus.
+func (c *certificate) statusAfter(e *entry) ledger.Status {
+	at := c.published.index
+	for _, run := range e.Op.Effects.Runs {
+		if run.First <= at && at-run.First < run.Count {
+			return run.Status
+		}
+	}
+	for _, cut := range e.Op.Effects.Cuts {
+		if cut.Covers(at, e.index, &c.published.Op.Effects) {
+			return ledger.Revoked
+		}
+	}
+	return ledger.NoStatus
+}
+
+// concerns reports whether an entry publishes an identity certificate of the device, changes the status of one, or
+// retires the device.
+func (d *device) concerns(e *entry) bool {
+	switch e.args.(type) {
+	case nil:
+		return false
+	case *ledger.Publish, *ledger.Rekey, *ledger.Retire:
+		return e.Op.Effects.Device != nil && *e.Op.Effects.Device == d.id
+	}
+	return slices.ContainsFunc(d.certificates, func(c *certificate) bool { return c.statusAfter(e) != ledger.NoStatus })
+}
+
+func (d *device) apply(e *entry) error {
+	for _, c := range d.certificates {
+		if status := c.statusAfter(e); status != ledger.NoStatus {
+			c.status, c.changed = status, e.index
+		}
+	}
+	switch e.args.(type) {
+	case *ledger.Retire:
+		d.retired = true
+	case *ledger.Publish, *ledger.Rekey:
+		parsed, err := profile.Read(ledger.PublicationOf(e.args).Certificate)
+		if err != nil {
+			return fmt.Errorf("reading the certificate of entry %d: %w", e.index, err)
+		}
+		if len(d.certificates) > 0 && !bytes.Equal(d.certificates[0].SPKI, parsed.SPKI) {
+			d.certificates = nil
+		}
+		d.certificates = append(d.certificates, &certificate{Certificate: parsed, published: e, status: ledger.Good})
+	}
+	return nil
+}
+
+// checkComplete uses status proofs to check that no certificate's last change was left out. A rekey or a retirement
+// revokes the certificates, so it cannot be left out either.
+func (d *device) checkComplete(r *resolution) error {
+	for _, c := range d.certificates {
+		change, err := r.lastChange(c.published)
+		if err != nil {
+			return err
+		}
+		if change == nil && c.changed != 0 || change != nil && r.includes(change) && change.index != c.changed {
+			return unproved("the entries do not lead to the proved status of entry %d", c.published.index)
+		}
+	}
+	return nil
+}
+
+func (d *device) status(at time.Time) Status {
+	if d.retired {
+		return Retired
+	}
+	status := Revoked
+	for _, c := range d.certificates {
+		switch {
+		case c.status == ledger.Suspended:
+			return Suspended
+		case c.status == ledger.Good && c.NotBefore <= at.Unix() && at.Unix() <= c.NotAfter:
+			status = Active
+		case c.status == ledger.Good && status != Active:
+			status = Expired
+		}
+	}
+	return status
+}

@@ -1,0 +1,116 @@
+package did
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// A history holds the indexes of all entries that made a version of a device's document.
+type history struct {
+	all  []uint64     // in log order
+	keys [][][]uint64 // for each key, newest first, and each certificate over it: the publication, then its changes
+}
+
+// deviceVersion finds the entries that prove one version of a device's document: the first, that version's own and the
+// next, and each certificate over the key of that time with its last change. Their number does not grow with the history.
+func (x *index) deviceVersion(id ledger.Hash, includes func(*entry) bool) ([]uint64, error) {
+	h, err := x.history(id)
+	if err != nil || h == nil {
+		return nil, err
+	}
+	n := sort.Search(len(h.all), func(i int) bool {
+		var e *entry
+		if err == nil {
+			e, err = x.entry(h.all[i])
+		}
+		return err != nil || !includes(e)
+	})
+	if err != nil || n == 0 {
+		return nil, err
+	}
+	version := h.all[n-1]
+	found := append([]uint64{h.all[0]}, h.all[n-1:min(n+1, len(h.all))]...)
+	key := slices.IndexFunc(h.keys, func(certificates [][]uint64) bool { return certificates[0][0] <= version })
+	for _, entries := range h.keys[key] {
+		if n, _ := slices.BinarySearch(entries, version+1); n > 0 {
+			found = append(found, entries[0], entries[n-1])
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found), nil
+}
+
+// history returns the history of a device, or nil if there is no such device.
+func (x *index) history(id ledger.Hash) (*history, error) {
+	var record ledger.DeviceRecord
+	if found, err := x.get.Into(ledger.RecordDevice, id[:], &record); err != nil || !found {
+		return nil, err
+	}
+	publication, err := ledger.ReadPublication(x.get, record.Leaf)
+	if err != nil {
+		return nil, err
+	}
+	h := new(history)
+	for keyID := &publication.Key; keyID != nil; {
+		if keyID, err = x.addKey(h, *keyID); err != nil {
+			return nil, err
+		}
+	}
+	slices.Sort(h.all)
+	h.all = slices.Compact(h.all)
+	return h, nil
+}
+
+// addKey adds the entries of one key to a history. It returns the id of the key that this one replaced, or nil.
+func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
+	key, err := ledger.ReadKey(x.get, id)
+	if err != nil {
+		return nil, err
+	}
+	if key == nil || len(key.Certificates) == 0 {
+		return nil, fmt.Errorf("%w: key %x has no certificate", ledger.ErrBadRecord, id)
+	}
+	if err := key.CutOff(func(target []byte) ([]ledger.Cut, error) { return ledger.CutsOf(target, x.get.Into) }); err != nil {
+		return nil, err
+	}
+	if key.Retired {
+		h.all = append(h.all, key.Life)
+	}
+	var certificates [][]uint64
+	for _, c := range key.Certificates {
+		entries, err := x.changes(c.Leaf)
+		if err != nil {
+			return nil, err
+		}
+		entries = append(entries, c.Leaf, c.Cause) // A bulk revocation has no change record.
+		slices.Sort(entries)
+		certificates, h.all = append(certificates, entries), append(h.all, entries...)
+	}
+	h.keys = append(h.keys, certificates)
+	first, err := x.entry(key.Certificates[0].Leaf)
+	if err != nil {
+		return nil, err
+	}
+	if rekey, ok := first.args.(*ledger.Rekey); ok {
+		return &rekey.Target, nil
+	}
+	return nil, nil
+}
+
+// changes finds the entries that changed the status of a publication.
+func (x *index) changes(publication uint64) (found []uint64, err error) {
+	for rec, err := range x.ledger.Records(x.ctx, ledger.RecordChange, ledger.PublicationKey(publication), nil) {
+		var change uint64
+		if err == nil {
+			_, change, err = ledger.ParseChangeKey(rec.Key)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading the changes of entry %d: %w", publication, err)
+		}
+		found = append(found, change)
+	}
+	return found, nil
+}
