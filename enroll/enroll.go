@@ -1,9 +1,9 @@
 // Package enroll is the issuing path that ACME, CMP and EST share. It authenticates a client, authorises the request
 // against the ledger, journals it, signs the certificate, publishes it and only then returns it.
 //
-// The protocols are in the subpackages. Each declares the methods of [Issuer] that it needs. A refusal is a
-// *reason.Error, which a protocol maps to its own error form. Any other error is an internal failure whose text is not
-// for the client.
+// [New] returns the implementation. The protocols are in the subpackages. Each declares the methods of [Issuer] that it
+// needs. A refusal is a *reason.Error, which a protocol maps to its own error form. Any other error is an internal
+// failure whose text is not for the client.
 package enroll
 
 import (
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 var (
@@ -33,6 +34,8 @@ type Device struct {
 	Vendor  string      // the vendor's short name on the ledger
 	Serial  string
 	DNSName string // the name that its operator certificates get, in the subdomain reserved for devices
+
+	record *client.Device // what the ledger said when the device authenticated
 }
 
 // A Client is an authenticated requester.

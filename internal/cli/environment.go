@@ -18,6 +18,8 @@ func variableFor(flag string) string {
 		return "QUORATE_NODE"
 	case "policy":
 		return "QUORATE_POLICY"
+	case "service":
+		return "QUORATE_SERVICE"
 	}
 	return ""
 }

@@ -35,7 +35,7 @@ func Status(c reason.Code) int {
 		return http.StatusNotFound
 	case reason.EvidenceKnown:
 		return http.StatusConflict
-	case reason.Busy, reason.Stopping, reason.Diverged, reason.Starting:
+	case reason.Busy, reason.Stopping, reason.Diverged, reason.Starting, reason.LedgerUnavailable:
 		return http.StatusServiceUnavailable
 	case reason.RateLimited:
 		return http.StatusTooManyRequests
@@ -45,7 +45,9 @@ func Status(c reason.Code) int {
 		return http.StatusMethodNotAllowed
 	case reason.Timeout, reason.Held:
 		return http.StatusAccepted // the same bytes again are safe; Held alone promises something
-	case reason.Internal:
+	case reason.AdminTokenRefused:
+		return http.StatusUnauthorized
+	case reason.Internal, reason.ServiceFailed:
 		return http.StatusInternalServerError
 	case reason.BadSignature, reason.NotAuthenticated:
 		return http.StatusForbidden

@@ -39,6 +39,9 @@ const (
 	ACMEAlreadyReplaced    Code = 638
 )
 
+// AdminTokenRefused is the refusal of a request to the service's admin API.
+const AdminTokenRefused Code = 650
+
 var enrolment = []Reason{
 	{RequestMalformed, "request-malformed", "The request does not follow its protocol."},
 	{RequestTooLarge, "request-too-large", "The request exceeds the service's size limit."},
@@ -71,4 +74,5 @@ var enrolment = []Reason{
 	{ACMEOrderNotReady, "acme-order-not-ready", "The order has open challenges, has failed or is finalised already."},
 	{ACMENamesDiffer, "acme-names-differ", "The names in the CSR differ from the identifiers of the order."},
 	{ACMEAlreadyReplaced, "acme-already-replaced", "Another order replaces this certificate already."},
+	{AdminTokenRefused, "admin-token-refused", "The request lacks the service's admin token. Check the file that --service names."},
 }

@@ -1,0 +1,202 @@
+package enroll
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// Authenticate implements [Issuer].
+func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate) (*Client, error) {
+	if bytes.Equal(cert.RawIssuer, s.chain[0].RawSubject) {
+		e, err := s.journal.bySerial(ctx, cert.SerialNumber)
+		if err == nil && bytes.Equal(e.der, cert.Raw) {
+			return s.authenticateOwn(ctx, cert, e)
+		}
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			return nil, err
+		}
+	}
+	id := ledger.Sum(cert.RawSubjectPublicKeyInfo)
+	d, err := s.identity(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	published := d.Certificate(cert.Raw)
+	if published == nil {
+		return nil, reason.New(reason.ClientNotPublished, "the key is published, but this certificate is not")
+	}
+	if err := checkStatus("the certificate", published.Status); err != nil {
+		return nil, err
+	}
+	if err := checkValidity(cert, s.cfg.Now()); err != nil {
+		return nil, err
+	}
+	return s.deviceClient(id, d)
+}
+
+// AuthenticateKey implements [Issuer].
+func (s *Service) AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*Client, error) {
+	id, err := keyID(key)
+	if err != nil {
+		return nil, err
+	}
+	d, err := s.identity(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return s.deviceClient(id, d)
+}
+
+// authenticateOwn authenticates the holder of a certificate from this CA. It also checks the device, because a bulk
+// revocation reaches the certificate only a moment later.
+func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e *entry) (*Client, error) {
+	if err := checkValidity(cert, s.cfg.Now()); err != nil {
+		return nil, err
+	}
+	standing, err := read(ctx, s.statuses, e.logIndex)
+	if err == nil {
+		err = s.checkAge(standing.AsOf)
+	}
+	if err == nil {
+		err = checkStatus("the certificate", standing.Status)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if e.revokeFor != 0 {
+		return nil, reason.New(reason.ClientRevoked, "the certificate is being revoked")
+	}
+	c := &Client{KeyID: ledger.Sum(cert.RawSubjectPublicKeyInfo)}
+	if e.isDevice() {
+		d, err := s.device(ctx, e.device)
+		if err != nil {
+			return nil, err
+		}
+		if c, err = s.deviceClient(c.KeyID, d); err != nil {
+			return nil, err
+		}
+	}
+	c.Certificate = cert
+	return c, nil
+}
+
+// identity returns the device whose current identity key has the given id.
+func (s *Service) identity(ctx context.Context, key ledger.Hash) (*client.Device, error) {
+	d, err := s.device(ctx, key)
+	if err == nil && d.Key != key {
+		return nil, reason.New(reason.ClientRevoked, "the device has replaced this key")
+	}
+	return d, err
+}
+
+// device returns a published device by its id or by the id of a key.
+func (s *Service) device(ctx context.Context, id ledger.Hash) (*client.Device, error) {
+	d, err := read(ctx, s.devices, id)
+	if err != nil {
+		return nil, err
+	}
+	if d == nil {
+		return nil, reason.New(reason.ClientNotPublished, "no published device has the key %x", id)
+	}
+	return d, s.checkAge(d.AsOf)
+}
+
+func (s *Service) deviceClient(key ledger.Hash, d *client.Device) (*Client, error) {
+	if err := checkDevice(d, s.cfg.Operator, s.cfg.Now()); err != nil {
+		return nil, err
+	}
+	name, err := s.cfg.Authority.DeviceName(d.Vendor, d.Serial)
+	if err != nil {
+		return nil, err
+	}
+	return &Client{KeyID: key, Device: &Device{KeyID: d.Key, Vendor: d.Vendor, Serial: d.Serial, DNSName: name, record: d}}, nil
+}
+
+// checkDevice reports whether an operator may issue a certificate to a device.
+func checkDevice(d *client.Device, operator ledger.OrgID, now time.Time) error {
+	if err := checkStatus("the device", d.Status); err != nil {
+		return err
+	}
+	switch {
+	case !d.Valid(now):
+		return reason.New(reason.ClientExpired, "no identity certificate of device %s is valid now", d.Serial)
+	case d.Holder != operator:
+		return reason.New(reason.DeviceNotHeld, "another organisation holds device %s of %s", d.Serial, d.Vendor)
+	case d.Activation == ledger.NoStatus: // the first issuance activates it
+		return nil
+	}
+	return checkStatus("the device's activation", d.Activation)
+}
+
+func checkStatus(what string, status ledger.Status) error {
+	switch status {
+	case ledger.Good:
+		return nil
+	case ledger.Suspended:
+		return reason.New(reason.ClientSuspended, "%s is suspended", what)
+	}
+	return reason.New(reason.ClientRevoked, "%s is revoked", what)
+}
+
+func checkValidity(cert *x509.Certificate, now time.Time) error {
+	if now.Before(cert.NotBefore) || now.After(cert.NotAfter) {
+		return reason.New(reason.ClientExpired, "the certificate is valid from %s to %s",
+			cert.NotBefore.Format(time.RFC3339), cert.NotAfter.Format(time.RFC3339))
+	}
+	return nil
+}
+
+func (s *Service) checkAge(asOf time.Time) error {
+	if age := s.cfg.Now().Sub(asOf); age > s.cfg.MaxAge {
+		return unavailable(fmt.Errorf("the nodes' newest proof is %s old", age.Round(time.Second)))
+	}
+	return nil
+}
+
+func keyID(key crypto.PublicKey) (ledger.Hash, error) {
+	spki, err := x509.MarshalPKIXPublicKey(key)
+	if err != nil {
+		return ledger.Hash{}, reason.New(reason.KeyNotAccepted, "%v", err)
+	}
+	return ledger.Sum(spki), nil
+}
+
+// read makes a batched read from the ledger. Every failure is ErrUnavailable.
+func read[In, Out any](ctx context.Context, b *batcher[In, Out], in In) (Out, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	out, err := b.do(ctx, in)
+	return out, unavailable(err)
+}
+
+func (s *Service) readDevices(ctx context.Context, ids []ledger.Hash) ([]*client.Device, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	return s.cfg.Ledger.Devices(ctx, ids)
+}
+
+func (s *Service) readStatuses(ctx context.Context, indexes []uint64) ([]*client.Standing, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	found, err := s.cfg.Ledger.Standings(ctx, distinct(indexes), slices.Max(indexes))
+	if err != nil {
+		return nil, err
+	}
+	out := make([]*client.Standing, len(indexes))
+	for i, index := range indexes {
+		out[i] = found[index]
+	}
+	return out, nil
+}
+
+func distinct(indexes []uint64) []uint64 { return slices.Compact(slices.Sorted(slices.Values(indexes))) }

@@ -1,0 +1,255 @@
+package enroll
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math/big"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// An order is an authorised request on its way through a batch.
+type order struct {
+	*entry
+	request authority.Request
+	seen    *client.Device // nil for the operator's own systems
+}
+
+type outcome struct {
+	issued *Issued
+	err    error
+}
+
+// Issue implements [Issuer].
+func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
+	if req.ID == "" || len(req.State) > maxState {
+		return nil, errors.New("enroll: the request has no ID or too much state")
+	}
+	o, err := s.authorize(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	out, err := s.requests.do(ctx, o)
+	if errors.Is(err, errInProgress) {
+		return nil, ErrPending
+	}
+	if err != nil {
+		return nil, err
+	}
+	if out.err != nil {
+		return nil, out.err
+	}
+	return out.issued, nil
+}
+
+// authorize decides which certificate a request gets, and makes every check that is possible before signing.
+func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
+	o := &order{entry: &entry{id: req.ID, state: stateAccepted, protocolState: req.State, evidence: req.Evidence,
+		confirmWithin: req.ConfirmWithin, names: req.Names, template: req.Template}}
+	var err error
+	switch c := req.Client; {
+	case c == nil:
+		err = s.authorizeSystem(ctx, o)
+	case c.Device != nil:
+		o.requester = c.KeyID
+		err = s.authorizeDevice(ctx, o, c.Device)
+	default:
+		o.requester = c.KeyID
+		err = s.authorizeRenewal(ctx, o, c.Certificate)
+	}
+	if err != nil {
+		return nil, err
+	}
+	o.template, o.request.PublicKey = string(o.request.Template), req.PublicKey
+	if err := s.cfg.Authority.CheckKey(o.request.Template, req.PublicKey); err != nil {
+		return nil, err
+	}
+	return o, s.checkKeyOwner(ctx, o)
+}
+
+func (s *Service) authorizeSystem(ctx context.Context, o *order) error {
+	o.request = systemRequest(o.template, o.names)
+	return s.CheckNames(ctx, o.template, o.names)
+}
+
+func (s *Service) authorizeRenewal(ctx context.Context, o *order, old *x509.Certificate) error {
+	if old == nil {
+		return errors.New("enroll: the client has neither a device nor a certificate")
+	}
+	e, err := s.journal.bySerial(ctx, old.SerialNumber)
+	if err != nil {
+		return err
+	}
+	o.template, o.names = e.template, e.names
+	return s.authorizeSystem(ctx, o)
+}
+
+func (s *Service) authorizeDevice(ctx context.Context, o *order, device *Device) error {
+	d := device.record
+	if d == nil {
+		return errors.New("enroll: the device was not authenticated by this service")
+	}
+	templates := authority.Templates()
+	i := slices.IndexFunc(templates, func(t authority.Template) bool { return t.IsDevice() && uint64(t.Profile()) == d.Profile })
+	if i < 0 {
+		return reason.New(reason.TemplateNotAllowed, "the identity has profile %d, which is not that of a device", d.Profile)
+	}
+	o.request = authority.Request{Template: templates[i], Vendor: d.Vendor, Serial: d.Serial}
+	o.names, o.device, o.deviceKey, o.seen = Names{}, d.ID, d.Key, d
+	return s.checkOwned(ctx, device.DNSName)
+}
+
+// checkKeyOwner refuses a key that is the identity of another device, or that the device has replaced. Its lookup also
+// shows that the ledger is reachable, so that nothing is signed while it is down.
+func (s *Service) checkKeyOwner(ctx context.Context, o *order) error {
+	key, err := keyID(o.request.PublicKey)
+	if err != nil || key == o.deviceKey {
+		return err
+	}
+	owner, err := read(ctx, s.devices, key)
+	if err == nil && owner != nil {
+		return reason.New(reason.KeyNotAccepted, "the key is published as another identity; generate a new key")
+	}
+	return err
+}
+
+// issueBatch journals, signs and publishes orders. The ledger transaction and each SQL commit cover all of them.
+func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, error) {
+	all := make([]*entry, len(orders))
+	for i, o := range orders {
+		all[i] = o.entry
+	}
+	isNew, err := s.journal.accept(ctx, all, s.cfg.Now())
+	if err != nil {
+		return nil, err
+	}
+	var accepted []*entry
+	seen := map[ledger.Hash]*client.Device{}
+	for i, o := range orders {
+		if isNew[i] {
+			s.sign(o)
+			accepted, seen[o.device] = append(accepted, o.entry), o.seen
+		}
+	}
+	// A certificate reaches the ledger only after the journal has it. Whatever fails from here on, maintain finishes.
+	if err = s.journal.advance(ctx, accepted, stateAccepted, s.cfg.Now()); err == nil {
+		err = s.publish(ctx, accepted, seen)
+	}
+	if err != nil && ctx.Err() == nil {
+		s.cfg.Logger.Warn("cannot publish certificates now; the journal keeps them", "error", err)
+	}
+	out := make([]outcome, len(orders))
+	for i, o := range orders {
+		if isNew[i] {
+			out[i].issued, out[i].err = s.outcomeOf(o.entry)
+		} else {
+			out[i].err = reason.New(reason.RequestReplayed, "a request with this id was received before")
+		}
+	}
+	return out, nil
+}
+
+// sign signs an order's certificate and sets the state that the journal is to record.
+func (s *Service) sign(o *order) {
+	cert, err := s.cfg.Authority.Sign(o.request)
+	if err != nil {
+		s.cfg.Logger.Error("cannot sign a certificate", "request", o.id, "error", err)
+		code, refused := reason.CodeOf(err)
+		if !refused {
+			code = reason.ServiceFailed
+		}
+		o.next, o.refusal = stateRefused, code
+		return
+	}
+	o.next, o.cert, o.der = stateSigned, cert, cert.Raw
+}
+
+// publish sends the signed certificates among the entries to the ledger and records the results. It is safe to send a
+// certificate again, so several instances may do this for the same entry.
+func (s *Service) publish(ctx context.Context, entries []*entry, seen map[ledger.Hash]*client.Device) error {
+	entries = slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return e.state != stateSigned })
+	if len(entries) == 0 {
+		return nil
+	}
+	items := make([]client.Issuance, len(entries))
+	for i, e := range entries {
+		items[i] = client.Issuance{Certificate: e.der, Evidence: ledger.Sum(e.evidence), Device: e.deviceKey, Seen: seen[e.device]}
+	}
+	attempt, cancel := context.WithTimeout(ctx, submitTimeout)
+	defer cancel()
+	outcomes, err := s.cfg.Publisher.Issue(attempt, items)
+	if err != nil {
+		return err
+	}
+	var decided []*entry
+	var unknown error
+	for i, e := range entries {
+		switch o := outcomes[i]; {
+		case o.Err != nil:
+			unknown = o.Err
+			continue
+		case o.Code.OK():
+			e.next, e.logIndex, e.recheck = statePublished, o.Found.Leaf, o.Code == reason.AlreadyPublished
+		default:
+			s.cfg.Logger.Warn("the ledger refused a certificate", "request", e.id, "reason", o.Code)
+			e.next, e.refusal = stateRefused, o.Code
+		}
+		decided = append(decided, e)
+	}
+	return errors.Join(unknown, s.journal.advance(ctx, decided, stateSigned, s.cfg.Now()))
+}
+
+// outcomeOf returns what a client may learn about an entry. No other function hands out a certificate.
+func (s *Service) outcomeOf(e *entry) (*Issued, error) {
+	out := &Issued{Requester: e.requester, State: e.protocolState}
+	switch e.state {
+	case stateAccepted, stateSigned:
+		return out, ErrPending
+	case stateRefused:
+		return out, reason.New(e.refusal, "no certificate was issued")
+	}
+	if out.Certificate = e.cert; e.cert == nil {
+		var err error
+		if out.Certificate, err = x509.ParseCertificate(e.der); err != nil {
+			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+		}
+	}
+	out.Chain, out.Revoked = s.chain, e.revoked || e.revokeFor != 0
+	return out, nil
+}
+
+// Result implements [Issuer].
+func (s *Service) Result(ctx context.Context, id string) (*Issued, error) {
+	e, err := s.journal.byID(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return s.outcomeOf(e)
+}
+
+// Certificate implements [Issuer].
+func (s *Service) Certificate(ctx context.Context, serial *big.Int) (*Issued, error) {
+	e, err := s.journal.bySerial(ctx, serial)
+	if err != nil {
+		return nil, err
+	}
+	return s.outcomeOf(e)
+}
+
+// Confirm implements [Issuer]. It refuses a confirmation that comes after the service has decided to revoke.
+func (s *Service) Confirm(ctx context.Context, id string) error {
+	confirmed, err := s.confirmations.do(ctx, id)
+	if err != nil || confirmed {
+		return unavailable(err)
+	}
+	if _, err := s.Result(ctx, id); err != nil {
+		return err
+	}
+	return reason.New(reason.CertificateAlreadyRevoked, "the certificate was revoked before it was confirmed")
+}

@@ -1,0 +1,247 @@
+package enroll
+
+import (
+	"context"
+	"crypto/x509"
+	"database/sql"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"math/big"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const (
+	signingLease    = time.Minute     // after this time, a request that has no certificate is abandoned
+	publishingLease = 5 * time.Second // after this time, any instance sends a signed certificate again
+)
+
+// A state is the progress of a request. It only moves forward, by a conditional update.
+type state string
+
+const (
+	stateAccepted  state = "accepted"
+	stateSigned    state = "signed"
+	statePublished state = "published"
+	stateRefused   state = "refused"
+)
+
+// An entry is a row of enroll_requests. The migration describes the columns.
+type entry struct {
+	id                string
+	state             state // as the database has it
+	next              state // for journal.advance
+	requester         ledger.Hash
+	protocolState     []byte
+	evidence          []byte
+	template          string
+	names             Names
+	device, deviceKey ledger.Hash
+	confirmWithin     time.Duration
+	der               []byte
+	cert              *x509.Certificate // der, if this process has signed it
+	logIndex          uint64
+	refusal           reason.Code
+	revoked           bool
+	revokeFor         uint64
+	recheck           bool // for journal.advance: the status may have changed since the publication
+}
+
+func (e *entry) isDevice() bool { return e.device != ledger.Hash{} }
+
+// A journal stores requests in SQL. Its methods report every failure of the database as ErrUnavailable.
+type journal struct{ db *sql.DB }
+
+// A transaction runs statements and prepares each text once. After an error, exec does nothing.
+type transaction struct {
+	ctx      context.Context
+	tx       *sql.Tx
+	prepared map[string]*sql.Stmt // closed with tx
+	err      error
+}
+
+// exec runs a statement and reports whether it changed a row.
+func (t *transaction) exec(query string, args ...any) bool {
+	if t.err == nil && t.prepared[query] == nil {
+		t.prepared[query], t.err = t.tx.PrepareContext(t.ctx, query)
+	}
+	if t.err != nil {
+		return false
+	}
+	var result sql.Result
+	if result, t.err = t.prepared[query].ExecContext(t.ctx, args...); t.err != nil {
+		return false
+	}
+	var n int64
+	n, t.err = result.RowsAffected()
+	return n > 0
+}
+
+// write commits the statements of fill in one transaction.
+func (j journal) write(ctx context.Context, fill func(*transaction)) error {
+	ctx, cancel := context.WithTimeout(ctx, sqlTimeout)
+	defer cancel()
+	tx, err := j.db.BeginTx(ctx, nil)
+	if err != nil {
+		return unavailable(err)
+	}
+	defer tx.Rollback()
+	// The statements get no deadline of their own, which would cost the SQLite driver a goroutine for each.
+	t := &transaction{ctx: context.WithoutCancel(ctx), tx: tx, prepared: map[string]*sql.Stmt{}}
+	if fill(t); t.err != nil {
+		return unavailable(t.err)
+	}
+	return unavailable(tx.Commit())
+}
+
+// accept records new requests. It reports for each whether its id was unused.
+func (j journal) accept(ctx context.Context, entries []*entry, now time.Time) ([]bool, error) {
+	isNew := make([]bool, len(entries))
+	return isNew, j.write(ctx, func(t *transaction) {
+		for i, e := range entries {
+			names, _ := json.Marshal(e.names) // strings cannot fail
+			isNew[i] = t.exec(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
+				names, device, device_key, confirm_within, retry_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+				ON CONFLICT (id) DO NOTHING`,
+				e.id, string(stateAccepted), now.UnixMilli(), hashText(e.requester), e.protocolState, e.evidence, e.template,
+				string(names), hashText(e.device), hashText(e.deviceKey), e.confirmWithin.Milliseconds(),
+				now.Add(signingLease).UnixMilli())
+		}
+	})
+}
+
+// advance moves entries from one state to their next. If another instance has moved an entry first, advance replaces it
+// by what the database has.
+func (j journal) advance(ctx context.Context, entries []*entry, from state, now time.Time) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	moved := make([]bool, len(entries))
+	err := j.write(ctx, func(t *transaction) {
+		for i, e := range entries {
+			moved[i] = t.move(e, from, now)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	for i, e := range entries {
+		if moved[i] {
+			e.state = e.next
+			continue
+		}
+		current, err := j.byID(ctx, e.id)
+		if err != nil {
+			return err
+		}
+		*e = *current
+	}
+	return nil
+}
+
+func (t *transaction) move(e *entry, from state, now time.Time) bool {
+	const update, where = `UPDATE enroll_requests SET state = $3, `, ` WHERE id = $1 AND state = $2`
+	args := func(more ...any) []any { return append([]any{e.id, string(from), string(e.next)}, more...) }
+	switch e.next {
+	case stateSigned:
+		return t.exec(update+`serial = $4, certificate = $5, not_after = $6, retry_at = $7`+where,
+			args(e.cert.SerialNumber.Text(16), e.der, e.cert.NotAfter.UnixMilli(), now.Add(publishingLease).UnixMilli())...)
+	case statePublished:
+		var confirmBy int64
+		if e.confirmWithin > 0 {
+			confirmBy = now.Add(e.confirmWithin).UnixMilli()
+		}
+		if e.recheck {
+			t.exec(`UPDATE enroll_requests SET recheck = $2 WHERE id = $1 AND recheck < $2`, e.id, int64(e.logIndex))
+		}
+		return t.exec(update+`log_index = $4, confirm_by = $5, retry_at = 0`+where, args(int64(e.logIndex), confirmBy)...)
+	}
+	return t.exec(update+`refusal = $4`+where, args(int64(e.refusal))...)
+}
+
+// confirm cancels the confirmation deadlines of requests. It reports for each whether its certificate is still good.
+func (j journal) confirm(ctx context.Context, ids []string) ([]bool, error) {
+	confirmed := make([]bool, len(ids))
+	return confirmed, j.write(ctx, func(t *transaction) {
+		for i, id := range ids {
+			confirmed[i] = t.exec(`UPDATE enroll_requests SET confirm_by = 0
+				WHERE id = $1 AND state = 'published' AND revoked = 0 AND revoke_for = 0`, id)
+		}
+	})
+}
+
+// setRevoked is the start of a statement that records a revocation which is on the ledger.
+const setRevoked = `UPDATE enroll_requests SET revoked = 1, revoke_for = 0, confirm_by = 0, recheck = 0 WHERE `
+
+func (j journal) byID(ctx context.Context, id string) (*entry, error) {
+	return j.one(ctx, `id = $1`, id)
+}
+
+// bySerial returns the entry of a published certificate.
+func (j journal) bySerial(ctx context.Context, serial *big.Int) (*entry, error) {
+	return j.one(ctx, `serial = $1 AND state = 'published'`, serial.Text(16))
+}
+
+func (j journal) one(ctx context.Context, where string, args ...any) (*entry, error) {
+	entries, err := j.list(ctx, where, args...)
+	if err != nil {
+		return nil, err
+	}
+	if len(entries) == 0 {
+		return nil, ErrNotFound
+	}
+	return entries[0], nil
+}
+
+// list returns at most maxBatch entries that meet a condition.
+func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
+	rows, err := j.db.QueryContext(ctx, fmt.Sprintf(`SELECT id, state, requester, protocol_state, evidence, template, names,
+		device, device_key, confirm_within, certificate, COALESCE(log_index, 0), refusal, revoked, revoke_for
+		FROM enroll_requests WHERE %s LIMIT %d`, where, maxBatch), args...)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	defer rows.Close()
+	var entries []*entry
+	for rows.Next() {
+		e := new(entry)
+		var names []byte
+		var confirmWithin int64
+		err := rows.Scan(&e.id, &e.state, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template, &names,
+			(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
+			&e.revokeFor)
+		if err == nil {
+			err = json.Unmarshal(names, &e.names)
+		}
+		if err != nil {
+			return nil, unavailable(err)
+		}
+		e.confirmWithin = time.Duration(confirmWithin) * time.Millisecond
+		entries = append(entries, e)
+	}
+	return entries, unavailable(rows.Err())
+}
+
+// hashText returns a hash in hex, or an empty string for the zero hash.
+func hashText(h ledger.Hash) string {
+	if h == (ledger.Hash{}) {
+		return ""
+	}
+	return hex.EncodeToString(h[:])
+}
+
+// A hashColumn scans what hashText returns.
+type hashColumn ledger.Hash
+
+func (h *hashColumn) Scan(value any) error {
+	text, _ := value.(string)
+	if text == "" {
+		return nil
+	}
+	parsed, err := ledger.ParseHash(text)
+	*h = hashColumn(parsed)
+	return err
+}

@@ -1,0 +1,81 @@
+package enroll
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const (
+	maintenancePause = 500 * time.Millisecond
+	refusedPause     = 10 * time.Minute // before a revocation that the ledger refused is sent again
+)
+
+// maintain does the work that the journal holds, whichever instance wrote it. Every step can be repeated, so instances
+// need no lock.
+func (s *Service) maintain(ctx context.Context) {
+	s.repeat(ctx, "finish the work in the journal", maintenancePause, func(ctx context.Context) error {
+		return errors.Join(s.expireConfirmations(ctx), drain(ctx, s.finishRequests), drain(ctx, s.recheckCertificates),
+			drain(ctx, s.submitRevocations))
+	})
+}
+
+// drain calls step until it processes less than a full batch.
+func drain(ctx context.Context, step func(context.Context) (int, error)) error {
+	for {
+		if n, err := step(ctx); err != nil || n < maxBatch {
+			return err
+		}
+	}
+}
+
+// finishRequests takes over the requests whose lease has ended. It abandons those that have no certificate, and
+// publishes the others. A signed certificate is never abandoned, because the ledger may have it already.
+func (s *Service) finishRequests(ctx context.Context) (int, error) {
+	now := s.cfg.Now()
+	entries, err := s.journal.list(ctx, `log_index IS NULL AND refusal = 0 AND retry_at <= $1 ORDER BY retry_at`, now.UnixMilli())
+	if err != nil {
+		return 0, err
+	}
+	var unsigned []*entry
+	for _, e := range entries {
+		if e.state == stateAccepted {
+			e.next, e.refusal = stateRefused, reason.RequestAbandoned
+			unsigned = append(unsigned, e)
+		}
+	}
+	if err := s.journal.advance(ctx, unsigned, stateAccepted, now); err != nil {
+		return 0, err
+	}
+	return len(entries), s.publish(ctx, entries, nil)
+}
+
+// expireConfirmations schedules the revocation of certificates that their clients did not confirm in time.
+func (s *Service) expireConfirmations(ctx context.Context) error {
+	_, err := s.cfg.DB.ExecContext(ctx, `UPDATE enroll_requests SET confirm_by = 0, revoke_for = $1
+		WHERE confirm_by > 0 AND confirm_by <= $2`, reasonUnconfirmed, s.cfg.Now().UnixMilli())
+	return err
+}
+
+// submitRevocations sends the scheduled revocations to the ledger.
+func (s *Service) submitRevocations(ctx context.Context) (int, error) {
+	now := s.cfg.Now()
+	entries, err := s.journal.list(ctx, `revoke_for > 0 AND retry_at <= $1`, now.UnixMilli())
+	if err != nil || len(entries) == 0 {
+		return 0, err
+	}
+	codes, err := s.revoke(ctx, entries)
+	if err != nil {
+		return 0, err
+	}
+	return len(entries), s.journal.write(ctx, func(t *transaction) {
+		for i, e := range entries {
+			if !isRevoked(codes[i]) {
+				s.cfg.Logger.Error("the ledger refused a revocation", "log_index", e.logIndex, "reason", codes[i])
+				t.exec(`UPDATE enroll_requests SET retry_at = $2 WHERE id = $1`, e.id, now.Add(refusedPause).UnixMilli())
+			}
+		}
+	})
+}

@@ -1,0 +1,136 @@
+package enroll
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// namespaceLifetime is how long the service uses a list of namespaces. The ledger checks every name again.
+const namespaceLifetime = 10 * time.Second
+
+// A zone is a DNS domain that a namespace covers.
+type zone struct {
+	domain string
+	ours   bool // the operator owns the namespace, and the CA is registered for it
+}
+
+type namespaceCache struct {
+	turn   chan struct{} // holds a value while a caller uses the fields below
+	zones  []zone
+	loaded time.Time
+}
+
+// CheckNames implements [Issuer].
+func (s *Service) CheckNames(ctx context.Context, template string, names Names) error {
+	req := systemRequest(template, names)
+	if req.Template.IsDevice() {
+		return reason.New(reason.TemplateNotAllowed, "template %q is only for devices", template)
+	}
+	if err := s.cfg.Authority.CheckNames(req); err != nil {
+		return err
+	}
+	return s.checkOwned(ctx, names.DNS...)
+}
+
+// systemRequest returns the signing request for one of the operator's own systems, without a key.
+func systemRequest(template string, names Names) authority.Request {
+	t := authority.Template(template)
+	if t == "" {
+		if t = authority.Server; names.NFInstanceID != "" {
+			t = authority.NF
+		}
+	}
+	return authority.Request{Template: t, DNSNames: names.DNS, NFInstanceID: names.NFInstanceID, NFTypes: names.NFTypes}
+}
+
+func (s *Service) checkOwned(ctx context.Context, names ...string) error {
+	zones, err := s.zones(ctx)
+	if err != nil {
+		return unavailable(err)
+	}
+	for _, name := range names {
+		if !owns(zones, name) {
+			return reason.New(reason.NameNotAllowed, "%s is outside the namespaces of this operator's CA", name)
+		}
+	}
+	return nil
+}
+
+// owns reports whether the most specific zone of a name is the operator's.
+func owns(zones []zone, name string) bool {
+	var best zone
+	for _, z := range zones {
+		if len(z.domain) > len(best.domain) && strings.HasSuffix("."+name, "."+z.domain) {
+			best = z
+		}
+	}
+	return best.ours
+}
+
+func (s *Service) zones(ctx context.Context) ([]zone, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	c := &s.names
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if s.cfg.Now().Sub(c.loaded) < namespaceLifetime {
+		return c.zones, nil
+	}
+	authorities, err := s.cfg.Ledger.Authorities(ctx)
+	if err != nil {
+		return nil, err
+	}
+	id := ledger.Sum(s.chain[0].Raw)
+	i := slices.IndexFunc(authorities, func(a client.Authority) bool { return a.ID == id })
+	if i < 0 {
+		return nil, errors.New("the issuing CA is not registered; run quorate ca register")
+	}
+	all, err := s.cfg.Ledger.Namespaces(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c.zones, c.loaded = zonesOf(all, s.cfg.Operator, authorities[i].Namespaces), s.cfg.Now()
+	return c.zones, nil
+}
+
+// zonesOf returns the operator's zones, and the zones of others that lie inside them.
+func zonesOf(all []client.Namespace, operator ledger.OrgID, registered []ledger.OrgID) []zone {
+	var ours, others []zone
+	for _, n := range all {
+		for _, domain := range Domains(n) {
+			if n.Owner == operator && slices.Contains(registered, n.ID) {
+				ours = append(ours, zone{domain, true})
+			} else {
+				others = append(others, zone{domain, false})
+			}
+		}
+	}
+	return append(ours, slices.DeleteFunc(others, func(z zone) bool { return !owns(ours, z.domain) })...)
+}
+
+// Domains returns the DNS domains that a namespace covers. Those of a PLMN are defined by 3GPP TS 23.003 clause 28, and
+// the first is its home network domain. A namespace of another type, or one that has ended, covers none.
+func Domains(n client.Namespace) []string {
+	switch {
+	case n.Ended != 0:
+		return nil
+	case n.Type == ledger.NamespaceDNS:
+		return []string{n.Value}
+	case n.Type == ledger.NamespacePLMN && len(n.Value) == 6:
+		network := "mnc" + n.Value[3:] + ".mcc" + n.Value[:3]
+		return []string{network + ".3gppnetwork.org", network + ".pub.3gppnetwork.org"}
+	}
+	return nil
+}

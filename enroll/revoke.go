@@ -1,0 +1,86 @@
+package enroll
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math/big"
+	"slices"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// The CRLReasons (RFC 5280 section 5.3.1) of the revocations that the service makes by itself.
+const (
+	reasonUnconfirmed   = 5 // cessationOfOperation
+	reasonDeviceRevoked = 9 // privilegeWithdrawn
+)
+
+// Revoke implements [Issuer]. It accepts the reasons unspecified, keyCompromise, affiliationChanged, superseded,
+// cessationOfOperation and privilegeWithdrawn.
+func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlReason int) error {
+	e, err := s.journal.bySerial(ctx, serial)
+	switch {
+	case err != nil:
+		return err
+	case c != nil && !e.belongsTo(c):
+		return reason.New(reason.NotOwnCertificate, "the certificate belongs to another client")
+	case !slices.Contains([]int{0, 1, 3, 4, 5, 9}, crlReason):
+		return reason.New(reason.RevocationReasonRefused, "CRL reason %d is not accepted; use 0, 1, 3, 4, 5 or 9", crlReason)
+	case e.revoked:
+		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
+	}
+	e.revokeFor = uint64(crlReason)
+	codes, err := s.revoke(ctx, []*entry{e})
+	switch {
+	case err != nil:
+		return err
+	case codes[0] == reason.Accepted:
+		return nil
+	case codes[0] == reason.AlreadyRevoked:
+		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
+	}
+	return reason.New(codes[0], "the ledger refused to revoke certificate %x", serial)
+}
+
+func (e *entry) belongsTo(c *Client) bool {
+	if c.Device != nil {
+		return c.Device.record != nil && c.Device.record.ID == e.device
+	}
+	return c.Certificate != nil && bytes.Equal(c.Certificate.Raw, e.der)
+}
+
+// revoke revokes certificates for their revokeFor reasons, records that, and returns the ledger's result for each.
+func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, error) {
+	items := make([]client.Revocation, len(entries))
+	for i, e := range entries {
+		cert, err := x509.ParseCertificate(e.der)
+		if err != nil {
+			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+		}
+		items[i] = client.Revocation{Leaf: e.logIndex, Key: ledger.Sum(cert.RawSubjectPublicKeyInfo), Reason: e.revokeFor}
+	}
+	attempt, cancel := context.WithTimeout(ctx, submitTimeout)
+	defer cancel()
+	changes, err := s.cfg.Publisher.Revoke(attempt, items)
+	codes := make([]reason.Code, len(changes))
+	for i, c := range changes {
+		codes[i], err = c.Code, errors.Join(err, c.Err)
+	}
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	return codes, s.journal.write(ctx, func(t *transaction) {
+		for i, e := range entries {
+			if isRevoked(codes[i]) {
+				t.exec(setRevoked+`id = $1`, e.id)
+			}
+		}
+	})
+}
+
+func isRevoked(code reason.Code) bool { return code == reason.Accepted || code == reason.AlreadyRevoked }

@@ -1,0 +1,139 @@
+package enroll
+
+import (
+	"context"
+	"crypto/x509"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+const (
+	readTimeout   = 4 * time.Second  // for a ledger read that a client waits for
+	submitTimeout = 15 * time.Second // for one attempt to publish or revoke
+	sqlTimeout    = 15 * time.Second // for one SQL transaction
+	maxState      = 1024             // bytes of Request.State
+)
+
+// Ledger is the part of [client.Client] that the service reads from.
+type Ledger interface {
+	Devices(ctx context.Context, ids []ledger.Hash) ([]*client.Device, error)
+	Standings(ctx context.Context, leaves []uint64, at uint64) (map[uint64]*client.Standing, error)
+	Namespaces(ctx context.Context) ([]client.Namespace, error)
+	Authorities(ctx context.Context) ([]client.Authority, error)
+	Head(ctx context.Context) (ledger.Head, error)
+	Follow(ctx context.Context, from uint64, root *ledger.Hash) (*client.Follower, error)
+}
+
+// Publisher writes to the ledger with the operator's service key. A [client.Operator] is a Publisher.
+type Publisher interface {
+	Issue(ctx context.Context, items []client.Issuance) ([]client.Outcome, error)
+	Revoke(ctx context.Context, items []client.Revocation) ([]client.Changed, error)
+}
+
+// Config configures a Service. The fields up to DB are required.
+type Config struct {
+	Operator  ledger.OrgID
+	Authority *authority.Authority // its issuing CA must be registered for Operator
+	Ledger    Ledger
+	Publisher Publisher
+	// DB is a database from store.Open. Several instances with the same CA may share it.
+	DB *sql.DB
+	// MaxAge is how old a node's proof of a client's status may be. Zero means 15 minutes.
+	MaxAge time.Duration
+	// Logger receives the failures of background work. Nil discards them.
+	Logger *slog.Logger
+	// Now is the clock. Nil means time.Now.
+	Now func() time.Time
+}
+
+// A Service is the [Issuer] of an operator. Its methods work only while [Service.Run] runs.
+type Service struct {
+	cfg     Config
+	chain   []*x509.Certificate
+	journal journal
+	names   namespaceCache
+
+	devices       *batcher[ledger.Hash, *client.Device]
+	statuses      *batcher[uint64, *client.Standing]
+	requests      *batcher[*order, outcome]
+	confirmations *batcher[string, bool]
+}
+
+var _ Issuer = (*Service)(nil)
+
+// New returns a Service. It contacts neither the ledger nor the database.
+func New(cfg Config) (*Service, error) {
+	if cfg.Operator == (ledger.OrgID{}) || cfg.Authority == nil || cfg.Ledger == nil || cfg.Publisher == nil || cfg.DB == nil {
+		return nil, errors.New("enroll: the configuration needs Operator, Authority, Ledger, Publisher and DB")
+	}
+	if cfg.MaxAge == 0 {
+		cfg.MaxAge = 15 * time.Minute
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	s := &Service{cfg: cfg, chain: cfg.Authority.Chain(), journal: journal{cfg.DB}}
+	s.names.turn = make(chan struct{}, 1)
+	s.devices = newBatcher(s.readDevices)
+	s.statuses = newBatcher(s.readStatuses)
+	s.requests = newBatcher(s.issueBatch)
+	s.confirmations = newBatcher(s.journal.confirm)
+	return s, nil
+}
+
+// Run serves requests and does the background work until ctx ends. It finishes the requests that any instance left
+// behind, revokes unconfirmed certificates, and follows the log for revocations. Call it once.
+func (s *Service) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	// With two workers, one batch is signed and journalled while the other waits for the ledger.
+	for _, work := range []func(context.Context){s.requests.work, s.requests.work, s.devices.work, s.statuses.work,
+		s.confirmations.work, s.maintain, s.follow} {
+		wg.Go(func() { work(ctx) })
+	}
+	wg.Wait()
+}
+
+// Chain implements [Issuer].
+func (s *Service) Chain() []*x509.Certificate { return s.chain }
+
+// unavailable turns a failure of the ledger or the database into ErrUnavailable. It does not wrap the cause, because a
+// node's reason code would then look like a refusal of the client's request.
+func unavailable(err error) error {
+	if err == nil || errors.Is(err, ErrUnavailable) {
+		return err
+	}
+	return fmt.Errorf("%w: %v", ErrUnavailable, err)
+}
+
+// repeat calls step until ctx ends, with a pause after each call. It logs the first of a series of failures.
+func (s *Service) repeat(ctx context.Context, what string, pause time.Duration, step func(context.Context) error) {
+	for failing := false; ; {
+		err := step(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		wait := pause
+		if err != nil {
+			if wait = time.Second; !failing {
+				s.cfg.Logger.Warn("cannot "+what+"; retrying", "error", err)
+			}
+		}
+		failing = err != nil
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+	}
+}

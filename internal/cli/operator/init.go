@@ -1,0 +1,117 @@
+package operator
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/internal/service/component"
+)
+
+func newInit() *cobra.Command {
+	var ic service.InitConfig
+	var signers []string
+	var csr bool
+	cmd := &cobra.Command{
+		Use:   "init --dir DIR --org NAME --signer ADMIN... --url URL --http-url URL [--csr | --chain FILE]",
+		Short: "Create and register an operator's CA and service",
+		Long: `Create a root CA, an issuing CA and a service key in DIR, register the last two on the ledger, and write the
+configuration DIR/service.json and the admin file DIR/admin.json. As many admins must sign as the operator requires.
+The service needs neither their keys nor the root's key afterwards. If the command fails, run it again.
+
+Every certificate names --http-url for OCSP and CRLs, so choose a URL that will last.
+
+To put the issuing CA under a CA that you have, run the command with --csr, have your CA sign DIR/ca.csr, and run it
+again with --chain. A key is a file or a KMS URI, and is generated if it does not exist. See docs/enrolment.md.`,
+		Example: `  quorate serve init --dir svc --org op-one --signer admin-1.key --signer admin-2.key \
+    --url https://ca.op-one.example:8443 --http-url http://ca.op-one.example:8080`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cli.Needs(map[string]string{"dir": ic.Dir, "org": ic.Organisation, "node": strings.Join(ic.Nodes, ""),
+				"policy": ic.Policy}); err != nil {
+				return err
+			}
+			if csr && ic.Chain != "" {
+				return input.Usage(fmt.Errorf("--csr and --chain are two separate runs; give only one"))
+			}
+			if csr {
+				return writeCSR(cmd, ic)
+			}
+			return initService(cmd, ic, signers)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&ic.Dir, "dir", "", "directory for the service's files")
+	f.StringVar(&ic.Organisation, "org", "", "short name of the operator")
+	f.StringArrayVar(&signers, "signer", nil, "admin key of the operator; may be repeated")
+	f.StringSliceVar(&ic.Nodes, "node", nil, "URL of a node; name the node of every member")
+	f.StringVar(&ic.Policy, "policy", "", "trust policy file")
+	f.StringVar(&ic.HTTPS.URL, "url", "", "HTTPS URL at which clients reach ACME, EST and the admin API")
+	f.StringVar(&ic.HTTP.URL, "http-url", "", "plain HTTP URL at which clients reach CMP, OCSP and CRLs")
+	f.StringVar(&ic.HTTPS.Listen, "listen", "", "address of the HTTPS listener; default: the port of --url")
+	f.StringVar(&ic.HTTP.Listen, "http-listen", "", "address of the plain HTTP listener; default: the port of --http-url")
+	f.StringVar(&ic.Database, "database", "", "postgres:// URL, or SQLite file in DIR; default: service.db")
+	f.StringVar(&ic.RootKey, "root-key", "", "key of the root CA; default: DIR/root.key")
+	f.StringVar(&ic.CAKey, "ca-key", "", "key of the issuing CA; default: DIR/ca.key")
+	f.StringVar(&ic.ServiceKey, "service-key", "", "service key, which may be registered already; default: DIR/service.key")
+	f.StringVar(&ic.DeviceDomain, "device-domain", "", "subdomain reserved for devices; default: devices.NAMESPACE")
+	f.StringVar(&ic.Country, "country", "", "two-letter country code for the subjects of certificates")
+	f.BoolVar(&csr, "csr", false, "only write DIR/ca.csr, for an existing CA to sign")
+	f.StringVar(&ic.Chain, "chain", "", "PEM file with the signed issuing CA, followed by its issuers up to the root")
+	return cmd
+}
+
+func writeCSR(cmd *cobra.Command, ic service.InitConfig) error {
+	if err := service.WriteCSR(cmd.Context(), ic); err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s. Have your CA sign it with the requested extensions. Then run this command again with\n"+
+		"--chain FILE instead of --csr.\n", filepath.Join(ic.Dir, service.CSRName))
+	return nil
+}
+
+func initService(cmd *cobra.Command, ic service.InitConfig, signers []string) (err error) {
+	if err := cli.Needs(map[string]string{"signer": strings.Join(signers, ""), "url": ic.HTTPS.URL, "http-url": ic.HTTP.URL}); err != nil {
+		return err
+	}
+	if ic.Admins, err = input.ReadSigners(signers); err != nil {
+		return err
+	}
+	ic.HTTPS, ic.HTTP = withDefaults(ic.HTTPS, "443"), withDefaults(ic.HTTP, "80")
+	cfg, err := service.Init(cmd.Context(), ic)
+	if err != nil {
+		return err
+	}
+	out, config := cmd.OutOrStdout(), filepath.Join(ic.Dir, service.ConfigName)
+	fmt.Fprintf(out, "Registered the issuing CA and the service key of %s.\n\n", cfg.Organisation.Name)
+	fmt.Fprintf(out, "  configuration     %s\n", config)
+	fmt.Fprintf(out, "  admin file        %s (secret)\n", filepath.Join(ic.Dir, service.AdminName))
+	fmt.Fprintf(out, "  root certificate  %s\n", filepath.Join(ic.Dir, service.RootName))
+	fmt.Fprintf(out, "  device domain     %s\n\n", cfg.CA.DeviceDomain)
+	if ic.Chain == "" && ic.RootKey == "" {
+		fmt.Fprintf(out, "The service does not need %s. Move it to offline storage.\n", filepath.Join(ic.Dir, "root.key"))
+	}
+	fmt.Fprintf(out, "Start the service with: quorate serve --config %s\n", config)
+	return nil
+}
+
+// withDefaults completes an endpoint. It listens on the URL's port, and only on the loopback interface if the URL is local.
+func withDefaults(e component.Endpoint, defaultPort string) component.Endpoint {
+	e.URL = strings.TrimSuffix(e.URL, "/")
+	u, err := url.Parse(e.URL)
+	if e.Listen != "" || err != nil {
+		return e
+	}
+	e.Listen = ":" + cmp.Or(u.Port(), defaultPort)
+	if host := u.Hostname(); host == "localhost" || host == "127.0.0.1" {
+		e.Listen = "127.0.0.1" + e.Listen
+	}
+	return e
+}

@@ -1,0 +1,23 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/service/admin"
+)
+
+// Service is the --service flag of a command that calls the admin API of an operator's service.
+type Service struct{ file string }
+
+// Flags adds the flag to a command.
+func (s *Service) Flags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.file, "service", "", "admin file of the operator's service, from quorate serve init")
+}
+
+// Client returns a client for the service that the flag names.
+func (s *Service) Client() (*admin.Client, error) {
+	if err := Needs(map[string]string{"service": s.file}); err != nil {
+		return nil, err
+	}
+	return admin.Open(s.file)
+}

@@ -1,0 +1,208 @@
+package devnet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// startTimeout is how long the services have to become ready.
+const startTimeout = time.Minute
+
+// An Operator is an operator's running service. Its files are in DIR/services/NAME.
+type Operator struct {
+	*service.Service
+	Name   string
+	Config *service.Config
+}
+
+// RootFile returns the path of the operator's root certificate.
+func (o *Operator) RootFile() string { return filepath.Join(o.Config.Dir, service.RootName) }
+
+// AdminFile returns the path of the service's admin file.
+func (o *Operator) AdminFile() string { return filepath.Join(o.Config.Dir, service.AdminName) }
+
+// variables returns the operator's lines of DIR/env.
+func (o *Operator) variables() string {
+	prefix := strings.ToUpper(strings.ReplaceAll(o.Name, "-", "_"))
+	if prefix[0] <= '9' { // A shell variable cannot start with a digit.
+		prefix = "_" + prefix
+	}
+	return export(prefix+"_URL", o.Config.HTTPS.URL) +
+		export(prefix+"_HTTP", o.Config.HTTP.URL) +
+		export(prefix+"_CA", o.RootFile()) +
+		export(prefix+"_SERVICE", o.AdminFile())
+}
+
+// StartServices runs a service for each operator that has a service key in DIR/orgs and a DNS namespace, and waits until
+// all are ready. The first run creates the services. The result is in order of name.
+func StartServices(ctx context.Context, dir string, members []*server.Member, log *slog.Logger) ([]*Operator, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return nil, err
+	}
+	l := launcher{dir: dir, policy: filepath.Join(dir, bootstrap.PolicyName), log: log}
+	for _, m := range members {
+		l.nodes = append(l.nodes, m.URL)
+	}
+	orgs, err := l.operators(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("listing the operators: %w", err)
+	}
+	operators, errs := make([]*Operator, len(orgs)), make([]error, len(orgs))
+	var wg sync.WaitGroup
+	for i, org := range orgs {
+		wg.Go(func() {
+			if operators[i], errs[i] = l.start(ctx, org); errors.Is(errs[i], service.ErrNoDomain) {
+				errs[i] = nil
+			} else if errs[i] != nil {
+				errs[i] = fmt.Errorf("starting the service of %s: %w", org.Name, errs[i])
+			}
+		})
+	}
+	wg.Wait()
+	operators = slices.DeleteFunc(operators, func(o *Operator) bool { return o == nil })
+	if err := errors.Join(errs...); err != nil {
+		return nil, errors.Join(err, StopServices(operators))
+	}
+	return operators, nil
+}
+
+// StopServices stops the operators' services.
+func StopServices(operators []*Operator) (err error) {
+	for _, o := range operators {
+		err = errors.Join(err, o.Stop())
+	}
+	return err
+}
+
+// A launcher starts the services of one consortium.
+type launcher struct {
+	dir, policy string
+	nodes       []string
+	log         *slog.Logger
+}
+
+func (l *launcher) keyFile(org, name string) string { return filepath.Join(l.dir, "orgs", org, name) }
+
+func (l *launcher) operators(ctx context.Context) ([]client.Organisation, error) {
+	policy, err := input.ReadPolicy(l.policy)
+	if err != nil {
+		return nil, err
+	}
+	c, err := client.New(client.Config{Nodes: slices.Clone(l.nodes), Channel: policy.Channel(), Policy: policy})
+	if err != nil {
+		return nil, err
+	}
+	orgs, err := c.Organisations(ctx)
+	slices.SortFunc(orgs, func(a, b client.Organisation) int { return strings.Compare(a.Name, b.Name) })
+	return slices.DeleteFunc(orgs, func(o client.Organisation) bool {
+		_, err := os.Stat(l.keyFile(o.Name, "service.key"))
+		return o.Roles&ledger.RoleOperator == 0 || err != nil
+	}), err
+}
+
+func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operator, error) {
+	reserved := ports{}
+	defer reserved.release()
+	cfg, err := l.configure(ctx, org, reserved)
+	if err != nil {
+		return nil, err
+	}
+	s, err := service.Start(ctx, cfg, service.Options{Logger: l.log.With("operator", org.Name), Now: server.Clock, Listen: reserved.listen})
+	if err != nil {
+		return nil, err
+	}
+	return &Operator{Service: s, Name: org.Name, Config: cfg}, s.WaitReady(ctx)
+}
+
+// configure creates an operator's service, or updates the configuration of an earlier run. A service keeps its ports,
+// because certificates and ACME accounts name them.
+func (l *launcher) configure(ctx context.Context, org client.Organisation, reserved ports) (*service.Config, error) {
+	dir := filepath.Join(l.dir, "services", org.Name)
+	file := filepath.Join(dir, service.ConfigName)
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		if err := l.create(ctx, org, dir, reserved); err != nil {
+			return nil, err
+		}
+	}
+	cfg, err := service.ReadConfig(file)
+	if err != nil {
+		return nil, err
+	}
+	// Relative paths let the consortium's directory be moved.
+	cfg.Ledger = service.LedgerConfig{Nodes: l.nodes, Policy: filepath.Join("..", "..", bootstrap.PolicyName),
+		ServiceKey: filepath.Join("..", "..", "orgs", org.Name, "service.key")}
+	return cfg, cfg.Save()
+}
+
+func (l *launcher) create(ctx context.Context, org client.Organisation, dir string, reserved ports) (err error) {
+	ic := service.InitConfig{Dir: dir, Organisation: org.Name, Nodes: l.nodes, Policy: l.policy, Now: server.Clock,
+		ServiceKey: l.keyFile(org.Name, "service.key")}
+	for i := range org.AdminM {
+		admin, _, err := input.ReadSigner(l.keyFile(org.Name, fmt.Sprintf("admin-%d.key", i+1)))
+		if err != nil {
+			return err
+		}
+		ic.Admins = append(ic.Admins, admin)
+	}
+	if ic.HTTPS, err = reserved.endpoint("https://localhost"); err != nil {
+		return err
+	}
+	if ic.HTTP, err = reserved.endpoint("http://127.0.0.1"); err != nil {
+		return err
+	}
+	_, err = service.Init(ctx, ic)
+	return err
+}
+
+// ports holds the listeners of a new service, by address, so that nobody takes a port before the service starts.
+type ports map[string]net.Listener
+
+// endpoint reserves a free port. Its URL is base with that port.
+func (p ports) endpoint(base string) (component.Endpoint, error) {
+	for {
+		addresses, err := freeport.Find(1)
+		if err != nil {
+			return component.Endpoint{}, err
+		}
+		if l, err := net.Listen("tcp", addresses[0]); err == nil {
+			p[addresses[0]] = l
+			return component.Endpoint{Listen: addresses[0], URL: fmt.Sprintf("%s:%d", base, l.Addr().(*net.TCPAddr).Port)}, nil
+		}
+	}
+}
+
+func (p ports) listen(address string) (net.Listener, error) {
+	if l := p[address]; l != nil {
+		delete(p, address)
+		return l, nil
+	}
+	return net.Listen("tcp", address)
+}
+
+func (p ports) release() {
+	for _, l := range p {
+		_ = l.Close() // Nothing was accepted on it.
+	}
+}

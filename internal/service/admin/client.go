@@ -1,0 +1,100 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/problem"
+)
+
+const (
+	maxResponse = 64 << 20 // bytes of a response body that a Client reads
+	minToken    = 20       // characters
+)
+
+// A File is the content of an admin file. It has all that a client needs, so it can be copied to another machine.
+type File struct {
+	URL   string `json:"url"`   // the service's HTTPS base URL
+	CA    string `json:"ca"`    // PEM of the root that verifies URL
+	Token string `json:"token"` // secret
+}
+
+// A Client calls the admin API of one service.
+type Client struct {
+	file File
+	http *http.Client
+}
+
+// ReadFile reads and checks an admin file.
+func ReadFile(path string) (File, error) {
+	data, err := input.ReadSmall(path, 1<<20)
+	if err != nil {
+		return File{}, err
+	}
+	var f File
+	if err := input.StrictJSON(data, &f); err != nil {
+		return File{}, input.Usage(fmt.Errorf("%s is not an admin file: %w", path, err))
+	}
+	if !strings.HasPrefix(f.URL, "https://") || len(f.Token) < minToken {
+		return File{}, input.Usage(fmt.Errorf("%s needs an https URL and a token of at least %d characters", path, minToken))
+	}
+	return f, nil
+}
+
+// Open returns a client for the service that an admin file describes.
+func Open(path string) (*Client, error) {
+	f, err := ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(f.CA)) {
+		return nil, input.Usage(fmt.Errorf("%s has no CA certificate", path))
+	}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots},
+		IdleConnTimeout: 30 * time.Second}
+	return &Client{f, &http.Client{Transport: transport, Timeout: time.Minute}}, nil
+}
+
+// Call sends in as JSON to a path such as "/admin/acme/credentials", and decodes the answer into out. Either may be nil.
+// A refusal is a *reason.Error.
+func (c *Client) Call(ctx context.Context, method, path string, in, out any) error {
+	var body bytes.Buffer
+	if in != nil {
+		if err := json.NewEncoder(&body).Encode(in); err != nil {
+			return err
+		}
+	}
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.file.URL, "/")+path, &body)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+c.file.Token)
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return fmt.Errorf("cannot reach the service: %w", err)
+	}
+	defer resp.Body.Close()
+	switch {
+	case resp.Header.Get("Content-Type") == problem.ContentType:
+		return problem.Read(resp)
+	case resp.StatusCode/100 != 2:
+		return fmt.Errorf("the service answers %s to %s %s; check that the component is enabled", resp.Status, method, req.URL.Path)
+	case out == nil:
+		return nil
+	}
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponse)).Decode(out); err != nil {
+		return fmt.Errorf("reading the service's answer: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+// Package component defines what a part of an operator's service gets from the service, and how it plugs in.
+//
+// A component is a [Mount] function and one line in the table in internal/service/components.go.
+package component
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// A Mount function sets a component up. It runs once, before the service answers requests, and ctx covers only the
+// set-up. It should not need the ledger, because the service must be able to start while the nodes are unreachable.
+type Mount func(ctx context.Context, env *Env) error
+
+// Env is a component's view of the service.
+type Env struct {
+	Host
+
+	Organisation Organisation
+	DB           *sql.DB // from store.Open; other instances may share it
+	Ledger       *client.Client
+	ServiceKey   ledger.Signer
+	Issuer       enroll.Issuer
+	// Dir is the directory of the configuration file. It belongs to this instance, and a component may write to it.
+	Dir string
+	// Settings is the JSON of the component's section under "components" in the configuration, or nil.
+	Settings []byte
+	Logger   *slog.Logger
+	Now      func() time.Time
+	Metrics  prometheus.Registerer
+
+	// HTTPS and HTTP are the routes of the two listeners, which clients reach at URL and HTTPURL.
+	HTTPS, HTTP  *http.ServeMux
+	URL, HTTPURL string
+	// Admin has the routes that need the admin token. Patterns start with /admin/. See admin.Handle.
+	Admin *http.ServeMux
+}
+
+// Host has the things that a component can ask the service to do. Call its methods only from a Mount function.
+type Host interface {
+	// Go runs background work once all components are mounted. The service stops by ending ctx and waiting for work.
+	Go(work func(ctx context.Context))
+	// Listen serves a handler on a listener of its own. It uses the service's TLS certificate if the URL is https.
+	Listen(at Endpoint, handler http.Handler) error
+	// Check adds a check to /healthz. Anyone can read the text of its error.
+	Check(name string, check func(ctx context.Context) error)
+	// OnClose registers a function that runs after all requests and background work have ended.
+	OnClose(release func() error)
+}
+
+// An Organisation is the operator, as it is registered on the ledger.
+type Organisation struct {
+	ID   ledger.OrgID
+	Name string // the short name
+}
+
+// An Endpoint is a listener.
+type Endpoint struct {
+	Listen string `json:"listen"` // HOST:PORT
+	URL    string `json:"url"`    // where clients reach it, without a path
+}
+
+// Decode reads the component's settings into v, which it leaves alone if there are none. Unknown fields are an error.
+func (e *Env) Decode(v any) error {
+	if e.Settings == nil {
+		return nil
+	}
+	if err := input.StrictJSON(e.Settings, v); err != nil {
+		return input.Usage(fmt.Errorf("reading its settings: %w", err))
+	}
+	return nil
+}
+
+// Path resolves a path in the settings against Dir.
+func (e *Env) Path(path string) string {
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(e.Dir, path)
+}

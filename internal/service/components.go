@@ -1,0 +1,71 @@
+package service
+
+import (
+	"context"
+
+	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/enroll/est"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/component"
+)
+
+type namedComponent struct {
+	name  string // its key under "components" and "disabled" in the configuration
+	mount component.Mount
+}
+
+// components returns the parts of a service. A new one is one package and one line in this table. Only the methods of
+// ca can use the CA's key.
+func components(ca *issuingCA) []namedComponent {
+	return []namedComponent{
+		{"certificates", ca.mountCertificates},
+		{"crl", ca.mountCRLs},
+		{"ocsp", ca.mountOCSP},
+		{"responders", ca.mountResponders},
+		{"acme", mountACME},
+		{"cmp", ca.mountCMP},
+		{"est", mountEST},
+	}
+}
+
+func componentNames() (names []string) {
+	for _, c := range components(nil) {
+		names = append(names, c.name)
+	}
+	return names
+}
+
+func mountACME(ctx context.Context, env *component.Env) error {
+	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, DB: env.DB, BaseURL: env.URL, Logger: env.Logger, Now: env.Now})
+	if err != nil {
+		return err
+	}
+	env.HTTPS.Handle("/acme/", server)
+	env.Admin.Handle("POST /admin/acme/credentials", admin.Handle(env.Logger, server.NewCredential))
+	env.Admin.Handle("POST /admin/acme/tokens", admin.Handle(env.Logger, server.NewToken))
+	env.Go(server.Run)
+	return nil
+}
+
+func (ca *issuingCA) mountCMP(_ context.Context, env *component.Env) error {
+	handler, err := cmp.NewHandler(cmp.Config{Issuer: env.Issuer, Signer: ca.key, Chain: ca.Chain(),
+		Logger: env.Logger, Now: env.Now})
+	if err != nil {
+		return err
+	}
+	for _, path := range []string{cmp.Path, cmp.Path + "/"} {
+		env.HTTP.Handle(path, handler)
+		env.HTTPS.Handle(path, handler)
+	}
+	return nil
+}
+
+func mountEST(_ context.Context, env *component.Env) error {
+	handler, err := est.NewHandler(est.Config{Issuer: env.Issuer, Logger: env.Logger, Now: env.Now})
+	if err != nil {
+		return err
+	}
+	env.HTTPS.Handle(est.Path+"/", handler)
+	return nil
+}

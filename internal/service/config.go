@@ -1,0 +1,164 @@
+package service
+
+import (
+	"cmp"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// Config is the configuration file of a service. docs/enrolment.md describes each field. A relative path is relative
+// to Dir. A key is a path or a KMS URI.
+type Config struct {
+	// Dir is the directory of the file.
+	Dir string `json:"-"`
+
+	Organisation OrganisationConfig `json:"organisation"`
+	Ledger       LedgerConfig       `json:"ledger"`
+	Database     string             `json:"database"` // an SQLite file or a postgres:// URL
+	HTTPS        component.Endpoint `json:"https"`
+	HTTP         component.Endpoint `json:"http"`
+	// ExtraHosts are more names or IP addresses for the TLS certificate, besides the hosts of the https URLs.
+	ExtraHosts []string `json:"extra_hosts,omitempty"`
+	AdminFile  string   `json:"admin_file"` // has the token of the admin API
+	CA         CAConfig `json:"ca"`
+	// Disabled names the components that do not run.
+	Disabled []string `json:"disabled,omitempty"`
+	// Components has the settings of components, by name.
+	Components map[string]json.RawMessage `json:"components,omitempty"`
+}
+
+// OrganisationConfig identifies the operator on the ledger.
+type OrganisationConfig struct {
+	Name string `json:"name"`
+	ID   string `json:"id"` // hex
+}
+
+// LedgerConfig says how the service reaches the ledger.
+type LedgerConfig struct {
+	Nodes      []string `json:"nodes"`
+	Policy     string   `json:"policy"`
+	ServiceKey string   `json:"service_key"`
+}
+
+// CAConfig configures the issuing CA. See [authority.Config] for the fields that go into certificates.
+type CAConfig struct {
+	Chain        string                          `json:"chain"` // PEM, with the issuing CA first and the root last
+	Key          string                          `json:"key"`
+	Organisation string                          `json:"organisation"`
+	Country      string                          `json:"country,omitempty"`
+	DeviceDomain string                          `json:"device_domain"`
+	HomeDomain   string                          `json:"home_domain,omitempty"`
+	OCSPURLs     []string                        `json:"ocsp_urls,omitempty"` // default: the service's own /ocsp
+	CRLShards    int                             `json:"crl_shards"`
+	CRLLifetime  Duration                        `json:"crl_lifetime,omitempty"`
+	Validity     map[authority.Template]Duration `json:"validity,omitempty"`
+	AllowRSA2048 bool                            `json:"allow_rsa_2048,omitempty"`
+}
+
+// A Duration is a positive time.Duration that JSON shows as a string such as "24h".
+type Duration time.Duration
+
+// MarshalText implements encoding.TextMarshaler.
+func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *Duration) UnmarshalText(text []byte) error {
+	parsed, err := time.ParseDuration(string(text))
+	if err != nil || parsed <= 0 {
+		return fmt.Errorf(`%q is not a positive duration such as "24h"`, text)
+	}
+	*d = Duration(parsed)
+	return nil
+}
+
+// ReadConfig reads and checks a configuration file.
+func ReadConfig(path string) (*Config, error) {
+	data, err := input.ReadSmall(path, 1<<20)
+	if err != nil {
+		return nil, err
+	}
+	c := new(Config)
+	if c.Dir, err = filepath.Abs(filepath.Dir(path)); err != nil {
+		return nil, err
+	}
+	if err = input.StrictJSON(data, c); err == nil {
+		err = c.check()
+	}
+	if err != nil {
+		return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	return c, nil
+}
+
+// Save writes the configuration to ConfigName in Dir. The mode is 0600, because a URI in it may have a password.
+func (c *Config) Save() error { return writeJSON(c.path(ConfigName), c) }
+
+func (c *Config) check() error {
+	for _, field := range [][2]string{{"organisation.name", c.Organisation.Name}, {"ledger.nodes", strings.Join(c.Ledger.Nodes, "")},
+		{"ledger.policy", c.Ledger.Policy}, {"ledger.service_key", c.Ledger.ServiceKey}, {"database", c.Database},
+		{"admin_file", c.AdminFile}, {"ca.chain", c.CA.Chain}, {"ca.key", c.CA.Key}} {
+		if field[1] == "" {
+			return fmt.Errorf("%s is missing", field[0])
+		}
+	}
+	if _, err := c.organisation(); err != nil {
+		return err
+	}
+	names := slices.Clone(c.Disabled)
+	for name := range c.Components {
+		names = append(names, name)
+	}
+	for _, name := range names {
+		if !slices.Contains(componentNames(), name) {
+			return fmt.Errorf("there is no component %q; the components are %s", name, strings.Join(componentNames(), ", "))
+		}
+	}
+	return cmp.Or(checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"))
+}
+
+func checkEndpoint(e component.Endpoint, scheme string) error {
+	if _, _, err := net.SplitHostPort(e.Listen); err != nil {
+		return fmt.Errorf("the %s listen address %q is not HOST:PORT", scheme, e.Listen)
+	}
+	if u, err := url.Parse(e.URL); err != nil || u.Hostname() == "" || e.URL != scheme+"://"+u.Host {
+		return fmt.Errorf("the %s URL %q must be %[1]s://HOST or %[1]s://HOST:PORT, without a path", scheme, e.URL)
+	}
+	return nil
+}
+
+func (c *Config) organisation() (component.Organisation, error) {
+	id, err := hex.DecodeString(c.Organisation.ID)
+	if err != nil || len(id) != len(ledger.OrgID{}) {
+		return component.Organisation{}, errors.New("organisation.id must be 32 hex digits; see quorate org list")
+	}
+	return component.Organisation{ID: ledger.OrgID(id), Name: c.Organisation.Name}, nil
+}
+
+// path resolves a path or a key name.
+func (c *Config) path(name string) string {
+	if filepath.IsAbs(name) || keystore.IsURI(name) {
+		return name
+	}
+	return filepath.Join(c.Dir, name)
+}
+
+func (c *Config) databaseSource() string {
+	if strings.Contains(c.Database, "://") {
+		return c.Database
+	}
+	return c.path(c.Database)
+}

@@ -1,0 +1,85 @@
+package service
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/quorate-pki/quorate/internal/input"
+)
+
+// The files that Init writes to a service's directory.
+const (
+	ConfigName = "service.json"
+	AdminName  = "admin.json"
+	RootName   = "root.pem"
+	ChainName  = "chain.pem"
+	CSRName    = "ca.csr"
+)
+
+// readChain reads the certificates in a PEM file.
+func readChain(path string) ([]*x509.Certificate, error) {
+	rest, err := input.ReadSmall(path, 1<<20)
+	if err != nil {
+		return nil, err
+	}
+	var chain []*x509.Certificate
+	for {
+		var block *pem.Block
+		if block, rest = pem.Decode(rest); block == nil {
+			break
+		}
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		cert, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+		}
+		chain = append(chain, cert)
+	}
+	if len(chain) == 0 {
+		return nil, input.Usage(fmt.Errorf("%s has no PEM certificate", path))
+	}
+	return chain, nil
+}
+
+func encodeChain(chain ...*x509.Certificate) (out []byte) {
+	for _, cert := range chain {
+		out = append(out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})...)
+	}
+	return out
+}
+
+// writeJSON writes a file that only its owner can read.
+func writeJSON(path string, v any) error {
+	data, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	return writeFile(path, append(data, '\n'), 0o600)
+}
+
+// writeFile replaces a file atomically. The content is never readable by more users than mode allows.
+func writeFile(path string, data []byte, mode os.FileMode) error {
+	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp")
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

@@ -1,0 +1,229 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const (
+	year            = 365 * 24 * time.Hour
+	rootValidity    = 20 * year
+	issuerValidity  = 10 * year
+	defaultShards   = 16
+	maxOrganisation = 53 // characters, so that a CA's common name stays within 64
+)
+
+// InitConfig describes a service to create. Paths are relative to the working directory.
+type InitConfig struct {
+	// Dir receives the files. It must not have a configuration yet.
+	Dir string
+	// Organisation is the operator's short name, and Admins are as many of its admin keys as it requires.
+	Organisation string
+	Admins       []ledger.Signer
+	// Nodes are the URLs of the nodes, and Policy is the path of the trust policy, which is copied to Dir.
+	Nodes  []string
+	Policy string
+
+	HTTPS, HTTP component.Endpoint
+
+	// The fields below are optional.
+
+	// RootKey, CAKey and ServiceKey are paths or KMS URIs. A key that does not exist is generated. The defaults are
+	// root.key, ca.key and service.key in Dir.
+	RootKey, CAKey, ServiceKey string
+	// Chain is a PEM file with the issuing CA's certificate from an existing CA, followed by its issuers up to the root.
+	// See WriteCSR. If it is empty, Init creates a root.
+	Chain string
+	// Database is a postgres:// URL or an SQLite file in Dir. The default is service.db.
+	Database string
+	// DeviceDomain is the subdomain for devices. The default is "devices." and the operator's first DNS namespace.
+	DeviceDomain string
+	Country      string
+	Now          func() time.Time
+}
+
+// Init creates a service: its keys, its CA certificates, their registration on the ledger, the admin file and the
+// configuration. It writes the configuration last and reuses whatever exists, so it can be repeated after a failure.
+func Init(ctx context.Context, ic InitConfig) (*Config, error) {
+	in, err := beginInit(ctx, ic)
+	if err != nil {
+		return nil, err
+	}
+	if err := in.cfg.check(); err != nil {
+		return nil, input.Usage(err)
+	}
+	if err := in.registrar.checkAdmins(); err != nil {
+		return nil, err
+	}
+	caKey, err := in.key(in.cfg.CA.Key)
+	if err != nil {
+		return nil, err
+	}
+	chain, err := in.chain(caKey)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := newCA(in.cfg, chain, caKey, in.Now); err != nil {
+		return nil, input.Usage(err)
+	}
+	serviceKey, err := in.key(in.cfg.Ledger.ServiceKey)
+	if err != nil {
+		return nil, err
+	}
+	root := encodeChain(chain[len(chain)-1])
+	if err := errors.Join(writeFile(in.cfg.path(RootName), root, 0o644),
+		writeFile(in.cfg.path(ChainName), encodeChain(chain...), 0o644)); err != nil {
+		return nil, err
+	}
+	if err := in.registrar.register(ctx, chain[0], caKey, serviceKey); err != nil {
+		return nil, err
+	}
+	return in.cfg, in.finish(root)
+}
+
+// WriteCSR is the first half of Init for an operator that has a CA already. It generates the issuing CA's key and writes
+// a certificate request to CSRName in Dir. It needs neither Admins nor the endpoints.
+func WriteCSR(ctx context.Context, ic InitConfig) error {
+	in, err := beginInit(ctx, ic)
+	if err != nil {
+		return err
+	}
+	key, err := in.key(in.cfg.CA.Key)
+	if err != nil {
+		return err
+	}
+	der, err := authority.NewCSR(in.caConfig(key, "Issuing CA", 0))
+	if err != nil {
+		return input.Usage(err)
+	}
+	return writeFile(in.cfg.path(CSRName), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), 0o644)
+}
+
+// An initializer is an Init in progress.
+type initializer struct {
+	InitConfig
+	cfg       *Config
+	registrar *registrar
+}
+
+// beginInit reads the operator's records from the ledger and drafts the configuration. It writes nothing.
+func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
+	if ic.Now == nil {
+		ic.Now = time.Now
+	}
+	for _, name := range []*string{&ic.Dir, &ic.Policy, &ic.RootKey, &ic.CAKey, &ic.ServiceKey} {
+		if *name == "" || keystore.IsURI(*name) {
+			continue
+		}
+		var err error
+		if *name, err = filepath.Abs(*name); err != nil {
+			return nil, err
+		}
+	}
+	cfg := &Config{Dir: ic.Dir, HTTPS: ic.HTTPS, HTTP: ic.HTTP, Database: cmp.Or(ic.Database, "service.db"), AdminFile: AdminName,
+		Ledger: LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
+		CA:     CAConfig{Chain: ChainName, Key: cmp.Or(ic.CAKey, "ca.key"), Country: ic.Country, CRLShards: defaultShards}}
+	if _, err := os.Stat(cfg.path(ConfigName)); err == nil {
+		return nil, input.Usage(fmt.Errorf("%s exists already; run quorate serve with it, or choose another directory", cfg.path(ConfigName)))
+	}
+	c, err := newLedgerClient(cfg, nil, ic.Now)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	r, err := newRegistrar(ctx, c, ic)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Organisation = OrganisationConfig{Name: r.org.Name, ID: r.org.ID.String()}
+	cfg.CA.Organisation = r.org.LegalName
+	if n := len([]rune(r.org.LegalName)); n == 0 || n > maxOrganisation {
+		cfg.CA.Organisation = r.org.Name
+	}
+	cfg.CA.HomeDomain = r.homeDomain()
+	if cfg.CA.DeviceDomain, err = r.deviceDomain(ic.DeviceDomain); err != nil {
+		return nil, input.Usage(err)
+	}
+	return &initializer{ic, cfg, r}, nil
+}
+
+// key opens a key, and generates it if it does not exist.
+func (in *initializer) key(name string) (crypto.Signer, error) {
+	if err := os.MkdirAll(in.Dir, 0o700); err != nil {
+		return nil, err
+	}
+	name = in.cfg.path(name)
+	if key, err := keystore.Open(name); err == nil {
+		return key, nil
+	}
+	key, err := keystore.Create(name, profile.P256)
+	if errors.Is(err, fs.ErrExist) {
+		return keystore.Open(name)
+	}
+	return key, err
+}
+
+// chain returns the given chain, the one from an earlier attempt, or a new root and issuing CA.
+func (in *initializer) chain(caKey crypto.Signer) ([]*x509.Certificate, error) {
+	if in.Chain != "" {
+		return readChain(in.Chain)
+	}
+	if _, err := os.Stat(in.cfg.path(ChainName)); err == nil {
+		return readChain(in.cfg.path(ChainName))
+	}
+	if _, err := os.Stat(in.cfg.path(CSRName)); err == nil {
+		return nil, input.Usage(fmt.Errorf("%s is waiting for its certificate; pass that with --chain, or delete the request",
+			in.cfg.path(CSRName)))
+	}
+	rootKey, err := in.key(cmp.Or(in.RootKey, "root.key"))
+	if err != nil {
+		return nil, err
+	}
+	root, err := authority.NewRoot(in.caConfig(rootKey, "Root CA", rootValidity))
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	issuer, err := authority.NewIssuingCA(in.caConfig(caKey, "Issuing CA", issuerValidity), root, rootKey)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	return []*x509.Certificate{issuer, root}, nil
+}
+
+func (in *initializer) caConfig(key crypto.Signer, kind string, validity time.Duration) authority.CAConfig {
+	return authority.CAConfig{Key: key, CommonName: in.cfg.CA.Organisation + " " + kind, Organization: in.cfg.CA.Organisation,
+		Country: in.Country, Now: in.Now(), Validity: validity}
+}
+
+// finish writes the trust policy, the admin file and the configuration.
+func (in *initializer) finish(rootPEM []byte) error {
+	policy, err := os.ReadFile(in.Policy)
+	if err != nil {
+		return err
+	}
+	in.cfg.Ledger.Policy = "policy"
+	if err := writeFile(in.cfg.path(in.cfg.Ledger.Policy), policy, 0o644); err != nil {
+		return err
+	}
+	if err := writeJSON(in.cfg.path(AdminName), admin.File{URL: in.HTTPS.URL, CA: string(rootPEM), Token: rand.Text()}); err != nil {
+		return err
+	}
+	return in.cfg.Save()
+}

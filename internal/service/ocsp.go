@@ -1,0 +1,141 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	xocsp "golang.org/x/crypto/ocsp"
+
+	"github.com/quorate-pki/quorate/ca/responders"
+	"github.com/quorate-pki/quorate/internal/service/component"
+)
+
+const (
+	maxOCSPRequest  = 64 << 10
+	maxOCSPResponse = 1 << 20
+	relayTimeout    = 3 * time.Second // for each node
+
+	// renewalInterval is far shorter than the life of a responder certificate, so that a new member soon gets one.
+	renewalInterval = time.Hour
+	// quickRetries is how often a renewal is repeated at once. A node may be a block behind the CA's registration.
+	quickRetries = 5
+)
+
+// An ocspRelay passes OCSP requests on to the nodes. Certificates name the relay and not a node, so they outlive
+// changes of membership. The nodes sign the answers, so clients need not trust the relay.
+type ocspRelay struct {
+	nodes  []string
+	client *http.Client
+	last   atomic.Int64 // index of the node that answered last
+}
+
+func (ca *issuingCA) mountOCSP(_ context.Context, env *component.Env) error {
+	relay := &ocspRelay{nodes: ca.cfg.Ledger.Nodes, client: newNodeClient(relayTimeout)}
+	env.OnClose(func() error { relay.client.CloseIdleConnections(); return nil })
+	env.HTTP.Handle(ocspPath, relay)
+	env.HTTP.Handle(ocspPath+"/", relay)
+	return nil
+}
+
+func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/ocsp-response")
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxOCSPRequest))
+	if err != nil || r.Method != http.MethodGet && r.Method != http.MethodPost {
+		_, _ = w.Write(xocsp.MalformedRequestErrorResponse)
+		return
+	}
+	answer := xocsp.TryLaterErrorResponse
+	first := int(o.last.Load())
+	for i := range o.nodes {
+		at := (first + i) % len(o.nodes)
+		header, got, err := o.ask(r, o.nodes[at], body)
+		if err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse) {
+			continue
+		}
+		if answer = got; bytes.Equal(got, xocsp.UnauthorizedErrorResponse) {
+			continue // Another node may have a responder certificate.
+		}
+		for _, name := range []string{"Cache-Control", "Expires", "Last-Modified"} {
+			if value := header.Get(name); value != "" {
+				w.Header().Set(name, value)
+			}
+		}
+		o.last.Store(int64(at))
+		break
+	}
+	_, _ = w.Write(answer) // The client may be gone.
+}
+
+func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (http.Header, []byte, error) {
+	// A request by GET is one path segment. Escaping its slashes keeps a client from reaching other paths of the node.
+	path := ocspPath
+	if encoded, ok := strings.CutPrefix(r.URL.EscapedPath(), ocspPath+"/"); ok && r.Method == http.MethodGet {
+		path += "/" + strings.ReplaceAll(encoded, "/", "%2F")
+	}
+	req, err := http.NewRequestWithContext(r.Context(), r.Method, strings.TrimSuffix(node, "/")+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, nil, err
+	}
+	req.Header.Set("Content-Type", "application/ocsp-request")
+	resp, err := o.client.Do(req)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer resp.Body.Close()
+	if resp.Header.Get("Content-Type") != "application/ocsp-response" {
+		return nil, nil, errors.New(resp.Status)
+	}
+	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxOCSPResponse))
+	return resp.Header, answer, err
+}
+
+// mountResponders keeps the nodes supplied with delegated OCSP responder certificates.
+func (ca *issuingCA) mountResponders(_ context.Context, env *component.Env) error {
+	var until atomic.Int64 // Unix seconds at which the newest installed certificate expires
+	expiry := func() time.Time { return time.Unix(until.Load(), 0) }
+	timestamp(env, "responder_expiry", "When the newest installed OCSP responder certificate expires.", expiry)
+	env.Check("responders", func(context.Context) error {
+		if env.Now().After(expiry()) {
+			return errors.New("no node has accepted an OCSP responder certificate from this instance")
+		}
+		return nil
+	})
+	cfg := responders.Config{Client: env.Ledger, Nodes: ca.cfg.Ledger.Nodes, CA: ca.cert, Key: ca.key, Now: env.Now}
+	env.Go(func(ctx context.Context) {
+		for failures := 0; ctx.Err() == nil; {
+			report, err := responders.Renew(ctx, cfg)
+			if err == nil {
+				err = report.Err()
+				if err == nil || failures >= quickRetries && len(report.Failures) < len(cfg.Nodes) {
+					until.Store(report.NotAfter.Unix())
+				}
+			}
+			wait := renewalInterval
+			if err == nil {
+				failures = 0
+			} else {
+				if failures == quickRetries && ctx.Err() == nil {
+					env.Logger.Warn("cannot renew all OCSP responder certificates; retrying", "error", err)
+				}
+				wait = min(50*time.Millisecond<<min(failures, 16), time.Minute)
+				failures++
+			}
+			sleep(ctx, wait)
+		}
+	})
+	return nil
+}
+
+// sleep returns after a time, or earlier if ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}

@@ -1,0 +1,165 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// ErrNoDomain means that an operator owns no DNS namespace in which its devices could be named.
+var ErrNoDomain = errors.New("the operator has no DNS namespace; see quorate namespace --help")
+
+// A registrar registers a service's CA and service key with the operator's admin keys.
+type registrar struct {
+	client     *client.Client
+	org        client.Organisation
+	namespaces []client.Namespace // the operator's DNS and PLMN namespaces, in order of their values
+	admins     []ledger.Signer
+	now        func() time.Time
+}
+
+func newRegistrar(ctx context.Context, c *client.Client, ic InitConfig) (*registrar, error) {
+	orgs, err := c.Organisations(ctx)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(orgs, func(o client.Organisation) bool { return o.Name == ic.Organisation })
+	if i < 0 || orgs[i].Roles&ledger.RoleOperator == 0 {
+		return nil, input.Usage(fmt.Errorf("the ledger has no operator %q; see quorate org list", ic.Organisation))
+	}
+	r := &registrar{client: c, org: orgs[i], admins: ic.Admins, now: ic.Now}
+	if r.namespaces, err = c.Namespaces(ctx); err != nil {
+		return nil, err
+	}
+	r.namespaces = slices.DeleteFunc(r.namespaces, func(n client.Namespace) bool {
+		return n.Owner != r.org.ID || enroll.Domains(n) == nil
+	})
+	slices.SortFunc(r.namespaces, func(a, b client.Namespace) int { return strings.Compare(a.Value, b.Value) })
+	return r, nil
+}
+
+// homeDomain returns the 5G home network domain of the operator's first PLMN, or "" if it has none.
+func (r *registrar) homeDomain() string {
+	for _, n := range r.namespaces {
+		if n.Type == ledger.NamespacePLMN {
+			return "5gc." + enroll.Domains(n)[0]
+		}
+	}
+	return ""
+}
+
+// deviceDomain checks the chosen subdomain for devices, or returns the default if none is chosen.
+func (r *registrar) deviceDomain(chosen string) (string, error) {
+	for _, n := range r.namespaces {
+		if chosen == "" && n.Type == ledger.NamespaceDNS {
+			return "devices." + n.Value, nil
+		}
+		if slices.ContainsFunc(enroll.Domains(n), func(domain string) bool { return strings.HasSuffix(chosen, "."+domain) }) {
+			return chosen, nil
+		}
+	}
+	if chosen == "" {
+		return "", ErrNoDomain
+	}
+	return "", fmt.Errorf("the device domain %s is not below a namespace of %s", chosen, r.org.Name)
+}
+
+func (r *registrar) checkAdmins() error {
+	var given uint64
+	for _, spki := range r.org.AdminKeys {
+		if slices.ContainsFunc(r.admins, func(s ledger.Signer) bool { return s.KeyID() == ledger.Sum(spki) }) {
+			given++
+		}
+	}
+	if given < r.org.AdminM {
+		return reason.New(reason.NotAuthorised, "%s requires %d of its admin keys; %d given", r.org.Name, r.org.AdminM, given)
+	}
+	return nil
+}
+
+// register submits the registrations that the ledger lacks, in one transaction.
+func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, serviceKey crypto.Signer) error {
+	caBody, err := r.caRegistration(ctx, ca, caKey)
+	if err != nil {
+		return fmt.Errorf("registering the CA: %w", err)
+	}
+	keyBody, err := r.keyRegistration(ctx, serviceKey)
+	if err != nil {
+		return fmt.Errorf("registering the service key: %w", err)
+	}
+	bodies := slices.DeleteFunc([][]byte{caBody, keyBody}, func(body []byte) bool { return body == nil })
+	if len(bodies) == 0 {
+		return nil
+	}
+	result, err := r.client.Operate(ctx, bodies, ledger.EachAlone, r.now(), r.admins...)
+	if err != nil {
+		return fmt.Errorf("registering the CA and the service key: %w", err)
+	}
+	for i, v := range result.Verdicts {
+		if v.Code.OK() {
+			continue
+		}
+		if i == 0 && caBody != nil {
+			return reason.New(v.Code, "the ledger refused the CA")
+		}
+		return reason.New(v.Code, "the ledger refused the service key")
+	}
+	return nil
+}
+
+// caRegistration returns the operation that registers the CA for all the namespaces, or nil if that is done.
+func (r *registrar) caRegistration(ctx context.Context, ca *x509.Certificate, key crypto.Signer) ([]byte, error) {
+	signer, _, err := input.SignerOf(key, nil)
+	if err != nil {
+		return nil, err
+	}
+	op := ledger.CA{Owner: r.org.ID, Certificate: ca.Raw, Alg: signer.Alg()}
+	for _, n := range r.namespaces {
+		op.Namespaces = append(op.Namespaces, n.ID)
+	}
+	slices.SortFunc(op.Namespaces, func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) })
+	registered, err := r.client.Authorities(ctx)
+	if err != nil || slices.ContainsFunc(registered, func(a client.Authority) bool {
+		return a.ID == ledger.Sum(ca.Raw) && a.Owner == op.Owner && slices.Equal(a.Namespaces, op.Namespaces)
+	}) {
+		return nil, err
+	}
+	if op.Possession, err = signer.SignCOSE(ledger.CAMessage(op.Owner, ca.Raw)); err != nil {
+		return nil, err
+	}
+	return ledger.EncodeBody(ledger.OpCA, op), nil
+}
+
+// keyRegistration returns the operation that registers the service key with the organisation's quotas, or nil if the key
+// is registered.
+func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([]byte, error) {
+	signer, spki, err := input.SignerOf(key, nil)
+	if err != nil {
+		return nil, err
+	}
+	known, err := r.client.RegisteredKey(ctx, signer.KeyID())
+	if err == nil && (known.Owner != r.org.ID || known.Line == nil || known.Line.Rights&ledger.RightIssue == 0) {
+		return nil, reason.New(reason.RightMissing, "the key is registered, but may not issue for %s", r.org.Name)
+	}
+	if !errors.Is(err, ledger.ErrNotFound) {
+		return nil, err
+	}
+	op := ledger.LineKey{Owner: r.org.ID, SPKI: spki, Alg: signer.Alg(), Rights: ledger.ServiceRights(r.org.Roles),
+		QuotaDay: r.org.QuotaDay, QuotaTotal: r.org.QuotaTotal}
+	if op.Possession, err = signer.SignCOSE(ledger.PossessionMessage(op.Owner, spki)); err != nil {
+		return nil, err
+	}
+	return ledger.EncodeBody(ledger.OpLineKey, op), nil
+}
