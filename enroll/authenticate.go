@@ -132,10 +132,10 @@ func checkDevice(d *client.Device, operator ledger.OrgID, now time.Time) error {
 		return reason.New(reason.ClientExpired, "no identity certificate of device %s is valid now", d.Serial)
 	case d.Holder != operator:
 		return reason.New(reason.DeviceNotHeld, "another organisation holds device %s of %s", d.Serial, d.Vendor)
-	case d.Activation == ledger.NoStatus: // the first issuance activates it
-		return nil
+	case d.Activation == ledger.Suspended:
+		return reason.New(reason.ClientSuspended, "the device's activation is suspended")
 	}
-	return checkStatus("the device's activation", d.Activation)
+	return nil // Without a good activation, issuing activates the device if the ledger allows that.
 }
 
 func checkStatus(what string, status ledger.Status) error {
@@ -199,4 +199,6 @@ func (s *Service) readStatuses(ctx context.Context, indexes []uint64) ([]*client
 	return out, nil
 }
 
-func distinct(indexes []uint64) []uint64 { return slices.Compact(slices.Sorted(slices.Values(indexes))) }
+func distinct(indexes []uint64) []uint64 {
+	return slices.Compact(slices.Sorted(slices.Values(indexes)))
+}

@@ -83,4 +83,6 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, 
 	})
 }
 
-func isRevoked(code reason.Code) bool { return code == reason.Accepted || code == reason.AlreadyRevoked }
+func isRevoked(code reason.Code) bool {
+	return code == reason.Accepted || code == reason.AlreadyRevoked
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/device"
 	"github.com/quorate-pki/quorate/internal/cli/govern"
 	"github.com/quorate-pki/quorate/internal/cli/operate"
+	"github.com/quorate-pki/quorate/internal/cli/operator"
 	"github.com/quorate-pki/quorate/internal/cli/org"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
 )
@@ -25,6 +26,7 @@ func newRoot() *cobra.Command {
 		demo.Group(),
 		device.Group(),
 		org.Group(),
+		operator.Group(),
 		rely.Group(),
 		contracts.Group(),
 		operate.Group(),

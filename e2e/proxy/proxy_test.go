@@ -109,7 +109,7 @@ func newWorld(t *testing.T, members int) *world {
 	if err := os.WriteFile(genesis, harness.FixedGenesis(members), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	up.SetArgs([]string{"up", "--dir", w.dir, "--genesis", genesis, "--listen", "127.0.0.1:0"})
+	up.SetArgs([]string{"up", "--no-services", "--dir", w.dir, "--genesis", genesis, "--listen", "127.0.0.1:0"})
 	up.SetOut(in)
 	go func() {
 		err := up.ExecuteContext(ctx)

@@ -156,7 +156,7 @@ func scriptStarted(ts *testscript.TestScript, neg bool, args []string) {
 // ca-b, ...
 func launch(ts *testscript.TestScript, args []string, enough func(member string) bool) {
 	r := background(ts)
-	cmd := exec.Command("quorate", append([]string{"up", "--listen", "127.0.0.1:0", "--dir"}, args...)...)
+	cmd := exec.Command("quorate", append([]string{"up", "--no-services", "--listen", "127.0.0.1:0", "--dir"}, args...)...)
 	cmd.Dir, cmd.Stderr = ts.MkAbs("."), &r.stderr
 	out, err := cmd.StdoutPipe()
 	ts.Check(err)

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -18,18 +20,26 @@ import (
 // envName is the file in a consortium's directory that a POSIX shell sources to use the running consortium.
 const envName = "env"
 
-// WriteEnv writes DIR/env atomically. Scripts wait for the file to appear, so call it only when everything is ready.
-func WriteEnv(dir string, members []*server.Member) error {
+// URLs returns the base URLs of the members' nodes.
+func URLs(members []*server.Member) (urls []string) {
+	for _, m := range members {
+		urls = append(urls, m.URL)
+	}
+	return urls
+}
+
+// WriteEnv writes DIR/env atomically, with the members' variables and the given ones. Scripts wait for the file to appear,
+// so call it only when everything is ready.
+func WriteEnv(dir string, members []*server.Member, variables map[string]string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
-	var urls []string
-	for _, m := range members {
-		urls = append(urls, m.URL)
-	}
-	text := export("QUORATE_NODE", strings.Join(urls, ",")) +
+	text := export("QUORATE_NODE", strings.Join(URLs(members), ",")) +
 		export("QUORATE_POLICY", filepath.Join(dir, bootstrap.PolicyName))
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		text += export(name, variables[name])
+	}
 	return bootstrap.ReplaceFile(filepath.Join(dir, envName), []byte(text))
 }
 

@@ -2,10 +2,13 @@ package service
 
 import (
 	"context"
+	"errors"
 
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/enroll/est"
+	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 )
@@ -42,10 +45,21 @@ func mountACME(ctx context.Context, env *component.Env) error {
 		return err
 	}
 	env.HTTPS.Handle("/acme/", server)
-	env.Admin.Handle("POST /admin/acme/credentials", admin.Handle(env.Logger, server.NewCredential))
-	env.Admin.Handle("POST /admin/acme/tokens", admin.Handle(env.Logger, server.NewToken))
+	env.Admin.Handle("POST /admin/acme/credentials", admin.Handle(env.Logger, retryable(server.NewCredential)))
+	env.Admin.Handle("POST /admin/acme/tokens", admin.Handle(env.Logger, retryable(server.NewToken)))
 	env.Go(server.Run)
 	return nil
+}
+
+// retryable makes an admin function tell its client to retry while the ledger or the database is unavailable.
+func retryable[In, Out any](do func(context.Context, In) (Out, error)) func(context.Context, In) (Out, error) {
+	return func(ctx context.Context, in In) (Out, error) {
+		out, err := do(ctx, in)
+		if errors.Is(err, enroll.ErrUnavailable) {
+			err = reason.New(reason.LedgerUnavailable, "%v", err)
+		}
+		return out, err
+	}
 }
 
 func (ca *issuingCA) mountCMP(_ context.Context, env *component.Env) error {

@@ -95,7 +95,7 @@ func checkLedger(ctx context.Context, c *client.Client, now time.Time) error {
 	if err != nil {
 		return errors.New("no node has a checkpoint that the trust policy accepts")
 	}
-	if age := now.Sub(checkpoint.Time); age > maxLedgerAge {
+	if age := now.Sub(time.Unix(int64(checkpoint.Time), 0)); age > maxLedgerAge {
 		return fmt.Errorf("the newest checkpoint is %s old", age.Round(time.Second))
 	}
 	return nil

@@ -144,7 +144,7 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 	if _, err := os.Stat(cfg.path(ConfigName)); err == nil {
 		return nil, input.Usage(fmt.Errorf("%s exists already; run quorate serve with it, or choose another directory", cfg.path(ConfigName)))
 	}
-	c, err := newLedgerClient(cfg, nil, ic.Now)
+	c, err := LedgerClient(ic.Nodes, ic.Policy, nil, ic.Now)
 	if err != nil {
 		return nil, input.Usage(err)
 	}

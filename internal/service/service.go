@@ -9,8 +9,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -163,7 +163,7 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	}
 	nodes := newNodeClient(time.Minute)
 	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
-	if env.Ledger, err = newLedgerClient(cfg, nodes, env.Now); err != nil {
+	if env.Ledger, err = LedgerClient(cfg.Ledger.Nodes, cfg.path(cfg.Ledger.Policy), nodes, env.Now); err != nil {
 		return err
 	}
 	s.Check("ledger", func(ctx context.Context) error { return checkLedger(ctx, env.Ledger, env.Now()) })
@@ -200,14 +200,16 @@ func newNodeClient(timeout time.Duration) *http.Client {
 	return &http.Client{Transport: transport, Timeout: timeout}
 }
 
-func newLedgerClient(cfg *Config, nodes *http.Client, now func() time.Time) (*client.Client, error) {
-	policy, err := input.ReadPolicy(cfg.path(cfg.Ledger.Policy))
+// LedgerClient returns a client, as a service uses it, for the channel of a trust policy file. The HTTP client may be nil.
+func LedgerClient(nodes []string, policyFile string, via *http.Client, now func() time.Time) (*client.Client, error) {
+	policy, err := input.ReadPolicy(policyFile)
 	if err != nil {
 		return nil, err
 	}
+	channel := path.Base(path.Dir(policy.Origin)) // An origin is CONSORTIUM/CHANNEL/NUMBER.
 	// The short patience lets a read pass over a node that hangs before the client's request times out.
-	return client.New(client.Config{Nodes: slices.Clone(cfg.Ledger.Nodes), Channel: channelOf(policy.Origin), Policy: policy,
-		HTTP: nodes, Now: now, Patience: 1500 * time.Millisecond, MaxAge: time.Minute})
+	return client.New(client.Config{Nodes: slices.Clone(nodes), Channel: channel, Policy: policy,
+		HTTP: via, Now: now, Patience: 1500 * time.Millisecond, MaxAge: time.Minute})
 }
 
 func (s *Service) run(ctx context.Context) {

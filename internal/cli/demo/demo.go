@@ -41,8 +41,8 @@ func newDemo() *cobra.Command {
 		Use:   "demo [--devices 100] [--members 4] [--dir DIR]",
 		Short: "Show the main job from the founding of a consortium to a revocation",
 		Long: `Found a consortium on this machine, let a factory make devices and publish them, check every receipt offline,
-ask by OCSP, revoke one and see it at every member, go on without one member, wipe that member and bring it
-back, and check every directory. Needs nothing but this binary.`,
+ask by OCSP, enrol one at an operator's CA, revoke it and see that at every member, go on without one member, wipe
+that member and bring it back, and check every directory. Needs nothing but this binary.`,
 		Example: "  quorate demo\n  quorate demo --devices 5000 --dir /tmp/q-demo\n  quorate demo --members 1",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -87,7 +87,9 @@ type demo struct {
 	client     *client.Client
 	items      []client.Item
 	found      []*client.Found
-	victim     int // index of the device that is revoked
+	victim     int // index of the device that is enrolled and then revoked
+	victimKey  crypto.Signer
+	enrolled   *x509.Certificate // its operator certificate
 }
 
 type demoRow struct {
@@ -107,8 +109,11 @@ func (d *demo) run() error {
 		{"publish them, signed by the line key", func() (string, error) { return d.publish(0, d.count/2) }},
 		{"check every receipt offline, against the policy file alone", d.check},
 		{"OCSP: ask every member for one", d.askGood},
+		{"transfer it to op-one", d.transfer},
+		{"enrol it at op-one's CA by CMP", d.enrol},
 		{"revoke it by two of three admin keys", d.revoke},
 		{"OCSP: ask every member again", d.askRevoked},
+		{"prove the status of its operator certificate", d.proveEnrolled},
 	}
 	if d.size > 3 {
 		steps = append(steps,
@@ -211,6 +216,9 @@ func (d *demo) manufacture() (string, error) {
 			DNSNames: []string{name}, NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader})
 		if err != nil {
 			return "", err
+		}
+		if i == d.victim {
+			d.victimKey = key
 		}
 		d.items = append(d.items, client.Item{Name: serial, DER: der})
 	}
@@ -392,7 +400,7 @@ func (d *demo) rejoin() (string, error) {
 }
 
 func (d *demo) revoke() (string, error) {
-	signers, err := input.ReadSigners([]string{filepath.Join(d.dir, "orgs", "acme-cells", "admin-1.key"), filepath.Join(d.dir, "orgs", "acme-cells", "admin-3.key")})
+	signers, err := d.admins("acme-cells")
 	if err != nil {
 		return "", err
 	}

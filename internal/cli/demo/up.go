@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/operate"
 	"github.com/quorate-pki/quorate/internal/devnet"
+	"github.com/quorate-pki/quorate/internal/devnet/operators"
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger/node"
 )
@@ -21,19 +22,22 @@ import (
 func newUp() *cobra.Command {
 	var dir, listen, genesis string
 	var members int
+	var noServices bool
 	cmd := &cobra.Command{
-		Use:   "up --dir DIR [--members 4] [--listen 127.0.0.1:8440] [--genesis FILE]",
+		Use:   "up --dir DIR [--members 4] [--listen 127.0.0.1:8440] [--genesis FILE] [--no-services]",
 		Short: "Run a consortium on this machine until Ctrl-C",
 		Long: `Run a development consortium on this machine until Ctrl-C. The first run bootstraps it in DIR: keys under
 orgs/, the genesis block, the trust policy, and the members' data under nodes/. Later runs continue with that data.
 They start the current members whose keys are under orgs/ (docs/members.md).
 
 Besides the members, the built-in genesis file has the vendors acme-cells and bolt-sensors, the operators op-one and
-op-two, and a regulator (docs/genesis.md).
+op-two, and a regulator (docs/genesis.md). Each operator gets a service with its own CA, whose files are under
+services/ (docs/enrolment.md). A service takes free ports on the first run and keeps them.
 
 When everything is ready, the command writes DIR/env and prints a line "ready URL ..." for each member. Source DIR/env
-in a shell to set QUORATE_NODE and QUORATE_POLICY, the defaults of --node and --policy. The file is removed when the
-command stops.`,
+in a shell to set QUORATE_NODE, QUORATE_POLICY and QUORATE_SERVICE, the defaults of --node, --policy and --service. It
+also sets OP_ONE_URL, OP_ONE_HTTP, OP_ONE_CA and OP_ONE_SERVICE, and the same for each other operator. The file is
+removed when the command stops.`,
 		Example: "  quorate up --dir /tmp/q\n  quorate up --dir /tmp/q1 --members 1",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -61,16 +65,24 @@ command stops.`,
 			if err != nil {
 				return err
 			}
-			if err := devnet.WriteEnv(dir, running); err != nil {
-				return errors.Join(err, server.StopAll(running))
+			var services []*operators.Operator
+			if !noServices {
+				services, err = operators.Start(cmd.Context(), dir, devnet.URLs(running), log)
 			}
-			return errors.Join(serve(cmd, dir, running), devnet.RemoveEnv(dir), server.StopAll(running))
+			if err == nil {
+				err = devnet.WriteEnv(dir, running, operators.Variables(services))
+			}
+			if err == nil {
+				err = errors.Join(serve(cmd, dir, running), devnet.RemoveEnv(dir))
+			}
+			return errors.Join(err, operators.Stop(services), server.StopAll(running))
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; bootstrapped if it does not exist")
 	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the directory or the genesis file has, or else 4")
 	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "address of the first member; the others take the ports that follow")
 	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/genesis.md); default: built in")
+	cmd.Flags().BoolVar(&noServices, "no-services", false, "run only the members, without the operators' services")
 	return cmd
 }
 

@@ -12,10 +12,10 @@ import (
 	"log/slog"
 	"net/http"
 
-	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 // maxRequest is the largest request body, in bytes.
@@ -74,7 +74,7 @@ func refusal(log *slog.Logger, r *http.Request, err error) *reason.Error {
 		return refused
 	}
 	log.Error("an admin request failed", "route", r.Pattern, "error", err)
-	if errors.Is(err, enroll.ErrUnavailable) {
+	if errors.Is(err, client.ErrNoNode) {
 		return reason.New(reason.LedgerUnavailable, "the service's log has the cause")
 	}
 	return reason.New(reason.ServiceFailed, "%s", r.Pattern)

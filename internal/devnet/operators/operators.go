@@ -1,4 +1,5 @@
-package devnet
+// Package operators runs the operators' services of a development consortium in the same process as its members.
+package operators
 
 import (
 	"context"
@@ -40,31 +41,35 @@ func (o *Operator) RootFile() string { return filepath.Join(o.Config.Dir, servic
 // AdminFile returns the path of the service's admin file.
 func (o *Operator) AdminFile() string { return filepath.Join(o.Config.Dir, service.AdminName) }
 
-// variables returns the operator's lines of DIR/env.
-func (o *Operator) variables() string {
-	prefix := strings.ToUpper(strings.ReplaceAll(o.Name, "-", "_"))
-	if prefix[0] <= '9' { // A shell variable cannot start with a digit.
-		prefix = "_" + prefix
+// Variables returns the variables of DIR/env that describe the services. The first service is the default of --service.
+func Variables(operators []*Operator) map[string]string {
+	variables := map[string]string{}
+	for i, o := range operators {
+		if i == 0 {
+			variables["QUORATE_SERVICE"] = o.AdminFile()
+		}
+		prefix := strings.ToUpper(strings.ReplaceAll(o.Name, "-", "_"))
+		if prefix[0] <= '9' { // A shell variable cannot start with a digit.
+			prefix = "_" + prefix
+		}
+		variables[prefix+"_URL"] = o.Config.HTTPS.URL
+		variables[prefix+"_HTTP"] = o.Config.HTTP.URL
+		variables[prefix+"_CA"] = o.RootFile()
+		variables[prefix+"_SERVICE"] = o.AdminFile()
 	}
-	return export(prefix+"_URL", o.Config.HTTPS.URL) +
-		export(prefix+"_HTTP", o.Config.HTTP.URL) +
-		export(prefix+"_CA", o.RootFile()) +
-		export(prefix+"_SERVICE", o.AdminFile())
+	return variables
 }
 
-// StartServices runs a service for each operator that has a service key in DIR/orgs and a DNS namespace, and waits until
+// Start runs a service for each operator that has a service key in DIR/orgs and a DNS namespace, and waits until
 // all are ready. The first run creates the services. The result is in order of name.
-func StartServices(ctx context.Context, dir string, members []*server.Member, log *slog.Logger) ([]*Operator, error) {
+func Start(ctx context.Context, dir string, nodes []string, log *slog.Logger) ([]*Operator, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
-	l := launcher{dir: dir, policy: filepath.Join(dir, bootstrap.PolicyName), log: log}
-	for _, m := range members {
-		l.nodes = append(l.nodes, m.URL)
-	}
+	l := launcher{dir: dir, policy: filepath.Join(dir, bootstrap.PolicyName), nodes: nodes, log: log}
 	orgs, err := l.operators(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing the operators: %w", err)
@@ -83,13 +88,13 @@ func StartServices(ctx context.Context, dir string, members []*server.Member, lo
 	wg.Wait()
 	operators = slices.DeleteFunc(operators, func(o *Operator) bool { return o == nil })
 	if err := errors.Join(errs...); err != nil {
-		return nil, errors.Join(err, StopServices(operators))
+		return nil, errors.Join(err, Stop(operators))
 	}
 	return operators, nil
 }
 
-// StopServices stops the operators' services.
-func StopServices(operators []*Operator) (err error) {
+// Stop stops the operators' services.
+func Stop(operators []*Operator) (err error) {
 	for _, o := range operators {
 		err = errors.Join(err, o.Stop())
 	}
@@ -106,11 +111,7 @@ type launcher struct {
 func (l *launcher) keyFile(org, name string) string { return filepath.Join(l.dir, "orgs", org, name) }
 
 func (l *launcher) operators(ctx context.Context) ([]client.Organisation, error) {
-	policy, err := input.ReadPolicy(l.policy)
-	if err != nil {
-		return nil, err
-	}
-	c, err := client.New(client.Config{Nodes: slices.Clone(l.nodes), Channel: policy.Channel(), Policy: policy})
+	c, err := service.LedgerClient(l.nodes, l.policy, nil, server.Clock)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,99 @@
+package demo
+
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/devnet"
+	"github.com/quorate-pki/quorate/internal/devnet/operators"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// admins returns as many of an organisation's admin keys as it requires.
+func (d *demo) admins(org string) ([]ledger.Signer, error) {
+	dir := filepath.Join(d.dir, "orgs", org)
+	return input.ReadSigners([]string{filepath.Join(dir, "admin-1.key"), filepath.Join(dir, "admin-3.key")})
+}
+
+// transfer hands the chosen device from its vendor to op-one.
+func (d *demo) transfer() (string, error) {
+	vendor, err := d.admins("acme-cells")
+	if err != nil {
+		return "", err
+	}
+	operator, err := d.admins("op-one")
+	if err != nil {
+		return "", err
+	}
+	to, err := d.client.RegisteredKey(d.ctx, operator[0].KeyID())
+	if err != nil {
+		return "", err
+	}
+	device, err := d.client.DeviceOf(d.ctx, d.victimDER())
+	if err != nil {
+		return "", err
+	}
+	body := ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: device.Key, Previous: device.LastEvent, To: to.Owner})
+	result, err := d.client.Operate(d.ctx, [][]byte{body}, ledger.EachAlone, time.Now(), append(vendor, operator...)...)
+	if err != nil {
+		return "", err
+	}
+	if code := result.Verdicts[0].Code; !code.OK() {
+		return "", fmt.Errorf("refused: %s", code)
+	}
+	return "signed by the admins of both", nil
+}
+
+// enrol starts the operators' services and lets the chosen device request a certificate for a new key.
+func (d *demo) enrol() (result string, err error) {
+	services, err := operators.Start(d.ctx, d.dir, devnet.URLs(d.members), bootstrap.QuietLog())
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, operators.Stop(services)) }()
+	opOne := services[0]
+	root, err := os.ReadFile(opOne.RootFile())
+	if err != nil {
+		return "", err
+	}
+	c := &cmp.Client{URL: opOne.Config.HTTP.URL + cmp.Path, Roots: x509.NewCertPool()}
+	c.Roots.AppendCertsFromPEM(root)
+	identity, err := x509.ParseCertificate(d.victimDER())
+	if err != nil {
+		return "", err
+	}
+	key, err := ca.GenerateKey(profile.P256, rand.Reader)
+	if err != nil {
+		return "", err
+	}
+	if d.enrolled, err = c.Enroll(d.ctx, identity, d.victimKey, key); err != nil {
+		return "", err
+	}
+	return d.enrolled.DNSNames[0], nil
+}
+
+// proveEnrolled shows that the operator certificate was revoked together with the device's identity.
+func (d *demo) proveEnrolled() (string, error) {
+	found, err := d.client.Find(d.ctx, d.enrolled.Raw)
+	if err != nil {
+		return "", err
+	}
+	standing, err := d.client.Standing(d.ctx, found.Leaf)
+	if err != nil {
+		return "", err
+	}
+	if standing.Status != ledger.Revoked {
+		return "", fmt.Errorf("it is %s", standing.Status)
+	}
+	return "revoked with the device", nil
+}
