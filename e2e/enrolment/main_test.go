@@ -1,0 +1,204 @@
+// Package enrolment tests an operator's service from the outside, with the quorate binary and real clients.
+package enrolment
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }
+
+// prelude starts every script. The functions use the service that URL, HTTP and CA describe, which is op-one's by default.
+const prelude = `
+. q/env
+: "${URL:=${OP_ONE_URL-}}" "${HTTP:=${OP_ONE_HTTP-}}" "${CA:=${OP_ONE_CA-}}"
+VENDOR="--signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key"
+OPERATOR="--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key"
+
+# deliver NAME publishes a small cell in the directory NAME, and transfers it to op-one.
+deliver() {
+	quorate device new --org acme-cells --serial ACME-$1 --out $1
+	quorate submit --signer q/orgs/acme-cells/line.key $1/cert.pem
+	quorate device transfer --to op-one --offer $1/offer $VENDOR $1/cert.pem
+	quorate device accept $OPERATOR $1/offer
+	openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $1/new.key
+	openssl req -new -key $1/new.key -subj /CN=anything -outform DER -out $1/csr.der
+}
+
+# cmp_ir NAME gets NAME/op.pem by CMP.
+cmp_ir() {
+	openssl cmp -cmd ir -server $HTTP/.well-known/cmp -cert $1/cert.pem -key $1/key.pem -extracerts $1/cert.pem \
+		-newkey $1/new.key -subject /CN=anything -trusted $CA -certout $1/op.pem -extracertsout $1/chain.pem
+}
+
+# est_post NAME sends an EST request, and prints the headers of the answer. Its body goes to NAME/answer.
+est_post() {
+	openssl base64 -in $1/csr.der | curl -sS -D - --cacert $CA --cert $1/cert.pem --key $1/key.pem -o $1/answer \
+		-H 'Content-Type: application/pkcs10' --data-binary @- $URL/.well-known/est/simpleenroll
+}
+
+# fetch CERT SUFFIX downloads the URL in a certificate that has the suffix.
+fetch() { curl -fsS "$(openssl x509 -in $1 -noout -text | grep -o "http://.*$2")"; }
+
+# statuses CERT prints what OCSP, the CRL and the ledger say, using only the URLs in the certificate.
+statuses() {
+	fetch $1 '\.der' | openssl x509 -inform DER -out issuer.pem
+	fetch $1 '\.crl' | openssl crl -inform DER -out crl.pem
+	openssl ocsp -issuer issuer.pem -cert $1 -CAfile $CA -url "$(openssl x509 -in $1 -noout -ocsp_uri)"
+	openssl verify -crl_check -CRLfile crl.pem -CAfile $CA -untrusted issuer.pem $1 || true
+	quorate status $1 || true
+}
+`
+
+// What the shell function statuses prints.
+const (
+	good      = `(?s)verify OK.*\.pem: good.*\.pem: OK.*verdict: good`
+	revoked   = `(?s)verify OK.*\.pem: revoked.*certificate revoked.*verdict: revoked`
+	suspended = `(?s)verify OK.*\.pem: revoked.*certificateHold.*certificate revoked.*verdict: suspended`
+)
+
+// A shell runs commands in a directory that has a consortium in q.
+type shell struct {
+	t   *testing.T
+	dir string
+	env []string
+}
+
+// newShell starts "quorate up" with the given flags.
+func newShell(t *testing.T, flags ...string) (*shell, *process) {
+	harness.Uses(t)
+	for _, peer := range []string{"bash", "openssl", "curl"} {
+		testtier.Peer(t, peer)
+	}
+	s := &shell{t: t, dir: t.TempDir(), env: os.Environ()}
+	return s, s.up(flags...)
+}
+
+func (s *shell) up(flags ...string) *process {
+	return s.start("quorate", append([]string{"up", "--dir", "q", "--listen", "127.0.0.1:0"}, flags...)...)
+}
+
+func (s *shell) path(name string) string { return filepath.Join(s.dir, name) }
+
+func (s *shell) setenv(name, value string) { s.env = append(s.env, name+"="+value) }
+
+// try runs a script and returns all its output.
+func (s *shell) try(script string) (string, error) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), 2*harness.Patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", prelude+script)
+	cmd.Dir, cmd.Env, cmd.WaitDelay = s.dir, s.env, time.Second
+	out, err := cmd.CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+// run runs a script that must succeed, and whose output must match the patterns.
+func (s *shell) run(script string, patterns ...string) string {
+	s.t.Helper()
+	out, err := s.try(script)
+	if err != nil {
+		s.t.Fatalf("%s\n%v\n%s", script, err, out)
+	}
+	for _, pattern := range patterns {
+		if !regexp.MustCompile(pattern).MatchString(out) {
+			s.t.Fatalf("%s\nthe output does not match %q:\n%s", script, pattern, out)
+		}
+	}
+	return out
+}
+
+// fails runs a command that must fail, and whose output must match the pattern.
+func (s *shell) fails(command, pattern string) {
+	s.t.Helper()
+	s.run(fmt.Sprintf("if %s; then echo it succeeded; exit 1; fi", command), pattern)
+}
+
+// eventually repeats a script until it succeeds with output that matches the pattern.
+func (s *shell) eventually(script, pattern string) {
+	s.t.Helper()
+	deadline := time.Now().Add(harness.Patience)
+	for tick := time.Tick(200 * time.Millisecond); ; <-tick {
+		out, err := s.try(script)
+		if err == nil && regexp.MustCompile(pattern).MatchString(out) {
+			return
+		}
+		if time.Now().After(deadline) {
+			s.t.Fatalf("%s\nthe output does not match %q (%v):\n%s", script, pattern, err, out)
+		}
+	}
+}
+
+// A process is "quorate up" or "quorate serve" in the background.
+type process struct {
+	t   *testing.T
+	cmd *exec.Cmd
+}
+
+// start runs a program until the test ends, and waits for its first line that starts with "ready".
+func (s *shell) start(program string, args ...string) *process {
+	s.t.Helper()
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Env, cmd.Stderr = s.dir, s.env, s.t.Output()
+	out, err := cmd.StdoutPipe()
+	check(s.t, err)
+	check(s.t, cmd.Start())
+	p := &process{s.t, cmd}
+	s.t.Cleanup(p.kill)
+	timeout := time.AfterFunc(2*harness.Patience, func() { _ = cmd.Process.Kill() })
+	defer timeout.Stop()
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "ready ") {
+			go io.Copy(io.Discard, out)
+			return p
+		}
+	}
+	s.t.Fatalf("%s %v did not become ready", program, args)
+	return nil
+}
+
+func (p *process) kill() {
+	_ = p.cmd.Process.Kill() // It may have ended already.
+	_ = p.cmd.Wait()
+}
+
+// stop ends the process as Ctrl-C does. It must exit with 0.
+func (p *process) stop() {
+	p.t.Helper()
+	check(p.t, p.cmd.Process.Signal(syscall.SIGINT))
+	check(p.t, p.cmd.Wait())
+}
+
+// useOwnService points the scripts at a service of op-one in the directory svc, and sets INIT to the arguments of
+// quorate that create it.
+func (s *shell) useOwnService() {
+	addresses, err := freeport.Find(2)
+	check(s.t, err)
+	s.setenv("URL", "https://"+addresses[0])
+	s.setenv("HTTP", "http://"+addresses[1])
+	s.setenv("CA", "svc/root.pem")
+	s.setenv("QUORATE_SERVICE", "svc/admin.json")
+	s.setenv("INIT", fmt.Sprintf("serve init --dir svc --org op-one --url https://%s --http-url http://%s", addresses[0], addresses[1]))
+}
+
+func (s *shell) serve() *process { return s.start("quorate", "serve", "--config", "svc/service.json") }
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
