@@ -7,6 +7,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -150,6 +151,7 @@ func ParseBlock(raw []byte) (*Block, error) {
 			return nil, reason.New(reason.BadOpening, "of log %d in a block of log %d", b.Opening.Decoded.Log, h.Log)
 		}
 	}
+	work := uint64(0)
 	for i := range w.Txs {
 		p, err := w.Txs[i].parse(ForLedger)
 		if err == nil && w.Txs[i].size() > MaxSubmission {
@@ -158,7 +160,10 @@ func ParseBlock(raw []byte) (*Block, error) {
 		if err != nil {
 			return nil, fmt.Errorf("transaction %d: %w", i, err)
 		}
-		b.Txs = append(b.Txs, p)
+		b.Txs, work = append(b.Txs, p), work+p.Tx.TotalWork()
+	}
+	if work > contract.MaxBlockWork {
+		return nil, reason.New(reason.TooLarge, "the block declares %d units of work, at most %d", work, contract.MaxBlockWork)
 	}
 	if PayloadHash(w.Opening, b.Txs) != h.Payload {
 		return nil, reason.New(reason.Malformed, "payload hash does not match the transactions")

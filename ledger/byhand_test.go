@@ -35,6 +35,8 @@ func fillAny(v reflect.Value, r *rand.Rand) {
 				fillAny(v.Index(i), r)
 			}
 		}
+	case reflect.String:
+		v.SetString("text"[:r.IntN(5)])
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).IsExported() {
@@ -144,7 +146,7 @@ func TestDecodeByHand(t *testing.T) {
 func anyBlock(r *rand.Rand) (tx Tx, env envelope, b blockWire) {
 	number := func() uint64 { return r.Uint64() >> r.IntN(64) }
 	octets := func() []byte { return make([]byte, r.IntN(30)) }
-	tx = Tx{Version: number(), Expiry: Millis(number()), Mode: Mode(number()), Signers: make([]Hash, r.IntN(3)), Bodies: make([]Hash, r.IntN(30))}
+	tx = Tx{Version: number(), Work: number(), Expiry: Millis(number()), Mode: Mode(number()), Signers: make([]Hash, r.IntN(3)), Bodies: make([]Hash, r.IntN(30))}
 	env = envelope{Protected: octets(), Payload: octets()}
 	for range r.IntN(4) {
 		env.Signatures = append(env.Signatures, coseSignature{Protected: octets(), Signature: octets()})

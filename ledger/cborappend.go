@@ -237,6 +237,10 @@ func (e *Effects) append(b []byte) []byte {
 		pairs++
 		b = append(b, 21, simpleTrue)
 	}
+	if e.Call != nil {
+		pairs++
+		b = append(append(b, 22), Encode(e.Call)...)
+	}
 	if e.ServiceKey != nil {
 		pairs++
 		b = appendBytes(appendUint(b, 26), e.ServiceKey[:])

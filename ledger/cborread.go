@@ -116,7 +116,7 @@ func (p *PublicationRecord) decode(data []byte) bool {
 
 func (t *Tx) decode(data []byte) bool {
 	r := reading{rest: data}
-	r.is(majorMap | 7)
+	pairs := r.head(majorMap)
 	r.is(1)
 	t.Version = r.uint()
 	r.is(2)
@@ -132,7 +132,11 @@ func (t *Tx) decode(data []byte) bool {
 	r.fixed(t.Nonce[:])
 	r.is(7)
 	t.Bodies = r.hashes()
-	return r.whole() && mode == uint64(t.Mode)
+	if t.Work = 0; pairs == 8 {
+		r.is(8)
+		t.Work = r.uint()
+	}
+	return r.whole() && mode == uint64(t.Mode) && (pairs == 7 || t.Work != 0)
 }
 
 func (h *Header) decode(data []byte) bool {

@@ -394,8 +394,8 @@ func TestBodyForm(t *testing.T) {
 		_, _, err := ledger.ParseBody(raw)
 		wantCode(t, name, err, reason.BadBody)
 	}
-	_, _, err := ledger.ParseBody(body(8, map[uint64]any{}))
-	wantCode(t, "operation 8", err, reason.UnknownOperation)
+	_, _, err := ledger.ParseBody(body(63, map[uint64]any{}))
+	wantCode(t, "operation 63", err, reason.UnknownOperation)
 }
 
 // lifeBodies are one body of each life step, every optional key in it.

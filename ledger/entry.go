@@ -7,6 +7,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
 // Kind is the kind of a leaf. Append-only.
@@ -17,12 +18,15 @@ const (
 	KindOp      Kind = 2
 	KindEpoch   Kind = 3
 	KindOpening Kind = 4
+	KindWrite   Kind = 5
 )
 
 // TxLeaf records an authenticated transaction and its verdicts.
 type TxLeaf struct {
 	Envelope []byte        `cbor:"1,keyasint"`
 	Codes    []reason.Code `cbor:"2,keyasint"` // one per operation
+	// Writes has the number of write entries after each operation. It is absent if there are none.
+	Writes []uint16 `cbor:"3,keyasint,omitempty"`
 }
 
 // OpLeaf records an accepted operation.
@@ -102,7 +106,8 @@ type Effects struct {
 
 	Suspension bool `cbor:"21,keyasint,omitempty"` // of a finding: its leaf is a proposal to suspend the member, too (Fact.Suspension)
 
-	ServiceKey *Hash `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
+	Call       *CallEffect `cbor:"22,keyasint,omitempty"` // of a contract call
+	ServiceKey *Hash       `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
 }
 
 // BatchItem is a position in a batch. Reserved.
@@ -138,13 +143,14 @@ type Leafless struct {
 	Leaf     Hash // tlog.LeafHash of the envelope
 }
 
-// Entry is a decoded leaf: exactly one of the four is set.
+// Entry is a decoded leaf: exactly one of the pointers is set.
 type Entry struct {
 	Kind    Kind
 	Tx      *TxLeaf
 	Op      *OpLeaf
 	Epoch   *Epoch
 	Opening *OpeningLeaf
+	Write   *WriteLeaf
 }
 
 // OpeningLeaf is the first leaf of a log's first block, log 0 apart: what made the log go on under this number. Its
@@ -202,6 +208,9 @@ func ParseEntry(raw []byte) (*Entry, error) {
 	case KindEpoch:
 		e.Epoch = new(Epoch)
 		leaf = e.Epoch
+	case KindWrite:
+		e.Write = new(WriteLeaf)
+		leaf = e.Write
 	case KindOpening:
 		o := new(OpeningLeaf)
 		e.Opening = o
@@ -240,6 +249,10 @@ func (e *Entry) check() error {
 	switch {
 	case e.Tx != nil && (len(e.Tx.Codes) == 0 || len(e.Tx.Codes) > MaxOperations):
 		return fmt.Errorf("%d verdicts", len(e.Tx.Codes))
+	case e.Tx != nil && len(e.Tx.Writes) > 0 && len(e.Tx.Writes) != len(e.Tx.Codes):
+		return fmt.Errorf("%d counts of writes for %d operations", len(e.Tx.Writes), len(e.Tx.Codes))
+	case e.Write != nil && (len(e.Write.Key) > contract.MaxKey || len(e.Write.Value) > contract.MaxValue):
+		return errors.New("the key or the value of a write is too large")
 	case e.Op != nil && len(e.Op.Effects.Runs) > MaxRuns:
 		return fmt.Errorf("%d status runs", len(e.Op.Effects.Runs))
 	case e.Op != nil && len(e.Op.Effects.Cuts) > MaxProposalBodies:

@@ -16,6 +16,7 @@ type Founding struct {
 	Organisations []Organisation
 	Namespaces    []FoundingNamespace
 	LineKeys      []FoundingLineKey
+	Contracts     []FoundingContract
 	Nonce         [16]byte // random: it seeds the ids of the records
 	Time          Millis   // of the genesis block
 
@@ -43,6 +44,13 @@ type FoundingLineKey struct {
 	Owner  string
 	Signer Signer // signs its possession
 	LineKey
+}
+
+// FoundingContract is a contract that genesis deploys. Validating genesis does not compile it.
+type FoundingContract struct {
+	Name       string
+	Source     []byte
+	Parameters []byte // an encoded record, or nil
 }
 
 // Found builds the signed genesis block. governance are the members' governance keys, all of them; block is the
@@ -108,6 +116,10 @@ func (f *Founding) bodies() ([][]byte, error) {
 		}
 		k.Possession = sig
 		bodies = append(bodies, EncodeBody(OpLineKey, k))
+	}
+	for _, c := range f.Contracts {
+		stores, parts := SplitSource(c.Source)
+		bodies = append(append(bodies, stores...), EncodeBody(OpDeploy, Deploy{Name: c.Name, Version: 1, Parts: parts, Parameters: c.Parameters}))
 	}
 	return bodies, nil
 }

@@ -57,6 +57,14 @@ func (o Op) String() string {
 		return "issue"
 	case OpReturn:
 		return "return"
+	case OpCall:
+		return "call"
+	case OpAppoint:
+		return "appoint"
+	case OpDeploy:
+		return "deploy"
+	case OpSource:
+		return "source"
 	case OpConsortium:
 		return "consortium"
 	case OpOrganisation:

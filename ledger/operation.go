@@ -268,6 +268,14 @@ func ParseBody(raw []byte) (Op, any, error) {
 		args = new(CA)
 	case OpFinding:
 		args = new(Finding)
+	case OpCall:
+		args = new(Call)
+	case OpAppoint:
+		args = new(Appoint)
+	case OpDeploy:
+		args = new(Deploy)
+	case OpSource:
+		args = new(Source)
 	case OpStanding:
 		args = new(StandingChange)
 	default:
@@ -323,6 +331,16 @@ func checkBody(args any) error {
 		}
 		if len(a.SPKI) > maxSPKI {
 			return fmt.Errorf("SPKI of %d bytes", len(a.SPKI))
+		}
+	case *Call:
+		return a.Check()
+	case *Appoint:
+		return a.Check()
+	case *Deploy:
+		return a.Check()
+	case *Source:
+		if len(a.Text) == 0 || len(a.Text) > MaxSourcePart {
+			return fmt.Errorf("a part of a source has 1 to %d bytes", MaxSourcePart)
 		}
 	case *Issue:
 		return a.check()

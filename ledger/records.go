@@ -147,10 +147,11 @@ type RegisteredKey struct {
 
 // Usage counts against quotas.
 type Usage struct {
-	Day       uint32 `cbor:"1,keyasint"` // UTC day of the two daily counts
+	Day       uint32 `cbor:"1,keyasint"` // UTC day of the daily counts
 	Published uint64 `cbor:"2,keyasint"` // that day
 	Suspended uint64 `cbor:"3,keyasint"` // that day
 	Total     uint64 `cbor:"4,keyasint"`
+	Work      uint64 `cbor:"12,keyasint,omitempty"` // that an organisation declared for contract calls that day
 
 	// What it vouched for, for cut-offs: the last run, and how many complete runs have a record (RunKey).
 	Runs  uint64 `cbor:"5,keyasint,omitempty"`

@@ -25,6 +25,8 @@ type Tx struct {
 	Signers []Hash   `cbor:"5,keyasint"` // key ids, sorted, exactly those of the envelope
 	Nonce   [16]byte `cbor:"6,keyasint"`
 	Bodies  []Hash   `cbor:"7,keyasint"` // SHA-256 of each operation body, in order
+	// Work is the work limit of each contract call. If it is set, the only signer is the service key that pays.
+	Work uint64 `cbor:"8,keyasint,omitempty"`
 }
 
 // ID is the transaction id.
@@ -160,6 +162,9 @@ func (e *Envelope) checkForm(env *envelope, p Purpose) error {
 		return fmt.Errorf("%d operations", len(tx.Bodies))
 	case len(tx.Signers) == 0 || len(tx.Signers) > MaxSigners || len(tx.Signers) != len(env.Signatures):
 		return fmt.Errorf("%d signers and %d signatures", len(tx.Signers), len(env.Signatures))
+	}
+	if err := tx.checkWork(); err != nil {
+		return err
 	}
 	for i, id := range tx.Signers {
 		if i > 0 && bytes.Compare(tx.Signers[i-1][:], id[:]) >= 0 {

@@ -65,6 +65,16 @@ const (
 	RecordChannel     RecordKind = 'm' // one record: ChannelRecord
 )
 
+// Records of contracts. The keys of the first four start with the contract's name; see ContractKey.
+const (
+	RecordContract   RecordKind = 'C' // nothing more -> ContractRecord
+	RecordValue      RecordKind = 'V' // the contract's key -> ValueRecord
+	RecordRoles      RecordKind = 'R' // key id -> []Appointment
+	RecordBusiness   RecordKind = 'B' // see CallKey -> the name of the command
+	RecordSource     RecordKind = 'K' // SHA-256 of a part of a source text -> Source
+	RecordSignedCall RecordKind = 'S' // SHA-256 of Call.Message -> the index of the call's entry
+)
+
 // RecordRekey is no record of the final state: a node's own note of a rekey that it judged and that was refused.
 // RekeyKey -> the operation's body, which the log has only the digest of. It is bounded, and a node that was away then
 // has none.
@@ -73,6 +83,8 @@ const RecordRekey RecordKind = 'v'
 // Known reports whether k is one of the kinds of the final state: what else a store holds is nobody's business.
 func (k RecordKind) Known() bool {
 	switch k {
+	case RecordContract, RecordValue, RecordRoles, RecordBusiness, RecordSource, RecordSignedCall:
+		return true
 	case RecordOperator, RecordOperatorDER, RecordAttestedKey:
 		return true
 	case RecordKey, RecordPublication, RecordDevice, RecordInstance, RecordCertID, RecordTx, RecordOrg, RecordNamespace, RecordRegistry, RecordUsage, RecordChunk, RecordChange, RecordLife,
@@ -98,7 +110,8 @@ type StatusAnswer struct {
 // Verdict is the outcome of one operation.
 type Verdict struct {
 	Code reason.Code
-	Leaf uint64 // of the operation, or of the old publication; meaningful when Code.OK()
+	Leaf uint64       // of the operation, or of the old publication; meaningful when Code.OK()
+	Call *CallOutcome // of a contract call; may be nil if the call was refused
 }
 
 // Result is the recorded outcome of a transaction.

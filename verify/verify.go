@@ -203,6 +203,9 @@ func (s *Standing) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 		return reason.New(reason.BadCause, "leaf %d is not proved", c.Index)
 	}
 	entry, err := ledger.ParseEntry(c.Entry)
+	if err == nil && entry.Write != nil {
+		return s.overwritten(c, entry.Write)
+	}
 	if err != nil || entry.Op == nil {
 		return reason.New(reason.BadCause, "leaf %d is no operation", c.Index)
 	}

@@ -39,10 +39,11 @@ var DefaultGenesis []byte
 // genesisFile is the readable form of what a consortium starts with. docs/genesis.md is its manual. Unknown fields
 // are refused.
 type genesisFile struct {
-	Consortium    string          `json:"consortium"` // a domain name of the consortium's
-	Channel       string          `json:"channel"`    // [a-z0-9-]{1,32}
-	Organisations []genesisOrg    `json:"organisations"`
-	Comment       json.RawMessage `json:"comment,omitempty"` // for people
+	Consortium        string          `json:"consortium"` // a domain name of the consortium's
+	Channel           string          `json:"channel"`    // [a-z0-9-]{1,32}
+	Organisations     []genesisOrg    `json:"organisations"`
+	StandardContracts bool            `json:"standard_contracts,omitempty"` // deploy the standard contracts
+	Comment           json.RawMessage `json:"comment,omitempty"`            // for people
 }
 
 // OrgForm is the readable form of an organisation, in a genesis file and in a proposal.
@@ -250,6 +251,11 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		}
 		if k.err != nil {
 			return nil, nil, nil, k.err
+		}
+	}
+	if g.StandardContracts {
+		if f.Contracts, err = foundingContracts(standardContracts()); err != nil {
+			return nil, nil, nil, err
 		}
 	}
 	if len(f.Members) == 0 {

@@ -31,7 +31,7 @@ type Details struct {
 // Status is the HTTP status a reason has.
 func Status(c reason.Code) int {
 	switch c {
-	case reason.NotFound, reason.UnknownChannel:
+	case reason.NotFound, reason.UnknownChannel, reason.UnknownContract:
 		return http.StatusNotFound
 	case reason.EvidenceKnown:
 		return http.StatusConflict

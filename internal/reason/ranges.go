@@ -11,7 +11,7 @@ type Range struct {
 }
 
 // ranges is the whole table, in order of code. To add a range, write a file with its constants and its []Reason, and
-// add one line here. Only codes below 400 can be verdicts on the log.
+// add one line here. Code.Verdict says which codes can be verdicts on the log.
 var ranges = []Range{
 	{0, 2, "Outcomes that are not refusals", "", outcomes},
 	{10, 99, "Transactions and blocks", "The form of a transaction, its signatures and its time.", transactions},
@@ -32,7 +32,9 @@ var ranges = []Range{
 	{500, 599, "HTTP API", "Errors that a node returns to its caller.", edge},
 	{600, 659, "Enrolment", "Refusals by an operator's service. See docs/enrolment.md.", enrolment},
 	{660, 679, "Issuing CA and CRLs", "See docs/crl.md.", issuing},
+	{700, 799, "Contracts", "Calls, roles, deployments and proofs of values. See docs/contracts.md.", contracts},
 	{800, 819, "DID resolution", "See docs/did-method.md.", dids},
+	{1000, 1255, "Refusals by a contract", "Each contract documents its own codes.", contractRefusals},
 }
 
 // Ranges returns a copy of the table, in order of code.

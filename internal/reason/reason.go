@@ -58,6 +58,9 @@ func find(wanted func(*Reason) bool) (Reason, bool) {
 
 // Of returns the row of a code; for a code this build does not know, a row that says so.
 func Of(c Code) Reason {
+	if own, ok := c.Refusal(); ok && own > 0 {
+		return contractRefusal(c)
+	}
 	if r, ok := find(func(r *Reason) bool { return r.Code == c }); ok {
 		return r
 	}
@@ -78,7 +81,8 @@ func (c Code) OK() bool { return c == Accepted || c == AlreadyPublished }
 // this build.
 func (c Code) Verdict() bool {
 	_, known := find(func(r *Reason) bool { return r.Code == c })
-	return known && c < BadPolicy
+	_, refusal := c.Refusal()
+	return refusal || known && (c < BadPolicy || c >= UnknownContract && c < WorkQuota)
 }
 
 // Error is a refusal: a code and what exactly was wrong. Detail never carries secrets.

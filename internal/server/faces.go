@@ -196,7 +196,7 @@ func (f *face) api(c *ChannelID, n *node.Node) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Sealed: n, Teller: teller, Settler: n,
+	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, Teller: teller, Settler: n,
 		Delegations: &delegations{f, c.Data, n}, Submissions: &c.submissions, Logger: f.m.cfg.Log, Changed: n.Changed,
 		Stopping: f.stopping.Done(), Capacity: f.m.Faces.capacity, Now: f.m.cfg.Now, OCSP: f.says}), nil
 }

@@ -27,11 +27,12 @@ import (
 
 // Config of a handler for one channel.
 type Config struct {
-	Channel string // the channel's name in paths
-	Reader  ledger.Reader
-	Submit  ledger.Submitter
-	Accuser Accuser // required: takes evidence of contradicting signatures
-	Epochs  Epochs  // required
+	Channel   string // the channel's name in paths
+	Reader    ledger.Reader
+	Submit    ledger.Submitter
+	Accuser   Accuser   // required: takes evidence of contradicting signatures
+	Epochs    Epochs    // required
+	Contracts Contracts // required
 
 	Delegations Delegations      // required: takes what CAs issue for this node's responder
 	Teller      Teller           // required: who says that a certificate is unknown
@@ -149,9 +150,10 @@ func (a *api) checkpoint(w http.ResponseWriter, r *http.Request) error {
 
 // Verdict is one operation's outcome as JSON.
 type Verdict struct {
-	Code   reason.Code `json:"code"`
-	Reason string      `json:"reason"`
-	Leaf   *uint64     `json:"leaf,omitempty"`
+	Code   reason.Code  `json:"code"`
+	Reason string       `json:"reason"`
+	Leaf   *uint64      `json:"leaf,omitempty"`
+	Call   *CallOutcome `json:"call,omitempty"`
 }
 
 // Verdicts are the outcomes of a dry run as JSON.
@@ -170,7 +172,7 @@ type Result struct {
 func verdicts(in []ledger.Verdict) []Verdict {
 	out := []Verdict{}
 	for _, v := range in {
-		j := Verdict{Code: v.Code, Reason: v.Code.String()}
+		j := Verdict{Code: v.Code, Reason: v.Code.String(), Call: describeOutcome(v.Call)}
 		if v.Code.OK() && v.Leaf != 0 {
 			j.Leaf = &v.Leaf
 		}

@@ -17,6 +17,7 @@ const (
 	maxUrgent    = 512 // revocations of maxUrgentBody at most that are waited for; what is beyond is among those
 	maxBatches   = 16  // for many things at once
 	maxJudged    = 16  // dry runs: a line key may sign as many as it likes, and nothing of them is on the log
+	maxQueries   = 64  // of contracts, running or waiting for a processor
 	maxSnapshots = 4   // each keeps the index from forgetting old records
 	maxEvidence  = 16  // pieces of evidence that are checked or waited for
 	maxGiven     = 16  // responder certificates that are checked or written
@@ -27,7 +28,7 @@ const (
 // Capacity has the places that requests are given, by their kind. A node has one: its channels share its memory and its
 // processors.
 type Capacity struct {
-	bodies, urgent, judged, batches, snapshots, pages, evidence, delegations, bundles, followers *share.Places
+	bodies, urgent, judged, batches, snapshots, pages, evidence, delegations, bundles, followers, queries *share.Places
 
 	decoding chan struct{} // takes who decodes JSON
 }
@@ -60,6 +61,7 @@ func NewCapacity(followers int, proxied bool) *Capacity {
 		batches: of(maxBatches).Shared(patience, placeWait), pages: of(maxPages).Shared(patience, placeWait),
 		evidence: of(maxEvidence).Shared(patience, placeWait), delegations: of(maxGiven).Shared(patience, placeWait),
 		snapshots: of(maxSnapshots).Shared(0, snapshotWait), bundles: of(maxBundles).Shared(largePatience, placeWait),
+		queries:   of(maxQueries).Shared(patience, placeWait),
 		followers: share.NewPlaces(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -16,7 +15,7 @@ import (
 // Describe makes it, for the node that tells and for the client that believes only the bytes.
 type Event struct {
 	Leaf        uint64        `json:"leaf"`
-	Kind        string        `json:"kind"`  // transaction, epoch, opening, or the operation's name
+	Kind        string        `json:"kind"`  // transaction, epoch, opening, write, or the operation's name
 	Entry       []byte        `json:"entry"` // the leaf's bytes, base64
 	Transaction *Transaction  `json:"transaction,omitempty"`
 	Publication *Publication  `json:"publication,omitempty"`
@@ -27,6 +26,8 @@ type Event struct {
 	Proposal    *Proposal     `json:"proposal,omitempty"`
 	Vote        *Vote         `json:"vote,omitempty"`
 	Finding     *Finding      `json:"finding,omitempty"` // with Proposal, when it proposes to suspend the member
+	Call        *Call         `json:"call,omitempty"`
+	Write       *Write        `json:"write,omitempty"`
 	Registered
 	CutOffs []CutOffEffect `json:"cut_offs,omitempty"` // that took effect: of a cut-off, or of the vote that decided on some
 }
@@ -128,6 +129,8 @@ func Describe(leaf uint64, entry []byte) (Event, error) {
 		if h, err = e.Epoch.Header.Decode(); err == nil {
 			out.Epoch = &Epoch{h.Height, moment(h.Time), e.Epoch.First}
 		}
+	case e.Write != nil:
+		out.Kind, out.Write = "write", describeWrite(e.Write)
 	case e.Opening != nil:
 		out.Kind = "opening"
 		out.Opening, err = describeOpening(e.Opening.Decoded)
@@ -158,24 +161,11 @@ func describeTx(leaf uint64, tx *ledger.TxLeaf) (*Transaction, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Transaction{ID: hex.EncodeToString(env.ID[:]), Signers: []string{}, Verdicts: verdicts(recorded(leaf, tx.Codes))}
+	t := &Transaction{ID: hex.EncodeToString(env.ID[:]), Signers: []string{}, Verdicts: verdicts(tx.Verdicts(leaf))}
 	for _, s := range env.Tx.Signers {
 		t.Signers = append(t.Signers, hex.EncodeToString(s[:]))
 	}
 	return t, nil
-}
-
-// recorded gives accepted operations the leaves that they have: those behind the transaction's, in order.
-func recorded(leaf uint64, codes []reason.Code) (out []ledger.Verdict) {
-	for _, c := range codes {
-		v := ledger.Verdict{Code: c}
-		if c == reason.Accepted {
-			leaf++
-			v.Leaf = leaf
-		}
-		out = append(out, v)
-	}
-	return out
 }
 
 func (out *Event) describeOp(op *ledger.OpLeaf) error {
@@ -193,6 +183,8 @@ func (out *Event) describeOp(op *ledger.OpLeaf) error {
 		out.describeIssue(a, op)
 	case *ledger.StatusChange:
 		out.Kind, out.Change = "status", describeChange(a, op)
+	case *ledger.Call:
+		out.Kind, out.Call = "call", describeCall(a, op)
 	case *ledger.Consortium:
 		out.Kind = "consortium"
 	case *ledger.Propose:

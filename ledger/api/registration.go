@@ -25,6 +25,10 @@ type Registered struct {
 	MemberSet          *MemberSet          `json:"member_set,omitempty"`
 	Standing           *StandingChange     `json:"standing,omitempty"`
 	Withdrawal         *Withdrawal         `json:"withdrawal,omitempty"` // of a proposal
+
+	Deployment  *Deployment  `json:"deployment,omitempty"`
+	Source      *SourcePart  `json:"source,omitempty"`
+	Appointment *Appointment `json:"appointment,omitempty"`
 }
 
 // Organisation is a registered organisation.
@@ -156,6 +160,12 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 		kind, r.LineKey = "line-key", DescribeLineKey(a)
 	case *ledger.CA:
 		kind, r.CA = "ca", describeCA(a)
+	case *ledger.Deploy:
+		kind, r.Deployment = "deploy", describeDeployment(a)
+	case *ledger.Source:
+		kind, r.Source = "source", describeSource(a)
+	case *ledger.Appoint:
+		kind, r.Appointment = "appoint", describeAppointment(a)
 	case *ledger.Rules:
 		kind, r.Rules = "rules", &Rules{a.Version, a.Hold}
 	case *ledger.RuleChange:

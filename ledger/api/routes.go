@@ -19,11 +19,11 @@ import (
 func (a *api) v1(r routes) {
 	r.get("/", a.head)
 	r.get("/checkpoint", a.checkpoint)
-	r.post("/transactions", a.submit, reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
-		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Diverged, reason.Busy, reason.RateLimited, reason.Timeout, reason.Held)
+	r.post("/transactions", a.submit, slices.Concat(paying, []reason.Code{reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
+		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Diverged, reason.Busy, reason.RateLimited, reason.Timeout, reason.Held})...)
 	r.get("/transactions/{id}", a.result, reason.BadRequest, reason.NotFound)
-	r.post("/judge", a.judge, reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
-		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Busy, reason.RateLimited)
+	r.post("/judge", a.judge, slices.Concat(paying, []reason.Code{reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
+		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Busy, reason.RateLimited})...)
 	r.get("/entries/{index}", a.entry, reason.BadRequest, reason.NotFound)
 	r.get("/receipts/{index}", a.receipt, reason.BadRequest, reason.NotFound)
 	r.post("/receipts", a.receipts, reason.BadRequest, reason.NotFound, reason.TooLarge, reason.Busy, reason.RateLimited)
@@ -41,6 +41,7 @@ func (a *api) v1(r routes) {
 	r.get("/proposals", a.proposals, reason.BadRequest, reason.Busy, reason.RateLimited)
 	r.get("/proposals/{index}", a.proposal, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/history/{device}", a.history, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
+	a.contractRoutes(r)
 	r.get("/events", newFeed(a.cfg, a.places.followers).serve, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 }
 
@@ -101,7 +102,8 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if refusal.Code == reason.Timeout && problem.MadeRoom(r) && !slices.Contains(e.refusals, reason.Timeout) {
 		refusal = reason.New(reason.Busy, "") // a question, of which nothing is under way: another node may answer it
 	}
-	if !slices.Contains(e.refusals, refusal.Code) && !slices.Contains(everyRoute, refusal.Code) && r.Context().Err() == nil {
+	_, byContract := refusal.Code.Refusal()
+	if !byContract && !slices.Contains(e.refusals, refusal.Code) && !slices.Contains(everyRoute, refusal.Code) && r.Context().Err() == nil {
 		e.a.cfg.Logger.Error("a refusal that openapi.json does not have", "path", r.URL.Path, "reason", refusal.Code.String())
 	}
 	problem.Refuse(w, r, refusal)

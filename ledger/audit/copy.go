@@ -13,11 +13,13 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/policies"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
 
 // Keys of the auditor's own records, which no kind of the state's begins with.
@@ -110,7 +112,7 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	if err := durable.MkdirAll(fsys, path.Dir(dir), dir); err != nil {
 		return bad(err)
 	}
-	c := &ledgerCopy{fs: fsys, dir: dir, facts: state.Direct{Rules: policies.NewEngine()}, fresh: map[ledger.Hash][]byte{}}
+	c := &ledgerCopy{fs: fsys, dir: dir, facts: state.Direct{Rules: policies.NewEngine(), Contracts: contract.NewCache(starlark.New())}, fresh: map[ledger.Hash][]byte{}}
 	var err error
 	if c.index, err = openIndex(fsys, path.Join(dir, indexDir)); err != nil {
 		return bad(err)

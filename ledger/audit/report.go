@@ -340,7 +340,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 			}
 		}
 		return nil
-	case e.Epoch != nil:
+	case e.Epoch != nil, e.Write != nil:
 		return nil
 	case e.Op == nil:
 		return w.decided(at, raw) // of the log itself
@@ -361,6 +361,8 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 	switch args.(type) {
 	case *ledger.Publish, *ledger.Issue, *ledger.StatusChange:
 		return nil // counted; there may be millions
+	case *ledger.Call, *ledger.Appoint, *ledger.Source:
+		return nil // re-executed, but too many to list
 	case ledger.LifeStep:
 		if e.Op.Effects.Owner != nil {
 			w.row(*e.Op.Effects.Owner).Life++

@@ -394,6 +394,9 @@ func parseVerdicts(in []api.Verdict) (out []ledger.Verdict) {
 		if v.Leaf != nil {
 			x.Leaf = *v.Leaf
 		}
+		if c := v.Call; c != nil {
+			x.Call = &ledger.CallOutcome{Work: c.Work, Writes: c.Writes, Result: c.Encoded, Message: c.Message}
+		}
 		out = append(out, x)
 	}
 	return out

@@ -180,14 +180,9 @@ func (c *Client) decide(ctx context.Context, raw []byte, id ledger.Hash, n int) 
 		return ledger.Result{}, untrusted("%d verdicts told and %d proved for %d operations", len(told.Verdicts), len(e.Tx.Codes), n)
 	}
 	out := ledger.Result{ID: id, Leaf: proof.Index, Height: told.Height}
-	next := proof.Index + 1
-	for i, code := range e.Tx.Codes {
-		v := ledger.Verdict{Code: code}
-		if code == reason.Accepted {
-			v.Leaf = next
-			next++
-		}
-		if t := told.Verdicts[i]; t.Code != v.Code || (code == reason.Accepted && t.Leaf != v.Leaf) {
+	for i, v := range e.Tx.Verdicts(proof.Index) {
+		v.Call = told.Verdicts[i].Call
+		if t := told.Verdicts[i]; t.Code != v.Code || (v.Code == reason.Accepted && t.Leaf != v.Leaf) {
 			return ledger.Result{}, untrusted("operation %d: told %s in leaf %d, proved %s in leaf %d", i, t.Code, t.Leaf, v.Code, v.Leaf)
 		}
 		out.Verdicts = append(out.Verdicts, v)

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -445,6 +446,10 @@ func (f *facts) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
 func (f *facts) Transaction(spki []byte, s ledger.Signature) bool {
 	key := sha256.Sum256(fmt.Appendf(nil, "%d %x %x %x", s.Alg, sha256.Sum256(spki), sha256.Sum256(s.ToBeSigned), s.Bytes))
 	return f.check(key, func() bool { return state.Direct{}.Transaction(spki, s) })
+}
+
+func (f *facts) Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
+	return state.Direct{}.Contract(hash, source)
 }
 
 func (f *facts) Issued(spki []byte, cert *profile.Certificate) bool {

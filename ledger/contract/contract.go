@@ -74,6 +74,13 @@ type Contract interface {
 	Query(h QueryHost, query string, args []byte, page Page) (result []byte, next string, err error)
 }
 
+// A Query asks a node to run a query.
+type Query struct {
+	Contract, Name string
+	Arguments      []byte // an encoded record
+	Page           Page
+}
+
 // A Page selects part of a paged query's result.
 type Page struct {
 	After string // the cursor that the previous page returned; empty for the first page

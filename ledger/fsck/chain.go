@@ -6,10 +6,12 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/policies"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
 
 // chain folds the leaves block by block, and checks of every block what fold does not.
@@ -41,7 +43,7 @@ type blockAt struct {
 
 func newChain(c *checker) *chain {
 	store := records{}
-	return &chain{c: c, facts: state.Direct{Rules: policies.NewEngine()}, store: store, st: state.Empty(store), bySize: map[uint64]blockAt{}}
+	return &chain{c: c, facts: state.Direct{Rules: policies.NewEngine(), Contracts: contract.NewCache(starlark.New())}, store: store, st: state.Empty(store), bySize: map[uint64]blockAt{}}
 }
 
 func (ch *chain) at() uint64 { return ch.st.Size() + uint64(len(ch.block)) }
@@ -278,7 +280,7 @@ func (ch *chain) rules(e *ledger.Epoch) uint64 {
 	return ch.st.Channel().Rules
 }
 
-// operations checks the operation leaves that follow the transaction leaf at entry i, and returns their number.
+// operations checks the operation and write leaves that follow the transaction leaf at entry i, and returns their number.
 func (ch *chain) operations(e *ledger.Epoch, h *ledger.Header, env *ledger.Envelope, tx *ledger.TxLeaf, i int, at uint64) (int, error) {
 	if len(tx.Codes) != len(env.Tx.Bodies) {
 		return 0, fmt.Errorf("leaf %d has %d verdicts for %d operations", at, len(tx.Codes), len(env.Tx.Bodies))
@@ -307,6 +309,12 @@ func (ch *chain) operations(e *ledger.Epoch, h *ledger.Header, env *ledger.Envel
 		}
 		if _, args, err := ledger.ParseBody(op.Body); err == nil && ledger.PublicationOf(args) != nil {
 			ch.certificates++
+		}
+		for range tx.WritesOf(position) {
+			n++
+			if w := ch.entries[i+n].Write; w == nil || w.Call != leaf {
+				return 0, fmt.Errorf("leaf %d is not a write of the call in leaf %d", at+uint64(n), leaf)
+			}
 		}
 	}
 	if env.Tx.Mode == ledger.AllOrNothing && failed && accepted {

@@ -334,6 +334,8 @@ var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordP
 	ledger.RecordTx: "transaction", ledger.RecordOrg: "organisation", ledger.RecordNamespace: "namespace", ledger.RecordRegistry: "registered key",
 	ledger.RecordUsage: "usage", ledger.RecordChunk: "status chunk", ledger.RecordChange: "status change", ledger.RecordLife: "life event", ledger.RecordRefusal: "refusal",
 	ledger.RecordProposal: "proposal", ledger.RecordRule: "rule", ledger.RecordRun: "vouched run", ledger.RecordCA: "CA", ledger.RecordFinding: "finding", ledger.RecordStanding: "member standing",
+	ledger.RecordContract: "contract", ledger.RecordValue: "value", ledger.RecordRoles: "roles", ledger.RecordBusiness: "call",
+	ledger.RecordSource: "source", ledger.RecordSignedCall: "signed call",
 	ledger.RecordHeight: "block", ledger.RecordChannel: "channel", ledger.RecordRekey: "refused rekey"}
 
 func recordName(key []byte) string {

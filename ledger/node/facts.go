@@ -10,8 +10,10 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/policies"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
 
 // facts remember what was examined and checked in parallel at ingest, so that judgement need not do it again. They are
@@ -21,6 +23,9 @@ type facts struct {
 	examined generations[*state.Examined]
 	valid    generations[struct{}] // signatures: those of certificates by the body that has them, once that is in examined no more; the others by fact
 	rules    *policies.Engine
+
+	contracts        *contract.Cache
+	queries, dryRuns chan struct{} // slots for contract code that runs outside blocks
 }
 
 const (
@@ -31,7 +36,9 @@ const (
 
 func newFacts() *facts {
 	f := &facts{examined: generations[*state.Examined]{most: keptExamined, room: keptBodies}, valid: generations[struct{}]{most: keptSignatures},
-		rules: policies.NewEngine()}
+		rules: policies.NewEngine(), contracts: contract.NewCache(starlark.New())}
+	slots := max(1, runtime.GOMAXPROCS(0)/4)
+	f.queries, f.dryRuns = make(chan struct{}, 2*slots), make(chan struct{}, slots)
 	f.examined.forgets = func(digest ledger.Hash, x *state.Examined) {
 		if x.FoundSelfSigned() {
 			f.valid.put(digest, struct{}{}, 0)
@@ -178,7 +185,9 @@ func (f *facts) warm(tx *ledger.Parsed) {
 		wg.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(tx.Bodies)); i = next.Add(1) - 1 {
 				digest := tx.Tx.Bodies[i]
-				if x := f.Operation(digest, tx.Bodies[i]); x.Certificate != nil && !x.Certificate.Issued() {
+				x := f.Operation(digest, tx.Bodies[i])
+				f.warmCall(&tx.Tx, x.Args)
+				if x.Certificate != nil && !x.Certificate.Issued() {
 					x.SelfSigned()
 				}
 			}

@@ -35,6 +35,9 @@ func parseSubmission(raw []byte, purpose ledger.Purpose) (*ledger.Parsed, error)
 	if err := ledger.CheckCertificates(tx.Bodies, profile.CheckShape); err != nil {
 		return nil, err
 	}
+	if err := checkCalls(tx); err != nil {
+		return nil, err
+	}
 	return tx, nil
 }
 

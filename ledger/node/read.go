@@ -9,7 +9,6 @@ import (
 	"path"
 
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -213,7 +212,7 @@ func (n *Node) Result(_ context.Context, id ledger.Hash) (ledger.Result, error) 
 	return n.recorded(v, id, rec)
 }
 
-// recorded rebuilds a transaction's result from its leaf: accepted operations follow it in order.
+// recorded rebuilds a transaction's result from the log.
 func (n *Node) recorded(v *view, id ledger.Hash, rec ledger.TxRecord) (ledger.Result, error) {
 	out := ledger.Result{ID: id, Leaf: rec.Leaf, Height: rec.Height}
 	raw, err := n.entry(v, rec.Leaf)
@@ -224,16 +223,8 @@ func (n *Node) recorded(v *view, id ledger.Hash, rec ledger.TxRecord) (ledger.Re
 	if err != nil || e.Tx == nil {
 		return out, errors.Join(fmt.Errorf("leaf %d is no transaction", rec.Leaf), err)
 	}
-	next := rec.Leaf + 1
-	for _, code := range e.Tx.Codes {
-		verdict := ledger.Verdict{Code: code}
-		if code == reason.Accepted {
-			verdict.Leaf = next
-			next++
-		}
-		out.Verdicts = append(out.Verdicts, verdict)
-	}
-	return out, nil
+	out.Verdicts = e.Tx.Verdicts(rec.Leaf)
+	return out, n.addOutcomes(v, e.Tx, out.Verdicts)
 }
 
 // Record returns the record of a whole key, as Records has it, without what walking takes; nil when there is none.

@@ -178,6 +178,9 @@ func (n *Node) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict, 
 	if err != nil {
 		return nil, err
 	}
+	if tx.Tx.Work > 0 {
+		return n.tryCalls(ctx, tx)
+	}
 	// Whose it is first: nobody has a thousand signatures checked for the asking. Then those, beside the loop, which
 	// has blocks to judge.
 	if _, err := look(ctx, n, func() (struct{}, error) {

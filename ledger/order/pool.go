@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
 // Lane says how urgent a transaction is.
@@ -29,15 +30,17 @@ type PoolConfig struct {
 	Bytes     int                                           // in all, per lane; default 64 MiB
 	Submitter int                                           // per submitter and lane; default 16 MiB
 	Classify  func(tx []byte) (submitter string, lane Lane) // required; cheap, total
+	Work      func(tx []byte) uint64                        // the contract work that a transaction declares; nil means none
 }
 
 // Pool holds transactions that wait for a block, bounded in bytes. Safe for concurrent use.
 type Pool struct {
-	cfg   PoolConfig
-	mu    sync.Mutex
-	lanes [2]lane
-	held  map[[32]byte]bool // SHA-256 of what is held: the same bytes again are free
-	wake  chan struct{}     // one token: something was added
+	cfg     PoolConfig
+	mu      sync.Mutex
+	lanes   [2]lane
+	held    map[[32]byte]bool // SHA-256 of what is held: the same bytes again are free
+	yielded bool              // calls were left out of the last block in favour of revocations
+	wake    chan struct{}     // one token: something was added
 }
 
 type lane struct {
@@ -50,6 +53,7 @@ type pooled struct {
 	tx   []byte
 	hash [32]byte
 	from string
+	work uint64
 }
 
 // NewPool returns an empty pool.
@@ -74,7 +78,10 @@ func (p *Pool) Add(tx []byte) error {
 	if len(tx) > min(p.cfg.Bytes, p.cfg.Submitter) {
 		return ErrTooLarge // however long one waits
 	}
-	hash := sha256.Sum256(tx)
+	hash, work := sha256.Sum256(tx), uint64(0)
+	if p.cfg.Work != nil {
+		work = p.cfg.Work(tx)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.held[hash] {
@@ -85,7 +92,7 @@ func (p *Pool) Add(tx []byte) error {
 		return ErrBusy
 	}
 	p.held[hash] = true
-	l.txs = append(l.txs, pooled{tx, hash, from})
+	l.txs = append(l.txs, pooled{tx, hash, from, work})
 	l.bytes += len(tx)
 	l.by[from] += len(tx)
 	select {
@@ -96,7 +103,7 @@ func (p *Pool) Add(tx []byte) error {
 }
 
 // Take waits for transactions and removes up to limit bytes and count of them, urgent ones first, each lane in
-// order of arrival. It returns nil when ctx ends.
+// order of arrival. Together they declare no more work than a block may. It returns nil when ctx ends.
 func (p *Pool) Take(ctx context.Context, limit, count int) [][]byte {
 	for ctx.Err() == nil {
 		if txs := p.take(limit, count); len(txs) > 0 {
@@ -113,9 +120,14 @@ func (p *Pool) Take(ctx context.Context, limit, count int) [][]byte {
 func (p *Pool) take(limit, count int) (out [][]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// A block with a revocation takes no calls, so that it is final sooner. The next block does, so that calls never starve.
+	work := uint64(contract.MaxBlockWork)
+	if p.yielded = !p.yielded && len(p.lanes[Urgent].txs) > 0; p.yielded {
+		work = 0
+	}
 	for _, which := range []Lane{Urgent, Normal} {
 		l := &p.lanes[which]
-		for len(l.txs) > 0 && len(out) < count && len(l.txs[0].tx) <= limit {
+		for len(l.txs) > 0 && len(out) < count && len(l.txs[0].tx) <= limit && l.txs[0].work <= work {
 			t := l.txs[0]
 			l.txs[0] = pooled{} // the array behind may live long
 			l.txs = l.txs[1:]
@@ -124,7 +136,7 @@ func (p *Pool) take(limit, count int) (out [][]byte) {
 			if l.by[t.from] -= len(t.tx); l.by[t.from] == 0 {
 				delete(l.by, t.from)
 			}
-			limit -= len(t.tx)
+			limit, work = limit-len(t.tx), work-t.work
 			out = append(out, t.tx)
 		}
 	}

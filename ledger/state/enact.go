@@ -56,6 +56,8 @@ func (r *registry) kindOf(args any, m *ledger.MemberSet, c *ledger.ChannelRecord
 			return kind{quorum, narrows}, true
 		}
 		return kind{quorum, widens}, true
+	case *ledger.Deploy:
+		return deployKind(a), true
 	case *ledger.CutOff:
 		return kind{quorum, narrows}, true
 	case *ledger.MemberSetChange:
@@ -163,6 +165,8 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 		e.changeNamespace(a, e.by.decision)
 	case *ledger.CutOff:
 		return e.cutOff(a, ledger.ByQuorum, e.by.decision)
+	case *ledger.Deploy:
+		return e.deploy(a, e.by)
 	case *ledger.Rules:
 		return e.setRules(a), nil
 	case *ledger.RuleChange:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
 // Facts are what does not depend on the state: what bytes say, and whether a signature is valid. Its answers must
@@ -21,11 +22,15 @@ type Facts interface {
 	// Rule compiles the text of a member's rule; digest is the text's SHA-256. A *reason.Error is why the text is none;
 	// another error means that there is nothing to compile it with, and judgement must stop.
 	Rule(digest ledger.Hash, text string) (ledger.Rule, error)
+	// Contract compiles the contract whose source has this SHA-256. An error that wraps contract.ErrCompile is a fact
+	// about the source. After any other error, execution must stop.
+	Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error)
 }
 
 // Direct establishes every fact when asked.
 type Direct struct {
-	Rules ledger.RuleEngine // nil: judges no channel that has rules of its own
+	Rules     ledger.RuleEngine // nil: judges no channel that has rules of its own
+	Contracts *contract.Cache   // if nil, executing a call or a proposed deployment fails
 }
 
 var _ Facts = Direct{}
@@ -51,6 +56,14 @@ func (d Direct) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
 		return nil, errNoEngine
 	}
 	return d.Rules.Compile(digest, text)
+}
+
+// Contract implements Facts.
+func (d Direct) Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
+	if d.Contracts == nil {
+		return nil, errors.New("no contract runtime is configured")
+	}
+	return d.Contracts.Load(hash, source)
 }
 
 var errNoEngine = errors.New("members' rules are in force, and there is nothing to run them with")

@@ -116,6 +116,10 @@ type judge struct {
 	results  []ledger.Result
 	leafless []ledger.Leafless
 	refused  []Refused
+
+	// These describe the last operation if it was a contract call.
+	called *ledger.CallOutcome
+	writes [][]byte
 }
 
 // finish adds the epoch.
@@ -149,12 +153,15 @@ func (j *judge) transaction(position int, tx *ledger.Parsed) error {
 		j.refused = append(j.refused, Refused{ID: tx.ID, Why: refusal})
 		return nil
 	}
+	if err := j.fold.chargeWork(&tx.Tx); err != nil {
+		return err
+	}
 	verdicts, leaves, err := j.operations(tx)
 	if err != nil {
 		return err
 	}
 	base := j.fold.st.Size()
-	txLeaf := &ledger.TxLeaf{Envelope: tx.Raw}
+	txLeaf := &ledger.TxLeaf{Envelope: tx.Raw, Writes: writeCounts(verdicts)}
 	for _, v := range verdicts {
 		txLeaf.Codes = append(txLeaf.Codes, v.Code)
 	}
@@ -185,12 +192,12 @@ func (j *judge) operations(tx *ledger.Parsed) ([]ledger.Verdict, [][]byte, error
 			return nil, nil, err
 		}
 		if refusal != nil {
-			verdicts[i] = ledger.Verdict{Code: refusal.code, Leaf: refusal.leaf}
+			verdicts[i] = ledger.Verdict{Code: refusal.code, Leaf: refusal.leaf, Call: j.called}
 			failed = failed || !refusal.code.OK()
 			continue
 		}
-		verdicts[i] = ledger.Verdict{Code: reason.Accepted, Leaf: at}
-		leaves = append(leaves, leaf)
+		verdicts[i] = ledger.Verdict{Code: reason.Accepted, Leaf: at, Call: j.called}
+		leaves = append(append(leaves, leaf), j.writes...)
 	}
 	if tx.Tx.Mode == ledger.AllOrNothing {
 		if failed {
@@ -227,6 +234,7 @@ func refuseError(err error) *outcome {
 
 // operation judges one operation and folds it when it is accepted.
 func (j *judge) operation(tx *ledger.Parsed, position int, body []byte, txLeaf, at uint64) ([]byte, *outcome, error) {
+	j.called, j.writes = nil, nil
 	x := j.facts.Operation(tx.Tx.Bodies[position], body)
 	if x.Err != nil {
 		return nil, refuseError(x.Err), nil
@@ -236,6 +244,12 @@ func (j *judge) operation(tx *ledger.Parsed, position int, body []byte, txLeaf, 
 	var no *outcome
 	var err error
 	switch a := x.Args.(type) {
+	case *ledger.Call:
+		return j.call(tx, x, leaf, at)
+	case *ledger.Appoint:
+		no, err = j.appoint(tx, a, &leaf.Effects)
+	case *ledger.Source:
+		no = j.source(tx, &leaf.Effects)
 	case *ledger.Publish:
 		no, err = j.publish(tx, a, x, at, &leaf.Effects)
 	case *ledger.Issue:
@@ -334,6 +348,9 @@ func (s *State) checkTransaction(tx *ledger.Parsed, now ledger.Millis, facts Fac
 		if !facts.Transaction(spki, sig) {
 			return reason.New(reason.BadSignature, "by key %x", sig.KeyID), nil, nil
 		}
+	}
+	if no, err := s.checkPayer(&tx.Tx, now); no != nil || err != nil {
+		return no, nil, err
 	}
 	return fewCutOffs(tx), open, nil
 }

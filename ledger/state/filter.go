@@ -70,8 +70,11 @@ func (f *Filter) Add(key []byte) {
 	}
 }
 
-// MayHave is false only for keys never added.
+// MayHave is false only for keys never added. A nil Filter may have every key.
 func (f *Filter) MayHave(key []byte) bool {
+	if f == nil {
+		return true
+	}
 	bits := blockBitsOf(key)
 	for i := range f.parts {
 		if f.parts[i].place(key).has(&bits) {

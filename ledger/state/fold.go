@@ -144,6 +144,14 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 	var err error
 	f.cuts = nil
 	switch a := x.Args.(type) {
+	case *ledger.Call:
+		err = f.call(l, a, at)
+	case *ledger.Appoint:
+		err = f.appoint(l, a)
+	case *ledger.Source:
+		f.source(a)
+	case *ledger.Deploy:
+		err = f.deployInGenesis(a, at)
 	case *ledger.Publish:
 		err = f.publish(l, a, x, at)
 	case *ledger.StatusChange:

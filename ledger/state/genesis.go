@@ -89,6 +89,12 @@ func (g *genesis) check(position uint16, args any, e *ledger.Effects) error {
 		owner := a.Owner
 		e.Owner = &owner
 		no = r.lineKey(a)
+	case *ledger.Source:
+	case *ledger.Deploy:
+		var err error
+		if no, err = g.fold.fork(1).deploy(a, grant{}); err != nil {
+			return err
+		}
 	default:
 		return fmt.Errorf("not an operation of genesis")
 	}

@@ -79,6 +79,9 @@ func (j *judge) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledg
 	if no == nil && err == nil {
 		no, err = compile(p, j.facts)
 	}
+	if no == nil && err == nil {
+		no, err = s.compileContracts(p, j.facts)
+	}
 	if no != nil {
 		return refuse(no), err
 	}

@@ -251,7 +251,7 @@ func (s *State) usage(key []byte, day uint32) (ledger.Usage, error) {
 		}
 	}
 	if u.Day != day {
-		u.Day, u.Published, u.Suspended = day, 0, 0
+		u.Day, u.Published, u.Suspended, u.Work = day, 0, 0, 0
 	}
 	return u, nil
 }

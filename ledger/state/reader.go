@@ -13,7 +13,9 @@ import (
 // reader folds leaves that came from elsewhere: nothing about them is known but their bytes.
 type reader struct {
 	*folder
-	txAt      uint64        // leaf of the transaction whose operations follow
+	txAt      uint64 // leaf of the transaction whose operations follow
+	txLeaf    *ledger.TxLeaf
+	writes    awaitedWrites
 	accepted  []uint64      // positions of its operations that are still to come
 	envelopes []ledger.Hash // leaf hashes of the block's effective envelopes, in order
 	opened    []byte        // the opening that the block carries, or nil
@@ -28,6 +30,10 @@ func (r *reader) leaf(raw []byte) error {
 		return bad(err)
 	}
 	switch {
+	case e.Write != nil:
+		return r.written(e.Write, raw)
+	case r.writes.count > 0:
+		return bad(fmt.Errorf("writes of leaf %d are missing", r.writes.call))
 	case e.Tx != nil:
 		env, err := ledger.ParseEnvelope(e.Tx.Envelope, ledger.ForLedger)
 		if err != nil {
@@ -43,8 +49,9 @@ func (r *reader) leaf(raw []byte) error {
 		if err := r.begin(env, e.Tx.Codes); err != nil {
 			return bad(err)
 		}
+		r.txLeaf = e.Tx
 		r.transaction(env, e.Tx.Codes, raw)
-		return nil
+		return r.chargeWork(&env.Tx)
 	case e.Op != nil:
 		x, err := r.expected(e.Op)
 		if err != nil {
@@ -52,6 +59,9 @@ func (r *reader) leaf(raw []byte) error {
 		}
 		if err := r.logged(e.Op, x, at); err != nil {
 			return err
+		}
+		if err := r.awaitWrites(e.Op, x, at); err != nil {
+			return bad(err)
 		}
 		if err := r.cutOffs(e.Op, x); err != nil {
 			return bad(err)
@@ -140,7 +150,11 @@ func (r *reader) placed(x *Examined, position uint64) error {
 		if genesis {
 			return fmt.Errorf("not an operation of genesis")
 		}
-	case *ledger.LineKey, *ledger.Namespace:
+	case *ledger.Call, *ledger.Appoint:
+		if genesis {
+			return fmt.Errorf("genesis cannot call contracts or appoint keys")
+		}
+	case *ledger.LineKey, *ledger.Namespace, *ledger.Source:
 		if genesis && position == 0 {
 			return fmt.Errorf("an operation of genesis out of place")
 		}
@@ -158,8 +172,8 @@ func (r *reader) end(e *ledger.Epoch) error {
 	bad := func(what string) error {
 		return fmt.Errorf("%w: epoch of height %d: %s", ErrBadLeaves, r.head.Height, what)
 	}
-	if len(r.accepted) > 0 {
-		return bad("operations are missing")
+	if len(r.accepted) > 0 || r.writes.count > 0 {
+		return bad("operations or writes are missing")
 	}
 	envelopes := r.envelopes
 	for i, l := range e.Leafless {

@@ -123,7 +123,7 @@ func (a *rejudge) before(r *reader, rest [][]byte) error {
 			return err
 		}
 		a.next = int(e.Op.Position) + 1
-		return a.accepted(r, e.Op, rest[0])
+		return a.accepted(r, e.Op, rest)
 	}
 	return nil
 }
@@ -164,6 +164,9 @@ func (a *rejudge) transaction(r *reader, l *ledger.TxLeaf, rest [][]byte) error 
 	}
 	for _, raw := range rest {
 		e, err := ledger.ParseEntry(raw)
+		if err == nil && e.Write != nil {
+			continue
+		}
 		if err != nil || e.Op == nil {
 			break
 		}
@@ -233,14 +236,16 @@ func (a *rejudge) judge(r *reader, operations int) *judge {
 	return &judge{facts: a.facts, header: r.head, fold: attempt}
 }
 
-// accepted judges an operation that the log has accepted, and compares the leaf that it would leave.
-func (a *rejudge) accepted(r *reader, l *ledger.OpLeaf, raw []byte) error {
+// accepted judges an operation that the log has accepted, and compares the leaves that it would leave with the first
+// of rest.
+func (a *rejudge) accepted(r *reader, l *ledger.OpLeaf, rest [][]byte) error {
 	position, at := l.Position, r.st.Size()
 	if a.tx.Bodies[position] == nil {
 		return nil // not what was signed, as the reader will say
 	}
 	a.out.Operations++
-	leaf, no, err := a.judge(r, 1).operation(a.tx, int(position), l.Body, a.at, at)
+	j := a.judge(r, 1)
+	leaf, no, err := j.operation(a.tx, int(position), l.Body, a.at, at)
 	if err != nil {
 		return err
 	}
@@ -248,7 +253,7 @@ func (a *rejudge) accepted(r *reader, l *ledger.OpLeaf, raw []byte) error {
 	switch {
 	case no != nil:
 		d.Code, d.Ruled, d.Detail = reason.AgainstRules, no.code, ""
-	case !bytes.Equal(leaf, raw):
+	case !bytes.Equal(leaf, rest[0]), !slices.EqualFunc(j.writes, rest[1:min(len(rest), 1+len(j.writes))], bytes.Equal):
 		d.Code = reason.OtherEffects
 	default:
 		return nil

@@ -1,0 +1,46 @@
+package bootstrap
+
+import (
+	"fmt"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
+)
+
+// A standardContract is a contract that a genesis file with "standard_contracts" deploys.
+type standardContract struct {
+	name       string
+	source     string
+	parameters map[string]any
+}
+
+// standardContracts returns the table of standard contracts. All of genesis must fit in ledger.MaxSubmission bytes.
+//
+// The test helper devnettest depends on this package. A package that provides a source here can therefore use devnettest
+// only from an external test package.
+func standardContracts() []standardContract {
+	return []standardContract{
+		// {"name", pkg.Source, map[string]any{"parameter": "value"}},
+	}
+}
+
+// foundingContracts checks that each contract compiles and accepts its parameters, which validating genesis does not.
+func foundingContracts(table []standardContract) (contracts []ledger.FoundingContract, _ error) {
+	runtime := starlark.New()
+	for _, c := range table {
+		code, err := runtime.Load([]byte(c.source))
+		if err != nil {
+			return nil, fmt.Errorf("contract %s: %w", c.name, err)
+		}
+		parameters, err := contract.EncodeValue(c.parameters)
+		if err == nil {
+			_, err = contract.DecodeFields(parameters, code.Declaration().Parameters)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("parameters of contract %s: %w", c.name, err)
+		}
+		contracts = append(contracts, ledger.FoundingContract{Name: c.name, Source: []byte(c.source), Parameters: parameters})
+	}
+	return contracts, nil
+}

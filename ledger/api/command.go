@@ -1,0 +1,172 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/go-chi/chi/v5"
+
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
+// Command is a call in JSON, for clients without a CBOR library. A client posts it to the command's prepare route, signs
+// ToBeSigned of the answer with its service key, and posts the answer with Signature to the command's route.
+type Command struct {
+	Arguments json.RawMessage `json:"arguments,omitempty"`
+	Business  string          `json:"business,omitempty"`
+	CallFile  string          `json:"call_file,omitempty"` // a call with detached signatures, in place of the two above
+	Key       string          `json:"key"`                 // the service key's id, in hexadecimal
+	Algorithm string          `json:"algorithm,omitempty"` // ES256 (the default), ES384 or EdDSA
+	Work      uint64          `json:"work,omitempty"`      // the work limit; by default the highest
+
+	Nonce      []byte    `json:"nonce,omitempty"`
+	Expiry     time.Time `json:"expiry,omitzero"`
+	ToBeSigned []byte    `json:"to_be_signed,omitempty"`
+	Signature  []byte    `json:"signature,omitempty"` // ECDSA signatures are r||s (RFC 9053, section 2.1)
+}
+
+// CommandResult is the answer to a command that was executed.
+type CommandResult struct {
+	Transaction string `json:"transaction"` // id
+	Leaf        uint64 `json:"leaf"`        // the index of the call's entry
+	*CallOutcome
+}
+
+// presigned is a signer whose signature, if any, was made by the client. It records what it is asked to sign.
+type presigned struct {
+	id                    ledger.Hash
+	alg                   int64
+	signature, toBeSigned []byte
+}
+
+func (s *presigned) KeyID() ledger.Hash { return s.id }
+func (s *presigned) Alg() int64         { return s.alg }
+
+func (s *presigned) SignCOSE(tbs []byte) ([]byte, error) {
+	s.toBeSigned = tbs
+	return s.signature, nil
+}
+
+func (a *api) prepareCommand(w http.ResponseWriter, r *http.Request) error {
+	c, err := readCommand(w, r)
+	if err != nil {
+		return err
+	}
+	c.Nonce, c.Expiry, c.Signature = make([]byte, 16), a.cfg.Now().Add(time.Hour).UTC().Truncate(time.Second), nil
+	rand.Read(c.Nonce)
+	_, signer, err := a.commandOffer(r, c)
+	if err != nil {
+		return err
+	}
+	c.ToBeSigned = signer.toBeSigned
+	return writeJSON(w, c)
+}
+
+func (a *api) command(w http.ResponseWriter, r *http.Request) error {
+	leave, err := problem.Admit(a.places.bodies, w, r)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	c, err := readCommand(w, r)
+	if err != nil {
+		return err
+	}
+	if len(c.Nonce) != 16 || len(c.Signature) == 0 {
+		return reason.New(reason.BadRequest, "post the answer of this command's prepare route, with a signature added")
+	}
+	offer, _, err := a.commandOffer(r, c)
+	if err != nil {
+		return err
+	}
+	submission, err := offer.Submission()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Wait)
+	defer cancel()
+	res, err := a.cfg.Submit.Submit(ctx, submission.Encode())
+	if err != nil {
+		why := a.refusal(r, err)
+		a.cfg.Submissions.undecided(why)
+		return why
+	}
+	a.cfg.Submissions.decided(res)
+	v := res.Verdicts[0]
+	if v.Code != reason.Accepted {
+		return &reason.Error{Code: v.Code, Detail: cmp.Or(v.Call, new(ledger.CallOutcome)).Message}
+	}
+	return writeJSON(w, CommandResult{hex.EncodeToString(res.ID[:]), v.Leaf, describeOutcome(v.Call)})
+}
+
+func readCommand(w http.ResponseWriter, r *http.Request) (*Command, error) {
+	text, err := body(w, r, maxJSONBody)
+	if err != nil {
+		return nil, err
+	}
+	c, d := new(Command), json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	if err := d.Decode(c); err != nil {
+		return nil, reason.New(reason.BadRequest, "%.200v", err)
+	}
+	return c, nil
+}
+
+// commandOffer builds the transaction of a command whose nonce and expiry are set.
+func (a *api) commandOffer(r *http.Request, c *Command) (*ledger.Offer, *presigned, error) {
+	head, err := a.cfg.Reader.Head(r.Context())
+	if err != nil {
+		return nil, nil, err
+	}
+	call, err := a.commandCall(r, c, head.Channel)
+	if err != nil {
+		return nil, nil, err
+	}
+	algorithms := map[string]int64{"": ledger.AlgES256, "ES256": ledger.AlgES256, "ES384": ledger.AlgES384, "EdDSA": ledger.AlgEdDSA}
+	signer := &presigned{alg: algorithms[c.Algorithm], signature: c.Signature}
+	if signer.id, err = ledger.ParseHash(c.Key); err != nil || signer.alg == 0 {
+		return nil, nil, reason.New(reason.BadRequest, "key must be a key id, and algorithm one of ES256, ES384 and EdDSA")
+	}
+	tx := ledger.Tx{Channel: head.Channel, Expiry: ledger.MillisOf(c.Expiry), Nonce: [16]byte(c.Nonce), Work: cmp.Or(c.Work, contract.MaxCallWork)}
+	offer := ledger.NewOffer(tx, [][]byte{ledger.EncodeBody(ledger.OpCall, call)}, []ledger.Hash{signer.id})
+	return offer, signer, offer.Sign(signer)
+}
+
+// commandCall returns the call that a command describes.
+func (a *api) commandCall(r *http.Request, c *Command, channel ledger.Hash) (*ledger.Call, error) {
+	record, d, err := a.declared(r)
+	if err != nil {
+		return nil, err
+	}
+	f := d.Command(chi.URLParam(r, "command"))
+	if f == nil {
+		return nil, reason.New(reason.UnknownCommand, "%s has no command %.40q", record.Name, chi.URLParam(r, "command"))
+	}
+	if c.CallFile != "" {
+		file, err := ledger.ParseCallFile([]byte(c.CallFile))
+		if err != nil {
+			return nil, err
+		}
+		if file.Channel != channel || file.Call.Contract != record.Name || file.Call.Command != f.Name || c.Arguments != nil || c.Business != "" {
+			return nil, reason.New(reason.BadRequest, "call_file must hold a call of this command, and replaces arguments and business")
+		}
+		return &file.Call, nil
+	}
+	call := &ledger.Call{Contract: record.Name, Command: f.Name, Business: c.Business}
+	if call.Arguments, err = encodeArguments(contract.FieldsFromJSON(c.Arguments, f.Arguments)); err != nil {
+		return nil, err
+	}
+	if err := call.Check(); err != nil {
+		return nil, reason.New(reason.BadRequest, "%v", err)
+	}
+	return call, nil
+}

@@ -1,0 +1,207 @@
+package api
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// maxHistoryBytes ends a page of a history or of events early. It counts the bytes of the entries.
+const maxHistoryBytes = 512 << 10
+
+// ContractHistory is a page of the writes to a key, newest first, or of the calls with a business id, oldest first.
+type ContractHistory struct {
+	Entries []Proved `json:"entries"`
+	Next    uint64   `json:"next,omitempty"` // the parameter from of the next page; absent on the last
+}
+
+func (a *api) contractHistory(w http.ResponseWriter, r *http.Request) error {
+	c, err := a.deployed(r)
+	if err != nil {
+		return err
+	}
+	values := r.URL.Query()
+	limit, err := pageLimit(values, "limit")
+	if err != nil {
+		return err
+	}
+	from, ok := decimal(values.Get("from"))
+	if values.Has("key") == values.Has("business") || values.Has("from") && !ok {
+		return reason.New(reason.BadRequest, "give either key or business; from is the index of an entry")
+	}
+	leave, err := problem.Admit(a.places.pages, w, r)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	out := &ContractHistory{Entries: []Proved{}}
+	if values.Has("key") {
+		err = a.keyHistory(r.Context(), out, c.Name, values.Get("key"), from, limit)
+	} else {
+		err = a.businessHistory(r.Context(), out, ledger.BusinessPrefix(c.Name, values.Get("business")), from, limit)
+	}
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, out)
+}
+
+func (a *api) keyHistory(ctx context.Context, out *ContractHistory, name, key string, from uint64, limit int) (err error) {
+	if out.Next = from; from == 0 {
+		if out.Next, err = a.currentWrite(ctx, name, key); err != nil {
+			return err
+		}
+	}
+	for size := 0; out.Next != 0 && len(out.Entries) < limit && size < maxHistoryBytes; {
+		e, err := a.provedEntry(ctx, out.Next)
+		if err != nil {
+			return err
+		}
+		if e.Write == nil || e.Write.Contract != name || e.Write.Key != key {
+			return reason.New(reason.BadRequest, "entry %d is not a write to this key", out.Next)
+		}
+		out.Entries, out.Next, size = append(out.Entries, e), e.Write.Previous, size+len(e.Entry)
+	}
+	return nil
+}
+
+func (a *api) businessHistory(ctx context.Context, out *ContractHistory, prefix []byte, from uint64, limit int) error {
+	leaves, err := a.indexedCalls(ctx, prefix, from, limit+1)
+	if err != nil {
+		return err
+	}
+	size := 0
+	for i, leaf := range leaves {
+		if i == limit || size >= maxHistoryBytes {
+			out.Next = leaf
+			break
+		}
+		e, err := a.provedEntry(ctx, leaf)
+		if err != nil {
+			return err
+		}
+		out.Entries, size = append(out.Entries, e), size+len(e.Entry)
+	}
+	return nil
+}
+
+// indexedCalls returns the indexes of up to limit calls that are listed under a prefix, starting at from.
+func (a *api) indexedCalls(ctx context.Context, prefix []byte, from uint64, limit int) (leaves []uint64, _ error) {
+	for record, err := range a.cfg.Reader.Records(ctx, ledger.RecordBusiness, prefix, ledger.CallKey(prefix, max(from, 1)-1)) {
+		if err != nil {
+			return nil, err
+		}
+		if len(record.Key) != len(prefix)+8 {
+			return nil, ledger.ErrBadRecord
+		}
+		if leaves = append(leaves, binary.BigEndian.Uint64(record.Key[len(prefix):])); len(leaves) == limit {
+			break
+		}
+	}
+	return leaves, nil
+}
+
+// ContractEvents is a page of the calls of a contract that emitted events. It is one node's word.
+type ContractEvents struct {
+	Calls []Event `json:"calls"`
+	Next  uint64  `json:"next"` // the parameter from of the next request
+}
+
+// contractEvents answers a long poll or a request for server-sent events. It takes the parameters of the change feed.
+func (a *api) contractEvents(w http.ResponseWriter, r *http.Request) error {
+	c, err := a.deployed(r)
+	if err != nil {
+		return err
+	}
+	q, err := ask(r)
+	if err != nil {
+		return err
+	}
+	if r.Method == http.MethodHead {
+		q.stream, q.wait = false, 0
+	}
+	leave, err := problem.Admit(a.places.followers, w, r)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	f := &feed{cfg: a.cfg}
+	if q.stream {
+		a.streamEvents(w, r, f, c.Name, q.from)
+		return nil
+	}
+	page, err := a.awaitEvents(r.Context(), f, c.Name, q.from, q.wait)
+	if err == nil {
+		err = f.patience(w)
+	}
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, page)
+}
+
+// streamEvents sends one server-sent event for each call until an error occurs. The client then reconnects.
+func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, f *feed, name string, from uint64) {
+	w.Header().Set("Content-Type", mediaStream)
+	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold events back
+	for wait := time.Duration(0); ; wait = keepAlive {
+		page, err := a.awaitEvents(r.Context(), f, name, from, wait)
+		if err != nil {
+			return
+		}
+		text := []byte(":\n\n")
+		for _, call := range page.Calls {
+			data, err := json.Marshal(call)
+			if err != nil {
+				return
+			}
+			text = fmt.Appendf(text, "id: %d\nevent: call\ndata: %s\n\n", call.Leaf, data)
+		}
+		if f.send(w, text) != nil {
+			return
+		}
+		from = page.Next
+	}
+}
+
+// awaitEvents returns the next page of events. The page is empty if there were none within the wait.
+func (a *api) awaitEvents(ctx context.Context, f *feed, name string, from uint64, wait time.Duration) (*ContractEvents, error) {
+	page, enough := &ContractEvents{Calls: []Event{}, Next: from}, time.After(wait)
+	for {
+		_, changed, err := f.head(ctx)
+		if err != nil {
+			return nil, err
+		}
+		leaves, err := a.indexedCalls(ctx, ledger.EventsPrefix(name), from, defaultPage)
+		if err != nil {
+			return nil, err
+		}
+		for i, size := 0, 0; i < len(leaves) && size < maxHistoryBytes; i++ {
+			call, err := a.describedEntry(ctx, leaves[i])
+			if err != nil {
+				return nil, err
+			}
+			page.Calls, page.Next, size = append(page.Calls, call), call.Leaf+1, size+len(call.Entry)
+		}
+		if len(leaves) > 0 {
+			return page, nil
+		}
+		select {
+		case <-changed:
+		case <-enough:
+			return page, nil
+		case <-a.cfg.Stopping:
+			return nil, ledger.ErrStopping
+		case <-ctx.Done():
+			return nil, ledger.ErrBusy
+		}
+	}
+}

@@ -1,0 +1,313 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/subtle"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
+// NewCall returns a call of a contract's command. The business id may be empty, and the arguments are values that
+// contract.EncodeValue accepts. The error has the code reason.BadArguments.
+func NewCall(name, command, business string, arguments map[string]any) (*ledger.Call, error) {
+	encoded, err := contract.EncodeValue(arguments)
+	call := &ledger.Call{Contract: name, Command: command, Business: business, Arguments: encoded}
+	if err == nil {
+		err = call.Check()
+	}
+	if err != nil {
+		return nil, reason.New(reason.BadArguments, "%v", err)
+	}
+	return call, nil
+}
+
+// NewTerms returns a value for Call.Signed, with a random nonce and no signatures yet. Only the organisation with the
+// short name submitter can submit the call, only before the expiry, and only once.
+func NewTerms(submitter string, expiry time.Time) *ledger.Signed {
+	terms := &ledger.Signed{Submitter: submitter, Expiry: ledger.MillisOf(expiry)}
+	rand.Read(terms.Nonce[:])
+	return terms
+}
+
+// SignCall adds a detached signature to a call whose Signed is set. It needs no network.
+func SignCall(call *ledger.Call, channel ledger.Hash, key crypto.Signer) error {
+	spki, err := x509.MarshalPKIXPublicKey(key.Public())
+	if err != nil {
+		return err
+	}
+	signer, err := ledger.NewSigner(key, spki)
+	if err != nil {
+		return err
+	}
+	return call.Sign(channel, signer, spki)
+}
+
+// A Caller submits contract calls under a service key. It is safe for concurrent use.
+type Caller struct {
+	Client *Client
+	Signer ledger.Signer // a service key with ledger.RightCall
+	// Work is the limit of each call. The organisation is charged all of it, and a block holds calls whose limits add up
+	// to contract.MaxBlockWork. If it is 0, Call declares contract.MaxCallWork and CallMany measures with dry runs.
+	Work uint64
+}
+
+// A CallResult is the outcome of a call.
+type CallResult struct {
+	Code    reason.Code // proved by the transaction's entry, except in a dry run
+	Message string      // explains a refusal; it is the node's word and may be empty
+	Leaf    uint64      // the index of an accepted call's entry
+	Result  any         // see contract.DecodeValue
+	Work    uint64      // that the call used
+}
+
+// Err returns nil if the call was accepted, and otherwise a *reason.Error. Code.Refusal gives a contract's own code.
+func (r *CallResult) Err() error {
+	if r.Code == reason.Accepted {
+		return nil
+	}
+	return &reason.Error{Code: r.Code, Detail: r.Message}
+}
+
+func callResult(v ledger.Verdict) (r CallResult, err error) {
+	r = CallResult{Code: v.Code, Leaf: v.Leaf}
+	if v.Call != nil {
+		r.Message, r.Work = v.Call.Message, v.Call.Work
+		r.Result, err = decodeValue(v.Call.Result)
+	}
+	return r, err
+}
+
+// decodeValue decodes a value that came from a node. Empty data is null.
+func decodeValue(data []byte) (any, error) {
+	if len(data) == 0 {
+		return nil, nil
+	}
+	v, err := contract.DecodeValue(data)
+	if err != nil {
+		return nil, untrusted("%v", err)
+	}
+	return v, nil
+}
+
+// Call submits a call, waits until it is final, and verifies its result. If the call was refused, it returns both the
+// result and its Err. Each of the cosigners adds a detached signature; call itself is not changed.
+func (c *Caller) Call(ctx context.Context, call *ledger.Call, cosigners ...crypto.Signer) (*CallResult, error) {
+	call, err := c.cosigned(ctx, call, cosigners)
+	if err != nil {
+		return nil, err
+	}
+	verdicts, err := c.send(ctx, callBodies([]*ledger.Call{call}), cmp.Or(c.Work, contract.MaxCallWork), ledger.ForLedger)
+	if err != nil {
+		return nil, err
+	}
+	v := verdicts[0]
+	if v.Code == reason.Accepted {
+		event, err := published(ctx, c.Client, func() ([]byte, error) {
+			event, err := c.Client.Event(ctx, v.Leaf)
+			return event.Entry, err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("the call was accepted in entry %d, but its result is not verified: %w", v.Leaf, err)
+		}
+		entry, err := ledger.ParseEntry(event)
+		if err != nil || entry.Op == nil || entry.Op.Effects.Call == nil {
+			return nil, untrusted("entry %d is not a call", v.Leaf)
+		}
+		v.Call = &ledger.CallOutcome{Work: entry.Op.Effects.Call.Work, Result: entry.Op.Effects.Call.Result}
+	}
+	result, err := callResult(v)
+	if err != nil {
+		return nil, err
+	}
+	return &result, result.Err()
+}
+
+// Try is like Call, but one node runs the call on its final state and nothing is recorded.
+func (c *Caller) Try(ctx context.Context, call *ledger.Call, cosigners ...crypto.Signer) (*CallResult, error) {
+	call, err := c.cosigned(ctx, call, cosigners)
+	if err != nil {
+		return nil, err
+	}
+	verdicts, err := c.send(ctx, callBodies([]*ledger.Call{call}), cmp.Or(c.Work, contract.MaxCallWork), ledger.ForDryRun)
+	if err != nil {
+		return nil, err
+	}
+	result, err := callResult(ledger.Verdict{Code: verdicts[0].Code, Call: verdicts[0].Call})
+	if err != nil {
+		return nil, err
+	}
+	return &result, result.Err()
+}
+
+// cosigned returns a copy of a call with further detached signatures.
+func (c *Caller) cosigned(ctx context.Context, call *ledger.Call, keys []crypto.Signer) (*ledger.Call, error) {
+	if len(keys) == 0 {
+		return call, nil
+	}
+	channel, err := c.Client.Channel(ctx)
+	if err != nil {
+		return nil, err
+	}
+	call = new(*call)
+	if call.Signed != nil {
+		call.Signed = new(*call.Signed)
+	} else {
+		_, name, err := c.Client.KeyOwner(ctx, c.Signer.KeyID())
+		if err != nil {
+			return nil, err
+		}
+		call.Signed = NewTerms(name, c.Client.cfg.Now().Add(life))
+	}
+	for _, key := range keys {
+		if err := SignCall(call, channel, key); err != nil {
+			return nil, err
+		}
+	}
+	return call, nil
+}
+
+// CallMany submits calls in order, in as few transactions as possible, and returns a result for each. A refused call
+// does not stop the others. Codes and indexes are proved, and the other fields are the node's word. After an error, it
+// returns the results so far; the next transaction may or may not have been executed.
+func (c *Caller) CallMany(ctx context.Context, calls []*ledger.Call) (results []CallResult, err error) {
+	bodies, work := callBodies(calls), cmp.Or(c.Work, firstGuess)
+	for i, body := range bodies {
+		if len(body) > ledger.MaxBody {
+			return nil, reason.New(reason.TooLarge, "call %d has %d bytes, at most %d", i+1, len(body), ledger.MaxBody)
+		}
+	}
+	for len(results) < len(bodies) {
+		batch := fitting(bodies[len(results):], work)
+		if c.Work == 0 {
+			if batch, work, err = c.measure(ctx, batch, work); err != nil {
+				return results, err
+			}
+		}
+		verdicts, err := c.send(ctx, batch, work, ledger.ForLedger)
+		if err != nil {
+			return results, err
+		}
+		for _, v := range verdicts {
+			result, err := callResult(v)
+			if err != nil {
+				return results, err
+			}
+			results = append(results, result)
+		}
+	}
+	return results, nil
+}
+
+// firstGuess is the work limit of CallMany's first dry run.
+const firstGuess = 4000
+
+// measure finds by dry runs how many of the calls to submit together, and with what work limit.
+func (c *Caller) measure(ctx context.Context, bodies [][]byte, work uint64) ([][]byte, uint64, error) {
+	for {
+		verdicts, err := c.send(ctx, fitting(bodies, work), work, ledger.ForDryRun)
+		if err != nil {
+			return nil, 0, err
+		}
+		short := slices.IndexFunc(verdicts, func(v ledger.Verdict) bool { return v.Code == reason.OutOfWork })
+		switch {
+		case short == 0 && work < contract.MaxCallWork:
+			work = min(4*work, contract.MaxCallWork)
+			continue
+		case short > 0 && work < contract.MaxCallWork:
+			verdicts = verdicts[:short] // the next batch starts with the call that needs more
+		}
+		used := uint64(0)
+		for _, v := range verdicts {
+			if v.Call != nil {
+				used = max(used, min(v.Call.Work, work))
+			}
+		}
+		work = min(used+used/2+ledger.MinCallWork, contract.MaxCallWork) // the state may change before the block
+		return fitting(bodies[:len(verdicts)], work), work, nil
+	}
+}
+
+func callBodies(calls []*ledger.Call) (bodies [][]byte) {
+	for _, call := range calls {
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpCall, call))
+	}
+	return bodies
+}
+
+// fitting returns the leading bodies that fit in one transaction with this work limit.
+func fitting(bodies [][]byte, work uint64) [][]byte {
+	bodies = bodies[:min(len(bodies), ledger.MaxOperations, max(1, int(contract.MaxBlockWork/work)))]
+	size := 1024
+	for i, body := range bodies {
+		if size += len(body) + perItem; size > ledger.MaxSubmission && i > 0 {
+			return bodies[:i]
+		}
+	}
+	return bodies
+}
+
+// send signs calls as one transaction, and submits it or has it tried.
+func (c *Caller) send(ctx context.Context, bodies [][]byte, work uint64, purpose ledger.Purpose) ([]ledger.Verdict, error) {
+	channel, err := c.Client.Channel(ctx)
+	if err != nil {
+		return nil, err
+	}
+	tx := ledger.Tx{Channel: channel, Expiry: ledger.MillisOf(c.Client.cfg.Now().Add(life)), Work: work}
+	rand.Read(tx.Nonce[:])
+	raw, id, err := signed(tx, bodies, purpose, c.Signer)
+	if err != nil {
+		return nil, err
+	}
+	return elsewhere(c.Client, func() (verdicts []ledger.Verdict, err error) {
+		if purpose == ledger.ForLedger {
+			res, err := c.Client.decide(ctx, raw, id, len(bodies))
+			return res.Verdicts, err
+		}
+		err = c.Client.Insist(ctx, func() error {
+			verdicts, err = c.Client.Judge(ctx, raw)
+			return err
+		})
+		if err == nil && len(verdicts) != len(bodies) {
+			err = untrusted("%d verdicts for %d calls", len(verdicts), len(bodies))
+		}
+		return verdicts, err
+	})
+}
+
+// sealContext starts the hashed content of a commitment.
+const sealContext = "quorate/seal/1\n"
+
+// ErrBrokenSeal reports that a body and a salt do not match a commitment.
+var ErrBrokenSeal = errors.New("the body and the salt do not match the commitment")
+
+// Seal returns a commitment to a body, which is safe to put on the ledger, and the random salt that the parties keep
+// with the body. Both have 32 bytes. The commitment is SHA-256("quorate/seal/1\n" || salt || body).
+func Seal(body []byte) (commitment, salt []byte) {
+	salt = make([]byte, 32)
+	rand.Read(salt)
+	return commit(salt, body), salt
+}
+
+// CheckSeal returns ErrBrokenSeal unless a commitment was made from this salt and body.
+func CheckSeal(commitment, salt, body []byte) error {
+	if len(salt) != 32 || subtle.ConstantTimeCompare(commitment, commit(salt, body)) != 1 {
+		return ErrBrokenSeal
+	}
+	return nil
+}
+
+func commit(salt, body []byte) []byte {
+	sum := sha256.Sum256(slices.Concat([]byte(sealContext), salt, body))
+	return sum[:]
+}

@@ -1,0 +1,257 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// contractPath returns the path of a route of a contract.
+func (c *Client) contractPath(name, route string, values url.Values) string {
+	return c.v1("/contracts/%s%s?%s", url.PathEscape(name), route, values.Encode())
+}
+
+func getJSON[T any](ctx context.Context, c *Client, path string) (*T, error) {
+	var raw []byte
+	err := c.patiently(ctx, c.cfg.Patience, func() (err error) {
+		raw, err = c.get(ctx, path)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	v := new(T)
+	if err := json.Unmarshal(raw, v); err != nil {
+		return nil, untrusted("%v", err)
+	}
+	return v, nil
+}
+
+// Contracts lists the deployed contracts. The answer is a node's word.
+func (c *Client) Contracts(ctx context.Context) ([]api.Contract, error) {
+	list, err := getJSON[api.ContractList](ctx, c, c.v1("/contracts"))
+	if err != nil {
+		return nil, err
+	}
+	return list.Contracts, nil
+}
+
+// Contract returns a contract with its declaration and source, or reason.UnknownContract. The answer is a node's word.
+func (c *Client) Contract(ctx context.Context, name string) (*api.Contract, error) {
+	return elsewhere(c, func() (*api.Contract, error) {
+		deployed, err := getJSON[api.Contract](ctx, c, c.contractPath(name, "", nil))
+		if err == nil && deployed.Declaration == nil {
+			return nil, untrusted("contract %s has no declaration", name)
+		}
+		return deployed, err
+	})
+}
+
+// Query runs a query at one node and returns its decoded result, which carries no proof. For a paged query, next is
+// the Page.After of the following page, or empty on the last. A Page.Limit of 0 means 100.
+func (c *Client) Query(ctx context.Context, name, query string, arguments map[string]any, page contract.Page) (result any, next string, err error) {
+	encoded, err := contract.EncodeValue(arguments)
+	if err != nil {
+		return nil, "", reason.New(reason.BadArguments, "%v", err)
+	}
+	values := url.Values{"page.after": {page.After}}
+	if page.Limit != 0 {
+		values.Set("page.limit", strconv.Itoa(page.Limit))
+	}
+	var raw []byte
+	err = c.patiently(ctx, c.cfg.Patience, func() error {
+		raw, err = c.do(ctx, http.MethodPost, c.contractPath(name, "/queries/"+url.PathEscape(query), values), "application/cbor", encoded)
+		return translate(err)
+	})
+	if err != nil {
+		return nil, "", err
+	}
+	var answer api.EncodedQueryResult
+	if err := ledger.Decode(raw, &answer); err != nil {
+		return nil, "", untrusted("%v", err)
+	}
+	result, err = decodeValue(answer.Result)
+	return result, answer.Next, err
+}
+
+// QueryAll yields the items of all pages of a paged query. Later pages may see a newer state.
+func (c *Client) QueryAll(ctx context.Context, name, query string, arguments map[string]any) iter.Seq2[any, error] {
+	return func(yield func(any, error) bool) {
+		for page := (contract.Page{}); ; {
+			result, next, err := c.Query(ctx, name, query, arguments, page)
+			items, ok := result.([]any)
+			if err == nil && (!ok || next != "" && next == page.After) {
+				err = fmt.Errorf("query %s of %s does not return pages of a list", query, name)
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, item := range items {
+				if !yield(item, nil) {
+					return
+				}
+			}
+			if page.After = next; next == "" {
+				return
+			}
+		}
+	}
+}
+
+// A Value is the verified, current value of a contract's key.
+type Value struct {
+	Value                any       // see contract.DecodeValue
+	Leaf                 uint64    // the index of the write
+	Written              time.Time // the time of its block
+	AsOf                 time.Time // when a quorum last confirmed that it is current
+	Receipt, StatusProof []byte    // for verify.Value
+}
+
+// defaultValueAge is the age from which Get refuses a proof if Config.MaxAge is not set.
+const defaultValueAge = 5 * time.Minute
+
+// Get returns the value of a contract's key and verifies that it was current at most Config.MaxAge ago, or five
+// minutes if that is 0. The error wraps ledger.ErrNotFound if the key is deleted, or if the nodes say that it was never
+// written; the latter cannot be proved.
+func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
+	v, err := elsewhere(c, func() (*Value, error) {
+		told, err := getJSON[api.Value](ctx, c, c.contractPath(name, "/value", url.Values{"key": {key}}))
+		if err != nil {
+			return nil, err
+		}
+		v := &Value{Receipt: []byte(told.Receipt), StatusProof: []byte(told.StatusProof)}
+		w, status, err := verify.Value(tlog.Remember(c.Following(ctx)), v.Receipt, v.StatusProof, name, key, c.cfg.Now(), cmp.Or(c.cfg.MaxAge, defaultValueAge))
+		if err != nil {
+			return nil, err
+		}
+		if status.Size < c.least {
+			return nil, reason.New(reason.Stale, "the proof covers %d entries, and the log has %d", status.Size, c.least)
+		}
+		v.Leaf, v.Written, v.AsOf = w.Leaf, w.Time.Time(), status.AsOf
+		v.Value, err = decodeValue(w.Value)
+		return v, err
+	})
+	if err == nil && v.Value == nil {
+		return nil, fmt.Errorf("%w: %w", ledger.ErrNotFound, reason.New(reason.NotFound, "entry %d deleted %q", v.Leaf, key))
+	}
+	return v, err
+}
+
+// KeyHistory yields the writes to a contract's key, newest first. Each is verified and names the next, so none is
+// left out between them. Use Get to verify which is the current one.
+func (c *Client) KeyHistory(ctx context.Context, name, key string) iter.Seq2[api.Event, error] {
+	return c.contractHistory(ctx, name, url.Values{"key": {key}}, func(before, e *api.Event) bool {
+		if e == nil {
+			return before != nil && before.Write.Previous == 0
+		}
+		return e.Write != nil && e.Write.Contract == name && e.Write.Key == key && (before == nil || before.Write.Previous == e.Leaf)
+	})
+}
+
+// BusinessHistory yields the accepted calls with a business id, oldest first. Each is verified, but that the list is
+// complete is a node's word.
+func (c *Client) BusinessHistory(ctx context.Context, name, business string) iter.Seq2[api.Event, error] {
+	return c.contractHistory(ctx, name, url.Values{"business": {business}}, func(before, e *api.Event) bool {
+		return e == nil || e.Call != nil && e.Call.Contract == name && e.Call.Business == business && (before == nil || before.Leaf < e.Leaf)
+	})
+}
+
+// contractHistory verifies the pages of a history. follows reports whether e may come after before; before is nil at
+// the start, and e is nil at the end.
+func (c *Client) contractHistory(ctx context.Context, name string, values url.Values, follows func(before, e *api.Event) bool) iter.Seq2[api.Event, error] {
+	return func(yield func(api.Event, error) bool) {
+		var before *api.Event
+		for from := uint64(0); ; {
+			page, err := getJSON[api.ContractHistory](ctx, c, c.contractPath(name, "/history", values)+fmt.Sprintf("&from=%d", from))
+			if err != nil {
+				yield(api.Event{}, err)
+				return
+			}
+			trust := tlog.Remember(c.Following(ctx))
+			for _, told := range page.Entries {
+				e, err := eventOf(trust, []byte(told.Receipt), told.Leaf)
+				if err == nil && !follows(before, &e) {
+					err = untrusted("entry %d does not belong at this place in the history", e.Leaf)
+				}
+				if !yield(e, err) || err != nil {
+					return
+				}
+				before = &e
+			}
+			if from = page.Next; from == 0 || len(page.Entries) == 0 {
+				break
+			}
+		}
+		if !follows(before, nil) {
+			yield(api.Event{}, untrusted("the history ends too early"))
+		}
+	}
+}
+
+// A ContractEvent is an event that a command emitted.
+type ContractEvent struct {
+	Leaf              uint64 // the index of the call's entry; a call may emit several events
+	Time              time.Time
+	Command, Business string
+	Name              string
+	Value             any // see contract.DecodeValue
+}
+
+// An EventFollower follows the events of one contract. It verifies the whole log from its starting point on, so no
+// event can be forged or left out. It is not safe for concurrent use.
+type EventFollower struct {
+	log      *Follower
+	contract string
+}
+
+// FollowEvents starts to follow a contract's events at the entry with the index from.
+func (c *Client) FollowEvents(ctx context.Context, name string, from uint64) (*EventFollower, error) {
+	log, err := c.Follow(ctx, from, nil)
+	if err != nil {
+		return nil, err
+	}
+	return &EventFollower{log, name}, nil
+}
+
+// Position returns the value of from with which FollowEvents resumes after the events that Next has returned.
+func (f *EventFollower) Position() uint64 { return f.log.Known().Size }
+
+// Next returns the events in the next page of the log, which may be none. At the end of the log it waits for new
+// entries, for up to 50 seconds. more reports whether further pages are ready.
+func (f *EventFollower) Next(ctx context.Context, wait time.Duration) (events []ContractEvent, more bool, err error) {
+	page, err := f.log.Next(ctx, wait)
+	if err != nil {
+		return nil, false, err
+	}
+	for _, e := range page.Events {
+		if e.Call == nil || e.Call.Contract != f.contract || len(e.Call.Events) == 0 {
+			continue
+		}
+		entry, err := ledger.ParseEntry(e.Entry)
+		if err != nil {
+			return nil, false, err
+		}
+		for _, event := range entry.Op.Effects.Call.Events {
+			value, err := decodeValue(event.Value)
+			if err != nil {
+				return nil, false, err
+			}
+			events = append(events, ContractEvent{e.Leaf, e.Call.Time, e.Call.Command, e.Call.Business, event.Name, value})
+		}
+	}
+	return events, f.Position() < page.Size, nil
+}

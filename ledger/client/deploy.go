@@ -1,0 +1,158 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
+// proposalLife is how long members can vote on a deployment or a pause.
+const proposalLife = 14 * 24 * time.Hour
+
+// Deploy stores a contract's source and proposes to install it, or to upgrade the contract with this name. The keys are
+// members' governance keys: the first proposes, and all approve. It returns the index of the proposal, on which the
+// other members vote if these are not a quorum.
+func (c *Client) Deploy(ctx context.Context, name string, source []byte, parameters map[string]any, keys ...ledger.Signer) (proposal uint64, err error) {
+	bodies, parts := ledger.SplitSource(source)
+	d := &ledger.Deploy{Name: name, Version: 1, Parts: parts}
+	if d.Parameters, err = contract.EncodeValue(parameters); err != nil {
+		return 0, reason.New(reason.BadArguments, "%v", err)
+	}
+	if err := d.Check(); err != nil {
+		return 0, reason.New(reason.BadContract, "%v", err)
+	}
+	if len(keys) == 0 {
+		return 0, errNoKey
+	}
+	current, err := ledger.ReadContract(ledger.RecordsOf(ctx, c), name)
+	if err != nil {
+		return 0, err
+	}
+	title := "Deploy contract " + name
+	if current != nil {
+		d.Version = current.Version + 1
+		title = fmt.Sprintf("Upgrade contract %s to version %d", name, d.Version)
+	}
+	if _, err := c.operateAll(ctx, bodies, keys[0]); err != nil {
+		return 0, fmt.Errorf("storing the source: %w", err)
+	}
+	return c.proposeDeployment(ctx, title, d, keys)
+}
+
+// Pause proposes to pause a contract, or to resume it if paused is false. Its keys and result are those of Deploy.
+func (c *Client) Pause(ctx context.Context, name string, paused bool, keys ...ledger.Signer) (proposal uint64, err error) {
+	title := "Resume contract " + name
+	if paused {
+		title = "Pause contract " + name
+	}
+	return c.proposeDeployment(ctx, title, &ledger.Deploy{Name: name, Paused: paused}, keys)
+}
+
+var errNoKey = errors.New("no key to sign with")
+
+func (c *Client) proposeDeployment(ctx context.Context, title string, d *ledger.Deploy, keys []ledger.Signer) (uint64, error) {
+	if len(keys) == 0 {
+		return 0, errNoKey
+	}
+	p := ledger.Propose{Title: title, Bodies: [][]byte{ledger.EncodeBody(ledger.OpDeploy, d)}, Expires: ledger.MillisOf(c.cfg.Now().Add(proposalLife))}
+	rand.Read(p.Nonce[:])
+	if !d.Paused {
+		channel, err := c.channelRecord(ctx)
+		if err != nil {
+			return 0, err
+		}
+		p.Hold = channel.Hold
+	}
+	body := ledger.EncodeBody(ledger.OpPropose, p)
+	proposal, err := c.operateAll(ctx, [][]byte{body}, keys[0])
+	if err != nil {
+		return 0, fmt.Errorf("proposing: %w", err)
+	}
+	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: proposal, Digest: ledger.Sum(body), Choice: ledger.Approve})
+	if _, err := c.operateAll(ctx, [][]byte{vote}, keys...); err != nil {
+		return proposal, fmt.Errorf("approving proposal %d: %w", proposal, err)
+	}
+	return proposal, nil
+}
+
+// operateAll submits operations that succeed or fail together, and returns the index of the first one's entry.
+func (c *Client) operateAll(ctx context.Context, bodies [][]byte, keys ...ledger.Signer) (uint64, error) {
+	res, err := c.Operate(ctx, bodies, ledger.AllOrNothing, c.cfg.Now(), keys...)
+	if err != nil {
+		return 0, err
+	}
+	for _, v := range res.Verdicts {
+		if v.Code != reason.Accepted && v.Code != reason.NotApplied {
+			return 0, &reason.Error{Code: v.Code}
+		}
+	}
+	return res.Verdicts[0].Leaf, nil
+}
+
+// ContractSource returns the source text whose parts a deployment names, in hexadecimal. It checks their hashes.
+func (c *Client) ContractSource(ctx context.Context, parts []string) ([]byte, error) {
+	hashes := make([]ledger.Hash, len(parts))
+	for i, part := range parts {
+		var err error
+		if hashes[i], err = ledger.ParseHash(part); err != nil {
+			return nil, err
+		}
+	}
+	return elsewhere(c, func() ([]byte, error) {
+		source, err := ledger.ReadSource(ledger.RecordsOf(ctx, c), hashes)
+		if err == nil && source == nil {
+			err = reason.New(reason.UnknownSource, "")
+		}
+		return source, err
+	})
+}
+
+// Appoint gives or withdraws up to ledger.MaxOperations roles, all or none. The keys are enough admins of one
+// organisation, or its service key with ledger.RightAppoint. A zero Organisation stands for the keys' organisation.
+func (c *Client) Appoint(ctx context.Context, appointments []ledger.Appoint, keys ...ledger.Signer) error {
+	if len(keys) == 0 {
+		return errNoKey
+	}
+	var owner ledger.OrgID
+	if slices.ContainsFunc(appointments, func(a ledger.Appoint) bool { return a.Organisation.IsZero() }) {
+		var err error
+		if owner, _, err = c.KeyOwner(ctx, keys[0].KeyID()); err != nil {
+			return err
+		}
+	}
+	var bodies [][]byte
+	for _, a := range appointments {
+		if a.Organisation.IsZero() {
+			a.Organisation = owner
+		}
+		if err := a.Check(); err != nil {
+			return reason.New(reason.BadBody, "%v", err)
+		}
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint, a))
+	}
+	_, err := c.operateAll(ctx, bodies, keys...)
+	return err
+}
+
+// KeyOwner returns the id and the short name of the organisation that a registered key belongs to. The answer is a
+// node's word.
+func (c *Client) KeyOwner(ctx context.Context, key ledger.Hash) (ledger.OrgID, string, error) {
+	var registered ledger.RegisteredKey
+	var owner ledger.OrgRecord
+	get := ledger.RecordsOf(ctx, c)
+	found, err := get.Into(ledger.RecordRegistry, key[:], &registered)
+	if found {
+		found, err = get.Into(ledger.RecordOrg, registered.Owner[:], &owner)
+	}
+	if err == nil && !found {
+		err = reason.New(reason.NotAuthenticated, "key %x is not registered", key)
+	}
+	return registered.Owner, owner.Name, err
+}

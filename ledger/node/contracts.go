@@ -1,0 +1,143 @@
+package node
+
+import (
+	"context"
+	"iter"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/state"
+)
+
+// Query runs a contract's query on the final state and returns its encoded result and the cursor of the next page. A
+// *reason.Error is the contract's outcome.
+func (n *Node) Query(ctx context.Context, q contract.Query) (result []byte, next string, err error) {
+	err = n.besideLoop(ctx, n.facts.queries, func(s snapshot) (err error) {
+		result, next, err = state.Query(s.state, s, q, n.now(s.state), n.facts)
+		return err
+	})
+	return result, next, err
+}
+
+// Declaration returns the commands and queries of a deployed contract.
+func (n *Node) Declaration(ctx context.Context, name string) (*contract.Declaration, error) {
+	v, err := n.acquire()
+	if err != nil {
+		return nil, err
+	}
+	defer v.release()
+	return state.Declaration(v.state, snapshot{ctx, v}, name, n.facts)
+}
+
+// tryCalls is Judge for a transaction with a work limit. It runs on the final state.
+func (n *Node) tryCalls(ctx context.Context, tx *ledger.Parsed) (verdicts []ledger.Verdict, err error) {
+	err = n.besideLoop(ctx, n.facts.dryRuns, func(s snapshot) (err error) {
+		verdicts, err = state.Try(s.state.On(s), tx, n.now(s.state), n.facts)
+		return err
+	})
+	return verdicts, err
+}
+
+// besideLoop waits for one of the slots and runs f on a snapshot of the final state. Contract code that is not part of
+// a block runs this way, so that it never delays the main loop and cannot take all processors.
+func (n *Node) besideLoop(ctx context.Context, slots chan struct{}, f func(snapshot) error) error {
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	v, err := n.acquire()
+	if err != nil {
+		return err
+	}
+	defer v.release()
+	return f(snapshot{ctx, v})
+}
+
+// snapshot is a view as a state.Scanner. Its reads fail once the context has ended, which stops the contract.
+type snapshot struct {
+	ctx context.Context
+	*view
+}
+
+func (s snapshot) Get(key []byte) ([]byte, error) {
+	if err := s.ctx.Err(); err != nil {
+		return nil, err
+	}
+	return s.record(ledger.RecordKind(key[0]), key[1:])
+}
+
+func (s snapshot) Scan(kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
+	return func(yield func(ledger.Record, error) bool) {
+		for record, err := range records(s.snap, kind, prefix, after) {
+			if err == nil {
+				err = s.ctx.Err()
+			}
+			if !yield(record, err) {
+				return
+			}
+		}
+	}
+}
+
+// checkCalls refuses a transaction that would take contract calls into the lane of revocations.
+func checkCalls(tx *ledger.Parsed) error {
+	if tx.Tx.Work > 0 && ledger.Revokes(tx) {
+		return reason.New(reason.Malformed, "a transaction with a work limit cannot revoke; send the revocations separately")
+	}
+	return nil
+}
+
+// work returns the work that a transaction declares.
+func (p *parsed) work(raw []byte) uint64 {
+	tx, err := p.submission(raw)
+	if err != nil {
+		return 0
+	}
+	return tx.Tx.TotalWork()
+}
+
+// Contract implements state.Facts.
+func (f *facts) Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
+	return f.contracts.Load(hash, source)
+}
+
+// warmCall verifies the detached signatures of a call in advance, if its work limit pays for them.
+func (f *facts) warmCall(tx *ledger.Tx, args any) {
+	c, ok := args.(*ledger.Call)
+	if !ok || c.Signed == nil || c.SignatureWork() > tx.Work {
+		return
+	}
+	message := c.Message(tx.Channel)
+	for _, s := range c.Signed.Signatures {
+		f.Transaction(s.SPKI, s.Over(message))
+	}
+}
+
+// addOutcomes completes the recorded verdicts of accepted calls from their entries.
+func (n *Node) addOutcomes(v *view, tx *ledger.TxLeaf, verdicts []ledger.Verdict) error {
+	env, err := ledger.ParseEnvelope(tx.Envelope, ledger.ForLedger)
+	if err != nil || env.Tx.Work == 0 {
+		return err
+	}
+	for i, verdict := range verdicts {
+		if verdict.Code != reason.Accepted {
+			continue
+		}
+		raw, err := n.entry(v, verdict.Leaf)
+		if err != nil {
+			return err
+		}
+		e, err := ledger.ParseEntry(raw)
+		if err != nil {
+			return err
+		}
+		if e.Op != nil && e.Op.Effects.Call != nil {
+			c := e.Op.Effects.Call
+			verdicts[i].Call = &ledger.CallOutcome{Work: c.Work, Writes: c.Writes, Result: c.Result}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,288 @@
+package state
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
+// checkPayer checks that a transaction with a work limit is signed by a service key that may call contracts, and that
+// its organisation has that much work left today. The error is the store's.
+func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, error) {
+	if tx.Work == 0 {
+		return nil, nil
+	}
+	k := s.registry.signer(tx.Signers[0])
+	if k == nil {
+		return reason.New(reason.NotAuthorised, "only a service key can call contracts"), nil
+	}
+	if no := s.usableService(tx.Signers[0], k.Owner, now); no != nil {
+		return no, nil
+	}
+	u, err := s.usage(k.Owner[:], now.Day())
+	if err == nil && u.Work+tx.TotalWork() > ledger.DailyWork {
+		return reason.New(reason.WorkQuota, "%d of %d units are used", u.Work, uint64(ledger.DailyWork)), nil
+	}
+	return nil, err
+}
+
+// usableService checks that a key is a service key of an active organisation that may call contracts now.
+func (s *State) usableService(id ledger.Hash, owner ledger.OrgID, now ledger.Millis) *reason.Error {
+	if _, no := s.serviceKey([]ledger.Hash{id}, owner, ledger.RightCall, now, reason.NotAuthorised); no != nil {
+		return reason.New(no.Code, "contracts are called by a valid service key with the right call")
+	}
+	if !s.active(owner) {
+		return reason.New(reason.OrganisationState, "")
+	}
+	return nil
+}
+
+func (s *State) active(org ledger.OrgID) bool {
+	o := s.registry.orgs[org]
+	return o != nil && o.State == ledger.OrgActive
+}
+
+// chargeWork adds the work that a transaction declares to its organisation's daily count.
+func (f *folder) chargeWork(tx *ledger.Tx) error {
+	if tx.Work == 0 {
+		return nil
+	}
+	k := f.st.registry.signer(tx.Signers[0])
+	if k == nil {
+		return fmt.Errorf("%w: no organisation pays for the transaction", ErrBadLeaves)
+	}
+	u, err := f.st.usage(k.Owner[:], f.head.Time.Day())
+	if err != nil {
+		return err
+	}
+	u.Work += tx.TotalWork()
+	f.st.count(k.Owner[:], u)
+	return nil
+}
+
+// call executes a call, and folds it and its writes if it succeeds. It returns the call's entry, and leaves the write
+// entries in j.writes and the rest of the verdict in j.called.
+func (j *judge) call(tx *ledger.Parsed, x *Examined, leaf *ledger.OpLeaf, at uint64) ([]byte, *outcome, error) {
+	c := x.Args.(*ledger.Call)
+	h := &host{st: j.fold.st, limit: tx.Tx.Work,
+		context: contract.Context{Contract: c.Contract, Business: c.Business, Time: j.header.Time.Time()}}
+	effect, no := j.run(h, &tx.Tx, c)
+	if h.failure != nil {
+		return nil, nil, h.failure
+	}
+	if no != nil {
+		j.called = &ledger.CallOutcome{Work: h.work, Message: no.Detail}
+		return nil, refuse(no), nil
+	}
+	leaf.Effects.Call = effect
+	if err := j.fold.operation(leaf, x, at); err != nil {
+		return nil, nil, err
+	}
+	for i, key := range slices.Sorted(maps.Keys(h.writes)) {
+		w := &ledger.WriteLeaf{Call: at, Contract: c.Contract, Key: []byte(key), Value: h.writes[key], Time: j.header.Time}
+		old, err := j.fold.st.value(c.Contract, key)
+		if err != nil {
+			return nil, nil, err
+		}
+		w.Previous = old.Leaf
+		if err := j.fold.write(w, at+1+uint64(i)); err != nil {
+			return nil, nil, err
+		}
+		j.writes = append(j.writes, w.Encode())
+	}
+	j.called = &ledger.CallOutcome{Work: effect.Work, Writes: effect.Writes, Result: effect.Result}
+	return leaf.Encode(), nil, nil
+}
+
+// run checks a call's signers and runs its command. Its results mean nothing if h.failure is set.
+func (j *judge) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallEffect, *reason.Error) {
+	payer := h.st.registry.signer(tx.Signers[0])
+	if tx.Work == 0 || payer == nil {
+		return nil, reason.New(reason.OutOfWork, "the transaction declares no work limit")
+	}
+	record, no := h.open()
+	if no != nil {
+		return nil, no
+	}
+	if record.Paused {
+		return nil, reason.New(reason.ContractPaused, "%s", c.Contract)
+	}
+	submitter := h.st.organisationName(payer.Owner)
+	h.signers = []contract.Signer{{Kind: contract.ServiceKey, KeyID: tx.Signers[0], Organisation: submitter,
+		Roles: h.roles(tx.Signers[0], false)}}
+	if c.Signed != nil {
+		if no := j.detached(h, c, submitter); no != nil {
+			return nil, no
+		}
+	}
+	code, no := h.load(record, j.facts)
+	if no != nil {
+		return nil, no
+	}
+	result, err := code.Call(h, c.Command, c.Arguments)
+	if err == nil && len(result) > contract.MaxResult {
+		err = fmt.Errorf("%w: the result is larger than %d bytes", contract.ErrFailed, contract.MaxResult)
+	}
+	if no := h.refusal(err); no != nil {
+		return nil, no
+	}
+	return &ledger.CallEffect{Version: record.Version, Submitter: submitter, Work: h.work, Writes: uint16(len(h.writes)),
+		Result: result, Events: h.events}, nil
+}
+
+// detached checks the terms and the detached signatures of a signed call, and adds the signers to the host.
+func (j *judge) detached(h *host, c *ledger.Call, submitter string) *reason.Error {
+	switch {
+	case c.Signed.Submitter != submitter:
+		return reason.New(reason.WrongSubmitter, "it was signed for %s", c.Signed.Submitter)
+	case c.Signed.Expiry <= j.header.Time:
+		return reason.New(reason.CallExpired, "")
+	}
+	message := c.Message(h.st.channel.Channel)
+	id := ledger.Sum(message)
+	var earlier uint64
+	if found, err := h.st.get(ledger.RecordSignedCall, id[:], &earlier); h.failed(err) || found {
+		return reason.New(reason.CallRepeated, "in entry %d", earlier)
+	}
+	if !h.Charge(c.SignatureWork()) {
+		return h.refusal(nil)
+	}
+	for _, s := range c.Signed.Signatures {
+		signature := s.Over(message)
+		if slices.ContainsFunc(h.signers, func(s contract.Signer) bool { return s.KeyID == signature.KeyID }) {
+			return reason.New(reason.NotASigner, "key %x has signed twice", signature.KeyID)
+		}
+		signer, ok := h.signer(signature.KeyID, j.header.Time)
+		if !ok {
+			return reason.New(reason.NotASigner, "key %x", signature.KeyID)
+		}
+		if !j.facts.Transaction(s.SPKI, signature) {
+			return reason.New(reason.BadCallSignature, "by key %x", signature.KeyID)
+		}
+		h.signers = append(h.signers, signer)
+	}
+	return nil
+}
+
+// refusal maps the outcome of a command or query to a reason, or to nil if it succeeded.
+func (h *host) refusal(err error) *reason.Error {
+	if h.exhausted || errors.Is(err, contract.ErrOutOfWork) {
+		return reason.New(reason.OutOfWork, "the limit is %d units", h.limit)
+	}
+	if err == nil {
+		return nil
+	}
+	code, message := reason.ContractFailed, err.Error()
+	switch refusal, refused := errors.AsType[*contract.Refusal](err); {
+	case refused:
+		code, message = reason.ContractRefused+reason.Code(refusal.Code), refusal.Message
+	case errors.Is(err, contract.ErrUnknownFunction):
+		code = reason.UnknownCommand
+	case errors.Is(err, contract.ErrBadArguments):
+		code = reason.BadArguments
+	}
+	return &reason.Error{Code: code, Detail: strings.ToValidUTF8(message[:min(len(message), 2*contract.MaxMessage)], "")}
+}
+
+// call folds the entry of a call. It runs no contract code.
+func (f *folder) call(l *ledger.OpLeaf, c *ledger.Call, at uint64) error {
+	e := l.Effects.Call
+	if e == nil || e.Work > f.tx.Tx.Work || f.tx.Tx.Work == 0 {
+		return fmt.Errorf("%w: a call without effects, or beyond its work limit", ErrBadLeaves)
+	}
+	if c.Signed != nil {
+		id := ledger.Sum(c.Message(f.st.channel.Channel))
+		f.st.put(ledger.RecordSignedCall, id[:], at)
+	}
+	if c.Business != "" {
+		f.st.put(ledger.RecordBusiness, ledger.CallKey(ledger.BusinessPrefix(c.Contract, c.Business), at), c.Command)
+	}
+	if len(e.Events) > 0 {
+		f.st.put(ledger.RecordBusiness, ledger.CallKey(ledger.EventsPrefix(c.Contract), at), c.Command)
+	}
+	return nil
+}
+
+// value returns the record of a contract's key. It is the zero record if the key was never written.
+func (s *State) value(name, key string) (v ledger.ValueRecord, err error) {
+	_, err = s.get(ledger.RecordValue, ledger.ContractKey(name, []byte(key)), &v)
+	return v, err
+}
+
+// write folds a write entry: it becomes the key's one good entry, and the entry that it replaces is revoked.
+func (f *folder) write(w *ledger.WriteLeaf, at uint64) error {
+	f.st.put(ledger.RecordValue, ledger.ContractKey(w.Contract, w.Key), ledger.ValueRecord{Leaf: at, Value: w.Value})
+	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
+	if w.Previous != 0 {
+		runs = append(runs, ledger.Run{First: w.Previous, Count: 1, Status: ledger.Revoked})
+	}
+	f.changed(runs, at)
+	for _, r := range runs {
+		f.dirty[r.First/ledger.ChunkLeaves] = true
+		if err := f.st.setStatus(r.First, r.Status); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitedWrites describes the write entries that the last call still owes.
+type awaitedWrites struct {
+	count    uint16
+	call     uint64
+	contract string
+	after    []byte // the key of the previous write
+}
+
+// awaitWrites checks that an operation's entry and its transaction's entry announce the same number of writes.
+func (r *reader) awaitWrites(l *ledger.OpLeaf, x *Examined, at uint64) error {
+	r.writes = awaitedWrites{call: at}
+	if c, ok := x.Args.(*ledger.Call); ok {
+		r.writes.count, r.writes.contract = l.Effects.Call.Writes, c.Contract
+	} else if l.Effects.Call != nil {
+		return errors.New("only a call has the effects of a call")
+	}
+	if r.writes.count != r.txLeaf.WritesOf(int(l.Position)) {
+		return errors.New("the transaction announces another number of writes")
+	}
+	return nil
+}
+
+// written checks and folds a write entry that came from elsewhere.
+func (r *reader) written(w *ledger.WriteLeaf, raw []byte) error {
+	at, want := r.st.Size(), &r.writes
+	old, err := r.st.value(w.Contract, string(w.Key))
+	if err != nil {
+		return err
+	}
+	if want.count == 0 || w.Call != want.call || w.Contract != want.contract || w.Time != r.head.Time ||
+		bytes.Compare(w.Key, want.after) <= 0 || w.Previous != old.Leaf {
+		return fmt.Errorf("%w: leaf %d: the write is out of place", ErrBadLeaves, at)
+	}
+	want.count, want.after = want.count-1, w.Key
+	if err := r.write(w, at); err != nil {
+		return err
+	}
+	r.append(raw)
+	return nil
+}
+
+// writeCounts returns the value of TxLeaf.Writes for a transaction's verdicts.
+func writeCounts(verdicts []ledger.Verdict) (counts []uint16) {
+	for i, v := range verdicts {
+		if v.Call != nil && v.Call.Writes > 0 {
+			if counts == nil {
+				counts = make([]uint16, len(verdicts))
+			}
+			counts[i] = v.Call.Writes
+		}
+	}
+	return counts
+}

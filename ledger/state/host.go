@@ -1,0 +1,233 @@
+package state
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
+// host is the state as one call or query sees it. It buffers a call's writes and events.
+type host struct {
+	st          *State
+	context     contract.Context
+	signers     []contract.Signer
+	work, limit uint64
+	exhausted   bool
+	failure     error // the first error of the store; if it is set, the call has no verdict
+	writes      map[string][]byte
+	events      []ledger.CallEvent
+}
+
+var _ contract.CommandHost = (*host)(nil)
+
+// failed keeps an error of the store, and reports whether there was one.
+func (h *host) failed(err error) bool {
+	h.failure = cmp.Or(h.failure, err)
+	return err != nil
+}
+
+// open reads the record of the contract and puts its parameters in the context.
+func (h *host) open() (*ledger.ContractRecord, *reason.Error) {
+	record, err := ledger.ReadContract(h.st.raw, h.context.Contract)
+	if h.failed(err) || record == nil {
+		return nil, reason.New(reason.UnknownContract, "%s", h.context.Contract)
+	}
+	h.context.Parameters = record.Parameters
+	return record, nil
+}
+
+// load compiles a deployed contract. Only a contract from genesis can fail to compile.
+func (h *host) load(record *ledger.ContractRecord, facts Facts) (contract.Contract, *reason.Error) {
+	code, err := facts.Contract(record.Code, func() ([]byte, error) {
+		source, err := ledger.ReadSource(h.st.raw, record.Parts)
+		if err == nil && source == nil {
+			err = fmt.Errorf("%w: the source of contract %s is missing", ledger.ErrBadRecord, record.Name)
+		}
+		return source, err
+	})
+	if errors.Is(err, contract.ErrCompile) || h.failed(err) {
+		return nil, reason.New(reason.BadContract, "%v", err)
+	}
+	return code, nil
+}
+
+func (h *host) Context() contract.Context  { return h.context }
+func (h *host) Signers() []contract.Signer { return h.signers }
+
+func (h *host) Charge(units uint64) bool {
+	if h.exhausted || h.failure != nil || units > h.limit-h.work {
+		h.work, h.exhausted = h.limit, true
+		return false
+	}
+	h.work += units
+	return true
+}
+
+func (h *host) Get(name, key string) []byte {
+	if !h.Charge(contract.ReadWork) || !ledger.ValidName(name) || len(key) > contract.MaxKey {
+		return nil
+	}
+	if value, ok := h.writes[key]; ok && name == h.context.Contract {
+		return value
+	}
+	v, err := h.st.value(name, key)
+	if h.failed(err) || len(v.Value) == 0 {
+		return nil
+	}
+	return v.Value
+}
+
+func (h *host) Put(key string, value []byte) error {
+	_, again := h.writes[key]
+	switch {
+	case key == "" || len(key) > contract.MaxKey:
+		return fmt.Errorf("%w: a key has 1 to %d bytes", contract.ErrFailed, contract.MaxKey)
+	case len(value) > contract.MaxValue:
+		return fmt.Errorf("%w: a value has at most %d bytes", contract.ErrFailed, contract.MaxValue)
+	case !again && len(h.writes) == contract.MaxWrites:
+		return fmt.Errorf("%w: a call writes at most %d keys", contract.ErrFailed, contract.MaxWrites)
+	}
+	h.Charge(contract.WriteWork + contract.WriteByteWork*uint64(len(key)+len(value)))
+	if h.writes == nil {
+		h.writes = map[string][]byte{}
+	}
+	h.writes[key] = slices.Clone(value)
+	return nil
+}
+
+func (h *host) Emit(name string, value []byte) error {
+	switch {
+	case name == "" || len(name) > contract.MaxName || !utf8.ValidString(name):
+		return fmt.Errorf("%w: an event's name has 1 to %d bytes of UTF-8", contract.ErrFailed, contract.MaxName)
+	case len(value) > contract.MaxEvent:
+		return fmt.Errorf("%w: an event has at most %d bytes", contract.ErrFailed, contract.MaxEvent)
+	case len(h.events) == contract.MaxEvents:
+		return fmt.Errorf("%w: a call emits at most %d events", contract.ErrFailed, contract.MaxEvents)
+	}
+	h.Charge(contract.WriteWork + contract.WriteByteWork*uint64(len(name)+len(value)))
+	h.events = append(h.events, ledger.CallEvent{Name: name, Value: slices.Clone(value)})
+	return nil
+}
+
+func (h *host) Organisation(name string) *contract.Organisation {
+	if !h.Charge(contract.ReadWork) {
+		return nil
+	}
+	id, o := h.st.organisationNamed(name)
+	if o == nil {
+		return nil
+	}
+	return &contract.Organisation{Name: name, Kinds: ledger.RoleNames(o.Roles), Active: h.st.active(id)}
+}
+
+func (s *State) organisationNamed(name string) (ledger.OrgID, *ledger.OrgRecord) {
+	for id, o := range s.registry.orgs {
+		if o.Name == name { // names are unique, so the order of the map does not matter
+			return id, o
+		}
+	}
+	return ledger.OrgID{}, nil
+}
+
+func (s *State) organisationName(id ledger.OrgID) string {
+	if o := s.registry.orgs[id]; o != nil {
+		return o.Name
+	}
+	return ""
+}
+
+func (h *host) Device(id [32]byte) *contract.Device {
+	if !h.Charge(contract.ReadWork) {
+		return nil
+	}
+	return h.st.device(id, h.identity(id))
+}
+
+// identity returns the record of a device's identity key, or nil. A key with many certificates costs more to read.
+func (h *host) identity(id ledger.Hash) *ledger.KeyRecord {
+	k, err := h.st.KeyRecord(id)
+	if h.failed(err) || k == nil {
+		return nil
+	}
+	h.Charge(contract.ReadWork * uint64(len(k.Certificates)-1))
+	return k
+}
+
+// device describes the device of a key record. It returns nil for a nil record.
+func (s *State) device(id ledger.Hash, k *ledger.KeyRecord) *contract.Device {
+	if k == nil {
+		return nil
+	}
+	d := &contract.Device{ID: k.Device, KeyID: id, Vendor: s.organisationName(k.Owner), Holder: s.organisationName(k.Holder()),
+		Good: stands(k) == nil && !k.Retired && !k.Barred && k.Successor == nil}
+	if k.Use != nil && k.Use.Status == ledger.Good {
+		d.User = s.organisationName(k.Use.By)
+	}
+	return d
+}
+
+func (h *host) Certificate(der []byte) *contract.Device {
+	if len(der) > ledger.MaxCertificate || !h.Charge(contract.ReadWork+uint64(len(der))/4) {
+		return nil
+	}
+	cert, err := profile.Read(der)
+	if err != nil {
+		return nil
+	}
+	id, hash := ledger.Sum(cert.SPKI), ledger.Sum(der)
+	k := h.identity(id)
+	if k == nil {
+		return nil
+	}
+	i := slices.IndexFunc(k.Certificates, func(c ledger.CertificateInfo) bool { return c.DER == hash })
+	if i < 0 {
+		return nil
+	}
+	d, now := h.st.device(id, k), h.context.Time.Unix()
+	d.Good = d.Good && k.Certificates[i].Status == ledger.Good && cert.NotBefore <= now && now <= cert.NotAfter
+	return d
+}
+
+func (h *host) Owns(organisation, kind, name string) bool {
+	r := h.st.registry
+	owner, o := h.st.organisationNamed(organisation)
+	if !h.Charge(contract.ReadWork) || o == nil || len(name) > 253 {
+		return false
+	}
+	covers := func(n *ledger.Namespace) bool {
+		switch kind {
+		case "serial":
+			return n.Type == ledger.NamespaceSerial && strings.HasPrefix(name, n.Value)
+		case "dns":
+			return (n.Type == ledger.NamespaceDNS || n.Type == ledger.NamespacePLMN) && inDomain(name, n)
+		case "plmn":
+			return n.Type == ledger.NamespacePLMN && n.Value == plmnDigits(name)
+		}
+		return false
+	}
+	for id, n := range r.namespaces {
+		if n.Owner == owner && r.inForce(id) != nil && covers(&n.Namespace) && !r.delegatedAway(id, covers) {
+			return true
+		}
+	}
+	return false
+}
+
+// plmnDigits converts a PLMN such as "001-01" or "00101" to the six digits of its namespace.
+func plmnDigits(name string) string {
+	if len(name) > 3 && name[3] == '-' {
+		name = name[:3] + name[4:]
+	}
+	if len(name) == 5 {
+		return name[:3] + "0" + name[3:]
+	}
+	return name
+}

@@ -1,0 +1,86 @@
+package state
+
+import (
+	"iter"
+	"strings"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
+// A Scanner is a Store that can also list the records with a prefix whose keys sort after a given key.
+type Scanner interface {
+	Store
+	Scan(kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error]
+}
+
+// On returns a copy of a final state that reads from a snapshot of its store. The copy shares nothing mutable with s,
+// so another goroutine can run dry runs and queries on it.
+func (s *State) On(snapshot Store) *State {
+	return &State{store: snapshot, registry: s.registry, chunks: s.chunks, frontier: s.frontier, channel: s.channel}
+}
+
+// Query runs a query of a contract on a snapshot of the final state s. It is safe to call from any goroutine. A
+// *reason.Error is the contract's outcome, and any other error is the store's.
+func Query(s *State, snapshot Scanner, q contract.Query, now ledger.Millis, facts Facts) (result []byte, next string, err error) {
+	h := &queryHost{snapshot: snapshot, host: host{st: s.On(snapshot), limit: contract.MaxQueryWork,
+		context: contract.Context{Contract: q.Contract, Time: now.Time()}}}
+	code, err := h.code(facts)
+	if err != nil {
+		return nil, "", err
+	}
+	result, next, err = code.Query(h, q.Name, q.Arguments, q.Page)
+	if h.failure != nil {
+		return nil, "", h.failure
+	}
+	if no := h.refusal(err); no != nil {
+		return nil, "", no
+	}
+	return result, next, nil
+}
+
+// Declaration returns the declaration of a contract in a snapshot of the final state s. Its errors are those of Query.
+func Declaration(s *State, snapshot Store, name string, facts Facts) (*contract.Declaration, error) {
+	h := &host{st: s.On(snapshot), context: contract.Context{Contract: name}}
+	code, err := h.code(facts)
+	if err != nil {
+		return nil, err
+	}
+	return code.Declaration(), nil
+}
+
+// code opens and loads the host's contract.
+func (h *host) code(facts Facts) (code contract.Contract, err error) {
+	record, no := h.open()
+	if no == nil {
+		code, no = h.load(record, facts)
+	}
+	if h.failure == nil && no != nil {
+		return nil, no
+	}
+	return code, h.failure
+}
+
+type queryHost struct {
+	host
+	snapshot Scanner
+}
+
+// Scan implements contract.QueryHost. A deleted key is skipped, but still costs a read.
+func (h *queryHost) Scan(prefix, after string) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		name := h.context.Contract
+		if !h.Charge(contract.ReadWork) || after > prefix && !strings.HasPrefix(after, prefix) {
+			return
+		}
+		for record, err := range h.snapshot.Scan(ledger.RecordValue, ledger.ContractKey(name, []byte(prefix)), ledger.ContractKey(name, []byte(after))) {
+			var v ledger.ValueRecord
+			if h.failed(err) || h.failed(ledger.Decode(record.Value, &v)) || !h.Charge(contract.ReadWork) {
+				return
+			}
+			if len(v.Value) > 0 && !yield(string(record.Key[len(name)+1:]), v.Value) {
+				return
+			}
+		}
+	}
+}

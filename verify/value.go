@@ -1,0 +1,60 @@
+package verify
+
+import (
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+)
+
+// Written is a value that a contract has written, as its receipt proves it.
+type Written struct {
+	Leaf uint64 // the index of the write entry
+	ledger.WriteLeaf
+}
+
+// Write verifies the receipt of a write to a contract's key. It does not show that the value is still current.
+func Write(p tlog.NoteVerifier, receipt []byte, contract, key string) (*Written, error) {
+	proof, _, raw, err := Entry(p, receipt, nil)
+	if err != nil {
+		return nil, err
+	}
+	entry, err := ledger.ParseEntry(raw)
+	if err != nil || entry.Write == nil || entry.Write.Contract != contract || string(entry.Write.Key) != key {
+		return nil, reason.New(reason.NotAValue, "entry %d", proof.Index)
+	}
+	return &Written{Leaf: proof.Index, WriteLeaf: *entry.Write}, nil
+}
+
+// Value verifies that a write was the current one for a contract's key at most maxAge before now. Its Value is empty
+// if the write deleted the key. An overwritten value gives reason.ValueReplaced, and an old proof reason.Stale.
+func Value(p tlog.NoteVerifier, receipt, status []byte, contract, key string, now time.Time, maxAge time.Duration) (*Written, *Standing, error) {
+	w, err := Write(p, receipt, contract, key)
+	if err != nil {
+		return nil, nil, err
+	}
+	s, err := Status(p, status, w.Leaf)
+	if err != nil {
+		return nil, nil, err
+	}
+	if s.Status != ledger.Good {
+		return nil, nil, reason.New(reason.ValueReplaced, "%s", s.when())
+	}
+	if err := s.Fresh(now, maxAge); err != nil {
+		return nil, nil, err
+	}
+	return w, s, nil
+}
+
+// overwritten accepts a write as the cause of the revocation of the write that it replaces.
+func (s *Standing) overwritten(c *ledger.StatusCause, w *ledger.WriteLeaf) error {
+	if w.Previous != s.Leaf {
+		return reason.New(reason.BadCause, "leaf %d does not replace leaf %d", c.Index, s.Leaf)
+	}
+	if s.Status != ledger.Revoked {
+		return reason.New(reason.CauseStatusMismatch, "leaf %d replaces the value, the chunk says %s", c.Index, s.Status)
+	}
+	s.Cause, s.Since = c, w.Time.Time()
+	return nil
+}
