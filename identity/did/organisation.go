@@ -2,8 +2,10 @@ package did
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 
+	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -26,7 +28,34 @@ func deriveOrganisation(r *resolution) (*state, error) {
 			s.status = sanction
 		}
 	}
-	return s, nil
+	stored, writes, err := r.value(endpoints.Name, name)
+	if err != nil {
+		return nil, err
+	}
+	s.changes = append(s.changes, writes...)
+	if s.status != Active || len(stored) == 0 {
+		return s, nil
+	}
+	return s, addEndpoints(s.document, stored)
+}
+
+// addEndpoints adds the keys and services in a value of the endpoints contract.
+func addEndpoints(doc *Document, stored []byte) error {
+	record, err := endpoints.Decode(stored)
+	if err != nil {
+		return err
+	}
+	for _, key := range record.Keys {
+		jwk, err := json.Marshal(key)
+		if err != nil {
+			return err
+		}
+		doc.addKey(key["kid"], jwk)
+	}
+	for _, s := range record.Services {
+		doc.Service = append(doc.Service, Service{ID: doc.ID + "#" + s.ID, Type: s.Type, Endpoint: s.URL})
+	}
+	return nil
 }
 
 // registration returns the id of an organisation and the entry that completed its registration: an operation in

@@ -40,6 +40,8 @@ func parseEntry(index uint64, raw []byte) (*entry, error) {
 		if _, e.args, err = ledger.ParseBody(e.Op.Body); err != nil {
 			return nil, unproved("entry %d: %v", index, err)
 		}
+	case e.Write != nil:
+		e.time = e.Write.Time.Time().Truncate(time.Second)
 	default:
 		return nil, unproved("entry %d cannot be part of a document", index)
 	}

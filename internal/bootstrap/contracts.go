@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"fmt"
 
+	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
@@ -21,7 +22,7 @@ type standardContract struct {
 // only from an external test package.
 func standardContracts() []standardContract {
 	return []standardContract{
-		// {"name", pkg.Source, map[string]any{"parameter": "value"}},
+		{endpoints.Name, endpoints.Source, nil},
 	}
 }
 

@@ -1,0 +1,58 @@
+package endpoints_test
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"errors"
+	"testing"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/quorate-pki/quorate/identity/endpoints"
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/policies/contract"
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestContract(t *testing.T) {
+	results, err := contract.RunTests("endpoints.star", []byte(endpoints.Source))
+	check(t, err)
+	if len(results) == 0 {
+		t.Fatal("the contract has no tests")
+	}
+	for _, r := range results {
+		if r.Failure != "" {
+			t.Errorf("%s: %s", r.Name, r.Failure)
+		}
+	}
+}
+
+func TestUpdateAndGet(t *testing.T) {
+	net := devnettest.Start(t, 1)
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	check(t, err)
+	key, err := endpoints.NewKey(jose.JSONWebKey{Key: private, KeyID: "token-1", Algorithm: "ES256", Use: "sig"})
+	check(t, err)
+	offCurve := endpoints.Key{"kid": "bad", "kty": "EC", "crv": "P-256", "x": key["x"], "y": key["x"]}
+	login := endpoints.Service{ID: "login", Type: "OpenIDProvider", URL: "http://localhost:8080/oidc"}
+	caller := &client.Caller{Client: net.Client, Signer: net.Signer(t, "op-one", "service.key")}
+	check(t, endpoints.Update(t.Context(), caller, endpoints.Record{Services: []endpoints.Service{login}, Keys: []endpoints.Key{key, offCurve}}))
+
+	r, err := endpoints.Get(t.Context(), net.Client, "op-one")
+	check(t, err)
+	if keys := r.KeySet().Keys; r.Service("login") != login.URL || len(keys) != 1 || !private.PublicKey.Equal(keys[0].Key) {
+		t.Errorf("got %+v", r)
+	}
+	if _, err := endpoints.Get(t.Context(), net.Client, "op-two"); !errors.Is(err, ledger.ErrNotFound) {
+		t.Errorf("an organisation without a record: %v", err)
+	}
+}
