@@ -140,7 +140,12 @@ func (b *bench) transaction(ders [][]byte) ([]byte, error) {
 
 // signed makes a transaction of operations.
 func (b *bench) signed(bodies [][]byte, signers ...ledger.Signer) ([]byte, error) {
-	tx := ledger.Tx{Channel: b.channel, Expiry: ledger.MillisOf(time.Now().Add(time.Hour))}
+	return b.signedWork(0, bodies, signers...)
+}
+
+// signedWork makes a transaction that declares a work limit for each of its calls.
+func (b *bench) signedWork(work uint64, bodies [][]byte, signers ...ledger.Signer) ([]byte, error) {
+	tx := ledger.Tx{Channel: b.channel, Work: work, Expiry: ledger.MillisOf(time.Now().Add(time.Hour))}
 	rand.Read(tx.Nonce[:])
 	s, err := ledger.SignTx(tx, bodies, ledger.ForLedger, signers...)
 	if err != nil {
@@ -152,6 +157,11 @@ func (b *bench) signed(bodies [][]byte, signers ...ledger.Signer) ([]byte, error
 // submit sends a transaction to a member, again while it is busy, and demands that all of it
 // is accepted.
 func (b *bench) submit(at int, raw []byte) (ledger.Result, error) {
+	return b.submitExpecting(reason.Accepted, at, raw)
+}
+
+// submitExpecting is like submit, but demands the given verdict for each operation.
+func (b *bench) submitExpecting(want reason.Code, at int, raw []byte) (ledger.Result, error) {
 	for {
 		res, err := b.clients[at%len(b.clients)].Submit(b.ctx, raw)
 		if errors.Is(err, ledger.ErrBusy) || errors.Is(err, ledger.ErrHeld) {
@@ -162,8 +172,8 @@ func (b *bench) submit(at int, raw []byte) (ledger.Result, error) {
 			}
 		}
 		for _, v := range res.Verdicts {
-			if v.Code != reason.Accepted {
-				return res, fmt.Errorf("an operation was refused: %s", v.Code)
+			if v.Code != want {
+				return res, fmt.Errorf("the verdict on an operation is %s, not %s", v.Code, want)
 			}
 		}
 		return res, err

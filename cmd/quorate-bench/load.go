@@ -114,25 +114,33 @@ func appendRequest(out []byte, method, host string, der []byte) []byte {
 
 var errNoAnswer = errors.New("not a successful OCSP answer")
 
-// readAnswer reads one answer over HTTP and demands that it is a successful one.
-func readAnswer(in *bufio.Reader) error {
-	length := -1
+// readHeader reads the header of a successful HTTP response and returns its Content-Length, or -1.
+func readHeader(in *bufio.Reader) (length int, err error) {
+	length = -1
 	for first := true; ; first = false {
 		line, err := in.ReadSlice('\n')
 		if err != nil {
-			return err
+			return 0, err
 		}
 		if first && (len(line) < 13 || !bytes.Equal(line[:7], []byte("HTTP/1.")) || !bytes.Equal(line[8:13], []byte(" 200 "))) { // 1.0 from openssl
-			return fmt.Errorf("%w: %q", errNoAnswer, line)
+			return 0, fmt.Errorf("the request failed: %q", line)
 		}
 		if len(line) == 2 {
-			break
+			return length, nil
 		}
 		if value, ok := bytes.CutPrefix(line, []byte("Content-Length: ")); ok {
 			if length, err = strconv.Atoi(string(bytes.TrimSpace(value))); err != nil {
-				return err
+				return 0, err
 			}
 		}
+	}
+}
+
+// readAnswer reads one OCSP answer over HTTP and demands that it is a successful one.
+func readAnswer(in *bufio.Reader) error {
+	length, err := readHeader(in)
+	if err != nil {
+		return err
 	}
 	head, err := in.Peek(7)
 	if err != nil || length < 7 {

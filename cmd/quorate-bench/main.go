@@ -37,7 +37,7 @@ func newBench() *cobra.Command {
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cli.Durations(cmd.Flags()) },
 	}
 	cmd.SetFlagErrorFunc(cli.FlagError)
-	cmd.AddCommand(newBenchPublish(), newBenchRevoke(), newBenchOCSP())
+	cmd.AddCommand(newBenchPublish(), newBenchRevoke(), newBenchOCSP(), newBenchContract())
 	return cmd
 }
 

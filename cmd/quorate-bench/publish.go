@@ -121,8 +121,8 @@ func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
 	return t, err
 }
 
-// load has transactions published, some at once, at members in turn, until all members are final.
-func (b *publishBench) load(loads [][]byte) (time.Duration, error) {
+// load submits transactions, several at once and to each member in turn, and returns the time until all members have them.
+func (b *bench) load(loads [][]byte) (time.Duration, error) {
 	begin := time.Now()
 	next := make(chan int)
 	errs := make([]error, benchInFlight)
