@@ -1,0 +1,69 @@
+"""Lists the apps that people can sign in to, so that every operator knows their names and origins."""
+
+NOT_AN_OPERATOR = 1
+BAD_APP = 2
+OTHER_OPERATOR = 3
+UNKNOWN_APP = 4
+
+def operator():
+    organisation = pki.organisation(signers()[0].organisation)
+    require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can register apps")
+    return organisation.name
+
+def is_origin(origin):
+    scheme, _, authority = origin.partition("://")
+    host, colon, port = authority.partition(":")
+    if len(origin) > 200 or colon and not port.isdigit():
+        return False
+    if host != host.lower() or not host.replace(".", "").replace("-", "").isalnum():
+        return False
+    return scheme == "https" or scheme == "http" and host in ("localhost", "127.0.0.1")
+
+def register(id, name, origin):
+    """Registers an app under its OAuth client id, or changes its name and origin."""
+    by = operator()
+    require(len(id) <= 64 and id.replace("-", "").replace("_", "").isalnum(), BAD_APP, "an id has 1 to 64 letters, digits, - and _")
+    require(name.strip() and len(name) <= 100 and len(name.splitlines()) == 1, BAD_APP, "a name is one line of 1 to 100 bytes")
+    require(is_origin(origin), BAD_APP, "an origin is https://host[:port] in lower case, or http:// on localhost")
+    old = state.get("app/" + id)
+    require(not old or old["operator"] == by, OTHER_OPERATOR, "another operator has registered this id")
+    state.put("app/" + id, {"id": id, "name": name, "origin": origin, "operator": by, "removed": False})
+
+command(register, id = str, name = str, origin = str)
+
+def remove(id):
+    """Removes an app. Its id stays reserved, because people's consents and subject identifiers depend on it."""
+    app = require(state.get("app/" + id), UNKNOWN_APP, "there is no such app")
+    require(app["operator"] == operator(), OTHER_OPERATOR, "another operator has registered this app")
+    app["removed"] = True
+    state.put("app/" + id, app)
+
+command(remove, id = str)
+
+def apps():
+    """Lists the registered apps."""
+    return state.page("app/", lambda key, app: None if app["removed"] else app)
+
+paged_query(apps)
+
+def test_only_the_registering_operator_changes_an_app(t):
+    t.organisation("op-one", "operator")
+    t.organisation("op-two", "operator")
+    one, two = t.service_key("op-one"), t.service_key("op-two")
+    shop = {"id": "shop", "name": "Shop", "origin": "https://shop.example"}
+    t.refused(NOT_AN_OPERATOR, "register", t.service_key("vendor"), shop)
+    t.call("register", one, shop)
+    t.equal([app["operator"] for app in t.query("apps")], ["op-one"])
+    t.refused(OTHER_OPERATOR, "register", two, shop)
+    t.refused(OTHER_OPERATOR, "remove", two, id = "shop")
+    t.call("remove", one, id = "shop")
+    t.equal(t.query("apps"), [])
+    t.refused(OTHER_OPERATOR, "register", two, shop)
+
+def test_origins(t):
+    t.organisation("op-one", "operator")
+    one = t.service_key("op-one")
+    for origin in ["https://a.example:8443", "http://localhost:3000"]:
+        t.call("register", one, id = "a", name = "A", origin = origin)
+    for origin in ["", "http://a.example", "https://a.example/", "https://a@b.example", "https://A.example", "https://a:b"]:
+        t.refused(BAD_APP, "register", one, id = "a", name = "A", origin = origin)

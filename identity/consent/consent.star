@@ -1,0 +1,171 @@
+"""Records people's consents without identifying the people.
+
+A consent to an app is a salted commitment under a random id, at receipt/<id>. The home operator records it.
+A consent to the circulation of data is in clear and signed by a pseudonym, at grant/<id>. Other contracts read it there.
+"""
+
+load("lib.star", "MISSING_ROLE", "role")
+
+NOT_AN_OPERATOR = 1
+BAD_CONSENT = 2
+ID_TAKEN = 3
+UNKNOWN_CONSENT = 4
+NOT_YOURS = 5
+TOO_MANY_GRANTS = 6
+
+# One call must be able to withdraw all of a pseudonym's grants.
+MAX_GRANTS = 30
+
+def check_id(id):
+    require(len(id) == 32 and id == id.lower() and unhex(id), BAD_CONSENT, "an id has 32 lower-case hexadecimal digits")
+
+def give(id, commitment):
+    """Records the commitment of a consent to an app. The id must be fresh and random."""
+    organisation = pki.organisation(signers()[0].organisation)
+    require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can record a consent")
+    check_id(id)
+    require(len(commitment) == 32, BAD_CONSENT, "a commitment has 32 bytes")
+    require(not state.get("receipt/" + id), ID_TAKEN, "the id is in use")
+    state.put("receipt/" + id, {"operator": organisation.name, "commitment": commitment, "withdrawn": False})
+
+command(give, id = str, commitment = bytes)
+
+def withdraw(id):
+    """Withdraws a consent to an app for good."""
+    consent = require(state.get("receipt/" + id), UNKNOWN_CONSENT, "there is no such consent")
+    require(consent["operator"] == signers()[0].organisation, NOT_YOURS, "another operator recorded this consent")
+    if not consent["withdrawn"]:
+        consent["withdrawn"] = True
+        state.put("receipt/" + id, consent)
+
+command(withdraw, id = str)
+
+def open_grants(pseudonym):
+    """Returns the ids of a pseudonym's grants that have not ended, each with its end."""
+    return {id: end for id, end in state.get("open/" + pseudonym.hex(), {}).items() if end > now()}
+
+def grant(id, recipients, scope, purpose, start, end, sealed = b""):
+    """Allows the submitting organisation to provide data to the recipients from start until end, in Unix seconds.
+
+    A pseudonym signs the call. sealed is an optional commitment to terms that stay off the ledger.
+    """
+    people = [s for s in signers() if s.kind == "key" and role(s, "person", kind = "operator")]
+    require(len(people) == 1, MISSING_ROLE, "exactly one pseudonym that an operator appointed must sign")
+    person = people[0]
+    check_id(id)
+    require(len(recipients) >= 1 and len(recipients) <= 8, BAD_CONSENT, "a grant has 1 to 8 recipients")
+    require(all([pki.organisation(name) for name in recipients]), BAD_CONSENT, "a recipient is not a registered organisation")
+    require(scope and purpose and len(scope) <= 128 and len(purpose) <= 128, BAD_CONSENT, "scope and purpose have 1 to 128 bytes")
+    require(start >= 0 and start < end and now() < end and end < 1 << 40, BAD_CONSENT, "the validity is empty or out of range")
+    require(len(sealed) in (0, 32), BAD_CONSENT, "a commitment has 32 bytes")
+    require(not state.get("grant/" + id), ID_TAKEN, "the id is in use")
+    open = open_grants(person.key)
+    require(len(open) < MAX_GRANTS, TOO_MANY_GRANTS, "the pseudonym has too many open grants")
+    open[id] = end
+    state.put("open/" + person.key.hex(), open)
+    state.put("grant/" + id, {
+        "pseudonym": person.key,
+        "operator": role(person, "person", kind = "operator").organisation,
+        "provider": signers()[0].organisation,
+        "recipients": recipients,
+        "scope": scope,
+        "purpose": purpose,
+        "start": start,
+        "end": end,
+        "sealed": sealed,
+        "withdrawn": False,
+    })
+
+command(grant, id = str, recipients = [str], scope = str, purpose = str, start = int, end = int, sealed = bytes)
+
+def end_grant(id, record):
+    record["withdrawn"] = True
+    state.put("grant/" + id, record)
+
+def withdraw_grant(id):
+    """Withdraws a grant for good. Its pseudonym signs the call, or the pseudonym's operator submits it."""
+    record = require(state.get("grant/" + id), UNKNOWN_CONSENT, "there is no such grant")
+    allowed = record["pseudonym"] in [s.key for s in signers()] or record["operator"] == signers()[0].organisation
+    require(allowed, NOT_YOURS, "only the person or their operator can withdraw a grant")
+    if not record["withdrawn"]:
+        end_grant(id, record)
+        open = open_grants(record["pseudonym"])
+        open.pop(id, None)
+        state.put("open/" + record["pseudonym"].hex(), open or None)
+
+command(withdraw_grant, id = str)
+
+def withdraw_grants(pseudonym):
+    """Withdraws all grants that a pseudonym made as a subscriber of the submitting operator."""
+    open = open_grants(pseudonym)
+    before = len(open)
+    for id in list(open.keys()):
+        record = state.get("grant/" + id)
+        if record["operator"] == signers()[0].organisation:
+            end_grant(id, record)
+            open.pop(id)
+    if len(open) < before:
+        state.put("open/" + pseudonym.hex(), open or None)
+
+command(withdraw_grants, pseudonym = bytes)
+
+def allows(id, recipient, scope, purpose):
+    """Reports whether a grant allows this use now."""
+    g = state.get("grant/" + id)
+    if not g or g["withdrawn"] or now() < g["start"] or now() >= g["end"]:
+        return False
+    return recipient in g["recipients"] and scope == g["scope"] and purpose == g["purpose"]
+
+query(allows, id = str, recipient = str, scope = str, purpose = str)
+
+def operators(t):
+    t.organisation("op-one", "operator")
+    t.organisation("op-two", "operator")
+    t.organisation("bank")
+    return t.service_key("op-one"), t.service_key("op-two")
+
+def terms(t, n):
+    return {"id": "%032x" % n, "recipients": ["bank"], "scope": "location", "purpose": "credit", "start": t.now(), "end": t.now() + 100}
+
+def allowed(t, n, recipient = "bank", scope = "location", purpose = "credit"):
+    return t.query("allows", id = "%032x" % n, recipient = recipient, scope = scope, purpose = purpose)
+
+def test_a_withdrawn_consent_cannot_be_given_again(t):
+    one, two = operators(t)
+    consent = {"id": "ab" * 16, "commitment": sha256("terms")}
+    t.refused(NOT_AN_OPERATOR, "give", t.service_key("bank"), consent)
+    t.call("give", one, consent)
+    t.refused(NOT_YOURS, "withdraw", two, id = consent["id"])
+    t.call("withdraw", one, id = consent["id"])
+    t.true(t.get("receipt/" + consent["id"])["withdrawn"], "the consent is withdrawn")
+    t.refused(ID_TAKEN, "give", one, consent)
+
+def test_a_grant_allows_only_its_terms(t):
+    one, two = operators(t)
+    alice = t.bare_key("op-one", "person")
+    t.refused(MISSING_ROLE, "grant", one, terms(t, 1))
+    t.refused(MISSING_ROLE, "grant", one, t.bare_key("bank", "person"), terms(t, 1))
+    t.call("grant", two, alice, terms(t, 1))
+    t.call("grant", two, alice, terms(t, 2))
+    t.refused(ID_TAKEN, "grant", two, alice, terms(t, 1))
+    t.equal([allowed(t, 1), allowed(t, 1, recipient = "op-two"), allowed(t, 1, scope = "calls"), allowed(t, 1, purpose = "ads")],
+            [True, False, False, False])
+    t.refused(NOT_YOURS, "withdraw_grant", two, t.bare_key("op-one", "person"), id = "%032x" % 1)
+    t.call("withdraw_grant", two, alice, id = "%032x" % 1)
+    t.equal([allowed(t, 1), allowed(t, 2)], [False, True])
+    t.advance(100)
+    t.equal(allowed(t, 2), False)
+
+def test_the_operator_withdraws_all_of_the_largest_grants(t):
+    one, two = operators(t)
+    alice = t.bare_key("op-one", "person")
+    names = ["%032d" % i for i in range(8)]
+    for name in names:
+        t.organisation(name)
+    for n in range(MAX_GRANTS):
+        t.call("grant", two, alice, dict(terms(t, n), recipients = names, scope = "s" * 128, purpose = "p" * 128, sealed = sha256("")))
+    t.refused(TOO_MANY_GRANTS, "grant", two, alice, terms(t, MAX_GRANTS))
+    t.call("withdraw_grants", two, pseudonym = alice.key)
+    t.equal(allowed(t, 0, names[0], "s" * 128, "p" * 128), True)
+    t.call("withdraw_grants", one, pseudonym = alice.key)
+    t.true(all([t.get("grant/%032x" % n)["withdrawn"] for n in range(MAX_GRANTS)]), "all grants are withdrawn")

@@ -1,0 +1,94 @@
+package person
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+
+	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// GiveConsent keeps the receipt of a consent and records its commitment on the ledger. The login's approval must carry
+// that commitment. Repeating the call is safe.
+func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Consent) error {
+	receipt := login.Receipt{Consent: c, SignedApproval: a.Signed}
+	if !login.ValidID(c.ID) || len(c.Salt) < 16 {
+		return reason.New(reason.BadPersonData, "a consent needs an id from login.NewID and a salt from login.NewSalt")
+	}
+	if err := receipt.Verify(); err != nil {
+		return err
+	}
+	encoded, err := json.Marshal(receipt)
+	if err != nil {
+		return err
+	}
+	_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO person_consents (id, did, client_id, receipt, issued_at) VALUES ($1, $2, $3, $4, $5)
+		ON CONFLICT DO NOTHING`, c.ID, a.Person.DID, c.ClientID, string(encoded), s.cfg.Now().UnixMilli())
+	if err != nil {
+		return fmt.Errorf("storing the receipt: %w", err)
+	}
+	if err := registry.One(s.cfg.Ledger.Call(ctx, consent.Give(&c))); err != nil && !registry.Refused(err, consent.IDTaken) {
+		return fmt.Errorf("publishing the consent: %w", err)
+	}
+	if _, err = s.Consent(ctx, a.Person.DID, c.ID); is(err, reason.ConsentNotCurrent) {
+		// The consent may have been withdrawn, or the person erased, before the ledger had it.
+		s.withdrawLater(ctx, withdrawal{kind: withdrawConsent, subject: c.ID})
+	}
+	return err
+}
+
+// Consents returns the receipts of a person's current consents, newest first. An empty clientID selects all apps. It
+// sends no request to the ledger.
+func (s *Service) Consents(ctx context.Context, did, clientID string) ([]login.Receipt, error) {
+	return s.currentConsents(ctx, `(client_id = $2 OR $2 = '')`, did, clientID)
+}
+
+// Consent returns the receipt of one of a person's consents, or reason.ConsentNotCurrent. It sends no request to the
+// ledger, and it sees a withdrawal at once.
+func (s *Service) Consent(ctx context.Context, did, id string) (*login.Receipt, error) {
+	receipts, err := s.currentConsents(ctx, `id = $2`, did, id)
+	if err != nil {
+		return nil, err
+	}
+	if len(receipts) == 0 {
+		return nil, reason.New(reason.ConsentNotCurrent, "")
+	}
+	return &receipts[0], nil
+}
+
+func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]login.Receipt, error) {
+	rows, err := collect(ctx, s.cfg.DB, func(encoded *[]byte) []any { return []any{encoded} },
+		`SELECT receipt FROM person_consents WHERE did = $1 AND withdrawn = 0 AND `+condition+` ORDER BY issued_at DESC`, did, argument)
+	if err != nil {
+		return nil, err
+	}
+	var receipts []login.Receipt
+	for _, encoded := range rows {
+		var r login.Receipt
+		if err := json.Unmarshal(encoded, &r); err != nil {
+			return nil, fmt.Errorf("decoding a receipt: %w", err)
+		}
+		if err := consent.Check(s.cfg.Ledger, &r.Consent, s.now()); err == nil {
+			receipts = append(receipts, r)
+		} else if !is(err, reason.ConsentNotCurrent) {
+			return nil, err
+		}
+	}
+	return receipts, nil
+}
+
+// WithdrawConsent withdraws one of a person's consents. The receipt stays in the database until erasure. With the error
+// reason.WithdrawalPending, the withdrawal is in effect at this operator and reaches the ledger later.
+func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
+	return s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) {
+		found, err := changed(tx.ExecContext(ctx, `UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2`, did, id))
+		if err == nil && !found {
+			err = reason.New(reason.ConsentNotCurrent, "the person has no such consent")
+		}
+		return []withdrawal{{kind: withdrawConsent, subject: id}}, err
+	})
+}

@@ -1,0 +1,203 @@
+package person
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// MaxEnrolments is the number of persons that one call of Enrol takes.
+const MaxEnrolments = 2000
+
+// An Enrolment is a request to register a subscriber with their first key.
+type Enrolment struct {
+	Phone  string         `json:"phone"` // E.164
+	Claims map[string]any `json:"claims,omitempty"`
+	Possession
+}
+
+// A Possession is a card key or a pseudonym with the proof that its holder takes part in the request.
+type Possession struct {
+	SPKI  []byte `json:"public_key"` // DER SubjectPublicKeyInfo of a P-256 key
+	Proof []byte `json:"proof"`      // its DER signature over login.PossessionMessage
+}
+
+// ProvePossession signs the proof that registers a key for a phone number.
+func ProvePossession(signer crypto.Signer, phone string) (Possession, error) {
+	key, err := login.CardKey(signer)
+	if err != nil {
+		return Possession{}, err
+	}
+	signature, err := login.Sign(signer, login.PossessionMessage(phone, key.SPKI))
+	return Possession{SPKI: key.SPKI, Proof: signature.Value}, err
+}
+
+// Key returns the public key as a card key.
+func (p Possession) Key() login.Key { return login.Key{Kind: login.Card, SPKI: p.SPKI} }
+
+func (p Possession) verify(phone string) error {
+	return p.Key().Verify(login.PossessionMessage(phone, p.SPKI), login.Signature{Value: p.Proof})
+}
+
+// Enrolled is the result of one Enrolment.
+type Enrolled struct {
+	DID      string
+	Existing bool  // an earlier request enrolled the same number, key and claims
+	Err      error // why the person was not enrolled
+}
+
+// Enrol registers up to MaxEnrolments persons and returns a result for each. They share ledger transactions. If Enrol
+// itself fails, some of them may be enrolled. Repeating a request is safe.
+func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled, error) {
+	if len(requests) > MaxEnrolments {
+		return nil, reason.New(reason.TooLarge, "a request can enrol at most %d persons", MaxEnrolments)
+	}
+	results := make([]Enrolled, len(requests))
+	for i, r := range requests {
+		if results[i].Err = checkAttributes(r.Phone, r.Claims); results[i].Err == nil {
+			results[i].Err = r.verify(r.Phone)
+		}
+	}
+	calls, callers, err := s.stage(ctx, requests, results)
+	if err != nil {
+		return nil, fmt.Errorf("storing the enrolments: %w", err)
+	}
+	if len(calls) > 0 {
+		refusals, err := s.cfg.Ledger.Call(ctx, calls...)
+		if err != nil {
+			return nil, fmt.Errorf("publishing the commitments: %w", err)
+		}
+		for j, i := range callers {
+			if results[i].Existing = registry.Refused(refusals[j], refusedIDTaken); !results[i].Existing {
+				results[i].Err = refusals[j]
+			}
+		}
+	}
+	for i, r := range results {
+		if r.Existing {
+			r.Err = s.compare(ctx, r.DID, requests[i])
+		}
+		if r.Err != nil {
+			results[i] = Enrolled{Err: r.Err}
+		}
+	}
+	return results, nil
+}
+
+// stage stores the valid requests and fills in their results. It returns the calls that publish them, and the index of
+// each call's request.
+func (s *Service) stage(ctx context.Context, requests []Enrolment, results []Enrolled) (calls []registry.Call, callers []int, err error) {
+	err = s.transact(ctx, func(tx *sql.Tx) error {
+		phones := map[string]bool{}
+		for i, r := range requests {
+			if results[i].Err != nil {
+				continue
+			}
+			if phones[r.Phone] {
+				results[i].Err = reason.New(reason.PhoneTaken, "the number occurs twice in the request")
+				continue
+			}
+			phones[r.Phone] = true
+			commitment, err := s.stageOne(ctx, tx, r, &results[i])
+			if err != nil {
+				return err
+			}
+			if commitment != nil {
+				call := personCall("enrol", idOf(results[i].DID))
+				call.Arguments["commitment"] = commitment
+				calls, callers = append(calls, call), append(callers, i)
+			}
+		}
+		return nil
+	})
+	return calls, callers, err
+}
+
+// stageOne stores one request and returns its commitment, or nil if there is nothing to publish. A number whose earlier
+// enrolment did not reach the ledger keeps its DID and gets a new record.
+func (s *Service) stageOne(ctx context.Context, tx *sql.Tx, r Enrolment, result *Enrolled) ([]byte, error) {
+	fresh := s.did(login.NewID())
+	err := tx.QueryRowContext(ctx, `INSERT INTO persons (did, phone) VALUES ($1, $2)
+		ON CONFLICT (phone) DO UPDATE SET phone = excluded.phone RETURNING did`, fresh, r.Phone).Scan(&result.DID)
+	if err != nil {
+		return nil, err
+	}
+	if result.DID != fresh {
+		if _, err := s.Entry(result.DID); !is(err, reason.UnknownPerson) {
+			result.Existing = true
+			return nil, err
+		}
+	}
+	err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
+	if is(err, reason.PersonKeyTaken) {
+		result.Err = err
+		_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1`, fresh)
+		return nil, err
+	}
+	if err != nil {
+		return nil, err
+	}
+	return storeRecord(ctx, tx, result.DID, Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(),
+		Keys: []Key{{Key: r.Key(), AddedAt: s.now()}}})
+}
+
+// compare checks that an enrolled person is the one that a request describes.
+func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
+	p, err := s.Get(ctx, did)
+	if err != nil {
+		return err
+	}
+	have, _ := json.Marshal(p.Claims)
+	want, _ := json.Marshal(r.Claims)
+	if p.Key(r.Key().ID()) == nil || len(p.Claims)+len(r.Claims) > 0 && !bytes.Equal(have, want) {
+		return reason.New(reason.PhoneTaken, "")
+	}
+	return nil
+}
+
+// storeRecord stores a version of a person's record and returns its commitment.
+func storeRecord(ctx context.Context, tx *sql.Tx, did string, r Record) ([]byte, error) {
+	encoded, commitment, err := seal(did, r)
+	if err != nil {
+		return nil, err
+	}
+	_, err = tx.ExecContext(ctx, `INSERT INTO person_records (did, commitment, version, body) VALUES ($1, $2, $3, $4)`,
+		did, commitment, int64(r.Version), string(encoded))
+	return commitment, err
+}
+
+// indexKey reserves a login key for a person, or fails with reason.PersonKeyTaken. passkey is nil for a card key.
+func indexKey(ctx context.Context, tx *sql.Tx, did, keyID string, passkey *Passkey) error {
+	var credentialID, credential any
+	if passkey != nil {
+		credentialID, credential = passkey.CredentialID, passkey.Credential
+	}
+	inserted, err := changed(tx.ExecContext(ctx, `INSERT INTO person_keys (id, did, credential_id, credential) VALUES ($1, $2, $3, $4)
+		ON CONFLICT DO NOTHING`, keyID, did, credentialID, credential))
+	if inserted || err != nil {
+		return err
+	}
+	// An earlier attempt may have reserved the key for the same person.
+	err = tx.QueryRowContext(ctx, `SELECT id FROM person_keys WHERE id = $1 AND did = $2 AND contract IS NULL`, keyID, did).Scan(&keyID)
+	if errors.Is(err, sql.ErrNoRows) {
+		return reason.New(reason.PersonKeyTaken, "")
+	}
+	return err
+}
+
+// changed reports whether a statement affected any row.
+func changed(result sql.Result, err error) (bool, error) {
+	if err != nil {
+		return false, err
+	}
+	n, err := result.RowsAffected()
+	return n > 0, err
+}

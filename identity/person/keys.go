@@ -1,0 +1,182 @@
+package person
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// A Passkey is a WebAuthn credential.
+type Passkey struct {
+	Key          login.Key // of the kind login.Passkey
+	CredentialID []byte    // at most 1023 bytes
+	Credential   []byte    // the WebAuthn library's record, at most 16 KiB; this package does not read it
+}
+
+// A NewKey is a request to add a login key. Exactly one of Card and Passkey is set.
+type NewKey struct {
+	Card *Possession `json:"card,omitempty"`
+	// Passkey comes from a registration ceremony that the caller has verified.
+	Passkey *Passkey `json:"-"`
+	Name    string   `json:"name,omitempty"` // for display, at most 100 bytes
+	// Endorsement is an existing key's signature over login.EndorsementMessage with the person's current version.
+	// Without it, the new key starts a cooling-off period.
+	Endorsement *login.Endorsement `json:"endorsement,omitempty"`
+}
+
+// key validates the request and returns the key that it adds.
+func (n *NewKey) key(phone string) (login.Key, error) {
+	switch p := n.Passkey; {
+	case (n.Card == nil) == (p == nil) || len(n.Name) > 100:
+		return login.Key{}, reason.New(reason.BadPersonData, "a new key is a card key or a passkey, with a name of at most 100 bytes")
+	case p == nil:
+		return n.Card.Key(), n.Card.verify(phone)
+	case p.Key.Kind != login.Passkey || len(p.CredentialID) == 0 || len(p.CredentialID) > 1023 || len(p.Credential) > 16<<10:
+		return login.Key{}, reason.New(reason.BadPersonData, "the passkey's kind, credential id or size is wrong")
+	default:
+		return p.Key, p.Key.Check()
+	}
+}
+
+// AddKey adds a login key and returns the changed person. Adding a key that the person has changes nothing. A suspended
+// person can get a key only without an endorsement, since their existing keys may be in the wrong hands.
+func (s *Service) AddKey(ctx context.Context, did string, n NewKey) (*Person, error) {
+	p, err := s.Get(ctx, did)
+	if err != nil {
+		return nil, err
+	}
+	key := Key{Name: n.Name, AddedAt: s.now()}
+	if key.Key, err = n.key(p.Phone); err != nil {
+		return nil, err
+	}
+	switch {
+	case p.Key(key.ID()) != nil:
+		return p, nil
+	case len(p.Keys) == login.MaxKeys:
+		return nil, reason.New(reason.PersonKeyLimit, "remove a key first")
+	case n.Endorsement == nil:
+		key.CoolingOffUntil = s.now().Add(s.cfg.CoolingOff).Unix()
+	default:
+		if key.Endorsements, err = s.endorse(p, key.Key, *n.Endorsement); err != nil {
+			return nil, err
+		}
+	}
+	err = s.transact(ctx, func(tx *sql.Tx) error { return indexKey(ctx, tx, did, key.ID(), n.Passkey) })
+	if err != nil {
+		return nil, err
+	}
+	return s.replaceKeys(ctx, p, append(p.Keys, key))
+}
+
+// endorse checks an endorsement and returns the chain of endorsements that leads to the added key.
+func (s *Service) endorse(p *Person, added login.Key, e login.Endorsement) ([]login.Endorsement, error) {
+	by, err := p.match(e.By)
+	switch {
+	case err != nil:
+		return nil, err
+	case p.Status != login.Active:
+		return nil, reason.New(reason.PersonSuspended, "")
+	case by.CoolingOff(s.now()):
+		return nil, reason.New(reason.KeyCoolingOff, "")
+	case e.Version != p.Version:
+		return nil, reason.New(reason.PersonChanged, "the endorsement is for version %d, not %d", e.Version, p.Version)
+	case len(e.Signature.Value)+len(e.Signature.AuthenticatorData)+len(e.Signature.ClientDataJSON) > 4<<10:
+		return nil, reason.New(reason.TooLarge, "the endorsement is larger than 4 KiB")
+	}
+	if err := by.Verify(login.EndorsementMessage(p.DID, e.Version, added), e.Signature); err != nil {
+		return nil, err
+	}
+	chain := append(slices.Clone(by.Endorsements), e)
+	return chain[max(0, len(chain)-login.MaxEndorsements):], nil
+}
+
+// RemoveKey removes a login key other than the last one, and returns the changed person.
+func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, error) {
+	p, err := s.Get(ctx, did)
+	switch {
+	case err != nil:
+		return nil, err
+	case p.Key(keyID) == nil:
+		return nil, reason.New(reason.UnknownPersonKey, "")
+	case len(p.Keys) == 1:
+		return nil, reason.New(reason.PersonKeyLimit, "add another key first")
+	}
+	if p, err = s.replaceKeys(ctx, p, slices.DeleteFunc(p.Keys, func(k Key) bool { return k.ID() == keyID })); err != nil {
+		return nil, err
+	}
+	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, did)
+	return p, err
+}
+
+// replaceKeys publishes the next version of a person's record. The contract accepts only one of several concurrent ones.
+func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key) (*Person, error) {
+	next := p.Record
+	next.Version, next.Keys, next.KeyChangedAt = p.Version+1, keys, s.now()
+	var commitment []byte
+	err := s.transact(ctx, func(tx *sql.Tx) (err error) {
+		commitment, err = storeRecord(ctx, tx, p.DID, next)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("storing the record: %w", err)
+	}
+	call := personCall("update", idOf(p.DID))
+	call.Arguments["version"], call.Arguments["commitment"] = next.Version, commitment
+	if err = registry.One(s.cfg.Ledger.Call(ctx, call)); registry.Refused(err, refusedChanged) {
+		return nil, reason.New(reason.PersonChanged, "")
+	} else if err != nil {
+		return nil, fmt.Errorf("publishing the commitment: %w", err)
+	}
+	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_records WHERE did = $1 AND version <= $2 AND commitment <> $3`,
+		p.DID, int64(next.Version), commitment)
+	if err != nil {
+		return nil, fmt.Errorf("deleting the old record: %w", err)
+	}
+	return s.Get(ctx, p.DID)
+}
+
+// Passkeys returns a person's passkeys.
+func (s *Service) Passkeys(ctx context.Context, p *Person) ([]Passkey, error) {
+	type row struct {
+		id string
+		Passkey
+	}
+	rows, err := collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.id, &r.CredentialID, &r.Credential} },
+		`SELECT id, credential_id, credential FROM person_keys WHERE did = $1 AND credential_id IS NOT NULL ORDER BY id`, p.DID)
+	var passkeys []Passkey
+	for _, r := range rows {
+		if key := p.Key(r.id); key != nil {
+			r.Key = key.Key
+			passkeys = append(passkeys, r.Passkey)
+		}
+	}
+	return passkeys, err
+}
+
+// ByCredential is like Get, but finds the person by the WebAuthn credential id of a passkey, which it also returns.
+func (s *Service) ByCredential(ctx context.Context, credentialID []byte) (*Person, *Passkey, error) {
+	var keyID string
+	passkey := &Passkey{CredentialID: credentialID}
+	err := s.cfg.DB.QueryRowContext(ctx, `SELECT id, credential FROM person_keys WHERE credential_id = $1`, credentialID).
+		Scan(&keyID, &passkey.Credential)
+	if err != nil {
+		return nil, nil, lookupError(err)
+	}
+	p, err := s.ByKey(ctx, keyID)
+	if err != nil {
+		return nil, nil, err
+	}
+	passkey.Key = p.Key(keyID).Key
+	return p, passkey, nil
+}
+
+// UpdateCredential replaces the opaque record of a passkey, for example to store its signature counter.
+func (s *Service) UpdateCredential(ctx context.Context, credentialID, credential []byte) error {
+	_, err := s.cfg.DB.ExecContext(ctx, `UPDATE person_keys SET credential = $2 WHERE credential_id = $1`, credentialID, credential)
+	return err
+}

@@ -1,0 +1,87 @@
+"""Holds a salted commitment, a status and the home operator for each person, under a random id.
+
+The commitment covers the person's keys and attributes. Only the home operator holds them, and it can erase them.
+"""
+
+NOT_AN_OPERATOR = 1
+BAD_PERSON = 2
+ID_TAKEN = 3
+UNKNOWN_PERSON = 4
+OTHER_OPERATOR = 5
+CHANGED = 6
+
+def check_commitment(commitment):
+    require(len(commitment) == 32, BAD_PERSON, "a commitment has 32 bytes")
+
+def own(id):
+    """Returns a person of the submitting operator who has not been erased."""
+    person = state.get("person/" + id)
+    require(person and person["status"] != "erased", UNKNOWN_PERSON, "there is no such person")
+    require(person["operator"] == signers()[0].organisation, OTHER_OPERATOR, "the person has another home operator")
+    return person
+
+def enrol(id, commitment):
+    """Registers a person with the submitting operator as their home operator."""
+    organisation = pki.organisation(signers()[0].organisation)
+    require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can enrol a person")
+    require(len(id) == 32 and id == id.lower() and unhex(id), BAD_PERSON, "an id has 32 lower-case hexadecimal digits")
+    check_commitment(commitment)
+    require(not state.get("person/" + id), ID_TAKEN, "the id is in use")
+    state.put("person/" + id, {"operator": organisation.name, "status": "active", "version": 1, "commitment": commitment})
+
+command(enrol, id = str, commitment = bytes)
+
+def update(id, version, commitment):
+    """Replaces a person's commitment. The version must be one more than the current one."""
+    person = own(id)
+    check_commitment(commitment)
+    require(version == person["version"] + 1, CHANGED, "the person has changed in the meantime")
+    state.put("person/" + id, dict(person, version = version, commitment = commitment))
+
+command(update, id = str, version = int, commitment = bytes)
+
+def set_status(id, status):
+    person = own(id)
+    if person["status"] != status:
+        state.put("person/" + id, dict(person, status = status))
+
+def suspend(id):
+    """Stops a person's logins."""
+    set_status(id, "suspended")
+
+command(suspend, id = str)
+
+def resume(id):
+    """Ends a suspension."""
+    set_status(id, "active")
+
+command(resume, id = str)
+
+def erase(id):
+    """Deactivates a person for good. The id cannot be used again."""
+    state.put("person/" + id, dict(own(id), status = "erased", commitment = b""))
+
+command(erase, id = str)
+
+def test_only_the_home_operator_changes_a_person(t):
+    t.organisation("op-one", "operator")
+    t.organisation("op-two", "operator")
+    one, two, id = t.service_key("op-one"), t.service_key("op-two"), "ab" * 16
+    t.refused(NOT_AN_OPERATOR, "enrol", t.service_key("vendor"), id = id, commitment = sha256("a"))
+    t.refused(BAD_PERSON, "enrol", one, id = "+8613800000001", commitment = sha256("a"))
+    t.call("enrol", one, id = id, commitment = sha256("a"))
+    t.refused(ID_TAKEN, "enrol", two, id = id, commitment = sha256("b"))
+    t.refused(OTHER_OPERATOR, "update", two, id = id, version = 2, commitment = sha256("b"))
+    for name in ["suspend", "resume", "erase"]:
+        t.refused(OTHER_OPERATOR, name, two, id = id)
+    t.call("update", one, id = id, version = 2, commitment = sha256("b"))
+    t.refused(CHANGED, "update", one, id = id, version = 2, commitment = sha256("c"))
+
+def test_erasure_is_final(t):
+    t.organisation("op-one", "operator")
+    one, id = t.service_key("op-one"), "ab" * 16
+    t.call("enrol", one, id = id, commitment = sha256("a"))
+    t.call("erase", one, id = id)
+    t.equal(t.get("person/" + id), {"operator": "op-one", "status": "erased", "version": 1, "commitment": b""})
+    t.refused(UNKNOWN_PERSON, "resume", one, id = id)
+    t.refused(ID_TAKEN, "enrol", one, id = id, commitment = sha256("a"))

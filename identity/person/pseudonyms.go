@@ -1,0 +1,134 @@
+package person
+
+import (
+	"context"
+	"database/sql"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// Role is the role that a pseudonym has in its contract.
+const Role = "person"
+
+// A Pseudonym is the key under which a person acts in one contract.
+type Pseudonym struct {
+	Contract string `json:"contract"`
+	Key      string `json:"key"` // hexadecimal SHA-256 of the SubjectPublicKeyInfo
+}
+
+func (p Pseudonym) appointment(withdraw bool) registry.Appointment {
+	a := registry.Appointment{Contract: p.Contract, Role: Role, Withdraw: withdraw}
+	id, _ := hex.DecodeString(p.Key)
+	copy(a.Key[:], id)
+	return a
+}
+
+// withdrawals returns what takes the pseudonym's role away. If that is final, its grants end too.
+func (p Pseudonym) withdrawals(final bool) []withdrawal {
+	list := []withdrawal{{kind: withdrawRole, subject: p.Key, contract: p.Contract}}
+	if final && p.Contract == consent.Contract {
+		list = append(list, withdrawal{kind: withdrawGrants, subject: p.Key})
+	}
+	return list
+}
+
+// Pseudonyms returns a person's pseudonyms, ordered by contract.
+func (s *Service) Pseudonyms(ctx context.Context, did string) ([]Pseudonym, error) {
+	return pseudonyms(ctx, s.cfg.DB, did)
+}
+
+func pseudonyms(ctx context.Context, q querier, did string) ([]Pseudonym, error) {
+	return collect(ctx, q, func(p *Pseudonym) []any { return []any{&p.Contract, &p.Key} },
+		`SELECT contract, id FROM person_keys WHERE did = $1 AND contract IS NOT NULL ORDER BY contract`, did)
+}
+
+// AddPseudonym appoints a key to the role "person" in a contract. A person has one pseudonym for each contract, and
+// the key must have no other use. Repeating the call is safe.
+func (s *Service) AddPseudonym(ctx context.Context, did, contract string, key Possession) (Pseudonym, error) {
+	p, err := s.active(ctx, did)
+	if err != nil {
+		return Pseudonym{}, err
+	}
+	if !ledger.ValidName(contract) {
+		return Pseudonym{}, reason.New(reason.BadPersonData, "%.40q is not the name of a contract", contract)
+	}
+	if err := key.verify(p.Phone); err != nil {
+		return Pseudonym{}, err
+	}
+	pseudonym := Pseudonym{Contract: contract, Key: key.Key().ID()}
+	if err := s.flush(ctx); err != nil { // An older withdrawal must not undo the appointment.
+		return Pseudonym{}, err
+	}
+	inserted, err := s.reservePseudonym(ctx, did, pseudonym)
+	if err != nil {
+		return Pseudonym{}, err
+	}
+	refusals, err := s.appoint(ctx, did, pseudonym)
+	if err != nil {
+		return Pseudonym{}, err
+	}
+	if refusals[0] != nil && inserted {
+		_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1`, pseudonym.Key)
+	}
+	return pseudonym, errors.Join(refusals[0], err)
+}
+
+// reservePseudonym stores a pseudonym and reports whether it is new.
+func (s *Service) reservePseudonym(ctx context.Context, did string, p Pseudonym) (bool, error) {
+	inserted, err := changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO person_keys (id, did, contract) VALUES ($1, $2, $3)
+		ON CONFLICT DO NOTHING`, p.Key, did, p.Contract))
+	if inserted || err != nil {
+		return inserted, err
+	}
+	own, err := s.Pseudonyms(ctx, did)
+	switch {
+	case err != nil || slices.Contains(own, p):
+		return false, err
+	case slices.ContainsFunc(own, func(other Pseudonym) bool { return other.Contract == p.Contract }):
+		return false, reason.New(reason.PseudonymExists, "")
+	}
+	return false, reason.New(reason.PersonKeyTaken, "")
+}
+
+// appoint gives stored pseudonyms their roles. It takes a role away again if a concurrent request has suspended or
+// erased the person or withdrawn the pseudonym, because that request may have reached the ledger first.
+func (s *Service) appoint(ctx context.Context, did string, list ...Pseudonym) ([]error, error) {
+	var appointments []registry.Appointment
+	for _, p := range list {
+		appointments = append(appointments, p.appointment(false))
+	}
+	refusals, err := s.cfg.Ledger.Appoint(ctx, appointments...)
+	ctx = context.WithoutCancel(ctx)
+	for _, p := range list {
+		var suspended int64
+		lookup := s.cfg.DB.QueryRowContext(ctx, `SELECT p.suspended FROM persons p JOIN person_keys k ON k.did = p.did
+			WHERE p.did = $1 AND k.id = $2`, did, p.Key).Scan(&suspended)
+		if lookup != nil || suspended != 0 {
+			s.withdrawLater(ctx, p.withdrawals(false)...)
+			err = reason.New(reason.PersonChanged, "")
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("appointing a pseudonym: %w", err)
+	}
+	return refusals, nil
+}
+
+// RemovePseudonym withdraws a person's pseudonym in a contract for good. It may return reason.WithdrawalPending.
+func (s *Service) RemovePseudonym(ctx context.Context, did, contract string) error {
+	return s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) {
+		p := Pseudonym{Contract: contract}
+		err := tx.QueryRowContext(ctx, `DELETE FROM person_keys WHERE did = $1 AND contract = $2 RETURNING id`, did, contract).Scan(&p.Key)
+		if errors.Is(err, sql.ErrNoRows) {
+			err = reason.New(reason.UnknownPersonKey, "the person has no pseudonym in this contract")
+		}
+		return p.withdrawals(true), err
+	})
+}

@@ -1,0 +1,147 @@
+package person
+
+import (
+	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/json"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// A Person is a subscriber whose record matched the ledger's commitment when it was read.
+type Person struct {
+	DID        string `json:"did"`
+	Status     string `json:"status"` // login.Active or login.Suspended
+	Commitment []byte `json:"commitment"`
+	Record
+
+	salt    []byte
+	digests [][]byte
+}
+
+// A Record is the part of a person that the commitment covers.
+type Record struct {
+	Version      uint64         `json:"version"`
+	Phone        string         `json:"phone"`            // E.164
+	Claims       map[string]any `json:"claims,omitempty"` // OpenID Connect claims, such as name and birthdate
+	Keys         []Key          `json:"keys"`             // oldest first
+	KeyChangedAt time.Time      `json:"key_changed_at"`   // when a key was last added or removed
+}
+
+// A Key is one of a person's login keys.
+type Key struct {
+	login.Key
+	Name    string    `json:"name,omitempty"` // for display
+	AddedAt time.Time `json:"added_at"`
+	// CoolingOffUntil is set, in Unix seconds, if the key was added without an endorsement.
+	CoolingOffUntil int64               `json:"cooling_off_until,omitempty"`
+	Endorsements    []login.Endorsement `json:"endorsements,omitempty"` // as in login.Proof
+}
+
+// CoolingOff reports whether the key is still in its cooling-off period. Such a key can log in, but at a lower level of
+// assurance, and it must not be allowed to manage the account.
+func (k *Key) CoolingOff(now time.Time) bool { return now.Unix() < k.CoolingOffUntil }
+
+// Key returns the key with this id, or nil.
+func (r *Record) Key(id string) *Key {
+	if i := slices.IndexFunc(r.Keys, func(k Key) bool { return k.ID() == id }); i >= 0 {
+		return &r.Keys[i]
+	}
+	return nil
+}
+
+// match returns the person's key that equals k, or reason.UnknownPersonKey.
+func (r *Record) match(k login.Key) (*Key, error) {
+	own := r.Key(k.ID())
+	if own == nil || own.Kind != k.Kind || own.RPID != k.RPID {
+		return nil, reason.New(reason.UnknownPersonKey, "")
+	}
+	return own, nil
+}
+
+// A body is a record as it is stored. Each version has a new salt, from which the salts of its digests are derived.
+type body struct {
+	Salt []byte `json:"salt"`
+	Record
+}
+
+// derive returns the salt of a slot, or with data the digest of that data.
+func (b *body) derive(slot int, data []byte) []byte {
+	mac := hmac.New(sha256.New, b.Salt)
+	mac.Write([]byte{byte(slot)})
+	mac.Write(data)
+	return mac.Sum(nil)
+}
+
+// digests returns what login.Commit takes. The last digest covers the whole encoded body.
+func (b *body) digests(did string, encoded []byte) [][]byte {
+	digests := make([][]byte, 0, login.MaxKeys+1)
+	for slot := range login.MaxKeys {
+		digest := b.derive(slot, nil)
+		if slot < len(b.Keys) {
+			opening := login.Opening{Salt: digest, CoolingOffUntil: b.Keys[slot].CoolingOffUntil}
+			digest = opening.Digest(did, b.Keys[slot].Key)
+		}
+		digests = append(digests, digest)
+	}
+	return append(digests, b.derive(login.MaxKeys, encoded))
+}
+
+// seal encodes a record with a new salt, and returns the encoding and its commitment.
+func seal(did string, r Record) (encoded, commitment []byte, err error) {
+	b := body{Salt: login.NewSalt(), Record: r}
+	if encoded, err = json.Marshal(b); err != nil {
+		return nil, nil, err
+	}
+	return encoded, login.Commit(b.digests(did, encoded)), nil
+}
+
+// unseal decodes a stored body and checks it against the ledger's entry.
+func unseal(did string, encoded []byte, entry *login.PersonEntry) (*Person, error) {
+	var b body
+	if json.Unmarshal(encoded, &b) != nil {
+		return nil, reason.New(reason.RecordMismatch, "")
+	}
+	digests := b.digests(did, encoded)
+	if !bytes.Equal(login.Commit(digests), entry.Commitment) {
+		return nil, reason.New(reason.RecordMismatch, "")
+	}
+	return &Person{DID: did, Status: entry.Status, Commitment: entry.Commitment, Record: b.Record, salt: b.Salt, digests: digests}, nil
+}
+
+// open returns the opening of one of the person's keys.
+func (p *Person) open(k *Key) login.Opening {
+	slot := slices.IndexFunc(p.Keys, func(other Key) bool { return other.ID() == k.ID() })
+	others := slices.Delete(slices.Clone(p.digests), slot, slot+1)
+	slices.SortFunc(others, bytes.Compare)
+	return login.Opening{Salt: (&body{Salt: p.salt}).derive(slot, nil), CoolingOffUntil: k.CoolingOffUntil, Others: others}
+}
+
+var (
+	phonePattern = regexp.MustCompile(`^\+[1-9][0-9]{6,14}$`)
+	claimPattern = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
+)
+
+// maxClaims is the size limit of a person's claims as JSON, in bytes.
+const maxClaims = 4 << 10
+
+// checkAttributes validates a phone number and claims. Its errors quote neither, because errors may be logged.
+func checkAttributes(phone string, claims map[string]any) error {
+	if !phonePattern.MatchString(phone) {
+		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
+	}
+	for name := range claims {
+		if !claimPattern.MatchString(name) {
+			return reason.New(reason.BadPersonData, "a claim's name consists of lower-case letters, digits and underscores")
+		}
+	}
+	if encoded, err := json.Marshal(claims); err != nil || len(encoded) > maxClaims {
+		return reason.New(reason.BadPersonData, "the claims must be JSON of at most %d bytes", maxClaims)
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package person
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/store"
+)
+
+// Suspend stops a person's logins at once and withdraws the roles of their pseudonyms. With the error
+// reason.WithdrawalPending, the suspension is in effect at this operator and reaches the ledger later.
+func (s *Service) Suspend(ctx context.Context, did string) error {
+	return s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) { return suspend(ctx, tx, did, false) })
+}
+
+// suspend marks a person as suspended and returns the withdrawals for the ledger.
+func suspend(ctx context.Context, tx *sql.Tx, did string, final bool) ([]withdrawal, error) {
+	if err := setSuspended(ctx, tx, did, 1); err != nil {
+		return nil, err
+	}
+	list := []withdrawal{{kind: suspendPerson, subject: idOf(did)}}
+	if final {
+		list[0].kind = erasePerson
+	}
+	own, err := pseudonyms(ctx, tx, did)
+	for _, p := range own {
+		list = append(list, p.withdrawals(final)...)
+	}
+	return list, err
+}
+
+func setSuspended(ctx context.Context, tx *sql.Tx, did string, suspended int64) error {
+	found, err := changed(tx.ExecContext(ctx, `UPDATE persons SET suspended = $2 WHERE did = $1`, did, suspended))
+	if err == nil && !found {
+		return reason.New(reason.UnknownPerson, "")
+	}
+	return err
+}
+
+// Resume ends a suspension and appoints the person's pseudonyms again. After a failure, repeat the call.
+func (s *Service) Resume(ctx context.Context, did string) error {
+	if _, err := s.Get(ctx, did); err != nil {
+		return err
+	}
+	if err := s.flush(ctx); err != nil { // The suspension must not arrive after its end.
+		return err
+	}
+	if err := registry.One(s.cfg.Ledger.Call(ctx, personCall("resume", idOf(did)))); err != nil {
+		return fmt.Errorf("publishing the status: %w", err)
+	}
+	if err := s.transact(ctx, func(tx *sql.Tx) error { return setSuspended(ctx, tx, did, 0) }); err != nil {
+		return err
+	}
+	own, err := s.Pseudonyms(ctx, did)
+	if err != nil || len(own) == 0 {
+		return err
+	}
+	refusals, err := s.appoint(ctx, did, own...)
+	return errors.Join(append(refusals, err)...)
+}
+
+// Erase deletes everything that the database holds about a person. On the ledger it deactivates their DID and withdraws
+// their pseudonyms and consents. With the error reason.WithdrawalPending, the data is gone and the ledger follows later.
+func (s *Service) Erase(ctx context.Context, did string) error {
+	err := s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) {
+		list, err := suspend(ctx, tx, did, true)
+		if err != nil {
+			return nil, err
+		}
+		consents, err := collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
+			`SELECT id FROM person_consents WHERE did = $1 AND withdrawn = 0`, did)
+		if err != nil {
+			return nil, err
+		}
+		_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1`, did)
+		return append(list, consents...), err
+	})
+	// This also runs if the person is unknown, so that repeating an interrupted erasure completes it.
+	if err := store.Scrub(context.WithoutCancel(ctx), s.cfg.DB); err != nil {
+		return fmt.Errorf("removing deleted data from the database's files: %w", err)
+	}
+	return err
+}

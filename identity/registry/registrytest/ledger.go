@@ -1,0 +1,148 @@
+// Package registrytest provides a registry.Ledger in memory that runs the real persons, apps and consent contracts.
+package registrytest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/contract/contracttest"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// ErrDown is the error of every request while the nodes are down.
+var ErrDown = errors.New("no node answered")
+
+// A Consortium is a ledger that several operators share. It is safe for concurrent use.
+type Consortium struct {
+	mu       sync.Mutex
+	ledger   *contracttest.Ledger
+	roles    map[[32]byte][]string // the contracts in which each key has a role
+	down     bool
+	requests int
+}
+
+// New returns a consortium with the three contracts deployed.
+func New(t testing.TB) *Consortium {
+	c := &Consortium{ledger: contracttest.New(), roles: map[[32]byte][]string{}}
+	for name, source := range map[string]string{
+		login.PersonsContract: person.Source, apps.Contract: apps.Source, login.ConsentContract: consent.Source,
+	} {
+		code, err := starlark.New().Load([]byte(source))
+		if err == nil {
+			err = c.ledger.Deploy(name, code, nil)
+		}
+		if err != nil {
+			t.Fatalf("deploying %s: %v", name, err)
+		}
+	}
+	return c
+}
+
+// Operator registers an operator and returns its view of the ledger. The view cannot Prove, since there is no log.
+func (c *Consortium) Operator(name string) registry.Ledger {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ledger.Organisation(name, "operator")
+	return &view{c, name, c.ledger.NewServiceKey(name)}
+}
+
+// SetDown makes all requests fail, or work again. Get keeps working.
+func (c *Consortium) SetDown(down bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.down = down
+}
+
+// Requests returns the number of requests that operators have sent.
+func (c *Consortium) Requests() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.requests
+}
+
+// HasRole reports whether a key is appointed in a contract.
+func (c *Consortium) HasRole(contract string, key [32]byte) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Contains(c.roles[key], contract)
+}
+
+// request runs f under the lock, unless the nodes are down.
+func (c *Consortium) request(f func()) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.requests++
+	if c.down {
+		return ErrDown
+	}
+	f()
+	return nil
+}
+
+type view struct {
+	*Consortium
+	name string
+	key  contracttest.Key
+}
+
+func (v *view) Operator() string { return v.name }
+
+func (v *view) Get(name, key string) ([]byte, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if value := v.ledger.Get(name, key); value != nil {
+		return contract.EncodeValue(value)
+	}
+	return nil, nil
+}
+
+func (v *view) Refresh(context.Context) error { return v.request(func() {}) }
+
+func (v *view) Prove(context.Context, string, string) (*login.Evidence, error) {
+	return nil, errors.New("a ledger in memory has no proofs")
+}
+
+func (v *view) Call(_ context.Context, calls ...registry.Call) (results []error, err error) {
+	err = v.request(func() {
+		for _, c := range calls {
+			out, err := v.ledger.Call(contracttest.Call{Contract: c.Contract, Command: c.Command, Arguments: c.Arguments,
+				Signers: []contracttest.Key{v.key}})
+			if refusal, ok := errors.AsType[*contract.Refusal](err); ok {
+				err = reason.New(reason.ContractRefused+reason.Code(refusal.Code), "%s", refusal.Message)
+			}
+			if limit := cmp.Or(c.Work, registry.DefaultWork); out.Work > limit {
+				err = fmt.Errorf("%s used %d units of work, but its limit is %d", c.Command, out.Work, limit)
+			}
+			results = append(results, err)
+		}
+	})
+	return results, err
+}
+
+func (v *view) Appoint(_ context.Context, appointments ...registry.Appointment) ([]error, error) {
+	results := make([]error, len(appointments))
+	return results, v.request(func() {
+		for i, a := range appointments {
+			switch at := slices.Index(v.roles[a.Key], a.Contract); {
+			case a.Withdraw && at < 0:
+				results[i] = reason.New(reason.NotAppointed, "")
+			case a.Withdraw:
+				v.roles[a.Key] = slices.Delete(v.roles[a.Key], at, at+1)
+			case at < 0:
+				v.roles[a.Key] = append(v.roles[a.Key], a.Contract)
+			}
+		}
+	})
+}

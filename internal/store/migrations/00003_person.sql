@@ -1,0 +1,46 @@
+-- +goose Up
+-- Subscribers (identity/person). Any other table with personal data must reference persons with ON DELETE CASCADE, so
+-- that erasure covers it.
+
+CREATE TABLE persons (
+    did       TEXT PRIMARY KEY,
+    phone     TEXT NOT NULL UNIQUE,
+    suspended BIGINT NOT NULL DEFAULT 0 -- 1 stops logins even before the ledger has the suspension
+);
+
+-- The bodies behind commitments. The ledger says which one is current. A person has several only around a change.
+CREATE TABLE person_records (
+    did        TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    commitment BYTEA NOT NULL,
+    version    BIGINT NOT NULL,
+    body       TEXT NOT NULL, -- JSON
+    PRIMARY KEY (did, commitment)
+);
+
+-- An index of login keys and pseudonyms. A login key counts only if the current record has it too.
+CREATE TABLE person_keys (
+    id            TEXT PRIMARY KEY, -- hexadecimal SHA-256 of the SubjectPublicKeyInfo
+    did           TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    contract      TEXT,             -- of a pseudonym; NULL for a login key
+    credential_id BYTEA UNIQUE,     -- of a passkey
+    credential    BYTEA,            -- of a passkey; opaque
+    UNIQUE (did, contract)
+);
+
+CREATE TABLE person_consents (
+    id        TEXT PRIMARY KEY,
+    did       TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    client_id TEXT NOT NULL,
+    receipt   TEXT NOT NULL, -- JSON
+    issued_at BIGINT NOT NULL,
+    withdrawn BIGINT NOT NULL DEFAULT 0
+);
+CREATE INDEX person_consents_by_person ON person_consents (did, client_id);
+
+-- Withdrawals that are in effect here and have yet to reach the ledger.
+CREATE TABLE person_withdrawals (
+    id       TEXT PRIMARY KEY,
+    kind     TEXT NOT NULL,
+    subject  TEXT NOT NULL, -- the id of a person, key or consent
+    contract TEXT NOT NULL  -- of a pseudonym; otherwise empty
+);
