@@ -67,6 +67,7 @@ require (
 	github.com/dgraph-io/ristretto v0.1.0 // indirect
 	github.com/dgryski/go-farm v0.0.0-20200201041132-a6ae2369ad13 // indirect
 	github.com/dustin/go-humanize v1.1.0 // indirect
+	github.com/ebfe/scard v0.0.0-20230420082256-7db3f9b7c8a7
 	github.com/eclipse-keypont/crypto11/v2 v2.0.0 // indirect
 	github.com/eclipse-keypont/pkcs11-go v1.4.0 // indirect
 	github.com/fatih/color v1.19.0 // indirect

@@ -152,7 +152,7 @@ func (c *Connection) Appoint(ctx context.Context, appointments ...Appointment) (
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint,
 				ledger.Appoint{Contract: a.Contract, Organisation: c.cfg.OperatorID, Key: a.Key, Role: a.Role, Withdraw: a.Withdraw}))
 		}
-		result, err := c.cfg.Client.Operate(ctx, bodies, ledger.Independent, c.cfg.Now(), c.cfg.Signer)
+		result, err := c.cfg.Client.Operate(ctx, bodies, ledger.EachAlone, c.cfg.Now(), c.cfg.Signer)
 		if err != nil {
 			return nil, err
 		}
