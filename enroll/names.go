@@ -64,10 +64,14 @@ func (s *Service) checkOwned(ctx context.Context, names ...string) error {
 	return nil
 }
 
-// owns reports whether the most specific zone of a name is the operator's.
+// owns reports whether the most specific zone of a name is the operator's. A wildcard must not match the name of
+// another's zone.
 func owns(zones []zone, name string) bool {
 	var best zone
 	for _, z := range zones {
+		if _, parent, _ := strings.Cut(z.domain, "."); !z.ours && name == "*."+parent {
+			return false
+		}
 		if len(z.domain) > len(best.domain) && strings.HasSuffix("."+name, "."+z.domain) {
 			best = z
 		}

@@ -72,7 +72,7 @@ type Request struct {
 	// is their DeviceName, and are refused for the others.
 	Vendor, Serial string
 	// DNSNames are lower-case host names outside the device domain, for templates other than those of devices. At least
-	// one is required, except for NF.
+	// one is required, except for NF. Only Server allows wildcards, such as "*.example.com".
 	DNSNames []string
 	// NFInstanceID is a version 4 UUID in lower case. It is required for NF and SEPP, and is refused for the others.
 	NFInstanceID string

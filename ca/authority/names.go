@@ -77,20 +77,22 @@ func (a *Authority) CheckNames(req Request) error {
 	case len(req.DNSNames) == 0 && t != NF:
 		return reason.New(reason.NameNotAllowed, "template %q needs a DNS name", t)
 	}
-	if err := a.checkDNSNames(req.DNSNames); err != nil || !t.isNF() {
+	if err := a.checkDNSNames(t, req.DNSNames); err != nil || !t.isNF() {
 		return err
 	}
 	return checkNF(req)
 }
 
-func (a *Authority) checkDNSNames(names []string) error {
+func (a *Authority) checkDNSNames(t Template, names []string) error {
 	if len(names) > MaxDNSNames || len(strings.Join(names, "")) > maxNameBytes {
 		return reason.New(reason.NameNotAllowed, "a certificate holds at most %d DNS names of %d characters in total", MaxDNSNames, maxNameBytes)
 	}
 	for i, name := range names {
-		switch {
-		case !profile.ValidDNSName(name):
-			return reason.New(reason.NameNotAllowed, "%q is not a lower-case host name without a wildcard", name)
+		switch host, wildcard := strings.CutPrefix(name, "*."); {
+		case !profile.ValidDNSName(host) || len(name) > 253:
+			return reason.New(reason.NameNotAllowed, "%q is not a lower-case host name", name)
+		case wildcard && t != Server:
+			return reason.New(reason.NameNotAllowed, "%s is a wildcard, which only the template %q allows", name, Server)
 		case strings.HasSuffix("."+name, "."+a.cfg.DeviceDomain):
 			return reason.New(reason.NameNotAllowed, "%s is in %s, which is reserved for devices", name, a.cfg.DeviceDomain)
 		case slices.Contains(names[:i], name):

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -43,6 +44,18 @@ func (ca *issuingCA) mountOCSP(_ context.Context, env *component.Env) error {
 	return nil
 }
 
+// escapeOCSP makes an OCSP request by GET one path segment. Clients often leave the slashes in its base64 unescaped, and
+// ServeMux would then redirect a request that has two in a row. It also keeps a client from other paths of a node.
+func escapeOCSP(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if encoded, ok := strings.CutPrefix(r.URL.Path, ocspPath+"/"); ok {
+			r = r.Clone(r.Context())
+			r.URL.RawPath = ocspPath + "/" + url.PathEscape(encoded)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/ocsp-response")
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxOCSPRequest))
@@ -73,10 +86,9 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (http.Header, []byte, error) {
-	// A request by GET is one path segment. Escaping its slashes keeps a client from reaching other paths of the node.
 	path := ocspPath
-	if encoded, ok := strings.CutPrefix(r.URL.EscapedPath(), ocspPath+"/"); ok && r.Method == http.MethodGet {
-		path += "/" + strings.ReplaceAll(encoded, "/", "%2F")
+	if r.Method == http.MethodGet {
+		path = r.URL.EscapedPath()
 	}
 	req, err := http.NewRequestWithContext(r.Context(), r.Method, strings.TrimSuffix(node, "/")+path, bytes.NewReader(body))
 	if err != nil {

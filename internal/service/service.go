@@ -124,7 +124,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config, now func() time.Tim
 			return fmt.Errorf("starting the component %s: %w", c.name, err)
 		}
 	}
-	if err := errors.Join(s.Listen(cfg.HTTPS, s.Env.HTTPS), s.Listen(cfg.HTTP, s.Env.HTTP)); err != nil {
+	if err := errors.Join(s.Listen(cfg.HTTPS, s.Env.HTTPS), s.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP))); err != nil {
 		return err
 	}
 	_, err = s.certificate.get(nil)

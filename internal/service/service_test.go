@@ -1,0 +1,128 @@
+package service_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/crypto/ocsp"
+
+	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/service"
+)
+
+func TestService(t *testing.T) {
+	n := operatorstest.Start(t, 1)
+	op := n.OpOne
+	device := n.Deliver(t, "ACME-1", op)
+	identity, err := x509.ParseCertificate(device.DER)
+	check(t, err)
+	cert, err := (&cmp.Client{URL: op.Env.HTTPURL + cmp.Path, Roots: op.Roots}).Enroll(t.Context(), identity, device.Key, device.Key)
+	check(t, err)
+
+	t.Run("routes", func(t *testing.T) {
+		for _, test := range []struct {
+			method, url string
+			status      int
+			body        string
+		}{
+			{"GET", op.Env.HTTPURL + "/healthz", 200, `"healthy":true`},
+			{"GET", op.Env.URL + "/metrics", 200, `quorate_service_issue_duration_seconds_count{result="issued"} 1`},
+			{"GET", op.Env.HTTPURL + "/ca/root.pem", 200, "BEGIN CERTIFICATE"},
+			{"POST", op.Env.URL + "/admin/acme/credentials", 401, "admin-token-refused"},
+			{"POST", op.Env.HTTPURL + "/admin/acme/credentials", 404, ""},
+			{"GET", op.Env.HTTPURL + "/ocsp/a//../../metrics", 200, string(ocsp.MalformedRequestErrorResponse)},
+		} {
+			if status, body := fetch(t, op.HTTP, test.method, test.url); status != test.status || !strings.Contains(body, test.body) {
+				t.Errorf("%s %s: %d %.200q", test.method, test.url, status, body)
+			}
+		}
+		err := op.Admin.Call(t.Context(), "POST", "/admin/acme/credentials", map[string]int{"unknown": 1}, nil)
+		if code, _ := reason.CodeOf(err); code != reason.BadRequest {
+			t.Errorf("an unknown field got %v", err)
+		}
+	})
+
+	t.Run("OCSP by GET", func(t *testing.T) {
+		issuer := op.Env.Issuer.Chain()[0]
+		request, err := ocsp.CreateRequest(cert, issuer, nil)
+		check(t, err)
+		encoded := base64.StdEncoding.EncodeToString(request)
+		for _, path := range []string{encoded, url.QueryEscape(encoded)} {
+			_, body := fetch(t, op.HTTP, "GET", cert.OCSPServer[0]+"/"+path)
+			if answer, err := ocsp.ParseResponseForCert([]byte(body), cert, issuer); err != nil || answer.Status != ocsp.Good {
+				t.Errorf("%s: %v, %v", path, answer, err)
+			}
+		}
+	})
+
+	t.Run("bad configurations", func(t *testing.T) {
+		good, err := os.ReadFile(op.Env.Path(service.ConfigName))
+		check(t, err)
+		for _, test := range []struct{ old, new, want string }{
+			{`"database"`, `"databse"`, "databse"},
+			{`"service.db"`, `""`, "database is missing"},
+			{`"https://`, `"http://`, "must be https://HOST"},
+			{`"database"`, `"disabled": ["scep"], "database"`, `no component "scep"`},
+			{`"crl_shards"`, `"crl_lifetime": "-1h", "crl_shards"`, "not a positive duration"},
+		} {
+			file := filepath.Join(t.TempDir(), "service.json")
+			check(t, os.WriteFile(file, []byte(strings.Replace(string(good), test.old, test.new, 1)), 0o600))
+			if _, err := service.ReadConfig(file); err == nil || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("%s: got %v, want %q", test.new, err, test.want)
+			}
+		}
+	})
+
+	t.Run("without the ledger", func(t *testing.T) {
+		check(t, op.Stop())
+		cfg := *op.Config
+		cfg.Ledger.Nodes, cfg.Disabled = []string{"http://127.0.0.1:1"}, []string{"est"}
+		var ahead atomic.Int64
+		now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		s, err := service.Start(t.Context(), &cfg, service.Options{Now: now})
+		check(t, err)
+		defer func() { check(t, s.Stop()) }()
+		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: op.Roots, Time: now}}}
+		for _, test := range []struct {
+			url    string
+			status int
+		}{{cert.CRLDistributionPoints[0], 200}, {cfg.HTTPS.URL + "/healthz", 503}, {cfg.HTTPS.URL + "/.well-known/est/cacerts", 404}} {
+			if status, body := fetch(t, client, "GET", test.url); status != test.status {
+				t.Errorf("%s: %d %s", test.url, status, body)
+			}
+		}
+		ahead.Store(int64(72 * time.Hour)) // The first TLS certificate has expired by then.
+		fetch(t, client, "GET", cfg.HTTPS.URL+"/acme/directory")
+	})
+}
+
+func fetch(t *testing.T, client *http.Client, method, url string) (int, string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), method, url, nil)
+	check(t, err)
+	resp, err := client.Do(req)
+	check(t, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	check(t, err)
+	return resp.StatusCode, string(body)
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
