@@ -62,3 +62,19 @@ func Conclude(w io.Writer, err error, publishedOnly bool) error {
 	code, _ := ExitCode(err)
 	return Exit(code)
 }
+
+// PrintSource prints a text of several lines, each after a prefix. It escapes control and formatting characters other
+// than tabs, so that a source text cannot hide code from its reader.
+func PrintSource(w io.Writer, prefix, text string) {
+	for line := range strings.Lines(text) {
+		var shown strings.Builder
+		for _, r := range strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r") {
+			if r == '\t' || unicode.IsPrint(r) {
+				shown.WriteRune(r)
+			} else {
+				fmt.Fprintf(&shown, `\u%04x`, r)
+			}
+		}
+		fmt.Fprintln(w, prefix+shown.String())
+	}
+}

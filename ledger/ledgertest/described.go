@@ -186,6 +186,9 @@ func (t *describedTypes) UnmarshalJSON(raw []byte) error {
 func (t describedTypes) has(name string) bool { return slices.Contains(t, name) }
 
 func (d *Described) holds(raw json.RawMessage, v any, at string) error {
+	if string(raw) == "{}" {
+		return nil // the empty schema accepts any value
+	}
 	in := json.NewDecoder(bytes.NewReader(raw))
 	in.DisallowUnknownFields()
 	var s describedSchema

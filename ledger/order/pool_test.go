@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
@@ -116,4 +117,23 @@ func TestPoolConcurrent(t *testing.T) {
 		}
 	}
 	adders.Wait()
+}
+
+func TestPoolWork(t *testing.T) {
+	work := func(tx []byte) uint64 { return uint64(strings.Count(string(tx), "call")) * contract.MaxBlockWork / 2 }
+	p := order.NewPool(order.PoolConfig{Classify: byPrefix, Work: work})
+	for _, step := range []struct{ add, want string }{
+		{"n:a:call1 n:a:call2 n:a:call3 n:a:call4 n:a:call5", "n:a:call1 n:a:call2"}, // a block's work is capped
+		{"u:b:1", "u:b:1"},                     // a revocation does not wait for calls
+		{"u:b:2", "u:b:2 n:a:call3 n:a:call4"}, // and revocations do not starve them
+	} {
+		for tx := range strings.FieldsSeq(step.add) {
+			if err := p.Add([]byte(tx)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := texts(p.Take(t.Context(), 1000, 10)); got != step.want {
+			t.Errorf("got %q, want %q", got, step.want)
+		}
+	}
 }

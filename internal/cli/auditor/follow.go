@@ -239,6 +239,15 @@ func eventLine(e api.Event) string {
 			cuts = append(cuts, fmt.Sprintf("%s %s from leaf %d on, %d leaves, by %s, reason %s", c.Scope, c.Target, c.From, c.Leaves, c.By, c.Reason))
 		}
 		return fmt.Sprintf("%s cut off %s", head, strings.Join(cuts, "; "))
+	case e.Call != nil:
+		return fmt.Sprintf("%s %s %s  by %s", head, e.Call.Contract, cli.Printable(e.Call.Command), e.Call.Submitter)
+	case e.Write != nil:
+		return fmt.Sprintf("%s %s %s", head, e.Write.Contract, cli.Printable(e.Write.Key))
+	case e.Appointment != nil:
+		a := e.Appointment
+		return fmt.Sprintf("%s %s  key %s  role %q  withdrawn: %t", head, a.Contract, a.Key, a.Role, a.Withdraw)
+	case e.Deployment != nil:
+		return fmt.Sprintf("%s %s  version %d", head, e.Deployment.Name, e.Deployment.Version)
 	case e.CA != nil:
 		return fmt.Sprintf("%s %s  owner %s  until %s", head, e.CA.Certificate, e.CA.Owner, e.CA.Until.Format(time.RFC3339))
 	case e.Finding != nil:

@@ -174,6 +174,8 @@ func decision(e api.Event, names map[uint64]string) string {
 	switch {
 	case e.Kind == "consortium":
 		return "the consortium was founded"
+	case e.Deployment != nil:
+		return "contract " + e.Deployment.Name + " was deployed in genesis"
 	case e.Opening != nil:
 		return fmt.Sprintf("log %d was sealed by %d members, and log %d goes on from height %d", e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
 	case e.Finding != nil:

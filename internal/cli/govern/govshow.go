@@ -116,6 +116,9 @@ func (g *governed) show(w io.Writer, p *api.ProposalPage) error {
 		if o.Rule != nil {
 			fmt.Fprint(w, ruleChange(g.cmd.Context(), g.client, o.Rule))
 		}
+		if err := g.showSource(w, o.Deployment); err != nil {
+			return err
+		}
 	}
 	for _, v := range p.Votes {
 		fmt.Fprintf(w, "vote      %s: %s, leaf %d\n", g.members(v.Vote.Members), v.Vote.Choice, v.Leaf)
@@ -187,6 +190,8 @@ func DescribeOperation(o api.Operation) string {
 			more = "; its owner may delegate parts of it"
 		}
 		return fmt.Sprintf("namespace %s %s of organisation %s, control: %s%s", x.Type, cli.Printable(x.Value), x.Owner, cli.DescribeControl(x.Evidence), more)
+	case o.Deployment != nil:
+		return describeDeployment(o.Deployment)
 	case o.Rule != nil:
 		return describeRule(o.Rule)
 	case o.Rules != nil:

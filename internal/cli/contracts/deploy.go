@@ -1,0 +1,171 @@
+package contracts
+
+import (
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
+)
+
+const governanceKeysHelp = "a member's governance key; the first proposes, and each one approves (repeatable)"
+
+func newDeploy() *cobra.Command {
+	var name string
+	var signers []string
+	cmd := &cobra.Command{
+		Use:   "deploy --signer KEY... FILE [PARAMETER=VALUE...]",
+		Short: "Propose to install or upgrade a contract",
+		Long: `Store a contract's source on the ledger, propose its deployment, and approve the proposal. The other members read
+the source with "quorate gov show" and vote. If a contract with this name exists, it is upgraded and keeps its values
+and roles.`,
+		Example: "  quorate contract deploy parking.star --signer orgs/ca-a/governance.key",
+		Args:    cli.Args(cobra.MinimumNArgs(1)),
+	}
+	cmd.Flags().StringVar(&name, "name", "", "the contract's name (default: the file's name without its extension)")
+	cmd.Flags().StringArrayVar(&signers, "signer", nil, governanceKeysHelp)
+	return online(cmd, func(s *session, args []string) error {
+		source, err := input.ReadSmall(args[0], contract.MaxSource)
+		if err != nil {
+			return input.Usage(err)
+		}
+		code, err := starlark.New().Load(source)
+		if err != nil {
+			return reason.New(reason.BadContract, "%s: %v", args[0], err)
+		}
+		parameters, err := parseWords(args[1:], code.Declaration().Parameters)
+		if err != nil {
+			return err
+		}
+		keys, err := readSigners(signers)
+		if err != nil {
+			return err
+		}
+		if name == "" {
+			name = strings.TrimSuffix(filepath.Base(args[0]), filepath.Ext(args[0]))
+		}
+		proposal, err := s.client.Deploy(cmd.Context(), name, source, parameters, keys...)
+		if err != nil {
+			return err
+		}
+		return s.printProposal(proposal)
+	})
+}
+
+func newPause() *cobra.Command {
+	var resume bool
+	var signers []string
+	cmd := &cobra.Command{
+		Use:     "pause --signer KEY... [--resume] CONTRACT",
+		Short:   "Propose to pause or resume a contract",
+		Long:    "Propose to pause a contract. A paused contract refuses all calls, and still answers queries.",
+		Example: "  quorate contract pause parking --signer orgs/ca-a/governance.key",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	cmd.Flags().BoolVar(&resume, "resume", false, "propose to end the pause")
+	cmd.Flags().StringArrayVar(&signers, "signer", nil, governanceKeysHelp)
+	return online(cmd, func(s *session, args []string) error {
+		keys, err := readSigners(signers)
+		if err != nil {
+			return err
+		}
+		proposal, err := s.client.Pause(cmd.Context(), args[0], !resume, keys...)
+		if err != nil {
+			return err
+		}
+		return s.printProposal(proposal)
+	})
+}
+
+func readSigners(names []string) ([]ledger.Signer, error) {
+	if err := cli.Needs(map[string]string{"signer": strings.Join(names, "")}); err != nil {
+		return nil, err
+	}
+	return input.ReadSigners(names)
+}
+
+func (s *session) printProposal(leaf uint64) error {
+	page, err := s.client.Proposal(s.cmd.Context(), leaf)
+	if err != nil {
+		return err
+	}
+	p := page.Row()
+	err = s.print(p, "Proposal %d (%s) is %s, with %d of %d approvals.", leaf, p.Title, p.Standing.State, len(p.Approve), p.Standing.Needed)
+	if !s.asJSON && p.Standing.State == ledger.ProposalOpen.String() {
+		cli.PrintLine(s.out, "Members read it with: quorate gov show %d", leaf)
+		cli.PrintLine(s.out, "They approve it with: quorate gov approve --signer KEY --digest %s %d", p.Digest, leaf)
+	}
+	return err
+}
+
+func newAppoint() *cobra.Command {
+	return roleCommand(false, &cobra.Command{
+		Use:   "appoint --signer KEY... --role ROLE [--scope SCOPE] CONTRACT KEY...",
+		Short: "Give keys a role in a contract",
+		Long: `Give service keys, devices or bare public keys a role in a contract, in the name of the signers' organisation. Each
+KEY is a key id, a public key file or a device's certificate. The organisation's admins sign. For bare keys, its service
+key may sign instead.`,
+		Example: "  quorate contract appoint parking sensor.pem --role sensor --scope bay-12 --signer admin-1.key --signer admin-2.key",
+	})
+}
+
+func newWithdraw() *cobra.Command {
+	return roleCommand(true, &cobra.Command{
+		Use:   "withdraw --signer KEY... [--role ROLE] [--scope SCOPE] CONTRACT KEY...",
+		Short: "Take roles in a contract away from keys",
+		Long: `Withdraw roles that the signers' organisation has given. Without --role, all of them end. Without --scope, the role
+ends in every scope. Keys and signers are those of "quorate contract appoint".`,
+		Example: "  quorate contract withdraw parking sensor.pem --role sensor --signer admin-1.key --signer admin-2.key",
+	})
+}
+
+func roleCommand(withdraw bool, cmd *cobra.Command) *cobra.Command {
+	a := ledger.Appoint{Withdraw: withdraw}
+	var signers []string
+	cmd.Args = cli.Args(cobra.RangeArgs(2, 1+ledger.MaxOperations))
+	cmd.Flags().StringVar(&a.Role, "role", "", "the role's name")
+	cmd.Flags().StringVar(&a.Scope, "scope", "", "what the role is limited to; the contract gives it its meaning")
+	cmd.Flags().StringArrayVar(&signers, "signer", nil, "an admin key or the service key of the organisation (repeatable)")
+	return online(cmd, func(s *session, args []string) error {
+		a.Contract = args[0]
+		if err := a.Check(); err != nil {
+			return input.Usage(err)
+		}
+		keys, err := readSigners(signers)
+		if err != nil {
+			return err
+		}
+		var appointments []ledger.Appoint
+		for _, name := range args[1:] {
+			if a.Key, err = keyID(name); err != nil {
+				return err
+			}
+			appointments = append(appointments, a)
+		}
+		if err := s.client.Appoint(cmd.Context(), appointments, keys...); err != nil {
+			return err
+		}
+		done := "appointed"
+		if withdraw {
+			done = "withdrawn"
+		}
+		return s.print(map[string]int{done: len(appointments)}, "%s %s", cli.Count(len(appointments), "key"), done)
+	})
+}
+
+// keyID returns the id of a key that is given by its id, a public key file or a certificate file.
+func keyID(name string) (ledger.Hash, error) {
+	if der, err := input.ReadCertificate(name); err == nil {
+		if cert, err := profile.Read(der); err == nil {
+			return ledger.Sum(cert.SPKI), nil
+		}
+	}
+	return cli.KeyNamed(name)
+}
