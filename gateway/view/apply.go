@@ -1,0 +1,224 @@
+package view
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// An Entry is a verified log entry. A contract's key is set or deleted by an entry with Write.
+type Entry struct {
+	Index uint64
+	*ledger.Entry
+	Args        any                  // the operation, as ledger.ParseBody returns it; nil unless Op is set
+	Certificate *profile.Certificate // the certificate that the entry publishes, or nil
+}
+
+// A Tx is the transaction in which the view applies whole blocks. Its methods reach only the hook's own records, and
+// they see what the transaction has written so far.
+type Tx struct {
+	ctx    context.Context
+	client *client.Client
+	batch  *pebble.Batch
+	at     *progress
+}
+
+// Get returns the value of a key, or nil if it is absent.
+func (tx *Tx) Get(key []byte) ([]byte, error) { return get(tx.batch, hookKey(key)) }
+
+// Scan yields the records whose keys have a prefix, in order of key.
+func (tx *Tx) Scan(prefix []byte) iter.Seq2[Record, error] { return scanHook(tx.batch, prefix) }
+
+// Set stores a value.
+func (tx *Tx) Set(key, value []byte) error { return tx.batch.Set(hookKey(key), value, nil) }
+
+// Delete removes a key.
+func (tx *Tx) Delete(key []byte) error { return tx.batch.Delete(hookKey(key), nil) }
+
+// Organisation returns the verified short name of a registered organisation. The first call for an id asks a node.
+// State.Organisation knows the name from then on.
+func (tx *Tx) Organisation(id ledger.OrgID) (string, error) {
+	if name, ok := tx.at.Organisations[id]; ok {
+		return name, nil
+	}
+	org, err := tx.client.OrganisationOf(tx.ctx, id)
+	if err != nil {
+		return "", fmt.Errorf("looking up organisation %s: %w", id, err)
+	}
+	names := map[ledger.OrgID]string{id: org.Name}
+	maps.Copy(names, tx.at.Organisations)
+	tx.at.Organisations = names
+	return org.Name, nil
+}
+
+func (tx *Tx) put(key []byte, v any) error {
+	value, err := cbor.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return tx.batch.Set(key, value, nil)
+}
+
+// apply applies one log entry and passes it to the hook.
+func (tx *Tx) apply(index uint64, raw []byte, hook Hook) (err error) {
+	e := &Entry{Index: index}
+	if e.Entry, err = ledger.ParseEntry(raw); err != nil {
+		return err
+	}
+	if e.Op != nil {
+		if _, e.Args, err = ledger.ParseBody(e.Op.Body); err != nil {
+			return err
+		}
+		if err := tx.operation(e); err != nil {
+			return err
+		}
+	}
+	if hook.Apply == nil {
+		return nil
+	}
+	return hook.Apply(tx, e)
+}
+
+// operation applies the effects that the members recorded for an operation.
+func (tx *Tx) operation(e *Entry) error {
+	effects := &e.Op.Effects
+	if c, ok := e.Args.(*ledger.Consortium); ok {
+		tx.at.Consortium = c.Name
+	}
+	if p := ledger.PublicationOf(e.Args); p != nil {
+		if err := tx.publish(e, p); err != nil {
+			return err
+		}
+	} else if step, ok := e.Args.(ledger.LifeStep); ok {
+		if err := tx.lifeStep(e, step); err != nil {
+			return err
+		}
+	}
+	for _, run := range effects.Runs {
+		for index := run.First; index < run.First+run.Count; index++ {
+			if index == e.Index && run.Status == ledger.Good {
+				continue // the entry's own first status
+			}
+			if err := tx.setStatus(index, standing{Status: run.Status, Cause: e.Index, Since: effects.Time}); err != nil {
+				return err
+			}
+		}
+	}
+	for _, c := range effects.Cuts {
+		tx.at.Cuts = append(slices.Clip(tx.at.Cuts), cut{Index: e.Index, Time: effects.Time, Effect: c})
+	}
+	return nil
+}
+
+// publish records a certificate. An identity certificate also creates or updates its device.
+func (tx *Tx) publish(e *Entry, p *ledger.Publish) (err error) {
+	effects := &e.Op.Effects
+	if e.Certificate, err = profile.Read(p.Certificate); err != nil {
+		return err
+	}
+	if effects.Owner == nil {
+		return errors.New("the publication has no owner")
+	}
+	if _, err := tx.Organisation(*effects.Owner); err != nil {
+		return err
+	}
+	origin := *effects
+	origin.Runs, origin.Namespaces, origin.Device, origin.Custodian, origin.Time = nil, nil, nil, nil, 0
+	record := certificateRecord{Publication: publication{e.Index, ledger.Encode(origin)}, Profile: p.Profile,
+		Owner: *effects.Owner, CA: p.CA, Device: effects.Device, Serial: e.Certificate.DeviceSerial,
+		NotBefore: e.Certificate.NotBefore, NotAfter: e.Certificate.NotAfter}
+	if instance, ok := e.Certificate.Instance(); ok {
+		record.Instance = instance.String()
+	}
+	hash := ledger.Sum(p.Certificate)
+	err = errors.Join(tx.put(hashKey(keyCertificate, hash), record), tx.put(indexKey(keyIndex, e.Index), hash))
+	if err != nil || p.Profile == ledger.OperatorProfile || effects.Device == nil {
+		return err
+	}
+	var d deviceRecord
+	if _, err := load(tx.batch, hashKey(keyDevice, *effects.Device), &d); err != nil {
+		return err
+	}
+	if _, rekey := e.Args.(*ledger.Rekey); rekey {
+		d.Identities = nil
+	}
+	d.Profile, d.Identities = p.Profile, append(d.Identities, record.Publication)
+	return tx.putDevice(&d, effects)
+}
+
+// lifeStep records a change of a device's holder or activation.
+func (tx *Tx) lifeStep(e *Entry, step ledger.LifeStep) error {
+	effects := &e.Op.Effects
+	if effects.Device == nil || effects.Owner == nil {
+		return errors.New("the lifecycle step names no device")
+	}
+	var d deviceRecord
+	if err := loadNamed(tx.batch, hashKey(keyDevice, *effects.Device), &d); err != nil {
+		return err
+	}
+	switch step.(type) {
+	case *ledger.Claim:
+		d.Activation = e.Index
+		if err := tx.put(indexKey(keyActivation, e.Index), effects.Device); err != nil {
+			return err
+		}
+	case *ledger.Transfer, *ledger.Return:
+		d.Activation = 0
+	}
+	return errors.Join(tx.putDevice(&d, effects), tx.noteIdentities(&d, e.Index))
+}
+
+// putDevice stores a device with the vendor and the holder that the effects name.
+func (tx *Tx) putDevice(d *deviceRecord, effects *ledger.Effects) error {
+	d.Vendor, d.Holder = *effects.Owner, *effects.Owner
+	if effects.Custodian != nil {
+		d.Holder = *effects.Custodian
+	}
+	if _, err := tx.Organisation(d.Holder); err != nil {
+		return err
+	}
+	return tx.put(hashKey(keyDevice, *effects.Device), d)
+}
+
+// setStatus changes the status of a publication or an activation, and notes the certificates that this concerns.
+func (tx *Tx) setStatus(index uint64, to standing) (err error) {
+	if to.Status == ledger.Good {
+		err = tx.batch.Delete(indexKey(keyStatus, index), nil)
+	} else {
+		err = tx.put(indexKey(keyStatus, index), to)
+	}
+	if err != nil {
+		return err
+	}
+	var device ledger.Hash
+	if activation, err := load(tx.batch, indexKey(keyActivation, index), &device); err != nil {
+		return err
+	} else if !activation {
+		return tx.batch.Set(indexKey(keyChange, to.Cause, index), nil, nil)
+	}
+	var d deviceRecord
+	if err := loadNamed(tx.batch, hashKey(keyDevice, device), &d); err != nil {
+		return err
+	}
+	return tx.noteIdentities(&d, to.Cause)
+}
+
+// noteIdentities notes that a log entry changed a device's identity certificates.
+func (tx *Tx) noteIdentities(d *deviceRecord, entry uint64) error {
+	for _, p := range d.Identities {
+		if err := tx.batch.Set(indexKey(keyChange, entry, p.Index), nil, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,192 @@
+package view
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"os"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// The first byte of a key says what it holds. Values are CBOR. An index is a log index in 8 bytes, big-endian.
+const (
+	keyProgress    = 'p' // -> progress
+	keyCertificate = 'c' // SHA-256 of the certificate -> certificateRecord
+	keyIndex       = 'i' // index of a publication -> SHA-256 of the certificate
+	keyDevice      = 'd' // device hash -> deviceRecord
+	keyActivation  = 'a' // index of an activation -> device hash
+	keyStatus      = 's' // index of a publication or an activation -> standing; absent while it is good
+	keyChange      = 'j' // index of an entry, then index of a publication that it changed -> nothing
+	keyHook        = 'x' // the hook's key -> the hook's value, as it is
+)
+
+// progress says how far the view has come, and holds the few records that every lookup needs.
+type progress struct {
+	Hook          string
+	Read          uint64      // number of verified log entries
+	Root          ledger.Hash // tree hash of those entries
+	Tail          [][]byte    // the last of those entries, which belong to an incomplete block and are not applied yet
+	AsOf          int64       // Unix seconds; 0 until the end of the log is first reached
+	Consortium    string
+	Organisations map[ledger.OrgID]string // short names; replaced, never modified, because states share the map
+	Cuts          []cut                   // oldest first
+}
+
+// size returns the number of applied entries.
+func (p *progress) size() uint64 { return p.Read - uint64(len(p.Tail)) }
+
+// A cut is a bulk revocation. Lookups apply it, so that it takes effect at once however many certificates it covers.
+type cut struct {
+	Index  uint64
+	Time   ledger.Millis
+	Effect ledger.CutEffect
+}
+
+// A publication has what is needed to find a certificate's status.
+type publication struct {
+	Index  uint64 `cbor:"1,keyasint"`
+	Origin []byte `cbor:"2,keyasint"` // the encoded ledger.Effects that a bulk revocation can refer to
+}
+
+type certificateRecord struct {
+	_           struct{} `cbor:",toarray"`
+	Publication publication
+	Profile     uint64
+	Owner       ledger.OrgID
+	CA          *ledger.Hash
+	Device      *ledger.Hash
+	Serial      string
+	Instance    string
+	NotBefore   int64
+	NotAfter    int64
+}
+
+type deviceRecord struct {
+	_          struct{} `cbor:",toarray"`
+	Vendor     ledger.OrgID
+	Holder     ledger.OrgID
+	Profile    uint64        // of its newest identity certificate
+	Identities []publication // the certificates over its current key
+	Activation uint64        // index of the holder's activation, or 0
+}
+
+// A standing is a status with the log entry that caused it.
+type standing struct {
+	_      struct{} `cbor:",toarray"`
+	Status ledger.Status
+	Cause  uint64
+	Since  ledger.Millis
+}
+
+func hashKey(kind byte, h ledger.Hash) []byte { return append([]byte{kind}, h[:]...) }
+
+func indexKey(kind byte, indexes ...uint64) []byte {
+	key := []byte{kind}
+	for _, index := range indexes {
+		key = binary.BigEndian.AppendUint64(key, index)
+	}
+	return key
+}
+
+func hookKey(key []byte) []byte { return append([]byte{keyHook}, key...) }
+
+func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	options := &pebble.Options{CacheSize: 48 << 20, MemTableSize: 16 << 20, Logger: databaseLog{log},
+		FormatMajorVersion: pebble.FormatNewest}
+	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+	return pebble.Open(dir, options)
+}
+
+// databaseLog passes Pebble's messages on.
+type databaseLog struct{ log *slog.Logger }
+
+func (l databaseLog) Infof(format string, args ...any)  { l.log.Debug(fmt.Sprintf(format, args...)) }
+func (l databaseLog) Errorf(format string, args ...any) { l.log.Error(fmt.Sprintf(format, args...)) }
+func (l databaseLog) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+
+// get returns a copy of a value, or nil if the key is absent.
+func get(r pebble.Reader, key []byte) ([]byte, error) {
+	value, closer, err := r.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer closer.Close()
+	return append([]byte{}, value...), nil
+}
+
+// load decodes a value into v and reports whether the key is present.
+func load(r pebble.Reader, key []byte, v any) (bool, error) {
+	value, err := get(r, key)
+	if err != nil || value == nil {
+		return false, err
+	}
+	if err := cbor.Unmarshal(value, v); err != nil {
+		return false, fmt.Errorf("decoding the record %x: %w", key, err)
+	}
+	return true, nil
+}
+
+// loadNamed is load for a record that another record names, and that must therefore be present.
+func loadNamed(r pebble.Reader, key []byte, v any) error {
+	found, err := load(r, key, v)
+	if err == nil && !found {
+		err = fmt.Errorf("the record %x is missing", key)
+	}
+	return err
+}
+
+// A Record is a key with its value. Both are valid only until the iteration continues.
+type Record struct{ Key, Value []byte }
+
+// scan yields the records that have a prefix and are not less than from, in order of key. A prefix starts with one of
+// the key constants.
+func scan(r pebble.Reader, prefix, from []byte) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		end := slices.Clone(prefix)
+		for end[len(end)-1] == 0xff {
+			end = end[:len(end)-1]
+		}
+		end[len(end)-1]++
+		it, err := r.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
+		if err != nil {
+			yield(Record{}, err)
+			return
+		}
+		defer it.Close()
+		for ok := it.First(); ok; ok = it.Next() {
+			if !yield(Record{it.Key(), it.Value()}, nil) {
+				return
+			}
+		}
+		if err := it.Error(); err != nil {
+			yield(Record{}, err)
+		}
+	}
+}
+
+// scanHook yields the hook's records that have a prefix.
+func scanHook(r pebble.Reader, prefix []byte) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		for record, err := range scan(r, hookKey(prefix), hookKey(prefix)) {
+			if err == nil {
+				record.Key = record.Key[1:]
+			}
+			if !yield(record, err) {
+				return
+			}
+		}
+	}
+}

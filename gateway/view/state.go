@@ -1,0 +1,251 @@
+package view
+
+import (
+	"encoding/binary"
+	"iter"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/identity/did"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// OperatorProfile is the Profile of a certificate for an operator's own names.
+const OperatorProfile = "operator"
+
+// maxCached bounds the lookups that a State remembers. Each takes about 400 bytes.
+const maxCached = 50_000
+
+// A Certificate is what the ledger says about a published certificate. Callers must not modify it.
+type Certificate struct {
+	Hash      ledger.Hash // SHA-256 of the DER
+	Index     uint64      // log index of the publication
+	CA        ledger.Hash // SHA-256 of the registered CA certificate that issued it; zero if it is self-issued
+	NotBefore time.Time
+	NotAfter  time.Time
+
+	// Status includes bulk revocations. An operator certificate is good only while its device's identity is good.
+	// Status does not consider the dates.
+	Status ledger.Status
+	Since  time.Time // when it was suspended or revoked; zero while it is good
+
+	// Operator is the short name of the operator that issued it, or empty if it is not an operator certificate.
+	Operator string
+	// Profile is the name of the identity's profile, such as "small-cell", also for a device's operator certificate. It
+	// is OperatorProfile for an operator's own names.
+	Profile string
+	Vendor  string // short name of the organisation that published the identity; empty for an operator's own names
+	Serial  string // the device's serial or a network function's instance id; may be empty
+	Holder  string // short name of the organisation that holds the device, or whose own names these are
+	DID     string // of the device or network function, or else of the organisation
+	// Activation is the status of the holder's activation of the device, or ledger.NoStatus if there is none.
+	Activation ledger.Status
+
+	cause uint64 // log index of the entry that suspended or revoked it
+}
+
+// A State is the view after one block. It does not change, and it is safe for concurrent use.
+type State struct {
+	Size       uint64 // number of log entries that it covers
+	Consortium string // the consortium's name; empty while Size is 0
+
+	snapshot      *pebble.Snapshot
+	organisations map[ledger.OrgID]string
+	cuts          []cut
+	users         atomic.Int64
+	cache         sync.Map // ledger.Hash -> *Certificate
+	cached        atomic.Int64
+}
+
+func newState(snapshot *pebble.Snapshot, at *progress) *State {
+	s := &State{Size: at.size(), Consortium: at.Consortium, snapshot: snapshot, organisations: at.Organisations, cuts: at.Cuts}
+	s.users.Store(1) // the view itself
+	return s
+}
+
+func (s *State) release() {
+	if s.users.Add(-1) == 0 {
+		_ = s.snapshot.Close() // it never fails
+	}
+}
+
+// Get returns the value of one of the hook's keys, or nil if it is absent.
+func (s *State) Get(key []byte) ([]byte, error) { return get(s.snapshot, hookKey(key)) }
+
+// Scan yields the hook's records whose keys have a prefix, in order of key.
+func (s *State) Scan(prefix []byte) iter.Seq2[Record, error] { return scanHook(s.snapshot, prefix) }
+
+// Organisation returns the short name of an organisation that has published or held something, or that the hook passed
+// to Tx.Organisation. It returns "" for any other.
+func (s *State) Organisation(id ledger.OrgID) string { return s.organisations[id] }
+
+// Lookup returns the certificate whose DER has this SHA-256, or nil if it is not published.
+func (s *State) Lookup(hash ledger.Hash) (*Certificate, error) {
+	if c, ok := s.cache.Load(hash); ok {
+		return c.(*Certificate), nil
+	}
+	c, err := s.read(hash)
+	if c != nil && s.cached.Add(1) <= maxCached {
+		s.cache.Store(hash, c)
+	}
+	return c, err
+}
+
+func (s *State) read(hash ledger.Hash) (*Certificate, error) {
+	var r certificateRecord
+	if found, err := load(s.snapshot, hashKey(keyCertificate, hash), &r); !found {
+		return nil, err
+	}
+	owner := s.organisations[r.Owner]
+	c := &Certificate{Hash: hash, Index: r.Publication.Index, Serial: r.Serial, Holder: owner,
+		NotBefore: time.Unix(r.NotBefore, 0).UTC(), NotAfter: time.Unix(r.NotAfter, 0).UTC()}
+	if r.CA != nil {
+		c.CA = *r.CA
+	}
+	if r.Profile == ledger.OperatorProfile {
+		c.Operator, c.Profile = owner, OperatorProfile
+	} else {
+		c.Vendor, c.Profile = owner, profileName(r.Profile)
+	}
+	st, err := s.standing(r.Publication)
+	if err == nil && r.Device != nil {
+		st, err = s.addDevice(c, *r.Device, st)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if c.Status = st.Status; st.Status != ledger.Good {
+		c.Since, c.cause = st.Since.Time(), st.Cause
+	}
+	name := did.Organisation(s.Consortium, owner)
+	if c.Serial == "" {
+		c.Serial = r.Instance
+	}
+	if c.Vendor != "" && c.Serial != "" {
+		if name = did.Device(s.Consortium, c.Vendor, c.Serial); r.Serial == "" {
+			name.Kind = "nf"
+		}
+	}
+	c.DID = name.String()
+	return c, nil
+}
+
+// addDevice fills in what the device's record says. It returns the certificate's standing, which for an operator
+// certificate is the worse of its own and its device's.
+func (s *State) addDevice(c *Certificate, device ledger.Hash, own standing) (standing, error) {
+	var d deviceRecord
+	if err := loadNamed(s.snapshot, hashKey(keyDevice, device), &d); err != nil {
+		return own, err
+	}
+	c.Vendor, c.Holder = s.organisations[d.Vendor], s.organisations[d.Holder]
+	if d.Activation != 0 {
+		activation, err := s.recorded(d.Activation)
+		if err != nil {
+			return own, err
+		}
+		c.Activation = activation.Status
+	}
+	if c.Operator == "" {
+		return own, nil
+	}
+	c.Profile = profileName(d.Profile)
+	identity, err := s.identity(&d)
+	if identity.Status > own.Status {
+		own = identity
+	}
+	return own, err
+}
+
+// identity returns a device's standing by the ledger's rule: it is suspended if any of its certificates is, good if any
+// is good, and otherwise revoked.
+func (s *State) identity(d *deviceRecord) (standing, error) {
+	out := standing{Status: ledger.Revoked}
+	for _, p := range d.Identities {
+		st, err := s.standing(p)
+		if err != nil || st.Status == ledger.Suspended {
+			return st, err
+		}
+		if st.Status == ledger.Good || out.Status == ledger.Revoked && st.Cause > out.Cause {
+			out = st
+		}
+	}
+	return out, nil
+}
+
+// recorded returns the standing that log entries gave to a publication or an activation by its index.
+func (s *State) recorded(index uint64) (standing, error) {
+	st := standing{Status: ledger.Good}
+	_, err := load(s.snapshot, indexKey(keyStatus, index), &st)
+	return st, err
+}
+
+// standing returns a publication's standing with bulk revocations applied.
+func (s *State) standing(p publication) (standing, error) {
+	st, err := s.recorded(p.Index)
+	if err != nil || st.Status == ledger.Revoked || len(s.cuts) == 0 {
+		return st, err
+	}
+	var origin ledger.Effects
+	if err := cbor.Unmarshal(p.Origin, &origin); err != nil {
+		return st, err
+	}
+	for i := range s.cuts {
+		if c := &s.cuts[i]; c.Effect.Covers(p.Index, c.Index, &origin) {
+			return standing{Status: ledger.Revoked, Cause: c.Index, Since: c.Time}, nil
+		}
+	}
+	return st, nil
+}
+
+func profileName(id uint64) string {
+	if p, ok := profile.ByID(uint16(id)); ok {
+		return p.Name
+	}
+	return ""
+}
+
+// Changes yields the certificates whose status, holder or activation was changed by a log entry at or after an index,
+// as they are now. It can yield a certificate more than once. After a bulk revocation it reads every certificate that
+// was published since the first one that the revocation covers.
+func (s *State) Changes(from uint64) iter.Seq2[*Certificate, error] {
+	return func(yield func(*Certificate, error) bool) {
+		for r, err := range scan(s.snapshot, []byte{keyChange}, indexKey(keyChange, from)) {
+			var c *Certificate
+			if err == nil {
+				c, err = s.readAt(r.Key[9:])
+			}
+			if (c != nil || err != nil) && (!yield(c, err) || err != nil) {
+				return
+			}
+		}
+		first := s.Size
+		for _, c := range s.cuts {
+			if c.Index >= from {
+				first = min(first, c.Effect.From)
+			}
+		}
+		for r, err := range scan(s.snapshot, []byte{keyIndex}, indexKey(keyIndex, first)) {
+			var c *Certificate
+			if err == nil {
+				c, err = s.readAt(r.Key[1:])
+			}
+			if (err != nil || c.Status == ledger.Revoked && c.cause >= from) && (!yield(c, err) || err != nil) {
+				return
+			}
+		}
+	}
+}
+
+// readAt returns the certificate that was published at an encoded index, or nil if that entry publishes none.
+func (s *State) readAt(index []byte) (*Certificate, error) {
+	var hash ledger.Hash
+	if found, err := load(s.snapshot, indexKey(keyIndex, binary.BigEndian.Uint64(index)), &hash); !found {
+		return nil, err
+	}
+	return s.read(hash)
+}
