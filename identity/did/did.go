@@ -34,6 +34,8 @@ func kindOf(name string) *kind {
 		return &kind{[]string{"org", "serial"}, deriveDevice(ledger.DeviceSerial)}
 	case "nf":
 		return &kind{[]string{"org", "instance id"}, deriveDevice(ledger.DeviceInstance)}
+	case "person":
+		return &kind{[]string{"id"}, derivePerson}
 	}
 	return nil
 }
@@ -46,7 +48,7 @@ const (
 // A DID is a did:quorate identifier. Its fields are not percent-encoded.
 type DID struct {
 	Consortium string
-	Kind       string   // "org", "device" or "nf"
+	Kind       string   // "org", "device", "nf" or "person"
 	Parts      []string // for example, a vendor's name and a serial
 }
 

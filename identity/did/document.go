@@ -30,6 +30,7 @@ type Document struct {
 	Authentication     []string             `json:"authentication,omitempty"`
 	AssertionMethod    []string             `json:"assertionMethod,omitempty"`
 	Service            []Service            `json:"service,omitempty"`
+	Commitment         string               `json:"commitment,omitempty"` // of a person, in hexadecimal
 }
 
 // A VerificationMethod is a public key.
@@ -72,7 +73,7 @@ const (
 	Suspended Status = "suspended"
 	Expired   Status = "expired" // no certificate in good standing is within its validity period
 	Revoked   Status = "revoked"
-	Retired   Status = "retired" // a retired device or an ended organisation
+	Retired   Status = "retired" // a retired device, an ended organisation or an erased person
 )
 
 // Metadata describes one version of a document. Times are in UTC and whole seconds.

@@ -62,7 +62,7 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 	}
 	results := make([]Enrolled, len(requests))
 	for i, r := range requests {
-		if results[i].Err = checkAttributes(r.Phone, r.Claims); results[i].Err == nil {
+		if results[i].Err = r.CheckAttributes(); results[i].Err == nil {
 			results[i].Err = r.verify(r.Phone)
 		}
 	}

@@ -130,17 +130,17 @@ var (
 // maxClaims is the size limit of a person's claims as JSON, in bytes.
 const maxClaims = 4 << 10
 
-// checkAttributes validates a phone number and claims. Its errors quote neither, because errors may be logged.
-func checkAttributes(phone string, claims map[string]any) error {
-	if !phonePattern.MatchString(phone) {
+// CheckAttributes validates the phone number and the claims. Its errors quote neither, because errors may be logged.
+func (e *Enrolment) CheckAttributes() error {
+	if !phonePattern.MatchString(e.Phone) {
 		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
 	}
-	for name := range claims {
+	for name := range e.Claims {
 		if !claimPattern.MatchString(name) {
 			return reason.New(reason.BadPersonData, "a claim's name consists of lower-case letters, digits and underscores")
 		}
 	}
-	if encoded, err := json.Marshal(claims); err != nil || len(encoded) > maxClaims {
+	if encoded, err := json.Marshal(e.Claims); err != nil || len(encoded) > maxClaims {
 		return reason.New(reason.BadPersonData, "the claims must be JSON of at most %d bytes", maxClaims)
 	}
 	return nil

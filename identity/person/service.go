@@ -150,7 +150,7 @@ func (s *Service) active(ctx context.Context, did string) (*Person, error) {
 
 // ByPhone is like Get, but finds the person by their number in E.164 form.
 func (s *Service) ByPhone(ctx context.Context, phone string) (*Person, error) {
-	did, err := s.didOfPhone(ctx, phone)
+	did, err := s.DID(ctx, phone)
 	if err != nil {
 		return nil, err
 	}
@@ -161,11 +161,13 @@ func (s *Service) ByPhone(ctx context.Context, phone string) (*Person, error) {
 	return p, err
 }
 
-func (s *Service) didOfPhone(ctx context.Context, phone string) (did string, err error) {
+// DID returns the DID that the database has for a phone number, without checking it against the ledger.
+func (s *Service) DID(ctx context.Context, phone string) (did string, err error) {
 	if !phonePattern.MatchString(phone) {
 		return "", reason.New(reason.UnknownPerson, "a phone number is + and 7 to 15 digits (E.164)")
 	}
-	return did, lookupError(s.cfg.DB.QueryRowContext(ctx, `SELECT did FROM persons WHERE phone = $1`, phone).Scan(&did))
+	err = s.cfg.DB.QueryRowContext(ctx, `SELECT did FROM persons WHERE phone = $1`, phone).Scan(&did)
+	return did, lookupError(err)
 }
 
 // ByKey is like Get, but finds the person by the id of one of their login keys.

@@ -3,10 +3,14 @@ package bootstrap
 import (
 	"fmt"
 
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/endpoints"
+	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // A standardContract is a contract that a genesis file with "standard_contracts" deploys.
@@ -23,6 +27,9 @@ type standardContract struct {
 func standardContracts() []standardContract {
 	return []standardContract{
 		{endpoints.Name, endpoints.Source, nil},
+		{login.PersonsContract, person.Source, nil},
+		{apps.Contract, apps.Source, nil},
+		{consent.Contract, consent.Source, nil},
 	}
 }
 

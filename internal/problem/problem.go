@@ -31,11 +31,12 @@ type Details struct {
 // Status is the HTTP status a reason has.
 func Status(c reason.Code) int {
 	switch c {
-	case reason.NotFound, reason.UnknownChannel, reason.UnknownContract:
+	case reason.UnknownPerson, reason.UnknownApp, reason.NotFound, reason.UnknownChannel, reason.UnknownContract:
 		return http.StatusNotFound
 	case reason.EvidenceKnown:
 		return http.StatusConflict
-	case reason.Busy, reason.Stopping, reason.Diverged, reason.Starting, reason.LedgerUnavailable:
+	case reason.Busy, reason.Stopping, reason.Diverged, reason.Starting, reason.LedgerUnavailable,
+		reason.RegistryStale, reason.WithdrawalPending:
 		return http.StatusServiceUnavailable
 	case reason.RateLimited:
 		return http.StatusTooManyRequests

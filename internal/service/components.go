@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/persons"
 )
 
 type namedComponent struct {
@@ -21,6 +22,7 @@ type namedComponent struct {
 // components returns the parts of a service. A new one is one package and one line in this table. Only the methods of
 // ca can use the CA's key.
 func components(ca *issuingCA) []namedComponent {
+	subscribers := new(persons.Component)
 	return []namedComponent{
 		{"certificates", ca.mountCertificates},
 		{"crl", ca.mountCRLs},
@@ -29,6 +31,7 @@ func components(ca *issuingCA) []namedComponent {
 		{"acme", mountACME},
 		{"cmp", ca.mountCMP},
 		{"est", mountEST},
+		{"persons", subscribers.Mount},
 	}
 }
 

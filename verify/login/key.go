@@ -199,3 +199,16 @@ type Endorsement struct {
 	Version   uint64    `json:"version"`
 	Signature Signature `json:"signature"`
 }
+
+// Endorse signs an endorsement with a card key. The arguments are those of [EndorsementMessage].
+func Endorse(signer crypto.Signer, did string, version uint64, added Key) (*Endorsement, error) {
+	by, err := CardKey(signer)
+	if err != nil {
+		return nil, err
+	}
+	signature, err := Sign(signer, EndorsementMessage(did, version, added))
+	if err != nil {
+		return nil, err
+	}
+	return &Endorsement{By: by, Version: version, Signature: signature}, nil
+}

@@ -1,0 +1,236 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/identity/esim"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/persons"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+func newPerson() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "person",
+		Short:   "Enrol subscribers and manage their keys",
+		Long:    "Manage the operator's subscribers. PERSON is a phone number such as +8613800000001, or a DID. See docs/persons.md.",
+		Example: "  quorate person enrol --phone +8613800000001 --card alice.card",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newPersonEnrol(),
+		newPersonRoute("show", "Show a person's status, claims, keys and pseudonyms"),
+		newPersonRoute("suspend", "Stop a person's logins and pseudonyms"),
+		newPersonRoute("resume", "End a suspension"),
+		newPersonRoute("erase", "Delete a person's data and deactivate their DID; this cannot be undone"),
+		newAddKey(), newRemoveKey(), newPseudonym())
+	return cmd
+}
+
+// A personAPI sends requests about one person.
+type personAPI struct {
+	ctx     context.Context
+	client  *admin.Client
+	subject string
+}
+
+func (a personAPI) call(route string, r persons.Request) (*persons.View, error) {
+	r.Person = a.subject
+	view := new(persons.View)
+	return view, a.client.Call(a.ctx, http.MethodPost, persons.Path+route, r, view)
+}
+
+// personCommand completes a command that takes one person and prints the person that run returns.
+func personCommand(cmd *cobra.Command, run func(personAPI) (*persons.View, error)) *cobra.Command {
+	var svc cli.Service
+	var asJSON bool
+	cmd.Args = cli.Args(cobra.ExactArgs(1))
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := svc.Client()
+		if err != nil {
+			return err
+		}
+		view, err := run(personAPI{cmd.Context(), c, args[0]})
+		if err != nil {
+			return err
+		}
+		if asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), view)
+		}
+		printPerson(cmd.OutOrStdout(), view)
+		return nil
+	}
+	svc.Flags(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+func printPerson(w io.Writer, v *persons.View) {
+	line := func(label, format string, args ...any) {
+		cli.PrintLine(w, "%-13s %s", label, fmt.Sprintf(format, args...))
+	}
+	line("did", "%s", v.DID)
+	line("status", "%s", v.Status)
+	if v.Record == nil {
+		return
+	}
+	line("phone", "%s", v.Phone)
+	for _, name := range slices.Sorted(maps.Keys(v.Claims)) {
+		line("claim", "%s=%v", name, v.Claims[name])
+	}
+	for _, k := range v.Keys {
+		notes := ""
+		if k.Name != "" {
+			notes = fmt.Sprintf(" %q", k.Name)
+		}
+		if k.CoolingOff(time.Now()) {
+			notes += ", cooling off until " + time.Unix(k.CoolingOffUntil, 0).UTC().Format(time.RFC3339)
+		}
+		line("key", "%s %s%s", k.ID(), k.Kind, notes)
+	}
+	line("keys changed", "%s", v.KeyChangedAt.Format(time.RFC3339))
+	for _, p := range v.Pseudonyms {
+		line("pseudonym", "%s in %s", p.Key, p.Contract)
+	}
+}
+
+// newPersonRoute returns a command that calls the route with its name.
+func newPersonRoute(name, short string) *cobra.Command {
+	return personCommand(&cobra.Command{Use: name + " PERSON [--json]", Short: short, Example: "  quorate person " + name + " +8613800000001"},
+		func(a personAPI) (*persons.View, error) { return a.call(name, persons.Request{}) })
+}
+
+// possession proves that a card's key takes part in a request. It generates the key if the card has none.
+func possession(name, phone string) (_ person.Possession, err error) {
+	card, err := esim.Create(name)
+	if err != nil {
+		return person.Possession{}, err
+	}
+	defer func() { err = errors.Join(err, card.Close()) }()
+	key, err := card.EnsureKey()
+	if err != nil {
+		return person.Possession{}, err
+	}
+	return person.ProvePossession(key, phone)
+}
+
+// endorsement has the key on a card endorse a new key.
+func endorsement(name string, of *persons.View, added login.Key) (_ *login.Endorsement, err error) {
+	card, err := esim.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, card.Close()) }()
+	key, err := card.Key()
+	if err != nil {
+		return nil, err
+	}
+	return login.Endorse(key, of.DID, of.Version, added)
+}
+
+func newAddKey() *cobra.Command {
+	var card, endorser, name string
+	cmd := personCommand(&cobra.Command{
+		Use:   "add-key PERSON --card CARD [--endorse-with CARD] [--name NAME] [--json]",
+		Short: "Add the key of another card",
+		Long: `Add the key of another card, which generates one if it has none. If a card that the person already has endorses the
+new key, it is trusted at once. Otherwise it starts a cooling-off period, and apps that pin keys report the change.`,
+		Example: "  quorate person add-key +8613800000001 --card new.card --endorse-with alice.card",
+	}, func(a personAPI) (*persons.View, error) {
+		if err := cli.Needs(map[string]string{"card": card}); err != nil {
+			return nil, err
+		}
+		before, err := a.call("show", persons.Request{})
+		if err != nil {
+			return nil, err
+		}
+		proof, err := possession(card, before.Phone)
+		if err != nil {
+			return nil, err
+		}
+		key := &person.NewKey{Card: &proof, Name: name}
+		if endorser != "" {
+			if key.Endorsement, err = endorsement(endorser, before, proof.Key()); err != nil {
+				return nil, err
+			}
+		}
+		return a.call("add-key", persons.Request{NewKey: key})
+	})
+	cmd.Flags().StringVar(&card, "card", "", "the new card: "+esim.NameHelp)
+	cmd.Flags().StringVar(&endorser, "endorse-with", "", "a card that the person already has")
+	cmd.Flags().StringVar(&name, "name", "", "a name for the key, for display")
+	return cmd
+}
+
+func newRemoveKey() *cobra.Command {
+	var id string
+	cmd := personCommand(&cobra.Command{
+		Use:     "remove-key PERSON --id ID [--json]",
+		Short:   "Remove a card key or a passkey",
+		Example: "  quorate person remove-key +8613800000001 --id \"$KEY_ID\"",
+	}, func(a personAPI) (*persons.View, error) {
+		if err := cli.Needs(map[string]string{"id": id}); err != nil {
+			return nil, err
+		}
+		return a.call("remove-key", persons.Request{KeyID: id})
+	})
+	cmd.Flags().StringVar(&id, "id", "", "the key's id, as quorate person show prints it")
+	return cmd
+}
+
+func newPseudonym() *cobra.Command {
+	var contract, keyName string
+	var withdraw bool
+	cmd := personCommand(&cobra.Command{
+		Use:   "pseudonym PERSON --contract NAME (--key KEY | --withdraw) [--json]",
+		Short: "Register the key under which a person acts in a contract",
+		Long: `Appoint a key to the role "person" in one contract. The ledger learns that the key belongs to a subscriber of this
+operator, but not to which one. A person has one pseudonym in each contract.`,
+		Example: "  quorate person pseudonym +8613800000001 --contract consent --key alice-consent.key",
+	}, func(a personAPI) (*persons.View, error) {
+		needs := map[string]string{"contract": contract, "key": keyName}
+		if withdraw {
+			delete(needs, "key")
+		}
+		if err := cli.Needs(needs); err != nil {
+			return nil, err
+		}
+		if withdraw {
+			return a.call("remove-pseudonym", persons.Request{Contract: contract})
+		}
+		before, err := a.call("show", persons.Request{})
+		if err != nil {
+			return nil, err
+		}
+		key, err := keystore.Create(keyName, profile.P256)
+		if errors.Is(err, fs.ErrExist) {
+			key, err = keystore.Open(keyName)
+		}
+		if err != nil {
+			return nil, err
+		}
+		proof, err := person.ProvePossession(key, before.Phone)
+		if err != nil {
+			return nil, err
+		}
+		return a.call("add-pseudonym", persons.Request{Contract: contract, Pseudonym: &proof})
+	})
+	cmd.Flags().StringVar(&contract, "contract", "", "the contract's name")
+	cmd.Flags().StringVar(&keyName, "key", "", "file or KMS URI of a P-256 key, which is generated if it is missing")
+	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "withdraw the person's pseudonym in the contract")
+	return cmd
+}

@@ -1,0 +1,152 @@
+package persons
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// Path starts the routes of the admin API. All take POST, so that no phone number appears in a URL.
+const Path = "/admin/persons/"
+
+// An EnrolRequest is the body of the route enrol.
+type EnrolRequest struct {
+	Persons []person.Enrolment `json:"persons"`
+}
+
+// An EnrolResponse has a result for each person of the request, in order.
+type EnrolResponse struct {
+	Results []EnrolResult `json:"results"`
+}
+
+// An EnrolResult has either a DID or a refusal.
+type EnrolResult struct {
+	DID      string      `json:"did,omitempty"`
+	Existing bool        `json:"existing,omitempty"`
+	Code     reason.Code `json:"code,omitempty"`
+	Detail   string      `json:"detail,omitempty"`
+}
+
+// Refusal returns the result that reports a *reason.Error.
+func Refusal(err error) EnrolResult {
+	if refusal, ok := errors.AsType[*reason.Error](err); ok {
+		return EnrolResult{Code: refusal.Code, Detail: refusal.Detail}
+	}
+	return EnrolResult{Code: reason.ServiceFailed}
+}
+
+// Err returns the refusal as a *reason.Error, or nil.
+func (r EnrolResult) Err() error {
+	if r.Code == reason.Accepted {
+		return nil
+	}
+	return &reason.Error{Code: r.Code, Detail: r.Detail}
+}
+
+// A Request is the body of every other route.
+type Request struct {
+	Person    string             `json:"person"`              // a DID or a phone number
+	NewKey    *person.NewKey     `json:"new_key,omitempty"`   // for add-key
+	KeyID     string             `json:"key_id,omitempty"`    // for remove-key
+	Contract  string             `json:"contract,omitempty"`  // for add-pseudonym and remove-pseudonym
+	Pseudonym *person.Possession `json:"pseudonym,omitempty"` // for add-pseudonym
+}
+
+// A View is the answer to a Request: the person after the change. An erased person has only a DID and a status.
+type View struct {
+	DID    string `json:"did"`
+	Status string `json:"status"`
+	*person.Record
+	Pseudonyms []person.Pseudonym `json:"pseudonyms,omitempty"`
+}
+
+type api struct{ service *person.Service }
+
+func (a api) mount(env *component.Env) {
+	env.Admin.Handle("POST "+Path+"enrol", admin.Handle(env.Logger, a.enrol))
+	env.Admin.Handle("POST "+Path+"erase", admin.Handle(env.Logger, a.erase))
+	for _, route := range []string{"show", "suspend", "resume", "add-key", "remove-key", "add-pseudonym", "remove-pseudonym"} {
+		env.Admin.Handle("POST "+Path+route, admin.Handle(env.Logger, func(ctx context.Context, r Request) (*View, error) {
+			did, err := a.resolve(ctx, r.Person)
+			if err != nil {
+				return nil, err
+			}
+			if err := a.change(ctx, route, did, r); err != nil {
+				return nil, err
+			}
+			return a.view(ctx, did)
+		}))
+	}
+}
+
+func (a api) resolve(ctx context.Context, subject string) (did string, err error) {
+	if strings.HasPrefix(subject, "did:") {
+		_, err := login.PersonID(subject)
+		return subject, err
+	}
+	return a.service.DID(ctx, subject)
+}
+
+func (a api) change(ctx context.Context, route, did string, r Request) (err error) {
+	switch route {
+	case "suspend":
+		err = a.service.Suspend(ctx, did)
+	case "resume":
+		err = a.service.Resume(ctx, did)
+	case "add-key":
+		if r.NewKey == nil {
+			return reason.New(reason.BadRequest, "new_key is missing")
+		}
+		_, err = a.service.AddKey(ctx, did, *r.NewKey)
+	case "remove-key":
+		_, err = a.service.RemoveKey(ctx, did, r.KeyID)
+	case "add-pseudonym":
+		if r.Pseudonym == nil {
+			return reason.New(reason.BadRequest, "pseudonym is missing")
+		}
+		_, err = a.service.AddPseudonym(ctx, did, r.Contract, *r.Pseudonym)
+	case "remove-pseudonym":
+		err = a.service.RemovePseudonym(ctx, did, r.Contract)
+	}
+	return err
+}
+
+func (a api) view(ctx context.Context, did string) (*View, error) {
+	p, err := a.service.Get(ctx, did)
+	if err != nil {
+		return nil, err
+	}
+	pseudonyms, err := a.service.Pseudonyms(ctx, did)
+	return &View{DID: did, Status: p.Status, Record: &p.Record, Pseudonyms: pseudonyms}, err
+}
+
+func (a api) erase(ctx context.Context, r Request) (*View, error) {
+	did, err := a.resolve(ctx, r.Person)
+	if err != nil {
+		return nil, err
+	}
+	return &View{DID: did, Status: login.Erased}, a.service.Erase(ctx, did)
+}
+
+func (a api) enrol(ctx context.Context, r EnrolRequest) (*EnrolResponse, error) {
+	results, err := a.service.Enrol(ctx, r.Persons...)
+	if err != nil {
+		return nil, err
+	}
+	response := &EnrolResponse{Results: make([]EnrolResult, len(results))}
+	for i, r := range results {
+		if response.Results[i] = (EnrolResult{DID: r.DID, Existing: r.Existing}); r.Err != nil {
+			if _, refused := reason.CodeOf(r.Err); !refused {
+				return nil, r.Err
+			}
+			response.Results[i] = Refusal(r.Err)
+		}
+	}
+	return response, nil
+}

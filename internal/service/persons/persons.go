@@ -1,0 +1,76 @@
+// Package persons is the part of an operator's service that manages subscribers, and its admin API.
+package persons
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/endpoints"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// A Component holds what later components can use once Mount has run. Its fields stay nil if it is disabled.
+type Component struct {
+	Service *person.Service
+	// Ledger has a verified copy of the contracts persons, apps, consent and endpoints.
+	Ledger *registry.Connection
+}
+
+// settings is the component's section in the configuration. The values are durations such as "72h".
+type settings struct {
+	CoolingOff string `json:"cooling_off"`
+	MaxAge     string `json:"max_age"`
+}
+
+// Mount is a component.Mount.
+func (c *Component) Mount(_ context.Context, env *component.Env) error {
+	var s settings
+	if err := env.Decode(&s); err != nil {
+		return err
+	}
+	coolingOff, err1 := duration("cooling_off", s.CoolingOff)
+	maxAge, err2 := duration("max_age", s.MaxAge)
+	if err := errors.Join(err1, err2); err != nil {
+		return input.Usage(err)
+	}
+	ledger, err := registry.Open(registry.Config{Client: env.Ledger, Signer: env.ServiceKey,
+		Operator: env.Organisation.Name, OperatorID: env.Organisation.ID,
+		Contracts: []string{login.PersonsContract, login.ConsentContract, apps.Contract, endpoints.Name},
+		Path:      env.Path("registry.state"), MaxAge: maxAge, Logger: env.Logger, Now: env.Now})
+	if err != nil {
+		return err
+	}
+	env.OnClose(ledger.Close)
+	consortium, _, _ := strings.Cut(env.Ledger.Trust().Policy().Origin, "/") // An origin is CONSORTIUM/CHANNEL/NUMBER.
+	service, err := person.New(person.Config{DB: env.DB, Ledger: ledger, Consortium: consortium, CoolingOff: coolingOff,
+		Logger: env.Logger, Now: env.Now})
+	if err != nil {
+		return err
+	}
+	env.Go(ledger.Run)
+	env.Go(service.Run)
+	env.Check("persons", func(context.Context) error { return ledger.Check() })
+	api{service}.mount(env)
+	c.Service, c.Ledger = service, ledger
+	return nil
+}
+
+// duration parses a setting, which is 0 if it is absent.
+func duration(name, text string) (time.Duration, error) {
+	if text == "" {
+		return 0, nil
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 {
+		return 0, fmt.Errorf("%s is %q; want a positive duration such as \"15m\" or \"72h\"", name, text)
+	}
+	return d, nil
+}

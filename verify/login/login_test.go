@@ -1,0 +1,142 @@
+package login
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const did = "did:quorate:test:person:000102030405060708090a0b0c0d0e0f"
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func codeOf(err error) reason.Code {
+	code, _ := reason.CodeOf(err)
+	return code
+}
+
+func newCard() (crypto.Signer, Key) {
+	signer := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	return signer, must(CardKey(signer))
+}
+
+// Apps in other languages build this message from docs/persons.md.
+func TestApprovalMessage(t *testing.T) {
+	a := Approval{Issuer: "i", ClientID: "c", RequestID: "r", Nonce: "n", Scopes: []string{"b", "a"}, Expiry: 256}
+	want := "quorate/person/approval/1\n" + string(must(hex.DecodeString("88"+"6169"+"6163"+"6172"+"616e"+"8261616162"+"80"+"190100"+"40")))
+	if got := a.Message(); string(got) != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+type assertion struct {
+	kind, origin, rpID string
+	message            []byte
+	flags              byte
+}
+
+func (a assertion) sign(signer crypto.Signer) Signature {
+	s := Signature{AuthenticatorData: append(Challenge([]byte(a.rpID)), a.flags, 0, 0, 0, 1),
+		ClientDataJSON: fmt.Appendf(nil, `{"type":%q,"challenge":%q,"origin":%q}`, a.kind, base64.RawURLEncoding.EncodeToString(Challenge(a.message)), a.origin)}
+	hash := crypto.SHA256
+	if _, ok := signer.(ed25519.PrivateKey); ok {
+		hash = 0
+	}
+	s.Value = must(crypto.SignMessage(signer, rand.Reader, slices.Concat(s.AuthenticatorData, Challenge(s.ClientDataJSON)), hash))
+	return s
+}
+
+func TestPasskeys(t *testing.T) {
+	p256, _ := newCard()
+	stranger, _ := newCard()
+	good := assertion{"webauthn.get", "https://login.op.example:8443", "op.example", []byte("approval"), 0x05}
+	for _, signer := range []crypto.Signer{p256, ed25519.NewKeyFromSeed(NewSalt()), must(rsa.GenerateKey(rand.Reader, 2048))} {
+		key := Key{Kind: Passkey, SPKI: must(x509.MarshalPKIXPublicKey(signer.Public())), RPID: "op.example"}
+		if err := key.Verify(good.message, good.sign(signer)); err != nil {
+			t.Errorf("%T: %v", signer, err)
+		}
+		if key.Verify(good.message, good.sign(stranger)) == nil {
+			t.Errorf("%T: accepted another key's assertion", signer)
+		}
+		for name, change := range map[string]func(*assertion){
+			"a registration":  func(a *assertion) { a.kind = "webauthn.create" },
+			"another origin":  func(a *assertion) { a.origin = "https://evilop.example" },
+			"plain HTTP":      func(a *assertion) { a.origin = "http://op.example" },
+			"another site":    func(a *assertion) { a.rpID = "evil.example" },
+			"another message": func(a *assertion) { a.message = []byte("other") },
+			"no presence":     func(a *assertion) { a.flags = 0 },
+		} {
+			bad := good
+			change(&bad)
+			if err := key.Verify(good.message, bad.sign(signer)); codeOf(err) != reason.BadPersonSignature {
+				t.Errorf("%T, %s: %v", signer, name, err)
+			}
+		}
+	}
+}
+
+func TestPin(t *testing.T) {
+	a, keyA := newCard()
+	b, keyB := newCard()
+	_, keyC := newCard()
+	operator, _ := newCard()
+	endorse := func(by crypto.Signer, key Key) Endorsement { return *must(Endorse(by, did, 1, key)) }
+	forged := endorse(operator, keyB)
+	forged.By = keyA
+	for name, c := range map[string]struct {
+		did   string
+		key   Key
+		chain []Endorsement
+		want  reason.Code
+	}{
+		"the pinned key":     {did, keyA, nil, reason.Accepted},
+		"one step":           {did, keyB, []Endorsement{endorse(a, keyB)}, reason.Accepted},
+		"two steps":          {did, keyC, []Endorsement{endorse(a, keyB), endorse(b, keyC)}, reason.Accepted},
+		"no endorsement":     {did, keyB, nil, reason.KeyChangeUnsigned},
+		"the operator's":     {did, keyB, []Endorsement{endorse(operator, keyB)}, reason.KeyChangeUnsigned},
+		"a forged one":       {did, keyB, []Endorsement{forged}, reason.KeyChangeUnsigned},
+		"of another key":     {did, keyC, []Endorsement{endorse(a, keyB)}, reason.KeyChangeUnsigned},
+		"a gap":              {did, keyC, []Endorsement{endorse(a, keyB), endorse(operator, keyC)}, reason.KeyChangeUnsigned},
+		"for another person": {did, keyB, []Endorsement{*must(Endorse(a, did+"0", 1, keyB))}, reason.KeyChangeUnsigned},
+		"as another person":  {did + "0", keyA, nil, reason.NotThePinnedPerson},
+	} {
+		pin, err := Pin{did, []string{keyA.ID()}}.advance(&Proof{DID: c.did, SignedApproval: SignedApproval{Key: c.key}, Endorsements: c.chain})
+		if codeOf(err) != c.want || err == nil && !slices.Contains(pin.Keys, c.key.ID()) {
+			t.Errorf("%s: got %v, %v", name, pin, err)
+		}
+	}
+}
+
+func FuzzProof(f *testing.F) {
+	_, key := newCard()
+	spki := base64.StdEncoding.EncodeToString(key.SPKI)
+	f.Add(fmt.Appendf(nil, `{"did":%q,"key":{"kind":"passkey","rp_id":"a","spki":%q},"endorsements":[{}],"opening":{"others":[""]}}`, did, spki))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		p, err := ParseProof(data)
+		if err != nil {
+			return
+		}
+		PersonID(p.DID)
+		Pin{DID: p.DID}.advance(p)
+		if p.Verify(time.Unix(0, 0)) == nil && p.Opening.Verify(p.DID, p.Key, make([]byte, 32)) == nil {
+			t.Error("accepted a forged proof")
+		}
+	})
+}
