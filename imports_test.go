@@ -19,7 +19,7 @@ var (
 		"scenarios/...", "slicing/...", "internal/service/..."}
 	// deterministic packages compute verdicts, which must be the same on every member and in every build.
 	deterministic = []string{"ca/profile", "ledger", "ledger/state", "ledger/commit", "policies"}
-	verifiers     = []string{"verify", "verify/online"}
+	verifiers     = []string{"verify", "verify/online", "verify/login"}
 	random        = []string{"math/rand", "math/rand/v2"}
 )
 

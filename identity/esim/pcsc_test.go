@@ -14,35 +14,26 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // TestPCSC reaches a software card through pcscd and the virtual reader of vsmartcard.
 func TestPCSC(t *testing.T) {
 	pcscd := testtier.Peer(t, "pcscd")
-	drivers, _ := filepath.Glob("/usr/lib/pcsc/drivers/serial/libifdvpcd.so")
-	if len(drivers) == 0 {
+	const driver = "/usr/lib/pcsc/drivers/serial/libifdvpcd.so"
+	if _, err := os.Stat(driver); err != nil {
 		testtier.Missing(t, "vsmartcard-vpcd")
 	}
 	dir := t.TempDir()
-	card := must(net.Listen("tcp", "127.0.0.1:0"))
-	defer card.Close()
-	go func() {
-		for {
-			conn, err := card.Accept()
-			if err != nil {
-				return
-			}
-			go serveVirtualReader(conn, NewSoftCard())
-		}
-	}()
-	// With a host name, the driver connects to the card instead of listening on a fixed port.
-	config := fmt.Sprintf("FRIENDLYNAME \"Quorate test\"\nDEVICENAME %s\nLIBPATH %s\n", card.Addr(), drivers[0])
+	address := must(freeport.Find(1))[0]
+	_, port, _ := net.SplitHostPort(address)
+	config := fmt.Sprintf("FRIENDLYNAME \"Quorate test\"\nDEVICENAME /dev/null:%s\nLIBPATH %s\n", port, driver)
 	if err := os.WriteFile(filepath.Join(dir, "vpcd.conf"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	// The daemon gets its socket as from systemd, so it needs no privileges and leaves the system's daemon alone.
+	// The daemon gets its socket as from systemd, so it needs no privileges and does not take the system's socket.
 	socket := filepath.Join(dir, "socket")
 	listener := must(net.ListenUnix("unix", &net.UnixAddr{Name: socket}))
 	defer listener.Close()
@@ -56,23 +47,29 @@ func TestPCSC(t *testing.T) {
 	t.Setenv("PCSCLITE_CSOCK_NAME", socket)
 
 	const name = "pcsc:Quorate test 00 00"
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) { // The daemon polls for the card.
-		c, err := Open(name)
+	conn := await(t, func() (net.Conn, error) { return net.Dial("tcp", address) })
+	defer conn.Close()
+	go serveVirtualReader(conn, NewSoftCard())
+	await(t, func() (*Card, error) { return Open(name) }).Close()
+	checkCard(t, name)
+}
+
+// await retries until the daemon is ready. It starts the driver and polls for a card at its own pace.
+func await[T any](t *testing.T, try func() (T, error)) T {
+	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(100 * time.Millisecond) {
+		v, err := try()
 		if err == nil {
-			c.Close()
-			break
+			return v
 		}
 		if time.Now().After(deadline) {
 			t.Fatal(err)
 		}
 	}
-	checkCard(t, name)
 }
 
 // serveVirtualReader answers the driver. Each message has a two-byte length. A message of one byte controls the card.
 func serveVirtualReader(conn net.Conn, card *SoftCard) {
 	const getATR = 4
-	defer conn.Close()
 	for {
 		var length uint16
 		if binary.Read(conn, binary.BigEndian, &length) != nil {

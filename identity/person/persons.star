@@ -68,7 +68,7 @@ def test_only_the_home_operator_changes_a_person(t):
     t.organisation("op-two", "operator")
     one, two, id = t.service_key("op-one"), t.service_key("op-two"), "ab" * 16
     t.refused(NOT_AN_OPERATOR, "enrol", t.service_key("vendor"), id = id, commitment = sha256("a"))
-    t.refused(BAD_PERSON, "enrol", one, id = "+8613800000001", commitment = sha256("a"))
+    t.refused(BAD_PERSON, "enrol", one, id = "alice", commitment = sha256("a"))
     t.call("enrol", one, id = id, commitment = sha256("a"))
     t.refused(ID_TAKEN, "enrol", two, id = id, commitment = sha256("b"))
     t.refused(OTHER_OPERATOR, "update", two, id = id, version = 2, commitment = sha256("b"))
