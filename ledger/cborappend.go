@@ -44,8 +44,8 @@ func (r CertIDRecord) Encode() []byte { return appendLeaf(nil, r.Leaf) }
 
 // Encode returns the record.
 func (p *PublicationRecord) Encode() []byte {
-	b := make([]byte, 0, 240+len(p.Issuer)+len(p.KeyBits))
-	b = appendUint(append(b, majorArray|10), p.Leaf)
+	b := make([]byte, 0, 264+len(p.Issuer)+len(p.KeyBits))
+	b = appendUint(append(b, majorArray|11), p.Leaf)
 	b = appendBytes(b, p.Key[:])
 	b = appendBytes(b, p.Owner[:])
 	b = appendBytes(b, p.Device[:])
@@ -54,7 +54,8 @@ func (p *PublicationRecord) Encode() []byte {
 	b = appendBytes(b, p.Voucher[:])
 	b = appendUint(b, uint64(p.Published))
 	b = appendBytes(b, p.Issuer)
-	return appendBytes(b, p.KeyBits)
+	b = appendBytes(b, p.KeyBits)
+	return appendBytes(b, p.Batch)
 }
 
 // append appends the submission's encoding.
@@ -212,9 +213,7 @@ func (e *Effects) append(b []byte) []byte {
 	}
 	number(10, uint64(e.Time), true)
 	if e.Batch != nil {
-		pairs++
-		b = appendBytes(append(b, 11, majorArray|2), e.Batch.Batch[:])
-		b = appendUint(b, e.Batch.Position)
+		bytes(11, e.Batch[:])
 	}
 	if e.Custodian != nil {
 		bytes(12, e.Custodian[:])

@@ -104,13 +104,13 @@ func (r *CertIDRecord) decode(data []byte) bool { return decodeLeaf(data, &r.Lea
 
 func (p *PublicationRecord) decode(data []byte) bool {
 	r := reading{rest: data}
-	r.is(majorArray | 10)
+	r.is(majorArray | 11)
 	p.Leaf = r.uint()
 	for _, to := range [][]byte{p.Key[:], p.Owner[:], p.Device[:], p.TBS[:], p.DER[:], p.Voucher[:]} {
 		r.fixed(to)
 	}
 	p.Published = Millis(r.uint())
-	p.Issuer, p.KeyBits = r.bytes(), r.bytes()
+	p.Issuer, p.KeyBits, p.Batch = r.bytes(), r.bytes(), r.bytes()
 	return r.whole()
 }
 

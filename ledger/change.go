@@ -174,10 +174,11 @@ func (e *Evidence) check() error {
 	return nil
 }
 
-// CutOff revokes all that a line key, a CA or an organisation vouched for from a leaf on, and lets it publish no more.
+// CutOff is a bulk revocation. It revokes the certificates of a line key, a CA, an organisation or a batch from a leaf on,
+// and stops further publications.
 type CutOff struct {
-	Scope  Scope  `cbor:"1,keyasint"` // ScopeLineKey, ScopeCA or ScopeOrganisation
-	Target []byte `cbor:"2,keyasint"` // id of the line key or of the CA's key (32 bytes), or of the organisation (16)
+	Scope  Scope  `cbor:"1,keyasint"` // ScopeBatch, ScopeLineKey, ScopeCA or ScopeOrganisation
+	Target []byte `cbor:"2,keyasint"` // id of the line key or of the CA's key (32 bytes), of the batch (20) or of the organisation (16)
 	From   uint64 `cbor:"3,keyasint"` // first leaf
 	Reason uint64 `cbor:"4,keyasint"` // RFC 5280
 }
@@ -206,6 +207,8 @@ func (c *CutEffect) Covers(leaf, at uint64, p *Effects) bool {
 			return string(p.ServiceKey[:]) == string(c.Target)
 		}
 		return p.Voucher != nil && string(p.Voucher[:]) == string(c.Target) && (p.Evidence == EvidenceChain) == (c.Scope == ScopeCA)
+	case ScopeBatch:
+		return p.Batch != nil && string(p.Batch[:]) == string(c.Target)
 	case ScopeOrganisation:
 		return p.Owner != nil && string(p.Owner[:]) == string(c.Target)
 	}
@@ -239,7 +242,7 @@ type Cut struct {
 func (c *Cut) Covers(leaf uint64) bool { return c.From <= leaf && leaf < c.Leaf }
 
 // CutOff gives the certificates of a key the status they have: a KeyRecord says nothing of the cut-offs of who vouched.
-// cuts finds those of a line key or CA's key, by its id, and of an organisation, by its. What was revoked by itself
+// cuts finds those of a line key, a CA's key, an organisation or a batch, by its id. What was revoked by itself
 // keeps its own date, because it was so before: nothing that is cut off is revoked again. Else the first cut-off that
 // covers a certificate is its cause. Whoever reads the status of a KeyRecord reads it after this.
 func (k *KeyRecord) CutOff(cuts func(target []byte) ([]Cut, error)) error {
@@ -256,8 +259,14 @@ func (k *KeyRecord) CutOff(cuts func(target []byte) ([]Cut, error)) error {
 		if err != nil {
 			return err
 		}
+		var batch []Cut
+		if t.Batch != (BatchID{}) {
+			if batch, err = cuts(t.Batch[:]); err != nil {
+				return err
+			}
+		}
 		var first *Cut
-		for _, list := range [][]Cut{lines, owners} {
+		for _, list := range [][]Cut{lines, owners, batch} {
 			for j := range list {
 				if c := &list[j]; c.Covers(t.Leaf) && (first == nil || c.Leaf < first.Leaf) {
 					first = c
@@ -271,9 +280,14 @@ func (k *KeyRecord) CutOff(cuts func(target []byte) ([]Cut, error)) error {
 	return nil
 }
 
-// CutsOf reads the cut-offs of a line key, CA's key or organisation, by its id. get reads the one record of a key, and
-// false when there is none.
+// CutsOf reads the cut-offs of a line key, CA's key, organisation or batch, by its id. get reads one record, and returns
+// false if there is none.
 func CutsOf(target []byte, get func(kind RecordKind, key []byte, into any) (bool, error)) ([]Cut, error) {
+	if len(target) == len(BatchID{}) {
+		var b BatchRecord
+		_, err := get(RecordBatch, target, &b)
+		return b.Cuts, err
+	}
 	if len(target) == len(OrgID{}) {
 		var o OrgRecord
 		_, err := get(RecordOrg, target, &o)
@@ -329,6 +343,8 @@ func checkCutOff(c *CutOff) error {
 	size := len(Hash{})
 	switch c.Scope {
 	case ScopeLineKey, ScopeCA:
+	case ScopeBatch:
+		size = len(BatchID{})
 	case ScopeOrganisation:
 		size = len(OrgID{})
 	default:

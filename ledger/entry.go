@@ -85,22 +85,22 @@ func (a Authority) String() string {
 
 // Effects are what judgement found and fold applies.
 type Effects struct {
-	Owner      *OrgID     `cbor:"1,keyasint,omitempty"`
-	Evidence   uint64     `cbor:"2,keyasint,omitempty"`
-	Protection *uint64    `cbor:"3,keyasint,omitempty"` // 0 unknown, 1 secure element, 2 attested
-	Possession uint64     `cbor:"4,keyasint,omitempty"`
-	Runs       []Run      `cbor:"5,keyasint,omitempty"`
-	Voucher    *Hash      `cbor:"6,keyasint,omitempty"` // key id of the line key, or of the CA's key
-	Namespaces []OrgID    `cbor:"7,keyasint,omitempty"`
-	Profile    uint64     `cbor:"8,keyasint,omitempty"`
-	Device     *Hash      `cbor:"9,keyasint,omitempty"`
-	Time       Millis     `cbor:"10,keyasint"`           // block time
-	Batch      *BatchItem `cbor:"11,keyasint,omitempty"` // reserved
-	Custodian  *OrgID     `cbor:"12,keyasint,omitempty"` // who holds the device afterwards, if not its owner
-	Rules      uint64     `cbor:"13,keyasint"`           // protocol version it was judged by
-	Authority  Authority  `cbor:"14,keyasint,omitempty"` // of a status change or life event, or of a line key's registration
-	Members    []uint64   `cbor:"15,keyasint,omitempty"` // members that propose or vote, by number; of a finding, whom it is about
-	Decision   Decision   `cbor:"16,keyasint,omitempty"` // of a vote that decided
+	Owner      *OrgID    `cbor:"1,keyasint,omitempty"`
+	Evidence   uint64    `cbor:"2,keyasint,omitempty"`
+	Protection *uint64   `cbor:"3,keyasint,omitempty"` // 0 unknown, 1 secure element, 2 attested
+	Possession uint64    `cbor:"4,keyasint,omitempty"`
+	Runs       []Run     `cbor:"5,keyasint,omitempty"`
+	Voucher    *Hash     `cbor:"6,keyasint,omitempty"` // key id of the line key, or of the CA's key
+	Namespaces []OrgID   `cbor:"7,keyasint,omitempty"`
+	Profile    uint64    `cbor:"8,keyasint,omitempty"`
+	Device     *Hash     `cbor:"9,keyasint,omitempty"`
+	Time       Millis    `cbor:"10,keyasint"`           // block time
+	Batch      *BatchID  `cbor:"11,keyasint,omitempty"` // of a manifest, and of the publications that it endorses
+	Custodian  *OrgID    `cbor:"12,keyasint,omitempty"` // who holds the device afterwards, if not its owner
+	Rules      uint64    `cbor:"13,keyasint"`           // protocol version it was judged by
+	Authority  Authority `cbor:"14,keyasint,omitempty"` // of a status change or life event, or of a line key's registration
+	Members    []uint64  `cbor:"15,keyasint,omitempty"` // members that propose or vote, by number; of a finding, whom it is about
+	Decision   Decision  `cbor:"16,keyasint,omitempty"` // of a vote that decided
 
 	Cuts []CutEffect `cbor:"20,keyasint,omitempty"` // of a cut-off, and of a vote that decided on some: fold makes the same list
 
@@ -108,13 +108,6 @@ type Effects struct {
 
 	Call       *CallEffect `cbor:"22,keyasint,omitempty"` // of a contract call
 	ServiceKey *Hash       `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
-}
-
-// BatchItem is a position in a batch. Reserved.
-type BatchItem struct {
-	_        struct{} `cbor:",toarray"`
-	Batch    OrgID
-	Position uint64
 }
 
 // Run gives a status to Count leaves from First on.

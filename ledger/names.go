@@ -53,6 +53,8 @@ func (o Op) String() string {
 		return "claim"
 	case OpRetire:
 		return "retire"
+	case OpBatch:
+		return "batch"
 	case OpIssue:
 		return "issue"
 	case OpReturn:

@@ -234,6 +234,8 @@ func ParseBody(raw []byte) (Op, any, error) {
 		args = new(Retire)
 	case OpReturn:
 		args = new(Return)
+	case OpBatch:
+		args = new(Manifest)
 	case OpIssue:
 		args = new(Issue)
 	case OpConsortium:

@@ -26,6 +26,7 @@ type PublicationRecord struct {
 	Published Millis
 	Issuer    []byte // the issuer's Name, DER
 	KeyBits   []byte // the content of the issuer's key, its own or its CA's, of which a CertID has the hash
+	Batch     []byte // the BatchID, or empty
 }
 
 // PublicationKey is the key of a PublicationRecord: u64 leaf.
@@ -91,7 +92,8 @@ type CertificateInfo struct {
 	Leaf      uint64
 	TBS       Hash
 	DER       Hash
-	Voucher   Hash // key id of the line key, or of the CA's key; zero: the owner's admins
+	Voucher   Hash    // key id of the line key, or of the CA's key; zero: the owner's admins
+	Batch     BatchID // zero: none
 	Published Millis
 	Standing
 }
@@ -209,6 +211,7 @@ func ReadKey(get GetRecord, key Hash) (*KeyRecord, error) {
 		}
 		k.Owner, k.Device = p.Owner, p.Device // the same in all
 		k.Certificates[i] = CertificateInfo{Leaf: p.Leaf, TBS: p.TBS, DER: p.DER, Voucher: p.Voucher, Published: p.Published, Standing: s.Standing}
+		copy(k.Certificates[i].Batch[:], p.Batch)
 	}
 	return k, nil
 }

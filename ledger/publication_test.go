@@ -9,7 +9,7 @@ import (
 // of that certificate as this key's.
 func TestReadKeyOfAnother(t *testing.T) {
 	key, other := Sum([]byte("one key")), Sum([]byte("another"))
-	pub := PublicationRecord{Leaf: 7, Key: key, Issuer: []byte{}, KeyBits: []byte{}}
+	pub := PublicationRecord{Leaf: 7, Key: key, Issuer: []byte{}, KeyBits: []byte{}, Batch: []byte{}}
 	get := func(kind RecordKind, _ []byte) ([]byte, error) {
 		if kind == RecordPublication {
 			return pub.Encode(), nil

@@ -85,7 +85,7 @@ func (k RecordKind) Known() bool {
 	switch k {
 	case RecordContract, RecordValue, RecordRoles, RecordBusiness, RecordSource, RecordSignedCall:
 		return true
-	case RecordOperator, RecordOperatorDER, RecordAttestedKey:
+	case RecordBatch, RecordOperator, RecordOperatorDER, RecordAttestedKey:
 		return true
 	case RecordKey, RecordPublication, RecordDevice, RecordInstance, RecordCertID, RecordTx, RecordOrg, RecordNamespace, RecordRegistry, RecordUsage, RecordChunk, RecordChange, RecordLife,
 		RecordRefusal, RecordProposal, RecordRule, RecordRun, RecordMemberSet, RecordFurther, RecordCA, RecordOpening, RecordFinding, RecordStanding, RecordHeight, RecordChannel:

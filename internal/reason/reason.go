@@ -82,7 +82,7 @@ func (c Code) OK() bool { return c == Accepted || c == AlreadyPublished }
 func (c Code) Verdict() bool {
 	_, known := find(func(r *Reason) bool { return r.Code == c })
 	_, refusal := c.Refusal()
-	return refusal || known && (c < BadPolicy || c >= UnknownContract && c < WorkQuota)
+	return refusal || known && (c < BadPolicy || c == UnknownBatch || c >= UnknownContract && c < WorkQuota)
 }
 
 // Error is a refusal: a code and what exactly was wrong. Detail never carries secrets.

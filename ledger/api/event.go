@@ -28,8 +28,15 @@ type Event struct {
 	Finding     *Finding      `json:"finding,omitempty"` // with Proposal, when it proposes to suspend the member
 	Call        *Call         `json:"call,omitempty"`
 	Write       *Write        `json:"write,omitempty"`
+	Batch       *BatchSlice   `json:"batch,omitempty"`
 	Registered
 	CutOffs []CutOffEffect `json:"cut_offs,omitempty"` // that took effect: of a cut-off, or of the vote that decided on some
+}
+
+// BatchSlice is the manifest that precedes some publications of a batch.
+type BatchSlice struct {
+	ID      string `json:"id"`       // of the batch, hex
+	LineKey string `json:"line_key"` // key id, hex
 }
 
 // Transaction is what a transaction leaf says.
@@ -48,6 +55,7 @@ type Publication struct {
 	CA          string    `json:"ca,omitempty"`          // SHA-256 of the CA certificate that vouches, hex
 	ServiceKey  string    `json:"service_key,omitempty"` // of an operator certificate: id of the service key that published it
 	Attestation string    `json:"attestation,omitempty"` // of an operator certificate: SHA-256 of the enrolment message, hex
+	Batch       string    `json:"batch,omitempty"`       // id of the batch that it was published in
 	Namespaces  []string  `json:"namespaces"`            // namespace ids
 	Evidence    string    `json:"evidence"`              // line-key, chain, token
 	Possession  string    `json:"possession"`            // self-signature, challenge, signed-request, attested
@@ -179,6 +187,8 @@ func (out *Event) describeOp(op *ledger.OpLeaf) error {
 		return out.describeLife(a, op)
 	case *ledger.Publish:
 		out.Kind, out.Publication = "publish", describePublication(a, op)
+	case *ledger.Manifest:
+		out.Kind, out.Batch = ledger.OpBatch.String(), &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
 	case *ledger.Issue:
 		out.describeIssue(a, op)
 	case *ledger.StatusChange:
@@ -281,6 +291,9 @@ func describePublication(p *ledger.Publish, op *ledger.OpLeaf) *Publication {
 	}
 	if e.Voucher != nil {
 		out.Voucher = hex.EncodeToString(e.Voucher[:])
+	}
+	if e.Batch != nil {
+		out.Batch = e.Batch.String()
 	}
 	if p.CA != nil {
 		out.CA = hex.EncodeToString(p.CA[:])

@@ -209,7 +209,7 @@ func (x explainer) cuts(target []byte) ([]ledger.Cut, error) {
 
 // cutBy are the leaves whose cut-offs cover a publication.
 func (x explainer) cutBy(p *Publication, leaf uint64) (out []uint64, err error) {
-	for _, id := range []string{p.Voucher, p.Owner, p.ServiceKey} {
+	for _, id := range []string{p.Voucher, p.Owner, p.ServiceKey, p.Batch} {
 		if id == "" {
 			continue
 		}

@@ -274,8 +274,8 @@ type Evidence struct {
 
 // CutOff is a cut-off as it is demanded.
 type CutOff struct {
-	Scope  string `json:"scope"`  // line-key, ca, organisation
-	Target string `json:"target"` // id of the line key, of the CA's key, or of the organisation
+	Scope  string `json:"scope"`  // line-key, ca, organisation, batch
+	Target string `json:"target"` // id of the line key, of the CA's key, of the organisation or of the batch
 	From   uint64 `json:"from"`   // first leaf
 	Reason string `json:"reason"` // RFC 5280 section 5.3.1
 }
@@ -293,6 +293,7 @@ type CutOffEffect struct {
 // Covers reports whether the cut-off of a leaf revoked a publication.
 func (c *CutOffEffect) Covers(at, leaf uint64, p *Publication) bool {
 	return c.From <= leaf && leaf < at && (c.Scope == ledger.ScopeLineKey.String() && (c.Target == p.Voucher && p.CA == "" || c.Target == p.ServiceKey) ||
+		c.Scope == ledger.ScopeBatch.String() && c.Target == p.Batch ||
 		c.Scope == ledger.ScopeCA.String() && c.Target == p.Voucher && p.CA != "" ||
 		c.Scope == ledger.ScopeOrganisation.String() && c.Target == p.Owner)
 }

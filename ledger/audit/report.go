@@ -359,7 +359,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 		}
 	}
 	switch args.(type) {
-	case *ledger.Publish, *ledger.Issue, *ledger.StatusChange:
+	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.StatusChange:
 		return nil // counted; there may be millions
 	case *ledger.Call, *ledger.Appoint, *ledger.Source:
 		return nil // re-executed, but too many to list
@@ -417,6 +417,10 @@ func (w *walker) cutOwner(cut ledger.CutEffect) (owner ledger.OrgID, ok bool) {
 	switch len(cut.Target) {
 	case len(ledger.OrgID{}):
 		return ledger.OrgID(cut.Target), true
+	case len(ledger.BatchID{}):
+		var b ledger.BatchRecord
+		found, err := ledger.GetRecord(w.c.index.record).Into(ledger.RecordBatch, cut.Target, &b)
+		return b.Owner, err == nil && found
 	case len(ledger.Hash{}):
 		var k ledger.RegisteredKey
 		found, err := ledger.GetRecord(w.c.index.record).Into(ledger.RecordRegistry, cut.Target, &k)

@@ -38,9 +38,11 @@ type Publisher struct {
 	Profile        uint64
 	// CA is the SHA-256 of the registered CA certificate that vouches; then Signer is the key of the one certificate
 	// that is published. Nil: Signer is a line key.
-	CA    *ledger.Hash
-	Whole bool             // all or nothing, per transaction
-	Now   func() time.Time // required; expiry is an hour ahead
+	CA *ledger.Hash
+	// Manifest, if not nil, endorses exactly the items of the next call. Signer is then the uploader of that batch.
+	Manifest *ledger.Manifest
+	Whole    bool             // all or nothing, per transaction
+	Now      func() time.Time // required; expiry is an hour ahead
 }
 
 // perItem is what an item costs in a submission beyond its DER: body framing and digest.
@@ -72,10 +74,21 @@ func (p *Publisher) transaction(channel ledger.Hash, items []Item, purpose ledge
 	}
 	rand.Read(tx.Nonce[:])
 	var bodies [][]byte
+	if p.Manifest != nil {
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpBatch, p.Manifest))
+	}
 	for _, it := range items {
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA}))
 	}
 	return signed(tx, bodies, purpose, append(p.Countersigners[:len(p.Countersigners):len(p.Countersigners)], p.Signer)...)
+}
+
+// leading is the number of operations that precede the publications in a transaction.
+func (p *Publisher) leading() int {
+	if p.Manifest != nil {
+		return 1
+	}
+	return 0
 }
 
 // signed signs and encodes a transaction. It fails if an operation carries something else in the place of a certificate.
@@ -196,7 +209,7 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 	if err != nil {
 		return nil, err
 	}
-	res, err := elsewhere(p.Client, func() (ledger.Result, error) { return p.Client.decide(ctx, raw, id, len(items)) })
+	res, err := elsewhere(p.Client, func() (ledger.Result, error) { return p.Client.decide(ctx, raw, id, p.leading()+len(items)) })
 	if err != nil {
 		return p.refused(ctx, items, err)
 	}
@@ -204,7 +217,7 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 	var leaves []uint64
 	var ders [][]byte
 	var at []int
-	for i, v := range res.Verdicts {
+	for i, v := range res.Verdicts[p.leading():] {
 		out[i] = Outcome{Item: items[i], Code: v.Code, Tx: res.Leaf}
 		if v.Code == reason.Accepted {
 			leaves, ders, at = append(leaves, v.Leaf), append(ders, items[i].DER), append(at, i)
@@ -261,7 +274,7 @@ func (p *Publisher) before(ctx context.Context, out []Outcome) (lost, err error)
 // but its certificate may be published.
 func (p *Publisher) refused(ctx context.Context, items []Item, why error) ([]Outcome, error) {
 	code, _ := reason.CodeOf(why)
-	if p.CA == nil || !another(code) {
+	if p.CA == nil || p.Manifest != nil || !another(code) {
 		return nil, why
 	}
 	out := []Outcome{{Item: items[0], Code: code}}
@@ -321,7 +334,7 @@ func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) 
 	}
 	verdicts, err := elsewhere(p.Client, func() ([]ledger.Verdict, error) {
 		v, err := p.Client.Judge(ctx, raw)
-		if err == nil && len(v) != len(items) {
+		if err == nil && len(v) != p.leading()+len(items) {
 			err = untrusted("%d verdicts for %d certificates", len(v), len(items))
 		}
 		return v, err
@@ -331,7 +344,7 @@ func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) 
 	}
 	out := make([]Outcome, len(items))
 	would := map[ledger.Hash]bool{}
-	for i, v := range verdicts {
+	for i, v := range verdicts[p.leading():] {
 		out[i] = Outcome{Item: items[i], Code: v.Code}
 		would[ledger.Sum(items[i].DER)] = would[ledger.Sum(items[i].DER)] || v.Code == reason.Accepted
 	}

@@ -330,7 +330,7 @@ func pebbleFile(base string) bool {
 
 // kinds names the records for people.
 var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordPublication: "publication", ledger.RecordDevice: "device", ledger.RecordInstance: "instance", ledger.RecordCertID: "CertID",
-	ledger.RecordOperator: "operator certificate", ledger.RecordOperatorDER: "operator certificate hash", ledger.RecordAttestedKey: "attested key",
+	ledger.RecordBatch: "batch", ledger.RecordOperator: "operator certificate", ledger.RecordOperatorDER: "operator certificate hash", ledger.RecordAttestedKey: "attested key",
 	ledger.RecordTx: "transaction", ledger.RecordOrg: "organisation", ledger.RecordNamespace: "namespace", ledger.RecordRegistry: "registered key",
 	ledger.RecordUsage: "usage", ledger.RecordChunk: "status chunk", ledger.RecordChange: "status change", ledger.RecordLife: "life event", ledger.RecordRefusal: "refusal",
 	ledger.RecordProposal: "proposal", ledger.RecordRule: "rule", ledger.RecordRun: "vouched run", ledger.RecordCA: "CA", ledger.RecordFinding: "finding", ledger.RecordStanding: "member standing",

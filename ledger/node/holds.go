@@ -118,7 +118,7 @@ func (h *holds) held(leaf uint64) (since time.Time, cuts bool) {
 func (h *holds) cutOff(p *ledger.PublicationRecord, service ledger.Hash, since time.Time) time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, target := range [][]byte{p.Key[:], p.Voucher[:], p.Owner[:], service[:]} {
+	for _, target := range [][]byte{p.Key[:], p.Voucher[:], p.Owner[:], p.Batch, service[:]} {
 		for _, c := range h.cuts[string(target)] {
 			if c.from <= p.Leaf {
 				since = c.first(since)

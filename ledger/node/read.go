@@ -182,7 +182,9 @@ func (n *Node) caused(v *view, leaf uint64) (uint64, error) {
 	if err != nil || k == nil {
 		return leaf, err
 	}
-	v.state.Standing(k)
+	if err := k.CutOff(ledger.GetRecord(v.record).Cuts); err != nil {
+		return 0, err
+	}
 	for i := range k.Certificates {
 		if k.Certificates[i].Leaf == leaf {
 			return k.Certificates[i].Cause, nil

@@ -165,7 +165,7 @@ func whole(kind ledger.RecordKind, n int) bool {
 
 // keySizes are the lengths of the keys of kinds whose keys have one length.
 var keySizes = map[ledger.RecordKind]int{ledger.RecordKey: 32, ledger.RecordPublication: 8, ledger.RecordDevice: 32, ledger.RecordCertID: 33, ledger.RecordTx: 32,
-	ledger.RecordOperator: 8, ledger.RecordOperatorDER: 32, ledger.RecordAttestedKey: 32,
+	ledger.RecordBatch: 20, ledger.RecordOperator: 8, ledger.RecordOperatorDER: 32, ledger.RecordAttestedKey: 32,
 	ledger.RecordOrg: 16, ledger.RecordNamespace: 16, ledger.RecordRegistry: 32, ledger.RecordChunk: 8, ledger.RecordCA: 32, ledger.RecordFinding: 32, ledger.RecordStanding: 8, ledger.RecordHeight: 8}
 
 // after is the least key above all keys that begin with prefix.

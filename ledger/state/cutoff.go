@@ -131,50 +131,54 @@ func (r *registry) cuts(target []byte) []ledger.Cut {
 	return nil
 }
 
-// Standing puts a key's record and the cut-offs of who vouched for it together, as KeyRecord does, for who read the
-// record itself.
-func (s *State) Standing(k *ledger.KeyRecord) {
-	// Its cut-offs are in memory: there is nothing to fail.
-	_ = k.CutOff(func(target []byte) ([]ledger.Cut, error) { return s.registry.cuts(target), nil })
-}
-
 // cuttable finds the owner of what a cut-off is about, and says why it cannot be cut off. It does not ask who demands
 // it.
-func (s *State) cuttable(c *ledger.CutOff) (ledger.OrgID, *reason.Error) {
+func (s *State) cuttable(c *ledger.CutOff) (ledger.OrgID, *reason.Error, error) {
 	var owner ledger.OrgID
 	switch c.Scope {
 	case ledger.ScopeLineKey:
 		k := s.registry.keys[ledger.Hash(c.Target)]
 		if k == nil || k.Role != ledger.KeyRoleLine {
-			return owner, reason.New(reason.UnknownLineKey, "%x", c.Target)
+			return owner, reason.New(reason.UnknownLineKey, "%x", c.Target), nil
 		}
 		owner = k.Owner
 	case ledger.ScopeCA:
 		k := s.registry.keys[ledger.Hash(c.Target)]
 		if k == nil || k.Role != ledger.KeyRoleCA {
-			return owner, reason.New(reason.UnknownCA, "%x", c.Target)
+			return owner, reason.New(reason.UnknownCA, "%x", c.Target), nil
 		}
 		owner = k.Owner
+	case ledger.ScopeBatch:
+		b, err := s.batch(c.Target)
+		if err != nil {
+			return owner, nil, err
+		}
+		if b == nil {
+			return owner, reason.New(reason.UnknownBatch, "%x", c.Target), nil
+		}
+		owner = b.Owner
 	case ledger.ScopeOrganisation:
 		owner = ledger.OrgID(c.Target)
 		if s.registry.orgs[owner] == nil {
-			return owner, reason.New(reason.UnknownOrganisation, "%x", c.Target)
+			return owner, reason.New(reason.UnknownOrganisation, "%x", c.Target), nil
 		}
 	default:
-		return owner, reason.New(reason.ScopeUnavailable, "%s", c.Scope)
+		return owner, reason.New(reason.ScopeUnavailable, "%s", c.Scope), nil
 	}
 	if !slices.Contains(cuttable, c.Reason) {
-		return owner, reason.New(reason.BadReason, "%d", c.Reason)
+		return owner, reason.New(reason.BadReason, "%d", c.Reason), nil
 	}
-	return owner, nil
+	return owner, nil, nil
 }
 
 // cuttingOff says why a cut-off would change nothing. One that cuts off for the first time always does; a later one
 // must revoke something. An owner may ask this a thousand times in a transaction, so no answer reads all that was ever
 // vouched for. The limit on cut-offs does not apply to a quorum, so that an owner cannot use it up.
 func (s *State) cuttingOff(c *ledger.CutOff, by ledger.Authority) (*reason.Error, error) {
-	before := s.registry.cuts(c.Target)
+	before, err := s.cuts(c.Target)
 	switch {
+	case err != nil:
+		return nil, err
 	case len(before) >= ledger.MaxCuts && by != ledger.ByQuorum:
 		return reason.New(reason.TooManyCutOffs, "%d", len(before)), nil
 	case len(before) == 0:
@@ -242,9 +246,9 @@ func (s *State) vouchedSince(voucher []byte, u *ledger.Usage, from uint64) (leaf
 // judgeCutOff judges a cut-off that an owner's admins demand, or a quorum of members at once.
 func (j *judge) judgeCutOff(tx *ledger.Parsed, c *ledger.CutOff, e *ledger.Effects) (*outcome, error) {
 	s := j.fold.st
-	owner, no := s.cuttable(c)
-	if no != nil {
-		return refuse(no), nil
+	owner, no, err := s.cuttable(c)
+	if no != nil || err != nil {
+		return orRefuse(no, err)
 	}
 	e.Owner = &owner
 	switch {
@@ -264,7 +268,10 @@ func (j *judge) judgeCutOff(tx *ledger.Parsed, c *ledger.CutOff, e *ledger.Effec
 // foldCutOff folds one that stands in an operation of its own.
 func (f *folder) foldCutOff(l *ledger.OpLeaf, c *ledger.CutOff, at uint64) error {
 	e := &l.Effects
-	owner, no := f.st.cuttable(c)
+	owner, no, err := f.st.cuttable(c)
+	if err != nil {
+		return err
+	}
 	if no != nil || e.Owner == nil || *e.Owner != owner || e.Authority != ledger.ByOwner && e.Authority != ledger.ByQuorum {
 		return fmt.Errorf("%w: a cut-off with effects that are not its own", ErrBadLeaves)
 	}
@@ -285,15 +292,14 @@ func orBadLeaves(no *reason.Error, err error) error {
 // cutOff carries a cut-off out: status bits, the record of who is cut off, and what its leaf says of it. The caller has
 // made the registry this layer's own.
 func (f *folder) cutOff(c *ledger.CutOff, by ledger.Authority, at uint64) (*reason.Error, error) {
-	if _, no := f.st.cuttable(c); no != nil {
-		return no, nil
+	if _, no, err := f.st.cuttable(c); no != nil || err != nil {
+		return no, err
 	}
 	if no, err := f.st.cuttingOff(c, by); no != nil || err != nil {
 		return no, err
 	}
 	if f.tried { // nothing that is judged depends on status bits, and to read all runs takes long
-		f.noteCut(c, ledger.Cut{From: c.From, Leaf: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
-		return nil, nil
+		return nil, f.noteCut(c, ledger.Cut{From: c.From, Leaf: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
 	}
 	runs, err := f.st.cutRuns(c)
 	if err != nil {
@@ -310,12 +316,14 @@ func (f *folder) cutOff(c *ledger.CutOff, by ledger.Authority, at uint64) (*reas
 	}
 	out.Hash = tlog.Root(hashes)
 	f.cuts = append(slices.Clip(f.cuts), out)
-	f.noteCut(c, ledger.Cut{From: c.From, Leaf: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
-	return nil, nil
+	return nil, f.noteCut(c, ledger.Cut{From: c.From, Leaf: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
 }
 
 // noteCut writes a cut-off into the record of whom it is of. An organisation that is cut off is suspended.
-func (f *folder) noteCut(c *ledger.CutOff, cut ledger.Cut) {
+func (f *folder) noteCut(c *ledger.CutOff, cut ledger.Cut) error {
+	if c.Scope == ledger.ScopeBatch {
+		return f.noteBatchCut(c.Target, cut)
+	}
 	if c.Scope == ledger.ScopeOrganisation {
 		id := ledger.OrgID(c.Target)
 		rec := *f.st.registry.orgs[id]
@@ -324,11 +332,12 @@ func (f *folder) noteCut(c *ledger.CutOff, cut ledger.Cut) {
 			rec.State = ledger.OrgSuspended
 		}
 		f.putOrganisation(id, &rec)
-		return
+		return nil
 	}
 	rec := *f.st.registry.keys[ledger.Hash(c.Target)]
 	rec.Cuts = append(slices.Clip(rec.Cuts), cut)
 	f.addKey(&rec)
+	return nil
 }
 
 // setRun gives consecutive leaves a status.

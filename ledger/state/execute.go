@@ -250,8 +250,10 @@ func (j *judge) operation(tx *ledger.Parsed, position int, body []byte, txLeaf, 
 		no, err = j.appoint(tx, a, &leaf.Effects)
 	case *ledger.Source:
 		no = j.source(tx, &leaf.Effects)
+	case *ledger.Manifest:
+		no = j.manifest(a, position, &leaf.Effects)
 	case *ledger.Publish:
-		no, err = j.publish(tx, a, x, at, &leaf.Effects)
+		no, err = j.publish(j.endorsed(tx, &leaf.Effects), a, x, at, &leaf.Effects)
 	case *ledger.Issue:
 		no, err = j.issue(tx, a, x, &leaf.Effects)
 	case *ledger.StatusChange:
@@ -350,6 +352,9 @@ func (s *State) checkTransaction(tx *ledger.Parsed, now ledger.Millis, facts Fac
 		}
 	}
 	if no, err := s.checkPayer(&tx.Tx, now); no != nil || err != nil {
+		return no, nil, err
+	}
+	if no, err := s.checkManifest(tx, now, facts); no != nil || err != nil {
 		return no, nil, err
 	}
 	return fewCutOffs(tx), open, nil

@@ -152,6 +152,8 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 		f.source(a)
 	case *ledger.Deploy:
 		err = f.deployInGenesis(a, at)
+	case *ledger.Manifest:
+		err = f.manifest(l, a, at)
 	case *ledger.Publish:
 		err = f.publish(l, a, x, at)
 	case *ledger.StatusChange:
@@ -257,6 +259,12 @@ func (f *folder) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, is
 	f.st.write(ledger.RecordKey, x.SPKI[:], k.Encode())
 	rec := ledger.PublicationRecord{Leaf: at, Key: x.SPKI, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
 		Voucher: info.Voucher, Published: e.Time, Issuer: cert.Issuer, KeyBits: issuer}
+	if e.Batch != nil {
+		rec.Batch = e.Batch[:]
+		if err := f.addToBatch(e, at); err != nil {
+			return err
+		}
+	}
 	f.st.write(ledger.RecordPublication, ledger.PublicationKey(at), rec.Encode())
 	if err := f.certIDs(cert, issuer, at); err != nil {
 		return err

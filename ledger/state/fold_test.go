@@ -129,7 +129,7 @@ func TestFoldRefusesTamperedLeaves(t *testing.T) {
 		"body":                        op(1, func(l *ledger.OpLeaf) { l.Body = ledgertest.Publish([]byte{1}) }),
 		"effects' time":               op(1, func(l *ledger.OpLeaf) { l.Effects.Time++ }),
 		"effects' rules":              op(1, func(l *ledger.OpLeaf) { l.Effects.Rules++ }),
-		"effects in a batch":          op(1, func(l *ledger.OpLeaf) { l.Effects.Batch = new(ledger.BatchItem) }),
+		"effects in a batch":          op(1, func(l *ledger.OpLeaf) { l.Effects.Batch = new(ledger.BatchID) }),
 		"no owner":                    op(1, func(l *ledger.OpLeaf) { l.Effects.Owner = nil }),
 		"no voucher":                  op(1, func(l *ledger.OpLeaf) { l.Effects.Voucher = nil }),
 		"no device":                   op(1, func(l *ledger.OpLeaf) { l.Effects.Device = nil }),

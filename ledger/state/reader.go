@@ -117,12 +117,12 @@ func (r *reader) expected(l *ledger.OpLeaf) (*Examined, error) {
 	if l.Effects.Time != r.head.Time {
 		return nil, fmt.Errorf("judged at another time than the block's")
 	}
-	if l.Effects.Batch != nil {
-		return nil, fmt.Errorf("effects in a reserved form")
-	}
 	x := Examine(l.Body)
 	if x.Err != nil {
 		return nil, x.Err
+	}
+	if l.Effects.Batch != nil && x.Op != ledger.OpPublish && x.Op != ledger.OpBatch {
+		return nil, fmt.Errorf("an operation that cannot be part of a batch")
 	}
 	return x, r.placed(x, l.Position)
 }
@@ -145,7 +145,7 @@ func (r *reader) cutOffs(l *ledger.OpLeaf, x *Examined) error {
 func (r *reader) placed(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
 	switch x.Args.(type) {
-	case *ledger.Publish, *ledger.Issue, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
+	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
 		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, ledger.LifeStep:
 		if genesis {
 			return fmt.Errorf("not an operation of genesis")

@@ -199,7 +199,7 @@ func (s *State) KeyRecord(spki ledger.Hash) (*ledger.KeyRecord, error) {
 	}
 	k, err := ledger.ReadKey(s.raw, spki)
 	if err == nil && k != nil {
-		s.Standing(k)
+		err = k.CutOff(s.cuts)
 	}
 	return k, err
 }

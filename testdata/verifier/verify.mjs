@@ -92,7 +92,7 @@ const hash = bstr(32, 32), id = bstr(16, 16);
 const CUT_EFFECT = row(uint(), bstr(), uint(), uint(), uint(), uint(), hash);
 const EFFECTS = table({ 10: uint(), 13: uint() }, {
   1: id, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: hash, 7: many(id, 1), 8: uint(1), 9: hash,
-  11: row(id, uint()), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 26: hash });
+  11: bstr(20, 20), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 26: hash });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) }, { 7: hash }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
@@ -108,8 +108,8 @@ const changed = table({ 1: uint(1, 3), 2: uint(1, 6), 3: hash, 5: uint() }, { 4:
 const CHANGE = either(operation((v) => changed(v) && v.has(4) === (v.get(2) === 1n), 2), REKEY, operation((v) => issued(v) && v.has(4), 9),
   operation(table({ 1: hash, 2: uint(), 3: id }, { 4: hash }), 4), operation(table({ 1: hash, 2: uint() }, { 3: hash }), 6, 7));
 const VOTE = row(uint(69, 69), table({ 1: uint(), 2: uint(1, 3), 3: hash }, { 4: many(row(hash, bstr()), 1, 16) }));
-const cutOff = table({ 1: uint(5, 7), 2: bstr(), 3: uint(), 4: uint() });
-const CUT = row(uint(73, 73), (v) => cutOff(v) && v.get(2).length === (v.get(1) === 7n ? 16 : 32));
+const cutOff = table({ 1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint() });
+const CUT = row(uint(73, 73), (v) => cutOff(v) && v.get(2).length === ({ 4: 20, 7: 16 }[v.get(1)] ?? 32));
 const RECEIPT = table({ 1: uint(1, 1), 2: bstr(), 3: bstr() }, { 4: many(bstr(), 1) });
 const STATUS = table({ 1: uint(1, 1), 2: bstr(), 3: uint(), 4: bstr(), 5: many(hash) }, { 6: row(uint(), bstr(), many(hash)) });
 function decode(raw, type, slug, most = 65535) {
@@ -354,7 +354,7 @@ export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publ
     if (publishedOnly) return "published";
     need(statusFile !== null, "status-not-checked");
     const { bits, time, cuts } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
-    const vouched = (cut) => (cut[0] === (op.get(4).get(2) === 2n ? 6n : 5n) ? op.get(4).get(6) : cut[0] === 7n ? op.get(4).get(1) : undefined)?.equals(cut[1]);
+    const vouched = (cut) => (cut[0] === (op.get(4).get(2) === 2n ? 6n : 5n) ? op.get(4).get(6) : cut[0] === 7n ? op.get(4).get(1) : cut[0] === 4n ? op.get(4).get(11) : undefined)?.equals(cut[1]);
     need(cuts.length === 0 || cuts.some(vouched), "bad-cause");
     need(bits !== 3, "revoked");
     need(BigInt(now) - time <= BigInt(maxAge), "stale");

@@ -47,7 +47,7 @@ HASH, ID = bstr(32, 32), bstr(16, 16)
 OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 16384), 4: table(
     {10: uint(), 13: uint()}, {
         1: ID, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: HASH,
-        7: many(ID, 1), 8: uint(1), 9: HASH, 11: row(ID, uint()), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
+        7: many(ID, 1), 8: uint(1), 9: HASH, 11: bstr(20, 20), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
         20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 26: HASH})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)}, {7: HASH}))
@@ -66,7 +66,7 @@ CHANGE = either(body(lambda v: table({1: uint(1, 3), 2: uint(1, 6), 3: HASH, 5: 
     4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048)})(v) and (4 in v) == (v[2] == 1), 2), REKEY, body(lambda v: ISSUE(v) and 4 in v, 9),
     body(table({1: HASH, 2: uint(), 3: ID}, {4: HASH}), 4), body(table({1: HASH, 2: uint()}, {3: HASH}), 6, 7))
 VOTE = body(table({1: uint(), 2: uint(1, 3), 3: HASH}, {4: many(row(HASH, bstr()), 1, 16)}), 69)
-CUT = body(lambda v: table({1: uint(5, 7), 2: bstr(), 3: uint(), 4: uint()}, {})(v) and len(v[2]) == (16 if v[1] == 7 else 32), 73)
+CUT = body(lambda v: table({1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint()}, {})(v) and len(v[2]) == {4: 20, 7: 16}.get(v[1], 32), 73)
 RECEIPT = table({1: uint(1, 1), 2: bstr(), 3: bstr()}, {4: many(bstr(), 1)})
 STATUS = table({1: uint(1, 1), 2: bstr(), 3: uint(), 4: bstr(), 5: many(HASH)}, {6: row(uint(), bstr(), many(HASH))})
 # --- Text: parsed leniently, then written again, which must give what was there.
@@ -234,7 +234,7 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
         need(status_file is not None, "status-not-checked")  # check
         kind = snapshot if status_file.startswith(b"quorate/snapshot/") else status
         bits, when, cuts = kind(policy, status_file, leaf)
-        who = {6 if published[4].get(2) == 2 else 5: published[4].get(6), 7: published[4].get(1)}
+        who = {6 if published[4].get(2) == 2 else 5: published[4].get(6), 7: published[4].get(1), 4: published[4].get(11)}
         need(cuts == [] or any(cut[1] == who.get(cut[0]) for cut in cuts), "bad-cause")  # check
         need(bits != 3, "revoked")  # check
         need(now - when <= max_age, "stale")  # check

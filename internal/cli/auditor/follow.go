@@ -221,6 +221,8 @@ func eventLine(e api.Event) string {
 			line += ", to key " + x.NewKey
 		}
 		return line
+	case e.Batch != nil:
+		return fmt.Sprintf("%s %s  line key %s", head, e.Batch.ID, e.Batch.LineKey)
 	case e.Publication != nil:
 		p := e.Publication
 		return fmt.Sprintf("%s %s  owner %s  voucher %s", head, p.Certificate, p.Owner, p.Voucher)

@@ -187,6 +187,9 @@ func explainPublication(w io.Writer, e *client.Explained) {
 		}
 		explainGrant(w, g)
 	}
+	if p.Batch != "" {
+		fmt.Fprintf(w, "batch        %s\n", p.Batch)
+	}
 	fmt.Fprintf(w, "evidence     of the names: %s; of the key: %s; its protection: %s\n", p.Evidence, p.Possession, p.Protection)
 	if e.MoreChanges {
 		fmt.Fprintln(w, "changed      more often; these are the newest")

@@ -1,0 +1,127 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// checkManifest says why a transaction that begins with a manifest leaves no leaf, or returns nil. The refusal covers the
+// whole transaction, so that no certificate of a batch is ever published outside it.
+func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts) (*reason.Error, error) {
+	m := ledger.ManifestOf(tx)
+	if m == nil {
+		return nil, nil
+	}
+	line, signers := s.registry.keys[m.LineKey], tx.Tx.Signers
+	switch {
+	case line == nil || line.Role != ledger.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
+		return reason.New(reason.BatchSignerUnknown, "key %x", m.LineKey), nil
+	case s.registry.admins(line.Owner, signers)+1 != uint64(len(signers)):
+		return reason.New(reason.NotAnUploader, "one line key or service key must sign, and besides it only the owner's admins"), nil
+	}
+	if !slices.Contains(signers, m.LineKey) {
+		if _, no := s.serviceKey(signers, line.Owner, ledger.RightUpload, now, reason.NotAnUploader); no != nil {
+			return no, nil
+		}
+	}
+	if !facts.Transaction(line.SPKI, ledger.Signature{KeyID: m.LineKey, Alg: m.Alg, ToBeSigned: m.Message(tx.Tx.Bodies[1:]), Bytes: m.Signature}) {
+		return reason.New(reason.BatchSignature, ""), nil
+	}
+	id := m.Batch()
+	cuts, err := s.cuts(id[:])
+	if len(cuts) > 0 {
+		return reason.New(reason.BatchRevoked, "in leaf %d", cuts[0].Leaf), nil
+	}
+	return nil, err
+}
+
+// manifest sets the effects of a manifest, which checkManifest has checked if it is the first operation.
+func (j *judge) manifest(m *ledger.Manifest, position int, e *ledger.Effects) *outcome {
+	if position != 0 {
+		return refuse(reason.New(reason.BadBody, "a manifest must be the first operation"))
+	}
+	id := m.Batch()
+	e.Owner, e.Voucher, e.Batch = &j.fold.st.registry.keys[m.LineKey].Owner, &m.LineKey, &id
+	return nil
+}
+
+// endorsed returns a batch's transaction as if the line key had signed it in place of the uploader, and notes the batch in
+// the effects. It returns any other transaction unchanged.
+func (j *judge) endorsed(tx *ledger.Parsed, e *ledger.Effects) *ledger.Parsed {
+	m := ledger.ManifestOf(tx)
+	if m == nil {
+		return tx
+	}
+	id, env := m.Batch(), *tx.Envelope
+	env.Tx.Signers = []ledger.Hash{m.LineKey}
+	for _, signer := range tx.Tx.Signers {
+		if k := j.fold.st.registry.keys[signer]; k != nil && k.Role == ledger.KeyRoleAdmin {
+			env.Tx.Signers = append(env.Tx.Signers, signer)
+		}
+	}
+	e.Batch = &id
+	return &ledger.Parsed{Envelope: &env, Bodies: tx.Bodies}
+}
+
+// batch returns the record of a batch, or nil if none of its manifests is on the log.
+func (s *State) batch(id []byte) (*ledger.BatchRecord, error) {
+	var b ledger.BatchRecord
+	if found, err := s.get(ledger.RecordBatch, id, &b); err != nil || !found {
+		return nil, err
+	}
+	return &b, nil
+}
+
+// manifest folds a manifest. The first one of a batch creates the batch's record.
+func (f *folder) manifest(l *ledger.OpLeaf, m *ledger.Manifest, at uint64) error {
+	e, id, line := &l.Effects, m.Batch(), f.st.registry.keys[m.LineKey]
+	if line == nil || !sameOrg(e.Owner, line.Owner) || e.Batch == nil || *e.Batch != id {
+		return fmt.Errorf("%w: a manifest with effects that are not its own", ErrBadLeaves)
+	}
+	b, err := f.st.batch(id[:])
+	if err == nil && b == nil {
+		f.st.put(ledger.RecordBatch, id[:], ledger.BatchRecord{Owner: line.Owner, LineKey: m.LineKey, Leaf: at})
+	}
+	return err
+}
+
+// addToBatch adds the publication at a leaf to the runs of its batch, which is how a bulk revocation finds it.
+func (f *folder) addToBatch(e *ledger.Effects, at uint64) error {
+	b, err := f.st.batch(e.Batch[:])
+	if err != nil {
+		return err
+	}
+	if b == nil || b.Owner != *e.Owner {
+		return fmt.Errorf("%w: a publication in a batch that its owner does not have", ErrBadLeaves)
+	}
+	u, err := f.st.usage(e.Batch[:], e.Time.Day())
+	if err != nil {
+		return err
+	}
+	u.Total++
+	f.vouched(e.Batch[:], &u, at)
+	f.st.count(e.Batch[:], u)
+	return nil
+}
+
+// cuts returns the bulk revocations of a line key, a CA's key, an organisation or a batch.
+func (s *State) cuts(target []byte) ([]ledger.Cut, error) {
+	if len(target) == len(ledger.BatchID{}) {
+		return ledger.CutsOf(target, s.get)
+	}
+	return s.registry.cuts(target), nil
+}
+
+// noteBatchCut writes a bulk revocation into the record of its batch.
+func (f *folder) noteBatchCut(id []byte, cut ledger.Cut) error {
+	b, err := f.st.batch(id)
+	if err != nil {
+		return err
+	}
+	b.Cuts = append(b.Cuts, cut)
+	f.st.put(ledger.RecordBatch, id, *b)
+	return nil
+}
