@@ -3,6 +3,8 @@ package order
 import (
 	"context"
 	"crypto/sha256"
+	"slices"
+	"sort"
 	"sync"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -25,6 +27,10 @@ const (
 	blockTxs = ledger.MaxLeafless
 )
 
+// maxBacklog is the contract work that one submitter may have waiting. A small transaction can declare the work of a
+// whole block, so the limits in bytes would allow a backlog of hours.
+const maxBacklog = 64 * contract.MaxBlockWork
+
 // PoolConfig bounds a Pool.
 type PoolConfig struct {
 	Bytes     int                                           // in all, per lane; default 64 MiB
@@ -34,6 +40,10 @@ type PoolConfig struct {
 }
 
 // Pool holds transactions that wait for a block, bounded in bytes. Safe for concurrent use.
+//
+// Submitters share contract work by start-time fair queueing. Each lane has a clock that counts work. A transaction's
+// turn is the clock's value when it arrives, or the end of its submitter's waiting work if that is later. So a backlog of
+// calls delays only its own submitter, and transactions without work keep their order of arrival.
 type Pool struct {
 	cfg     PoolConfig
 	mu      sync.Mutex
@@ -44,16 +54,21 @@ type Pool struct {
 }
 
 type lane struct {
-	txs   []pooled
+	txs   []pooled // by turn, then by arrival
 	bytes int
 	by    map[string]int
+	clock uint64
+	ends  map[string]uint64 // the turn at which a submitter's waiting work ends
 }
+
+func newLane() lane { return lane{by: map[string]int{}, ends: map[string]uint64{}} }
 
 type pooled struct {
 	tx   []byte
 	hash [32]byte
 	from string
 	work uint64
+	turn uint64
 }
 
 // NewPool returns an empty pool.
@@ -66,7 +81,7 @@ func NewPool(cfg PoolConfig) *Pool {
 	}
 	p := &Pool{cfg: cfg, held: map[[32]byte]bool{}, wake: make(chan struct{}, 1)}
 	for i := range p.lanes {
-		p.lanes[i].by = map[string]int{}
+		p.lanes[i] = newLane()
 	}
 	return p
 }
@@ -88,11 +103,14 @@ func (p *Pool) Add(tx []byte) error {
 		return nil
 	}
 	l := &p.lanes[which]
-	if l.bytes+len(tx) > p.cfg.Bytes || l.by[from]+len(tx) > p.cfg.Submitter {
+	turn := max(l.clock, l.ends[from])
+	if l.bytes+len(tx) > p.cfg.Bytes || l.by[from]+len(tx) > p.cfg.Submitter || turn+work-l.clock > maxBacklog {
 		return ErrBusy
 	}
 	p.held[hash] = true
-	l.txs = append(l.txs, pooled{tx, hash, from, work})
+	at := sort.Search(len(l.txs), func(i int) bool { return l.txs[i].turn > turn })
+	l.txs = slices.Insert(l.txs, at, pooled{tx, hash, from, work, turn})
+	l.ends[from] = turn + work
 	l.bytes += len(tx)
 	l.by[from] += len(tx)
 	select {
@@ -103,7 +121,7 @@ func (p *Pool) Add(tx []byte) error {
 }
 
 // Take waits for transactions and removes up to limit bytes and count of them, urgent ones first, each lane in
-// order of arrival. Together they declare no more work than a block may. It returns nil when ctx ends.
+// turn. Together they declare no more work than a block may. It returns nil when ctx ends.
 func (p *Pool) Take(ctx context.Context, limit, count int) [][]byte {
 	for ctx.Err() == nil {
 		if txs := p.take(limit, count); len(txs) > 0 {
@@ -135,9 +153,15 @@ func (p *Pool) take(limit, count int) (out [][]byte) {
 			l.bytes -= len(t.tx)
 			if l.by[t.from] -= len(t.tx); l.by[t.from] == 0 {
 				delete(l.by, t.from)
+				delete(l.ends, t.from)
 			}
+			l.clock = max(l.clock, t.turn)
 			limit, work = limit-len(t.tx), work-t.work
 			out = append(out, t.tx)
+		}
+		// Later arrivals queue behind the next call, so that a stream of transactions without work cannot starve it.
+		if i := slices.IndexFunc(l.txs, func(t pooled) bool { return t.work > 0 }); i >= 0 {
+			l.clock = max(l.clock, l.txs[i].turn)
 		}
 	}
 	return out
@@ -149,7 +173,7 @@ func (p *Pool) Clear() {
 	defer p.mu.Unlock()
 	clear(p.held)
 	for i := range p.lanes {
-		p.lanes[i] = lane{by: map[string]int{}}
+		p.lanes[i] = newLane()
 	}
 }
 

@@ -137,3 +137,37 @@ func TestPoolWork(t *testing.T) {
 		}
 	}
 }
+
+func TestPoolSharesWork(t *testing.T) {
+	work := func(tx []byte) uint64 { return uint64(strings.Count(string(tx), "call")) * contract.MaxBlockWork }
+	p := order.NewPool(order.PoolConfig{Classify: byPrefix, Work: work})
+	for i := range 64 {
+		if err := p.Add(fmt.Appendf(nil, "n:a:call%d", i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := p.Add([]byte("n:a:call64")); !errors.Is(err, order.ErrBusy) {
+		t.Errorf("adding to a full backlog: got %v, want ErrBusy", err)
+	}
+	for _, step := range []struct {
+		add   string
+		count int
+		want  string
+	}{
+		{"n:b:call0 n:b:call1 n:c:0", 10, "n:a:call0"},
+		{"", 10, "n:b:call0 n:c:0"}, // others do not wait for a's backlog
+		{"", 10, "n:a:call1"},
+		{"n:c:1 n:c:2", 1, "n:b:call1"},
+		{"n:c:3", 2, "n:c:1 n:c:2"},
+		{"n:c:4", 2, "n:a:call2 n:c:3"}, // and they do not starve it
+	} {
+		for tx := range strings.FieldsSeq(step.add) {
+			if err := p.Add([]byte(tx)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := texts(p.Take(t.Context(), 1000, step.count)); got != step.want {
+			t.Errorf("got %q, want %q", got, step.want)
+		}
+	}
+}
