@@ -207,11 +207,12 @@ type TxOptions struct {
 	Channel *ledger.Hash // default: the consortium's
 	Expiry  time.Time    // default: an hour after now
 	Purpose ledger.Purpose
+	Work    uint64 // the work limit of each contract call
 }
 
 // Tx signs a transaction at a time.
 func (c *Consortium) Tx(now time.Time, o TxOptions, bodies [][]byte, signers ...string) []byte {
-	tx := ledger.Tx{Channel: c.Channel, Expiry: ledger.MillisOf(now.Add(time.Hour)), Mode: o.Mode}
+	tx := ledger.Tx{Channel: c.Channel, Expiry: ledger.MillisOf(now.Add(time.Hour)), Mode: o.Mode, Work: o.Work}
 	binary.BigEndian.PutUint64(tx.Nonce[:], o.Nonce)
 	if o.Channel != nil {
 		tx.Channel = *o.Channel

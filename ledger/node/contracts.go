@@ -82,10 +82,11 @@ func (s snapshot) Scan(kind ledger.RecordKind, prefix, after []byte) iter.Seq2[l
 	}
 }
 
-// checkCalls refuses a transaction that would take contract calls into the lane of revocations.
+// checkCalls refuses a transaction that would take a work limit into the lane of revocations, where it would hold
+// up those behind it.
 func checkCalls(tx *ledger.Parsed) error {
-	if tx.Tx.Work > 0 && ledger.Revokes(tx) {
-		return reason.New(reason.Malformed, "a transaction with a work limit cannot revoke; send the revocations separately")
+	if tx.Tx.Work > 0 && (ledger.Revokes(tx) || urgent(tx)) {
+		return reason.New(reason.Malformed, "a transaction with a work limit cannot revoke or only change statuses; send those separately")
 	}
 	return nil
 }

@@ -59,3 +59,18 @@ func TestLane(t *testing.T) {
 		}
 	}
 }
+
+// A transaction that declares work would hold up the revocations behind it, so it must never enter their lane.
+func TestWorkIsNeverUrgent(t *testing.T) {
+	c := ledgertest.Found(6, 1)
+	leaf := uint64(20)
+	for action, why := range map[ledger.Action]uint64{ledger.Revoke: ledger.Superseded, ledger.Suspend: ledger.CertificateHold} {
+		body := ledgertest.Change(ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Leaf: &leaf, Reason: why})
+		for _, work := range []uint64{0, ledger.MinCallWork} {
+			raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Work: work}, [][]byte{body}, "acme-cells/line")
+			if _, urgent := node.Classify(raw); urgent != (work == 0) {
+				t.Errorf("action %v with work %d: urgent = %v", action, work, urgent)
+			}
+		}
+	}
+}
