@@ -1,6 +1,7 @@
 package acme
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -13,16 +14,23 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/store"
 )
 
 // database holds the server's queries. A lookup returns nil without an error if there is no such row. A write reports
 // whether it changed a row, which is how a caller learns that it lost a race.
 type database struct {
 	sql    *sql.DB
-	writer *writer
+	writer *store.Writer
 }
 
-func newDatabase(db *sql.DB) *database { return &database{sql: db, writer: newWriter(db)} }
+func newDatabase(db *sql.DB) *database { return &database{sql: db, writer: store.NewWriter(db)} }
+
+// exec runs a statement in a shared transaction and reports whether it changed a row.
+func (d *database) exec(ctx context.Context, query string, args ...any) (bool, error) {
+	changed, err := d.writer.Exec(ctx, query, args...)
+	return changed, unavailable(err)
+}
 
 // unavailable marks a database error as one after which the client should retry.
 func unavailable(err error) error {
@@ -64,7 +72,7 @@ func scanOne(row *sql.Row, dest ...any) (bool, error) {
 func (d *database) secret(ctx context.Context, name string) ([]byte, error) {
 	secret := make([]byte, 32)
 	rand.Read(secret)
-	_, err := d.writer.exec(ctx, `INSERT INTO acme_secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, secret)
+	_, err := d.exec(ctx, `INSERT INTO acme_secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, secret)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +81,7 @@ func (d *database) secret(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (d *database) insertNonce(ctx context.Context, nonce []byte) (bool, error) {
-	return d.writer.exec(ctx, `INSERT INTO acme_nonces (nonce) VALUES ($1) ON CONFLICT DO NOTHING`, nonce)
+	return d.exec(ctx, `INSERT INTO acme_nonces (nonce) VALUES ($1) ON CONFLICT DO NOTHING`, nonce)
 }
 
 // purge deletes the nonces that sort before a prefix, and the orders that are due. It deletes in small steps, so that
@@ -85,8 +93,9 @@ func (d *database) purge(ctx context.Context, noncesBefore []byte, now time.Time
 	} {
 		for more := true; more; {
 			var err error
-			if more, err = changedRows(d.sql.ExecContext(ctx, query, limit)); err != nil {
-				return unavailable(err)
+			more, err = d.exec(ctx, query, limit)
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return err
 			}
 		}
 	}
@@ -94,7 +103,7 @@ func (d *database) purge(ctx context.Context, noncesBefore []byte, now time.Time
 }
 
 func (d *database) insertCredential(ctx context.Context, id string, c *credential, now time.Time) error {
-	_, err := d.writer.exec(ctx, `INSERT INTO acme_credentials (id, secret, rights, created_at) VALUES ($1, $2, $3, $4)`,
+	_, err := d.exec(ctx, `INSERT INTO acme_credentials (id, secret, rights, created_at) VALUES ($1, $2, $3, $4)`,
 		id, c.secret, toJSON(c.rights), now.UnixMilli())
 	return err
 }
@@ -118,7 +127,7 @@ func (d *database) insertAccount(ctx context.Context, a *account, credentialID s
 	if err != nil {
 		return false, err
 	}
-	return d.writer.exec(ctx, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status, contact, rights, created_at)
+	return d.exec(ctx, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status, contact, rights, created_at)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
 		a.id, thumbprint(a.key), der, nullable(credentialID), a.status, toJSON(a.contact), toJSON(a.rights), now.UnixMilli())
 }
@@ -149,7 +158,7 @@ func scanAccount(row *sql.Row) (*account, error) {
 
 // updateAccount stores an account's status and contacts, unless it is deactivated.
 func (d *database) updateAccount(ctx context.Context, a *account) (bool, error) {
-	return d.writer.exec(ctx, `UPDATE acme_accounts SET status = $1, contact = $2 WHERE id = $3 AND status = 'valid'`,
+	return d.exec(ctx, `UPDATE acme_accounts SET status = $1, contact = $2 WHERE id = $3 AND status = 'valid'`,
 		a.status, toJSON(a.contact), a.id)
 }
 
@@ -159,7 +168,7 @@ func (d *database) changeKey(ctx context.Context, a *account, key crypto.PublicK
 	if err != nil {
 		return false, err
 	}
-	return d.writer.exec(ctx, `UPDATE acme_accounts SET thumbprint = $1, public_key = $2
+	return d.exec(ctx, `UPDATE acme_accounts SET thumbprint = $1, public_key = $2
 		WHERE id = $3 AND thumbprint = $4 AND status = 'valid' AND NOT EXISTS (SELECT 1 FROM acme_accounts WHERE thumbprint = $1)`,
 		thumbprint(key), der, a.id, thumbprint(a.key))
 }
@@ -168,20 +177,20 @@ func (d *database) changeKey(ctx context.Context, a *account, key crypto.PublicK
 // that certificate's serial number in hex, or empty.
 func (d *database) insertOrder(ctx context.Context, o *order, replaces string, now time.Time) (bool, error) {
 	if replaces != "" {
-		_, err := d.writer.exec(ctx, `UPDATE acme_orders SET replaces = NULL WHERE replaces = $1
+		_, err := d.exec(ctx, `UPDATE acme_orders SET replaces = NULL WHERE replaces = $1
 			AND (status = 'invalid' OR status <> 'valid' AND expires_at <= $2)`, replaces, now.UnixMilli())
 		if err != nil {
 			return false, err
 		}
 	}
-	return d.writer.exec(ctx, `INSERT INTO acme_orders (id, account_id, version, status, data, replaces, expires_at, purge_at)
+	return d.exec(ctx, `INSERT INTO acme_orders (id, account_id, version, status, data, replaces, expires_at, purge_at)
 		VALUES ($1, $2, 0, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,
 		o.id, o.accountID, o.Status, toJSON(o), nullable(replaces), o.Expires.UnixMilli(), o.purgeTime().UnixMilli())
 }
 
 // updateOrder stores an order, unless it has changed since it was read.
 func (d *database) updateOrder(ctx context.Context, o *order) (bool, error) {
-	ok, err := d.writer.exec(ctx, `UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4
+	ok, err := d.exec(ctx, `UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4
 		WHERE id = $5 AND version = $6`, o.Status, toJSON(o), nullable(o.Serial), o.purgeTime().UnixMilli(), o.id, o.version)
 	if ok {
 		o.version++

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/service/persons"
+	"github.com/quorate-pki/quorate/internal/service/signin"
 )
 
 type namedComponent struct {
@@ -32,6 +33,7 @@ func components(ca *issuingCA) []namedComponent {
 		{"cmp", ca.mountCMP},
 		{"est", mountEST},
 		{"persons", subscribers.Mount},
+		{signin.Name, signin.Mount(subscribers)},
 	}
 }
 

@@ -136,6 +136,7 @@ func TestPersons(t *testing.T) {
 	net := operatorstest.Start(t, 1)
 	t.Run("erasure", func(t *testing.T) { testErasure(newPersonTest(t, net)) })
 	t.Run("login proof", func(t *testing.T) { testLoginProof(newPersonTest(t, net)) })
+	t.Run("login", func(t *testing.T) { testLogin(newPersonTest(t, net)) })
 	t.Run("outage", func(t *testing.T) { testOutage(newPersonTest(t, net)) })
 	t.Run("CSV", func(t *testing.T) { testCSV(newPersonTest(t, net)) })
 }

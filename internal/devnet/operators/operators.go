@@ -3,6 +3,7 @@ package operators
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -41,6 +43,13 @@ func (o *Operator) RootFile() string { return filepath.Join(o.Config.Dir, servic
 // AdminFile returns the path of the service's admin file.
 func (o *Operator) AdminFile() string { return filepath.Join(o.Config.Dir, service.AdminName) }
 
+// Issuer returns the operator's OpenID Connect issuer.
+func (o *Operator) Issuer() string {
+	var s signin.Settings
+	_ = json.Unmarshal(o.Config.Components[signin.Name], &s) // The service has accepted these settings.
+	return s.IssuerURL()
+}
+
 // Variables returns the variables of DIR/env that describe the services. The first service is the default of --service.
 func Variables(operators []*Operator) map[string]string {
 	variables := map[string]string{}
@@ -54,6 +63,7 @@ func Variables(operators []*Operator) map[string]string {
 		}
 		variables[prefix+"_URL"] = o.Config.HTTPS.URL
 		variables[prefix+"_HTTP"] = o.Config.HTTP.URL
+		variables[prefix+"_ISSUER"] = o.Issuer()
 		variables[prefix+"_CA"] = o.RootFile()
 		variables[prefix+"_SERVICE"] = o.AdminFile()
 	}
@@ -154,7 +164,26 @@ func (l *launcher) configure(ctx context.Context, org client.Organisation, reser
 	// Relative paths let the consortium's directory be moved.
 	cfg.Ledger = service.LedgerConfig{Nodes: l.nodes, Policy: filepath.Join("..", "..", bootstrap.PolicyName),
 		ServiceKey: filepath.Join("..", "..", "orgs", org.Name, "service.key")}
+	if err := enableLogin(cfg, reserved); err != nil {
+		return nil, err
+	}
 	return cfg, cfg.Save()
+}
+
+// enableLogin gives the OpenID Connect provider a listener if it has none. Browsers allow passkeys on http://localhost.
+func enableLogin(cfg *service.Config, reserved ports) error {
+	if cfg.Components[signin.Name] != nil {
+		return nil
+	}
+	endpoint, err := reserved.endpoint("http://localhost")
+	if err != nil {
+		return err
+	}
+	if cfg.Components == nil {
+		cfg.Components = map[string]json.RawMessage{}
+	}
+	cfg.Components[signin.Name], err = json.Marshal(signin.Settings{Endpoint: endpoint})
+	return err
 }
 
 func (l *launcher) create(ctx context.Context, org client.Organisation, dir string, reserved ports) (err error) {

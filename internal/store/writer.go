@@ -1,4 +1,4 @@
-package acme
+package store
 
 import (
 	"context"
@@ -10,11 +10,12 @@ import (
 // writeTimeout bounds one transaction.
 const writeTimeout = 15 * time.Second
 
-// A writer lets concurrent statements share a transaction, and therefore one sync of the disk. Every ACME request
-// writes at least its nonce, so the number of syncs would otherwise limit the request rate.
+// A Writer lets concurrent statements share a transaction, and therefore one sync of the disk. The number of syncs would
+// otherwise limit the rate of requests that write. It may run a statement again after a failure, so use it only for
+// statements that cannot take effect twice.
 //
-// A writer has no goroutine of its own. Whichever caller gets the turn commits all statements that are waiting.
-type writer struct {
+// A Writer has no goroutine of its own. Whichever caller gets the turn commits all statements that are waiting.
+type Writer struct {
 	db   *sql.DB
 	turn chan struct{} // holds a value while a caller commits
 
@@ -30,11 +31,12 @@ type statement struct {
 	done    chan struct{}
 }
 
-func newWriter(db *sql.DB) *writer { return &writer{db: db, turn: make(chan struct{}, 1)} }
+// NewWriter returns a Writer for a database from Open.
+func NewWriter(db *sql.DB) *Writer { return &Writer{db: db, turn: make(chan struct{}, 1)} }
 
-// exec runs a statement and reports whether it changed a row. It returns once the change is durable. Cancelling the
+// Exec runs a statement and reports whether it changed a row. It returns once the change is durable. Cancelling the
 // context does not stop it, so that a client that disconnects leaves no doubt about the outcome.
-func (w *writer) exec(ctx context.Context, query string, args ...any) (bool, error) {
+func (w *Writer) Exec(ctx context.Context, query string, args ...any) (bool, error) {
 	st := &statement{query: query, args: args, done: make(chan struct{})}
 	w.mu.Lock()
 	w.waiting = append(w.waiting, st)
@@ -45,13 +47,12 @@ func (w *writer) exec(ctx context.Context, query string, args ...any) (bool, err
 		w.flush(context.WithoutCancel(ctx))
 		<-w.turn
 	}
-	return st.changed, unavailable(st.err)
+	return st.changed, st.err
 }
 
 // flush runs the waiting statements. If the shared transaction fails, it runs each statement alone, so that one bad
-// statement or a deadlock with another instance does not fail the others. That is safe because no statement of this
-// package takes effect twice.
-func (w *writer) flush(ctx context.Context) {
+// statement or a deadlock with another instance does not fail the others.
+func (w *Writer) flush(ctx context.Context) {
 	w.mu.Lock()
 	batch := w.waiting
 	w.waiting = nil
@@ -68,7 +69,7 @@ func (w *writer) flush(ctx context.Context) {
 	}
 }
 
-func (w *writer) commit(ctx context.Context, batch []*statement) error {
+func (w *Writer) commit(ctx context.Context, batch []*statement) error {
 	tx, err := w.db.BeginTx(ctx, nil)
 	if err != nil {
 		return err

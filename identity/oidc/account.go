@@ -1,0 +1,167 @@
+package oidc
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const accountPath = "/account"
+
+// An account is a signed-in visit to the account page.
+type account struct {
+	session *session
+	person  *person.Person
+	key     *person.Key // the key that signed in
+}
+
+func (p *Provider) mountAccount(mux *http.ServeMux) {
+	mux.Handle("GET /{$}", http.RedirectHandler(accountPath, http.StatusSeeOther))
+	mux.Handle("GET /account", p.page(p.showAccount))
+	mux.Handle("POST /account/sign-out", p.page(p.signOut))
+	mux.Handle("POST /account/withdraw", p.page(p.managing(p.withdraw)))
+	mux.Handle("POST /account/remove-key", p.page(p.managing(p.removeKey)))
+	mux.Handle("POST /account/passkey/options", p.script(p.managing(p.beginRegistration)))
+	mux.Handle("POST /account/passkey", p.script(p.managing(p.finishRegistration)))
+}
+
+// accountCookie names the operator, because browsers share cookies between the ports of one host.
+func (p *Provider) accountCookie() string { return "quorate-account-" + p.cfg.Ledger.Operator() }
+
+// openAccount turns an approved session into a visit.
+func (p *Provider) openAccount(w http.ResponseWriter, r *http.Request, s *session) error {
+	var token string
+	token, s.Secret = s.newToken()
+	s.advance(stateIssued, p.cfg.Now().Add(accountLifetime))
+	if err := p.sessions.save(r.Context(), s); err != nil {
+		return err
+	}
+	p.setCookie(w, p.accountCookie(), token, accountPath, accountLifetime)
+	http.Redirect(w, r, accountPath, http.StatusSeeOther)
+	return nil
+}
+
+// account returns the browser's visit, or reason.LoginEnded.
+func (p *Provider) account(r *http.Request) (*account, error) {
+	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.accountCookie()))
+	if is(err, reason.LoginNotPending) || err == nil && p.sessions.expired(s) {
+		err = reason.New(reason.LoginEnded, "")
+	}
+	if err != nil {
+		return nil, err
+	}
+	who, key, err := p.approver(r.Context(), s)
+	return &account{s, who, key}, err
+}
+
+// managing passes on a visit that may change the account.
+func (p *Provider) managing(h func(http.ResponseWriter, *http.Request, *account) error) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		a, err := p.account(r)
+		if err != nil {
+			return err
+		}
+		if a.key.CoolingOff(p.cfg.Now()) {
+			return reason.New(reason.KeyCoolingOff, "")
+		}
+		return h(w, r, a)
+	}
+}
+
+func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
+	a, err := p.account(r)
+	if is(err, reason.LoginEnded) {
+		return p.begin(w, r, p.sessions.draft(flowAccount, ask{ClientID: accountClient}), r.FormValue("lang"))
+	}
+	if err != nil {
+		return err
+	}
+	now := p.cfg.Now()
+	page := pages.Account{Phone: a.person.Phone, ReadOnly: a.key.CoolingOff(now), Passkeys: p.passkeys != nil}
+	if page.Apps, err = p.consentedApps(r, a); err != nil {
+		return err
+	}
+	for _, k := range a.person.Keys {
+		key := pages.Key{ID: k.ID(), Kind: k.Kind, Name: k.Name, AddedAt: k.AddedAt, Current: k.ID() == a.key.ID()}
+		if k.CoolingOff(now) {
+			key.CoolingOffUntil = time.Unix(k.CoolingOffUntil, 0)
+		}
+		page.Keys = append(page.Keys, key)
+	}
+	p.pages.Render(w, r, http.StatusOK, page)
+	return nil
+}
+
+// consentedApps groups a person's current consents by app.
+func (p *Provider) consentedApps(r *http.Request, a *account) (list []pages.App, err error) {
+	receipts, err := p.cfg.Persons.Consents(r.Context(), a.person.DID, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, receipt := range receipts {
+		c := receipt.Consent
+		i := slices.IndexFunc(list, func(app pages.App) bool { return app.ID == c.ClientID })
+		if i < 0 {
+			app, err := apps.Lookup(p.cfg.Ledger, c.ClientID)
+			if is(err, reason.UnknownApp) { // The operator has removed the app, but the consent can still be withdrawn.
+				app = &apps.App{Name: c.ClientID}
+			} else if err != nil {
+				return nil, err
+			}
+			i, list = len(list), append(list, pages.App{ID: c.ClientID, Name: app.Name, Origin: app.Origin})
+		}
+		list[i].Consents = append(list[i].Consents, pages.Given{Purpose: c.Purpose, Claims: c.Claims,
+			From: time.Unix(c.IssuedAt, 0), Until: time.Unix(c.Expiry, 0)})
+	}
+	return list, nil
+}
+
+// withdraw withdraws all consents to one app.
+func (p *Provider) withdraw(w http.ResponseWriter, r *http.Request, a *account) error {
+	app := r.PostFormValue("app")
+	if app == "" {
+		return reason.New(reason.BadRequest, "")
+	}
+	receipts, err := p.cfg.Persons.Consents(r.Context(), a.person.DID, app)
+	if err != nil {
+		return err
+	}
+	for _, receipt := range receipts {
+		if err := p.cfg.Persons.WithdrawConsent(r.Context(), a.person.DID, receipt.Consent.ID); err != nil && !is(err, reason.WithdrawalPending) {
+			return err
+		}
+	}
+	http.Redirect(w, r, accountPath, http.StatusSeeOther)
+	return nil
+}
+
+func (p *Provider) removeKey(w http.ResponseWriter, r *http.Request, a *account) error {
+	// The key in use always stays, so that a key that can manage the account remains.
+	id := r.PostFormValue("key")
+	if id == a.key.ID() {
+		return reason.New(reason.PersonKeyLimit, "")
+	}
+	if _, err := p.cfg.Persons.RemoveKey(r.Context(), a.person.DID, id); err != nil {
+		return err
+	}
+	http.Redirect(w, r, accountPath, http.StatusSeeOther)
+	return nil
+}
+
+func (p *Provider) signOut(w http.ResponseWriter, r *http.Request) error {
+	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.accountCookie()))
+	if err == nil {
+		err = p.sessions.delete(r.Context(), s)
+	}
+	if err != nil && !is(err, reason.LoginNotPending) {
+		return err
+	}
+	p.setCookie(w, p.accountCookie(), "", accountPath, -time.Second)
+	http.Redirect(w, r, accountPath, http.StatusSeeOther)
+	return nil
+}

@@ -1,0 +1,219 @@
+package oidc
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"database/sql"
+	"encoding/base64"
+	"errors"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// Values of the claim acr.
+const (
+	ACRCard       = "urn:quorate:acr:sim"         // the key on the person's eSIM
+	ACRPasskey    = "phr"                         // a passkey; "phishing-resistant" in OpenID Connect EAP ACR Values 1.0
+	ACRCoolingOff = "urn:quorate:acr:cooling-off" // a recent key of either kind that no earlier key endorsed
+)
+
+const scopeOffline = "offline_access"
+
+// purposePattern matches the scopes that state a purpose, as in the CAMARA security profile.
+var purposePattern = regexp.MustCompile(`^dpv:[A-Za-z]{1,64}$`)
+
+// A choice is something that a person can release or decline.
+type choice struct {
+	scope, claim string
+	related      []string // claims that are released with it
+}
+
+var choices = []choice{
+	{"phone", "phone_number", []string{"phone_number_verified"}},
+	{"profile", "name", []string{"given_name", "family_name"}},
+	{"profile", "birthdate", nil},
+	{"profile", "gender", nil},
+	{"email", "email", []string{"email_verified"}},
+	{"address", "address", nil},
+	{phone.ProofClaim, phone.ProofClaim, nil},
+}
+
+// claimsOf returns the claims that scopes ask for.
+func claimsOf(scopes []string) (claims []string) {
+	for _, c := range choices {
+		if slices.Contains(scopes, c.scope) {
+			claims = append(claims, c.claim)
+		}
+	}
+	return claims
+}
+
+// grantedScopes returns the scopes without those whose claims were all declined.
+func grantedScopes(scopes, released []string) []string {
+	return slices.DeleteFunc(slices.Clone(scopes), func(scope string) bool {
+		claims := claimsOf([]string{scope})
+		return len(claims) > 0 && len(intersect(claims, released)) == 0
+	})
+}
+
+func purposeOf(scopes []string) string {
+	if i := slices.IndexFunc(scopes, purposePattern.MatchString); i >= 0 {
+		return scopes[i]
+	}
+	return ""
+}
+
+// intersect returns the elements of a that are in b.
+func intersect(a, b []string) []string {
+	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return !slices.Contains(b, s) })
+}
+
+func subset(a, b []string) bool { return len(intersect(a, b)) == len(a) }
+
+// grantLifetime returns how long an app can refresh its tokens.
+func grantLifetime(scopes []string) time.Duration {
+	if slices.Contains(scopes, scopeOffline) {
+		return offlineLifetime
+	}
+	return onlineLifetime
+}
+
+// A release is what the home operator says about a login at one moment.
+type release struct {
+	DID          string         `json:"did"`
+	RequestID    string         `json:"request_id"`
+	ACR          string         `json:"acr"`
+	AuthTime     int64          `json:"auth_time"`
+	KeyChangedAt int64          `json:"key_changed_at"`
+	Consent      login.Consent  `json:"consent"`
+	Claims       []string       `json:"claims,omitempty"` // the choices that the person released
+	Attributes   map[string]any `json:"attributes,omitempty"`
+	Proof        *login.Proof   `json:"proof,omitempty"`
+}
+
+// pick returns the attributes that belong to the released choices.
+func pick(attributes map[string]any, released []string) map[string]any {
+	picked := map[string]any{}
+	for _, c := range choices {
+		if c.claim == phone.ProofClaim || !slices.Contains(released, c.claim) {
+			continue
+		}
+		for _, name := range append([]string{c.claim}, c.related...) {
+			if value, ok := attributes[name]; ok {
+				picked[name] = value
+			}
+		}
+	}
+	return picked
+}
+
+// userinfo returns the claims of a userinfo response, apart from sub.
+func (r *release) userinfo() map[string]any {
+	claims := pick(r.Attributes, r.Claims)
+	claims["consent"], claims["key_changed_at"] = r.Consent, r.KeyChangedAt
+	return claims
+}
+
+// idToken returns the claims that the provider adds to an ID token.
+func (r *release) idToken() map[string]any {
+	claims := r.userinfo()
+	claims["acr"], claims["auth_time"] = r.ACR, r.AuthTime
+	if r.Proof != nil {
+		claims[phone.ProofClaim] = r.Proof
+	}
+	return claims
+}
+
+// release returns what an app may know about an approved session now. It fails with reason.LoginEnded if the person,
+// the key or the consent is no longer valid. It needs a node only if withProof is set and the person released a proof.
+func (p *Provider) release(ctx context.Context, s *session, withProof bool) (r *release, err error) {
+	if s.Remote != nil {
+		r, err = p.releaseFromHome(ctx, s, withProof)
+	} else {
+		r, err = p.releaseLocally(ctx, s, withProof)
+	}
+	if is(err, reason.UnknownPerson, reason.RecordMismatch, reason.ConsentNotCurrent) {
+		err = reason.New(reason.LoginEnded, "")
+	}
+	return r, err
+}
+
+// approver returns the person and the key that approved a session, or reason.LoginEnded if either is no longer valid.
+func (p *Provider) approver(ctx context.Context, s *session) (*person.Person, *person.Key, error) {
+	who, err := p.cfg.Persons.Get(ctx, s.DID)
+	if err != nil {
+		return nil, nil, err
+	}
+	key := who.Key(s.Local.KeyID)
+	if who.Status != login.Active || key == nil {
+		return nil, nil, reason.New(reason.LoginEnded, "")
+	}
+	return who, key, nil
+}
+
+func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof bool) (*release, error) {
+	who, key, err := p.approver(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	receipt, err := p.cfg.Persons.Consent(ctx, s.DID, s.Local.ConsentID)
+	if err != nil {
+		return nil, err
+	}
+	attributes := map[string]any{}
+	maps.Copy(attributes, who.Claims)
+	attributes["phone_number"], attributes["phone_number_verified"] = who.Phone, true
+	r := &release{DID: s.DID, RequestID: s.Ask.RequestID, ACR: s.Local.ACR, AuthTime: s.Local.Time, Consent: receipt.Consent,
+		Claims: s.Local.Claims, Attributes: pick(attributes, s.Local.Claims),
+		// The exact time would let two apps recognise the same person.
+		KeyChangedAt: who.KeyChangedAt.Truncate(time.Hour).Unix()}
+	if withProof && s.Local.Signed != nil {
+		r.Proof, err = p.cfg.Persons.Prove(ctx, &person.Authentication{Person: who, Key: key, Signed: *s.Local.Signed})
+	}
+	return r, err
+}
+
+// subject returns the pairwise identifier of a person at an app (OpenID Connect Core, section 8.1). Each person has a
+// secret of their own, so that nobody can compute their identifiers after erasure.
+func (p *Provider) subject(ctx context.Context, did string, local bool, clientID string) (string, error) {
+	var secret []byte
+	read := func() error {
+		return p.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM oidc_subjects WHERE did = $1`, did).Scan(&secret)
+	}
+	err := read()
+	if errors.Is(err, sql.ErrNoRows) {
+		_, err = p.writer.Exec(ctx, `INSERT INTO oidc_subjects (did, person, secret) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+			did, sql.NullString{String: did, Valid: local}, login.NewSalt())
+		if err == nil {
+			err = read()
+		}
+	}
+	return keyedHash(secret, clientID), err
+}
+
+func keyedHash(key []byte, text string) string {
+	mac := hmac.New(sha256.New, key)
+	mac.Write([]byte(text))
+	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
+}
+
+// serveConsentProof returns the evidence that an app passes to login.CheckConsent. The ledger shows it to anyone.
+func (p *Provider) serveConsentProof(w http.ResponseWriter, r *http.Request) {
+	id := r.PathValue("id")
+	if !login.ValidID(id) {
+		p.reply(w, nil, reason.New(reason.ConsentNotCurrent, "the id is malformed"))
+		return
+	}
+	evidence, err := consent.Prove(r.Context(), p.cfg.Ledger, id)
+	p.reply(w, evidence, err)
+}

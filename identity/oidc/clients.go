@@ -1,0 +1,168 @@
+package oidc
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// maxClientItems limits the redirect URIs and the keys of an app.
+const maxClientItems = 10
+
+// displayPattern matches a text that cannot break the layout of a page or a terminal.
+var displayPattern = regexp.MustCompile(`^[^\p{C}\p{Zl}\p{Zp}]*$`)
+
+// A Registration describes an app.
+type Registration struct {
+	Name string `json:"name"` // shown to people; at most 100 bytes
+	// Origin is shown with the name. The default is the origin of the redirect URIs, which must all have this origin.
+	Origin       string   `json:"origin,omitempty"`
+	RedirectURIs []string `json:"redirect_uris,omitempty"`
+	CIBA         bool     `json:"ciba,omitempty"` // whether the app may start logins over the back channel
+	// JWKS has the app's public keys for private_key_jwt. An app without keys gets a client secret.
+	JWKS *jose.JSONWebKeySet `json:"jwks,omitempty"`
+	// IDTokenAlg is RS256, which is the default, or ES256.
+	IDTokenAlg string `json:"id_token_signed_response_alg,omitempty"`
+}
+
+// A Client is a registered app.
+type Client struct {
+	ID     string `json:"client_id"`
+	Secret string `json:"client_secret,omitempty"` // only RegisterApp returns it
+	Issuer string `json:"issuer"`
+	Registration
+}
+
+// A clientRecord is a row of oidc_clients.
+type clientRecord struct {
+	Registration
+	SecretHash []byte `json:"secret_hash,omitempty"`
+}
+
+// normalise fills in the defaults and checks the result.
+func (r *Registration) normalise() error {
+	r.IDTokenAlg = cmp.Or(r.IDTokenAlg, string(jose.RS256))
+	for _, uri := range r.RedirectURIs {
+		u, err := url.Parse(uri)
+		if err != nil || originOf(u) == "" || strings.Contains(uri, "#") || len(uri) > 1000 {
+			return reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost, and have no fragment", uri)
+		}
+		if r.Origin = cmp.Or(r.Origin, originOf(u)); r.Origin != originOf(u) {
+			return reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s", uri, r.Origin)
+		}
+	}
+	switch u, err := url.Parse(r.Origin); {
+	case strings.TrimSpace(r.Name) == "" || len(r.Name) > 100 || !displayPattern.MatchString(r.Name):
+		return reason.New(reason.BadApp, "the name must be one line of 1 to 100 bytes")
+	case len(r.RedirectURIs) > maxClientItems || len(r.RedirectURIs) == 0 && !r.CIBA:
+		return reason.New(reason.BadApp, "an app needs 1 to %d redirect URIs, or CIBA", maxClientItems)
+	case err != nil || r.Origin == "" || originOf(u) != r.Origin:
+		return reason.New(reason.BadApp, "an app without a redirect URI needs an origin such as https://shop.example")
+	case r.IDTokenAlg != string(jose.RS256) && r.IDTokenAlg != string(jose.ES256):
+		return reason.New(reason.BadApp, "ID tokens are signed with RS256 or ES256, not %.20q", r.IDTokenAlg)
+	case r.JWKS != nil && (len(r.JWKS.Keys) == 0 || len(r.JWKS.Keys) > maxClientItems ||
+		slices.ContainsFunc(r.JWKS.Keys, func(k jose.JSONWebKey) bool { return !k.IsPublic() || !k.Valid() })):
+		return reason.New(reason.BadApp, "the key set must have 1 to %d public keys and no private key", maxClientItems)
+	}
+	return nil
+}
+
+// RegisterApp registers an app here and on the ledger. An unacceptable registration gives reason.BadApp.
+func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, error) {
+	if err := r.normalise(); err != nil {
+		return nil, err
+	}
+	c, record := &Client{ID: login.NewID(), Issuer: p.cfg.Issuer, Registration: r}, clientRecord{Registration: r}
+	if r.JWKS == nil {
+		c.Secret = rand.Text() + rand.Text()
+		record.SecretHash = digest(c.Secret)
+	}
+	encoded, err := json.Marshal(record)
+	if err != nil {
+		return nil, err
+	}
+	// A row counts only once the ledger has the app, so a failure after this statement leaves nothing usable behind.
+	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_clients (id, data, created_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+		c.ID, string(encoded), p.cfg.Now().UnixMilli())
+	if err != nil {
+		return nil, fmt.Errorf("storing the app: %w", err)
+	}
+	if err := apps.Register(ctx, p.cfg.Ledger, apps.App{ID: c.ID, Name: r.Name, Origin: r.Origin}); err != nil {
+		return nil, fmt.Errorf("publishing the app: %w", err)
+	}
+	return c, nil
+}
+
+// Apps returns the operator's apps, oldest first.
+func (p *Provider) Apps(ctx context.Context) ([]Client, error) {
+	ids, err := p.column(ctx, `SELECT id FROM oidc_clients ORDER BY created_at, id`)
+	if err != nil {
+		return nil, err
+	}
+	list := []Client{}
+	for _, id := range ids {
+		if record, err := p.client(ctx, id); err == nil {
+			list = append(list, Client{ID: id, Issuer: p.cfg.Issuer, Registration: record.Registration})
+		} else if !is(err, reason.UnknownApp) {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// client returns one of the operator's apps, or reason.UnknownApp unless both the database and the ledger have it.
+func (p *Provider) client(ctx context.Context, id string) (*clientRecord, error) {
+	app, err := apps.Lookup(p.cfg.Ledger, id)
+	if err != nil {
+		return nil, err
+	}
+	if app.Operator != p.cfg.Ledger.Operator() {
+		return nil, reason.New(reason.UnknownApp, "it is registered with %s", app.Operator)
+	}
+	if cached, ok := p.clients.Load(id); ok {
+		return cached.(*clientRecord), nil
+	}
+	var encoded []byte
+	if err := p.cfg.DB.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, id).Scan(&encoded); errors.Is(err, sql.ErrNoRows) {
+		return nil, reason.New(reason.UnknownApp, "")
+	} else if err != nil {
+		return nil, err
+	}
+	record := new(clientRecord)
+	if err := json.Unmarshal(encoded, record); err != nil {
+		return nil, fmt.Errorf("decoding app %s: %w", id, err)
+	}
+	p.clients.Store(id, record)
+	return record, nil
+}
+
+// column returns the results of a query for one text column.
+func (p *Provider) column(ctx context.Context, query string, args ...any) (values []string, err error) {
+	rows, err := p.cfg.DB.QueryContext(ctx, query, args...)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var value string
+		if err := rows.Scan(&value); err != nil {
+			return nil, err
+		}
+		values = append(values, value)
+	}
+	return values, rows.Err()
+}

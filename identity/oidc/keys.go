@@ -1,0 +1,141 @@
+package oidc
+
+import (
+	"context"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+)
+
+// KeyIDPrefix starts the id of every token key. The rest is the key's thumbprint (RFC 7638).
+const KeyIDPrefix = "oidc-"
+
+const (
+	keyLifetime = 30 * 24 * time.Hour // how long a generation of token keys signs
+	keyOverlap  = 24 * time.Hour      // how long it is also published before and after that
+)
+
+// A generation is one token key for each algorithm.
+type generation struct {
+	number     int64
+	activeFrom time.Time
+	keys       []jose.JSONWebKey
+}
+
+// A keyRing has the published keys. The keys that sign come first.
+type keyRing struct{ private, public []jose.JSONWebKey }
+
+// newKeyRing returns the ring for generations in ascending order, and the number of the oldest one that it uses.
+func newKeyRing(generations []generation, now time.Time) (ring *keyRing, oldest int64) {
+	active := 0
+	for i, g := range generations {
+		if !now.Before(g.activeFrom) {
+			active = i
+		}
+	}
+	published := slices.Clone(generations[active:])
+	oldest = generations[active].number
+	if active > 0 && now.Before(generations[active].activeFrom.Add(keyOverlap)) {
+		published, oldest = append(published, generations[active-1]), generations[active-1].number
+	}
+	ring = new(keyRing)
+	for _, g := range published {
+		for _, key := range g.keys {
+			ring.private, ring.public = append(ring.private, key), append(ring.public, key.Public())
+		}
+	}
+	return ring, oldest
+}
+
+// signer returns the active key of an algorithm.
+func (r *keyRing) signer(alg jose.SignatureAlgorithm) jose.JSONWebKey {
+	return r.private[slices.IndexFunc(r.private, func(k jose.JSONWebKey) bool { return k.Algorithm == string(alg) })]
+}
+
+// loadKeys reads the token keys. It adds a generation when one is due, and deletes those that are no longer published.
+func (p *Provider) loadKeys(ctx context.Context) error {
+	now := p.cfg.Now()
+	generations, err := p.readGenerations(ctx)
+	if err != nil {
+		return err
+	}
+	if n := len(generations); n == 0 || now.Sub(generations[n-1].activeFrom) >= keyLifetime-keyOverlap {
+		number, activeFrom := int64(1), now
+		if n > 0 {
+			number, activeFrom = generations[n-1].number+1, now.Add(keyOverlap)
+		}
+		if err := p.addGeneration(ctx, number, activeFrom); err != nil {
+			return err
+		}
+		if generations, err = p.readGenerations(ctx); err != nil {
+			return err
+		}
+	}
+	ring, oldest := newKeyRing(generations, now)
+	p.keys.Store(ring)
+	if oldest > generations[0].number {
+		_, err = p.writer.Exec(ctx, `DELETE FROM oidc_keys WHERE generation < $1`, oldest)
+	}
+	return err
+}
+
+func (p *Provider) readGenerations(ctx context.Context) (generations []generation, err error) {
+	rows, err := p.cfg.DB.QueryContext(ctx, `SELECT generation, active_from, jwks FROM oidc_keys ORDER BY generation`)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var number, activeFrom int64
+		var encoded []byte
+		var set jose.JSONWebKeySet
+		if err := rows.Scan(&number, &activeFrom, &encoded); err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(encoded, &set); err != nil {
+			return nil, err
+		}
+		for _, key := range set.Keys {
+			if private, ok := key.Key.(*rsa.PrivateKey); ok {
+				private.Precompute() // Otherwise every signature repeats this work.
+			}
+		}
+		generations = append(generations, generation{number, time.UnixMilli(activeFrom), set.Keys})
+	}
+	return generations, rows.Err()
+}
+
+// addGeneration generates keys and stores them, unless another instance was faster.
+func (p *Provider) addGeneration(ctx context.Context, number int64, activeFrom time.Time) error {
+	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		return err
+	}
+	ecKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return err
+	}
+	keys := []jose.JSONWebKey{{Key: rsaKey, Algorithm: string(jose.RS256)}, {Key: ecKey, Algorithm: string(jose.ES256)}}
+	for i := range keys {
+		thumbprint, err := keys[i].Thumbprint(crypto.SHA256)
+		if err != nil {
+			return err
+		}
+		keys[i].KeyID, keys[i].Use = KeyIDPrefix+base64.RawURLEncoding.EncodeToString(thumbprint), "sig"
+	}
+	encoded, err := json.Marshal(jose.JSONWebKeySet{Keys: keys})
+	if err != nil {
+		return err
+	}
+	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_keys (generation, active_from, jwks) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+		number, activeFrom.UnixMilli(), string(encoded))
+	return err
+}

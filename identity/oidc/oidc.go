@@ -1,0 +1,247 @@
+// Package oidc is an operator's OpenID Connect provider. People approve each login with the key on their eSIM or with a
+// passkey, and subscribers of other operators sign in through their home operator.
+//
+// The library github.com/luikyv/go-oidc speaks the protocol to apps, and only protocol.go and grants.go use it. All state
+// is in SQL, where one row follows a login from its first request to the end of its refresh token. Every change of that
+// row is conditional on its version, so each step happens once even if several instances share the database.
+//
+// The provider stores no attributes. Each token or userinfo request reads them from the home operator's records, after
+// checking the person, the key and the consent against the ledger. A withdrawal therefore takes effect at once.
+package oidc
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-webauthn/webauthn/webauthn"
+
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// Lifetimes.
+const (
+	pageLifetime    = 10 * time.Minute    // of a login that nobody has approved
+	answerLifetime  = 2 * time.Minute     // for the person to answer, and then for the app to collect the result
+	tokenLifetime   = 10 * time.Minute    // of access tokens and ID tokens
+	onlineLifetime  = 12 * time.Hour      // of a refresh token
+	offlineLifetime = 30 * 24 * time.Hour // of a refresh token with the scope offline_access
+	accountLifetime = 15 * time.Minute    // of a visit to the account page
+)
+
+// maxBody is the size limit of a request body, in bytes.
+const maxBody = 64 << 10
+
+// Config configures a Provider.
+type Config struct {
+	// Issuer is the provider's public URL, without a path. It must be https, except on localhost and 127.0.0.1. Passkeys
+	// need a host name instead of an address.
+	Issuer    string
+	DB        *sql.DB // from store.Open; the same database as that of Persons
+	Persons   *person.Service
+	Ledger    registry.Ledger
+	Directory Directory
+
+	HTTP   *http.Client     // reaches other operators; the default has a timeout of ten seconds
+	Logger *slog.Logger     // may be nil
+	Now    func() time.Time // the default is time.Now
+}
+
+// A Provider serves OpenID Connect, the sign-in and account pages, and the API for phones. It must receive all paths
+// of its issuer URL.
+type Provider struct {
+	cfg      Config
+	host     string
+	secure   bool // whether the issuer is https
+	sessions *sessions
+	writer   *store.Writer
+	protocol *protocol
+	pages    *pages.Renderer
+	passkeys *webauthn.WebAuthn // nil if the issuer's host cannot be a relying party id
+	handler  http.Handler
+
+	targetKey []byte // hides phone numbers in the database
+	keys      atomic.Pointer[keyRing]
+	clients   sync.Map // from id to *clientRecord; a client's row never changes
+}
+
+// New returns a provider. It needs only the database. The caller should also start Run.
+func New(ctx context.Context, cfg Config) (*Provider, error) {
+	if cfg.DB == nil || cfg.Persons == nil || cfg.Ledger == nil || cfg.Directory == nil {
+		return nil, errors.New("the provider needs a database, the person service, a ledger and a directory")
+	}
+	u, err := url.Parse(cfg.Issuer)
+	if err != nil || originOf(u) != cfg.Issuer {
+		return nil, fmt.Errorf("the issuer %q must be https://HOST[:PORT] or http://localhost[:PORT]", cfg.Issuer)
+	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.HTTP = cmp.Or(cfg.HTTP, &http.Client{Timeout: 10 * time.Second,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }})
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https", writer: store.NewWriter(cfg.DB)}
+	p.sessions = &sessions{db: cfg.DB, writer: p.writer, now: cfg.Now}
+	if p.targetKey, err = p.secret(ctx, "target"); err != nil {
+		return nil, fmt.Errorf("loading the provider's secret: %w", err)
+	}
+	if err := p.loadKeys(ctx); err != nil {
+		return nil, fmt.Errorf("loading the token keys: %w", err)
+	}
+	if p.pages, err = pages.New(cfg.Ledger.Operator()); err != nil {
+		return nil, err
+	}
+	if p.passkeys, err = newRelyingParty(p.host, cfg.Issuer, cfg.Ledger.Operator()); err != nil {
+		return nil, err
+	}
+	if p.protocol, err = newProtocol(p); err != nil {
+		return nil, err
+	}
+	p.handler = http.MaxBytesHandler(p.routes(), maxBody)
+	return p, nil
+}
+
+func (p *Provider) routes() http.Handler {
+	mux := http.NewServeMux()
+	p.protocol.mount(mux)
+	mux.Handle("POST "+phone.RequestsPath, serveJSON(p, p.pending))
+	mux.Handle("POST "+phone.AnswersPath, serveJSON(p, p.answerFromPhone))
+	mux.Handle("POST "+releasePath, serveJSON(p, p.releaseToOperator))
+	mux.HandleFunc("GET /consents/{id}/proof", p.serveConsentProof)
+	mux.Handle("GET /assets/", pages.Assets())
+
+	browser := http.NewServeMux()
+	p.mountSignIn(browser)
+	p.mountAccount(browser)
+	mux.Handle("/", http.NewCrossOriginProtection().Handler(browser))
+	return mux
+}
+
+// ServeHTTP implements http.Handler.
+func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.handler.ServeHTTP(w, r) }
+
+// Run rotates the token keys, publishes them and deletes what has expired, until ctx ends.
+func (p *Provider) Run(ctx context.Context) {
+	var swept time.Time
+	var retry time.Duration
+	for {
+		err := p.Maintain(ctx)
+		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
+			err, swept = p.forgetErasedVisitors(ctx), p.cfg.Now()
+		}
+		wait := time.Minute
+		if err == nil {
+			retry = 0
+		} else if ctx.Err() == nil {
+			p.cfg.Logger.Warn("the login provider's maintenance failed", "error", err)
+			retry = min(2*retry+250*time.Millisecond, 15*time.Second)
+			wait = retry
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+	}
+}
+
+// Maintain does one round of Run's frequent work.
+func (p *Provider) Maintain(ctx context.Context) error {
+	if err := p.loadKeys(ctx); err != nil {
+		return fmt.Errorf("rotating the token keys: %w", err)
+	}
+	for _, table := range []string{"oidc_sessions", "oidc_assertions"} {
+		for more := true; more; {
+			var err error
+			more, err = p.writer.Exec(ctx, `DELETE FROM `+table+` WHERE id IN (SELECT id FROM `+table+` WHERE purge_at <= $1 LIMIT 500)`,
+				p.cfg.Now().UnixMilli())
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return fmt.Errorf("deleting expired logins: %w", err)
+			}
+		}
+	}
+	return p.cfg.Directory.Sync(ctx, Operator{Name: p.cfg.Ledger.Operator(), Issuer: p.cfg.Issuer, Keys: p.keys.Load().public})
+}
+
+// secret returns a random value that all instances share.
+func (p *Provider) secret(ctx context.Context, name string) (secret []byte, err error) {
+	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, login.NewSalt())
+	if err == nil {
+		err = p.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM oidc_secrets WHERE name = $1`, name).Scan(&secret)
+	}
+	return secret, err
+}
+
+// originOf returns the origin of a URL, or "" unless it is https or on the local machine.
+func originOf(u *url.URL) string {
+	local := u.Hostname() == "localhost" || u.Hostname() == "127.0.0.1"
+	if u.Hostname() == "" || u.User != nil || u.Scheme != "https" && !(u.Scheme == "http" && local) {
+		return ""
+	}
+	return u.Scheme + "://" + u.Host
+}
+
+// serveJSON turns a function into a handler that takes and returns JSON.
+func serveJSON[In, Out any](p *Provider, do func(context.Context, In) (Out, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var in In
+		if err := readJSON(r, &in); err != nil {
+			p.reply(w, nil, err)
+			return
+		}
+		out, err := do(r.Context(), in)
+		p.reply(w, out, err)
+	})
+}
+
+func readJSON(r *http.Request, v any) error {
+	if json.NewDecoder(r.Body).Decode(v) != nil {
+		return reason.New(reason.BadRequest, "the body is not the expected JSON of at most %d bytes", maxBody)
+	}
+	return nil
+}
+
+// reply writes a value as JSON, or an error as problem details.
+func (p *Provider) reply(w http.ResponseWriter, v any, err error) {
+	if err != nil {
+		problem.Write(w, p.refusal(err))
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	_ = json.NewEncoder(w).Encode(v) // The client may be gone.
+}
+
+// refusal returns what a client may learn about an error. Unexpected errors go only to the log.
+func (p *Provider) refusal(err error) *reason.Error {
+	if refused, ok := errors.AsType[*reason.Error](err); ok {
+		return refused
+	}
+	if !errors.Is(err, context.Canceled) {
+		p.cfg.Logger.Error("a login request failed", "error", err)
+	}
+	return reason.New(reason.ServiceFailed, "")
+}
+
+// is reports whether err has one of these reason codes.
+func is(err error, codes ...reason.Code) bool {
+	code, ok := reason.CodeOf(err)
+	return ok && slices.Contains(codes, code)
+}

@@ -1,0 +1,218 @@
+// Package pages renders the sign-in and account pages of an operator's OpenID Connect provider, in English and Chinese.
+// The pages load nothing from other sites and have no inline script or style. Only passkeys need JavaScript.
+package pages
+
+import (
+	"bytes"
+	"embed"
+	"encoding/json"
+	"fmt"
+	"html/template"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+)
+
+//go:embed assets templates texts
+var files embed.FS
+
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
+
+const languageCookie = "quorate-language"
+
+// A Page is the data of one of the templates.
+type Page interface{ template() string }
+
+// Login is what all pages of one login show.
+type Login struct {
+	Path               string // of the login; its forms post below it
+	AppName, AppOrigin string
+	Account            bool // the login is for the account page
+	AddKey             bool // the person confirms a new passkey
+	Passkeys           bool // passkeys are available
+}
+
+// SignIn offers the ways to sign in.
+type SignIn struct {
+	Login
+	Phone     string   // fills the field
+	Problem   string   // "bad-number", "flood" or empty
+	Operators []string // the other operators
+}
+
+// Consent lets the person decline claims.
+type Consent struct {
+	Login
+	Method, Phone string // from the previous page
+	Purpose       string // a dpv: scope, or empty
+	Offline       bool   // the app asks for offline access
+	Claims        []Claim
+}
+
+// A Claim is one checkbox of the consent screen.
+type Claim struct {
+	Name    string
+	Checked bool
+}
+
+// Waiting shows the matching code, the QR code or the passkey button.
+type Waiting struct {
+	Login
+	Method  string // "phone", "qr" or "passkey"
+	Code    string
+	Link    string // the content of the QR code
+	Expired bool
+}
+
+// Account lists a person's apps, consents and keys.
+type Account struct {
+	Phone    string
+	ReadOnly bool
+	Passkeys bool
+	Apps     []App
+	Keys     []Key
+}
+
+// An App is an app with the consents that the person has given to it.
+type App struct {
+	ID, Name, Origin string
+	Consents         []Given
+}
+
+// Given is a current consent.
+type Given struct {
+	Purpose     string
+	Claims      []string
+	From, Until time.Time
+}
+
+// A Key is a login key.
+type Key struct {
+	ID, Kind, Name  string
+	AddedAt         time.Time
+	CoolingOffUntil time.Time // zero unless the key is in its cooling-off period
+	Current         bool      // the person has signed in with it
+}
+
+// Message is a page with a title and one paragraph.
+type Message struct {
+	Topic  string // selects the texts "TOPIC.title" and "TOPIC.text"
+	Detail string // for developers; it is not translated
+	Next   string // an optional link
+}
+
+func (SignIn) template() string  { return "signin" }
+func (Consent) template() string { return "consent" }
+func (Waiting) template() string { return "waiting" }
+func (Account) template() string { return "account" }
+func (Message) template() string { return "message" }
+
+// Languages returns the supported language tags. The first is the default.
+func Languages() []string { return []string{"en", "zh"} }
+
+// Match returns the first supported language in a ui_locales parameter or an Accept-Language header, or "".
+func Match(list string) string {
+	for tag := range strings.FieldsFuncSeq(strings.ToLower(list), func(r rune) bool { return r == ',' || r == ' ' || r == ';' }) {
+		if language, _, _ := strings.Cut(tag, "-"); slices.Contains(Languages(), language) {
+			return language
+		}
+	}
+	return ""
+}
+
+// Assets serves the style sheet, the script and the icon under /assets/.
+func Assets() http.Handler {
+	server := http.FileServerFS(files)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		server.ServeHTTP(w, r)
+	})
+}
+
+// A Renderer renders the pages of one operator.
+type Renderer struct {
+	templates map[string]*template.Template // by language
+}
+
+// New returns a renderer that shows this operator's name.
+func New(operator string) (*Renderer, error) {
+	r := &Renderer{templates: map[string]*template.Template{}}
+	for _, language := range Languages() {
+		texts, err := readTexts(language)
+		if err != nil {
+			return nil, err
+		}
+		r.templates[language], err = template.New("").Funcs(template.FuncMap{
+			"operator": func() string { return operator },
+			"language": func() string { return language },
+			"t":        texts.format,
+			"purpose":  texts.purpose,
+			"date":     func(t time.Time) string { return t.UTC().Format(texts["date"]) },
+			"initial":  func(name string) string { return strings.ToUpper(fmt.Sprintf("%.1s", strings.TrimSpace(name))) },
+		}).ParseFS(files, "templates/*.html")
+		if err != nil {
+			return nil, fmt.Errorf("parsing the pages: %w", err)
+		}
+	}
+	return r, nil
+}
+
+// texts maps names to format strings in one language.
+type texts map[string]string
+
+func readTexts(language string) (t texts, err error) {
+	data, err := files.ReadFile("texts/" + language + ".json")
+	if err == nil {
+		err = json.Unmarshal(data, &t)
+	}
+	return t, err
+}
+
+func (t texts) format(name string, args ...any) (string, error) {
+	format, ok := t[name]
+	if !ok {
+		return "", fmt.Errorf("there is no text %q", name)
+	}
+	return fmt.Sprintf(format, args...), nil
+}
+
+// purpose translates a common term of the Data Privacy Vocabulary, and shows any other term as it is.
+func (t texts) purpose(scope string) string {
+	if text, ok := t[scope]; ok {
+		return text
+	}
+	return strings.TrimPrefix(scope, "dpv:")
+}
+
+// Language returns the language for a request: that of the parameter lang, an earlier choice, or the browser's setting.
+func (*Renderer) Language(r *http.Request) string {
+	var chosen string
+	if c, err := r.Cookie(languageCookie); err == nil {
+		chosen = c.Value
+	}
+	return Match(strings.Join([]string{r.URL.Query().Get("lang"), chosen, r.Header.Get("Accept-Language"), Languages()[0]}, ","))
+}
+
+// Render writes a page as the whole response.
+func (p *Renderer) Render(w http.ResponseWriter, r *http.Request, status int, page Page) {
+	language := p.Language(r)
+	var body bytes.Buffer
+	if err := p.templates[language].ExecuteTemplate(&body, page.template(), page); err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	if r.URL.Query().Has("lang") {
+		http.SetCookie(w, &http.Cookie{Name: languageCookie, Value: language, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode})
+	}
+	h := w.Header()
+	h.Set("Content-Type", "text/html; charset=utf-8")
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
+	h.Set("Cache-Control", "no-store")
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	_, _ = body.WriteTo(w) // The client may be gone.
+}

@@ -1,0 +1,111 @@
+// Package phone is the phone's side of a login. It fetches the requests that wait for a person, and answers them with
+// the key on their eSIM. It also defines the messages that the provider in package oidc exchanges with a phone.
+package phone
+
+import (
+	"slices"
+
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// Paths below the issuer's URL.
+const (
+	RequestsPath = "/phone/requests" // POST a Query, receive a list of Request
+	AnswersPath  = "/phone/answers"  // POST an Answer
+	ScanPath     = "/scan/"          // followed by a request's id, this is the content of a QR code
+)
+
+// Kinds of requests.
+const (
+	SignIn  = "sign-in" // sign in to an app
+	Account = "account" // open the account page
+	AddKey  = "add-key" // endorse a new passkey
+)
+
+// ProofClaim is the name of the scope and claim that give an app the person's own signature. It reveals their DID and
+// key, so apps that receive it can link the person. A phone must say so.
+const ProofClaim = "login_proof"
+
+// ConsentLifetime is how long a consent lasts, in seconds.
+const ConsentLifetime = 365 * 24 * 60 * 60
+
+// A Request asks a person for a signature. Times are Unix seconds.
+type Request struct {
+	ID      string   `json:"id"`
+	Kind    string   `json:"kind"`
+	App     apps.App `json:"app"`               // as it is on the ledger; the operator itself unless Kind is SignIn
+	Purpose string   `json:"purpose,omitempty"` // a scope such as dpv:FraudPreventionAndDetection
+	Message string   `json:"message,omitempty"` // the app's binding_message
+	// Code is the matching code that the browser shows, if any. A phone makes the person type it and does not show it.
+	Code      string `json:"code,omitempty"`
+	CreatedAt int64  `json:"created_at"`
+	// Approval is what the person signs. Its Claims are those on offer, and the person may decline any of them.
+	Approval login.Approval `json:"approval"`
+	NewKey   *NewKey        `json:"new_key,omitempty"` // set if Kind is AddKey
+}
+
+// A NewKey is a key that waits for an endorsement.
+type NewKey struct {
+	DID     string    `json:"did"`
+	Version uint64    `json:"version"` // of the person's record
+	Key     login.Key `json:"key"`
+}
+
+// Consent returns a fresh consent to the offered claims other than the declined ones, or nil unless r.Kind is SignIn.
+// The operator records it only if no earlier consent covers the login.
+func (r *Request) Consent(declined []string) *login.Consent {
+	if r.Kind != SignIn {
+		return nil
+	}
+	claims := slices.DeleteFunc(slices.Clone(r.Approval.Claims), func(c string) bool { return slices.Contains(declined, c) })
+	return &login.Consent{ID: login.NewID(), Salt: login.NewSalt(), ClientID: r.Approval.ClientID, Purpose: r.Purpose,
+		Scopes: r.Approval.Scopes, Claims: claims, IssuedAt: r.CreatedAt, Expiry: r.CreatedAt + ConsentLifetime}
+}
+
+// Approved returns the request's approval with the claims and the commitment of a consent, which may be nil.
+func (r *Request) Approved(c *login.Consent) login.Approval {
+	a := r.Approval
+	if c != nil {
+		a.Claims, a.Consent = c.Claims, c.Commitment()
+	}
+	return a
+}
+
+// ApprovalMessage returns the bytes that a key signs to approve the request with a consent from [Request.Consent].
+func (r *Request) ApprovalMessage(c *login.Consent) []byte {
+	if r.NewKey != nil {
+		return login.EndorsementMessage(r.NewKey.DID, r.NewKey.Version, r.NewKey.Key)
+	}
+	a := r.Approved(c)
+	return a.Message()
+}
+
+// DenialMessage returns the bytes that a key signs to refuse the request.
+func (r *Request) DenialMessage() []byte {
+	return append([]byte("quorate/phone/denial/1\n"), ledger.Encode([]any{r.Approval.Issuer, r.ID})...)
+}
+
+// A Query asks for the requests that wait for the owner of a key.
+type Query struct {
+	KeyID     string          `json:"key_id"`
+	Time      int64           `json:"time"`              // Unix seconds; it must be within a minute of the operator's clock
+	Scanned   string          `json:"scanned,omitempty"` // selects the request with this id, from a QR code
+	Signature login.Signature `json:"signature"`
+}
+
+// Message returns the bytes that the key signs.
+func (q *Query) Message(issuer string) []byte {
+	return append([]byte("quorate/phone/query/1\n"), ledger.Encode([]any{issuer, q.KeyID, q.Time, q.Scanned})...)
+}
+
+// An Answer approves or refuses a request.
+type Answer struct {
+	RequestID string          `json:"request_id"`
+	Deny      bool            `json:"deny,omitempty"`
+	Code      string          `json:"code,omitempty"` // the matching code
+	Consent   *login.Consent  `json:"consent,omitempty"`
+	KeyID     string          `json:"key_id"`
+	Signature login.Signature `json:"signature"`
+}

@@ -1,0 +1,246 @@
+package oidc
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/subtle"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// maxUnapproved is how many requests one phone number can receive within pageLifetime without approving them.
+const maxUnapproved = 5
+
+// A flow says who asked for a session.
+type flow string
+
+const (
+	flowCode     flow = "code"     // an app, by redirect
+	flowCIBA     flow = "ciba"     // an app, over the back channel
+	flowOperator flow = "operator" // another operator, for one of its apps
+	flowAccount  flow = "account"  // the account page
+	flowAddKey   flow = "add-key"  // the account page, to endorse a passkey
+)
+
+// A state is a step of a session. A session only moves forward.
+type state string
+
+const (
+	stateNew      state = "new"      // the browser has yet to choose a method
+	stateWaiting  state = "waiting"  // for the person's answer
+	stateDenied   state = "denied"   // by the person, or after a wrong matching code
+	stateApproved state = "approved" // the browser has yet to collect the result
+	stateIssued   state = "issued"   // the secret that collects the result is out
+	stateRedeemed state = "redeemed" // the app has its tokens
+)
+
+// Methods by which a person answers.
+const (
+	methodPhone   = "phone"
+	methodQR      = "qr"
+	methodPasskey = "passkey"
+)
+
+// A session is one login. It holds secrets only as hashes, and neither attributes nor phone numbers.
+type session struct {
+	id      string
+	version int64
+	target  string // see Provider.target
+	purgeAt time.Time
+
+	Flow     flow      `json:"flow"`
+	State    state     `json:"state"`
+	Deadline time.Time `json:"deadline"` // of the current state
+	Ask      ask       `json:"ask"`
+	Browser  []byte    `json:"browser,omitempty"` // hash of the cookie of the browser that began the login
+
+	Method  string    `json:"method,omitempty"`
+	AskedAt time.Time `json:"asked_at,omitzero"`
+	Offered []string  `json:"offered,omitempty"` // the claims that remain after the consent screen
+	Code    string    `json:"code,omitempty"`    // the matching code
+
+	DID     string    `json:"did,omitempty"`
+	Subject string    `json:"subject,omitempty"` // the pairwise identifier
+	Scopes  []string  `json:"scopes,omitempty"`  // as granted
+	Local   *approval `json:"local,omitempty"`   // set for the operator's own subscriber
+	Remote  *visit    `json:"remote,omitempty"`  // set for another operator's subscriber
+
+	Secret  []byte `json:"secret,omitempty"`  // hash of the code, auth_req_id, ticket or account cookie
+	Refresh []byte `json:"refresh,omitempty"` // hash of the refresh token
+
+	Challenge string      `json:"challenge,omitempty"` // of a passkey's registration on the account page
+	NewKey    *pendingKey `json:"new_key,omitempty"`
+}
+
+// An ask is what an app asked for.
+type ask struct {
+	ClientID string   `json:"client_id"`
+	Scopes   []string `json:"scopes,omitempty"`
+	Nonce    string   `json:"nonce,omitempty"`
+	Message  string   `json:"message,omitempty"` // binding_message
+
+	RedirectURI   string `json:"redirect_uri,omitempty"`
+	ResponseMode  string `json:"response_mode,omitempty"`
+	State         string `json:"state,omitempty"`
+	CodeChallenge string `json:"code_challenge,omitempty"`
+
+	// These fields are set if the app belongs to another operator.
+	Operator  string `json:"operator,omitempty"`
+	Issuer    string `json:"issuer,omitempty"`
+	RequestID string `json:"request_id,omitempty"`
+}
+
+// An approval records how one of the operator's subscribers approved a login.
+type approval struct {
+	KeyID     string                `json:"key_id"`
+	ACR       string                `json:"acr"`
+	Time      int64                 `json:"time"` // Unix seconds
+	ConsentID string                `json:"consent_id,omitempty"`
+	Claims    []string              `json:"claims,omitempty"`
+	Signed    *login.SignedApproval `json:"signed,omitempty"` // kept only for login_proof
+}
+
+// idLength is the length of a session's id, from login.NewID.
+const idLength = 32
+
+// newToken returns a secret that names its session, and the hash to store. Tokens are alphanumeric, because clients
+// disagree about how to escape anything else.
+func (s *session) newToken() (token string, hash []byte) {
+	token = s.id + rand.Text()
+	return token, digest(token)
+}
+
+func digest(secret string) []byte {
+	sum := sha256.Sum256([]byte(secret))
+	return sum[:]
+}
+
+func matches(hash []byte, secret string) bool {
+	return subtle.ConstantTimeCompare(hash, digest(secret)) == 1
+}
+
+// advance moves the session to a state that lasts until the deadline.
+func (s *session) advance(to state, deadline time.Time) {
+	s.State, s.Deadline = to, deadline
+	if s.purgeAt.Before(deadline) {
+		s.purgeAt = deadline
+	}
+}
+
+// sessions is the table oidc_sessions.
+type sessions struct {
+	db     *sql.DB
+	writer *store.Writer
+	now    func() time.Time
+}
+
+// draft returns a session that is not stored yet.
+func (t *sessions) draft(f flow, a ask) *session {
+	s := &session{id: login.NewID(), Flow: f, Ask: a}
+	s.advance(stateNew, t.now().Add(pageLifetime))
+	return s
+}
+
+func (t *sessions) expired(s *session) bool { return !t.now().Before(s.Deadline) }
+
+// save stores a draft, or changes a session unless another request has changed it first (reason.LoginNotPending). It
+// refuses to add a request for a number that has too many (reason.LoginFlood).
+func (t *sessions) save(ctx context.Context, s *session) error {
+	data, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	query := `UPDATE oidc_sessions SET version = $2 + 1, target = $3, did = $4, data = $5, purge_at = $6 WHERE id = $1 AND version = $2`
+	if s.version == 0 {
+		query = `INSERT INTO oidc_sessions (id, version, target, did, data, purge_at)
+			SELECT $1, CAST($2 AS BIGINT) + 1, $3, $4, $5, CAST($6 AS BIGINT) WHERE TRUE`
+	}
+	args := []any{s.id, s.version, nullable(s.target), nullable(s.DID), string(data), s.purgeAt.UnixMilli()}
+	limited := s.target != "" && s.State == stateWaiting
+	if limited {
+		query += ` AND (SELECT count(*) FROM oidc_sessions WHERE target = $3 AND purge_at > $7) < $8`
+		args = append(args, t.now().UnixMilli(), maxUnapproved)
+	}
+	switch changed, err := t.writer.Exec(ctx, query, args...); {
+	case err != nil:
+		return fmt.Errorf("storing a login: %w", err)
+	case !changed && limited:
+		return reason.New(reason.LoginFlood, "")
+	case !changed:
+		return reason.New(reason.LoginNotPending, "")
+	}
+	s.version++
+	return nil
+}
+
+func nullable(s string) sql.NullString { return sql.NullString{String: s, Valid: s != ""} }
+
+func (t *sessions) delete(ctx context.Context, s *session) error {
+	_, err := t.writer.Exec(ctx, `DELETE FROM oidc_sessions WHERE id = $1`, s.id)
+	return err
+}
+
+const selectSessions = `SELECT id, version, target, data, purge_at FROM oidc_sessions WHERE purge_at > $1 AND `
+
+// get returns a session, or reason.LoginNotPending.
+func (t *sessions) get(ctx context.Context, id string) (*session, error) {
+	if !login.ValidID(id) {
+		return nil, reason.New(reason.LoginNotPending, "")
+	}
+	s, err := scanSession(t.db.QueryRowContext(ctx, selectSessions+`id = $2`, t.now().UnixMilli(), id))
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil, reason.New(reason.LoginNotPending, "")
+	}
+	return s, err
+}
+
+// named returns the session that a token names. The caller must check the token.
+func (t *sessions) named(ctx context.Context, token string) (*session, error) {
+	return t.get(ctx, token[:min(len(token), idLength)])
+}
+
+// bySecret returns the session of a flow whose Secret is this token, or reason.LoginNotPending.
+func (t *sessions) bySecret(ctx context.Context, f flow, token string) (*session, error) {
+	s, err := t.named(ctx, token)
+	if err == nil && (s.Flow != f || !matches(s.Secret, token)) {
+		return nil, reason.New(reason.LoginNotPending, "")
+	}
+	return s, err
+}
+
+// sentTo returns the unapproved sessions of a target, newest first.
+func (t *sessions) sentTo(ctx context.Context, target string) (list []*session, err error) {
+	rows, err := t.db.QueryContext(ctx, selectSessions+`target = $2 ORDER BY purge_at DESC`, t.now().UnixMilli(), target)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		s, err := scanSession(rows)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, s)
+	}
+	return list, rows.Err()
+}
+
+func scanSession(row interface{ Scan(...any) error }) (*session, error) {
+	s := new(session)
+	var target sql.NullString
+	var data []byte
+	var purgeAt int64
+	if err := row.Scan(&s.id, &s.version, &target, &data, &purgeAt); err != nil {
+		return nil, err
+	}
+	s.target, s.purgeAt = target.String, time.UnixMilli(purgeAt)
+	return s, json.Unmarshal(data, s)
+}

@@ -1,0 +1,280 @@
+package oidc
+
+import (
+	"crypto/rand"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skip2/go-qrcode"
+
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// Names of cookies.
+const (
+	browserCookie  = "quorate-login"     // binds a login to a browser; its path is that of the login
+	hintCookie     = "quorate-hint"      // the app's login_hint, which stays out of the database
+	declinedCookie = "quorate-declined-" // followed by a client id: what the person declined last time
+)
+
+func signInPath(id string) string { return "/login/" + id }
+
+func (p *Provider) mountSignIn(mux *http.ServeMux) {
+	mux.Handle("GET /login/{id}", p.page(p.inBrowser(p.showSignIn)))
+	mux.Handle("POST /login/{id}/start", p.page(p.inBrowser(p.start)))
+	mux.Handle("POST /login/{id}/restart", p.page(p.inBrowser(p.restart)))
+	mux.Handle("POST /login/{id}/cancel", p.page(p.inBrowser(p.cancel)))
+	mux.Handle("GET /login/{id}/qr.png", p.page(p.inBrowser(p.serveQR)))
+	mux.Handle("GET /login/{id}/status", p.script(p.inBrowser(p.serveStatus)))
+	mux.Handle("POST /login/{id}/passkey/options", p.script(p.inBrowser(p.beginAssertion)))
+	mux.Handle("POST /login/{id}/passkey", p.script(p.inBrowser(p.finishAssertion)))
+	mux.Handle("GET /login/{id}/via/{operator}", p.page(p.inBrowser(p.refer)))
+	mux.Handle("GET /login/{id}/return", p.page(p.inBrowser(p.welcomeBack)))
+	mux.Handle("GET "+referralPath, p.page(p.acceptReferral))
+	mux.HandleFunc("GET "+phone.ScanPath+"{id}", func(w http.ResponseWriter, r *http.Request) {
+		p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "scanned"})
+	})
+}
+
+// A handler leaves it to its caller to report an error.
+type handler func(http.ResponseWriter, *http.Request) error
+
+// page serves a handler whose errors people read.
+func (p *Provider) page(h handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("Referrer-Policy", "same-origin")
+		err := h(w, r)
+		if err == nil {
+			return
+		}
+		code := p.refusal(err).Code
+		status, topic := http.StatusBadRequest, "bad-request"
+		switch code {
+		case reason.LoginNotPending, reason.LoginExpired, reason.LoginEnded:
+			topic = "ended"
+		case reason.WrongBrowser:
+			status, topic = http.StatusForbidden, "wrong-browser"
+		case reason.KeyCoolingOff, reason.PersonKeyLimit:
+			status, topic = http.StatusForbidden, "not-allowed"
+		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable:
+			status, topic = http.StatusServiceUnavailable, "unavailable"
+		}
+		p.pages.Render(w, r, status, pages.Message{Topic: topic, Detail: reason.Of(code).Slug})
+	})
+}
+
+// script serves a handler that the pages' script calls.
+func (p *Provider) script(h handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := h(w, r); err != nil {
+			p.reply(w, nil, err)
+		}
+	})
+}
+
+// inBrowser passes on the session in the path, but only for the browser that began it.
+func (p *Provider) inBrowser(h func(http.ResponseWriter, *http.Request, *session) error) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		s, err := p.sessions.get(r.Context(), r.PathValue("id"))
+		if err != nil {
+			return err
+		}
+		if !matches(s.Browser, cookie(r, browserCookie)) {
+			return reason.New(reason.WrongBrowser, "")
+		}
+		if s.State == stateIssued || s.State == stateRedeemed {
+			return reason.New(reason.LoginNotPending, "")
+		}
+		return h(w, r, s)
+	}
+}
+
+func cookie(r *http.Request, name string) string {
+	if c, err := r.Cookie(name); err == nil {
+		return c.Value
+	}
+	return ""
+}
+
+// setCookie sets a cookie, or deletes it if the lifetime is negative.
+func (p *Provider) setCookie(w http.ResponseWriter, name, value, path string, lifetime time.Duration) {
+	http.SetCookie(w, &http.Cookie{Name: name, Value: value, Path: path, MaxAge: int(lifetime.Seconds()),
+		HttpOnly: true, Secure: p.secure, SameSite: http.SameSiteLaxMode})
+}
+
+// bind ties a session to the browser that receives the response.
+func (p *Provider) bind(w http.ResponseWriter, s *session) {
+	secret := rand.Text()
+	s.Browser = digest(secret)
+	p.setCookie(w, browserCookie, secret, signInPath(s.id), 2*pageLifetime)
+}
+
+// begin stores a new session and sends the browser to its page. The locales are as in the parameter ui_locales.
+func (p *Provider) begin(w http.ResponseWriter, r *http.Request, s *session, locales string) error {
+	p.bind(w, s)
+	if err := p.sessions.save(r.Context(), s); err != nil {
+		return err
+	}
+	location := signInPath(s.id)
+	if language := pages.Match(locales); language != "" {
+		location += "?lang=" + language
+	}
+	http.Redirect(w, r, location, http.StatusSeeOther)
+	return nil
+}
+
+// frame returns what all pages of a session show.
+func (p *Provider) frame(s *session) (pages.Login, error) {
+	app, err := p.app(s)
+	if err != nil {
+		return pages.Login{}, err
+	}
+	return pages.Login{Path: signInPath(s.id), AppName: app.Name, AppOrigin: app.Origin, Account: app.ID == accountClient,
+		AddKey: s.Flow == flowAddKey, Passkeys: p.passkeys != nil}, nil
+}
+
+// showSignIn shows the current step of a session, or sends the browser on once the person has answered.
+func (p *Provider) showSignIn(w http.ResponseWriter, r *http.Request, s *session) error {
+	if s.State == stateDenied || s.State == stateApproved {
+		return p.conclude(w, r, s)
+	}
+	if s.State == stateNew {
+		return p.showMethods(w, r, s, http.StatusOK, cookie(r, hintCookie), "")
+	}
+	frame, err := p.frame(s)
+	if err != nil {
+		return err
+	}
+	p.pages.Render(w, r, http.StatusOK, pages.Waiting{Login: frame, Method: s.Method, Code: s.Code,
+		Link: p.cfg.Issuer + phone.ScanPath + s.id, Expired: p.sessions.expired(s)})
+	return nil
+}
+
+// conclude hands the result of an approved or denied session to whoever asked for it.
+func (p *Provider) conclude(w http.ResponseWriter, r *http.Request, s *session) error {
+	switch {
+	case s.State == stateApproved && p.sessions.expired(s):
+		return reason.New(reason.LoginExpired, "")
+	case s.Flow == flowCode:
+		p.protocol.finish(w, r, s)
+		return nil
+	case s.Flow == flowOperator:
+		return p.sendBack(w, r, s)
+	case s.Flow == flowAccount && s.State == stateApproved:
+		return p.openAccount(w, r, s)
+	}
+	http.Redirect(w, r, accountPath, http.StatusSeeOther)
+	return nil
+}
+
+// showMethods shows the first page. The problem, if any, names a text of package pages.
+func (p *Provider) showMethods(w http.ResponseWriter, r *http.Request, s *session, status int, number, problem string) error {
+	frame, err := p.frame(s)
+	if err != nil {
+		return err
+	}
+	page := pages.SignIn{Login: frame, Phone: number, Problem: problem}
+	if s.Flow == flowCode {
+		others, _ := p.others() // The operator's own subscribers can sign in without the list.
+		for _, o := range others {
+			page.Operators = append(page.Operators, o.Name)
+		}
+	}
+	p.pages.Render(w, r, status, page)
+	return nil
+}
+
+// start asks the person by the chosen method, after showing the consent screen if the app asks for any claim.
+func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) error {
+	if s.State != stateNew {
+		return p.moveOn(w, r, s)
+	}
+	method := r.PostFormValue("method")
+	number := strings.NewReplacer(" ", "", "-", "", "(", "", ")", "").Replace(r.PostFormValue("phone"))
+	switch {
+	case method != methodPhone && method != methodQR && (method != methodPasskey || p.passkeys == nil):
+		return reason.New(reason.BadRequest, "")
+	case method == methodPhone && !phonePattern.MatchString(number):
+		return p.showMethods(w, r, s, http.StatusBadRequest, r.PostFormValue("phone"), "bad-number")
+	}
+	asked := claimsOf(s.Ask.Scopes)
+	if len(asked) > 0 && r.PostFormValue("consent") == "" {
+		return p.showConsent(w, r, s, method, number)
+	}
+	offered := intersect(asked, r.PostForm["claim"])
+	if err := p.askPerson(r.Context(), s, method, number, offered); is(err, reason.LoginFlood) {
+		return p.showMethods(w, r, s, http.StatusTooManyRequests, number, "flood")
+	} else if err != nil {
+		return err
+	}
+	if declined := slices.DeleteFunc(asked, func(c string) bool { return slices.Contains(offered, c) }); len(declined) > 0 {
+		p.setCookie(w, declinedCookie+s.Ask.ClientID, strings.Join(declined, "."), "/login/", phone.ConsentLifetime*time.Second)
+	} else if len(offered) > 0 {
+		p.setCookie(w, declinedCookie+s.Ask.ClientID, "", "/login/", -time.Second)
+	}
+	http.Redirect(w, r, signInPath(s.id), http.StatusSeeOther)
+	return nil
+}
+
+// showConsent shows the consent screen. It comes before the signature, which must cover the person's choice.
+func (p *Provider) showConsent(w http.ResponseWriter, r *http.Request, s *session, method, number string) error {
+	frame, err := p.frame(s)
+	if err != nil {
+		return err
+	}
+	page := pages.Consent{Login: frame, Method: method, Phone: number, Purpose: purposeOf(s.Ask.Scopes),
+		Offline: slices.Contains(s.Ask.Scopes, scopeOffline)}
+	declined := strings.Split(cookie(r, declinedCookie+s.Ask.ClientID), ".")
+	for _, claim := range claimsOf(s.Ask.Scopes) {
+		page.Claims = append(page.Claims, pages.Claim{Name: claim, Checked: !slices.Contains(declined, claim)})
+	}
+	p.pages.Render(w, r, http.StatusOK, page)
+	return nil
+}
+
+// restart replaces a waiting session by a new one. The old one keeps counting against its number's limit.
+func (p *Provider) restart(w http.ResponseWriter, r *http.Request, s *session) error {
+	if s.State != stateWaiting || s.Flow == flowAddKey {
+		return p.moveOn(w, r, s)
+	}
+	if err := p.deny(r.Context(), s); err != nil {
+		return err
+	}
+	return p.begin(w, r, p.sessions.draft(s.Flow, s.Ask), "")
+}
+
+func (p *Provider) cancel(w http.ResponseWriter, r *http.Request, s *session) error {
+	if err := p.deny(r.Context(), s); err != nil {
+		return err
+	}
+	return p.moveOn(w, r, s)
+}
+
+// moveOn answers a form with a page that loads the session's next step. A redirect would not do, because the content
+// security policy keeps forms from leading to another site.
+func (p *Provider) moveOn(w http.ResponseWriter, r *http.Request, s *session) error {
+	w.Header().Set("Refresh", "0; url="+signInPath(s.id))
+	p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "moment", Next: signInPath(s.id)})
+	return nil
+}
+
+func (p *Provider) serveStatus(w http.ResponseWriter, _ *http.Request, s *session) error {
+	p.reply(w, map[string]bool{"waiting": s.State == stateWaiting && !p.sessions.expired(s)}, nil)
+	return nil
+}
+
+func (p *Provider) serveQR(w http.ResponseWriter, _ *http.Request, s *session) error {
+	const pixelsPerModule = 8
+	image, err := qrcode.Encode(p.cfg.Issuer+phone.ScanPath+s.id, qrcode.Medium, -pixelsPerModule)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "image/png")
+	_, _ = w.Write(image) // The client may be gone.
+	return nil
+}

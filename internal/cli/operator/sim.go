@@ -1,0 +1,225 @@
+package operator
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/identity/esim"
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+func newSIM() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "sim",
+		Short:   "Act as a subscriber's phone",
+		Example: "  quorate sim approve --card alice.card",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newApprove())
+	return cmd
+}
+
+type approveFlags struct {
+	card, issuer, scan string
+	choice             phone.Choice
+	yes, deny          bool
+	wait               time.Duration
+}
+
+func newApprove() *cobra.Command {
+	var f approveFlags
+	cmd := &cobra.Command{
+		Use:   "approve --card CARD [--yes] [--code CODE] [--decline CLAIM]... [--scan LINK]",
+		Short: "Approve the newest login request with the key on a card",
+		Long: `Fetch the newest login request for the card's owner, show the app, the purpose and the claims, and ask before
+signing. With --yes the command asks nothing, not even for the matching code, so use it only in tests.`,
+		Example: "  quorate sim approve --card alice.card --yes --decline name",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
+	}
+	cmd.Flags().StringVar(&f.card, "card", "", esim.NameHelp)
+	cmd.Flags().StringVar(&f.issuer, "issuer", "", "the home operator's issuer; default: the one in the environment of quorate up that knows the card")
+	cmd.Flags().StringVar(&f.scan, "scan", "", "the content of a QR code")
+	cmd.Flags().StringVar(&f.choice.Code, "code", "", "the matching code that the browser shows")
+	cmd.Flags().StringSliceVar(&f.choice.Declined, "decline", nil, "a claim to withhold; may be repeated")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "approve without asking")
+	cmd.Flags().BoolVar(&f.deny, "deny", false, "refuse the request without asking")
+	cmd.Flags().DurationVar(&f.wait, "wait", 5*time.Second, "how long to wait for a request")
+	return cmd
+}
+
+func (f *approveFlags) run(cmd *cobra.Command) (err error) {
+	if err := cli.Needs(map[string]string{"card": f.card}); err != nil {
+		return err
+	}
+	card, err := esim.Open(f.card)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, card.Close()) }()
+	key, err := card.Key()
+	if err != nil {
+		return err
+	}
+	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	client, err := f.home(ctx, key)
+	if err != nil {
+		return err
+	}
+	r, err := f.fetch(ctx, client)
+	if err != nil {
+		return err
+	}
+	describeRequest(out, r)
+	approved, err := f.decide(&prompter{bufio.NewScanner(cmd.InOrStdin()), out}, r)
+	if err != nil {
+		return err
+	}
+	result := "Approved."
+	if approved {
+		err = client.Approve(ctx, r, f.choice)
+	} else {
+		result, err = "Denied.", client.Deny(ctx, r)
+	}
+	if err == nil {
+		fmt.Fprintln(out, result)
+	}
+	return err
+}
+
+// issuers returns --issuer, or else the variables NAME_ISSUER that quorate up writes next to NAME_SERVICE.
+func (f *approveFlags) issuers() (list []string) {
+	if f.issuer != "" {
+		return []string{f.issuer}
+	}
+	for _, variable := range slices.Sorted(slices.Values(os.Environ())) {
+		name, value, _ := strings.Cut(variable, "=")
+		if prefix, ok := strings.CutSuffix(name, "_ISSUER"); ok && os.Getenv(prefix+"_SERVICE") != "" {
+			list = append(list, value)
+		}
+	}
+	return list
+}
+
+// home returns a client for the operator that knows the card.
+func (f *approveFlags) home(ctx context.Context, key crypto.Signer) (*phone.Client, error) {
+	failure := input.Usage(errors.New("--issuer is needed, or the environment that quorate up writes"))
+	for i, issuer := range f.issuers() {
+		client, err := phone.New(phone.Config{Issuer: issuer, Card: key})
+		if err != nil {
+			return nil, err
+		}
+		if _, err = client.Pending(ctx); err == nil {
+			return client, nil
+		}
+		if code, _ := reason.CodeOf(err); i == 0 || code != reason.UnknownPerson {
+			failure = err
+		}
+	}
+	return nil, failure
+}
+
+func (f *approveFlags) fetch(ctx context.Context, client *phone.Client) (*phone.Request, error) {
+	if f.scan != "" {
+		return client.Scan(ctx, f.scan)
+	}
+	for deadline := time.Now().Add(f.wait); ; {
+		switch requests, err := client.Pending(ctx); {
+		case err != nil:
+			return nil, err
+		case len(requests) > 0:
+			return &requests[0], nil
+		case time.Now().After(deadline):
+			return nil, reason.New(reason.LoginNotPending, "no request is waiting for this card; start a login first")
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(250 * time.Millisecond):
+		}
+	}
+}
+
+func describeRequest(out io.Writer, r *phone.Request) {
+	line := func(label, value string) {
+		if value != "" {
+			fmt.Fprintf(out, "%-8s %s\n", label, cli.Printable(value))
+		}
+	}
+	line("App", r.App.Name+" ("+r.App.Origin+")")
+	switch r.Kind {
+	case phone.Account:
+		line("Purpose", "open your account page")
+	case phone.AddKey:
+		line("Purpose", "add a passkey that can sign in as you")
+	default:
+		line("Purpose", cmp.Or(r.Purpose, "sign in"))
+		line("Message", r.Message)
+		line("Scopes", strings.Join(r.Approval.Scopes, ", "))
+		line("Claims", cmp.Or(strings.Join(r.Approval.Claims, ", "), "none"))
+	}
+	if slices.Contains(r.Approval.Claims, phone.ProofClaim) {
+		line("Warning", "login_proof reveals your DID and public key, so apps that receive it can link you")
+	}
+}
+
+// decide completes f.choice and reports whether the person approves.
+func (f *approveFlags) decide(p *prompter, r *phone.Request) (bool, error) {
+	if f.yes || f.deny {
+		f.choice.Code = cmp.Or(f.choice.Code, r.Code)
+		return !f.deny, nil
+	}
+	if approved, err := p.confirm("Approve?"); err != nil || !approved {
+		return false, err
+	}
+	for _, claim := range r.Approval.Claims {
+		if slices.Contains(f.choice.Declined, claim) {
+			continue
+		}
+		if share, err := p.confirm("Share " + cli.Printable(claim) + "?"); err != nil {
+			return false, err
+		} else if !share {
+			f.choice.Declined = append(f.choice.Declined, claim)
+		}
+	}
+	var err error
+	if r.Code != "" && f.choice.Code == "" {
+		f.choice.Code, err = p.ask("Code shown in the browser:")
+	}
+	return true, err
+}
+
+// A prompter asks questions on a terminal.
+type prompter struct {
+	in  *bufio.Scanner
+	out io.Writer
+}
+
+func (p *prompter) ask(question string) (string, error) {
+	fmt.Fprint(p.out, question, " ")
+	if !p.in.Scan() {
+		fmt.Fprintln(p.out)
+		return "", input.Usage(errors.New("the input ended without an answer; pass --yes to approve without asking"))
+	}
+	return strings.TrimSpace(p.in.Text()), nil
+}
+
+func (p *prompter) confirm(question string) (bool, error) {
+	answer, err := p.ask(question + " [y/N]")
+	return strings.EqualFold(answer, "y") || strings.EqualFold(answer, "yes"), err
+}

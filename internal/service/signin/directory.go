@@ -1,0 +1,129 @@
+package signin
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/quorate-pki/quorate/identity/endpoints"
+	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// The provider's entry among an organisation's services in the endpoints contract.
+const (
+	serviceID   = "login"
+	serviceType = "OpenIDProvider"
+)
+
+// A directory implements oidc.Directory with the endpoints contract.
+type directory struct {
+	ledger registry.Ledger
+	caller *client.Caller
+	log    *slog.Logger
+
+	names atomic.Pointer[[]string] // of the active operators, sorted; nil before the first Sync
+	ready atomic.Bool              // whether a Sync has succeeded
+}
+
+func (d *directory) check(context.Context) error {
+	if !d.ready.Load() {
+		return errors.New("the issuer and its token keys are not on the ledger yet")
+	}
+	return nil
+}
+
+func (d *directory) record(name string) (*endpoints.Record, error) {
+	value, err := d.ledger.Get(endpoints.Name, name)
+	if err != nil || value == nil {
+		return new(endpoints.Record), err
+	}
+	return endpoints.Decode(value)
+}
+
+// Operators implements oidc.Directory.
+func (d *directory) Operators() (list []oidc.Operator, err error) {
+	names := d.names.Load()
+	if names == nil {
+		return nil, reason.New(reason.RegistryStale, "the list of operators has not been read yet")
+	}
+	for _, name := range *names {
+		r, err := d.record(name)
+		if err != nil {
+			return nil, err
+		}
+		if issuer := r.Service(serviceID); issuer != "" {
+			list = append(list, oidc.Operator{Name: name, Issuer: issuer, Keys: tokenKeys(r).KeySet().Keys})
+		}
+	}
+	return list, nil
+}
+
+// tokenKeys returns a record with only the provider's keys.
+func tokenKeys(r *endpoints.Record) *endpoints.Record {
+	return &endpoints.Record{Keys: slices.DeleteFunc(slices.Clone(r.Keys), func(k endpoints.Key) bool {
+		return !strings.HasPrefix(k["kid"], oidc.KeyIDPrefix)
+	})}
+}
+
+// Sync implements oidc.Directory.
+func (d *directory) Sync(ctx context.Context, self oidc.Operator) error {
+	if err := d.ledger.Refresh(ctx); err != nil {
+		return err
+	}
+	organisations, err := d.caller.Client.Organisations(ctx)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, o := range organisations {
+		if o.Roles&ledger.RoleOperator != 0 && o.State == ledger.OrgActive {
+			names = append(names, o.Name)
+		}
+	}
+	slices.Sort(names)
+	d.names.Store(&names)
+
+	err = d.publish(ctx, self)
+	if code, _ := reason.CodeOf(err); code == reason.UnknownContract {
+		d.log.Warn("login across operators is unavailable, because the contract endpoints is not deployed")
+	} else if err != nil {
+		return err
+	}
+	d.ready.Store(true)
+	return nil
+}
+
+func (d *directory) publish(ctx context.Context, self oidc.Operator) error {
+	old, err := d.record(self.Name)
+	if err != nil {
+		return err
+	}
+	stale := map[string]bool{}
+	for _, key := range tokenKeys(old).Keys {
+		stale[key["kid"]] = true
+	}
+	update := endpoints.Record{Services: []endpoints.Service{{ID: serviceID, Type: serviceType, URL: self.Issuer}}}
+	for _, jwk := range self.Keys {
+		if stale[jwk.KeyID] { // A key's id is its hash.
+			delete(stale, jwk.KeyID)
+			continue
+		}
+		key, err := endpoints.NewKey(jwk)
+		if err != nil {
+			return err
+		}
+		update.Keys = append(update.Keys, key)
+	}
+	if old.Service(serviceID) == self.Issuer && len(update.Keys)+len(stale) == 0 {
+		return nil
+	}
+	return endpoints.Update(ctx, d.caller, update, slices.Sorted(maps.Keys(stale))...)
+}

@@ -1,0 +1,57 @@
+// Package signin is the part of an operator's service that runs the OpenID Connect provider, and its admin API.
+package signin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/persons"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// Name is the component's name in the configuration.
+const Name = "login"
+
+// AppsPath is the admin route of apps. POST takes an oidc.Registration and returns an oidc.Client. GET lists the clients.
+const AppsPath = "/admin/apps"
+
+// Settings is the component's section in the configuration. Without it, the component does not run.
+type Settings struct {
+	component.Endpoint
+	// Issuer is the public URL if a reverse proxy is in front of the listener. The default is the listener's URL.
+	Issuer string `json:"issuer,omitempty"`
+}
+
+// IssuerURL returns the OpenID Connect issuer.
+func (s Settings) IssuerURL() string { return cmp.Or(s.Issuer, s.URL) }
+
+// Mount returns the component. It must be mounted after subscribers.
+func Mount(subscribers *persons.Component) component.Mount {
+	return func(ctx context.Context, env *component.Env) error {
+		var s Settings
+		if err := env.Decode(&s); err != nil || env.Settings == nil {
+			return err
+		}
+		if s.Listen == "" || subscribers.Service == nil {
+			return input.Usage(errors.New(`it needs the settings "listen" and "url", and the component persons`))
+		}
+		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
+		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Persons: subscribers.Service,
+			Ledger: subscribers.Ledger, Directory: dir, Logger: env.Logger, Now: env.Now})
+		if err != nil {
+			return err
+		}
+		env.Go(provider.Run)
+		env.Check(Name, dir.check)
+		env.Admin.Handle("POST "+AppsPath, admin.Handle(env.Logger, provider.RegisterApp))
+		env.Admin.Handle("GET "+AppsPath, admin.Handle(env.Logger, func(ctx context.Context, _ struct{}) ([]oidc.Client, error) {
+			return provider.Apps(ctx)
+		}))
+		return env.Listen(s.Endpoint, provider)
+	}
+}
