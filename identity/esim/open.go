@@ -15,8 +15,8 @@ const NameHelp = "a software card's file, at:DEVICE for a modem, or pcsc:[READER
 //	at:/dev/ttyUSB2               the card in a modem, through AT+CSIM
 //	pcsc:, pcsc:Omnikey           the card in the first PC/SC reader whose name contains the text
 //
-// A name with a prefix may end with [Options] in hexadecimal, as in at:/dev/ttyUSB2?aid=A0000005590010&key=02&public-key=05.
-// PC/SC needs a build with the tag pcsc.
+// A name with a prefix may end with [Options] in hexadecimal, as in
+// at:/dev/ttyUSB2?aid=A0000005590010&key=02&public-key=05. PC/SC needs a build with the tag pcsc.
 func Open(name string) (*Card, error) { return open(name, false) }
 
 // Create is like Open, but a software card's file need not exist. It is created when the card generates a key.

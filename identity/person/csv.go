@@ -82,7 +82,7 @@ func (c *CSVReader) Read() (Row, error) {
 	return row, nil
 }
 
-// ClaimValue returns the value of a claim that is given as text: a boolean for "true" and "false", and otherwise the text.
+// ClaimValue returns the value of a claim's text: a boolean for "true" and "false", and otherwise the text.
 func ClaimValue(text string) any {
 	if text == "true" || text == "false" {
 		return text == "true"

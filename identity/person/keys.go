@@ -113,7 +113,8 @@ func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, er
 	return p, err
 }
 
-// replaceKeys publishes the next version of a person's record. The contract accepts only one of several concurrent ones.
+// replaceKeys publishes the next version of a person's record. The contract accepts only one of several
+// concurrent versions.
 func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key) (*Person, error) {
 	next := p.Record
 	next.Version, next.Keys, next.KeyChangedAt = p.Version+1, keys, s.now()

@@ -64,7 +64,8 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 }
 
 // Erase deletes everything that the database holds about a person. On the ledger it deactivates their DID and withdraws
-// their pseudonyms and consents. With the error reason.WithdrawalPending, the data is gone and the ledger follows later.
+// their pseudonyms and consents. With the error reason.WithdrawalPending, the data is gone and the ledger
+// follows later.
 func (s *Service) Erase(ctx context.Context, did string) error {
 	err := s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) {
 		list, err := suspend(ctx, tx, did, true)

@@ -35,8 +35,8 @@ type Config struct {
 	OperatorID ledger.OrgID
 	// Contracts names the contracts whose values Get returns.
 	Contracts []string
-	// Path is the file of the local copy, which is created if it is missing. Each process needs its own. It is kept apart
-	// from the SQL database, because it is what that database is checked against.
+	// Path is the file of the local copy, which is created if it is missing. Each process needs its own. It is kept
+	// apart from the SQL database, because it is what that database is checked against.
 	Path string
 	// MaxAge is how long the local copy stays usable without news from a quorum. The default is DefaultMaxAge.
 	MaxAge time.Duration

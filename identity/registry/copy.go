@@ -27,8 +27,8 @@ type position struct {
 // saveInterval limits how often a position is written when no value has changed.
 const saveInterval = 10 * time.Second
 
-// The file has one bucket. Its keys are ledger.ContractKey, and each value is the index of the write in 8 bytes, followed
-// by the contract's value. No contract has an empty name, so positionKey cannot collide.
+// The file has one bucket. Its keys are ledger.ContractKey, and each value is the index of the write in 8 bytes,
+// followed by the contract's value. No contract has an empty name, so positionKey cannot collide.
 const (
 	bucket      = "values"
 	positionKey = "\x00position"
