@@ -32,6 +32,7 @@ type Store struct {
 	made []string // directories that are durable; owned by Append
 
 	single chan struct{} // has one for each bundle that is read for one of its entries
+	recent recentBundles
 
 	mu      sync.RWMutex
 	tree    *tlog.TileTree
@@ -374,8 +375,8 @@ func (t *Store) bundle(tile tlog.Tile) (data []byte, entries [][]byte, err error
 	return data, entries, err
 }
 
-// Entry returns one leaf. It reads the whole bundle for it, which may be 16 MiB: few do so at once, and nobody keeps
-// more than the leaf.
+// Entry returns one leaf. Unless its bundle was read recently, Entry reads the whole bundle, which may be 16 MiB. It
+// therefore limits the concurrent reads, and returns a copy that does not keep the bundle in memory.
 func (t *Store) Entry(index uint64) ([]byte, error) {
 	at, i := index/tlog.TileWidth, int(index%tlog.TileWidth)
 	if entries, ok := t.atEdge(at); ok {
@@ -384,12 +385,16 @@ func (t *Store) Entry(index uint64) ([]byte, error) {
 		}
 		return entries[i], nil
 	}
+	if entries := t.recent.get(at); entries != nil {
+		return bytes.Clone(entries[i]), nil
+	}
 	t.single <- struct{}{}
 	defer func() { <-t.single }()
-	_, entries, err := t.bundle(tlog.Tile{Level: tlog.EntriesLevel, Index: at, Width: i + 1})
+	_, entries, err := t.bundle(tlog.Tile{Level: tlog.EntriesLevel, Index: at, Width: tlog.TileWidth})
 	if err != nil {
 		return nil, err
 	}
+	t.recent.add(at, entries)
 	return bytes.Clone(entries[i]), nil
 }
 
