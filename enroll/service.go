@@ -96,8 +96,9 @@ func New(cfg Config) (*Service, error) {
 // behind, revokes unconfirmed certificates, and follows the log for revocations. Call it once.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	// With two workers, one batch is signed and journalled while the other waits for the ledger.
-	for _, work := range []func(context.Context){s.requests.work, s.requests.work, s.devices.work, s.statuses.work,
+	// Each batch of requests becomes a block, which every member must sync and cosign. A second worker would halve the
+	// batches and double that cost.
+	for _, work := range []func(context.Context){s.requests.work, s.devices.work, s.statuses.work,
 		s.confirmations.work, s.maintain, s.follow} {
 		wg.Go(func() { work(ctx) })
 	}
