@@ -9,8 +9,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -37,7 +35,7 @@ func newBench() *cobra.Command {
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cli.Durations(cmd.Flags()) },
 	}
 	cmd.SetFlagErrorFunc(cli.FlagError)
-	cmd.AddCommand(newBenchPublish(), newBenchRevoke(), newBenchOCSP(), newBenchContract())
+	cmd.AddCommand(newBenchPublish(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchEnroll(), newServe())
 	return cmd
 }
 
@@ -172,12 +170,4 @@ func median[T float64 | time.Duration](v []T) T {
 }
 
 // residentMiB is the memory that this process has in RAM; 0 where the system does not tell.
-func residentMiB() float64 {
-	data, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		return 0
-	}
-	_, rest, _ := strings.Cut(string(data), "VmRSS:")
-	kb, _ := strconv.ParseFloat(strings.TrimSpace(strings.SplitN(rest, "kB", 2)[0]), 64)
-	return kb / 1024
-}
+func residentMiB() float64 { return memoryMiB(os.Getpid(), "VmRSS") }

@@ -1,0 +1,219 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// enrollBench measures an operator's service, and step-ca if it is installed.
+type enrollBench struct {
+	bench
+	concurrency  int // clients
+	certificates int // for each protocol and turn
+	turns        int
+}
+
+func newBenchEnroll() *cobra.Command {
+	b := &enrollBench{}
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "enroll [--members 4] [--clients 64] [--json]",
+		Short: "ACME orders and CMP enrolments per second, beside step-ca",
+		Long: `Run a consortium in this process and an operator's service in another, and request certificates by ACME and CMP.
+If step-ca is on the PATH, measure its ACME orders and its /1.0/sign in the same run, in turns. All keys are P-256.
+
+Quorate's ACME names are bound to a credential and need no challenge. step-ca validates one http-01 challenge for each
+order, which this process answers on the loopback interface. Each CMP enrolment is the first one of a new device.
+Each rate is the median of its turns. docs/performance.md has the details.`,
+		Example: "  quorate-bench enroll\n  quorate-bench enroll --turns 1 --json",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case b.members < 1 || b.members > ledger.MaxMembers:
+				return input.Usage(fmt.Errorf("--members must be between 1 and %d", ledger.MaxMembers))
+			case b.concurrency < 1 || b.concurrency > 1000:
+				return input.Usage(errors.New("--clients must be between 1 and 1,000"))
+			case b.certificates < 1 || b.certificates > 20_000:
+				return input.Usage(errors.New("--certs must be between 1 and 20,000"))
+			case b.turns < 1 || b.turns > 20:
+				return input.Usage(errors.New("--turns must be between 1 and 20"))
+			}
+			return measured(cmd, asJSON, func(dir string) (figures, error) {
+				b.ctx, b.dir, b.log = cmd.Context(), dir, cmd.ErrOrStderr()
+				return b.run()
+			})
+		},
+	}
+	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
+	cmd.Flags().IntVar(&b.concurrency, "clients", 64, "clients that request certificates at the same time")
+	cmd.Flags().IntVar(&b.certificates, "certs", 1024, "certificates for each protocol in each turn")
+	cmd.Flags().IntVar(&b.turns, "turns", 3, "turns of each protocol")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
+	return cmd
+}
+
+// enrollFigures is what "quorate-bench enroll --json" prints. Memory and CPU times are 0 where the system has no /proc.
+type enrollFigures struct {
+	Members        int            `json:"members"`
+	Cores          int            `json:"cores"`
+	Clients        int            `json:"clients"`
+	ACME           issuance       `json:"acme"`
+	CMP            issuance       `json:"cmp"`
+	ServicePeakMiB float64        `json:"service_peak_mib"`
+	StepCA         *stepCAFigures `json:"step_ca"` // nil if step-ca is not on the PATH
+}
+
+type stepCAFigures struct {
+	Version   string   `json:"version"`
+	ACME      issuance `json:"acme"`
+	Sign      issuance `json:"sign"`
+	PeakMiB   float64  `json:"peak_mib"`
+	ACMERatio float64  `json:"acme_ratio"` // Quorate's ACME rate / step-ca's ACME rate
+	CMPRatio  float64  `json:"cmp_ratio"`  // Quorate's CMP rate / step-ca's /1.0/sign rate
+}
+
+// An issuance is the result for one protocol of one CA. The CPU times are per certificate.
+type issuance struct {
+	PerSecond float64   `json:"per_second"` // the median of Turns
+	Turns     []float64 `json:"turns"`
+	CACPUMS   float64   `json:"ca_cpu_ms"`    // of the CA's process
+	OtherMS   float64   `json:"other_cpu_ms"` // of this process, which runs the clients and the nodes
+}
+
+func (r *enrollFigures) table(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	defer w.Flush()
+	row := func(what, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", what, fmt.Sprintf(format, args...)) }
+	rate := func(what string, i issuance) {
+		row(what, "%.0f/s (turns %.0f); CPU for each: %.2f ms in the CA, %.2f ms in clients and nodes",
+			i.PerSecond, i.Turns, i.CACPUMS, i.OtherMS)
+	}
+	row("members, cores, clients", "%d, %d, %d", r.Members, r.Cores, r.Clients)
+	rate("ACME orders", r.ACME)
+	rate("CMP enrolments", r.CMP)
+	row("peak memory of the service", "%.0f MiB", r.ServicePeakMiB)
+	s := r.StepCA
+	if s == nil {
+		row("step-ca", "not on the PATH")
+		return
+	}
+	row("step-ca", "%s", s.Version)
+	rate("step-ca: ACME orders, with http-01", s.ACME)
+	rate("step-ca: /1.0/sign", s.Sign)
+	row("step-ca: peak memory", "%.0f MiB", s.PeakMiB)
+	row("ratio of ACME to step-ca's ACME", "%.2f", s.ACMERatio)
+	row("ratio of CMP to step-ca's /1.0/sign", "%.2f", s.CMPRatio)
+}
+
+// A requestFunc obtains one certificate. Concurrent calls have different client numbers.
+type requestFunc func(ctx context.Context, client int) error
+
+// A workload is one protocol of one CA.
+type workload struct {
+	name    string
+	ca      *process
+	request requestFunc
+	result  *issuance
+}
+
+func (b *enrollBench) run() (_ *enrollFigures, err error) {
+	if err := b.establish(); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, server.StopAll(b.running)) }()
+	r := &enrollFigures{Members: b.members, Cores: runtime.NumCPU(), Clients: b.concurrency}
+
+	service, err := b.startService()
+	if err != nil {
+		return nil, fmt.Errorf("starting the service: %w", err)
+	}
+	defer service.stop()
+	workloads, err := b.serviceWorkloads(service, r)
+	if err != nil {
+		return nil, err
+	}
+	var step *stepCA
+	if program, err := exec.LookPath("step-ca"); err == nil {
+		if step, err = b.startStepCA(program); err != nil {
+			return nil, fmt.Errorf("starting step-ca: %w", err)
+		}
+		defer step.stop()
+		r.StepCA = &stepCAFigures{Version: step.version}
+		orders, err := step.orders(b.ctx, b.concurrency)
+		if err != nil {
+			return nil, fmt.Errorf("creating accounts at step-ca: %w", err)
+		}
+		workloads = append(workloads, workload{"step-ca's ACME", step.process, orders, &r.StepCA.ACME},
+			workload{"step-ca's /1.0/sign", step.process, step.sign, &r.StepCA.Sign})
+	}
+
+	if err := b.measure(workloads); err != nil {
+		return nil, err
+	}
+	r.ServicePeakMiB = service.peakMiB()
+	if s := r.StepCA; s != nil {
+		s.PeakMiB, s.ACMERatio, s.CMPRatio = step.peakMiB(), r.ACME.PerSecond/s.ACME.PerSecond, r.CMP.PerSecond/s.Sign.PerSecond
+	}
+	return r, nil
+}
+
+// measure runs the workloads in turns. A short turn that is not counted opens the connections first.
+func (b *enrollBench) measure(workloads []workload) error {
+	for _, w := range workloads {
+		if err := b.issue(w, b.concurrency); err != nil {
+			return err
+		}
+	}
+	each := func(cpu time.Duration) float64 { return cpu.Seconds() * 1000 / float64(b.turns*b.certificates) }
+	for turn := range b.turns {
+		for _, w := range workloads {
+			begin, ca, other := time.Now(), w.ca.cpuTime(), processorTime()
+			if err := b.issue(w, b.certificates); err != nil {
+				return err
+			}
+			r, rate := w.result, float64(b.certificates)/time.Since(begin).Seconds()
+			r.CACPUMS += each(w.ca.cpuTime() - ca)
+			r.OtherMS += each(processorTime() - other)
+			r.Turns = append(r.Turns, rate)
+			r.PerSecond = median(slices.Clone(r.Turns))
+			b.say("turn %d, %s: %.0f/s", turn+1, w.name, rate)
+		}
+	}
+	return nil
+}
+
+// issue has the clients obtain n certificates between them. It stops at the first failure.
+func (b *enrollBench) issue(w workload, n int) error {
+	ctx, cancel := context.WithCancelCause(b.ctx)
+	defer cancel(nil)
+	var started atomic.Int64
+	var wg sync.WaitGroup
+	for client := range b.concurrency {
+		wg.Go(func() {
+			for ctx.Err() == nil && started.Add(1) <= int64(n) {
+				if err := w.request(ctx, client); err != nil {
+					cancel(fmt.Errorf("%s: %w", w.name, err))
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return context.Cause(ctx)
+}

@@ -1,0 +1,209 @@
+package main
+
+import (
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	acmez "github.com/mholt/acmez/v3/acme"
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/devnet/operators"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// newServe returns the hidden command with which the benchmark runs the service in a process of its own. The command
+// ends when its standard input closes, so it does not outlive the benchmark.
+func newServe() *cobra.Command {
+	return &cobra.Command{
+		Use:    "serve CONFIG",
+		Hidden: true,
+		Args:   cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			cfg, err := service.ReadConfig(args[0])
+			if err != nil {
+				return err
+			}
+			s, err := service.Start(cmd.Context(), cfg, service.Options{Logger: bootstrap.QuietLog()})
+			if err != nil {
+				return err
+			}
+			_, err = io.Copy(io.Discard, cmd.InOrStdin())
+			return errors.Join(err, s.Stop())
+		},
+	}
+}
+
+// A serviceProcess is the running service of op-one.
+type serviceProcess struct {
+	*process
+	id        ledger.OrgID
+	url       string
+	adminFile string
+	roots     *x509.CertPool
+	web       *http.Client
+}
+
+// startService creates the services as "quorate up" does, and then runs op-one's as a child process.
+func (b *enrollBench) startService() (*serviceProcess, error) {
+	b.say("starting the service")
+	var nodes []string
+	for _, m := range b.running {
+		nodes = append(nodes, m.URL)
+	}
+	created, err := operators.Start(b.ctx, filepath.Join(b.dir, "consortium"), nodes, bootstrap.QuietLog())
+	if err != nil {
+		return nil, err
+	}
+	o := created[0]
+	s := &serviceProcess{id: o.Env.Organisation.ID, url: o.Config.HTTPS.URL, adminFile: o.AdminFile(), roots: x509.NewCertPool()}
+	chain := o.Env.Issuer.Chain()
+	s.roots.AddCert(chain[len(chain)-1])
+	s.web = newWebClient(s.roots, b.concurrency)
+	if err := operators.Stop(created); err != nil {
+		return nil, err
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(self, "serve", filepath.Join(o.Config.Dir, service.ConfigName))
+	if _, err := cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	s.process, err = startProcess(b.ctx, cmd, s.web, s.url+"/healthz")
+	return s, err
+}
+
+// serviceWorkloads prepares the accounts and the devices for the whole run.
+func (b *enrollBench) serviceWorkloads(s *serviceProcess, r *enrollFigures) ([]workload, error) {
+	orders, err := s.orders(b.ctx, b.concurrency)
+	if err != nil {
+		return nil, fmt.Errorf("creating ACME accounts: %w", err)
+	}
+	n := b.concurrency + b.turns*b.certificates
+	b.say("publishing and transferring %s", cli.Count(n, "device"))
+	devices := make(chan device, n)
+	for len(devices) < n {
+		some, err := b.deliver(min(n-len(devices), 128), s.id)
+		if err != nil {
+			return nil, fmt.Errorf("delivering devices: %w", err)
+		}
+		for _, d := range some {
+			devices <- d
+		}
+	}
+	client := &cmp.Client{URL: s.url + cmp.Path, Roots: s.roots, HTTP: s.web}
+	enrol := func(ctx context.Context, _ int) error {
+		key, err := newP256()
+		if err == nil {
+			d := <-devices
+			_, err = client.Enroll(ctx, d.cert, d.key, key)
+		}
+		return err
+	}
+	return []workload{{"ACME", s.process, orders, &r.ACME}, {"CMP", s.process, enrol, &r.CMP}}, nil
+}
+
+// orders creates an account for each client, from a credential that is bound to the client's name.
+func (s *serviceProcess) orders(ctx context.Context, clients int) (requestFunc, error) {
+	api, err := admin.Open(s.adminFile)
+	if err != nil {
+		return nil, err
+	}
+	accounts := make([]*acmeAccount, clients)
+	for i := range accounts {
+		name := fmt.Sprintf("host-%d.op-one.example", i)
+		var c acme.Credential
+		if err := api.Call(ctx, http.MethodPost, "/admin/acme/credentials", acme.CredentialRequest{Names: []string{name}}, &c); err != nil {
+			return nil, err
+		}
+		if accounts[i], err = newACMEAccount(ctx, s.web, s.url+"/acme/directory", &acmez.EAB{KeyID: c.KID, MACKey: c.HMAC}); err != nil {
+			return nil, err
+		}
+		accounts[i].name = name
+	}
+	return func(ctx context.Context, client int) error { return accounts[client].order(ctx) }, nil
+}
+
+// A device is a small cell's identity.
+type device struct {
+	cert *x509.Certificate
+	key  crypto.Signer
+}
+
+// deliver publishes n new devices in one transaction, and transfers them to op-one in another.
+func (b *enrollBench) deliver(n int, to ledger.OrgID) ([]device, error) {
+	p, _ := profile.ByName("small-cell")
+	devices, ders := make([]device, n), make([][]byte, n)
+	for i := range devices {
+		b.serial++
+		key, err := ca.GenerateKey(profile.P256, rand.Reader)
+		if err != nil {
+			return nil, err
+		}
+		ders[i], err = ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: fmt.Sprintf("ACME-%08d", b.serial),
+			Organisation: "acme-cells", DNSNames: []string{fmt.Sprintf("acme-%08d.acme-cells.example", b.serial)},
+			NotBefore: b.begun.Truncate(time.Second), Rand: rand.Reader})
+		if err != nil {
+			return nil, err
+		}
+		devices[i].key = key
+		if devices[i].cert, err = x509.ParseCertificate(ders[i]); err != nil {
+			return nil, err
+		}
+	}
+	raw, err := b.transaction(ders)
+	if err != nil {
+		return nil, err
+	}
+	published, err := b.submit(0, raw)
+	if err != nil {
+		return nil, err
+	}
+	return devices, b.transfer(devices, published.Verdicts, to)
+}
+
+// transfer moves newly published devices from acme-cells to op-one, and waits until every member has the transfer.
+func (b *enrollBench) transfer(devices []device, published []ledger.Verdict, to ledger.OrgID) error {
+	var admins []ledger.Signer
+	for _, file := range []string{"acme-cells/admin-1.key", "acme-cells/admin-2.key", "op-one/admin-1.key", "op-one/admin-2.key"} {
+		signer, _, err := input.ReadSigner(filepath.Join(b.dir, "consortium", "orgs", file))
+		if err != nil {
+			return err
+		}
+		admins = append(admins, signer)
+	}
+	var bodies [][]byte
+	for i, d := range devices {
+		transfer := ledger.Transfer{Target: ledger.Sum(d.cert.RawSubjectPublicKeyInfo), Previous: published[i].Leaf, To: to}
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpTransfer, transfer))
+	}
+	raw, err := b.signed(bodies, admins...)
+	if err != nil {
+		return err
+	}
+	result, err := b.submit(0, raw)
+	if err != nil {
+		return err
+	}
+	return b.level(result.Height)
+}
