@@ -33,6 +33,8 @@ require (
 	modernc.org/sqlite v1.64.0
 )
 
+require github.com/emmansun/gmsm v0.44.1 // indirect
+
 require (
 	github.com/chromedp/cdproto v0.160.1 // indirect
 	github.com/chromedp/chromedp v0.24.0 // indirect

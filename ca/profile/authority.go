@@ -2,6 +2,7 @@ package profile
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/quorate-pki/quorate/internal/reason"
 )
@@ -12,7 +13,7 @@ const (
 	CRLSign     KeyUsage = 1 << 6
 )
 
-// Authority is a CA certificate that the strict reader found well-formed: the certificate of an organisation's own CA,
+// Authority is a CA certificate that ParseAuthority accepted: the certificate of an organisation's own CA,
 // self-signed or issued by another one. Whoever issued it is not looked at: what it may vouch for is its owner's
 // namespaces, not its chain.
 type Authority struct {
@@ -23,26 +24,25 @@ type Authority struct {
 	Constrained bool // it has name constraints, which are noted and not read
 }
 
-// minAuthorityModulus is the smallest RSA key of a CA, in bits: what it signs is believed for longer than what a device
-// signs.
+// minAuthorityModulus is the smallest RSA key of a CA whose organisation has no legacy grant, in bits.
 const minAuthorityModulus = 3072
 
 // authorityAhead is how far ahead of the block's time a CA's notBefore may be, in seconds.
 const authorityAhead = 48 * 60 * 60
 
-// ParseAuthority reads a CA certificate: strict DER as Parse, of at most MaxCertificate bytes, and
+// ParseAuthority reads a CA certificate of at most MaxCertificate bytes. It accepts the encodings, names and keys that
+// ParseIssued accepts. The certificate must be able to issue others, whether its extensions are critical or not:
 //
-//   - basicConstraints, critical, with CA:TRUE, and a path length or none;
-//   - keyUsage, critical, with keyCertSign, and besides digitalSignature, nonRepudiation and cRLSign at most;
-//   - nameConstraints, when it has them, critical;
-//   - any other extension not critical, and not read;
-//   - a key on P-256 or P-384, Ed25519, or RSA of at least 3072 bits; names as in every profile.
+//   - basicConstraints says CA:TRUE. A self-issued certificate may lack it if it is of version 1 or has keyCertSign.
+//   - keyUsage, if present, has keyCertSign.
+//   - No extension is critical that common software does not know.
 //
-// When it is self-issued, its signature is its own key's. No date is looked at: Check does that. Every error is a
-// *reason.Error.
+// The signature is verified if the certificate is self-issued and the algorithm is known. The ledger does not rely on
+// it, so a root that signed itself with SHA-1 is accepted. Check and CheckGrant validate the dates and the key size.
+// Every error is a *reason.Error.
 func ParseAuthority(raw []byte) (*Authority, error) {
 	if len(raw) > MaxCertificate {
-		return nil, reason.New(reason.DERTooLarge, "%d bytes", len(raw))
+		return nil, reason.New(reason.DERTooLarge, "%d bytes, the limit is %d", len(raw), MaxCertificate)
 	}
 	c := Certificate{Raw: raw, authority: true, pathLen: -1}
 	at, algorithm, err := c.outer()
@@ -53,14 +53,17 @@ func ParseAuthority(raw []byte) (*Authority, error) {
 		return nil, err
 	}
 	a := &Authority{Certificate: c, PathLen: c.pathLen, Constrained: c.constrained, SelfIssued: bytes.Equal(c.Issuer, c.Subject)}
+	oldRoot := a.SelfIssued && (c.version1 || c.KeyUsage&KeyCertSign != 0)
 	switch {
-	case c.basicConstraints == nil:
+	case c.basicConstraints == nil && !oldRoot:
 		return nil, reason.New(reason.NotACA, "basicConstraints is missing")
-	case c.KeyUsage == 0:
-		return nil, reason.New(reason.CAKeyUsage, "keyUsage is missing")
-	case c.Key.Kind == RSA && c.Key.Bits < minAuthorityModulus:
-		return nil, reason.New(reason.CAKeySize, "%d bits", c.Key.Bits)
-	case a.SelfIssued:
+	case c.basicConstraints != nil && !c.isCA:
+		return nil, reason.New(reason.NotACA, "basicConstraints says CA:FALSE")
+	case slices.Contains(c.Extensions, extKeyUsage) && c.KeyUsage&KeyCertSign == 0:
+		return nil, reason.New(reason.CAKeyUsage, "keyUsage has %s and lacks keyCertSign", c.KeyUsage.list())
+	case len(c.Subject) <= 2:
+		return nil, reason.New(reason.NameForm, "the subject is empty")
+	case a.SelfIssued && c.SigAlg != 0:
 		if err := c.CheckSelfSignature(); err != nil {
 			return nil, err
 		}
@@ -72,57 +75,56 @@ func ParseAuthority(raw []byte) (*Authority, error) {
 func (a *Authority) Check(blockTime uint64) error {
 	now := int64(blockTime / 1000)
 	if now > a.NotAfter || a.NotBefore > now+authorityAhead {
-		return reason.New(reason.CAValidity, "")
+		return reason.New(reason.CAValidity, "it is valid from %s to %s", date(a.NotBefore), date(a.NotAfter))
 	}
 	return nil
 }
 
-// authorityExtensions reads the extensions of a CA.
-func (c *Certificate) authorityExtensions(list *der) {
-	c.each(list, func(oid OID, critical bool, value *der) {
-		switch oid {
-		case extSKI:
-			c.subjectKeyID = keyIdentifier(value, value.take(tagOctetString), critical)
-		case extKeyUsage:
-			c.KeyUsage = KeyUsage(value.flags())
-			const more = DigitalSignature | 1<<1 | CRLSign
-			if value.err == nil && (!critical || c.KeyUsage&KeyCertSign == 0 || c.KeyUsage&^(KeyCertSign|more) != 0) {
-				value.fail(reason.CAKeyUsage, "")
-			}
-		case extBasicConstraints:
-			c.authorityConstraints(value, critical)
-		case extNameConstraints:
-			inside := value.inside(tagSequence)
-			if value.err == nil && (!critical || len(inside.rest) == 0) {
-				value.fail(reason.ExtensionForm, "nameConstraints must be critical and not empty")
-			}
-			inside.rest, c.constrained = nil, true
-		default:
-			if critical {
-				value.fail(reason.ExtensionNotAllowed, "%s, critical, in a CA certificate", oid)
-			}
-			value.rest = nil // not read
-		}
-	})
+// CheckGrant refuses a CA whose key needs a grant that its organisation does not have.
+func (a *Authority) CheckGrant(g Grant) error {
+	switch {
+	case a.Key.factored:
+		return reason.New(reason.KeyWeak, "RSA modulus has two primes that are next to each other")
+	case a.Key.Kind == RSA && a.Key.Bits < minAuthorityModulus && !g.LegacyRSA2048:
+		return reason.New(reason.CAKeySize, "RSA of %d bits needs the grant legacy_rsa", a.Key.Bits)
+	case a.Key.Kind == SM2 && !g.SM2:
+		return errNoSM2()
+	}
+	return nil
 }
 
-// authorityConstraints reads BasicConstraints (RFC 5280 section 4.2.1.9), which must say CA:TRUE.
-func (c *Certificate) authorityConstraints(value *der, critical bool) {
-	whole := value.rest
-	s := value.inside(tagSequence)
-	if value.err == nil && (!critical || len(s.rest) == 0 || s.rest[0] != tagBoolean) {
-		value.fail(reason.NotACA, "basicConstraints must be critical with CA:TRUE")
-		return
+// authorityExtension reads one extension of a CA certificate.
+func (c *Certificate) authorityExtension(oid OID, critical bool, value *der) {
+	switch oid {
+	case extSKI:
+		c.subjectKeyID = value.take(tagOctetString)
+	case extKeyUsage:
+		c.KeyUsage = KeyUsage(value.flags())
+	case extBasicConstraints:
+		c.constraints(value)
+	case extNameConstraints:
+		value.take(tagSequence)
+		c.constrained = true
 	}
-	s.boolean() // TRUE: FALSE is the DEFAULT, which DER leaves out
-	if s.err == nil && len(s.rest) > 0 {
+	skipRest(oid, critical, value)
+}
+
+// constraints reads BasicConstraints (RFC 5280 section 4.2.1.9).
+func (c *Certificate) constraints(value *der) {
+	c.basicConstraints = value.rest
+	s := value.inside(tagSequence)
+	if len(s.rest) > 0 && s.rest[0] == tagBoolean {
+		c.isCA = s.boolean()
+	}
+	if len(s.rest) > 0 {
 		n := s.integer()
-		if s.err == nil && (len(n) != 1 || n[0] >= 0x80) {
-			s.fail(reason.NotACA, "a path length of more than 127, or negative")
-		} else if s.err == nil {
-			c.pathLen = int(n[0])
+		if s.err == nil && (len(n) > 4 || n[0] >= 0x80) {
+			s.fail(reason.BasicConstraintsForm, "the path length %#x is negative or too large", n)
+		}
+		c.pathLen = 0
+		for _, b := range n {
+			c.pathLen = c.pathLen<<8 | int(b)
 		}
 	}
 	s.close(value)
-	c.basicConstraints = whole
 }

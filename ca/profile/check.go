@@ -15,6 +15,9 @@ func (p *Profile) Check(c *Certificate, blockTime uint64, g Grant) error {
 	// Certificates count whole seconds, and every bound below holds for the cut-off time exactly when it holds for
 	// the milliseconds.
 	now := int64(blockTime / 1000)
+	if c.issued {
+		return p.checkIssued(c, now, g)
+	}
 	for _, err := range []*reason.Error{
 		p.key(c, g), p.subject(c), p.dates(c, now), p.extensions(c), p.keyUsage(c), p.extendedKeyUsage(c), p.names(c),
 		p.commonName(c), p.email(c), p.networkFunction(c),
@@ -27,6 +30,12 @@ func (p *Profile) Check(c *Certificate, blockTime uint64, g Grant) error {
 }
 
 func (p *Profile) key(c *Certificate, g Grant) *reason.Error {
+	if c.Key.Kind == SM2 { // Parse has checked that the signature is SM2 with SM3
+		if !g.SM2 {
+			return errNoSM2()
+		}
+		return nil
+	}
 	i := slices.IndexFunc(p.Keys, func(r KeyRule) bool { return r.Kind == c.Key.Kind })
 	if i < 0 {
 		return reason.New(reason.KeyNotInProfile, "%s", c.Key.Kind)
@@ -36,7 +45,7 @@ func (p *Profile) key(c *Certificate, g Grant) *reason.Error {
 	case r.LegacyBits == 0 || c.Key.Bits < r.LegacyBits:
 		return reason.New(reason.KeyNotInProfile, "%s of %d bits", c.Key.Kind, c.Key.Bits)
 	case !g.LegacyRSA2048:
-		return reason.New(reason.LegacyKeyNotGranted, "%s of %d bits", c.Key.Kind, c.Key.Bits)
+		return reason.New(reason.LegacyKeyNotGranted, "%s of %d bits needs the grant legacy_rsa", c.Key.Kind, c.Key.Bits)
 	}
 	if c.Key.factored {
 		return reason.New(reason.KeyWeak, "RSA modulus has two primes that are next to each other")
@@ -49,7 +58,7 @@ func (p *Profile) key(c *Certificate, g Grant) *reason.Error {
 
 func (p *Profile) subject(c *Certificate) *reason.Error {
 	if p.DeviceSerial && c.DeviceSerial == "" {
-		return reason.New(reason.DeviceSerialMissing, "")
+		return reason.New(reason.DeviceSerialMissing, "the subject is %s", FormatName(c.Subject))
 	}
 	return p.home(c)
 }
@@ -57,26 +66,23 @@ func (p *Profile) subject(c *Certificate) *reason.Error {
 func (p *Profile) dates(c *Certificate, now int64) *reason.Error {
 	switch {
 	case c.NotAfter <= now:
-		return reason.New(reason.CertificateExpired, "")
-	case (c.NotAfter != Latest || !p.NoEnd) && c.NotAfter > addYears(now, p.MaxYears):
-		return reason.New(reason.NotAfterTooFar, "more than %d years ahead", p.MaxYears)
+		return reason.New(reason.CertificateExpired, "notAfter is %s", date(c.NotAfter))
+	case !c.issued && (c.NotAfter != Latest || !p.NoEnd) && c.NotAfter > addYears(now, p.MaxYears):
+		return reason.New(reason.NotAfterTooFar, "notAfter %s is more than %d years ahead", date(c.NotAfter), p.MaxYears)
 	case c.NotBefore > now+p.Ahead:
-		return reason.New(reason.NotBeforeTooFar, "more than %d hours ahead", p.Ahead/3600)
+		return reason.New(reason.NotBeforeTooFar, "notBefore %s is more than %d hours ahead", date(c.NotBefore), p.Ahead/3600)
 	}
 	return nil
 }
 
 func (p *Profile) extensions(c *Certificate) *reason.Error {
-	if c.issued && p.Issued == nil {
-		return reason.New(reason.NotByACA, "%s", p.Name)
-	}
 	for _, oid := range c.Extensions {
-		if !slices.Contains(p.Extensions, oid) && !(c.issued && slices.Contains(p.Issued.Extensions, oid)) {
-			return reason.New(reason.ExtensionNotAllowed, "%s", oid)
+		if !slices.Contains(p.Extensions, oid) {
+			return reason.New(reason.ExtensionNotAllowed, "%s", describe(oid))
 		}
 	}
 	if p.NotCA && c.basicConstraints != nil && !bytes.Equal(c.basicConstraints, []byte{tagSequence, 0}) {
-		return reason.New(reason.BasicConstraintsForm, "")
+		return reason.New(reason.BasicConstraintsForm, "%s", describeConstraints(c.basicConstraints))
 	}
 	return nil
 }
@@ -87,13 +93,13 @@ func (p *Profile) keyUsage(c *Certificate) *reason.Error {
 	case !present && p.KeyUsageMust != 0:
 		return reason.New(reason.KeyUsageMissing, "")
 	case present && !c.keyUsageCritical:
-		return reason.New(reason.KeyUsageForm, "not critical")
+		return reason.New(reason.KeyUsageForm, "keyUsage is not critical")
 	case c.KeyUsage&p.KeyUsageMust != p.KeyUsageMust:
-		return reason.New(reason.KeyUsageForm, "a bit that the profile demands is not set")
+		return reason.New(reason.KeyUsageForm, "%s is missing", (p.KeyUsageMust &^ c.KeyUsage).list())
 	case c.KeyUsage&^(p.KeyUsageMust|p.KeyUsageMay) != 0:
-		return reason.New(reason.KeyUsageForm, "a bit is set that the profile does not have")
+		return reason.New(reason.KeyUsageForm, "the profile %s does not allow %s", p.Name, (c.KeyUsage &^ (p.KeyUsageMust | p.KeyUsageMay)).list())
 	case p.KeyUsageFits && c.KeyUsage&^usable(c.Key.Kind) != 0:
-		return reason.New(reason.KeyUsageForm, "a bit is set that goes with no key of kind %s", c.Key.Kind)
+		return reason.New(reason.KeyUsageForm, "%s is not possible with a %s key", (c.KeyUsage &^ usable(c.Key.Kind)).list(), c.Key.Kind)
 	}
 	return nil
 }
@@ -104,7 +110,7 @@ func usable(k KeyKind) KeyUsage {
 	switch k {
 	case RSA:
 		return DigitalSignature | KeyEncipherment
-	case P256, P384:
+	case P256, P384, SM2:
 		return DigitalSignature | KeyAgreement
 	}
 	return DigitalSignature
@@ -113,15 +119,15 @@ func usable(k KeyKind) KeyUsage {
 func (p *Profile) extendedKeyUsage(c *Certificate) *reason.Error {
 	for _, oid := range c.EKUs {
 		if !slices.Contains(p.EKUs, oid) {
-			return reason.New(reason.ExtendedKeyUsageForm, "%s", oid)
+			return reason.New(reason.ExtendedKeyUsageForm, "%s", describe(oid))
 		}
 	}
 	if p.EKURequired && len(c.EKUs) == 0 {
-		return reason.New(reason.ExtendedKeyUsageMissing, "")
+		return reason.New(reason.ExtendedKeyUsageMissing, "the profile %s needs extKeyUsage", p.Name)
 	}
 	for _, oid := range p.EKUMust {
 		if !slices.Contains(c.EKUs, oid) {
-			return reason.New(reason.ExtendedKeyUsageMissing, "%s", oid)
+			return reason.New(reason.ExtendedKeyUsageMissing, "%s", describe(oid))
 		}
 	}
 	return nil
@@ -139,7 +145,7 @@ func (p *Profile) names(c *Certificate) *reason.Error {
 	}
 	for _, n := range c.otherNames {
 		if !slices.Contains(p.SANs, n.kind) {
-			return reason.New(reason.SANKind, "GeneralName [%d]", n.kind)
+			return reason.New(reason.SANKind, "%s", n)
 		}
 	}
 	if err := p.hardware(c); err != nil {

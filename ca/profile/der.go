@@ -1,6 +1,10 @@
 package profile
 
-import "github.com/quorate-pki/quorate/internal/reason"
+import (
+	"bytes"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+)
 
 // der is a reader of strict DER (X.690 section 10). The first fault sticks, so that callers check once, at the
 // end; after a fault every read returns nothing. It is written by hand, not with cryptobyte, because a refusal
@@ -9,6 +13,9 @@ type der struct {
 	rest []byte
 	at   int // offset of rest, for the detail of a fault
 	err  *reason.Error
+	// lax also accepts the BER forms that have one meaning: long lengths, FALSE spelled out, any non-zero TRUE, trailing
+	// zero bits and large OID arcs. It is set for CA certificates and for the certificates that CAs issue.
+	lax bool
 }
 
 // Tags used by certificates.
@@ -21,7 +28,10 @@ const (
 	tagOID             = 0x06
 	tagUTF8String      = 0x0c
 	tagPrintableString = 0x13
+	tagT61String       = 0x14
 	tagIA5String       = 0x16
+	tagUniversalString = 0x1c
+	tagBMPString       = 0x1e
 	tagUTCTime         = 0x17
 	tagGeneralizedTime = 0x18
 	tagSequence        = 0x30
@@ -52,7 +62,7 @@ func (d *der) element() (tag byte, content, whole []byte) {
 		d.fail(reason.DERTag, "a tag of several octets at byte %d", d.at)
 		return 0, nil, nil
 	}
-	n, header, code := length(in[1:])
+	n, header, code := length(in[1:], d.lax)
 	if code != 0 {
 		d.fail(code, "at byte %d", d.at+1)
 		return 0, nil, nil
@@ -72,8 +82,8 @@ func (d *der) element() (tag byte, content, whole []byte) {
 const maxLengthOctets = 3
 
 // length reads a definite length in its shortest form (X.690 section 10.1): its value and how many octets it took.
-// in has at least one byte.
-func length(in []byte) (n, octets int, code reason.Code) {
+// in has at least one byte. If lax is set, the length need not be in its shortest form.
+func length(in []byte, lax bool) (n, octets int, code reason.Code) {
 	first := in[0]
 	if first < 0x80 {
 		return int(first), 1, 0
@@ -85,7 +95,7 @@ func length(in []byte) (n, octets int, code reason.Code) {
 	if len(in) < 1+k {
 		return 0, 0, reason.DERTruncated
 	}
-	if in[1] == 0 {
+	if in[1] == 0 && !lax {
 		return 0, 0, reason.DERLength
 	}
 	if k > maxLengthOctets {
@@ -94,7 +104,7 @@ func length(in []byte) (n, octets int, code reason.Code) {
 	for _, b := range in[1 : 1+k] {
 		n = n<<8 | int(b)
 	}
-	if n < 0x80 {
+	if n < 0x80 && !lax {
 		return 0, 0, reason.DERLength
 	}
 	return n, 1 + k, 0
@@ -128,7 +138,7 @@ func (d *der) optional(tag byte) (content []byte, present bool) {
 // inside opens the content of an element.
 func (d *der) inside(tag byte) *der {
 	content := d.take(tag)
-	return &der{rest: content, at: d.at - len(content), err: d.err}
+	return &der{rest: content, at: d.at - len(content), err: d.err, lax: d.lax}
 }
 
 // end demands that nothing is left.
@@ -160,9 +170,12 @@ func (d *der) integer() []byte {
 }
 
 // boolean reads TRUE. FALSE never stands in DER where these structures have BOOLEANs: it is the default, and
-// defaults are left out (X.690 section 11.5).
+// defaults are left out (X.690 section 11.5). A lax reader accepts both values.
 func (d *der) boolean() bool {
 	c := d.take(tagBoolean)
+	if d.lax && len(c) == 1 {
+		return c[0] != 0
+	}
 	if d.err == nil && (len(c) != 1 || c[0] != 0xff) {
 		d.fail(reason.DERValue, "a BOOLEAN that is not TRUE before byte %d: FALSE is the default and is left out", d.at)
 	}
@@ -192,11 +205,17 @@ func (d *der) flags() (f uint16) {
 	if len(c) == 1 && c[0] == 0 { // no bit is set
 		return 0
 	}
-	if len(c) < 2 || len(c) > 3 || c[0] > 7 || c[len(c)-1]&(1<<c[0]-1) != 0 || c[len(c)-1]>>c[0]&1 == 0 {
+	valid := len(c) >= 2 && c[0] <= 7 && c[len(c)-1]&(1<<c[0]-1) == 0
+	if d.lax {
+		valid = valid && len(bytes.TrimRight(c, "\x00")) <= 3
+	} else {
+		valid = valid && len(c) <= 3 && c[len(c)-1]>>c[0]&1 == 1
+	}
+	if !valid {
 		d.fail(reason.DERValue, "a BIT STRING of flags not in its shortest form before byte %d", d.at)
 		return 0
 	}
-	for i := range 8 * (len(c) - 1) {
+	for i := range 8 * min(len(c)-1, 2) {
 		if c[1+i/8]&(0x80>>(i%8)) != 0 {
 			f |= 1 << i
 		}
@@ -207,7 +226,7 @@ func (d *der) flags() (f uint16) {
 // oid reads an OBJECT IDENTIFIER.
 func (d *der) oid() OID {
 	c := d.take(tagOID)
-	if d.err == nil && !validOID(c) {
+	if d.err == nil && !validOID(c) && !(d.lax && wellFormedOID(c)) {
 		d.fail(reason.DERValue, "an OBJECT IDENTIFIER not in its shortest form, or with an arc over 31 bits, before byte %d", d.at)
 		return ""
 	}

@@ -2,6 +2,7 @@ package profile
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/quorate-pki/quorate/internal/reason"
 )
@@ -31,14 +32,14 @@ const lastSANKind SANKind = 8
 func (c *Certificate) extensions(list *der) {
 	c.each(list, c.extension)
 	// RFC 5280 section 4.2.1.1: in a self-signed certificate the two identify one key.
-	if list.err == nil && !c.issued && c.subjectKeyID != nil && c.authorityKeyID != nil && !bytes.Equal(c.subjectKeyID, c.authorityKeyID) {
+	if list.err == nil && c.subjectKeyID != nil && c.authorityKeyID != nil && !bytes.Equal(c.subjectKeyID, c.authorityKeyID) {
 		list.fail(reason.ExtensionForm, "authority and subject key identifier differ")
 	}
 }
 
 // each reads a list of extensions, whose values read has to use up.
 func (c *Certificate) each(list *der, read func(oid OID, critical bool, value *der)) {
-	if list.err == nil && len(list.rest) == 0 {
+	if list.err == nil && len(list.rest) == 0 && !list.lax {
 		list.fail(reason.ExtensionForm, "an empty list of extensions")
 	}
 	seen := map[OID]bool{}
@@ -50,7 +51,7 @@ func (c *Certificate) each(list *der, read func(oid OID, critical bool, value *d
 		}
 		value := e.inside(tagOctetString)
 		if e.end(); e.err == nil && seen[oid] {
-			e.fail(reason.ExtensionDuplicate, "%s", oid)
+			e.fail(reason.ExtensionDuplicate, "%s", describe(oid))
 		}
 		if e.close(list); list.err != nil {
 			return
@@ -58,6 +59,9 @@ func (c *Certificate) each(list *der, read func(oid OID, critical bool, value *d
 		seen[oid] = true
 		c.Extensions = append(c.Extensions, oid)
 		read(oid, critical, value)
+		if value.end(); value.err != nil {
+			value.err = reason.New(value.err.Code, "%s: %s", describe(oid), value.err.Detail)
+		}
 		value.close(list)
 	}
 }
@@ -81,15 +85,6 @@ func (c *Certificate) extension(oid OID, critical bool, value *der) {
 		// Whether it is well-formed matters to a profile that has it, and to no other.
 		c.nfTypes, c.nfTypesCritical = value.rest, critical
 		value.rest = nil
-	case extAIA, extCRLDP, extPolicies:
-		switch {
-		case !c.issued: // no profile has them in what no CA issued
-			value.rest = nil
-		case critical:
-			value.fail(reason.ExtensionForm, "%s must not be critical", oid)
-		default:
-			pointers(oid, value)
-		}
 	default:
 		value.rest = nil // not read: no profile has it
 	}
@@ -124,7 +119,7 @@ func (c *Certificate) extendedKeyUsage(value *der) {
 	seen := map[OID]bool{}
 	for s.err == nil && len(s.rest) > 0 {
 		oid := s.oid()
-		if s.err == nil && seen[oid] {
+		if s.err == nil && seen[oid] && !s.lax {
 			s.fail(reason.ExtendedKeyUsageForm, "%s twice", oid)
 		}
 		seen[oid] = true
@@ -136,7 +131,7 @@ func (c *Certificate) extendedKeyUsage(value *der) {
 // alternativeNames reads GeneralNames. DNS names are read to the bottom; of other kinds only the kind is kept.
 func (c *Certificate) alternativeNames(value *der) {
 	s := value.inside(tagSequence)
-	if s.err == nil && len(s.rest) == 0 {
+	if s.err == nil && len(s.rest) == 0 && !s.lax {
 		s.fail(reason.SANMissing, "an empty list")
 	}
 	seen := map[string]bool{}
@@ -150,11 +145,17 @@ func (c *Certificate) alternativeNames(value *der) {
 		switch {
 		case tag&0xc0 != tagContext || kind > lastSANKind || (kind == SANDNS && tag != tagContext|byte(SANDNS)):
 			s.fail(reason.DERTag, "%#02x where an alternative name belongs at byte %d", tag, at)
-		case seen[string(whole)]:
+		case seen[string(whole)] && !s.lax:
 			s.fail(reason.SANDuplicate, "%q", name)
 		case kind != SANDNS:
 			c.otherNames = append(c.otherNames, otherName{kind, tag, content})
-		case !ValidDNSName(name) && !(c.issued && isWildcard(name)):
+		case s.lax:
+			if host, ok := canonicalHost(name); !ok {
+				s.fail(reason.DNSName, "%q", name)
+			} else if !slices.Contains(c.DNSNames, host) {
+				c.DNSNames = append(c.DNSNames, host)
+			}
+		case !ValidDNSName(name):
 			s.fail(reason.DNSName, "%q", name)
 		default:
 			c.DNSNames = append(c.DNSNames, name)

@@ -35,15 +35,17 @@ func attributeName(oid OID) string {
 	return oid.String()
 }
 
-// Attributes are those of the subject, in order. No type is there twice.
+// Attributes returns the attributes of the subject, in order. Only the first attribute of each type is returned, and
+// only if its value is text.
 func (c *Certificate) Attributes() []Attribute {
 	var out []Attribute
-	d := &der{rest: c.Subject}
-	for name := d.inside(tagSequence); name.err == nil && len(name.rest) > 0; {
-		oid, _, value := name.attribute()
-		if name.err == nil {
-			out = append(out, Attribute{attributeName(oid), string(value)})
+	_, all := (&der{rest: c.Subject, lax: true}).anyName()
+	seen := map[OID]bool{}
+	for _, a := range all {
+		if text, ok := a.text(); ok && !seen[a.oid] {
+			out = append(out, Attribute{attributeName(a.oid), text})
 		}
+		seen[a.oid] = true
 	}
 	return out
 }

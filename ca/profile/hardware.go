@@ -33,8 +33,12 @@ func (n otherName) hardwareModule() (hwType OID, serial []byte, err *reason.Erro
 }
 
 // HardwareType is the hwType of the certificate's hardwareModuleName; false when it has none. Check has held the name
-// to its form and its serial to the device's.
+// to its form and its serial to the device's. The ledger does not endorse the hwType of a CA-issued certificate, so
+// HardwareType returns false for one.
 func (c *Certificate) HardwareType() (OID, bool) {
+	if c.issued {
+		return "", false
+	}
 	for _, n := range c.otherNames {
 		if n.kind != SANOther {
 			continue

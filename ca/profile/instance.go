@@ -38,8 +38,11 @@ func (id Instance) String() string {
 }
 
 // Instance is the instance id in the certificate's alternative names; false when there is none. Check has held a
-// profile that has instances to exactly one.
+// profile that has instances to exactly one. A UUID in a CA-issued certificate of another profile is not an instance id.
 func (c *Certificate) Instance() (Instance, bool) {
+	if c.issued && !c.isNF() {
+		return Instance{}, false
+	}
 	for _, n := range c.otherNames {
 		if id, ok := n.instance(); ok {
 			return id, true
@@ -59,7 +62,7 @@ func (n otherName) instance() (Instance, bool) {
 // instance holds a network function's names to 3GPP TS 33.310 clause 6.1.3c.3: one instance id, and a DNS name, which
 // has an owner as the id has not.
 func (p *Profile) instance(c *Certificate) *reason.Error {
-	if p.SANCritical && !c.sanCritical {
+	if p.SANCritical && !c.sanCritical && !c.issued {
 		return reason.New(reason.SANNotCritical, "")
 	}
 	if !p.Instance {

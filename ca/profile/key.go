@@ -21,6 +21,8 @@ const (
 	P384
 	Ed25519
 	RSA
+	P521 // only in CA certificates and in those that CAs issue
+	SM2  // only in certificates, and only with Grant.SM2
 )
 
 func (k KeyKind) String() string {
@@ -33,6 +35,10 @@ func (k KeyKind) String() string {
 		return "Ed25519"
 	case RSA:
 		return "RSA"
+	case P521:
+		return "P-521"
+	case SM2:
+		return "SM2"
 	}
 	return "unknown key"
 }
@@ -44,7 +50,7 @@ type PublicKey struct {
 	SPKI []byte // DER of SubjectPublicKeyInfo
 	Raw  []byte // content of its BIT STRING, without the octet that counts unused bits
 
-	ecdsa    *ecdsa.PublicKey // P256, P384
+	ecdsa    *ecdsa.PublicKey // P256, P384, P521, SM2
 	rsa      *rsa.PublicKey   // RSA
 	factored bool             // an RSA modulus whose primes are next to each other
 }
@@ -57,6 +63,8 @@ func (k *PublicKey) ID() [32]byte { return sha256.Sum256(k.SPKI) }
 const (
 	keyP256    = "\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07"
 	keyP384    = "\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22"
+	keyP521    = "\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x23"
+	keySM2     = "\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x81\x1c\xcf\x55\x01\x82\x2d"
 	keyEd25519 = "\x30\x05\x06\x03\x2b\x65\x70"
 	keyRSA     = "\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00"
 
@@ -77,10 +85,23 @@ const (
 // ParseSPKI reads a SubjectPublicKeyInfo: P-256 and P-384 as uncompressed points on named curves, Ed25519 in
 // canonical form, and RSA of 2048 to 8192 bits with the exponent 65537. Keys known to be breakable are refused.
 // Every error is a *reason.Error. The result aliases spki.
-func ParseSPKI(spki []byte) (*PublicKey, error) { return parseSPKI(spki, 0) }
+func ParseSPKI(spki []byte) (*PublicKey, error) { return parseSPKI(spki, 0, ledgerKeys) }
+
+// ParseCertifiedKey reads the key of a CA or of a published certificate. Besides the keys of ParseSPKI, it accepts
+// P-521, SM2, and RSA with an exponent above 65537.
+func ParseCertifiedKey(spki []byte) (*PublicKey, error) { return parseSPKI(spki, 0, certifiedKeys) }
+
+// A keySet selects the keys that parseSPKI accepts. Each set includes the one before it.
+type keySet int
+
+const (
+	ledgerKeys     keySet = iota // keys of members, admins and lines
+	selfIssuedKeys               // adds SM2
+	certifiedKeys                // adds P-521 and large RSA exponents
+)
 
 // parseSPKI is ParseSPKI of a part of a certificate that begins at an offset.
-func parseSPKI(spki []byte, at int) (*PublicKey, error) {
+func parseSPKI(spki []byte, at int, set keySet) (*PublicKey, error) {
 	if len(spki) > maxSPKI {
 		return nil, reason.New(reason.KeyForm, "SubjectPublicKeyInfo of %d bytes", len(spki))
 	}
@@ -95,15 +116,19 @@ func parseSPKI(spki []byte, at int) (*PublicKey, error) {
 	}
 	k := &PublicKey{SPKI: spki, Raw: raw}
 	var fault *reason.Error
-	switch string(algorithm) {
-	case keyP256:
+	switch a := string(algorithm); {
+	case a == keyP521 && set >= certifiedKeys:
+		fault = k.point(P521, elliptic.P521())
+	case a == keySM2 && set >= selfIssuedKeys:
+		fault = k.sm2Point()
+	case a == keyP256:
 		fault = k.point(P256, elliptic.P256())
-	case keyP384:
+	case a == keyP384:
 		fault = k.point(P384, elliptic.P384())
-	case keyEd25519:
+	case a == keyEd25519:
 		fault = k.edwards()
-	case keyRSA:
-		fault = k.modulus()
+	case a == keyRSA:
+		fault = k.modulus(set)
 	default:
 		fault = unknownKey(content)
 	}
@@ -121,11 +146,14 @@ func unknownKey(algorithm []byte) *reason.Error {
 	case d.err != nil:
 		return reason.New(d.err.Code, "in the key's algorithm identifier")
 	case oid == oidECPublicKey:
-		return reason.New(reason.KeyUnknown, "not the named curve P-256 or P-384")
+		if curve := d.oid(); d.err == nil {
+			return reason.New(reason.KeyUnknown, "the curve %s", describe(curve))
+		}
+		return reason.New(reason.KeyUnknown, "a curve with explicit parameters")
 	case oid == oidEd25519, oid == oidRSAEncryption:
-		return reason.New(reason.AlgorithmParameters, "of the public key")
+		return reason.New(reason.AlgorithmParameters, "the key algorithm %s has the parameters %x", oid, d.rest)
 	}
-	return reason.New(reason.KeyUnknown, "%s", oid)
+	return reason.New(reason.KeyUnknown, "%s", describe(oid))
 }
 
 func (k *PublicKey) point(kind KeyKind, curve elliptic.Curve) *reason.Error {
@@ -153,7 +181,7 @@ func (k *PublicKey) edwards() *reason.Error {
 	return nil
 }
 
-func (k *PublicKey) modulus() *reason.Error {
+func (k *PublicKey) modulus(set keySet) *reason.Error {
 	k.Kind = RSA
 	d := &der{rest: k.Raw}
 	seq := d.inside(tagSequence)
@@ -168,15 +196,17 @@ func (k *PublicKey) modulus() *reason.Error {
 	}
 	m := new(big.Int).SetBytes(n)
 	k.Bits = m.BitLen()
+	exponent := new(big.Int).SetBytes(e)
+	large := set >= certifiedKeys && len(e) <= 4 && e[0] < 0x80 && exponent.Bit(0) == 1 && exponent.Int64() > 65537
 	switch {
 	case k.Bits < minModulus || k.Bits > maxModulus:
 		return reason.New(reason.KeySize, "%d bits", k.Bits)
-	case !bytes.Equal(e, []byte{1, 0, 1}):
-		return reason.New(reason.KeyWeak, "RSA exponent is not 65537")
+	case !bytes.Equal(e, []byte{1, 0, 1}) && !large:
+		return reason.New(reason.KeyWeak, "RSA exponent %.20s is not 65537", exponent.String())
 	}
 	if flaw := flawedModulus(m); flaw != "" {
 		return reason.New(reason.KeyWeak, "RSA modulus %s", flaw)
 	}
-	k.rsa, k.factored = &rsa.PublicKey{N: m, E: 65537}, closePrimes(m)
+	k.rsa, k.factored = &rsa.PublicKey{N: m, E: int(exponent.Int64())}, closePrimes(m)
 	return nil
 }

@@ -45,7 +45,7 @@ func (d *der) name() (whole []byte, found attributes) {
 		switch {
 		case n.err != nil:
 		case seen[oid] && oid == oidSerialNumber:
-			n.fail(reason.DeviceSerialTwice, "")
+			n.fail(reason.DeviceSerialTwice, "%q and %q", found.serial, value)
 		case seen[oid]:
 			n.fail(reason.NameForm, "attribute %s twice", oid)
 		case oid == oidSerialNumber:

@@ -20,9 +20,9 @@ type Certificate struct {
 	KeyBits []byte   // content of the SPKI's BIT STRING: of the issuer's, what OCSP's issuerKeyHash hashes (RFC 6960 section 4.1.1)
 	Issuer  []byte   // DER of the Name
 	Subject []byte   // the same bytes as Issuer, but of a CA and of what a CA issued
-	Serial  []byte   // INTEGER content octets: 1 to 20, minimal, positive
+	Serial  []byte   // INTEGER content octets, minimal: 1 to 20 and positive, unless a CA issued it
 
-	DeviceSerial string   // subject serialNumber (2.5.4.5); "" when there is none
+	DeviceSerial string   // subject serialNumber (2.5.4.5), or as ParseIssued describes; "" when there is none
 	DNSNames     []string // dNSNames of the SAN, in order, lower case
 	NotBefore    int64    // seconds since 1970 UTC
 	NotAfter     int64    // seconds since 1970 UTC
@@ -44,6 +44,11 @@ type Certificate struct {
 	issued           bool        // read as one that a CA issued
 	authority        bool        // read as a CA's
 	pathLen          int         // of a CA; -1 for none
+	version1         bool        // it has no version field and no extensions
+	isCA             bool        // basicConstraints says CA:TRUE; not read in a self-issued certificate
+	netscapeCA       bool        // the Netscape certificate type has a CA bit
+	hosts            []string    // host names outside the dNSNames; see OtherHosts
+	serialFromHost   bool        // DeviceSerial is the first label of a host name, in upper case
 	constrained      bool        // a CA with name constraints
 	otherNames       []otherName // SAN entries that are not dNSNames
 	subjectKeyID     []byte
@@ -67,7 +72,7 @@ func (c *Certificate) CheckSelfSignature() error {
 		valid = c.Key.Verify(c.SigAlg, c.TBS, c.Signature)
 	}
 	if !valid {
-		return reason.New(reason.SelfSignature, "")
+		return reason.New(reason.SelfSignature, "%s", c.SigAlg)
 	}
 	return nil
 }
@@ -78,7 +83,7 @@ func Parse(raw []byte) (*Certificate, error) { return parse(raw, false) }
 
 func parse(raw []byte, issued bool) (*Certificate, error) {
 	if len(raw) > MaxCertificate {
-		return nil, reason.New(reason.DERTooLarge, "%d bytes", len(raw))
+		return nil, reason.New(reason.DERTooLarge, "%d bytes, the limit is %d", len(raw), MaxCertificate)
 	}
 	c := &Certificate{Raw: raw, issued: issued}
 	at, algorithm, err := c.outer()
@@ -91,13 +96,16 @@ func parse(raw []byte, issued bool) (*Certificate, error) {
 	return c, nil
 }
 
+// lax reports whether the certificate is read by the rules for CAs and for the certificates that they issue.
+func (c *Certificate) lax() bool { return c.issued || c.authority }
+
 // outer reads Certificate (RFC 5280 section 4.1) down to its three parts: at is the offset of the first.
 func (c *Certificate) outer() (at int, algorithm []byte, err error) {
-	d := &der{rest: c.Raw}
+	d := &der{rest: c.Raw, lax: c.lax()}
 	outer := d.inside(tagSequence)
 	at = outer.at
 	_, c.TBS = outer.takeWhole(tagSequence)
-	algorithm = outer.algorithm()
+	algorithm = c.algorithm(outer)
 	signature := outer.take(tagBitString)
 	outer.close(d)
 	d.end()
@@ -113,33 +121,45 @@ func (c *Certificate) outer() (at int, algorithm []byte, err error) {
 
 // signed reads TBSCertificate (RFC 5280 section 4.1), which begins at an offset.
 func (c *Certificate) signed(at int, outerAlgorithm []byte) error {
-	d := &der{rest: c.TBS, at: at}
+	d := &der{rest: c.TBS, at: at, lax: c.lax()}
 	t := d.inside(tagSequence)
-	t.version()
+	c.version1 = t.version()
 	c.Serial = t.serial()
-	algorithm := t.algorithm()
-	c.Issuer, _ = t.name()
-	c.validity(t)
-	var subject attributes
-	c.Subject, subject = t.name()
-	c.DeviceSerial, c.attributes = string(subject.serial), subject
+	algorithm := c.algorithm(t)
+	var subject []attribute
+	if c.lax() {
+		c.Issuer, _ = t.anyName()
+		c.validity(t)
+		c.Subject, subject = t.anyName()
+	} else {
+		c.Issuer, _ = t.name()
+		c.validity(t)
+		c.Subject, c.attributes = t.name()
+		c.DeviceSerial = string(c.serial)
+	}
 	// Before the extensions: a certificate that a CA issued is told so, not that its key identifiers differ.
 	switch self := bytes.Equal(c.Issuer, c.Subject); {
 	case t.err != nil || c.authority:
 	case c.issued && self:
-		t.fail(reason.IssuerIsSubject, "")
+		t.fail(reason.IssuerIsSubject, "%s", FormatName(c.Issuer))
 	case !c.issued && !self:
-		t.fail(reason.IssuerNotSubject, "")
+		t.fail(reason.IssuerNotSubject, "the issuer is %s", FormatName(c.Issuer))
 	}
 	keyAt := t.at
 	_, c.SPKI = t.takeWhole(tagSequence)
 	t.noUniqueIDs()
 	if len(t.rest) > 0 && t.rest[0] == tagConstructed|3 {
+		if c.version1 {
+			t.fail(reason.CertVersion, "version 1 with extensions")
+		}
 		x := t.inside(tagConstructed | 3)
 		list := x.inside(tagSequence)
-		if c.authority {
-			c.authorityExtensions(list)
-		} else {
+		switch {
+		case c.authority:
+			c.each(list, c.authorityExtension)
+		case c.issued:
+			c.each(list, c.issuedExtension)
+		default:
 			c.extensions(list)
 		}
 		list.close(x)
@@ -151,33 +171,51 @@ func (c *Certificate) signed(at int, outerAlgorithm []byte) error {
 		return d.err
 	}
 	if !bytes.Equal(algorithm, outerAlgorithm) {
-		return reason.New(reason.AlgorithmMismatch, "")
+		return reason.New(reason.AlgorithmMismatch, "%x inside, %x outside", algorithm, outerAlgorithm)
 	}
-	key, err := parseSPKI(c.SPKI, keyAt)
+	key, err := parseSPKI(c.SPKI, keyAt, c.keys())
 	if err != nil {
 		return err
 	}
 	c.Key, c.KeyBits = key, key.Raw
-	c.SigAlg = ParseSigAlg(algorithm)
-	if another := !bytes.Equal(c.Issuer, c.Subject); !another && !c.SigAlg.fits(key.Kind) {
+	c.SigAlg = c.sigAlg(algorithm)
+	if c.issued {
+		return c.identify(subject)
+	}
+	if !c.lax() && !c.SigAlg.fits(key.Kind) {
 		return reason.New(reason.AlgorithmNotForKey, "%s with a key of kind %s", c.SigAlg, key.Kind)
 	}
 	return nil
 }
 
-// version demands version 3, which is the INTEGER 2.
-func (d *der) version() {
+// keys returns the set of keys that the certificate may have.
+func (c *Certificate) keys() keySet {
+	if c.lax() {
+		return certifiedKeys
+	}
+	return selfIssuedKeys
+}
+
+// version demands version 3, which is the INTEGER 2. A lax reader also accepts version 1, and reports it.
+func (d *der) version() (version1 bool) {
 	if len(d.rest) > 0 && d.rest[0] == tagInteger {
-		d.fail(reason.CertVersion, "version 1: there is no version field")
-		return
+		if !d.lax {
+			d.fail(reason.CertVersion, "version 1: there is no version field")
+		}
+		return true
 	}
 	v := d.inside(tagConstructed)
 	n := v.integer()
 	v.close(d)
-	if d.err == nil && !bytes.Equal(n, []byte{2}) {
-		d.fail(reason.CertVersion, "")
+	version1 = bytes.Equal(n, []byte{0})
+	if d.err == nil && !bytes.Equal(n, []byte{2}) && !(d.lax && version1) {
+		d.fail(reason.CertVersion, "the version field is %#x", n)
 	}
+	return version1
 }
+
+// maxIssuedSerial bounds the serial number of a certificate that a CA issued, in octets.
+const maxIssuedSerial = 33
 
 // serial reads the certificate's serial number (RFC 5280 section 4.1.2.2).
 func (d *der) serial() []byte {
@@ -186,6 +224,7 @@ func (d *der) serial() []byte {
 		return nil
 	}
 	switch {
+	case d.lax && len(n) <= maxIssuedSerial:
 	case n[0] >= 0x80:
 		d.fail(reason.SerialNumberForm, "negative")
 	case len(n) > 20:
@@ -196,20 +235,21 @@ func (d *der) serial() []byte {
 	return n
 }
 
-// algorithm reads a signature's AlgorithmIdentifier, whole.
-func (d *der) algorithm() []byte {
+// algorithm reads a signature's AlgorithmIdentifier, whole. A CA's own certificate may have any algorithm, because the
+// ledger does not rely on its signature.
+func (c *Certificate) algorithm(d *der) []byte {
 	content, whole := d.takeWhole(tagSequence)
-	if d.err != nil || ParseSigAlg(whole) != 0 {
+	if d.err != nil || c.authority || c.sigAlg(whole) != 0 {
 		return whole
 	}
 	a := &der{rest: content, at: d.at - len(content)}
 	switch oid := a.oid(); {
 	case a.err != nil:
 		d.fail(a.err.Code, "in the signature's algorithm identifier: %s", a.err.Detail)
-	case knownSignatureOID(oid):
-		d.fail(reason.AlgorithmParameters, "of the signature")
+	case knownSignatureOID(oid), d.lax && oid == oidRSAPSS:
+		d.fail(reason.AlgorithmParameters, "the signature algorithm %s has the parameters %x", oid, a.rest)
 	default:
-		d.fail(reason.AlgorithmUnknown, "%s", oid)
+		d.fail(reason.AlgorithmUnknown, "%s", describe(oid))
 	}
 	return nil
 }
@@ -220,12 +260,17 @@ func (c *Certificate) validity(t *der) {
 	c.NotBefore, c.NotAfter = v.time(), v.time()
 	v.close(t)
 	if t.err == nil && c.NotAfter <= c.NotBefore {
-		t.fail(reason.TimeOrder, "")
+		t.fail(reason.TimeOrder, "notBefore is %s, notAfter is %s", date(c.NotBefore), date(c.NotAfter))
 	}
 }
 
-// noUniqueIDs refuses issuerUniqueID and subjectUniqueID, in the right encoding and in the constructed one.
+// noUniqueIDs refuses issuerUniqueID and subjectUniqueID, in the right encoding and in the constructed one. A lax
+// reader skips them.
 func (d *der) noUniqueIDs() {
+	if d.lax {
+		d.optional(tagContext | 1)
+		d.optional(tagContext | 2)
+	}
 	if len(d.rest) > 0 && (d.rest[0]&^0x20 == tagContext|1 || d.rest[0]&^0x20 == tagContext|2) {
 		d.fail(reason.UniqueIDs, "at byte %d", d.at)
 	}

@@ -41,14 +41,6 @@ type Profile struct {
 	Instance     bool      // one URI, an instance id (see Instance), and at least one dNSName; the id is the device
 	NFTypes      bool      // the nfTypes extension must be there, not critical
 	NotCA        bool      // basicConstraints must be absent or say CA:FALSE
-
-	Issued *Issued // what differs in a certificate that a CA issued; nil: the profile has none
-
-}
-
-// Issued is what differs in a profile's certificates when a registered CA issued them, and vouches for them.
-type Issued struct {
-	Extensions []OID // accepted beside the profile's
 }
 
 // KeyRule accepts keys of a kind from MinBits on, and from LegacyBits on with a grant that says legacy.
@@ -61,6 +53,7 @@ type KeyRule struct {
 // Grant is what an organisation's registration adds to a profile.
 type Grant struct {
 	LegacyRSA2048 bool // keys from LegacyBits on are accepted
+	SM2           bool // SM2 keys and SM2 with SM3 signatures are accepted, in every profile
 }
 
 // All returns the profiles in order of id. They are the caller's own.

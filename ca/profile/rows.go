@@ -15,11 +15,6 @@ func usualExtensions() []OID {
 	return []OID{extSKI, extAKI, extKeyUsage, extEKU, extSAN, extBasicConstraints}
 }
 
-// issuedSince4 is what every profile has: what CAs write into what they issue, for software that knows chains.
-func issuedSince4() *Issued {
-	return &Issued{Extensions: []OID{extAIA, extCRLDP, extPolicies}}
-}
-
 // smallCell is for base stations of any size and the gateways they talk to.
 func smallCell() *Profile {
 	return &Profile{
@@ -37,7 +32,6 @@ func smallCell() *Profile {
 		SANs:         []SANKind{SANDNS},
 		SANRequired:  true,
 		NotCA:        true,
-		Issued:       issuedSince4(),
 	}
 }
 
@@ -62,7 +56,6 @@ func nf() *Profile {
 		Instance:     true,
 		NFTypes:      true,
 		NotCA:        true,
-		Issued:       issuedSince4(),
 	}
 }
 
@@ -85,7 +78,6 @@ func iot() *Profile {
 		EKUs:         []OID{EKUClientAuth},
 		SANs:         []SANKind{SANDNS, SANOther},
 		NotCA:        true,
-		Issued:       issuedSince4(),
 	}
 }
 
@@ -110,7 +102,6 @@ func gateway() *Profile {
 		SANs:         []SANKind{SANDNS},
 		SANRequired:  true,
 		NotCA:        true,
-		Issued:       issuedSince4(),
 	}
 }
 
@@ -134,6 +125,5 @@ func server() *Profile {
 		SANs:         []SANKind{SANDNS},
 		SANRequired:  true,
 		NotCA:        true,
-		Issued:       issuedSince4(),
 	}
 }

@@ -7,7 +7,7 @@ package profile
 // CheckShape does not look inside the fields. A certificate that passes may still be refused by Parse or by a profile.
 // The error is a *reason.Error. Its code is reason.DERTag if raw is some other structure.
 func CheckShape(raw []byte) error {
-	d := &der{rest: raw}
+	d := &der{rest: raw, lax: true}
 	cert := d.inside(tagSequence)
 	tbs := cert.inside(tagSequence)
 	tbs.optional(tagConstructed) // version

@@ -24,6 +24,14 @@ const (
 	RSAPKCS1SHA256
 	RSAPKCS1SHA384
 	RSAPSSSHA256 // salt of 32 octets; signs transactions, never certificates
+	SM2WithSM3   // needs Grant.SM2
+
+	// Only CAs sign with the algorithms below. PSS uses MGF1 with the same hash, and a salt of any length.
+	ECDSAWithSHA512
+	RSAPKCS1SHA512
+	RSAPSSAnySaltSHA256
+	RSAPSSAnySaltSHA384
+	RSAPSSAnySaltSHA512
 )
 
 func (a SigAlg) String() string {
@@ -38,8 +46,18 @@ func (a SigAlg) String() string {
 		return "RSA PKCS#1 v1.5 with SHA-256"
 	case RSAPKCS1SHA384:
 		return "RSA PKCS#1 v1.5 with SHA-384"
-	case RSAPSSSHA256:
+	case RSAPSSSHA256, RSAPSSAnySaltSHA256:
 		return "RSA PSS with SHA-256"
+	case RSAPSSAnySaltSHA384:
+		return "RSA PSS with SHA-384"
+	case RSAPSSAnySaltSHA512:
+		return "RSA PSS with SHA-512"
+	case ECDSAWithSHA512:
+		return "ECDSA with SHA-512"
+	case RSAPKCS1SHA512:
+		return "RSA PKCS#1 v1.5 with SHA-512"
+	case SM2WithSM3:
+		return "SM2 with SM3"
 	}
 	return "unknown algorithm"
 }
@@ -85,11 +103,13 @@ func knownSignatureOID(oid OID) bool {
 // fits reports whether a key of this kind makes signatures of this algorithm.
 func (a SigAlg) fits(k KeyKind) bool {
 	switch a {
-	case ECDSAWithSHA256, ECDSAWithSHA384:
-		return k == P256 || k == P384
+	case ECDSAWithSHA256, ECDSAWithSHA384, ECDSAWithSHA512:
+		return k == P256 || k == P384 || k == P521
+	case SM2WithSM3:
+		return k == SM2
 	case Ed25519Sig:
 		return k == Ed25519
-	case RSAPKCS1SHA256, RSAPKCS1SHA384, RSAPSSSHA256:
+	case RSAPKCS1SHA256, RSAPKCS1SHA384, RSAPKCS1SHA512, RSAPSSSHA256, RSAPSSAnySaltSHA256, RSAPSSAnySaltSHA384, RSAPSSAnySaltSHA512:
 		return k == RSA
 	}
 	return false
@@ -119,6 +139,23 @@ func (k *PublicKey) Verify(alg SigAlg, msg, sig []byte) bool {
 	case RSAPSSSHA256:
 		h := sha256.Sum256(msg)
 		return rsa.VerifyPSS(k.rsa, crypto.SHA256, h[:], sig, &rsa.PSSOptions{SaltLength: len(h)}) == nil
+	case ECDSAWithSHA512:
+		h := sha512.Sum512(msg)
+		return k.verifyECDSA(h[:], sig)
+	case RSAPKCS1SHA512:
+		h := sha512.Sum512(msg)
+		return rsa.VerifyPKCS1v15(k.rsa, crypto.SHA512, h[:], sig) == nil
+	case RSAPSSAnySaltSHA256:
+		h := sha256.Sum256(msg)
+		return rsa.VerifyPSS(k.rsa, crypto.SHA256, h[:], sig, nil) == nil
+	case RSAPSSAnySaltSHA384:
+		h := sha512.Sum384(msg)
+		return rsa.VerifyPSS(k.rsa, crypto.SHA384, h[:], sig, nil) == nil
+	case RSAPSSAnySaltSHA512:
+		h := sha512.Sum512(msg)
+		return rsa.VerifyPSS(k.rsa, crypto.SHA512, h[:], sig, nil) == nil
+	case SM2WithSM3:
+		return k.verifySM2(msg, sig)
 	}
 	return false
 }

@@ -11,7 +11,7 @@ import (
 const Latest int64 = 253402300799
 
 // time reads a Time (RFC 5280 section 4.1.2.5) in seconds since 1970 UTC: UTCTime YYMMDDHHMMSSZ through 2049,
-// GeneralizedTime YYYYMMDDHHMMSSZ from 2050.
+// GeneralizedTime YYYYMMDDHHMMSSZ from 2050. A lax reader accepts GeneralizedTime for any year.
 func (d *der) time() int64 {
 	at := d.at
 	tag, content, _ := d.element()
@@ -38,7 +38,7 @@ func (d *der) time() int64 {
 	switch {
 	case !ok:
 		d.fail(reason.TimeForm, "%q", content)
-	case tag == tagGeneralizedTime && s < "2050":
+	case tag == tagGeneralizedTime && s < "2050" && !d.lax:
 		d.fail(reason.TimeForm, "%q is before 2050 and must be UTCTime", content)
 	}
 	return t
@@ -79,3 +79,6 @@ func daysIn(year, month int) int {
 
 // addYears adds calendar years to seconds since 1970 UTC; 29 February becomes 1 March where there is none.
 func addYears(t int64, years int) int64 { return time.Unix(t, 0).UTC().AddDate(years, 0, 0).Unix() }
+
+// date formats seconds since 1970 UTC for the detail of a refusal.
+func date(t int64) string { return time.Unix(t, 0).UTC().Format(time.RFC3339) }
