@@ -3,7 +3,7 @@ package ca
 import (
 	"bufio"
 	"bytes"
-	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -37,6 +37,9 @@ var ErrNotCertificate = errors.New("not a certificate")
 // ReadCertificate reads a file with one certificate, PEM or DER, and returns its DER. The result always passes
 // profile.CheckShape, so it is never a key and has no key appended.
 //
+// It also reads PKCS#7, bare base64, text with a byte order mark or in UTF-16, and DER that is padded with 0x00 or 0xff.
+// For PKCS#12 the error gives the command that converts the file.
+//
 // A PEM file may also hold the certificate's private key and, after the certificate, the chain of CAs that issued it.
 // ReadCertificate ignores those. Any other content fails with reason.BadCertificateFile.
 func ReadCertificate(path string) ([]byte, error) {
@@ -49,15 +52,25 @@ func ReadCertificate(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	der := data
-	if !isDER(data) {
-		der, err = certificateInPEM(data)
+	der, err := DecodeCertificate(data)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", reason.New(reason.BadCertificateFile, "%s", path), err)
+	}
+	return der, nil
+}
+
+// DecodeCertificate is like ReadCertificate, for the content of a file. Its errors have no reason code.
+func DecodeCertificate(data []byte) (der []byte, err error) {
+	if isDER(data) {
+		der, err = certificateInDER(data)
+	} else {
+		der, err = certificateInPEM(plainText(data))
 	}
 	if err == nil {
 		err = checkShape(der)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", reason.New(reason.BadCertificateFile, "%s", path), err)
+		return nil, err
 	}
 	return der, nil
 }
@@ -81,40 +94,55 @@ func checkShape(der []byte) error {
 	}
 }
 
-// certificateInPEM returns the content of the first CERTIFICATE block, and checks that the other blocks belong with it.
-func certificateInPEM(data []byte) ([]byte, error) {
-	if bytes.Contains(data, []byte("-----BEGIN ")) && !bytes.Contains(data, []byte("-----BEGIN CERTIFICATE-----")) {
-		return nil, ErrNotCertificate
-	}
-	var found, last []byte
-	for {
-		var block *pem.Block
-		switch block, data = pem.Decode(data); {
-		case block == nil && found == nil:
-			return nil, errors.New("no certificate in PEM or DER")
-		case block == nil:
-			return found, nil
-		case strings.HasSuffix(block.Type, "PRIVATE KEY") || strings.HasSuffix(block.Type, " PARAMETERS"):
-			continue
-		case block.Type != "CERTIFICATE":
-			return nil, errors.New("a PEM block is not a certificate")
-		case found == nil:
-			found = block.Bytes
-		case !issued(block.Bytes, last):
-			return nil, errors.New("more than one certificate, and no chain")
+// certificateInPEM returns the device certificate in PEM text, and checks that the other blocks belong with it.
+func certificateInPEM(text []byte) ([]byte, error) {
+	if !bytes.Contains(text, []byte("-----BEGIN ")) {
+		if der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(string(text)), "")); err == nil && isDER(der) {
+			return certificateInDER(der)
 		}
-		last = block.Bytes
+		return nil, errors.New("no certificate in PEM or DER")
 	}
+	var all [][]byte
+	var other bool
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		switch block.Type {
+		case "CERTIFICATE", "X509 CERTIFICATE":
+			all = append(all, block.Bytes)
+		case "TRUSTED CERTIFICATE": // OpenSSL appends trust settings
+			first, _ := splitDER(block.Bytes)
+			all = append(all, first)
+		case "PKCS7", "CMS":
+			der, err := certificateInDER(block.Bytes)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, der)
+		default:
+			other = other || !strings.HasSuffix(block.Type, "PRIVATE KEY") && !strings.HasSuffix(block.Type, " PARAMETERS")
+		}
+	}
+	switch {
+	case len(all) == 0 && bytes.Contains(text, []byte("-----BEGIN CERTIFICATE-----")):
+		return nil, errors.New("no certificate in PEM or DER")
+	case len(all) == 0:
+		return nil, ErrNotCertificate
+	case other:
+		return nil, errors.New("a PEM block is not a certificate")
+	}
+	for i := 1; i < len(all); i++ {
+		if !issued(all[i], all[i-1]) {
+			return nil, errNoChain
+		}
+	}
+	return certificateInDER(all[0])
 }
+
+var errNoChain = errors.New("more than one certificate, and no chain")
 
 // issued reports whether a certificate may have issued another one, by their names.
 func issued(issuer, der []byte) bool {
-	above, err := x509.ParseCertificate(issuer)
-	if err != nil || !above.IsCA {
-		return false
-	}
-	below, err := x509.ParseCertificate(der)
-	return err == nil && bytes.Equal(below.RawIssuer, above.RawSubject)
+	above, err := ParseIssuer(issuer)
+	return err == nil && above.IsCA && bytes.Equal(issuerName(der), above.RawSubject)
 }
 
 // Stream reads certificates one after another from a PEM stream of any length. It ignores text between them. A block
@@ -127,7 +155,7 @@ func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 		var block bytes.Buffer
 		inside := false
 		for lines.Scan() {
-			line := strings.TrimRight(lines.Text(), "\r")
+			line := strings.TrimPrefix(strings.TrimRight(lines.Text(), "\r"), byteOrderMark)
 			begin, end := strings.Contains(line, "-----BEGIN "), strings.Contains(line, "-----END ")
 			if begin == inside && (begin || end) {
 				yield(nil, reason.New(reason.BadCertificateFile, "a BEGIN without END or an END without BEGIN in the stream"))

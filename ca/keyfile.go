@@ -110,9 +110,13 @@ func readFile(path string, limit int64, check func(fs.FileInfo) error) ([]byte, 
 	return data, nil
 }
 
-// ReadSigner reads a private key file: PKCS#8, SEC 1 or PKCS#1 PEM, as openssl and others write them. Files that
-// others may read are refused.
-func ReadSigner(path string) (crypto.Signer, error) {
+// ReadSigner reads a private key file that is not encrypted. See ReadEncryptedSigner.
+func ReadSigner(path string) (crypto.Signer, error) { return ReadEncryptedSigner(path, nil) }
+
+// ReadEncryptedSigner reads a private key file: PKCS#8, SEC 1 or PKCS#1, in DER or in PEM, where certificates and text
+// may surround it. It calls passphrase, which may be nil, only if the key is encrypted. It refuses a file that other users
+// can read.
+func ReadEncryptedSigner(path string, passphrase func() ([]byte, error)) (crypto.Signer, error) {
 	data, err := readFile(path, maxKeyFile, func(info fs.FileInfo) error {
 		if info.Mode().Perm()&0o077 != 0 {
 			return fmt.Errorf("%s may be read by others (mode %04o); chmod 600 it, or replace the key", path, info.Mode().Perm())
@@ -122,15 +126,7 @@ func ReadSigner(path string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("key file: %w", err)
 	}
-	// openssl writes the curve's parameters before the key.
-	for {
-		block, rest := pem.Decode(data)
-		if block == nil || block.Type != "EC PARAMETERS" {
-			break
-		}
-		data = rest
-	}
-	return parseSigner(path, data)
+	return findSigner(path, data, passphrase)
 }
 
 // ReadFoundSigner reads a private key as it was found, to say that it is compromised: in a file that anybody may read,
@@ -149,21 +145,29 @@ func ReadFoundSigner(path string) (crypto.Signer, error) {
 	if len(data) > maxFoundFile {
 		return nil, fmt.Errorf("key %s: over %d bytes", path, maxFoundFile)
 	}
-	var keys [][]byte
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+	return findSigner(path, data, nil)
+}
+
+// findSigner returns the one private key in the content of a file.
+func findSigner(path string, data []byte, passphrase func() ([]byte, error)) (crypto.Signer, error) {
+	var keys []*pem.Block
+	for block, rest := pem.Decode(plainText(data)); block != nil; block, rest = pem.Decode(rest) {
 		if strings.HasSuffix(block.Type, "PRIVATE KEY") {
-			keys = append(keys, pem.EncodeToMemory(block))
+			keys = append(keys, block)
 		}
 	}
-	switch len(keys) {
-	case 0:
-	case 1:
-		return parseSigner(path, keys[0])
-	default:
+	switch {
+	case len(keys) == 1:
+		return parseSigner(path, keys[0], passphrase)
+	case len(keys) > 1:
 		return nil, fmt.Errorf("key %s: %d private keys; put each into a file of its own", path, len(keys))
+	case isPKCS12(data):
+		return nil, fmt.Errorf("key %s is a PKCS#12 file; extract the key with: openssl pkcs12 -in %[1]s -nocerts -out key.pem", path)
+	case isEncryptedPKCS8(data):
+		return parseSigner(path, &pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: data}, passphrase)
 	}
 	for _, form := range []string{"PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY"} {
-		if key, err := parseSigner(path, pem.EncodeToMemory(&pem.Block{Type: form, Bytes: data})); err == nil {
+		if key, err := parseSigner(path, &pem.Block{Type: form, Bytes: data}, nil); err == nil {
 			return key, nil
 		}
 	}
@@ -173,9 +177,21 @@ func ReadFoundSigner(path string) (crypto.Signer, error) {
 // maxFoundFile bounds a file in which a key was found, such as a log, in bytes.
 const maxFoundFile = 16 << 20
 
-// parseSigner reads a key from PEM of one block.
-func parseSigner(path string, data []byte) (crypto.Signer, error) {
-	key, err := pemutil.Parse(data, pemutil.WithFilename(path))
+// parseSigner reads a key from a PEM block, and decrypts it if necessary.
+func parseSigner(path string, block *pem.Block, passphrase func() ([]byte, error)) (crypto.Signer, error) {
+	options := []pemutil.Options{pemutil.WithFilename(path)}
+	encrypted := block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] == "4,ENCRYPTED"
+	if encrypted && passphrase != nil {
+		secret, err := passphrase()
+		if err != nil {
+			return nil, fmt.Errorf("key %s is encrypted: %w", path, err)
+		}
+		options = append(options, pemutil.WithPassword(secret))
+	}
+	key, err := pemutil.Parse(pem.EncodeToMemory(block), options...)
+	if err != nil && encrypted && passphrase != nil {
+		return nil, fmt.Errorf("key %s cannot be decrypted with this passphrase: %w", path, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("key %s: %w", path, err)
 	}

@@ -8,7 +8,7 @@ const OpCA Op = 78
 
 // Limits of registered CAs.
 const (
-	MaxCAs          = 16 // CA certificates of one organisation
+	MaxCAs          = 1024 // CA certificates of one organisation
 	MaxCANamespaces = 16 // namespaces that one CA vouches in
 )
 
@@ -17,7 +17,7 @@ const (
 type CA struct {
 	Owner       OrgID   `cbor:"1,keyasint"`
 	Certificate []byte  `cbor:"2,keyasint"`           // DER, 1 to MaxCertificate bytes (profile.ParseAuthority)
-	Alg         int64   `cbor:"3,keyasint"`           // COSE algorithm of the possession signature
+	Alg         int64   `cbor:"3,keyasint"`           // COSE algorithm of the possession signature, or profile.NativeSignature
 	Possession  []byte  `cbor:"4,keyasint"`           // by the CA's key, over CAMessage
 	Namespaces  []OrgID `cbor:"5,keyasint,omitempty"` // of its owner's, those that it vouches in; none: for no name by itself
 }

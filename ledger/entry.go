@@ -54,6 +54,8 @@ const (
 	// PossessionAttested means that the operator states that it checked an enrolment protocol's proof. The ledger has
 	// only the hash of that proof.
 	PossessionAttested uint64 = 5
+	// PossessionNone means that possession was not shown: a line key submitted a certificate that a CA issued.
+	PossessionNone uint64 = 6
 )
 
 // Authority is in which capacity a status was changed, lowest first.

@@ -130,6 +130,8 @@ func PossessionName(n uint64) string {
 		return "challenge"
 	case PossessionRequest:
 		return "signed-request"
+	case PossessionNone:
+		return "not-shown"
 	case PossessionAttested:
 		return "attested"
 	}

@@ -32,8 +32,8 @@ type Publish struct {
 	Profile     uint64 `cbor:"1,keyasint"`
 	Certificate []byte `cbor:"2,keyasint,omitempty"` // DER
 	Commitment  *Hash  `cbor:"3,keyasint,omitempty"` // SHA-256(salt || DER); reserved, refused until its store exists
-	// CA is the SHA-256 of the CA certificate that vouches; nil: a line key does. The certificate's own key signs the
-	// transaction then.
+	// CA is the SHA-256 of the CA certificate that vouches; nil: a line key does. The transaction is then signed by
+	// the certificate's own key, or by a line key of the CA's owner.
 	CA *Hash `cbor:"4,keyasint,omitempty"`
 }
 
@@ -133,6 +133,7 @@ type Organisation struct {
 	QuotaDay   uint64   `cbor:"7,keyasint"`           // publications a UTC day
 	QuotaTotal uint64   `cbor:"8,keyasint"`           // publications in all
 	LegacyRSA  bool     `cbor:"9,keyasint,omitempty"` // may publish RSA 2048
+	SM2 bool `cbor:"10,keyasint,omitempty"` // may publish SM2 keys and signatures
 }
 
 // Namespace types.

@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
-	"mime"
 	"net/http"
 	"slices"
 	"strconv"
@@ -72,12 +71,9 @@ func (r *Responder) serveCertificate(w http.ResponseWriter) {
 	_, _ = w.Write(r.certificate) // an error means that the client went away
 }
 
-// servePost answers the request in the body (RFC 6960 appendix A.1). It cannot be cached.
+// servePost answers the request in the body (RFC 6960 appendix A.1). It cannot be cached. The Content-Type is
+// ignored, because clients that cannot be updated send a wrong one or none.
 func (r *Responder) servePost(w http.ResponseWriter, req *http.Request) {
-	if !isRequestType(req.Header["Content-Type"]) {
-		http.Error(w, "the body must be "+requestType, http.StatusUnsupportedMediaType)
-		return
-	}
 	if req.ContentLength > MaxRequestSize {
 		w.Header().Set("Connection", "close") // rather than read what is too long to be looked at
 		r.fail(w, req, malformed("a body of %d octets", req.ContentLength))
@@ -95,18 +91,6 @@ func (r *Responder) servePost(w http.ResponseWriter, req *http.Request) {
 		h["Date"], h["Cache-Control"] = r.dates.at(g.second), noStore
 		write(w, g.body)
 	}
-}
-
-// isRequestType tells whether a Content-Type is that of OCSP requests.
-func isRequestType(values []string) bool {
-	if len(values) == 0 {
-		return false
-	}
-	if values[0] == requestType {
-		return true
-	}
-	t, _, err := mime.ParseMediaType(values[0])
-	return err == nil && t == requestType
 }
 
 // readBody reads a body of at most MaxRequestSize octets.

@@ -10,6 +10,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	certs "github.com/quorate-pki/quorate/ca"
 )
 
 // Issuer is a CA that gave this node a responder certificate, or one that is not on the ledger and yet known here.
@@ -61,7 +63,7 @@ func (x Issuer) Check(key crypto.Signer) error {
 
 // authority reads the CA's certificate, its key's bits and by what right the responder answers about what it issued.
 func (x Issuer) authority(s *signer) (ca *x509.Certificate, bits []byte, a *authority, err error) {
-	ca, err = x509.ParseCertificate(x.Certificate)
+	ca, err = certs.ParseIssuer(x.Certificate)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("reading its certificate: %w", err)
 	}

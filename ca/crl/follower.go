@@ -65,7 +65,7 @@ func OpenFollower(cfg FollowerConfig) (*Follower, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	key, err := profile.ParseSPKI(cfg.CA.RawSubjectPublicKeyInfo)
+	key, err := profile.ParseCertifiedKey(cfg.CA.RawSubjectPublicKeyInfo)
 	if err != nil {
 		return nil, fmt.Errorf("reading the CA's key: %w", err)
 	}
@@ -218,7 +218,7 @@ func (f *Follower) record(events []api.Event, known tlog.Checkpoint) error {
 			return err
 		}
 		if cert != nil {
-			c.issued = append(c.issued, Entry{Index: event.Leaf, Serial: new(big.Int).SetBytes(cert.Serial), NotAfter: time.Unix(cert.NotAfter, 0)})
+			c.issued = append(c.issued, Entry{Index: event.Leaf, Serial: serialNumber(cert.Serial), NotAfter: time.Unix(cert.NotAfter, 0)})
 		}
 		for _, run := range entry.Op.Effects.Runs {
 			if run.First == event.Leaf && run.Count == 1 && run.Status == ledger.Good {
@@ -371,4 +371,13 @@ func (f *Follower) expired(now time.Time) (out []uint64, err error) {
 		return nil
 	})
 	return out, err
+}
+
+// serialNumber decodes the content octets of an INTEGER. Some CAs issue negative serial numbers.
+func serialNumber(content []byte) *big.Int {
+	n := new(big.Int).SetBytes(content)
+	if len(content) > 0 && content[0] >= 0x80 {
+		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(content))))
+	}
+	return n
 }

@@ -16,7 +16,7 @@ import (
 
 // The state file is a bbolt database. The first three buckets are keyed by the log index of a publication.
 const (
-	bucketIssued  = "issued"  // notAfter in Unix seconds (8 bytes), then the serial number
+	bucketIssued  = "issued"  // notAfter in Unix seconds (8 bytes), then the serial number in decimal
 	bucketPending = "pending" // empty; the certificate's status has changed and must be fetched
 	bucketListed  = "listed"  // an Entry in JSON
 	bucketMeta    = "meta"    // the progress in JSON, under keyProgress
@@ -86,7 +86,7 @@ func (s store) write(c change, p progress) error {
 			return errors.Join(err, b.Put(key, data))
 		}
 		for _, e := range c.issued {
-			value := append(binary.BigEndian.AppendUint64(nil, uint64(e.NotAfter.Unix())), e.Serial.Bytes()...)
+			value := append(binary.BigEndian.AppendUint64(nil, uint64(e.NotAfter.Unix())), e.Serial.String()...)
 			err = errors.Join(err, issued.Put(indexKey(e.Index), value))
 		}
 		for _, i := range c.pending {

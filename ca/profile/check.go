@@ -18,8 +18,13 @@ func (p *Profile) Check(c *Certificate, blockTime uint64, g Grant) error {
 	if c.issued {
 		return p.checkIssued(c, now, g)
 	}
+	return p.checkStrictly(c, now, g)
+}
+
+// checkStrictly applies every field of the profile at a time in seconds.
+func (p *Profile) checkStrictly(c *Certificate, now int64, g Grant) error {
 	for _, err := range []*reason.Error{
-		p.key(c, g), p.subject(c), p.dates(c, now), p.extensions(c), p.keyUsage(c), p.extendedKeyUsage(c), p.names(c),
+		p.key(c, g), p.subject(c), p.dates(c, now, true), p.extensions(c), p.keyUsage(c), p.extendedKeyUsage(c), p.names(c),
 		p.commonName(c), p.email(c), p.networkFunction(c),
 	} {
 		if err != nil {
@@ -30,7 +35,7 @@ func (p *Profile) Check(c *Certificate, blockTime uint64, g Grant) error {
 }
 
 func (p *Profile) key(c *Certificate, g Grant) *reason.Error {
-	if c.Key.Kind == SM2 { // Parse has checked that the signature is SM2 with SM3
+	if c.Key.Kind == SM2 && !c.issued { // Parse has checked that the signature is SM2 with SM3
 		if !g.SM2 {
 			return errNoSM2()
 		}
@@ -63,11 +68,11 @@ func (p *Profile) subject(c *Certificate) *reason.Error {
 	return p.home(c)
 }
 
-func (p *Profile) dates(c *Certificate, now int64) *reason.Error {
+func (p *Profile) dates(c *Certificate, now int64, limitLifetime bool) *reason.Error {
 	switch {
 	case c.NotAfter <= now:
 		return reason.New(reason.CertificateExpired, "notAfter is %s", date(c.NotAfter))
-	case !c.issued && (c.NotAfter != Latest || !p.NoEnd) && c.NotAfter > addYears(now, p.MaxYears):
+	case limitLifetime && (c.NotAfter != Latest || !p.NoEnd) && c.NotAfter > addYears(now, p.MaxYears):
 		return reason.New(reason.NotAfterTooFar, "notAfter %s is more than %d years ahead", date(c.NotAfter), p.MaxYears)
 	case c.NotBefore > now+p.Ahead:
 		return reason.New(reason.NotBeforeTooFar, "notBefore %s is more than %d hours ahead", date(c.NotBefore), p.Ahead/3600)

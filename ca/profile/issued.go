@@ -95,7 +95,7 @@ func skipRest(oid OID, critical bool, value *der) {
 // validates only what it depends on: strong keys, the names, and that the certificate cannot act for its CA.
 func (p *Profile) checkIssued(c *Certificate, now int64, g Grant) error {
 	for _, err := range []*reason.Error{
-		p.issuedKey(c, g), p.subject(c), p.dates(c, now), c.endEntity(), p.issuedPurpose(c), p.issuedNames(c), p.networkFunction(c),
+		p.issuedKey(c, g), p.subject(c), p.dates(c, now, false), c.endEntity(), p.issuedPurpose(c), p.issuedNames(c), p.networkFunction(c),
 	} {
 		if err != nil {
 			return err

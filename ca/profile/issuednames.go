@@ -92,6 +92,14 @@ func (c *Certificate) identify(subject []attribute) error {
 	values := map[OID][]string{}
 	for _, a := range subject {
 		text, ok := a.text()
+		switch a.oid { // CheckOperator reads these
+		case oidCommonName:
+			c.common = []byte(text)
+		case oidEmailAddress:
+			c.email = a.value
+		case oidMailbox:
+			c.mailbox = a.value
+		}
 		switch {
 		case ok && text != "" && !slices.Contains(values[a.oid], text):
 			values[a.oid] = append(values[a.oid], text)
@@ -123,7 +131,7 @@ func (c *Certificate) findSerial(subject map[OID][]string) *reason.Error {
 	case len(serials) > 1:
 		return reason.New(reason.DeviceSerialTwice, "%q and %q", serials[0], serials[1])
 	case len(serials) == 1:
-		c.DeviceSerial = serials[0]
+		c.DeviceSerial, c.serial = serials[0], []byte(serials[0])
 	case c.isNF():
 	case len(uids) == 1:
 		c.DeviceSerial = uids[0]

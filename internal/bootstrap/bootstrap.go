@@ -56,6 +56,7 @@ type OrgForm struct {
 	QuotaDay     uint64   `json:"quota_day,omitempty"`   // publications a UTC day
 	QuotaTotal   uint64   `json:"quota_total,omitempty"` // publications in all
 	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`  // RSA 2048 too
+	SM2 bool `json:"sm2,omitempty"` // SM2 keys and signatures too
 }
 
 type genesisOrg struct {
@@ -289,7 +290,7 @@ func (o *OrgForm) Record() (*ledger.Organisation, error) {
 		return nil, fmt.Errorf("organisation name %q", o.Name)
 	}
 	org := &ledger.Organisation{Name: o.Name, LegalName: o.LegalName, AdminM: o.AdminsNeeded, QuotaDay: o.QuotaDay,
-		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, Profiles: []uint64{}}
+		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, Profiles: []uint64{}}
 	for _, r := range o.Roles {
 		bit, ok := ledger.RoleByName(r)
 		if !ok {

@@ -4,6 +4,9 @@
 //	softkms:path=ca.key
 //	pkcs11:module-path=/usr/lib/softhsm/libsofthsm2.so;token=quorate;id=01;object=ca?pin-source=/run/secrets/pin
 //
+// A key file may be encrypted. Its passphrase comes from the first of these that is available: the file named by
+// pin-source in a softkms URI, the file named by $QUORATE_KEY_PASSPHRASE_FILE, $QUORATE_KEY_PASSPHRASE, the terminal.
+//
 // PKCS#11 (RFC 7512) needs a build with cgo and the build tag pkcs11. A token stays open until the process ends, so open
 // a key once and keep it.
 package keystore
@@ -54,7 +57,7 @@ func Open(name string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ca.ReadSigner(path)
+	return ca.ReadEncryptedSigner(path, func() ([]byte, error) { return passphrase(name, path) })
 }
 
 // Create generates a key and stores it, in a file with mode 0600 or inside a token. RSA keys have 3072 bits. A PKCS#11

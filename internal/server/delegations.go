@@ -75,7 +75,7 @@ func issuerOf(ctx context.Context, reader ledger.Reader, cert *x509.Certificate)
 		if !ok {
 			return nil, fmt.Errorf("leaf %d registers no CA", registered.Leaf)
 		}
-		if issuer, err := x509.ParseCertificate(done.Certificate); err == nil && cert.CheckSignatureFrom(issuer) == nil {
+		if issuer, err := ca.ParseIssuer(done.Certificate); err == nil && cert.CheckSignatureFrom(issuer) == nil {
 			return issuer, nil
 		}
 	}
@@ -121,7 +121,7 @@ func (r *responder) take(dir string, issuer, cert *x509.Certificate) error {
 // issuerNamed is the place of a CA, by the name of its delegation's file; -1: none.
 func issuerNamed(issuers []ocsp.Issuer, name string) int {
 	return slices.IndexFunc(issuers, func(x ocsp.Issuer) bool {
-		c, err := x509.ParseCertificate(x.Certificate)
+		c, err := ca.ParseIssuer(x.Certificate)
 		return err == nil && layout.DelegationOf(c) == name
 	})
 }

@@ -185,6 +185,8 @@ func (f *face) lay() error {
 	out = append(out, route{HealthPrefix, health(all, f.m.cfg.proxied)}, route{"/metrics", metrics(all, answers, f.m.cfg.Now, f.m.cfg.proxied)})
 	if first == nil {
 		out = append(out, route{"", notYet(all)})
+	} else {
+		out = append(out, route{"", ocspAnywhere(answers)})
 	}
 	f.routes.Store(&out)
 	return nil

@@ -39,6 +39,10 @@ type OCSPConfig struct {
 	// Answers is how many signed answers are kept, of some 220 bytes each. Default 1,048,576.
 	Answers int `json:"answers,omitempty"`
 
+	// Paths are paths below /ocsp/ that certificates name as their responder, such as /ocsp/issuing-ca. A POST to any
+	// other path there names a channel. Paths outside /ocsp/ need no entry.
+	Paths []string `json:"paths,omitempty"`
+
 	// Issuers are the registered CAs.
 	Issuers []ocspIssuer `json:"issuers,omitempty"`
 
@@ -71,6 +75,11 @@ func (c *OCSPConfig) check(dir string) (err error) {
 	}
 	if c.UnknownRate < 0 || c.Answers < 0 {
 		return errors.New("unknown_rate and answers: below 0")
+	}
+	for i, path := range c.Paths {
+		if c.Paths[i] = strings.TrimRight(path, "/"); !strings.HasPrefix(path, "/") {
+			return fmt.Errorf("paths: %q does not begin with a slash", path)
+		}
 	}
 	for i := range c.Issuers {
 		x := &c.Issuers[i]
@@ -138,6 +147,13 @@ func (r *responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if channel, below := strings.CutPrefix(req.URL.Path, OCSPPrefix+"/"); below && req.Method == http.MethodPost && current.apart[channel] != nil {
 		current.apart[channel].ServeHTTP(w, req)
 		return
+	}
+	if req.Method == http.MethodPost && slices.Contains(r.cfg.ocsp.Paths, strings.TrimRight(req.URL.Path, "/")) {
+		req = withPath(req, OCSPPrefix)
+	} else if req.Method == http.MethodGet && !strings.HasPrefix(req.URL.Path, OCSPPrefix+"/M") {
+		if encoded, ok := requestInPath(req.URL.Path); ok {
+			req = withPath(req, OCSPPrefix+"/"+encoded)
+		}
 	}
 	current.ServeHTTP(w, req)
 }

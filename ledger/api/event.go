@@ -58,7 +58,7 @@ type Publication struct {
 	Batch       string    `json:"batch,omitempty"`       // id of the batch that it was published in
 	Namespaces  []string  `json:"namespaces"`            // namespace ids
 	Evidence    string    `json:"evidence"`              // line-key, chain, token
-	Possession  string    `json:"possession"`            // self-signature, challenge, signed-request, attested
+	Possession  string    `json:"possession"`            // self-signature, challenge, signed-request, attested, not-shown
 	Protection  string    `json:"protection"`            // unknown, secure-element, attested
 	Device      string    `json:"device"`                // device hash
 	Rules       uint64    `json:"rules"`                 // protocol version it was judged by

@@ -43,6 +43,7 @@ type Organisation struct {
 	QuotaDay     uint64   `json:"quota_day"`   // publications a UTC day
 	QuotaTotal   uint64   `json:"quota_total"` // publications in all
 	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`
+	SM2 bool `json:"sm2,omitempty"`
 }
 
 // Namespace is a registered namespace.
@@ -197,7 +198,7 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 
 func describeOrganisation(o *ledger.Organisation, id ledger.OrgID) *Organisation {
 	out := &Organisation{ID: id.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), Admins: []string{},
-		AdminsNeeded: o.AdminM, Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA}
+		AdminsNeeded: o.AdminM, Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2}
 	for _, spki := range o.AdminKeys {
 		out.Admins = append(out.Admins, keyID(spki))
 	}
@@ -252,6 +253,7 @@ type OrganisationChange struct {
 	QuotaDay     *uint64   `json:"quota_day,omitempty"`
 	QuotaTotal   *uint64   `json:"quota_total,omitempty"`
 	LegacyRSA    *bool     `json:"legacy_rsa,omitempty"`
+	SM2 *bool `json:"sm2,omitempty"`
 	State        string    `json:"state,omitempty"`         // active, suspended, ended
 	Admins       []string  `json:"admins,omitempty"`        // key ids of all admin keys from then on
 	AdminsNeeded uint64    `json:"admins_needed,omitempty"` // with them
@@ -300,7 +302,7 @@ func (c *CutOffEffect) Covers(at, leaf uint64, p *Publication) bool {
 
 func describeOrganisationChange(c *ledger.OrganisationChange) *OrganisationChange {
 	out := &OrganisationChange{Organisation: c.Organisation.String(), LegalName: c.LegalName, Profiles: c.Profiles, QuotaDay: c.QuotaDay,
-		QuotaTotal: c.QuotaTotal, LegacyRSA: c.LegacyRSA, AdminsNeeded: c.AdminM}
+		QuotaTotal: c.QuotaTotal, LegacyRSA: c.LegacyRSA, SM2: c.SM2, AdminsNeeded: c.AdminM}
 	if c.Roles != nil {
 		names := ledger.RoleNames(*c.Roles)
 		out.Roles = &names

@@ -36,8 +36,8 @@ type Publisher struct {
 	// Countersigners are admins of the owner of the line key, or CA, when that is cut off; else none.
 	Countersigners []ledger.Signer
 	Profile        uint64
-	// CA is the SHA-256 of the registered CA certificate that vouches; then Signer is the key of the one certificate
-	// that is published. Nil: Signer is a line key.
+	// CA is the SHA-256 of the registered CA certificate that issued the certificates. Signer is then a line key of
+	// the CA's owner, or the key of the one certificate that is published. Nil: Signer is a line key.
 	CA *ledger.Hash
 	// Manifest, if not nil, endorses exactly the items of the next call. Signer is then the uploader of that batch.
 	Manifest *ledger.Manifest
@@ -274,7 +274,7 @@ func (p *Publisher) before(ctx context.Context, out []Outcome) (lost, err error)
 // but its certificate may be published.
 func (p *Publisher) refused(ctx context.Context, items []Item, why error) ([]Outcome, error) {
 	code, _ := reason.CodeOf(why)
-	if p.CA == nil || p.Manifest != nil || !another(code) {
+	if p.CA == nil || p.Manifest != nil || len(items) != 1 || !another(code) {
 		return nil, why
 	}
 	out := []Outcome{{Item: items[0], Code: code}}

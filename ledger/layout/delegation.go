@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -49,7 +50,7 @@ func ParseDelegation(name string, raw []byte) (*Delegation, *x509.Certificate, e
 	if d.Version != 1 || !bytes.Equal(d.Sum, d.sum()) {
 		return nil, nil, errors.New("its bytes are damaged, or of another version")
 	}
-	ca, err := x509.ParseCertificate(d.CA)
+	issuer, err := ca.ParseIssuer(d.CA)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -57,8 +58,8 @@ func ParseDelegation(name string, raw []byte) (*Delegation, *x509.Certificate, e
 	if err != nil {
 		return nil, nil, err
 	}
-	if name != DelegationOf(ca) {
+	if name != DelegationOf(issuer) {
 		return nil, nil, errors.New("it is of another CA than its name says")
 	}
-	return &d, responder, responder.CheckSignatureFrom(ca)
+	return &d, responder, responder.CheckSignatureFrom(issuer)
 }

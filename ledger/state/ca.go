@@ -23,6 +23,9 @@ func (j *judge) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (
 	if err == nil {
 		err = ca.Check(uint64(j.header.Time))
 	}
+	if err == nil {
+		err = ca.CheckGrant(grantOf(s.registry.orgs[a.Owner]))
+	}
 	if err != nil {
 		return refuseError(err), nil
 	}
@@ -54,7 +57,7 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
 		return reason.New(reason.KeyTaken, "key %x", id)
 	case len(r.cuts(id[:])) > 0:
 		return reason.New(reason.CACutOff, "")
-	case !ca.Key.VerifyCOSE(a.Alg, ledger.CAMessage(a.Owner, a.Certificate), a.Possession):
+	case !ca.Key.VerifyPossession(a.Alg, ledger.CAMessage(a.Owner, a.Certificate), a.Possession):
 		return reason.New(reason.CAPossession, "")
 	}
 	own, since := 0, r.renewed(a.Owner)

@@ -13,6 +13,9 @@ import (
 // the namespaces of its registration, and the certificate's own key signs the transaction. So two signatures stand
 // behind an entry: the CA's says whose the names are, the device's that the key is there, in this transaction and no
 // other. A CA's key signs certificates and never a transaction.
+//
+// If the device's key is out of reach, a line key of the CA's owner signs the transaction instead. The entry then says
+// that possession was not shown.
 
 // vouching is on whose word a publication is judged.
 type vouching struct {
@@ -20,6 +23,8 @@ type vouching struct {
 	line *ledger.RegisteredKey // the line key; of a CA, what its registration would be as one
 	org  *ledger.OrgRecord     // whose it is
 	ca   *ledger.CARecord      // nil: a line key
+	// submitter is the line key that signed for a CA-issued certificate in place of the device, or nil.
+	submitter *ledger.LineKey
 }
 
 // issuer is the CA that an operation names as the one that vouches, and whether it may now: a publication that so many
@@ -92,18 +97,32 @@ func (j *judge) mayVouch(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vo
 	return v, nil
 }
 
-// byChain finds the CA that vouches for a publication, and holds the transaction to its signers: the certificate's key,
-// and the admins of the CA's owner once it is cut off.
+// byChain finds the CA that endorses a publication, and checks the transaction's signers: the certificate's key or a line
+// key of the CA's owner, and the owner's admins if the CA or the line key is cut off.
 func (j *judge) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vouching, *outcome) {
 	s := j.fold.st
 	v, refusal := j.mayVouch(tx, p, x)
 	if refusal != nil {
 		return nil, refusal
 	}
-	others := uint64(len(tx.Tx.Signers) - 1)
-	countersigned := s.countersigned(s.registry.keys[v.id]) && s.registry.admins(v.ca.Owner, tx.Tx.Signers) == others
-	if !slices.Contains(tx.Tx.Signers, x.SPKI) || others > 0 && !countersigned {
-		return nil, refuse(reason.New(reason.WrongSigners, "what a CA vouches for is signed by the certificate's key"))
+	signers, admins := tx.Tx.Signers, s.registry.admins(v.ca.Owner, tx.Tx.Signers)
+	cutOff := s.countersigned(s.registry.keys[v.id])
+	if !slices.Contains(signers, x.SPKI) {
+		i := slices.IndexFunc(signers, func(id ledger.Hash) bool {
+			k := s.registry.keys[id]
+			return k != nil && k.Role == ledger.KeyRoleLine && k.Owner == v.ca.Owner
+		})
+		if i < 0 {
+			return nil, refuse(reason.New(reason.WrongSigners, "neither the certificate's key nor a line key of the CA's owner signed"))
+		}
+		line, _, no := j.vouching(signers[i], admins, p)
+		if no != nil {
+			return nil, no
+		}
+		v.submitter, cutOff = line.Line, cutOff || s.countersigned(line)
+	}
+	if others := uint64(len(signers) - 1); others > 0 && (!cutOff || admins != others) {
+		return nil, refuse(reason.New(reason.WrongSigners, "only a key that is cut off needs further signers"))
 	}
 	if no := x.Certificate.NamesIssuer(v.ca.Name, v.ca.KeyID); no != nil {
 		return nil, refuse(no)
@@ -133,6 +152,9 @@ func (v *vouching) entitle(e *ledger.Effects, namespaces []ledger.OrgID) {
 	if v.ca != nil {
 		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionRequest
 	}
+	if v.submitter != nil {
+		e.Possession = ledger.PossessionNone
+	}
 }
 
 // signed checks the certificate's signature: by the CA's key, or by its own.
@@ -155,9 +177,9 @@ func (r *registry) issuerBits(p *ledger.Publish, cert *profile.Certificate) []by
 	return r.cas[*p.CA].KeyBits
 }
 
-// chained demands of a publication's leaf, or a rekey's, that its evidence is the one its operation has. possession is
-// what such an operation shows.
-func (f *folder) chained(p *ledger.Publish, e *ledger.Effects, possession uint64) error {
+// chained demands of a publication's leaf, or a rekey's, that its evidence is the one its operation has. possession lists
+// what such an operation may show.
+func (f *folder) chained(p *ledger.Publish, e *ledger.Effects, possession ...uint64) error {
 	if p.CA == nil {
 		if e.Evidence == ledger.EvidenceChain {
 			return fmt.Errorf("%w: vouched for by a CA that it does not name", ErrBadLeaves)
@@ -168,7 +190,7 @@ func (f *folder) chained(p *ledger.Publish, e *ledger.Effects, possession uint64
 	switch {
 	case ca == nil:
 		return fmt.Errorf("%w: vouched for by a CA that is not registered", ErrBadLeaves)
-	case e.Evidence != ledger.EvidenceChain || e.Possession != possession || e.Voucher == nil || *e.Voucher != ca.Key || *e.Owner != ca.Owner:
+	case e.Evidence != ledger.EvidenceChain || !slices.Contains(possession, e.Possession) || e.Voucher == nil || *e.Voucher != ca.Key || *e.Owner != ca.Owner:
 		return fmt.Errorf("%w: a publication by chain with effects that are not its own", ErrBadLeaves)
 	}
 	return nil

@@ -40,13 +40,13 @@ func (Direct) Operation(_ ledger.Hash, body []byte) *Examined { return Examine(b
 
 // Transaction implements Facts.
 func (Direct) Transaction(spki []byte, s ledger.Signature) bool {
-	key, err := profile.ParseSPKI(spki)
+	key, err := profile.ParseCertifiedKey(spki)
 	return err == nil && key.VerifyCOSE(s.Alg, s.ToBeSigned, s.Bytes)
 }
 
 // Issued implements Facts.
 func (Direct) Issued(spki []byte, cert *profile.Certificate) bool {
-	key, err := profile.ParseSPKI(spki)
+	key, err := profile.ParseCertifiedKey(spki)
 	return err == nil && cert.Issued() && cert.IssuedBy(key)
 }
 

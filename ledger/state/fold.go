@@ -209,7 +209,7 @@ func (f *folder) publish(l *ledger.OpLeaf, p *ledger.Publish, x *Examined, at ui
 	if len(e.Runs) != 1 || e.Runs[0] != (ledger.Run{First: at, Count: 1, Status: ledger.Good}) {
 		return fmt.Errorf("%w: a publication gives its own leaf the status good and no other", ErrBadLeaves)
 	}
-	if err := f.chained(p, e, ledger.PossessionRequest); err != nil {
+	if err := f.chained(p, e, ledger.PossessionRequest, ledger.PossessionNone); err != nil {
 		return err
 	}
 	if err := f.bind(l, p, cert, at); err != nil {

@@ -49,7 +49,7 @@ func (j *judge) lifeStep(tx *ledger.Parsed, step ledger.LifeStep, x *Examined, a
 
 // possession verifies that a key signed for a step, in this channel and for this organisation.
 func (j *judge) possession(step ledger.LifeStep, org ledger.OrgID, spki []byte, alg int64, sig []byte) bool {
-	key, err := profile.ParseSPKI(spki)
+	key, err := profile.ParseCertifiedKey(spki)
 	return err == nil && key.VerifyCOSE(alg, ledger.ProofMessage(j.fold.st.channel.Channel, org, step), sig)
 }
 

@@ -38,6 +38,9 @@ func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e ef
 	if c.QuotaTotal != nil {
 		side(*c.QuotaTotal > o.QuotaTotal, *c.QuotaTotal < o.QuotaTotal)
 	}
+	if c.SM2 != nil {
+side(*c.SM2 && !o.SM2, !*c.SM2 && o.SM2)
+}
 	if c.LegacyRSA != nil {
 		side(*c.LegacyRSA && !o.LegacyRSA, !*c.LegacyRSA && o.LegacyRSA)
 	}
@@ -86,6 +89,7 @@ func changed(o *ledger.OrgRecord, c *ledger.OrganisationChange) *ledger.OrgRecor
 	set(&next.Profiles, c.Profiles)
 	set(&next.QuotaDay, c.QuotaDay)
 	set(&next.QuotaTotal, c.QuotaTotal)
+	set(&next.SM2, c.SM2)
 	set(&next.LegacyRSA, c.LegacyRSA)
 	set(&next.State, c.State)
 	if c.Admins != nil {

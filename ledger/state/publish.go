@@ -39,6 +39,11 @@ func (j *judge) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at ui
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
+	if v.submitter != nil {
+		if _, refusal := s.registry.ownNames(v.submitter, prof, cert); refusal != nil {
+			return refuse(refusal), nil
+		}
+	}
 	if known == nil && v.ca == nil && s.anybodys(owner, cert) {
 		return refuse(reason.New(reason.SerialNotOwned, "%q is another organisation's, too", cert.DeviceSerial)), nil
 	}
@@ -114,10 +119,15 @@ func (j *judge) profile(p *ledger.Publish, cert *profile.Certificate, org *ledge
 		}
 		j.prof = prof
 	}
-	if err := j.prof.Check(cert, uint64(j.header.Time), profile.Grant{LegacyRSA2048: org.LegacyRSA}); err != nil {
+	if err := j.prof.Check(cert, uint64(j.header.Time), grantOf(org)); err != nil {
 		return nil, refuseError(err)
 	}
 	return j.prof, nil
+}
+
+// grantOf returns what an organisation's registration adds to every profile.
+func grantOf(org *ledger.OrgRecord) profile.Grant {
+	return profile.Grant{LegacyRSA2048: org.LegacyRSA, SM2: org.SM2}
 }
 
 // knownProfile finds a profile by the number that operations give it.

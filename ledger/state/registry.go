@@ -131,7 +131,7 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 		return false
 	}
 	if serial := cert.DeviceSerial; prof.DeviceSerial || serial != "" {
-		if !claim(ledger.NamespaceSerial, func(n *ledger.Namespace) bool { return strings.HasPrefix(serial, n.Value) }) {
+		if !claim(ledger.NamespaceSerial, func(n *ledger.Namespace) bool { return cert.SerialHasPrefix(n.Value) }) {
 			return nil, reason.New(reason.SerialNotOwned, "%q", serial)
 		}
 		if len(line.Ranges) > 0 && !slices.ContainsFunc(line.Ranges, func(g ledger.Range) bool { return inRange(serial, g) }) {
@@ -140,11 +140,16 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 	}
 	ownDNS := func(name string) bool {
 		covers := func(n *ledger.Namespace) bool { return inDomain(name, n) }
-		return claim(ledger.NamespaceDNS, covers) || claim(ledger.NamespacePLMN, covers)
+		return (claim(ledger.NamespaceDNS, covers) || claim(ledger.NamespacePLMN, covers)) && !r.matchesForeign(name, line.Owner)
 	}
 	for _, name := range cert.DNSNames {
 		if !ownDNS(name) {
 			return nil, reason.New(reason.NameNotOwned, "%q", name)
+		}
+	}
+	for _, name := range cert.OtherHosts() {
+		if !ownDNS(name) {
+			return nil, reason.New(reason.NameNotOwned, "%q, a host name in the commonName, a URI or an SRVName", name)
 		}
 	}
 	if prof.HomeDomain && !ownDNS(cert.HomeDomainName()) {
@@ -159,6 +164,20 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 		return nil, reason.New(reason.NameNotOwned, "names of %d namespaces, at most %d", len(used), ledger.MaxNamespaces)
 	}
 	return used, nil
+}
+
+// matchesForeign reports whether name is a wildcard that matches a domain of another organisation than owner.
+func (r *registry) matchesForeign(name string, owner ledger.OrgID) bool {
+	base, wildcard := strings.CutPrefix(name, "*.")
+	if !wildcard {
+		return false
+	}
+	for _, n := range r.namespaces {
+		if _, parent, _ := strings.Cut(n.Value, "."); parent == base && n.Type == ledger.NamespaceDNS && n.Ended == 0 && n.Owner != owner {
+			return true
+		}
+	}
+	return false
 }
 
 // anybodys reports whether a self-issued certificate is another organisation's to publish as well: DNS names and

@@ -228,6 +228,7 @@ func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Pr
 type Vouching struct {
 	Key          ledger.Hash     // of the line, or of the CA; zero: the owner's admins vouch, of a rekey
 	CA           bool            // Key is a CA's
+	NoPossession bool // with CA: a line key signed the transaction, not the certificate's key
 	Line         *ledger.LineKey // of a CA, and of admins, what they would be as one: whose, and for which namespaces
 	Organisation *ledger.OrgRecord
 	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord // of the line
@@ -237,6 +238,8 @@ type Vouching struct {
 func (v *Vouching) entitle(e *ledger.Effects, rekey bool, namespaces []ledger.OrgID) {
 	entitle(e, v.Line.Owner, v.Key, namespaces)
 	switch {
+	case v.CA && v.NoPossession:
+		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionNone
 	case v.CA:
 		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionRequest
 	case v.Key == ledger.Hash{}:
@@ -255,7 +258,7 @@ func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now
 	if !ok {
 		return nil, reason.New(reason.ProfileNotGranted, "%d is not known", id)
 	}
-	if err := prof.Check(cert, uint64(now), profile.Grant{LegacyRSA2048: v.Organisation.LegacyRSA}); err != nil {
+	if err := prof.Check(cert, uint64(now), grantOf(v.Organisation)); err != nil {
 		return nil, reasonOf(err)
 	}
 	r := newRegistry()

@@ -130,7 +130,7 @@ func examine(ctx context.Context, w io.Writer, c *client.Client, o *ledger.Offer
 			}
 			spki = k.SPKI
 		}
-		key, err := profile.ParseSPKI(spki)
+		key, err := profile.ParseCertifiedKey(spki)
 		if err != nil || !key.VerifyCOSE(s.Alg, s.ToBeSigned, s.Bytes) {
 			return nil, nil, reason.New(reason.BadSignature, "by key %x", s.KeyID)
 		}

@@ -51,7 +51,7 @@ func (p *possession) sign(message, spki []byte) (alg int64, sig []byte, done boo
 	if p.challenge != "" {
 		return 0, nil, false, input.WriteNamed(p.challenge, message)
 	}
-	key, err := profile.ParseSPKI(spki)
+	key, err := profile.ParseCertifiedKey(spki)
 	if err != nil {
 		return 0, nil, false, err
 	}

@@ -54,6 +54,7 @@ func (f *Former) organisationChange(_ uint16, raw []byte) ([]byte, error) {
 		QuotaDay     *uint64   `json:"quota_day,omitempty"`
 		QuotaTotal   *uint64   `json:"quota_total,omitempty"`
 		LegacyRSA    *bool     `json:"legacy_rsa,omitempty"`
+	SM2 *bool `json:"sm2,omitempty"`
 		State        string    `json:"state,omitempty"`
 		Admins       []string  `json:"admins,omitempty"`        // files: public keys that stay, and what new admins agreed to
 		AdminsNeeded uint64    `json:"admins_needed,omitempty"` // with them
@@ -69,7 +70,7 @@ func (f *Former) organisationChange(_ uint16, raw []byte) ([]byte, error) {
 		return nil, err
 	}
 	c := ledger.OrganisationChange{Organisation: org, LegalName: form.LegalName, QuotaDay: form.QuotaDay, QuotaTotal: form.QuotaTotal,
-		LegacyRSA: form.LegacyRSA, AdminM: form.AdminsNeeded}
+		LegacyRSA: form.LegacyRSA, SM2: form.SM2, AdminM: form.AdminsNeeded}
 	if form.Roles != nil {
 		c.Roles = new(uint64)
 		for _, r := range *form.Roles {
@@ -247,6 +248,9 @@ func describeOrgChange(x *api.OrganisationChange) string {
 	if x.QuotaTotal != nil {
 		add(true, "%d publications in all", *x.QuotaTotal)
 	}
+	if x.SM2 != nil {
+add(true, "SM2 %v", *x.SM2)
+}
 	if x.LegacyRSA != nil {
 		add(true, "legacy RSA %v", *x.LegacyRSA)
 	}

@@ -104,7 +104,7 @@ func (d *delegating) read(file string) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.issuer, err = x509.ParseCertificate(der); err != nil {
+	if d.issuer, err = ca.ParseIssuer(der); err != nil {
 		return nil, input.Usage(fmt.Errorf("%s: %w", file, err))
 	}
 	spki, err := ca.SPKI(d.signer.Public())

@@ -2,7 +2,6 @@ package org
 
 import (
 	"context"
-	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
@@ -68,7 +68,7 @@ func (c *crlCommand) run(ctx context.Context, out io.Writer, file string) error 
 	if err != nil {
 		return err
 	}
-	issuer, err := x509.ParseCertificate(der)
+	issuer, err := ca.ParseIssuer(der)
 	if err != nil {
 		return input.Usage(fmt.Errorf("%s: %w", file, err))
 	}

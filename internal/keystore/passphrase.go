@@ -1,0 +1,34 @@
+package keystore
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+
+	"go.step.sm/crypto/kms/uri"
+	"golang.org/x/term"
+)
+
+// passphrase returns the passphrase of the key file at path, which name refers to.
+func passphrase(name, path string) ([]byte, error) {
+	file := os.Getenv("QUORATE_KEY_PASSPHRASE_FILE")
+	if u, err := uri.Parse(name); IsURI(name) && err == nil && u.Get("pin-source") != "" {
+		file = u.Get("pin-source")
+	}
+	if file != "" {
+		data, err := os.ReadFile(file)
+		line, _, _ := bytes.Cut(data, []byte("\n"))
+		return bytes.TrimSuffix(line, []byte("\r")), err
+	}
+	if secret := os.Getenv("QUORATE_KEY_PASSPHRASE"); secret != "" {
+		return []byte(secret), nil
+	}
+	stdin := int(os.Stdin.Fd())
+	if !term.IsTerminal(stdin) {
+		return nil, errors.New("set QUORATE_KEY_PASSPHRASE_FILE or QUORATE_KEY_PASSPHRASE, or run the command in a terminal")
+	}
+	fmt.Fprintf(os.Stderr, "Passphrase for %s: ", path)
+	defer fmt.Fprintln(os.Stderr)
+	return term.ReadPassword(stdin)
+}
