@@ -33,7 +33,7 @@ require (
 	modernc.org/sqlite v1.64.0
 )
 
-require github.com/emmansun/gmsm v0.44.1 // indirect
+require github.com/emmansun/gmsm v0.44.1
 
 require (
 	github.com/chromedp/cdproto v0.160.1 // indirect
@@ -159,7 +159,7 @@ require (
 	golang.org/x/oauth2 v0.38.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
-	golang.org/x/term v0.49.0 // indirect
+	golang.org/x/term v0.49.0
 	golang.org/x/text v0.45.0 // indirect
 	golang.org/x/tools v0.53.0 // indirect
 	google.golang.org/api v0.318.0 // indirect

@@ -158,7 +158,7 @@ func TestStream(t *testing.T) {
 		{"cut before END", pa + cut, [][]byte{a}, true, 0},
 		{"cut before the next", cut + pb, nil, true, reason.BadCertificateFile},
 		{"END alone", pa + "-----END CERTIFICATE-----\n" + pb, [][]byte{a}, true, reason.BadCertificateFile},
-		{"byte order mark", "\ufeff" + pa, nil, true, reason.BadCertificateFile},
+		{"byte order mark", "\ufeff" + pa, [][]byte{a}, false, 0},
 		{"indented", "  " + strings.ReplaceAll(pa, "\n", "\n  "), nil, true, reason.BadCertificateFile},
 		{"wrong block", pa + strings.ReplaceAll(pb, "CERTIFICATE", "PRIVATE KEY") + pb, [][]byte{a}, true, reason.BadCertificateFile},
 		{"key labelled as a certificate", pa + string(ca.EncodeCertificate(pkcs8(t))) + pb, [][]byte{a}, true, reason.BadCertificateFile},

@@ -9,7 +9,7 @@ const OpCA Op = 78
 // Limits of registered CAs.
 const (
 	MaxCAs          = 1024 // CA certificates of one organisation
-	MaxCANamespaces = 16 // namespaces that one CA vouches in
+	MaxCANamespaces = 16   // namespaces that one CA vouches in
 )
 
 // CA registers a CA certificate of an organisation. Its admins sign the transaction, as many as its registration asks

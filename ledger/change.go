@@ -115,13 +115,13 @@ type OrganisationChange struct {
 	State        *OrgState `cbor:"8,keyasint,omitempty"`
 	Admins       []Admin   `cbor:"9,keyasint,omitempty"`  // all admin keys from then on; with AdminM
 	AdminM       uint64    `cbor:"10,keyasint,omitempty"` // admin signatures needed from then on
-	SM2 *bool `cbor:"11,keyasint,omitempty"`
+	SM2          *bool     `cbor:"11,keyasint,omitempty"`
 }
 
 // Granted reports whether anything but the admin keys changes: what the organisation was given by vote.
 func (c *OrganisationChange) Granted() bool {
 	return c.LegalName != nil || c.Roles != nil || c.Profiles != nil || c.QuotaDay != nil || c.QuotaTotal != nil || c.LegacyRSA != nil ||
-c.SM2 != nil || c.State != nil
+		c.SM2 != nil || c.State != nil
 }
 
 // Admin is an admin key. One that is new to the organisation shows that its holder agreed; one that stays says no more

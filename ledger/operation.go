@@ -130,10 +130,10 @@ type Organisation struct {
 	AdminKeys  [][]byte `cbor:"4,keyasint"` // SPKIs, 1..16
 	AdminM     uint64   `cbor:"5,keyasint"` // admin signatures needed
 	Profiles   []uint64 `cbor:"6,keyasint"`
-	QuotaDay   uint64   `cbor:"7,keyasint"`           // publications a UTC day
-	QuotaTotal uint64   `cbor:"8,keyasint"`           // publications in all
-	LegacyRSA  bool     `cbor:"9,keyasint,omitempty"` // may publish RSA 2048
-	SM2 bool `cbor:"10,keyasint,omitempty"` // may publish SM2 keys and signatures
+	QuotaDay   uint64   `cbor:"7,keyasint"`            // publications a UTC day
+	QuotaTotal uint64   `cbor:"8,keyasint"`            // publications in all
+	LegacyRSA  bool     `cbor:"9,keyasint,omitempty"`  // may publish RSA 2048
+	SM2        bool     `cbor:"10,keyasint,omitempty"` // may publish SM2 keys and signatures
 }
 
 // Namespace types.

@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	requestType  = "application/ocsp-request"
 	responseType = "application/ocsp-response"
 	pemType      = "application/pem-certificate-chain"
 

@@ -299,3 +299,5 @@ func TestMounted(t *testing.T) {
 		}
 	}
 }
+
+const requestType = "application/ocsp-request"

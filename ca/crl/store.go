@@ -48,8 +48,9 @@ type store struct{ db *bbolt.DB }
 func indexKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 
 func decodeIssued(key, value []byte) Entry {
+	serial, _ := new(big.Int).SetString(string(value[8:]), 10)
 	return Entry{Index: binary.BigEndian.Uint64(key), NotAfter: time.Unix(int64(binary.BigEndian.Uint64(value)), 0).UTC(),
-		Serial: new(big.Int).SetBytes(value[8:])}
+		Serial: serial}
 }
 
 // openStore opens or creates a state file and returns the progress in it, which is zero in a new file.

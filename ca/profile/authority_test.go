@@ -67,28 +67,35 @@ func TestAuthorityRefusals(t *testing.T) {
 		spoil func(*spec)
 		want  reason.Code
 	}{
-		"no basicConstraints": {func(s *spec) { s.bc = nil }, reason.NotACA},
+		"no basicConstraints":                      {func(s *spec) { s.bc = nil }, 0},
+		"an intermediate without basicConstraints": {func(s *spec) { s.bc, s.issuer = nil, dn(cn("Root")) }, reason.NotACA},
+		"a root of version 1":                      {func(s *spec) { s.version, s.noExtensions = nil, true }, 0},
+		"critical policy constraints":              {func(s *spec) { s.more = ext(extPolicyConstraints, true, tlv(tagSequence)) }, 0},
+		"serial number zero":                       {func(s *spec) { s.serial = tlv(tagInteger, []byte{0}) }, 0},
+		"signed with SHA-1":                        {func(s *spec) { s.sigAlg = tlv(tagSequence, oid(oidPKCS1+"\x05")) }, 0},
+		"domain components": {func(s *spec) {
+			s.subject = dn(attr(oidDC, tagIA5String, "example"), attr(oidDC, tagIA5String, "acme"), cn("CA"))
+		}, 0},
 		"an empty one":        {func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence)) }, reason.NotACA},
-		"not critical":        {func(s *spec) { s.bc = ext(extBasicConstraints, false, tlv(tagSequence, yes)) }, reason.NotACA},
-		"CA:FALSE, said":      {func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagBoolean, []byte{0}))) }, reason.DERValue},
+		"not critical":        {func(s *spec) { s.bc = ext(extBasicConstraints, false, tlv(tagSequence, yes)) }, 0},
+		"CA:FALSE, said":      {func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagBoolean, []byte{0}))) }, reason.NotACA},
 		"a path length alone": {func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagInteger, []byte{0}))) }, reason.NotACA},
 		"a negative path length": {func(s *spec) {
 			s.bc = ext(extBasicConstraints, true, tlv(tagSequence, yes, tlv(tagInteger, []byte{0x80})))
-		}, reason.NotACA},
+		}, reason.BasicConstraintsForm},
 		"a long path length": {func(s *spec) {
 			s.bc = ext(extBasicConstraints, true, tlv(tagSequence, yes, tlv(tagInteger, []byte{1, 0})))
-		}, reason.NotACA},
+		}, 0},
 		"more than that": {func(s *spec) {
 			s.bc = ext(extBasicConstraints, true, tlv(tagSequence, yes, tlv(tagInteger, []byte{0}), yes))
 		}, reason.DERTrailing},
-		"no keyUsage":                   {func(s *spec) { s.ku = nil }, reason.CAKeyUsage},
+		"no keyUsage":                   {func(s *spec) { s.ku = nil }, 0},
 		"no keyCertSign":                {func(s *spec) { s.ku = ext(extKeyUsage, true, tlv(tagBitString, []byte{1, 0x02})) }, reason.CAKeyUsage},
-		"keyUsage not critical":         {func(s *spec) { s.ku = ext(extKeyUsage, false, keyCertSignAndCRL) }, reason.CAKeyUsage},
-		"keyAgreement beside":           {func(s *spec) { s.ku = ext(extKeyUsage, true, tlv(tagBitString, []byte{2, 0x0c})) }, reason.CAKeyUsage},
+		"keyUsage not critical":         {func(s *spec) { s.ku = ext(extKeyUsage, false, keyCertSignAndCRL) }, 0},
+		"keyAgreement beside":           {func(s *spec) { s.ku = ext(extKeyUsage, true, tlv(tagBitString, []byte{2, 0x0c})) }, 0},
 		"no extensions":                 {func(s *spec) { s.noExtensions = true }, reason.NotACA},
-		"nameConstraints not critical":  {func(s *spec) { s.more = ext(extNameConstraints, false, tlv(tagSequence, tlv(tagConstructed))) }, reason.ExtensionForm},
-		"nameConstraints of nothing":    {func(s *spec) { s.more = ext(extNameConstraints, true, tlv(tagSequence)) }, reason.ExtensionForm},
-		"an unknown critical extension": {func(s *spec) { s.more = ext("\x55\x1d\x24", true, tlv(tagSequence)) }, reason.ExtensionNotAllowed},
+		"nameConstraints not critical":  {func(s *spec) { s.more = ext(extNameConstraints, false, tlv(tagSequence, tlv(tagConstructed))) }, 0},
+		"an unknown critical extension": {func(s *spec) { s.more = ext("\x2a\x03", true, tlv(tagSequence)) }, reason.ExtensionNotAllowed},
 		"one twice":                     {func(s *spec) { s.more = s.ku }, reason.ExtensionDuplicate},
 		"a bad signature":               {func(s *spec) { s.signature = tlv(tagBitString, []byte{0}, make([]byte, 64)) }, reason.SelfSignature},
 		"another algorithm outside":     {func(s *spec) { s.outerAlg = str(sigRSA256) }, reason.AlgorithmMismatch},
@@ -105,8 +112,11 @@ func TestAuthorityRefusals(t *testing.T) {
 	small := good(t, rsaKey(t, 2048), RSAPKCS1SHA256)
 	ca := goodCA(t, Ed25519, Ed25519Sig)
 	small.ku, small.eku, small.san, small.bc = ca.ku, nil, nil, ca.bc
-	if _, err := ParseAuthority(small.build(t)); codeOf(err) != reason.CAKeySize {
-		t.Errorf("RSA 2048: %v", err)
+	a, err := ParseAuthority(small.build(t))
+	must(t, err)
+	must(t, a.CheckGrant(Grant{LegacyRSA2048: true}))
+	if err := a.CheckGrant(Grant{}); codeOf(err) != reason.CAKeySize {
+		t.Errorf("RSA 2048 without the grant: %v", err)
 	}
 }
 
@@ -140,7 +150,7 @@ func FuzzParseAuthority(f *testing.F) {
 			}
 			return
 		}
-		if c, err := x509.ParseCertificate(raw); err == nil && (!c.IsCA || c.KeyUsage&x509.KeyUsageCertSign == 0 || !bytes.Equal(c.RawSubject, a.Subject)) {
+		if c, err := x509.ParseCertificate(raw); err == nil && (c.BasicConstraintsValid && !c.IsCA || c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageCertSign == 0 || !bytes.Equal(c.RawSubject, a.Subject)) {
 			t.Errorf("crypto/x509 reads another certificate")
 		}
 	})

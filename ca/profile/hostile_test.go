@@ -93,7 +93,7 @@ func TestEveryTag(t *testing.T) {
 // elements visits every element of well-formed DER, also inside OCTET STRINGs of extensions.
 func elements(der []byte, base int, visit func(at, header, size int)) {
 	for at := 0; at < len(der); {
-		n, octets, code := length(der[at+1:])
+		n, octets, code := length(der[at+1:], false)
 		if code != 0 || at+1+octets+n > len(der) {
 			return
 		}

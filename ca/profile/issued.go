@@ -95,7 +95,7 @@ func skipRest(oid OID, critical bool, value *der) {
 // validates only what it depends on: strong keys, the names, and that the certificate cannot act for its CA.
 func (p *Profile) checkIssued(c *Certificate, now int64, g Grant) error {
 	for _, err := range []*reason.Error{
-		p.issuedKey(c, g), p.subject(c), p.dates(c, now, false), c.endEntity(), p.issuedPurpose(c), p.issuedNames(c), p.networkFunction(c),
+		c.strongKeys(g), p.subject(c), p.dates(c, now, false), c.endEntity(), p.issuedPurpose(c), p.issuedNames(c), p.networkFunction(c),
 	} {
 		if err != nil {
 			return err
@@ -104,17 +104,18 @@ func (p *Profile) checkIssued(c *Certificate, now int64, g Grant) error {
 	return nil
 }
 
-func (p *Profile) issuedKey(c *Certificate, g Grant) *reason.Error {
-	switch {
+// strongKeys refuses a weak key, and a key of the device or its CA that needs a grant that is missing.
+func (c *Certificate) strongKeys(g Grant) *reason.Error {
+	switch caBits := 8 * len(c.Signature); {
 	case (c.Key.Kind == SM2 || c.SigAlg == SM2WithSM3) && !g.SM2:
 		return errNoSM2()
 	case c.Key.factored:
 		return reason.New(reason.KeyWeak, "RSA modulus has two primes that are next to each other")
 	case c.Key.Kind == RSA && c.Key.Bits < minAuthorityModulus && !g.LegacyRSA2048:
 		return reason.New(reason.LegacyKeyNotGranted, "RSA of %d bits needs the grant legacy_rsa", c.Key.Bits)
-	case c.SigAlg.fits(RSA) && 8*len(c.Signature) < minAuthorityModulus && !g.LegacyRSA2048:
+	case c.SigAlg.fits(RSA) && caBits >= minModulus && caBits < minAuthorityModulus && !g.LegacyRSA2048:
 		// The grant may have been withdrawn since the CA was registered.
-		return reason.New(reason.LegacyKeyNotGranted, "the CA's RSA key of %d bits needs the grant legacy_rsa", 8*len(c.Signature))
+		return reason.New(reason.LegacyKeyNotGranted, "the CA's RSA key of %d bits needs the grant legacy_rsa", caBits)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ const (
 	extEKU              OID = "\x55\x1d\x25"
 	extNFTypes          OID = "\x2b\x06\x01\x05\x05\x07\x01\x22" // 1.3.6.1.5.5.7.1.34
 
-	extAIA OID = "\x2b\x06\x01\x05\x05\x07\x01\x01" // 1.3.6.1.5.5.7.1.1
+	extAIA               OID = "\x2b\x06\x01\x05\x05\x07\x01\x01"     // 1.3.6.1.5.5.7.1.1
 	extCRLDP             OID = "\x55\x1d\x1f"                         // 2.5.29.31
 	extPolicies          OID = "\x55\x1d\x20"                         // 2.5.29.32
 	extPolicyMappings    OID = "\x55\x1d\x21"                         // 2.5.29.33

@@ -28,10 +28,6 @@ func ParseOperator(raw []byte) (*Certificate, error) {
 // the profile that it applied. The profile admits what any template of the operator's CA may produce, and no CA
 // certificate or OCSP signer. CheckOperator checks no signature and no ownership. Every error is a *reason.Error.
 func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
-	if c.DeviceSerial != string(c.serial) { // the caller used ParseIssued
-		own := *c
-		own.DeviceSerial, c = "", &own
-	}
 	p := &Profile{
 		ID: Operator, Name: OperatorName,
 		Keys:         []KeyRule{{P256, 256, 0}, {P384, 384, 0}, {Ed25519, 256, 0}, {RSA, 2048, 0}},
@@ -44,7 +40,7 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 		EKUs:         []OID{EKUClientAuth, EKUServerAuth, EKUIPsecIKE, EKUIKEIntermediate},
 		SANs:         []SANKind{SANDNS},
 		SANRequired:  true,
-		Wildcards:    c.DeviceSerial == "",
+		Wildcards:    c.serial == nil,
 		NotCA:        true,
 	}
 	if slices.Contains(c.Extensions, extNFTypes) { // a network function or SEPP (3GPP TS 33.310 clause 6.1.3c)

@@ -34,7 +34,10 @@ type Config struct {
 	Client *client.Client    // needs a trust policy
 	Nodes  []string          // the URLs that Client was created with, in the same order
 	CA     *x509.Certificate // a registered CA
-	Key    crypto.Signer     // the CA's key
+	Key    crypto.Signer     // the CA's key; nil if Issued is set
+	// Issued are responder certificates in DER that the CA issued elsewhere, for the keys that Members returns. If it is
+	// set, Renew installs them and issues none.
+	Issued [][]byte
 	// Validity is the lifetime of a certificate, at most ocsp.MaxDelegation. Zero means DefaultValidity. Nobody can
 	// revoke a responder certificate, so keep it short and call Renew well before half of it has passed.
 	Validity time.Duration
@@ -84,14 +87,15 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 	if len(nodes) != len(cfg.Nodes) {
 		return nil, fmt.Errorf("the client has %d nodes, but %d URLs were given", len(nodes), len(cfg.Nodes))
 	}
-	set, epoch, err := cfg.Client.MembersInForce(ctx)
-	if err == nil {
-		err = epoch.Fresh(cfg.Now(), cmp.Or(cfg.MaxAge, time.Hour)) // an old set may include a member that has left
-	}
+	set, err := Members(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	report, err := cfg.issue(set)
+	certificates := cfg.issue
+	if cfg.Issued != nil {
+		certificates = cfg.match
+	}
+	report, err := certificates(set)
 	if err != nil {
 		return nil, err
 	}
@@ -105,6 +109,42 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 			continue
 		}
 		cert.Installed = true
+	}
+	return report, nil
+}
+
+// Members returns the proved member set, whose responder keys need certificates. It uses Client, MaxAge and Now.
+func Members(ctx context.Context, cfg Config) (*ledger.MemberSet, error) {
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	set, epoch, err := cfg.Client.MembersInForce(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return set, epoch.Fresh(cfg.Now(), cmp.Or(cfg.MaxAge, time.Hour)) // an old set may include a member that has left
+}
+
+// match finds each member's certificate in cfg.Issued. The report ends when the first of them does.
+func (cfg *Config) match(set *ledger.MemberSet) (*Report, error) {
+	byKey := map[string]*x509.Certificate{}
+	for _, der := range cfg.Issued {
+		cert, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil, reason.New(reason.DelegationForm, "%v", err)
+		}
+		byKey[string(cert.RawSubjectPublicKeyInfo)] = cert
+	}
+	report := new(Report)
+	for _, m := range set.Members {
+		cert := byKey[string(m.Keys[ledger.KeyResponder])]
+		if cert == nil {
+			return nil, reason.New(reason.DelegationKey, "no certificate has the responder key of %s", m.Name)
+		}
+		if report.NotAfter.IsZero() || cert.NotAfter.Before(report.NotAfter) {
+			report.NotAfter = cert.NotAfter
+		}
+		report.Certificates = append(report.Certificates, &Certificate{Member: m.Name, DER: cert.Raw})
 	}
 	return report, nil
 }

@@ -56,7 +56,7 @@ type OrgForm struct {
 	QuotaDay     uint64   `json:"quota_day,omitempty"`   // publications a UTC day
 	QuotaTotal   uint64   `json:"quota_total,omitempty"` // publications in all
 	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`  // RSA 2048 too
-	SM2 bool `json:"sm2,omitempty"` // SM2 keys and signatures too
+	SM2          bool     `json:"sm2,omitempty"`         // SM2 keys and signatures too
 }
 
 type genesisOrg struct {

@@ -61,7 +61,7 @@ func fromDirectory(dir string, skipped io.Writer) iter.Seq2[client.Item, error] 
 			}
 		}
 		if empty {
-			yield(client.Item{}, input.Usage(fmt.Errorf("no certificate in %s (.pem, .crt, .cer, .der)", dir)))
+			yield(client.Item{}, input.Usage(fmt.Errorf("no certificate in %s (.pem, .crt, .cer, .der, .p7b, .p7c)", dir)))
 		}
 	}
 }
@@ -167,7 +167,7 @@ func Distinct(items []client.Item) (ders [][]byte, at []int) {
 func certificateFiles(dir string) (files []string, err error) {
 	root := dir + string(filepath.Separator) // else one that is itself a link would not be looked into
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !slices.Contains([]string{".pem", ".crt", ".cer", ".der"}, strings.ToLower(filepath.Ext(path))) {
+		if err != nil || !slices.Contains([]string{".pem", ".crt", ".cer", ".der", ".p7b", ".p7c"}, strings.ToLower(filepath.Ext(path))) {
 			return err
 		}
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {

@@ -16,9 +16,9 @@ const (
 )
 
 var authorities = []Reason{
-	{NotACA, "not-a-ca", "A CA certificate has basicConstraints, critical, with CA:TRUE, and a path length of at most 127, if any."},
-	{CAKeyUsage, "ca-key-usage", "A CA certificate has keyUsage, critical, with keyCertSign, and besides digitalSignature, nonRepudiation and cRLSign at most."},
-	{CAKeySize, "ca-key-size", "The RSA key of a CA has at least 3072 bits."},
+	{NotACA, "not-a-ca", "A CA certificate must have basicConstraints with CA:TRUE."},
+	{CAKeyUsage, "ca-key-usage", "If a CA certificate has keyUsage, it must include keyCertSign."},
+	{CAKeySize, "ca-key-size", "The RSA key of a CA needs at least 3072 bits, or 2048 bits if the organisation has the grant legacy_rsa."},
 	{CAValidity, "ca-validity", "The CA certificate has ended, or begins more than 48 hours from now."},
 	{CAPossession, "ca-possession", "The CA's key did not sign its own registration, or its signature does not verify."},
 	{CARegistered, "ca-registered", "This very CA certificate is registered already, with these namespaces."},

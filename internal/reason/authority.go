@@ -44,7 +44,6 @@ const (
 	IssuerSignature        Code = 245
 	CANotInForce           Code = 246
 	IssuerIsSubject        Code = 247
-	NotByACA               Code = 248
 )
 
 var authority = []Reason{
@@ -86,9 +85,8 @@ var authority = []Reason{
 	{BadGenesis, "bad-genesis", "The genesis block is not complete or contradicts itself."},
 	{IssuerNotRegistered, "issuer-not-registered", "The CA certificate that the publication names is not registered."},
 	{IssuerName, "issuer-name", "The certificate's issuer is not the subject of the CA certificate that the publication names, byte for byte."},
-	{AuthorityKeyID, "authority-key-identifier", "The certificate's authorityKeyIdentifier is missing, or is not the subjectKeyIdentifier of the CA certificate that the publication names."},
+	{AuthorityKeyID, "authority-key-identifier", "The certificate's authorityKeyIdentifier is not the subjectKeyIdentifier of the CA certificate that the publication names."},
 	{IssuerSignature, "issuer-signature", "The certificate's signature does not verify with the key of the CA that the publication names."},
 	{CANotInForce, "ca-not-in-force", "The CA certificate that the publication names has not begun yet, or has ended."},
 	{IssuerIsSubject, "issuer-is-subject", "A certificate that a CA issued names the CA as its issuer, and not its own subject."},
-	{NotByACA, "not-by-a-ca", "The profile has no certificates that a CA issued."},
 }

@@ -43,7 +43,7 @@ type Organisation struct {
 	QuotaDay     uint64   `json:"quota_day"`   // publications a UTC day
 	QuotaTotal   uint64   `json:"quota_total"` // publications in all
 	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`
-	SM2 bool `json:"sm2,omitempty"`
+	SM2          bool     `json:"sm2,omitempty"`
 }
 
 // Namespace is a registered namespace.
@@ -253,7 +253,7 @@ type OrganisationChange struct {
 	QuotaDay     *uint64   `json:"quota_day,omitempty"`
 	QuotaTotal   *uint64   `json:"quota_total,omitempty"`
 	LegacyRSA    *bool     `json:"legacy_rsa,omitempty"`
-	SM2 *bool `json:"sm2,omitempty"`
+	SM2          *bool     `json:"sm2,omitempty"`
 	State        string    `json:"state,omitempty"`         // active, suspended, ended
 	Admins       []string  `json:"admins,omitempty"`        // key ids of all admin keys from then on
 	AdminsNeeded uint64    `json:"admins_needed,omitempty"` // with them

@@ -68,6 +68,7 @@ func (c *Client) approved(ctx context.Context, r RuleText) error {
 type Vouching struct {
 	Key          ledger.Hash // of the line, or of the CA; zero: the admins
 	CA           bool
+	NoPossession bool // set by the caller if a line key submitted what the CA issued
 	Line         *ledger.LineKey
 	Organisation *ledger.OrgRecord
 	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord

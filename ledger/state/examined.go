@@ -91,7 +91,9 @@ func Examine(body []byte) *Examined {
 	}
 	if p := ledger.PublicationOf(x.Args); p != nil {
 		parse := profile.Parse
-		if p.CA != nil {
+		if _, operator := x.Args.(*ledger.Issue); operator {
+			parse = profile.ParseOperator
+		} else if p.CA != nil {
 			parse = profile.ParseIssued
 		}
 		if x.Certificate, x.NoParse = parse(p.Certificate); x.NoParse == nil {

@@ -152,7 +152,7 @@ func TestChainRefusals(t *testing.T) {
 			parent := parsed(x.t, ca)
 			parent.SubjectKeyId = nil
 			return createCertificate(x.t, deviceCert("ACME-1", dns), parent, x.c.Key(key).Public(), x.c.Key("acme-ca"))
-		}, want: reason.AuthorityKeyID},
+		}, want: reason.Accepted},
 		"signed by itself under the CA's name": {der: func(x *chain, ca []byte) []byte {
 			parent := parsed(x.t, ca)
 			parent.PublicKey = x.c.Key(key).Public()
@@ -161,7 +161,9 @@ func TestChainRefusals(t *testing.T) {
 		"self-issued":                             {der: func(x *chain, _ []byte) []byte { return x.c.Device("ACME-1", dns, 0) }, want: reason.IssuerIsSubject},
 		"a bit of it changed":                     {der: func(x *chain, ca []byte) []byte { return broken(plain(x, ca)) }, want: reason.IssuerSignature},
 		"the CA's own":                            {der: func(x *chain, ca []byte) []byte { return ca }, signers: []string{"acme-ca"}, want: reason.IssuerIsSubject},
-		"signed by a line key":                    {der: plain, signers: []string{"acme-cells/line"}, want: reason.WrongSigners},
+		"signed by a line key":                    {der: plain, signers: []string{"acme-cells/line"}, want: reason.Accepted},
+		"signed by a line key and an admin":       {der: plain, signers: []string{"acme-cells/line", adminOne}, want: reason.WrongSigners},
+		"signed by an admin alone":                {der: plain, signers: []string{adminOne}, want: reason.WrongSigners},
 		"signed by the CA":                        {der: plain, signers: []string{"acme-ca"}, want: reason.NotAuthenticated},
 		"signed by another device":                {der: plain, signers: []string{"device/ACME-2"}, want: reason.NotAuthenticated},
 		"signed by a line key too":                {der: plain, signers: []string{key, "acme-cells/line"}, want: reason.WrongSigners},
@@ -170,17 +172,20 @@ func TestChainRefusals(t *testing.T) {
 		"a foreign serial": {der: func(x *chain, ca []byte) []byte {
 			return createCertificate(x.t, deviceCert("OTHER-1", dns), parsed(x.t, ca), x.c.Key(key).Public(), x.c.Key("acme-ca"))
 		}, want: reason.SerialNotOwned},
-		"a foreign name":           {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + other} }), want: reason.NameNotOwned},
-		"one foreign name of two":  {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + dns, "x." + other} }), want: reason.NameNotOwned},
-		"a wildcard":               {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"*." + dns} }), want: reason.DNSName},
-		"another CA":               {der: with(func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }), want: reason.BasicConstraintsForm},
-		"it signs certificates":    {der: with(func(c *x509.Certificate) { c.KeyUsage |= x509.KeyUsageCertSign }), want: reason.KeyUsageForm},
-		"expired":                  {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.Add(time.Second) }), want: reason.CertificateExpired},
-		"for longer than 25 years": {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(26, 0, 0) }), want: reason.NotAfterTooFar},
-		"longer than the CA's own": {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(20, 0, 0) }), want: reason.Accepted},
+		"a foreign name":                 {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + other} }), want: reason.NameNotOwned},
+		"one foreign name of two":        {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + dns, "x." + other} }), want: reason.NameNotOwned},
+		"a wildcard":                     {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"*." + dns} }), want: reason.Accepted},
+		"a wildcard above its namespace": {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"*.other.example"} }), want: reason.NameNotOwned},
+		"a foreign commonName":           {der: with(func(c *x509.Certificate) { c.Subject.CommonName = "bank.example" }), want: reason.NameNotOwned},
+		"its serial in a host name":      {der: with(func(c *x509.Certificate) { c.Subject = pkix.Name{CommonName: "acme-1." + dns} }), want: reason.Accepted},
+		"another CA":                     {der: with(func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }), want: reason.BasicConstraintsForm},
+		"it signs certificates":          {der: with(func(c *x509.Certificate) { c.KeyUsage |= x509.KeyUsageCertSign }), want: reason.KeyUsageForm},
+		"expired":                        {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.Add(time.Second) }), want: reason.CertificateExpired},
+		"for longer than 25 years":       {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(26, 0, 0) }), want: reason.Accepted},
+		"longer than the CA's own":       {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(20, 0, 0) }), want: reason.Accepted},
 		"an extension of no profile": {der: with(func(c *x509.Certificate) {
 			c.ExtraExtensions = []pkix.Extension{{Id: []int{1, 2, 3}, Value: []byte{5, 0}}}
-		}), want: reason.ExtensionNotAllowed},
+		}), want: reason.Accepted},
 		"pointers for stock software": {der: with(func(c *x509.Certificate) {
 			c.OCSPServer, c.CRLDistributionPoints = []string{"http://ocsp." + dns}, []string{"http://crl." + dns}
 		}), want: reason.Accepted},

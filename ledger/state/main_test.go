@@ -15,7 +15,7 @@ func TestMain(m *testing.M) {
 	code := m.Run()
 	if code == 0 && flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.fuzz").Value.String() == "" {
 		for _, r := range reason.All() {
-			if (r.Code >= 200 && r.Code <= 279 && r.Code != reason.BadGenesis && r.Code != reason.NotByACA || // no profile of today is without what CAs issue
+			if (r.Code >= 200 && r.Code <= 279 && r.Code != reason.BadGenesis ||
 				r.Code >= 300 && r.Code < 340 || r.Code >= 350 && r.Code < reason.RuleRefusesAll || r.Code >= 390 && r.Code < 400) && !covered[r.Code] {
 				fmt.Printf("no test saw judge refuse with %d %s\n", r.Code, r.Slug)
 				code = 1

@@ -39,8 +39,8 @@ func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e ef
 		side(*c.QuotaTotal > o.QuotaTotal, *c.QuotaTotal < o.QuotaTotal)
 	}
 	if c.SM2 != nil {
-side(*c.SM2 && !o.SM2, !*c.SM2 && o.SM2)
-}
+		side(*c.SM2 && !o.SM2, !*c.SM2 && o.SM2)
+	}
 	if c.LegacyRSA != nil {
 		side(*c.LegacyRSA && !o.LegacyRSA, !*c.LegacyRSA && o.LegacyRSA)
 	}

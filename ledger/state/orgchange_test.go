@@ -326,10 +326,10 @@ func TestCAsAfterATheft(t *testing.T) {
 	for n := range ledger.MaxCAs {
 		expect(t, register(n, adminOne, adminTwo), reason.Accepted)
 	}
-	expect(t, register(99, adminOne, adminTwo), reason.TooManyCAs)
+	expect(t, register(ledger.MaxCAs, adminOne, adminTwo), reason.TooManyCAs)
 	x.wantState(x.decide(x.proposal(1, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) {
 		c.Admins, c.AdminM = []ledger.Admin{x.admin(acme, "acme-cells/admin-9")}, 1
 	}))), ledger.ProposalInForce)
 	x.reload()
-	expect(t, register(99, "acme-cells/admin-9"), reason.Accepted)
+	expect(t, register(ledger.MaxCAs, "acme-cells/admin-9"), reason.Accepted)
 }

@@ -228,7 +228,7 @@ func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Pr
 type Vouching struct {
 	Key          ledger.Hash     // of the line, or of the CA; zero: the owner's admins vouch, of a rekey
 	CA           bool            // Key is a CA's
-	NoPossession bool // with CA: a line key signed the transaction, not the certificate's key
+	NoPossession bool            // with CA: a line key signed the transaction, not the certificate's key
 	Line         *ledger.LineKey // of a CA, and of admins, what they would be as one: whose, and for which namespaces
 	Organisation *ledger.OrgRecord
 	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord // of the line

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/refusal"
 )
 
 // submission is one run of `quorate submit`.
@@ -28,6 +29,7 @@ type submission struct {
 	out      io.Writer
 	warn     io.Writer
 	p        *client.Publisher
+	why      *refusal.Explainer
 	channel  ledger.Hash
 	receipts func(client.Item) string // where an item's receipt goes
 	dryRun   bool
@@ -54,16 +56,17 @@ key, and returns when all are published. Up to four transactions are in progress
 for one device either may win. Each receipt is checked against the policy and written to CERT.tlog-proof. A
 certificate that is already published gets its receipt too, so you can run an interrupted command again.
 
-Only certificates are sent. A directory stands for the .pem, .crt, .cer and .der files in and below it. Those that
+Only certificates are sent. A directory stands for the .pem, .crt, .cer, .der, .p7b and .p7c files below it. Those that
 hold something else, such as a private key, are skipped and listed on standard error. If a certificate is damaged, or
 a file that you name is not a certificate, nothing is sent. With "-" the certificates come as a PEM stream, and the
 receipts go to DIR/<SHA-256 of the certificate>.tlog-proof.
 
-With --ca, a registered CA that issued the certificate vouches for it (quorate ca register --namespace).
---signer then is the certificate's own key, which shows that it is there, and one certificate is submitted.
+With --ca, the registered CA that issued the certificates endorses them (quorate ca register --namespace). --signer is
+then a line key of the CA's owner, and the log records that possession of the devices' keys was not shown. To show
+possession, submit one certificate with its own key as --signer. See docs/fleets.md.
 
-One line per certificate: published, already published, or refused with the reason code and its sentence. With
---json the line is an object of docs/status.md.`,
+One line per certificate: published, already published, or refused with the reason code, its sentence and the
+offending value. With --json the line is an object of docs/status.md.`,
 		Example: `  quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key dev1/cert.pem
   quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key devices/
   cat batch.pem | quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer line.key --out receipts -
@@ -93,10 +96,11 @@ One line per certificate: published, already published, or refused with the reas
 			s := &submission{out: cmd.OutOrStdout(), warn: cmd.ErrOrStderr(), dryRun: dryRun, json: asJSON, receipts: cli.ReceiptBeside, written: map[string]bool{},
 				p: &client.Publisher{Client: c, Signer: key, Countersigners: admins, Profile: uint64(p.ID), Whole: whole, Now: time.Now}}
 			if issuer != "" {
-				if s.p.CA, err = issuedBy(issuer, signer, key, files); err != nil {
+				if s.p.CA, err = issuedBy(cmd.Context(), c, issuer, signer, key, files); err != nil {
 					return err
 				}
 			}
+			s.why = refusal.NewExplainer(s.p)
 			if s.stream = slices.Contains(files, "-"); s.stream {
 				if len(files) != 1 {
 					return input.Usage(errors.New("- goes alone: it is sent as it comes, and files are looked at before"))
@@ -120,7 +124,7 @@ One line per certificate: published, already published, or refused with the reas
 	}
 	r.Flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&signer, "signer", "", "line key file; with --ca the certificate's own key file")
+	f.StringVar(&signer, "signer", "", "line key, a file or a KMS URI; with --ca it may be the certificate's own key")
 	f.StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the certificate, and vouches for it")
 	f.StringArrayVar(&countersigners, "countersigner", nil, "admin key file, may be repeated: only for a line key, or CA, that is cut off")
 	f.StringVar(&prof, "profile", "small-cell", input.ProfileHelp())
@@ -131,18 +135,25 @@ One line per certificate: published, already published, or refused with the reas
 	return cmd
 }
 
-// issuedBy looks at what a CA is to vouch for before anything is sent: the one certificate, which the CA issued, and
-// whose own key signs. A node would refuse the rest without a word on the log, because it knows none of the keys.
-func issuedBy(issuer, signer string, key ledger.Signer, files []string) (*ledger.Hash, error) {
-	if len(files) != 1 || files[0] == "-" {
-		return nil, input.Usage(errors.New("--ca goes with one certificate file: each certificate's own key signs its submission"))
+// issuedBy returns the id of the CA certificate in the file issuer. If the signer is not a line key, it must be the key
+// of the one certificate, and issuedBy validates that certificate first: a node would refuse it without a log entry.
+func issuedBy(ctx context.Context, c *client.Client, issuer, signer string, key ledger.Signer, files []string) (*ledger.Hash, error) {
+	if _, err := c.Vouching(ctx, key.KeyID()); err == nil {
+		raw, err := input.ReadCertificate(issuer)
+		id := ledger.Sum(raw)
+		return &id, err
+	} else if !errors.Is(err, ledger.ErrNotFound) {
+		return nil, err
+	}
+	if info, err := os.Stat(files[0]); len(files) != 1 || files[0] == "-" || err == nil && info.IsDir() {
+		return nil, input.Usage(fmt.Errorf("%s is not a registered line key, so --ca goes with one certificate file", keystore.Redact(signer)))
 	}
 	cert, id, err := readIssued(issuer, files[0])
 	if err != nil {
 		return nil, err
 	}
 	if ledger.Sum(cert.SPKI) != key.KeyID() {
-		return nil, input.Usage(fmt.Errorf("%s is not the key of %s", keystore.Redact(signer), files[0]))
+		return nil, input.Usage(fmt.Errorf("%s is not the key of %s, nor a registered line key", keystore.Redact(signer), files[0]))
 	}
 	return id, nil
 }
@@ -180,7 +191,7 @@ func readIssued(issuer, path string) (*profile.Certificate, *ledger.Hash, error)
 // decides: a disagreement is worth a look, and may be a bug of either.
 func (s *submission) secondOpinion(it client.Item) {
 	if s.p.CA != nil {
-		return // issuedBy has read it, and stock software reads a CA's certificates every day
+		return // stock software reads a CA's certificates every day
 	}
 	cert, err := profile.Parse(it.DER)
 	if err == nil {
@@ -214,7 +225,7 @@ func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 	}
 	var errs []error // the others were published all the same, and have their receipts
 	for _, o := range out {
-		if err := s.outcome(o, standings, lost); err != nil {
+		if err := s.outcome(ctx, o, standings, lost); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -250,12 +261,12 @@ func (s *submission) takes(it client.Item) error {
 }
 
 // judged is the verdict on what was submitted.
-func (s *submission) judged(it client.Item, c reason.Code) *cli.Judgement {
+func (s *submission) judged(ctx context.Context, it client.Item, c reason.Code) *cli.Judgement {
 	if !c.OK() {
 		s.worst = max(s.worst, cli.ExitNo)
 	}
 	j := cli.JudgementOf(it, s.p.Client.Trust())
-	j.Rule(c, "")
+	j.Rule(c, s.why.Detail(ctx, it.DER, c))
 	j.DryRun = s.dryRun
 	return j
 }
@@ -266,7 +277,12 @@ func (s *submission) say(j *cli.Judgement) error {
 	}
 	switch c := j.Verdict.Code; {
 	case !c.OK():
-		_ = refusedFile(s.out, j.Name, c)
+		row := reason.Of(c)
+		line := fmt.Sprintf("refused  %s  %s (%d): %s", j.Name, row.Slug, c, row.Sentence)
+		if j.Detail != "" {
+			line += " Detail: " + cli.Printable(j.Detail)
+		}
+		fmt.Fprintln(s.out, line)
 	case c == reason.AlreadyPublished:
 		line := fmt.Sprintf("already published  leaf %d  %s  %s", j.Published.Leaf, j.Standing.Status, j.Name)
 		if j.Receipt != "" {
@@ -282,8 +298,8 @@ func (s *submission) say(j *cli.Judgement) error {
 }
 
 // outcome tells one. lost is why it is not known how those stand that were published before.
-func (s *submission) outcome(o client.Outcome, standings map[uint64]*client.Standing, lost error) error {
-	j := s.judged(o.Item, o.Code)
+func (s *submission) outcome(ctx context.Context, o client.Outcome, standings map[uint64]*client.Standing, lost error) error {
+	j := s.judged(ctx, o.Item, o.Code)
 	if !o.Code.OK() || s.dryRun && o.Code == reason.Accepted {
 		return s.say(j)
 	}

@@ -90,7 +90,7 @@ func (s *submission) pass(ctx context.Context, items iter.Seq2[client.Item, erro
 			batch, size, due = nil, 0, nil
 			continue
 		case len(x.item.DER) > ledger.MaxCertificate:
-			if err := s.say(s.judged(x.item, reason.DERTooLarge)); err != nil {
+			if err := s.say(s.judged(ctx, x.item, reason.DERTooLarge)); err != nil {
 				return err
 			}
 			continue

@@ -54,7 +54,7 @@ func (f *Former) organisationChange(_ uint16, raw []byte) ([]byte, error) {
 		QuotaDay     *uint64   `json:"quota_day,omitempty"`
 		QuotaTotal   *uint64   `json:"quota_total,omitempty"`
 		LegacyRSA    *bool     `json:"legacy_rsa,omitempty"`
-	SM2 *bool `json:"sm2,omitempty"`
+		SM2          *bool     `json:"sm2,omitempty"`
 		State        string    `json:"state,omitempty"`
 		Admins       []string  `json:"admins,omitempty"`        // files: public keys that stay, and what new admins agreed to
 		AdminsNeeded uint64    `json:"admins_needed,omitempty"` // with them
@@ -249,8 +249,8 @@ func describeOrgChange(x *api.OrganisationChange) string {
 		add(true, "%d publications in all", *x.QuotaTotal)
 	}
 	if x.SM2 != nil {
-add(true, "SM2 %v", *x.SM2)
-}
+		add(true, "SM2 %v", *x.SM2)
+	}
 	if x.LegacyRSA != nil {
 		add(true, "legacy RSA %v", *x.LegacyRSA)
 	}

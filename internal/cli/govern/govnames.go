@@ -87,9 +87,9 @@ func (d *differ) organisation(next *api.OrganisationChange) error {
 		if old.QuotaTotal != nil {
 			old.QuotaTotal = &now.QuotaTotal
 		}
-if old.SM2 != nil {
-old.SM2 = &now.SM2
-}
+		if old.SM2 != nil {
+			old.SM2 = &now.SM2
+		}
 		if old.LegacyRSA != nil {
 			old.LegacyRSA = &now.LegacyRSA
 		}

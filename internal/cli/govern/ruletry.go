@@ -291,7 +291,7 @@ func (t *trial) attempts(ctx context.Context, e api.Event) (out []attempt, err e
 func vouchedBy(p *ledger.Publish, e *ledger.Effects) voucher {
 	switch {
 	case p.CA != nil:
-		return voucher{ca: *p.CA}
+		return voucher{ca: *p.CA, noPossession: e.Possession == ledger.PossessionNone}
 	case e.Voucher != nil:
 		return voucher{line: *e.Voucher}
 	case e.Owner != nil:
@@ -306,8 +306,9 @@ func (t *trial) refused(ctx context.Context, signers []ledger.Hash, body ledger.
 	a := attempt{code: code}
 	if p, ok := t.given[body]; ok {
 		if a.body = &p; p.CA != nil {
-			a.by.ca = *p.CA
-			return a, nil
+			by, err := t.refusedBy(ctx, signers, code)
+			a.by = voucher{ca: *p.CA, noPossession: by.line != ledger.Hash{}}
+			return a, err
 		}
 	}
 	if len(signers) > 1 && !byRule(code) && a.body == nil {

@@ -120,6 +120,8 @@ type voucher struct {
 	line   ledger.Hash  // key id of a line key
 	ca     ledger.Hash  // SHA-256 of a CA's certificate
 	admins ledger.OrgID // whose admins
+
+	noPossession bool // with ca: a line key signed in place of the certificate's key
 }
 
 func newJudge(ctx context.Context, c *client.Client) (*judge, error) {
@@ -148,6 +150,9 @@ func (j *judge) voucher(ctx context.Context, by voucher) (v *client.Vouching, er
 	switch {
 	case by.ca != ledger.Hash{}:
 		v, err = j.client.VouchingCA(ctx, by.ca)
+		if err == nil {
+			v.NoPossession = by.noPossession
+		}
 	case !by.admins.IsZero():
 		v, err = j.client.VouchingAdmins(ctx, by.admins)
 	default:
@@ -171,7 +176,8 @@ func (j *judge) candidate(v *client.Vouching, rekey bool, prof uint64, der []byt
 		code, _ := reason.CodeOf(err)
 		return nil, reason.New(code, "%v", err)
 	}
-	return state.Candidate(state.Vouching{Key: v.Key, CA: v.CA, Line: v.Line, Organisation: v.Organisation, Namespaces: v.Namespaces}, rekey, prof, cert, b.time)
+	return state.Candidate(state.Vouching{Key: v.Key, CA: v.CA, NoPossession: v.NoPossession, Line: v.Line, Organisation: v.Organisation,
+		Namespaces: v.Namespaces}, rekey, prof, cert, b.time)
 }
 
 // refuses finds the first rule in force at a height that refuses a candidate; instead is asked in the place of its own
@@ -256,13 +262,6 @@ func (j *judge) why(ctx context.Context, der []byte, refused *api.Refused) (whyR
 
 // vouchedFor finds who vouched for a certificate that a rule refused; nil: nobody that is known.
 func (j *judge) vouchedFor(ctx context.Context, refused *api.Refused) (*client.Vouching, error) {
-	if refused.Issuer != "" {
-		ca, err := ledger.ParseHash(refused.Issuer)
-		if err != nil {
-			return nil, err
-		}
-		return j.voucher(ctx, voucher{ca: ca})
-	}
 	entry, err := ledger.ParseEntry(refused.Entry)
 	if err != nil {
 		return nil, err
@@ -274,6 +273,13 @@ func (j *judge) vouchedFor(ctx context.Context, refused *api.Refused) (*client.V
 	by, err := j.refusedBy(ctx, env.Tx.Signers, refused.Code)
 	if err != nil {
 		return nil, err
+	}
+	if refused.Issuer != "" {
+		ca, err := ledger.ParseHash(refused.Issuer)
+		if err != nil {
+			return nil, err
+		}
+		by = voucher{ca: ca, noPossession: refused.Rekey == nil && by.line != ledger.Hash{}}
 	}
 	return j.voucher(ctx, by)
 }

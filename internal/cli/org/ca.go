@@ -16,7 +16,6 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -38,10 +37,10 @@ func newCA() *cobra.Command {
 
 func newCARegister() *cobra.Command {
 	var r cli.Remote
-	var key string
+	var key caPossession
 	var signers, namespaces []string
 	cmd := &cobra.Command{
-		Use:   "register --node URL --policy FILE --key CAKEY --signer KEY... [--namespace NAMESPACE]... CACERT",
+		Use:   "register --node URL --policy FILE (--key CAKEY | --challenge FILE | --proof FILE) --signer KEY... [--namespace NAMESPACE]... CACERT",
 		Short: "Register an organisation's own CA",
 		Long: `Register a CA certificate on the ledger. The organisation is the one whose admin keys sign, as many as its
 registration asks for; no vote is needed. The CA's own key signs, too, so that nobody registers somebody
@@ -50,8 +49,11 @@ else's CA. What a CA certificate must be is in docs/profiles.md.
 From then on every node answers "unauthorized" by OCSP about this CA's certificates until the CA gave it a
 responder certificate (docs/ocsp.md), where it answered "unknown" before. With --namespace the CA vouches in
 those namespaces of its organisation, named by value, type:value or id: what it issues there is published with
-the signature of the certificate's own key (quorate submit --ca). Without, it vouches in none. Registering the
-same certificate again with other namespaces puts these in the place of the old ones.`,
+quorate submit --ca. Without, it vouches in none. Registering the
+same certificate again with other namespaces puts these in the place of the old ones.
+
+If the command cannot open the CA's key, run it with --challenge, sign that file where the key is, and run it
+again with --proof. See docs/fleets.md.`,
 		Example: "  quorate ca register --node http://127.0.0.1:8440 --policy q/policy --key ca.key --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key ca.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
@@ -65,18 +67,21 @@ same certificate again with other namespaces puts these in the place of the old 
 }
 
 // caSigners are the flags of who signs a CA's registration.
-func caSigners(cmd *cobra.Command, key *string, signers *[]string) {
-	cmd.Flags().StringVar(key, "key", "", "file of the CA's private key; it signs the registration and goes nowhere")
+func caSigners(cmd *cobra.Command, key *caPossession, signers *[]string) {
+	key.flags(cmd)
 	cmd.Flags().StringArrayVar(signers, "signer", nil, "admin key file of the organisation, may be repeated")
 }
 
 // runRegisterCA registers a CA certificate for namespaces.
-func runRegisterCA(cmd *cobra.Command, r *cli.Remote, file, key string, signers, namespaces []string) error {
+func runRegisterCA(cmd *cobra.Command, r *cli.Remote, file string, key caPossession, signers, namespaces []string) error {
 	first := ""
 	if len(signers) > 0 {
 		first = signers[0]
 	}
-	if err := cli.Needs(map[string]string{"signer": first, "key": key}); err != nil {
+	if err := cli.Needs(map[string]string{"signer": first}); err != nil {
+		return err
+	}
+	if err := key.check(); err != nil {
 		return err
 	}
 	c, err := r.Client()
@@ -94,23 +99,16 @@ func runRegisterCA(cmd *cobra.Command, r *cli.Remote, file, key string, signers,
 	return registerCA(cmd.Context(), cmd.OutOrStdout(), c, file, der, key, admins, namespaces)
 }
 
-func registerCA(ctx context.Context, out io.Writer, c *client.Client, name string, der []byte, key string, admins []ledger.Signer, namespaces []string) error {
+func registerCA(ctx context.Context, out io.Writer, c *client.Client, name string, der []byte, key caPossession, admins []ledger.Signer, namespaces []string) error {
 	cert, err := profile.ParseAuthority(der)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
-	}
-	signer, spki, err := input.ReadSigner(key)
-	if err != nil {
-		return err
-	}
-	if string(spki) != string(cert.SPKI) {
-		return input.Usage(fmt.Errorf("%s is not the key of %s", keystore.Redact(key), name))
 	}
 	owner, err := ownerOf(ctx, c, admins[0])
 	if err != nil {
 		return err
 	}
-	a := ledger.CA{Owner: owner, Certificate: der, Alg: signer.Alg()}
+	a := ledger.CA{Owner: owner, Certificate: der}
 	if len(namespaces) > 0 {
 		all, err := c.Namespaces(ctx)
 		if err != nil {
@@ -120,8 +118,16 @@ func registerCA(ctx context.Context, out io.Writer, c *client.Client, name strin
 			return err
 		}
 	}
-	if a.Possession, err = signer.SignCOSE(ledger.CAMessage(owner, der)); err != nil {
-		return fmt.Errorf("signing with %s: %w", keystore.Redact(key), err)
+	message := ledger.CAMessage(owner, der)
+	if key.challenge != "" {
+		if err := input.WriteNamed(key.challenge, message); err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "challenge  %s\n", key.challenge)
+		return nil
+	}
+	if a.Alg, a.Possession, err = key.sign(cert, name, message); err != nil {
+		return err
 	}
 	res, err := c.Operate(ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, a)}, ledger.EachAlone, time.Now(), admins...)
 	if err != nil {
@@ -130,7 +136,7 @@ func registerCA(ctx context.Context, out io.Writer, c *client.Client, name strin
 	v := res.Verdicts[0]
 	if v.Code != reason.Accepted {
 		row := reason.Of(v.Code)
-		fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", name, row.Slug, v.Code, row.Sentence)
+		fmt.Fprintf(out, "refused  %s  %s (%d): %s%s\n", name, row.Slug, v.Code, row.Sentence, caRefusal(cert, v.Code))
 		return cli.Exit(cli.ExitNo)
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -148,6 +154,19 @@ func registerCA(ctx context.Context, out io.Writer, c *client.Client, name strin
 		fmt.Fprintf(w, "namespaces\t%s\n", strings.Join(namespaces, ", "))
 	}
 	return w.Flush()
+}
+
+// caRefusal returns the offending value of a refused CA certificate, to follow the sentence of the code.
+func caRefusal(cert *profile.Authority, code reason.Code) string {
+	if code == reason.TooManyCAs {
+		return fmt.Sprintf(" Detail: the limit is %d", ledger.MaxCAs)
+	}
+	for _, err := range []error{cert.Check(uint64(time.Now().UnixMilli())), cert.CheckGrant(profile.Grant{})} {
+		if no, ok := errors.AsType[*reason.Error](err); ok && no.Code == code {
+			return " Detail: " + no.Detail
+		}
+	}
+	return ""
 }
 
 // ownerOf finds whose admin key a key is.

@@ -15,10 +15,10 @@ import (
 // newCARetire registers a CA's certificate again, for no namespace.
 func newCARetire() *cobra.Command {
 	var r cli.Remote
-	var key string
+	var key caPossession
 	var signers []string
 	cmd := &cobra.Command{
-		Use:   "retire --node URL --policy FILE --key CAKEY --signer KEY... CACERT",
+		Use:   "retire --node URL --policy FILE (--key CAKEY | --challenge FILE | --proof FILE) --signer KEY... CACERT",
 		Short: "Let a CA vouch for nothing from now on; what it vouched for stays",
 		Long: `Register a CA certificate again, for no namespace: it vouches for nothing that is published from then on. What
 was published on its word stays, and OCSP knows the CA as before. It can be registered for namespaces again.

@@ -15,8 +15,10 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/refusal"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -98,6 +100,7 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON bool, m
 	if code, ok := reason.CodeOf(concluded); ok {
 		e.Expect.Verdict, e.Expect.Sentence = api.Verdict{Code: code, Reason: code.String()}, reason.Of(code).Sentence
 	}
+	addDetails(cmd.Context(), c, der, e.Refusals)
 	out := cmd.OutOrStdout()
 	if asJSON {
 		if err := cli.PrintJSON(out, e.Explanation); err != nil {
@@ -110,6 +113,22 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON bool, m
 		return cli.NotThere(p)
 	}
 	return cli.Conclude(out, concluded, false)
+}
+
+// addDetails appends the offending value to the sentence of each refused publication.
+func addDetails(ctx context.Context, c *client.Client, der []byte, refusals []api.Refused) {
+	for i, r := range refusals {
+		if r.Rekey != nil {
+			continue
+		}
+		p := &client.Publisher{Client: c, Profile: r.Profile, Now: time.Now}
+		if ca, err := ledger.ParseHash(r.Issuer); err == nil {
+			p.CA = &ca
+		}
+		if detail := refusal.NewExplainer(p).Detail(ctx, der, r.Code); detail != "" {
+			refusals[i].Sentence += " Detail: " + cli.Printable(detail)
+		}
+	}
 }
 
 // elsewhere asks all nodes where a certificate is published, after one has said that it is not.

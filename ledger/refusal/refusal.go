@@ -1,0 +1,147 @@
+// Package refusal finds the value that made the ledger refuse a certificate: the OID, key usage bit, name or limit.
+//
+// The log records only a reason code. The package runs the members' checks again on the client, with the registrations
+// that a node reports, and returns the detail of the check that fails with the same code. A detail is for people and is
+// not verified.
+package refusal
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/state"
+)
+
+// An Explainer explains the refusals of one Publisher. It is safe for concurrent use.
+type Explainer struct {
+	publisher *client.Publisher
+
+	once     sync.Once
+	ca, line *client.Vouching // nil if the publisher has none, or no node answered
+}
+
+// NewExplainer returns an Explainer. It reads the registrations of the publisher's CA and line key once, when it first
+// needs them. The publisher's Signer may be nil.
+func NewExplainer(p *client.Publisher) *Explainer { return &Explainer{publisher: p} }
+
+// Detail returns the offending value of a certificate that was refused with code, or "" if it has nothing to add to the
+// code's sentence. The result may contain text from the certificate, in Go quotes.
+func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) string {
+	if code.OK() {
+		return ""
+	}
+	p := x.publisher
+	parse := profile.ParseIssued
+	if p.CA == nil {
+		parse = profile.Parse
+	}
+	cert, err := parse(der)
+	if err != nil {
+		if other, otherErr := profile.Read(der); p.CA == nil && otherErr == nil && other.Issued() {
+			return fmt.Sprintf("the CA %s issued it; name that CA's certificate with --ca", profile.FormatName(other.Issuer))
+		}
+		if no, ok := err.(*reason.Error); ok && no.Code == code {
+			return no.Detail
+		}
+		return ""
+	}
+	x.once.Do(func() { // without the registrations there are fewer details, so errors are dropped
+		if p.CA != nil {
+			x.ca, _ = p.Client.VouchingCA(ctx, *p.CA)
+		}
+		if p.Signer != nil {
+			x.line, _ = p.Client.Vouching(ctx, p.Signer.KeyID())
+		}
+	})
+	for _, v := range []*client.Vouching{x.ca, x.line} {
+		if v == nil {
+			continue
+		}
+		endorser := state.Vouching{Key: v.Key, CA: v.CA, Line: v.Line, Organisation: v.Organisation, Namespaces: v.Namespaces}
+		if _, no := state.Candidate(endorser, false, p.Profile, cert, ledger.MillisOf(p.Now())); no != nil && no.Code == code {
+			return no.Detail + scope(v, code)
+		}
+	}
+	if prof, ok := profile.ByID(uint16(p.Profile)); ok && x.ca == nil && x.line == nil {
+		if no, ok := prof.Check(cert, uint64(ledger.MillisOf(p.Now())), profile.Grant{}).(*reason.Error); ok && no.Code == code {
+			return no.Detail
+		}
+	}
+	return x.conflict(cert, code)
+}
+
+// scope lists the namespaces of a CA or line key, if a name was refused for being outside them.
+func scope(v *client.Vouching, code reason.Code) string {
+	if code != reason.NameNotOwned && code != reason.SerialNotOwned && code != reason.HardwareTypeNotOwned {
+		return ""
+	}
+	who, names := "the line key", []string{}
+	if v.CA {
+		who = "the CA"
+	}
+	for _, id := range v.Line.Namespaces {
+		names = append(names, ledger.NamespaceTypeName(v.Namespaces[id].Type)+":"+v.Namespaces[id].Value)
+	}
+	if len(names) == 0 {
+		return "; " + who + " has no namespace"
+	}
+	return "; " + who + " is limited to " + strings.Join(names, ", ")
+}
+
+// conflict returns the detail of a refusal that depends on what else is on the ledger.
+func (x *Explainer) conflict(cert *profile.Certificate, code reason.Code) string {
+	switch code {
+	case reason.QuotaDay, reason.QuotaTotal:
+		return x.quotas(code == reason.QuotaDay)
+	case reason.ProfileNotGranted:
+		if p, ok := profile.ByID(uint16(x.publisher.Profile)); ok {
+			return "profile " + p.Name
+		}
+	case reason.NameNotOwned: // the name was delegated to another organisation, or the line key is not known
+		return fmt.Sprintf("one of %q", slices.Concat(cert.DNSNames, cert.OtherHosts()))
+	case reason.SerialNotOwned, reason.DeviceHasAnotherKey, reason.DeviceRetired, reason.InstanceOfAnother, reason.InstanceHasAnotherName:
+		if id, ok := cert.Instance(); ok {
+			return "instance id " + id.String()
+		}
+		return fmt.Sprintf("device serial %q", cert.DeviceSerial)
+	case reason.CertIDTaken:
+		return fmt.Sprintf("serial number %x", cert.Serial)
+	case reason.IssuerName, reason.AuthorityKeyID, reason.IssuerSignature:
+		return "the issuer is " + profile.FormatName(cert.Issuer)
+	case reason.SelfSignature:
+		return cert.SigAlg.String()
+	case reason.TooManyCertificates:
+		return fmt.Sprintf("key %x has %d certificates", cert.Key.ID(), ledger.MaxCertificatesPerKey)
+	case reason.KeyOfAnotherOwner, reason.KeyOfAnotherDevice, reason.KeyBarred, reason.KeySuspended, reason.KeySuperseded,
+		reason.KeyOfTheConsortium:
+		return fmt.Sprintf("key %x", cert.Key.ID())
+	}
+	return ""
+}
+
+// quotas lists the daily or total limits that apply. A line key's own quota does not count what a CA issued.
+func (x *Explainer) quotas(daily bool) string {
+	limit := func(day, total uint64) string {
+		if daily {
+			return fmt.Sprintf("%d a day", day)
+		}
+		return fmt.Sprintf("%d in total", total)
+	}
+	org := func(v *client.Vouching) string {
+		return fmt.Sprintf("%s may publish %s", v.Organisation.Name, limit(v.Organisation.QuotaDay, v.Organisation.QuotaTotal))
+	}
+	switch {
+	case x.ca != nil:
+		return org(x.ca)
+	case x.line != nil:
+		return fmt.Sprintf("line key %x may publish %s, and %s", x.line.Key[:4], limit(x.line.Line.QuotaDay, x.line.Line.QuotaTotal), org(x.line))
+	}
+	return ""
+}
