@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/rsa"
@@ -16,8 +17,10 @@ import (
 // refuses or does not take for CAs, such as those of version 1 or with a negative serial number. For these the result has
 // only the fields that are needed to issue and verify certificates and CRLs.
 func ParseIssuer(der []byte) (*x509.Certificate, error) {
+	const unrestricted = x509.KeyUsageCertSign | x509.KeyUsageCRLSign // of a CA without keyUsage
 	cert, stdErr := x509.ParseCertificate(der)
 	if stdErr == nil && cert.IsCA {
+		cert.KeyUsage = cmp.Or(cert.KeyUsage, unrestricted)
 		return cert, nil
 	}
 	a, err := profile.ParseAuthority(der)
@@ -27,7 +30,7 @@ func ParseIssuer(der []byte) (*x509.Certificate, error) {
 	cert = &x509.Certificate{
 		Raw: der, RawSubject: a.Subject, RawIssuer: a.Issuer, RawSubjectPublicKeyInfo: a.SPKI, SubjectKeyId: a.KeyID(),
 		NotBefore: time.Unix(a.NotBefore, 0).UTC(), NotAfter: time.Unix(a.NotAfter, 0).UTC(),
-		Version: 3, IsCA: true, BasicConstraintsValid: true, MaxPathLen: a.PathLen, KeyUsage: x509.KeyUsage(a.KeyUsage),
+		Version: 3, IsCA: true, BasicConstraintsValid: true, MaxPathLen: a.PathLen, KeyUsage: cmp.Or(x509.KeyUsage(a.KeyUsage), unrestricted),
 	}
 	if cert.PublicKey, err = x509.ParsePKIXPublicKey(a.SPKI); err != nil {
 		return nil, err
