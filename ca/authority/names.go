@@ -36,14 +36,14 @@ const MaxDNSNames = 100
 //
 // The error has the code reason.NameNotAllowed.
 func DeviceName(vendor, serial, domain string) (string, error) {
-	if !profile.ValidSerial(serial) {
+	if !profile.ValidIssuedSerial(serial) {
 		return "", reason.New(reason.NameNotAllowed, "%q is not a device serial", serial)
 	}
 	host := strings.ToLower(serial)
 	if !consistsOf(serial, upper+digits+"-") || len(serial) > maxLabel || slices.Contains(strings.Split(serial, "-"), "") {
 		host = strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString([]byte(serial)))
-		if len(host) > maxLabel {
-			host = host[:maxLabel] + "." + host[maxLabel:]
+		for i := maxLabel; i < len(host); i += maxLabel + 1 {
+			host = host[:i] + "." + host[i:]
 		}
 		host += "." + encodedLabel
 	}

@@ -118,10 +118,17 @@ func (c *Certificate) identify(subject []attribute) error {
 	if err := cmp.Or(c.commonNameHosts(values[oidCommonName]), c.alternativeHosts(), c.findSerial(values)); err != nil {
 		return err
 	}
-	if len(c.DeviceSerial) > maxIssuedDeviceSerial {
+	if c.DeviceSerial != "" && !ValidIssuedSerial(c.DeviceSerial) {
 		return reason.New(reason.DeviceSerialForm, "%q is longer than %d bytes", c.DeviceSerial, maxIssuedDeviceSerial)
 	}
 	return nil
+}
+
+// ValidIssuedSerial reports whether s can be the device serial of a certificate that a CA issued: 1 to 128 bytes of UTF-8
+// without control characters.
+func ValidIssuedSerial(s string) bool {
+	_, isText := attribute{tag: tagUTF8String, value: []byte(s)}.text()
+	return isText && s != "" && len(s) <= maxIssuedDeviceSerial
 }
 
 // findSerial sets the device serial in the order that ParseIssued documents.

@@ -1,6 +1,9 @@
 package profile
 
 import (
+	"encoding/binary"
+	"math/big"
+
 	"github.com/emmansun/gmsm/sm2"
 	"github.com/emmansun/gmsm/sm3"
 
@@ -31,13 +34,21 @@ func (k *PublicKey) verifySM2(msg, sig []byte) bool {
 		return false
 	}
 	for _, id := range []string{sm2DefaultID, ""} {
-		za, err := sm2.CalculateZA(k.ecdsa, []byte(id))
-		if err != nil {
-			return false
-		}
-		if digest := sm3.Sum(append(za, msg...)); sm2.VerifyASN1(k.ecdsa, digest[:], sig) {
+		if digest := sm3.Sum(append(k.sm2Identity(id), msg...)); sm2.VerifyASN1(k.ecdsa, digest[:], sig) {
 			return true
 		}
 	}
 	return false
+}
+
+// sm2Identity returns the hash Z of a signer's id and key (GB/T 32918.2 section 5.5). sm2.CalculateZA cannot be used,
+// because it replaces an empty id with the default one.
+func (k *PublicKey) sm2Identity(id string) []byte {
+	curve := k.ecdsa.Params()
+	in := append(binary.BigEndian.AppendUint16(nil, uint16(8*len(id))), id...)
+	for _, n := range []*big.Int{new(big.Int).Sub(curve.P, big.NewInt(3)), curve.B, curve.Gx, curve.Gy} {
+		in = append(in, n.FillBytes(make([]byte, 32))...)
+	}
+	z := sm3.Sum(append(in, k.Raw[1:]...))
+	return z[:]
 }

@@ -259,7 +259,8 @@ func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now
 		return nil, reason.New(reason.ProfileNotGranted, "%d is not known", id)
 	}
 	if err := prof.Check(cert, uint64(now), grantOf(v.Organisation)); err != nil {
-		return nil, reasonOf(err)
+		no, _ := errors.AsType[*reason.Error](err) // every error of Check is one
+		return nil, no
 	}
 	r := newRegistry()
 	r.namespaces = v.Namespaces
