@@ -99,14 +99,12 @@ func TestTemplates(t *testing.T) {
 		t.Run(string(template), func(t *testing.T) {
 			req := request(template, newKey(profile.P256))
 			cert := must(a.Sign(req))
-			strict := must(profile.Read(cert.Raw))
+			strict := must(profile.ParseOperator(cert.Raw))
 			if err := strict.NamesIssuer(issuer.Subject, issuer.KeyID()); err != nil || !strict.IssuedBy(issuer.Key) {
 				t.Errorf("the ledger's issuer check failed: %v", err)
 			}
-			p, _ := profile.ByID(template.Profile())
-			p.DeviceSerial = template.IsDevice() // an operator's own servers and gateways are not devices
-			if err := p.Check(strict, uint64(now.UnixMilli()), profile.Grant{}); err != nil {
-				t.Errorf("profile %s: %v", p.Name, err)
+			if _, err := profile.CheckOperator(strict, uint64(now.UnixMilli())); err != nil {
+				t.Errorf("the operator profile: %v", err)
 			}
 			names := req.DNSNames
 			if template.IsDevice() {

@@ -34,7 +34,7 @@ func NewExplainer(p *client.Publisher) *Explainer { return &Explainer{publisher:
 // Detail returns the offending value of a certificate that was refused with code, or "" if it has nothing to add to the
 // code's sentence. The result may contain text from the certificate, in Go quotes.
 func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) string {
-	if code.OK() {
+	if code.OK() || code == reason.NotApplied {
 		return ""
 	}
 	p := x.publisher
