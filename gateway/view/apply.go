@@ -115,6 +115,7 @@ func (tx *Tx) operation(e *Entry) error {
 		}
 	}
 	for _, c := range effects.Cuts {
+		tx.at.LastChange = e.Index
 		tx.at.Cuts = append(slices.Clip(tx.at.Cuts), cut{Index: e.Index, Time: effects.Time, Effect: c})
 	}
 	return nil
@@ -204,7 +205,7 @@ func (tx *Tx) setStatus(index uint64, to standing) (err error) {
 	if activation, err := load(tx.batch, indexKey(keyActivation, index), &device); err != nil {
 		return err
 	} else if !activation {
-		return tx.batch.Set(indexKey(keyChange, to.Cause, index), nil, nil)
+		return tx.noteChange(to.Cause, index)
 	}
 	var d deviceRecord
 	if err := loadNamed(tx.batch, hashKey(keyDevice, device), &d); err != nil {
@@ -213,10 +214,16 @@ func (tx *Tx) setStatus(index uint64, to standing) (err error) {
 	return tx.noteIdentities(&d, to.Cause)
 }
 
+// noteChange notes that a log entry changed the certificate that was published at an index.
+func (tx *Tx) noteChange(entry, index uint64) error {
+	tx.at.LastChange = entry
+	return tx.batch.Set(indexKey(keyChange, entry, index), nil, nil)
+}
+
 // noteIdentities notes that a log entry changed a device's identity certificates.
 func (tx *Tx) noteIdentities(d *deviceRecord, entry uint64) error {
 	for _, p := range d.Identities {
-		if err := tx.batch.Set(indexKey(keyChange, entry, p.Index), nil, nil); err != nil {
+		if err := tx.noteChange(entry, p.Index); err != nil {
 			return err
 		}
 	}

@@ -35,6 +35,7 @@ type progress struct {
 	Root          ledger.Hash // tree hash of those entries
 	Tail          [][]byte    // the last of those entries, which belong to an incomplete block and are not applied yet
 	AsOf          int64       // Unix seconds; 0 until the end of the log is first reached
+	LastChange    uint64      // State.LastChange
 	Consortium    string
 	Organisations map[ledger.OrgID]string // short names; replaced, never modified, because states share the map
 	Cuts          []cut                   // oldest first

@@ -53,6 +53,7 @@ type Certificate struct {
 type State struct {
 	Size       uint64 // number of log entries that it covers
 	Consortium string // the consortium's name; empty while Size is 0
+	LastChange uint64 // log index of the newest entry that Changes reports on, or 0
 
 	snapshot      *pebble.Snapshot
 	organisations map[ledger.OrgID]string
@@ -63,7 +64,8 @@ type State struct {
 }
 
 func newState(snapshot *pebble.Snapshot, at *progress) *State {
-	s := &State{Size: at.size(), Consortium: at.Consortium, snapshot: snapshot, organisations: at.Organisations, cuts: at.Cuts}
+	s := &State{Size: at.size(), Consortium: at.Consortium, LastChange: at.LastChange, snapshot: snapshot,
+		organisations: at.Organisations, cuts: at.Cuts}
 	s.users.Store(1) // the view itself
 	return s
 }

@@ -1,0 +1,152 @@
+package gateway
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/input"
+)
+
+// DefaultMaxAge is the default of Config.MaxAge.
+const DefaultMaxAge = 24 * time.Hour
+
+// minMaxAge leaves room for an idle ledger, whose members renew their cosignatures every 30 seconds.
+const minMaxAge = time.Minute
+
+// Config is the configuration file of a gateway. docs/gateways/README.md describes each field. A relative path is
+// relative to Dir, and commands run in Dir.
+type Config struct {
+	// Dir is the directory of the file.
+	Dir string `json:"-"`
+
+	Nodes    []string `json:"nodes"`
+	Policy   string   `json:"policy"`             // the trust policy file
+	State    string   `json:"state"`              // the directory for the view
+	MaxAge   string   `json:"max_age,omitempty"`  // such as "1h"
+	Operator string   `json:"operator,omitempty"` // short name of the organisation that runs the gateway
+	Monitor  string   `json:"monitor,omitempty"`  // HOST:PORT for /healthz and /metrics
+	Rules    Rules    `json:"rules,omitempty"`
+
+	ForwardAuth *ForwardAuthConfig `json:"forward_auth,omitempty"`
+	Files       *FilesConfig       `json:"files,omitempty"`
+	StrongSwan  *StrongSwanConfig  `json:"strongswan,omitempty"`
+	Hook        []string           `json:"hook,omitempty"` // a program and its arguments
+}
+
+// ForwardAuthConfig configures the endpoint that a proxy asks about each request.
+type ForwardAuthConfig struct {
+	Listen string `json:"listen"` // "unix:PATH", or a loopback IP address with a port
+}
+
+// FilesConfig configures the files for software that checks certificates by itself.
+type FilesConfig struct {
+	CAs    []CAConfig `json:"cas"`
+	Bundle string     `json:"bundle"`           // the PEM file that receives the CA certificates
+	CRLs   string     `json:"crls,omitempty"`   // the PEM file that receives the CRLs
+	Reload []string   `json:"reload,omitempty"` // a program and its arguments
+}
+
+// CAConfig names a CA to trust.
+type CAConfig struct {
+	Chain  string `json:"chain"`             // a PEM file with the issuing CA first and the root last
+	CRLURL string `json:"crl_url,omitempty"` // the directory of its CRL shards; required with FilesConfig.CRLs
+}
+
+// StrongSwanConfig configures the termination of IKE SAs.
+type StrongSwanConfig struct {
+	Socket      string   `json:"socket"`            // charon's VICI socket
+	Connections []string `json:"connections"`       // names in swanctl.conf; other connections are left alone
+	Issuers     []string `json:"issuers,omitempty"` // organisations whose CAs those trust; the default is the operator
+}
+
+// ReadConfig reads and checks a configuration file.
+func ReadConfig(path string) (*Config, error) {
+	data, err := input.ReadSmall(path, 1<<20)
+	if err != nil {
+		return nil, err
+	}
+	c := new(Config)
+	if c.Dir, err = filepath.Abs(filepath.Dir(path)); err != nil {
+		return nil, err
+	}
+	if err = input.StrictJSON(data, c); err == nil {
+		err = c.check()
+	}
+	if err != nil {
+		return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	return c, nil
+}
+
+func (c *Config) path(name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(c.Dir, name)
+}
+
+func (c *Config) maxAge() (time.Duration, error) {
+	if c.MaxAge == "" {
+		return DefaultMaxAge, nil
+	}
+	d, err := time.ParseDuration(c.MaxAge)
+	if err != nil || d < minMaxAge {
+		return 0, fmt.Errorf(`max_age is %q; it must be a duration of at least a minute, such as "1h"`, c.MaxAge)
+	}
+	return d, nil
+}
+
+func (c *Config) check() error {
+	switch decides := c.ForwardAuth != nil || c.StrongSwan != nil || len(c.Hook) > 0; {
+	case len(c.Nodes) == 0 || c.Policy == "" || c.State == "":
+		return errors.New("nodes, policy and state are required")
+	case !decides && c.Files == nil:
+		return errors.New("there is nothing to do: add forward_auth, files, strongswan or hook")
+	case decides && len(c.Rules) == 0:
+		return errors.New(`without rules the gateway admits nobody: add one, such as {"holders": ["op-one"]}`)
+	case c.ForwardAuth == nil && c.StrongSwan == nil && len(c.Hook) == 0 && len(c.Rules) > 0:
+		return errors.New("rules have no effect on files: remove them, or add forward_auth, strongswan or hook")
+	case c.Operator == "" && (c.Files != nil || c.StrongSwan != nil):
+		return errors.New("operator is required with files and with strongswan")
+	case c.StrongSwan != nil && (c.StrongSwan.Socket == "" || len(c.StrongSwan.Connections) == 0):
+		return errors.New("strongswan.socket and strongswan.connections are required")
+	}
+	_, err := c.maxAge()
+	return errors.Join(err, c.Rules.Check(), c.ForwardAuth.check(), c.Files.check())
+}
+
+func (c *ForwardAuthConfig) check() error {
+	if c == nil {
+		return nil
+	}
+	if path, ok := strings.CutPrefix(c.Listen, "unix:"); ok && path != "" {
+		return nil
+	}
+	if address, err := netip.ParseAddrPort(c.Listen); err != nil || !address.Addr().IsLoopback() {
+		return fmt.Errorf(`forward_auth.listen is %q; only the local proxy may reach it, so use "unix:PATH" or "127.0.0.1:PORT"`, c.Listen)
+	}
+	return nil
+}
+
+func (c *FilesConfig) check() error {
+	if c == nil {
+		return nil
+	}
+	if len(c.CAs) == 0 || c.Bundle == "" || c.Bundle == c.CRLs {
+		return errors.New("files needs cas, and a bundle that is another file than crls")
+	}
+	for i, ca := range c.CAs {
+		if ca.Chain == "" {
+			return fmt.Errorf("files.cas[%d].chain is missing", i)
+		}
+		if u, err := url.Parse(ca.CRLURL); c.CRLs != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+			return fmt.Errorf(`files.cas[%d].crl_url is %q; it must be a URL such as "http://pki.op-one.example/crl"`, i, ca.CRLURL)
+		}
+	}
+	return nil
+}

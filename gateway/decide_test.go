@@ -1,0 +1,134 @@
+package gateway
+
+import (
+	"encoding/base64"
+	"encoding/pem"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/gateway/view"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+
+// cell returns a good certificate of a small cell that op-one holds, with a change.
+func cell(change func(*view.Certificate)) *view.Certificate {
+	c := &view.Certificate{Status: ledger.Good, Profile: "small-cell", Vendor: "acme", Holder: "op-one",
+		NotBefore: noon.Add(-time.Hour), NotAfter: noon.Add(time.Hour)}
+	if change != nil {
+		change(c)
+	}
+	return c
+}
+
+func codeOf(refusal *reason.Error) reason.Code {
+	if refusal == nil {
+		return reason.Accepted
+	}
+	return refusal.Code
+}
+
+func TestDecide(t *testing.T) {
+	type cert = view.Certificate
+	rules := Rules{{Profiles: []string{"small-cell"}, Holders: []string{"op-one"}}, {Vendors: []string{"bolt"}}}
+	for name, tc := range map[string]struct {
+		cert *cert
+		want reason.Code
+	}{
+		"good":                  {cell(nil), reason.Accepted},
+		"activated":             {cell(func(c *cert) { c.Activation = ledger.Good }), reason.Accepted},
+		"unpublished":           {nil, reason.PeerNotPublished},
+		"revoked":               {cell(func(c *cert) { c.Status = ledger.Revoked }), reason.PeerRevoked},
+		"suspended":             {cell(func(c *cert) { c.Status = ledger.Suspended }), reason.PeerSuspended},
+		"expired":               {cell(func(c *cert) { c.NotAfter = noon.Add(-time.Second) }), reason.PeerOutsideValidity},
+		"not yet valid":         {cell(func(c *cert) { c.NotBefore = noon.Add(time.Second) }), reason.PeerOutsideValidity},
+		"other holder":          {cell(func(c *cert) { c.Holder = "op-two" }), reason.PeerNotAllowed},
+		"other profile":         {cell(func(c *cert) { c.Profile = "iot" }), reason.PeerNotAllowed},
+		"deactivated":           {cell(func(c *cert) { c.Activation = ledger.Suspended }), reason.PeerDeactivated},
+		"rule without a holder": {cell(func(c *cert) { c.Vendor, c.Activation = "bolt", ledger.Revoked }), reason.Accepted},
+	} {
+		if got := codeOf(rules.Decide(tc.cert, noon)); got != tc.want {
+			t.Errorf("%s: got %s, want %s", name, got, tc.want)
+		}
+	}
+	if Rules(nil).Decide(cell(nil), noon) == nil {
+		t.Error("a certificate was admitted without a rule")
+	}
+}
+
+func TestDecideSA(t *testing.T) {
+	type certs = []*view.Certificate
+	rules, good := Rules{{Holders: []string{"op-one"}}}, cell(nil)
+	revoked := func(ago time.Duration) *view.Certificate {
+		return cell(func(c *view.Certificate) { c.Status, c.Since = ledger.Revoked, noon.Add(-ago) })
+	}
+	expired := cell(func(c *view.Certificate) { c.NotAfter = noon.Add(-time.Second) })
+	for name, tc := range map[string]struct {
+		age   time.Duration
+		certs certs
+		want  reason.Code
+	}{
+		"good":                             {time.Minute, certs{good}, reason.Accepted},
+		"unknown":                          {time.Minute, nil, reason.PeerNotPublished},
+		"unknown, but perhaps just issued": {time.Second, nil, reason.Accepted},
+		"revoked long ago":                 {time.Second, certs{revoked(time.Hour)}, reason.PeerRevoked},
+		"expired":                          {time.Minute, certs{expired}, reason.PeerOutsideValidity},
+		"expired and renewed":              {time.Minute, certs{good, expired}, reason.Accepted},
+		"one of two revoked since":         {time.Minute, certs{good, revoked(time.Second)}, reason.PeerRevoked},
+		"one of two revoked long before":   {time.Minute, certs{revoked(time.Hour), good}, reason.Accepted},
+		"reconnected just now":             {time.Second, certs{good, revoked(5 * time.Second)}, reason.Accepted},
+		"reconnected while a CRL was old":  {15 * time.Second, certs{good, revoked(20 * time.Second)}, reason.PeerRevoked},
+	} {
+		if got := codeOf(rules.decideSA(ikeSA{established: noon.Add(-tc.age)}, tc.certs, noon)); got != tc.want {
+			t.Errorf("%s: got %s, want %s", name, got, tc.want)
+		}
+	}
+}
+
+func TestConfigCheck(t *testing.T) {
+	for want, change := range map[string]func(*Config){
+		"":                      func(*Config) {},
+		"only the local proxy":  func(c *Config) { c.ForwardAuth.Listen = "0.0.0.0:8450" },
+		"admits nobody":         func(c *Config) { c.Rules = nil },
+		"would admit everybody": func(c *Config) { c.Rules = Rules{{}} },
+		"unknown profile":       func(c *Config) { c.Rules = Rules{{Profiles: []string{"smallcell"}}} },
+		"at least a minute":     func(c *Config) { c.MaxAge = "5s" },
+		"nothing to do":         func(c *Config) { c.ForwardAuth = nil },
+		"no effect on files":    func(c *Config) { c.ForwardAuth, c.Files = nil, &FilesConfig{} },
+		"crl_url":               func(c *Config) { c.Files = &FilesConfig{CAs: []CAConfig{{Chain: "c"}}, Bundle: "b", CRLs: "r"} },
+	} {
+		c := &Config{Nodes: []string{"http://node"}, Policy: "p", State: "s", Operator: "op-one",
+			Rules: Rules{{Vendors: []string{"acme"}}}, ForwardAuth: &ForwardAuthConfig{Listen: "[::1]:8450"}}
+		change(c)
+		if err := c.check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func FuzzCertificateHash(f *testing.F) {
+	for _, seed := range []string{"%", "%4", "%zz", "QUJD", "-----BEGIN%20CERTIFICATE-----%0A", strings.Repeat("\xfb\xff", 3000)} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, data string) {
+		certificateHash([]string{data})
+		if data == "" {
+			return
+		}
+		escaped := url.PathEscape(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte(data)})))
+		for _, value := range []string{escaped, base64.StdEncoding.EncodeToString([]byte(data))} {
+			if hash, ok := certificateHash([]string{value}); !ok || hash != ledger.Sum([]byte(data)) {
+				t.Errorf("%q was not decoded", value)
+			}
+		}
+		for _, values := range [][]string{nil, {""}, {escaped, escaped}, {escaped + escaped}} {
+			if _, ok := certificateHash(values); ok {
+				t.Errorf("%q was accepted", values)
+			}
+		}
+	})
+}

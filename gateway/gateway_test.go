@@ -1,0 +1,238 @@
+package gateway_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/gateway"
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
+	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline, tick := time.Now().Add(time.Minute), time.Tick(10*time.Millisecond); !done(); <-tick {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// running is a gateway with a log in a file, and a clock that can be put forward.
+type running struct {
+	*gateway.Gateway
+	dir   string
+	ahead atomic.Int64
+	stop  func()
+}
+
+func start(t *testing.T, cfg *gateway.Config) *running {
+	t.Helper()
+	r := &running{dir: cfg.Dir}
+	log := must(os.Create(filepath.Join(cfg.Dir, "log")))
+	r.Gateway = must(gateway.Start(cfg, gateway.Options{Log: slog.New(slog.NewTextHandler(io.MultiWriter(log, t.Output()), nil)),
+		Now: func() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) }}))
+	r.stop = sync.OnceFunc(func() {
+		if err := r.Stop(); err != nil {
+			t.Error(err)
+		}
+		log.Close()
+	})
+	t.Cleanup(r.stop)
+	return r
+}
+
+// file returns the content of a file in the gateway's directory, or "".
+func (r *running) file(name string) string {
+	data, _ := os.ReadFile(filepath.Join(r.dir, name))
+	return string(data)
+}
+
+// ask returns forward auth's status and headers in one line.
+func (r *running) ask(der []byte) string {
+	req := must(http.NewRequest(http.MethodGet, "http://"+r.ForwardAuthAddr.String(), nil))
+	req.Header.Set(gateway.HeaderCertificate, base64.StdEncoding.EncodeToString(der))
+	resp := must(http.DefaultClient.Do(req))
+	resp.Body.Close()
+	fields := []string{resp.Status[:3]}
+	for _, name := range []string{gateway.HeaderReason, gateway.HeaderDID, gateway.HeaderVendor, gateway.HeaderSerial} {
+		fields = append(fields, resp.Header.Values(name)...)
+	}
+	return strings.Join(fields, " ")
+}
+
+func (r *running) monitor(path string) string {
+	resp := must(http.Get("http://" + r.MonitorAddr.String() + path))
+	defer resp.Body.Close()
+	return resp.Status[:3] + " " + string(must(io.ReadAll(resp.Body)))
+}
+
+func revoke(t *testing.T, n *operatorstest.Net, d devnettest.Device) {
+	n.Operate(t, ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
+		Target: ledger.Sum(must(ca.SPKI(d.Key.Public()))), Leaf: &d.Leaf}, n.Admins(t, "acme-cells")...)
+}
+
+func wantIn(t *testing.T, text, want string) {
+	t.Helper()
+	if !strings.Contains(text, want) {
+		t.Fatalf("%q is not in:\n%s", want, text)
+	}
+}
+
+func TestForwardAuthAndHook(t *testing.T) {
+	n := &operatorstest.Net{Net: devnettest.Start(t, 1)}
+	old, a, b := n.Publish(t, "ACME-OLD"), n.Publish(t, "ACME-A"), n.Publish(t, "ACME-B")
+	revoke(t, n, old)
+	cfg := &gateway.Config{Dir: t.TempDir(), Nodes: n.Nodes, Policy: n.Policy, State: "state", MaxAge: "1h", Monitor: "127.0.0.1:0",
+		Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0"},
+		Hook: []string{"false"}}
+	g := start(t, cfg)
+	eventually(t, "it is healthy", func() bool { return strings.HasPrefix(g.monitor("/healthz"), "200") })
+	wantIn(t, g.ask(a.DER), "200 did:quorate:quorate.example:device:acme-cells:ACME-A acme-cells ACME-A")
+	wantIn(t, g.ask(old.DER), "403 peer-revoked")
+	wantIn(t, g.ask(nil), "403 peer-no-certificate")
+	forged := bytes.Clone(a.DER)
+	forged[len(forged)-1]++
+	wantIn(t, g.ask(forged), "403 peer-not-published")
+
+	revoke(t, n, a)
+	eventually(t, "the device is refused", func() bool { return g.ask(a.DER) == "403 peer-revoked" })
+	wantIn(t, g.file("log"), "device:acme-cells:ACME-A")
+	wantIn(t, g.monitor("/metrics"), `quorate_gateway_refused_total{part="forward_auth",reason="peer-revoked"} 2`)
+	eventually(t, "the hook fails", func() bool { return strings.Contains(g.monitor("/healthz"), "running false") })
+
+	// Without a node, the gateway works from its view. The repaired hook gets the notice that it missed.
+	g.stop()
+	dead := httptest.NewServer(http.NotFoundHandler())
+	defer dead.Close()
+	cfg.Nodes, cfg.Hook = []string{dead.URL}, []string{"sh", "-c", "cat >> notices"}
+	g = start(t, cfg)
+	wantIn(t, g.ask(a.DER), "403 peer-revoked")
+	wantIn(t, g.ask(b.DER), "200")
+	eventually(t, "the hook has run", func() bool { return g.file("notices") != "" })
+	wantIn(t, g.file("notices"), `"serial":"ACME-A","reason":"peer-revoked"}`)
+	if notices := g.file("notices"); strings.Count(notices, "\n") != 1 {
+		t.Errorf("the hook received more than one notice:\n%s", notices)
+	}
+	g.ahead.Store(int64(2 * time.Hour))
+	wantIn(t, g.ask(b.DER), "503 stale")
+	wantIn(t, g.monitor("/healthz"), "503 ")
+}
+
+func writePEM(t *testing.T, certs ...*x509.Certificate) string {
+	var data []byte
+	for _, c := range certs {
+		data = append(data, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
+	}
+	name := filepath.Join(t.TempDir(), "chain.pem")
+	if err := os.WriteFile(name, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
+func TestFiles(t *testing.T) {
+	n := operatorstest.Start(t, 1)
+	device, issuer := n.Deliver(t, "ACME-A", n.OpOne), n.OpOne.Env.Issuer
+	identity := must(x509.ParseCertificate(device.DER))
+	cert := must(issuer.Issue(t.Context(), enroll.Request{ID: "test", Evidence: []byte("test"),
+		PublicKey: must(ca.GenerateKey(profile.P256, rand.Reader)).Public(), Client: must(issuer.Authenticate(t.Context(), identity))})).Certificate
+
+	// The gateway fetches CRLs through a server that can replay the first ones, or serve another CA's.
+	var mode atomic.Value
+	var first sync.Map
+	mode.Store("current")
+	crls := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		source := n.OpOne
+		if mode.Load() == "foreign" {
+			source = n.OpTwo
+		}
+		resp := must(http.Get(source.Config.HTTP.URL + "/crl/" + path.Base(r.URL.Path)))
+		defer resp.Body.Close()
+		body := must(io.ReadAll(resp.Body))
+		if old, _ := first.LoadOrStore(r.URL.Path, body); mode.Load() == "replay" {
+			body = old.([]byte)
+		}
+		w.WriteHeader(resp.StatusCode)
+		w.Write(body)
+	}))
+	t.Cleanup(crls.Close)
+	own := gateway.CAConfig{Chain: writePEM(t, issuer.Chain()...), CRLURL: crls.URL}
+	files := &gateway.FilesConfig{CAs: []gateway.CAConfig{own}, Bundle: "out/ca.pem", CRLs: "out/crl.pem",
+		Reload: []string{"cp", "out/crl.pem", "loaded.pem"}}
+	cfg := &gateway.Config{Dir: t.TempDir(), Nodes: n.Nodes, Policy: n.Policy, State: "state", Operator: "op-one",
+		Monitor: "127.0.0.1:0", Files: files}
+	g := start(t, cfg)
+	healthy := func() bool { return strings.HasPrefix(g.monitor("/healthz"), "200") }
+	listed := func() bool {
+		for block, rest := pem.Decode([]byte(g.file("loaded.pem"))); block != nil; block, rest = pem.Decode(rest) {
+			for _, e := range must(x509.ParseRevocationList(block.Bytes)).RevokedCertificateEntries {
+				if e.SerialNumber.Cmp(cert.SerialNumber) == 0 {
+					return true
+				}
+			}
+		}
+		return false
+	}
+	eventually(t, "it is healthy", healthy)
+	if g.file("out/ca.pem") != string(must(os.ReadFile(own.Chain))) || strings.Contains(g.file("log"), "WARN") {
+		t.Error("the bundle is not the operator's chain, or there is a warning")
+	}
+	revoke(t, n, device)
+	eventually(t, "the loaded CRLs list the certificate", listed)
+
+	restart := func() { g.stop(); g = start(t, cfg) }
+	mode.Store("replay")
+	restart()
+	if eventually(t, "it is healthy", healthy); !listed() {
+		t.Error("an older CRL replaced a newer one")
+	}
+	mode.Store("foreign")
+	restart()
+	eventually(t, "another CA's CRL is refused", func() bool { return strings.Contains(g.monitor("/healthz"), "fetching the CRL") })
+
+	g.stop()
+	files.CRLs, files.CAs = "", []gateway.CAConfig{own, {Chain: writePEM(t, n.OpTwo.Env.Issuer.Chain()...)}}
+	restart()
+	eventually(t, "it is healthy", healthy)
+	wantIn(t, g.file("log"), `trusted for every name, including yours" organisation=op-two`)
+
+	g.stop()
+	files.CAs[1].Chain = writePEM(t, issuer.Chain()[1])
+	restart()
+	eventually(t, "an unregistered CA is refused", func() bool { return strings.Contains(g.monitor("/healthz"), "trust-store-unregistered") })
+
+	g.stop()
+	files.CAs[1].Chain = writePEM(t, identity)
+	_, err := gateway.Start(cfg, gateway.Options{})
+	if code, _ := reason.CodeOf(err); code != reason.TrustStoreNotCA {
+		t.Errorf("with a self-issued certificate as a CA: %v", err)
+	}
+}

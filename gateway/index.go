@@ -1,0 +1,103 @@
+package gateway
+
+import (
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"encoding/binary"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/gateway/view"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// The gateway's own records in the view.
+const (
+	keyCA   = 'c' // SHA-256 of a registered CA certificate -> short name of its owner
+	keyName = 'n' // hash of an IKE identity, then SHA-256 of a certificate that has it -> notAfter in Unix seconds
+)
+
+// index keeps the registered CAs, and the IKE identities of the certificates that CAs issued.
+func index(tx *view.Tx, e *view.Entry) error {
+	if ca, ok := e.Args.(*ledger.CA); ok {
+		owner, err := tx.Organisation(ca.Owner)
+		if err != nil {
+			return err
+		}
+		return tx.Set(caKey(ca.Certificate), []byte(owner))
+	}
+	c := e.Certificate
+	if c == nil || !c.Issued() {
+		return nil
+	}
+	hash, notAfter := ledger.Sum(c.Raw), binary.BigEndian.AppendUint64(nil, uint64(c.NotAfter))
+	for _, identity := range append([]string{subjectIdentity(c.Subject)}, c.DNSNames...) {
+		if err := tx.Set(append(nameKey(identity), hash[:]...), notAfter); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func caKey(der []byte) []byte {
+	hash := ledger.Sum(der)
+	return append([]byte{keyCA}, hash[:]...)
+}
+
+// attributeType matches the type of an attribute in a distinguished name as strongSwan prints it.
+var attributeType = regexp.MustCompile(`(^|, )[^,=]+=`)
+
+// nameKey returns the prefix of the records of an IKE identity: a DNS name, or a distinguished name as strongSwan prints
+// it. It drops the attributes' types, because their spelling differs between versions of strongSwan.
+func nameKey(identity string) []byte {
+	if strings.Contains(identity, "=") {
+		identity = attributeType.ReplaceAllString(identity, "$1=")
+	} else {
+		identity = strings.ToLower(identity)
+	}
+	hash := ledger.Sum([]byte(identity))
+	return append([]byte{keyName}, hash[:16]...)
+}
+
+// subjectIdentity prints a DER name as strongSwan does, except for the attributes' types. It returns "" for a name that
+// it cannot read.
+func subjectIdentity(der []byte) string {
+	var name pkix.RDNSequence
+	if _, err := asn1.Unmarshal(der, &name); err != nil {
+		return ""
+	}
+	var parts []string
+	for _, set := range name {
+		for _, attribute := range set {
+			value := fmt.Append(nil, attribute.Value)
+			for i, b := range value {
+				if b < ' ' || b > '~' {
+					value[i] = '?'
+				}
+			}
+			parts = append(parts, "T="+string(value))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// certificatesNamed returns the CA-issued certificates that have an IKE identity and that expire after a time.
+func certificatesNamed(s *view.State, identity string, after time.Time) (out []*view.Certificate, err error) {
+	prefix := nameKey(identity)
+	for r, err := range s.Scan(prefix) {
+		if err != nil {
+			return nil, err
+		}
+		if int64(binary.BigEndian.Uint64(r.Value)) < after.Unix() {
+			continue
+		}
+		c, err := s.Lookup(ledger.Hash(r.Key[len(prefix):]))
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, c)
+	}
+	return out, nil
+}

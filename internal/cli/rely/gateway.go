@@ -1,0 +1,63 @@
+package rely
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/gateway"
+	"github.com/quorate-pki/quorate/internal/cli"
+)
+
+func newGateway() *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use:   "gateway --config FILE",
+		Short: "Make nginx, strongSwan and others refuse revoked devices",
+		Long: `Run next to a proxy, a VPN gateway or a broker until Ctrl-C. The command follows the log and keeps a verified view
+of it on disk. Depending on the configuration, it answers forward-auth requests, writes a CA bundle and CRLs,
+terminates strongSwan's IKE SAs and runs a hook. docs/gateways has the configuration and the recipes.
+
+The command prints "ready" once the view is fresh and the files are written. It starts even if no node is reachable,
+and uses the stored view until that is older than max_age. It logs each refusal to standard error.`,
+		Example: "  quorate gateway --config /etc/quorate/gateway.json",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cli.Needs(map[string]string{"config": file}); err != nil {
+				return err
+			}
+			return runGateway(cmd, file)
+		},
+	}
+	cmd.Flags().StringVar(&file, "config", "", "configuration file")
+	return cmd
+}
+
+func runGateway(cmd *cobra.Command, file string) error {
+	cfg, err := gateway.ReadConfig(file)
+	if err != nil {
+		return err
+	}
+	g, err := gateway.Start(cfg, gateway.Options{Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))})
+	if err != nil {
+		return err
+	}
+	ctx := cmd.Context()
+	if g.WaitReady(ctx) == nil {
+		line := "ready"
+		if g.ForwardAuthAddr != nil {
+			line += " forward-auth " + g.ForwardAuthAddr.String()
+		}
+		if g.MonitorAddr != nil {
+			line += " monitor " + g.MonitorAddr.String()
+		}
+		fmt.Fprintln(cmd.OutOrStdout(), line)
+	}
+	select {
+	case <-ctx.Done():
+	case err = <-g.Failed:
+	}
+	return errors.Join(err, g.Stop())
+}

@@ -1,0 +1,26 @@
+package reason
+
+// Refusals by a gateway. They are never on the log.
+const (
+	PeerNoCertificate      Code = 950
+	PeerNotPublished       Code = 951
+	PeerRevoked            Code = 952
+	PeerSuspended          Code = 953
+	PeerOutsideValidity    Code = 954
+	PeerNotAllowed         Code = 955
+	PeerDeactivated        Code = 956
+	TrustStoreNotCA        Code = 960
+	TrustStoreUnregistered Code = 961
+)
+
+var gateways = []Reason{
+	{PeerNoCertificate, "peer-no-certificate", "The proxy did not pass exactly one readable client certificate."},
+	{PeerNotPublished, "peer-not-published", "The peer's certificate is not on the ledger."},
+	{PeerRevoked, "peer-revoked", "The peer's certificate, or its device's identity, is revoked."},
+	{PeerSuspended, "peer-suspended", "The peer's certificate, or its device's identity, is suspended."},
+	{PeerOutsideValidity, "peer-outside-validity", "The peer's certificate has expired or is not valid yet."},
+	{PeerNotAllowed, "peer-not-allowed", "No rule of the gateway admits the peer."},
+	{PeerDeactivated, "peer-deactivated", "The holder's activation of the device is suspended or revoked."},
+	{TrustStoreNotCA, "trust-store-not-ca", "Only CA certificates belong in a trust store, because nothing there is checked for revocation. Use forward auth for self-issued certificates."},
+	{TrustStoreUnregistered, "trust-store-unregistered", "The first certificate of the chain is not a CA that is registered on the ledger."},
+}
