@@ -30,7 +30,7 @@ func (d *discard) Header() http.Header         { return d.header }
 func (d *discard) WriteHeader(int)             {}
 func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 
-// BenchmarkKept is an answer that was signed before, without net/http's part. `quorate bench ocsp` has the whole.
+// BenchmarkKept is an answer that was signed before, without net/http's part. `quorate-bench ocsp` has the whole.
 func BenchmarkKept(b *testing.B) {
 	var t testing.T
 	source := newLedger(&t, time.Now())

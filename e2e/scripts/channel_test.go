@@ -90,7 +90,7 @@ func scriptAsks(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: asks NAME ADDRESS MEMBER GENESIS")
 	}
 	name, address, member := args[0], args[1], args[2]
-	read := func(path string) *server.ChannelID {
+	read := func(path string) *server.Channel {
 		raw, err := os.ReadFile(ts.MkAbs(path))
 		ts.Check(err)
 		c, err := server.NewChannelOf(raw)

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// losses print what an operation takes, and from whom: names that are handed on or end, certificates that a cut-off
+// Losses prints what an operation takes, and from whom: names that are handed on or end, certificates that a cut-off
 // revokes. What cannot be told is said, and stops nobody: the operation itself is proved.
 func (h *Holdings) Losses(w io.Writer, o api.Operation) {
 	var err error

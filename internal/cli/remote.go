@@ -19,20 +19,20 @@ import (
 
 // Remote are the flags of every verb that talks to nodes.
 type Remote struct {
-	Cmd       *cobra.Command
-	Nodes     []string
-	Policy    string
-	ChannelID string
-	Proof     string // of the channel, when the policy is the main one's
-	wait      time.Duration
-	MaxAge    time.Duration // of what a command without --max-age believes; 0: any
+	Cmd     *cobra.Command
+	Nodes   []string
+	Policy  string
+	Channel string
+	Proof   string // of the channel, when the policy is the main one's
+	wait    time.Duration
+	MaxAge  time.Duration // of what a command without --max-age believes; 0: any
 }
 
 func (r *Remote) Flags(cmd *cobra.Command) {
 	r.Cmd = cmd
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, may be repeated; none is trusted")
 	cmd.Flags().StringVar(&r.Policy, "policy", "", "policy file (C2SP tlog-policy): the one thing trusted")
-	cmd.Flags().StringVar(&r.ChannelID, "channel", "", "channel; default: that of the policy. With the main channel's policy and the name of another, that one is proved first")
+	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel; default: that of the policy. With the main channel's policy and the name of another, that one is proved first")
 	cmd.Flags().StringVar(&r.Proof, "channel-proof", "", "file that proves the channel (quorate channel proof); default: nodes are asked for it")
 	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long a busy or slow ledger is asked again; each node may take 30s for its last answer")
 }
@@ -63,13 +63,13 @@ func (r *Remote) Client() (*client.Client, error) {
 	var f *verify.Further
 	switch {
 	case r.Proof != "":
-		if f, err = ReadChannelProof(r.Proof, c.Trust()); err == nil && r.ChannelID != "" && r.ChannelID != f.Name {
-			err = input.Usage(fmt.Errorf("%s proves channel %q, not %q", r.Proof, f.Name, r.ChannelID))
+		if f, err = ReadChannelProof(r.Proof, c.Trust()); err == nil && r.Channel != "" && r.Channel != f.Name {
+			err = input.Usage(fmt.Errorf("%s proves channel %q, not %q", r.Proof, f.Name, r.Channel))
 		}
-	case r.ChannelID == "" || r.ChannelID == own:
+	case r.Channel == "" || r.Channel == own:
 		return c, nil
 	default:
-		_, f, err = c.ChannelProof(r.Cmd.Context(), r.ChannelID)
+		_, f, err = c.ChannelProof(r.Cmd.Context(), r.Channel)
 	}
 	if err != nil {
 		return nil, err

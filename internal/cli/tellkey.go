@@ -20,8 +20,8 @@ const OthersWait = 5 * time.Second
 
 // KeyWord is what a node says when a key revokes itself.
 type KeyWord struct {
-	Node      string
-	ChannelID string // when the node serves several
+	Node    string
+	Channel string // when the node serves several
 	ledger.Verdict
 	Device string // that it goes on with another key, when that is proved
 	Err    error
@@ -32,16 +32,16 @@ func (w KeyWord) Took() bool {
 }
 
 func (w KeyWord) From() string {
-	if w.ChannelID == "" {
+	if w.Channel == "" {
 		return w.Node
 	}
-	return w.Node + " (channel " + w.ChannelID + ")"
+	return w.Node + " (channel " + w.Channel + ")"
 }
 
 // KeyTeller tells one node, and says what that says: once for each channel that is told.
 type KeyTeller func(ctx context.Context, say func(KeyWord))
 
-// keyTellers tell each node by itself. Without a policy they believe what it tells.
+// KeyTellers returns one KeyTeller for each node. Without a policy, the answers are not verified.
 func (r *Remote) KeyTellers(of *client.Compromise, key ledger.Hash) (out []KeyTeller, err error) {
 	if r.Policy != "" {
 		c, err := r.Client()
@@ -78,8 +78,8 @@ func (r *Remote) KeyTellers(of *client.Compromise, key ledger.Hash) (out []KeyTe
 // tellChannels tells a node on each channel that it serves, or on the one that was named: whoever finds a key does not
 // know where it is published.
 func (r *Remote) tellChannels(ctx context.Context, node string, of *client.Compromise, say func(KeyWord)) {
-	names := []string{r.ChannelID}
-	if r.ChannelID == "" {
+	names := []string{r.Channel}
+	if r.Channel == "" {
 		if served, err := servedAt(ctx, node); err == nil {
 			names = served
 		} // else the client's default: /healthz may be kept from users
@@ -89,7 +89,7 @@ func (r *Remote) tellChannels(ctx context.Context, node string, of *client.Compr
 		all.Go(func() {
 			w := KeyWord{Node: node}
 			if len(names) > 1 {
-				w.ChannelID = name
+				w.Channel = name
 			}
 			var c *client.Client
 			if c, w.Err = client.New(client.Config{Nodes: []string{node}, Channel: name, Wait: r.wait}); w.Err == nil {

@@ -25,8 +25,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
 
-// ChannelID is one channel that a member takes part in: the consortium's first, or a further one.
-type ChannelID struct {
+// Channel is one channel that a member takes part in: the consortium's first, or a further one.
+type Channel struct {
 	Name         string
 	ID           ledger.Hash
 	GenesisBlock []byte
@@ -53,7 +53,7 @@ type ChannelID struct {
 const healthFor = 100 * time.Millisecond
 
 // NewChannelOf judges a genesis block and returns the channel that it starts.
-func NewChannelOf(genesis []byte) (*ChannelID, error) {
+func NewChannelOf(genesis []byte) (*Channel, error) {
 	set, err := bootstrap.GenesisMembers(genesis)
 	if err != nil {
 		return nil, err
@@ -62,11 +62,11 @@ func NewChannelOf(genesis []byte) (*ChannelID, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &ChannelID{Name: set.Channel, ID: b.Txs[0].ID, GenesisBlock: genesis, Set: set, asking: make(chan struct{}, 1)}, nil
+	return &Channel{Name: set.Channel, ID: b.Txs[0].ID, GenesisBlock: genesis, Set: set, asking: make(chan struct{}, 1)}, nil
 }
 
 // main is the channel that creates this one, by its genesis; false: it is the first.
-func (c *ChannelID) main() (ledger.Hash, bool) {
+func (c *Channel) main() (ledger.Hash, bool) {
 	b, err := ledger.ParseBlock(c.GenesisBlock)
 	if err != nil {
 		return ledger.Hash{}, false
@@ -79,27 +79,27 @@ func (c *ChannelID) main() (ledger.Hash, bool) {
 }
 
 // running is the channel's node, or nil and why there is none.
-func (c *ChannelID) running() (*node.Node, string) {
+func (c *Channel) running() (*node.Node, string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.node, c.trouble
 }
 
-func (c *ChannelID) runs(n *node.Node, row *ledger.Member) {
+func (c *Channel) runs(n *node.Node, row *ledger.Member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.node, c.row, c.starting, c.trouble = n, row, nil, ""
 }
 
 // inForce is this member's row in the channel's member set, once the channel runs.
-func (c *ChannelID) inForce() *ledger.Member {
+func (c *Channel) inForce() *ledger.Member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.row
 }
 
 // waits notes why the channel does not run, and reports whether that is news.
-func (c *ChannelID) waits(why string) bool {
+func (c *Channel) waits(why string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	news := c.trouble != why
@@ -108,14 +108,14 @@ func (c *ChannelID) waits(why string) bool {
 }
 
 // ends notes why the channel runs no more.
-func (c *ChannelID) ends(why string) {
+func (c *Channel) ends(why string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.node, c.starting, c.trouble = nil, nil, why
 }
 
 // health is the node's, or why there is none.
-func (c *ChannelID) health(ctx context.Context) (node.Health, error) {
+func (c *Channel) health(ctx context.Context) (node.Health, error) {
 	c.mu.Lock()
 	n, s, trouble := c.node, c.starting, c.trouble
 	c.mu.Unlock()
@@ -150,7 +150,7 @@ func (c *ChannelID) health(ctx context.Context) (node.Health, error) {
 }
 
 // startChannel boots a channel's node (recovery, peers, orderer) and returns once a quorum is there.
-func (m *Member) startChannel(ctx context.Context, c *ChannelID, log *slog.Logger) (*node.Node, error) {
+func (m *Member) startChannel(ctx context.Context, c *Channel, log *slog.Logger) (*node.Node, error) {
 	nc := node.Config{FS: vfs.Default, Dir: c.Data, Genesis: c.GenesisBlock, Member: m.Name, Now: m.cfg.Now, Log: log,
 		LogKey: m.cfg.Keys.Log, CosigningKey: m.cfg.Keys.Cosigning, BlockKey: m.cfg.Keys.Block,
 		More: []node.MemberKeys{{Log: m.cfg.Keys.more.Log, Cosigning: m.cfg.Keys.more.Cosigning, Block: m.cfg.Keys.more.Block}}}
@@ -182,22 +182,22 @@ func (m *Member) startChannel(ctx context.Context, c *ChannelID, log *slog.Logge
 // block of, also one that is given while it runs.
 type further struct {
 	m     *Member
-	ready func(url string, c *ChannelID) // told when one answers
-	ctx   context.Context                // ends with stop
+	ready func(url string, c *Channel) // told when one answers
+	ctx   context.Context              // ends with stop
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 
 	// Of the goroutine that looks; after it, of close.
-	seen map[string]string     // names in the directory -> what was wrong with it
-	of   map[string]*ChannelID // those that run, or will
+	seen map[string]string   // names in the directory -> what was wrong with it
+	of   map[string]*Channel // those that run, or will
 }
 
 // lookAgain is how often the directory of further channels is looked at.
 const lookAgain = time.Second
 
 // Attend looks after further channels until the member stops.
-func (m *Member) Attend(ready func(url string, c *ChannelID)) {
-	f := &further{m: m, ready: ready, seen: map[string]string{}, of: map[string]*ChannelID{}}
+func (m *Member) Attend(ready func(url string, c *Channel)) {
+	f := &further{m: m, ready: ready, seen: map[string]string{}, of: map[string]*Channel{}}
 	f.ctx, f.stop = context.WithCancel(context.Background())
 	m.further = f
 	if m.cfg.Channels == "" {
@@ -257,7 +257,7 @@ func (f *further) say(name string, err error) {
 }
 
 // run takes part in a channel until the member stops.
-func (f *further) run(c *ChannelID) {
+func (f *further) run(c *Channel) {
 	log := f.m.cfg.Log.With("channel", c.Name)
 	if err := f.created(c, log); err != nil {
 		return // told to stop
@@ -294,7 +294,7 @@ func (f *further) run(c *ChannelID) {
 
 // leave ends a channel that this member is no member of any more: what it has of it stays as it was, and nobody is
 // answered by it.
-func (f *further) leave(c *ChannelID, n *node.Node, why error, log *slog.Logger) {
+func (f *further) leave(c *Channel, n *node.Node, why error, log *slog.Logger) {
 	c.ends(ExplainOpen(why).Error())
 	log.Error("this member takes no more part in a channel", "err", why)
 	if err := errors.Join(f.m.Faces.show(c), n.Close()); err != nil {
@@ -304,7 +304,7 @@ func (f *further) leave(c *ChannelID, n *node.Node, why error, log *slog.Logger)
 
 // created waits until the first channel has created this one: nothing is signed, nor asked of peers, for a genesis that
 // was not voted for.
-func (f *further) created(c *ChannelID, log *slog.Logger) error {
+func (f *further) created(c *Channel, log *slog.Logger) error {
 	for {
 		changed := f.m.Node.Changed()
 		err := createdBy(f.ctx, f.m.Node, c)
@@ -323,7 +323,7 @@ func (f *further) created(c *ChannelID, log *slog.Logger) error {
 }
 
 // createdBy demands that a channel is in force on the first channel, with this very genesis block and these members.
-func createdBy(ctx context.Context, first ledger.Reader, c *ChannelID) error {
+func createdBy(ctx context.Context, first ledger.Reader, c *Channel) error {
 	for rec, err := range first.Records(ctx, ledger.RecordFurther, c.ID[:], nil) {
 		if err != nil {
 			return err
@@ -399,7 +399,7 @@ func (s ChannelSettings) Encode() []byte {
 
 // ReadChannel reads the directory of the further channel of this name and holds its genesis block against the first
 // channel.
-func ReadChannel(dir, name string, first *ChannelID, self string) (*ChannelID, error) {
+func ReadChannel(dir, name string, first *Channel, self string) (*Channel, error) {
 	genesis, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
 	if err != nil {
 		return nil, err
@@ -442,7 +442,7 @@ func ReadChannel(dir, name string, first *ChannelID, self string) (*ChannelID, e
 
 // takes demands that somebody is a member of the channel: one that it began with, or of a set that those in a file lead
 // to. Whether the last of them is in force his node learns from the channel's log, and waits until it is.
-func (c *ChannelID) takes(self, sets string) error {
+func (c *Channel) takes(self, sets string) error {
 	if slices.Contains(bootstrap.MemberNames(c.Set), self) {
 		return nil
 	}

@@ -39,9 +39,9 @@ type face struct {
 	Server   *http.Server
 	stopping context.Context
 	routes   atomic.Pointer[routes]
-	channels atomic.Pointer[[]*ChannelID]
-	apis     map[*ChannelID]http.Handler // of those that run
-	answered ocsp.Answered               // by one responder after the other
+	channels atomic.Pointer[[]*Channel]
+	apis     map[*Channel]http.Handler // of those that run
+	answered ocsp.Answered             // by one responder after the other
 
 	delegating sync.Mutex // guards answers, and is held while a CA gives it a certificate
 	answers    *responder // nil while no channel runs here
@@ -54,9 +54,9 @@ func (fs *faces) open(address string) (*face, error) {
 		return nil, fmt.Errorf("listen: %w", err)
 	}
 	l = share.Listener(l, share.Parted(MaxConnections, 8, fs.m.cfg.proxied))
-	f := &face{m: fs.m, address: address, url: "http://" + l.Addr().String(), apis: map[*ChannelID]http.Handler{}}
+	f := &face{m: fs.m, address: address, url: "http://" + l.Addr().String(), apis: map[*Channel]http.Handler{}}
 	f.routes.Store(&routes{})
-	f.channels.Store(&[]*ChannelID{})
+	f.channels.Store(&[]*Channel{})
 	var stop context.CancelFunc
 	f.stopping, stop = context.WithCancel(context.Background())
 	f.Server = &http.Server{Handler: f, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 20 * time.Second,
@@ -79,7 +79,7 @@ const maxResolutions = 1024
 func (f *face) ServeHTTP(w http.ResponseWriter, r *http.Request) { f.routes.Load().ServeHTTP(w, r) }
 
 // of is where a channel is served; nil: nowhere yet.
-func (fs *faces) of(c *ChannelID) *face {
+func (fs *faces) of(c *Channel) *face {
 	for _, f := range fs.All {
 		if c.listen == "" || c.listen == f.address {
 			return f
@@ -89,14 +89,14 @@ func (fs *faces) of(c *ChannelID) *face {
 }
 
 // url is where a channel's users are answered.
-func (fs *faces) url(c *ChannelID) string {
+func (fs *faces) url(c *Channel) string {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	return fs.of(c).url
 }
 
 // expect makes room for a channel that does not run yet: its health is told where it will be served.
-func (fs *faces) expect(c *ChannelID) error {
+func (fs *faces) expect(c *Channel) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	f := fs.of(c)
@@ -117,14 +117,14 @@ func (fs *faces) expect(c *ChannelID) error {
 }
 
 // show serves a channel that runs from now on.
-func (fs *faces) show(c *ChannelID) error {
+func (fs *faces) show(c *Channel) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	return fs.of(c).lay()
 }
 
 // again serves a channel by the keys that this member has now.
-func (fs *faces) again(c *ChannelID) error {
+func (fs *faces) again(c *Channel) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	f := fs.of(c)
@@ -181,7 +181,7 @@ func (f *face) lay() error {
 		// What is no channel here is refused by the first: it knows how.
 		out = append(out, route{"/v1", first}, route{"/log", first}, route{OCSPPrefix, answers})
 	}
-	all := func() []*ChannelID { return *f.channels.Load() }
+	all := func() []*Channel { return *f.channels.Load() }
 	out = append(out, route{HealthPrefix, health(all, f.m.cfg.proxied)}, route{"/metrics", metrics(all, answers, f.m.cfg.Now, f.m.cfg.proxied)})
 	if first == nil {
 		out = append(out, route{"", notYet(all)})
@@ -193,7 +193,7 @@ func (f *face) lay() error {
 }
 
 // api is the HTTP face of one channel.
-func (f *face) api(c *ChannelID, n *node.Node) (http.Handler, error) {
+func (f *face) api(c *Channel, n *node.Node) (http.Handler, error) {
 	teller, err := teller(f.m.cfg, c.inForce())
 	if err != nil {
 		return nil, err

@@ -118,7 +118,7 @@ type Member struct {
 	cfg     MemberConfig
 	Name    string
 	port    *peer.Port // of its peers, on all channels; nil for a member alone
-	first   *ChannelID // the consortium's first channel, which decides about the others
+	first   *Channel   // the consortium's first channel, which decides about the others
 	Node    *node.Node // of that
 	Faces   *faces
 	further *further   // nil: not attended to
@@ -187,7 +187,7 @@ func (m *Member) serve(ctx context.Context, own *face) error {
 
 // follow has a channel answer by the responder key that the set in force gives this member, whichever that was when the
 // channel began to run, until ctx ends.
-func (m *Member) follow(ctx context.Context, c *ChannelID, n *node.Node) {
+func (m *Member) follow(ctx context.Context, c *Channel, n *node.Node) {
 	for {
 		changed := n.Changed()
 		row, err := rowNow(ctx, n, m.Name)

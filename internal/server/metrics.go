@@ -19,7 +19,7 @@ import (
 // healthMetrics says in numbers what /healthz says, of each channel. It asks the nodes at every scrape and keeps
 // nothing.
 type healthMetrics struct {
-	channels func() []*ChannelID
+	channels func() []*Channel
 	now      func() time.Time
 	ok       *prometheus.Desc
 	starting *prometheus.Desc
@@ -34,7 +34,7 @@ type healthGauge struct {
 	value func(node.Health) float64
 }
 
-func newHealthMetrics(channels func() []*ChannelID, now func() time.Time) *healthMetrics {
+func newHealthMetrics(channels func() []*Channel, now func() time.Time) *healthMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("quorate_"+name, help, append([]string{"channel"}, labels...), nil)
 	}
@@ -107,7 +107,7 @@ func (m *healthMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (m *healthMetrics) collect(ctx context.Context, c *ChannelID, ch chan<- prometheus.Metric) {
+func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, append([]string{c.Name}, labels...)...)
 	}
@@ -174,12 +174,12 @@ const maxScrapes = 16
 
 // collectors are all that is told of an address: of its channels, and of its answers by OCSP, nil while no channel runs
 // there.
-func collectors(channels func() []*ChannelID, answers *responder, now func() time.Time) []prometheus.Collector {
+func collectors(channels func() []*Channel, answers *responder, now func() time.Time) []prometheus.Collector {
 	return []prometheus.Collector{newHealthMetrics(channels, now), newResponderMetrics(answers, now)}
 }
 
 // metrics serves the Prometheus text format.
-func metrics(channels func() []*ChannelID, answers *responder, now func() time.Time, proxied bool) http.Handler {
+func metrics(channels func() []*Channel, answers *responder, now func() time.Time, proxied bool) http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors(channels, answers, now)...)
 	return admitted(maxScrapes, proxied, promhttp.HandlerFor(r, promhttp.HandlerOpts{}))

@@ -61,14 +61,14 @@ func metricsServed(t *testing.T) map[string]bool {
 // TestScrapesShared: who scrapes, or probes, without end has a quarter of the places, and others are answered meanwhile. Behind a proxy that bounds its clients one
 // address may have all. There are more places for probes: a load balancer that is refused takes the member for broken.
 func TestScrapesShared(t *testing.T) {
-	scraped := func(channels func() []*ChannelID, proxied bool) http.Handler {
+	scraped := func(channels func() []*Channel, proxied bool) http.Handler {
 		return metrics(channels, nil, time.Now, proxied)
 	}
 	t.Run("metrics", func(t *testing.T) { shared(t, scraped, 16, http.StatusOK) })
 	t.Run("healthz", func(t *testing.T) { shared(t, health, 256, http.StatusNotFound) }) // of no channel
 }
 
-func shared(t *testing.T, page func(channels func() []*ChannelID, proxied bool) http.Handler, total, answer int) {
+func shared(t *testing.T, page func(channels func() []*Channel, proxied bool) http.Handler, total, answer int) {
 	type asks struct { // until it is refused
 		from            string
 		places, refused int
@@ -79,7 +79,7 @@ func shared(t *testing.T, page func(channels func() []*ChannelID, proxied bool) 
 		true: {{"192.0.2.1:1000", total, 429}, {"192.0.2.2:1000", 0, 503}},
 	} {
 		begun, end := make(chan struct{}), make(chan struct{})
-		h := page(func() []*ChannelID {
+		h := page(func() []*Channel {
 			begun <- struct{}{}
 			<-end
 			return nil

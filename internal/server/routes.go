@@ -51,7 +51,7 @@ type HealthPage struct {
 
 // health answers 200 while the first of the channels can do its work, else 503; the body says why, and how the others
 // are. Below its own address it answers so for any of them: /healthz/<channel>.
-func health(channels func() []*ChannelID, proxied bool) http.Handler {
+func health(channels func() []*Channel, proxied bool) http.Handler {
 	return admitted(maxProbes, proxied, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var page HealthPage
 		name, one := strings.CutPrefix(r.URL.Path, HealthPrefix+"/")

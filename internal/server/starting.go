@@ -19,7 +19,7 @@ type starting struct {
 }
 
 // starts notes how far a channel's node has come.
-func (c *ChannelID) starts(s starting) {
+func (c *Channel) starts(s starting) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.starting, c.trouble = &s, ""
@@ -38,7 +38,7 @@ func (s *starting) health(h node.Health) node.Health {
 }
 
 // notYet refuses what an address does not serve: for now when one of its channels comes, else for good.
-func notYet(channels func() []*ChannelID) http.Handler {
+func notYet(channels func() []*Channel) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		why := reason.NotFound
 		for _, c := range channels() {
@@ -51,7 +51,7 @@ func notYet(channels func() []*ChannelID) http.Handler {
 }
 
 // comes reports whether a channel is served soon: its node starts, or runs and gets its routes now.
-func (c *ChannelID) comes() bool {
+func (c *Channel) comes() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.starting != nil || c.node != nil

@@ -13,7 +13,7 @@ import (
 
 // asBuilt makes a member that equivocates: when it leads log 0 and a file DIR.victims is beside its directory, it sends
 // the members that are named there another block than the rest, once. It is there for
-// cmd/quorate/testdata/script/sealed.txtar, and for nothing else.
+// e2e/scripts/testdata/script/sealed.txtar, and for nothing else.
 func asBuilt(cfg Config) Config {
 	leader := dishonest.NewLeader(cfg.BlockKey, func() []string {
 		names, _ := os.ReadFile(cfg.Dir + ".victims") // none: it is honest

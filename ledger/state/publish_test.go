@@ -19,7 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// covered are the codes that the tests of this package saw judge give; TestEveryCodeHasATest reads it last.
+// covered are the codes that the tests of this package saw judge give; TestMain reads it last.
 var covered = map[reason.Code]bool{}
 
 func expect(t testing.TB, got ledger.Verdict, want reason.Code) {

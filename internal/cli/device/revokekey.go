@@ -66,7 +66,7 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string) error {
 			worst = cli.ExitNo
 		case told && errors.Is(w.Err, context.Canceled):
 			cli.PrintLine(cmd.ErrOrStderr(), "%s: has not answered, %s after another took it", w.From(), cli.OthersWait)
-		case w.ChannelID != "" && code == reason.NotAuthenticated:
+		case w.Channel != "" && code == reason.NotAuthenticated:
 			strangers = append(strangers, w)
 		default:
 			complain(w)

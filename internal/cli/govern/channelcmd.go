@@ -71,7 +71,7 @@ func (m *mainChannel) online() bool {
 }
 
 // read is the main channel with the members that it began with, or with those in force, proved.
-func (m *mainChannel) read() (*server.ChannelID, error) {
+func (m *mainChannel) read() (*server.Channel, error) {
 	first, err := readMain(m.genesis)
 	if err != nil || !m.online() {
 		return first, err
@@ -98,7 +98,7 @@ func (m *mainChannel) read() (*server.ChannelID, error) {
 }
 
 // readMain reads the main channel's genesis block.
-func readMain(path string) (*server.ChannelID, error) {
+func readMain(path string) (*server.Channel, error) {
 	raw, err := input.ReadSmall(path, ledger.MaxBlock)
 	if err != nil {
 		return nil, err

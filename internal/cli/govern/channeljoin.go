@@ -74,7 +74,7 @@ channel alone.`,
 // channelPlace is where a member's further channels are.
 type channelPlace struct {
 	dir    string
-	first  *server.ChannelID
+	first  *server.Channel
 	member string
 }
 
@@ -90,7 +90,7 @@ func placeOf(config, dir, name string) (*channelPlace, error) {
 		if c.Channels == "" {
 			return nil, input.Usage(fmt.Errorf("%s: channels is missing: the directory of further channels", config))
 		}
-		return &channelPlace{c.Channels, &server.ChannelID{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set}, c.Member}, nil
+		return &channelPlace{c.Channels, &server.Channel{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set}, c.Member}, nil
 	}
 	if err := cli.Needs(map[string]string{"dir": dir, "member": name}); err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func placeOf(config, dir, name string) (*channelPlace, error) {
 
 // add makes a channel's directory. It is made beside its place and renamed into it, so that a node that runs sees all
 // of it or nothing.
-func (p *channelPlace) add(genesis, sets []byte, s server.ChannelSettings, lost bool) (*server.ChannelID, error) {
+func (p *channelPlace) add(genesis, sets []byte, s server.ChannelSettings, lost bool) (*server.Channel, error) {
 	set, err := bootstrap.GenesisMembers(genesis)
 	if err != nil {
 		return nil, err

@@ -219,7 +219,7 @@ func (f *FoundedCheck) member(config string) error {
 	if c.Channels == "" {
 		return nil
 	}
-	return f.channelsOf(c.Member, c.Channels, filepath.Base(c.Channels)+"/", &server.ChannelID{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set})
+	return f.channelsOf(c.Member, c.Channels, filepath.Base(c.Channels)+"/", &server.Channel{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set})
 }
 
 // founded is what genesis says of the files around the nodes.

@@ -51,7 +51,7 @@ func (f *FoundedCheck) channels() error {
 }
 
 // channelsOf checks the further channels of one member: each directory in itself, and the node's data in it.
-func (f *FoundedCheck) channelsOf(member, dir, prefix string, first *server.ChannelID) error {
+func (f *FoundedCheck) channelsOf(member, dir, prefix string, first *server.Channel) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

@@ -129,8 +129,8 @@ func runMember(ctx context.Context, cfg server.MemberConfig, out io.Writer) erro
 }
 
 // Announce prints a line for each further channel that answers.
-func Announce(out io.Writer, name string) func(url string, c *server.ChannelID) {
-	return func(url string, c *server.ChannelID) {
+func Announce(out io.Writer, name string) func(url string, c *server.Channel) {
+	return func(url string, c *server.Channel) {
 		fmt.Fprintf(out, "ready %s member %s channel %s\n", url, name, c.Name)
 	}
 }

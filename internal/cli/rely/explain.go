@@ -52,7 +52,7 @@ The exit code is that of quorate status.`,
 			}
 			one := func(c *client.Client) error { return explainOne(cmd, c, der, asJSON, maxAge) }
 			if all {
-				if asJSON || r.ChannelID != "" || r.Proof != "" {
+				if asJSON || r.Channel != "" || r.Proof != "" {
 					return input.Usage(errors.New("--all-channels goes without --json and --channel"))
 				}
 				x := &cli.Across{Out: cmd.OutOrStdout(), Main: c}

@@ -220,7 +220,7 @@ and the log must be cosigned by that set's quorum. Members read it off quorate p
 		},
 	}
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, may be repeated; none is trusted")
-	cmd.Flags().StringVar(&r.ChannelID, "channel", "main", "channel")
+	cmd.Flags().StringVar(&r.Channel, "channel", "main", "channel")
 	cmd.Flags().StringArrayVar(&confirmed, "confirmed", nil, "MEMBER=FINGERPRINT, as that member told you; at least twice, of different members")
 	cmd.Flags().StringVar(&out, "out", "", "policy file to write")
 	cmd.Flags().DurationVar(&valid, "valid", bootstrap.PolicyLife, "how long the file may be used")
@@ -251,13 +251,13 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 
 // fetchPolicy finds the document with a fingerprint, and tries it on the log before it is written.
 func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by []string, out string, valid time.Duration) error {
-	told, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.ChannelID})
+	told, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel})
 	if err != nil {
 		return input.Usage(err)
 	}
 	set, err := told.MembersOf(cmd.Context(), fingerprint, func(document []byte) (*ledger.MemberSet, error) {
 		if ledger.Sum(document) != fingerprint {
-			return nil, reason.New(reason.MemberSetUnknown, "no member set of channel %s that a node tells has the fingerprint %x", r.ChannelID, fingerprint)
+			return nil, reason.New(reason.MemberSetUnknown, "no member set of channel %s that a node tells has the fingerprint %x", r.Channel, fingerprint)
 		}
 		set, no := ledger.ParseMemberSetStrict(document)
 		if no != nil {
@@ -274,7 +274,7 @@ func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by 
 		}
 	}
 	base := set.PolicyUntil(0, time.Now().Add(valid).Unix())
-	c, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.ChannelID, Policy: base})
+	c, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel, Policy: base})
 	if err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ With --json it is an object of docs/status.md for each certificate, one a line, 
 				return q.keep(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr(), good)
 			}
 			if all {
-				if !One(names) || save.any() || r.ChannelID != "" || r.Proof != "" || asJSON {
+				if !One(names) || save.any() || r.Channel != "" || r.Proof != "" || asJSON {
 					return input.Usage(errors.New("--all-channels is for one certificate, without --save, --save-receipt, --channel and --json"))
 				}
 				x := &cli.Across{Out: q.out, Main: c}
