@@ -215,5 +215,8 @@ func (p *Provider) serveConsentProof(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	evidence, err := consent.Prove(r.Context(), p.cfg.Ledger, id)
+	if is(err, reason.NotFound) && p.cfg.Ledger.Refresh(r.Context()) == nil { // Another operator may have just written it.
+		evidence, err = consent.Prove(r.Context(), p.cfg.Ledger, id)
+	}
 	p.reply(w, evidence, err)
 }

@@ -252,6 +252,9 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	return pr.protocolError(pr.askPerson(ctx, s, methodPhone, number, claimsOf(a.Scopes)))
 }
 
+// errUnavailable marks a temporary failure, which the library may wrap in a permanent one.
+var errUnavailable = errors.New("temporarily unavailable")
+
 // protocolError maps an error of the provider to the library's errors.
 func (pr *protocol) protocolError(err error) error {
 	if err == nil {
@@ -263,17 +266,21 @@ func (pr *protocol) protocolError(err error) error {
 	case reason.LoginFlood:
 		return goidc.NewError("slow_down", reason.Of(refused.Code).Sentence).WithStatusCode(http.StatusTooManyRequests)
 	default:
-		return goidc.NewError("temporarily_unavailable", reason.Of(refused.Code).Sentence).WithStatusCode(http.StatusServiceUnavailable)
+		return goidc.WrapError("temporarily_unavailable", reason.Of(refused.Code).Sentence, errUnavailable).
+			WithStatusCode(http.StatusServiceUnavailable)
 	}
 }
 
 // renderError shows an error that cannot go to the app, such as an unregistered redirect URI.
 func (pr *protocol) renderError(w http.ResponseWriter, r *http.Request, err error) error {
-	page := pages.Message{Topic: "bad-request"}
+	status, page := http.StatusBadRequest, pages.Message{Topic: "bad-request"}
 	if e, ok := errors.AsType[goidc.Error](err); ok {
 		page.Detail = string(e.Code) + ": " + e.Description
 	}
-	pr.pages.Render(w, r, http.StatusBadRequest, page)
+	if errors.Is(err, errUnavailable) {
+		status, page = http.StatusServiceUnavailable, pages.Message{Topic: "unavailable"}
+	}
+	pr.pages.Render(w, r, status, page)
 	return nil
 }
 

@@ -1,0 +1,186 @@
+package oidc
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/webauthn"
+	"github.com/chromedp/chromedp"
+
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+// A chromium is one tab of the size of a phone, with a virtual authenticator.
+type chromium struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+func startChromium(t *testing.T) *chromium {
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(testtier.Peer(t, "chromium")), chromedp.DisableGPU,
+		chromedp.WSURLReadTimeout(2*time.Minute), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
+		chromedp.Flag("accept-lang", "en"))
+	if os.Geteuid() == 0 {
+		options = append(options, chromedp.NoSandbox)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewContext(ctx)
+	t.Cleanup(cancel)
+	c := &chromium{t, ctx}
+	run(c, chromedp.EmulateViewport(360, 720, chromedp.EmulateMobile))
+	must(chromedp.Call(ctx, webauthn.Enable, webauthn.EnableParams{}))
+	must(chromedp.Call(ctx, webauthn.AddVirtualAuthenticator, webauthn.AddVirtualAuthenticatorParams{Options: &webauthn.VirtualAuthenticatorOptions{
+		Protocol: webauthn.AuthenticatorProtocolCtap2, Transport: webauthn.AuthenticatorTransportInternal,
+		HasResidentKey: true, HasUserVerification: true, IsUserVerified: true, AutomaticPresenceSimulation: true}}))
+	return c
+}
+
+func run[T any](c *chromium, action chromedp.Action[T]) T {
+	c.t.Helper()
+	result, err := chromedp.Run(c.ctx, action)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return result
+}
+
+// read waits until a loaded page has an element, and returns a property of it. It outlasts navigations.
+func (c *chromium) read(selector, property string) string {
+	c.t.Helper()
+	script := fmt.Sprintf(`document.readyState == "complete" ? [...document.querySelectorAll(%q)].map(e => e.%s) : []`, selector, property)
+	retry := time.NewTicker(20 * time.Millisecond)
+	defer retry.Stop()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-retry.C {
+		if found, _ := chromedp.Run(c.ctx, chromedp.Evaluate[[]string](script)); len(found) > 0 {
+			return found[0]
+		}
+	}
+	c.t.Fatalf("there is no %s in: %s", selector, run(c, chromedp.Evaluate[string](`location.href + "\n" + document.body.innerText`)))
+	return ""
+}
+
+func (c *chromium) click(selector string) {
+	c.t.Helper()
+	c.read(selector, "id")
+	run(c, chromedp.Evaluate[bool](fmt.Sprintf(`setTimeout(e => e.click(), 0, document.querySelector(%q)), true`, selector)))
+}
+
+// enter types a number and submits it.
+func (c *chromium) enter(number string) {
+	c.t.Helper()
+	c.read("#phone", fmt.Sprintf("value = %q", number))
+	c.click("#by-phone")
+}
+
+// look waits for an element and checks that the page is styled, fits the screen and has a text. Run the test with
+// -artifacts to keep the screenshots.
+func (c *chromium) look(name, selector, text string) {
+	c.t.Helper()
+	c.read(selector, "id")
+	if got := c.read("body", "innerText"); !strings.Contains(got, text) || strings.Contains(got, "%!") {
+		c.t.Errorf("%s: want %q in:\n%s", name, text, got)
+	}
+	if !run(c, chromedp.Evaluate[bool](`document.documentElement.scrollWidth <= 360 && document.styleSheets[0].cssRules.length > 0 &&
+		[...document.images].every(image => image.naturalWidth > 0)`)) {
+		c.t.Errorf("%s is too wide, or lacks its style or an image", name)
+	}
+	expect(c.t, os.WriteFile(filepath.Join(c.t.ArtifactDir(), name+".png"), run(c, chromedp.FullScreenshot(100)), 0o644), reason.Accepted)
+}
+
+// approve types the page's matching code on a phone.
+func (c *chromium) approve(s *subscriber) {
+	c.t.Helper()
+	code := c.read("#code", "innerText")
+	expect(c.t, s.Approve(c.ctx, s.request(), phone.Choice{Code: code}), reason.Accepted)
+}
+
+func TestPagesInChromium(t *testing.T) {
+	c := startChromium(t)
+	callback := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `<html><p id="result">%s%s</p>`, r.FormValue("code"), r.FormValue("error"))
+	}))
+	defer callback.Close()
+	w := newWorld(t)
+	one, two := w.operator("op-one"), w.operator("op-two")
+	alice, bob := one.enrol(aliceNumber, "Alice"), two.enrol(bobNumber, "Bob")
+	shop := one.register(Registration{RedirectURIs: []string{callback.URL + "/cb"}})
+	open := func(address string) { run(c, chromedp.Navigate(address)) }
+	finish := func() object { return shop.redeem(c.read("#result", "innerText")) }
+
+	t.Log("by phone number, declining two claims")
+	open(shop.authorizeURL("openid phone profile login_proof dpv:FraudPreventionAndDetection"))
+	c.look("en-1-sign-in", "#phone", "Demo shop")
+	c.enter("138")
+	c.look("en-2-bad-number", "#problem", "country code")
+	c.enter(aliceNumber)
+	c.read("[value=phone_number]", "checked = ''")
+	c.read("[value=login_proof]", "checked = ''")
+	c.look("en-3-consent", "#consent", "same person")
+	c.click("#consent")
+	c.look("en-4-code", "#code", "Check your phone")
+	c.approve(alice)
+	tokens := finish()
+	sub := shop.claims(tokens)["sub"]
+	has(t, shop.claims(tokens), "name", "Alice", "phone_number", nil, "login_proof", nil)
+
+	t.Log("the account page, by QR code; adding a passkey")
+	open(one.cfg.Issuer)
+	c.click("#by-qr")
+	c.look("en-5-qr", "#qr", "Scan")
+	expect(t, alice.Approve(c.ctx, must(alice.Scan(c.ctx, c.read("#qr", "href"))), phone.Choice{}), reason.Accepted)
+	c.click("#add-passkey")
+	c.look("en-6-new-passkey", "#code", "new passkey")
+	c.approve(alice)
+	c.look("en-7-account", "#account", "Passkey")
+
+	t.Log("by passkey, in Chinese; the browser remembers what was declined")
+	open(shop.authorizeURL("openid phone profile login_proof offline_access"))
+	c.click("footer a")
+	c.look("zh-1-sign-in", "html:lang(zh) #phone", "手机号码")
+	c.click("#by-passkey")
+	c.look("zh-2-consent", "#consent", "出生日期")
+	c.click("#consent")
+	c.look("zh-3-passkey", "#use-passkey", "通行密钥")
+	c.click("#use-passkey")
+	has(t, shop.claims(finish()), "sub", sub, "acr", ACRPasskey, "name", "Alice", "phone_number", nil)
+
+	t.Log("withdrawing consent and removing the passkey")
+	open(one.cfg.Issuer + accountPath)
+	c.look("zh-4-account", "#account", "撤回授权")
+	c.click("[name=app]")
+	c.read("#no-apps", "id")
+	has(t, shop.userinfo(tokens), "error", "invalid_token")
+	run(c, chromedp.Evaluate[bool](`window.confirm = () => true, true`))
+	c.click("[name=key]")
+	c.read("#keys > :only-child", "id")
+	c.click("#sign-out")
+	c.click("#by-passkey")
+	c.click("#use-passkey")
+	c.look("zh-5-removed-passkey", "#problem:not([hidden])", "未成功")
+
+	t.Log("at another operator, and cancelling")
+	open(shop.authorizeURL("openid"))
+	c.click(".chip")
+	c.read("main:not(:has(.chip)) #phone", "id")
+	c.enter(bobNumber)
+	c.look("zh-6-other-operator", "#code", "op-two")
+	c.approve(bob)
+	has(t, shop.claims(finish()), "acr", ACRCard)
+	open(shop.authorizeURL("openid"))
+	c.click("#cancel")
+	if got := c.read("#result", "innerText"); got != "access_denied" {
+		t.Errorf("after cancelling, the app gets %q", got)
+	}
+}

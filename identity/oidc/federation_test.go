@@ -1,0 +1,124 @@
+package oidc
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"path"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// setupTwo returns an app at op-one and a subscriber of op-two.
+func setupTwo(t *testing.T) (one, two *operator, bob *subscriber, shop *app) {
+	w := newWorld(t)
+	one, two = w.operator("op-one"), w.operator("op-two")
+	return one, two, two.enrol(bobNumber, "Bob"), one.register(Registration{})
+}
+
+// atHome begins a login and follows the link to op-two.
+func (a *app) atHome(b *tab, scope string) *tab {
+	return b.open(b.open(a.authorizeURL(scope)).url + "/via/op-two")
+}
+
+func TestAcrossOperators(t *testing.T) {
+	one, two, bob, shop := setupTwo(t)
+	signIn := func() object {
+		b := shop.atHome(newTab(), "openid profile phone").enter(bobNumber, "name")
+		if r := bob.request(); r.Approval.Issuer != one.cfg.Issuer || r.App.Name != "Demo shop" {
+			t.Errorf("the phone got %+v", r)
+		}
+		bob.approve()
+		return shop.redeem(b.result("code"))
+	}
+	tokens := signIn()
+	claims := shop.claims(tokens)
+	has(t, claims, "name", "Bob", "phone_number", nil, "nonce", "n", "acr", ACRCard)
+	has(t, shop.userinfo(signIn()), "name", "Bob", "sub", claims["sub"])
+	has(t, shop.ask(bobNumber, "openid"), "error", "unknown_user_id")
+
+	s := must(one.sessions.named(t.Context(), tokens.text("refresh_token")))
+	if sent := must(one.releaseFromHome(t.Context(), s, true)); len(sent.Attributes) != 2 || sent.Proof != nil {
+		t.Errorf("op-one learns more than the name: %+v", sent)
+	}
+
+	two.withdraw(bob)
+	has(t, shop.userinfo(tokens), "error", "invalid_token")
+	has(t, shop.refresh(tokens), "error", "invalid_grant")
+
+	b := shop.atHome(newTab(), "openid")
+	if got := b.submit("cancel").result("error"); got != "access_denied" {
+		t.Errorf("after cancelling, the app gets the error %q", got)
+	}
+
+	tokens = signIn()
+	two.server.Close()
+	has(t, shop.userinfo(tokens), "error", "temporarily_unavailable")
+	has(t, shop.refresh(tokens), "error", "temporarily_unavailable")
+
+	expect(t, two.cfg.Persons.Erase(t.Context(), bob.did), reason.Accepted)
+	expect(t, one.forgetErasedVisitors(t.Context()), reason.Accepted)
+	if left := must(one.column(t.Context(), `SELECT did FROM oidc_subjects UNION SELECT did FROM oidc_sessions WHERE did IS NOT NULL`)); left != nil {
+		t.Errorf("op-one still knows %v", left)
+	}
+}
+
+func TestRefusedReferrals(t *testing.T) {
+	one, two, _, shop := setupTwo(t)
+	three := one.operator("op-three")
+	ref := referral{RequestID: login.NewID(), ClientID: shop.ID, Scopes: []string{"openid"}}
+	refer := func(sealed string) *tab { return newTab().open(two.cfg.Issuer + referralPath + "?request=" + sealed) }
+	good := must(one.seal(typeReferral, "op-two", ref))
+	refer(good).shows(t, http.StatusOK, "Demo shop")
+
+	foreign := must(three.seal(typeReferral, "op-two", ref))
+	three.cfg.Ledger = one.cfg.Ledger
+	for name, sealed := range map[string]string{
+		"another operator's app": foreign,
+		"another operator's key": must(three.seal(typeReferral, "op-two", ref)),
+		"another audience":       must(one.seal(typeReferral, "op-three", ref)),
+		"another type":           must(one.seal(typeInquiry, "op-two", ref)),
+	} {
+		t.Log(name)
+		refer(sealed).shows(t, http.StatusBadRequest, "untrusted-operator")
+	}
+	one.skip(3 * time.Minute)
+	refer(good).shows(t, http.StatusBadRequest, "untrusted-operator")
+}
+
+func TestTickets(t *testing.T) {
+	one, two, bob, shop := setupTwo(t)
+	b := newTab()
+	b.stopAt = "/return?"
+	shop.atHome(b, "openid").enter(bobNumber)
+	bob.approve()
+	ticket := b.result("ticket")
+	back := b.next.String()
+
+	// The ticket works only in the browser and for the login that it was issued to.
+	thief := newTab().open(shop.authorizeURL("openid"))
+	own := thief.url
+	thief.open(back).shows(t, http.StatusForbidden, "another browser")
+	thief.open(own+"/return?"+must(url.Parse(back)).RawQuery).shows(t, http.StatusBadRequest, "untrusted-operator")
+	inquire := envelope{must(one.operator("op-three").seal(typeInquiry, "op-two", inquiry{Ticket: ticket}))}
+	expect(t, errOf(two.releaseToOperator(t.Context(), inquire)), reason.LoginEnded)
+
+	b.stopAt = "shop.example/"
+	shop.claims(shop.redeem(b.open(back).next.Query().Get("code")))
+}
+
+func TestOnlyTheHomeOperatorSpeaksForAPerson(t *testing.T) {
+	one, two, _, shop := setupTwo(t)
+	alice := one.enrol(aliceNumber, "Alice")
+	b := newTab().open(shop.authorizeURL("openid"))
+	two.current.Store(&Provider{handler: serveJSON(two.Provider, func(_ context.Context, in envelope) (envelope, error) {
+		var q inquiry
+		must(two.open(typeInquiry, in.JWT, &q))
+		lie := &release{DID: alice.did, RequestID: path.Base(b.url), Consent: login.Consent{ClientID: shop.ID}}
+		return envelope{must(two.seal(typeRelease, "op-one", releaseResponse{q.Challenge, lie}))}, nil
+	})})
+	b.show(b.Get(b.url+"/return?operator=op-two&ticket=x")).shows(t, http.StatusBadRequest, "untrusted-operator")
+}

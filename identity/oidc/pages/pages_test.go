@@ -1,0 +1,48 @@
+package pages
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestTranslationsAreComplete(t *testing.T) {
+	english, err := readTexts("en")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, language := range Languages()[1:] {
+		translated, err := readTexts(language)
+		if err != nil || len(translated) != len(english) {
+			t.Fatalf("%s has %d of %d texts: %v", language, len(translated), len(english), err)
+		}
+		for name, text := range english {
+			if translated[name] == "" || strings.Count(translated[name], "%") != strings.Count(text, "%") {
+				t.Errorf("%s: %s is missing or has other arguments", language, name)
+			}
+		}
+	}
+}
+
+func TestRender(t *testing.T) {
+	renderer, err := New("op-one")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ query, header, want string }{
+		{"", "", "Phone number"},
+		{"", "fr, zh-CN;q=0.8, en;q=0.5", "手机号码"},
+		{"?lang=en", "zh-CN", "Phone number"},
+	} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/"+c.query, nil)
+		r.Header.Set("Accept-Language", c.header)
+		renderer.Render(w, r, http.StatusOK, SignIn{Login: Login{AppName: "<b>Shop"}})
+		if body := w.Body.String(); !strings.Contains(body, c.want) || !strings.Contains(body, "&lt;b&gt;Shop") {
+			t.Errorf("%+v: got\n%s", c, body)
+		}
+		if policy := w.Header().Get("Content-Security-Policy"); !strings.Contains(policy, "frame-ancestors 'none'") {
+			t.Errorf("the content security policy is %q", policy)
+		}
+	}
+}
