@@ -60,9 +60,9 @@ type Request struct {
 	// ID identifies the request across all instances of the service. It starts with the protocol's name, as in
 	// "cmp/<transaction id in hex>". A second request with the same ID is refused with reason.RequestReplayed.
 	ID string
-	// Client is the authenticated requester. A device gets a device template and its name from the ledger. The holder
-	// of any other operator certificate gets that certificate's template and names again. In both cases Template and
-	// Names are ignored. Client is nil if the protocol itself has authorised Template and Names.
+	// Client is the authenticated requester. A device gets a device template and its name from the ledger, and Template
+	// and Names are ignored. Any other client is refused. Client is nil if the protocol itself has authorised Template
+	// and Names.
 	Client *Client
 	// Template names a template of the CA: "server", "gateway", "nf" or "sepp". Empty means "nf" if Names has an
 	// NFInstanceID, and "server" otherwise.

@@ -60,8 +60,8 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 		o.requester = c.KeyID
 		err = s.authorizeDevice(ctx, o, c.Device)
 	default:
-		o.requester = c.KeyID
-		err = s.authorizeRenewal(ctx, o, c.Certificate)
+		// Otherwise a name that was proved once could be kept for ever, even after its credential is revoked.
+		err = reason.New(reason.TemplateNotAllowed, "only a device can renew with its certificate; order this one again by ACME")
 	}
 	if err != nil {
 		return nil, err
@@ -76,18 +76,6 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 func (s *Service) authorizeSystem(ctx context.Context, o *order) error {
 	o.request = systemRequest(o.template, o.names)
 	return s.CheckNames(ctx, o.template, o.names)
-}
-
-func (s *Service) authorizeRenewal(ctx context.Context, o *order, old *x509.Certificate) error {
-	if old == nil {
-		return errors.New("enroll: the client has neither a device nor a certificate")
-	}
-	e, err := s.journal.bySerial(ctx, old.SerialNumber)
-	if err != nil {
-		return err
-	}
-	o.template, o.names = e.template, e.names
-	return s.authorizeSystem(ctx, o)
 }
 
 func (s *Service) authorizeDevice(ctx context.Context, o *order, device *Device) error {

@@ -204,6 +204,13 @@ func TestIssueAndRenew(t *testing.T) {
 		if len(first.DNSNames) != 1 || first.DNSNames[0] != test.want || f.status(first) != ledger.Good {
 			t.Errorf("got %v, %s; want %s, good", first.DNSNames, f.status(first), test.want)
 		}
+		if test.req.Client == nil {
+			_, err := f.Issue(t.Context(), f.request(f.authenticate(first)))
+			if code, _ := reason.CodeOf(err); code != reason.TemplateNotAllowed {
+				t.Errorf("renewing %s without proving the name again: got %v", test.want, err)
+			}
+			continue
+		}
 		describe := func(c *x509.Certificate) string {
 			return fmt.Sprint(c.Subject, c.DNSNames, c.URIs, c.ExtKeyUsage, c.UnknownExtKeyUsage)
 		}

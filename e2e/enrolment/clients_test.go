@@ -38,6 +38,10 @@ func TestClients(t *testing.T) {
 	s.up()
 	s.run(`REQUESTS_CA_BUNDLE=$CA certbot revoke $CERTBOT --cert-name www.op-one.example --no-delete-after-revoke`)
 	s.eventually(`statuses cb/live/www.op-one.example/cert.pem`, revoked)
+	s.run(`quorate acme revoke ` + credential.KID)
+	// Only certbot's log has the refusal, because version 2.1 crashes while it reports an ACME error.
+	s.run(`REQUESTS_CA_BUNDLE=$CA certbot certonly $CERTBOT --server $URL/acme/directory --standalone -d www.op-one.example \
+		--force-renewal || grep acme-account-deactivated cb/letsencrypt.log`, `acme-account-deactivated`)
 	s.run(`openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out next.key
 		openssl cmp -cmd kur -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key -newkey next.key -certout next.pem`)
 	s.eventually(`statuses next.pem`, good)

@@ -80,7 +80,7 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	if found, err := s.writeExistingAccount(ctx, w, r.key); found || err != nil { // A parallel request was first.
 		return err
 	}
-	return refuse(reason.ACMECredentialRefused, "the credential has created an account already; ask for a new one")
+	return refuse(reason.ACMECredentialRefused, "the credential has created an account already, or is revoked; ask for a new one")
 }
 
 func (s *Server) writeExistingAccount(ctx context.Context, w http.ResponseWriter, key crypto.PublicKey) (bool, error) {

@@ -18,6 +18,7 @@ import (
 	"github.com/mholt/acmez/v3"
 	zacme "github.com/mholt/acmez/v3/acme"
 
+	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
@@ -140,6 +141,37 @@ func TestNetworkFunction(t *testing.T) {
 	names := s.ca.Record(s.verify(must(c.GetCertificateChain(ctx, account, order.Certificate))[0].ChainPEM)).Request.Names
 	if names.NFInstanceID != nfID || !slices.Equal(names.NFTypes, []string{"AMF", "SMF"}) || !slices.Equal(names.DNS, []string{www}) {
 		t.Errorf("the request has the names %+v", names)
+	}
+}
+
+// testRevokedCredential revokes one credential after it has created an account, and one before.
+func testRevokedCredential(t *testing.T, s *service) {
+	ctx := t.Context()
+	c, bystander := s.acmez(www)
+	register := func(cred acme.Credential) (zacme.Account, error) {
+		account := zacme.Account{PrivateKey: enrolltest.NewKey(t)}
+		if err := account.SetExternalAccountBinding(ctx, c.Client, zacme.EAB{KeyID: cred.KID, MACKey: cred.HMAC}); err != nil {
+			t.Fatal(err)
+		}
+		return c.NewAccount(ctx, account)
+	}
+	used, unused := s.credential(www), s.credential(www)
+	account := must(c.AccountKeyRollover(ctx, must(register(used)), enrolltest.NewKey(t)))
+	for _, kid := range []string{used.KID, unused.KID, unused.KID} {
+		if err := s.RevokeCredential(ctx, kid); err != nil {
+			t.Fatal(err)
+		}
+	}
+	order := zacme.Order{Identifiers: []zacme.Identifier{{Type: "dns", Value: www}}}
+	must(c.NewOrder(ctx, bystander, order))
+	if _, err := c.NewOrder(ctx, account, order); err == nil {
+		t.Error("the account of a revoked credential created an order")
+	}
+	if _, err := register(unused); err == nil {
+		t.Error("a revoked credential created an account")
+	}
+	if s.RevokeCredential(ctx, "unknown") == nil {
+		t.Error("an unknown credential was revoked")
 	}
 }
 

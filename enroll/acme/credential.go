@@ -62,6 +62,19 @@ func (s *Server) NewCredential(ctx context.Context, req CredentialRequest) (Cred
 	return Credential{KID: id, HMAC: encode(c.secret)}, nil
 }
 
+// RevokeCredential revokes the credential with the given KID for ever, and deactivates the account that it has created.
+// That account's certificates stay valid. An unknown KID is refused with reason.ACMECredentialRefused.
+func (s *Server) RevokeCredential(ctx context.Context, kid string) error {
+	c, err := s.db.credential(ctx, kid)
+	if err != nil {
+		return err
+	}
+	if c == nil {
+		return reason.New(reason.ACMECredentialRefused, "there is no credential %q", kid)
+	}
+	return s.db.revokeCredential(ctx, kid, s.now())
+}
+
 // checkRights refuses a credential whose orders the issuer would refuse.
 func (s *Server) checkRights(ctx context.Context, r rights) error {
 	template := r.Template

@@ -121,6 +121,16 @@ func (d *database) credential(ctx context.Context, id string) (*credential, erro
 	return &c, json.Unmarshal(rights, &c.rights)
 }
 
+// revokeCredential deactivates a credential's account. If there is none yet, it inserts a deactivated account without a
+// key, so that a parallel registration cannot use the credential either.
+func (d *database) revokeCredential(ctx context.Context, id string, now time.Time) error {
+	_, err := d.exec(ctx, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status, contact, rights, created_at)
+		VALUES ($1, $1, $2, $3, 'deactivated', 'null', '{}', $4)
+		ON CONFLICT (credential_id) DO UPDATE SET status = 'deactivated', contact = 'null'`,
+		newID(now), []byte{0}, id, now.UnixMilli())
+	return err
+}
+
 // insertAccount does nothing if the key or the credential has an account already.
 func (d *database) insertAccount(ctx context.Context, a *account, credentialID string, now time.Time) (bool, error) {
 	der, err := x509.MarshalPKIXPublicKey(a.key)

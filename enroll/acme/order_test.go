@@ -25,6 +25,7 @@ func TestDatabases(t *testing.T) {
 		t.Run("acmez", func(t *testing.T) { testLifecycle(t, newService(t, dbs...)) })
 		t.Run("parallel", func(t *testing.T) { testParallel(t, newService(t, dbs...)) })
 		t.Run("purge", func(t *testing.T) { testPurge(t, newService(t, dbs...)) })
+		t.Run("revoked credential", func(t *testing.T) { testRevokedCredential(t, newService(t, dbs...)) })
 	}
 	t.Run("SQLite", func(t *testing.T) { run(t, storetest.SQLite(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {

@@ -101,7 +101,7 @@ func leafTemplate(req enroll.Request, now time.Time) (*x509.Certificate, error) 
 	case client.Device != nil:
 		template.DNSNames = []string{client.Device.DNSName}
 	default:
-		template.DNSNames, template.URIs = client.Certificate.DNSNames, client.Certificate.URIs
+		return nil, reason.New(reason.TemplateNotAllowed, "only a device can renew with its certificate")
 	}
 	if len(template.DNSNames) > 0 {
 		template.Subject.CommonName = template.DNSNames[0]

@@ -51,6 +51,10 @@ func mountACME(ctx context.Context, env *component.Env) error {
 	}
 	env.HTTPS.Handle("/acme/", server)
 	env.Admin.Handle("POST /admin/acme/credentials", admin.Handle(env.Logger, retryable(server.NewCredential)))
+	revoke := func(ctx context.Context, c acme.Credential) (struct{}, error) {
+		return struct{}{}, server.RevokeCredential(ctx, c.KID)
+	}
+	env.Admin.Handle("POST /admin/acme/credentials/revoke", admin.Handle(env.Logger, retryable(revoke)))
 	env.Admin.Handle("POST /admin/acme/tokens", admin.Handle(env.Logger, retryable(server.NewToken)))
 	env.Go(server.Run)
 	return nil

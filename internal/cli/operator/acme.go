@@ -19,7 +19,7 @@ func newACME() *cobra.Command {
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newCredential(), newToken())
+	cmd.AddCommand(newCredential(), newRevokeCredential(), newToken())
 	return cmd
 }
 
@@ -55,6 +55,32 @@ See docs/acme.md.`,
 	cmd.Flags().StringSliceVar(&req.Names, "name", nil, "DNS name that needs no challenge; may be repeated")
 	cmd.Flags().StringVar(&req.Template, "template", "", "server, gateway, nf or sepp; default: server, or nf for a network function")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+func newRevokeCredential() *cobra.Command {
+	var svc cli.Service
+	cmd := &cobra.Command{
+		Use:   "revoke KID",
+		Short: "Revoke a credential and deactivate its ACME account",
+		Long: `Revoke a credential for ever, and deactivate the account that it has created. The account's certificates stay
+valid until you revoke them too. See docs/acme.md.`,
+		Example: "  quorate acme revoke \"$KID\"",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := svc.Client()
+			if err != nil {
+				return err
+			}
+			err = c.Call(cmd.Context(), http.MethodPost, "/admin/acme/credentials/revoke", acme.Credential{KID: args[0]}, new(struct{}))
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "revoked  %s\n", args[0])
+			return nil
+		},
+	}
+	svc.Flags(cmd)
 	return cmd
 }
 
