@@ -78,11 +78,8 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 	}
 	// Judged as of notBefore: nothing here asks the clock. Whether RSA 2048 is granted is for the ledger to say.
 	at := max(cfg.NotBefore.UnixMilli(), 0)
-	err = cfg.Profile.Check(cert, uint64(at), profile.Grant{LegacyRSA2048: true})
-	if err == nil {
-		err = cert.CheckSelfSignature()
-	}
-	if err != nil {
+	// CreateCertificate has verified the signature.
+	if err := cfg.Profile.Check(cert, uint64(at), profile.Grant{LegacyRSA2048: true}); err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)
 	}
 	return der, nil

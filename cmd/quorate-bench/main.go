@@ -35,7 +35,7 @@ func newBench() *cobra.Command {
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cli.Durations(cmd.Flags()) },
 	}
 	cmd.SetFlagErrorFunc(cli.FlagError)
-	cmd.AddCommand(newBenchPublish(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchEnroll(), newServe())
+	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchEnroll(), newServe())
 	return cmd
 }
 

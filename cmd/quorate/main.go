@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/contracts"
 	"github.com/quorate-pki/quorate/internal/cli/demo"
 	"github.com/quorate-pki/quorate/internal/cli/device"
+	"github.com/quorate-pki/quorate/internal/cli/factory"
 	"github.com/quorate-pki/quorate/internal/cli/govern"
 	"github.com/quorate-pki/quorate/internal/cli/operate"
 	"github.com/quorate-pki/quorate/internal/cli/operator"
@@ -25,6 +26,7 @@ func newRoot() *cobra.Command {
 	return cli.NewRoot(
 		demo.Group(),
 		device.Group(),
+		factory.Group(),
 		org.Group(),
 		operator.Group(),
 		rely.Group(),

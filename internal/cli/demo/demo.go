@@ -106,7 +106,7 @@ func (d *demo) run() error {
 		{fmt.Sprintf("bootstrap a consortium of %s", cli.Count(d.size, "member")), d.establish},
 		{"start it", d.start},
 		{fmt.Sprintf("factory: make %d small cells with their own certificates", d.count), d.manufacture},
-		{"publish them, signed by the line key", func() (string, error) { return d.publish(0, d.count/2) }},
+		{"sign half as a batch with the line key; upload it", func() (string, error) { return d.publish(0, d.count/2) }},
 		{"check every receipt offline, against the policy file alone", d.check},
 		{"OCSP: ask every member for one", d.askGood},
 		{"transfer it to op-one", d.transfer},
@@ -223,36 +223,6 @@ func (d *demo) manufacture() (string, error) {
 		d.items = append(d.items, client.Item{Name: serial, DER: der})
 	}
 	return fmt.Sprintf("%d keys, none left its device", d.count), nil
-}
-
-func (d *demo) publish(from, to int) (string, error) {
-	signer, _, err := input.ReadSigner(filepath.Join(d.dir, "orgs", "acme-cells", "line.key"))
-	if err != nil {
-		return "", err
-	}
-	channel, err := d.client.Channel(d.ctx)
-	if err != nil {
-		return "", err
-	}
-	p := &client.Publisher{Client: d.client, Signer: signer, Profile: 1, Now: time.Now}
-	batches := client.Batches(d.items[from:to])
-	for _, b := range batches {
-		out, err := p.Publish(d.ctx, channel, b)
-		if err != nil {
-			return "", err
-		}
-		for _, o := range out {
-			if o.Code != reason.Accepted {
-				return "", fmt.Errorf("%s: %s", o.Name, o.Code)
-			}
-			d.found = append(d.found, o.Found)
-		}
-	}
-	cosigners, err := d.cosigners(d.found[len(d.found)-1].Receipt)
-	if err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("%d published in %s, cosigned by %d of %d", to-from, cli.Count(len(batches), "transaction"), cosigners, d.size), nil
 }
 
 func (d *demo) check() (string, error) {

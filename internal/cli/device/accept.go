@@ -134,7 +134,7 @@ func examine(ctx context.Context, w io.Writer, c *client.Client, o *ledger.Offer
 		if err != nil || !key.VerifyCOSE(s.Alg, s.ToBeSigned, s.Bytes) {
 			return nil, nil, reason.New(reason.BadSignature, "by key %x", s.KeyID)
 		}
-		fmt.Fprintf(w, "signed   %s\n", keyOwner(ctx, c, s.KeyID))
+		fmt.Fprintf(w, "signed   %s\n", KeyOwner(ctx, c, s.KeyID))
 	}
 	return steps, devices, nil
 }
@@ -169,13 +169,13 @@ func offered(ctx context.Context, w io.Writer, c *client.Client, step ledger.Lif
 // tellMissing says whose signatures an offer waits for.
 func tellMissing(ctx context.Context, w io.Writer, c *client.Client, o *ledger.Offer) error {
 	for _, id := range o.Missing() {
-		fmt.Fprintf(w, "missing  %s\n", keyOwner(ctx, c, id))
+		fmt.Fprintf(w, "missing  %s\n", KeyOwner(ctx, c, id))
 	}
 	return nil
 }
 
-// keyOwner says whose a key is, as well as it is known.
-func keyOwner(ctx context.Context, c *client.Client, id ledger.Hash) string {
+// KeyOwner describes a key by its role and organisation, as far as they are known.
+func KeyOwner(ctx context.Context, c *client.Client, id ledger.Hash) string {
 	k, err := c.RegisteredKey(ctx, id)
 	if err != nil {
 		return fmt.Sprintf("key %x", id)

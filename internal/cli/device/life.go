@@ -308,6 +308,9 @@ pass --service-key, or name the key with --cosigner, if a service key is to acce
 			if err != nil {
 				return err
 			}
+			if service && v.offer == "" {
+				return input.Usage(errors.New("--service-key goes with --offer"))
+			}
 			if service {
 				if err := v.offerToService(cmd.Context(), id, to); err != nil {
 					return err
@@ -325,11 +328,25 @@ pass --service-key, or name the key with --cosigner, if a service key is to acce
 	return cmd
 }
 
+// TransferSigners returns the ids of the keys that must sign the offer of a transfer. They are the given keys and cosigners,
+// and the recipient's service key if service is set. Without cosigners, the first admin keys of each side fill the gaps.
+func TransferSigners(ctx context.Context, c *client.Client, from ledger.OrgID, to *api.Organisation, keys []ledger.Signer, cosigners []string, service bool) ([]ledger.Hash, error) {
+	v := &lifeStep{c: c, cosigners: cosigners}
+	for _, k := range keys {
+		v.ids = append(v.ids, k.KeyID())
+	}
+	id, err := cli.OrgID(to.ID)
+	if err == nil && service {
+		err = v.offerToService(ctx, id, to.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return v.allSigners(ctx, []string{from.String(), to.ID})
+}
+
 // offerToService makes the organisation's newest usable service key with the right to accept a signer of the offer.
 func (v *lifeStep) offerToService(ctx context.Context, org ledger.OrgID, name string) error {
-	if v.offer == "" {
-		return input.Usage(errors.New("--service-key goes with --offer"))
-	}
 	keys, err := v.c.LineKeys(ctx)
 	if err != nil {
 		return err

@@ -1,0 +1,286 @@
+package main
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/big"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/factory"
+	"github.com/quorate-pki/quorate/internal/devnet"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+func newBenchBatch() *cobra.Command {
+	b := &batchBench{}
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "batch [--devices 24000] [--members 4] [--json]",
+		Short: "Speed and memory of making and submitting a batch",
+		Long: `Run "quorate batch make", "check" and "submit" in processes of their own, against a consortium on this machine.
+
+  make    against generating a P-256 key and signing a certificate with crypto/x509, on all cores
+  submit  from the file to verified receipts on disk, against the load of "quorate-bench publish", which fetches no
+          receipts. That load runs before and after the batch.
+
+Then restart the members, and report their disk, memory and restart time. A million devices need about 15 GB of disk.`,
+		Example: "  quorate-bench batch\n  quorate-bench batch --devices 1000000 --json",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if b.members < 1 || b.members > ledger.MaxMembers || b.count < 1 || b.count > 20_000_000 {
+				return input.Usage(fmt.Errorf("--members must be 1 to %d, and --devices 1 to 20,000,000", ledger.MaxMembers))
+			}
+			return measured(cmd, asJSON, func(dir string) (figures, error) {
+				b.ctx, b.dir, b.log = cmd.Context(), dir, cmd.ErrOrStderr()
+				return b.run()
+			})
+		},
+	}
+	cmd.Flags().IntVar(&b.count, "devices", benchCertificates, "devices in the batch")
+	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
+	return cmd
+}
+
+// batchFigures is what "batch --json" prints. Memory is 0 where the system does not report it.
+type batchFigures struct {
+	Devices int `json:"devices"`
+	Members int `json:"members"`
+	Cores   int `json:"cores"`
+
+	MakePerSecond  float64 `json:"make_per_second"`
+	BarePerSecond  float64 `json:"bare_per_second"`  // a key and a certificate by crypto/x509, which also verifies the signature
+	ECDSAPerSecond float64 `json:"ecdsa_per_second"` // a key and one signature, without a certificate
+	MakeRatio      float64 `json:"make_ratio"`       // make / bare
+	CheckPerSecond float64 `json:"check_per_second"`
+
+	SubmitPerSecond  float64 `json:"submit_per_second"`
+	PublishPerSecond float64 `json:"publish_per_second"`
+	SubmitRatio      float64 `json:"submit_ratio"`
+
+	MakePeakMiB   float64 `json:"make_peak_mib"`
+	CheckPeakMiB  float64 `json:"check_peak_mib"`
+	SubmitPeakMiB float64 `json:"submit_peak_mib"`
+
+	BatchBytes    int64 `json:"batch_bytes_per_certificate"`
+	ReceiptsBytes int64 `json:"receipts_bytes_per_certificate"`
+	NodeDiskBytes int64 `json:"node_disk_bytes_per_certificate"`
+
+	// The members share a process, so a node's memory is the process's divided by their number.
+	NodeLoadedMiB    float64 `json:"node_loaded_mib"`
+	NodeRestartedMiB float64 `json:"node_restarted_mib"`
+	RestartSeconds   float64 `json:"restart_seconds"` // until all members, starting side by side, serve again
+}
+
+func (r *batchFigures) table(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	row := func(what, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", what, fmt.Sprintf(format, args...)) }
+	row("devices, members, cores", "%d, %d, %d", r.Devices, r.Members, r.Cores)
+	row("batch make", "%.0f/s, at most %.0f MiB", r.MakePerSecond, r.MakePeakMiB)
+	row("a key and a certificate by crypto/x509", "%.0f/s (a key and one ECDSA signature: %.0f/s)", r.BarePerSecond, r.ECDSAPerSecond)
+	row("ratio", "%.2f", r.MakeRatio)
+	row("batch check", "%.0f/s, at most %.0f MiB", r.CheckPerSecond, r.CheckPeakMiB)
+	row("batch submit, to verified receipts on disk", "%.0f/s, at most %.0f MiB", r.SubmitPerSecond, r.SubmitPeakMiB)
+	row("the load of quorate-bench publish", "%.0f/s", r.PublishPerSecond)
+	row("ratio", "%.2f", r.SubmitRatio)
+	row("bytes per certificate", "%d in the batch, %d in the receipts, %d on a node's disk", r.BatchBytes, r.ReceiptsBytes, r.NodeDiskBytes)
+	row("memory per node", "%.0f MiB after the batch, %.0f MiB after a restart", r.NodeLoadedMiB, r.NodeRestartedMiB)
+	row("restart of all members", "%.2f s", r.RestartSeconds)
+	w.Flush()
+}
+
+// batchBench is one run of "batch".
+type batchBench struct {
+	bench
+	count int
+}
+
+func (b *batchBench) path(elem ...string) string { return filepath.Join(b.dir, filepath.Join(elem...)) }
+
+func (b *batchBench) run() (*batchFigures, error) {
+	r := &batchFigures{Devices: b.count, Members: b.members, Cores: runtime.NumCPU()}
+	if err := b.establish(); err != nil {
+		return nil, err
+	}
+	err := b.make(r)
+	if err == nil {
+		err = b.upload(r)
+	}
+	if err := errors.Join(err, server.StopAll(b.running)); err != nil {
+		return nil, err
+	}
+	b.say("restarting")
+	restart, err := b.step("restart", b.path("consortium"))
+	if err != nil {
+		return nil, err
+	}
+	r.RestartSeconds, r.NodeRestartedMiB = restart.Seconds, restart.MiB/float64(b.members)
+	r.BatchBytes, r.ReceiptsBytes = diskBytes(b.path("lot.batch"))/int64(b.count), diskBytes(b.path("lot.receipts"))/int64(b.count)
+	r.NodeDiskBytes = diskBytes(b.path("consortium", "nodes")) / int64(b.members*(b.count+b.serial))
+	return r, nil
+}
+
+func (b *batchBench) make(r *batchFigures) error {
+	b.say("making %s", cli.Count(b.count, "device"))
+	before, err1 := b.perSecond(bareCertificate)
+	made, err2 := b.step("batch", "make", "--org=acme-cells", fmt.Sprintf("--range=ACME-B%08d..%d", 1, b.count),
+		"--signer", b.path("consortium", "orgs", "acme-cells", "line.key"), "--out", b.path("lot.batch"), "--keys", b.path("keys.tar"))
+	after, err3 := b.perSecond(bareCertificate)
+	raw, err4 := b.perSecond(bareSignature)
+	if err := errors.Join(err1, err2, err3, err4, os.Remove(b.path("keys.tar"))); err != nil {
+		return err
+	}
+	r.MakePerSecond, r.MakePeakMiB, r.BarePerSecond, r.ECDSAPerSecond = float64(b.count)/made.Seconds, made.MiB, (before+after)/2, raw
+	r.MakeRatio = r.MakePerSecond / r.BarePerSecond
+	checked, err := b.step("batch", "check", b.path("lot.batch"))
+	r.CheckPerSecond, r.CheckPeakMiB = float64(b.count)/checked.Seconds, checked.MiB
+	return err
+}
+
+// perSecond runs work on all cores, and returns how often it ran in a second.
+func (b *batchBench) perSecond(work func(*ecdsa.PrivateKey) error) (float64, error) {
+	errs := make([]error, runtime.NumCPU())
+	each, begin := min(b.count, benchCertificates)/len(errs)+1, time.Now()
+	var wg sync.WaitGroup
+	for w := range errs {
+		wg.Go(func() {
+			for i := 0; i < each && errs[w] == nil; i++ {
+				var key *ecdsa.PrivateKey
+				if key, errs[w] = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); errs[w] == nil {
+					errs[w] = work(key)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return float64(each*len(errs)) / time.Since(begin).Seconds(), errors.Join(errs...)
+}
+
+func bareCertificate(key *ecdsa.PrivateKey) error {
+	t := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{Organization: []string{"acme-cells"}, SerialNumber: "ACME-B00000001"},
+		NotBefore: time.Now(), NotAfter: time.Now().AddDate(20, 0, 0), KeyUsage: x509.KeyUsageDigitalSignature, DNSNames: []string{"acme-b00000001.acme-cells.example"}}
+	_, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
+	return err
+}
+
+func bareSignature(key *ecdsa.PrivateKey) error {
+	digest := sha256.Sum256(nil)
+	_, err := ecdsa.SignASN1(rand.Reader, key, digest[:])
+	return err
+}
+
+func (b *batchBench) upload(r *batchFigures) error {
+	var urls []string
+	for _, m := range b.running {
+		urls = append(urls, m.URL)
+	}
+	if _, err := b.publishRate(min(b.count, benchCertificates/6)); err != nil { // warms caches and connections
+		return err
+	}
+	before, err := b.publishRate(min(b.count, benchCertificates))
+	if err != nil {
+		return err
+	}
+	b.say("submitting the batch")
+	submitted, err := b.step("batch", "submit", "--node", strings.Join(urls, ","), "--policy", b.path("consortium", bootstrap.PolicyName),
+		"--signer", b.path("consortium", "orgs", "acme-cells", "service.key"), "--report", b.path("report.csv"), b.path("lot.batch"))
+	if err != nil {
+		return err
+	}
+	r.NodeLoadedMiB = residentMiB() / float64(b.members)
+	after, err := b.publishRate(min(b.count, benchCertificates))
+	r.SubmitPerSecond, r.SubmitPeakMiB, r.PublishPerSecond = float64(b.count)/submitted.Seconds, submitted.MiB, (before+after)/2
+	r.SubmitRatio = r.SubmitPerSecond / r.PublishPerSecond
+	return err
+}
+
+// publishRate runs the load of "publish" with n certificates, and returns their number per second.
+func (b *batchBench) publishRate(n int) (float64, error) {
+	ders, err := b.devices(n)
+	if err != nil {
+		return 0, err
+	}
+	loads, err := b.transactions(ders)
+	if err != nil {
+		return 0, err
+	}
+	runtime.GC()
+	took, err := b.load(loads)
+	b.say("the load of publish: %.0f certificates/s", float64(n)/took.Seconds())
+	return float64(n) / took.Seconds(), err
+}
+
+// diskBytes returns the size of a file or directory. It skips what it cannot read.
+func diskBytes(path string) (n int64) {
+	_ = filepath.Walk(path, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && info.Mode().IsRegular() {
+			n += info.Size()
+		}
+		return nil
+	})
+	return n
+}
+
+// cost is the time and the peak memory of a step.
+type cost struct{ Seconds, MiB float64 }
+
+// step runs this program's hidden command "step" in a new process, so that its memory is measured alone.
+func (b *batchBench) step(args ...string) (c cost, err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return c, err
+	}
+	cmd := exec.CommandContext(b.ctx, self, append([]string{"step"}, args...)...)
+	cmd.Stderr = b.log
+	out, err := cmd.Output()
+	if err != nil {
+		return c, fmt.Errorf("%s %s: %w", args[0], args[1], err)
+	}
+	return c, json.Unmarshal(out, &c)
+}
+
+// newStep returns the command that runs "batch ..." or "restart DIR", and prints its cost.
+func newStep() *cobra.Command {
+	return &cobra.Command{Use: "step", Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			begin := time.Now()
+			var members []*server.Member
+			if args[0] == "restart" {
+				var c *devnet.Consortium
+				if c, err = devnet.Open(args[1], bootstrap.QuietLog()); err == nil {
+					members, err = c.Start(cmd.Context(), "127.0.0.1:0")
+				}
+			} else {
+				root := cli.NewRoot(factory.Group())
+				root.SetArgs(args)
+				root.SetOut(cmd.ErrOrStderr())
+				err = root.ExecuteContext(cmd.Context())
+			}
+			if err != nil {
+				return err
+			}
+			return errors.Join(cli.PrintJSON(cmd.OutOrStdout(), cost{time.Since(begin).Seconds(), memoryMiB(os.Getpid(), "VmHWM")}), server.StopAll(members))
+		}}
+}

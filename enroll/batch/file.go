@@ -1,0 +1,166 @@
+package batch
+
+import (
+	"crypto/sha256"
+	"errors"
+	"io"
+	"iter"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const (
+	fileMagic   = "quorate batch 1\n"
+	fileContext = "quorate/batch-file/1\n" // precedes the file's digest in what the line key signs
+)
+
+// An Item is one certificate of a batch.
+type Item struct {
+	_      struct{} `cbor:",toarray"`
+	Serial string   // the device serial or instance id, or the name of the source file if the certificate has neither
+	DER    []byte
+}
+
+type header struct {
+	Organisation string   `cbor:"1,keyasint"`
+	LineKey      []byte   `cbor:"2,keyasint"` // SubjectPublicKeyInfo
+	Nonce        [16]byte `cbor:"3,keyasint"`
+}
+
+// slice is the part of a batch that goes into one transaction. The last frame of a file is a slice without items, whose
+// signature covers all that precedes it.
+type slice struct {
+	Profile   uint64 `cbor:"1,keyasint,omitempty"`
+	CA        []byte `cbor:"2,keyasint,omitempty"` // DER of the issuing CA's certificate; nil for self-issued certificates
+	Items     []Item `cbor:"3,keyasint,omitempty"`
+	Alg       int64  `cbor:"4,keyasint"`
+	Signature []byte `cbor:"5,keyasint"` // of the manifest
+}
+
+// caID returns the name of the slice's CA on the ledger, or nil.
+func (s *slice) caID() *ledger.Hash {
+	if s.CA == nil {
+		return nil
+	}
+	id := ledger.Sum(s.CA)
+	return &id
+}
+
+// digests returns the digests of the slice's operations, which the manifest signs.
+func (s *slice) digests() []ledger.Hash {
+	out, ca := make([]ledger.Hash, len(s.Items)), s.caID()
+	for i, it := range s.Items {
+		out[i] = ledger.Sum(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: ca}))
+	}
+	return out
+}
+
+// A File is a batch file whose signature is valid. Only the ledger can say whether the key that signed is registered.
+type File struct {
+	header header
+	r      io.ReaderAt
+	places []place
+	count  int
+}
+
+// place is where a slice is in its file.
+type place struct {
+	offset int64
+	digest ledger.Hash // of the frame
+}
+
+// Open reads a whole batch file once and verifies its signature. r must stay open while the File is in use. A file that
+// is damaged, incomplete or of another kind fails with reason.BadBatchFile.
+func Open(r io.ReaderAt) (*File, error) {
+	magic := make([]byte, len(fileMagic))
+	if _, err := r.ReadAt(magic, 0); err != nil && err != io.EOF {
+		return nil, err
+	} else if string(magic) != fileMagic {
+		return nil, reason.New(reason.BadBatchFile, "not a batch file")
+	}
+	f := &File{r: r}
+	offset, err := f.index()
+	if err == io.EOF || errors.Is(err, errDamaged) {
+		return nil, reason.New(reason.BadBatchFile, "damaged or incomplete at byte %d", offset)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// index finds the slices and verifies the file's signature. It returns the offset at which it stopped.
+func (f *File) index() (int64, error) {
+	offset := int64(len(fileMagic))
+	frame, err := readFrame(f.r, offset, &f.header)
+	if err != nil {
+		return offset, err
+	}
+	all, digest := sha256.New(), ledger.Sum(frame)
+	for {
+		all.Write(digest[:])
+		offset += int64(len(frame))
+		var s slice
+		if frame, err = readFrame(f.r, offset, &s); err != nil {
+			return offset, err
+		}
+		if len(s.Items) == 0 {
+			key, err := profile.ParseSPKI(f.header.LineKey)
+			if err != nil || !key.VerifyCOSE(s.Alg, all.Sum([]byte(fileContext)), s.Signature) {
+				return offset, reason.New(reason.BatchSignature, "the file was changed after it was signed")
+			}
+			offset += int64(len(frame))
+			if n, _ := f.r.ReadAt(make([]byte, 1), offset); n > 0 {
+				return offset, errDamaged
+			}
+			return offset, nil
+		}
+		digest = ledger.Sum(frame)
+		f.places, f.count = append(f.places, place{offset, digest}), f.count+len(s.Items)
+	}
+}
+
+// ID returns the id by which the ledger knows the batch.
+func (f *File) ID() ledger.BatchID { return f.manifest(&slice{}).Batch() }
+
+// Organisation returns the name of the organisation, as the maker of the batch gave it.
+func (f *File) Organisation() string { return f.header.Organisation }
+
+// LineKey returns the id of the key that signed the batch.
+func (f *File) LineKey() ledger.Hash { return ledger.Sum(f.header.LineKey) }
+
+// Len returns the number of items.
+func (f *File) Len() int { return f.count }
+
+// Items yields the items in order. It stops after an error.
+func (f *File) Items() iter.Seq2[Item, error] {
+	return func(yield func(Item, error) bool) {
+		for _, p := range f.places {
+			s, err := f.slice(p)
+			if err != nil {
+				yield(Item{}, err)
+				return
+			}
+			for _, it := range s.Items {
+				if !yield(it, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (f *File) manifest(s *slice) *ledger.Manifest {
+	return &ledger.Manifest{LineKey: f.LineKey(), Nonce: f.header.Nonce, Alg: s.Alg, Signature: s.Signature}
+}
+
+func (f *File) slice(p place) (*slice, error) {
+	var s slice
+	frame, err := readFrame(f.r, p.offset, &s)
+	if err == io.EOF || errors.Is(err, errDamaged) || err == nil && ledger.Sum(frame) != p.digest {
+		return nil, reason.New(reason.BadBatchFile, "the file changed while it was being read")
+	}
+	return &s, err
+}

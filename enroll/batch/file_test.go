@@ -1,0 +1,238 @@
+package batch
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newKey() crypto.Signer { return must(ca.GenerateKey(profile.P256, rand.Reader)) }
+
+func signedBy(key crypto.Signer) WriterConfig {
+	signer, spki, err := input.SignerOf(key, nil)
+	return WriterConfig{Organisation: "acme-cells", LineKey: must(signer, err), SPKI: spki}
+}
+
+func template() ca.SelfIssueConfig {
+	p, _ := profile.ByName("small-cell")
+	return ca.SelfIssueConfig{Profile: p, Organisation: "acme-cells", NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader}
+}
+
+func item(serial string, key crypto.Signer) Item {
+	cfg := template()
+	cfg.Serial, cfg.Key, cfg.DNSNames = serial, key, []string{strings.ToLower(serial) + ".acme-cells.example"}
+	return Item{Serial: serial, DER: must(ca.SelfIssue(cfg))}
+}
+
+// encode returns a batch file with the given slices.
+func encode(t testing.TB, cfg WriterConfig, parts ...[]Item) []byte {
+	var file bytes.Buffer
+	w := must(NewWriter(&file, cfg))
+	for _, items := range parts {
+		for _, it := range items {
+			check(t, w.Add(it, 1, nil))
+		}
+		check(t, w.flush(w.open[0]))
+	}
+	check(t, w.Close())
+	return file.Bytes()
+}
+
+func open(data []byte) *File { return must(Open(bytes.NewReader(data))) }
+
+// tally collects results as "serial code".
+type tally []string
+
+func (l *tally) add(r Result) error {
+	*l = append(*l, r.Serial+" "+r.Code.String())
+	return nil
+}
+
+// expect compares the results, and forgets them.
+func (l *tally) expect(t *testing.T, want ...string) {
+	t.Helper()
+	if !slices.Equal(*l, want) {
+		t.Errorf("results:\n%s\nwant:\n%s", strings.Join(*l, "\n"), strings.Join(want, "\n"))
+	}
+	*l = nil
+}
+
+func TestOpenRefusesAnyChange(t *testing.T) {
+	data := encode(t, signedBy(newKey()), []Item{item("ACME-1", newKey())}, []Item{item("ACME-2", newKey())})
+	f := open(data)
+	refused := func(what string, changed []byte, want reason.Code) {
+		t.Helper()
+		_, err := Open(bytes.NewReader(changed))
+		if code, _ := reason.CodeOf(err); code != want {
+			t.Fatalf("%s: %v, want %s", what, err, want)
+		}
+	}
+	for i := 0; i < len(data); i += 7 {
+		refused(fmt.Sprint("cut at ", i), data[:i], reason.BadBatchFile)
+		flipped := bytes.Clone(data)
+		flipped[i] ^= 0x80
+		refused(fmt.Sprint("flipped at ", i), flipped, reason.BadBatchFile)
+	}
+	refused("extended", append(bytes.Clone(data), 0), reason.BadBatchFile)
+	refused("without a slice", slices.Concat(data[:f.places[0].offset], data[f.places[1].offset:]), reason.BatchSignature)
+}
+
+func TestMake(t *testing.T) {
+	rows := must(ReadCSV(strings.NewReader("\ufeffLot,Serial,DNS\r\n7,ACME-1,\r\n7,ACME-2,a.acme-cells.example B.acme-cells.example\n\n7,ACME-1,\n7,\"ACME-3\n7,,\n7, ACME-4\n")))
+	var file, keys bytes.Buffer
+	var got tally
+	w := must(NewWriter(&file, signedBy(newKey())))
+	check(t, Make(t.Context(), w, rows, MakeConfig{Template: template(), Key: profile.P256, DNSSuffix: "acme-cells.example", Keys: &keys}, got.add))
+	check(t, w.Close())
+	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-1 duplicate-serial", "line 6 unreadable-item", "line 7 unreadable-item", "ACME-4 accepted")
+
+	archive := tar.NewReader(&keys)
+	next := func(name string) []byte {
+		if h := must(archive.Next()); h.Name != name {
+			t.Fatalf("the archive has %s, want %s", h.Name, name)
+		}
+		block, _ := pem.Decode(must(io.ReadAll(archive)))
+		return block.Bytes
+	}
+	var names []string
+	for it, err := range open(file.Bytes()).Items() {
+		check(t, err)
+		key, cert := must(x509.ParsePKCS8PrivateKey(next(it.Serial+"/key.pem"))), must(x509.ParseCertificate(next(it.Serial+"/cert.pem")))
+		if !bytes.Equal(cert.Raw, it.DER) || !bytes.Equal(must(ca.SPKI(key.(crypto.Signer).Public())), cert.RawSubjectPublicKeyInfo) {
+			t.Errorf("%s: the archive does not match the batch", it.Serial)
+		}
+		names = append(names, cert.DNSNames...)
+	}
+	if got := strings.ReplaceAll(strings.Join(names, " "), ".acme-cells.example", ""); got != "acme-1 a b acme-4" {
+		t.Errorf("DNS names: %s", got)
+	}
+	if _, err := archive.Next(); err != io.EOF {
+		t.Errorf("after the last device: %v", err)
+	}
+}
+
+func TestParseRange(t *testing.T) {
+	for text, want := range map[string]string{"A-08..A-10": "A-08 A-09 A-10", "A-9..10": "A-9 A-10", "7..7": "7", "A-2..A-1": "", "A-1..B-2": "", "A..A": "", "A-1": ""} {
+		var got []string
+		if rows, err := ParseRange(text); err == nil {
+			for row := range rows.All {
+				got = append(got, row.Serial)
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestImporter(t *testing.T) {
+	cert := func(n int) []byte { return ca.EncodeCertificate(item(fmt.Sprint("ACME-", n), newKey()).DER) }
+	var packed bytes.Buffer
+	z := gzip.NewWriter(&packed)
+	must(z.Write(must(archive("ACME-6", must(x509.MarshalPKCS8PrivateKey(newKey())), item("ACME-6", newKey()).DER, time.Unix(1e9, 0)))))
+	check(t, z.Close())
+	first := cert(1)
+	t.Chdir(t.TempDir())
+	for name, data := range map[string][]byte{"a.pem": first, "b.der": item("ACME-2", newKey()).DER, "c.pem": cert(0)[:300], "d.pem": first, "e.pem": nil,
+		"f/stream.pem": slices.Concat(cert(3), cert(0)[:300], cert(4), cert(0)[300:], bytes.Repeat([]byte("text\n"), 30_000), cert(5)),
+		"g.tar.gz":     packed.Bytes(), "notes.txt": []byte("lot 7")} {
+		check(t, os.MkdirAll(filepath.Dir(name), 0o700))
+		check(t, os.WriteFile(name, data, 0o600))
+	}
+	cfg := signedBy(newKey())
+	var got tally
+	add := func() (*Importer, *File) {
+		var file bytes.Buffer
+		w := must(NewWriter(&file, cfg))
+		im := must(NewImporter(w, ImporterConfig{Profile: 1, Known: cfg.Extend}, got.add))
+		check(t, im.AddPath(t.Context(), "."))
+		check(t, w.Close())
+		return im, open(file.Bytes())
+	}
+	im, f := add()
+	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "c.pem:1 unreadable-item", "e.pem unreadable-item", "ACME-3 accepted", "f/stream.pem:2 unreadable-item",
+		"ACME-4 accepted", "f/stream.pem:4 unreadable-item", "ACME-5 accepted", "ACME-6 accepted")
+	if im.Ignored != 2 || im.Repeated != 1 {
+		t.Errorf("%d ignored and %d repeated, want 2 and 1", im.Ignored, im.Repeated)
+	}
+
+	cfg.Extend = f
+	check(t, os.WriteFile("c.pem", cert(7), 0o600))
+	if _, longer := add(); longer.ID() != f.ID() || longer.Len() != 7 {
+		t.Errorf("the extended batch is %s with %d items, want %s with 7", longer.ID(), longer.Len(), f.ID())
+	}
+	other := signedBy(newKey())
+	other.Extend = f
+	if _, err := NewWriter(io.Discard, other); err == nil {
+		t.Error("another line key extended the batch")
+	}
+}
+
+func TestCheck(t *testing.T) {
+	shared, forged := newKey(), item("ACME-4", newKey())
+	forged.DER[len(forged.DER)-1] ^= 1
+	weak := item("ACME-5", must(ca.GenerateKey(profile.Ed25519, rand.Reader)))
+	copy(must(profile.Parse(weak.DER)).KeyBits, append([]byte{1}, make([]byte, 31)...)) // the neutral point, written into the DER
+	f := open(encode(t, signedBy(newKey()), []Item{item("ACME-1", shared), item("ACME-2", newKey())},
+		[]Item{item("ACME-2", newKey()), item("ACME-3", shared), forged, weak, item("ACME-6", newKey())}))
+	var got tally
+	check(t, f.Check(t.Context(), time.Now(), got.add))
+	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-2 duplicate-serial", "ACME-3 duplicate-key",
+		"ACME-4 "+reason.SelfSignature.String(), "ACME-5 "+reason.KeyWeak.String(), "ACME-6 accepted")
+}
+
+// FuzzFiles gives the same bytes to every parser of the package.
+func FuzzFiles(f *testing.F) {
+	it := item("ACME-1", newKey())
+	rec := &record{Results: []Result{{Serial: "ACME-1"}}}
+	check(f, rec.pack([]Receipt{{Certificate: it.DER}}))
+	cfg := signedBy(newKey())
+	f.Add(encode(f, cfg, []Item{it}))
+	f.Add(slices.Concat([]byte(receiptsMagic), make([]byte, receiptsHead-len(receiptsMagic)), must(encodeFrame(rec))))
+	f.Add(bytes.Repeat(ca.EncodeCertificate(it.DER), 2))
+	f.Add([]byte("serial;dns\n\"A\";b c\n"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var got tally
+		if b, err := Open(bytes.NewReader(data)); err == nil {
+			_ = b.Check(t.Context(), time.Now(), got.add)
+		}
+		_ = FindReceipts(bytes.NewReader(data), []string{"ACME-1"}, func(string, Receipt) error { return nil })
+		if rows, err := ReadCSV(bytes.NewReader(data)); err == nil {
+			for range rows.All {
+			}
+		}
+		im := must(NewImporter(must(NewWriter(io.Discard, cfg)), ImporterConfig{Profile: 1}, got.add))
+		check(t, im.AddStream(t.Context(), "fuzz", bytes.NewReader(data)))
+	})
+}

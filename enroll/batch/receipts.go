@@ -1,0 +1,172 @@
+package batch
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/klauspost/compress/s2"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// A receipts file starts with receiptsMagic, the batch id and the channel id. One frame follows for each time that a slice
+// got new results. The last frame of a slice counts.
+const (
+	receiptsMagic = "quorate receipts 1\n"
+	receiptsHead  = len(receiptsMagic) + len(ledger.BatchID{}) + len(ledger.Hash{})
+)
+
+// A Receipt is a published certificate with the proof of its publication.
+type Receipt struct {
+	_           struct{} `cbor:",toarray"`
+	Certificate []byte   // DER
+	Proof       []byte   // a C2SP tlog-proof, as verify.Receipt takes it
+}
+
+// record is what became of one slice.
+type record struct {
+	Slice   ledger.Hash `cbor:"1,keyasint"` // the digest of its frame in the batch file
+	Results []Result    `cbor:"2,keyasint"`
+	Packed  []byte      `cbor:"3,keyasint"` // one Receipt for each result, in CBOR, compressed by S2
+}
+
+func (r *record) pack(receipts []Receipt) error {
+	raw, err := cbor.Marshal(receipts)
+	r.Packed = s2.Encode(nil, raw)
+	return err
+}
+
+func (r *record) unpack() (receipts []Receipt, err error) {
+	if n, err := s2.DecodedLen(r.Packed); err != nil || n > 2*maxFrame {
+		return nil, errDamaged
+	}
+	raw, err := s2.Decode(nil, r.Packed)
+	if err != nil || cbor.Unmarshal(raw, &receipts) != nil || len(receipts) != len(r.Results) {
+		return nil, errDamaged
+	}
+	return receipts, nil
+}
+
+// journal is a receipts file that is being written. It is also the record from which a submission resumes.
+type journal struct {
+	f       *os.File
+	offsets map[ledger.Hash]int64 // of the records that were there when it was opened, by slice
+}
+
+// openJournal opens or creates the receipts file of a batch. It drops a damaged end, such as a crash or a full disk leaves.
+// It never changes a file that belongs to something else.
+func openJournal(path string, id ledger.BatchID, channel ledger.Hash) (*journal, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return nil, err
+	}
+	j := &journal{f: f, offsets: map[ledger.Hash]int64{}}
+	if err := j.resume(slices.Concat([]byte(receiptsMagic), id[:], channel[:])); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), f.Close())
+	}
+	return j, nil
+}
+
+func (j *journal) resume(want []byte) error {
+	head := make([]byte, len(want))
+	n, err := j.f.ReadAt(head, 0)
+	switch {
+	case err != nil && err != io.EOF:
+		return err
+	case !bytes.HasPrefix(want, head[:n]):
+		return errors.New("the file exists, and is not the receipts file of this batch on this channel")
+	case n < len(want):
+		_, err := j.f.Write(want[n:])
+		return err
+	}
+	for offset := int64(n); ; {
+		var r record
+		frame, err := readFrame(j.f, offset, &r)
+		switch {
+		case err == io.EOF:
+			return nil
+		case errors.Is(err, errDamaged):
+			return j.f.Truncate(offset)
+		case err != nil:
+			return err
+		}
+		j.offsets[r.Slice], offset = offset, offset+int64(len(frame))
+	}
+}
+
+// earlier returns the results that an earlier run had for a slice, or nil. It is safe for concurrent use.
+func (j *journal) earlier(slice ledger.Hash) ([]Result, error) {
+	offset, ok := j.offsets[slice]
+	if !ok {
+		return nil, nil
+	}
+	var r record
+	_, err := readFrame(j.f, offset, &r)
+	return r.Results, err
+}
+
+func (j *journal) append(r *record) error {
+	frame, err := encodeFrame(r)
+	if err == nil {
+		_, err = j.f.Write(frame)
+	}
+	return err
+}
+
+func (j *journal) close() error { return errors.Join(j.f.Sync(), j.f.Close()) }
+
+// FindReceipts reads a receipts file once, and calls found with the receipt of each of the given serials that has one. If a
+// device has several certificates, it takes the first. It does not verify the receipts.
+func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r Receipt) error) error {
+	magic := make([]byte, len(receiptsMagic))
+	if _, err := r.ReadAt(magic, 0); err != nil || string(magic) != receiptsMagic {
+		return reason.New(reason.BadBatchFile, "not a receipts file")
+	}
+	wanted := map[string]bool{}
+	for _, s := range serials {
+		wanted[s] = true
+	}
+	for offset := int64(receiptsHead); len(wanted) > 0; {
+		var rec record
+		frame, err := readFrame(r, offset, &rec)
+		if err == nil {
+			err = rec.find(wanted, found)
+		}
+		switch {
+		case err == io.EOF:
+			return nil
+		case errors.Is(err, errDamaged):
+			return reason.New(reason.BadBatchFile, "the receipts are damaged at byte %d; submit the batch again to repair them", offset)
+		case err != nil:
+			return err
+		}
+		offset += int64(len(frame))
+	}
+	return nil
+}
+
+// find passes on the record's receipts that are wanted, and removes their serials from wanted.
+func (r *record) find(wanted map[string]bool, found func(string, Receipt) error) (err error) {
+	var receipts []Receipt
+	for i, res := range r.Results {
+		if !wanted[res.Serial] || !res.Code.OK() {
+			continue
+		}
+		if receipts == nil {
+			if receipts, err = r.unpack(); err != nil {
+				return err
+			}
+		}
+		delete(wanted, res.Serial)
+		if err := found(res.Serial, receipts[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}

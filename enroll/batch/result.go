@@ -1,0 +1,38 @@
+package batch
+
+import (
+	"errors"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// A Result is what became of one item.
+type Result struct {
+	_      struct{} `cbor:",toarray"`
+	Serial string
+	// Code is reason.Accepted for success, and reason.AlreadyPublished for a certificate that is on the log but was not
+	// published as part of this batch. Any other code is a refusal.
+	Code   reason.Code
+	Detail string // the offending value, if known
+	Leaf   uint64 // the index of the log entry, or 0
+}
+
+// A Sink receives results in the order of the items, from one goroutine. An error stops the work.
+type Sink func(Result) error
+
+// failure returns the result of an item that failed with err. An error without a code is reason.UnreadableItem.
+func failure(serial string, err error) Result {
+	if no, ok := errors.AsType[*reason.Error](err); ok {
+		return Result{Serial: serial, Code: no.Code, Detail: no.Detail}
+	}
+	return Result{Serial: serial, Code: reason.UnreadableItem, Detail: err.Error()}
+}
+
+func (sink Sink) all(results []Result) error {
+	for _, r := range results {
+		if err := sink(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,137 @@
+package batch
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"hash"
+	"io"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// A slice leaves room in its transaction for the manifest and for the signatures of an uploader and admins.
+const (
+	maxSliceBytes = ledger.MaxSubmission - 4096
+	maxSliceItems = ledger.MaxOperations - 1
+	itemOverhead  = 96 // an operation's encoding, the CA's id and the digest in the envelope
+)
+
+// WriterConfig says who signs a batch.
+type WriterConfig struct {
+	Organisation string
+	LineKey      ledger.Signer
+	SPKI         []byte // of LineKey
+	Extend       *File  // optional: the new file continues this batch, with its id and its items
+}
+
+// A Writer writes a batch file. The file is valid only after Close.
+type Writer struct {
+	w      io.Writer
+	line   ledger.Signer
+	header header
+	all    hash.Hash // over the digests of the frames so far
+	open   []*openSlice
+	count  int
+}
+
+// openSlice collects the items of one profile and CA.
+type openSlice struct {
+	slice
+	size int
+}
+
+// NewWriter starts a batch file.
+func NewWriter(out io.Writer, cfg WriterConfig) (*Writer, error) {
+	w := &Writer{w: out, line: cfg.LineKey, all: sha256.New(), header: header{Organisation: cfg.Organisation, LineKey: cfg.SPKI}}
+	rand.Read(w.header.Nonce[:])
+	old := cfg.Extend
+	if old != nil {
+		if old.LineKey() != cfg.LineKey.KeyID() || old.Organisation() != cfg.Organisation {
+			return nil, fmt.Errorf("the batch belongs to %q and its line key %x", old.Organisation(), old.LineKey())
+		}
+		w.header, w.count = old.header, old.count
+	}
+	if _, err := io.WriteString(out, fileMagic); err != nil {
+		return nil, err
+	}
+	if err := w.frame(w.header); err != nil || old == nil {
+		return w, err
+	}
+	for _, p := range old.places {
+		s, err := old.slice(p)
+		if err == nil {
+			err = w.frame(s)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return w, nil
+}
+
+// ID returns the id by which the ledger will know the batch.
+func (w *Writer) ID() ledger.BatchID {
+	return (&ledger.Manifest{LineKey: w.line.KeyID(), Nonce: w.header.Nonce}).Batch()
+}
+
+// Len returns the number of items so far.
+func (w *Writer) Len() int { return w.count }
+
+// Add adds a certificate under a profile. ca is the DER of its issuer's certificate, or nil if it is self-issued.
+func (w *Writer) Add(it Item, profile uint64, ca []byte) error {
+	i := slices.IndexFunc(w.open, func(s *openSlice) bool { return s.Profile == profile && bytes.Equal(s.CA, ca) })
+	if i < 0 {
+		i, w.open = len(w.open), append(w.open, &openSlice{slice: slice{Profile: profile, CA: ca}})
+	}
+	s, size := w.open[i], len(it.DER)+itemOverhead
+	if len(s.Items) == maxSliceItems || s.size+size > maxSliceBytes {
+		if err := w.flush(s); err != nil {
+			return err
+		}
+	}
+	s.Items, s.size = append(s.Items, it), s.size+size
+	w.count++
+	return nil
+}
+
+// Close signs what is left, and then the whole file. It does not close the underlying writer.
+func (w *Writer) Close() error {
+	for _, s := range w.open {
+		if err := w.flush(s); err != nil {
+			return err
+		}
+	}
+	signature, err := w.line.SignCOSE(w.all.Sum([]byte(fileContext)))
+	if err != nil {
+		return fmt.Errorf("signing the batch: %w", err)
+	}
+	return w.frame(slice{Alg: w.line.Alg(), Signature: signature})
+}
+
+func (w *Writer) flush(s *openSlice) error {
+	if len(s.Items) == 0 {
+		return nil
+	}
+	m := ledger.Manifest{Nonce: w.header.Nonce}
+	if err := m.Sign(w.line, s.digests()); err != nil {
+		return fmt.Errorf("signing the batch: %w", err)
+	}
+	s.Alg, s.Signature = m.Alg, m.Signature
+	err := w.frame(s.slice)
+	s.Items, s.size = s.Items[:0], 0
+	return err
+}
+
+func (w *Writer) frame(v any) error {
+	frame, err := encodeFrame(v)
+	if err != nil {
+		return err
+	}
+	digest := ledger.Sum(frame)
+	w.all.Write(digest[:])
+	_, err = w.w.Write(frame)
+	return err
+}

@@ -1,0 +1,128 @@
+package factory
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+)
+
+func newAdd() *cobra.Command {
+	var o writing
+	var cas []string
+	cmd := &cobra.Command{
+		Use:   "add --org ORG --signer KEY --out FILE [--ca CERT]... SOURCE...",
+		Short: "Sign certificates that devices made as a batch",
+		Long: `Sign existing certificates as a batch, so that the keys never leave the devices. This needs no network. A source is a
+certificate file, a PEM stream, a tar archive (also with gzip), a directory of those, or - for standard input.
+
+If the batch file exists, it is extended and keeps its id. A certificate that it already has is not added again.
+A damaged file is left out, and the exit code is then 1. Run "quorate batch check" to validate the certificates.`,
+		Example: `  quorate batch add --org acme-cells --signer line.key --out lot.batch certs/
+  quorate batch add --org acme-cells --signer line.key --out lot.batch --ca vendor-ca.pem fleet.tar.gz`,
+		Args: cli.Args(cobra.MinimumNArgs(1)),
+		RunE: func(cmd *cobra.Command, sources []string) error {
+			if err := cmp.Or(cli.Needs(map[string]string{"org": o.org, "signer": o.signer, "out": o.out}), distinct(o.out, o.report)); err != nil {
+				return err
+			}
+			p, err := input.ProfileNamed(o.profile)
+			if err != nil {
+				return err
+			}
+			cfg := batch.ImporterConfig{Profile: uint64(p.ID)}
+			for _, path := range cas {
+				der, err := input.ReadCertificate(path)
+				if err != nil {
+					return err
+				}
+				cfg.CAs = append(cfg.CAs, der)
+			}
+			if _, err := os.Stat(o.out); errors.Is(err, fs.ErrNotExist) {
+				return o.add(cmd, cfg, sources)
+			}
+			if info, err := os.Lstat(o.out); err == nil && !info.Mode().IsRegular() {
+				return input.Usage(fmt.Errorf("%s is not a regular file", o.out))
+			}
+			return withBatch(o.out, func(f *batch.File) error {
+				cfg.Known = f
+				return o.add(cmd, cfg, sources)
+			})
+		},
+	}
+	o.flags(cmd)
+	cmd.Flags().StringArrayVar(&cas, "ca", nil, "certificate of a registered CA that issued some of the certificates; may be repeated")
+	return cmd
+}
+
+func (o *writing) add(cmd *cobra.Command, cfg batch.ImporterConfig, sources []string) error {
+	for _, source := range sources {
+		if _, err := os.Stat(source); err != nil && source != "-" {
+			return input.Usage(err)
+		}
+	}
+	im := new(batch.Importer)
+	err := o.write(cmd, cfg.Known, "added", 0, func(w *batch.Writer, sink batch.Sink) ([]*output, error) {
+		started, err := batch.NewImporter(w, cfg, sink)
+		if err != nil {
+			return nil, err
+		}
+		im = started
+		for _, source := range sources {
+			if source == "-" {
+				err = im.AddStream(cmd.Context(), "standard input", cmd.InOrStdin())
+			} else {
+				err = im.AddPath(cmd.Context(), source)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+		return nil, cmd.Context().Err()
+	})
+	if im.Repeated > 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "skipped %s that the batch already had\n", cli.Count(im.Repeated, "certificate"))
+	}
+	if im.Ignored > 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "skipped %s of other kinds, such as keys and notes\n", cli.Count(im.Ignored, "file"))
+	}
+	return err
+}
+
+func newCheck() *cobra.Command {
+	var reportPath string
+	cmd := &cobra.Command{
+		Use:   "check [--report FILE] BATCH",
+		Short: "Validate a batch without a network",
+		Long: `Verify the batch's signature, and validate each certificate against its profile. Find duplicate serials, duplicate keys
+and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --dry-run" checks those.`,
+		Example: "  quorate batch check lot.batch",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := distinct(args[0], reportPath); err != nil {
+				return err
+			}
+			return withBatch(args[0], func(f *batch.File) error {
+				cli.PrintLine(cmd.OutOrStdout(), "batch %s  of %s  signed by line key %x", f.ID(), f.Organisation(), f.LineKey())
+				r, err := newReport(cmd, reportPath, "valid", f.Len())
+				if err != nil {
+					return err
+				}
+				defer r.close()
+				if err := f.Check(cmd.Context(), time.Now(), r.add); err != nil {
+					return err
+				}
+				return r.finish()
+			})
+		},
+	}
+	reportFlag(cmd, &reportPath)
+	return cmd
+}

@@ -1,0 +1,45 @@
+// Package factory holds the commands that make, submit, revoke and transfer batches of devices.
+package factory
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+)
+
+// Group returns the commands for factories.
+func Group() cli.Group {
+	cmd := &cobra.Command{
+		Use:   "batch",
+		Short: "Make, submit, revoke and transfer a production lot",
+		Long: `A batch is one file with the certificates of a production lot. The line key signs it offline, and it can be
+submitted at any later time. See docs/factory.md.`,
+		Example: `  quorate batch make --org acme-cells --csv serials.csv --signer line.key --out lot.batch --keys keys.tar
+  quorate batch submit --signer upload.key --report report.csv --receipts lot.receipts lot.batch`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return input.Usage(fmt.Errorf("a command is missing; see %s --help", cmd.CommandPath()))
+		},
+	}
+	cmd.AddCommand(newMake(), newAdd(), newCheck(), newSubmit(), newReceipt(), newRevoke(), newTransfer(), newAccept())
+	return cli.Group{Title: "Factories:", Commands: []*cobra.Command{cmd}}
+}
+
+// withBatch opens and verifies a batch file, and keeps it open while use runs.
+func withBatch(path string, use func(*batch.File) error) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return input.Usage(err)
+	}
+	defer f.Close()
+	b, err := batch.Open(f)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return use(b)
+}

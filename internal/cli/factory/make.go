@@ -1,0 +1,225 @@
+package factory
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+)
+
+// writing holds the flags of the commands that write a batch.
+type writing struct{ org, signer, out, profile, report string }
+
+func (o *writing) flags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&o.org, "org", "", "the organisation that makes the devices")
+	f.StringVar(&o.signer, "signer", "", "the line key: a file or a KMS URI")
+	f.StringVar(&o.out, "out", "", "the batch file")
+	f.StringVar(&o.profile, "profile", "small-cell", input.ProfileHelp())
+	reportFlag(cmd, &o.report)
+}
+
+// write creates the batch file. fill adds the items, and returns any file that must be complete before the batch is.
+func (o *writing) write(cmd *cobra.Command, extend *batch.File, success string, total int, fill func(*batch.Writer, batch.Sink) ([]*output, error)) error {
+	signer, spki, err := input.ReadSigner(o.signer)
+	if err != nil {
+		return err
+	}
+	file, err := create(o.out, 0o644)
+	if err != nil {
+		return err
+	}
+	defer file.discard()
+	w, err := batch.NewWriter(file, batch.WriterConfig{Organisation: o.org, LineKey: signer, SPKI: spki, Extend: extend})
+	if err != nil {
+		return input.Usage(fmt.Errorf("%s: %w", o.out, err))
+	}
+	r, err := newReport(cmd, o.report, success, total)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	first, err := fill(w, r.add)
+	if err != nil {
+		return err
+	}
+	if w.Len() == 0 {
+		_ = r.finish() // the error below says more
+		return fmt.Errorf("%s was not written, because it would be empty", o.out)
+	}
+	if err := w.Close(); err != nil {
+		return err
+	}
+	if err := commit(append(first, file)...); err != nil {
+		return err
+	}
+	err = r.finish()
+	fmt.Fprintf(cmd.OutOrStdout(), "batch %s  %s  %s\n", w.ID(), o.out, cli.Count(w.Len(), "certificate"))
+	return err
+}
+
+// making holds the flags of "batch make".
+type making struct {
+	writing
+	csv, serials, keys, kind, suffix string
+	notBefore, notAfter              string
+	subject, country, hardware, home string
+	nfTypes, recipients              []string
+	passphraseFile                   string
+}
+
+func newMake() *cobra.Command {
+	var m making
+	cmd := &cobra.Command{
+		Use:   "make --org ORG (--csv FILE | --range FIRST..LAST) --signer KEY --out FILE --keys FILE",
+		Short: "Generate keys and certificates, and sign them as a batch",
+		Long: `Generate a key and a self-issued certificate for each serial, and sign the certificates as a batch. This needs no
+network. The CSV file has a header row with the column "serial" and optionally "dns". With --profile nf, the
+serial is the instance id.
+
+The keys go to a tar archive with SERIAL/key.pem and SERIAL/cert.pem, which only you can read. --encrypt-to and
+--passphrase-file encrypt it in the age format. A row that is invalid or repeats a serial is left out, and the
+exit code is then 1. No existing batch or archive is overwritten.`,
+		Example: `  quorate batch make --org acme-cells --csv serials.csv --signer line.key --out lot.batch --keys keys.tar
+  quorate batch make --org acme-cells --range ACME-000001..ACME-100000 --profile iot --not-after 2046-01-01 \
+    --signer line.key --out lot.batch --keys keys.tar.age --passphrase-file secret.txt`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error { return m.run(cmd) },
+	}
+	m.flags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&m.csv, "csv", "", "CSV file with the serials, or - for standard input")
+	f.StringVar(&m.serials, "range", "", "range of serials, such as ACME-000001..ACME-100000")
+	f.StringVar(&m.keys, "keys", "", "the tar archive for the private keys")
+	f.StringArrayVar(&m.recipients, "encrypt-to", nil, "encrypt the archive to this age public key (age1...); may be repeated")
+	f.StringVar(&m.passphraseFile, "passphrase-file", "", "encrypt the archive with the first line of this file")
+	f.StringVar(&m.kind, "key", "p256", "kind of key: p256, p384, ed25519, rsa3072")
+	f.StringVar(&m.suffix, "dns-suffix", "", "a device without a DNS name gets <serial>.<suffix> if its profile needs one (default <org>.example)")
+	f.StringVar(&m.notBefore, "not-before", "", "start of the validity: a date or an RFC 3339 time (default now)")
+	f.StringVar(&m.notAfter, "not-after", "", "end of the validity: a date or an RFC 3339 time (default the latest that the profile allows)")
+	f.StringVar(&m.subject, "subject-org", "", "the subject's organisation name (default --org)")
+	f.StringVar(&m.country, "country", "", "the subject's country, two capital letters")
+	f.StringVar(&m.hardware, "hardware-type", "", "with profile iot: the hardware type (RFC 4108), a dotted OID")
+	f.StringVar(&m.home, "home-domain", "", "with profile nf: the home domain name")
+	f.StringSliceVar(&m.nfTypes, "nf-type", nil, "with profile nf: a type of network function, such as AMF; may be repeated")
+	return cmd
+}
+
+func (m *making) run(cmd *cobra.Command) error {
+	if err := cli.Needs(map[string]string{"org": m.org, "signer": m.signer, "out": m.out, "keys": m.keys}); err != nil {
+		return err
+	}
+	if err := cmp.Or(distinct(m.out, m.keys, m.report, m.csv, m.passphraseFile), absent(m.out, m.keys)); err != nil {
+		return err
+	}
+	cfg, err := m.config()
+	if err != nil {
+		return err
+	}
+	recipients, err := m.encryption()
+	if err != nil {
+		return input.Usage(err)
+	}
+	source := cmd.InOrStdin()
+	if m.csv != "" && m.csv != "-" {
+		f, err := os.Open(m.csv)
+		if err != nil {
+			return input.Usage(err)
+		}
+		defer f.Close()
+		source = f
+	}
+	rows, err := m.rows(source)
+	if err != nil {
+		return input.Usage(err)
+	}
+	keys, err := create(m.keys, 0o600)
+	if err != nil {
+		return err
+	}
+	defer keys.discard()
+	return m.write(cmd, nil, "made", rows.Len, func(w *batch.Writer, sink batch.Sink) ([]*output, error) {
+		if cfg.Keys = keys; len(recipients) == 0 {
+			return []*output{keys}, batch.Make(cmd.Context(), w, rows, cfg, sink)
+		}
+		encrypted, err := age.Encrypt(keys, recipients...)
+		if err != nil {
+			return nil, err
+		}
+		cfg.Keys = encrypted
+		return []*output{keys}, cmp.Or(batch.Make(cmd.Context(), w, rows, cfg, sink), encrypted.Close())
+	})
+}
+
+func (m *making) rows(csv io.Reader) (*batch.Rows, error) {
+	switch {
+	case (m.csv == "") == (m.serials == ""):
+		return nil, errors.New("give either --csv or --range")
+	case m.csv != "":
+		return batch.ReadCSV(csv)
+	}
+	return batch.ParseRange(m.serials)
+}
+
+func (m *making) config() (cfg batch.MakeConfig, err error) {
+	t := ca.SelfIssueConfig{Organisation: cmp.Or(m.subject, m.org), Country: m.country, HardwareType: m.hardware, NFTypes: m.nfTypes,
+		NotBefore: time.Now().Truncate(time.Second)}
+	if t.Profile, err = input.ProfileNamed(m.profile); err != nil {
+		return cfg, err
+	}
+	if t.Profile.Instance {
+		t.Organisation = m.home
+		if err := cli.Needs(map[string]string{"country": m.country, "home-domain": m.home, "nf-type": strings.Join(m.nfTypes, ",")}); err != nil {
+			return cfg, err
+		}
+	}
+	if err := cmp.Or(setTime(&t.NotBefore, "not-before", m.notBefore), setTime(&t.NotAfter, "not-after", m.notAfter)); err != nil {
+		return cfg, err
+	}
+	if !t.NotAfter.IsZero() && !(t.NotAfter.After(t.NotBefore) && t.NotAfter.After(time.Now())) {
+		return cfg, input.Usage(errors.New("--not-after must be in the future, and after --not-before"))
+	}
+	cfg = batch.MakeConfig{Template: t, DNSSuffix: cmp.Or(m.suffix, m.org+".example")}
+	cfg.Key, err = input.Named("kind of key", m.kind, input.KeyKinds)
+	return cfg, err
+}
+
+// setTime parses the value of a flag, unless it is empty.
+func setTime(t *time.Time, flag, text string) error {
+	if text == "" {
+		return nil
+	}
+	ms, err := input.Date(flag, text)
+	*t = ms.Time()
+	return err
+}
+
+// encryption returns who can decrypt the keys. It returns nobody if they are not to be encrypted.
+func (m *making) encryption() ([]age.Recipient, error) {
+	switch {
+	case m.passphraseFile != "" && len(m.recipients) > 0:
+		return nil, errors.New("give either --encrypt-to or --passphrase-file")
+	case len(m.recipients) > 0:
+		return age.ParseRecipients(strings.NewReader(strings.Join(m.recipients, "\n")))
+	case m.passphraseFile == "":
+		return nil, nil
+	}
+	data, err := input.ReadSmall(m.passphraseFile, 4096)
+	if err != nil {
+		return nil, err
+	}
+	line, _, _ := strings.Cut(string(data), "\n")
+	r, err := age.NewScryptRecipient(strings.TrimSuffix(line, "\r"))
+	return []age.Recipient{r}, err
+}

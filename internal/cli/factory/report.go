@@ -1,0 +1,166 @@
+package factory
+
+import (
+	"encoding/csv"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/schollz/progressbar/v3"
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+// maxShown is the number of refusals that are printed when a report file has them all.
+const maxShown = 20
+
+// A report shows the progress of a command, prints refusals and totals, and writes every result to a CSV file.
+type report struct {
+	out      io.Writer
+	success  string // the result of an item that is not refused, such as "published"
+	file     *output
+	rows     *csv.Writer // nil without a file
+	progress *progress
+	counts   map[reason.Code]int
+	refused  int
+}
+
+func reportFlag(cmd *cobra.Command, path *string) {
+	cmd.Flags().StringVar(path, "report", "", "write the result of each item to this CSV file")
+}
+
+// newReport starts a report on total items, or on an unknown number if total is 0. path may be empty. The caller must call
+// close.
+func newReport(cmd *cobra.Command, path, success string, total int) (*report, error) {
+	r := &report{out: cmd.OutOrStdout(), success: success, counts: map[reason.Code]int{}}
+	if path != "" {
+		var err error
+		if r.file, err = create(path, 0o644); err != nil {
+			return nil, err
+		}
+		r.rows = csv.NewWriter(r.file.Writer)
+		_ = r.rows.Write([]string{"serial", "result", "code", "reason", "message", "leaf"}) // buffered; finish reports errors
+	}
+	r.progress = newProgress(cmd.ErrOrStderr(), total)
+	return r, nil
+}
+
+// add is the report's batch.Sink.
+func (r *report) add(res batch.Result) error {
+	r.counts[res.Code]++
+	result, slug, message, leaf := r.success, "", "", ""
+	if res.Code != reason.Accepted {
+		row := reason.Of(res.Code)
+		result, slug, message = row.Slug, row.Slug, row.Sentence
+		if res.Detail != "" {
+			message += " (" + res.Detail + ")"
+		}
+	}
+	if !res.Code.OK() {
+		result = "refused"
+		if r.refused++; r.rows == nil || r.refused <= maxShown {
+			r.progress.clear()
+			cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message)
+		}
+	}
+	r.progress.step()
+	if r.rows == nil {
+		return nil
+	}
+	if res.Leaf != 0 {
+		leaf = strconv.FormatUint(res.Leaf, 10)
+	}
+	return r.rows.Write([]string{res.Serial, result, strconv.Itoa(int(res.Code)), slug, message, leaf})
+}
+
+// finish completes the file and prints the totals. It returns cli.ExitNo if an item was refused.
+func (r *report) finish() error {
+	r.progress.clear()
+	if r.rows != nil {
+		if err := commit(r.file); err != nil { // the CSV writer shares the file's buffer
+			return err
+		}
+		if r.refused > maxShown {
+			fmt.Fprintf(r.out, "%s has the other %d refusals\n", r.file.path, r.refused-maxShown)
+		}
+	}
+	line := fmt.Sprintf("%s: %d %s", cli.Count(r.progress.done, "item"), r.counts[reason.Accepted], r.success)
+	if n := r.counts[reason.AlreadyPublished]; n > 0 {
+		line += fmt.Sprintf(", %d already published outside this batch", n)
+	}
+	fmt.Fprintf(r.out, "%s, %d refused, in %s (%.0f/s)\n", line, r.refused, time.Since(r.progress.begun).Round(time.Millisecond), r.progress.rate())
+	for _, code := range slices.Sorted(maps.Keys(r.counts)) {
+		if !code.OK() {
+			fmt.Fprintf(r.out, "%8d  %s (%d)\n", r.counts[code], code, code)
+		}
+	}
+	if r.refused > 0 {
+		return cli.Exit(cli.ExitNo)
+	}
+	return nil
+}
+
+// close removes the progress bar, and the file if it is incomplete.
+func (r *report) close() {
+	if r.progress.clear(); r.file != nil {
+		r.file.discard()
+	}
+}
+
+// progress draws a bar on a terminal. Elsewhere it prints a line for each tenth of the work, but at most one a second and
+// at least one every ten seconds.
+type progress struct {
+	w           io.Writer
+	bar         *progressbar.ProgressBar // nil if w is not a terminal
+	done, total int
+	shown       int // done, when it was last shown
+	begun, last time.Time
+}
+
+func newProgress(w io.Writer, total int) *progress {
+	p := &progress{w: w, total: total, begun: time.Now(), last: time.Now()}
+	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		if total == 0 {
+			total = -1 // a spinner
+		}
+		p.bar = progressbar.NewOptions(total, progressbar.OptionSetWriter(w), progressbar.OptionShowCount(), progressbar.OptionShowIts(),
+			progressbar.OptionSetItsString("items"), progressbar.OptionSetPredictTime(true), progressbar.OptionSetWidth(20),
+			progressbar.OptionSetSpinnerChangeInterval(0), progressbar.OptionSetRenderBlankState(true))
+	}
+	return p
+}
+
+func (p *progress) rate() float64 { return float64(p.done) / time.Since(p.begun).Seconds() }
+
+func (p *progress) step() {
+	p.done++
+	switch since := time.Since(p.last); {
+	case p.bar != nil && since >= 100*time.Millisecond:
+		_ = p.bar.Set(p.done) // a bar that cannot be drawn does not stop the work
+	case p.bar != nil:
+		return
+	case p.total == 0 && since >= 10*time.Second:
+		fmt.Fprintf(p.w, "%d items, %.0f/s\n", p.done, p.rate())
+	case p.total > 0 && (since >= 10*time.Second || since >= time.Second && p.done-p.shown >= p.total/10 || p.done == p.total && p.shown+1000 <= p.done):
+		left := time.Duration(float64(p.total-p.done) / p.rate() * float64(time.Second))
+		fmt.Fprintf(p.w, "%d of %d items (%d%%), %.0f/s, %s left\n", p.done, p.total, 100*p.done/p.total, p.rate(), left.Round(time.Second))
+	default:
+		return
+	}
+	p.shown, p.last = p.done, time.Now()
+}
+
+// clear removes the bar until it is next drawn, so that a line can be printed.
+func (p *progress) clear() {
+	if p.bar != nil {
+		_ = p.bar.Clear()
+	}
+}

@@ -1,0 +1,200 @@
+package factory
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// submitting holds the flags of "batch submit".
+type submitting struct {
+	cli.Remote
+	signers          []string
+	report, receipts string
+	dryRun           bool
+}
+
+func newSubmit() *cobra.Command {
+	var s submitting
+	cmd := &cobra.Command{
+		Use:   "submit --signer KEY [--report FILE] [--receipts FILE] [--dry-run] BATCH",
+		Short: "Publish a batch and keep the receipts",
+		Long: `Publish the certificates of a batch, verify every receipt, and pack the receipts into one file. The signer is the
+batch's line key, or a service key of the same organisation with the upload right.
+
+A refused item does not stop the others, and the exit code is then 1. You can interrupt the command in any way and
+run it again: it continues from the receipts file, and tries the refused items again.
+
+--dry-run publishes nothing. It counts the whole batch against the quotas, and says which of them is too small.`,
+		Example: `  quorate batch submit --signer upload.key --dry-run lot.batch
+  quorate batch submit --signer upload.key --report report.csv --receipts lot.receipts lot.batch`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(s.signers) == 0 {
+				return cli.Needs(map[string]string{"signer": ""})
+			}
+			s.receipts = cmp.Or(s.receipts, strings.TrimSuffix(args[0], ".batch")+".receipts")
+			if err := distinct(args[0], s.report, s.receipts); err != nil {
+				return err
+			}
+			return withBatch(args[0], func(f *batch.File) error { return s.run(cmd, f) })
+		},
+	}
+	s.Flags(cmd)
+	reportFlag(cmd, &s.report)
+	f := cmd.Flags()
+	f.StringArrayVar(&s.signers, "signer", nil, "the upload key or the line key; repeat it with admin keys if the line key is revoked")
+	f.StringVar(&s.receipts, "receipts", "", "the receipts file (default the batch's name with .receipts)")
+	f.BoolVar(&s.dryRun, "dry-run", false, "only say what would happen")
+	return cmd
+}
+
+func (s *submitting) run(cmd *cobra.Command, f *batch.File) error {
+	c, err := s.Client()
+	if err != nil {
+		return err
+	}
+	keys, err := input.ReadSigners(s.signers)
+	if err != nil {
+		return err
+	}
+	success := "published"
+	if s.dryRun {
+		success = "publishable"
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "batch %s  %s\n", f.ID(), cli.Count(f.Len(), "certificate"))
+	r, err := newReport(cmd, s.report, success, f.Len())
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	submitter := &batch.Submitter{Client: c, Uploader: keys[0], Countersigners: keys[1:], Now: time.Now}
+	var short []batch.Shortfall
+	if s.dryRun {
+		short, err = submitter.DryRun(cmd.Context(), f, r.add)
+	} else {
+		short, err = submitter.Submit(cmd.Context(), f, s.receipts, r.add)
+	}
+	if err != nil {
+		if r.progress.clear(); !s.dryRun && r.progress.done > 0 {
+			fmt.Fprintf(cmd.OutOrStdout(), "stopped after %d of %d items; run the same command again to continue\n", r.progress.done, f.Len())
+		}
+		return err
+	}
+	err = r.finish()
+	for _, q := range short {
+		cli.PrintLine(cmd.OutOrStdout(), "%s", q)
+	}
+	if !s.dryRun {
+		fmt.Fprintf(cmd.OutOrStdout(), "receipts  %s\n", s.receipts)
+	}
+	return err
+}
+
+func newReceipt() *cobra.Command {
+	var path, dir string
+	cmd := &cobra.Command{
+		Use:   "receipt --receipts FILE [--out DIR] SERIAL...",
+		Short: "Extract the receipts of devices",
+		Long: `Extract a device's receipt from a receipts file, and print it. With --out, write SERIAL.pem and SERIAL.pem.tlog-proof for
+each serial, as "quorate verify" expects them. This needs no network.`,
+		Example: `  quorate batch receipt --receipts lot.receipts ACME-000001 > cert.pem.tlog-proof
+  quorate batch receipt --receipts lot.receipts --out shipped ACME-000001 ACME-000002`,
+		Args: cli.Args(cobra.MinimumNArgs(1)),
+		RunE: func(cmd *cobra.Command, serials []string) error {
+			if path == "" {
+				return input.Usage(errors.New("--receipts is missing"))
+			}
+			if dir == "" && len(serials) > 1 {
+				return input.Usage(errors.New("several serials need --out"))
+			}
+			return extract(cmd, path, dir, serials)
+		},
+	}
+	cmd.Flags().StringVar(&path, "receipts", "", `the file that "quorate batch submit" wrote`)
+	cmd.Flags().StringVar(&dir, "out", "", "directory for the certificates and their receipts")
+	return cmd
+}
+
+func extract(cmd *cobra.Command, path, dir string, serials []string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return input.Usage(err)
+	}
+	defer f.Close()
+	found := map[string]bool{}
+	err = batch.FindReceipts(f, serials, func(serial string, r batch.Receipt) error {
+		if found[serial] = true; dir == "" {
+			_, err := cmd.OutOrStdout().Write(r.Proof)
+			return err
+		}
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return input.Usage(err)
+		}
+		name := filepath.Join(dir, url.PathEscape(serial)+".pem")
+		cli.PrintLine(cmd.OutOrStdout(), "%s  %[1]s.tlog-proof", name)
+		return cmp.Or(input.WriteNamed(name, ca.EncodeCertificate(r.Certificate)), input.WriteNamed(name+".tlog-proof", r.Proof))
+	})
+	if err != nil {
+		return err
+	}
+	for _, serial := range serials {
+		if !found[serial] {
+			cli.PrintLine(cmd.ErrOrStderr(), "%s has no receipt for %s", path, serial)
+			err = cli.Exit(cli.ExitNo)
+		}
+	}
+	return err
+}
+
+func newRevoke() *cobra.Command {
+	var a cli.Administered
+	var why string
+	cmd := &cobra.Command{
+		Use:   "revoke --signer KEY... (BATCH | ID)",
+		Short: "Revoke all certificates of a batch",
+		Long: `Revoke every certificate that was published in a batch, by one operation. The rest of the batch can no longer be
+submitted. This cannot be undone. The organisation's admins sign, or a quorum of the members.
+
+Name the batch by its file or its id. "quorate explain" shows the batch id of any of its certificates.`,
+		Example: "  quorate batch revoke --signer admin-1.key --signer admin-2.key lot.batch",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			code, err := input.Named("reason", why, input.CutReasons)
+			if err != nil {
+				return err
+			}
+			id, err := ledger.ParseBatchID(args[0])
+			if err != nil {
+				err = withBatch(args[0], func(f *batch.File) error {
+					id = f.ID()
+					return nil
+				})
+			}
+			if err != nil {
+				return err
+			}
+			h, keys, err := a.Open(cmd)
+			if err != nil {
+				return err
+			}
+			return h.CutOff(cmd, ledger.CutOff{Scope: ledger.ScopeBatch, Target: id[:], Reason: code}, keys)
+		},
+	}
+	a.Flags(cmd)
+	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn", "RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
+	return cmd
+}

@@ -1,0 +1,241 @@
+package factory
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/device"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// transferring holds the flags of "batch transfer".
+type transferring struct {
+	cli.Administered
+	to, offer, evidence, report string
+	cosigners                   []string
+	service                     bool
+	valid                       time.Duration
+}
+
+func newTransfer() *cobra.Command {
+	var t transferring
+	cmd := &cobra.Command{
+		Use:   "transfer --to ORG --signer KEY... --offer FILE [--service-key] BATCH",
+		Short: "Offer all devices of a batch to another organisation",
+		Long: `Write one offer file for all devices of a batch, signed by the admins of the organisation that holds them. The recipient
+completes the transfer with "quorate batch accept". A device that is not published, not good or held by somebody
+else is left out, and the exit code is then 1.
+
+An offer fixes its signers. By default the recipient's first admin keys must sign.`,
+		Example: "  quorate batch transfer --to op-one --service-key --signer admin-1.key --signer admin-2.key --offer lot.offer lot.batch",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case t.to == "" || t.offer == "":
+				return input.Usage(errors.New("--to and --offer are required"))
+			case t.valid <= 0 || t.valid > 24*time.Hour:
+				return input.Usage(errors.New("--valid must be more than 0 and at most 24h"))
+			}
+			if err := cmp.Or(distinct(args[0], t.offer, t.report), absent(t.offer)); err != nil {
+				return err
+			}
+			return withBatch(args[0], func(f *batch.File) error { return t.run(cmd, f) })
+		},
+	}
+	t.Flags(cmd)
+	reportFlag(cmd, &t.report)
+	f := cmd.Flags()
+	f.StringVar(&t.to, "to", "", "short name of the recipient")
+	f.StringVar(&t.offer, "offer", "", "the offer file to write")
+	f.BoolVar(&t.service, "service-key", false, "the recipient's newest service key accepts, instead of its admins")
+	f.StringArrayVar(&t.cosigners, "cosigner", nil, "a further key that must sign, by its id or its public key file; may be repeated")
+	f.DurationVar(&t.valid, "valid", 23*time.Hour, "how long the offer can be accepted, at most 24h")
+	f.StringVar(&t.evidence, "evidence", "", "a contract or delivery note whose SHA-256 goes on the log")
+	return cmd
+}
+
+func (t *transferring) run(cmd *cobra.Command, f *batch.File) error {
+	h, keys, err := t.Open(cmd)
+	if err != nil {
+		return err
+	}
+	cfg, err := t.config(cmd.Context(), h.Client, keys)
+	if err != nil {
+		return err
+	}
+	file, err := create(t.offer, 0o644)
+	if err != nil {
+		return err
+	}
+	defer file.discard()
+	r, err := newReport(cmd, t.report, "offered", f.Len())
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	if err := batch.WriteOffer(cmd.Context(), file, f, cfg, r.add); err != nil {
+		return err
+	}
+	if r.counts[reason.Accepted] == 0 {
+		_ = r.finish() // the error below says more
+		return fmt.Errorf("%s was not written, because it would be empty", t.offer)
+	}
+	if err := commit(file); err != nil {
+		return err
+	}
+	err = r.finish()
+	fmt.Fprintf(cmd.OutOrStdout(), "offer  %s  until %s\n", t.offer, cfg.Expiry.UTC().Format(time.RFC3339))
+	listKeys(cmd, h.Client, "missing", without(cfg.Signers, keys))
+	return err
+}
+
+func (t *transferring) config(ctx context.Context, c *client.Client, keys []ledger.Signer) (batch.OfferConfig, error) {
+	cfg := batch.OfferConfig{Client: c, Keys: keys, Expiry: time.Now().Add(t.valid)}
+	first, err := c.RegisteredKey(ctx, keys[0].KeyID())
+	if errors.Is(err, ledger.ErrNotFound) || err == nil && first.Role != ledger.KeyRoleAdmin {
+		return cfg, reason.New(reason.NotTheHolder, "the first --signer is not an admin key")
+	} else if err != nil {
+		return cfg, err
+	}
+	to, err := c.Organisation(ctx, t.to)
+	if errors.Is(err, ledger.ErrNotFound) {
+		return cfg, reason.New(reason.UnknownOrganisation, "%s", t.to)
+	} else if err != nil {
+		return cfg, err
+	}
+	if cfg.To, err = cli.OrgID(to.ID); err != nil {
+		return cfg, err
+	}
+	if t.evidence != "" {
+		data, err := input.ReadSmall(t.evidence, 64<<20)
+		if err != nil {
+			return cfg, err
+		}
+		cfg.Evidence = new(ledger.Sum(data))
+	}
+	cfg.From = first.Owner
+	cfg.Signers, err = device.TransferSigners(ctx, c, cfg.From, to, keys, t.cosigners, t.service)
+	return cfg, err
+}
+
+// without returns the ids that are not those of the keys.
+func without(ids []ledger.Hash, keys []ledger.Signer) []ledger.Hash {
+	return slices.DeleteFunc(slices.Clone(ids), func(id ledger.Hash) bool {
+		return slices.ContainsFunc(keys, func(k ledger.Signer) bool { return k.KeyID() == id })
+	})
+}
+
+func listKeys(cmd *cobra.Command, c *client.Client, label string, ids []ledger.Hash) {
+	for _, id := range ids {
+		fmt.Fprintf(cmd.OutOrStdout(), "%-8s %s\n", label, device.KeyOwner(cmd.Context(), c, id))
+	}
+}
+
+// accepting holds the flags of "batch accept".
+type accepting struct {
+	cli.Remote
+	signers []string
+	report  string
+	show    bool
+}
+
+func newAccept() *cobra.Command {
+	var a accepting
+	cmd := &cobra.Command{
+		Use:   "accept (--signer KEY... | --show) [--report FILE] OFFER",
+		Short: "Sign the offer of a batch, and submit it when all have signed",
+		Long: `Sign an offer that "quorate batch transfer" wrote. If no signature is missing then, the devices are transferred, each on
+its own. Otherwise the signatures are added to the file, for you to pass on. You can interrupt the command and
+run it again until the offer expires.
+
+--show changes nothing. With --report it lists the serials that are on offer.`,
+		Example: `  quorate batch accept --show --report delivery.csv lot.offer
+  quorate batch accept --signer service.key lot.offer`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if a.show == (len(a.signers) > 0) {
+				return input.Usage(errors.New("give either --signer or --show"))
+			}
+			if err := distinct(args[0], a.report); err != nil {
+				return err
+			}
+			f, err := os.Open(args[0])
+			if err != nil {
+				return input.Usage(err)
+			}
+			defer f.Close()
+			return a.run(cmd, f)
+		},
+	}
+	a.Flags(cmd)
+	reportFlag(cmd, &a.report)
+	cmd.Flags().StringArrayVar(&a.signers, "signer", nil, "an admin key or service key; may be repeated")
+	cmd.Flags().BoolVar(&a.show, "show", false, "only say what the offer is")
+	return cmd
+}
+
+func (a *accepting) run(cmd *cobra.Command, f *os.File) error {
+	ctx := cmd.Context()
+	c, err := a.Client()
+	if err != nil {
+		return err
+	}
+	keys, err := input.ReadSigners(a.signers)
+	if err != nil {
+		return err
+	}
+	offers, err := batch.OpenOffers(ctx, c, f, time.Now())
+	if err != nil {
+		return fmt.Errorf("%s: %w", f.Name(), err)
+	}
+	to, err := c.OrganisationOf(ctx, offers.To)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "offer    %s to %s, until %s\n", cli.Count(offers.Devices, "device"), to.Name, offers.Expiry.Format(time.RFC3339))
+	listKeys(cmd, c, "signed", offers.Signed)
+	missing := without(offers.Missing, keys)
+	listKeys(cmd, c, "missing", missing)
+	for _, k := range keys {
+		if !slices.Contains(offers.Missing, k.KeyID()) && !slices.Contains(offers.Signed, k.KeyID()) {
+			return input.Usage(fmt.Errorf("the offer does not name key %x; ask for one made with --service-key or --cosigner", k.KeyID()))
+		}
+	}
+	success, work := "transferred", func(sink batch.Sink) error { return offers.Accept(ctx, keys, sink) }
+	if a.show {
+		success, work = "offered", func(sink batch.Sink) error { return offers.List(ctx, sink) }
+	} else if len(missing) > 0 {
+		return countersign(cmd, f.Name(), offers, keys)
+	}
+	r, err := newReport(cmd, a.report, success, offers.Devices)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	if err := work(r.add); err != nil {
+		return err
+	}
+	return r.finish()
+}
+
+// countersign replaces an offer file by one with further signatures.
+func countersign(cmd *cobra.Command, path string, offers *batch.Offers, keys []ledger.Signer) error {
+	err := input.WriteThrough(path, func(w io.Writer) error { return offers.Sign(cmd.Context(), w, keys) })
+	if err == nil {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s now has your signature; pass it on\n", path)
+	}
+	return err
+}
