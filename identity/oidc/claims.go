@@ -188,7 +188,7 @@ func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof boo
 func (p *Provider) subject(ctx context.Context, did string, local bool, clientID string) (string, error) {
 	var secret []byte
 	read := func() error {
-		return p.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM oidc_subjects WHERE did = $1`, did).Scan(&secret)
+		return p.reader.QueryRowContext(ctx, `SELECT secret FROM oidc_subjects WHERE did = $1`, did).Scan(&secret)
 	}
 	err := read()
 	if errors.Is(err, sql.ErrNoRows) {

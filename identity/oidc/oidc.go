@@ -71,6 +71,7 @@ type Provider struct {
 	host     string
 	secure   bool // whether the issuer is https
 	sessions *sessions
+	reader   *store.Statements
 	writer   *store.Writer
 	protocol *protocol
 	pages    *pages.Renderer
@@ -97,8 +98,9 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https", writer: store.NewWriter(cfg.DB)}
-	p.sessions = &sessions{db: cfg.DB, writer: p.writer, now: cfg.Now}
+	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https",
+		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB)}
+	p.sessions = &sessions{db: p.reader, writer: p.writer, now: cfg.Now}
 	if p.targetKey, err = p.secret(ctx, "target"); err != nil {
 		return nil, fmt.Errorf("loading the provider's secret: %w", err)
 	}

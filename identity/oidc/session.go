@@ -137,7 +137,7 @@ func (s *session) advance(to state, deadline time.Time) {
 
 // sessions is the table oidc_sessions.
 type sessions struct {
-	db     *sql.DB
+	db     *store.Statements
 	writer *store.Writer
 	now    func() time.Time
 }

@@ -61,7 +61,7 @@ func (s *Service) Consent(ctx context.Context, did, id string) (*login.Receipt, 
 }
 
 func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]login.Receipt, error) {
-	rows, err := collect(ctx, s.cfg.DB, func(encoded *[]byte) []any { return []any{encoded} },
+	rows, err := collect(ctx, s.reads, func(encoded *[]byte) []any { return []any{encoded} },
 		`SELECT receipt FROM person_consents WHERE did = $1 AND withdrawn = 0 AND `+condition+` ORDER BY issued_at DESC`, did, argument)
 	if err != nil {
 		return nil, err

@@ -21,6 +21,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
@@ -55,7 +56,8 @@ type Config struct {
 // PostgreSQL database.
 type Service struct {
 	cfg      Config
-	flushing sync.Mutex // held while withdrawals are sent
+	reads    *store.Statements // for the queries of every login
+	flushing sync.Mutex        // held while withdrawals are sent
 }
 
 // New returns a service. The caller should also start Run.
@@ -68,7 +70,7 @@ func New(cfg Config) (*Service, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Service{cfg: cfg}, nil
+	return &Service{cfg: cfg, reads: store.NewStatements(cfg.DB)}, nil
 }
 
 func (s *Service) now() time.Time { return s.cfg.Now().UTC().Truncate(time.Second) }
@@ -127,7 +129,7 @@ func (s *Service) read(ctx context.Context, did string) (*Person, error) {
 	}
 	var suspended int64
 	var encoded []byte
-	err = s.cfg.DB.QueryRowContext(ctx, `SELECT p.suspended, r.body FROM persons p
+	err = s.reads.QueryRowContext(ctx, `SELECT p.suspended, r.body FROM persons p
 		LEFT JOIN person_records r ON r.did = p.did AND r.commitment = $2 WHERE p.did = $1`, did, entry.Commitment).Scan(&suspended, &encoded)
 	if err != nil {
 		return nil, lookupError(err)
@@ -166,14 +168,14 @@ func (s *Service) DID(ctx context.Context, phone string) (did string, err error)
 	if !phonePattern.MatchString(phone) {
 		return "", reason.New(reason.UnknownPerson, "a phone number is + and 7 to 15 digits (E.164)")
 	}
-	err = s.cfg.DB.QueryRowContext(ctx, `SELECT did FROM persons WHERE phone = $1`, phone).Scan(&did)
+	err = s.reads.QueryRowContext(ctx, `SELECT did FROM persons WHERE phone = $1`, phone).Scan(&did)
 	return did, lookupError(err)
 }
 
 // ByKey is like Get, but finds the person by the id of one of their login keys.
 func (s *Service) ByKey(ctx context.Context, keyID string) (*Person, error) {
 	var did string
-	err := s.cfg.DB.QueryRowContext(ctx, `SELECT did FROM person_keys WHERE id = $1 AND contract IS NULL`, keyID).Scan(&did)
+	err := s.reads.QueryRowContext(ctx, `SELECT did FROM person_keys WHERE id = $1 AND contract IS NULL`, keyID).Scan(&did)
 	if err != nil {
 		return nil, lookupError(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// writeTimeout bounds one transaction.
+// writeTimeout bounds one transaction in PostgreSQL. SQLite has its busy timeout.
 const writeTimeout = 15 * time.Second
 
 // A Writer lets concurrent statements share a transaction, and therefore one sync of the disk. The number of syncs would
@@ -16,28 +16,34 @@ const writeTimeout = 15 * time.Second
 //
 // A Writer has no goroutine of its own. Whichever caller gets the turn commits all statements that are waiting.
 type Writer struct {
-	db   *sql.DB
-	turn chan struct{} // holds a value while a caller commits
+	statements *Statements
+	turn       chan struct{} // holds a value while a caller commits
 
 	mu      sync.Mutex
 	waiting []*statement
 }
 
 type statement struct {
-	query   string
-	args    []any
-	changed bool
-	err     error
-	done    chan struct{}
+	args     []any
+	prepared *sql.Stmt
+	changed  bool
+	err      error
+	done     chan struct{}
 }
 
 // NewWriter returns a Writer for a database from Open.
-func NewWriter(db *sql.DB) *Writer { return &Writer{db: db, turn: make(chan struct{}, 1)} }
+func NewWriter(db *sql.DB) *Writer {
+	return &Writer{statements: NewStatements(db), turn: make(chan struct{}, 1)}
+}
 
 // Exec runs a statement and reports whether it changed a row. It returns once the change is durable. Cancelling the
-// context does not stop it, so that a client that disconnects leaves no doubt about the outcome.
+// context does not stop it once it is queued, so that a client that disconnects leaves no doubt about the outcome.
 func (w *Writer) Exec(ctx context.Context, query string, args ...any) (bool, error) {
-	st := &statement{query: query, args: args, done: make(chan struct{})}
+	prepared, err := w.statements.prepare(ctx, query)
+	if err != nil {
+		return false, err
+	}
+	st := &statement{prepared: prepared, args: args, done: make(chan struct{})}
 	w.mu.Lock()
 	w.waiting = append(w.waiting, st)
 	w.mu.Unlock()
@@ -60,29 +66,24 @@ func (w *Writer) flush(ctx context.Context) {
 
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
+	ctx = w.statements.detach(ctx)
 	committed := len(batch) > 1 && w.commit(ctx, batch) == nil
 	for _, st := range batch {
 		if !committed {
-			st.changed, st.err = changedRows(w.db.ExecContext(ctx, st.query, st.args...))
+			st.changed, st.err = changedRows(st.prepared.ExecContext(ctx, st.args...))
 		}
 		close(st.done)
 	}
 }
 
 func (w *Writer) commit(ctx context.Context, batch []*statement) error {
-	tx, err := w.db.BeginTx(ctx, nil)
+	tx, err := w.statements.db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback()
-	prepared := map[string]*sql.Stmt{} // closed with the transaction
 	for _, st := range batch {
-		if prepared[st.query] == nil {
-			if prepared[st.query], err = tx.PrepareContext(ctx, st.query); err != nil {
-				return err
-			}
-		}
-		if st.changed, err = changedRows(prepared[st.query].ExecContext(ctx, st.args...)); err != nil {
+		if st.changed, err = changedRows(tx.StmtContext(ctx, st.prepared).ExecContext(ctx, st.args...)); err != nil {
 			return err
 		}
 	}
