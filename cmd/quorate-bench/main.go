@@ -35,7 +35,8 @@ func newBench() *cobra.Command {
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cli.Durations(cmd.Flags()) },
 	}
 	cmd.SetFlagErrorFunc(cli.FlagError)
-	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchEnroll(), newServe())
+	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchScenarios(),
+		newBenchEnroll(), newServe())
 	return cmd
 }
 

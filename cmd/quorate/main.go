@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/operator"
 	"github.com/quorate-pki/quorate/internal/cli/org"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
+	"github.com/quorate-pki/quorate/internal/cli/scenario"
 )
 
 func main() { os.Exit(cli.Main(newRoot())) }
@@ -31,6 +32,7 @@ func newRoot() *cobra.Command {
 		operator.Group(),
 		rely.Group(),
 		contracts.Group(),
+		scenario.Group(),
 		operate.Group(),
 		govern.Group(),
 		auditor.Group(),

@@ -36,6 +36,7 @@ func ShareProcessors(members int) {
 type Consortium struct {
 	Dir          string
 	GenesisBlock []byte
+	Now          func() time.Time // the members' clock; it may be replaced before Start
 	founders     *ledger.MemberSet
 	Set          *ledger.MemberSet       // the newest that a node here has in force
 	here         []ledger.Member         // those of it that run here
@@ -49,7 +50,7 @@ type Consortium struct {
 
 // Open reads the directory and takes a free port on the loopback interface for each member's peers.
 func Open(dir string, log *slog.Logger) (*Consortium, error) {
-	c := &Consortium{Dir: dir, listen: map[string]net.Listener{}, addresses: map[string]string{}, log: log}
+	c := &Consortium{Dir: dir, Now: server.Clock, listen: map[string]net.Listener{}, addresses: map[string]string{}, log: log}
 	var err error
 	if c.GenesisBlock, err = os.ReadFile(filepath.Join(dir, bootstrap.GenesisName)); err != nil {
 		return nil, err
@@ -211,7 +212,7 @@ func (c *Consortium) startMember(ctx context.Context, m ledger.Member, listen st
 	}
 	return server.Start(ctx, server.MemberConfig{Name: m.Name, Data: filepath.Join(c.Dir, "nodes", m.Name), GenesisBlock: c.GenesisBlock, Keys: keys,
 		Certificate: func(now time.Time, key crypto.Signer) ([]byte, error) { return c.certificate(m.Name, now, key) },
-		Listen:      listen, Channels: filepath.Join(c.Dir, server.ChannelsName, m.Name), Peers: peers, Addresses: c.addresses, Now: server.Clock, Log: c.log})
+		Listen:      listen, Channels: filepath.Join(c.Dir, server.ChannelsName, m.Name), Peers: peers, Addresses: c.addresses, Now: c.Now, Log: c.log})
 }
 
 // certificate is a member's responder certificate over the key that it answers by; all are renewed when one must be.

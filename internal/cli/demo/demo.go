@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/operate"
+	"github.com/quorate-pki/quorate/internal/cli/scenario"
 	"github.com/quorate-pki/quorate/internal/devnet"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
@@ -70,6 +71,7 @@ that member and bring it back, and check every directory. Needs nothing but this
 	cmd.Flags().IntVar(&devices, "devices", 100, "devices the factory makes")
 	cmd.Flags().IntVar(&members, "members", bootstrap.DefaultMembers, "members of the consortium")
 	cmd.Flags().StringVar(&keep, "dir", "", "keep the consortium in this directory; default: a temporary one")
+	cmd.AddCommand(scenario.Demos()...)
 	return cmd
 }
 

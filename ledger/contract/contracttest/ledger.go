@@ -117,8 +117,16 @@ func (l *Ledger) Own(organisation, kind, name string) {
 func (l *Ledger) newKey(kind, organisation string) Key {
 	l.serial++
 	key := sha256.Sum256(fmt.Appendf(nil, "key %d", l.serial))
-	l.keys[key] = contract.Signer{Kind: kind, KeyID: key, Organisation: organisation}
+	l.AddKey(key, kind, organisation)
 	return key
+}
+
+// AddKey registers a key whose id the caller has chosen, unless it is known already. The kind is contract.ServiceKey,
+// or contract.BareKey with an empty organisation.
+func (l *Ledger) AddKey(key Key, kind, organisation string) {
+	if _, ok := l.keys[key]; !ok {
+		l.keys[key] = contract.Signer{Kind: kind, KeyID: key, Organisation: organisation}
+	}
 }
 
 // NewServiceKey returns a new service key of an organisation.
@@ -133,9 +141,14 @@ func (l *Ledger) NewBareKey() Key { return l.newKey(contract.BareKey, "") }
 // NewDevice returns a new device in good standing. The caller may change its holder, user and standing at any time.
 // The device signs with its KeyID.
 func (l *Ledger) NewDevice(vendor, holder string) *contract.Device {
+	return l.AddDevice(l.newKey(contract.DeviceKey, holder), vendor, holder)
+}
+
+// AddDevice is like NewDevice, for a key whose id the caller has chosen.
+func (l *Ledger) AddDevice(key Key, vendor, holder string) *contract.Device {
 	l.Organisation(vendor)
 	l.Organisation(holder)
-	key := l.newKey(contract.DeviceKey, holder)
+	l.AddKey(key, contract.DeviceKey, holder)
 	d := &contract.Device{ID: sha256.Sum256(key[:]), KeyID: key, Vendor: vendor, Holder: holder, Good: true}
 	l.devices[key] = d
 	return d

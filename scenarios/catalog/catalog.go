@@ -1,0 +1,58 @@
+// Package catalog lists the scenarios, and plays stories on a real node.
+package catalog
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/devnet"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/scenarios"
+)
+
+// All returns the scenarios. A line here gives a scenario its commands, its demo, its benchmark and its end-to-end test.
+func All() []scenarios.Scenario {
+	return []scenarios.Scenario{}
+}
+
+// Play runs a story on a new consortium of one member, in this process and in a temporary directory.
+func Play(ctx context.Context, out io.Writer, story func(*scenarios.Stage)) (err error) {
+	tmp, err := os.MkdirTemp("", "quorate-scenario-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(tmp)
+	world := &scenarios.Consortium{Dir: filepath.Join(tmp, "q")}
+	genesis, err := bootstrap.ReadGenesisFile("", 1)
+	if err != nil {
+		return err
+	}
+	if err := bootstrap.Create(world.Dir, genesis, world.Now()); err != nil {
+		return err
+	}
+	policy, err := input.ReadPolicy(filepath.Join(world.Dir, bootstrap.PolicyName))
+	if err != nil {
+		return err
+	}
+	consortium, err := devnet.Open(world.Dir, bootstrap.QuietLog())
+	if err != nil {
+		return err
+	}
+	consortium.Now = world.Now
+	members, err := consortium.Start(ctx, "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, server.StopAll(members)) }()
+	world.Nodes = devnet.URLs(members)
+	if world.Client, err = client.New(client.Config{Nodes: world.Nodes, Policy: policy, Now: world.Now}); err != nil {
+		return err
+	}
+	return scenarios.Play(ctx, world, out, story)
+}

@@ -1,0 +1,59 @@
+// Package scenariotest tests scenarios on a ledger in memory.
+package scenariotest
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/scenarios"
+)
+
+// Sample returns the content of the file NAME in the directory $QUORATE_SAMPLES/SCENARIO. It skips the test if the
+// variable is not set. The samples are other projects' files, and are not part of this repository.
+func Sample(t testing.TB, scenario, name string) []byte {
+	t.Helper()
+	dir := os.Getenv("QUORATE_SAMPLES")
+	if dir == "" {
+		t.Skip("QUORATE_SAMPLES is not set")
+	}
+	data, err := os.ReadFile(filepath.Join(dir, scenario, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// Play runs a story on a new Memory.
+func Play(t testing.TB, story func(*scenarios.Stage)) {
+	t.Helper()
+	if err := scenarios.Play(t.Context(), NewMemory(), t.Output(), story); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Run runs the tests in a scenario's contracts, its story, and a small load, each as a subtest.
+func Run(t *testing.T, scenario scenarios.Scenario) {
+	for name, source := range scenario.Contracts {
+		results, err := starlark.RunTests(name+".star", []byte(source))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range results {
+			t.Run(name+"/"+r.Name, func(t *testing.T) {
+				if r.Failure != "" {
+					t.Error(r.Failure, r.Output)
+				}
+			})
+		}
+	}
+	t.Run("story", func(t *testing.T) { Play(t, scenario.Story) })
+	t.Run("load", func(t *testing.T) {
+		Play(t, func(s *scenarios.Stage) {
+			calls := scenario.Load(s, 30)
+			s.Equal("calls", len(calls), 30)
+			s.Submit("op-one", calls...)
+		})
+	})
+}
