@@ -24,7 +24,7 @@ func (p *Provider) mountAccount(mux *http.ServeMux) {
 	mux.Handle("GET /{$}", http.RedirectHandler(accountPath, http.StatusSeeOther))
 	mux.Handle("GET /account", p.page(p.showAccount))
 	mux.Handle("POST /account/sign-out", p.page(p.signOut))
-	mux.Handle("POST /account/withdraw", p.page(p.managing(p.withdraw)))
+	mux.Handle("POST /account/withdraw", p.page(p.withdraw))
 	mux.Handle("POST /account/remove-key", p.page(p.managing(p.removeKey)))
 	mux.Handle("POST /account/passkey/options", p.script(p.managing(p.beginRegistration)))
 	mux.Handle("POST /account/passkey", p.script(p.managing(p.finishRegistration)))
@@ -59,7 +59,7 @@ func (p *Provider) account(r *http.Request) (*account, error) {
 	return &account{s, who, key}, err
 }
 
-// managing passes on a visit that may change the account.
+// managing passes on a visit that may change the person's keys.
 func (p *Provider) managing(h func(http.ResponseWriter, *http.Request, *account) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		a, err := p.account(r)
@@ -121,8 +121,12 @@ func (p *Provider) consentedApps(r *http.Request, a *account) (list []pages.App,
 	return list, nil
 }
 
-// withdraw withdraws all consents to one app.
-func (p *Provider) withdraw(w http.ResponseWriter, r *http.Request, a *account) error {
+// withdraw withdraws all consents to one app. A key in its cooling-off period can give consent, so it can withdraw it too.
+func (p *Provider) withdraw(w http.ResponseWriter, r *http.Request) error {
+	a, err := p.account(r)
+	if err != nil {
+		return err
+	}
 	app := r.PostFormValue("app")
 	if app == "" {
 		return reason.New(reason.BadRequest, "")

@@ -15,14 +15,16 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // A chromium is one tab of the size of a phone, with a virtual authenticator.
 type chromium struct {
-	t   *testing.T
-	ctx context.Context
+	t             *testing.T
+	ctx           context.Context
+	authenticator webauthn.AuthenticatorID
 }
 
 func startChromium(t *testing.T) *chromium {
@@ -38,13 +40,17 @@ func startChromium(t *testing.T) *chromium {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
-	c := &chromium{t, ctx}
+	c := &chromium{t: t, ctx: ctx}
 	run(c, chromedp.EmulateViewport(360, 720, chromedp.EmulateMobile))
 	must(chromedp.Call(ctx, webauthn.Enable, webauthn.EnableParams{}))
-	must(chromedp.Call(ctx, webauthn.AddVirtualAuthenticator, webauthn.AddVirtualAuthenticatorParams{Options: &webauthn.VirtualAuthenticatorOptions{
+	c.authenticator = must(chromedp.Call(ctx, webauthn.AddVirtualAuthenticator, webauthn.AddVirtualAuthenticatorParams{Options: &webauthn.VirtualAuthenticatorOptions{
 		Protocol: webauthn.AuthenticatorProtocolCtap2, Transport: webauthn.AuthenticatorTransportInternal,
-		HasResidentKey: true, HasUserVerification: true, IsUserVerified: true, AutomaticPresenceSimulation: true}}))
+		HasResidentKey: true, HasUserVerification: true, IsUserVerified: true, AutomaticPresenceSimulation: true}})).AuthenticatorID
 	return c
+}
+
+func (c *chromium) forgetPasskeys() {
+	must(chromedp.Call(c.ctx, webauthn.ClearCredentials, webauthn.ClearCredentialsParams{AuthenticatorID: c.authenticator}))
 }
 
 func run[T any](c *chromium, action chromedp.Action[T]) T {
@@ -183,4 +189,30 @@ func TestPagesInChromium(t *testing.T) {
 	if got := c.read("#result", "innerText"); got != "access_denied" {
 		t.Errorf("after cancelling, the app gets %q", got)
 	}
+
+	t.Log("without a card, through the operator's link")
+	carol := must(one.cfg.Persons.Enrol(t.Context(), person.Enrolment{Phone: "+8613800000003", NoCard: true}))[0]
+	link := must(one.NewPasskeyLink(t.Context(), carol.DID))
+	c.forgetPasskeys()
+	open(link.URL)
+	c.look("zh-7-link", "#create-passkey", "创建通行密钥")
+	c.click("#create-passkey")
+	c.look("zh-8-link-used", "a.button", "已创建")
+	open(link.URL)
+	c.click("#create-passkey")
+	c.read("#problem:not([hidden])", "id")
+	has(t, shop.ask("+8613800000003", "openid"), "error", "unknown_user_id")
+	usePasskey := func(address string) {
+		open(address)
+		c.click("#by-passkey")
+		c.click("#use-passkey")
+	}
+	usePasskey(shop.authorizeURL("openid"))
+	has(t, shop.claims(finish()), "acr", ACRCoolingOff)
+	usePasskey(one.cfg.Issuer)
+	c.click("[name=app]")
+	c.read("main:not(:has(#add-passkey)) #no-apps", "id")
+	w.skip(person.DefaultCoolingOff)
+	usePasskey(shop.authorizeURL("openid"))
+	has(t, shop.claims(finish()), "acr", ACRPasskey)
 }

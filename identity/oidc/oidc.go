@@ -132,6 +132,7 @@ func (p *Provider) routes() http.Handler {
 	browser := http.NewServeMux()
 	p.mountSignIn(browser)
 	p.mountAccount(browser)
+	p.mountLink(browser)
 	mux.Handle("/", http.NewCrossOriginProtection().Handler(browser))
 	return mux
 }

@@ -59,6 +59,7 @@ type ceremony struct {
 type ceremonyResult struct {
 	Credential json.RawMessage `json:"credential"`
 	State      *login.Consent  `json:"state"`
+	Link       string          `json:"link"` // the token of a passkey link
 }
 
 // next tells the script where to go.
@@ -177,24 +178,33 @@ func (p *Provider) descriptors(ctx context.Context, who *person.Person) (list []
 	return list, err
 }
 
+// creationOptions returns the options for a person's next passkey, with a random challenge.
+func (p *Provider) creationOptions(ctx context.Context, who *person.Person) (*wire.PublicKeyCredentialCreationOptions, error) {
+	existing, err := p.descriptors(ctx, who)
+	if err != nil {
+		return nil, err
+	}
+	creation, _, err := p.passkeys.BeginRegistration(passkeyUser{Person: who},
+		webauthn.WithExclusions(existing), webauthn.WithCredentialParameters(passkeyAlgorithms()))
+	if err != nil {
+		return nil, err
+	}
+	return &creation.Response, nil
+}
+
 func (p *Provider) beginRegistration(w http.ResponseWriter, r *http.Request, a *account) error {
 	if p.passkeys == nil || len(a.person.Keys) == login.MaxKeys {
 		return reason.New(reason.PersonKeyLimit, "")
 	}
-	existing, err := p.descriptors(r.Context(), a.person)
+	options, err := p.creationOptions(r.Context(), a.person)
 	if err != nil {
 		return err
 	}
-	creation, data, err := p.passkeys.BeginRegistration(passkeyUser{Person: a.person},
-		webauthn.WithExclusions(existing), webauthn.WithCredentialParameters(passkeyAlgorithms()))
-	if err != nil {
-		return err
-	}
-	a.session.Challenge = data.Challenge
+	a.session.Challenge = options.Challenge.String()
 	if err := p.sessions.save(r.Context(), a.session); err != nil {
 		return err
 	}
-	p.reply(w, ceremony{Options: creation.Response}, nil)
+	p.reply(w, ceremony{Options: options}, nil)
 	return nil
 }
 

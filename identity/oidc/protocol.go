@@ -240,8 +240,8 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 		return goidc.NewError(goidc.ErrorCodeInvalidRequest, "login_hint must be tel: and a number in E.164 form; encode + as %2B")
 	}
 	who, err := pr.cfg.Persons.ByPhone(ctx, number)
-	if is(err, reason.UnknownPerson, reason.RecordMismatch) || err == nil && who.Status != login.Active {
-		return goidc.NewError("unknown_user_id", "the number is not an active subscriber of this operator")
+	if is(err, reason.UnknownPerson, reason.RecordMismatch) || err == nil && (who.Status != login.Active || !who.HasCard()) {
+		return goidc.NewError("unknown_user_id", "the number is not an active subscriber of this operator with an eSIM key")
 	}
 	if err != nil {
 		return pr.protocolError(err)

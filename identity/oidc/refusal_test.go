@@ -275,3 +275,12 @@ func FuzzAnswer(f *testing.F) {
 		}
 	})
 }
+
+func TestEndorsementDisguisedAsALogin(t *testing.T) {
+	one := newWorld(t).operator("op-one")
+	alice := one.enrol(aliceNumber, "Alice")
+	one.register(Registration{}).ask(aliceNumber, "openid")
+	r := alice.request()
+	r.NewKey = &phone.NewKey{DID: alice.did, Version: 1, Key: must(login.CardKey(newCard()))}
+	expect(t, errOf(alice.Sign(r, phone.Choice{})), reason.ApprovalMismatch)
+}

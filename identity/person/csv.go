@@ -11,8 +11,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// A CSVReader reads enrolments from a CSV file. The first line names the columns: phone; either card, or public_key and
-// proof in base64; and one column for each claim.
+// A CSVReader reads enrolments from a CSV file. The first line names the columns: phone; card, no_card, or
+// public_key and proof in base64; and one column for each claim.
 type CSVReader struct {
 	csv     *csv.Reader
 	columns []string
@@ -36,8 +36,8 @@ func NewCSVReader(r io.Reader) (*CSVReader, error) {
 	}
 	c.columns[0] = strings.TrimPrefix(c.columns[0], "\ufeff") // Spreadsheets write a byte order mark.
 	has := func(name string) bool { return slices.Contains(c.columns, name) }
-	if !has("phone") || !has("card") && !(has("public_key") && has("proof")) {
-		return nil, reason.New(reason.BadPersonData, "the first line must name the column phone, and either card or public_key and proof")
+	if !has("phone") || !has("card") && !has("no_card") && !(has("public_key") && has("proof")) {
+		return nil, reason.New(reason.BadPersonData, "the first line must name the column phone, and card, no_card, or public_key and proof")
 	}
 	for i, name := range c.columns {
 		if !claimPattern.MatchString(name) || slices.Index(c.columns, name) != i {
@@ -66,6 +66,8 @@ func (c *CSVReader) Read() (Row, error) {
 			row.Phone = field
 		case name == "card":
 			row.Card = field
+		case name == "no_card":
+			row.NoCard = field == "true"
 		case name == "public_key":
 			row.SPKI, keyErr = base64.StdEncoding.DecodeString(field)
 		case name == "proof":
@@ -74,8 +76,9 @@ func (c *CSVReader) Read() (Row, error) {
 			row.Claims[name] = ClaimValue(field)
 		}
 	}
-	if keyErr != nil || proofErr != nil || len(row.SPKI)+len(row.Proof) > 1024 || (row.Card == "") == (row.SPKI == nil) {
-		row.Err = reason.New(reason.BadPersonData, "a line needs either a card, or a public key and a proof in base64")
+	hasCard, hasKey := row.Card != "", row.SPKI != nil
+	if keyErr != nil || proofErr != nil || len(row.SPKI)+len(row.Proof) > 1024 || hasCard && hasKey || row.NoCard == (hasCard || hasKey) {
+		row.Err = reason.New(reason.BadPersonData, "a line needs either a card, or a public key and a proof in base64, or no_card set to true")
 	} else {
 		row.Err = row.CheckAttributes()
 	}

@@ -21,7 +21,20 @@ const MaxEnrolments = 2000
 type Enrolment struct {
 	Phone  string         `json:"phone"` // E.164
 	Claims map[string]any `json:"claims,omitempty"`
+	// NoCard enrols the person without a key, and Possession must then be empty. They add a passkey through a Link.
+	NoCard bool `json:"no_card,omitempty"`
 	Possession
+}
+
+// checkKey verifies the proof of possession, if the request needs one.
+func (e *Enrolment) checkKey() error {
+	if !e.NoCard {
+		return e.verify(e.Phone)
+	}
+	if len(e.SPKI)+len(e.Proof) > 0 {
+		return reason.New(reason.BadPersonData, "no_card cannot be combined with a key")
+	}
+	return nil
 }
 
 // A Possession is a card key or a pseudonym with the proof that its holder takes part in the request.
@@ -63,7 +76,7 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 	results := make([]Enrolled, len(requests))
 	for i, r := range requests {
 		if results[i].Err = r.CheckAttributes(); results[i].Err == nil {
-			results[i].Err = r.verify(r.Phone)
+			results[i].Err = r.checkKey()
 		}
 	}
 	calls, callers, err := s.stage(ctx, requests, results)
@@ -136,6 +149,10 @@ func (s *Service) stageOne(ctx context.Context, tx *sql.Tx, r Enrolment, result 
 			return nil, err
 		}
 	}
+	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), Keys: []Key{}}
+	if r.NoCard {
+		return storeRecord(ctx, tx, result.DID, record)
+	}
 	err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
 	if is(err, reason.PersonKeyTaken) {
 		result.Err = err
@@ -145,8 +162,8 @@ func (s *Service) stageOne(ctx context.Context, tx *sql.Tx, r Enrolment, result 
 	if err != nil {
 		return nil, err
 	}
-	return storeRecord(ctx, tx, result.DID, Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(),
-		Keys: []Key{{Key: r.Key(), AddedAt: s.now()}}})
+	record.Keys = []Key{{Key: r.Key(), AddedAt: s.now()}}
+	return storeRecord(ctx, tx, result.DID, record)
 }
 
 // compare checks that an enrolled person is the one that a request describes.
@@ -157,7 +174,8 @@ func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 	}
 	have, _ := json.Marshal(p.Claims)
 	want, _ := json.Marshal(r.Claims)
-	if p.Key(r.Key().ID()) == nil || len(p.Claims)+len(r.Claims) > 0 && !bytes.Equal(have, want) {
+	sameCard := p.Key(r.Key().ID()) != nil || r.NoCard && !p.HasCard()
+	if !sameCard || len(p.Claims)+len(r.Claims) > 0 && !bytes.Equal(have, want) {
 		return reason.New(reason.PhoneTaken, "")
 	}
 	return nil

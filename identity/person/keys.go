@@ -50,6 +50,11 @@ func (s *Service) AddKey(ctx context.Context, did string, n NewKey) (*Person, er
 	if err != nil {
 		return nil, err
 	}
+	return s.addKey(ctx, p, n)
+}
+
+// addKey is AddKey for this version of a person. It fails with reason.PersonChanged if there is a newer one.
+func (s *Service) addKey(ctx context.Context, p *Person, n NewKey) (_ *Person, err error) {
 	key := Key{Name: n.Name, AddedAt: s.now()}
 	if key.Key, err = n.key(p.Phone); err != nil {
 		return nil, err
@@ -66,7 +71,7 @@ func (s *Service) AddKey(ctx context.Context, did string, n NewKey) (*Person, er
 			return nil, err
 		}
 	}
-	err = s.transact(ctx, func(tx *sql.Tx) error { return indexKey(ctx, tx, did, key.ID(), n.Passkey) })
+	err = s.transact(ctx, func(tx *sql.Tx) error { return indexKey(ctx, tx, p.DID, key.ID(), n.Passkey) })
 	if err != nil {
 		return nil, err
 	}
@@ -113,11 +118,16 @@ func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, er
 	return p, err
 }
 
-// replaceKeys publishes the next version of a person's record. The contract accepts only one of several
-// concurrent versions.
+// replaceKeys publishes a person's record with other keys and without a link.
 func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key) (*Person, error) {
 	next := p.Record
-	next.Version, next.Keys, next.KeyChangedAt = p.Version+1, keys, s.now()
+	next.Keys, next.KeyChangedAt, next.Link = keys, s.now(), nil
+	return s.publish(ctx, p, next)
+}
+
+// publish makes next the person's record. The contract accepts only one of several concurrent versions.
+func (s *Service) publish(ctx context.Context, p *Person, next Record) (*Person, error) {
+	next.Version = p.Version + 1
 	var commitment []byte
 	err := s.transact(ctx, func(tx *sql.Tx) (err error) {
 		commitment, err = storeRecord(ctx, tx, p.DID, next)

@@ -31,6 +31,7 @@ type Record struct {
 	Claims       map[string]any `json:"claims,omitempty"` // OpenID Connect claims, such as name and birthdate
 	Keys         []Key          `json:"keys"`             // oldest first
 	KeyChangedAt time.Time      `json:"key_changed_at"`   // when a key was last added or removed
+	Link         *Link          `json:"link,omitempty"`
 }
 
 // A Key is one of a person's login keys.
@@ -44,7 +45,7 @@ type Key struct {
 }
 
 // CoolingOff reports whether the key is still in its cooling-off period. Such a key can log in, but at a lower level of
-// assurance, and it must not be allowed to manage the account.
+// assurance, and it must not be allowed to change the person's keys.
 func (k *Key) CoolingOff(now time.Time) bool { return now.Unix() < k.CoolingOffUntil }
 
 // Key returns the key with this id, or nil.
@@ -53,6 +54,11 @@ func (r *Record) Key(id string) *Key {
 		return &r.Keys[i]
 	}
 	return nil
+}
+
+// HasCard reports whether one of the keys is on a card.
+func (r *Record) HasCard() bool {
+	return slices.ContainsFunc(r.Keys, func(k Key) bool { return k.Kind == login.Card })
 }
 
 // match returns the person's key that equals k, or reason.UnknownPersonKey.

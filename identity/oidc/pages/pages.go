@@ -69,7 +69,7 @@ type Waiting struct {
 // Account lists a person's apps, consents and keys.
 type Account struct {
 	Phone    string
-	ReadOnly bool
+	ReadOnly bool // the keys cannot be changed
 	Passkeys bool
 	Apps     []App
 	Keys     []Key
@@ -96,6 +96,11 @@ type Key struct {
 	Current         bool      // the person has signed in with it
 }
 
+// NewPasskey is the page behind an operator's passkey link.
+type NewPasskey struct {
+	Path string // of the WebAuthn ceremony
+}
+
 // Message is a page with a title and one paragraph.
 type Message struct {
 	Topic  string // selects the texts "TOPIC.title" and "TOPIC.text"
@@ -103,11 +108,12 @@ type Message struct {
 	Next   string // an optional link
 }
 
-func (SignIn) template() string  { return "signin" }
-func (Consent) template() string { return "consent" }
-func (Waiting) template() string { return "waiting" }
-func (Account) template() string { return "account" }
-func (Message) template() string { return "message" }
+func (SignIn) template() string     { return "signin" }
+func (Consent) template() string    { return "consent" }
+func (Waiting) template() string    { return "waiting" }
+func (Account) template() string    { return "account" }
+func (NewPasskey) template() string { return "new-passkey" }
+func (Message) template() string    { return "message" }
 
 // Languages returns the supported language tags. The first is the default.
 func Languages() []string { return []string{"en", "zh"} }

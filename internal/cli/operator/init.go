@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/signin"
 )
 
 func newInit() *cobra.Command {
@@ -99,6 +100,7 @@ func initService(cmd *cobra.Command, ic service.InitConfig, signers []string) (e
 		fmt.Fprintf(out, "The service does not need %s. Move it to offline storage.\n", filepath.Join(ic.Dir, "root.key"))
 	}
 	fmt.Fprintf(out, "Start the service with: quorate serve --config %s\n", config)
+	fmt.Fprintf(out, "Login for subscribers is off. To switch it on, %s.\n", signin.HowToEnable)
 	return nil
 }
 

@@ -95,6 +95,8 @@ func testLogin(p *personTest) {
 	p.expect("decoding", json.Unmarshal([]byte(registered), &l.app), reason.Accepted)
 	l.quorate("", 0, l.app.ID+"  Demo shop", "app", "list")
 	l.quorate("", 1, "no request is waiting", "sim", "approve", "--card", p.file("c.card"), "--yes", "--wait", "1ms")
+	l.quorate("", 0, "did:", "person", "enrol", "--phone", "+8613700000003", "--no-card")
+	l.quorate("", 0, l.app.Issuer+"/new-passkey#", "person", "passkey-link", "+8613700000003")
 
 	started := l.post("/bc-authorize", url.Values{"scope": {"openid phone profile login_proof"}, "login_hint": {"tel:" + carol}, "nonce": {"n"}})
 	l.quorate("", 0, "Demo shop", "sim", "approve", "--card", p.file("c.card"), "--yes")

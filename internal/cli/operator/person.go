@@ -15,11 +15,13 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/identity/esim"
+	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/persons"
+	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
@@ -37,7 +39,7 @@ func newPerson() *cobra.Command {
 		newPersonRoute("suspend", "Stop a person's logins and pseudonyms"),
 		newPersonRoute("resume", "End a suspension"),
 		newPersonRoute("erase", "Delete a person's data and deactivate their DID; this cannot be undone"),
-		newAddKey(), newRemoveKey(), newPseudonym())
+		newAddKey(), newPasskeyLink(), newRemoveKey(), newPseudonym())
 	return cmd
 }
 
@@ -173,6 +175,38 @@ new key, it is trusted at once. Otherwise it starts a cooling-off period, and ap
 	cmd.Flags().StringVar(&card, "card", "", "the new card: "+esim.NameHelp)
 	cmd.Flags().StringVar(&endorser, "endorse-with", "", "a card that the person already has")
 	cmd.Flags().StringVar(&name, "name", "", "a name for the key, for display")
+	return cmd
+}
+
+func newPasskeyLink() *cobra.Command {
+	var svc cli.Service
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "passkey-link PERSON [--json]",
+		Short: "Print a link with which a person creates a passkey",
+		Long: `Print a link for a person who has no SIM applet or has lost their keys. Whoever opens it can add a passkey and sign in as
+the person, so check their identity first. The link works once, for 24 hours, and replaces any earlier one. The passkey
+starts a cooling-off period.`,
+		Example: "  quorate person passkey-link +8613800000001",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := svc.Client()
+			if err != nil {
+				return err
+			}
+			var link oidc.PasskeyLink
+			if err := c.Call(cmd.Context(), http.MethodPost, signin.LinksPath, persons.Request{Person: args[0]}, &link); err != nil {
+				return err
+			}
+			if asJSON {
+				return cli.PrintJSON(cmd.OutOrStdout(), link)
+			}
+			cli.PrintLine(cmd.OutOrStdout(), "%s", link.URL)
+			return nil
+		},
+	}
+	svc.Flags(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 

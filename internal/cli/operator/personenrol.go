@@ -25,18 +25,20 @@ type enrolFlags struct {
 	service                cli.Service
 	phone, card, name, csv string
 	claims                 []string
-	json                   bool
+	json, noCard           bool
 }
 
 func newPersonEnrol() *cobra.Command {
 	var f enrolFlags
 	cmd := &cobra.Command{
-		Use:   "enrol (--phone NUMBER --card CARD [--name NAME] [--claim NAME=VALUE]... | --csv FILE) [--json]",
+		Use:   "enrol (--phone NUMBER (--card CARD | --no-card) [--name NAME] [--claim NAME=VALUE]... | --csv FILE) [--json]",
 		Short: "Enrol one subscriber, or all in a CSV file",
 		Long: `Enrol subscribers and print their DIDs. A card generates its key if it has none, and proves that it holds it. The ledger
 receives only a salted commitment. Running the command again is safe: it skips those who are enrolled.
 
-A CSV file has the column phone; either card, or public_key and proof; and one column for each claim.`,
+A subscriber without the SIM applet is enrolled with --no-card, and then needs "quorate person passkey-link".
+
+A CSV file has the column phone; card, no_card, or public_key and proof; and one column for each claim.`,
 		Example: "  quorate person enrol --phone +8613800000001 --card alice.card --name \"Alice Wang\"\n" +
 			"  quorate person enrol --csv subscribers.csv",
 		Args: cli.Args(cobra.NoArgs),
@@ -44,8 +46,8 @@ A CSV file has the column phone; either card, or public_key and proof; and one c
 			if f.csv == "" {
 				return f.enrolOne(cmd)
 			}
-			if f.phone+f.card+f.name != "" || len(f.claims) > 0 {
-				return input.Usage(errors.New("--csv cannot be combined with --phone, --card, --name or --claim"))
+			if f.phone+f.card+f.name != "" || len(f.claims) > 0 || f.noCard {
+				return input.Usage(errors.New("--csv cannot be combined with --phone, --card, --no-card, --name or --claim"))
 			}
 			return f.enrolFile(cmd)
 		},
@@ -53,6 +55,7 @@ A CSV file has the column phone; either card, or public_key and proof; and one c
 	f.service.Flags(cmd)
 	cmd.Flags().StringVar(&f.phone, "phone", "", "the phone number in E.164 form")
 	cmd.Flags().StringVar(&f.card, "card", "", esim.NameHelp)
+	cmd.Flags().BoolVar(&f.noCard, "no-card", false, "enrol without a key, for a person who will use a passkey")
 	cmd.Flags().StringVar(&f.name, "name", "", "the person's name; short for --claim name=NAME")
 	cmd.Flags().StringArrayVar(&f.claims, "claim", nil, "a claim that the person can release to apps; may be repeated")
 	cmd.Flags().StringVar(&f.csv, "csv", "", "a CSV file with one subscriber on each line")
@@ -61,10 +64,13 @@ A CSV file has the column phone; either card, or public_key and proof; and one c
 }
 
 func (f *enrolFlags) enrolOne(cmd *cobra.Command) error {
-	if err := cli.Needs(map[string]string{"phone": f.phone, "card": f.card}); err != nil {
+	if err := cli.Needs(map[string]string{"phone": f.phone}); err != nil {
 		return err
 	}
-	e := person.Enrolment{Phone: f.phone, Claims: map[string]any{}}
+	if f.noCard == (f.card != "") {
+		return input.Usage(errors.New("give either --card or --no-card"))
+	}
+	e := person.Enrolment{Phone: f.phone, Claims: map[string]any{}, NoCard: f.noCard}
 	for _, claim := range f.claims {
 		name, value, ok := strings.Cut(claim, "=")
 		if !ok {
@@ -82,8 +88,10 @@ func (f *enrolFlags) enrolOne(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if e.Possession, err = possession(f.card, f.phone); err != nil {
-		return err
+	if !f.noCard {
+		if e.Possession, err = possession(f.card, f.phone); err != nil {
+			return err
+		}
 	}
 	results, err := enrol(cmd.Context(), c, e)
 	switch {

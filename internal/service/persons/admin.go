@@ -73,7 +73,7 @@ func (a api) mount(env *component.Env) {
 	env.Admin.Handle("POST "+Path+"erase", admin.Handle(env.Logger, a.erase))
 	for _, route := range []string{"show", "suspend", "resume", "add-key", "remove-key", "add-pseudonym", "remove-pseudonym"} {
 		env.Admin.Handle("POST "+Path+route, admin.Handle(env.Logger, func(ctx context.Context, r Request) (*View, error) {
-			did, err := a.resolve(ctx, r.Person)
+			did, err := Resolve(ctx, a.service, r.Person)
 			if err != nil {
 				return nil, err
 			}
@@ -85,12 +85,13 @@ func (a api) mount(env *component.Env) {
 	}
 }
 
-func (a api) resolve(ctx context.Context, subject string) (did string, err error) {
+// Resolve returns the DID of a person who is named by a DID or a phone number.
+func Resolve(ctx context.Context, service *person.Service, subject string) (did string, err error) {
 	if strings.HasPrefix(subject, "did:") {
 		_, err := login.PersonID(subject)
 		return subject, err
 	}
-	return a.service.DID(ctx, subject)
+	return service.DID(ctx, subject)
 }
 
 func (a api) change(ctx context.Context, route, did string, r Request) (err error) {
@@ -127,7 +128,7 @@ func (a api) view(ctx context.Context, did string) (*View, error) {
 }
 
 func (a api) erase(ctx context.Context, r Request) (*View, error) {
-	did, err := a.resolve(ctx, r.Person)
+	did, err := Resolve(ctx, a.service, r.Person)
 	if err != nil {
 		return nil, err
 	}

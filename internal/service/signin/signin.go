@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/service/persons"
@@ -19,6 +20,12 @@ const Name = "login"
 
 // AppsPath is the admin route of apps. POST takes an oidc.Registration and returns an oidc.Client. GET lists the clients.
 const AppsPath = "/admin/apps"
+
+// LinksPath is the admin route of passkey links. POST takes a persons.Request and returns an oidc.PasskeyLink.
+const LinksPath = persons.Path + "passkey-link"
+
+// HowToEnable tells an operator how to switch login on.
+const HowToEnable = `add "login" under "components" in service.json, as "Switch on login" in docs/enrolment.md shows`
 
 // Settings is the component's section in the configuration. Without it, the component does not run.
 type Settings struct {
@@ -34,7 +41,15 @@ func (s Settings) IssuerURL() string { return cmp.Or(s.Issuer, s.URL) }
 func Mount(subscribers *persons.Component) component.Mount {
 	return func(ctx context.Context, env *component.Env) error {
 		var s Settings
-		if err := env.Decode(&s); err != nil || env.Settings == nil {
+		if env.Settings == nil {
+			off := admin.Handle(env.Logger, func(context.Context, any) (any, error) {
+				return nil, reason.New(reason.BadRequest, "login is switched off; %s", HowToEnable)
+			})
+			env.Admin.Handle(AppsPath, off)
+			env.Admin.Handle(LinksPath, off)
+			return nil
+		}
+		if err := env.Decode(&s); err != nil {
 			return err
 		}
 		if s.Listen == "" || subscribers.Service == nil {
@@ -51,6 +66,13 @@ func Mount(subscribers *persons.Component) component.Mount {
 		env.Admin.Handle("POST "+AppsPath, admin.Handle(env.Logger, provider.RegisterApp))
 		env.Admin.Handle("GET "+AppsPath, admin.Handle(env.Logger, func(ctx context.Context, _ struct{}) ([]oidc.Client, error) {
 			return provider.Apps(ctx)
+		}))
+		env.Admin.Handle("POST "+LinksPath, admin.Handle(env.Logger, func(ctx context.Context, r persons.Request) (*oidc.PasskeyLink, error) {
+			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
+			if err != nil {
+				return nil, err
+			}
+			return provider.NewPasskeyLink(ctx, did)
 		}))
 		return env.Listen(s.Endpoint, provider)
 	}

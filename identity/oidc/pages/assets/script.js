@@ -24,7 +24,8 @@ async function poll(path) {
 
 // ceremony creates a passkey or signs with one. The kind is "create" or "get".
 async function ceremony(kind, url) {
-  const { options, state } = await post(url + "/options", {});
+  const link = location.hash.slice(1); // Only a passkey link has a fragment.
+  const { options, state } = await post(url + "/options", { link });
   options.challenge = decode(options.challenge);
   if (options.user) options.user.id = decode(options.user.id);
   for (const c of options.excludeCredentials ?? options.allowCredentials ?? []) c.id = decode(c.id);
@@ -35,7 +36,7 @@ async function ceremony(kind, url) {
   for (const name of ["clientDataJSON", ...fields]) {
     if (result.response[name]) response[name] = encode(result.response[name]);
   }
-  const { next } = await post(url, { state, credential: { id: result.id, rawId: result.id, type: result.type, response } });
+  const { next } = await post(url, { link, state, credential: { id: result.id, rawId: result.id, type: result.type, response } });
   location.assign(next);
 }
 

@@ -1,0 +1,74 @@
+package person
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/subtle"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// LinkLifetime is how long a passkey link works.
+const LinkLifetime = 24 * time.Hour
+
+// A Link lets its holder add one passkey without an existing key. It is part of the committed record, so nobody can
+// create or revive one by changing the database. The next change of keys removes it.
+type Link struct {
+	Hash   []byte    `json:"hash"` // SHA-256 of the token
+	Expiry time.Time `json:"expiry"`
+	// Suspended is set if the person was suspended when the link was made. No other link works during a suspension.
+	Suspended bool `json:"suspended,omitempty"`
+}
+
+// NewLink replaces a person's link, and returns the secret token of the new one and its expiry.
+func (s *Service) NewLink(ctx context.Context, did string) (token string, expiry time.Time, err error) {
+	p, err := s.Get(ctx, did)
+	if err != nil {
+		return "", expiry, err
+	}
+	if len(p.Keys) == login.MaxKeys {
+		return "", expiry, reason.New(reason.PersonKeyLimit, "remove a key first")
+	}
+	token = idOf(did) + "-" + rand.Text()
+	hash, next := sha256.Sum256([]byte(token)), p.Record
+	next.Link = &Link{Hash: hash[:], Expiry: s.now().Add(LinkLifetime), Suspended: p.Status != login.Active}
+	if _, err := s.publish(ctx, p, next); err != nil {
+		return "", expiry, err
+	}
+	return token, next.Link.Expiry, nil
+}
+
+// ByLink is like Get, but finds the person by the token of their link. A token that is wrong, used or expired gives
+// reason.UnknownPerson.
+func (s *Service) ByLink(ctx context.Context, token string) (*Person, error) {
+	refusal := reason.New(reason.UnknownPerson, "the link is wrong, used or expired")
+	id, _, _ := strings.Cut(token, "-")
+	if !login.ValidID(id) {
+		return nil, refusal
+	}
+	p, err := s.Get(ctx, s.did(id))
+	if err != nil && !is(err, reason.UnknownPerson) {
+		return nil, err
+	}
+	hash := sha256.Sum256([]byte(token))
+	if err != nil || p.Link == nil || subtle.ConstantTimeCompare(p.Link.Hash, hash[:]) != 1 || !s.now().Before(p.Link.Expiry) {
+		return nil, refusal
+	}
+	if p.Status != login.Active && !p.Link.Suspended {
+		return nil, reason.New(reason.PersonSuspended, "")
+	}
+	return p, nil
+}
+
+// UseLink adds a passkey with a cooling-off period, and ends the link. Of several concurrent calls, only one succeeds.
+func (s *Service) UseLink(ctx context.Context, token string, passkey *Passkey) (*Person, error) {
+	p, err := s.ByLink(ctx, token)
+	if err != nil {
+		return nil, err
+	}
+	return s.addKey(ctx, p, NewKey{Passkey: passkey})
+}
