@@ -29,6 +29,8 @@ type SelfIssueConfig struct {
 	NotBefore    time.Time // required
 	NotAfter     time.Time // zero: 99991231235959Z (IEEE 802.1AR) if the profile has it, else a little before its latest: clocks err
 	Rand         io.Reader // required
+	// Unverified skips the verification of the new signature. Set it only for a key in this process's memory.
+	Unverified bool
 }
 
 var oidSerialNumber = asn1.ObjectIdentifier{2, 5, 4, 5}
@@ -68,7 +70,12 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 	for _, usage := range cfg.Profile.EKUs {
 		template.UnknownExtKeyUsage = append(template.UnknownExtKeyUsage, arcs(usage))
 	}
-	der, err := x509.CreateCertificate(cfg.Rand, template, template, cfg.Key.Public(), cfg.Key)
+	var der []byte
+	if cfg.Unverified {
+		der, err = createUnverified(cfg.Rand, template, cfg.Key)
+	} else {
+		der, err = x509.CreateCertificate(cfg.Rand, template, template, cfg.Key.Public(), cfg.Key)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)
 	}
@@ -78,7 +85,6 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 	}
 	// Judged as of notBefore: nothing here asks the clock. Whether RSA 2048 is granted is for the ledger to say.
 	at := max(cfg.NotBefore.UnixMilli(), 0)
-	// CreateCertificate has verified the signature.
 	if err := cfg.Profile.Check(cert, uint64(at), profile.Grant{LegacyRSA2048: true}); err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)
 	}

@@ -142,6 +142,15 @@ func TestMake(t *testing.T) {
 	}
 }
 
+func TestMakeSignsWithEveryKindOfKey(t *testing.T) {
+	for _, kind := range []profile.KeyKind{profile.P256, profile.P384, profile.Ed25519, profile.RSA} {
+		cfg := MakeConfig{Template: template(), Key: kind, DNSSuffix: "acme-cells.example"}
+		if err := ca.SecondOpinion(must(cfg.device(Row{Serial: "ACME-1"})).der); err != nil {
+			t.Errorf("%v: %v", kind, err)
+		}
+	}
+}
+
 func TestParseRange(t *testing.T) {
 	for text, want := range map[string]string{"A-08..A-10": "A-08 A-09 A-10", "A-9..10": "A-9 A-10", "7..7": "7", "A-2..A-1": "", "A-1..B-2": "", "A..A": "", "A-1": ""} {
 		var got []string

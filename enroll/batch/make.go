@@ -87,6 +87,7 @@ func (cfg *MakeConfig) device(row Row) (d made, err error) {
 	}
 	c := cfg.Template
 	c.Serial, c.DNSNames, c.Rand = row.Serial, row.DNS, rand.Reader
+	c.Unverified = true // Check and the ledger verify the signature
 	if c.Profile.Instance {
 		c.Serial, c.Instance = "", row.Serial
 	}

@@ -5,14 +5,11 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/cli"
@@ -67,8 +64,7 @@ func (r *report) add(res batch.Result) error {
 	if !res.Code.OK() {
 		result = "refused"
 		if r.refused++; r.rows == nil || r.refused <= maxShown {
-			r.progress.clear()
-			cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message)
+			r.progress.interrupt(func() { cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message) })
 		}
 	}
 	r.progress.step()
@@ -83,7 +79,7 @@ func (r *report) add(res batch.Result) error {
 
 // finish completes the file and prints the totals. It returns cli.ExitNo if an item was refused.
 func (r *report) finish() error {
-	r.progress.clear()
+	r.progress.stop()
 	if r.rows != nil {
 		if err := commit(r.file); err != nil { // the CSV writer shares the file's buffer
 			return err
@@ -110,57 +106,7 @@ func (r *report) finish() error {
 
 // close removes the progress bar, and the file if it is incomplete.
 func (r *report) close() {
-	if r.progress.clear(); r.file != nil {
+	if r.progress.stop(); r.file != nil {
 		r.file.discard()
-	}
-}
-
-// progress draws a bar on a terminal. Elsewhere it prints a line for each tenth of the work, but at most one a second and
-// at least one every ten seconds.
-type progress struct {
-	w           io.Writer
-	bar         *progressbar.ProgressBar // nil if w is not a terminal
-	done, total int
-	shown       int // done, when it was last shown
-	begun, last time.Time
-}
-
-func newProgress(w io.Writer, total int) *progress {
-	p := &progress{w: w, total: total, begun: time.Now(), last: time.Now()}
-	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		if total == 0 {
-			total = -1 // a spinner
-		}
-		p.bar = progressbar.NewOptions(total, progressbar.OptionSetWriter(w), progressbar.OptionShowCount(), progressbar.OptionShowIts(),
-			progressbar.OptionSetItsString("items"), progressbar.OptionSetPredictTime(true), progressbar.OptionSetWidth(20),
-			progressbar.OptionSetSpinnerChangeInterval(0), progressbar.OptionSetRenderBlankState(true))
-	}
-	return p
-}
-
-func (p *progress) rate() float64 { return float64(p.done) / time.Since(p.begun).Seconds() }
-
-func (p *progress) step() {
-	p.done++
-	switch since := time.Since(p.last); {
-	case p.bar != nil && since >= 100*time.Millisecond:
-		_ = p.bar.Set(p.done) // a bar that cannot be drawn does not stop the work
-	case p.bar != nil:
-		return
-	case p.total == 0 && since >= 10*time.Second:
-		fmt.Fprintf(p.w, "%d items, %.0f/s\n", p.done, p.rate())
-	case p.total > 0 && (since >= 10*time.Second || since >= time.Second && p.done-p.shown >= p.total/10 || p.done == p.total && p.shown+1000 <= p.done):
-		left := time.Duration(float64(p.total-p.done) / p.rate() * float64(time.Second))
-		fmt.Fprintf(p.w, "%d of %d items (%d%%), %.0f/s, %s left\n", p.done, p.total, 100*p.done/p.total, p.rate(), left.Round(time.Second))
-	default:
-		return
-	}
-	p.shown, p.last = p.done, time.Now()
-}
-
-// clear removes the bar until it is next drawn, so that a line can be printed.
-func (p *progress) clear() {
-	if p.bar != nil {
-		_ = p.bar.Clear()
 	}
 }

@@ -89,7 +89,7 @@ func (s *submitting) run(cmd *cobra.Command, f *batch.File) error {
 		short, err = submitter.Submit(cmd.Context(), f, s.receipts, r.add)
 	}
 	if err != nil {
-		if r.progress.clear(); !s.dryRun && r.progress.done > 0 {
+		if r.progress.stop(); !s.dryRun && r.progress.done > 0 {
 			fmt.Fprintf(cmd.OutOrStdout(), "stopped after %d of %d items; run the same command again to continue\n", r.progress.done, f.Len())
 		}
 		return err
