@@ -124,7 +124,11 @@ func (tx *Tx) operation(e *Entry) error {
 // publish records a certificate. An identity certificate also creates or updates its device.
 func (tx *Tx) publish(e *Entry, p *ledger.Publish) (err error) {
 	effects := &e.Op.Effects
-	if e.Certificate, err = profile.Read(p.Certificate); err != nil {
+	parse := profile.Parse
+	if p.CA != nil {
+		parse = profile.ParseIssued
+	}
+	if e.Certificate, err = parse(p.Certificate); err != nil {
 		return err
 	}
 	if effects.Owner == nil {

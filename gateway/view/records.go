@@ -103,7 +103,7 @@ func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	options := &pebble.Options{CacheSize: 48 << 20, MemTableSize: 16 << 20, Logger: databaseLog{log},
+	options := &pebble.Options{CacheSize: 32 << 20, MemTableSize: 8 << 20, Logger: databaseLog{log},
 		FormatMajorVersion: pebble.FormatNewest}
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	return pebble.Open(dir, options)
