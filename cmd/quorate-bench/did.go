@@ -43,14 +43,14 @@ func (b *contractBench) resolutions(r *contractFigures) error {
 		requests = append(requests, fmt.Appendf(nil, "GET %s/%s HTTP/1.1\r\nHost: %s\r\nAccept: %s\r\n\r\n", did.Prefix, id, host, did.MediaResolution))
 	}
 	for i := range requests {
-		if _, err := resolveUntil(host, requests[i:i+1], time.Time{}); err != nil {
+		if _, err := requestUntil(host, requests[i:i+1], time.Time{}); err != nil {
 			return err
 		}
 	}
 	var turns comparison
 	for range b.turns + 1 {
 		runtime.GC()
-		resolved, err := o.loadWith(func(until time.Time) (int, error) { return resolveUntil(host, requests, until) })
+		resolved, err := o.loadWith(func(until time.Time) (int, error) { return requestUntil(host, requests, until) })
 		if err != nil {
 			return err
 		}
@@ -65,8 +65,8 @@ func (b *contractBench) resolutions(r *contractFigures) error {
 	return nil
 }
 
-// resolveUntil sends random requests over one connection, at least one, and returns how many were answered.
-func resolveUntil(host string, requests [][]byte, until time.Time) (n int, err error) {
+// requestUntil sends random requests over one connection, at least one, and returns how many were answered.
+func requestUntil(host string, requests [][]byte, until time.Time) (n int, err error) {
 	conn, err := net.Dial("tcp", host)
 	if err != nil {
 		return 0, err
@@ -82,7 +82,7 @@ func resolveUntil(host string, requests [][]byte, until time.Time) (n int, err e
 			_, err = in.Discard(length)
 		}
 		if err != nil {
-			return n, fmt.Errorf("resolution %d: %w", n, err)
+			return n, fmt.Errorf("request %d: %w", n, err)
 		}
 	}
 	return n, nil

@@ -1,0 +1,264 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/gateway"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/devnet/operators"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/ipseclab"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// knownCertificates is how many of the preloaded certificates the forward-auth clients present.
+const knownCertificates = 10_000
+
+func newBenchGateway() *cobra.Command {
+	b := &gatewayBench{}
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "gateway [--members 4] [--preload 20000] [--samples 100] [--json]",
+		Short: "How fast a gateway answers, and how soon it enforces a revocation",
+		Long: `Run a consortium, the operators' services and a gateway in a temporary directory. The gateway is a process of its own.
+
+  rate        forward-auth answers for up to 10,000 certificates, against a bare HTTP handler in the same process
+  revocation  from submitting the revocation of a device until forward auth refuses its operator certificate, until
+              strongSwan has closed its tunnel, and until the reload command has run on CRLs that list it
+  memory      the gateway's peak resident memory, including the first reading of the log
+
+The tunnel needs root and strongSwan (see .ci/peers), and is left out without them. To check the memory limit, pass
+--preload 1000000 --members 1, which takes several minutes.`,
+		Example: "  quorate-bench gateway\n  quorate-bench gateway --preload 1000000 --members 1 --json",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case b.members < 1 || b.members > ledger.MaxMembers:
+				return input.Usage(fmt.Errorf("--members must be from 1 to %d", ledger.MaxMembers))
+			case b.preload < 1 || b.preload > 20_000_000:
+				return input.Usage(errors.New("--preload must be from 1 to 20,000,000"))
+			case b.samples < 1 || b.samples > 1000 || b.turns < 1:
+				return input.Usage(errors.New("--samples must be from 1 to 1,000, and --turns at least 1"))
+			}
+			return measured(cmd, asJSON, func(dir string) (figures, error) {
+				b.ctx, b.dir, b.log = cmd.Context(), dir, cmd.ErrOrStderr()
+				return b.run()
+			})
+		},
+	}
+	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
+	cmd.Flags().IntVar(&b.preload, "preload", 20_000, "certificates on the ledger before the gateway starts")
+	cmd.Flags().IntVar(&b.samples, "samples", 100, "devices to revoke")
+	cmd.Flags().IntVar(&b.turns, "turns", 7, "turns of the rate, one second each")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
+	cmd.AddCommand(&cobra.Command{Use: "process CONFIG", Hidden: true, Args: cli.Args(cobra.ExactArgs(1)), RunE: gatewayProcess})
+	return cmd
+}
+
+// gatewayProcess runs a gateway and a bare HTTP handler until standard input ends. It prints their addresses.
+func gatewayProcess(cmd *cobra.Command, args []string) error {
+	cfg, err := gateway.ReadConfig(args[0])
+	if err != nil {
+		return err
+	}
+	bare, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer bare.Close()
+	go http.Serve(bare, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	g, err := gateway.Start(cfg, gateway.Options{Log: log})
+	if err != nil {
+		return err
+	}
+	if err = g.WaitReady(cmd.Context()); err == nil {
+		fmt.Fprintln(cmd.OutOrStdout(), g.ForwardAuthAddr, bare.Addr())
+		_, err = io.Copy(io.Discard, cmd.InOrStdin())
+	}
+	return errors.Join(err, g.Stop())
+}
+
+// gatewayFigures is what "quorate-bench gateway --json" prints.
+type gatewayFigures struct {
+	Members   int `json:"members"`
+	Cores     int `json:"cores"`
+	Preloaded int `json:"preloaded"`
+	Samples   int `json:"samples"`
+
+	ForwardAuthPerSecond float64 `json:"forward_auth_per_second"`
+	BarePerSecond        float64 `json:"bare_per_second"`
+	Ratio                float64 `json:"ratio"`
+
+	Refused      distribution  `json:"revocation_to_refusal"`
+	TunnelClosed *distribution `json:"revocation_to_closed_tunnel"` // null without strongSwan
+	CRLReloaded  distribution  `json:"revocation_to_crl_reload"`
+
+	FirstSyncSeconds float64 `json:"first_sync_seconds"`
+	PeakResidentMiB  float64 `json:"peak_resident_mib"`
+}
+
+func (r *gatewayFigures) table(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "members, cores, preloaded, revocations\t%d, %d, %d, %d\n", r.Members, r.Cores, r.Preloaded, r.Samples)
+	fmt.Fprintf(w, "forward auth\t%.0f/s\nbare HTTP handler\t%.0f/s\nratio\t%.2f\n", r.ForwardAuthPerSecond, r.BarePerSecond, r.Ratio)
+	row := func(what string, d *distribution) {
+		if d != nil {
+			fmt.Fprintf(w, "revocation to %s\t%.0f ms (p99 %.0f)\n", what, d.Median, d.P99)
+		}
+	}
+	row("refusal by forward auth", &r.Refused)
+	row("closed tunnel", r.TunnelClosed)
+	row("reloaded CRLs", &r.CRLReloaded)
+	fmt.Fprintf(w, "first reading of the log\t%.1f s\npeak resident memory\t%.0f MiB\n", r.FirstSyncSeconds, r.PeakResidentMiB)
+	w.Flush()
+}
+
+type gatewayBench struct {
+	revokeBench
+	turns int
+
+	requests   [][]byte // of forward auth, for preloaded certificates
+	operator   *operators.Operator
+	lab        *ipseclab.Lab // nil if the machine cannot run one
+	auth, bare string        // addresses in the gateway's process
+}
+
+func (b *gatewayBench) run() (r *gatewayFigures, err error) {
+	seen, step := 0, max(1, b.preload/knownCertificates)
+	b.filled = func(ders [][]byte) error {
+		for _, der := range ders {
+			if seen++; seen%step == 0 && len(b.requests) < knownCertificates {
+				b.requests = append(b.requests, authRequest(der))
+			}
+		}
+		return nil
+	}
+	if err := b.establish(); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, server.StopAll(b.running)) }()
+	var nodes []string
+	for _, m := range b.running {
+		nodes = append(nodes, m.URL)
+	}
+	services, err := operators.Start(b.ctx, b.consortium.Dir, nodes, bootstrap.QuietLog())
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, operators.Stop(services)) }()
+	b.operator = services[0]
+	if missing := ipseclab.Available(); missing != nil {
+		b.say("tunnels are not measured: %v", missing)
+	} else if b.lab, err = ipseclab.Start(b.dir); err != nil {
+		return nil, err
+	} else {
+		defer b.lab.Close()
+	}
+	cells, err := b.enrolCells()
+	if err != nil {
+		return nil, err
+	}
+
+	r = &gatewayFigures{Members: b.members, Cores: runtime.NumCPU(), Preloaded: b.preload, Samples: b.samples}
+	b.say("starting the gateway")
+	begin := time.Now()
+	process, err := b.startGateway(nodes)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = process.Process.Kill(); _ = process.Wait() }()
+	r.FirstSyncSeconds = time.Since(begin).Seconds()
+	if err := b.rates(r); err != nil {
+		return nil, err
+	}
+	err = b.revokeCells(r, cells)
+	r.PeakResidentMiB = memoryMiB(process.Process.Pid, "VmHWM")
+	return r, err
+}
+
+func (b *gatewayBench) startGateway(nodes []string) (*exec.Cmd, error) {
+	service := b.operator.Config
+	cfg := gateway.Config{Nodes: nodes, Policy: filepath.Join(b.consortium.Dir, bootstrap.PolicyName), State: "gateway",
+		Operator: b.operator.Name, Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0"},
+		Files: &gateway.FilesConfig{Bundle: "ca.pem", CRLs: "crl.pem", Reload: []string{"cp", "crl.pem", loadedCRLs},
+			CAs: []gateway.CAConfig{{Chain: filepath.Join(service.Dir, service.CA.Chain), CRLURL: service.HTTP.URL + "/crl"}}}}
+	if b.lab != nil {
+		cfg.StrongSwan = &gateway.StrongSwanConfig{Socket: b.lab.Gateway.Socket, Connections: []string{"cells"}}
+	}
+	file := filepath.Join(b.dir, "gateway.json")
+	data, err := json.Marshal(cfg)
+	if err != nil {
+		return nil, err
+	}
+	self, err := os.Executable()
+	if err := errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
+		return nil, err
+	}
+	process := exec.CommandContext(b.ctx, self, "gateway", "process", file)
+	process.Stderr = b.log
+	if _, err := process.StdinPipe(); err != nil {
+		return nil, err
+	}
+	out, err := process.StdoutPipe()
+	if err == nil {
+		err = process.Start()
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := fmt.Fscanln(bufio.NewReader(out), &b.auth, &b.bare); err != nil {
+		return nil, fmt.Errorf("the gateway did not start: %w", errors.Join(err, process.Process.Kill(), process.Wait()))
+	}
+	return process, nil
+}
+
+func certificatePEM(der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+}
+
+// authRequest returns the request that nginx sends about a client certificate.
+func authRequest(der []byte) []byte {
+	return fmt.Appendf(nil, "GET / HTTP/1.1\r\nHost: gateway\r\n%s: %s\r\n\r\n", gateway.HeaderCertificate,
+		url.PathEscape(string(certificatePEM(der))))
+}
+
+// rates measures forward auth and the bare handler in turns. The first turn fills the caches and is not counted.
+func (b *gatewayBench) rates(r *gatewayFigures) error {
+	b.say("measuring the rate")
+	load := &ocspBench{bench: b.bench, connections: 16, slice: time.Second / 2}
+	var turns comparison
+	for range b.turns + 1 {
+		var turn [2]float64
+		for i, host := range []string{b.auth, b.bare} {
+			done, err := load.loadWith(func(until time.Time) (int, error) { return requestUntil(host, b.requests, until) })
+			if err != nil {
+				return err
+			}
+			turn[i] = done.perSecond()
+		}
+		turns = append(turns, turn)
+	}
+	r.ForwardAuthPerSecond, r.BarePerSecond, r.Ratio = turns[1:].medians()
+	return nil
+}

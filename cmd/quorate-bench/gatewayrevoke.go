@@ -1,0 +1,262 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/strongswan/govici/vici"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/gateway"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/ipseclab"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const (
+	loadedCRLs         = "loaded.pem" // the reload command copies the CRLs to this file
+	enforcementTimeout = time.Minute
+)
+
+// The configurations of the security gateway and of one cell. The namespaces cannot reach OCSP, so unlike the recipe they
+// do not demand it. Only the gateway's termination is measured.
+const (
+	segwConfig = `connections { cells { pools = cells
+		local { certs = segw.pem }
+		remote { auth = pubkey }
+		children { core { local_ts = 10.1.0.0/24 } } } }
+	pools { cells { addrs = 10.2.0.0/16 } }`
+	cellConfig = `connections { %[1]s { remote_addrs = ` + ipseclab.GatewayAddress + `
+		vips = 0.0.0.0
+		local { certs = %[1]s.pem }
+		remote { auth = pubkey }
+		children { %[1]s { remote_ts = 10.1.0.0/24 } } } }
+	`
+)
+
+// A cell is an enrolled device.
+type cell struct {
+	name       string
+	cert       *x509.Certificate // its operator certificate
+	revocation []byte            // a transaction that revokes its identity
+}
+
+// enrolCells publishes a device for each sample, transfers it to the operator and issues its operator certificate.
+func (b *gatewayBench) enrolCells() (cells []cell, err error) {
+	if err := b.readKeys(); err != nil {
+		return nil, err
+	}
+	ders, leaves, err := b.publish()
+	if err != nil {
+		return nil, err
+	}
+	org := filepath.Join(b.consortium.Dir, "orgs", b.operator.Name)
+	signers, err := input.ReadSigners([]string{filepath.Join(org, "admin-1.key"), filepath.Join(org, "admin-2.key")})
+	if err != nil {
+		return nil, err
+	}
+	signers = append(signers, b.admins...)
+	var config string
+	for i, der := range ders[:b.samples] {
+		c := cell{name: fmt.Sprint("cell", i)}
+		req, err := b.deliver(der, leaves[i], signers)
+		if err != nil {
+			return nil, err
+		}
+		if c.cert, err = b.issue(req, "cell", c.name); err != nil {
+			return nil, err
+		}
+		if c.revocation, err = b.revocation(der, leaves[i]); err != nil {
+			return nil, err
+		}
+		cells, config = append(cells, c), config+fmt.Sprintf(cellConfig, c.name)
+	}
+	if b.lab == nil {
+		return cells, nil
+	}
+	_, err = b.issue(enroll.Request{Template: "gateway", Names: enroll.Names{DNS: []string{"segw." + b.operator.Name + ".example"}}}, "segw", "segw")
+	return cells, errors.Join(err, b.configure(b.lab.Gateway, segwConfig), b.configure(b.lab.Cell, config))
+}
+
+// deliver transfers a device to the operator, and returns its request for a certificate.
+func (b *gatewayBench) deliver(der []byte, leaf uint64, signers []ledger.Signer) (req enroll.Request, err error) {
+	identity, err := x509.ParseCertificate(der)
+	if err != nil {
+		return req, err
+	}
+	transfer := ledger.Transfer{Target: ledger.Sum(identity.RawSubjectPublicKeyInfo), Previous: leaf, To: b.operator.Env.Organisation.ID}
+	raw, err := b.signed([][]byte{ledger.EncodeBody(ledger.OpTransfer, transfer)}, signers...)
+	if err != nil {
+		return req, err
+	}
+	result, err := b.submit(0, raw)
+	if err == nil {
+		err = b.level(result.Height)
+	}
+	if err == nil {
+		req.Client, err = b.operator.Env.Issuer.Authenticate(b.ctx, identity)
+	}
+	return req, err
+}
+
+// issue issues a certificate for a new key. If there is a lab, it installs both in the directory of one of its hosts.
+func (b *gatewayBench) issue(req enroll.Request, host, name string) (*x509.Certificate, error) {
+	key, err := ca.GenerateKey(profile.P256, rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	req.ID, req.PublicKey, req.Evidence = "bench/"+name, key.Public(), []byte(name)
+	issued, err := b.operator.Env.Issuer.Issue(b.ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if b.lab == nil {
+		return issued.Certificate, nil
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	return issued.Certificate, errors.Join(err,
+		os.WriteFile(filepath.Join(b.dir, host, "private", name+".key"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600),
+		os.WriteFile(filepath.Join(b.dir, host, "x509", name+".pem"), certificatePEM(issued.Certificate.Raw), 0o600))
+}
+
+// configure loads the operator's CA and a swanctl.conf into a host.
+func (b *gatewayBench) configure(h *ipseclab.Host, config string) error {
+	err := os.WriteFile(filepath.Join(h.Dir, "swanctl.conf"), []byte(config), 0o600)
+	for i, cert := range b.operator.Env.Issuer.Chain() {
+		err = errors.Join(err, os.WriteFile(filepath.Join(h.Dir, "x509ca", fmt.Sprint(i, ".pem")), certificatePEM(cert.Raw), 0o600))
+	}
+	if err == nil {
+		_, err = h.Run("swanctl", "--load-all")
+	}
+	return err
+}
+
+// revokeCells revokes the cells one after another. It does not wait for the CRLs in between.
+func (b *gatewayBench) revokeCells(r *gatewayFigures, cells []cell) error {
+	b.say("revoking %d devices", len(cells))
+	ctx, cancel := context.WithTimeout(b.ctx, enforcementTimeout+time.Duration(len(cells))*2*time.Second)
+	defer cancel()
+	events := make(chan vici.Event, 16)
+	if b.lab != nil {
+		session, err := vici.NewSession(vici.WithSocketPath(b.lab.Gateway.Socket))
+		if err != nil {
+			return err
+		}
+		defer session.Close()
+		session.NotifyEvents(events)
+		if err := session.Subscribe("ike-updown"); err != nil {
+			return err
+		}
+	}
+	listed := make(chan map[string]time.Time, 1)
+	go func() { listed <- b.watchCRLs(ctx, len(cells)) }()
+
+	var begins []time.Time
+	var refused, closed, reloaded []time.Duration
+	for _, c := range cells {
+		begin, refusal, down, err := b.revokeCell(ctx, c, events)
+		if err != nil {
+			return fmt.Errorf("revoking %s: %w", c.name, err)
+		}
+		begins, refused, closed = append(begins, begin), append(refused, refusal.Sub(begin)), append(closed, down.Sub(begin))
+	}
+	times := <-listed
+	for i, c := range cells {
+		at, ok := times[c.cert.SerialNumber.String()]
+		if !ok {
+			return fmt.Errorf("the CRLs do not list %s", c.name)
+		}
+		reloaded = append(reloaded, at.Sub(begins[i]))
+	}
+	r.Refused, r.CRLReloaded = distribute(refused), distribute(reloaded)
+	if b.lab != nil {
+		r.TunnelClosed = new(distribute(closed))
+	}
+	return nil
+}
+
+// revokeCell connects a cell and revokes it. It returns when it submitted the revocation, when forward auth first
+// refused the cell, and when the security gateway dropped the tunnel.
+func (b *gatewayBench) revokeCell(ctx context.Context, c cell, events <-chan vici.Event) (begin, refused, closed time.Time, err error) {
+	if b.lab != nil {
+		_, err = b.lab.Cell.Run("swanctl", "--initiate", "--child", c.name, "--timeout", "30")
+	}
+	if err == nil {
+		err = b.awaitStatus(ctx, c, http.StatusOK)
+	}
+	if err != nil {
+		return begin, refused, closed, err
+	}
+	var submitting sync.WaitGroup
+	var submitErr error
+	begin = time.Now()
+	submitting.Go(func() { _, submitErr = b.submit(0, c.revocation) })
+	err = b.awaitStatus(ctx, c, http.StatusForbidden)
+	refused = time.Now()
+	submitting.Wait()
+	for err = errors.Join(err, submitErr); err == nil && b.lab != nil && closed.IsZero(); {
+		select {
+		case event, ok := <-events:
+			if !ok {
+				err = errors.New("charon has stopped")
+			} else if event.Message.Get("up") != "yes" {
+				if closed = event.Timestamp; closed.Before(begin) {
+					err = errors.New("the tunnel closed before the revocation")
+				}
+			}
+		case <-ctx.Done():
+			err = fmt.Errorf("the tunnel stays open: %w", ctx.Err())
+		}
+	}
+	return begin, refused, closed, err
+}
+
+// awaitStatus asks forward auth about a cell until it answers with a status.
+func (b *gatewayBench) awaitStatus(ctx context.Context, c cell, status int) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.auth, nil)
+	if err != nil {
+		return err
+	}
+	req.Header.Set(gateway.HeaderCertificate, base64.StdEncoding.EncodeToString(c.cert.Raw))
+	for ; ; time.Sleep(2 * time.Millisecond) {
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return err
+		}
+		if err := resp.Body.Close(); err != nil || resp.StatusCode == status {
+			return err
+		}
+	}
+}
+
+// watchCRLs returns when each serial number first appeared in the reloaded CRLs, once n have or ctx ends.
+func (b *gatewayBench) watchCRLs(ctx context.Context, n int) map[string]time.Time {
+	times := map[string]time.Time{}
+	for ; len(times) < n && ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
+		data, _ := os.ReadFile(filepath.Join(b.dir, loadedCRLs)) // A file that is missing or half copied is read again.
+		for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+			list, err := x509.ParseRevocationList(block.Bytes)
+			if err != nil {
+				continue
+			}
+			for _, e := range list.RevokedCertificateEntries {
+				if serial := e.SerialNumber.String(); times[serial].IsZero() {
+					times[serial] = time.Now()
+				}
+			}
+		}
+	}
+	return times
+}
