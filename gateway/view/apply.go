@@ -125,7 +125,9 @@ func (tx *Tx) operation(e *Entry) error {
 func (tx *Tx) publish(e *Entry, p *ledger.Publish) (err error) {
 	effects := &e.Op.Effects
 	parse := profile.Parse
-	if p.CA != nil {
+	if p.Profile == ledger.OperatorProfile {
+		parse = profile.ParseOperator
+	} else if p.CA != nil {
 		parse = profile.ParseIssued
 	}
 	if e.Certificate, err = parse(p.Certificate); err != nil {
@@ -143,7 +145,10 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) (err error) {
 		Owner: *effects.Owner, CA: p.CA, Device: effects.Device, Serial: e.Certificate.DeviceSerial,
 		NotBefore: e.Certificate.NotBefore, NotAfter: e.Certificate.NotAfter}
 	if instance, ok := e.Certificate.Instance(); ok {
-		record.Instance = instance.String()
+		// The ledger ignores the instance id of a device, and the serial of a network function.
+		if effects.Device == nil || *effects.Device == ledger.Device(record.Owner, ledger.DeviceInstance, instance.String()) {
+			record.Serial, record.Instance = "", instance.String()
+		}
 	}
 	hash := ledger.Sum(p.Certificate)
 	err = errors.Join(tx.put(hashKey(keyCertificate, hash), record), tx.put(indexKey(keyIndex, e.Index), hash))
