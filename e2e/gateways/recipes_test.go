@@ -1,0 +1,140 @@
+package gateways
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+// newOperatorSite returns a site with three enrolled devices, and one that was never published.
+func newOperatorSite(t *testing.T, peers ...string) *site {
+	s := newSite(t, peers...)
+	s.up("--members", "1")
+	s.application()
+	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
+	return s
+}
+
+// A client is a script that connects with the certificate in $CERT and the key in $KEY.
+type client struct {
+	script            string
+	admitted, refused string // patterns for its output
+	unknown           string // the pattern for a self-issued certificate
+}
+
+func (c client) as(device string) string {
+	return "CERT=" + device + "/op.pem KEY=" + device + "/op.key\n" + c.script
+}
+
+func (c client) selfIssued(device string) string {
+	return "CERT=" + device + "/cert.pem KEY=" + device + "/key.pem\n" + c.script
+}
+
+// checkDevices checks that the running server follows the status of the site's devices.
+func (s *site) checkDevices(c client) {
+	s.t.Helper()
+	for _, device := range []string{"GOOD", "SUSPENDED", "REVOKED"} {
+		s.eventually(c.as(device), c.admitted)
+	}
+	s.eventually(c.selfIssued("UNPUBLISHED"), c.unknown)
+	s.run(`quorate suspend $VENDOR SUSPENDED/cert.pem; quorate revoke $VENDOR REVOKED/cert.pem`)
+	s.eventually(c.as("SUSPENDED"), c.refused)
+	s.eventually(c.as("REVOKED"), c.refused)
+	s.eventually(c.as("GOOD"), c.admitted)
+	s.run(`quorate resume $VENDOR SUSPENDED/cert.pem`)
+	s.eventually(c.as("SUSPENDED"), c.admitted)
+	s.eventually(c.as("REVOKED"), c.refused)
+}
+
+// curl also sends forged identity headers, and the good device's certificate in $CLAIM.
+const curl = `: "${CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl base64 -A)}"
+	curl -sS --cacert etc/quorate/tls/own.crt ${CERT:+--cert $CERT --key $KEY} -H "X-Client-Certificate: $CLAIM" \
+		-H 'X-Quorate-DID: forged' -H 'X-Quorate-Vendor: forged' -H 'X-Quorate-Serial: forged' https://127.0.0.1:$PORT/`
+
+func TestNginxForwardAuth(t *testing.T) {
+	s := newOperatorSite(t, "nginx")
+	s.gateway("nginx-forward-auth")
+	s.nginx("nginx-forward-auth")
+	c := client{script: curl, refused: `403 Forbidden`, unknown: `403 Forbidden`,
+		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] \[acme-cells\] \[ACME-\w+\] \[-----BEGIN\S+\] ok$`}
+	s.eventually(c.selfIssued("REVOKED"), strings.ReplaceAll(c.admitted, `\w+`, "REVOKED"))
+	s.expect("CERT=\n"+curl, c.refused)
+	s.checkDevices(c)
+	s.expect(c.selfIssued("REVOKED"), c.refused)
+
+	s.run(`quorate device return $OPERATOR GOOD/cert.pem`)
+	s.eventually(c.selfIssued("GOOD"), c.refused)
+}
+
+func TestNginxOCSP(t *testing.T) {
+	testtier.Soak(t)
+	s := newOperatorSite(t, "nginx")
+	s.gateway("nginx-ocsp")
+	s.nginx("nginx-ocsp")
+	s.checkDevices(client{script: curl, admitted: `^welcome \[\] \[\] \[\] \[-----BEGIN\S+\] ok$`,
+		refused: `SSL certificate error`, unknown: `SSL certificate error`})
+}
+
+func TestHAProxy(t *testing.T) {
+	testtier.Soak(t)
+	s := newOperatorSite(t, "haproxy")
+	s.gateway("haproxy")
+	s.install("haproxy/haproxy.cfg", "haproxy.cfg")
+	s.daemon("USR2", "haproxy -W -db -f haproxy.cfg")
+	s.checkDevices(client{script: "CLAIM=forged\n" + curl, admitted: `^welcome \[\] \[\] \[\] \[MII\S+\] ok$`,
+		refused: `alert certificate revoked`, unknown: `alert unknown ca`})
+}
+
+func TestMosquitto(t *testing.T) {
+	testtier.Soak(t)
+	s := newOperatorSite(t, "mosquitto")
+	s.gateway("mosquitto")
+	s.install("mosquitto/mosquitto.conf", "conf.d/devices.conf")
+	s.write("mosquitto.conf", "user root\ninclude_dir conf.d\n") // An ordinary user stays who they are.
+	s.daemon("HUP", "mosquitto -c mosquitto.conf")
+	// OpenSSL sends an MQTT CONNECT and a DISCONNECT, because mosquitto_pub does not show which TLS alert it received.
+	s.checkDevices(client{script: `printf '\x10\x0d\x00\x04MQTT\x04\x02\x00\x3c\x00\x01d\xe0\x00' |
+		openssl s_client -quiet -CAfile etc/quorate/tls/own.crt -cert $CERT -key $KEY -connect 127.0.0.1:$PORT | od -An -tx1`,
+		admitted: `20 02 00 00`, refused: `alert certificate revoked`, unknown: `alert unknown ca`})
+}
+
+func TestFreeRADIUS(t *testing.T) {
+	testtier.Soak(t)
+	s := newOperatorSite(t, "freeradius", "eapol_test")
+	s.gateway("freeradius")
+	s.install("freeradius/eap", "raddb/eap")
+	s.write("raddb/radiusd.conf", `
+		libdir = /usr/lib/freeradius
+		client local {
+			ipaddr = 127.0.0.1
+			secret = testing
+		}
+		security {
+			reject_delay = 0
+		}
+		modules {
+			$INCLUDE eap
+		}
+		server default {
+			listen {
+				type = auth
+				ipaddr = 127.0.0.1
+				port = `+s.port+`
+			}
+			authorize {
+				eap
+			}
+			authenticate {
+				eap
+			}
+		}
+	`)
+	s.eventually(`ls etc/quorate/trust/ca-and-crl.pem`, `ok$`)
+	s.daemon("HUP", "freeradius -f -l $PWD/radius.log -d raddb")
+	s.checkDevices(client{script: `printf 'network={\nkey_mgmt=IEEE8021X\neap=TLS\nidentity="device"\nca_cert="%s"\nclient_cert="%s"\nprivate_key="%s"\n}\n' \
+			etc/quorate/tls/own.crt $CERT $KEY > supplicant.conf
+		: > radius.log
+		eapol_test -c supplicant.conf -p $PORT -s testing -t 3 | tail -n 1 || cat radius.log`,
+		admitted: `SUCCESS ok$`, refused: `FAILURE.*certificate revoked`, unknown: `FAILURE.*unknown CA`})
+}

@@ -1,0 +1,90 @@
+package gateways
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/ipseclab"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+// TestStrongSwan takes small cells from the factory to an IPsec tunnel with the operator's security gateway, and then
+// withdraws them. The consortium runs in the security gateway's namespace.
+func TestStrongSwan(t *testing.T) {
+	testtier.Soak(t)
+	if err := ipseclab.Available(); err != nil {
+		testtier.Missing(t, "the IPsec lab ("+err.Error()+")")
+	}
+	s := newSite(t, "lego", "python3")
+	lab, err := ipseclab.Start(s.dir)
+	check(t, err)
+	t.Cleanup(func() {
+		lab.Close()
+		if log, _ := os.ReadFile(filepath.Join(lab.Gateway.Dir, "charon.log")); t.Failed() {
+			t.Logf("the security gateway's log:\n%s", log)
+		}
+	})
+	s.enter, s.replacements = lab.Gateway.Enter(), []string{"/run/charon.vici", lab.Gateway.Socket}
+	s.up("--members", "1")
+	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
+
+	var credential struct{ KID, HMAC string }
+	check(t, json.Unmarshal([]byte(s.run(`quorate acme credential --name segw.op-one.example --template gateway --json`)), &credential))
+	s.install("strongswan/swanctl.conf", "segw/swanctl.conf")
+	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
+	s.run(`LEGO_CA_CERTIFICATES=$OP_ONE_CA lego --server $OP_ONE_URL/acme/directory --email ops@op-one.example --accept-tos \
+			--eab --kid=` + credential.KID + ` --hmac=` + credential.HMAC + ` --http -d segw.op-one.example run --no-bundle
+		openssl x509 -in .lego/certificates/segw.op-one.example.crt -out segw/x509/segw.pem
+		cp .lego/certificates/segw.op-one.example.key segw/private/segw.key
+		for host in segw cell; do
+			cp $OP_ONE_CA $host/x509ca/root.pem
+			openssl x509 -in etc/quorate/op-one-chain.pem -out $host/x509ca/issuer.pem
+		done
+		swanctl --load-all`)
+	s.gateway("strongswan")
+	s.write("www/index.html", "through the tunnel")
+	s.background("python3", "-m", "http.server", "--bind", ipseclab.CoreAddress, "--directory", "www", "8080")
+
+	onCell := strings.Join(lab.Cell.Enter(), " ")
+	c := client{script: onCell + ` swanctl --terminate --ike operator --force || true
+		cp $CERT cell/x509/cell.pem; cp $KEY cell/private/cell.key
+		` + onCell + ` swanctl --load-all --clear
+		` + onCell + ` swanctl --initiate --child core --timeout 20`,
+		admitted: `initiate completed successfully.* ok$`, refused: `AUTHENTICATION_FAILED.* failed$`}
+	traffic := onCell + ` curl -sS -m 2 http://` + ipseclab.CoreAddress + `:8080/`
+	connects := func(script string) {
+		t.Helper()
+		s.expect(script, c.admitted)
+		s.eventually(traffic, `^through the tunnel ok$`)
+	}
+	isCutOff := func(script string) {
+		t.Helper()
+		s.eventually(`swanctl --list-sas`, `^ ok$`)
+		s.expect(traffic, `failed$`)
+		s.expect(script, c.refused)
+	}
+	isCutOff(c.selfIssued("UNPUBLISHED"))
+
+	connects(c.as("REVOKED"))
+	s.run(`quorate revoke $VENDOR REVOKED/cert.pem`)
+	isCutOff(c.as("REVOKED"))
+
+	// This cell identifies itself by its DNS name. The others use their subject.
+	byName := `sed -i '/certs = cell.pem/a id = acme-suspended.acme-cells.devices.op-one.example' cell/swanctl.conf; `
+	connects(byName + c.as("SUSPENDED"))
+	s.run(`quorate suspend $VENDOR SUSPENDED/cert.pem`)
+	isCutOff(c.as("SUSPENDED"))
+	s.run(`quorate resume $VENDOR SUSPENDED/cert.pem`)
+	s.eventually(c.as("SUSPENDED"), c.admitted)
+
+	// A good cell keeps its tunnel when another one is revoked, and beyond the time that an unknown identity is given.
+	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
+	connects(c.as("GOOD"))
+	s.eventually(`swanctl --list-sas`, `ACME-GOOD.*established ([4-9]|\d\d+)s ago`)
+	s.run(`quorate revoke $VENDOR SUSPENDED/cert.pem`)
+	s.eventually(`swanctl --list-sas`, `ACME-GOOD.*established \d\d+s ago`)
+	s.expect(traffic, `^through the tunnel ok$`)
+}
