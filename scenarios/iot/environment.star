@@ -1,0 +1,205 @@
+"""Records the readings of monitoring stations and the emissions of plants, and flags implausible ones.
+
+A flag keeps the numbers that caused it. It rejects nothing: people decide what follows.
+
+Roles, all appointed by the regulator that made the group:
+  regulator  makes groups and closes hours; its organisation must be of the kind "regulator"
+  station    a device; the scope is the station's name
+  plant      a device; the scope is the plant's name
+"""
+
+load("lib.star", "BAD_FORMAT", "HOUR", "MISSING_ROLE", "basis_points", "require_role")
+
+UNKNOWN_GROUP = 1
+ALREADY_REPORTED = 2
+HOUR_CLOSED = 3
+TOO_EARLY = 4
+UNKNOWN_STATION = 5
+
+MAX_STATIONS = 32
+
+def require_name(field, name):
+    require(name and len(name) <= 40 and "/" not in name, BAD_FORMAT, field + ": want 1 to 40 bytes without a slash")
+
+def find(group):
+    return require(state.get("group/" + group), UNKNOWN_GROUP, "there is no such group")
+
+def device_scope(name, regulator):
+    """Returns the scope of the role that the regulator gave to a signing device."""
+    for s in signers():
+        for r in s.roles:
+            if r.name == name and r.organisation == regulator and s.device:
+                return r.scope
+    refuse(MISSING_ROLE, "a device with the role %s must sign" % name)
+
+def open_hour(group, hour):
+    """Returns the part of a key that names an hour which is not closed."""
+    require(hour >= 0 and hour % HOUR == 0, BAD_FORMAT, "hour: want the time at which an hour starts")
+    key = "%s/%012d" % (group, hour)
+    require(not state.get("closed/" + key), HOUR_CLOSED, "the hour is closed")
+    return key
+
+def set_group(name, stations, min_others = 4, min_median = 75, low_bp = 2500, band = None):
+    """Makes or changes a group of neighbouring stations. The regulator signs.
+
+    A reading is flagged if it is under low_bp of the lower median of the others, provided that at least min_others
+    reported and that their median is at least min_median. The band is the plausible emission per input of a plant, in
+    basis points, including both ends.
+    """
+    old = state.get("group/" + name, {})
+    regulator = require_role("regulator", by = old.get("regulator"), kind = "regulator").organisation
+    require_name("name", name)
+    require(len(stations) <= MAX_STATIONS, BAD_FORMAT, "stations: want at most %d" % MAX_STATIONS)
+    for station in stations:
+        require_name("stations", station)
+    require(len({station: True for station in stations}) == len(stations), BAD_FORMAT, "stations: a name repeats")
+    require(min_others >= 1 and min_median >= 0, BAD_FORMAT, "min_others must be positive, and min_median not negative")
+    require(0 <= low_bp and low_bp <= 10000, BAD_FORMAT, "low_bp: want 0 to 10000")
+    require(not band or (0 <= band["low"] and band["low"] <= band["high"]), BAD_FORMAT, "band: want 0 <= low <= high")
+    state.put("group/" + name, {"regulator": regulator, "stations": stations})
+    state.put("thresholds/" + name, {"min_others": min_others, "min_median": min_median, "low_bp": low_bp, "band": band})
+
+command("group", set_group, name = str, stations = [str], min_others = int, min_median = int, low_bp = int, band = {"low": int, "high": int})
+
+def reading(group, hour, value):
+    """Records a station's value for the hour that starts at this time. The station signs, once for each hour."""
+    record = find(group)
+    station = device_scope("station", record["regulator"])
+    require(station in record["stations"], UNKNOWN_STATION, "the station is not in the group")
+    require(0 <= value and value <= 1000000000, BAD_FORMAT, "value: want 0 to 1000000000")
+    require(hour <= now(), TOO_EARLY, "the hour has not started")
+    key = "reading/%s/%s" % (open_hour(group, hour), station)
+    require(state.get(key) == None, ALREADY_REPORTED, "the station has reported this hour already")
+    state.put(key, value)
+
+command(reading, group = str, hour = int, value = int)
+
+def close(group, hour):
+    """Closes an hour that has ended, and returns the names of the stations that it flags. The regulator signs."""
+    record = find(group)
+    require_role("regulator", by = record["regulator"])
+    require(hour + HOUR <= now(), TOO_EARLY, "the hour has not ended")
+    key, limits = open_hour(group, hour), state.get("thresholds/" + group)
+    readings = [(station, state.get("reading/%s/%s" % (key, station))) for station in record["stations"]]
+    readings = [(station, value) for station, value in readings if value != None]
+    values, flagged = sorted([value for _, value in readings]), []
+    for station, value in readings:
+        others = list(values)
+        others.remove(value)
+        if len(others) < limits["min_others"]:
+            break
+        median = others[(len(others) - 1) // 2]
+        if median >= limits["min_median"] and value * 10000 < median * limits["low_bp"]:
+            flagged.append(station)
+            state.put("flag/%s/%s" % (key, station), {
+                "kind": "reading",
+                "group": group,
+                "station": station,
+                "hour": hour,
+                "value": value,
+                "median": median,
+                "others": others,
+                "low_bp": limits["low_bp"],
+            })
+    state.put("closed/" + key, {"readings": len(readings), "flags": len(flagged)})
+    emit("closed", group = group, hour = hour, flags = len(flagged))
+    return flagged
+
+command(close, group = str, hour = int)
+
+def batch(group, id, input, emission):
+    """Records a batch's input and emission, in the same unit, and returns whether it is flagged. The plant signs."""
+    plant = device_scope("plant", find(group)["regulator"])
+    band = require(state.get("thresholds/" + group)["band"], UNKNOWN_GROUP, "the group has no band for plants")
+    require_name("the plant's name", plant)
+    require(id and len(id) <= 32, BAD_FORMAT, "id: want 1 to 32 bytes")
+    require(input > 0 and emission >= 0, BAD_FORMAT, "input must be positive, and emission not negative")
+    key = "%s/batch/%s/%s" % (group, plant, id)
+    require(not state.get("plant/" + key), ALREADY_REPORTED, "the plant has reported this batch already")
+    record = {"kind": "batch", "group": group, "plant": plant, "id": id, "time": now(), "input": input, "emission": emission}
+    state.put("plant/" + key, record)
+    flagged = emission * 10000 < band["low"] * input or emission * 10000 > band["high"] * input
+    if flagged:
+        record.update({"bp": basis_points(emission, input), "band": band})
+        state.put("flag/" + key, record)
+        emit("flagged", group = group, plant = plant, id = id)
+    return flagged
+
+command(batch, group = str, id = str, input = int, emission = int)
+
+def flags(group):
+    """Lists a group's flags: those of readings by hour, then those of batches by plant."""
+    return state.page("flag/%s/" % group)
+
+paged_query(flags, group = str)
+
+# Tests
+
+NAMES = ["a", "b", "c", "d", "e", "f"]
+
+def monitor(t):
+    """Returns the regulator and the stations of the group city."""
+    t.organisation("agency", "regulator")
+    regulator = t.service_key("agency", "regulator")
+    t.call("group", regulator, name = "city", stations = NAMES, band = {"low": 180, "high": 220})
+    return regulator, [t.appoint(t.device("op-one"), "agency", "station", name) for name in NAMES]
+
+def test_which_readings_are_flagged(t):
+    regulator, stations = monitor(t)
+    for values, want in [
+        ([24, 100, 100, 100, 100], ["a"]),
+        ([25, 100, 100, 100, 100], []),  # exactly a quarter
+        ([0, 100, 100, 100], []),  # only three others
+        ([0, 75, 75, 75, 75], ["a"]),
+        ([0, 74, 74, 900, 900], []),  # the lower median is under 75
+        ([400, 3, 400, 0, 400, 400], ["b", "d"]),
+        ([], []),
+    ]:
+        hour = t.now()
+        for station, value in zip(stations, values):
+            t.call("reading", station, group = "city", hour = hour, value = value)
+        t.advance(HOUR)
+        t.equal(t.call("close", regulator, group = "city", hour = hour), want)
+    first = t.query("flags", group = "city")[0]
+    t.equal([first["station"], first["value"], first["median"], first["others"]], ["a", 24, 100, [100] * 4])
+
+def test_one_reading_for_each_open_hour(t):
+    regulator, stations = monitor(t)
+    hour = {"group": "city", "hour": t.now()}
+    t.call("reading", stations[0], hour, value = 0)
+    t.refused(ALREADY_REPORTED, "reading", stations[0], hour, value = 90)
+    t.refused(BAD_FORMAT, "reading", stations[0], group = "city", hour = t.now() - 1, value = 90)
+    t.refused(TOO_EARLY, "reading", stations[0], group = "city", hour = t.now() + HOUR, value = 90)
+    t.refused(TOO_EARLY, "close", regulator, hour)
+    t.advance(HOUR)
+    t.call("close", regulator, hour)
+    t.refused(HOUR_CLOSED, "close", regulator, hour)
+    t.refused(HOUR_CLOSED, "reading", stations[1], hour, value = 90)
+
+def test_only_the_groups_regulator_decides(t):
+    regulator, _ = monitor(t)
+    hour = {"group": "city", "hour": t.now() - HOUR}
+    other = t.service_key(t.organisation("other", "regulator"), "regulator")
+    t.refused(MISSING_ROLE, "group", other, name = "city", stations = [])
+    t.refused(MISSING_ROLE, "group", t.service_key("op-one", "regulator"), name = "town", stations = [])
+    t.refused(BAD_FORMAT, "group", regulator, name = "town", stations = ["a", "b", "a"])
+    t.refused(MISSING_ROLE, "close", other, hour)
+    t.refused(MISSING_ROLE, "reading", t.device("op-one", "station", "a"), hour, value = 1)
+    t.refused(UNKNOWN_STATION, "reading", t.device("agency", "station", "z"), hour, value = 1)
+
+def test_the_largest_group_can_be_closed(t):
+    regulator, _ = monitor(t)
+    names = ["%040d" % i for i in range(MAX_STATIONS)]
+    hour = {"group": "g" * 40, "hour": t.now() - HOUR}
+    t.call("group", regulator, name = hour["group"], stations = names, low_bp = 10000)
+    for i, name in enumerate(names):
+        t.call("reading", t.device("agency", "station", name), hour, value = 1000000000 - i)
+    t.equal(len(t.call("close", regulator, hour)), 16)
+
+def test_batches_outside_the_band_are_flagged(t):
+    monitor(t)
+    plant = t.device("agency", "plant", "mill")
+    for emission, want in [(60, True), (90, False), (100, False), (110, False), (111, True)]:
+        t.equal(t.call("batch", plant, group = "city", id = "%03d" % emission, input = 5000, emission = emission), want)
+    t.equal([flag["bp"] for flag in t.query("flags", group = "city")], [120, 222])
+    t.refused(ALREADY_REPORTED, "batch", plant, group = "city", id = "060", input = 5000, emission = 100)

@@ -1,0 +1,137 @@
+"""Rewards vehicles with points for the trip data that they upload.
+
+Roles, all appointed by the operator that the parameter names:
+  vehicle       a device that uploads trips and owns points
+  base_station  a device that confirms an upload
+  merchant      any key; it accepts points
+"""
+
+load("lib.star", "BAD_AMOUNT", "BAD_FORMAT", "DAY", "MINUTE", "MISSING_ROLE", "TOO_FEW_POINTS")
+load("lib.star", "balance", "day_of", "issue_points", "overlaps", "redeem_points", "signers_with")
+
+PARAMETERS = parameters(operator = str)
+
+OVERLAP = 1
+BAD_INTERVAL = 2
+TOO_MANY_TRIPS = 3
+UNKNOWN_VEHICLE = 4
+
+BYTES_PER_POINT = 1000000
+SECONDS_PER_POINT = 10 * MINUTE
+POINTS_PER_DAY = 100
+TRIPS_PER_DAY = 200
+
+def signing_vehicle():
+    vehicles = [s for s in signers_with("vehicle", by = PARAMETERS.operator) if s.device]
+    require(len(vehicles) == 1, MISSING_ROLE, "exactly one vehicle must sign")
+    return vehicles[0]
+
+def others_with(name, vehicle):
+    return [s for s in signers_with(name, by = PARAMETERS.operator) if s.key != vehicle.key]
+
+def account(device):
+    # The id survives a rekey, so a vehicle keeps its points and its trips.
+    return device.id.hex()
+
+def upload(trip, size, start, end):
+    """Records a commitment to a trip's data of `size` bytes, and returns the points earned.
+
+    The vehicle and a base station sign. The trip has ended, lasted at most a day, and overlaps no earlier upload.
+    Each whole million bytes and each whole 10 minutes earn a point, up to 100 points for the uploads of one day.
+    """
+    vehicle = signing_vehicle()
+    stations = [s for s in others_with("base_station", vehicle) if s.device]
+    require(stations, MISSING_ROLE, "a base station must sign")
+    require(len(trip) == 32, BAD_FORMAT, "trip: want a commitment of 32 bytes")
+    require(size > 0, BAD_FORMAT, "size: want a positive number of bytes")
+    require(0 <= start and start < end and end <= min(start + DAY, now()), BAD_INTERVAL, "the trip must have ended, and last at most a day")
+
+    owner = account(vehicle.device)
+    for day in range(start // DAY, (end - 1) // DAY + 1):
+        key = "intervals/%s/%s" % (owner, day_of(day * DAY))
+        earlier = state.get(key, [])
+        require(not any([overlaps(other, [start, end]) for other in earlier]), OVERLAP, "the trip overlaps an earlier one")
+        require(len(earlier) < TRIPS_PER_DAY, TOO_MANY_TRIPS, "a vehicle has at most %d trips in a day" % TRIPS_PER_DAY)
+        state.put(key, earlier + [[start, end]])
+
+    key = "earned/%s/%s" % (owner, day_of(now()))
+    earned = state.get(key, 0)
+    points = min(size // BYTES_PER_POINT + (end - start) // SECONDS_PER_POINT, POINTS_PER_DAY - earned)
+    state.put(key, earned + points)
+    issue_points(owner, points)
+    record = {"trip": trip, "size": size, "start": start, "end": end, "base_station": stations[0].key, "points": points}
+    state.put("trip/%s/%012d" % (owner, start), record)
+    emit("uploaded", vehicle = vehicle.key, points = points)
+    return points
+
+command(upload, trip = bytes, size = int, start = int, end = int)
+
+def redeem(points):
+    """Spends a vehicle's points, and returns its new balance. The vehicle and a merchant sign."""
+    vehicle = signing_vehicle()
+    merchants = others_with("merchant", vehicle)
+    require(len(merchants) == 1, MISSING_ROLE, "exactly one merchant must sign")
+    require(points > 0, BAD_AMOUNT, "points: want a positive number")
+    redeem_points(account(vehicle.device), points)
+    key = "accepted/" + merchants[0].key.hex()
+    state.put(key, state.get(key, 0) + points)
+    emit("redeemed", vehicle = vehicle.key, merchant = merchants[0].key, points = points)
+    return balance(account(vehicle.device))
+
+command(redeem, points = int)
+
+def vehicle_balance(vehicle):
+    """Returns the points of the vehicle with this key id."""
+    return balance(account(require(pki.device(vehicle), UNKNOWN_VEHICLE, "there is no such device")))
+
+query("balance", vehicle_balance, vehicle = bytes)
+
+# Tests
+
+def road(t):
+    """Returns a vehicle and a base station, at noon."""
+    t.deploy(operator = "op-one")
+    t.advance(DAY // 2)
+    return t.device("op-one", "vehicle"), t.device("op-one", "base_station")
+
+def past(t, ago, minutes, size = 1):
+    """Returns the arguments for a trip that started `ago` minutes ago."""
+    start = t.now() - ago * MINUTE
+    return {"trip": sha256("trip"), "size": size, "start": start, "end": start + minutes * MINUTE}
+
+def test_points_are_capped_each_day(t):
+    car, mast = road(t)
+    t.equal(t.call("upload", car, mast, past(t, 300, 90, 25000000)), 34)
+    t.equal(t.call("upload", car, mast, past(t, 200, 5, 90000000)), 66)
+    t.equal(t.call("upload", car, mast, past(t, 100, 60)), 0)
+    t.advance(DAY)
+    t.equal(t.call("upload", car, mast, past(t, 100, 19, 1999999)), 2)
+    t.equal(t.query("balance", vehicle = car.key), 102)
+
+def test_uploads_do_not_overlap(t):
+    car, mast = road(t)
+    t.call("upload", car, mast, past(t, 750, 60))  # from 23:30 to 00:30
+    for ago, minutes in [(750, 60), (760, 11), (691, 5), (800, 200)]:
+        t.refused(OVERLAP, "upload", car, mast, past(t, ago, minutes))
+    t.equal(t.query("balance", vehicle = car.key), 6)
+    t.call("upload", car, mast, past(t, 760, 10))
+    t.call("upload", car, mast, past(t, 690, 10))
+    t.call("upload", t.device("op-one", "vehicle"), mast, past(t, 750, 60))
+    for ago, minutes in [(10, 11), (10, 0), (5000, 1441)]:
+        t.refused(BAD_INTERVAL, "upload", car, mast, past(t, ago, minutes))
+
+def test_a_base_station_confirms_an_upload(t):
+    car, _ = road(t)
+    t.appoint(car, "op-one", "base_station")
+    t.refused(MISSING_ROLE, "upload", car, past(t, 60, 10))
+    t.refused(MISSING_ROLE, "upload", car, t.device("op-two", "base_station"), past(t, 60, 10))
+
+def test_redeem(t):
+    car, mast = road(t)
+    shop = t.bare_key("op-one", "merchant")
+    t.call("upload", car, mast, past(t, 300, 90, 25000000))
+    t.refused(MISSING_ROLE, "redeem", car, points = 30)
+    t.refused(MISSING_ROLE, "redeem", shop, points = 30)
+    t.equal(t.call("redeem", car, shop, points = 30), 4)
+    t.refused(TOO_FEW_POINTS, "redeem", car, shop, points = 5)
+    t.equal(t.get("accepted/" + shop.key.hex()), 30)
