@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/scenarios"
 )
@@ -147,7 +148,7 @@ func tellRooms(s *scenarios.Stage, lock *scenarios.Device) {
 	s.Say("At 10:15 both were inside, and at 10:30 only B. A's return at 23:00 is recorded as a violation.")
 
 	s.Revoke(lock)
-	s.Refused(scenarios.BadSigner, "op-one", pass(a, "out"))
+	s.Refused(reason.NotASigner, "op-one", pass(a, "out"))
 	s.Say("The lock's certificate is revoked, and the ledger refuses its next report.")
 }
 

@@ -96,7 +96,7 @@ func (h *household) tellOverMQTT(b *demoBroker, certs []tls.Certificate, channel
 
 	h.revoke()
 	b.admits(1)
-	s.Equal("a revoked device's call", camera.call(signedPayload(s, channel, h.join(h.camera))).Reason, scenarios.BadSigner.String())
+	s.Equal("a revoked device's call", camera.call(signedPayload(s, channel, h.join(h.camera))).Reason, reason.NotASigner.String())
 	s.Say("The bridge has taken it off the broker's list.")
 }
 
@@ -120,7 +120,7 @@ func (h *household) restore() {
 
 func (h *household) revoke() {
 	h.s.Revoke(h.camera)
-	h.s.Refused(scenarios.BadSigner, "op-one", h.join(h.camera))
+	h.s.Refused(reason.NotASigner, "op-one", h.join(h.camera))
 	h.allows(1)
 	h.s.Say("The camera's certificate is revoked. The camera is no longer allowed, and cannot join again.")
 }
@@ -169,7 +169,7 @@ func publishIssued(s *scenarios.Stage, c *scenarios.Consortium, authority tls.Ce
 		if o.Found == nil {
 			s.Check(fmt.Errorf("publishing %s: %w", o.Name, errors.Join(&reason.Error{Code: o.Code}, o.Err)))
 		}
-		devices = append(devices, &scenarios.Device{Signer: keyOf(certs[i]), Certificate: o.DER, Operator: vendor, Leaf: o.Found.Leaf})
+		devices = append(devices, &scenarios.Device{Signer: keyOf(certs[i]), Certificate: o.DER, Leaf: o.Found.Leaf})
 	}
 	return devices
 }
