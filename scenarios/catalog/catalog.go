@@ -14,12 +14,14 @@ import (
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/scenarios"
+	"github.com/quorate-pki/quorate/scenarios/equipment"
 	"github.com/quorate-pki/quorate/scenarios/iot"
 )
 
 // All returns the scenarios. A line here gives a scenario its commands, its demo, its benchmark and its end-to-end test.
 func All() []scenarios.Scenario {
 	return []scenarios.Scenario{
+		equipment.Scenario(),
 		iot.Scenario(),
 	}
 }

@@ -1,0 +1,61 @@
+// Package equipment is the scenario in which headquarters checks that each province inspects its equipment. Its adapter
+// imports NetBox's device table. See docs/scenarios/equipment.md.
+package equipment
+
+import (
+	"crypto"
+	_ "embed"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/scenarios"
+)
+
+const name = "equipment"
+
+//go:embed equipment.star
+var source string
+
+// maxFile is the size limit of an export, in bytes.
+const maxFile = 64 << 20
+
+// Scenario returns the equipment scenario.
+func Scenario() scenarios.Scenario {
+	return scenarios.Scenario{Name: name, Summary: "Check that each province inspects its equipment",
+		Contracts: map[string]string{name: source}, Commands: commands, Story: story, Load: load}
+}
+
+func call(command string, arguments scenarios.Args, cosigners ...crypto.Signer) scenarios.Call {
+	return scenarios.Call{Contract: name, Command: command, Arguments: arguments, Cosigners: cosigners}
+}
+
+func commands(cli scenarios.CLI) []*cobra.Command {
+	return []*cobra.Command{cli.Submitting(&cobra.Command{
+		Use:   "import --signer KEY FILE",
+		Short: "Import a CSV export of NetBox's device table",
+		Long: `Import sites and assets from NetBox. The signer or a cosigner must be a manager of each region in the file. A
+malformed file submits nothing, and a second import of the same file changes nothing.`,
+		Example: "  quorate scenario equipment import --signer service.key netbox_devices.csv",
+		Args:    cobra.ExactArgs(1),
+	}, runImport)}
+}
+
+func runImport(s *scenarios.Session, args []string) error {
+	data, err := input.ReadSmall(args[0], maxFile)
+	if err != nil {
+		return input.Usage(err)
+	}
+	devices, err := ParseNetBox(data)
+	if err != nil {
+		return fmt.Errorf("%s: %w", args[0], err)
+	}
+	summary, err := Import(s.Cmd.Context(), s.Ledger, devices)
+	text := fmt.Sprintf("Devices in the file: %d. Calls accepted: %d.", summary.Devices, summary.Calls)
+	if len(summary.Kept) > 0 {
+		text += fmt.Sprintf("\nThese assets keep a state that differs from the file's: %q", summary.Kept)
+	}
+	return errors.Join(err, s.Print(summary, "%s", text))
+}

@@ -1,0 +1,341 @@
+"""Records an operator's equipment and its inspections, and rates each province.
+
+The operator appoints all signers: a "manager" and an "inspector" with a province as the scope, a "sensor" device with a
+site as the scope, and "terminal" devices. Positions are in millionths of a degree.
+"""
+
+load("lib.star", "HOUR", "MISSING_ROLE", "basis_points", "contains", "date", "div_round", "month_interval", "require_role", "signers_with")
+
+PARAMETERS = parameters(operator = str)
+
+UNKNOWN = 1
+INVALID = 2
+NOT_AN_INSPECTOR = 3
+NO_TERMINAL = 4
+OUTSIDE_SITE = 5
+MISSING_FIELD = 6
+BAD_MOVE = 7
+NOT_RACKED = 8
+WRONG_TEMPLATE = 9
+ALREADY_CLOSED = 10
+
+MOVES = {
+    "purchased": ["stocked", "removed"],
+    "stocked": ["racked", "removed"],
+    "racked": ["repair", "removed"],
+    "repair": ["racked", "removed"],
+    "removed": [],
+}
+
+def record(kind, id):
+    """Returns a "site", an "asset", a "template" (the id is PROVINCE/NAME) or a "fault" (the id is ASSET/NUMBER)."""
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+
+def require_manager(province):
+    require_role("manager", scope = province, by = PARAMETERS.operator)
+
+def require_name(name):
+    require(name and "/" not in name, INVALID, "a name cannot be empty or contain a slash")
+
+def add(counters, name, n):
+    counters[name] = counters.get(name, 0) + n
+
+def month_number(time):
+    year, month, _ = date(time)
+    return 12 * year + month - 1
+
+# The commands keep totals for each province and month, so that no query has to go through the assets.
+
+def month_key(kind, province, month):
+    return "%s/%s/%06d" % (kind, province, month)
+
+def add_totals(kind, province, month, changes):
+    key = month_key(kind, province, month)
+    totals = state.get(key, {})
+    for name, n in changes.items():
+        add(totals, name, n)
+    state.put(key, totals)
+
+def count(asset, old, new):
+    """Moves an asset from one state to another in the counts. Either state may be None."""
+    for by in ["province", "type", "vendor"]:
+        key = "count/%s/%s" % (by, asset[by])
+        states = state.get(key, {})
+        add(states, old, -1)
+        add(states, new, 1)
+        state.put(key, {name: n for name, n in states.items() if name and n} or None)
+
+def log(asset, entry):
+    """Adds an entry to an asset's history, and stores the asset."""
+    asset["entries"] += 1
+    entry["time"] = now()
+    state.put("history/%s/%08d" % (asset["id"], asset["entries"]), entry)
+    state.put("asset/" + asset["id"], asset)
+
+def site(id, province, box = None):
+    """Creates a site or changes its box. Nothing can be inspected at a site without a box."""
+    require_manager(province)
+    require_name(province)
+    old = state.get("site/" + id)
+    require(not old or old["province"] == province, INVALID, "the site is in another province")
+    require(not box or (box["south"] < box["north"] and box["west"] < box["east"]), INVALID, "the box is empty")
+    state.put("site/" + id, {"id": id, "province": province, "box": box})
+
+def asset(id, site, type, vendor, model, name = "", certificate = None):
+    """Registers a purchased asset, or changes one. Its province and type are fixed. The certificate is its own device's."""
+    province = record("site", site)["province"]
+    require_manager(province)
+    require_name(id)
+    a = state.get("asset/" + id)
+    if a:
+        require(a["province"] == province and a["type"] == type, INVALID, "an asset's province and type cannot change")
+        count(a, a["state"], None)
+    else:
+        a = {"id": id, "province": province, "type": type, "state": "purchased", "device": None, "entries": 0, "faults": 0, "owed": []}
+    if certificate != None:
+        device = pki.certificate(certificate)
+        require(device and device.good, INVALID, "the certificate is not published and in good standing")
+        a["device"] = device.id
+    described = {"site": site, "vendor": vendor, "model": model, "name": name}
+    a.update(described)
+    count(a, None, a["state"])
+    log(a, dict(described, event = "described", device = a["device"]))
+
+def template(province, name, types, fields):
+    """Publishes the next version of a template and returns its number. A field is required; min and max are inclusive."""
+    require_manager(province)
+    require_name(name)
+    covers = {t: n for t, n in state.get("covers/" + province, {}).items() if n != name}
+    for t in types:
+        require(covers.setdefault(t, name) == name, INVALID, "another template covers " + t)
+    key = "template/%s/%s" % (province, name)
+    version = state.get(key, {"version": 0})["version"] + 1
+    state.put(key, {"province": province, "name": name, "version": version, "types": types, "fields": fields})
+    state.put("covers/" + province, covers)
+    state.put(month_key("covered", province, month_number(now())), covers.keys())
+    return version
+
+def move(asset, to):
+    """Changes an asset's state: purchased > stocked > racked <> repair, and any > removed."""
+    a = record("asset", asset)
+    require_manager(a["province"])
+    require(to in MOVES[a["state"]], BAD_MOVE, "an asset cannot go from %s to %s" % (a["state"], to))
+
+    # "owed" lists the spans [first, end) of the months since the last inspection that began with the asset racked.
+    month = month_number(now())
+    if to == "racked":
+        a["owed"].append([month + 1, None])
+        add_totals("racked", a["province"], month, {a["type"]: 1})
+    elif a["state"] == "racked":
+        first = a["owed"].pop()[0]
+        if first <= month:
+            a["owed"].append([first, month + 1])
+        add_totals("racked", a["province"], month, {a["type"]: -1})
+    count(a, a["state"], to)
+    a["state"] = to
+    log(a, {"event": "moved", "state": to})
+    emit("moved", asset = asset, state = to)
+
+def witnesses(a):
+    """Returns the keys of the site's sensor, or of an inspector and a terminal."""
+    by = PARAMETERS.operator
+    for s in signers_with("sensor", scope = a["site"], by = by):
+        if s.device:
+            return [s.key]
+    persons = [s.key for s in signers_with("inspector", scope = a["province"], by = by) if s.kind == "key"]
+    require(persons, NOT_AN_INSPECTOR, "neither an inspector of this province nor the site's sensor has signed")
+    terminals = [s.key for s in signers_with("terminal", by = by) if s.device]
+    require(terminals, NO_TERMINAL, "the inspector's terminal has not signed")
+    return [persons[0], terminals[0]]
+
+def out_of_range(fields, values):
+    """Returns the names of the fields whose values are out of range."""
+    require(type(values) == "dict", INVALID, "the values must be a record")
+    names = []
+    for field in fields:
+        value = values.get(field["name"])
+        require(value != None, MISSING_FIELD, "the report lacks " + field["name"])
+        if "min" in field or "max" in field:
+            require(type(value) == "int", INVALID, "a field with a range needs an integer")
+            if value < field.get("min", value) or value > field.get("max", value):
+                names.append(field["name"])
+    return names
+
+def inspect(asset, version, lat, lon, values, seal = None):
+    """Records an inspection by the current version of the asset's template. The seal commits to photos, tracks and notes.
+
+    The asset's own device may cosign as proof of presence. If a value is out of range, the result is a new fault's number.
+    """
+    a = record("asset", asset)
+    by = witnesses(a)
+    require(a["state"] == "racked", NOT_RACKED, "the asset is not racked")
+    box = record("site", a["site"])["box"]
+    within = box and contains([box["south"], box["north"]], lat) and contains([box["west"], box["east"]], lon)
+    require(within, OUTSIDE_SITE, "the position is not in the site's box")
+    name = require(state.get("covers/" + a["province"], {}).get(a["type"]), WRONG_TEMPLATE, "no template covers this type")
+    form = record("template", a["province"] + "/" + name)
+    require(form["version"] == version, WRONG_TEMPLATE, "that is not the template's current version")
+    wrong = out_of_range(form["fields"], values)
+    cosigned = any([s.device.id == a["device"] for s in signers() if s.device])
+
+    # For a period that starts in one of the owed months, this is the first inspection of an asset that was racked.
+    month = month_number(now())
+    changes = {"inspections": 1, "cosigned": int(cosigned)}
+    for first, end in a["owed"]:
+        if first <= month:
+            changes["first %d %d %s" % (first, end or month + 1, a["type"])] = 1
+    a["owed"] = [[month + 1, None]]
+    add_totals("work", a["province"], month, changes)
+    number = open_fault(a, wrong, None) if wrong else None
+    log(a, {"event": "inspected", "by": by, "version": version, "at": [lat, lon], "values": values, "seal": seal, "cosigned": cosigned, "fault": number})
+    return number
+
+def open_fault(a, fields, seal):
+    a["faults"] += 1
+    number = a["faults"]
+    state.put("fault/%s/%d" % (a["id"], number), {"asset": a["id"], "number": number, "fields": fields, "seal": seal, "opened": now(), "closed": None})
+    add_totals("work", a["province"], month_number(now()), {"faults": 1})
+    emit("fault", asset = a["id"], number = number)
+    return number
+
+def fault(asset, seal = None):
+    """Opens a fault and returns its number. The seal commits to a note."""
+    a = record("asset", asset)
+    require_manager(a["province"])
+    number = open_fault(a, [], seal)
+    log(a, {"event": "fault", "fault": number})
+    return number
+
+def close(asset, number):
+    """Closes a fault."""
+    a = record("asset", asset)
+    require_manager(a["province"])
+    f = record("fault", "%s/%d" % (asset, number))
+    require(f["closed"] == None, ALREADY_CLOSED, "the fault is closed")
+    f["closed"] = now()
+    state.put("fault/%s/%d" % (asset, number), f)
+    add_totals("work", a["province"], month_number(f["opened"]), {"closed": 1, "repair": now() - f["opened"]})
+    log(a, {"event": "closed", "fault": number})
+    emit("closed", asset = asset, number = number)
+
+def records(kind):
+    """Lists every "site", "asset", "template" or "fault"."""
+    return state.page(kind + "/")
+
+def history(asset):
+    """Lists all that happened to an asset, oldest first."""
+    return state.page("history/%s/" % asset)
+
+def counts(by):
+    """Counts the assets by "province", "type" or "vendor", in total and in each state."""
+    require(by in ["province", "type", "vendor"], INVALID, "count by province, type or vendor")
+    prefix = "count/%s/" % by
+    return state.page(prefix, lambda key, states: {"name": key[len(prefix):], "assets": sum(states.values()), "states": states})
+
+def months(kind, province, first, end):
+    return [value for key, value in state.scan("%s/%s/" % (kind, province)) if contains([first, end], int(key[-6:], 10))]
+
+def indicators(province, month, until = None):
+    """Rates a province for a month such as "2030-01", or from that month to the end of another. Ratios are in basis points.
+
+    An asset is due if it was racked and had a template when the period began. A fault counts in the period that opened it.
+    """
+    start, end = month_number(month_interval(month)[0]), month_number(month_interval(until or month)[1])
+    require(start < end, INVALID, "the period is empty")
+    types = ([[]] + months("covered", province, 0, start))[-1]
+    due = sum([change.get(t, 0) for change in months("racked", province, 0, start) for t in types])
+    n = {"inspected": 0, "inspections": 0, "cosigned": 0, "faults": 0, "closed": 0, "repair": 0}
+    for totals in months("work", province, start, end):
+        for name, value in totals.items():
+            words = name.split(" ", 3)
+            if words[0] != "first":
+                n[name] += value
+            elif words[3] in types and contains([int(words[1]), int(words[2])], start):
+                n["inspected"] += value
+    repair = n.pop("repair")
+    return dict(
+        n,
+        due = due,
+        coverage = basis_points(n["inspected"], due),
+        frequency = basis_points(n["inspections"], due),
+        quality = basis_points(n["cosigned"], n["inspections"]),
+        fault_rate = basis_points(n["faults"], due),
+        closed_rate = basis_points(n["closed"], n["faults"]),
+        mean_repair = div_round(repair, n["closed"] or 1),
+    )
+
+command(site, id = str, province = str, box = {"south": int, "north": int, "west": int, "east": int})
+command(asset, id = str, site = str, type = str, vendor = str, model = str, name = str, certificate = bytes)
+command(template, province = str, name = str, types = [str], fields = [{"name": str, "min": optional(int), "max": optional(int)}])
+command(move, asset = str, to = str)
+command(inspect, asset = str, version = int, lat = int, lon = int, values = any, seal = bytes)
+command(fault, asset = str, seal = bytes)
+command(close, asset = str, number = int)
+query(record, kind = str, id = str)
+paged_query(records, kind = str)
+paged_query(history, asset = str)
+paged_query(counts, by = str)
+query(indicators, province = str, month = str, until = str)
+
+# Tests
+
+REPORT = {"asset": "r1", "version": 1, "lat": 15, "lon": 35, "values": {"celsius": 40}}
+
+def prepare(t):
+    """Racks the router r1 in January, and returns its manager, an inspector and a terminal in February."""
+    t.deploy(operator = "op")
+    manager = t.service_key("op", role = "manager", scope = "North")
+    t.call("site", manager, id = "hill", province = "North", box = {"south": 10, "north": 20, "west": 30, "east": 40})
+    t.call("template", manager, province = "North", name = "active", types = ["Router"], fields = [{"name": "celsius", "max": 60}])
+    rack(t, manager, "r1")
+    t.set_time("2030-02-01T00:00:00Z")
+    return manager, t.bare_key("op", role = "inspector", scope = "North"), t.device("op", role = "terminal")
+
+def rack(t, manager, id):
+    t.call("asset", manager, id = id, site = "hill", type = "Router", vendor = "Acme", model = "R")
+    t.call("move", manager, asset = id, to = "stocked")
+    t.call("move", manager, asset = id, to = "racked")
+
+def test_refusals(t):
+    manager, inspector, terminal = prepare(t)
+    t.refused(NOT_AN_INSPECTOR, "inspect", t.bare_key("op", role = "inspector", scope = "South"), terminal, REPORT)
+    t.refused(NOT_AN_INSPECTOR, "inspect", t.bare_key("rival", role = "inspector", scope = "North"), terminal, REPORT)
+    t.refused(NOT_AN_INSPECTOR, "inspect", t.device("op", role = "sensor", scope = "valley"), REPORT)
+    t.refused(NO_TERMINAL, "inspect", inspector, REPORT)
+    t.refused(OUTSIDE_SITE, "inspect", inspector, terminal, dict(REPORT, lat = 20))
+    t.refused(MISSING_FIELD, "inspect", inspector, terminal, dict(REPORT, values = {"volts": 48}))
+    t.refused(WRONG_TEMPLATE, "inspect", inspector, terminal, dict(REPORT, version = 2))
+    t.refused(MISSING_ROLE, "move", t.service_key("op", role = "manager", scope = "South"), asset = "r1", to = "repair")
+    t.call("move", manager, asset = "r1", to = "removed")
+    t.refused(BAD_MOVE, "move", manager, asset = "r1", to = "racked")
+    t.refused(NOT_RACKED, "inspect", inspector, terminal, REPORT)
+    t.revoke(terminal)
+    t.fails("revoked", "inspect", inspector, terminal, REPORT)
+    t.equal([e["event"] for e in t.query("history", asset = "r1")], ["described", "moved", "moved", "moved"])
+    t.equal(t.query("counts", by = "vendor"), [{"name": "Acme", "assets": 1, "states": {"removed": 1}}])
+
+def test_faults(t):
+    manager, _, _ = prepare(t)
+    sensor = t.device("op", role = "sensor", scope = "hill")
+    t.equal(t.call("inspect", sensor, dict(REPORT, values = {"celsius": 60})), None)
+    t.equal(t.call("inspect", sensor, dict(REPORT, values = {"celsius": 61})), 1)
+    t.equal(t.call("fault", manager, asset = "r1"), 2)
+    t.advance(1000 * HOUR)
+    t.call("close", manager, asset = "r1", number = 1)
+    t.refused(ALREADY_CLOSED, "close", manager, asset = "r1", number = 1)
+    got = t.query("indicators", province = "North", month = "2030-02")
+    t.equal([got["faults"], got["closed_rate"], got["mean_repair"]], [2, 5000, 1000 * HOUR])
+
+def test_coverage_counts_each_due_asset_once(t):
+    manager, inspector, terminal = prepare(t)
+    rack(t, manager, "late")
+    t.call("inspect", inspector, terminal, dict(REPORT, asset = "late"))
+    t.call("move", manager, asset = "r1", to = "repair")
+    t.set_time("2030-03-10T00:00:00Z")
+    t.call("move", manager, asset = "r1", to = "racked")
+    t.call("inspect", inspector, terminal, REPORT)
+    t.set_time("2030-04-10T00:00:00Z")
+    t.call("inspect", inspector, terminal, REPORT)
+    for month, until, want in [("01", "04", [0, 0]), ("02", "02", [1, 0]), ("02", "04", [1, 1]), ("03", "04", [1, 0]), ("04", "04", [2, 1])]:
+        got = t.query("indicators", province = "North", month = "2030-" + month, until = "2030-" + until)
+        t.equal([month, until, got["due"], got["inspected"]], [month, until] + want)
