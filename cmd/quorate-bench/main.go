@@ -36,7 +36,7 @@ func newBench() *cobra.Command {
 	}
 	cmd.SetFlagErrorFunc(cli.FlagError)
 	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchScenarios(),
-		newBenchEnroll(), newBenchGateway(), newServe())
+		newBenchSlice(), newBenchEnroll(), newBenchGateway(), newServe())
 	return cmd
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/org"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
 	"github.com/quorate-pki/quorate/internal/cli/scenario"
+	"github.com/quorate-pki/quorate/internal/cli/slice"
 )
 
 func main() { os.Exit(cli.Main(newRoot())) }
@@ -33,6 +34,7 @@ func newRoot() *cobra.Command {
 		rely.Group(),
 		contracts.Group(),
 		scenario.Group(),
+		slice.Group(),
 		operate.Group(),
 		govern.Group(),
 		auditor.Group(),

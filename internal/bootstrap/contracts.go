@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/slicing"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
@@ -27,6 +28,7 @@ type standardContract struct {
 func standardContracts() []standardContract {
 	return []standardContract{
 		{endpoints.Name, endpoints.Source, nil},
+		{slicing.Name, slicing.Source, nil},
 		{login.PersonsContract, person.Source, nil},
 		{apps.Contract, apps.Source, nil},
 		{consent.Contract, consent.Source, nil},

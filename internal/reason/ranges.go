@@ -39,6 +39,7 @@ var ranges = []Range{
 	{900, 949, "Batches", "See docs/factory.md.", batches},
 	{950, 979, "Gateways", "Refusals by `quorate gateway`. See docs/gateways/README.md.", gateways},
 	{1000, 1255, "Refusals by a contract", "Each contract documents its own codes.", contractRefusals},
+	{1300, 1339, "5G slices", "See docs/slicing.md.", slicing},
 }
 
 // Ranges returns a copy of the table, in order of code.

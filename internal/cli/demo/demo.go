@@ -72,6 +72,7 @@ that member and bring it back, and check every directory. Needs nothing but this
 	cmd.Flags().IntVar(&members, "members", bootstrap.DefaultMembers, "members of the consortium")
 	cmd.Flags().StringVar(&keep, "dir", "", "keep the consortium in this directory; default: a temporary one")
 	cmd.AddCommand(scenario.Demos()...)
+	cmd.AddCommand(newSlicing())
 	return cmd
 }
 

@@ -1,0 +1,246 @@
+package main
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/slice"
+	"github.com/quorate-pki/quorate/internal/devnet/roaming"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/slicing"
+)
+
+func newBenchSlice() *cobra.Command {
+	b := &sliceBench{bench: &bench{}}
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "slice [--members 4] [--links 1000] [--json]",
+		Short: "Time until a slice link takes effect, and the gate's rate against a bare proxy",
+		Long: `Run a consortium and "quorate slice gate" on this machine. Set up --links links between two operators, and measure:
+
+  accept  from submitting the accepted offer to the first request that passes the gate
+  end     from submitting the end of the link to the first 403
+  rate    requests for PDU sessions, each with an access token, spread over all links; in turns with a bare
+          httputil.ReverseProxy that also ends mutual TLS
+  memory  the gate's peak resident memory
+
+The gate and the bare proxy are processes of their own. The gate follows another member than the one that gets the calls.
+Finally all links are ended, and the gate must refuse each.`,
+		Example: "  quorate-bench slice\n  quorate-bench slice --links 20 --samples 5 --turns 1 --json",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if b.members < 1 || b.members > ledger.MaxMembers || min(b.links, b.samples, b.turns) < 1 || b.links+b.samples > 100_000 {
+				return input.Usage(fmt.Errorf("--members is 1 to %d; --links, --samples and --turns are 1 to 100,000", ledger.MaxMembers))
+			}
+			return measured(cmd, asJSON, func(dir string) (figures, error) {
+				b.ctx, b.dir, b.log = cmd.Context(), dir, cmd.ErrOrStderr()
+				return b.run()
+			})
+		},
+	}
+	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
+	cmd.Flags().IntVar(&b.links, "links", 1000, "active links during the measurements")
+	cmd.Flags().IntVar(&b.samples, "samples", 100, "further links whose start and end are timed")
+	cmd.Flags().IntVar(&b.turns, "turns", 7, "turns of the rate, of one second for each proxy")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
+	child := &cobra.Command{Use: "child", Short: "The processes that the benchmark starts", Hidden: true}
+	child.AddCommand(append(slice.Group().Commands, newBareProxy())...)
+	cmd.AddCommand(child)
+	return cmd
+}
+
+// sliceFigures is what "quorate-bench slice --json" prints.
+type sliceFigures struct {
+	Members int `json:"members"`
+	Cores   int `json:"cores"`
+	Links   int `json:"links"`
+
+	AcceptP50MS float64 `json:"accept_p50_ms"`
+	AcceptP99MS float64 `json:"accept_p99_ms"`
+	EndP50MS    float64 `json:"end_p50_ms"`
+	EndP99MS    float64 `json:"end_p99_ms"`
+
+	GatePerSecond float64 `json:"gate_per_second"`
+	BarePerSecond float64 `json:"bare_per_second"`
+	Ratio         float64 `json:"ratio"`    // median over turns of gate / bare
+	GateMiB       float64 `json:"gate_mib"` // peak resident memory; 0 where the system does not report it
+
+	SetUpSeconds    float64 `json:"set_up_seconds"` // for all links
+	TearDownSeconds float64 `json:"tear_down_seconds"`
+}
+
+func (r *sliceFigures) table(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "members, cores, links\t%d, %d, %d\n", r.Members, r.Cores, r.Links)
+	fmt.Fprintf(w, "link accepted to first request\t%.0f ms (p99 %.0f)\n", r.AcceptP50MS, r.AcceptP99MS)
+	fmt.Fprintf(w, "link ended to 403\t%.0f ms (p99 %.0f)\n", r.EndP50MS, r.EndP99MS)
+	fmt.Fprintf(w, "gate\t%.0f requests/s\nbare proxy\t%.0f requests/s\nratio\t%.2f\n", r.GatePerSecond, r.BarePerSecond, r.Ratio)
+	fmt.Fprintf(w, "gate's peak memory\t%.0f MiB\n", r.GateMiB)
+	fmt.Fprintf(w, "setting up and ending all links\t%.1f s and %.1f s\n", r.SetUpSeconds, r.TearDownSeconds)
+	w.Flush()
+}
+
+type sliceBench struct {
+	*bench
+	links, samples, turns int
+
+	visited, home *roaming.Operator
+	gate, bare    *proxyProcess
+	transport     *http.Transport
+	sessions      []roaming.Session // one for each link
+}
+
+// sliceWorkers is the number of concurrent calls or requests.
+const sliceWorkers = 32
+
+func sliceNumber(i int) slicing.Slice { return slicing.Slice(fmt.Sprintf("1-%06x", i)) }
+
+func (b *sliceBench) terms(i int) slicing.Terms {
+	return slicing.DefaultTerms(b.visited.PLMN, b.home.PLMN, sliceNumber(i))
+}
+
+func (b *sliceBench) run() (_ figures, err error) {
+	if err := b.establish(); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, server.StopAll(b.running)) }()
+	if b.visited, b.home, err = roaming.Pair(b.ctx, filepath.Join(b.dir, "consortium"), b.clients[0]); err != nil {
+		return nil, err
+	}
+	stop, err := b.startProxies()
+	defer stop()
+	if err != nil {
+		return nil, err
+	}
+	b.transport = &http.Transport{Protocols: roaming.HTTP2(), TLSClientConfig: &tls.Config{
+		Certificates: []tls.Certificate{*b.visited.Certificate}, RootCAs: b.home.Roots(), ServerName: b.home.Host()}}
+	defer b.transport.CloseIdleConnections()
+
+	r := &sliceFigures{Members: b.members, Cores: runtime.NumCPU(), Links: b.links}
+	b.say("setting up %s", cli.Count(b.links, "link"))
+	ids := make([]slicing.ID, b.links)
+	b.sessions = make([]roaming.Session, b.links)
+	if r.SetUpSeconds, err = b.eachLink(http.StatusCreated, func(i int) (err error) {
+		b.sessions[i] = roaming.NewSession(sliceNumber(i))
+		ids[i], err = b.visited.Link(b.ctx, b.home, b.terms(i))
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	if err := b.latencies(r); err != nil {
+		return nil, err
+	}
+	if err := b.rates(r); err != nil {
+		return nil, err
+	}
+	b.say("ending the links")
+	r.TearDownSeconds, err = b.eachLink(http.StatusForbidden, func(i int) error { return b.visited.Change(b.ctx, slicing.End, ids[i]) })
+	r.GateMiB = b.gate.peakMiB()
+	return r, err
+}
+
+// inParallel runs work on all workers.
+func inParallel(work func(worker int) error) error {
+	errs := make([]error, sliceWorkers)
+	var wg sync.WaitGroup
+	for w := range errs {
+		wg.Go(func() { errs[w] = work(w) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// eachLink changes every link, and returns the seconds until the gate answers a request for each with the status.
+func (b *sliceBench) eachLink(status int, change func(i int) error) (float64, error) {
+	begin := time.Now()
+	await := func(i int) error {
+		_, err := b.sessions[i].Await(b.ctx, b.transport, b.gate.url, status)
+		return err
+	}
+	for _, step := range []func(int) error{change, await} {
+		if err := inParallel(func(worker int) (err error) {
+			for i := worker; i < b.links && err == nil; i += sliceWorkers {
+				err = step(i)
+			}
+			return err
+		}); err != nil {
+			return 0, err
+		}
+	}
+	return time.Since(begin).Seconds(), nil
+}
+
+func (b *sliceBench) latencies(r *sliceFigures) error {
+	b.say("timing the start and the end of %s", cli.Count(b.samples, "link"))
+	var accepts, ends []float64
+	for i := b.links; i < b.links+b.samples; i++ {
+		offer, err := b.visited.Offer(b.ctx, b.terms(i), b.home.Name, slicing.ID{}, time.Now().Add(time.Hour))
+		if err != nil {
+			return err
+		}
+		timed := func(times *[]float64, status int, change func() error) error {
+			begin := time.Now()
+			if err := change(); err != nil {
+				return err
+			}
+			_, err := roaming.NewSession(sliceNumber(i)).Await(b.ctx, b.transport, b.gate.url, status)
+			*times = append(*times, time.Since(begin).Seconds()*1000)
+			return err
+		}
+		if err := timed(&accepts, http.StatusCreated, func() error { return b.home.Accept(b.ctx, offer) }); err != nil {
+			return err
+		}
+		if err := timed(&ends, http.StatusForbidden, func() error { return b.visited.Change(b.ctx, slicing.End, offer.ID) }); err != nil {
+			return err
+		}
+	}
+	slices.Sort(accepts)
+	slices.Sort(ends)
+	p99 := (99*b.samples+99)/100 - 1
+	r.AcceptP50MS, r.AcceptP99MS, r.EndP50MS, r.EndP99MS = median(accepts), accepts[p99], median(ends), ends[p99]
+	return nil
+}
+
+// rates loads the two proxies in turns. The first turn is not counted.
+func (b *sliceBench) rates(r *sliceFigures) error {
+	b.say("loading the gate and the bare proxy")
+	var turns comparison
+	for range b.turns + 1 {
+		var turn [2]float64
+		for p, proxy := range []*proxyProcess{b.gate, b.bare} {
+			var sent atomic.Int64
+			begin := time.Now()
+			if err := inParallel(func(int) error {
+				for time.Since(begin) < time.Second {
+					status, cause, err := b.sessions[int(sent.Add(1))%b.links].Post(b.ctx, b.transport, proxy.url)
+					if status != http.StatusCreated {
+						return errors.Join(fmt.Errorf("a request failed with status %d %s", status, cause), err)
+					}
+				}
+				return nil
+			}); err != nil {
+				return err
+			}
+			turn[p] = float64(sent.Load()) / time.Since(begin).Seconds()
+		}
+		turns = append(turns, turn)
+	}
+	r.GatePerSecond, r.BarePerSecond, r.Ratio = turns[1:].medians()
+	return nil
+}

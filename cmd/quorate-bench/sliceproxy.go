@@ -1,0 +1,139 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/devnet/roaming"
+)
+
+// A proxyProcess is the gate or the bare proxy.
+type proxyProcess struct {
+	cmd *exec.Cmd
+	url string // at which it creates sessions
+}
+
+// startProxies starts both proxies in front of one server. The caller calls stop even after an error.
+func (b *sliceBench) startProxies() (stop func(), err error) {
+	core, err := roaming.StartCore()
+	if err != nil {
+		return func() {}, err
+	}
+	stop = func() {
+		for _, p := range []*proxyProcess{b.gate, b.bare} {
+			if p != nil {
+				_, _ = p.cmd.Process.Kill(), p.cmd.Wait()
+			}
+		}
+		core.Close()
+	}
+	key, err := x509.MarshalPKCS8PrivateKey(b.home.Certificate.PrivateKey)
+	write := func(name, kind string, ders ...[]byte) string {
+		var data []byte
+		for _, der := range ders {
+			data = append(data, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})...)
+		}
+		err = errors.Join(err, os.WriteFile(filepath.Join(b.dir, name), data, 0o600))
+		return filepath.Join(b.dir, name)
+	}
+	certFile, keyFile := write("sepp.pem", "CERTIFICATE", b.home.Certificate.Certificate...), write("sepp.key", "PRIVATE KEY", key)
+	partnerFile := write("partner.pem", "CERTIFICATE", b.visited.Chain[1].Raw)
+	if err == nil {
+		b.bare, err = b.startProxy("bare", certFile, keyFile, partnerFile, core.Addr)
+	}
+	if err == nil {
+		b.gate, err = b.startProxy("slice", "gate", "--node", b.running[len(b.running)-1].URL, "--dir", string(b.home.Store),
+			"--policy", filepath.Join(b.dir, "consortium", bootstrap.PolicyName), "--plmn", string(b.home.PLMN),
+			"--cert", certFile, "--key", keyFile, "--listen", "127.0.0.1:0", "--upstream", "http://"+core.Addr)
+	}
+	return stop, err
+}
+
+// startProxy runs a subcommand of "slice child", and waits for its address.
+func (b *sliceBench) startProxy(args ...string) (*proxyProcess, error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	log, err := os.Create(filepath.Join(b.dir, args[0]+".log"))
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	p := &proxyProcess{cmd: exec.CommandContext(b.ctx, program, append([]string{"slice", "child"}, args...)...)}
+	p.cmd.Stderr = log
+	out, err := p.cmd.StdoutPipe()
+	if err == nil {
+		err = p.cmd.Start()
+	}
+	if err != nil {
+		return nil, err
+	}
+	line, _ := bufio.NewReader(out).ReadString('\n')
+	_, address, ready := strings.Cut(strings.TrimSpace(line), "listen=")
+	if !ready {
+		err := p.cmd.Wait()
+		text, _ := os.ReadFile(log.Name())
+		return nil, fmt.Errorf("the proxy did not start: %v: %s", err, text)
+	}
+	p.url = "https://" + address + roaming.SessionsPath
+	return p, nil
+}
+
+func (p *proxyProcess) peakMiB() float64 {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+	_, rest, _ := strings.Cut(string(status), "VmHWM:")
+	text, _, _ := strings.Cut(rest, "kB")
+	kb, _ := strconv.ParseFloat(strings.TrimSpace(text), 64)
+	return kb / 1024
+}
+
+// newBareProxy returns the proxy that the gate is compared with. It has the same TLS and pooled buffers, and checks nothing.
+func newBareProxy() *cobra.Command {
+	return &cobra.Command{Use: "bare CERT KEY CLIENTCA UPSTREAM", Args: cli.Args(cobra.ExactArgs(4)), RunE: func(cmd *cobra.Command, args []string) error {
+		clients, err := os.ReadFile(args[2])
+		if err != nil {
+			return err
+		}
+		server := &http.Server{TLSConfig: &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()}}
+		server.TLSConfig.ClientCAs.AppendCertsFromPEM(clients)
+		server.Handler = &httputil.ReverseProxy{
+			Rewrite:    func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", args[3] },
+			Transport:  &http.Transport{Protocols: roaming.HTTP2(), DisableCompression: true},
+			BufferPool: &bufferPool{sync.Pool{New: func() any { return new(buffer) }}},
+		}
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return err
+		}
+		context.AfterFunc(cmd.Context(), func() { server.Close() })
+		fmt.Fprintf(cmd.OutOrStdout(), "ready  listen=%s\n", listener.Addr())
+		return server.ServeTLS(listener, args[0], args[1])
+	}}
+}
+
+type (
+	buffer     [16 << 10]byte
+	bufferPool struct{ pool sync.Pool }
+)
+
+func (p *bufferPool) Get() []byte  { return p.pool.Get().(*buffer)[:] }
+func (p *bufferPool) Put(b []byte) { p.pool.Put((*buffer)(b)) }

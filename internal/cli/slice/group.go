@@ -1,0 +1,171 @@
+// Package slice holds the commands that manage and enforce trust between the 5G slices of different operators.
+package slice
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/slicing"
+)
+
+// Group returns the command "slice".
+func Group() cli.Group {
+	cmd := &cobra.Command{
+		Use:   "slice",
+		Short: "Link 5G slices with other operators, and enforce the links",
+		Long: `Two operators sign a link, and traffic for its slices can flow between their SEPPs. Either operator stops it.
+The ledger records the trust anchors and the links. The terms of a link stay with its two parties, in the
+directory that --dir names. See docs/slicing.md.`,
+		Example: "  quorate slice list --dir slices",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newAnchor(), newOffer(), newAccept(),
+		newChange(slicing.Suspend, "suspended", "Suspend a link until this side resumes it"),
+		newChange(slicing.Resume, "resumed", "Lift this side's suspension of a link"),
+		newChange(slicing.End, "ended", "End a link for good"),
+		newList(), newExplain(), newSync(), newGate())
+	return cli.Group{Title: "Connect mobile networks:", Commands: []*cobra.Command{cmd}}
+}
+
+func dirFlag(cmd *cobra.Command, store *slicing.Store) {
+	cmd.Flags().StringVar((*string)(store), "dir", "slices", "directory of this operator's terms, local blocks and copy of the ledger")
+}
+
+// signing holds the flags of a command that signs with a service key.
+type signing struct {
+	cli.Remote
+	signer string
+	store  slicing.Store
+	json   bool
+}
+
+func (s *signing) flags(cmd *cobra.Command, role string) {
+	s.Flags(cmd)
+	cmd.Flags().StringVar(&s.signer, "signer", "", "service key that has the role "+role+" in the contract slicing")
+	cmd.Flags().BoolVar(&s.json, "json", false, "print the result as JSON")
+	if role == slicing.RoleLink {
+		dirFlag(cmd, &s.store)
+	}
+}
+
+func (s *signing) orchestrator() (*slicing.Orchestrator, error) {
+	if err := cli.Needs(map[string]string{"signer": s.signer}); err != nil {
+		return nil, err
+	}
+	key, err := keystore.Open(s.signer)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	c, err := s.Client()
+	return &slicing.Orchestrator{Client: c, Key: key, Store: s.store}, err
+}
+
+// print prints the result as JSON, or else the line.
+func (s *signing) print(result any, format string, args ...any) error {
+	if s.json {
+		return cli.PrintJSON(s.Cmd.OutOrStdout(), result)
+	}
+	cli.PrintLine(s.Cmd.OutOrStdout(), format, args...)
+	return nil
+}
+
+// following holds the flags of a command that keeps a view.
+type following struct {
+	cli.Remote
+	store  slicing.Store
+	plmns  []string
+	maxAge time.Duration
+	log    *slog.Logger
+}
+
+const (
+	// lag is how far a node may fall behind before the client asks the next one.
+	lag = 15 * time.Second
+	// catchUp is how long a command that has a usable view waits for a newer one before it starts.
+	catchUp = 5 * time.Second
+)
+
+func (f *following) flags(cmd *cobra.Command) {
+	f.Flags(cmd)
+	dirFlag(cmd, &f.store)
+	cmd.Flags().StringSliceVar(&f.plmns, "plmn", nil, "this operator's PLMN, such as 001-01; may be repeated")
+	cmd.Flags().DurationVar(&f.maxAge, "max-age", slicing.DefaultMaxAge, "how long the last verified view is used while the ledger is unreachable")
+}
+
+// open returns a follower that is up to date if a node is reachable. It fails if it has never reached one.
+func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error) {
+	f.log = slog.New(slog.NewTextHandler(f.Cmd.ErrOrStderr(), nil))
+	cfg := slicing.FollowerConfig{Store: f.store, Name: name, MaxAge: f.maxAge, Log: f.log, Now: time.Now}
+	if needsPLMN && len(f.plmns) == 0 {
+		return nil, cli.Needs(map[string]string{"plmn": ""})
+	}
+	if f.maxAge == 0 {
+		return nil, input.Usage(errors.New("--max-age must be positive"))
+	}
+	for _, text := range f.plmns {
+		plmn, err := slicing.ParsePLMN(text)
+		if err != nil {
+			return nil, input.Usage(fmt.Errorf("--plmn: %w", err))
+		}
+		cfg.Local = append(cfg.Local, plmn)
+	}
+	// Remote would take --max-age as the lag, and then stay with a node that withholds the end of a link for a day.
+	ctx, remote := f.Cmd.Context(), f.Remote
+	remote.Cmd, remote.MaxAge = new(cobra.Command), min(lag, f.maxAge/2)
+	remote.Cmd.SetContext(ctx)
+	var err error
+	if cfg.Client, err = remote.Client(); err != nil {
+		return nil, err
+	}
+	follower, err := slicing.OpenFollower(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if follower.View().Fresh(time.Now()) == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, catchUp)
+		defer cancel()
+	}
+	if err := follower.Update(ctx); follower.View().AsOf.IsZero() && err != nil {
+		return nil, errors.Join(err, follower.Close())
+	} else if err != nil {
+		f.log.Warn("using the stored view", "as_of", follower.View().AsOf, "error", err)
+	}
+	return follower, nil
+}
+
+// readChain reads the certificates in PEM files, in order.
+func readChain(files ...string) (chain []*x509.Certificate, err error) {
+	for _, file := range files {
+		data, err := input.ReadSmall(file, 4<<20)
+		if err != nil {
+			return nil, err
+		}
+		before := len(chain)
+		for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+			if block.Type != "CERTIFICATE" {
+				continue
+			}
+			c, err := x509.ParseCertificate(block.Bytes)
+			if err != nil {
+				return nil, input.Usage(fmt.Errorf("%s: %w", file, err))
+			}
+			chain = append(chain, c)
+		}
+		if len(chain) == before {
+			return nil, input.Usage(fmt.Errorf("%s has no certificate in PEM", file))
+		}
+	}
+	return chain, nil
+}

@@ -1,0 +1,168 @@
+package slice
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/slicing"
+)
+
+func newList() *cobra.Command {
+	var f following
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "list [--plmn PLMN] [--json]",
+		Short: "List the trust anchors and the links",
+		Long: `List the valid trust anchors, and the links of a PLMN or of all. The list is verified and complete, because the
+command keeps a copy of the ledger in --dir. It shows the slices only of those links whose terms are in --dir.`,
+		Example: "  quorate slice list --plmn 001-01",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			follower, err := f.open("commands", false)
+			if err != nil {
+				return err
+			}
+			defer follower.Close()
+			v, now := follower.View(), time.Now()
+			if err := v.Fresh(now); err != nil {
+				return err
+			}
+			if asJSON {
+				return cli.PrintJSON(cmd.OutOrStdout(), v.Report(now))
+			}
+			return printReport(cmd.OutOrStdout(), v.Report(now))
+		},
+	}
+	f.flags(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the list as JSON, with the full terms")
+	return cmd
+}
+
+func printReport(out io.Writer, r slicing.Report) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "ANCHOR\tPLMN\tORGANISATION\tUNTIL\tSUBJECT")
+	for _, a := range r.Anchors {
+		fmt.Fprintf(w, "%.12s\t%s\t%s\t%s\t%s\n", a.SHA256, a.PLMN, a.Organisation, a.NotAfter.Format(time.DateOnly), cli.Printable(a.Subject))
+	}
+	fmt.Fprintln(w, "\nLINK\tVISITED\tHOME\tSTATE\tSLICES")
+	for _, l := range r.Links {
+		state := string(l.State)
+		if l.State == slicing.Suspended {
+			state += " by " + strings.Join(l.SuspendedBy, ", ")
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", l.ID.Short(), l.Visited.PLMN, l.Home.PLMN, state, sliceList(l.Terms))
+	}
+	return w.Flush()
+}
+
+func sliceList(t *slicing.Terms) string {
+	if t == nil {
+		return "-"
+	}
+	return strings.Trim(fmt.Sprint(t.Slices), "[]")
+}
+
+// explainForm holds the flags that describe a request.
+type explainForm struct {
+	following
+	path, body, at string
+	headers        []string
+	outbound, json bool
+}
+
+func newExplain() *cobra.Command {
+	var f explainForm
+	cmd := &cobra.Command{
+		Use:   "explain --plmn PLMN [--path PATH] [--body FILE] [--header HEADER]... CERT",
+		Short: "Say what the gate would do with a peer or a request, and why",
+		Long: `Run the gate's decision for the SEPP certificate in CERT. Without --path, the question is whether the handshake
+would succeed. With --body, the request is a POST of JSON. The exit code is 0 if the answer is "allow", and otherwise 1.`,
+		Example: `  quorate slice explain --plmn 001-02 partner.pem
+  quorate slice explain --plmn 001-02 --path /nsmf-pdusession/v1/pdu-sessions --body create.json partner.pem`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(_ *cobra.Command, args []string) error { return f.run(args[0]) },
+	}
+	f.flags(cmd)
+	x := cmd.Flags()
+	x.StringVar(&f.path, "path", "", "path and query of the request")
+	x.StringVar(&f.body, "body", "", "file with the request's body")
+	x.StringArrayVar(&f.headers, "header", nil, `header of the request, as "Name: value"; may be repeated`)
+	x.BoolVar(&f.outbound, "outbound", false, "the request goes to the peer")
+	x.StringVar(&f.at, "at", "", "time to decide for, if the ledger stays as it is (RFC 3339); default: now")
+	x.BoolVar(&f.json, "json", false, "print the decision as JSON")
+	return cmd
+}
+
+// request returns nil if the flags describe no request.
+func (f *explainForm) request() (*slicing.Request, error) {
+	if f.path == "" {
+		return nil, nil
+	}
+	h, err := http.NewRequest(http.MethodGet, f.path, nil)
+	if err != nil {
+		return nil, input.Usage(fmt.Errorf("--path: %w", err))
+	}
+	for _, header := range f.headers {
+		name, value, _ := strings.Cut(header, ":")
+		h.Header.Add(name, strings.TrimSpace(value))
+	}
+	var body []byte
+	if f.body != "" {
+		if body, err = input.ReadSmall(f.body, slicing.MaxBody); err != nil {
+			return nil, err
+		}
+		if h.Method = http.MethodPost; h.Header.Get("Content-Type") == "" {
+			h.Header.Set("Content-Type", "application/json")
+		}
+	}
+	r, err := slicing.ParseRequest(h, body)
+	if err == nil {
+		r.Outbound = f.outbound
+	}
+	return r, err
+}
+
+func (f *explainForm) run(file string) error {
+	chain, err := readChain(file)
+	if err != nil {
+		return err
+	}
+	r, err := f.request()
+	if err != nil {
+		return err
+	}
+	follower, err := f.open("commands", true)
+	if err != nil {
+		return err
+	}
+	defer follower.Close()
+	v, now := *follower.View(), time.Now()
+	if err := parseTime("at", f.at, &now); err != nil {
+		return input.Usage(err)
+	}
+	if f.at != "" && v.Fresh(time.Now()) == nil {
+		v.AsOf = now
+	}
+	d, out := slicing.Decide(&v, slicing.NewPeer(chain), r, now), f.Cmd.OutOrStdout()
+	switch {
+	case f.json:
+		err = cli.PrintJSON(out, map[string]any{"verdict": d.Verdict, "code": d.Code, "reason": reason.Of(d.Code).Slug, "detail": d.Detail, "link": d.Link})
+	case d.Verdict == slicing.Allow:
+		cli.PrintLine(out, "allow: link %s with %s (%s) has the slices %s", d.Link.ID.Short(), d.Partner, d.Link.State(now), sliceList(d.Link.Terms))
+	default:
+		cli.PrintLine(out, "%s: %v", d.Verdict, d.Err())
+	}
+	if err == nil && d.Verdict != slicing.Allow {
+		return cli.Exit(cli.ExitNo)
+	}
+	return err
+}

@@ -1,0 +1,228 @@
+package slicing
+
+import (
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// A Peer is the certificate chain of another SEPP, parsed once for all requests on a connection.
+type Peer struct {
+	Hash     ledger.Hash // SHA-256 of its certificate
+	Networks []Network   // that its DNS names belong to
+	SEPP     bool        // its NF types include SEPP (RFC 9310)
+}
+
+// NewPeer parses a chain. Only the first certificate counts: the members verified its signature when they published it,
+// and the ledger names its issuer.
+func NewPeer(chain []*x509.Certificate) *Peer {
+	p := new(Peer)
+	if len(chain) == 0 {
+		return p
+	}
+	p.Hash = ledger.Sum(chain[0].Raw)
+	for _, name := range chain[0].DNSNames {
+		if n := NetworkOf(name); n != "" && !slices.Contains(p.Networks, n) {
+			p.Networks = append(p.Networks, n)
+		}
+	}
+	if c, err := profile.Read(chain[0].Raw); err == nil {
+		p.SEPP = slices.Contains(c.NFTypes(), "SEPP")
+	}
+	return p
+}
+
+// A Verdict says what to do with a request and its connection.
+type Verdict string
+
+const (
+	Allow      Verdict = "allow"
+	Refuse     Verdict = "refuse"     // refuse the request or the handshake, but keep an open connection
+	Disconnect Verdict = "disconnect" // refuse, and close the connection in an orderly way
+	Abort      Verdict = "abort"      // refuse, and close the connection at once: the peer is not authenticated
+)
+
+// A Decision is a verdict with its reason.
+type Decision struct {
+	Verdict Verdict
+	Code    reason.Code // reason.Accepted if the verdict is Allow
+	Detail  string      // may be shown to the peer
+	Link    *Link       // that allows the request
+	Partner PLMN        // the peer's side of Link
+}
+
+// Err returns nil if the verdict is Allow, and otherwise a *reason.Error.
+func (d Decision) Err() error {
+	if d.Verdict == Allow {
+		return nil
+	}
+	return &reason.Error{Code: d.Code, Detail: d.Detail}
+}
+
+func refusal(verdict Verdict, code reason.Code, format string, args ...any) Decision {
+	return Decision{Verdict: verdict, Code: code, Detail: fmt.Sprintf(format, args...)}
+}
+
+// Decide says whether a request may pass between the operator and a peer. If the request is nil, it says whether a
+// connection with the peer may be opened or kept. Decide depends only on its arguments.
+func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
+	partners, d := v.authenticate(peer, now)
+	if d.Verdict != Allow {
+		return d
+	}
+	if err := v.Fresh(now); err != nil {
+		return refusal(Refuse, reason.SliceViewStale, "%v", err)
+	}
+	if d = v.connection(partners, now); d.Verdict != Allow || r == nil {
+		return d
+	}
+	theirs, ours := r.From, r.To
+	if r.Outbound {
+		theirs, ours = ours, theirs
+	}
+	var peerPLMNs []PLMN
+	for _, p := range partners {
+		peerPLMNs = append(peerPLMNs, p.PLMN)
+	}
+	senders := peerPLMNs
+	if r.Outbound {
+		senders = v.Local
+	}
+	for _, err := range []error{theirs.within(peerPLMNs), ours.within(v.Local), Claims{PLMNs: r.Offered}.within(senders)} {
+		if err != nil {
+			return refusal(Refuse, reason.WrongPLMN, "%v", err)
+		}
+	}
+	if r.Kind == Creation && len(r.Slices) == 0 {
+		return refusal(Refuse, reason.SliceMissing, "the request names no S-NSSAI")
+	}
+	if len(theirs.PLMNs) == 0 {
+		return v.authorise(partners, ours.PLMNs, r, now)
+	}
+	// A SEPP may serve several PLMNs. Each one that the request names needs a link of its own.
+	for i, p := range partners {
+		if slices.Contains(theirs.PLMNs, p.PLMN) {
+			if d = v.authorise(partners[i:i+1], ours.PLMNs, r, now); d.Verdict != Allow {
+				break
+			}
+		}
+	}
+	return d
+}
+
+// Fresh returns an error if the view is too old to be relied on.
+func (v *View) Fresh(now time.Time) error {
+	return (&verify.Epoch{AsOf: v.AsOf}).Fresh(now, v.MaxAge)
+}
+
+// authenticate returns the parties that a peer speaks for. The names in its certificate select the trust anchors, and no
+// other CA counts (3GPP TS 33.501 clause 13.1.2).
+func (v *View) authenticate(peer *Peer, now time.Time) (partners []Party, _ Decision) {
+	if !peer.SEPP || len(peer.Networks) == 0 {
+		return nil, refusal(Abort, reason.NotSEPP, "the certificate needs the NF type SEPP and a name below 3gppnetwork.org")
+	}
+	c, err := v.Certificates.Lookup(peer.Hash)
+	switch {
+	case err != nil:
+		return nil, refusal(Refuse, reason.SliceViewStale, "the view cannot be read")
+	case c == nil:
+		return nil, refusal(Abort, reason.SEPPNotGood, "the certificate is not published")
+	case c.Status != ledger.Good:
+		return nil, refusal(Abort, reason.SEPPNotGood, "the certificate is %s", c.Status)
+	case now.Before(c.NotBefore) || now.After(c.NotAfter):
+		return nil, refusal(Abort, reason.SEPPNotGood, "the certificate is outside its validity period")
+	}
+	for _, n := range peer.Networks {
+		anchors := v.anchors[n]
+		i := slices.IndexFunc(anchors, func(a *Anchor) bool { return a.Hash == c.CA && a.valid(now) })
+		if i < 0 {
+			return nil, refusal(Abort, reason.NoAnchor, "the certificate's issuer is not an anchor of %s", n.Domain())
+		}
+		partners = append(partners, anchors[i].party())
+	}
+	return partners, Decision{Verdict: Allow}
+}
+
+// connection allows a connection while a link is active or draining.
+func (v *View) connection(partners []Party, now time.Time) Decision {
+	code := reason.NoLink
+	for _, p := range partners {
+		for _, l := range v.links[route{partner: p}] {
+			if l.usable(now) {
+				return Decision{Verdict: Allow, Link: l, Partner: p.PLMN}
+			}
+			if l.State(now) != Pending {
+				code = reason.LinkStopped
+			}
+		}
+	}
+	return refusal(Disconnect, code, "there is no active link with %s", partners[0].PLMN)
+}
+
+// authorise looks for one link that permits everything in a request. If locals is not empty, the operator's own side of
+// the link must be among them.
+func (v *View) authorise(partners []Party, locals []PLMN, r *Request, now time.Time) Decision {
+	// A release must pass after its slice has ended, and its token still names that slice.
+	closing := r.Kind == Release || r.Kind == Teardown
+	var wanted []Slice
+	if !closing {
+		wanted = slices.Concat(r.Slices, r.TokenSlices)
+	}
+	live := func(l *Link) bool { return l.State(now) == Active || closing && l.usable(now) }
+	hasPath := func(l *Link) bool {
+		local, _ := v.sides(l)
+		paths := l.Terms.ToVisited
+		if (local == l.Home) != r.Outbound {
+			paths = l.Terms.ToHome
+		}
+		return live(l) && (len(locals) == 0 || slices.Contains(locals, local.PLMN)) &&
+			(r.Kind == Handshake || r.Kind == Teardown || covers(paths, r.Path))
+	}
+	permits := func(l *Link) bool {
+		return hasPath(l) && !slices.ContainsFunc(wanted, func(s Slice) bool { return !slices.Contains(l.Terms.Slices, s) })
+	}
+	find := func(slice Slice, fits func(*Link) bool) (*Link, PLMN) {
+		for _, p := range partners {
+			links := v.links[route{p, slice}]
+			if i := slices.IndexFunc(links, fits); i >= 0 {
+				return links[i], p.PLMN
+			}
+		}
+		return nil, ""
+	}
+	var first Slice
+	if len(wanted) > 0 {
+		first = wanted[0]
+	}
+	if l, partner := find(first, permits); l != nil {
+		return Decision{Verdict: Allow, Link: l, Partner: partner}
+	}
+	if l, _ := find("", hasPath); l != nil {
+		return refusal(Refuse, reason.SliceNotLinked, "no active link has the S-NSSAIs %v", wanted[:min(len(wanted), 8)])
+	}
+	if l, _ := find("", live); l != nil {
+		return refusal(Refuse, reason.PathNotLinked, "no active link with %s has this path", partners[0].PLMN)
+	}
+	return refusal(Refuse, reason.LinkStopped, "there is no active link with %s", partners[0].PLMN)
+}
+
+// within returns an error if a claim names another network than those of the PLMNs.
+func (c Claims) within(plmns []PLMN) error {
+	for _, p := range c.PLMNs {
+		if !slices.Contains(plmns, p) {
+			return fmt.Errorf("the request names %s in the place of %v", p, plmns)
+		}
+	}
+	for _, n := range c.Networks {
+		if !slices.ContainsFunc(plmns, func(p PLMN) bool { return p.Network() == n }) {
+			return fmt.Errorf("the request names a host outside the domain of %v", plmns)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package slicing
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A field is a JSON member or a parameter that names a network or a slice.
+type field struct {
+	name string
+	read func(r *Request, value []byte) error
+}
+
+// The tables below map folded names to fields. The names are those of the OpenAPI files of 3GPP Release 18.
+var (
+	// bodyFields come from TS 29.502 (PDU sessions), TS 29.503 (registrations) and TS 29.509 (authentication).
+	bodyFields = slices.Concat(
+		fields(readSlices, "sNssai", "hplmnSnssai", "altSnssai", "altHplmnSnssai", "singleNssai"),
+		fields(readFrom, "servingNetwork"),
+		fields(readFromName, "servingNetworkName"),
+	).index()
+	// handshakeFields come from TS 29.573.
+	handshakeFields = slices.Concat(
+		fields(readFromName, "sender"),
+		fields(readOffered, "plmnIdList"),
+		fields(readTo, "targetPlmnId"),
+		fields(readCapabilities, "supportedSecCapabilityList"),
+	).index()
+	// formFields come from TS 29.510 (discovery and token requests) and TS 29.503. The requester's own slices are not
+	// among them, because the terms list only the home network's.
+	formFields = slices.Concat(
+		fields(readSlices, "snssais", "additional-snssais", "single-nssai", "targetSnssaiList"),
+		fields(readPLMNSlices, "plmn-specific-snssai-list"),
+		fields(readFrom, "requester-plmn-list", "requesterPlmn", "requesterPlmnList"),
+		fields(readTo, "target-plmn-list", "targetPlmn"),
+	).index()
+	// tokenFields come from TS 29.510.
+	tokenFields = slices.Concat(
+		fields(readTokenSlices, "producerSnssaiList"),
+		fields(readFrom, "consumerPlmnId"),
+		fields(readTo, "producerPlmnId"),
+	).index()
+)
+
+type fieldList []field
+
+func fields(read func(*Request, []byte) error, names ...string) (list fieldList) {
+	for _, name := range names {
+		list = append(list, field{name, read})
+	}
+	return list
+}
+
+func (list fieldList) index() map[string]field {
+	table := map[string]field{}
+	for _, f := range list {
+		table[fold(f.name)] = f
+	}
+	return table
+}
+
+// take reads the elements that a table lists.
+func (r *Request) take(table map[string]field, elements []element) error {
+	for _, e := range elements {
+		f, known := table[fold(e.name)]
+		if !known {
+			continue
+		}
+		if e.name != f.name {
+			return fmt.Errorf("%s is spelled in another case", f.name)
+		}
+		if err := f.read(r, e.value); err != nil {
+			return fmt.Errorf("%s: %w", f.name, err)
+		}
+	}
+	return nil
+}
+
+func readFrom(r *Request, value []byte) error    { return appendEach(&r.From.PLMNs, value, plmnOf) }
+func readTo(r *Request, value []byte) error      { return appendEach(&r.To.PLMNs, value, plmnOf) }
+func readOffered(r *Request, value []byte) error { return appendEach(&r.Offered, value, plmnOf) }
+func readSlices(r *Request, value []byte) error  { return appendEach(&r.Slices, value, sliceOf) }
+
+func readTokenSlices(r *Request, value []byte) error {
+	return appendEach(&r.TokenSlices, value, sliceOf)
+}
+
+func readCapabilities(r *Request, value []byte) error {
+	return appendEach(&r.capabilities, value, parseString)
+}
+
+// readFromName reads a host name, or a serving network name such as "5G:mnc001.mcc001.3gppnetwork.org".
+func readFromName(r *Request, value []byte) error {
+	name, err := parseString(value)
+	r.From.Networks = append(r.From.Networks, NetworkOf(strings.TrimPrefix(name, "5G:")))
+	return err
+}
+
+func readPLMNSlices(r *Request, value []byte) error {
+	var lists [][][]byte
+	err := appendEach(&lists, value, func(item []byte) ([][]byte, error) { return members(item, "plmnId", "sNssaiList") })
+	for _, list := range lists {
+		err = errors.Join(err, readSlices(r, list[1]))
+	}
+	return err
+}
+
+// appendEach parses the items of an array, or else a single value.
+func appendEach[T any](list *[]T, value []byte, parse func([]byte) (T, error)) (err error) {
+	items := []element{{value: value}}
+	if startsWith(value, '[') {
+		if items, err = parseJSON(value); err != nil {
+			return err
+		}
+	}
+	for _, item := range items {
+		v, err := parse(item.value)
+		if err != nil {
+			return err
+		}
+		*list = append(*list, v)
+	}
+	return nil
+}
+
+// members returns the values of an object's members in the order of names, with nil for an absent one. It refuses any
+// other member: wildcardSd, sdRanges and nid would change what the object means.
+func members(object []byte, names ...string) ([][]byte, error) {
+	elements, err := parseObject(object)
+	if err != nil {
+		return nil, err
+	}
+	values := make([][]byte, len(names))
+	for _, e := range elements {
+		i := slices.Index(names, e.name)
+		if i < 0 {
+			return nil, fmt.Errorf("only the members %s are supported", strings.Join(names, " and "))
+		}
+		values[i] = e.value
+	}
+	return values, nil
+}
+
+// plmnOf parses a PlmnId (3GPP TS 29.571 clause 5.4.4.3).
+func plmnOf(object []byte) (PLMN, error) {
+	values, err := members(object, "mcc", "mnc")
+	if err != nil {
+		return "", err
+	}
+	if values[0] == nil || values[1] == nil {
+		return "", errors.New("mcc or mnc is missing")
+	}
+	mcc, errMCC := parseString(values[0])
+	mnc, errMNC := parseString(values[1])
+	if errMCC != nil || errMNC != nil {
+		return "", errors.New("mcc and mnc must be strings of digits")
+	}
+	return ParsePLMN(mcc + "-" + mnc)
+}
+
+// sliceOf parses an Snssai (3GPP TS 29.571 clause 5.4.4.2).
+func sliceOf(object []byte) (Slice, error) {
+	values, err := members(object, "sst", "sd")
+	if err != nil {
+		return "", err
+	}
+	text := string(values[0])
+	if !digits(text) {
+		return "", errors.New("sst must be an integer")
+	}
+	if values[1] != nil {
+		sd, err := parseString(values[1])
+		if err != nil {
+			return "", err
+		}
+		text += "-" + sd
+	}
+	return ParseSlice(text)
+}

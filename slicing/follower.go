@@ -1,0 +1,203 @@
+package slicing
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-pki/quorate/gateway/view"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+const (
+	// DefaultMaxAge is how long roaming continues while the ledger is unreachable.
+	DefaultMaxAge = 24 * time.Hour
+	// AlarmAge is the age of the view from which a Follower logs errors.
+	AlarmAge = 2 * time.Minute
+	// tick is how soon a Follower notices a local block, or that a time in the terms has come.
+	tick = 200 * time.Millisecond
+)
+
+// FollowerConfig configures a Follower.
+type FollowerConfig struct {
+	Client *client.Client
+	Store  Store
+	// Name distinguishes the processes that share a store. Each keeps its copy of the ledger in views/NAME.
+	Name string
+	// Local are the operator's own PLMNs. If there are none, the view lists all links and allows nothing.
+	Local []PLMN
+	// MaxAge is the age of the view from which everything is refused. It must be positive.
+	MaxAge time.Duration
+	Log    *slog.Logger
+	Now    func() time.Time
+}
+
+// A Follower keeps a View current. Only its method View is safe for concurrent use.
+type Follower struct {
+	cfg     FollowerConfig
+	ledger  *view.View
+	current atomic.Pointer[View]
+
+	revision []byte // of the records that anchors and links were read from
+	anchors  []*Anchor
+	links    []*Link
+	terms    map[ID]*Terms
+	broken   map[ID]bool // links whose unreadable terms have been logged
+	blocked  map[ID]time.Time
+	alarmed  time.Time
+}
+
+// OpenFollower opens the stored copy of the ledger. It contacts no node.
+func OpenFollower(cfg FollowerConfig) (*Follower, error) {
+	v, err := view.Open(view.Config{Client: cfg.Client, Dir: filepath.Join(string(cfg.Store), "views", cfg.Name),
+		MaxAge: cfg.MaxAge, Hook: view.Hook{Name: Name, Apply: record}, Log: cfg.Log})
+	if err != nil {
+		return nil, err
+	}
+	f := &Follower{cfg: cfg, ledger: v, terms: map[ID]*Terms{}, broken: map[ID]bool{}}
+	if err := f.refresh(); err != nil {
+		return nil, errors.Join(err, v.Close())
+	}
+	return f, nil
+}
+
+// Close closes the copy of the ledger. No view may be used afterwards.
+func (f *Follower) Close() error { return f.ledger.Close() }
+
+// View returns the newest view.
+func (f *Follower) View() *View { return f.current.Load() }
+
+// Update reads the log to its end once.
+func (f *Follower) Update(ctx context.Context) error {
+	return errors.Join(f.ledger.Sync(ctx), f.refresh())
+}
+
+// Run follows the log and the store until ctx ends. It calls act after every change, and five times a second.
+func (f *Follower) Run(ctx context.Context, act func(*View)) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { f.ledger.Run(ctx) })
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for {
+		changed := f.ledger.Changed()
+		f.alarm(f.refresh())
+		act(f.View())
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-ticker.C:
+		}
+	}
+}
+
+// alarm logs a failure or an old view, at most once a minute.
+func (f *Follower) alarm(err error) {
+	now, asOf := f.cfg.Now(), f.View().AsOf
+	if now.Sub(f.alarmed) < time.Minute {
+		return
+	}
+	if err != nil {
+		f.cfg.Log.Error("cannot refresh the view", "error", err)
+		f.alarmed = now
+	} else if !asOf.IsZero() && now.Sub(asOf) > AlarmAge {
+		f.cfg.Log.Error("the view is out of date", "as_of", asOf, "refusing_from", asOf.Add(f.cfg.MaxAge))
+		f.alarmed = now
+	}
+}
+
+// refresh makes a new view. After an error the old one stays, and grows stale.
+func (f *Follower) refresh() error {
+	asOf := f.ledger.AsOf() // read first, so that the records are at least as new
+	changed, err := f.readLedger()
+	if err != nil {
+		return err
+	}
+	blocked, err := f.cfg.Store.blocked()
+	if err != nil {
+		f.revision = nil // the next refresh must not take the records as shown
+		return err
+	}
+	if found := f.readTerms(); !changed && !found && maps.EqualFunc(blocked, f.blocked, time.Time.Equal) {
+		v := *f.View()
+		v.AsOf = asOf
+		f.current.Store(&v)
+		return nil
+	}
+	f.blocked = blocked
+	v := View{Local: f.cfg.Local, AsOf: asOf, MaxAge: f.cfg.MaxAge, Certificates: newest{f.ledger}, Anchors: f.anchors}
+	for _, l := range f.links {
+		l = new(*l)
+		l.Terms = f.terms[l.ID]
+		if since, ok := blocked[l.ID]; ok {
+			l.Blocked = true
+			l.stop(since)
+		}
+		v.Links = append(v.Links, l)
+	}
+	f.current.Store(NewView(v))
+	return nil
+}
+
+// readLedger reads the anchors and links if they have changed.
+func (f *Follower) readLedger() (changed bool, _ error) {
+	ours := func(l *Link) bool {
+		return len(f.cfg.Local) == 0 || slices.Contains(f.cfg.Local, l.Visited.PLMN) || slices.Contains(f.cfg.Local, l.Home.PLMN)
+	}
+	err := f.ledger.Read(func(s *view.State) error {
+		revision, err := s.Get([]byte(keyRevision))
+		if changed = f.revision == nil || !bytes.Equal(revision, f.revision); err != nil || !changed {
+			return err
+		}
+		if f.anchors, err = readAnchors(s); err != nil {
+			return err
+		}
+		if f.links, err = readLinks(s, ours); err == nil {
+			f.revision = revision
+		}
+		return err
+	})
+	return changed, err
+}
+
+// readTerms reads the terms that are still missing, and reports whether it found any.
+func (f *Follower) readTerms() (found bool) {
+	for _, l := range f.links {
+		if f.terms[l.ID] != nil {
+			continue
+		}
+		offer, err := f.cfg.Store.Get(l.ID)
+		if err == nil && (offer.Terms.Visited != l.Visited.PLMN || offer.Terms.Home != l.Home.PLMN) {
+			err = reason.New(reason.OfferInvalid, "the terms are for other PLMNs than the link")
+		}
+		if err == nil {
+			f.terms[l.ID], found = new(offer.Terms), true
+		} else if !errors.Is(err, fs.ErrNotExist) && !f.broken[l.ID] {
+			f.cfg.Log.Error("cannot use the terms of a link", "link", l.ID, "error", err)
+			f.broken[l.ID] = true
+		}
+	}
+	return found
+}
+
+// newest looks certificates up in the newest state of the ledger.
+type newest struct{ ledger *view.View }
+
+func (n newest) Lookup(hash ledger.Hash) (c *view.Certificate, err error) {
+	err = n.ledger.Read(func(s *view.State) error {
+		c, err = s.Lookup(hash)
+		return err
+	})
+	return c, err
+}

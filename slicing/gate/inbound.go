@@ -1,0 +1,110 @@
+package gate
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/slicing"
+)
+
+// ServeInbound passes requests from other operators' SEPPs to Config.Upstream. When ctx ends, it closes the listener and
+// its connections, and returns nil.
+func (g *Gate) ServeInbound(ctx context.Context, listener net.Listener) error {
+	defer g.upstream.CloseIdleConnections()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { listener.Close() })
+
+	// Each connection has a configuration of its own, and all of them use the session ticket keys of this one.
+	config := &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		c := hello.Context().Value(connectionKey{}).(*connection)
+		return &tls.Config{GetCertificate: g.serverCertificate, NextProtos: []string{"h2"}, ClientAuth: tls.RequireAnyClientCert,
+			VerifyConnection: func(s tls.ConnectionState) error {
+				return g.admit(c, s.PeerCertificates, x509.ExtKeyUsageClientAuth, "")
+			}}, nil
+	}}
+	next := g.proxy(g.cfg.Upstream, g.upstream)
+	for {
+		conn, err := listener.Accept()
+		switch {
+		case err == nil:
+			wg.Go(func() { g.serveConnection(ctx, tls.Server(conn, config), next) })
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(err, net.ErrClosed):
+			return err
+		default: // such as too many open files
+			g.cfg.Log.Warn("cannot accept a connection", "error", err)
+			time.Sleep(100 * time.Millisecond)
+		}
+	}
+}
+
+type connectionKey struct{}
+
+// serveConnection gives a connection an http.Server of its own, because net/http sends GOAWAY only for a whole server.
+func (g *Gate) serveConnection(ctx context.Context, conn *tls.Conn, next http.Handler) {
+	defer conn.Close()
+	c := &connection{address: conn.RemoteAddr().String()}
+	handshake, cancel := context.WithTimeout(context.WithValue(ctx, connectionKey{}, c), handshakeTimeout)
+	defer cancel()
+	if conn.HandshakeContext(handshake) != nil || conn.ConnectionState().NegotiatedProtocol != "h2" {
+		return
+	}
+	server := g.server(func(w http.ResponseWriter, h *http.Request) {
+		r := g.read(w, h, c)
+		if r == nil {
+			return
+		}
+		partner, err := g.decide(c, r)
+		if err != nil {
+			writeProblem(w, err)
+			return
+		}
+		// The SEPP no longer sees the peer's certificate.
+		if partner != "" && h.Header[slicing.HeaderOrigin] == nil {
+			h.Header[slicing.HeaderOrigin] = []string{string(partner)}
+		}
+		next.ServeHTTP(w, h)
+	})
+	closed := make(chan struct{})
+	server.ConnState = func(_ net.Conn, state http.ConnState) {
+		if state == http.StateClosed {
+			close(closed)
+		}
+	}
+	c.abort = func() { conn.NetConn().Close() }
+	c.goAway = func() {
+		shutDown(server)
+		c.abort()
+	}
+	_ = server.Serve(&oneConnection{conn: conn, address: conn.LocalAddr()}) // it returns once the connection is being served
+	g.track(c)
+	defer g.forget(c)
+	defer context.AfterFunc(ctx, c.goAway)()
+	<-closed
+}
+
+// oneConnection is a listener that yields one connection and then fails.
+type oneConnection struct {
+	conn    net.Conn
+	address net.Addr
+}
+
+func (l *oneConnection) Accept() (conn net.Conn, err error) {
+	if conn, l.conn = l.conn, nil; conn == nil {
+		return nil, net.ErrClosed
+	}
+	return conn, nil
+}
+
+func (l *oneConnection) Close() error   { return nil }
+func (l *oneConnection) Addr() net.Addr { return l.address }

@@ -1,0 +1,186 @@
+package gate
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/slicing"
+)
+
+// ServeOutbound passes requests from the operator's own SEPP to the partner that 3gpp-Sbi-Target-apiRoot or the authority
+// names. Whoever reaches this listener acts as the operator. With Config.Inside, clients therefore need a certificate
+// from those CAs. Without it they speak HTTP/2 without TLS, and the listener must be on the loopback interface.
+// When ctx ends, ServeOutbound closes the listener and its connections, and returns nil.
+func (g *Gate) ServeOutbound(ctx context.Context, listener net.Listener) error {
+	if g.cfg.Inside != nil {
+		listener = tls.NewListener(listener, &tls.Config{GetCertificate: g.serverCertificate, NextProtos: []string{"h2"},
+			ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: g.cfg.Inside})
+	} else if address, ok := listener.Addr().(*net.TCPAddr); ok && !address.IP.IsLoopback() {
+		return errors.Join(errors.New("the outbound listener needs a loopback address, or the CAs that authenticate the SEPP"), listener.Close())
+	}
+	server := g.server(g.serveOutbound)
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(listener) }()
+	var err error
+	select {
+	case err = <-failed:
+	case <-ctx.Done():
+	}
+	shutDown(server)
+	for _, r := range g.routes {
+		r.close()
+	}
+	return err
+}
+
+type requestKey struct{}
+
+func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {
+	r := g.read(w, h, nil)
+	if r == nil {
+		return
+	}
+	r.Outbound = true
+	// A SEPP that has the gate as its next hop may put the gate's own name into the authority.
+	own := func(n slicing.Network) bool {
+		return slices.ContainsFunc(g.cfg.View().Local, func(p slicing.PLMN) bool { return p.Network() == n })
+	}
+	if len(r.To.Networks) == 2 && own(r.To.Networks[0]) {
+		r.To.Networks, h.Host = r.To.Networks[1:], ""
+	}
+	if len(r.To.Networks) == 0 || g.routes[r.To.Networks[0]] == nil {
+		err := reason.New(reason.NoRouteToPLMN, "neither the authority nor 3gpp-Sbi-Target-apiRoot names a partner with a route")
+		g.report("request", nil, err, true, "outbound", true, "to", r.To.Networks)
+		writeProblem(w, err)
+		return
+	}
+	g.routes[r.To.Networks[0]].proxy.ServeHTTP(w, h.WithContext(context.WithValue(h.Context(), requestKey{}, r)))
+}
+
+// A route keeps the connections to one partner. It does not use http.Transport's pool, because each decision needs the
+// certificate of the connection that will carry the request.
+type route struct {
+	gate    *Gate
+	plmn    slicing.PLMN
+	address string
+	proxy   http.Handler
+	dialing chan struct{} // holds a token while a request dials
+
+	mu   sync.Mutex
+	open []*outbound
+}
+
+type outbound struct {
+	connection
+	*http.ClientConn
+}
+
+func newRoute(g *Gate, plmn slicing.PLMN, address string) *route {
+	r := &route{gate: g, plmn: plmn, address: address, dialing: make(chan struct{}, 1)}
+	r.proxy = g.proxy(&url.URL{Scheme: "https", Host: address}, r)
+	return r
+}
+
+func dialer() *net.Dialer { return &net.Dialer{Timeout: handshakeTimeout} }
+
+// RoundTrip implements http.RoundTripper for requests from serveOutbound.
+func (r *route) RoundTrip(h *http.Request) (*http.Response, error) {
+	c, err := r.reserve(h.Context())
+	if err != nil {
+		return nil, err
+	}
+	if _, err := r.gate.decide(&c.connection, h.Context().Value(requestKey{}).(*slicing.Request)); err != nil {
+		c.Release()
+		return nil, err
+	}
+	return c.RoundTrip(h)
+}
+
+// reserve returns a connection on which a stream is reserved. It opens one if all are busy.
+func (r *route) reserve(ctx context.Context) (*outbound, error) {
+	if c := r.reserveOpen(); c != nil {
+		return c, nil
+	}
+	select {
+	case r.dialing <- struct{}{}:
+		defer func() { <-r.dialing }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if c := r.reserveOpen(); c != nil {
+		return c, nil
+	}
+	c, err := r.dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = c.Reserve()
+	r.gate.track(&c.connection)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.open = append(r.open, c)
+	return c, err
+}
+
+func (r *route) reserveOpen() *outbound {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.open = slices.DeleteFunc(r.open, func(c *outbound) bool {
+		if c.Err() == nil {
+			return false
+		}
+		r.gate.forget(&c.connection)
+		return true
+	})
+	for _, c := range r.open {
+		if c.Reserve() == nil {
+			return c
+		}
+	}
+	return nil
+}
+
+func (r *route) dial(ctx context.Context) (c *outbound, err error) {
+	c = &outbound{connection: connection{address: r.address}}
+	transport := &http.Transport{Protocols: new(http.Protocols), HTTP2: pings(), DisableCompression: true, DialContext: dialer().DialContext,
+		TLSHandshakeTimeout: handshakeTimeout, ResponseHeaderTimeout: answerTimeout, MaxResponseHeaderBytes: maxHeader,
+		TLSClientConfig: &tls.Config{
+			GetClientCertificate: r.gate.clientCertificate,
+			InsecureSkipVerify:   true, // VerifyConnection checks the certificate against the partner's anchors instead
+			VerifyConnection: func(s tls.ConnectionState) error {
+				if s.NegotiatedProtocol != "h2" {
+					return errors.New("the peer does not speak HTTP/2")
+				}
+				return r.gate.admit(&c.connection, s.PeerCertificates, x509.ExtKeyUsageServerAuth, r.plmn.Network())
+			},
+		}}
+	transport.Protocols.SetHTTP2(true)
+	if c.ClientConn, err = transport.NewClientConn(ctx, "https", r.address); err != nil {
+		return nil, err
+	}
+	c.abort = func() { c.Close() }
+	c.goAway = func() {
+		if c.InFlight() > 0 {
+			time.Sleep(grace)
+		}
+		c.abort()
+	}
+	return c, nil
+}
+
+func (r *route) close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range r.open {
+		c.Close()
+	}
+}

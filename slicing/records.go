@@ -1,0 +1,301 @@
+package slicing
+
+import (
+	"crypto/x509"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/quorate-pki/quorate/gateway/view"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// The prefixes of the records that this package keeps in the verified view.
+const (
+	keyRevision  = "r" // the index of the last entry that changed one of the other records
+	keyValue     = "v" // a key of the contract: its value
+	keyCut       = "k" // the id of a key that is cut off: the time of that
+	keyCA        = "c" // the SHA-256 of a CA certificate: a caRecord
+	keyNamespace = "n" // the id of a PLMN's namespace: a namespaceRecord
+	keyProposal  = "p" // the index of an undecided proposal: a proposalRecord
+)
+
+type caRecord struct {
+	Owner      ledger.OrgID
+	Namespaces []ledger.OrgID // none if the CA is retired
+}
+
+// A namespaceRecord names a PLMN's owner. The log records when a change of owner is approved, but not whether it then
+// takes effect. The PLMN therefore has no owner from the approval until a CA is registered for it after the activation delay.
+type namespaceRecord struct {
+	Value string
+	Owner ledger.OrgID
+	Due   ledger.Millis
+}
+
+type proposalRecord struct {
+	Hold    ledger.Millis
+	Created map[ledger.OrgID]namespaceRecord
+	Changed []ledger.OrgID
+}
+
+func key(prefix string, id []byte) []byte { return append([]byte(prefix), id...) }
+
+type reader interface {
+	Get(key []byte) ([]byte, error)
+}
+
+// load decodes a record into v and reports whether it exists.
+func load(r reader, key []byte, v any) (bool, error) {
+	value, err := r.Get(key)
+	if err != nil || value == nil {
+		return false, err
+	}
+	return true, cbor.Unmarshal(value, v)
+}
+
+// A recorder applies one log entry.
+type recorder struct {
+	*view.Tx
+	entry *view.Entry
+}
+
+// record is the view's hook. It keeps the contract's values, and the facts of the PKI on which they depend.
+func record(tx *view.Tx, e *view.Entry) error {
+	r := recorder{tx, e}
+	if w := e.Write; w != nil && w.Contract == Name {
+		return r.set(key(keyValue, w.Key), w.Value)
+	}
+	if e.Op == nil {
+		return nil
+	}
+	effects := &e.Op.Effects
+	for _, cut := range effects.Cuts {
+		if earlier, err := r.Get(key(keyCut, cut.Target)); err != nil {
+			return err
+		} else if earlier == nil {
+			if err := r.put(key(keyCut, cut.Target), effects.Time); err != nil {
+				return err
+			}
+		}
+	}
+	switch op := e.Args.(type) {
+	case *ledger.CA:
+		return r.registerCA(op)
+	case *ledger.Namespace:
+		if op.Type == ledger.NamespacePLMN && len(effects.Namespaces) == 1 {
+			return r.put(key(keyNamespace, effects.Namespaces[0][:]), namespaceRecord{Value: op.Value, Owner: op.Owner})
+		}
+	case *ledger.NamespaceChange:
+		return r.disown(op.Namespace, effects.Time)
+	case *ledger.Propose:
+		return r.propose(op)
+	case *ledger.Vote:
+		if effects.Decision == ledger.Approved {
+			return r.approve(op.Proposal)
+		}
+	}
+	return nil
+}
+
+// set stores a value, or deletes the key if the value is empty.
+func (r recorder) set(key, value []byte) error {
+	if err := r.Set([]byte(keyRevision), binary.BigEndian.AppendUint64(nil, r.entry.Index)); err != nil {
+		return err
+	}
+	if len(value) == 0 {
+		return r.Delete(key)
+	}
+	return r.Set(key, value)
+}
+
+func (r recorder) put(key []byte, v any) error {
+	value, err := cbor.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return r.set(key, value)
+}
+
+func (r recorder) registerCA(ca *ledger.CA) error {
+	if _, err := r.Organisation(ca.Owner); err != nil {
+		return err
+	}
+	for _, id := range ca.Namespaces {
+		var n namespaceRecord
+		found, err := load(r, key(keyNamespace, id[:]), &n)
+		if found && err == nil && r.entry.Op.Effects.Time > n.Due {
+			n.Owner = ca.Owner // the members have just checked that
+			err = r.put(key(keyNamespace, id[:]), n)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	hash := ledger.Sum(ca.Certificate)
+	return r.put(key(keyCA, hash[:]), caRecord{ca.Owner, ca.Namespaces})
+}
+
+// disown notes that a namespace ends or changes hands.
+func (r recorder) disown(id ledger.OrgID, due ledger.Millis) error {
+	var n namespaceRecord
+	if found, err := load(r, key(keyNamespace, id[:]), &n); !found || err != nil {
+		return err
+	}
+	return r.put(key(keyNamespace, id[:]), namespaceRecord{Value: n.Value, Due: max(due, n.Due)})
+}
+
+func proposalKey(index uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte(keyProposal), index)
+}
+
+func (r recorder) propose(p *ledger.Propose) error {
+	members := r.entry.Op.Effects.Members
+	if len(members) == 0 {
+		return nil
+	}
+	pending := proposalRecord{Hold: p.Hold, Created: map[ledger.OrgID]namespaceRecord{}}
+	for i, body := range p.Bodies {
+		_, args, _ := ledger.ParseBody(body) // a body that does not parse has no effect
+		switch op := args.(type) {
+		case *ledger.Namespace:
+			if op.Type == ledger.NamespacePLMN {
+				id := ledger.RecordID(ledger.ProposalSeed(p.Nonce, members[0]), uint16(i))
+				pending.Created[id] = namespaceRecord{Value: op.Value, Owner: op.Owner}
+			}
+		case *ledger.NamespaceChange:
+			pending.Changed = append(pending.Changed, op.Namespace)
+		}
+	}
+	if len(pending.Created)+len(pending.Changed) == 0 {
+		return nil
+	}
+	return r.put(proposalKey(r.entry.Index), pending)
+}
+
+func (r recorder) approve(proposal uint64) error {
+	var p proposalRecord
+	found, err := load(r, proposalKey(proposal), &p)
+	if !found || err != nil {
+		return err
+	}
+	for id, n := range p.Created {
+		err = errors.Join(err, r.put(key(keyNamespace, id[:]), n))
+	}
+	for _, id := range p.Changed {
+		err = errors.Join(err, r.disown(id, r.entry.Op.Effects.Time+p.Hold))
+	}
+	return errors.Join(err, r.Delete(proposalKey(proposal)))
+}
+
+// readAnchors returns the anchors that the PKI still supports.
+func readAnchors(s *view.State) (anchors []*Anchor, err error) {
+	for record, err := range s.Scan([]byte(keyValue + "anchor/")) {
+		var stored struct {
+			PLMN         string   `cbor:"plmn"`
+			Organisation string   `cbor:"organisation"`
+			CA           []byte   `cbor:"ca"`
+			Above        [][]byte `cbor:"above"`
+		}
+		if err == nil {
+			err = cbor.Unmarshal(record.Value, &stored)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading an anchor: %w", err)
+		}
+		// One operator's bad certificate must not stop the others' traffic.
+		a := &Anchor{Organisation: stored.Organisation, Hash: ledger.Sum(stored.CA), Chain: validChain(stored.CA, stored.Above)}
+		if a.PLMN, err = ParsePLMN(stored.PLMN); err != nil || len(a.Chain) == 0 {
+			continue
+		}
+		if ok, err := supported(s, a); err != nil {
+			return nil, err
+		} else if ok {
+			anchors = append(anchors, a)
+		}
+	}
+	return anchors, nil
+}
+
+// validChain parses a CA certificate and those above it, for as long as each has issued the one before.
+func validChain(ca []byte, above [][]byte) (chain []*x509.Certificate) {
+	for _, der := range slices.Concat([][]byte{ca}, above) {
+		c, err := x509.ParseCertificate(der)
+		if err != nil || checkChain(append(chain, c)) != nil {
+			break
+		}
+		chain = append(chain, c)
+	}
+	return chain
+}
+
+// supported reports whether the PLMN's owner made an anchor, has registered its CA for the PLMN, and has not cut it off.
+func supported(s *view.State, a *Anchor) (bool, error) {
+	var ca caRecord
+	if found, err := load(s, key(keyCA, a.Hash[:]), &ca); !found || err != nil || s.Organisation(ca.Owner) != a.Organisation {
+		return false, err
+	}
+	keyID := ledger.Sum(a.Chain[0].RawSubjectPublicKeyInfo)
+	if cut, err := s.Get(key(keyCut, keyID[:])); cut != nil || err != nil {
+		return false, err
+	}
+	for _, id := range ca.Namespaces {
+		var n namespaceRecord
+		if _, err := load(s, key(keyNamespace, id[:]), &n); err != nil {
+			return false, err
+		}
+		if n.Value == a.PLMN.Network().namespace() && n.Owner == ca.Owner {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// readLinks returns the links for which wanted is true, without their terms.
+func readLinks(s *view.State, wanted func(*Link) bool) (links []*Link, err error) {
+	type party struct {
+		PLMN         string `cbor:"plmn"`
+		Organisation string `cbor:"organisation"`
+		Key          []byte `cbor:"key"`
+	}
+	for record, err := range s.Scan([]byte(keyValue + "link/")) {
+		var stored struct {
+			ID          ID       `cbor:"id"`
+			Visited     party    `cbor:"visited"`
+			Home        party    `cbor:"home"`
+			Created     int64    `cbor:"created"`
+			Stopped     int64    `cbor:"stopped"`
+			Ended       bool     `cbor:"ended"`
+			SuspendedBy []string `cbor:"suspended_by"`
+		}
+		if err == nil {
+			err = cbor.Unmarshal(record.Value, &stored)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading a link: %w", err)
+		}
+		l := &Link{ID: stored.ID, Created: time.Unix(stored.Created, 0).UTC(), Ended: stored.Ended, SuspendedBy: stored.SuspendedBy,
+			Visited: Party{PLMN(stored.Visited.PLMN), stored.Visited.Organisation}, Home: Party{PLMN(stored.Home.PLMN), stored.Home.Organisation}}
+		if !wanted(l) {
+			continue
+		}
+		if stored.Stopped != 0 {
+			l.stop(time.Unix(stored.Stopped, 0))
+		}
+		for _, signer := range [][]byte{stored.Visited.Key, stored.Home.Key} {
+			var at ledger.Millis
+			if cut, err := load(s, key(keyCut, signer), &at); err != nil {
+				return nil, err
+			} else if cut {
+				l.Ended = true
+				l.stop(at.Time())
+			}
+		}
+		links = append(links, l)
+	}
+	return links, nil
+}
