@@ -12,6 +12,7 @@ import (
 	"crypto/x509"
 	_ "embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -93,7 +94,7 @@ func (o *Orchestrator) Anchor(ctx context.Context, plmn PLMN, chain []*x509.Cert
 
 func checkChain(chain []*x509.Certificate) error {
 	if len(chain) == 0 || !chain[0].IsCA {
-		return fmt.Errorf("the first certificate is not a CA certificate")
+		return errors.New("the first certificate is not a CA certificate")
 	}
 	for i, issuer := range chain[1:] {
 		if chain[i].CheckSignatureFrom(issuer) != nil {

@@ -41,7 +41,8 @@ const (
 type Config struct {
 	// View returns the newest view.
 	View func() *slicing.View
-	// Certificate returns the operator's SEPP certificate, which the gate shows in both directions.
+	// Certificate returns the operator's SEPP certificate, which the gate shows in both directions. It returns
+	// the same pointer until the certificate is renewed.
 	Certificate func() *tls.Certificate
 	// Upstream is the operator's own SEPP. The scheme http means HTTP/2 without TLS. Only ServeInbound needs it.
 	Upstream *url.URL
@@ -75,10 +76,13 @@ type Gate struct {
 type connection struct {
 	peer    *slicing.Peer
 	address string
-	legacy  bool   // the CAs of Config.Observe authenticate the peer
-	goAway  func() // closes it in an orderly way; may block
-	abort   func()
-	leaving bool // goAway has been called; guarded by Gate.mu
+	legacy  bool             // the CAs of Config.Observe authenticate the peer
+	own     *tls.Certificate // that the gate showed
+
+	goAway func(grace time.Duration) // takes no new requests, and closes it after the open ones or the grace; may block
+	abort  func()
+	// These say that goAway was called because the last link has ended, or because own was renewed. Gate.mu guards them.
+	leaving, retired bool
 }
 
 // New returns a gate. The caller serves it, and calls Enforce whenever the view changes or time has passed.
@@ -209,21 +213,24 @@ func (g *Gate) forget(c *connection) {
 	delete(g.connections, c)
 }
 
-// Enforce closes the connections that a view no longer allows.
+// Enforce closes the connections that a view no longer allows. It also retires those that show an earlier certificate
+// of the gate, so that no request is lost when that certificate is revoked or its anchor is withdrawn.
 func (g *Gate) Enforce(v *slicing.View) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for c := range g.connections {
 		switch d := slicing.Decide(v, c.peer, nil, g.cfg.Now()); {
-		case g.tolerates(c, d):
-		case d.Verdict == slicing.Abort:
+		case d.Verdict == slicing.Abort && !g.tolerates(c, d):
 			g.report("connection", c, d.Err(), true)
 			delete(g.connections, c)
 			go c.abort()
-		case d.Verdict == slicing.Disconnect && !c.leaving:
+		case d.Verdict == slicing.Disconnect && !g.tolerates(c, d) && !c.leaving:
 			g.report("connection", c, d.Err(), true)
 			c.leaving = true
-			go c.goAway()
+			go c.goAway(grace)
+		case c.own != g.cfg.Certificate() && !c.retired:
+			c.retired = true
+			go c.goAway(answerTimeout)
 		}
 	}
 }
@@ -323,7 +330,7 @@ func (g *Gate) server(handler http.HandlerFunc) *http.Server {
 }
 
 // shutDown sends GOAWAY, and closes the connections that are still open after the grace period.
-func shutDown(s *http.Server) {
+func shutDown(s *http.Server, grace time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	_ = s.Shutdown(ctx) // it fails if the grace period ends

@@ -53,7 +53,7 @@ type connectionKey struct{}
 // serveConnection gives a connection an http.Server of its own, because net/http sends GOAWAY only for a whole server.
 func (g *Gate) serveConnection(ctx context.Context, conn *tls.Conn, next http.Handler) {
 	defer conn.Close()
-	c := &connection{address: conn.RemoteAddr().String()}
+	c := &connection{address: conn.RemoteAddr().String(), own: g.cfg.Certificate()}
 	handshake, cancel := context.WithTimeout(context.WithValue(ctx, connectionKey{}, c), handshakeTimeout)
 	defer cancel()
 	if conn.HandshakeContext(handshake) != nil || conn.ConnectionState().NegotiatedProtocol != "h2" {
@@ -82,14 +82,14 @@ func (g *Gate) serveConnection(ctx context.Context, conn *tls.Conn, next http.Ha
 		}
 	}
 	c.abort = func() { conn.NetConn().Close() }
-	c.goAway = func() {
-		shutDown(server)
+	c.goAway = func(grace time.Duration) {
+		shutDown(server, grace)
 		c.abort()
 	}
 	_ = server.Serve(&oneConnection{conn: conn, address: conn.LocalAddr()}) // it returns once the connection is being served
 	g.track(c)
 	defer g.forget(c)
-	defer context.AfterFunc(ctx, c.goAway)()
+	defer context.AfterFunc(ctx, func() { c.goAway(grace) })()
 	<-closed
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,7 +36,7 @@ func (g *Gate) ServeOutbound(ctx context.Context, listener net.Listener) error {
 	case err = <-failed:
 	case <-ctx.Done():
 	}
-	shutDown(server)
+	shutDown(server, grace)
 	for _, r := range g.routes {
 		r.close()
 	}
@@ -82,6 +83,7 @@ type route struct {
 type outbound struct {
 	connection
 	*http.ClientConn
+	closing bool // guarded by route.mu
 }
 
 func newRoute(g *Gate, plmn slicing.PLMN, address string) *route {
@@ -94,6 +96,25 @@ func dialer() *net.Dialer { return &net.Dialer{Timeout: handshakeTimeout} }
 
 // RoundTrip implements http.RoundTripper for requests from serveOutbound.
 func (r *route) RoundTrip(h *http.Request) (*http.Response, error) {
+	for attempt := 1; ; attempt++ {
+		answer, err := r.send(h)
+		if err == nil || attempt == 3 || !unprocessed(err) {
+			return answer, err
+		}
+		if h = h.Clone(h.Context()); h.Body != nil {
+			h.Body, _ = h.GetBody() // it is in memory
+		}
+	}
+}
+
+// unprocessed reports whether the peer has certainly not acted on a request, which can therefore be sent again
+// (RFC 9113 section 8.7). http.Transport retries the same errors, but net/http does not export them.
+func unprocessed(err error) bool {
+	return slices.ContainsFunc([]string{"graceful shutdown GOAWAY", "client conn not usable", "REFUSED_STREAM"},
+		func(text string) bool { return strings.Contains(err.Error(), text) })
+}
+
+func (r *route) send(h *http.Request) (*http.Response, error) {
 	c, err := r.reserve(h.Context())
 	if err != nil {
 		return nil, err
@@ -142,7 +163,7 @@ func (r *route) reserveOpen() *outbound {
 		return true
 	})
 	for _, c := range r.open {
-		if c.Reserve() == nil {
+		if !c.closing && c.Reserve() == nil {
 			return c
 		}
 	}
@@ -150,7 +171,7 @@ func (r *route) reserveOpen() *outbound {
 }
 
 func (r *route) dial(ctx context.Context) (c *outbound, err error) {
-	c = &outbound{connection: connection{address: r.address}}
+	c = &outbound{connection: connection{address: r.address, own: r.gate.cfg.Certificate()}}
 	transport := &http.Transport{Protocols: new(http.Protocols), HTTP2: pings(), DisableCompression: true, DialContext: dialer().DialContext,
 		TLSHandshakeTimeout: handshakeTimeout, ResponseHeaderTimeout: answerTimeout, MaxResponseHeaderBytes: maxHeader,
 		TLSClientConfig: &tls.Config{
@@ -168,9 +189,12 @@ func (r *route) dial(ctx context.Context) (c *outbound, err error) {
 		return nil, err
 	}
 	c.abort = func() { c.Close() }
-	c.goAway = func() {
-		if c.InFlight() > 0 {
-			time.Sleep(grace)
+	c.goAway = func(grace time.Duration) {
+		r.mu.Lock()
+		c.closing = true
+		r.mu.Unlock()
+		for end := time.Now().Add(grace); c.InFlight() > 0 && time.Now().Before(end); {
+			time.Sleep(20 * time.Millisecond)
 		}
 		c.abort()
 	}

@@ -45,7 +45,7 @@ certificate, checks the path and the slices of every request, and closes connect
 
 Partners connect to --listen, and their requests go to --upstream. This operator's SEPP sends its own requests to
 --outbound, and they go to the --route of the PLMN that they are for. The gate prints "ready" and its addresses when it
-accepts connections. It reads --cert and --key again when the certificate file changes.`,
+accepts connections. It reads --cert and --key again when either file changes.`,
 		Example: `  quorate slice gate --plmn 001-02 --cert sepp.pem --key sepp.key --listen :443 --upstream http://127.0.0.1:7777 \
     --outbound 127.0.0.1:7778 --route 001-01=sepp.5gc.mnc001.mcc001.3gppnetwork.org:443`,
 		Args: cli.Args(cobra.NoArgs),
@@ -149,10 +149,13 @@ func (f *gateForm) run(parent context.Context) error {
 	if err == nil {
 		fmt.Fprintln(f.Cmd.OutOrStdout(), ready)
 		follower.Run(ctx, func(v *slicing.View) {
-			g.Enforce(v)
+			previous := cfg.Certificate()
 			if err := f.identity.reload(); err != nil {
 				f.log.Error("keeping the previous certificate", "error", err)
+			} else if c := cfg.Certificate(); c != previous {
+				f.log.Info("using the renewed certificate", "not_after", c.Leaf.NotAfter)
 			}
+			g.Enforce(v)
 		})
 	}
 	for cancel(); running > 0; running-- {
@@ -185,22 +188,22 @@ func monitor(registry *prometheus.Registry, follower *slicing.Follower) func(con
 // An identity is the gate's own certificate, which is renewed while the gate runs.
 type identity struct {
 	file, key string
-	modified  [2]time.Time // of the two files at the last attempt to read them
+	seen      string // the times and sizes of the two files at the last attempt to read them
 	current   atomic.Pointer[tls.Certificate]
 }
 
 // reload reads the certificate and the key if either file has changed.
 func (i *identity) reload() error {
-	var modified [2]time.Time
-	for n, file := range []string{i.file, i.key} {
+	var seen string
+	for _, file := range []string{i.file, i.key} {
 		if info, err := os.Stat(file); err == nil { // the key may be a URI
-			modified[n] = info.ModTime()
+			seen += fmt.Sprintln(info.ModTime().UnixNano(), info.Size())
 		}
 	}
-	if i.current.Load() != nil && modified[0].Equal(i.modified[0]) && modified[1].Equal(i.modified[1]) {
+	if i.current.Load() != nil && seen == i.seen {
 		return nil
 	}
-	i.modified = modified
+	i.seen = seen
 	chain, err := readChain(i.file)
 	if err != nil {
 		return err
