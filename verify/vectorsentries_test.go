@@ -168,7 +168,7 @@ func (s *suite) entries() {
 		return ledger.Encode([]any{uint64(2), all})
 	}
 	s.entry("entry: the same publication again", "good", opLeaf(body, fx()))
-	s.entry("entry: with reserved effects", "good", opLeaf(body, set(set(fx(), 11, []any{make([]byte, 16), uint64(3)}), 12, make([]byte, 16))))
+	s.entry("entry: with a batch and a custodian", "good", opLeaf(body, set(set(fx(), 11, make([]byte, 20)), 12, make([]byte, 16))))
 	s.entry("entry: effects of zero bytes", "good", opLeaf(body, set(set(set(fx(), 1, make([]byte, 16)), 6, target), 9, target)))
 	s.entry("entry: effects of 1,000 runs", "good", opLeaf(body, set(fx(), 5, slices.Repeat([]any{[]uint64{0, 0, 0}}, 1000))))
 	s.entry("entry: effects with few keys", "good", opLeaf(body, map[uint64]any{10: uint64(0), 13: uint64(0)}))
@@ -228,7 +228,7 @@ func (s *suite) entries() {
 		"profile 0":             set(fx(), 8, uint64(0)),
 		"device of 33 bytes":    set(fx(), 9, make([]byte, 33)),
 		"time negative":         set(fx(), 10, int64(-1)),
-		"batch of one":          set(fx(), 11, []any{make([]byte, 16)}),
+		"batch of 16 bytes":     set(fx(), 11, make([]byte, 16)),
 		"custodian of 17 bytes": set(fx(), 12, make([]byte, 17)),
 		"authority 0":           set(fx(), 14, uint64(0)),
 		"a list":                []any{},
