@@ -14,15 +14,21 @@ import (
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/scenarios"
+	"github.com/quorate-pki/quorate/scenarios/circulation"
+	"github.com/quorate-pki/quorate/scenarios/cloud"
 	"github.com/quorate-pki/quorate/scenarios/equipment"
 	"github.com/quorate-pki/quorate/scenarios/iot"
+	"github.com/quorate-pki/quorate/scenarios/spectrum"
 )
 
 // All returns the scenarios. A line here gives a scenario its commands, its demo, its benchmark and its end-to-end test.
 func All() []scenarios.Scenario {
 	return []scenarios.Scenario{
 		equipment.Scenario(),
+		spectrum.Scenario(),
+		circulation.Scenario(),
 		iot.Scenario(),
+		cloud.Scenario(),
 	}
 }
 

@@ -1,0 +1,67 @@
+package circulation
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+type object = map[string]any
+
+const dspContext = "https://w3id.org/dspace/2025/1/context.jsonld"
+
+// checkCatalogRequest checks a CatalogRequestMessage. The protocol demands an error for a filter that is not supported.
+func checkCatalogRequest(body []byte) error {
+	var m struct {
+		Context []string `json:"@context"`
+		Type    string   `json:"@type"`
+		Filter  []any    `json:"filter"`
+	}
+	switch err := json.Unmarshal(body, &m); {
+	case err != nil:
+		return fmt.Errorf("the body is not a catalog request: %w", err)
+	case !slices.Contains(m.Context, dspContext):
+		return errors.New("@context must contain " + dspContext)
+	case m.Type != "CatalogRequestMessage":
+		return errors.New("@type must be CatalogRequestMessage")
+	case len(m.Filter) > 0:
+		return errors.New("filter is not supported")
+	}
+	return nil
+}
+
+// catalog returns the DCAT catalogue of a gateway at the URL base.
+func catalog(owner, base string, datasets []Dataset) object {
+	c := object{"@context": []string{dspContext}, "@id": "urn:quorate:catalog:" + owner, "@type": "Catalog", "participantId": owner,
+		"service": []object{{"@id": base + "#service", "@type": "DataService", "endpointURL": base}}}
+	var list []object
+	for _, d := range datasets {
+		id, url := "urn:quorate:dataset:"+d.ID, base+"/datasets/"+d.ID
+		offers := []object{offer(id, "purchase", d.Price), offer(id, "request", 0)}
+		if d.Personal {
+			offers = []object{offer(id, "consent", 0)}
+		}
+		list = append(list, object{"@id": id, "@type": "Dataset", "dct:title": d.Title, "hasPolicy": offers,
+			"distribution": []object{{"@type": "Distribution", "format": "HttpData-PULL", "dcat:downloadURL": object{"@id": url},
+				"accessService": object{"@id": url + "#service", "@type": "DataService", "endpointURL": url}}}})
+	}
+	if list != nil { // the schema forbids an empty list
+		c["dataset"] = list
+	}
+	return c
+}
+
+// offer returns the ODRL offer for one basis of release. It describes the contract's rule, and nobody evaluates it.
+func offer(dataset, basis string, price int64) object {
+	o := object{"@id": dataset + ":" + basis, "@type": "Offer", "permission": []object{{"action": "use",
+		"constraint": []object{{"leftOperand": "urn:quorate:basis", "operator": "eq", "rightOperand": basis}}}}}
+	switch basis {
+	case "purchase":
+		o["obligation"] = []object{{"action": "compensate",
+			"constraint": []object{{"leftOperand": "payAmount", "operator": "eq", "rightOperand": fmt.Sprint(price)}}}}
+	case "consent":
+		o["obligation"] = []object{{"action": "obtainConsent"}}
+	}
+	return o
+}

@@ -1,0 +1,113 @@
+// Package circulation is the scenario in which a data holder releases data only against payment, consent or internal
+// approval. Its adapter is a gateway with a Dataspace Protocol 2025-1 catalogue. See docs/scenarios/circulation.md.
+package circulation
+
+import (
+	_ "embed"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/scenarios"
+)
+
+// Contract is the name under which the contract is deployed.
+const Contract = "circulation"
+
+// The contract's refusal codes that the adapter or the story handles.
+const (
+	badArgument    = 1
+	unknown        = 3
+	consentNotLive = 6
+	altered        = 11
+)
+
+//go:embed circulation.star
+var source string
+
+// Scenario describes the scenario.
+func Scenario() scenarios.Scenario {
+	return scenarios.Scenario{
+		Name:      "circulation",
+		Summary:   "Release data only against payment, consent or approval",
+		Contracts: map[string]string{Contract: source},
+		Commands:  func(cli scenarios.CLI) []*cobra.Command { return []*cobra.Command{newPublish(cli), newServe(cli)} },
+		Story:     story,
+		Load:      load,
+	}
+}
+
+var errNoStore = input.Usage(errors.New("--store is missing"))
+
+func newPublish(cli scenarios.CLI) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "publish ID FILE --title TEXT --grade GRADE --store DIR --signer KEY --cosigner GATEWAY_KEY",
+		Short: "Publish a CSV file as a dataset",
+		Long: `Count and hash the rows of a CSV file with a header, and publish it. The file stays where it is. The directory
+--store records its path for the gateway, and for personal data also the salt and the subject.`,
+		Example: `  quorate scenario circulation publish air air.csv --title "Air quality" --grade open --payee bolt-sensors=2000 \
+    --store store --signer service.key --cosigner gateway.key`,
+		Args: cobra.ExactArgs(2),
+	}
+	var p Publication
+	flags := cmd.Flags()
+	flags.StringVar(&p.Title, "title", "", "the dataset's public title")
+	flags.StringVar(&p.Grade, "grade", "", "the id of the dataset's grade")
+	flags.StringVar(&p.Scope, "scope", "", "for personal data: the scope that a consent must name")
+	flags.StringVar(&p.Parent, "parent", "", "the id of the previous version")
+	flags.StringVar(&p.Source, "source", "", "the id of the dataset from which this one was derived")
+	subject := flags.String("subject", "", "for personal data: the key id of the person's pseudonym, in hexadecimal")
+	payees := flags.StringArray("payee", nil, "ORGANISATION=SHARE: a share of each sale in basis points (repeatable)")
+	store := flags.String("store", "", "the gateway's directory")
+	return cli.Submitting(cmd, func(s *scenarios.Session, args []string) (err error) {
+		if *store == "" {
+			return errNoStore
+		}
+		p.ID, p.File = args[0], args[1]
+		if p.Subject, err = hex.DecodeString(*subject); err != nil {
+			return input.Usage(fmt.Errorf("--subject: %w", err))
+		}
+		for _, payee := range *payees {
+			organisation, share, _ := strings.Cut(payee, "=")
+			bp, err := strconv.Atoi(share)
+			if err != nil {
+				return input.Usage(fmt.Errorf("--payee %q: want ORGANISATION=SHARE, such as op-two=2000", payee))
+			}
+			p.Payees = append(p.Payees, Payee{organisation, bp})
+		}
+		d, err := Publish(s.Cmd.Context(), s.Ledger, *store, p)
+		if err != nil {
+			return err
+		}
+		return s.Print(d, "Published %q: %d rows at %d points, digest %x", d.ID, d.Rows, d.Price, []byte(d.Digest))
+	})
+}
+
+func newServe(cli scenarios.CLI) *cobra.Command {
+	endpoint := scenarios.Endpoint{DeviceTLS: true}
+	cmd := &cobra.Command{
+		Use:   "serve --owner ORG --store DIR --signer KEY --cosigner GATEWAY_KEY --tls-cert FILE --tls-key FILE",
+		Short: "Serve the catalogue and the downloads",
+		Long: `Serve POST /catalog/request of the Dataspace Protocol, and a download URL for each dataset. A download needs the
+certificate of a recipient's device. The gateway hashes the file again, and sends it once the release is on the ledger.`,
+		Example: `  quorate scenario circulation serve --owner op-one --store store --signer service.key --cosigner gateway.key \
+    --tls-cert gateway.pem --tls-key gateway.key`,
+	}
+	endpoint.Flags(cmd, "127.0.0.1:9444")
+	owner := cmd.Flags().String("owner", "", "the organisation whose datasets the gateway serves")
+	store := cmd.Flags().String("store", "", `the directory that "publish" writes`)
+	return cli.Submitting(cmd, func(s *scenarios.Session, _ []string) error {
+		if *store == "" {
+			return errNoStore
+		}
+		if *owner == "" {
+			return input.Usage(errors.New("--owner is missing"))
+		}
+		return s.Serve(endpoint, NewGateway(Config{Ledger: s.Ledger, Owner: *owner, Store: *store, Log: s.Log()}))
+	})
+}

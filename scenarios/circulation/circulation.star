@@ -1,0 +1,380 @@
+"""Lets a data holder release data only against payment, consent or internal approval, and records which it was.
+
+The data stays off the ledger. Each organisation has an account of points. People give and withdraw their consent in
+the contract "consent", with its commands grant and withdraw_grant.
+"""
+
+load("lib.star", "MISSING_ROLE", "balance", "contains", "div_round", "escrow_points", "issue_points", "release_points", "require_role",
+     "role", "shares", "signers_with")
+
+# issuer is the organisation that issues points, and cap is the most that it can ever issue.
+PARAMETERS = parameters(issuer = str, cap = int)
+
+BAD_ARGUMENT = 1
+ID_TAKEN = 2
+UNKNOWN = 3
+DUPLICATE_DIGEST = 4
+NEEDS_CONSENT = 5
+CONSENT_NOT_LIVE = 6
+WRONG_PURPOSE = 7
+NOT_COVERED = 8
+SELF_APPROVAL = 9
+WRONG_STATE = 10
+ALTERED = 11
+BAD_RECIPIENT = 12
+
+def check_id(id):
+    valid = len(id) <= 40 and id.replace("-", "").replace("_", "").isalnum()
+    require(valid, BAD_ARGUMENT, "an id has 1 to 40 letters, digits, hyphens and underscores")
+
+def check_text(name, text):
+    require(text and len(text) <= 128, BAD_ARGUMENT, "the %s needs 1 to 128 bytes" % name)
+
+def new_key(kind, id):
+    check_id(id)
+    require(not state.get(kind + "/" + id), ID_TAKEN, "the id is in use")
+    return kind + "/" + id
+
+def find(kind, id):
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+
+def check_organisation(name):
+    require(pki.organisation(name), UNKNOWN, name + " is not a registered organisation")
+
+def require_gateway(owner):
+    require([s for s in signers_with("gateway", by = owner) if s.device], MISSING_ROLE, "a gateway device of the data's owner must sign")
+
+def issue(organisation, amount):
+    """Issues points to an organisation. The issuer signs."""
+    require_role("issuer", by = PARAMETERS.issuer)
+    check_organisation(organisation)
+    issue_points(organisation, amount, PARAMETERS.cap)
+
+command(issue, organisation = str, amount = int)
+
+def grade(id, price, personal):
+    """Defines a grade of data and its price in points per 1,000 rows. A regulator signs.
+
+    The same regulator can change the price for later publications, but not whether the grade is personal.
+    """
+    regulator = require_role("regulator", kind = "regulator").organisation
+    check_id(id)
+    require(contains([0, 1 << 30], price), BAD_ARGUMENT, "the price is out of range")
+    old = state.get("grade/" + id)
+    require(not old or (old["regulator"] == regulator and old["personal"] == personal), ID_TAKEN, "only the grade's price can change")
+    state.put("grade/" + id, {"id": id, "regulator": regulator, "price": price, "personal": personal})
+
+command(grade, id = str, price = int, personal = bool)
+
+def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = "", source = ""):
+    """Publishes a dataset, and returns its price. The owner's data administrator and its gateway device sign.
+
+    digest is the file's SHA-256, or a commitment to it if the data is personal. Personal data needs the scope that a
+    consent must name. Each payee gets a share of a sale, in basis points, and the owner gets the rest. parent is the
+    owner's previous version of the dataset. source is any dataset from which it was derived.
+    """
+    owner = require_role("administrator").organisation
+    require_gateway(owner)
+    key = new_key("dataset", id)
+    graded = find("grade", grade)
+    check_text("title", title)
+    if graded["personal"] or scope:
+        check_text("scope", scope)
+    require(contains([1, 1 << 40], rows) and len(digest) == 32, BAD_ARGUMENT, "a dataset needs rows and a digest of 32 bytes")
+    require(len(payees) <= 8, BAD_ARGUMENT, "a dataset has at most 8 payees")
+    shares(0, [payee["share"] for payee in payees])  # refuses shares that add up to more than the whole
+    for payee in payees:
+        check_organisation(payee["organisation"])
+    require(not (parent and source), BAD_ARGUMENT, "a dataset has a parent or a source, but not both")
+    require(not parent or find("dataset", parent)["owner"] == owner, BAD_ARGUMENT, "the parent has another owner")
+    if source:
+        find("dataset", source)
+    require(not state.get("digest/" + digest.hex()), DUPLICATE_DIGEST, "a dataset with this digest is already published")
+    price = div_round(graded["price"] * rows, 1000)
+    state.put("digest/" + digest.hex(), id)
+    state.put(key, {"id": id, "owner": owner, "title": title, "grade": grade, "personal": graded["personal"], "scope": scope, "rows": rows,
+                    "digest": digest, "price": price, "payees": payees, "parent": parent, "source": source})
+    emit("published", dataset = id)
+    return price
+
+command(publish, id = str, title = str, grade = str, rows = int, digest = bytes, scope = str,
+        payees = [{"organisation": str, "share": int}], parent = str, source = str)
+
+def non_personal(dataset):
+    record = find("dataset", dataset)
+    require(not record["personal"], NEEDS_CONSENT, "personal data is released only under a consent")
+    return record
+
+def buy(id, dataset):
+    """Buys non-personal data and puts its price in escrow. A buyer signs."""
+    buyer = require_role("buyer").organisation
+    key = new_key("purchase", id)
+    price = non_personal(dataset)["price"]
+    escrow_points(buyer, id, price)
+    state.put(key, {"id": id, "dataset": dataset, "buyer": buyer, "price": price, "state": "escrowed", "provided": False})
+    return price
+
+command(buy, id = str, dataset = str)
+
+def close_purchase(purchase, outcome):
+    record = find("purchase", purchase)
+    require_role("buyer", by = record["buyer"])
+    require(record["state"] == "escrowed", WRONG_STATE, "the purchase is " + record["state"])
+    record["state"] = outcome
+    state.put("purchase/" + purchase, record)
+    return record
+
+def confirm(purchase):
+    """Pays a purchase out to the owner and the payees, and returns their parts in that order. The buyer signs."""
+    record = close_purchase(purchase, "paid")
+    dataset = find("dataset", record["dataset"])
+    parts = shares(record["price"], [payee["share"] for payee in dataset["payees"]])
+    for account, part in zip([dataset["owner"]] + [payee["organisation"] for payee in dataset["payees"]], parts):
+        release_points(purchase, account, part)
+    return parts
+
+command(confirm, purchase = str)
+
+def refund(purchase):
+    """Cancels a purchase whose data was not provided. The buyer signs."""
+    record = close_purchase(purchase, "refunded")
+    require(not record["provided"], WRONG_STATE, "the data was provided")
+    release_points(purchase, record["buyer"], record["price"])
+
+command(refund, purchase = str)
+
+def identity(signer):
+    return signer.device.id if signer.device else signer.key
+
+def request(id, dataset, recipient, purpose):
+    """Asks for approval to release non-personal data. A member of the owner's staff signs.
+
+    The scope of their role is their department.
+    """
+    owner = non_personal(dataset)["owner"]
+    staff = signers_with("staff", by = owner)
+    require(len(staff) == 1, MISSING_ROLE, "exactly one member of the owner's staff must sign")
+    key = new_key("request", id)
+    check_organisation(recipient)
+    check_text("purpose", purpose)
+    state.put(key, {"id": id, "dataset": dataset, "owner": owner, "recipient": recipient, "purpose": purpose, "state": "requested",
+                    "department": role(staff[0], "staff", by = owner).scope, "signed": [identity(staff[0])]})
+
+command(request, id = str, dataset = str, recipient = str, purpose = str)
+
+def approve(request):
+    """Approves a request. The department's head signs first, then security. Nobody signs a request twice."""
+    record = find("request", request)
+    require(record["state"] != "approved", WRONG_STATE, "the request is approved")
+    if record["state"] == "requested":
+        name, scope, record["state"] = "head", record["department"], "endorsed"
+    else:
+        name, scope, record["state"] = "security", None, "approved"
+    approvers = require(signers_with(name, scope, record["owner"]), MISSING_ROLE, "the next approval needs the role " + name)
+    others = [identity(s) for s in approvers if identity(s) not in record["signed"]]
+    require(others, SELF_APPROVAL, "the requester and the two approvers must be three different signers")
+    record["signed"].append(others[0])
+    state.put("request/" + request, record)
+
+command(approve, request = str)
+
+def live(grant):
+    return grant != None and not grant["withdrawn"] and contains([grant["start"], grant["end"]], now())
+
+def check_consent(id, dataset, recipient, purpose, subject):
+    grant = state.read("consent", "grant/" + id)
+    require(live(grant), CONSENT_NOT_LIVE, "the consent is unknown, withdrawn or outside its validity")
+    covered = grant["provider"] == dataset["owner"] and recipient in grant["recipients"] and grant["scope"] == dataset["scope"]
+    require(covered and grant["pseudonym"] == subject, NOT_COVERED, "the consent names another person, provider, recipient or scope")
+    require(grant["purpose"] == purpose, WRONG_PURPOSE, "the consent names another purpose")
+
+def check_purchase(id, dataset, recipient):
+    record = find("purchase", id)
+    require(record["dataset"] == dataset["id"] and record["buyer"] == recipient, NOT_COVERED, "the purchase names another dataset or buyer")
+    require(record["state"] != "refunded", WRONG_STATE, "the purchase is refunded")
+    return record
+
+def check_request(id, dataset, recipient, purpose):
+    record = find("request", id)
+    covered = record["dataset"] == dataset["id"] and record["recipient"] == recipient
+    require(covered, NOT_COVERED, "the request names another dataset or recipient")
+    require(record["state"] == "approved", WRONG_STATE, "the request is not approved")
+    require(record["purpose"] == purpose, WRONG_PURPOSE, "the request names another purpose")
+
+def check_basis(dataset, recipient, purpose, basis, reference, subject):
+    """Refuses a release that its basis does not cover. It returns the purchase, if that is the basis."""
+    check_text("purpose", purpose)
+    require(len(reference) <= 40, BAD_ARGUMENT, "the reference is too long")
+    if dataset["personal"]:
+        require(basis == "consent", NEEDS_CONSENT, "personal data is released only under a consent")
+        return check_consent(reference, dataset, recipient, purpose, subject)
+    if basis == "purchase":
+        return check_purchase(reference, dataset, recipient)
+    require(basis == "request", BAD_ARGUMENT, "non-personal data is released under a purchase or a request")
+    return check_request(reference, dataset, recipient, purpose)
+
+def user_of(certificate):
+    device = pki.certificate(certificate)
+    return require(device and device.good and device.user, BAD_RECIPIENT, "the certificate is not that of a good device in use")
+
+def provide(dataset, digest, recipient, purpose, basis, reference, subject = b"", certificate = b""):
+    """Records a release of data, and returns its number. The owner's gateway device signs before it sends anything.
+
+    digest is computed anew from the file. basis is "consent", "purchase" or "request", and reference is its id. For
+    personal data, subject is the key id of the person's pseudonym. certificate is that of the recipient's device.
+    """
+    record = find("dataset", dataset)
+    require_gateway(record["owner"])
+    require(not certificate or user_of(certificate) == recipient, BAD_RECIPIENT, "another organisation uses the device")
+    purchase = check_basis(record, recipient, purpose, basis, reference, subject)
+    require(digest == record["digest"], ALTERED, "the file differs from the one that was published")
+    if purchase and not purchase["provided"]:
+        purchase["provided"] = True
+        state.put("purchase/" + reference, purchase)
+    number = state.get("count/" + dataset, 0) + 1
+    provision = {"dataset": dataset, "number": number, "time": now(), "recipient": recipient, "purpose": purpose, "basis": basis,
+                 "reference": reference}
+    state.put("count/" + dataset, number)
+    state.put("provision/%s/%010d" % (dataset, number), provision)
+    if basis == "consent":
+        state.put("consent/%s/%s/%010d" % (reference, dataset, number), provision)
+    return number
+
+command(provide, dataset = str, digest = bytes, recipient = str, purpose = str, basis = str, reference = str, subject = bytes,
+        certificate = bytes)
+
+def may_fetch(dataset, certificate, purpose, basis, reference, subject = b""):
+    """Returns the organisation that uses a device, or refuses as provide would. A gateway asks before it reads the file."""
+    recipient = user_of(certificate)
+    check_basis(find("dataset", dataset), recipient, purpose, basis, reference, subject)
+    return recipient
+
+query(may_fetch, dataset = str, certificate = bytes, purpose = str, basis = str, reference = str, subject = bytes)
+
+def consent_valid(consent):
+    """Reports whether a consent is valid now."""
+    return live(state.read("consent", "grant/" + consent))
+
+query(consent_valid, consent = str)
+
+def provisions(dataset = "", consent = ""):
+    """Lists the releases of a dataset, or those under a consent."""
+    require(bool(dataset) != bool(consent), BAD_ARGUMENT, "name either a dataset or a consent")
+    return state.page("provision/%s/" % dataset if dataset else "consent/%s/" % consent)
+
+paged_query(provisions, dataset = str, consent = str)
+
+def lineage(digest):
+    """Lists the dataset with this digest, then its parent or source, and so on."""
+    chain, id = [], find("digest", digest.hex())
+    while id:
+        chain.append(find("dataset", id))
+        id = chain[-1]["parent"] or chain[-1]["source"]
+    return chain
+
+paged_query(lineage, digest = bytes)
+
+def describe(dataset):
+    """Returns a dataset."""
+    return find("dataset", dataset)
+
+query(describe, dataset = str)
+
+def catalogue(owner):
+    """Lists an organisation's datasets."""
+    return state.page("dataset/", lambda key, record: record if record["owner"] == owner else None)
+
+paged_query(catalogue, owner = str)
+
+def points(organisation):
+    """Returns an organisation's points, without those in escrow."""
+    return balance(organisation)
+
+query(points, organisation = str)
+
+def records(kind):
+    """Lists the records of one kind: "grade", "dataset", "purchase" or "request"."""
+    require(kind in ("grade", "dataset", "purchase", "request"), BAD_ARGUMENT, "there is no such kind of record")
+    return state.page(kind + "/")
+
+paged_query(records, kind = str)
+
+def holder(t):
+    """Has "one" publish the dataset "air" and the personal dataset "trips". It returns the administrator and the gateway."""
+    t.deploy(issuer = "agency", cap = 1000)
+    regulator = t.service_key(t.organisation("agency", "regulator"), "regulator")
+    t.call("grade", regulator, id = "open", price = 400, personal = False)
+    t.call("grade", regulator, id = "private", price = 0, personal = True)
+    t.refused(ID_TAKEN, "grade", regulator, id = "private", price = 0, personal = False)
+    t.call("issue", t.service_key("agency", "issuer"), organisation = t.organisation("two"), amount = 1000)
+    administrator, gateway = t.service_key("one", "administrator"), t.device("one", "gateway")
+    t.call("publish", administrator, gateway, sample("air"))
+    t.call("publish", administrator, gateway, dict(sample("trips"), grade = "private", scope = "location"))
+    return administrator, gateway
+
+def sample(id):
+    return {"id": id, "title": "A sample", "grade": "open", "rows": 1000, "digest": sha256(id)}
+
+def release(dataset, basis):
+    return {"dataset": dataset, "digest": sha256(dataset), "recipient": "two", "purpose": "study", "basis": basis, "reference": "1"}
+
+def test_a_digest_has_one_owner_and_a_lineage(t):
+    administrator, gateway = holder(t)
+    other, other_gateway = t.service_key("two", "administrator"), t.device("two", "gateway")
+    t.refused(DUPLICATE_DIGEST, "publish", other, other_gateway, dict(sample("air"), id = "copy"))
+    t.refused(MISSING_ROLE, "publish", other, gateway, sample("new"))
+    t.refused(BAD_ARGUMENT, "publish", other, other_gateway, sample("new"), parent = "air")
+    t.call("publish", administrator, gateway, sample("air-2"), parent = "air")
+    t.call("publish", other, other_gateway, sample("forecast"), source = "air-2")
+    t.equal([d["id"] for d in t.query("lineage", digest = sha256("forecast"))], ["forecast", "air-2", "air"])
+
+def test_a_purchase_is_refunded_only_until_it_is_provided(t):
+    _, gateway = holder(t)
+    buyer = t.service_key("two", "buyer")
+    t.refused(NEEDS_CONSENT, "buy", buyer, id = "0", dataset = "trips")
+    t.call("buy", buyer, id = "0", dataset = "air")
+    t.call("buy", buyer, id = "1", dataset = "air")
+    t.refused(MISSING_ROLE, "refund", t.service_key("one", "buyer"), purchase = "0")
+    t.call("refund", buyer, purchase = "0")
+    t.refused(WRONG_STATE, "provide", gateway, dict(release("air", "purchase"), reference = "0"))
+    t.refused(NOT_COVERED, "provide", gateway, dict(release("air", "purchase"), recipient = "agency"))
+    t.refused(NEEDS_CONSENT, "provide", gateway, release("trips", "purchase"))
+    t.refused(ALTERED, "provide", gateway, dict(release("air", "purchase"), digest = sha256("other")))
+    t.refused(MISSING_ROLE, "provide", t.device("two", "gateway"), release("air", "purchase"))
+    t.refused(BAD_RECIPIENT, "provide", gateway, release("air", "purchase"), certificate = t.device("one", user = "one").certificate)
+    t.call("provide", gateway, release("air", "purchase"))
+    t.refused(WRONG_STATE, "refund", buyer, purchase = "1")
+    t.call("confirm", buyer, purchase = "1")
+    t.refused(WRONG_STATE, "confirm", buyer, purchase = "1")
+    t.equal([t.query("points", organisation = name) for name in ("one", "two")], [400, 600])
+
+def test_a_consent_covers_only_its_terms(t):
+    _, gateway = holder(t)
+    grant = {"pseudonym": b"alice", "provider": "one", "recipients": ["two"], "scope": "location", "purpose": "study", "start": t.now(),
+             "end": t.now() + 1, "withdrawn": False}
+    for field, value, code in [("withdrawn", True, CONSENT_NOT_LIVE), ("end", t.now(), CONSENT_NOT_LIVE), ("purpose", "ads", WRONG_PURPOSE),
+                               ("provider", "two", NOT_COVERED), ("recipients", ["one"], NOT_COVERED), ("scope", "calls", NOT_COVERED),
+                               ("pseudonym", b"bob", NOT_COVERED)]:
+        t.put("grant/1", dict(grant.items() + [(field, value)]), contract = "consent")
+        t.refused(code, "provide", gateway, release("trips", "consent"), subject = b"alice")
+        t.equal(t.query("consent_valid", consent = "1"), code != CONSENT_NOT_LIVE)
+    t.put("grant/1", grant, contract = "consent")
+    t.call("provide", gateway, release("trips", "consent"), subject = b"alice")
+    t.equal(len(t.query("provisions", dataset = "trips")), 1)
+    t.equal(t.query("provisions", consent = "1"), t.query("provisions", dataset = "trips"))
+
+def test_a_request_needs_two_other_approvers(t):
+    _, gateway = holder(t)
+    staff, head, security = t.bare_key("one", "staff", "sales"), t.bare_key("one", "head", "sales"), t.bare_key("one", "security")
+    t.appoint(staff, "one", "head", "sales")
+    t.appoint(head, "one", "security")
+    t.call("request", staff, id = "1", dataset = "air", recipient = "two", purpose = "study")
+    t.refused(SELF_APPROVAL, "approve", staff, request = "1")
+    t.refused(MISSING_ROLE, "approve", security, request = "1")
+    t.refused(MISSING_ROLE, "approve", t.bare_key("one", "head", "legal"), request = "1")
+    t.call("approve", head, request = "1")
+    t.refused(SELF_APPROVAL, "approve", head, request = "1")
+    t.refused(WRONG_STATE, "provide", gateway, release("air", "request"))
+    t.call("approve", security, request = "1")
+    t.refused(WRONG_PURPOSE, "provide", gateway, dict(release("air", "request"), purpose = "ads"))
+    t.call("provide", gateway, release("air", "request"))

@@ -1,0 +1,194 @@
+package circulation
+
+import (
+	"context"
+	"crypto"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/scenarios"
+)
+
+const (
+	maxRequest = 64 << 10
+	// releaseTimeout bounds the work before a download's first byte: two queries, a copy of the file and one call.
+	releaseTimeout = 10 * time.Minute
+)
+
+// Config configures a gateway.
+type Config struct {
+	Ledger    scenarios.Ledger
+	Cosigners []crypto.Signer // the gateway device, unless the Ledger adds its signature
+	Owner     string          // the organisation whose datasets are served
+	Store     string          // the directory that Publish writes
+	Log       *slog.Logger
+}
+
+type gateway struct{ Config }
+
+// NewGateway returns the handler of POST /catalog/request and GET /datasets/{id}. Its server must use TLS and ask for
+// client certificates, and need not verify their chains.
+func NewGateway(cfg Config) http.Handler {
+	g, mux := gateway{cfg}, http.NewServeMux()
+	mux.HandleFunc("POST /catalog/request", g.catalog)
+	mux.HandleFunc("GET /datasets/{id}", g.download)
+	// A HEAD request would record a release and send nothing.
+	mux.HandleFunc("HEAD /datasets/{id}", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Allow", "GET")
+		w.WriteHeader(http.StatusMethodNotAllowed)
+	})
+	return mux
+}
+
+func writeJSON(w http.ResponseWriter, status int, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	json.NewEncoder(w).Encode(v)
+}
+
+func writeError(w http.ResponseWriter, status int, code, message string) {
+	writeJSON(w, status, object{"@context": []string{dspContext}, "@type": "CatalogError", "code": code, "reason": []string{message}})
+}
+
+// fail answers with the status for an error of the ledger or the store.
+func (g gateway) fail(w http.ResponseWriter, err error) {
+	code, _ := reason.CodeOf(err)
+	status := http.StatusForbidden
+	switch {
+	case code == scenarios.Refusal(badArgument), code == reason.BadArguments:
+		status = http.StatusBadRequest
+	case code == scenarios.Refusal(unknown):
+		status = http.StatusNotFound
+	case code == scenarios.Refusal(altered):
+		g.Log.Error("a file was altered", "error", err)
+		status = http.StatusConflict
+	case code <= scenarios.Refusal(0) || code > scenarios.Refusal(255):
+		g.Log.Error("the gateway failed", "error", err)
+		writeError(w, http.StatusServiceUnavailable, "unavailable", "the gateway cannot answer; its log has the cause")
+		return
+	}
+	writeError(w, status, strconv.Itoa(int(code)), err.Error())
+}
+
+func (g gateway) catalog(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
+	if err == nil {
+		err = checkCatalogRequest(body)
+	}
+	if err != nil {
+		writeError(w, http.StatusBadRequest, "invalid-request", err.Error())
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+	defer cancel()
+	var datasets []Dataset
+	if err := g.Ledger.Query(ctx, Contract, "catalogue", scenarios.Args{"owner": g.Owner}, &datasets); err != nil {
+		g.fail(w, err)
+		return
+	}
+	datasets = slices.DeleteFunc(datasets, func(d Dataset) bool {
+		_, err := os.Stat(entryFile(g.Store, d.Digest))
+		return err != nil
+	})
+	writeJSON(w, http.StatusOK, catalog(g.Owner, "https://"+r.Host, datasets))
+}
+
+func (g gateway) download(w http.ResponseWriter, r *http.Request) {
+	certificate, query := scenarios.DeviceCertificate(r), r.URL.Query()
+	if certificate == nil {
+		writeError(w, http.StatusForbidden, "no-certificate", "a download needs the certificate of a recipient's device")
+		return
+	}
+	terms := scenarios.Args{"dataset": r.PathValue("id"), "certificate": certificate}
+	for _, name := range []string{"purpose", "basis", "reference"} {
+		if terms[name] = query.Get(name); query.Get(name) == "" {
+			writeError(w, http.StatusBadRequest, "invalid-request", "the parameter "+name+" is missing")
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), releaseTimeout)
+	defer cancel()
+	e, err := g.authorise(ctx, terms)
+	if err != nil {
+		g.fail(w, err)
+		return
+	}
+	// The gateway sends the copy that it hashed, so a file that changes meanwhile is not sent.
+	snapshot, err := os.CreateTemp(g.Store, "download-")
+	if err != nil {
+		g.fail(w, err)
+		return
+	}
+	defer snapshot.Close()
+	os.Remove(snapshot.Name())
+	size, err := g.provide(ctx, terms, e, snapshot)
+	if err != nil {
+		g.fail(w, err)
+		return
+	}
+	w.Header().Set("Content-Type", "text/csv")
+	w.Header().Set("Content-Length", strconv.FormatInt(size, 10))
+	w.Header().Set("Cache-Control", "no-store")
+	io.Copy(w, io.NewSectionReader(snapshot, 0, size))
+}
+
+// authorise asks one node whether the release would be accepted, so that a refused download costs no transaction. It
+// adds the recipient and the subject to the terms.
+func (g gateway) authorise(ctx context.Context, terms scenarios.Args) (entry, error) {
+	var d Dataset
+	if err := g.Ledger.Query(ctx, Contract, "describe", scenarios.Args{"dataset": terms["dataset"]}, &d); err != nil {
+		return entry{}, err
+	}
+	e, err := readEntry(g.Store, d.Digest)
+	if errors.Is(err, fs.ErrNotExist) {
+		return e, reason.New(scenarios.Refusal(unknown), "this gateway does not hold the dataset")
+	}
+	if err != nil {
+		return e, err
+	}
+	terms["subject"] = []byte(e.Subject)
+	var recipient string
+	err = g.Ledger.Query(ctx, Contract, "may_fetch", terms, &recipient)
+	terms["recipient"] = recipient
+	return e, err
+}
+
+// provide copies a dataset's file, and returns its size once the release of exactly those bytes is final.
+func (g gateway) provide(ctx context.Context, terms scenarios.Args, e entry, snapshot io.Writer) (int64, error) {
+	file, err := os.Open(e.Path)
+	if err != nil {
+		return 0, err
+	}
+	defer file.Close()
+	hash := sha256.New()
+	size, err := io.Copy(io.MultiWriter(snapshot, hash), file)
+	if err != nil {
+		return 0, err
+	}
+	digest := hash.Sum(nil)
+	if len(e.Salt) > 0 {
+		// The hash of personal data never reaches the ledger. For an altered file, the contract gets zeros and refuses.
+		if client.CheckSeal(e.digest, e.Salt, digest) == nil {
+			digest = e.digest
+		} else {
+			clear(digest)
+		}
+	}
+	terms["digest"] = digest
+	if _, err := scenarios.Do(ctx, g.Ledger, scenarios.Call{Contract: Contract, Command: "provide", Arguments: terms, Cosigners: g.Cosigners}); err != nil {
+		return 0, fmt.Errorf("releasing %s: %w", terms["dataset"], err)
+	}
+	return size, nil
+}

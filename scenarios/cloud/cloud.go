@@ -1,0 +1,113 @@
+// Package cloud is the scenario in which a customer buys any member's cloud or network product at one portal. Its
+// adapter takes orders in the TM Forum Product Ordering API (TMF622 v5), and reports a meter's samples. See
+// docs/scenarios/cloud.md.
+package cloud
+
+import (
+	_ "embed"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/scenarios"
+)
+
+// Contract is the name under which the contract is deployed.
+const Contract = "cloud"
+
+// The contract's refusal codes that the adapter handles.
+const (
+	unknown         = 3
+	alreadyReported = 9
+)
+
+//go:embed cloud.star
+var source string
+
+// Scenario describes the scenario.
+func Scenario() scenarios.Scenario {
+	return scenarios.Scenario{
+		Name:      "cloud",
+		Summary:   "Order any member's product at one portal, and agree on the bill",
+		Contracts: map[string]string{Contract: source},
+		Commands:  func(cli scenarios.CLI) []*cobra.Command { return []*cobra.Command{newServe(cli), newMeter(cli)} },
+		Story:     story,
+		Load:      load,
+	}
+}
+
+func newServe(cli scenarios.CLI) *cobra.Command {
+	var endpoint scenarios.Endpoint
+	cmd := &cobra.Command{
+		Use:   "serve --signer KEY --meter KEY_ID --orders DIR",
+		Short: "Take TMF622 product orders",
+		Long: `Serve POST /productOrder and GET /productOrder/{id} for a portal. The ledger gets the product, the quantity and a
+commitment. The order itself stays in the directory --orders. Any address but the loopback needs --token-file and TLS.`,
+		Example: "  quorate scenario cloud serve --signer portal.key --meter $METER --orders orders",
+	}
+	endpoint.Flags(cmd, "127.0.0.1:8622")
+	meter := cmd.Flags().String("meter", "", "the key id of the portal's meter device, in hexadecimal")
+	dir := cmd.Flags().String("orders", "", "the directory that keeps the orders")
+	tokenFile := cmd.Flags().String("token-file", "", "a file with the bearer token that clients must send")
+	return cli.Submitting(cmd, func(s *scenarios.Session, _ []string) (err error) {
+		cfg := Config{Ledger: s.Ledger, Dir: *dir, Log: s.Log()}
+		if cfg.Meter, err = hex.DecodeString(*meter); err != nil || len(cfg.Meter) != len(ledger.Hash{}) || *dir == "" {
+			return input.Usage(errors.New("give --orders, and --meter as 64 hexadecimal digits"))
+		}
+		if *tokenFile != "" {
+			token, err := input.ReadSmall(*tokenFile, 4096)
+			if err != nil {
+				return err
+			}
+			if cfg.Token = strings.TrimSpace(string(token)); len(cfg.Token) < 16 {
+				return input.Usage(fmt.Errorf("%s: a token needs at least 16 characters", *tokenFile))
+			}
+		}
+		host, _, _ := net.SplitHostPort(endpoint.Listen)
+		if host != "localhost" && !net.ParseIP(host).IsLoopback() && (cfg.Token == "" || endpoint.Certificate == "") {
+			return input.Usage(fmt.Errorf("--listen %s is not a loopback address, so it needs --token-file and --tls-cert", endpoint.Listen))
+		}
+		portal, err := NewPortal(cfg)
+		if err != nil {
+			return err
+		}
+		return s.Serve(endpoint, portal)
+	})
+}
+
+func newMeter(cli scenarios.CLI) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "meter ORDER FILE --signer KEY --cosigner METER_KEY",
+		Short: "Report a meter's samples, day by day",
+		Long: `Add up a CSV file with the columns timestamp and value (bytes), and report each day's peak and off-peak bytes.
+A day can be reported only once, so the file must have all of its samples. Days that are already reported are skipped.`,
+		Example: "  quorate scenario cloud meter $ORDER traffic.csv --last 2030-01-31 --signer service.key --cosigner meter.key",
+		Args:    cobra.ExactArgs(2),
+	}
+	first := cmd.Flags().String("first", "", "leave out the file's days before this one, such as 2030-01-01")
+	last := cmd.Flags().String("last", "", "leave out the file's days after this one")
+	shift := cmd.Flags().Int("shift", 0, "add this many days to every date, to replay old data")
+	return cli.Submitting(cmd, func(s *scenarios.Session, args []string) error {
+		file, err := os.Open(args[1])
+		if err != nil {
+			return input.Usage(err)
+		}
+		defer file.Close()
+		days, err := ReadTraffic(file)
+		if err == nil {
+			days, err = Select(days, *first, *last, *shift)
+		}
+		if err != nil {
+			return input.Usage(fmt.Errorf("%s: %w", args[1], err))
+		}
+		outcome, err := Report(s.Cmd.Context(), s.Ledger, args[0], days)
+		return errors.Join(err, s.Print(outcome, "Reported %d days, and skipped %d that were already reported.", outcome.Reported, outcome.Skipped))
+	})
+}

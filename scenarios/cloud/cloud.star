@@ -1,0 +1,305 @@
+"""Lets a customer buy any member's cloud or network product at one portal, and gives portal and seller the same bill.
+
+Money is in cents and times are Unix seconds. A day is named by the time at which it starts, in UTC. The peak hours are
+08:00 to 20:00 UTC.
+"""
+
+load("lib.star", "DAY", "MISSING_ROLE", "contains", "day_of", "div_round", "require_role", "role", "shares")
+
+BAD_ARGUMENT = 1
+ID_TAKEN = 2
+UNKNOWN = 3
+UNAUTHORISED_PORTAL = 4
+NOT_THE_SELLER = 5
+TOO_LATE = 6
+WRONG_STATE = 7
+WRONG_METER = 8
+ALREADY_REPORTED = 9
+BAD_DAY = 10
+ALREADY_BILLED = 11
+
+# Two meters agree if they differ by at most this many basis points of the seller's count.
+TOLERANCE = 100
+
+def check_id(id):
+    require(id and len(id) <= 64 and "/" not in id, BAD_ARGUMENT, "an id has 1 to 64 bytes and no slash")
+
+def check_amounts(amounts):
+    require(min(amounts) >= 0 and max(amounts) < 1 << 62, BAD_ARGUMENT, "an amount is negative or too large")
+
+def find(kind, id):
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+
+def today():
+    return now() - now() % DAY
+
+def product(id, fee, peak, off_peak):
+    """Lists a product, or changes its prices for later orders. A seller signs.
+
+    fee is per unit and day. peak and off_peak are per million bytes.
+    """
+    seller = require_role("seller").organisation
+    check_id(id)
+    check_amounts([fee, peak, off_peak])
+    listed = state.get("product/" + id)
+    require(not listed or listed["seller"] == seller, ID_TAKEN, "another seller has a product with this id")
+    state.put("product/" + id, {"id": id, "seller": seller, "prices": {"fee": fee, "peak": peak, "off_peak": off_peak}})
+
+command(product, id = str, fee = int, peak = int, off_peak = int)
+
+def authorise(portal, start, end, commission):
+    """Lets a portal order the signing seller's products from start until end, for a commission in basis points.
+
+    It replaces the portal's earlier authorisation. Existing orders keep their terms.
+    """
+    seller = require_role("seller").organisation
+    require(pki.organisation(portal), UNKNOWN, "the portal is not a registered organisation")
+    require(start <= end and contains([0, 10001], commission), BAD_ARGUMENT, "the term or the commission is not valid")
+    state.put("authorisation/%s/%s" % (seller, portal), {"seller": seller, "portal": portal, "term": [start, end], "commission": commission})
+
+command(authorise, portal = str, start = int, end = int, commission = int)
+
+def meter_id(key, organisation):
+    """Returns the lasting id of the device with this key, which the organisation must have appointed as a meter."""
+    device = pki.device(key) if len(key) == 32 else None
+    appointed = device and device.good and [r for r in pki.roles(key) if r.name == "meter" and r.organisation == organisation]
+    require(appointed, WRONG_METER, "the meter is not a device in good standing that %s appointed" % organisation)
+    return device.id
+
+def save(record, event):
+    """Stores an order and adds an entry to its history."""
+    quantity = record["quantities"][-1][1] if record["quantities"] else record["quantity"]
+    state.put("history/%s/%06d" % (record["id"], record["version"]), {"time": now(), "event": event, "quantity": quantity})
+    record["version"] += 1
+    state.put("order/" + record["id"], record)
+    emit(event, order = record["id"])
+
+def order(id, product, quantity, meter, sealed):
+    """Orders a product at its current prices. An authorised portal signs.
+
+    meter is the key id of the portal's meter. sealed is a commitment to the customer and the configuration.
+    """
+    portal = require_role("portal").organisation
+    check_id(id)
+    require(not state.get("order/" + id), ID_TAKEN, "the id is in use")
+    listed = find("product", product)
+    terms = state.get("authorisation/%s/%s" % (listed["seller"], portal))
+    require(terms and contains(terms["term"], now()), UNAUTHORISED_PORTAL, "the seller has not authorised this portal")
+    require(contains([1, 1 << 32], quantity), BAD_ARGUMENT, "the quantity is out of range")
+    require(len(sealed) == 32, BAD_ARGUMENT, "a commitment has 32 bytes")
+    save({
+        "id": id, "product": product, "seller": listed["seller"], "portal": portal, "state": "acknowledged", "ordered": now(),
+        "prices": listed["prices"], "commission": terms["commission"], "quantity": quantity, "sealed": sealed,
+        "meters": {"portal": meter_id(meter, portal)},
+        "quantities": [],  # pairs of a day and the quantity from that day on
+        "version": 0,
+    }, "acknowledged")
+    return {"state": "acknowledged", "ordered": now()}
+
+command(order, id = str, product = str, quantity = int, meter = bytes, sealed = bytes)
+
+def undecided(order):
+    record = find("order", order)
+    require_role("seller", by = record["seller"], code = NOT_THE_SELLER)
+    require(record["state"] == "acknowledged", WRONG_STATE, "the order is " + record["state"])
+    return record
+
+def confirm(order, meter):
+    """Completes an order and names the seller's meter. The seller signs within 24 hours. Billing starts today."""
+    record = undecided(order)
+    require(now() < record["ordered"] + DAY, TOO_LATE, "the order is older than 24 hours")
+    record["meters"]["seller"] = meter_id(meter, record["seller"])
+    require(record["meters"]["seller"] != record["meters"]["portal"], WRONG_METER, "each side needs its own meter")
+    record.update(state = "completed", completed = now(), quantities = [[today(), record["quantity"]]])
+    save(record, "completed")
+
+command(confirm, order = str, meter = bytes)
+
+def reject(order):
+    """Rejects an order that is not confirmed. The seller signs."""
+    record = undecided(order)
+    record["state"] = "rejected"
+    save(record, "rejected")
+
+command(reject, order = str)
+
+def signed_by_both(order):
+    record = find("order", order)
+    require_role("portal", by = record["portal"])
+    require_role("seller", by = record["seller"], code = NOT_THE_SELLER)
+    return record
+
+def quantity_on(record, day):
+    quantity = 0
+    for since, changed in record["quantities"]:
+        if since <= day:
+            quantity = changed
+    return quantity
+
+def change(order, quantity):
+    """Changes the quantity from tomorrow. A quantity of 0 ends the service. The portal and the seller sign."""
+    record = signed_by_both(order)
+    require(quantity_on(record, today()), WRONG_STATE, "the order is not in service")
+    require(contains([0, 1 << 32], quantity), BAD_ARGUMENT, "the quantity is out of range")
+    record["quantities"] = [q for q in record["quantities"] if q[0] <= today()] + [[today() + DAY, quantity]]
+    save(record, "changed")
+
+command(change, order = str, quantity = int)
+
+def usage_key(record, day):
+    """Returns the key of a day's usage. The day must be over, and the order must have been in service."""
+    require(day % DAY == 0 and day < today(), BAD_DAY, "the time is not the start of a day that is over")
+    require(quantity_on(record, day), BAD_DAY, "the order was not in service on that day")
+    return "usage/%s/%d" % (record["id"], day)
+
+def meter_side(record):
+    for side, id in record["meters"].items():
+        for s in signers():
+            if s.device and s.device.id == id and role(s, "meter", by = record[side]):
+                return side
+    refuse(WRONG_METER, "no meter that the order names has signed")
+
+def meter(order, day, peak, off_peak):
+    """Reports the bytes of a day that is over. Each side's meter signs, once per day.
+
+    If both the peak and the off-peak counts agree, the lower ones are billed. Otherwise the day is disputed.
+    """
+    record = find("order", order)
+    side = meter_side(record)
+    check_amounts([peak, off_peak])
+    key = usage_key(record, day)
+    usage = state.get(key, {})
+    require(side not in usage, ALREADY_REPORTED, "this meter has already reported the day")
+    require("billed" not in usage, ALREADY_BILLED, "the parties have already resolved the day")
+    usage[side] = [peak, off_peak]
+    if len(usage) == 2:
+        counts = zip(usage["seller"], usage["portal"])
+        if all([abs(seller - portal) * 10000 <= TOLERANCE * seller for seller, portal in counts]):
+            usage["billed"] = [min(pair) for pair in counts]
+        else:
+            emit("disputed", order = order, day = day)
+    state.put(key, usage)
+
+command(meter, order = str, day = int, peak = int, off_peak = int)
+
+def resolve(order, day, peak, off_peak):
+    """Sets the bytes of a day that is disputed or lacks a report. The portal and the seller sign."""
+    key = usage_key(signed_by_both(order), day)
+    check_amounts([peak, off_peak])
+    usage = state.get(key, {})
+    require("billed" not in usage, ALREADY_BILLED, "the day is already billed")
+    usage["billed"] = [peak, off_peak]
+    state.put(key, usage)
+    emit("resolved", order = order, day = day)
+
+command(resolve, order = str, day = int, peak = int, off_peak = int)
+
+def invoice(order, start, end):
+    """Returns the running invoice for the days from start until end, up to and including today.
+
+    It leaves out the traffic of the days that it lists as disputed or unreported.
+    """
+    record = find("order", order)
+    require(start % DAY == 0 and end % DAY == 0 and start < end, BAD_DAY, "the period does not consist of whole days")
+    prices = record["prices"]
+    fees, peak, off_peak, disputed, unreported = 0, 0, 0, [], []
+    for day in range(max(start, record["ordered"] // DAY * DAY), min(end, today() + DAY), DAY):
+        quantity = quantity_on(record, day)
+        fees += quantity * prices["fee"]
+        usage = state.get("usage/%s/%d" % (order, day), {})
+        if "billed" in usage:
+            peak += usage["billed"][0]
+            off_peak += usage["billed"][1]
+        elif len(usage) == 2:
+            disputed.append(day_of(day))
+        elif quantity:
+            unreported.append(day_of(day))
+    traffic = div_round(peak * prices["peak"] + off_peak * prices["off_peak"], 1000000)
+    seller, portal = shares(fees + traffic, [record["commission"]])
+    return {"peak_bytes": peak, "off_peak_bytes": off_peak, "traffic": traffic, "fees": fees, "total": fees + traffic,
+            "seller": seller, "portal": portal, "disputed": disputed, "unreported": unreported}
+
+query(invoice, order = str, start = int, end = int)
+
+def status(order):
+    """Returns an order."""
+    return find("order", order)
+
+query(status, order = str)
+
+def history(order):
+    """Lists the changes of an order, oldest first."""
+    return state.page("history/%s/" % order)
+
+paged_query(history, order = str)
+
+def records(kind):
+    """Lists the records of one kind: "product", "authorisation" or "order"."""
+    require(kind in ("product", "authorisation", "order"), BAD_ARGUMENT, "there is no such kind of record")
+    return state.page(kind + "/")
+
+paged_query(records, kind = str)
+
+def ordered(t):
+    """Places the order "1", and returns the seller, the portal and their meters."""
+    seller, portal = t.service_key("a", "seller"), t.service_key("b", "portal")
+    seller_meter, portal_meter = t.device("a", "meter"), t.device("b", "meter")
+    t.call("product", seller, id = "line", fee = 500, peak = 3, off_peak = 1)
+    t.call("authorise", seller, portal = "b", start = t.now(), end = t.now() + DAY, commission = 500)
+    t.call("order", portal, basket("1", portal_meter))
+    return seller, portal, seller_meter, portal_meter
+
+def basket(id, meter):
+    return {"id": id, "product": "line", "quantity": 1, "meter": meter.key, "sealed": sha256(id)}
+
+def test_only_an_authorised_portal_orders(t):
+    _, portal, seller_meter, portal_meter = ordered(t)
+    t.refused(UNAUTHORISED_PORTAL, "order", t.service_key("c", "portal"), basket("2", t.device("c", "meter")))
+    t.refused(WRONG_METER, "order", portal, basket("2", seller_meter))
+    t.refused(ID_TAKEN, "product", t.service_key("b", "seller"), id = "line", fee = 0, peak = 0, off_peak = 0)
+    t.advance(DAY)
+    t.refused(UNAUTHORISED_PORTAL, "order", portal, basket("2", portal_meter))
+
+def test_the_seller_confirms_within_a_day(t):
+    seller, portal, seller_meter, portal_meter = ordered(t)
+    t.appoint(portal, "b", "seller")
+    t.refused(NOT_THE_SELLER, "confirm", portal, order = "1", meter = seller_meter.key)
+    t.advance(DAY)
+    t.refused(TOO_LATE, "confirm", seller, order = "1", meter = seller_meter.key)
+    t.call("reject", seller, order = "1")
+    t.refused(WRONG_STATE, "confirm", seller, order = "1", meter = seller_meter.key)
+    t.equal([entry["event"] for entry in t.query("history", order = "1")], ["acknowledged", "rejected"])
+
+def test_each_named_meter_reports_once(t):
+    seller, portal, seller_meter, portal_meter = ordered(t)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    report = {"order": "1", "day": t.now(), "peak": 1, "off_peak": 1}
+    t.refused(BAD_DAY, "meter", seller_meter, report)
+    t.advance(DAY)
+    t.refused(BAD_DAY, "meter", seller_meter, dict(report, day = report["day"] - DAY))
+    t.refused(WRONG_METER, "meter", t.device("a", "meter"), report)
+    t.call("meter", seller_meter, report)
+    t.refused(ALREADY_REPORTED, "meter", seller_meter, report)
+    t.dismiss(portal_meter, "meter")
+    t.refused(WRONG_METER, "meter", portal_meter, report)
+
+def test_the_invoice(t):
+    seller, portal, seller_meter, portal_meter = ordered(t)
+    start = t.now()
+    t.call("product", seller, id = "line", fee = 9, peak = 9, off_peak = 9)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    t.advance(2 * DAY)
+    t.refused(NOT_THE_SELLER, "change", portal, order = "1", quantity = 0)
+    t.call("change", portal, seller, order = "1", quantity = 0)
+    t.advance(5 * DAY)
+    for day, peak, off_peak in [(start, 99000000, 101000000), (start + DAY, 100000000, 101000001)]:
+        t.call("meter", seller_meter, order = "1", day = day, peak = 100000000, off_peak = 100000000)
+        t.call("meter", portal_meter, order = "1", day = day, peak = peak, off_peak = off_peak)
+    period = {"order": "1", "start": 0, "end": start + 30 * DAY}
+    t.equal(t.query("invoice", period), {"peak_bytes": 99000000, "off_peak_bytes": 100000000, "traffic": 397, "fees": 1500, "total": 1897,
+                                         "seller": 1803, "portal": 94, "disputed": ["2030-01-02"], "unreported": ["2030-01-03"]})
+    agreed = {"order": "1", "day": start + DAY, "peak": 1000000, "off_peak": 0}
+    t.refused(MISSING_ROLE, "resolve", seller, agreed)
+    t.refused(ALREADY_BILLED, "resolve", portal, seller, dict(agreed, day = start))
+    t.call("resolve", portal, seller, agreed)
+    t.equal([t.query("invoice", period)[field] for field in ("traffic", "disputed")], [400, []])

@@ -1,0 +1,119 @@
+package cloud
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorate-pki/quorate/scenarios"
+)
+
+type object = map[string]any
+
+// An order is a TMF622 ProductOrder as the customer posted it.
+type order struct {
+	document, item object
+	product        string
+	quantity       int64
+}
+
+// parseOrder checks that a ProductOrder has exactly one item, which adds a product.
+func parseOrder(body []byte) (*order, error) {
+	if err := checkTypes(body); err != nil {
+		return nil, err
+	}
+	o := &order{quantity: 1}
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.UseNumber()
+	if err := decoder.Decode(&o.document); err != nil {
+		return nil, err
+	}
+	items, _ := o.document["productOrderItem"].([]any)
+	if len(items) != 1 {
+		return nil, errors.New("productOrderItem must have exactly one item")
+	}
+	o.item, _ = items[0].(object)
+	product, _ := o.item["product"].(object)
+	specification, _ := product["productSpecification"].(object)
+	o.product = text(specification, "id")
+	if n, ok := o.item["quantity"].(json.Number); ok {
+		o.quantity, _ = n.Int64()
+	}
+	nested, _ := o.item["productOrderItem"].([]any)
+	initial := text(o.document, "requestedInitialState")
+	for _, rule := range []struct {
+		ok      bool
+		message string
+	}{
+		{text(o.document, "@type") != "", "@type is missing"},
+		{initial == "" || initial == "acknowledged", `requestedInitialState must be "acknowledged"`},
+		{text(o.item, "@type") != "", "productOrderItem[0].@type is missing"},
+		{text(o.item, "id") != "", "productOrderItem[0].id is missing"},
+		{text(o.item, "action") == "add", `productOrderItem[0].action must be "add"`},
+		{o.quantity > 0 && o.quantity < 1<<32, "productOrderItem[0].quantity is out of range"},
+		{len(nested) == 0, "productOrderItem[0].productOrderItem: an item cannot contain others"},
+		{o.product != "" && len(o.product) <= 64, "productOrderItem[0].product.productSpecification.id needs 1 to 64 bytes"},
+		{text(product, "@type") != "", "productOrderItem[0].product.@type is missing"},
+		{text(specification, "@type") != "", "productOrderItem[0].product.productSpecification.@type is missing"},
+	} {
+		if !rule.ok {
+			return nil, errors.New(rule.message)
+		}
+	}
+	return o, nil
+}
+
+// checkTypes checks the syntax of an order and the types of its common fields.
+func checkTypes(body []byte) error {
+	var shape struct {
+		Category     string    `json:"category"`
+		Description  string    `json:"description"`
+		Priority     string    `json:"priority"`
+		Start        time.Time `json:"requestedStartDate"`
+		Completion   time.Time `json:"requestedCompletionDate"`
+		ExternalID   []object  `json:"externalId"`
+		RelatedParty []object  `json:"relatedParty"`
+		Items        []struct {
+			Quantity int64 `json:"quantity"`
+		} `json:"productOrderItem"`
+	}
+	err := json.Unmarshal(body, &shape)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
+		return fmt.Errorf("%s cannot be %s", wrong.Field, wrong.Value)
+	}
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+		return fmt.Errorf("line %d: %w", 1+bytes.Count(body[:syntax.Offset], []byte("\n")), err)
+	}
+	if err != nil {
+		return fmt.Errorf("the body is not a product order: %w", err)
+	}
+	return nil
+}
+
+func text(o object, field string) string {
+	s, _ := o[field].(string)
+	return s
+}
+
+// A record is the part of the contract's order that the portal reads.
+type record struct {
+	State     string        `json:"state"`
+	Ordered   int64         `json:"ordered"`
+	Completed int64         `json:"completed"`
+	Sealed    scenarios.Hex `json:"sealed"`
+}
+
+// present returns the order with its id and the state that the ledger has for it.
+func (o *order) present(id string, r record) object {
+	o.document["id"], o.document["href"], o.document["state"] = id, "/productOrder/"+id, r.State
+	o.item["state"], o.item["quantity"] = r.State, o.quantity
+	for field, unix := range map[string]int64{"creationDate": r.Ordered, "completionDate": r.Completed} {
+		delete(o.document, field)
+		if unix != 0 {
+			o.document[field] = time.Unix(unix, 0).UTC().Format(time.RFC3339)
+		}
+	}
+	return o.document
+}

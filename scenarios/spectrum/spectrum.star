@@ -1,0 +1,232 @@
+"""Lets an operator rent idle licensed spectrum to another operator, whose radios may then use it.
+
+Frequencies are in MHz, power is EIRP in dBm/MHz, positions are in millionths of a degree, times are Unix seconds, and
+money is in cents. Every range is a pair [start, end] that excludes its end.
+"""
+
+load("lib.star", "HOUR", "MISSING_ROLE", "contains", "div_round", "inside", "month_interval", "month_of", "overlaps", "require_role",
+     "signers_with")
+
+BAD_ARGUMENT = 1
+ID_TAKEN = 2
+UNKNOWN = 3
+LICENCES_OVERLAP = 4
+OUTSIDE_LICENCE = 5
+OUTSIDE_OFFER = 6
+IN_THE_PAST = 7
+LEASES_OVERLAP = 8
+ALREADY_ENDED = 9
+TOO_MANY = 10
+
+# To find overlaps, the contract keeps one list of the current licences in each band of 100 MHz, and one list of the
+# current leases of each licence. A call must be able to check a whole list.
+BAND = 100
+MAX_CURRENT = 100
+
+def new_key(kind, id):
+    require(id and len(id) <= 32 and "/" not in id, BAD_ARGUMENT, "an id has 1 to 32 bytes and no slash")
+    require(not state.get(kind + "/" + id), ID_TAKEN, "the id is in use")
+    return kind + "/" + id
+
+def find(kind, id):
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+
+def check_range(name, pair, low = 0, high = 1 << 37):
+    require(len(pair) == 2 and inside(pair, [low, high]), BAD_ARGUMENT, name + " is not a valid range")
+
+def add_to_band(band, id, mhz, latitude, longitude, term):
+    bucket = "current/licences/%d" % band
+    current = [other for other in state.get(bucket, []) if other[4][1] > now()]
+    for other, other_mhz, other_latitude, other_longitude, other_term in current:
+        if overlaps(mhz, other_mhz) and overlaps(latitude, other_latitude) and overlaps(longitude, other_longitude):
+            require(not overlaps(term, other_term), LICENCES_OVERLAP, "the licence overlaps licence " + other)
+    require(len(current) < MAX_CURRENT, TOO_MANY, "the band has too many current licences")
+    state.put(bucket, current + [[id, mhz, latitude, longitude, term]])
+
+def licence(id, owner, mhz, latitude, longitude, term, max_eirp):
+    """Licenses frequencies in an area to an organisation. A regulator signs. No two licences overlap."""
+    regulator = require_role("regulator", kind = "regulator").organisation
+    key = new_key("licence", id)
+    require(pki.organisation(owner), UNKNOWN, "the owner is not a registered organisation")
+    check_range("mhz", mhz, 0, 3000000)
+    check_range("latitude", latitude, -90000000, 90000000)
+    check_range("longitude", longitude, -180000000, 180000000)
+    check_range("term", term)
+    require(term[1] > now(), IN_THE_PAST, "the term is over")
+    require(mhz[1] - mhz[0] <= 20 * BAND, BAD_ARGUMENT, "a licence is at most 2,000 MHz wide")
+    for band in range(mhz[0] // BAND, (mhz[1] - 1) // BAND + 1):
+        add_to_band(band, id, mhz, latitude, longitude, term)
+    state.put(key, {"id": id, "regulator": regulator, "owner": owner, "mhz": mhz, "latitude": latitude, "longitude": longitude,
+                    "term": term, "max_eirp": max_eirp})
+
+command(licence, id = str, owner = str, mhz = [int], latitude = [int], longitude = [int], term = [int], max_eirp = int)
+
+def offer(id, licence, mhz, window, price):
+    """Offers part of a licence at a price per MHz and hour. A trader of the licence's owner signs."""
+    held = find("licence", licence)
+    require_role("trader", by = held["owner"])
+    key = new_key("offer", id)
+    check_range("mhz", mhz)
+    check_range("window", window)
+    require(price >= 0 and price < 1 << 32, BAD_ARGUMENT, "the price is out of range")
+    require(inside(mhz, held["mhz"]) and inside(window, held["term"]), OUTSIDE_LICENCE, "the offer is outside the licence")
+    state.put(key, {"id": id, "licence": licence, "owner": held["owner"], "mhz": mhz, "window": window, "price": price})
+
+command(offer, id = str, licence = str, mhz = [int], window = [int], price = int)
+
+def save_lease(record):
+    """Stores a lease, and returns its charge. The whole charge belongs to the month in which the lease starts."""
+    mhz, window = record["mhz"], record["window"]
+    record["charge"] = div_round(record["price"] * (mhz[1] - mhz[0]) * (window[1] - window[0]), HOUR)
+    state.put("lease/" + record["id"], record)
+    state.put("/".join(["charge", month_of(window[0]), record["tenant"], record["owner"], record["id"]]), record["charge"])
+    return record["charge"]
+
+def lease(id, offer, mhz, window):
+    """Leases part of an offer, and returns the charge. A trader of the tenant signs. No two leases overlap."""
+    tenant = require_role("trader").organisation
+    offered = find("offer", offer)
+    new_key("lease", id)
+    require(tenant != offered["owner"], BAD_ARGUMENT, "an owner cannot lease its own spectrum")
+    check_range("mhz", mhz)
+    check_range("window", window)
+    require(inside(mhz, offered["mhz"]) and inside(window, offered["window"]), OUTSIDE_OFFER, "the lease is outside the offer")
+    require(window[0] >= now(), IN_THE_PAST, "the lease starts in the past")
+    bucket = "current/leases/" + offered["licence"]
+    current = [other for other in state.get(bucket, []) if other[2][1] > now()]
+    for other, other_mhz, other_window in current:
+        if overlaps(window, other_window) and overlaps(mhz, other_mhz):
+            refuse(LEASES_OVERLAP, "the lease overlaps lease " + other)
+    require(len(current) < MAX_CURRENT, TOO_MANY, "the licence has too many current leases")
+    state.put(bucket, current + [[id, mhz, window]])
+    emit("leased", lease = id)
+    return save_lease({"id": id, "offer": offer, "licence": offered["licence"], "owner": offered["owner"], "tenant": tenant,
+                       "mhz": mhz, "window": window, "price": offered["price"]})
+
+command(lease, id = str, offer = str, mhz = [int], window = [int])
+
+def end(lease):
+    """Ends a lease now, and returns the reduced charge. A trader of the tenant or the licence's regulator signs."""
+    record = find("lease", lease)
+    regulator = find("licence", record["licence"])["regulator"]
+    allowed = signers_with("trader", by = record["tenant"]) or signers_with("regulator", by = regulator, kind = "regulator")
+    require(allowed, MISSING_ROLE, "only the tenant's trader or the regulator can end a lease")
+    start, until = record["window"]
+    require(max(start, now()) < until, ALREADY_ENDED, "the lease has ended")
+    record["window"] = [start, max(start, now())]
+    bucket = "current/leases/" + record["licence"]
+    state.put(bucket, [other for other in state.get(bucket) if other[0] != lease] or None)
+    emit("ended", lease = lease)
+    return save_lease(record)
+
+command(end, lease = str)
+
+def may_transmit(certificate, latitude, longitude, mhz, eirp):
+    """Decides whether the radio with this certificate may transmit now.
+
+    The verdict is "allowed", with the lease and its end, or "bad-device", "no-lease" or "eirp-too-high".
+    """
+    check_range("mhz", mhz)
+    radio = pki.certificate(certificate)
+    if not radio or not radio.good:
+        return {"verdict": "bad-device"}
+    for licence, _, latitudes, longitudes, _ in state.get("current/licences/%d" % (mhz[0] // BAND), []):
+        if not contains(latitudes, latitude) or not contains(longitudes, longitude):
+            continue
+        for id, leased, window in state.get("current/leases/" + licence, []):
+            if contains(window, now()) and inside(mhz, leased) and find("lease", id)["tenant"] == radio.user:
+                if eirp > find("licence", licence)["max_eirp"]:
+                    return {"verdict": "eirp-too-high"}
+                return {"verdict": "allowed", "lease": id, "until": window[1]}
+    return {"verdict": "no-lease"}
+
+query(may_transmit, certificate = bytes, latitude = int, longitude = int, mhz = [int], eirp = int)
+
+def statement(payer, payee, month):
+    """Returns what two organisations owe each other for the leases that start in a month, such as "2030-01".
+
+    net is what the payer pays. It is negative if the payee owes more.
+    """
+    month_interval(month)
+    owes = sum([charge for _, charge in state.scan("charge/%s/%s/%s/" % (month, payer, payee))])
+    is_owed = sum([charge for _, charge in state.scan("charge/%s/%s/%s/" % (month, payee, payer))])
+    return {"owes": owes, "is_owed": is_owed, "net": owes - is_owed}
+
+query(statement, payer = str, payee = str, month = str)
+
+def records(kind):
+    """Lists the records of one kind: "licence", "offer" or "lease"."""
+    require(kind in ("licence", "offer", "lease"), BAD_ARGUMENT, "there is no such kind of record")
+    return state.page(kind + "/")
+
+paged_query(records, kind = str)
+
+def market(t):
+    """Has a offer 3620 to 3640 MHz, and returns the regulator, the traders of a and b, and the licence's terms."""
+    regulator = t.service_key(t.organisation("agency", "regulator"), "regulator")
+    a, b = t.service_key("a", "trader"), t.service_key("b", "trader")
+    terms = {"owner": "a", "mhz": [3590, 3640], "latitude": [0, 10], "longitude": [0, 10], "term": hours(0, 1000), "max_eirp": 20}
+    t.call("licence", regulator, terms, id = "L")
+    t.call("offer", a, id = "O", licence = "L", mhz = [3620, 3640], window = hours(0, 1000), price = 120)
+    return regulator, a, b, terms
+
+def hours(start, end):
+    return [month_interval("2030-01")[0] + n * HOUR for n in (start, end)]
+
+def test_licences_do_not_overlap(t):
+    regulator, a, _, terms = market(t)
+    t.refused(MISSING_ROLE, "licence", t.service_key("a", "regulator"), terms, id = "M")
+    t.refused(LICENCES_OVERLAP, "licence", regulator, dict(terms, mhz = [3639, 3800]), id = "M")
+    t.refused(LICENCES_OVERLAP, "licence", regulator, dict(terms, mhz = [3400, 3591]), id = "M")
+    t.refused(BAD_ARGUMENT, "licence", regulator, dict(terms, mhz = [3700]), id = "M")
+    for name, beside in {"mhz": [3640, 3650], "latitude": [10, 11], "longitude": [-5, 0], "term": hours(1000, 1001)}.items():
+        t.call("licence", regulator, dict(terms.items() + [(name, beside)]), id = name)
+    t.equal(len(t.query("records", kind = "licence")), 5)
+
+def test_an_offer_stays_inside_its_licence(t):
+    _, a, b, _ = market(t)
+    terms = {"id": "P", "licence": "L", "price": 1}
+    t.refused(OUTSIDE_LICENCE, "offer", a, terms, mhz = [3630, 3641], window = hours(0, 1))
+    t.refused(OUTSIDE_LICENCE, "offer", a, terms, mhz = [3630, 3640], window = hours(0, 1001))
+    t.refused(MISSING_ROLE, "offer", b, terms, mhz = [3630, 3640], window = hours(0, 1))
+
+def test_leases_do_not_overlap(t):
+    _, a, b, _ = market(t)
+    t.call("offer", a, id = "P", licence = "L", mhz = [3620, 3640], window = hours(0, 24), price = 1)
+    t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3630], window = hours(10, 14))
+    t.refused(LEASES_OVERLAP, "lease", b, id = "2", offer = "P", mhz = [3629, 3635], window = hours(13, 15))
+    t.refused(OUTSIDE_OFFER, "lease", b, id = "2", offer = "P", mhz = [3610, 3620], window = hours(13, 15))
+    t.call("lease", b, id = "2", offer = "O", mhz = [3630, 3640], window = hours(10, 14))
+    t.call("lease", b, id = "3", offer = "O", mhz = [3620, 3630], window = hours(14, 15))
+    t.advance(1)
+    t.refused(IN_THE_PAST, "lease", b, id = "4", offer = "O", mhz = [3620, 3630], window = hours(0, 1))
+
+def test_ending_a_lease_frees_its_spectrum(t):
+    regulator, a, b, _ = market(t)
+    terms = {"offer": "O", "mhz": [3620, 3630], "window": hours(10, 14)}
+    t.call("lease", b, terms, id = "1")
+    t.refused(MISSING_ROLE, "end", a, lease = "1")
+    t.equal(t.call("end", regulator, lease = "1"), 0)
+    t.refused(ALREADY_ENDED, "end", b, lease = "1")
+    t.call("lease", b, terms, id = "2")
+    t.equal(t.query("statement", payer = "a", payee = "b", month = "2030-01"), {"owes": 0, "is_owed": 4800, "net": -4800})
+    t.equal(t.query("statement", payer = "a", payee = "b", month = "2030-02")["net"], 0)
+
+def test_only_the_tenant_transmits_and_only_during_the_lease(t):
+    _, _, b, _ = market(t)
+    t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3630], window = hours(1, 2))
+    radio = t.device("b", user = "b")
+    verdict = lambda: t.query("may_transmit", certificate = radio.certificate, latitude = 0, longitude = 9, mhz = [3620, 3630],
+                              eirp = 20)["verdict"]
+    for hour, user, want in [(0, "b", "no-lease"), (1, "b", "allowed"), (1, "a", "no-lease"), (2, "b", "no-lease")]:
+        t.set_time(hours(hour, hour)[0])
+        t.update_device(radio, user = user)
+        t.equal(verdict(), want)
+
+def test_full_lists_fit_in_a_call(t):
+    regulator, _, b, terms = market(t)
+    t.put("current/leases/L", [["%032d" % i, [3620, 3640], hours(i, i + 1)] for i in range(MAX_CURRENT - 1)])
+    t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3640], window = hours(200, 201))
+    t.refused(TOO_MANY, "lease", b, id = "2", offer = "O", mhz = [3620, 3640], window = hours(201, 202))
+    t.put("current/licences/37", [["%032d" % i, [3700, 3800], [0, 1 << 26], [1 << 26, 1 << 27], hours(0, 9)] for i in range(MAX_CURRENT - 1)])
+    t.call("licence", regulator, dict(terms, mhz = [3700, 3800]), id = "M")

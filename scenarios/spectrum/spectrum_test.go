@@ -1,0 +1,137 @@
+package spectrum
+
+import (
+	"bytes"
+	"encoding/json"
+	"log/slog"
+	"net/http"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/quorate-pki/quorate/scenarios"
+	"github.com/quorate-pki/quorate/scenarios/scenariotest"
+)
+
+func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
+
+// schemaLoader resolves the schemas' references, which have the form "file:Response.schema.json".
+type schemaLoader struct{ t *testing.T }
+
+func (l schemaLoader) Load(url string) (any, error) {
+	data := scenariotest.Sample(l.t, "spectrum", "schema/"+path.Base(url))
+	return jsonschema.UnmarshalJSON(bytes.NewReader(bytes.ReplaceAll(data, []byte(`"file:`), []byte(`"`))))
+}
+
+// validator returns a function that checks answers against the official schemas.
+func validator(t *testing.T) func(string, []byte) {
+	compiler := jsonschema.NewCompiler()
+	compiler.UseLoader(schemaLoader{t})
+	return func(kind string, answer []byte) {
+		schema, err := compiler.Compile("https://example.org/" + strings.ToUpper(kind[:1]) + kind[1:] + "Response.schema.json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var message map[string][1]any
+		if err := json.Unmarshal(answer, &message); err != nil {
+			t.Fatal(err)
+		}
+		if err := schema.Validate(message[kind+"Response"][0]); err != nil {
+			t.Errorf("%s: %v", answer, err)
+		}
+	}
+}
+
+func TestWorkedExample(t *testing.T) {
+	read := func(name string) (o object) {
+		if err := json.Unmarshal(scenariotest.Sample(t, "spectrum", name+".json"), &o); err != nil {
+			t.Fatal(err)
+		}
+		return o
+	}
+	for _, inside := range []string{"device_a", "device_b", "device_c"} {
+		m := messages{read(inside), read("device_h"), read("grant_0"), read("grant_1")}
+		scenariotest.Play(t, func(s *scenarios.Stage) { example(s, m, validator(t)) })
+	}
+	scenariotest.Play(t, func(s *scenarios.Stage) { protocol(s, validator(t)) })
+}
+
+func TestProtocol(t *testing.T) { scenariotest.Play(t, func(s *scenarios.Stage) { protocol(s, nil) }) }
+
+func protocol(s *scenarios.Stage, observe func(string, []byte)) {
+	day := s.NextDay()
+	end := day.Add(time.Hour)
+	openMarket(s, day, span(day, time.Hour))
+	server, radios := startSAS(s, 2, observe)
+	defer server.Close()
+	radio, other := radios[0], radios[1]
+	s.SetTime(day)
+
+	s.Equal("missing", radio.send("registration", object{"fccId": "x"}, codeMissingParam).Status.Data, []string{"cbsdSerialNumber", "userId"})
+	radio.send("registration", object{"fccId": "x", "userId": "x", "cbsdSerialNumber": "x"}, codeRegPending)
+	radio.send("registration", registration(91, 0), codeInvalidValue)
+	s.Equal("wrong type", radio.send("registration", object{"fccId": 1}, codeInvalidValue).Status.Data, []string{"fccId"})
+	radio.send("registration", registration(39, -98), codeSuccess)
+
+	radio.send("grant", object{}, codeMissingParam)
+	radio.send("grant", grantRequest(3625, 3620, 10), codeInvalidValue)
+	radio.send("grant", grantRequest(3620, 3625, 20.1), codeInvalidValue)
+	radio.send("grant", grantRequest(3619.9, 3625, 20), codeInterference)
+	radio.send("grant", grantRequest(3625, 3630.1, 20), codeInterference)
+	first := radio.send("grant", grantRequest(3620, 3625.5, 20), codeSuccess)
+	s.Equal("expiry", first.GrantExpireTime, timestamp(end.Unix()))
+	s.Equal("conflict", radio.send("grant", grantRequest(3625, 3630, 20), codeConflict).Status.Data, []string{first.GrantID})
+	second := radio.send("grant", grantRequest(3625.5, 3630, 20), codeSuccess).GrantID
+
+	other.id = radio.id
+	other.send("relinquishment", object{"grantId": second}, codeInvalidValue)
+	radio.send("relinquishment", object{"grantId": second}, codeSuccess)
+	radio.heartbeat(second, codeInvalidValue)
+	s.Revoke(other.device)
+	other.send("registration", registration(39, -98), codeBlacklisted)
+
+	s.SetTime(end.Add(-time.Minute))
+	s.Equal("transmit time", radio.heartbeat(first.GrantID, codeSuccess).TransmitExpireTime, timestamp(end.Unix()))
+	radio.send("registration", registration(39, -98), codeSuccess)
+	radio.heartbeat(first.GrantID, codeInvalidValue)
+	last := radio.send("grant", grantRequest(3620, 3630, 20), codeSuccess).GrantID
+	s.SetTime(end)
+	s.Equal("transmit time", radio.heartbeat(last, codeTerminated).TransmitExpireTime, timestamp(end.Unix()))
+}
+
+func TestHTTPErrors(t *testing.T) {
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		// The contract is not deployed, so every query fails.
+		device := s.Devices("op-two", 1)[0]
+		server := s.Serve(device, NewSAS(Config{Ledger: s.Ledger("op-two"), Now: s.World.Now, Log: slog.New(slog.DiscardHandler)}))
+		defer server.Close()
+		valid, err := json.Marshal(object{"registrationRequest": []any{registration(39, -98)}})
+		s.Check(err)
+		for _, test := range []struct {
+			from *scenarios.Device
+			body string
+			want int
+		}{
+			{nil, string(valid), http.StatusForbidden},
+			{device, `{"registrationRequest": [`, http.StatusBadRequest},
+			{device, `{"grantRequest": [{}]}`, http.StatusBadRequest},
+			{device, string(valid), http.StatusServiceUnavailable},
+		} {
+			got, _ := server.Do(test.from, "POST", "/v1.2/registration", []byte(test.body))
+			s.Equal(test.body, got, test.want)
+		}
+	})
+}
+
+func FuzzParseRequest(f *testing.F) {
+	f.Add([]byte(`{"cbsdId":"x","operationParam":{"maxEirp":1,"operationFrequencyRange":{"lowFrequency":1,"highFrequency":2}}}`))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		parseRequest("registration", data)
+		if r, s := parseRequest("grant", data); s.Code == codeSuccess && *r.Operation.Range.Low >= *r.Operation.Range.High {
+			t.Error("an empty range was accepted")
+		}
+	})
+}
