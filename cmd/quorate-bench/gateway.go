@@ -243,10 +243,16 @@ func authRequest(der []byte) []byte {
 		url.PathEscape(string(certificatePEM(der))))
 }
 
-// rates measures forward auth and the bare handler in turns. The first turn fills the caches and is not counted.
+// rates measures forward auth and the bare handler in turns. It presents each certificate once beforehand, and does
+// not count the first turn.
 func (b *gatewayBench) rates(r *gatewayFigures) error {
 	b.say("measuring the rate")
 	load := &ocspBench{bench: b.bench, connections: 16, slice: time.Second / 2}
+	for i := range b.requests {
+		if _, err := requestUntil(b.auth, b.requests[i:i+1], time.Time{}); err != nil {
+			return err
+		}
+	}
 	var turns comparison
 	for range b.turns + 1 {
 		var turn [2]float64

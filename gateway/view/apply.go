@@ -156,8 +156,10 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) (err error) {
 		return err
 	}
 	var d deviceRecord
-	if _, err := load(tx.batch, hashKey(keyDevice, *effects.Device), &d); err != nil {
+	if known, err := load(tx.batch, hashKey(keyDevice, *effects.Device), &d); err != nil {
 		return err
+	} else if known {
+		tx.at.LastChange = e.Index // Its operator certificates depend on its identity certificates.
 	}
 	if _, rekey := e.Args.(*ledger.Rekey); rekey {
 		d.Identities = nil

@@ -18,7 +18,7 @@ import (
 // OperatorProfile is the Profile of a certificate for an operator's own names.
 const OperatorProfile = "operator"
 
-// maxCached bounds the lookups that a State remembers. Each takes about 400 bytes.
+// maxCached bounds the lookups that a cache remembers. Each takes about 400 bytes.
 const maxCached = 50_000
 
 // A Certificate is what the ledger says about a published certificate. Callers must not modify it.
@@ -53,19 +53,28 @@ type Certificate struct {
 type State struct {
 	Size       uint64 // number of log entries that it covers
 	Consortium string // the consortium's name; empty while Size is 0
-	LastChange uint64 // log index of the newest entry that Changes reports on, or 0
+	LastChange uint64 // log index of the newest entry that changed a published certificate or its device, or 0
 
 	snapshot      *pebble.Snapshot
 	organisations map[ledger.OrgID]string
 	cuts          []cut
 	users         atomic.Int64
-	cache         sync.Map // ledger.Hash -> *Certificate
-	cached        atomic.Int64
+	cache         *cache
 }
 
-func newState(snapshot *pebble.Snapshot, at *progress) *State {
+// A cache remembers lookups. States with the same LastChange share one, so that publications do not empty it.
+type cache struct {
+	certificates sync.Map // ledger.Hash -> *Certificate
+	size         atomic.Int64
+}
+
+// newState returns the state after previous, which may be nil.
+func newState(snapshot *pebble.Snapshot, at *progress, previous *State) *State {
 	s := &State{Size: at.size(), Consortium: at.Consortium, LastChange: at.LastChange, snapshot: snapshot,
 		organisations: at.Organisations, cuts: at.Cuts}
+	if s.cache = new(cache); previous != nil && previous.LastChange == s.LastChange {
+		s.cache = previous.cache
+	}
 	s.users.Store(1) // the view itself
 	return s
 }
@@ -88,12 +97,12 @@ func (s *State) Organisation(id ledger.OrgID) string { return s.organisations[id
 
 // Lookup returns the certificate whose DER has this SHA-256, or nil if it is not published.
 func (s *State) Lookup(hash ledger.Hash) (*Certificate, error) {
-	if c, ok := s.cache.Load(hash); ok {
+	if c, ok := s.cache.certificates.Load(hash); ok && c.(*Certificate).Index < s.Size {
 		return c.(*Certificate), nil
 	}
 	c, err := s.read(hash)
-	if c != nil && s.cached.Add(1) <= maxCached {
-		s.cache.Store(hash, c)
+	if c != nil && s.cache.size.Add(1) <= maxCached {
+		s.cache.certificates.Store(hash, c)
 	}
 	return c, err
 }

@@ -258,5 +258,5 @@ func (v *View) show() {
 		v.state.release()
 		close(v.changed)
 	}
-	v.state, v.changed = newState(v.db.NewSnapshot(), &v.at), make(chan struct{})
+	v.state, v.changed = newState(v.db.NewSnapshot(), &v.at, v.state), make(chan struct{})
 }
