@@ -18,6 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/scenarios/cloud"
 	"github.com/quorate-pki/quorate/scenarios/equipment"
 	"github.com/quorate-pki/quorate/scenarios/iot"
+	"github.com/quorate-pki/quorate/scenarios/mec"
+	"github.com/quorate-pki/quorate/scenarios/roaming"
 	"github.com/quorate-pki/quorate/scenarios/spectrum"
 )
 
@@ -26,9 +28,11 @@ func All() []scenarios.Scenario {
 	return []scenarios.Scenario{
 		equipment.Scenario(),
 		spectrum.Scenario(),
+		roaming.Scenario(),
 		circulation.Scenario(),
 		iot.Scenario(),
 		cloud.Scenario(),
+		mec.Scenario(),
 	}
 }
 

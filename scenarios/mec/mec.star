@@ -1,0 +1,313 @@
+"""Lets people earn points by lending devices or parking bays to an edge operator, and spend them there.
+
+The operator appoints an "administrator" and an "issuer". An account is the hexadecimal id of a person's pseudonym or of a
+merchant's key. The operator's own account is "manager".
+"""
+
+load("lib.star", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "TOO_FEW_POINTS", "balance", "div_round", "escrow_points", "inside", "issue_points", "overlaps", "redeem_points", "release_points", "require_role", "role", "shares")
+
+PARAMETERS = parameters(operator = str, cap = int)
+
+UNKNOWN = 1
+INVALID = 2
+NOT_SIGNED = 3
+OVERLAP = 4
+TOO_MANY_CORES = 5
+NOT_OFFERED = 6
+WRONG_SENSOR = 7
+NOT_HOLDER = 8
+WRONG_TIME = 9
+CLOSED = 10
+
+GRACE = 15 * MINUTE
+MANAGER_SHARE = 1000  # basis points
+MAX_OPEN = 50  # offers or bookings of one bay, so that its record stays small enough to rewrite
+
+def record(kind, id):
+    """Returns an "account", a "device", a "bay" or a "booking" (the id is BAY/START)."""
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+
+def require_administrator():
+    require_role("administrator", by = PARAMETERS.operator)
+
+def require_signed(account, kind = "person", code = NOT_SIGNED):
+    """Refuses unless an admitted account of this kind has signed. A person must still be vouched for by an operator."""
+    require(record("account", account)["kind"] == kind, INVALID, "the account is not a " + kind)
+    signed = [s for s in signers() if s.key.hex() == account and (kind != "person" or role(s, "person", kind = "operator"))]
+    require(signed, code, "the %s has not signed" % kind)
+
+def signing_devices():
+    return [s.device.id.hex() for s in signers() if s.device]
+
+def note(account, what, about, points):
+    """Adds a line to an account's statement."""
+    if points:
+        n = state.get("lines/" + account, 0) + 1
+        state.put("lines/" + account, n)
+        state.put("statement/%s/%08d" % (account, n), {"time": now(), "what": what, "about": about, "points": points, "balance": balance(account)})
+
+def admit(kind, id, owner = None, sensor = None):
+    """Admits a "person" or "merchant" account, or a "bay" with its owner's account and its sensor's key id.
+
+    Admitting a bay again replaces its sensor.
+    """
+    require_administrator()
+    if kind != "bay":
+        require(kind in ["person", "merchant"], INVALID, "the kind is person, merchant or bay")
+        require(len(id) == 64 and unhex(id) and id == id.lower(), INVALID, "an account is a key id in lower-case hexadecimal")
+        require(not state.get("account/" + id), INVALID, "the account exists")
+        state.put("account/" + id, {"id": id, "kind": kind})
+        return
+    require(id and "/" not in id and len(id) <= 64 and owner and sensor, INVALID, "a bay needs a short id without a slash, an owner and a sensor")
+    require(record("account", owner)["kind"] == "person", INVALID, "the owner must be a person")
+    device = pki.device(sensor)
+    require(device and device.good, INVALID, "the sensor is not a device in good standing")
+    b = state.get("bay/" + id, {"id": id, "owner": owner, "present": False, "open": []})
+    require(b["owner"] == owner, INVALID, "the bay has another owner")
+    state.put("bay/" + id, dict(b, sensor = device.id.hex()))
+
+def issue(account, points):
+    """Issues points, such as those that were paid for. The cap covers all points, including earned ones."""
+    require_role("issuer", by = PARAMETERS.operator)
+    record("account", account)
+    issue_points(account, points, PARAMETERS.cap)
+    note(account, "issued", business(), points)
+
+def redeem(person, merchant, points):
+    """Spends a person's points at a merchant. Both sign, and the points cease to exist."""
+    require_signed(person)
+    require_signed(merchant, "merchant")
+    redeem_points(person, points)
+    note(person, "redeemed", merchant, -points)
+    emit("redeemed", person = person, merchant = merchant, points = points)
+
+# Computing
+
+def enrol(person, cores):
+    """Lends the cores of the device that cosigns, and returns the device's id."""
+    require_signed(person)
+    devices = signing_devices()
+    require(len(devices) == 1, NOT_SIGNED, "exactly one device must sign")
+    require(cores >= 0, INVALID, "the number of cores is negative")
+    state.put("device/" + devices[0], {"id": devices[0], "person": person, "cores": cores, "since": now()})
+    return devices[0]
+
+def use(device, cores, start, end):
+    """Pays a point for each whole core-minute that a device has worked, and returns the points."""
+    require_administrator()
+    d = record("device", device)
+    require(device in signing_devices(), NOT_SIGNED, "the device has not signed")
+    require(0 < cores and cores <= d["cores"], TOO_MANY_CORES, "the device is not enrolled with so many cores")
+    require(inside([start, end], [d["since"], now()]), WRONG_TIME, "the interval must be past, and after the enrolment")
+    require(end - start <= 7 * DAY, INVALID, "one use lasts at most a week")
+    for day in range(start // DAY, (end - 1) // DAY + 1):
+        key = "used/%s/%d" % (device, day)
+        used = state.get(key, [])
+        require(not any([overlaps(u, [start, end]) for u in used]), OVERLAP, "the interval overlaps an earlier use")
+        if used and used[-1][1] == start:
+            used[-1][1] = end
+        else:
+            used.append([start, end])
+        state.put(key, used)
+    points = cores * (end - start) // MINUTE
+    issue_points(d["person"], points, PARAMETERS.cap)
+    note(d["person"], "use", device, points)
+    return points
+
+# Parking. A bay's record lists its open bookings, with what its sensor showed at their start and after their grace.
+
+def offer(bay, start, end, price, deposit):
+    """Offers a bay for a window, at a price per hour and with a deposit."""
+    require_signed(record("bay", bay)["owner"])
+    require(start < end and now() < end, WRONG_TIME, "the window is empty or past")
+    require(price >= 0 and deposit >= 0, INVALID, "an amount is negative")
+    offers = [o for o in state.get("offers/" + bay, []) if now() < o["window"][1]]
+    require(not any([overlaps(o["window"], [start, end]) for o in offers]), OVERLAP, "the window overlaps another offer")
+    require(len(offers) < MAX_OPEN, INVALID, "the bay has too many offers")
+    state.put("offers/" + bay, offers + [{"window": [start, end], "price": price, "deposit": deposit}])
+
+def offer_for(offers, window):
+    found = [o for o in offers if inside(window, o["window"])]
+    return found[0] if found else None
+
+def is_free(b, window):
+    return not any([overlaps(slot["window"], window) for slot in b["open"]])
+
+def follows(earlier, later):
+    return earlier[1] <= later[0] and later[0] <= earlier[1] + GRACE
+
+def hold(account, k):
+    escrow_points(account, k["id"], k["fee"] + k["deposit"])
+    note(account, "booked", k["id"], -k["fee"] - k["deposit"])
+    state.put("booking/" + k["id"], dict(k, holder = account))
+
+def pay(k, account, what, points):
+    release_points(k["id"], account, points)
+    note(account, what, k["id"], points)
+
+def book(person, bay, start, end):
+    """Books a free future part of an offer, and escrows the fee and the deposit. Returns the booking's id."""
+    require_signed(person)
+    b, window = record("bay", bay), [start, end]
+    require(now() < start, WRONG_TIME, "the booking must start in the future")
+    o = require(offer_for(state.get("offers/" + bay, []), window), NOT_OFFERED, "no offer covers the window")
+    require(is_free(b, window), OVERLAP, "the bay is booked")
+    require(len(b["open"]) < MAX_OPEN, INVALID, "the bay has too many open bookings")
+    for slot in b["open"]:
+        slot["followed"] = slot["followed"] or follows(slot["window"], window)
+    b["open"].append({"window": window, "followed": any([follows(window, slot["window"]) for slot in b["open"]])})
+    state.put("bay/" + bay, b)
+    id = "%s/%d" % (bay, start)
+    hold(person, {"id": id, "bay": bay, "window": window, "fee": div_round(o["price"] * (end - start), HOUR), "deposit": o["deposit"], "outcome": None})
+    return id
+
+def transfer(booking, to):
+    """Passes a booking on before it starts. Both persons sign, and the new holder's points replace the old one's."""
+    k = record("booking", booking)
+    require_signed(k["holder"], code = NOT_HOLDER)
+    require_signed(to)
+    require(now() < k["window"][0], WRONG_TIME, "the booking has begun")
+    pay(k, k["holder"], "transferred", k["fee"] + k["deposit"])
+    hold(to, k)
+
+def sense(bay, status):
+    """Records that a bay is "Present" or "Unoccupied" from now on."""
+    b = record("bay", bay)
+    require(b["sensor"] in signing_devices(), WRONG_SENSOR, "the bay's sensor has not signed")
+    require(status in ["Present", "Unoccupied"], INVALID, "the status is Present or Unoccupied")
+    for slot in b["open"]:
+        if slot["window"][0] < now():
+            slot.setdefault("at_start", b["present"])
+        if slot["window"][1] + GRACE < now():
+            slot.setdefault("after_grace", b["present"])
+    b["present"] = status == "Present"
+    state.put("bay/" + bay, b)
+
+def close(booking):
+    """Settles a booking from 15 minutes after its end, and returns "refund", "stay" or "overstay". Anyone may call it.
+
+    If the bay was occupied at the start, the holder gets everything back. Otherwise the holder pays the fee, and also the
+    deposit if the bay was occupied 15 minutes after the end and no later booking had begun.
+    """
+    k = record("booking", booking)
+    require(not k["outcome"], CLOSED, "the booking is closed")
+    require(now() >= k["window"][1] + GRACE, WRONG_TIME, "a booking closes 15 minutes after its end")
+    b = record("bay", k["bay"])
+    slot = b["open"].pop([s["window"] for s in b["open"]].index(k["window"]))
+    if slot.get("at_start", b["present"]):
+        outcome, charge = "refund", 0
+    elif slot.get("after_grace", b["present"]) and not slot["followed"]:
+        outcome, charge = "overstay", k["fee"] + k["deposit"]
+    else:
+        outcome, charge = "stay", k["fee"]
+    owner, manager = shares(charge, [MANAGER_SHARE])
+    pay(k, k["holder"], "returned", k["fee"] + k["deposit"] - charge)
+    pay(k, b["owner"], outcome, owner)
+    pay(k, "manager", outcome, manager)
+    state.put("bay/" + k["bay"], b)
+    state.put("booking/" + booking, dict(k, outcome = outcome))
+    emit("closed", booking = booking, outcome = outcome)
+    return outcome
+
+def records(kind):
+    """Lists every "account", "device", "bay" or "booking"."""
+    return state.page(kind + "/")
+
+def free(start, end):
+    """Lists the bays that can be booked for a window, with their prices."""
+
+    def item(key, offers):
+        o, bay = offer_for(offers, [start, end]), key.removeprefix("offers/")
+        if o and now() < start and is_free(record("bay", bay), [start, end]):
+            return {"bay": bay, "price": o["price"], "deposit": o["deposit"]}
+        return None
+
+    return state.page("offers/", item)
+
+def statement(account):
+    """Lists the changes of an account's points, oldest first, each with the balance after it."""
+    return state.page("statement/%s/" % account)
+
+command(admit, kind = str, id = str, owner = str, sensor = bytes)
+command(issue, account = str, points = int)
+command(redeem, person = str, merchant = str, points = int)
+command(enrol, person = str, cores = int)
+command(use, device = str, cores = int, start = int, end = int)
+command(offer, bay = str, start = int, end = int, price = int, deposit = int)
+command(book, person = str, bay = str, start = int, end = int)
+command(transfer, booking = str, to = str)
+command(sense, bay = str, status = str)
+command(close, booking = str)
+query(record, kind = str, id = str)
+paged_query(records, kind = str)
+paged_query(free, start = int, end = int)
+paged_query(statement, account = str)
+
+# Tests
+
+def prepare(t):
+    """Offers bay 1 for a day. Returns the administrator, the sensor, and three persons with 1,000 points each."""
+    t.deploy(operator = "op", cap = 3200)
+    t.organisation("op", "operator")
+    admin, sensor = t.service_key("op", role = "administrator"), t.device("op")
+    t.appoint(admin, "op", "issuer")
+    persons = [t.bare_key("op", role = "person") for _ in range(3)]
+    for p in persons:
+        t.call("admit", admin, kind = "person", id = p.key.hex())
+        t.call("issue", admin, account = p.key.hex(), points = 1000)
+    t.call("admit", admin, kind = "bay", id = "1", owner = persons[0].key.hex(), sensor = sensor.key)
+    t.call("offer", persons[0], bay = "1", start = t.now(), end = t.now() + DAY, price = 105, deposit = 500)
+    return [admin, sensor] + persons
+
+def hours(t, person, first, last):
+    return {"person": person.key.hex(), "bay": "1", "start": t.now() + first * HOUR, "end": t.now() + last * HOUR}
+
+def points_of(t, accounts):
+    return [t.query("statement", account = a)[-1]["balance"] for a in accounts]
+
+def test_booking(t):
+    admin, sensor, owner, ann, bob = prepare(t)
+    t.refused(TOO_FEW_POINTS, "book", ann, hours(t, ann, 1, 6))
+    t.refused(NOT_SIGNED, "book", bob, hours(t, ann, 1, 2))
+    t.refused(NOT_OFFERED, "book", ann, hours(t, ann, 23, 25))
+    id = t.call("book", ann, hours(t, ann, 1, 3))
+    t.refused(OVERLAP, "book", bob, hours(t, bob, 2, 4))
+    t.equal([len(t.query("free", start = t.now() + h * HOUR, end = t.now() + 4 * HOUR)) for h in [2, 3]], [0, 1])
+    t.refused(WRONG_SENSOR, "sense", t.device("op"), bay = "1", status = "Present")
+    t.refused(NOT_HOLDER, "transfer", owner, bob, booking = id, to = bob.key.hex())
+    t.call("transfer", ann, bob, booking = id, to = bob.key.hex())
+    t.advance(3 * HOUR)
+    t.refused(WRONG_TIME, "transfer", bob, ann, booking = id, to = ann.key.hex())
+    t.call("sense", sensor, bay = "1", status = "Present")
+    t.refused(WRONG_TIME, "close", admin, booking = id)
+    t.advance(GRACE + 1)
+    t.call("sense", sensor, bay = "1", status = "Unoccupied")
+    t.equal(t.call("close", admin, booking = id), "overstay")
+    t.refused(CLOSED, "close", admin, booking = id)
+    t.equal(points_of(t, [owner.key.hex(), ann.key.hex(), bob.key.hex(), "manager"]), [1639, 1000, 290, 71])
+
+def test_the_next_driver_is_no_overstay(t):
+    admin, sensor, _, ann, bob = prepare(t)
+    second, first = t.call("book", bob, hours(t, bob, 2, 3)), t.call("book", ann, hours(t, ann, 1, 2))
+    t.advance(2 * HOUR + MINUTE)
+    t.call("sense", sensor, bay = "1", status = "Present")
+    t.advance(2 * HOUR)
+    t.equal([t.call("close", admin, booking = id) for id in [second, first]], ["overstay", "stay"])
+
+def test_computing(t):
+    admin, _, _, ann, _ = prepare(t)
+    phone, shop = t.device("op"), t.service_key("shop")
+    work = {"device": t.call("enrol", ann, phone, person = ann.key.hex(), cores = 4), "cores": 4, "start": t.now(), "end": t.now() + 30 * MINUTE}
+    t.refused(WRONG_TIME, "use", admin, phone, work)
+    t.advance(HOUR)
+    t.refused(MISSING_ROLE, "use", phone, work)
+    t.refused(NOT_SIGNED, "use", admin, work)
+    t.refused(TOO_MANY_CORES, "use", admin, phone, dict(work, cores = 5))
+    t.equal(t.call("use", admin, phone, work), 120)
+    t.refused(OVERLAP, "use", admin, phone, dict(work, start = work["end"] - 1))
+    t.fails("cap", "use", admin, phone, dict(work, start = work["end"], end = t.now()))
+    t.call("admit", admin, kind = "merchant", id = shop.key.hex())
+    sale = {"person": ann.key.hex(), "merchant": shop.key.hex(), "points": 1100}
+    t.refused(NOT_SIGNED, "redeem", ann, sale)
+    t.call("redeem", shop, ann, sale)
+    t.equal([line["balance"] for line in t.query("statement", account = ann.key.hex())], [1000, 1120, 20])
