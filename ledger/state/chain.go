@@ -130,6 +130,20 @@ func (j *judge) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vou
 	return v, nil
 }
 
+// needsPossession refuses to make the key of an operator certificate a device's key unless that key signed. Such keys
+// are on the log for anybody to copy, and a device's owner may blocklist its key, which revokes every operator
+// certificate that has it. known is the key's record, or nil.
+func (j *judge) needsPossession(v *vouching, known *ledger.KeyRecord, key ledger.Hash) (*outcome, error) {
+	if v.submitter == nil || known != nil {
+		return nil, nil
+	}
+	attested, err := j.fold.st.attestedKey(key)
+	if attested == nil || err != nil {
+		return nil, err
+	}
+	return refuse(reason.New(reason.KeyOfAnotherOwner, "key %x has an operator certificate, so it must sign", key)), nil
+}
+
 // quotaKey is whose own quota counts, beside the organisation's: a line key's. A CA has none.
 func (v *vouching) quotaKey() *ledger.Hash {
 	if v.ca != nil {

@@ -57,6 +57,9 @@ func (j *judge) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at ui
 	if no, err := j.nameable(known, p, x); no != nil || err != nil {
 		return no, err
 	}
+	if no, err := j.needsPossession(v, known, x.SPKI); no != nil || err != nil {
+		return no, err
+	}
 	if no, err := j.quota(v.quotaKey(), v.line, v.org); no != nil || err != nil {
 		return no, err
 	}
