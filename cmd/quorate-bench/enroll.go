@@ -23,12 +23,7 @@ import (
 )
 
 // enrollBench measures an operator's service, and step-ca if it is installed.
-type enrollBench struct {
-	bench
-	concurrency  int // clients
-	certificates int // for each protocol and turn
-	turns        int
-}
+type enrollBench struct{ serviceBench }
 
 func newBenchEnroll() *cobra.Command {
 	b := &enrollBench{}
@@ -50,7 +45,7 @@ Each rate is the median of its turns. docs/performance.md has the details.`,
 				return input.Usage(fmt.Errorf("--members must be between 1 and %d", ledger.MaxMembers))
 			case b.concurrency < 1 || b.concurrency > 1000:
 				return input.Usage(errors.New("--clients must be between 1 and 1,000"))
-			case b.certificates < 1 || b.certificates > 20_000:
+			case b.perTurn < 1 || b.perTurn > 20_000:
 				return input.Usage(errors.New("--certs must be between 1 and 20,000"))
 			case b.turns < 1 || b.turns > 20:
 				return input.Usage(errors.New("--turns must be between 1 and 20"))
@@ -63,7 +58,7 @@ Each rate is the median of its turns. docs/performance.md has the details.`,
 	}
 	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
 	cmd.Flags().IntVar(&b.concurrency, "clients", 64, "clients that request certificates at the same time")
-	cmd.Flags().IntVar(&b.certificates, "certs", 1024, "certificates for each protocol in each turn")
+	cmd.Flags().IntVar(&b.perTurn, "certs", 1024, "certificates for each protocol in each turn")
 	cmd.Flags().IntVar(&b.turns, "turns", 3, "turns of each protocol")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
 	return cmd
@@ -93,7 +88,7 @@ type stepCAFigures struct {
 type issuance struct {
 	PerSecond float64   `json:"per_second"` // the median of Turns
 	Turns     []float64 `json:"turns"`
-	CACPUMS   float64   `json:"ca_cpu_ms"`    // of the CA's process
+	ServerMS  float64   `json:"ca_cpu_ms"`    // of the CA's process
 	OtherMS   float64   `json:"other_cpu_ms"` // of this process, which runs the clients and the nodes
 }
 
@@ -103,7 +98,7 @@ func (r *enrollFigures) table(out io.Writer) {
 	row := func(what, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", what, fmt.Sprintf(format, args...)) }
 	rate := func(what string, i issuance) {
 		row(what, "%.0f/s (turns %.0f); CPU for each: %.2f ms in the CA, %.2f ms in clients and nodes",
-			i.PerSecond, i.Turns, i.CACPUMS, i.OtherMS)
+			i.PerSecond, i.Turns, i.ServerMS, i.OtherMS)
 	}
 	row("members, cores, clients", "%d, %d, %d", r.Members, r.Cores, r.Clients)
 	rate("ACME orders", r.ACME)
@@ -122,10 +117,10 @@ func (r *enrollFigures) table(out io.Writer) {
 	row("ratio of CMP to step-ca's /1.0/sign", "%.2f", s.CMPRatio)
 }
 
-// A requestFunc obtains one certificate. Concurrent calls have different client numbers.
+// A requestFunc obtains one certificate or completes one login. Concurrent calls have different client numbers.
 type requestFunc func(ctx context.Context, client int) error
 
-// A workload is one protocol of one CA.
+// A workload is one protocol of one server.
 type workload struct {
 	name    string
 	ca      *process
@@ -175,21 +170,21 @@ func (b *enrollBench) run() (_ *enrollFigures, err error) {
 }
 
 // measure runs the workloads in turns. A short turn that is not counted opens the connections first.
-func (b *enrollBench) measure(workloads []workload) error {
+func (b *serviceBench) measure(workloads []workload) error {
 	for _, w := range workloads {
 		if err := b.issue(w, b.concurrency); err != nil {
 			return err
 		}
 	}
-	each := func(cpu time.Duration) float64 { return cpu.Seconds() * 1000 / float64(b.turns*b.certificates) }
+	each := func(cpu time.Duration) float64 { return cpu.Seconds() * 1000 / float64(b.turns*b.perTurn) }
 	for turn := range b.turns {
 		for _, w := range workloads {
 			begin, ca, other := time.Now(), w.ca.cpuTime(), processorTime()
-			if err := b.issue(w, b.certificates); err != nil {
+			if err := b.issue(w, b.perTurn); err != nil {
 				return err
 			}
-			r, rate := w.result, float64(b.certificates)/time.Since(begin).Seconds()
-			r.CACPUMS += each(w.ca.cpuTime() - ca)
+			r, rate := w.result, float64(b.perTurn)/time.Since(begin).Seconds()
+			r.ServerMS += each(w.ca.cpuTime() - ca)
 			r.OtherMS += each(processorTime() - other)
 			r.Turns = append(r.Turns, rate)
 			r.PerSecond = median(slices.Clone(r.Turns))
@@ -199,8 +194,8 @@ func (b *enrollBench) measure(workloads []workload) error {
 	return nil
 }
 
-// issue has the clients obtain n certificates between them. It stops at the first failure.
-func (b *enrollBench) issue(w workload, n int) error {
+// issue has the clients make n requests between them. It stops at the first failure.
+func (b *serviceBench) issue(w workload, n int) error {
 	ctx, cancel := context.WithCancelCause(b.ctx)
 	defer cancel(nil)
 	var started atomic.Int64

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// A process is a CA that runs as a child process.
+// A process is a server that runs as a child process.
 type process struct {
 	cmd    *exec.Cmd
 	exited chan struct{}

@@ -52,18 +52,27 @@ func newServe() *cobra.Command {
 	}
 }
 
+// A serviceBench runs concurrent clients against an operator's service and its peers, in turns.
+type serviceBench struct {
+	bench
+	concurrency int // clients
+	perTurn     int // requests of each workload
+	turns       int
+}
+
 // A serviceProcess is the running service of op-one.
 type serviceProcess struct {
 	*process
 	id        ledger.OrgID
 	url       string
+	issuer    string
 	adminFile string
 	roots     *x509.CertPool
 	web       *http.Client
 }
 
 // startService creates the services as "quorate up" does, and then runs op-one's as a child process.
-func (b *enrollBench) startService() (*serviceProcess, error) {
+func (b *serviceBench) startService() (*serviceProcess, error) {
 	b.say("starting the service")
 	var nodes []string
 	for _, m := range b.running {
@@ -74,7 +83,8 @@ func (b *enrollBench) startService() (*serviceProcess, error) {
 		return nil, err
 	}
 	o := created[0]
-	s := &serviceProcess{id: o.Env.Organisation.ID, url: o.Config.HTTPS.URL, adminFile: o.AdminFile(), roots: x509.NewCertPool()}
+	s := &serviceProcess{id: o.Env.Organisation.ID, url: o.Config.HTTPS.URL, issuer: o.Issuer(), adminFile: o.AdminFile(),
+		roots: x509.NewCertPool()}
 	chain := o.Env.Issuer.Chain()
 	s.roots.AddCert(chain[len(chain)-1])
 	s.web = newWebClient(s.roots, b.concurrency)
@@ -99,7 +109,7 @@ func (b *enrollBench) serviceWorkloads(s *serviceProcess, r *enrollFigures) ([]w
 	if err != nil {
 		return nil, fmt.Errorf("creating ACME accounts: %w", err)
 	}
-	n := b.concurrency + b.turns*b.certificates
+	n := b.concurrency + b.turns*b.perTurn
 	b.say("publishing and transferring %s", cli.Count(n, "device"))
 	devices := make(chan device, n)
 	for len(devices) < n {

@@ -35,7 +35,7 @@ var ranges = []Range{
 	{700, 799, "Contracts", "Calls, roles, deployments and proofs of values. See docs/contracts.md.", contracts},
 	{800, 819, "DID resolution", "See docs/did-method.md.", dids},
 	{820, 859, "Persons and logins", "See docs/persons.md.", persons},
-	{860, 899, "OpenID Connect", "Refusals by an operator's login service.", logins},
+	{860, 899, "OpenID Connect", "Refusals by an operator's login service. See docs/login.md.", logins},
 	{900, 949, "Batches", "See docs/factory.md.", batches},
 	{950, 979, "Gateways", "Refusals by `quorate gateway`. See docs/gateways/README.md.", gateways},
 	{1000, 1255, "Refusals by a contract", "Each contract documents its own codes.", contractRefusals},

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/operate"
 	"github.com/quorate-pki/quorate/internal/cli/scenario"
 	"github.com/quorate-pki/quorate/internal/devnet"
+	"github.com/quorate-pki/quorate/internal/devnet/operators"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/server"
@@ -41,9 +42,9 @@ func newDemo() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo [--devices 100] [--members 4] [--dir DIR]",
 		Short: "Show the main job from the founding of a consortium to a revocation",
-		Long: `Found a consortium on this machine, let a factory make devices and publish them, check every receipt offline,
-ask by OCSP, enrol one at an operator's CA, revoke it and see that at every member, go on without one member, wipe
-that member and bring it back, and check every directory. Needs nothing but this binary.`,
+		Long: `Bootstrap a consortium on this machine, publish a factory's devices, and check their receipts offline and by OCSP.
+Enrol one device at an operator's CA, sign a subscriber in to an app, and revoke the device. Then continue without one
+member, wipe and recover that member, and check every directory. The demo needs nothing but this binary.`,
 		Example: "  quorate demo\n  quorate demo --devices 5000 --dir /tmp/q-demo\n  quorate demo --members 1",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -72,6 +73,7 @@ that member and bring it back, and check every directory. Needs nothing but this
 	cmd.Flags().IntVar(&members, "members", bootstrap.DefaultMembers, "members of the consortium")
 	cmd.Flags().StringVar(&keep, "dir", "", "keep the consortium in this directory; default: a temporary one")
 	cmd.AddCommand(scenario.Demos()...)
+	cmd.AddCommand(newLogin())
 	cmd.AddCommand(newSlicing())
 	return cmd
 }
@@ -87,6 +89,7 @@ type demo struct {
 
 	consortium *devnet.Consortium
 	members    []*server.Member // nil: stopped
+	services   []*operators.Operator
 	client     *client.Client
 	items      []client.Item
 	found      []*client.Found
@@ -114,6 +117,7 @@ func (d *demo) run() error {
 		{"OCSP: ask every member for one", d.askGood},
 		{"transfer it to op-one", d.transfer},
 		{"enrol it at op-one's CA by CMP", d.enrol},
+		{"sign a subscriber of op-two in to an app of op-one", d.signIn},
 		{"revoke it by two of three admin keys", d.revoke},
 		{"OCSP: ask every member again", d.askRevoked},
 		{"prove the status of its operator certificate", d.proveEnrolled},
@@ -146,13 +150,16 @@ func (d *demo) run() error {
 		fmt.Fprintf(d.out, "%s (%s)\n", result, took.Round(time.Millisecond))
 		d.rows = append(d.rows, demoRow{s.what, result, took})
 	}
-	failed = errors.Join(failed, server.StopAll(d.members))
+	failed = errors.Join(failed, d.stop())
 	if failed != nil {
 		return failed
 	}
 	d.table()
 	return nil
 }
+
+// stop stops whatever still runs.
+func (d *demo) stop() error { return errors.Join(d.stopServices(), server.StopAll(d.members)) }
 
 func (d *demo) table() {
 	fmt.Fprintln(d.out)

@@ -3,7 +3,6 @@ package demo
 import (
 	"crypto/rand"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -54,14 +53,23 @@ func (d *demo) transfer() (string, error) {
 	return "signed by the admins of both", nil
 }
 
+func (d *demo) startServices() (err error) {
+	d.services, err = operators.Start(d.ctx, d.dir, devnet.URLs(d.members), bootstrap.QuietLog())
+	return err
+}
+
+func (d *demo) stopServices() error {
+	services := d.services
+	d.services = nil
+	return operators.Stop(services)
+}
+
 // enrol starts the operators' services and lets the chosen device request a certificate for a new key.
-func (d *demo) enrol() (result string, err error) {
-	services, err := operators.Start(d.ctx, d.dir, devnet.URLs(d.members), bootstrap.QuietLog())
-	if err != nil {
+func (d *demo) enrol() (string, error) {
+	if err := d.startServices(); err != nil {
 		return "", err
 	}
-	defer func() { err = errors.Join(err, operators.Stop(services)) }()
-	opOne := services[0]
+	opOne := d.services[0]
 	root, err := os.ReadFile(opOne.RootFile())
 	if err != nil {
 		return "", err

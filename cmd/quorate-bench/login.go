@@ -1,0 +1,269 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"runtime"
+	"sync/atomic"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/signin"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const (
+	maxVisitors    = 1024 // subscribers who sign in
+	enrolmentBatch = 1000 // subscribers in one request
+)
+
+// loginBench measures an operator's OpenID Connect provider against the library that it is built on.
+type loginBench struct {
+	serviceBench
+	subscribers int
+	// visitors queues the subscribers who sign in. A client takes one out for a login, so no phone has two requests.
+	visitors chan *subscriber.Subscriber
+}
+
+func newBenchLogin() *cobra.Command {
+	b := &loginBench{}
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "login [--subscribers 100000] [--json]",
+		Short: "Complete logins per second, beside the bare OpenID Connect library",
+		Long: `Run a consortium in this process and an operator's service in another. Enrol the subscribers, and sign some of them in
+by CIBA and by the code flow. In turns, measure the same flows against the bare library, which runs in a third process,
+keeps its state in memory and approves everything. Each rate is the median of its turns. docs/performance.md has the
+details.`,
+		Example: "  quorate-bench login\n  quorate-bench login --subscribers 1000 --turns 1 --json",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case b.members < 1 || b.members > ledger.MaxMembers:
+				return input.Usage(fmt.Errorf("--members must be between 1 and %d", ledger.MaxMembers))
+			case b.concurrency < 1 || b.concurrency > 1000:
+				return input.Usage(errors.New("--clients must be between 1 and 1,000"))
+			case b.subscribers < b.concurrency || b.subscribers > 10_000_000:
+				return input.Usage(errors.New("--subscribers must be between --clients and 10,000,000"))
+			case b.perTurn < 1 || b.perTurn > 100_000:
+				return input.Usage(errors.New("--logins must be between 1 and 100,000"))
+			case b.turns < 1 || b.turns > 20:
+				return input.Usage(errors.New("--turns must be between 1 and 20"))
+			}
+			return measured(cmd, asJSON, func(dir string) (figures, error) {
+				b.ctx, b.dir, b.log = cmd.Context(), dir, cmd.ErrOrStderr()
+				return b.run()
+			})
+		},
+	}
+	cmd.Flags().IntVar(&b.members, "members", 1, "members of the consortium; only enrolments and first logins need them")
+	cmd.Flags().IntVar(&b.subscribers, "subscribers", 100_000, "subscribers to enrol")
+	cmd.Flags().IntVar(&b.concurrency, "clients", 64, "logins at the same time")
+	cmd.Flags().IntVar(&b.perTurn, "logins", 512, "logins for each flow in each turn")
+	cmd.Flags().IntVar(&b.turns, "turns", 3, "turns of each flow")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
+	return cmd
+}
+
+// loginFigures is what "quorate-bench login --json" prints. Memory and CPU figures are 0 where the system has no /proc.
+type loginFigures struct {
+	Members              int       `json:"members"`
+	Cores                int       `json:"cores"`
+	Clients              int       `json:"clients"`
+	Subscribers          int       `json:"subscribers"`
+	EnrolmentsPerSecond  float64   `json:"enrolments_per_second"`
+	FirstLoginsPerSecond float64   `json:"first_logins_per_second"` // by CIBA; each writes a consent to the ledger
+	CIBA                 loginFlow `json:"ciba"`
+	Code                 loginFlow `json:"code_flow"`
+	LedgerEntries        uint64    `json:"ledger_entries"` // that the log gained during the turns
+	ServicePeakMiB       float64   `json:"service_peak_mib"`
+}
+
+// A loginFlow compares the service with the bare library in one flow.
+type loginFlow struct {
+	Service  loginRate `json:"service"`
+	Bare     loginRate `json:"bare"`
+	Ratio    float64   `json:"ratio"`     // the service's rate / the library's rate
+	CPURatio float64   `json:"cpu_ratio"` // the library's CPU time / the service's, both with their clients
+}
+
+// A loginRate is an issuance with the names that fit logins. The CPU times are per login.
+type loginRate struct {
+	PerSecond float64   `json:"per_second"`
+	Turns     []float64 `json:"turns"`
+	ServerMS  float64   `json:"provider_cpu_ms"`
+	OtherMS   float64   `json:"other_cpu_ms"` // of the apps, browsers, phones and nodes
+}
+
+func (f *loginFlow) compare() {
+	f.Ratio = f.Service.PerSecond / f.Bare.PerSecond
+	if f.Service.ServerMS > 0 {
+		f.CPURatio = (f.Bare.ServerMS + f.Bare.OtherMS) / (f.Service.ServerMS + f.Service.OtherMS)
+	}
+}
+
+func (r *loginFigures) table(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	defer w.Flush()
+	row := func(what, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", what, fmt.Sprintf(format, args...)) }
+	rate := func(what string, l loginRate) {
+		row(what, "%.0f/s (turns %.0f); CPU for each: %.2f ms in the provider, %.2f ms in clients and nodes",
+			l.PerSecond, l.Turns, l.ServerMS, l.OtherMS)
+	}
+	flow := func(name string, f loginFlow) {
+		rate(name, f.Service)
+		rate(name+": bare library", f.Bare)
+		row(name+": ratio", "%.2f; by CPU time %.2f", f.Ratio, f.CPURatio)
+	}
+	row("members, cores, clients, subscribers", "%d, %d, %d, %d", r.Members, r.Cores, r.Clients, r.Subscribers)
+	row("enrolments", "%.0f/s", r.EnrolmentsPerSecond)
+	row("first logins, with a new consent", "%.0f/s", r.FirstLoginsPerSecond)
+	flow("CIBA", r.CIBA)
+	flow("code flow", r.Code)
+	row("log entries written during the turns", "%d", r.LedgerEntries)
+	row("peak memory of the service", "%.0f MiB", r.ServicePeakMiB)
+}
+
+func (b *loginBench) run() (_ *loginFigures, err error) {
+	if err := b.establish(); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, server.StopAll(b.running)) }()
+	r := &loginFigures{Members: b.members, Cores: runtime.NumCPU(), Clients: b.concurrency, Subscribers: b.subscribers}
+	service, err := b.startService()
+	if err != nil {
+		return nil, fmt.Errorf("starting the service: %w", err)
+	}
+	defer service.stop()
+	app, err := b.prepare(service, r)
+	if err != nil {
+		return nil, err
+	}
+	bare, credentials, err := startBare(b.ctx, service.web)
+	if err != nil {
+		return nil, fmt.Errorf("starting the bare library: %w", err)
+	}
+	defer bare.stop()
+	bareApp, err := newLoginApp(b.ctx, credentials, service.web)
+	if err != nil {
+		return nil, err
+	}
+	r.LedgerEntries, err = b.measureLogins([]workload{
+		{"CIBA", service.process, b.byVisitor(app.ciba), (*issuance)(&r.CIBA.Service)},
+		{"bare CIBA", bare, byNobody(bareApp.ciba), (*issuance)(&r.CIBA.Bare)},
+		{"code flow", service.process, b.byVisitor(app.codeFlow), (*issuance)(&r.Code.Service)},
+		{"bare code flow", bare, byNobody(bareApp.codeFlow), (*issuance)(&r.Code.Bare)}})
+	r.CIBA.compare()
+	r.Code.compare()
+	r.ServicePeakMiB = service.peakMiB()
+	return r, err
+}
+
+// measureLogins runs the workloads and returns how many entries the log gained meanwhile.
+func (b *loginBench) measureLogins(workloads []workload) (uint64, error) {
+	_, before, err := b.clients[0].Checkpoint(b.ctx)
+	if err != nil {
+		return 0, err
+	}
+	if err := b.measure(workloads); err != nil {
+		return 0, err
+	}
+	_, after, err := b.clients[0].Checkpoint(b.ctx)
+	if err != nil {
+		return 0, err
+	}
+	return after.Size - before.Size, nil
+}
+
+// prepare enrols the subscribers, registers an app, and has each visitor consent to it.
+func (b *loginBench) prepare(s *serviceProcess, r *loginFigures) (*loginApp, error) {
+	api, err := admin.Open(s.adminFile)
+	if err != nil {
+		return nil, err
+	}
+	b.say("enrolling %s", cli.Count(b.subscribers, "subscriber"))
+	begin := time.Now()
+	if err := b.enrol(s, api); err != nil {
+		return nil, err
+	}
+	r.EnrolmentsPerSecond = float64(b.subscribers) / time.Since(begin).Seconds()
+
+	var credentials oidc.Client
+	registration := oidc.Registration{Name: "Benchmark", RedirectURIs: []string{loginRedirect}, CIBA: true}
+	if err := api.Call(b.ctx, http.MethodPost, signin.AppsPath, registration, &credentials); err != nil {
+		return nil, fmt.Errorf("registering the app: %w", err)
+	}
+	app, err := newLoginApp(b.ctx, credentials, s.web)
+	if err != nil {
+		return nil, err
+	}
+	n := len(b.visitors)
+	b.say("first logins of %s; the service has needed %.0f MiB so far", cli.Count(n, "subscriber"), s.peakMiB())
+	begin = time.Now()
+	err = b.issue(workload{name: "first login", request: b.byVisitor(app.ciba)}, n)
+	r.FirstLoginsPerSecond = float64(n) / time.Since(begin).Seconds()
+	return app, err
+}
+
+func phoneNumber(i int) string { return fmt.Sprintf("+86138%08d", i) }
+
+// enrol registers all subscribers through the admin API, each with a key of their own. The visitors are spread evenly
+// among them.
+func (b *loginBench) enrol(s *serviceProcess, api *admin.Client) error {
+	b.visitors = make(chan *subscriber.Subscriber, min(b.subscribers, maxVisitors))
+	stride := b.subscribers / cap(b.visitors)
+	var next atomic.Int64
+	send := func(ctx context.Context, _ int) error {
+		var batch []person.Enrolment
+		end := int(next.Add(enrolmentBatch))
+		for i := end - enrolmentBatch; i < min(end, b.subscribers); i++ {
+			key, err := newP256()
+			if err != nil {
+				return err
+			}
+			e := person.Enrolment{Phone: phoneNumber(i), Claims: map[string]any{"name": fmt.Sprintf("Subscriber %d", i)}}
+			if e.Possession, err = person.ProvePossession(key, e.Phone); err != nil {
+				return err
+			}
+			if batch = append(batch, e); i%stride == 0 && i/stride < cap(b.visitors) {
+				client, err := phone.New(phone.Config{Issuer: s.issuer, Card: key, HTTP: s.web})
+				if err != nil {
+					return err
+				}
+				b.visitors <- &subscriber.Subscriber{Number: e.Phone, Phone: client}
+			}
+		}
+		return subscriber.EnrolAll(ctx, api, batch...)
+	}
+	// Three requests at a time keep this process, the database and the ledger busy together.
+	senders := serviceBench{bench: b.bench, concurrency: 3}
+	return senders.issue(workload{name: "enrolment", request: send}, (b.subscribers+enrolmentBatch-1)/enrolmentBatch)
+}
+
+// A flowFunc completes one login.
+type flowFunc func(context.Context, *subscriber.Subscriber) error
+
+func (b *loginBench) byVisitor(flow flowFunc) requestFunc {
+	return func(ctx context.Context, _ int) error {
+		who := <-b.visitors
+		defer func() { b.visitors <- who }()
+		return flow(ctx, who)
+	}
+}
+
+func byNobody(flow flowFunc) requestFunc {
+	return func(ctx context.Context, _ int) error { return flow(ctx, nil) }
+}

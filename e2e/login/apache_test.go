@@ -1,0 +1,65 @@
+package login
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+// Debian's paths. /usr/sbin is not in every user's PATH.
+const (
+	apacheProgram = "/usr/sbin/apache2"
+	apacheModules = "/usr/lib/apache2/modules"
+)
+
+// apacheConfig is what the guide's example needs around it. The user and the group apply only if root runs the test.
+const apacheConfig = `
+ServerName localhost
+Listen ${ADDRESS}
+User #65534
+Group #65534
+PidFile apache.pid
+ErrorLog "|/bin/sh -c 'exec cat >&2'"
+DocumentRoot .
+Header set X-Name %{OIDC_CLAIM_name}e env=OIDC_CLAIM_name
+Header set X-Phone %{OIDC_CLAIM_phone_number}e env=OIDC_CLAIM_phone_number
+`
+
+func (w *world) testApache(t *testing.T) {
+	program := testtier.Peer(t, apacheProgram)
+	if _, err := os.Stat(apacheModules + "/mod_auth_openidc.so"); err != nil {
+		testtier.Missing(t, "mod_auth_openidc")
+	}
+	dir, err := os.MkdirTemp("", "apache-") // Apache's user cannot enter t.TempDir.
+	check(t, err)
+	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
+	var config string
+	for _, module := range []string{"mpm_event", "authn_core", "authz_core", "authz_user", "headers", "auth_openidc"} {
+		config += fmt.Sprintf("LoadModule %s_module %s/mod_%[1]s.so\n", module, apacheModules)
+	}
+	check(t, os.WriteFile(filepath.Join(dir, "apache.conf"), []byte(config+apacheConfig+example(t, "login.conf")), 0o600))
+	check(t, os.WriteFile(filepath.Join(dir, "orders"), []byte("your orders"), 0o644))
+	check(t, os.Chmod(filepath.Join(dir, "orders"), 0o644))
+	check(t, os.Chmod(dir, 0o755))
+
+	a := w.register(t, oidc.Registration{})
+	cmd := exec.CommandContext(t.Context(), program, "-d", dir, "-f", "apache.conf", "-D", "FOREGROUND")
+	cmd.Env = append(a.env(), "ADDRESS="+a.address, "RANDOM_PASSPHRASE="+rand.Text())
+	// Apache removes its shared memory only when it stops by itself, and it then signals its whole process group.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	serve(t, a, cmd)
+
+	page := signIn(t, w.alice, subscriber.Visit{URL: a.url() + "/orders", Claims: []string{"name"}})
+	if got := (attributes{page.Header.Get("X-Name"), page.Header.Get("X-Phone")}); page.Body != "your orders" || got != (attributes{Name: "Alice Li"}) {
+		t.Errorf("got %+v and the page %q", got, page.Body)
+	}
+}
