@@ -8,8 +8,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"html/template"
+	"io/fs"
 	"net/http"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -151,6 +154,10 @@ func New(operator string) (*Renderer, error) {
 		if err != nil {
 			return nil, err
 		}
+		source, err := texts.inline()
+		if err != nil {
+			return nil, err
+		}
 		r.templates[language], err = template.New("").Funcs(template.FuncMap{
 			"operator": func() string { return operator },
 			"language": func() string { return language },
@@ -158,7 +165,7 @@ func New(operator string) (*Renderer, error) {
 			"purpose":  texts.purpose,
 			"date":     func(t time.Time) string { return t.UTC().Format(texts["date"]) },
 			"initial":  func(name string) string { return strings.ToUpper(fmt.Sprintf("%.1s", strings.TrimSpace(name))) },
-		}).ParseFS(files, "templates/*.html")
+		}).Parse(source)
 		if err != nil {
 			return nil, fmt.Errorf("parsing the pages: %w", err)
 		}
@@ -175,6 +182,33 @@ func readTexts(language string) (t texts, err error) {
 		err = json.Unmarshal(data, &t)
 	}
 	return t, err
+}
+
+// plainText matches a template action that shows a text without arguments.
+var plainText = regexp.MustCompile(`\{\{t "([^"]+)"\}\}`)
+
+// inline returns the source of all templates with the plain texts filled in. Looking them up and escaping them for each
+// request would be most of the cost of a page.
+func (t texts) inline() (string, error) {
+	names, err := fs.Glob(files, "templates/*.html")
+	if err != nil {
+		return "", err
+	}
+	var source strings.Builder
+	for _, name := range names {
+		data, err := files.ReadFile(name)
+		if err != nil {
+			return "", err
+		}
+		source.Write(data)
+	}
+	return plainText.ReplaceAllStringFunc(source.String(), func(action string) string {
+		text, err := t.format(plainText.FindStringSubmatch(action)[1])
+		if err != nil {
+			return action // It fails when the page is rendered.
+		}
+		return template.HTMLEscapeString(text)
+	}), nil
 }
 
 func (t texts) format(name string, args ...any) (string, error) {
@@ -215,6 +249,7 @@ func (p *Renderer) Render(w http.ResponseWriter, r *http.Request, status int, pa
 	}
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")
+	h.Set("Content-Length", strconv.Itoa(body.Len()))
 	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("Cache-Control", "no-store")
 	h.Set("Referrer-Policy", "same-origin")

@@ -1,12 +1,14 @@
 package signin
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/quorate-pki/quorate/identity/endpoints"
@@ -31,6 +33,8 @@ type directory struct {
 
 	names atomic.Pointer[[]string] // of the active operators, sorted; nil before the first Sync
 	ready atomic.Bool              // whether a Sync has succeeded
+
+	decoded sync.Map // from an operator's name to its latest *decoded
 }
 
 func (d *directory) check(context.Context) error {
@@ -55,15 +59,39 @@ func (d *directory) Operators() (list []oidc.Operator, err error) {
 		return nil, reason.New(reason.RegistryStale, "the list of operators has not been read yet")
 	}
 	for _, name := range *names {
-		r, err := d.record(name)
+		o, err := d.operator(name)
 		if err != nil {
 			return nil, err
 		}
-		if issuer := r.Service(serviceID); issuer != "" {
-			list = append(list, oidc.Operator{Name: name, Issuer: issuer, Keys: tokenKeys(r).KeySet().Keys})
+		if o.Issuer != "" {
+			list = append(list, o)
 		}
 	}
 	return list, nil
+}
+
+// A decoded is an operator with the ledger value that describes it.
+type decoded struct {
+	value    []byte
+	operator oidc.Operator
+}
+
+// operator returns what an operator has published. Every sign-in page lists the operators, so it decodes a value only once.
+func (d *directory) operator(name string) (oidc.Operator, error) {
+	value, err := d.ledger.Get(endpoints.Name, name)
+	if err != nil || value == nil {
+		return oidc.Operator{}, err
+	}
+	if last, ok := d.decoded.Load(name); ok && bytes.Equal(last.(*decoded).value, value) {
+		return last.(*decoded).operator, nil
+	}
+	r, err := endpoints.Decode(value)
+	if err != nil {
+		return oidc.Operator{}, err
+	}
+	o := oidc.Operator{Name: name, Issuer: r.Service(serviceID), Keys: tokenKeys(r).KeySet().Keys}
+	d.decoded.Store(name, &decoded{bytes.Clone(value), o})
+	return o, nil
 }
 
 // tokenKeys returns a record with only the provider's keys.
