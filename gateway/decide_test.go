@@ -4,9 +4,12 @@ import (
 	"encoding/base64"
 	"encoding/pem"
 	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strongswan/govici/vici"
 
 	"github.com/quorate-pki/quorate/gateway/view"
 	"github.com/quorate-pki/quorate/internal/reason"
@@ -86,6 +89,40 @@ func TestDecideSA(t *testing.T) {
 		if got := codeOf(rules.decideSA(ikeSA{established: noon.Add(-tc.age)}, tc.certs, noon)); got != tc.want {
 			t.Errorf("%s: got %s, want %s", name, got, tc.want)
 		}
+	}
+}
+
+// A peer with an unknown identity must not extend its grace period by rekeying.
+func TestRekeyKeepsTheAge(t *testing.T) {
+	type section = map[string]any
+	sa := func(id int) section {
+		return section{"uniqueid": strconv.Itoa(id), "remote-id": "unknown", "state": "ESTABLISHED", "established": "0"}
+	}
+	history, now := saHistory{}, noon
+	decide := func(content section) reason.Code {
+		t.Helper()
+		m, err := vici.MarshalMessage(section{"cells": content})
+		if err != nil {
+			t.Fatal(err)
+		}
+		sas := history.read(m, []string{"cells"}, now)
+		if len(sas) != 1 {
+			t.Fatalf("got the SAs %v, want one", sas)
+		}
+		return codeOf(Rules{}.decideSA(sas[0], nil, now))
+	}
+	if got := decide(sa(0)); got != reason.Accepted {
+		t.Errorf("a new SA: got %s", got)
+	}
+	for id := range 5 {
+		now = now.Add(time.Second)
+		decide(section{"old": sa(id), "new": sa(id + 1)})
+	}
+	if got := decide(sa(5)); got != reason.PeerNotPublished {
+		t.Errorf("after five rekeyings: got %s", got)
+	}
+	if history.forget(now.Add(time.Hour)); len(history) > 0 {
+		t.Errorf("the history keeps %v", history)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -25,13 +26,37 @@ const (
 	revocationLag = 15 * time.Second
 	// catchUpTime is how long a gateway that starts with a stale view has to update it before that ends all SAs.
 	catchUpTime = 5 * time.Minute
+	// forgetTime is how long the gateway remembers an SA that charon no longer lists. charon does not list a busy SA.
+	forgetTime = 10 * time.Minute
 )
 
 // An ikeSA is an authenticated IKE SA.
 type ikeSA struct {
 	id, connection string
 	identity       string    // the peer's IKE identity
-	established    time.Time // up to a second before the true time
+	established    time.Time // when the peer authenticated; up to a second before the true time
+}
+
+// An saHistory remembers when the peer of each SA authenticated, by the SA's id.
+//
+// A peer can rekey its SA at any time without showing a certificate, and charon then reports a new SA with a new age.
+// Without the history, a peer that keeps rekeying would always seem to have just authenticated.
+type saHistory map[string]saTimes
+
+type saTimes struct{ established, seen time.Time }
+
+// note records an SA, and returns it with the earliest time that is known for it.
+func (h saHistory) note(sa ikeSA, now time.Time) ikeSA {
+	if known, ok := h[sa.id]; ok && known.established.Before(sa.established) {
+		sa.established = known.established
+	}
+	h[sa.id] = saTimes{sa.established, now}
+	return sa
+}
+
+// forget drops the SAs that have not been seen for forgetTime.
+func (h saHistory) forget(now time.Time) {
+	maps.DeleteFunc(h, func(_ string, t saTimes) bool { return now.Sub(t.seen) > forgetTime })
 }
 
 // decideSA returns why an SA must end, or nil. certs are the unexpired certificates that have the peer's identity.
@@ -56,26 +81,41 @@ func (rules Rules) decideSA(sa ikeSA, certs []*view.Certificate, now time.Time) 
 	return refusal
 }
 
-// readSAs returns the authenticated SAs of the named connections in a list-sa or ike-updown message.
-func readSAs(m *vici.Message, connections []string, now time.Time) (out []ikeSA) {
+// read returns the authenticated SAs of the named connections in a list-sa, ike-updown or ike-rekey message.
+func (h saHistory) read(m *vici.Message, connections []string, now time.Time) (out []ikeSA) {
 	for _, connection := range connections {
 		section, ok := m.Get(connection).(*vici.Message)
 		if !ok {
 			continue
 		}
-		text := func(key string) string { s, _ := section.Get(key).(string); return s }
-		if state := text("state"); m.Get("up") != "yes" && state != "ESTABLISHED" && state != "REKEYING" {
-			continue
+		old, hasOld := section.Get("old").(*vici.Message)
+		successor, hasNew := section.Get("new").(*vici.Message)
+		switch state := field(section, "state"); {
+		case hasOld && hasNew:
+			sa := h.note(parseSA(old, connection, now), now)
+			delete(h, sa.id)
+			sa.id = field(successor, "uniqueid")
+			out = append(out, h.note(sa, now))
+		case m.Get("up") == "yes" || state == "ESTABLISHED" || state == "REKEYING":
+			out = append(out, h.note(parseSA(section, connection, now), now))
 		}
-		age, _ := strconv.Atoi(text("established")) // An event may not have it.
-		out = append(out, ikeSA{id: text("uniqueid"), connection: connection, identity: text("remote-id"),
-			established: now.Add(-time.Duration(age+1) * time.Second)})
 	}
 	return out
 }
 
-// watchStrongSwan terminates refused SAs until the connection to charon fails. It checks each new SA, and checks all SAs
-// whenever a status changes on the ledger.
+func parseSA(section *vici.Message, connection string, now time.Time) ikeSA {
+	age, _ := strconv.Atoi(field(section, "established")) // An event may not have it.
+	return ikeSA{id: field(section, "uniqueid"), connection: connection, identity: field(section, "remote-id"),
+		established: now.Add(-time.Duration(age+1) * time.Second)}
+}
+
+func field(m *vici.Message, key string) string {
+	s, _ := m.Get(key).(string)
+	return s
+}
+
+// watchStrongSwan terminates refused SAs until the connection to charon fails. It checks each new or rekeyed SA, and
+// checks all SAs whenever a status changes on the ledger.
 func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 	session, err := vici.NewSession(vici.WithSocketPath(g.cfg.path(g.cfg.StrongSwan.Socket)))
 	if err != nil {
@@ -85,9 +125,10 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 	defer context.AfterFunc(ctx, func() { _ = session.Close() })() // Subscribe takes no context.
 	events := make(chan vici.Event, 1024)                          // The next sweep makes up for events that do not fit.
 	session.NotifyEvents(events)
-	if err := session.Subscribe("ike-updown"); err != nil {
+	if err := session.Subscribe("ike-updown", "ike-rekey"); err != nil {
 		return fmt.Errorf("subscribing to charon's events: %w", err)
 	}
+	history := saHistory{}
 	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()
 	for due, swept := true, uint64(0); ; {
@@ -95,7 +136,7 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 		var last uint64
 		_ = g.view.Read(func(s *view.State) error { last = s.LastChange; return nil })
 		if due || last != swept {
-			if err := g.sweep(ctx, session, last != swept); err != nil {
+			if err := g.sweep(ctx, session, history, last != swept); err != nil {
 				return err
 			}
 			due, swept = false, last
@@ -111,8 +152,8 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 			if !ok {
 				return errors.New("charon closed the connection")
 			}
-			if event.Message.Get("up") == "yes" {
-				if err := g.enforce(ctx, session, readSAs(event.Message, g.cfg.StrongSwan.Connections, g.now())); err != nil {
+			if event.Name == "ike-rekey" || event.Message.Get("up") == "yes" {
+				if err := g.enforce(ctx, session, history.read(event.Message, g.cfg.StrongSwan.Connections, g.now())); err != nil {
 					return err
 				}
 			}
@@ -121,7 +162,7 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 }
 
 // sweep checks all SAs. With flush, it first drops charon's cached OCSP responses and CRLs, which would let a peer back in.
-func (g *Gateway) sweep(ctx context.Context, session *vici.Session, flush bool) error {
+func (g *Gateway) sweep(ctx context.Context, session *vici.Session, history saHistory, flush bool) error {
 	ctx, cancel := context.WithTimeout(ctx, viciTimeout)
 	defer cancel()
 	if flush {
@@ -139,8 +180,9 @@ func (g *Gateway) sweep(ctx context.Context, session *vici.Session, flush bool) 
 		if err != nil {
 			return fmt.Errorf("listing the IKE SAs: %w", err)
 		}
-		sas = append(sas, readSAs(m, g.cfg.StrongSwan.Connections, g.now())...)
+		sas = append(sas, history.read(m, g.cfg.StrongSwan.Connections, g.now())...)
 	}
+	history.forget(g.now())
 	return g.enforce(ctx, session, sas)
 }
 
