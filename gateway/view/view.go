@@ -9,6 +9,7 @@
 package view
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,9 +26,10 @@ import (
 )
 
 const (
-	longPoll   = 2 * time.Second        // how long a node may hold a request for new entries
-	pause      = 20 * time.Millisecond  // between updates, so that a busy log is read in pages
-	retryPause = 500 * time.Millisecond // after a failed update
+	longPoll    = 2 * time.Second        // how long a node may hold a request for new entries
+	pause       = 20 * time.Millisecond  // between updates, so that a busy log is read in pages
+	retryPause  = 500 * time.Millisecond // after a failed update
+	defaultTurn = 10 * time.Second
 )
 
 // Config configures a View.
@@ -39,6 +41,9 @@ type Config struct {
 	Dir string
 	// MaxAge is the age beyond which Fresh fails. It must be positive.
 	MaxAge time.Duration
+	// Turn is how long the view reads from one node without reaching the end of the log, before it asks the next node.
+	// The default is 10 seconds.
+	Turn time.Duration
 	// Hook is optional.
 	Hook Hook
 	// Log receives failures of Run. It may be nil.
@@ -192,7 +197,7 @@ func (v *View) update(ctx context.Context, wait time.Duration) (err error) {
 		}
 		v.tail = v.at.Tail
 	}
-	for ; ; wait = 0 {
+	for turn := time.Now(); ; wait = 0 {
 		page, err := v.feed.Next(ctx, wait)
 		if err != nil {
 			return fmt.Errorf("reading the log from entry %d: %w", v.feed.Known().Size, err)
@@ -203,6 +208,11 @@ func (v *View) update(ctx context.Context, wait time.Duration) (err error) {
 		}
 		if v.feed.Known().Size == page.Size {
 			return nil
+		}
+		// A node could hold back a revocation for ever by sending true entries more slowly than the log grows.
+		if time.Since(turn) >= cmp.Or(v.cfg.Turn, defaultTurn) {
+			v.cfg.Client.NextNode()
+			turn = time.Now()
 		}
 	}
 }

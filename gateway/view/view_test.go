@@ -219,11 +219,8 @@ func TestRestartAndAge(t *testing.T) {
 	}
 }
 
-// TestHook reads a log whose pages end inside blocks, with a restart and a failure of the hook after every page.
-func TestHook(t *testing.T) {
-	n := devnettest.Start(t, 1)
-	const devices = 600
-	var items []client.Item
+// publishMany publishes devices in three transactions.
+func publishMany(t *testing.T, n *devnettest.Net, devices int) (items []client.Item) {
 	p, _ := profile.ByName("small-cell")
 	for i := range devices {
 		serial := fmt.Sprint("ACME-", i)
@@ -235,6 +232,39 @@ func TestHook(t *testing.T) {
 	for part := range slices.Chunk(items, devices/3) {
 		must(publisher.Publish(t.Context(), must(n.Client.Channel(t.Context())), part))
 	}
+	return items
+}
+
+// The first node uses up its turn with one page, which does not reach the end of the log.
+func TestLeavesASlowNode(t *testing.T) {
+	n := devnettest.Start(t, 1)
+	publishMany(t, n, 300)
+	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(n.Nodes[0])))
+	var pages [2]atomic.Int64
+	var nodes []string
+	for i := range pages {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/events") {
+				pages[i].Add(1)
+			}
+			proxy.ServeHTTP(w, r)
+		}))
+		defer server.Close()
+		nodes = append(nodes, server.URL)
+	}
+	c := must(client.New(client.Config{Nodes: nodes, Policy: must(input.ReadPolicy(n.Policy)), Patience: time.Minute}))
+	v := must(view.Open(view.Config{Client: c, Dir: t.TempDir(), MaxAge: time.Hour, Turn: time.Nanosecond}))
+	defer v.Close()
+	check(t, v.Sync(t.Context()))
+	if pages[1].Load() == 0 {
+		t.Errorf("the view read all %d pages from the first node", pages[0].Load())
+	}
+}
+
+// TestHook reads a log whose pages end inside blocks, with a restart and a failure of the hook after every page.
+func TestHook(t *testing.T) {
+	n := devnettest.Start(t, 1)
+	items := publishMany(t, n, 600)
 
 	// The hook lists the entries that it sees, and fails once at the end of each block that it has not seen before.
 	failed, errHook := map[uint64]bool{}, errors.New("planned failure")

@@ -35,6 +35,9 @@ func elsewhere[T any](c *Client, ask func() (T, error)) (T, error) {
 	return first, err
 }
 
+// NextNode makes the client ask the next node first. It is for a caller that gets true answers, but too slowly.
+func (c *Client) NextNode() { c.last.Store((c.last.Load() + 1) % int64(len(c.cfg.Nodes))) }
+
 // newer is elsewhere, and asks the next node as well while what is proved is old: an old state was true once, and a
 // node that was cut off, or shows no other, may prove it for ever. When all are old, the newest of them stands.
 func newer[T any](c *Client, asOf func(T) time.Time, ask func() (T, error)) (T, error) {
