@@ -99,18 +99,32 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 			return refusal(Refuse, reason.WrongPLMN, "%v", err)
 		}
 	}
-	if r.Kind == Creation && len(r.Slices) == 0 {
-		return refusal(Refuse, reason.SliceMissing, "the request names no S-NSSAI")
+	if r.Kind == Creation && !r.sessionSlice {
+		return refusal(Refuse, reason.SliceMissing, "the body has no sNssai")
 	}
-	if len(theirs.PLMNs) == 0 {
-		return v.authorise(partners, ours.PLMNs, r, now)
+	// A SEPP may serve several PLMNs. Each pair of them that the request names needs a link of its own.
+	named, locals := theirs.named(peerPLMNs, r.Kind), ours.named(v.Local, r.Kind)
+	if len(named) == 0 {
+		return v.authoriseEach(partners, locals, r, now)
 	}
-	// A SEPP may serve several PLMNs. Each one that the request names needs a link of its own.
 	for i, p := range partners {
-		if slices.Contains(theirs.PLMNs, p.PLMN) {
-			if d = v.authorise(partners[i:i+1], ours.PLMNs, r, now); d.Verdict != Allow {
+		if slices.Contains(named, p.PLMN) {
+			if d = v.authoriseEach(partners[i:i+1], locals, r, now); d.Verdict != Allow {
 				break
 			}
+		}
+	}
+	return d
+}
+
+// authoriseEach requires a link for each of the operator's own PLMNs in locals, or for any if locals is empty.
+func (v *View) authoriseEach(partners []Party, locals []PLMN, r *Request, now time.Time) (d Decision) {
+	if len(locals) == 0 {
+		return v.authorise(partners, "", r, now)
+	}
+	for _, own := range locals {
+		if d = v.authorise(partners, own, r, now); d.Verdict != Allow {
+			break
 		}
 	}
 	return d
@@ -165,9 +179,9 @@ func (v *View) connection(partners []Party, now time.Time) Decision {
 	return refusal(Disconnect, code, "there is no active link with %s", partners[0].PLMN)
 }
 
-// authorise looks for one link that permits everything in a request. If locals is not empty, the operator's own side of
-// the link must be among them.
-func (v *View) authorise(partners []Party, locals []PLMN, r *Request, now time.Time) Decision {
+// authorise looks for one link that permits everything in a request. If own is not empty, it must be the operator's
+// own side of the link.
+func (v *View) authorise(partners []Party, own PLMN, r *Request, now time.Time) Decision {
 	// A release must pass after its slice has ended, and its token still names that slice.
 	closing := r.Kind == Release || r.Kind == Teardown
 	var wanted []Slice
@@ -181,8 +195,9 @@ func (v *View) authorise(partners []Party, locals []PLMN, r *Request, now time.T
 		if (local == l.Home) != r.Outbound {
 			paths = l.Terms.ToHome
 		}
-		return live(l) && (len(locals) == 0 || slices.Contains(locals, local.PLMN)) &&
-			(r.Kind == Handshake || r.Kind == Teardown || covers(paths, r.Path))
+		// The SEPP may or may not put the prefix in front, so the link must have both paths.
+		return live(l) && (own == "" || own == local.PLMN) &&
+			(r.Kind.n32c() || covers(paths, r.Path)) && (r.Prefix == "" || covers(paths, r.Prefix+r.Path))
 	}
 	permits := func(l *Link) bool {
 		return hasPath(l) && !slices.ContainsFunc(wanted, func(s Slice) bool { return !slices.Contains(l.Terms.Slices, s) })
@@ -210,6 +225,17 @@ func (v *View) authorise(partners []Party, locals []PLMN, r *Request, now time.T
 		return refusal(Refuse, reason.PathNotLinked, "no active link with %s has this path", partners[0].PLMN)
 	}
 	return refusal(Refuse, reason.LinkStopped, "there is no active link with %s", partners[0].PLMN)
+}
+
+// named returns those of the PLMNs that a request is from or for. The name of a SEPP does not count, because one SEPP
+// may serve all of them. N32-c has only such names, and so has an authority next to 3gpp-Sbi-Target-apiRoot.
+func (c Claims) named(plmns []PLMN, kind Kind) (named []PLMN) {
+	for _, p := range plmns {
+		if n := len(c.Networks); slices.Contains(c.PLMNs, p) || n > 0 && !kind.n32c() && c.Networks[n-1] == p.Network() {
+			named = append(named, p)
+		}
+	}
+	return named
 }
 
 // within returns an error if a claim names another network than those of the PLMNs.

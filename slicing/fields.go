@@ -16,10 +16,15 @@ type field struct {
 // The tables below map folded names to fields. The names are those of the OpenAPI files of 3GPP Release 18.
 var (
 	// bodyFields come from TS 29.502 (PDU sessions), TS 29.503 (registrations) and TS 29.509 (authentication).
+	// The last two rows are for an NRF that accepts a token request as JSON (TS 29.510).
 	bodyFields = slices.Concat(
-		fields(readSlices, "sNssai", "hplmnSnssai", "altSnssai", "altHplmnSnssai", "singleNssai"),
+		fields(readSessionSlice, "sNssai"),
+		fields(readSlices, "hplmnSnssai", "altSnssai", "altHplmnSnssai", "singleNssai"),
 		fields(readFrom, "servingNetwork"),
 		fields(readFromName, "servingNetworkName"),
+		fields(readGUAMI, "guami"),
+		fields(readSlices, "targetSnssaiList"),
+		fields(readFrom, "requesterPlmn", "requesterPlmnList"),
 	).index()
 	// handshakeFields come from TS 29.573.
 	handshakeFields = slices.Concat(
@@ -82,6 +87,22 @@ func readFrom(r *Request, value []byte) error    { return appendEach(&r.From.PLM
 func readTo(r *Request, value []byte) error      { return appendEach(&r.To.PLMNs, value, plmnOf) }
 func readOffered(r *Request, value []byte) error { return appendEach(&r.Offered, value, plmnOf) }
 func readSlices(r *Request, value []byte) error  { return appendEach(&r.Slices, value, sliceOf) }
+
+// readSessionSlice reads the one slice in which a PDU session is created.
+func readSessionSlice(r *Request, value []byte) error {
+	slice, err := sliceOf(value)
+	r.Slices, r.sessionSlice = append(r.Slices, slice), true
+	return err
+}
+
+// readGUAMI reads the identity of the sender's AMF, from which a UDM learns which network serves a subscriber.
+func readGUAMI(r *Request, value []byte) error {
+	values, err := members(value, "plmnId", "amfId")
+	if err != nil {
+		return err
+	}
+	return readFrom(r, values[0])
+}
 
 func readTokenSlices(r *Request, value []byte) error {
 	return appendEach(&r.TokenSlices, value, sliceOf)

@@ -43,12 +43,18 @@ func (n Network) Domain() string {
 }
 
 // NetworkOf returns the network that a host name below mncMNC.mccMCC.3gppnetwork.org belongs to, or "".
+// A name with a second MNC or MCC belongs to none, because some software reads the first one.
 func NetworkOf(host string) Network {
 	rest, ok := strings.CutSuffix(strings.TrimSuffix(strings.ToLower(host), "."), ".3gppnetwork.org")
 	rest = strings.TrimSuffix(rest, ".pub")
 	start := len(rest) - len("mnc001.mcc001")
 	if !ok || start < 0 || start > 0 && rest[start-1] != '.' || strings.ContainsFunc(rest, notInHostName) {
 		return ""
+	}
+	for label := range strings.SplitSeq(rest[:start], ".") {
+		if len(label) > 3 && (label[:3] == "mnc" || label[:3] == "mcc") && digits(label[3:4]) {
+			return ""
+		}
 	}
 	id := rest[start:]
 	if id[:3] != "mnc" || id[6:10] != ".mcc" || !digits(id[3:6]) || !digits(id[10:]) {

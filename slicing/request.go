@@ -25,6 +25,9 @@ const (
 	HeaderOrigin = "3gpp-Sbi-Originating-Network-Id"
 )
 
+// headerDiscovery starts the headers that an SCP turns into a discovery query (3GPP TS 29.500 clause 5.2.3.2.7).
+const headerDiscovery = "3gpp-Sbi-Discovery-"
+
 // A Kind is a class of requests that has a rule of its own.
 type Kind int
 
@@ -36,11 +39,15 @@ const (
 	Teardown       // ends N32 by negotiating the capability NONE (3GPP TS 29.573 clause 5.2.2)
 )
 
+// n32c reports whether the request is for the SEPP itself.
+func (k Kind) n32c() bool { return k == Handshake || k == Teardown }
+
 // A Request holds what an HTTP request on N32 says about networks and slices. None of it is verified.
 type Request struct {
 	Outbound bool // the request goes to the peer; ParseRequest leaves it false
 	Kind     Kind
 	Path     string
+	Prefix   string // the path in 3gpp-Sbi-Target-apiRoot, which the SEPP puts in front of Path
 
 	From, To    Claims  // about the sender's and the receiver's network
 	Offered     []PLMN  // the PLMNs that the sender represents in N32-c
@@ -48,12 +55,13 @@ type Request struct {
 	TokenSlices []Slice // named in the access token
 
 	capabilities []string
+	sessionSlice bool // the body has the member sNssai
 }
 
 // Claims are the places in which a request names one side, by PLMN id or by host name.
 type Claims struct {
 	PLMNs    []PLMN
-	Networks []Network
+	Networks []Network // 3gpp-Sbi-Target-apiRoot comes after the authority
 }
 
 // ParseRequest reads a request whose body has been read already. It refuses anything that the receiver might read
@@ -76,6 +84,8 @@ func (r *Request) parse(h *http.Request, body []byte) error {
 	r.Kind = kindOf(h.Method, r.Path)
 	if network := NetworkOf((&url.URL{Host: h.Host}).Hostname()); network != "" {
 		r.To.Networks = append(r.To.Networks, network)
+	} else if strings.Contains(strings.ToLower(h.Host), "3gppnetwork") {
+		return errors.New("the authority does not name one network")
 	}
 	if err := r.parseHeader(h.Header); err != nil {
 		return err
@@ -108,7 +118,7 @@ func kindOf(method, p string) Kind {
 		return Creation
 	case segments[0] == "n32c-handshake":
 		return Handshake
-	case method == http.MethodPost && n >= 5 && segments[n-5] == "nsmf-pdusession" && sessions(segments[n-3]) && segments[n-1] == "release":
+	case method == http.MethodPost && n == 5 && segments[0] == "nsmf-pdusession" && sessions(segments[2]) && segments[4] == "release":
 		return Release
 	}
 	return Ordinary
@@ -132,6 +142,7 @@ func (r *Request) parseHeader(h http.Header) error {
 			return fmt.Errorf("%s is not a plain URL", HeaderTarget)
 		}
 		r.To.Networks = append(r.To.Networks, NetworkOf(u.Hostname()))
+		r.Prefix = strings.TrimSuffix(u.Path, "/")
 	}
 	if v := h[HeaderOrigin]; v != nil {
 		id, _, _ := strings.Cut(v[0], ";")
@@ -146,7 +157,28 @@ func (r *Request) parseHeader(h http.Header) error {
 			return fmt.Errorf("access token: %w", err)
 		}
 	}
-	return nil
+	return r.parseDiscovery(h)
+}
+
+// parseDiscovery reads the headers of delegated discovery. Their values may be percent-encoded.
+func (r *Request) parseDiscovery(h http.Header) error {
+	var parameters []element
+	for header, values := range h {
+		name, ok := strings.CutPrefix(header, headerDiscovery)
+		if !ok {
+			continue
+		}
+		f, known := formFields[fold(name)]
+		if !known {
+			continue
+		}
+		value, err := url.PathUnescape(values[0])
+		if err != nil || len(values) > 1 {
+			return fmt.Errorf("the header %s is malformed or occurs twice", header)
+		}
+		parameters = append(parameters, element{f.name, []byte(value)})
+	}
+	return r.take(formFields, parameters)
 }
 
 // parseToken reads the claims of an access token (3GPP TS 29.510 clause 6.3.5.2.4). The producer checks its signature.
@@ -215,7 +247,8 @@ func (r *Request) parseBody(contentType string, body []byte) error {
 
 func parseMediaType(text string) (media string, parameters map[string]string, err error) {
 	media, parameters, err = mime.ParseMediaType(text)
-	if err != nil || strings.Contains(text, "*") { // RFC 2231's "boundary*" could name a second boundary
+	// RFC 2231's "boundary*" could name a second boundary, and so could the value of another parameter.
+	if err != nil || strings.Contains(text, "*") || strings.Count(strings.ToLower(text), "boundary=") > 1 {
 		return "", nil, errors.New("its content type is missing or malformed")
 	}
 	if charset, ok := parameters["charset"]; ok && !strings.EqualFold(charset, "utf-8") {
@@ -241,6 +274,11 @@ func (r *Request) parseDocument(data []byte) error {
 
 // parseMultipart reads a JSON part that is followed by binary parts (3GPP TS 29.500 clause 6.1.2.4).
 func (r *Request) parseMultipart(parameters map[string]string, body []byte) error {
+	// Some receivers take the boundary from the first line, and would find other parts in a preamble.
+	first, _, _ := bytes.Cut(bytes.TrimLeft(body, "\r\n"), []byte("\r\n"))
+	if string(first) != "--"+parameters["boundary"] {
+		return errors.New("it does not start with its multipart boundary")
+	}
 	reader := multipart.NewReader(bytes.NewReader(body), parameters["boundary"])
 	for n := 0; ; n++ {
 		part, err := reader.NextRawPart()
@@ -255,14 +293,16 @@ func (r *Request) parseMultipart(parameters map[string]string, body []byte) erro
 		if err != nil || len(part.Header["Content-Type"]) != 1 {
 			return errors.New("the multipart structure is broken")
 		}
-		media, _, err := parseMediaType(part.Header.Get("Content-Type"))
+		// Some receivers search the whole header for a media type, including its parameters.
+		contentType := strings.ToLower(part.Header.Get("Content-Type"))
+		media, _, err := parseMediaType(contentType)
 		start, named := parameters["start"]
 		switch encoding := part.Header.Get("Content-Transfer-Encoding"); {
 		case err != nil:
 			return err
 		case encoding != "" && encoding != "binary" && encoding != "8bit" || part.Header.Get("Content-Encoding") != "":
 			return errors.New("an encoded part is not supported")
-		case n > 0 && (strings.Contains(media, "json") || strings.HasPrefix(media, "multipart/")):
+		case n > 0 && (strings.Contains(contentType, "json") || strings.Contains(contentType, "multipart/")):
 			return errors.New("only the first part may be JSON")
 		case n > 0:
 			continue

@@ -58,7 +58,7 @@ func (v *View) Bundles(now time.Time) map[PLMN][]byte {
 		return bundles
 	}
 	for _, a := range v.Anchors {
-		if !a.valid(now) || v.authorise([]Party{a.party()}, nil, &Request{Kind: Handshake}, now).Verdict != Allow {
+		if !a.valid(now) || v.authorise([]Party{a.party()}, "", &Request{Kind: Handshake}, now).Verdict != Allow {
 			continue
 		}
 		for _, c := range a.Chain {
