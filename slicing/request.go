@@ -248,7 +248,8 @@ func (r *Request) parseBody(contentType string, body []byte) error {
 func parseMediaType(text string) (media string, parameters map[string]string, err error) {
 	media, parameters, err = mime.ParseMediaType(text)
 	// RFC 2231's "boundary*" could name a second boundary, and so could the value of another parameter.
-	if err != nil || strings.Contains(text, "*") || strings.Count(strings.ToLower(text), "boundary=") > 1 {
+	packed := strings.ToLower(strings.Join(strings.Fields(text), ""))
+	if err != nil || strings.Contains(text, "*") || strings.Count(packed, "boundary=") > 1 {
 		return "", nil, errors.New("its content type is missing or malformed")
 	}
 	if charset, ok := parameters["charset"]; ok && !strings.EqualFold(charset, "utf-8") {

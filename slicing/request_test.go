@@ -85,7 +85,7 @@ var malformed = map[string]message{
 	"binary root":          {sessions, asParts, nasPart + rootPart + "--b--\r\n"},
 	"part after the end":   {sessions, asParts, rootPart + "--b--\r\n" + rootPart + "--b--\r\n"},
 	"parts in a preamble":  {sessions, asParts, strings.ReplaceAll(rootPart+"--b--\r\n", "--b", "--c") + rootPart + "--b--\r\n"},
-	"two boundaries":       {sessions, asParts + `; x="boundary=c"`, rootPart + "--b--\r\n"},
+	"two boundaries":       {sessions, `Content-Type: multipart/related; boundary = b; x="boundary=c"`, rootPart + "--b--\r\n"},
 	"disguised JSON part":  {sessions, asParts, rootPart + strings.Replace(rootPart, "application/json", `a/b; x="application/json"`, 1) + "--b--\r\n"},
 	"list as the slice":    {sessions, asJSON, `{"sNssai":[]}`},
 	"unclear authority":    {"https://a_b.5gc.mnc003.mcc001.3gppnetwork.org" + sessions, asJSON, video},
