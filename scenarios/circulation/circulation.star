@@ -41,6 +41,14 @@ def find(kind, id):
 def check_organisation(name):
     require(pki.organisation(name), UNKNOWN, name + " is not a registered organisation")
 
+def acting_for(name, kind = None):
+    """Returns the organisation that has appointed one of its own signing keys to a role, or refuses.
+
+    Other appointments do not count, because a rival could otherwise make itself the author of this call.
+    """
+    own = [s.organisation for s in signers() if s.organisation and role(s, name, by = s.organisation, kind = kind)]
+    return require(own, MISSING_ROLE, "the call needs a key whose own organisation gave it the role " + name)[0]
+
 def require_gateway(owner):
     require([s for s in signers_with("gateway", by = owner) if s.device], MISSING_ROLE, "a gateway device of the data's owner must sign")
 
@@ -57,7 +65,7 @@ def grade(id, price, personal):
 
     The same regulator can change the price for later publications, but not whether the grade is personal.
     """
-    regulator = require_role("regulator", kind = "regulator").organisation
+    regulator = acting_for("regulator", kind = "regulator")
     check_id(id)
     require(contains([0, 1 << 30], price), BAD_ARGUMENT, "the price is out of range")
     old = state.get("grade/" + id)
@@ -73,7 +81,7 @@ def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = ""
     consent must name. Each payee gets a share of a sale, in basis points, and the owner gets the rest. parent is the
     owner's previous version of the dataset. source is any dataset from which it was derived.
     """
-    owner = require_role("administrator").organisation
+    owner = acting_for("administrator")
     require_gateway(owner)
     key = new_key("dataset", id)
     graded = find("grade", grade)
@@ -107,7 +115,7 @@ def non_personal(dataset):
 
 def buy(id, dataset):
     """Buys non-personal data and puts its price in escrow. A buyer signs."""
-    buyer = require_role("buyer").organisation
+    buyer = acting_for("buyer")
     key = new_key("purchase", id)
     price = non_personal(dataset)["price"]
     escrow_points(buyer, id, price)
@@ -378,3 +386,11 @@ def test_a_request_needs_two_other_approvers(t):
     t.call("approve", security, request = "1")
     t.refused(WRONG_PURPOSE, "provide", gateway, dict(release("air", "request"), purpose = "ads"))
     t.call("provide", gateway, release("air", "request"))
+
+def test_a_rival_cannot_claim_a_dataset(t):
+    administrator, gateway = holder(t)
+    submitter = t.appoint(t.service_key("one"), "two", "administrator")
+    t.appoint(gateway, "two", "gateway")
+    t.call("publish", submitter, administrator, gateway, sample("new"))
+    t.equal(t.query("describe", dataset = "new")["owner"], "one")
+    t.refused(MISSING_ROLE, "buy", t.appoint(submitter, "two", "buyer"), id = "1", dataset = "air")

@@ -30,6 +30,14 @@ def check_amounts(amounts):
 def find(kind, id):
     return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
 
+def acting_for(name):
+    """Returns the organisation that has appointed one of its own signing keys to a role, or refuses.
+
+    Other appointments do not count, because a rival could otherwise make itself the author of this call.
+    """
+    own = [s.organisation for s in signers() if s.organisation and role(s, name, by = s.organisation)]
+    return require(own, MISSING_ROLE, "the call needs a key whose own organisation gave it the role " + name)[0]
+
 def today():
     return now() - now() % DAY
 
@@ -38,7 +46,7 @@ def product(id, fee, peak, off_peak):
 
     fee is per unit and day. peak and off_peak are per million bytes.
     """
-    seller = require_role("seller").organisation
+    seller = acting_for("seller")
     check_id(id)
     check_amounts([fee, peak, off_peak])
     listed = state.get("product/" + id)
@@ -52,7 +60,7 @@ def authorise(portal, start, end, commission):
 
     It replaces the portal's earlier authorisation. Existing orders keep their terms.
     """
-    seller = require_role("seller").organisation
+    seller = acting_for("seller")
     require(pki.organisation(portal), UNKNOWN, "the portal is not a registered organisation")
     require(start <= end and contains([0, 10001], commission), BAD_ARGUMENT, "the term or the commission is not valid")
     state.put("authorisation/%s/%s" % (seller, portal), {"seller": seller, "portal": portal, "term": [start, end], "commission": commission})
@@ -79,7 +87,7 @@ def order(id, product, quantity, meter, sealed):
 
     meter is the key id of the portal's meter. sealed is a commitment to the customer and the configuration.
     """
-    portal = require_role("portal").organisation
+    portal = acting_for("portal")
     check_id(id)
     require(not state.get("order/" + id), ID_TAKEN, "the id is in use")
     listed = find("product", product)
@@ -303,3 +311,13 @@ def test_the_invoice(t):
     t.refused(ALREADY_BILLED, "resolve", portal, seller, dict(agreed, day = start))
     t.call("resolve", portal, seller, agreed)
     t.equal([t.query("invoice", period)[field] for field in ("traffic", "disputed")], [400, []])
+
+def test_a_rival_cannot_claim_a_product_or_an_order(t):
+    _, portal, _, portal_meter = ordered(t)
+    seller = t.appoint(t.service_key("a"), t.organisation("rival"), "seller")
+    t.refused(MISSING_ROLE, "product", seller, id = "disk", fee = 1, peak = 1, off_peak = 1)
+    t.appoint(seller, "a", "seller")
+    t.call("product", seller, id = "disk", fee = 1, peak = 1, off_peak = 1)
+    t.equal(t.get("product/disk")["seller"], "a")
+    t.call("order", t.appoint(t.service_key("b"), "rival", "portal"), portal, basket("2", portal_meter))
+    t.equal(t.get("order/2")["portal"], "b")

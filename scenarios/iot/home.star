@@ -48,7 +48,9 @@ def join(home, certificate):
     if record:
         require_owner(record)
     else:
-        owner = require(signers_with("person", kind = "operator"), MISSING_ROLE, "the owner must sign")[0]
+        # A pseudonym is a bare key. A rival operator could give the role to the submitter's key or to the device.
+        persons = [s for s in signers_with("person", kind = "operator") if s.kind == "key"]
+        owner = require(persons, MISSING_ROLE, "the owner must sign")[0]
         state.put("home/" + home, {"owner": owner.key, "operator": role(owner, "person", kind = "operator").organisation})
     state.put(member_key(device), {"home": home, "device": device.key, "certificate": certificate, "quarantine": None})
     emit("joined", home = home, device = device.key)
@@ -144,3 +146,9 @@ def test_only_a_trusted_gateway_quarantines(t):
     t.call("quarantine", gateway, device = gateway.key, evidence = EVIDENCE)
     for signer in [gateway, t.device("op-one", "gateway", "h-2"), t.device("op-two", "gateway", "h-1")]:
         t.refused(MISSING_ROLE, "quarantine", signer, device = camera.key, evidence = EVIDENCE)
+
+def test_a_rival_operator_cannot_claim_a_new_home(t):
+    owner, camera = t.bare_key(t.organisation("op-one", "operator"), "person"), t.device("op-one")
+    bridge = t.appoint(t.service_key("op-one"), t.organisation("rival", "operator"), "person")
+    t.call("join", bridge, owner, camera, home = "h-1", certificate = camera.certificate)
+    t.equal(t.get("home/h-1"), {"owner": owner.key, "operator": "op-one"})

@@ -28,8 +28,9 @@ def is_operator(name):
     organisation = pki.organisation(name)
     return organisation != None and organisation.active and "operator" in organisation.kinds
 
-def is_person(key):
-    return any([r.name == "person" and is_operator(r.organisation) for r in pki.roles(key)])
+def operators_of(person):
+    """Returns the operators that vouch for a pseudonym, oldest appointment first."""
+    return [r.organisation for r in pki.roles(person) if r.name == "person" and is_operator(r.organisation)]
 
 def find(room):
     return require(state.get("room/" + room), UNKNOWN_ROOM, "there is no such room")
@@ -68,17 +69,18 @@ def permit(lease, person, start, end):
     require(start < end, BAD_FORMAT, "start must be before end")
     require(inside([start, end], record["term"]), OUTSIDE_LEASE, "the window is not within the lease")
     key = permits_key(record["room"], person)
-    require(is_person(person), NOT_A_PERSON, "no operator has appointed this pseudonym")
+    operator = require(operators_of(person), NOT_A_PERSON, "no operator has appointed this pseudonym")[0]
     permits = [p for p in state.get(key, []) if now() < p["window"][1]]
     require(len(permits) < MAX_PERMITS, TOO_MANY, "the person has %d permits for the room" % MAX_PERMITS)
-    state.put(key, permits + [{"lease": lease, "window": [start, end]}])
+    state.put(key, permits + [{"lease": lease, "window": [start, end], "operator": operator}])
 
 command(permit, lease = str, person = bytes, start = int, end = int)
 
 def may_open(room, person):
-    """Reports whether a person has a live permit for a room, and is still appointed by their operator."""
+    """Reports whether a person has a live permit for a room, and is still appointed by the same operator as when it was given."""
     find(room)
-    return any([contains(p["window"], now()) for p in state.get(permits_key(room, person), [])]) and is_person(person)
+    live = [p["operator"] for p in state.get(permits_key(room, person), []) if contains(p["window"], now())]
+    return any([operator in live for operator in operators_of(person)])
 
 query(may_open, room = str, person = bytes)
 
@@ -162,6 +164,8 @@ def test_a_permit_ends_with_the_pseudonym(t):
     t.dismiss(a, "person")
     t.equal(t.query("may_open", room = "r", person = a.key), False)
     t.refused(NOT_A_PERSON, "permit", admin, window)
+    t.appoint(a, t.organisation("rival", "operator"), "person")
+    t.equal(t.query("may_open", room = "r", person = a.key), False)
 
 def test_a_permit_stays_within_its_lease(t):
     admin, _, a = let(t)

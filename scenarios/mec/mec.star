@@ -31,10 +31,16 @@ def require_administrator():
     require_role("administrator", by = PARAMETERS.operator)
 
 def require_signed(account, kind = "person", code = NOT_SIGNED):
-    """Refuses unless an admitted account of this kind has signed. A person must still be vouched for by an operator."""
-    require(record("account", account)["kind"] == kind, INVALID, "the account is not a " + kind)
-    signed = [s for s in signers() if s.key.hex() == account and (kind != "person" or role(s, "person", kind = "operator"))]
+    """Refuses unless an admitted account of this kind has signed. A person's own operator must still vouch for them."""
+    a = record("account", account)
+    require(a["kind"] == kind, INVALID, "the account is not a " + kind)
+    signed = [s for s in signers() if s.key.hex() == account and (kind != "person" or role(s, "person", by = a["operator"]))]
     require(signed, code, "the %s has not signed" % kind)
+
+def operator_of(account):
+    """Returns the first operator that vouched for a pseudonym, or refuses."""
+    names = [r.organisation for r in pki.roles(unhex(account)) if r.name == "person" and "operator" in pki.organisation(r.organisation).kinds]
+    return require(names, INVALID, "no operator has appointed this pseudonym")[0]
 
 def signing_devices():
     return [s.device.id.hex() for s in signers() if s.device]
@@ -56,7 +62,7 @@ def admit(kind, id, owner = None, sensor = None):
         require(kind in ["person", "merchant"], INVALID, "the kind is person, merchant or bay")
         require(len(id) == 64 and unhex(id) and id == id.lower(), INVALID, "an account is a key id in lower-case hexadecimal")
         require(not state.get("account/" + id), INVALID, "the account exists")
-        state.put("account/" + id, {"id": id, "kind": kind})
+        state.put("account/" + id, {"id": id, "kind": kind, "operator": operator_of(id) if kind == "person" else None})
         return
     require(id and "/" not in id and len(id) <= 64 and owner and sensor, INVALID, "a bay needs a short id without a slash, an owner and a sensor")
     require(record("account", owner)["kind"] == "person", INVALID, "the owner must be a person")
@@ -285,6 +291,13 @@ def test_booking(t):
     t.equal(t.call("close", admin, booking = id), "overstay")
     t.refused(CLOSED, "close", admin, booking = id)
     t.equal(points_of(t, [owner.key.hex(), ann.key.hex(), bob.key.hex(), "manager"]), [1639, 1000, 290, 71])
+
+def test_only_a_persons_own_operator_vouches_for_them(t):
+    admin, _, _, ann, _ = prepare(t)
+    t.refused(INVALID, "admit", admin, kind = "person", id = t.bare_key("shop", role = "person").key.hex())
+    t.dismiss(ann, "person")
+    t.appoint(ann, t.organisation("rival", "operator"), "person")
+    t.refused(NOT_SIGNED, "book", ann, hours(t, ann, 1, 2))
 
 def test_the_next_driver_is_no_overstay(t):
     admin, sensor, _, ann, bob = prepare(t)

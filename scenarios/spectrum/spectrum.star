@@ -5,7 +5,7 @@ money is in cents. Every range is a pair [start, end] that excludes its end.
 """
 
 load("lib.star", "HOUR", "MISSING_ROLE", "contains", "div_round", "inside", "month_interval", "month_of", "overlaps", "require_role",
-     "signers_with")
+     "role", "signers_with")
 
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
@@ -31,6 +31,14 @@ def new_key(kind, id):
 def find(kind, id):
     return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
 
+def acting_for(name, kind):
+    """Returns the organisation of this kind that has appointed one of its own signing keys to a role, or refuses.
+
+    Other appointments do not count, because a rival could otherwise make itself the author of this call.
+    """
+    own = [s.organisation for s in signers() if s.organisation and role(s, name, by = s.organisation, kind = kind)]
+    return require(own, MISSING_ROLE, "the call needs a key that its own %s appointed as %s" % (kind, name))[0]
+
 def check_range(name, pair, low = 0, high = 1 << 37):
     require(len(pair) == 2 and inside(pair, [low, high]), BAD_ARGUMENT, name + " is not a valid range")
 
@@ -45,7 +53,7 @@ def add_to_band(band, id, mhz, latitude, longitude, term):
 
 def licence(id, owner, mhz, latitude, longitude, term, max_eirp):
     """Licenses frequencies in an area to an organisation. A regulator signs. No two licences overlap."""
-    regulator = require_role("regulator", kind = "regulator").organisation
+    regulator = acting_for("regulator", "regulator")
     key = new_key("licence", id)
     require(pki.organisation(owner), UNKNOWN, "the owner is not a registered organisation")
     check_range("mhz", mhz, 0, 3000000)
@@ -83,8 +91,8 @@ def save_lease(record):
     return record["charge"]
 
 def lease(id, offer, mhz, window):
-    """Leases part of an offer, and returns the charge. A trader of the tenant signs. No two leases overlap."""
-    tenant = require_role("trader").organisation
+    """Leases part of an offer, and returns the charge. A trader of the tenant, an operator, signs. No two leases overlap."""
+    tenant = acting_for("trader", "operator")
     offered = find("offer", offer)
     new_key("lease", id)
     require(tenant != offered["owner"], BAD_ARGUMENT, "an owner cannot lease its own spectrum")
@@ -164,7 +172,7 @@ paged_query(records, kind = str)
 def market(t):
     """Has a offer 3620 to 3640 MHz, and returns the regulator, the traders of a and b, and the licence's terms."""
     regulator = t.service_key(t.organisation("agency", "regulator"), "regulator")
-    a, b = t.service_key("a", "trader"), t.service_key("b", "trader")
+    a, b = [t.service_key(t.organisation(name, "operator"), "trader") for name in ("a", "b")]
     terms = {"owner": "a", "mhz": [3590, 3640], "latitude": [0, 10], "longitude": [0, 10], "term": hours(0, 1000), "max_eirp": 20}
     t.call("licence", regulator, terms, id = "L")
     t.call("offer", a, id = "O", licence = "L", mhz = [3620, 3640], window = hours(0, 1000), price = 120)
@@ -200,6 +208,13 @@ def test_leases_do_not_overlap(t):
     t.call("lease", b, id = "3", offer = "O", mhz = [3620, 3630], window = hours(14, 15))
     t.advance(1)
     t.refused(IN_THE_PAST, "lease", b, id = "4", offer = "O", mhz = [3620, 3630], window = hours(0, 1))
+
+def test_only_an_operator_leases_and_only_for_itself(t):
+    _, _, b, _ = market(t)
+    terms = {"id": "1", "offer": "O", "mhz": [3620, 3630], "window": hours(1, 2)}
+    t.refused(MISSING_ROLE, "lease", t.service_key("vendor", "trader"), terms)
+    t.call("lease", t.appoint(t.service_key("b"), t.organisation("rival", "operator"), "trader"), b, terms)
+    t.equal(t.get("lease/1")["tenant"], "b")
 
 def test_ending_a_lease_frees_its_spectrum(t):
     regulator, a, b, _ = market(t)
