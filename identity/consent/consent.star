@@ -44,6 +44,16 @@ def open_grants(pseudonym):
     """Returns the ids of a pseudonym's grants that have not ended, each with its end."""
     return {id: end for id, end in state.get("open/" + pseudonym.hex(), {}).items() if end > now()}
 
+def home_operator(person):
+    """Returns the operator that vouches for a pseudonym. The first grant fixes it, so a rival cannot take its place."""
+    key = "operator/" + person.key.hex()
+    operator = state.get(key)
+    if not operator:
+        operator = role(person, "person", kind = "operator").organisation
+        state.put(key, operator)
+    require(role(person, "person", by = operator), MISSING_ROLE, "the pseudonym's operator no longer vouches for it")
+    return operator
+
 def grant(id, recipients, scope, purpose, start, end, sealed = b""):
     """Allows the submitting organisation to provide data to the recipients from start until end, in Unix seconds.
 
@@ -65,7 +75,7 @@ def grant(id, recipients, scope, purpose, start, end, sealed = b""):
     state.put("open/" + person.key.hex(), open)
     state.put("grant/" + id, {
         "pseudonym": person.key,
-        "operator": role(person, "person", kind = "operator").organisation,
+        "operator": home_operator(person),
         "provider": signers()[0].organisation,
         "recipients": recipients,
         "scope": scope,
@@ -155,6 +165,14 @@ def test_a_grant_allows_only_its_terms(t):
     t.equal([allowed(t, 1), allowed(t, 2)], [False, True])
     t.advance(100)
     t.equal(allowed(t, 2), False)
+
+def test_a_rival_cannot_revive_a_pseudonym(t):
+    one, two = operators(t)
+    alice = t.bare_key("op-one", "person")
+    t.call("grant", two, alice, terms(t, 1))
+    t.dismiss(alice, "person")
+    t.appoint(alice, "op-two", "person")
+    t.refused(MISSING_ROLE, "grant", two, alice, terms(t, 2))
 
 def test_the_operator_withdraws_all_of_the_largest_grants(t):
     one, two = operators(t)
