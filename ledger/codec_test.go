@@ -325,7 +325,7 @@ func TestEntryForm(t *testing.T) {
 	kind := func(k uint64, leaf []byte) []byte { return entry(1, k, cbor.RawMessage(leaf)) }
 	good := map[string][]byte{
 		"tx": kind(1, with(tx, nil)), "op": kind(2, with(op, nil)), "epoch": kind(3, with(epoch, nil)),
-		"protection 0": kind(2, effects(map[uint64]any{3: 0})), "batch": kind(2, effects(map[uint64]any{11: []any{h[:16], 7}})),
+		"protection 0": kind(2, effects(map[uint64]any{3: 0})), "batch": kind(2, effects(map[uint64]any{11: h[:20]})),
 		"1,000 runs": kind(2, effects(map[uint64]any{5: runs(ledger.MaxRuns, 1)})), "key root": kind(3, with(epoch, map[uint64]any{7: h})),
 		"256 leafless": kind(3, with(epoch, map[uint64]any{6: leafless(ledger.MaxLeafless)})),
 	}
@@ -344,7 +344,7 @@ func TestEntryForm(t *testing.T) {
 		"no time": kind(2, effects(map[uint64]any{10: nil})), "no rules": kind(2, effects(map[uint64]any{13: nil})),
 		"unknown effect": kind(2, effects(map[uint64]any{15: 1})), "evidence 0": kind(2, effects(map[uint64]any{2: 0})),
 		"empty runs": kind(2, effects(map[uint64]any{5: []any{}})), "short owner": kind(2, effects(map[uint64]any{1: h[:15]})),
-		"batch not canonical":   kind(2, effects(map[uint64]any{11: cbor.RawMessage(append([]byte{0x82, 0x50}, append(h[:16:16], 0x18, 7)...))})),
+		"batch not canonical":   kind(2, effects(map[uint64]any{11: cbor.RawMessage(append([]byte{0x58, 20}, h[:20]...))})),
 		"batch of another form": kind(2, effects(map[uint64]any{11: 1})), "null batch": kind(2, effects(map[uint64]any{11: cbor.RawMessage{0xf6}})),
 		"status 4": kind(2, effects(map[uint64]any{5: runs(1, 4)})), "1,001 runs": kind(2, effects(map[uint64]any{5: runs(ledger.MaxRuns+1, 1)})),
 		"short status root": kind(3, with(epoch, map[uint64]any{3: h[:31]})), "null leafless": kind(3, with(epoch, map[uint64]any{6: cbor.RawMessage{0xf6}})),
