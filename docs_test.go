@@ -39,9 +39,9 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestProgram checks that the example program in docs/relying-party.md compiles.
+// TestProgram checks that the example program in docs/guides/gateway/relying-party.md compiles.
 func TestProgram(t *testing.T) {
-	text, err := os.ReadFile("docs/relying-party.md")
+	text, err := os.ReadFile("docs/guides/gateway/relying-party.md")
 	if err != nil {
 		t.Fatal(err)
 	}

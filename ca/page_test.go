@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-const page = "../docs/profiles.md"
+const page = "../docs/reference/profiles.md"
 
 func readPage(t *testing.T) string {
 	t.Helper()

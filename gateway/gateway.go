@@ -2,7 +2,7 @@
 //
 // A [Gateway] runs next to such a program and keeps a verified local view of the ledger (package view). From that view
 // and its [Rules], it answers a proxy's forward-auth requests, terminates strongSwan's IKE SAs, and runs a hook command.
-// For software that reads files, it also keeps a CA bundle and CRLs current. docs/gateways has the recipes.
+// For software that reads files, it also keeps a CA bundle and CRLs current. docs/guides/gateway has the recipes.
 package gateway
 
 import (

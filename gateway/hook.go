@@ -34,7 +34,7 @@ type Notice struct {
 	DID    string `json:"did"`
 	Vendor string `json:"vendor,omitempty"`
 	Serial string `json:"serial,omitempty"`
-	Reason string `json:"reason"` // a slug from docs/reasons.md
+	Reason string `json:"reason"` // a slug from docs/reference/reasons.md
 }
 
 // watchHook passes changes to the hook, until it fails. It saves its position only after the hook has succeeded, so the

@@ -16,14 +16,14 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-var update = flag.Bool("update", false, "rewrite the examples in docs/formats.md")
+var update = flag.Bool("update", false, "rewrite the examples in docs/reference/formats/README.md")
 
-const page = "../docs/formats.md"
+const page = "../docs/reference/formats/README.md"
 
 // block is a fenced example of the page: ```<language> name=<name>.
 var block = regexp.MustCompile("(?ms)^```([a-z-]+) name=([a-z0-9-]+)\n(.*?)^```$")
 
-// TestFormatsExamples holds every named example of docs/formats.md to what the code produces.
+// TestFormatsExamples holds every named example of docs/reference/formats/README.md to what the code produces.
 func TestFormatsExamples(t *testing.T) {
 	data, err := os.ReadFile(page)
 	if err != nil {

@@ -121,7 +121,7 @@ type BrokenRule struct{ Why RuleVerdict }
 func (b BrokenRule) Judge(*Candidate) RuleVerdict { return b.Why }
 
 // Candidate is what a rule may know of a certificate that is to be published: what it says itself, who vouches for it,
-// and the block's time. docs/rules.md says what each field holds.
+// and the block's time. docs/guides/member/rules.md says what each field holds.
 type Candidate struct {
 	Kind string // of submission: "publish", "rekey"
 	Time Millis // of the block

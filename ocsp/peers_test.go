@@ -310,7 +310,7 @@ func TestPeersDelegated(t *testing.T) {
 
 // TestPeersPinnedKey: who pinned an earlier certificate over the responder's key goes on with openssl when it is
 // renewed, even when the earlier one has ended. ocsptool means the certificate, not the key, and needs the new one:
-// docs/ocsp.md says so.
+// docs/guides/gateway/ocsp.md says so.
 func TestPeersPinnedKey(t *testing.T) {
 	openssl, ocsptool := testtier.Peer(t, "openssl"), testtier.Peer(t, "ocsptool")
 	key := newP256(t)

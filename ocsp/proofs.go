@@ -9,7 +9,7 @@ package ocsp
 //
 // The checkpoint under them is the one that the answer's thisUpdate is of, or a newer one.
 type Proofs struct {
-	Receipt []byte // tlog-proof of the publication (docs/formats.md)
+	Receipt []byte // tlog-proof of the publication (docs/reference/formats/README.md)
 	Status  []byte // tlog-proof of the newest epoch, with the status
 	State   State  // what Status proves
 }

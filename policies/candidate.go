@@ -52,7 +52,7 @@ func (c *candidate) Attr(name string) (starlark.Value, error) {
 	return v, nil
 }
 
-// Facts returns the names of the facts that rules can read, as docs/rules.md lists them. Adding one changes the
+// Facts returns the names of the facts that rules can read, as docs/guides/member/rules.md lists them. Adding one changes the
 // protocol. None is the name of a Starlark method, so that no method is in reach without a call.
 func Facts() []string {
 	return strings.Fields(`

@@ -1,5 +1,5 @@
 // Package policies judges certificates by members' own admission rules: Starlark texts that the consortium reads, votes
-// on and puts in force from a height (docs/rules.md). A rule is a pure function of what is known of a certificate
+// on and puts in force from a height (docs/guides/member/rules.md). A rule is a pure function of what is known of a certificate
 // (ledger.Candidate) to yes, or to a sentence that says why not.
 //
 // What a rule can do is bounded by its own text and by two numbers, work and size, that every operation whose cost is

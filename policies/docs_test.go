@@ -10,7 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-const page = "../docs/rules.md"
+const page = "../docs/guides/member/rules.md"
 
 func readPage(t *testing.T) string {
 	t.Helper()
@@ -21,7 +21,7 @@ func readPage(t *testing.T) string {
 	return string(raw)
 }
 
-// TestExamples checks that the example rules in docs/rules.md compile, give the expected verdicts and are cheap to run.
+// TestExamples checks that the example rules in docs/guides/member/rules.md compile, give the expected verdicts and are cheap to run.
 func TestExamples(t *testing.T) {
 	text := readPage(t)
 	blocks := regexp.MustCompile("(?s)```python\n(.*?)```").FindAllStringSubmatch(text, -1)

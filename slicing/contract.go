@@ -1,4 +1,4 @@
-// Package slicing manages trust between the 5G network slices of different operators. See docs/slicing.md.
+// Package slicing manages trust between the 5G network slices of different operators. See docs/guides/operator/slicing.md.
 //
 // A contract on the ledger records which CAs speak for a PLMN, and which links exist between two PLMNs. An
 // [Orchestrator] changes these records. A [Follower] combines them with the operator's private terms into a [View], and

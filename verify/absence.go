@@ -37,7 +37,7 @@ type Absent struct {
 	absent []ledger.CertificateName
 }
 
-// Absence checks whose word it is (docs/formats.md, Absence). set is the member set in force at the epoch.
+// Absence checks whose word it is (docs/reference/formats/README.md, Absence). set is the member set in force at the epoch.
 func Absence(e *Epoch, set *ledger.MemberSet, raw []byte) (*Absent, error) {
 	a, s, err := ledger.ParseAbsence(raw)
 	if err != nil {

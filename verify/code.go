@@ -3,7 +3,7 @@ package verify
 import "github.com/quorate-pki/quorate/internal/reason"
 
 // CodeOf is the number and the name of why something was refused, by this package or verify/online: of revoked, stale
-// and so on (docs/reasons.md). They never change; the text of the error may. ok is false of other errors, as of a
+// and so on (docs/reference/reasons.md). They never change; the text of the error may. ok is false of other errors, as of a
 // network's.
 func CodeOf(err error) (code int, name string, ok bool) {
 	c, ok := reason.CodeOf(err)

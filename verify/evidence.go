@@ -14,7 +14,7 @@ type Evidence struct {
 	Receipt []byte // tlog-proof of the publication
 	Status  []byte // tlog-proof of the newest epoch with the status; nil where a snapshot says it
 
-	// Held says that members' word was found that they hold a revocation that is not final yet (docs/ocsp.md). It can
+	// Held says that members' word was found that they hold a revocation that is not final yet (docs/guides/gateway/ocsp.md). It can
 	// only make the answer worse: the certificate is treated as suspended, whatever Status proves.
 	Held bool
 }

@@ -38,7 +38,7 @@ type OCSPAnswer struct {
 	ThisUpdate time.Time
 	Nonce      []byte // nil when there is none
 
-	// The extension with proofs (docs/ocsp.md); nil when the answer does not have it.
+	// The extension with proofs (docs/guides/gateway/ocsp.md); nil when the answer does not have it.
 	Receipt []byte
 	Status  []byte
 
@@ -48,7 +48,7 @@ type OCSPAnswer struct {
 	signature []byte
 }
 
-// Object identifiers, as content octets. privateArc is the one of docs/ocsp.md.
+// Object identifiers, as content octets. privateArc is the one of docs/guides/gateway/ocsp.md.
 const (
 	oidBasicResponse = "\x2b\x06\x01\x05\x05\x07\x30\x01\x01"
 	oidNonce         = "\x2b\x06\x01\x05\x05\x07\x30\x01\x02"

@@ -57,7 +57,7 @@ type Snapshot struct {
 // IsSnapshot tells a snapshot, of whatever version, from a status proof by how it begins.
 func IsSnapshot(file []byte) bool { return bytes.HasPrefix(file, []byte("quorate/snapshot/")) }
 
-// ReadSnapshot verifies a snapshot (docs/formats.md, Snapshots) as it reads it. It reads no chunk before a quorum has
+// ReadSnapshot verifies a snapshot (docs/reference/formats/README.md, Snapshots) as it reads it. It reads no chunk before a quorum has
 // vouched for how many there are, and nothing beyond the last but what tells that there is nothing.
 func ReadSnapshot(p tlog.NoteVerifier, r io.Reader) (*Snapshot, error) {
 	in := bufio.NewReader(r)

@@ -1,6 +1,6 @@
 // Package verify checks receipts and status proofs offline, for relying parties written in Go. It trusts a policy file,
 // and the member sets that were proved to follow its own (Trust), and nothing else: no node, no network, no clock but
-// the time passed in. docs/formats.md gives the rules in the order they are applied here; every refusal is a
+// the time passed in. docs/reference/formats/README.md gives the rules in the order they are applied here; every refusal is a
 // *reason.Error that names the rule.
 //
 // It must never say "good" without a quorum of distinct members behind the very bytes it says it of.

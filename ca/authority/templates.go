@@ -19,7 +19,7 @@ import (
 )
 
 // A Template is a kind of certificate. It takes its key types and extended key usages from the ledger's profile of the
-// same name (docs/profiles.md).
+// same name (docs/reference/profiles.md).
 type Template string
 
 const (

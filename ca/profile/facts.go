@@ -1,6 +1,6 @@
 package profile
 
-// What a certificate says, in words, for members' own rules (docs/rules.md). The words are part of the rules.
+// What a certificate says, in words, for members' own rules (docs/guides/member/rules.md). The words are part of the rules.
 
 // Attribute is an attribute of a subject.
 type Attribute struct{ Type, Value string }

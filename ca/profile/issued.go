@@ -8,7 +8,7 @@ import (
 )
 
 // ParseIssued reads a certificate that a CA issued. Installed certificates cannot be changed, so it accepts what OpenSSL
-// accepts unless the cryptography is weak or the meaning is ambiguous. docs/profiles.md lists the differences from Parse.
+// accepts unless the cryptography is weak or the meaning is ambiguous. docs/reference/profiles.md lists the differences from Parse.
 //
 // DNS names are returned in lower case. DeviceSerial is the first of these that the certificate has:
 //

@@ -9,7 +9,7 @@ const (
 	Server    uint16 = 5
 )
 
-// Profile is a row of the table: what a kind of certificate must and may be. docs/profiles.md says the same in
+// Profile is a row of the table: what a kind of certificate must and may be. docs/reference/profiles.md says the same in
 // prose. Everything that Check does is driven by these fields; what holds for every profile is in Parse. A
 // profile is a value of its asker's own; nothing in it is changed by Check.
 type Profile struct {

@@ -36,7 +36,7 @@ If step-ca is on the PATH, measure its ACME orders and its /1.0/sign in the same
 
 Quorate's ACME names are bound to a credential and need no challenge. step-ca validates one http-01 challenge for each
 order, which this process answers on the loopback interface. Each CMP enrolment is the first one of a new device.
-Each rate is the median of its turns. docs/performance.md has the details.`,
+Each rate is the median of its turns. docs/concepts/performance.md has the details.`,
 		Example: "  quorate-bench enroll\n  quorate-bench enroll --turns 1 --json",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {

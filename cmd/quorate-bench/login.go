@@ -46,7 +46,7 @@ func newBenchLogin() *cobra.Command {
 		Short: "Complete logins per second, beside the bare OpenID Connect library",
 		Long: `Run a consortium in this process and an operator's service in another. Enrol the subscribers, and sign some of them in
 by CIBA and by the code flow. In turns, measure the same flows against the bare library, which runs in a third process,
-keeps its state in memory and approves everything. Each rate is the median of its turns. docs/performance.md has the
+keeps its state in memory and approves everything. Each rate is the median of its turns. docs/concepts/performance.md has the
 details.`,
 		Example: "  quorate-bench login\n  quorate-bench login --subscribers 1000 --turns 1 --json",
 		Args:    cli.Args(cobra.NoArgs),

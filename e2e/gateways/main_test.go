@@ -1,4 +1,4 @@
-// Package gateways runs the recipes of docs/gateways with the quorate binary and Debian's programs. The tests change only
+// Package gateways runs the recipes of docs/guides/gateway with the quorate binary and Debian's programs. The tests change only
 // the paths, addresses and URLs in those files.
 package gateways
 
@@ -114,10 +114,10 @@ func (s *site) write(name, content string) {
 	check(s.t, os.WriteFile(s.path(name), []byte(content), 0o755))
 }
 
-// install copies a file of docs/gateways to the site.
+// install copies a file of docs/guides/gateway to the site.
 func (s *site) install(recipe, name string) {
 	s.t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../docs/gateways", recipe))
+	text, err := os.ReadFile(filepath.Join("../../docs/guides/gateway", recipe))
 	check(s.t, err)
 	s.write(name, strings.NewReplacer(slices.Concat(s.replacements, []string{
 		"/etc/quorate", s.path("etc/quorate"), "/var/lib/", s.path("var/lib") + "/", "/run/", s.path("run") + "/",

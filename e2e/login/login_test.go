@@ -1,5 +1,5 @@
 // Package login tests the operators' OpenID Connect providers with real clients. Most of the clients' code comes from
-// docs/login.md.
+// docs/guides/app/README.md.
 package login
 
 import (
@@ -74,11 +74,11 @@ func (w *world) register(t *testing.T, r oidc.Registration) *app {
 
 // example returns the code block of the guide whose first line is a comment with this file name.
 func example(t *testing.T, name string) string {
-	guide, err := os.ReadFile("../../docs/login.md")
+	guide, err := os.ReadFile("../../docs/guides/app/README.md")
 	check(t, err)
 	block := regexp.MustCompile("(?s)```\\w+\n((?://|#) " + regexp.QuoteMeta(name) + "\n.*?)```").FindSubmatch(guide)
 	if block == nil {
-		t.Fatalf("docs/login.md has no example %s", name)
+		t.Fatalf("docs/guides/app/README.md has no example %s", name)
 	}
 	return string(block[1])
 }

@@ -4,7 +4,7 @@
 // of a device that the operator holds. The server supports the challenges http-01, dns-01 and tls-alpn-01 (RFC 8737),
 // renewal information (RFC 9773), and tkauth-01 for 5G network functions (RFC 9447; 3GPP TS 33.310 Annex J).
 //
-// All state is in SQL, so several instances can share one PostgreSQL database. docs/acme.md is the guide for users.
+// All state is in SQL, so several instances can share one PostgreSQL database. docs/guides/operator/acme.md is the guide for users.
 package acme
 
 import (

@@ -7,5 +7,5 @@
 // Everything works on one slice of the file at a time. A slice is what fits one transaction, about 900 certificates.
 // Only the search for duplicates needs memory for each device, some tens of bytes.
 //
-// docs/factory.md is the user guide and describes the files.
+// docs/guides/factory/README.md is the user guide and describes the files.
 package batch

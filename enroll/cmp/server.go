@@ -3,7 +3,7 @@
 //
 // A client signs its requests with a device's published identity key or with the key of an operator certificate.
 // MAC-based protection is not supported. The handler keeps no state, so any instance of the service can answer any
-// message of a transaction. docs/cmp.md describes the protocol for device engineers.
+// message of a transaction. docs/guides/operator/cmp.md describes the protocol for device engineers.
 package cmp
 
 import (

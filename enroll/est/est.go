@@ -4,7 +4,7 @@
 // listener must use tls.RequestClientCert, because the ledger decides which certificates are trusted. It should also
 // set DynamicRecordSizingDisabled, because strongSwan's pki fails at random if a response spans several TLS records.
 //
-// docs/est.md describes the protocol for device engineers.
+// docs/guides/operator/est.md describes the protocol for device engineers.
 package est
 
 import (

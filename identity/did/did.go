@@ -1,4 +1,4 @@
-// Package did resolves the decentralised identifiers of the did:quorate method. docs/did-method.md specifies it.
+// Package did resolves the decentralised identifiers of the did:quorate method. docs/reference/did-method.md specifies it.
 //
 // A DID document is not stored. It is derived from log entries, whose receipts and status proofs travel in its
 // metadata. [NewHandler] serves the HTTP binding of W3C DID Resolution on a node. [Verify] checks the proofs in an

@@ -16,7 +16,7 @@ import (
 // same. Status proofs may be at most maxAge older than now. Verify works offline and ignores u's fragment.
 //
 // A result without an error may still be of a suspended or deactivated subject: see [Metadata.Status]. Errors have a
-// reason code. docs/did-method.md says what a node can withhold without being noticed.
+// reason code. docs/reference/did-method.md says what a node can withhold without being noticed.
 func Verify(trust tlog.NoteVerifier, u URL, answer []byte, now time.Time, maxAge time.Duration) (*Result, error) {
 	var claimed Result
 	if err := json.Unmarshal(answer, &claimed); err != nil {

@@ -1,5 +1,5 @@
 // Package endpoints holds the standard contract in which an organisation publishes its service URLs and the public keys
-// that verify its tokens. The organisation's DID document lists them; see docs/did-method.md.
+// that verify its tokens. The organisation's DID document lists them; see docs/reference/did-method.md.
 package endpoints
 
 import (

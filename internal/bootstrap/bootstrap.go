@@ -36,7 +36,7 @@ import (
 //go:embed genesis.json
 var DefaultGenesis []byte
 
-// genesisFile is the readable form of what a consortium starts with. docs/genesis.md is its manual. Unknown fields
+// genesisFile is the readable form of what a consortium starts with. docs/guides/member/genesis.md is its manual. Unknown fields
 // are refused.
 type genesisFile struct {
 	Consortium        string          `json:"consortium"` // a domain name of the consortium's

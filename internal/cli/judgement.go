@@ -17,7 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Judgement is what is said of one certificate, as a line of JSON or as the text that is made of it (docs/status.md).
+// Judgement is what is said of one certificate, as a line of JSON or as the text that is made of it (docs/guides/gateway/status.md).
 // Published and Standing are proved.
 type Judgement struct {
 	Name        string            `json:"name"`        // its file, or its place in a stream

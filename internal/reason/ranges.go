@@ -6,7 +6,7 @@ import "slices"
 type Range struct {
 	First, Last Code // inclusive
 	Title       string
-	Note        string // optional; shown under the title in docs/reasons.md
+	Note        string // optional; shown under the title in docs/reference/reasons.md
 	Reasons     []Reason
 }
 
@@ -15,31 +15,31 @@ type Range struct {
 var ranges = []Range{
 	{0, 2, "Outcomes that are not refusals", "", outcomes},
 	{10, 99, "Transactions and blocks", "The form of a transaction, its signatures and its time.", transactions},
-	{100, 199, "Certificates", "Strict DER and profiles. See docs/profiles.md.", certificates},
+	{100, 199, "Certificates", "Strict DER and profiles. See docs/reference/profiles.md.", certificates},
 	{200, 259, "Ownership, uniqueness and authority", "", authority},
-	{260, 279, "Device lifecycle", "Custody, use, rekey and retirement. See docs/life.md.", life},
-	{280, 299, "Service keys and operator certificates", "See docs/life.md.", operators},
+	{260, 279, "Device lifecycle", "Custody, use, rekey and retirement. See docs/guides/factory/lifecycle.md.", life},
+	{280, 299, "Service keys and operator certificates", "See docs/guides/factory/lifecycle.md.", operators},
 	{300, 339, "Governance", "Proposals, votes and registrations.", governance},
-	{340, 349, "Member sets", "Changes of membership. See docs/members.md.", members},
-	{350, 359, "Admission rules", "A rule that fails rejects the certificate. See docs/rules.md.", rules},
-	{360, 369, "Channels", "See docs/channels.md.", channels},
-	{370, 379, "CA certificates of organisations", "The codes for certificates apply as well. See docs/profiles.md.", authorities},
+	{340, 349, "Member sets", "Changes of membership. See docs/guides/member/members.md.", members},
+	{350, 359, "Admission rules", "A rule that fails rejects the certificate. See docs/guides/member/rules.md.", rules},
+	{360, 369, "Channels", "See docs/guides/member/channels.md.", channels},
+	{370, 379, "CA certificates of organisations", "The codes for certificates apply as well. See docs/reference/profiles.md.", authorities},
 	{380, 389, "Recovery from a dishonest leader", "See ledger/commit/DESIGN.md.", recovery},
-	{390, 399, "Misbehaviour of members", "Evidence of contradicting signatures. See docs/governance.md.", findings},
+	{390, 399, "Misbehaviour of members", "Evidence of contradicting signatures. See docs/guides/member/governance.md.", findings},
 	{400, 469, "Offline verification", "Errors from verifying receipts and status proofs.", verification},
-	{470, 489, "Audits", "Alarms raised by `quorate audit`. See docs/audit.md.", audit},
-	{490, 499, "Log numbers", "Errors from comparing a log with the one before it. See docs/formats.md.", logs},
+	{470, 489, "Audits", "Alarms raised by `quorate audit`. See docs/guides/auditor/README.md.", audit},
+	{490, 499, "Log numbers", "Errors from comparing a log with the one before it. See docs/reference/formats/README.md.", logs},
 	{500, 599, "HTTP API", "Errors that a node returns to its caller.", edge},
-	{600, 659, "Enrolment", "Refusals by an operator's service. See docs/enrolment.md.", enrolment},
-	{660, 679, "Issuing CA and CRLs", "See docs/crl.md.", issuing},
-	{700, 799, "Contracts", "Calls, roles, deployments and proofs of values. See docs/contracts.md.", contracts},
-	{800, 819, "DID resolution", "See docs/did-method.md.", dids},
-	{820, 859, "Persons and logins", "See docs/persons.md.", persons},
-	{860, 899, "OpenID Connect", "Refusals by an operator's login service. See docs/login.md.", logins},
-	{900, 949, "Batches", "See docs/factory.md.", batches},
-	{950, 979, "Gateways", "Refusals by `quorate gateway`. See docs/gateways/README.md.", gateways},
+	{600, 659, "Enrolment", "Refusals by an operator's service. See docs/guides/operator/README.md.", enrolment},
+	{660, 679, "Issuing CA and CRLs", "See docs/guides/operator/crl.md.", issuing},
+	{700, 799, "Contracts", "Calls, roles, deployments and proofs of values. See docs/guides/app/contracts.md.", contracts},
+	{800, 819, "DID resolution", "See docs/reference/did-method.md.", dids},
+	{820, 859, "Persons and logins", "See docs/guides/operator/persons.md.", persons},
+	{860, 899, "OpenID Connect", "Refusals by an operator's login service. See docs/guides/app/README.md.", logins},
+	{900, 949, "Batches", "See docs/guides/factory/README.md.", batches},
+	{950, 979, "Gateways", "Refusals by `quorate gateway`. See docs/guides/gateway/README.md.", gateways},
 	{1000, 1255, "Refusals by a contract", "Each contract documents its own codes.", contractRefusals},
-	{1300, 1339, "5G slices", "See docs/slicing.md.", slicing},
+	{1300, 1339, "5G slices", "See docs/guides/operator/slicing.md.", slicing},
 }
 
 // Ranges returns a copy of the table, in order of code.

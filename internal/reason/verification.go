@@ -1,6 +1,6 @@
 package reason
 
-// Rules of offline verification (400-499). Each names the one check that failed; docs/formats.md lists them in
+// Rules of offline verification (400-499). Each names the one check that failed; docs/reference/formats/README.md lists them in
 // the order a verifier applies them.
 const (
 	BadPolicy           Code = 400

@@ -382,7 +382,7 @@ const (
 	ChannelSets   = "members" // member sets up to one with this member, who is none of those at genesis
 )
 
-// ChannelSettings is the file channel.json of a further channel, which may be missing; docs/node.md is its manual.
+// ChannelSettings is the file channel.json of a further channel, which may be missing; docs/guides/member/node.md is its manual.
 type ChannelSettings struct {
 	// Listen is host:port for the channel's users, and for nothing else. Default: where the node's own are. Danger:
 	// whoever reaches it reads the channel, which members outside must not.

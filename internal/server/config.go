@@ -24,7 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// Config is the configuration file of one member's node; docs/node.md is its manual. Paths are relative to the
+// Config is the configuration file of one member's node; docs/guides/member/node.md is its manual. Paths are relative to the
 // file's directory. Unknown fields are refused, and all is required that is not said to have a default.
 type Config struct {
 	// Member is this member's name, as genesis has it. Danger: only one node may ever run under it at a time.

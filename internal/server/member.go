@@ -282,12 +282,12 @@ func ExplainOpen(err error) error {
 	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved):
 		return input.Usage(err)
 	case errors.Is(err, layout.ErrDamaged):
-		return input.Usage(fmt.Errorf("data: %w; quorate fsck says what else is, and docs/operations.md how the member comes back", err))
+		return input.Usage(fmt.Errorf("data: %w; quorate fsck says what else is, and docs/guides/member/operations.md how the member comes back", err))
 	case errors.Is(err, node.ErrRolledBack):
 		return input.Usage(fmt.Errorf("data: %w; unless a copy of this member runs, move it away and quorate recover", err))
 	}
 	if code, _ := reason.CodeOf(err); code == reason.Diverged {
-		return input.Usage(fmt.Errorf("data: %w; docs/operations.md says how a member that diverged comes back", err))
+		return input.Usage(fmt.Errorf("data: %w; docs/guides/member/operations.md says how a member that diverged comes back", err))
 	}
 	return err
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestAlerts checks that docs/alerts.yaml uses only metrics that a node serves, and runs its tests with promtool.
+// TestAlerts checks that deploy/monitoring/alerts.yaml uses only metrics that a node serves, and runs its tests with promtool.
 func TestAlerts(t *testing.T) {
-	const file = "../../docs/alerts.yaml"
+	const file = "../../deploy/monitoring/alerts.yaml"
 	rules, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ import (
 
 const OCSPPrefix = "/ocsp"
 
-// OCSPConfig is the object "ocsp" of a node's configuration; docs/ocsp.md is its manual. All of it has a default.
+// OCSPConfig is the object "ocsp" of a node's configuration; docs/guides/gateway/ocsp.md is its manual. All of it has a default.
 type OCSPConfig struct {
 	// Staleness is how old the state may be that is answered from, as 90s or 15m; at least 1m. Default 15m. See
 	// ocsp.Config for the danger.

@@ -128,7 +128,7 @@ func describeMemberSet(document []byte) *MemberSet {
 	return out
 }
 
-// Rule is an admission rule of the members' own: docs/rules.md.
+// Rule is an admission rule of the members' own: docs/guides/member/rules.md.
 type Rule struct {
 	Profile      uint64 `json:"profile,omitempty"`      // absent: every profile
 	Organisation string `json:"organisation,omitempty"` // id; absent: every organisation

@@ -24,7 +24,7 @@ func (n *Node) diverges(why error) error {
 	}
 	n.diverged.Store(true)
 	n.cfg.Log.Error("DIVERGED: this node signs nothing any more and serves what is final", "why", why,
-		"then", "compare its build with the other members', install the right one, and bring the member back as docs/operations.md says")
+		"then", "compare its build with the other members', install the right one, and bring the member back as docs/guides/member/operations.md says")
 	no := reason.New(reason.Diverged, "%v", why)
 	n.answerAll(no)
 	n.mu.Lock()

@@ -27,7 +27,7 @@ func (n *Node) epoch(v *view) ([]byte, error) {
 	return n.prove(v, last, ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}))
 }
 
-// Snapshot writes the status snapshot (docs/formats.md, Snapshots) of the newest epoch to what begin returns, which is
+// Snapshot writes the status snapshot (docs/reference/formats/README.md, Snapshots) of the newest epoch to what begin returns, which is
 // told its length in bytes before. An error after begin leaves a part of it written. It holds the state as of that
 // epoch until it returns.
 func (n *Node) Snapshot(ctx context.Context, begin func(length int64) io.Writer) error {

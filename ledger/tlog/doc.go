@@ -1,7 +1,7 @@
 // Package tlog is the transparency log as bytes and hashes: Merkle trees, tiles, checkpoints, cosignatures,
 // policies and proofs. It knows no PKI: an entry is a string of bytes, a member a name and a key.
 //
-// It promises the exact formats of these specifications, in the restricted forms that docs/formats.md states:
+// It promises the exact formats of these specifications, in the restricted forms that docs/reference/formats/README.md states:
 //
 //   - RFC 6962 section 2.1: tree hash, audit path, consistency proof, with SHA-256 (verified by the algorithms of
 //     RFC 9162 sections 2.1.3.2 and 2.1.4.2)

@@ -1,6 +1,6 @@
 """Books parking bays by the hour."""
 
-# A contract is a Starlark file. Starlark is a small dialect of Python; see docs/contract-language.md.
+# A contract is a Starlark file. Starlark is a small dialect of Python; see docs/reference/contract-language.md.
 # Try this one with: quorate contract test FILE
 
 load("lib.star", "HOUR")

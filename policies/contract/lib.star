@@ -1,4 +1,4 @@
-"""The library that every contract can load. docs/contract-language.md describes it."""
+"""The library that every contract can load. docs/reference/contract-language.md describes it."""
 
 # The library's refusal codes. Contracts should keep their own codes below 240.
 MISSING_ROLE = 250

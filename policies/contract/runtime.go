@@ -1,4 +1,4 @@
-// Package contract runs contracts that are written in Starlark. docs/contract-language.md describes the language.
+// Package contract runs contracts that are written in Starlark. docs/reference/contract-language.md describes the language.
 //
 // The Starlark library counts steps, but one step can take any amount of time and memory. So this package rewrites
 // each contract to call built-in functions that charge for an operation before they perform it. The charges depend

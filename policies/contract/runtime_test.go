@@ -263,10 +263,10 @@ func BenchmarkCall(b *testing.B) {
 	}
 }
 
-// TestTutorial runs the contract that docs/contracts.md builds.
+// TestTutorial runs the contract that docs/guides/app/contracts.md builds.
 func TestTutorial(t *testing.T) {
 	var source []byte
-	for _, block := range regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(readFile(t, "../../docs/contracts.md"), -1) {
+	for _, block := range regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(readFile(t, "../../docs/guides/app/contracts.md"), -1) {
 		source = append(source, block[1]...)
 	}
 	results, err := RunTests("tools.star", source)

@@ -1,5 +1,5 @@
 // Package circulation is the scenario in which a data holder releases data only against payment, consent or internal
-// approval. Its adapter is a gateway with a Dataspace Protocol 2025-1 catalogue. See docs/scenarios/circulation.md.
+// approval. Its adapter is a gateway with a Dataspace Protocol 2025-1 catalogue. See docs/guides/app/scenarios/circulation.md.
 package circulation
 
 import (

@@ -1,6 +1,6 @@
 // Package cloud is the scenario in which a customer buys any member's cloud or network product at one portal. Its
 // adapter takes orders in the TM Forum Product Ordering API (TMF622 v5), and reports a meter's samples. See
-// docs/scenarios/cloud.md.
+// docs/guides/app/scenarios/cloud.md.
 package cloud
 
 import (

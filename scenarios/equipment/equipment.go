@@ -1,5 +1,5 @@
 // Package equipment is the scenario in which headquarters checks that each province inspects its equipment. Its adapter
-// imports NetBox's device table. See docs/scenarios/equipment.md.
+// imports NetBox's device table. See docs/guides/app/scenarios/equipment.md.
 package equipment
 
 import (

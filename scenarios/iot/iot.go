@@ -1,5 +1,5 @@
 // Package iot is the scenario of devices in the field: four contracts for homes, environmental monitoring, vehicles and
-// equipment rooms, and a bridge between the ledger and a mosquitto MQTT broker. See docs/scenarios/iot.md.
+// equipment rooms, and a bridge between the ledger and a mosquitto MQTT broker. See docs/guides/app/scenarios/iot.md.
 package iot
 
 import (

@@ -1,6 +1,6 @@
 // Package mec is the scenario in which people earn points by lending devices or parking bays to an operator of
 // multi-access edge computing (MEC). Its adapter replays the City of Melbourne's bay-sensor files. See
-// docs/scenarios/mec.md.
+// docs/guides/app/scenarios/mec.md.
 package mec
 
 import (

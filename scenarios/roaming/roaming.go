@@ -1,5 +1,5 @@
 // Package roaming is the scenario in which two operators agree on a tariff and settle a month without showing prices to
-// anyone else. Its adapter reads the GSMA's BWRP calculation files. See docs/scenarios/roaming.md.
+// anyone else. Its adapter reads the GSMA's BWRP calculation files. See docs/guides/app/scenarios/roaming.md.
 package roaming
 
 import (

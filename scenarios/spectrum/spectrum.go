@@ -1,5 +1,5 @@
 // Package spectrum is the scenario in which operators rent licensed spectrum to each other. Its adapter answers radios
-// in the WInnForum SAS-CBSD protocol (WINNF-TS-0016). See docs/scenarios/spectrum.md.
+// in the WInnForum SAS-CBSD protocol (WINNF-TS-0016). See docs/guides/app/scenarios/spectrum.md.
 package spectrum
 
 import (

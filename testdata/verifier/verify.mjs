@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// A verifier of receipts, status proofs and snapshots by docs/formats.md, with nothing but Node's own crypto. Its parsers are its own; some rules
+// A verifier of receipts, status proofs and snapshots by docs/reference/formats/README.md, with nothing but Node's own crypto. Its parsers are its own; some rules
 // of the CDDL were carried over from verify.py.
 //   node verify.mjs --policy FILE --receipt FILE [--status FILE] [--max-age SECONDS] [--now SECONDS] [--published-only] CERT
 // prints "good", "published", or the reason why not; exits with 0, 1 (no) or 3 (not established).

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A second verifier of receipts, status proofs and snapshots, by docs/formats.md; it shares no code with the first. Prints good, published or the slug of
+"""A second verifier of receipts, status proofs and snapshots, by docs/reference/formats/README.md; it shares no code with the first. Prints good, published or the slug of
 the first rule broken; exits 0, 1 (no) or 3 (not known). A test deletes each line marked "# check" and must notice."""
 import argparse, base64, calendar, contextlib, hashlib, re, sys, time
 from cryptography import exceptions, x509

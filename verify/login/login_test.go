@@ -37,7 +37,7 @@ func newCard() (crypto.Signer, Key) {
 	return signer, must(CardKey(signer))
 }
 
-// Apps in other languages build this message from docs/persons.md.
+// Apps in other languages build this message from docs/guides/operator/persons.md.
 func TestApprovalMessage(t *testing.T) {
 	a := Approval{Issuer: "i", ClientID: "c", RequestID: "r", Nonce: "n", Scopes: []string{"b", "a"}, Expiry: 256}
 	want := "quorate/person/approval/1\n" + string(must(hex.DecodeString("88"+"6169"+"6163"+"6172"+"616e"+"8261616162"+"80"+"190100"+"40")))

@@ -28,7 +28,7 @@ func newAudit() *cobra.Command {
 		Short: "Follow the log as an auditor: an own copy, every entry judged again, all nodes compared, alarms, a report",
 		Long: `An auditor trusts no member. It keeps a copy of the log of its own, judges every entry again by the rules in
 force then, compares what all nodes show, and asks responders about certificates whose status it knows.
-docs/audit.md says what it finds, what it cannot, and what to do.`,
+docs/guides/auditor/README.md says what it finds, what it cannot, and what to do.`,
 		Example: "  quorate audit follow --dir copy --policy q/policy --node http://127.0.0.1:8440 --once",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

@@ -22,7 +22,7 @@ func newEvidence() *cobra.Command {
 		Long: `Two statements by one key of a member that no honest member makes both of are evidence that proves itself,
 whoever brings it: two block headers for one height and view, two cosigned checkpoints that no one log has,
 two votes in one place. On the log it is a finding, and a proposal to suspend the member, on which the others
-vote. docs/governance.md says what can be proved and what a suspension does.`,
+vote. docs/guides/member/governance.md says what can be proved and what a suspension does.`,
 		Example: "  quorate evidence list --node http://127.0.0.1:8440 --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

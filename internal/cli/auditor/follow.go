@@ -54,7 +54,7 @@ cosigned checkpoint, so that no node can alter, leave out or reorder anything.
 With --state, where it stands is kept in a file, and the next run goes on behind it; a node that shows another
 history than the one followed before is refused, whatever the number of its log: after a dishonest leader a
 channel goes on under the next number, with the same tree. A leaf may be printed twice when a run was cut off,
-and is never left out. With --json a line is the JSON of docs/api.md, the leaf's bytes included. --once ends
+and is never left out. With --json a line is the JSON of docs/reference/api.md, the leaf's bytes included. --once ends
 at the end of the log.
 
 Members renew their signatures every 30 seconds. When there is no checkpoint younger than --max-age, something

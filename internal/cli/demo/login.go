@@ -28,7 +28,7 @@ func newLogin() *cobra.Command {
 		Short: "Serve a sample app and a simulated phone until Ctrl-C",
 		Long: `Start a temporary consortium with two operators, enrol a subscriber with each, and register a sample app with the
 first. Open the printed address in a browser to sign in. Everything listens on free ports of this machine only, and is
-deleted when the command stops. docs/login.md shows how to add the same login to your own app.`,
+deleted when the command stops. docs/guides/app/README.md shows how to add the same login to your own app.`,
 		Example: "  quorate demo login",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {

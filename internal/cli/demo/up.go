@@ -28,11 +28,11 @@ func newUp() *cobra.Command {
 		Short: "Run a consortium on this machine until Ctrl-C",
 		Long: `Run a development consortium on this machine until Ctrl-C. The first run bootstraps it in DIR: keys under
 orgs/, the genesis block, the trust policy, and the members' data under nodes/. Later runs continue with that data.
-They start the current members whose keys are under orgs/ (docs/members.md).
+They start the current members whose keys are under orgs/ (docs/guides/member/members.md).
 
 Besides the members, the built-in genesis file has the vendors acme-cells and bolt-sensors, the operators op-one and
-op-two, and a regulator (docs/genesis.md). Each operator gets a service with its own CA, whose files are under
-services/ (docs/enrolment.md). A service takes free ports on the first run and keeps them.
+op-two, and a regulator (docs/guides/member/genesis.md). Each operator gets a service with its own CA, whose files are under
+services/ (docs/guides/operator/README.md). A service takes free ports on the first run and keeps them.
 
 When everything is ready, the command writes DIR/env and prints a line "ready URL ..." for each member. Source DIR/env
 in a shell to set QUORATE_NODE, QUORATE_POLICY and QUORATE_SERVICE, the defaults of --node, --policy and --service. It
@@ -81,7 +81,7 @@ removed when the command stops.`,
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; bootstrapped if it does not exist")
 	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the directory or the genesis file has, or else 4")
 	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "address of the first member; the others take the ports that follow")
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/genesis.md); default: built in")
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/guides/member/genesis.md); default: built in")
 	cmd.Flags().BoolVar(&noServices, "no-services", false, "run only the members, without the operators' services")
 	return cmd
 }

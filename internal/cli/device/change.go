@@ -46,7 +46,7 @@ an operator's use of the device: the admins of the operator that claimed it, or 
 the command says yes. What stands so already counts as done, so that a run that was interrupted is run again as it was.
 
 For several certificates (files, directories, "-" for a PEM stream) it is a line each, and the counts at the end; exit 1 when one is refused, else 3 when
-one is not published. With --json it is an object of docs/status.md for each certificate.` + long,
+one is not published. With --json it is an object of docs/guides/gateway/status.md for each certificate.` + long,
 		Example: "  quorate " + verb + " --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem" + example,
 		Args:    cli.Args(arguments),
 		RunE: func(cmd *cobra.Command, names []string) error {

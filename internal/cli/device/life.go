@@ -283,7 +283,7 @@ func newTransfer() *cobra.Command {
 		Long: `Hand devices on: from the organisation that holds them to another, the admins of both of which sign. With the
 keys of both sides the transaction is submitted; else --offer writes it to a file for the other side to sign
 with quorate device accept. Of several certificates, at most 1,024, all or none change hands. The former
-holder's use of a device ends. docs/life.md
+holder's use of a device ends. docs/guides/factory/lifecycle.md
 
 The receiving side may sign with a service key that has the right to accept. An offer fixes its signers, so
 pass --service-key, or name the key with --cosigner, if a service key is to accept it.`,

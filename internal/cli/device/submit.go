@@ -63,10 +63,10 @@ receipts go to DIR/<SHA-256 of the certificate>.tlog-proof.
 
 With --ca, the registered CA that issued the certificates endorses them (quorate ca register --namespace). --signer is
 then a line key of the CA's owner, and the log records that possession of the devices' keys was not shown. To show
-possession, submit one certificate with its own key as --signer. See docs/fleets.md.
+possession, submit one certificate with its own key as --signer. See docs/guides/factory/existing-devices.md.
 
 One line per certificate: published, already published, or refused with the reason code, its sentence and the
-offending value. With --json the line is an object of docs/status.md.`,
+offending value. With --json the line is an object of docs/guides/gateway/status.md.`,
 		Example: `  quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key dev1/cert.pem
   quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key devices/
   cat batch.pem | quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer line.key --out receipts -

@@ -27,7 +27,7 @@ func newChannel() *cobra.Command {
 		Short: "Further channels: a ledger of some of the members, created by all",
 		Long: `A further channel is a ledger of its own: some of the consortium's members, their own organisations, rules and
 log. The members of the main channel create it by a vote; those outside learn its name, its id and who is in
-it, and store nothing of it. docs/channels.md is the manual.
+it, and store nothing of it. docs/guides/member/channels.md is the manual.
 
   draft     say what the channel begins with           one member
   sign      agree to it                                each of its members
@@ -117,7 +117,7 @@ func newChannelDraft() *cobra.Command {
 		Use:   "draft --main GENESIS.BLOCK [--node URL --policy FILE] --genesis FILE --keys DIR --out FILE",
 		Short: "Say what a further channel begins with",
 		Long: `Write the draft of a further channel's genesis: what its members then sign. The genesis file is one as
-"quorate up" takes (docs/genesis.md), of the main channel's consortium and with another channel's name. Its
+"quorate up" takes (docs/guides/member/genesis.md), of the main channel's consortium and with another channel's name. Its
 members are members of the main channel and have the keys that they have there: those that it began with, or,
 once its members have changed, those in force, which --node and --policy prove. The keys of other
 organisations are read from DIR/NAME/, or made there when they are missing: admin-1.key, line.key, ...
@@ -145,7 +145,7 @@ It is judged by the rules before it is written, signatures apart.`,
 		},
 	}
 	main.flags(cmd)
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file of the further channel (docs/genesis.md)")
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file of the further channel (docs/guides/member/genesis.md)")
 	cmd.Flags().StringVar(&keys, "keys", "", "directory of the organisations' directories of keys")
 	cmd.Flags().StringVar(&out, "out", "", "file to write")
 	return cmd

@@ -62,7 +62,7 @@ channel alone.`,
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&config, "config", "", "configuration of the member (docs/node.md)")
+	cmd.Flags().StringVar(&config, "config", "", "configuration of the member (docs/guides/member/node.md)")
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of a consortium that quorate up founded")
 	cmd.Flags().StringVar(&name, "member", "", "name of the member, with --dir")
 	cmd.Flags().StringVar(&listen, "listen", "", "host:port for the channel's users; default: where the node's own are")

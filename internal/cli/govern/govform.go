@@ -16,7 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// proposalFile is the readable form of what is put to the vote. docs/governance.md is its manual. Unknown fields are
+// proposalFile is the readable form of what is put to the vote. docs/guides/member/governance.md is its manual. Unknown fields are
 // refused.
 type proposalFile struct {
 	Operations []map[string]json.RawMessage `json:"operations"`        // each an object with one field: the operation's name

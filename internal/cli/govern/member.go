@@ -28,7 +28,7 @@ func newMember() *cobra.Command {
 		Long: `A member comes, goes, takes another's place or gets new keys, one step at a time: quorate member change makes
 the document that follows the one in force, the member that is new or has new keys signs it by quorate member
 sign, and the members vote on it as on any proposal ({"operations": [{"member-set": {"file": "next"}}]}).
-docs/members.md is the manual.`,
+docs/guides/member/members.md is the manual.`,
 		Example: "  quorate member keys ca-e-keys",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

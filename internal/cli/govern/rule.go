@@ -24,7 +24,7 @@ func newRule() *cobra.Command {
 		Use:   "rule",
 		Short: "Members' own admission rules: check, try, show, compare, explain",
 		Long: `Members add rules of their own to the ledger's: short texts in Starlark that say of a certificate yes, or why
-not. docs/rules.md says what they know and may do. A rule is proposed and voted on with quorate gov.`,
+not. docs/guides/member/rules.md says what they know and may do. A rule is proposed and voted on with quorate gov.`,
 		Example: "  quorate rule check small-cells.star",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

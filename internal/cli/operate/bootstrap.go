@@ -21,7 +21,7 @@ func newBootstrap() *cobra.Command {
 		Short: "Create the keys, genesis block and trust policy of a new consortium",
 		Long: `Create a consortium whose members each run their own node. The command writes the same files as the first run
 of quorate up, and starts nothing. Give each organisation its keys, genesis.block and policy over a channel that you
-trust, and delete the keys here. Each member then runs quorate init once, and quorate node (docs/node.md).
+trust, and delete the keys here. Each member then runs quorate init once, and quorate node (docs/guides/member/node.md).
 
 The command prints the channel id, which quorate init prints too, and the fingerprint of the member set, which others
 need for quorate policy fetch.
@@ -64,7 +64,7 @@ If no machine may hold all keys, the members bootstrap together. Each generates 
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; nothing may be in it")
 	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the genesis file has, or else 4")
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/genesis.md); default: built in")
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/guides/member/genesis.md); default: built in")
 	cmd.AddCommand(newBootstrapDraft(), newBootstrapSign(), newBootstrapCreate())
 	return cmd
 }

@@ -64,14 +64,14 @@ something does, 2 if the directory is in use.`,
 			f.tell(cmd.OutOrStdout(), time.Since(start))
 			if fsck.Differs(f.Findings) {
 				if config != "" {
-					fmt.Fprintln(cmd.OutOrStdout(), "what was final the other members have: docs/operations.md, \"The data is damaged\"")
+					fmt.Fprintln(cmd.OutOrStdout(), "what was final the other members have: docs/guides/member/operations.md, \"The data is damaged\"")
 				}
 				return cli.Exit(cli.ExitNo)
 			}
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&config, "config", "", "configuration file of a member (docs/node.md)")
+	cmd.Flags().StringVar(&config, "config", "", "configuration file of a member (docs/guides/member/node.md)")
 	cmd.Flags().BoolVar(&deep, "deep", false, "verify every signature and judge every block again")
 	return cmd
 }

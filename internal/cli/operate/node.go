@@ -24,7 +24,7 @@ func newNode() *cobra.Command {
 		Use:   "node --config FILE",
 		Short: "Run one member's node until SIGINT or SIGTERM",
 		Long: `Run one member's node until SIGINT or SIGTERM: what each member of a consortium runs on its own machine.
-docs/node.md explains the configuration file.
+docs/guides/member/node.md explains the configuration file.
 
 Prints one line "ready URL member NAME" once users are answered. The first time of all that is when a quorum
 of the members runs. Its directory is made by quorate init, once, or by quorate recover after it was lost.
@@ -98,7 +98,7 @@ func makeData(out io.Writer, config string, rejoin bool) error {
 		fmt.Fprintf(out, "genesis block with SHA-256 %x: all members must have the same\n", ledger.Sum(c.GenesisBlock))
 	}
 	if !rejoin && c.Set.ByName(c.Member) == nil {
-		fmt.Fprintf(out, "%s is none of its founders, %s: it runs once the members have let it in by vote (docs/members.md)\n", c.Member, strings.Join(bootstrap.MemberNames(c.Set), ", "))
+		fmt.Fprintf(out, "%s is none of its founders, %s: it runs once the members have let it in by vote (docs/guides/member/members.md)\n", c.Member, strings.Join(bootstrap.MemberNames(c.Set), ", "))
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ empty or absent.`,
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&config, "config", "", "configuration of the member (docs/node.md)")
+	cmd.Flags().StringVar(&config, "config", "", "configuration of the member (docs/guides/member/node.md)")
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium")
 	cmd.Flags().StringVar(&name, "member", "", "name of the member")
 	return cmd

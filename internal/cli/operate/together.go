@@ -28,7 +28,7 @@ func newBootstrapDraft() *cobra.Command {
 		Use:   "draft --genesis FILE --keys DIR --out FILE",
 		Short: "Say what a consortium begins with, of public keys alone",
 		Long: `Write the draft of a consortium's genesis: what its members then sign. The genesis file is as for quorate
-bootstrap (docs/genesis.md), without line keys, which their owners register once it runs. DIR/NAME/ has the public
+bootstrap (docs/guides/member/genesis.md), without line keys, which their owners register once it runs. DIR/NAME/ has the public
 keys of each organisation, which made them itself: admin-1.pub, ... by quorate key new, and of a member
 log.pub, cosigning.pub, block.pub, tls.pub, responder.pub and governance.pub by quorate member keys.
 
@@ -53,7 +53,7 @@ It is judged by the rules before it is written, signatures apart.`,
 			return govern.Summarise(cmd.OutOrStdout(), d)
 		},
 	}
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file (docs/genesis.md)")
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file (docs/guides/member/genesis.md)")
 	cmd.Flags().StringVar(&keys, "keys", "", "directory of the organisations' directories of public keys")
 	cmd.Flags().StringVar(&out, "out", "", "file to write")
 	return cmd
@@ -162,7 +162,7 @@ func newBootstrapCreate() *cobra.Command {
 		Short: "Make the genesis block of what all members signed",
 		Long: `Make the genesis block of a draft that all members signed, and the policy file, in DIR: both for everybody.
 The block is judged as every node will judge it. Each member then runs quorate init, once, and quorate node
-(docs/node.md). Prints the channel's id, the fingerprint of the member set, which each member saw when it
+(docs/guides/member/node.md). Prints the channel's id, the fingerprint of the member set, which each member saw when it
 signed, and the SHA-256 of the block, which quorate init prints too: all members must have the same, and
 another block key makes another.`,
 		Example: "  quorate bootstrap create --draft q.draft --block-key keys/block.key --out q ca-a.sig ca-b.sig ca-c.sig ca-d.sig",

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-const unitFile = "../../../docs/quorate-node.service"
+const unitFile = "../../../deploy/systemd/quorate-node.service"
 
 // unit is the systemd unit's text, and its settings by name.
 func unit(t *testing.T) (string, map[string]string) {

@@ -32,7 +32,7 @@ func newCredential() *cobra.Command {
 		Short: "Create a credential for one ACME account",
 		Long: `Create an external account binding: a key id and a secret with which an ACME client creates one account. The
 account gets certificates for the given names without a challenge, and for the operator's other names by passing one.
-See docs/acme.md.`,
+See docs/guides/operator/acme.md.`,
 		Example: "  quorate acme credential --name www.op-one.example --json",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -64,7 +64,7 @@ func newRevokeCredential() *cobra.Command {
 		Use:   "revoke KID",
 		Short: "Revoke a credential and deactivate its ACME account",
 		Long: `Revoke a credential for ever, and deactivate the account that it has created. The account's certificates stay
-valid until you revoke them too. See docs/acme.md.`,
+valid until you revoke them too. See docs/guides/operator/acme.md.`,
 		Example: "  quorate acme revoke \"$KID\"",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -92,7 +92,7 @@ func newToken() *cobra.Command {
 		Use:   "token --nf-instance-id UUID --nf-type TYPE... --fingerprint FINGERPRINT [--json]",
 		Short: "Issue a token with which a network function proves its instance id",
 		Long: `Issue the token that answers a tkauth-01 challenge (3GPP TS 33.310 Annex J). It is valid for 15 minutes, for one
-NF instance and one ACME account key. See docs/acme.md.`,
+NF instance and one ACME account key. See docs/guides/operator/acme.md.`,
 		Example: "  quorate acme token --nf-instance-id 4ace9d34-2c69-4f99-92d5-a73a3fe8e23b --nf-type AMF --fingerprint \"$FP\"",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {

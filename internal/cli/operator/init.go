@@ -30,7 +30,7 @@ The service needs neither their keys nor the root's key afterwards. If the comma
 Every certificate names --http-url for OCSP and CRLs, so choose a URL that will last.
 
 To put the issuing CA under a CA that you have, run the command with --csr, have your CA sign DIR/ca.csr, and run it
-again with --chain. A key is a file or a KMS URI, and is generated if it does not exist. See docs/enrolment.md.`,
+again with --chain. A key is a file or a KMS URI, and is generated if it does not exist. See docs/guides/operator/README.md.`,
 		Example: `  quorate serve init --dir svc --org op-one --signer admin-1.key --signer admin-2.key \
     --url https://ca.op-one.example:8443 --http-url http://ca.op-one.example:8080`,
 		Args: cli.Args(cobra.NoArgs),

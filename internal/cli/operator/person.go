@@ -29,7 +29,7 @@ func newPerson() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "person",
 		Short:   "Enrol subscribers and manage their keys",
-		Long:    "Manage the operator's subscribers. PERSON is a phone number such as +8613800000001, or a DID. See docs/persons.md.",
+		Long:    "Manage the operator's subscribers. PERSON is a phone number such as +8613800000001, or a DID. See docs/guides/operator/persons.md.",
 		Example: "  quorate person enrol --phone +8613800000001 --card alice.card",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

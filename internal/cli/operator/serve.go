@@ -19,7 +19,7 @@ func newServe() *cobra.Command {
 		Short: "Run an operator's CA with ACME, CMP and EST",
 		Long: `Run an operator's service until Ctrl-C. It issues certificates by ACME, CMP and EST, publishes each on the ledger
 before it returns it, and serves CRLs and OCSP. Create the configuration with "quorate serve init".
-docs/enrolment.md describes it.
+docs/guides/operator/README.md describes it.
 
 The command prints "listening" once it accepts connections, and "ready" once all checks of /healthz pass. It starts
 even if no node is reachable.`,

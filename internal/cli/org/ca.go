@@ -44,16 +44,16 @@ func newCARegister() *cobra.Command {
 		Short: "Register an organisation's own CA",
 		Long: `Register a CA certificate on the ledger. The organisation is the one whose admin keys sign, as many as its
 registration asks for; no vote is needed. The CA's own key signs, too, so that nobody registers somebody
-else's CA. What a CA certificate must be is in docs/profiles.md.
+else's CA. What a CA certificate must be is in docs/reference/profiles.md.
 
 From then on every node answers "unauthorized" by OCSP about this CA's certificates until the CA gave it a
-responder certificate (docs/ocsp.md), where it answered "unknown" before. With --namespace the CA vouches in
+responder certificate (docs/guides/gateway/ocsp.md), where it answered "unknown" before. With --namespace the CA vouches in
 those namespaces of its organisation, named by value, type:value or id: what it issues there is published with
 quorate submit --ca. Without, it vouches in none. Registering the
 same certificate again with other namespaces puts these in the place of the old ones.
 
 If the command cannot open the CA's key, run it with --challenge, sign that file where the key is, and run it
-again with --proof. See docs/fleets.md.`,
+again with --proof. See docs/guides/factory/existing-devices.md.`,
 		Example: "  quorate ca register --node http://127.0.0.1:8440 --policy q/policy --key ca.key --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key ca.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {

@@ -54,7 +54,7 @@ again, so replace the files when they are renewed. Each node is then asked by OC
 it has the certificate. Exit code 1: one that was named does not.
 
 If the command cannot open the CA's key, --export writes each member's public key to DIR/MEMBER.pub. Have the
-CA issue a certificate for each key, and give them to the nodes with --install. See docs/fleets.md.`,
+CA issue a certificate for each key, and give them to the nodes with --install. See docs/guides/factory/existing-devices.md.`,
 		Example: "  quorate ca responders --node http://127.0.0.1:8440 --node http://127.0.0.1:8441 --node http://127.0.0.1:8442 --node http://127.0.0.1:8443 --policy q/policy --key ca.key --every 24h ca.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {

@@ -18,7 +18,7 @@ func newGateway() *cobra.Command {
 		Short: "Make nginx, strongSwan and others refuse revoked devices",
 		Long: `Run next to a proxy, a VPN gateway or a broker until Ctrl-C. The command follows the log and keeps a verified view
 of it on disk. Depending on the configuration, it answers forward-auth requests, writes a CA bundle and CRLs,
-terminates strongSwan's IKE SAs and runs a hook. docs/gateways has the configuration and the recipes.
+terminates strongSwan's IKE SAs and runs a hook. docs/guides/gateway has the configuration and the recipes.
 
 The command prints "ready" once the view is fresh and the files are written. It starts even if no node is reachable,
 and uses the stored view until that is older than max_age. It logs each refusal to standard error.`,

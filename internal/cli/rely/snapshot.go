@@ -194,7 +194,7 @@ certificate is found in it by its receipt, which is expected at CERT.tlog-proof;
 DIR/<SHA-256 of the certificate>.tlog-proof, where submit --out writes it. A snapshot says who is revoked and
 not why; quorate status does.
 
-With --json it is an object of docs/status.md for each certificate, one a line, and no counts; without
+With --json it is an object of docs/guides/gateway/status.md for each certificate, one a line, and no counts; without
 certificates one about the snapshot.`,
 		Example: `  quorate snapshot check --policy q/policy all.status dev1/cert.pem
   cat batch.pem | quorate snapshot check --policy q/policy --receipts receipts all.status -`,

@@ -71,7 +71,7 @@ is left out that was final before, at whichever member: give the URLs of a quoru
 It is exit 3 when fewer say what is newest. OCSP tells of a revocation earlier: as on hold, from when a member
 took it.
 
-With --json it is an object of docs/status.md for each certificate, one a line, and no counts.`,
+With --json it is an object of docs/guides/gateway/status.md for each certificate, one a line, and no counts.`,
 		Example: `  quorate status --node http://127.0.0.1:8440 --policy q/policy --save dev1.status dev1/cert.pem
   cat batch.pem | quorate status --node http://127.0.0.1:8440 --node http://127.0.0.1:8441 --policy q/policy -
   quorate status --newest --node http://127.0.0.1:8440,http://127.0.0.1:8441,http://127.0.0.1:8442 --policy q/policy dev1/cert.pem`,

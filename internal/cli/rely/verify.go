@@ -30,7 +30,7 @@ the receipt, or --members, brings the member sets in between: each is signed by 
 and the last is proved to have come into force. A receipt that only earlier members signed is renewed by
 quorate status --save-receipt.
 
-With --json it is an object of docs/status.md, on one line.`,
+With --json it is an object of docs/guides/gateway/status.md, on one line.`,
 		Example: "  quorate verify --policy q/policy --receipt dev1/cert.pem.tlog-proof --status dev1.status dev1/cert.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {

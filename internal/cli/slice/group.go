@@ -25,7 +25,7 @@ func Group() cli.Group {
 		Short: "Link 5G slices with other operators, and enforce the links",
 		Long: `Two operators sign a link, and traffic for its slices can flow between their SEPPs. Either operator stops it.
 The ledger records the trust anchors and the links. The terms of a link stay with its two parties, in the
-directory that --dir names. See docs/slicing.md.`,
+directory that --dir names. See docs/guides/operator/slicing.md.`,
 		Example: "  quorate slice list --dir slices",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

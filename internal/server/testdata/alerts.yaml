@@ -1,5 +1,5 @@
-# What docs/alerts.yaml makes of some members' metrics, for "promtool test rules": the rules that are more than one comparison.
-rule_files: [../../../docs/alerts.yaml]
+# What deploy/monitoring/alerts.yaml makes of some members' metrics, for "promtool test rules": the rules that are more than one comparison.
+rule_files: [../../../deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:
   - name: one member of four is away, then two; the first is no alarm about answers

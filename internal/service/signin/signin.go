@@ -25,7 +25,7 @@ const AppsPath = "/admin/apps"
 const LinksPath = persons.Path + "passkey-link"
 
 // HowToEnable tells an operator how to switch login on.
-const HowToEnable = `add "login" under "components" in service.json, as "Switch on login" in docs/enrolment.md shows`
+const HowToEnable = `add "login" under "components" in service.json, as "Switch on login" in docs/guides/operator/README.md shows`
 
 // Settings is the component's section in the configuration. Without it, the component does not run.
 type Settings struct {
