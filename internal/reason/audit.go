@@ -1,6 +1,6 @@
 package reason
 
-// What an audit finds (470-489). Never on the log: an auditor says these.
+// Alarms that an audit raises (470-489). They never appear on the log.
 const (
 	SplitView           Code = 470
 	WentBack            Code = 471
@@ -25,24 +25,24 @@ const (
 )
 
 var audit = []Reason{
-	{SplitView, "split-view", "A quorum signed two checkpoints that are not of one log: the members show different histories."},
+	{SplitView, "split-view", "A quorum signed two checkpoints with conflicting histories."},
 	{WentBack, "went-back", "A node shows an older log than it has shown before."},
 	{NodeSilent, "node-silent", "A node does not answer."},
-	{NodeBehind, "node-behind", "A node shows a checkpoint that is older than others by more than is allowed."},
+	{NodeBehind, "node-behind", "A node's checkpoint is too far behind the others."},
 	{CheckpointRefused, "checkpoint-refused", "A node shows a checkpoint that the policy does not trust."},
-	{LeavesRefused, "leaves-refused", "A node gives leaves that are not those of the cosigned log."},
-	{AgainstRules, "against-rules", "The log has accepted what the rules in force refuse."},
-	{RefusedAgainstRules, "refused-against-rules", "The log has refused what the rules in force accept, or for another reason than theirs."},
-	{OtherEffects, "other-effects", "The log gives an accepted operation other effects than the rules in force do."},
+	{LeavesRefused, "leaves-refused", "A node returned entries that do not match the cosigned log."},
+	{AgainstRules, "against-rules", "The log accepted an operation that the rules reject."},
+	{RefusedAgainstRules, "refused-against-rules", "The log rejected a valid operation, or gave the wrong reason."},
+	{OtherEffects, "other-effects", "The log records different effects for an operation than the rules produce."},
 	{HeaderUnsigned, "header-unsigned", "No member's block key signed the header of a block."},
-	{WrongGood, "wrong-good", "A responder says good of a certificate that the log says is not."},
-	{WrongAnswer, "wrong-answer", "A responder says of a certificate what the log does not."},
+	{WrongGood, "wrong-good", "An OCSP responder answered good for a certificate that is not good on the log."},
+	{WrongAnswer, "wrong-answer", "An OCSP responder's answer differs from the log."},
 	{AnswerRefused, "answer-refused", "A responder's answer does not verify, or is older than allowed."},
 	{WrongStatusProof, "wrong-status-proof", "A node's status proof does not verify, or is older than the checkpoint that it showed."},
-	{CosignaturesOld, "cosignatures-old", "Too few members have renewed their cosignatures lately: nothing newer is proved."},
-	{MemberSilent, "member-silent", "A member has not cosigned for longer than is allowed."},
+	{CosignaturesOld, "cosignatures-old", "Too few members have renewed their cosignatures, so the current state cannot be proved."},
+	{MemberSilent, "member-silent", "A member has not cosigned within the allowed time."},
 	{PolicyExpiring, "policy-expiring", "The auditor's policy file expires soon; renew it with quorate policy update."},
-	{OtherMemberSets, "other-member-sets", "A node shows member sets that are signed and not those of the log."},
-	{LogDoesNotFold, "log-does-not-fold", "A quorum cosigned leaves that cannot have come from an honest execution; nothing behind them can be judged."},
-	{CopyDamaged, "copy-damaged", "The auditor's own copy is not what it recorded; make a new one beside it."},
+	{OtherMemberSets, "other-member-sets", "A node returned signed member sets that differ from those on the log."},
+	{LogDoesNotFold, "log-does-not-fold", "A quorum cosigned entries that no correct execution produces. Later entries cannot be validated."},
+	{CopyDamaged, "copy-damaged", "The auditor's copy of the log is damaged. Start a new one in another directory."},
 }

@@ -14,11 +14,11 @@ const (
 
 var channels = []Reason{
 	{ChannelNameTaken, "channel-name-taken", "The consortium has a channel of this name already; choose another."},
-	{ChannelMemberUnknown, "channel-member-unknown", "The members of a channel must be members of the main channel, by their numbers there."},
-	{ChannelConsent, "channel-consent", "Every member of a new channel must have consented by its governance key; one of these signatures does not verify."},
+	{ChannelMemberUnknown, "channel-member-unknown", "A channel's members must be members of the main channel, with the same numbers."},
+	{ChannelConsent, "channel-consent", "A member's signature consenting to the new channel does not verify."},
 	{ChannelKnown, "channel-known", "A channel with this genesis exists already."},
-	{NotTheMainChannel, "not-the-main-channel", "Only the consortium's first channel creates further ones."},
-	{TooManyChannels, "too-many-channels", "The consortium has the most channels it may have."},
-	{ChannelNotCreated, "channel-not-created", "The main channel has created no channel of this name with this genesis and these members."},
-	{ChannelProof, "channel-proof", "What is said to prove a channel does not hang together."},
+	{NotTheMainChannel, "not-the-main-channel", "Channels can be created only on the main channel."},
+	{TooManyChannels, "too-many-channels", "The consortium has reached its limit of channels."},
+	{ChannelNotCreated, "channel-not-created", "The main channel has no record of a channel with this name, genesis block and members."},
+	{ChannelProof, "channel-proof", "The channel proof is inconsistent."},
 }

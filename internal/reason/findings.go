@@ -1,6 +1,6 @@
 package reason
 
-// Reasons about findings and the standing of members (390-399).
+// Reasons about misbehaviour reports and the suspension of members (390-399).
 const (
 	BadEvidence           Code = 390
 	EvidenceOfNobody      Code = 391
@@ -14,13 +14,13 @@ const (
 )
 
 var findings = []Reason{
-	{BadEvidence, "bad-evidence", "This is no evidence of contradicting signatures in its one form."},
-	{EvidenceOfNobody, "evidence-of-nobody", "Both signatures are not by one key that a member of this channel has or had."},
-	{EvidenceProvesNothing, "evidence-proves-nothing", "An honest member may have signed both: they do not contradict each other."},
-	{EvidenceKnown, "evidence-known", "This fact is on the log already; the earlier finding is named."},
-	{TooManyFindings, "too-many-findings", "The log has the most findings about this member that it takes."},
-	{MemberSuspended, "member-suspended", "The member is suspended: it proposes nothing, does not vote and leads no block until the others restore it."},
-	{TooManySuspended, "too-many-suspended", "So many members would be suspended that those who are left are no quorum."},
-	{UnknownMember, "unknown-member", "No member in force has this number."},
-	{OwnStanding, "own-standing", "A member does not vote on its own standing."},
+	{BadEvidence, "bad-evidence", "The evidence of contradicting signatures is malformed."},
+	{EvidenceOfNobody, "evidence-of-nobody", "The two signatures are not by the same key of a current or former member."},
+	{EvidenceProvesNothing, "evidence-proves-nothing", "The two signatures do not contradict each other."},
+	{EvidenceKnown, "evidence-known", "This misbehaviour is already reported on the log."},
+	{TooManyFindings, "too-many-findings", "The log has reached its limit of misbehaviour reports for this member."},
+	{MemberSuspended, "member-suspended", "The member is suspended. It cannot propose, vote or lead until the others restore it."},
+	{TooManySuspended, "too-many-suspended", "The suspension would leave fewer members than a quorum."},
+	{UnknownMember, "unknown-member", "No current member has this number."},
+	{OwnStanding, "own-standing", "A member cannot vote on its own suspension or restoration."},
 }

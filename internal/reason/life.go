@@ -1,6 +1,6 @@
 package reason
 
-// Reasons about the life of a device: who holds it, who uses it, by which key it is known (260-279).
+// Reasons about a device's lifecycle: transfer, activation, rekey and retirement (260-279).
 const (
 	NotTheHolder         Code = 261
 	TakerNotSigned       Code = 262
@@ -23,22 +23,22 @@ const (
 )
 
 var life = []Reason{
-	{NotTheHolder, "not-the-holder", "The signers are not the admins, as many as needed, of the organisation that holds the device."},
-	{TakerNotSigned, "taker-not-signed", "The organisation that the device is handed to has not signed with as many admin keys as it needs."},
-	{LifeChanged, "life-changed", "Something happened to the device after the leaf that this step names; look at its history and decide again."},
-	{AlreadyHolder, "already-holder", "The organisation that the device is handed to holds it already."},
-	{TransferToOwner, "transfer-to-owner", "Handing a device back to its owner is a return; use that."},
-	{NotInCustody, "not-in-custody", "Nobody but the owner holds the device, so there is nothing to return."},
-	{AlreadyClaimed, "already-claimed", "The device is in use already; a claim that is suspended is resumed, not made again."},
-	{PossessionProof, "possession-proof", "The proof of possession does not verify: it is by another key, or for another channel, operation, organisation or moment."},
-	{NotAnOperator, "not-an-operator", "Only an organisation with the role operator takes devices into use."},
-	{DeviceRetired, "device-retired", "The device was retired; nothing more can happen to it, and its serial stays bound."},
-	{KeySuperseded, "key-superseded", "A rekey put another key in place of this one; name that one."},
-	{NoCertificateStands, "no-certificate-stands", "No certificate of the device is good; a device is handed on or claimed with one that is."},
-	{KeyPublishedBefore, "key-published-before", "The new key was published before; a rekey needs a key that the log has never seen."},
-	{RekeyOfAnotherDevice, "rekey-of-another-device", "The new certificate is of another device than the old key."},
-	{EvidenceMissing, "evidence-missing", "A rekey without the old key's signature names the evidence that the owner has on file."},
-	{OwnerAlone, "owner-alone", "The old key is barred; only the owner's admins may give the device another one."},
-	{NotClaimed, "not-claimed", "Nobody uses the device by a claim, so there is nothing in this scope."},
-	{OwnerNotSigned, "owner-not-signed", "The owner's admins, as many as needed, must sign too: retiring revokes its certificates."},
+	{NotTheHolder, "not-the-holder", "The required number of the holder's admins must sign."},
+	{TakerNotSigned, "taker-not-signed", "The required number of the receiving organisation's admins must sign."},
+	{LifeChanged, "life-changed", "The device changed after the request was prepared. Check its history and try again."},
+	{AlreadyHolder, "already-holder", "The receiving organisation already holds the device."},
+	{TransferToOwner, "transfer-to-owner", "Use quorate device return to give a device back to its owner."},
+	{NotInCustody, "not-in-custody", "The owner already holds the device."},
+	{AlreadyClaimed, "already-claimed", "The device is already activated. If the activation is suspended, resume it."},
+	{PossessionProof, "possession-proof", "The proof of possession does not match this key, channel, operation, organisation and device state."},
+	{NotAnOperator, "not-an-operator", "Only an organisation with the operator role can activate devices."},
+	{DeviceRetired, "device-retired", "The device is retired. It cannot change, and its serial cannot be reused."},
+	{KeySuperseded, "key-superseded", "A rekey replaced this key. Use the device's current key."},
+	{NoCertificateStands, "no-certificate-stands", "A device needs a good certificate to be transferred or activated."},
+	{KeyPublishedBefore, "key-published-before", "A rekey requires a key that has never been published."},
+	{RekeyOfAnotherDevice, "rekey-of-another-device", "The new certificate and the old key belong to different devices."},
+	{EvidenceMissing, "evidence-missing", "A rekey without the old key's signature must name the owner's evidence."},
+	{OwnerAlone, "owner-alone", "The old key is blocklisted. Only the owner's admins can rekey the device."},
+	{NotClaimed, "not-claimed", "The device is not activated."},
+	{OwnerNotSigned, "owner-not-signed", "The owner's admins must also sign, because retirement revokes the device's certificates."},
 }

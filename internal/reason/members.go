@@ -15,14 +15,14 @@ const (
 )
 
 var members = []Reason{
-	{MemberSetNotNext, "member-set-not-next", "The member set does not follow the one in force: its number is one more, and it names that one's hash. Make it anew from the one in force."},
-	{MemberSetStep, "member-set-step", "A member set changes by one step: one member comes, goes, takes another's place or gets new keys."},
-	{MemberSetQuorum, "member-set-quorum", "The quorum is more than two thirds of the members, and at most all of them."},
-	{MemberReused, "member-reused", "Numbers and names of members are never given to another."},
-	{MemberKeyReused, "member-key-reused", "A key of the member set has, or had, another purpose or owner; make a new one."},
-	{MemberUnregistered, "member-unregistered", "A member is a registered organisation of the same name with the role of a member."},
+	{MemberSetNotNext, "member-set-not-next", "The member set is not the successor of the current one. Create it again from the current set."},
+	{MemberSetStep, "member-set-step", "A new member set can add, remove, replace or rekey only one member."},
+	{MemberSetQuorum, "member-set-quorum", "The quorum must be more than two thirds of the members, and at most all of them."},
+	{MemberReused, "member-reused", "A member's number and name cannot be reused."},
+	{MemberKeyReused, "member-key-reused", "A key in the member set has had another purpose or owner. Generate a new one."},
+	{MemberUnregistered, "member-unregistered", "A member must be registered as an organisation with the same name and the member role."},
 	{MemberSetSignatures, "member-set-signatures", "The member set is not signed by a quorum of the old and of the new set, or a signature does not verify."},
-	{MemberConsent, "member-consent", "The member that is new, or has new keys, has not signed the member set."},
-	{MemberSetAlone, "member-set-alone", "A member alone stays alone, and several members stay several: they order by different engines. Found a new channel."},
-	{MemberSetUnknown, "member-set-unknown", "Nothing leads from the member set that is trusted to this one."},
+	{MemberConsent, "member-consent", "The new or rekeyed member has not signed the member set."},
+	{MemberSetAlone, "member-set-alone", "A channel cannot change between one member and several. Bootstrap a new channel."},
+	{MemberSetUnknown, "member-set-unknown", "No signed chain leads from the trusted member set to this one."},
 }

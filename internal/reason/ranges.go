@@ -17,7 +17,7 @@ var ranges = []Range{
 	{10, 99, "Transactions and blocks", "The form of a transaction, its signatures and its time.", transactions},
 	{100, 199, "Certificates", "Strict DER and profiles. See docs/reference/profiles.md.", certificates},
 	{200, 259, "Ownership, uniqueness and authority", "", authority},
-	{260, 279, "Device lifecycle", "Custody, use, rekey and retirement. See docs/guides/factory/lifecycle.md.", life},
+	{260, 279, "Device lifecycle", "Transfer, activation, rekey and retirement. See docs/guides/factory/lifecycle.md.", life},
 	{280, 299, "Service keys and operator certificates", "See docs/guides/factory/lifecycle.md.", operators},
 	{300, 339, "Governance", "Proposals, votes and registrations.", governance},
 	{340, 349, "Member sets", "Changes of membership. See docs/guides/member/members.md.", members},

@@ -17,7 +17,7 @@ type Code uint16
 
 // Outcomes that are not refusals.
 const (
-	Accepted         Code = 0 // done and logged
+	Accepted         Code = 0 // the operation is on the log
 	AlreadyPublished Code = 1 // the same certificate by the same owner is already on the log; nothing was added
 	NotApplied       Code = 2 // undone because another operation of an all-or-nothing transaction was refused
 )
@@ -31,7 +31,7 @@ type Reason struct {
 
 var outcomes = []Reason{
 	{Accepted, "accepted", "The operation was accepted and is on the log."},
-	{AlreadyPublished, "already-published", "The same certificate is already published by the same owner; the old receipt stands."},
+	{AlreadyPublished, "already-published", "The same owner has already published this certificate. The earlier receipt remains valid."},
 	{NotApplied, "not-applied", "Another operation of this all-or-nothing transaction was refused, so this one was undone."},
 }
 
@@ -44,7 +44,7 @@ func All() []Reason {
 	return all
 }
 
-// find returns the first row that is wanted.
+// find returns the first row for which wanted returns true.
 func find(wanted func(*Reason) bool) (Reason, bool) {
 	for _, r := range ranges {
 		for i := range r.Reasons {
@@ -56,7 +56,7 @@ func find(wanted func(*Reason) bool) (Reason, bool) {
 	return Reason{}, false
 }
 
-// Of returns the row of a code; for a code this build does not know, a row that says so.
+// Of returns the row of a code. For an unknown code, it returns a row that says that the code is unknown.
 func Of(c Code) Reason {
 	if own, ok := c.Refusal(); ok && own > 0 {
 		return contractRefusal(c)
@@ -64,7 +64,7 @@ func Of(c Code) Reason {
 	if r, ok := find(func(r *Reason) bool { return r.Code == c }); ok {
 		return r
 	}
-	return Reason{c, fmt.Sprintf("code-%d", uint16(c)), "A reason this build does not know; a newer one does."}
+	return Reason{c, fmt.Sprintf("code-%d", uint16(c)), "This build does not know the reason code. Use a newer build."}
 }
 
 // BySlug returns the row of a slug.
@@ -77,15 +77,14 @@ func (c Code) String() string { return Of(c).Slug }
 // OK reports whether the code is a success: accepted or already published.
 func (c Code) OK() bool { return c == Accepted || c == AlreadyPublished }
 
-// Verdict reports whether the code can be the verdict on an operation: one of those that go on the log, and known to
-// this build.
+// Verdict reports whether this build knows the code as a result that the log can record for an operation.
 func (c Code) Verdict() bool {
 	_, known := find(func(r *Reason) bool { return r.Code == c })
 	_, refusal := c.Refusal()
 	return refusal || known && (c < BadPolicy || c == UnknownBatch || c >= UnknownContract && c < WorkQuota)
 }
 
-// Error is a refusal: a code and what exactly was wrong. Detail never carries secrets.
+// Error is a rejection with a reason code. Detail names the offending value, and never contains a secret.
 type Error struct {
 	Code   Code
 	Detail string
@@ -98,7 +97,7 @@ func (e *Error) Error() string {
 	return e.Code.String() + ": " + e.Detail
 }
 
-// New makes a refusal.
+// New returns an Error with a formatted detail.
 func New(c Code, format string, args ...any) *Error {
 	return &Error{Code: c, Detail: fmt.Sprintf(format, args...)}
 }

@@ -8,7 +8,7 @@ const (
 )
 
 var recovery = []Reason{
-	{BadVote, "bad-vote", "The vote, or the certificate of a quorum's votes, is not one of this channel's members in this form."},
-	{BadSeal, "bad-seal", "The seal is not one of this channel's members in this form."},
-	{BadOpening, "bad-opening", "The opening of a log does not follow from a quorum's seals of the log before, or does not start where they say."},
+	{BadVote, "bad-vote", "The vote or quorum certificate is malformed, or is not from this channel's members."},
+	{BadSeal, "bad-seal", "The seal is malformed, or is not from a member of this channel."},
+	{BadOpening, "bad-opening", "The new log's opening does not match a quorum's seals of the previous log."},
 }

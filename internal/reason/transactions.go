@@ -19,18 +19,18 @@ const (
 )
 
 var transactions = []Reason{
-	{Malformed, "malformed", "The bytes are not a transaction in its one accepted encoding."},
-	{TooLarge, "too-large", "The submission is over a size limit; cut it into smaller transactions."},
+	{Malformed, "malformed", "The data is not a transaction in canonical encoding."},
+	{TooLarge, "too-large", "The submission exceeds a size limit. Split it into smaller transactions."},
 	{WrongChannel, "wrong-channel", "The transaction names another channel."},
-	{Expired, "transaction-expired", "The transaction's expiry is not after the block's time; sign it again."},
+	{Expired, "transaction-expired", "The transaction has expired. Sign it again."},
 	{ExpiryTooFar, "expiry-too-far", "The expiry is more than 24 hours after the block's time."},
 	{BadSignature, "bad-signature", "A signature of the transaction does not verify."},
-	{NotAuthenticated, "not-authenticated", "A signer is neither a registered key nor the key of a published certificate."},
-	{Replayed, "replayed", "A transaction with this id is already on the log; its recorded verdict stands."},
+	{NotAuthenticated, "not-authenticated", "A signing key is not registered and belongs to no published certificate. Register it first."},
+	{Replayed, "replayed", "This transaction is already on the log. Its recorded result applies."},
 	{BodyMismatch, "body-mismatch", "The operation bodies do not match the digests that were signed."},
-	{BadBody, "bad-body", "The operation's body does not decode as its operation."},
+	{BadBody, "bad-body", "The operation's body cannot be decoded."},
 	{UnknownOperation, "unknown-operation", "This operation number is not known."},
 	{Reserved, "reserved", "This form is reserved and not accepted."},
-	{WrongSigners, "wrong-signers", "The operation needs another set of signers than the transaction has."},
+	{WrongSigners, "wrong-signers", "The operation requires different signers."},
 	{NotACertificate, "not-a-certificate", "The data sent as a certificate is not one DER certificate. The node did not store or forward it."},
 }
