@@ -25,7 +25,7 @@ func main() { os.Exit(cli.Main(newRoot())) }
 
 // newRoot returns the quorate command. A new group of commands is one package and one line in this table.
 func newRoot() *cobra.Command {
-	return cli.NewRoot(
+	root := cli.NewRoot(
 		demo.Group(),
 		device.Group(),
 		factory.Group(),
@@ -39,4 +39,6 @@ func newRoot() *cobra.Command {
 		govern.Group(),
 		auditor.Group(),
 	)
+	root.AddCommand(newGenMan(), newGenReference())
+	return root
 }

@@ -37,6 +37,8 @@ func Main(m *testing.M, programs ...string) int {
 	for _, name := range []string{"QUORATE_NODE", "QUORATE_POLICY", "QUORATE_SERVICE"} {
 		os.Unsetenv(name)
 	}
+	// They must not use the developer's saved contexts either.
+	os.Setenv("QUORATE_CONFIG", filepath.Join(dir, "config.json"))
 	return m.Run()
 }
 

@@ -30,11 +30,11 @@ type Remote struct {
 
 func (r *Remote) Flags(cmd *cobra.Command) {
 	r.Cmd = cmd
-	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, may be repeated; none is trusted")
-	cmd.Flags().StringVar(&r.Policy, "policy", "", "policy file (C2SP tlog-policy): the one thing trusted")
-	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel; default: that of the policy. With the main channel's policy and the name of another, that one is proved first")
-	cmd.Flags().StringVar(&r.Proof, "channel-proof", "", "file that proves the channel (quorate channel proof); default: nodes are asked for it")
-	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long a busy or slow ledger is asked again; each node may take 30s for its last answer")
+	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, nodeHelp)
+	cmd.Flags().StringVar(&r.Policy, "policy", "", policyHelp)
+	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel to use, verified through the main channel if the trust policy is for that (default: the policy's channel)")
+	cmd.Flags().StringVar(&r.Proof, "channel-proof", "", "proof of the channel, from quorate channel proof (default: fetch it from the nodes)")
+	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long to retry while the nodes are busy; the last attempt can take another 30s per node")
 }
 
 func (r *Remote) Client() (*client.Client, error) {

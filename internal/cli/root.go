@@ -43,7 +43,7 @@ unknown, stale, interrupted); 4 no node answered, or all were busy.`,
 		},
 		RunE: func(*cobra.Command, []string) error { return nil },
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := applyEnvironment(cmd.Flags()); err != nil {
+			if err := applyDefaults(cmd); err != nil {
 				return err
 			}
 			return Durations(cmd.Flags())
@@ -67,9 +67,9 @@ unknown, stale, interrupted); 4 no node answered, or all were busy.`,
 			root.AddCommand(cmd)
 		}
 	}
-	root.AddCommand(newVersion())
+	root.AddCommand(newContext(), newVersion())
 	completeFlags(root)
-	describeEnvironment(root)
+	describeDefaults(root)
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {

@@ -38,7 +38,7 @@ const garbage = 200
 
 // Main runs root with the arguments of the process and returns the exit code. An interrupt cancels the command.
 func Main(root *cobra.Command) int {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(withUserConfigDir(context.Background()), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(garbage)

@@ -11,7 +11,7 @@ type Service struct{ file string }
 
 // Flags adds the flag to a command.
 func (s *Service) Flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&s.file, "service", "", "admin file of the operator's service, from quorate serve init")
+	cmd.Flags().StringVar(&s.file, "service", "", serviceHelp)
 }
 
 // Client returns a client for the service that the flag names.
