@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -50,8 +51,8 @@ var choices = []choice{
 
 // claimsOf returns the claims that scopes ask for.
 func claimsOf(scopes []string) (claims []string) {
-	for _, c := range choices {
-		if slices.Contains(scopes, c.scope) {
+	for _, c := range slices.Concat(choices, camaraChoices) {
+		if slices.Contains(scopes, c.scope) && !slices.Contains(claims, c.claim) {
 			claims = append(claims, c.claim)
 		}
 	}
@@ -99,6 +100,7 @@ type release struct {
 	Claims       []string       `json:"claims,omitempty"` // the choices that the person released
 	Attributes   map[string]any `json:"attributes,omitempty"`
 	Proof        *login.Proof   `json:"proof,omitempty"`
+	Line         *camara.Line   `json:"line,omitempty"` // for the CAMARA APIs
 }
 
 // pick returns the attributes that belong to the released choices.
@@ -174,7 +176,7 @@ func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof boo
 	maps.Copy(attributes, who.Claims)
 	attributes["phone_number"], attributes["phone_number_verified"] = who.Phone, true
 	r := &release{DID: s.DID, RequestID: s.Ask.RequestID, ACR: s.Local.ACR, AuthTime: s.Local.Time, Consent: receipt.Consent,
-		Claims: s.Local.Claims, Attributes: pick(attributes, s.Local.Claims),
+		Claims: s.Local.Claims, Attributes: pick(attributes, s.Local.Claims), Line: lineOf(who, key, s.Local.Claims),
 		// The exact time would let two apps recognise the same person.
 		KeyChangedAt: who.KeyChangedAt.Truncate(time.Hour).Unix()}
 	if withProof && s.Local.Signed != nil {

@@ -33,6 +33,8 @@ type Registration struct {
 	Origin       string   `json:"origin,omitempty"`
 	RedirectURIs []string `json:"redirect_uris,omitempty"`
 	CIBA         bool     `json:"ciba,omitempty"` // whether the app may start logins over the back channel
+	// SIMSwap lets the app ask the SIM Swap API about any of the operator's numbers, without the person's consent.
+	SIMSwap bool `json:"sim_swap,omitempty"`
 	// JWKS has the app's public keys for private_key_jwt. An app without keys gets a client secret.
 	JWKS *jose.JSONWebKeySet `json:"jwks,omitempty"`
 	// IDTokenAlg is RS256, which is the default, or ES256.
@@ -68,8 +70,8 @@ func (r *Registration) normalise() error {
 	switch u, err := url.Parse(r.Origin); {
 	case strings.TrimSpace(r.Name) == "" || len(r.Name) > 100 || !displayPattern.MatchString(r.Name):
 		return reason.New(reason.BadApp, "the name must be one line of 1 to 100 bytes")
-	case len(r.RedirectURIs) > maxClientItems || len(r.RedirectURIs) == 0 && !r.CIBA:
-		return reason.New(reason.BadApp, "an app needs 1 to %d redirect URIs, or CIBA", maxClientItems)
+	case len(r.RedirectURIs) > maxClientItems || len(r.RedirectURIs) == 0 && !r.CIBA && !r.SIMSwap:
+		return reason.New(reason.BadApp, "an app needs 1 to %d redirect URIs, CIBA or SIM Swap", maxClientItems)
 	case err != nil || r.Origin == "" || originOf(u) != r.Origin:
 		return reason.New(reason.BadApp, "an app without a redirect URI needs an origin such as https://shop.example")
 	case r.IDTokenAlg != string(jose.RS256) && r.IDTokenAlg != string(jose.ES256):

@@ -10,6 +10,7 @@ import (
 
 	"github.com/luikyv/go-oidc/pkg/goidc"
 
+	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
@@ -25,6 +26,9 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 		ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode}}}
 	if record.CIBA {
 		c.GrantTypes, c.CIBATokenDeliveryMode = append(c.GrantTypes, goidc.GrantCIBA), goidc.CIBADeliveryModePoll
+	}
+	if record.SIMSwap {
+		c.GrantTypes = append(c.GrantTypes, goidc.GrantClientCredentials)
 	}
 	// Client libraries differ in where they put a secret by default, so both places work.
 	switch _, _, basic := exchangeOf(ctx).r.BasicAuth(); {
@@ -110,7 +114,9 @@ func (pr *protocol) redeemable(ctx context.Context, s *session) (_ *goidc.Grant,
 		}
 	}
 	g := pr.grant(ctx, s)
-	g.RefreshToken, _ = s.newToken()
+	if !camara.VerifiesNumber(s.Scopes) {
+		g.RefreshToken, _ = s.newToken()
+	}
 	return g, nil
 }
 
@@ -148,10 +154,17 @@ func (pr *protocol) GrantByRefreshToken(ctx context.Context, token string) (*goi
 	return pr.grant(ctx, s), nil
 }
 
-// handleGrant fetches the release for a refresh.
-func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, _ *goidc.Grant) (err error) {
-	if x := exchangeOf(ctx); kind == goidc.GrantRefreshToken {
+// handleGrant fetches the release for a refresh, and drafts the session of a client credentials grant.
+func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *goidc.Grant) (err error) {
+	switch x := exchangeOf(ctx); kind {
+	case goidc.GrantRefreshToken:
 		x.release, err = pr.release(ctx, x.session, false)
+	case goidc.GrantClientCredentials:
+		if !twoLegged(strings.Fields(g.Scopes)) {
+			return goidc.NewError(goidc.ErrorCodeInvalidScope, "client_credentials allows the scopes of SIM Swap and one purpose")
+		}
+		x.session = pr.sessions.draft(flowClient, ask{ClientID: g.ClientID})
+		g.ID = x.session.id
 	}
 	return pr.protocolError(err)
 }
@@ -163,7 +176,9 @@ func (pr *protocol) Grant(ctx context.Context, id string) (*goidc.Grant, error) 
 		err = reason.New(reason.LoginEnded, "")
 	}
 	if x := exchangeOf(ctx); err == nil && x.r.URL.Path == userinfoPath {
-		if _, err = pr.client(ctx, s.Ask.ClientID); err == nil {
+		if s.Flow == flowClient {
+			err = reason.New(reason.LoginEnded, "")
+		} else if _, err = pr.client(ctx, s.Ask.ClientID); err == nil {
 			x.release, err = pr.release(ctx, s, false)
 		}
 	}
@@ -181,6 +196,8 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 		return pr.protocolError(pr.sessions.delete(ctx, s))
 	case s.State == stateRedeemed: // A refresh changes nothing.
 		return nil
+	case s.Flow == flowClient:
+		s.advance(stateRedeemed, now.Add(tokenLifetime))
 	case g.AuthCodeConsumedAt != 0 || g.AuthReqIDConsumedAt != 0:
 		s.Refresh = digest(g.RefreshToken)
 		if s.Local != nil {

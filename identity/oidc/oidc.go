@@ -26,6 +26,7 @@ import (
 
 	"github.com/go-webauthn/webauthn/webauthn"
 
+	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -64,8 +65,8 @@ type Config struct {
 	Now    func() time.Time // the default is time.Now
 }
 
-// A Provider serves OpenID Connect, the sign-in and account pages, and the API for phones. It must receive all paths
-// of its issuer URL.
+// A Provider serves OpenID Connect, the sign-in and account pages, the API for phones and the CAMARA APIs. It must
+// receive all paths of its issuer URL.
 type Provider struct {
 	cfg      Config
 	host     string
@@ -128,6 +129,9 @@ func (p *Provider) routes() http.Handler {
 	mux.Handle("POST "+releasePath, serveJSON(p, p.releaseToOperator))
 	mux.HandleFunc("GET /consents/{id}/proof", p.serveConsentProof)
 	mux.Handle("GET /assets/", pages.Assets())
+	network := camara.NewHandler(camara.Config{Backend: camaraBackend{p}, Logger: p.cfg.Logger, Now: p.cfg.Now})
+	mux.Handle(camara.NumberVerificationPath, network)
+	mux.Handle(camara.SIMSwapPath, network)
 
 	browser := http.NewServeMux()
 	p.mountSignIn(browser)

@@ -14,6 +14,7 @@ import (
 	"github.com/luikyv/go-oidc/pkg/goidc"
 	"github.com/luikyv/go-oidc/pkg/provider"
 
+	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/internal/reason"
@@ -61,6 +62,9 @@ func newProtocol(p *Provider) (*protocol, error) {
 		}
 		claims = append(append(claims, c.claim), c.related...)
 	}
+	for _, c := range camaraChoices {
+		scopes = append(scopes, goidc.NewScope(c.scope))
+	}
 	scopes = append(scopes, goidc.NewDynamicScope("dpv", purposePattern.MatchString))
 	for _, s := range scopes {
 		pr.scopes += " " + s.ID
@@ -94,6 +98,7 @@ func (pr *protocol) grantOptions() []provider.Option {
 			provider.WithCIBASessionHandler(pr.beginCIBA), provider.WithCIBAPollingInterval(1),
 			provider.WithCIBALifetime(int(answerLifetime.Seconds()))),
 		provider.WithRefreshTokenGrant(pr),
+		provider.WithClientCredentialsGrant(),
 		provider.WithGrantHandler(pr.handleGrant),
 		provider.WithErrorRenderer(pr.renderError),
 		provider.WithErrorHandler(pr.noteError),
@@ -123,7 +128,10 @@ func (pr *protocol) tokenOptions() []provider.Option {
 	lifetime := int(tokenLifetime.Seconds())
 	return []provider.Option{
 		// A signed access token needs no write. It names its session, which userinfo checks on every request.
-		provider.WithTokenOptions(func(context.Context, *goidc.Grant, *goidc.Client) goidc.TokenOptions {
+		provider.WithTokenOptions(func(_ context.Context, g *goidc.Grant, _ *goidc.Client) goidc.TokenOptions {
+			if camara.VerifiesNumber(strings.Fields(g.Scopes)) {
+				return goidc.NewJWTTokenOptions(goidc.SigAlgES256, int(camara.NumberTokenLifetime.Seconds()))
+			}
 			return goidc.NewJWTTokenOptions(goidc.SigAlgES256, lifetime)
 		}),
 		provider.WithIDTokenLifetime(lifetime),

@@ -26,6 +26,7 @@ const (
 	flowCode     flow = "code"     // an app, by redirect
 	flowCIBA     flow = "ciba"     // an app, over the back channel
 	flowOperator flow = "operator" // another operator, for one of its apps
+	flowClient   flow = "client"   // an app, for itself and without a person
 	flowAccount  flow = "account"  // the account page
 	flowAddKey   flow = "add-key"  // the account page, to endorse a passkey
 )
@@ -75,6 +76,8 @@ type session struct {
 
 	Secret  []byte `json:"secret,omitempty"`  // hash of the code, auth_req_id, ticket or account cookie
 	Refresh []byte `json:"refresh,omitempty"` // hash of the refresh token
+
+	NumberChecked bool `json:"number_checked,omitempty"` // whether the app has used its one call of Number Verification
 
 	Challenge string      `json:"challenge,omitempty"` // of a passkey's registration on the account page
 	NewKey    *pendingKey `json:"new_key,omitempty"`

@@ -162,7 +162,7 @@ func (s *Service) stageOne(ctx context.Context, tx *sql.Tx, r Enrolment, result 
 	if err != nil {
 		return nil, err
 	}
-	record.Keys = []Key{{Key: r.Key(), AddedAt: s.now()}}
+	record.Keys, record.SIMChangedAt = []Key{{Key: r.Key(), AddedAt: s.now()}}, s.now()
 	return storeRecord(ctx, tx, result.DID, record)
 }
 

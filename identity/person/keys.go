@@ -75,6 +75,9 @@ func (s *Service) addKey(ctx context.Context, p *Person, n NewKey) (_ *Person, e
 	if err != nil {
 		return nil, err
 	}
+	if key.Kind == login.Card {
+		p.SIMChangedAt = key.AddedAt
+	}
 	return s.replaceKeys(ctx, p, append(p.Keys, key))
 }
 

@@ -27,10 +27,11 @@ type Person struct {
 // A Record is the part of a person that the commitment covers.
 type Record struct {
 	Version      uint64         `json:"version"`
-	Phone        string         `json:"phone"`            // E.164
-	Claims       map[string]any `json:"claims,omitempty"` // OpenID Connect claims, such as name and birthdate
-	Keys         []Key          `json:"keys"`             // oldest first
-	KeyChangedAt time.Time      `json:"key_changed_at"`   // when a key was last added or removed
+	Phone        string         `json:"phone"`                   // E.164
+	Claims       map[string]any `json:"claims,omitempty"`        // OpenID Connect claims, such as name and birthdate
+	Keys         []Key          `json:"keys"`                    // oldest first
+	KeyChangedAt time.Time      `json:"key_changed_at"`          // when a key was last added or removed
+	SIMChangedAt time.Time      `json:"sim_changed_at,omitzero"` // when a card key was last added
 	Link         *Link          `json:"link,omitempty"`
 }
 

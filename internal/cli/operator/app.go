@@ -35,7 +35,7 @@ func newAppRegister() *cobra.Command {
 	var jwks string
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:   "register --name NAME [--redirect URI]... [--ciba] [--jwks FILE] [--json]",
+		Use:   "register --name NAME [--redirect URI]... [--ciba] [--sim-swap] [--jwks FILE] [--json]",
 		Short: "Register an app and print its credentials",
 		Long: `Register an app with the operator, and publish its name and origin on the ledger. The client secret is shown only
 once. An app with --jwks authenticates with private_key_jwt and gets no secret.`,
@@ -71,6 +71,7 @@ once. An app with --jwks authenticates with private_key_jwt and gets no secret.`
 	cmd.Flags().StringArrayVar(&r.RedirectURIs, "redirect", nil, "a redirect URI; may be repeated within one origin")
 	cmd.Flags().StringVar(&r.Origin, "origin", "", "the app's origin, such as https://shop.example; default: that of --redirect")
 	cmd.Flags().BoolVar(&r.CIBA, "ciba", false, "let the app start logins over the back channel")
+	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
 	cmd.Flags().StringVar(&jwks, "jwks", "", "a JWK set with the app's public keys")
 	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "RS256", "the signature algorithm of ID tokens: RS256 or ES256")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -118,9 +119,9 @@ func newAppList() *cobra.Command {
 				return cli.PrintJSON(cmd.OutOrStdout(), list)
 			}
 			table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-			fmt.Fprintln(table, "CLIENT ID\tNAME\tORIGIN\tCIBA\tREDIRECT URIS")
+			fmt.Fprintln(table, "CLIENT ID\tNAME\tORIGIN\tCIBA\tSIM SWAP\tREDIRECT URIS")
 			for _, app := range list {
-				fmt.Fprintf(table, "%s\t%s\t%s\t%t\t%s\n", app.ID, app.Name, app.Origin, app.CIBA, strings.Join(app.RedirectURIs, " "))
+				fmt.Fprintf(table, "%s\t%s\t%s\t%t\t%t\t%s\n", app.ID, app.Name, app.Origin, app.CIBA, app.SIMSwap, strings.Join(app.RedirectURIs, " "))
 			}
 			return table.Flush()
 		},
