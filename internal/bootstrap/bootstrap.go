@@ -31,54 +31,58 @@ import (
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
-// DefaultGenesis is what `up` founds without --genesis.
+// DefaultGenesis is the genesis file that "quorate up" and "quorate bootstrap" use without --genesis.
 //
 //go:embed genesis.json
 var DefaultGenesis []byte
 
-// genesisFile is the readable form of what a consortium starts with. docs/guides/member/genesis.md is its manual. Unknown fields
-// are refused.
+// genesisFile describes the initial state of a consortium. docs/guides/member/genesis.md documents the format.
 type genesisFile struct {
-	Consortium        string          `json:"consortium"` // a domain name of the consortium's
+	Consortium        string          `json:"consortium"` // a domain name that the consortium owns
 	Channel           string          `json:"channel"`    // [a-z0-9-]{1,32}
 	Organisations     []genesisOrg    `json:"organisations"`
 	StandardContracts bool            `json:"standard_contracts,omitempty"` // deploy the standard contracts
-	Comment           json.RawMessage `json:"comment,omitempty"`            // for people
+	Comment           json.RawMessage `json:"comment,omitempty"`            // free text, ignored
 }
 
-// OrgForm is the readable form of an organisation, in a genesis file and in a proposal.
+// OrgForm describes an organisation in a genesis file or a proposal file.
 type OrgForm struct {
-	Name         string   `json:"name"` // [a-z0-9-]{1,32}; also the folder of its keys
+	Name         string   `json:"name"` // [a-z0-9-]{1,32}; also names the directory of its keys
 	LegalName    string   `json:"legal_name"`
 	Roles        []string `json:"roles"`         // member, vendor, operator, regulator, relying-party
-	AdminsNeeded uint64   `json:"admins_needed"` // of its admin keys, to act
+	AdminsNeeded uint64   `json:"admins_needed"` // how many admin keys must sign
 	Profiles     []string `json:"profiles,omitempty"`
-	QuotaDay     uint64   `json:"quota_day,omitempty"`   // publications a UTC day
-	QuotaTotal   uint64   `json:"quota_total,omitempty"` // publications in all
-	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`  // RSA 2048 too
-	SM2          bool     `json:"sm2,omitempty"`         // SM2 keys and signatures too
+	QuotaDay     uint64   `json:"quota_day,omitempty"`   // publications per UTC day
+	QuotaTotal   uint64   `json:"quota_total,omitempty"` // publications in total
+	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`  // allow RSA 2048
+	SM2          bool     `json:"sm2,omitempty"`         // allow SM2 keys and signatures
 }
 
 type genesisOrg struct {
 	OrgForm
-	Admins         int      `json:"admins"` // admin keys to make, 1..16
+	Addresses
+	Admins         int      `json:"admins"` // number of admin keys, 1 to 16
 	SerialPrefixes []string `json:"serial_prefixes,omitempty"`
 	DNSSuffixes    []string `json:"dns_suffixes,omitempty"`
-	PLMNs          []string `json:"plmns,omitempty"`          // MCC-MNC, as 234-15
-	HardwareTypes  []string `json:"hardware_types,omitempty"` // OIDs that its hwTypes are at or below
-	LineKeys       int      `json:"line_keys,omitempty"`      // factory line keys to make: line.key, line-2.key, ...
+	PLMNs          []string `json:"plmns,omitempty"`          // MCC-MNC, such as 234-15
+	HardwareTypes  []string `json:"hardware_types,omitempty"` // OIDs; it owns the hwType values at or below them
+	LineKeys       int      `json:"line_keys,omitempty"`      // number of line keys: line.key, line-2.key, ...
 	ServiceKey     bool     `json:"service_key,omitempty"`    // generate and register service.key
 }
 
+// ParseGenesisFile decodes a genesis file. It rejects unknown and duplicate fields.
 func ParseGenesisFile(data []byte) (*genesisFile, error) {
 	var g genesisFile
 	if err := input.StrictJSON(data, &g); err != nil {
 		return nil, fmt.Errorf("the genesis file: %w", err)
 	}
+	if err := g.checkAddresses(); err != nil {
+		return nil, fmt.Errorf("the genesis file: %w", err)
+	}
 	return &g, nil
 }
 
-// withMembers adds members ca-b, ca-c, ... behind the first organisation until there are n.
+// withMembers inserts the members ca-b, ca-c, ... after the first organisation until there are n members.
 func (g *genesisFile) withMembers(n int) {
 	first, rest := g.Organisations[:1:1], g.Organisations[1:]
 	for i := 1; i < n; i++ {
@@ -89,7 +93,7 @@ func (g *genesisFile) withMembers(n int) {
 	g.Organisations = append(first, rest...)
 }
 
-// members is how many organisations are members.
+// members returns the number of organisations that have the member role.
 func (g *genesisFile) members() (n int) {
 	for _, o := range g.Organisations {
 		if slices.Contains(o.Roles, "member") {
@@ -99,27 +103,27 @@ func (g *genesisFile) members() (n int) {
 	return n
 }
 
-// PolicyLife is how long a policy is good that nobody said otherwise of.
+// PolicyLife is the default validity period of a trust policy.
 const PolicyLife = 366 * 24 * time.Hour
 
-// FirstPolicy is the policy file of who a channel begins with.
+// FirstPolicy returns the trust policy file for a channel's initial member set, valid for [PolicyLife] from now.
 func FirstPolicy(set *ledger.MemberSet, now time.Time) []byte {
 	return set.PolicyUntil(0, now.Add(PolicyLife).Unix()).Format()
 }
 
-// Files of a directory that `up` founded.
+// Names of the public files in a consortium's directory.
 const (
 	GenesisName   = "genesis.block"
 	PolicyName    = "policy"
 	ResponderName = "responder.pem"
 )
 
-// MemberKeys are the file names of a member's six keys.
+// MemberKeys maps the purpose of each of a member's six keys to its file name.
 var MemberKeys = map[uint64]string{ledger.KeyLog: "log.key", ledger.KeyCosigning: "cosigning.key", ledger.KeyBlock: "block.key",
 	ledger.KeyTLS: "tls.key", ledger.KeyResponder: "responder.key", ledger.KeyGovernance: "governance.key"}
 
-// Create makes a consortium's directory: keys, genesis block, policy, and the nodes' data at genesis. It is built
-// beside its place and renamed into it, so a crash leaves no half of one.
+// Create creates a consortium's directory with all keys, the genesis block, the trust policy and the nodes' data
+// directories. It builds the directory under a temporary name and then renames it, so a crash leaves no partial result.
 func Create(dir string, g *genesisFile, now time.Time) error {
 	tmp := dir + ".founding"
 	if err := os.RemoveAll(tmp); err != nil {
@@ -130,7 +134,7 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 	}
 	f, gov, block, err := g.Keys(KeySource{Dir: filepath.Join(tmp, "orgs")})
 	if err != nil {
-		return fmt.Errorf("founding: %w", err)
+		return fmt.Errorf("bootstrapping: %w", err)
 	}
 	f.Time = ledger.MillisOf(now)
 	rand.Read(f.Nonce[:])
@@ -161,19 +165,19 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 	if err := RenewResponders(tmp, MemberNames(members), keys, now); err != nil {
 		return err
 	}
-	// The files are durable; now the names of their directories, then the whole.
+	// The files are already synced. Sync their directories before the rename.
 	for _, d := range []string{"orgs", "nodes", "."} {
 		if err := durable.SyncDir(vfs.Default, filepath.Join(tmp, d)); err != nil {
-			return fmt.Errorf("founding: %w", err)
+			return fmt.Errorf("bootstrapping: %w", err)
 		}
 	}
 	if err := os.Rename(tmp, dir); err != nil {
-		return fmt.Errorf("founding: %w", err)
+		return fmt.Errorf("bootstrapping: %w", err)
 	}
 	return durable.SyncDir(vfs.Default, filepath.Dir(dir))
 }
 
-// GenesisMembers judges a genesis block and returns its member set.
+// GenesisMembers validates a genesis block and returns its member set.
 func GenesisMembers(raw []byte) (*ledger.MemberSet, error) {
 	b, err := ledger.ParseBlock(raw)
 	if err != nil {
@@ -190,16 +194,17 @@ type noRecords struct{}
 
 func (noRecords) Get([]byte) ([]byte, error) { return nil, nil }
 
-// KeySource says where the keys of a founding come from.
+// KeySource says where the keys of a new channel come from.
 type KeySource struct {
-	Dir    string            // organisations' directories are in it
-	reuse  bool              // key files that are there are taken; all others are made
-	Public bool              // nothing is made, and nobody's private key is needed: the public halves are there, NAME.pub
-	main   *ledger.MemberSet // of the main channel, where members of a further one have their keys; nil: members' keys are made
+	Dir    string            // has one subdirectory for each organisation
+	reuse  bool              // use existing key files, and generate only the missing ones
+	Public bool              // read public keys (NAME.pub) and generate nothing
+	main   *ledger.MemberSet // if not nil, members use their keys from this set of the main channel
 }
 
-// Keys reads or makes every key the genesis file asks for and describes the founding with them. Where members' keys are
-// the main channel's, or only public, nobody has them here: gov and block are empty.
+// Keys reads or generates the keys that the genesis file needs, and returns the contents of the genesis block. It also
+// returns the members' governance keys and one block key for signing it. These are empty if the members' private keys
+// are not available, because the source is public or names the main channel.
 func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Signer, block ed25519.PrivateKey, err error) {
 	f = &ledger.Founding{Consortium: g.Consortium, Channel: g.Channel, Rules: ledger.NewestRules}
 	for _, o := range g.Organisations {
@@ -212,7 +217,7 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		}
 		k := &keyMaker{dir: filepath.Join(from.Dir, o.Name), reuse: from.reuse, public: from.Public}
 		if from.Public && o.LineKeys > 0 {
-			return nil, nil, nil, fmt.Errorf("organisation %q: line_keys: leave them out; its admins register them once the consortium runs (quorate line register)", o.Name)
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate line register once the consortium runs", o.Name)
 		}
 		if from.Public && o.ServiceKey {
 			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate service-key register once the consortium runs", o.Name)
@@ -267,7 +272,7 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 	return f, gov, block, nil
 }
 
-// member makes a member's six keys.
+// member reads or generates a member's six keys.
 func (k *keyMaker) member(name string) (m ledger.FoundingMember, governance ledger.Signer, block ed25519.PrivateKey) {
 	m = ledger.FoundingMember{Name: name, Keys: map[uint64][]byte{}}
 	for purpose, file := range MemberKeys {
@@ -284,10 +289,10 @@ func (k *keyMaker) member(name string) (m ledger.FoundingMember, governance ledg
 	return m, governance, block
 }
 
-// Record is the operation's arguments, without admin keys.
+// Record returns the arguments of the operation that registers the organisation. The caller adds the admin keys.
 func (o *OrgForm) Record() (*ledger.Organisation, error) {
 	if !ledger.ValidName(o.Name) {
-		return nil, fmt.Errorf("organisation name %q", o.Name)
+		return nil, fmt.Errorf("invalid organisation name %q: use 1 to 32 lower-case letters, digits and hyphens", o.Name)
 	}
 	org := &ledger.Organisation{Name: o.Name, LegalName: o.LegalName, AdminM: o.AdminsNeeded, QuotaDay: o.QuotaDay,
 		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, Profiles: []uint64{}}
@@ -323,8 +328,8 @@ func (o *genesisOrg) namespaces(f *ledger.Founding) {
 	}
 }
 
-// PaddedPLMN writes MCC-MNC as the six digits of a namespace: an MNC of two digits and its padded form are one. What is
-// neither is left for genesis to refuse.
+// PaddedPLMN converts MCC-MNC to the six digits that a namespace uses, so 234-15 and 234-015 are equal. It returns any
+// other text unchanged, for the ledger to reject.
 func PaddedPLMN(v string) string {
 	mcc, mnc, ok := strings.Cut(v, "-")
 	if !ok || len(mcc) != 3 || len(mnc) < 2 || len(mnc) > 3 {
@@ -353,11 +358,11 @@ func (o *genesisOrg) lineKeys(f *ledger.Founding, k *keyMaker, profiles []uint64
 	return nil
 }
 
-// keyMaker makes key files; the first error sticks.
+// keyMaker reads or generates the key files in one directory. After the first error, it does nothing.
 type keyMaker struct {
 	dir    string
-	reuse  bool // what is there is taken
-	public bool // only public halves are read
+	reuse  bool // use a key file that exists
+	public bool // read only public keys
 	err    error
 }
 
@@ -383,11 +388,12 @@ func (k *keyMaker) make(name string, kind profile.KeyKind) (spki []byte, key cry
 }
 
 const (
-	responderLife  = 7 * 24 * time.Hour // nobody can revoke it
-	ResponderRenew = responderLife / 2  // left when it is replaced
+	responderLife  = 7 * 24 * time.Hour // short, because the certificate cannot be revoked
+	ResponderRenew = responderLife / 2  // the certificate is renewed when this much time is left
 )
 
-// ResponderKeys are the keys by which members answer OCSP: of those that each has here, the one that its set gives it.
+// ResponderKeys returns the OCSP responder key of each member, from the consortium's directory. It picks a member's
+// next key if the member set names that one, and its current key otherwise.
 func ResponderKeys(dir string, members []ledger.Member) (keys []crypto.Signer, err error) {
 	for _, m := range members {
 		now, next := KeyFiles(filepath.Join(dir, "orgs", m.Name), ledger.KeyResponder)
@@ -413,12 +419,12 @@ func ResponderKeys(dir string, members []ledger.Member) (keys []crypto.Signer, e
 	return keys, nil
 }
 
-// RenewResponders replaces the responder certificates, one a member in the order given, when one is missing, is over
-// another key than the member answers by, or ends soon. Clients that pinned the old ones must fetch the new, which have
-// the same keys.
+// RenewResponders replaces the file of responder certificates if a certificate is missing, has the wrong key or expires
+// soon. The file has one certificate for each member, in the given order. Clients that pinned the old certificates must
+// fetch the new ones.
 func RenewResponders(dir string, members []string, keys []crypto.Signer, now time.Time) error {
 	path := filepath.Join(dir, ResponderName)
-	// A file that cannot be read is as good as none: the keys are what counts.
+	// An unreadable file is replaced too, because it can be rebuilt from the keys.
 	ders, err := ReadResponders(path)
 	if err == nil && len(ders) == len(keys) && !slices.ContainsFunc(ders, func(der []byte) bool { return endsSoon(der, now) }) {
 		same := true
@@ -454,11 +460,12 @@ func isOver(der []byte, key crypto.Signer) bool {
 	return err == nil && bytes.Equal(c.RawSubjectPublicKeyInfo, spki)
 }
 
+// ResponderCertificate returns a self-signed OCSP responder certificate in DER that is valid for 7 days.
 func ResponderCertificate(key crypto.Signer, member string, now time.Time) ([]byte, error) {
 	return ocsp.SelfSignedResponder(key, member+" OCSP responder", now.Add(-time.Hour), now.Add(responderLife), rand.Reader)
 }
 
-// ReadResponders reads the certificates of a PEM file that holds nothing else.
+// ReadResponders returns the DER certificates of a PEM file. It fails if the file contains anything else.
 func ReadResponders(path string) (ders [][]byte, err error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -479,9 +486,10 @@ func ReadResponders(path string) (ders [][]byte, err error) {
 	return ders, nil
 }
 
-// MemberNames are the names of a set's members, in its order.
+// MemberNames returns the names of a set's members, in the set's order.
 func MemberNames(set *ledger.MemberSet) []string { return NamesOf(set.Members) }
 
+// NamesOf returns the names of the given members.
 func NamesOf(members []ledger.Member) (out []string) {
 	for _, m := range members {
 		out = append(out, m.Name)
@@ -489,5 +497,5 @@ func NamesOf(members []ledger.Member) (out []string) {
 	return out
 }
 
-// ReplaceFile writes a public file durably: a crash leaves the old or the new.
+// ReplaceFile writes a public file atomically and durably.
 func ReplaceFile(path string, data []byte) error { return durable.Replace(vfs.Default, path, data) }

@@ -12,6 +12,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
+// Draft returns the unsigned genesis of an additional channel, from the genesis file at the path genesis. main and set
+// are the id and the member set of the main channel. Draft generates any missing admin and line keys below the
+// directory keys.
 func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now time.Time) (*ledger.ChannelDraft, error) {
 	spec, err := input.ReadSmall(genesis, ledger.MaxSubmission)
 	if err != nil {
@@ -39,7 +42,8 @@ func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now ti
 	return f.Draft()
 }
 
-// Rehearse judges a founding as if its members had signed: with other governance and block keys than theirs.
+// Rehearse validates a genesis before its members have signed it. It replaces their governance and block keys with
+// temporary ones, signs with those, and executes the resulting block.
 func Rehearse(f ledger.Founding) error {
 	var gov []ledger.Signer
 	var block ed25519.PrivateKey
@@ -76,6 +80,7 @@ func Rehearse(f ledger.Founding) error {
 	return err
 }
 
+// ParseDraft reads the draft of a genesis from a file.
 func ParseDraft(path string) (*ledger.ChannelDraft, error) {
 	raw, err := input.ReadSmall(path, ledger.MaxDraft)
 	if err != nil {
@@ -88,9 +93,10 @@ func ParseDraft(path string) (*ledger.ChannelDraft, error) {
 	return d, nil
 }
 
-// GenesisOf makes the genesis block of a draft and the files of its members' signatures, and judges it as every node
-// will.
-func GenesisOf(d *ledger.ChannelDraft, block string, files []string) ([]byte, *ledger.Channel, error) {
+// GenesisOf builds the genesis block from a draft and the members' signatures, in files and in more, and validates it as a node would.
+// block is the path of one member's block key. For an additional channel, GenesisOf also returns the operation that
+// creates it on the main channel.
+func GenesisOf(d *ledger.ChannelDraft, block string, files []string, more ...*ledger.DraftSignature) ([]byte, *ledger.Channel, error) {
 	key, err := ca.ReadSigner(block)
 	if err != nil {
 		return nil, nil, err
@@ -99,7 +105,7 @@ func GenesisOf(d *ledger.ChannelDraft, block string, files []string) ([]byte, *l
 	if !ok {
 		return nil, nil, fmt.Errorf("%s is no Ed25519 key", block)
 	}
-	var sigs []*ledger.DraftSignature
+	sigs := slices.Clone(more)
 	for _, f := range files {
 		raw, err := input.ReadSmall(f, 4<<10)
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// PurposeNames are the purposes of a member's keys, by the names of their files less ".key".
+// PurposeNames maps the name of each member key, such as "cosigning", to its purpose.
 func PurposeNames() map[string]uint64 {
 	out := map[string]uint64{}
 	for p, file := range MemberKeys {
@@ -17,8 +17,8 @@ func PurposeNames() map[string]uint64 {
 	return out
 }
 
-// MemberKeyKind is the kind of a member's new key: what stock TLS and OCSP clients know for those two, Ed25519 for the
-// others.
+// MemberKeyKind returns the algorithm of a new member key. TLS and responder keys use P-256, which all TLS and OCSP
+// clients support. The others use Ed25519.
 func MemberKeyKind(purpose uint64) profile.KeyKind {
 	if purpose == ledger.KeyTLS || purpose == ledger.KeyResponder {
 		return profile.P256
@@ -26,11 +26,11 @@ func MemberKeyKind(purpose uint64) profile.KeyKind {
 	return profile.Ed25519
 }
 
-// nextKeys ends the names of the key files that a member has beside those of its set: made before the set changes, they
-// sign from the height on at which it does; renamed over the old ones when they are in force.
+// nextKeys is the suffix of the key files that a member prepares for a rotation. The node signs with them from the
+// height at which the new member set takes effect. The operator then renames them over the old files.
 const nextKeys = ".next.key"
 
-// KeyFiles are the files of a member's keys of a purpose: the key, and the next.
+// KeyFiles returns the paths of a member's current and next key for a purpose.
 func KeyFiles(dir string, purpose uint64) (now, next string) {
 	now = filepath.Join(dir, MemberKeys[purpose])
 	return now, strings.TrimSuffix(now, ".key") + nextKeys

@@ -11,12 +11,14 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 )
 
+// QuietLog returns a logger that discards everything.
 func QuietLog() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
 
-// DefaultMembers is how many a new consortium has when nothing says it.
+// DefaultMembers is the number of members in the built-in genesis file.
 const DefaultMembers = 4
 
-// Prepare founds the directory if it is not there. members 0: whatever number there is.
+// Prepare creates a consortium in dir if dir is missing or empty. Otherwise it checks that dir holds a consortium with
+// the given number of members. If members is 0, any number is accepted.
 func Prepare(dir, genesis string, members int) error {
 	if Vacate(dir) == nil {
 		g, err := ReadGenesisFile(genesis, members)
@@ -43,7 +45,8 @@ func Prepare(dir, genesis string, members int) error {
 	return nil
 }
 
-// ReadGenesisFile reads the file to found by, or takes the built-in one with as many members as asked for.
+// ReadGenesisFile reads a genesis file. If path is empty, it returns the built-in file with the given number of
+// members.
 func ReadGenesisFile(path string, members int) (*genesisFile, error) {
 	if path == "" {
 		g, err := ParseGenesisFile(DefaultGenesis)

@@ -14,16 +14,17 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 )
 
+// ErrAlone is returned on an attempt to recover the only member of a consortium.
 var ErrAlone = errors.New("a member alone has nobody to take its data from")
 
-const Joining = ".joining" // ends the name of a member's directory while it is made
+const Joining = ".joining" // Joining is the suffix of a recovering member's data directory while it is being created.
 
-// Recover makes a member's directory in a founded one, as that of a member that rejoins.
+// Recover creates a member's data directory in a consortium's directory, and marks it for recovery from the peers.
 func Recover(dir, name string, genesis []byte) error {
 	return InitData(filepath.Join(dir, "nodes", name), filepath.Join(dir, name+Joining), genesis, true)
 }
 
-// Vacate makes room for a directory: an empty one is as good as none. An error says that something is there.
+// Vacate removes a directory if it is empty. It returns an error if anything else exists at the path.
 func Vacate(place string) error {
 	if err := syscall.Rmdir(place); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -31,8 +32,8 @@ func Vacate(place string) error {
 	return nil
 }
 
-// InitData makes a node's directory at genesis. It is made beside its place and renamed into it: a crash leaves none,
-// or the whole.
+// InitData creates a node's data directory at genesis. It builds the directory at tmp and then renames it, so a crash
+// leaves no partial result. If rejoin is set, the node recovers its signing history from its peers before it signs.
 func InitData(place, tmp string, genesis []byte, rejoin bool) error {
 	if err := Vacate(place); err != nil {
 		if _, inUse := fsck.MemberSet(vfs.Default, place); errors.Is(inUse, fsck.ErrInUse) {

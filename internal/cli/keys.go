@@ -13,40 +13,91 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// NewKeyFile is a key to make: NAME.key and NAME.pub.
+// NewKeyFile describes a key to generate, as the files NAME.key and NAME.pub.
 type NewKeyFile struct {
 	Name string // the path without .key or .pub
 	Kind profile.KeyKind
 }
 
-// MakeKeys makes keys and the directories that they are in, or none where one of the files is there.
-func MakeKeys(out io.Writer, files ...NewKeyFile) error {
+// A GeneratedKey is a key that [GenerateKeys] has written.
+type GeneratedKey struct {
+	Private string `json:"private"` // path of the private key
+	Public  string `json:"public"`  // path of the public key
+	ID      string `json:"key_id"`  // SHA-256 of the SubjectPublicKeyInfo, in hex
+}
+
+// AdminKeyFiles describes the keys admin-1 to admin-n in dir. n is the value of an --admins flag.
+func AdminKeyFiles(dir string, n int) (files []NewKeyFile, _ error) {
+	if n < 1 || n > 16 {
+		return nil, input.Usage(fmt.Errorf("--admins %d is out of range: use 1 to 16", n))
+	}
+	for i := range n {
+		files = append(files, NewKeyFile{Name: filepath.Join(dir, fmt.Sprint("admin-", i+1)), Kind: profile.P256})
+	}
+	return files, nil
+}
+
+// GenerateKeys generates keys and creates their directories. If any of the files exists, it generates none.
+func GenerateKeys(files ...NewKeyFile) (keys []GeneratedKey, _ error) {
 	for _, f := range files {
 		for _, path := range []string{f.Name + ".key", f.Name + ".pub"} {
 			if _, err := os.Lstat(path); err == nil {
-				return input.Usage(fmt.Errorf("%s is there: no key is overwritten, and none was made", path))
+				return nil, input.Usage(fmt.Errorf("%s is there: no key is overwritten, and none was made", path))
 			}
 		}
 	}
 	for _, f := range files {
 		key, err := ca.GenerateKey(f.Kind, rand.Reader)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		spki, err := ca.SPKI(key.Public())
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if err := os.MkdirAll(filepath.Dir(f.Name), 0o700); err != nil {
-			return input.Usage(err)
+			return nil, input.Usage(err)
 		}
 		if err := ca.WriteKey(f.Name+".key", key); err != nil {
-			return input.Usage(err)
+			return nil, input.Usage(err)
 		}
 		if err := input.WriteNamed(f.Name+".pub", input.EncodePublic(spki)); err != nil {
+			return nil, err
+		}
+		keys = append(keys, GeneratedKey{f.Name + ".key", f.Name + ".pub", fmt.Sprintf("%x", ledger.Sum(spki))})
+	}
+	return keys, nil
+}
+
+// MakeKeys generates keys with [GenerateKeys] and prints a line for each.
+func MakeKeys(out io.Writer, files ...NewKeyFile) error {
+	keys, err := GenerateKeys(files...)
+	for _, k := range keys {
+		fmt.Fprintf(out, "%s  %s  key id %s\n", k.Private, k.Public, k.ID)
+	}
+	return err
+}
+
+// PrintKeys prints a table of generated keys.
+func PrintKeys(out io.Writer, keys []GeneratedKey) error {
+	table := NewTable("PRIVATE KEY", "KEY ID")
+	for _, k := range keys {
+		table.Add(k.Private, k.ID)
+	}
+	return table.Print(out)
+}
+
+// CopyPublicKeys copies the public key files to dir, which can then be sent to others as a whole.
+func CopyPublicKeys(dir string, keys []GeneratedKey) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return input.Usage(err)
+	}
+	for _, k := range keys {
+		data, err := os.ReadFile(k.Public)
+		if err != nil {
 			return err
 		}
-		if _, err := fmt.Fprintf(out, "%s.key  %s.pub  key id %x\n", f.Name, f.Name, ledger.Sum(spki)); err != nil {
+		if err := input.WriteNamed(filepath.Join(dir, filepath.Base(k.Public)), data); err != nil {
 			return err
 		}
 	}

@@ -144,7 +144,7 @@ func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
 
 // Needs demands the flags that a command cannot do without.
 func Needs(flags map[string]string) error {
-	for _, name := range []string{"config", "dir", "member", "node", "policy", "signer", "receipt", "org", "serial", "country", "home-domain", "nf-type", "to", "new", "key", "main", "genesis", "draft", "keys", "block-key", "out", "why"} {
+	for _, name := range []string{"config", "dir", "member", "node", "policy", "signer", "receipt", "org", "legal-name", "serial", "country", "home-domain", "nf-type", "to", "new", "key", "main", "genesis", "draft", "keys", "block-key", "out", "why"} {
 		if v, ok := flags[name]; ok && v == "" {
 			if variable := variableFor(name); variable != "" {
 				return input.Usage(fmt.Errorf("--%s is missing; pass it or set %s", name, variable))

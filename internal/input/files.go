@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
+// ReadPolicy reads a trust policy file and checks that it can be used now.
 func ReadPolicy(path string) (*tlog.Policy, error) {
 	data, err := ReadSmall(path, tlog.MaxPolicy)
 	if err != nil {
@@ -29,7 +30,7 @@ func ReadPolicy(path string) (*tlog.Policy, error) {
 	return p, nil
 }
 
-// ReadSmall reads a file the user named, within a limit in bytes.
+// ReadSmall reads a file that the user named. It fails if the file is larger than limit bytes.
 func ReadSmall(path string, limit int64) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -45,6 +46,7 @@ func ReadSmall(path string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
+// ReadCertificate reads one certificate from a file and returns it in DER.
 func ReadCertificate(path string) ([]byte, error) {
 	der, err := ca.ReadCertificate(path)
 	if err != nil {
@@ -53,6 +55,7 @@ func ReadCertificate(path string) ([]byte, error) {
 	return der, nil
 }
 
+// ReadSigners opens several keys with [ReadSigner]. It rejects a key that is given twice.
 func ReadSigners(paths []string) (out []ledger.Signer, err error) {
 	if len(paths) > ledger.MaxSigners {
 		return nil, Usage(fmt.Errorf("%d keys sign, at most %d may", len(paths), ledger.MaxSigners))
@@ -75,7 +78,7 @@ func ReadSigner(name string) (ledger.Signer, []byte, error) {
 	return SignerOf(keystore.Open(name))
 }
 
-// SignerOf is a key that was read, and its SPKI.
+// SignerOf converts the result of opening a key to a ledger signer and its SubjectPublicKeyInfo.
 func SignerOf(key crypto.Signer, err error) (ledger.Signer, []byte, error) {
 	if err != nil {
 		return nil, nil, Usage(err)
@@ -91,5 +94,5 @@ func SignerOf(key crypto.Signer, err error) (ledger.Signer, []byte, error) {
 	return s, spki, nil
 }
 
-// MaxProofFile bounds a tlog-proof file, in bytes.
+// MaxProofFile is the size limit of a tlog-proof file, in bytes.
 const MaxProofFile = 256 << 10

@@ -7,16 +7,19 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 )
 
+// KeyKinds maps the names of key types on the command line to their algorithms.
 var KeyKinds = map[string]profile.KeyKind{"p256": profile.P256, "p384": profile.P384, "ed25519": profile.Ed25519, "rsa3072": profile.RSA}
 
 // publicKeyType is the PEM type of a public key (RFC 7468 section 13).
 const publicKeyType = "PUBLIC KEY"
 
+// EncodePublic returns a SubjectPublicKeyInfo in PEM.
 func EncodePublic(spki []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: publicKeyType, Bytes: spki})
 }
 
-// ReadPublic reads a public key file: one PEM block, in the one form that the ledger takes.
+// ReadPublic reads a file with one PEM public key and returns its SubjectPublicKeyInfo. The ledger must support the
+// key.
 func ReadPublic(path string) ([]byte, error) {
 	data, err := ReadSmall(path, 16<<10)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// ProfileHelp is what a flag --profile says.
+// ProfileHelp returns the help text of a --profile flag.
 func ProfileHelp() string { return "certificate profile: " + knownProfiles() }
 
 func knownProfiles() string {
@@ -22,7 +22,7 @@ func knownProfiles() string {
 	return strings.Join(names, ", ")
 }
 
-// ProfileNamed finds a profile, and says which there are when there is none.
+// ProfileNamed returns the profile with the given name. Its error lists the valid names.
 func ProfileNamed(name string) (*profile.Profile, error) {
 	p, ok := profile.ByName(name)
 	if !ok {
@@ -31,6 +31,7 @@ func ProfileNamed(name string) (*profile.Profile, error) {
 	return p, nil
 }
 
+// ProfileName returns the name of a profile for display.
 func ProfileName(id uint64) string {
 	if id == uint64(profile.Operator) {
 		return "operator certificate"
@@ -41,7 +42,7 @@ func ProfileName(id uint64) string {
 	return fmt.Sprintf("profile %d", id)
 }
 
-// Named finds a value by its name, and says what there is when there is none.
+// Named looks up name in a map. Its error lists the valid names, and uses what as the noun for them.
 func Named[T any](what, name string, in map[string]T) (T, error) {
 	v, ok := in[name]
 	if !ok {
@@ -50,6 +51,7 @@ func Named[T any](what, name string, in map[string]T) (T, error) {
 	return v, nil
 }
 
+// ProfileIDs returns the ids of the named profiles.
 func ProfileIDs(names []string) ([]uint64, error) {
 	out := []uint64{}
 	for _, name := range names {
@@ -62,11 +64,12 @@ func ProfileIDs(names []string) ([]uint64, error) {
 	return out, nil
 }
 
-// CutReasons are the reasons that who vouched can be cut off for.
+// CutReasons maps the names of the reasons that a bulk revocation may give to their RFC 5280 codes.
 var CutReasons = map[string]uint64{"unspecified": ledger.Unspecified, "affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded,
 	"cessationOfOperation": ledger.Cessation, "privilegeWithdrawn": ledger.PrivilegeWithdrawn}
 
-// KnownRules refuses what this build could not go on with: a member whose node does not know the rules in force stops.
+// KnownRules returns an error if this build does not support a protocol version. A node stops when such a version takes
+// effect.
 func KnownRules(version uint64) error {
 	if version > ledger.NewestRules {
 		return Usage(fmt.Errorf("this build knows protocol versions up to %d: install one that knows %d at every member first", ledger.NewestRules, version))
@@ -74,6 +77,7 @@ func KnownRules(version uint64) error {
 	return nil
 }
 
+// ProfileNames returns the names of the profiles, separated by commas, or "none".
 func ProfileNames(ids []uint64) string {
 	var out []string
 	for _, id := range ids {
@@ -89,7 +93,7 @@ func ProfileNames(ids []uint64) string {
 	return strings.Join(out, ", ")
 }
 
-// Date is when a line key begins or ends: a day begins at 00:00 UTC.
+// Date parses the value of a flag as a date or an RFC 3339 time. A date means 00:00 UTC. An empty text gives 0.
 func Date(flag, text string) (ledger.Millis, error) {
 	if text == "" {
 		return 0, nil

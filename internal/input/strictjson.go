@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// StrictJSON decodes one JSON value that a person wrote. The standard decoder takes a key twice, and in any case, and
-// the last one wins: somebody who reads the file sees another configuration than the one in force.
+// StrictJSON decodes one hand-written JSON value and rejects unknown and duplicate fields. The standard decoder
+// silently uses the last of two fields whose names differ at most in case, which could mislead a reviewer.
 func StrictJSON(data []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	if err := eachOnce(d, ""); errors.Is(err, io.EOF) {
@@ -26,7 +26,8 @@ func StrictJSON(data []byte, v any) error {
 	return d.Decode(v)
 }
 
-// eachOnce reads a value and demands that no object in it has a key twice, in whatever case. where names the value.
+// eachOnce reads a value and checks that none of its objects has a key twice, ignoring case. where is the value's path,
+// for error messages.
 func eachOnce(d *json.Decoder, where string) error {
 	t, err := d.Token()
 	if err != nil {
@@ -55,6 +56,6 @@ func eachOnce(d *json.Decoder, where string) error {
 			return err
 		}
 	}
-	_, err = d.Token() // the end
+	_, err = d.Token() // the closing bracket
 	return err
 }

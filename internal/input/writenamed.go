@@ -13,10 +13,10 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
-// SparesKeys refuses the name of a private key for a file to write.
+// SparesKeys returns an error if path is a private key file, so that a command does not overwrite it.
 func SparesKeys(path string) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil // a pipe would have to be waited for
+		return nil // Reading a pipe could block.
 	}
 	if there, err := ReadSmall(path, 64<<10); err == nil && bytes.Contains(there, []byte("PRIVATE KEY-----")) {
 		return Usage(fmt.Errorf("%s is a private key: it is not written over", path))
@@ -24,8 +24,7 @@ func SparesKeys(path string) error {
 	return nil
 }
 
-// WriteNamed writes a public file that the user named: that it cannot is a mistake of the command line's, and so is the
-// name of a private key.
+// WriteNamed writes a public file that the user named. It never overwrites a private key. All errors are usage errors.
 func WriteNamed(path string, data []byte) error {
 	if err := SparesKeys(path); err != nil {
 		return err
@@ -39,12 +38,12 @@ func WriteNamed(path string, data []byte) error {
 	return nil
 }
 
-// WriteThrough replaces a file that others may read by what fill writes, or leaves it as it is. It keeps its mode and
-// owner, and a link to it stays one. A device or a pipe is written to.
+// WriteThrough atomically replaces a public file with the output of fill. It keeps the file's mode and owner where it
+// can, and follows a symbolic link. It writes directly to a device or a pipe.
 func WriteThrough(path string, fill func(io.Writer) error) error {
 	info, err := os.Stat(path)
 	switch {
-	case err != nil || info.IsDir(): // it is not there, or replacing says why not
+	case err != nil || info.IsDir(): // The file is new, or Write will report the problem.
 		return durable.Write(vfs.Default, path, fill)
 	case !info.Mode().IsRegular():
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -61,10 +60,10 @@ func WriteThrough(path string, fill func(io.Writer) error) error {
 	}
 	owner, group := giveTo(path, info)
 	if !owner {
-		return nil // it is as a new one, which those who read the old one may mostly read
+		return nil // Keep the default mode, so that the previous owner can usually still read the file.
 	}
 	mode := info.Mode().Perm()
-	if !group { // another one has it, which may do with it what all may
+	if !group { // The file has a different group now, which gets only the rights that everyone has.
 		mode = mode&^0o070 | mode&0o007<<3
 	}
 	return os.Chmod(path, mode)

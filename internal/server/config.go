@@ -347,7 +347,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		return cfg, input.Usage(err)
 	}
 	cfg = MemberConfig{Name: c.Member, Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
-		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, proxied: c.Proxied, Addresses: c.Peers, Now: Clock, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.level}))}
+		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, proxied: c.Proxied, logWaiting: true, Addresses: c.Peers, Now: Clock, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.level}))}
 	if !c.Alone() {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)

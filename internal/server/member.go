@@ -109,6 +109,7 @@ type MemberConfig struct {
 	Addresses   map[string]string // member name -> host:port for peers
 	followers   int               // of the change feed, for each address; 0: the default
 	proxied     bool              // no address is held to a share
+	logWaiting  bool              // log the members that the node is waiting for
 	Now         func() time.Time  // the member's only clock; deadlines apart, which are measured
 	Log         *slog.Logger
 }
@@ -149,6 +150,9 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	m.URL = own.url
 	if err := m.Faces.expect(m.first); err != nil {
 		return nil, errors.Join(err, m.Faces.stop(), m.closePort())
+	}
+	if cfg.logWaiting {
+		go m.logWaiting(own.stopping)
 	}
 	if m.Node, err = m.startChannel(ctx, m.first, cfg.Log); err != nil {
 		return nil, errors.Join(err, m.Faces.stop(), m.closePort())

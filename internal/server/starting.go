@@ -2,7 +2,10 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"net/http"
+	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/reason"
@@ -10,39 +13,65 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
 
-// starting is a node that answers no users yet, as far as there is one. Its address does, from the beginning: whoever
-// starts a member alone is told whom it misses.
+// starting is the progress of a node that does not serve clients yet. Its address already answers health checks, so
+// that an operator can see which members it is waiting for.
 type starting struct {
 	member  string
-	network *peer.Network // nil of a member alone
-	node    *node.Node    // nil until it is open; then it waits for its first quorum
+	network *peer.Network // nil for a sole member
+	node    *node.Node    // nil until the node is open; it then waits for its first quorum
 }
 
-// starts notes how far a channel's node has come.
+// starts records how far the channel's node has got in starting.
 func (c *Channel) starts(s starting) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.starting, c.trouble = &s, ""
 }
 
-// health is what the node says of itself by now, with whom it waits for.
+// health marks the node's own health report as starting, and adds the members that it cannot reach.
 func (s *starting) health(h node.Health) node.Health {
 	h.Member, h.Starting, h.OK = s.member, true, false
-	why := "it is about to answer"
+	why := "opening the data directory"
 	if s.network != nil {
 		h.Unreached = s.network.Unreached()
-		why = "it waits for a quorum of its members"
+		why = "waiting for a quorum"
 	}
-	h.Trouble = "it is starting: " + cmp.Or(h.Trouble, why)
+	if len(h.Unreached) > 0 {
+		why += " (unreachable: " + strings.Join(h.Unreached, ", ") + ")"
+	}
+	h.Trouble = "starting: " + cmp.Or(h.Trouble, why)
 	return h
 }
 
-// notYet refuses what an address does not serve: for now when one of its channels comes, else for good.
+// logWaiting logs which members the main channel's node is waiting for, and again whenever that changes. It returns
+// when the node is healthy for the first time, or when ctx ends.
+func (m *Member) logWaiting(ctx context.Context) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for last := ""; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		h, err := m.first.health(ctx)
+		if err != nil || h.OK {
+			return
+		}
+		if h.Trouble != last && strings.Contains(h.Trouble, "unreachable: ") {
+			m.cfg.Log.Warn(h.Trouble)
+			last = h.Trouble
+		}
+	}
+}
+
+// notYet handles the paths that an address does not serve. It answers "starting" if one of the address's channels is
+// about to be served, and "not-found" otherwise.
 func notYet(channels func() []*Channel) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		why := reason.NotFound
 		for _, c := range channels() {
-			if c.comes() {
+			if c.servedSoon() {
 				why = reason.Starting
 			}
 		}
@@ -50,8 +79,8 @@ func notYet(channels func() []*Channel) http.Handler {
 	})
 }
 
-// comes reports whether a channel is served soon: its node starts, or runs and gets its routes now.
-func (c *Channel) comes() bool {
+// servedSoon reports whether the channel's node is starting, or has started and is about to get its routes.
+func (c *Channel) servedSoon() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.starting != nil || c.node != nil

@@ -142,7 +142,7 @@ func (n *Node) loopHealth() (h Health) {
 		h.Trouble = fmt.Sprintf("height %d has been without a quorum of cosignatures for %s", n.stuckAt, waits.Round(time.Second))
 	}
 	if !n.cleared {
-		h.Trouble = "too few members have told this one what it signed: until a quorum runs it signs nothing, and serves what is final"
+		h.Trouble = n.waitingForQuorum()
 	}
 	if h.Recovery.Sealed {
 		h.Trouble = fmt.Sprintf("log %d is sealed here: nothing is published until a quorum has sealed it and opened the next", h.Recovery.Log)

@@ -64,6 +64,7 @@ proposed without --refuse-all.`,
 	}
 	p.flags(cmd, "at most 200 bytes")
 	refuseAllFlag(cmd, &p.refuseAll)
+	cmd.Flags().BoolVar(&p.approve, "approve", false, "also vote for the proposal, as quorate gov approve would")
 	return cmd
 }
 
@@ -109,7 +110,7 @@ type governed struct {
 	refuseAll bool // a rule that refuses everybody is meant to
 }
 
-func (g *governed) propose(body []byte, key ledger.Signer) error {
+func (g *governed) propose(body []byte, key ledger.Signer, approve bool) error {
 	e, err := describeProposal(body, 0)
 	if err != nil {
 		return err
@@ -125,6 +126,10 @@ func (g *governed) propose(body []byte, key ledger.Signer) error {
 		return err
 	}
 	fmt.Fprintf(out, "proposed  leaf %d  digest %x\n", v.Leaf, ledger.Sum(body))
+	if approve {
+		vote := ledger.Vote{Proposal: v.Leaf, Choice: ledger.Approve}
+		return castVote(g.cmd, g.client, key, g.nodes, vote, fmt.Sprintf("%x", ledger.Sum(body)), g.refuseAll)
+	}
 	tried.WriteTo(out)
 	return g.builds(out, e.Operations)
 }
@@ -200,51 +205,7 @@ it cannot count for anything else. --digest demands that it is the proposal you 
 			if err != nil {
 				return err
 			}
-			g, p, err := look(cmd, c, leaf)
-			if err != nil {
-				return err
-			}
-			if digest != "" && digest != p.Proposal.Proposal.Digest {
-				return reason.New(reason.ProposalDiffers, "leaf %d has the digest %s", leaf, p.Proposal.Proposal.Digest)
-			}
-			g.nodes, g.refuseAll = r.Nodes, refuseAll
-			if choice == ledger.Approve {
-				if err := g.approvable(p, key); err != nil {
-					return err
-				}
-			}
-			if err := g.show(cmd.OutOrStdout(), p); err != nil {
-				return err
-			}
-			if choice == ledger.Approve {
-				if err := g.open(cmd.OutOrStdout(), p.Proposal.Proposal.Operations); err != nil {
-					return err
-				}
-			}
-			sum, err := hex.DecodeString(p.Proposal.Proposal.Digest)
-			if err != nil {
-				return err
-			}
-			vote := ledger.Vote{Proposal: leaf, Choice: choice, Digest: ledger.Hash(sum)}
-			if choice == ledger.Approve && p.Standing.State == ledger.ProposalOpen.String() { // else the ledger says what became of it
-				inForce := func() (*ledger.MemberSet, error) {
-					now, _, err := c.MembersInForce(cmd.Context())
-					return now, err
-				}
-				if vote.Signatures, err = signMembers(p, key, inForce); err != nil {
-					return err
-				}
-			}
-			v, err := g.operate(ledger.EncodeBody(ledger.OpVote, vote), key)
-			if err != nil {
-				return err
-			}
-			if p, err = c.Proposal(cmd.Context(), leaf); err != nil {
-				return err
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "voted     %s in leaf %d\n", choice, v.Leaf)
-			g.standing(cmd.OutOrStdout(), p)
-			return nil
+			return castVote(cmd, c, key, r.Nodes, ledger.Vote{Proposal: leaf, Choice: choice}, digest, refuseAll)
 		},
 	}
 	r.Flags(cmd)
@@ -254,6 +215,56 @@ it cannot count for anything else. --digest demands that it is the proposal you 
 		refuseAllFlag(cmd, &refuseAll)
 	}
 	return cmd
+}
+
+// castVote fetches and prints a proposal, and then votes on it. If digest is not empty, the proposal must have it.
+func castVote(cmd *cobra.Command, c *client.Client, key ledger.Signer, nodes []string, vote ledger.Vote, digest string, refuseAll bool) error {
+	leaf, choice := vote.Proposal, vote.Choice
+	g, p, err := look(cmd, c, leaf)
+	if err != nil {
+		return err
+	}
+	if digest != "" && digest != p.Proposal.Proposal.Digest {
+		return reason.New(reason.ProposalDiffers, "leaf %d has the digest %s", leaf, p.Proposal.Proposal.Digest)
+	}
+	g.nodes, g.refuseAll = nodes, refuseAll
+	if choice == ledger.Approve {
+		if err := g.approvable(p, key); err != nil {
+			return err
+		}
+	}
+	if err := g.show(cmd.OutOrStdout(), p); err != nil {
+		return err
+	}
+	if choice == ledger.Approve {
+		if err := g.open(cmd.OutOrStdout(), p.Proposal.Proposal.Operations); err != nil {
+			return err
+		}
+	}
+	sum, err := hex.DecodeString(p.Proposal.Proposal.Digest)
+	if err != nil {
+		return err
+	}
+	vote.Digest = ledger.Hash(sum)
+	if choice == ledger.Approve && p.Standing.State == ledger.ProposalOpen.String() { // else the ledger says what became of it
+		inForce := func() (*ledger.MemberSet, error) {
+			now, _, err := c.MembersInForce(cmd.Context())
+			return now, err
+		}
+		if vote.Signatures, err = signMembers(p, key, inForce); err != nil {
+			return err
+		}
+	}
+	v, err := g.operate(ledger.EncodeBody(ledger.OpVote, vote), key)
+	if err != nil {
+		return err
+	}
+	if p, err = c.Proposal(cmd.Context(), leaf); err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "voted     %s in leaf %d\n", choice, v.Leaf)
+	g.standing(cmd.OutOrStdout(), p)
+	return nil
 }
 
 // signMembers signs the member set that a proposal has, if it has one: whoever votes for it says so to those who check

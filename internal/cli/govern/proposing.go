@@ -21,6 +21,7 @@ type proposing struct {
 	expires, hold time.Duration
 	dry           bool
 	refuseAll     bool
+	approve       bool
 }
 
 func (p *proposing) flags(cmd *cobra.Command, title string) {
@@ -62,7 +63,7 @@ func (p *proposing) put(cmd *cobra.Command, bodies func(c *client.Client, seed l
 	if p.dry {
 		return g.dryRun(body, member, channel, key)
 	}
-	return g.propose(body, key)
+	return g.propose(body, key, p.approve)
 }
 
 // form says what of a proposal's form the ledger could only call a body that does not decode.

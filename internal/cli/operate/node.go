@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,25 +19,35 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
+const configHelp = "the node's configuration file, see docs/guides/member/node.md"
+
 func newNode() *cobra.Command {
 	var config string
+	var initialise bool
 	cmd := &cobra.Command{
-		Use:   "node --config FILE",
+		Use:   "node --config FILE [--init]",
 		Short: "Run one member's node until SIGINT or SIGTERM",
-		Long: `Run one member's node until SIGINT or SIGTERM: what each member of a consortium runs on its own machine.
-docs/guides/member/node.md explains the configuration file.
+		Long: `Run one member's node until SIGINT or SIGTERM. The node prints "ready URL member NAME" when it serves clients. On its
+first start it waits for a quorum of members, and logs which ones it cannot reach.
 
-Prints one line "ready URL member NAME" once users are answered. The first time of all that is when a quorum
-of the members runs. Its directory is made by quorate init, once, or by quorate recover after it was lost.
+The data directory must exist. Create it once with --init or quorate init, or with quorate recover if it was lost.
 
-Never run two nodes of one member. A node that is refused because of its configuration or its directory exits
-with 2: starting it again cannot help.`,
+Never run two nodes for one member. Exit code 2 means that the configuration or the data directory is unusable, so a
+restart will not help.`,
 		Example: "  quorate node --config /etc/quorate/node.json",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := configured(config)
+			c, err := readConfig(config)
 			if err != nil {
 				return err
+			}
+			if initialise {
+				if entries, _ := os.ReadDir(c.Data); len(entries) > 0 {
+					return input.Usage(fmt.Errorf("%s already exists; start the node without --init", c.Data))
+				}
+				if err := initData(cmd.OutOrStdout(), c, false); err != nil {
+					return err
+				}
 			}
 			cfg, err := c.MemberConfig()
 			if err != nil {
@@ -45,7 +56,8 @@ with 2: starting it again cannot help.`,
 			return runMember(cmd.Context(), cfg, cmd.OutOrStdout())
 		},
 	}
-	cmd.Flags().StringVar(&config, "config", "", "configuration file")
+	cmd.Flags().StringVar(&config, "config", "", configHelp)
+	cmd.Flags().BoolVar(&initialise, "init", false, "run quorate init first; only for a member's very first start")
 	return cmd
 }
 
@@ -53,52 +65,52 @@ func newInit() *cobra.Command {
 	var config string
 	cmd := &cobra.Command{
 		Use:   "init --config FILE",
-		Short: "Make the data directory of a member that never ran",
-		Long: `Make the data directory of a member that never ran, at genesis. Prints the id of the channel that the genesis
-block founds: compare it with the other members' over a channel you trust, and write it into the
-configuration.
+		Short: "Create the data directory of a member that has never run",
+		Long: `Create the data directory of a member that has never run. The directory must be empty or absent. The command prints
+the channel id and the SHA-256 of the genesis block. Compare both with the other members over a trusted channel.
 
-A member that ever ran has signed, and must not forget what: if its directory is gone, use quorate recover. A
-directory that holds anything is refused.`,
+A member that has run before must remember what it signed. If its data is lost, use quorate recover instead.`,
 		Example: "  quorate init --config /etc/quorate/node.json",
 		Args:    cli.Args(cobra.NoArgs),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return makeData(cmd.OutOrStdout(), config, false) },
 	}
-	cmd.Flags().StringVar(&config, "config", "", "configuration file")
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := readConfig(config)
+		if err != nil {
+			return err
+		}
+		return initData(cmd.OutOrStdout(), c, *asJSON)
+	}
+	cmd.Flags().StringVar(&config, "config", "", configHelp)
 	return cmd
 }
 
-func configured(path string) (*server.Config, error) {
+// readConfig reads the file that --config names.
+func readConfig(path string) (*server.Config, error) {
 	if err := cli.Needs(map[string]string{"config": path}); err != nil {
 		return nil, err
 	}
 	return server.ReadConfig(path)
 }
 
-// makeData is init, and join.
-func makeData(out io.Writer, config string, rejoin bool) error {
-	c, err := configured(config)
-	if err != nil {
-		return err
-	}
-	tmp, line := c.Data+".founding", fmt.Sprintf("%s is at genesis of channel %x", c.Member, c.ChannelID)
-	if rejoin {
-		if c.Alone() {
-			return input.Usage(bootstrap.ErrAlone)
-		}
-		tmp, line = c.Data+bootstrap.Joining, c.Member+" will rejoin when it is started"
-	} else if err := c.CheckFounder(); err != nil {
+// initData creates the data directory of a member that has never run, and prints what the members should compare.
+func initData(out io.Writer, c *server.Config, asJSON bool) error {
+	if err := c.CheckFounder(); err != nil {
 		return input.Usage(err)
 	}
-	if err := bootstrap.InitData(c.Data, tmp, c.GenesisBlock, rejoin); err != nil {
+	if err := bootstrap.InitData(c.Data, c.Data+".founding", c.GenesisBlock, false); err != nil {
 		return input.Usage(fmt.Errorf("data: %w", err))
 	}
-	fmt.Fprintln(out, line)
-	if !rejoin {
-		fmt.Fprintf(out, "genesis block with SHA-256 %x: all members must have the same\n", ledger.Sum(c.GenesisBlock))
+	block, initial := ledger.Sum(c.GenesisBlock), c.Set.ByName(c.Member) != nil
+	if asJSON {
+		return cli.PrintJSON(out, map[string]any{"member": c.Member, "data": c.Data, "initial_member": initial,
+			"channel": fmt.Sprintf("%x", c.ChannelID), "block": fmt.Sprintf("%x", block)})
 	}
-	if !rejoin && c.Set.ByName(c.Member) == nil {
-		fmt.Fprintf(out, "%s is none of its founders, %s: it runs once the members have let it in by vote (docs/guides/member/members.md)\n", c.Member, strings.Join(bootstrap.MemberNames(c.Set), ", "))
+	fmt.Fprintf(out, "%s is at genesis of channel %x\n", c.Member, c.ChannelID)
+	fmt.Fprintf(out, "genesis block with SHA-256 %x: all members must have the same\n", block)
+	if !initial {
+		fmt.Fprintf(out, "%s is not one of the initial members (%s). Its node waits until the members admit it by vote (docs/guides/member/members.md).\n",
+			c.Member, strings.Join(bootstrap.MemberNames(c.Set), ", "))
 	}
 	return nil
 }
@@ -111,7 +123,7 @@ func runMember(ctx context.Context, cfg server.MemberConfig, out io.Writer) erro
 	switch {
 	case err == nil:
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
-		return nil // told to stop while it waited for the others
+		return nil // The node was stopped while it waited for its peers.
 	default:
 		return server.ExplainOpen(err)
 	}
@@ -128,7 +140,7 @@ func runMember(ctx context.Context, cfg server.MemberConfig, out io.Writer) erro
 	}
 }
 
-// Announce prints a line for each further channel that answers.
+// Announce returns a callback that prints a ready line when a further channel starts to serve clients.
 func Announce(out io.Writer, name string) func(url string, c *server.Channel) {
 	return func(url string, c *server.Channel) {
 		fmt.Fprintf(out, "ready %s member %s channel %s\n", url, name, c.Name)

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/devnet"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
 )
 
 func newRecover() *cobra.Command {
@@ -28,39 +29,68 @@ This command cannot detect one, and two nodes with the same keys contradict each
 empty or absent.`,
 		Example: "  quorate recover --config node.json && quorate node --config node.json\n  quorate recover --dir /tmp/q --member ca-d && quorate up --dir /tmp/q",
 		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if config != "" {
-				if dir != "" || name != "" {
-					return input.Usage(errors.New("--config says what --dir and --member say"))
-				}
-				return makeData(cmd.OutOrStdout(), config, true)
-			}
-			if err := cli.Needs(map[string]string{"dir": dir, "member": name}); err != nil {
-				return err
-			}
-			genesis, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
-			if err != nil {
-				return input.Usage(fmt.Errorf("%s is not a directory that `quorate up` created: %w", dir, err))
-			}
-			set, err := bootstrap.GenesisMembers(genesis)
-			if err != nil {
-				return err
-			}
-			if err := devnet.CheckResident(dir, name, set); err != nil {
-				return err
-			}
-			if len(set.Members) == 1 {
-				return input.Usage(bootstrap.ErrAlone)
-			}
-			if err := bootstrap.Recover(dir, name, genesis); err != nil {
-				return input.Usage(err)
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "%s will rejoin when it is started\n", name)
-			return nil
-		},
 	}
-	cmd.Flags().StringVar(&config, "config", "", "configuration of the member (docs/guides/member/node.md)")
-	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium")
-	cmd.Flags().StringVar(&name, "member", "", "name of the member")
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		switch {
+		case config == "":
+			err = recoverInDir(dir, name)
+		case dir != "" || name != "":
+			err = input.Usage(errors.New("--config cannot be combined with --dir or --member"))
+		default:
+			name, err = recoverConfigured(config)
+		}
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), map[string]any{"member": name, "recovers_on_start": true})
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "%s will recover from its peers when it is started\n", name)
+		return nil
+	}
+	cmd.Flags().StringVar(&config, "config", "", configHelp)
+	cmd.Flags().StringVar(&dir, "dir", "", "directory of a consortium that quorate up runs")
+	cmd.Flags().StringVar(&name, "member", "", "with --dir: name of the member")
 	return cmd
+}
+
+// recoverConfigured prepares the recovery of the member that a configuration file describes, and returns its name.
+func recoverConfigured(config string) (name string, _ error) {
+	c, err := server.ReadConfig(config)
+	if err != nil {
+		return "", err
+	}
+	if c.Alone() {
+		return "", input.Usage(bootstrap.ErrAlone)
+	}
+	if err := bootstrap.InitData(c.Data, c.Data+bootstrap.Joining, c.GenesisBlock, true); err != nil {
+		return "", input.Usage(fmt.Errorf("data: %w", err))
+	}
+	return c.Member, nil
+}
+
+// recoverInDir prepares the recovery of a member of a development consortium.
+func recoverInDir(dir, name string) error {
+	if err := cli.Needs(map[string]string{"dir": dir, "member": name}); err != nil {
+		return err
+	}
+	genesis, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
+	if err != nil {
+		return input.Usage(fmt.Errorf("%s is not a directory that `quorate up` created: %w", dir, err))
+	}
+	set, err := bootstrap.GenesisMembers(genesis)
+	if err != nil {
+		return err
+	}
+	if err := devnet.CheckResident(dir, name, set); err != nil {
+		return err
+	}
+	if len(set.Members) == 1 {
+		return input.Usage(bootstrap.ErrAlone)
+	}
+	if err := bootstrap.Recover(dir, name, genesis); err != nil {
+		return input.Usage(err)
+	}
+	return nil
 }

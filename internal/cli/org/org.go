@@ -25,7 +25,7 @@ place.`,
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newOrgList(), newOrgAgree(), newOrgAdmins(), newOrgCutOff())
+	cmd.AddCommand(newOrgApply(), newOrgList(), newOrgAgree(), newOrgAdmins(), newOrgCutOff())
 	return cmd
 }
 

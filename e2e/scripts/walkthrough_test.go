@@ -1,0 +1,180 @@
+package scripts
+
+import (
+	"bytes"
+	"context"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/freeport"
+)
+
+// TestWalkThrough follows docs/guides/member/README.md, with a directory for each machine. It runs the page's commands,
+// writes its JSON file and copies the files that it lists. Only the addresses and INDEX are replaced.
+func TestWalkThrough(t *testing.T) {
+	harness.Uses(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	w := &walkThrough{t: t, ctx: ctx, root: t.TempDir()}
+
+	steps := regexp.MustCompile("(?ms)^```sh\n(.*?)^```" +
+		"|On ([a-z-]+), write `([^`]+)`.*?```json\n(.*?)```" +
+		"|^- Copy `([^`]+)` from ([a-z-]+) to `([^`]+)` on ([^.]+)")
+	written := 0
+	for _, m := range steps.FindAllStringSubmatch(pageWithFreePorts(t, "../../docs/guides/member/README.md"), -1) {
+		switch {
+		case m[1] != "":
+			w.runBlock(m[1])
+		case m[2] != "":
+			written++
+			if err := os.WriteFile(filepath.Join(w.dir(m[2]), m[3]), []byte(m[4]), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		default:
+			for _, to := range regexp.MustCompile(", | and ").Split(m[8], -1) {
+				w.copy(filepath.Join(w.dir(m[6]), m[5]), filepath.Join(w.dir(to), m[7]))
+			}
+		}
+	}
+	if w.commands > 20 || written != 1 {
+		t.Errorf("the page has %d commands and %d hand-written files, want at most 20 and exactly 1", w.commands, written)
+	}
+	w.run("new-cells", "quorate verify --policy policy --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
+}
+
+// pageWithFreePorts returns a page with each address of a member replaced by a free one on this machine.
+func pageWithFreePorts(t *testing.T, path string) string {
+	page, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	free, err := freeport.Find(8)
+	if err != nil {
+		t.Fatal(err)
+	}
+	replaced := map[string]string{}
+	return regexp.MustCompile(`ca-[a-d]\.example:844[01]`).ReplaceAllStringFunc(string(page), func(address string) string {
+		if replaced[address] == "" {
+			replaced[address], free = free[0], free[1:]
+		}
+		return replaced[address]
+	})
+}
+
+// walkThrough is the state of a reader who follows the page.
+type walkThrough struct {
+	t        *testing.T
+	ctx      context.Context
+	root     string
+	commands int    // commands taken from the page so far
+	index    string // log index of the proposal
+}
+
+// dir returns the working directory of a machine.
+func (w *walkThrough) dir(machine string) string {
+	dir := filepath.Join(w.root, machine)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		w.t.Fatal(err)
+	}
+	return dir
+}
+
+// runBlock runs a block of commands, and waits until the nodes that it started are ready.
+func (w *walkThrough) runBlock(block string) {
+	var machine string
+	var started []string
+	for line := range strings.Lines(strings.ReplaceAll(block, "\\\n", "")) {
+		line = strings.TrimSpace(line)
+		if name, ok := strings.CutPrefix(line, "# on "); ok {
+			machine = name
+			continue
+		}
+		command, background := strings.CutSuffix(line, " &")
+		if machine == "" || !strings.HasPrefix(command, "quorate ") || strings.ContainsAny(command, ";&|$`<>") || strings.Contains(command, "..") {
+			w.t.Fatalf("%q is not a single quorate command on one machine", line)
+		}
+		w.commands++
+		if !background {
+			out := w.run(machine, strings.ReplaceAll(command, "INDEX", w.index))
+			if m := regexp.MustCompile(`(?mi)^proposed\D+(\d+)`).FindStringSubmatch(out); m != nil && w.index == "" {
+				w.index = m[1]
+			}
+			continue
+		}
+		w.start(machine, command)
+		if started = append(started, machine); len(started) == 1 {
+			w.await(machine, "starting: waiting for a quorum (1 of 3 required members online; unreachable: ca-b, ca-c, ca-d)")
+		}
+	}
+	for _, machine := range started {
+		w.await(machine, "ready http")
+	}
+}
+
+func (w *walkThrough) command(machine, line string) *exec.Cmd {
+	cmd := exec.CommandContext(w.ctx, "sh", "-c", "exec "+line)
+	cmd.Dir = w.dir(machine)
+	return cmd
+}
+
+func (w *walkThrough) run(machine, line string) string {
+	out, err := w.command(machine, line).CombinedOutput()
+	if err != nil {
+		w.t.Fatalf("%s: %s: %v\n%s", machine, line, err, out)
+	}
+	w.t.Logf("%s: %s\n%s", machine, line, out)
+	return string(out)
+}
+
+// start runs a node until the test ends. Its output goes to the machine's log file.
+func (w *walkThrough) start(machine, line string) {
+	cmd := w.command(machine, line+" >../"+machine+".log 2>&1")
+	if err := cmd.Start(); err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { _ = cmd.Wait() }) // The test's context has ended by then, which kills the node.
+}
+
+// await waits until a machine's log file contains text.
+func (w *walkThrough) await(machine, text string) {
+	for {
+		log, _ := os.ReadFile(filepath.Join(w.root, machine+".log"))
+		if bytes.Contains(log, []byte(text)) {
+			return
+		}
+		select {
+		case <-time.After(20 * time.Millisecond):
+		case <-w.ctx.Done():
+			w.t.Fatalf("%s did not print %q:\n%s", machine, text, log)
+		}
+	}
+}
+
+// copy copies the files and directories that match pattern into dir. It fails if any of them holds a private key.
+func (w *walkThrough) copy(pattern, dir string) {
+	sources, _ := filepath.Glob(pattern)
+	if len(sources) == 0 {
+		w.t.Fatalf("nothing matches %s", pattern)
+	}
+	for _, source := range sources {
+		err := filepath.WalkDir(source, func(path string, _ fs.DirEntry, err error) error {
+			if data, _ := os.ReadFile(path); bytes.Contains(data, []byte("PRIVATE KEY")) {
+				w.t.Errorf("the private key %s leaves its machine", path)
+			}
+			return err
+		})
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		if out, err := exec.Command("cp", "-r", source, dir+"/").CombinedOutput(); err != nil {
+			w.t.Fatalf("%v\n%s", err, out)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package server
+
+import (
+	"encoding/hex"
+	"net"
+	"net/netip"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// NewConfig returns the initial configuration of a member of a new consortium, for writing to a file. addresses has an
+// entry for every member. The configuration expects the genesis block and the directory "keys" next to the file, and
+// keeps the node's data there too. A member without a client address serves clients on 127.0.0.1:8440.
+func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstrap.Addresses) *Config {
+	c := &Config{
+		Member:    member,
+		Genesis:   bootstrap.GenesisName,
+		Channel:   hex.EncodeToString(channel[:]),
+		Data:      "data",
+		Keys:      "keys",
+		Responder: bootstrap.ResponderName,
+		Listen:    "127.0.0.1:8440",
+	}
+	if own := addresses[member].Client; own != "" {
+		c.Listen = listenAddress(own)
+	}
+	if len(addresses) > 1 {
+		c.ListenPeers, c.Peers = listenAddress(addresses[member].Peer), map[string]string{}
+		for name, a := range addresses {
+			c.Peers[name] = a.Peer
+		}
+	}
+	return c
+}
+
+// listenAddress returns the address to listen on so that others can reach a node at the given one. Unless that is a
+// loopback address, the node listens on all interfaces, because its public address may belong to a NAT gateway.
+func listenAddress(public string) string {
+	host, port, _ := net.SplitHostPort(public)
+	if ip, err := netip.ParseAddr(host); host == "localhost" || err == nil && ip.IsLoopback() {
+		return public
+	}
+	return ":" + port
+}
