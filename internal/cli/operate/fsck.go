@@ -505,7 +505,7 @@ func (f *FoundedCheck) strays() {
 	}
 	for _, e := range entries {
 		switch name := e.Name(); name {
-		case bootstrap.GenesisName, bootstrap.PolicyName, bootstrap.ResponderName, server.ChannelsName, "orgs", "nodes", "services":
+		case bootstrap.GenesisName, bootstrap.PolicyName, bootstrap.ResponderName, server.ChannelsName, "orgs", "nodes", "members", "services":
 		default:
 			if strings.HasSuffix(name, bootstrap.Joining) {
 				f.note(name, "is left over from a crash; joining again replaces it")

@@ -58,7 +58,7 @@ The node does not need governance.key or the admin keys. Keep them elsewhere onc
 		if err := cli.PrintKeys(cmd.OutOrStdout(), generated); err != nil {
 			return err
 		}
-		cli.PrintLine(cmd.OutOrStdout(), "Send %s to the member that writes the draft. It contains only public keys.", public)
+		cli.PrintLine(cmd.OutOrStdout(), "Send the directory %s to the member that writes the draft. It contains only public keys.", public)
 		return nil
 	}
 	cmd.Flags().StringVar(&member, "member", "", "the member's name, as in the genesis file")

@@ -50,7 +50,7 @@ with quorate gov propose. The command needs no network, and never overwrites a k
 		if err := cli.PrintKeys(cmd.OutOrStdout(), keys); err != nil {
 			return err
 		}
-		cli.PrintLine(cmd.OutOrStdout(), "Send %s to a member. It contains no private keys.", filepath.Dir(proposal))
+		cli.PrintLine(cmd.OutOrStdout(), "Send the directory %s to a member. It contains no private keys.", filepath.Dir(proposal))
 		return nil
 	}
 	f := cmd.Flags()
