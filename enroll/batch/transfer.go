@@ -25,7 +25,7 @@ type OfferConfig struct {
 	From, To ledger.OrgID
 	Signers  []ledger.Hash   // the keys of both sides that must sign
 	Keys     []ledger.Signer // those of them that sign now
-	Expiry   time.Time       // at most 24 hours ahead
+	Expiry   time.Time       // the ledger accepts the offer in the 24 hours before this time
 	Evidence *ledger.Hash    // optional: the SHA-256 of a delivery note
 }
 

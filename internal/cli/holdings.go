@@ -7,10 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -159,51 +156,6 @@ func AsTold(changed bool) string {
 		return "  as told: changed since it was registered"
 	}
 	return ""
-}
-
-// Administered is a verb that an organisation's admins sign.
-type Administered struct {
-	Remote
-	signers []string
-}
-
-func (a *Administered) Flags(cmd *cobra.Command) {
-	a.Remote.Flags(cmd)
-	cmd.Flags().StringArrayVar(&a.signers, "signer", nil, "admin key file, may be repeated: as many as the organisation demands")
-}
-
-func (a *Administered) Open(cmd *cobra.Command) (*Holdings, []ledger.Signer, error) {
-	first := ""
-	if len(a.signers) > 0 {
-		first = a.signers[0]
-	}
-	if err := Needs(map[string]string{"signer": first}); err != nil {
-		return nil, nil, err
-	}
-	c, err := a.Client()
-	if err != nil {
-		return nil, nil, err
-	}
-	keys, err := input.ReadSigners(a.signers)
-	return &Holdings{Ctx: cmd.Context(), Client: c}, keys, err
-}
-
-// CutOff cuts off, and says what the leaf proves of it.
-func (h *Holdings) CutOff(cmd *cobra.Command, c ledger.CutOff, keys []ledger.Signer) error {
-	v, err := Operate(cmd, h.Client, ledger.EncodeBody(ledger.OpCutOff, c), keys...)
-	if err != nil {
-		return err
-	}
-	e, err := h.Client.Event(cmd.Context(), v.Leaf)
-	if err != nil {
-		return err
-	}
-	if len(e.CutOffs) != 1 {
-		return reason.New(reason.BadCause, "leaf %d has no cut-off", v.Leaf)
-	}
-	x := e.CutOffs[0]
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "cut off  %s %s from leaf %d on, in leaf %d: %d certificates of %d transactions are revoked\n", x.Scope, x.Target, x.From, v.Leaf, x.Leaves, x.Runs)
-	return err
 }
 
 func CutNames(cuts []ledger.Cut) string {

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 const (
@@ -38,6 +39,9 @@ type InitConfig struct {
 	// Organisation is the operator's short name, and Admins are as many of its admin keys as it requires.
 	Organisation string
 	Admins       []ledger.Signer
+	// Offer, if not nil, receives the registrations that the ledger lacks, instead of Admins signing and submitting them.
+	// Init stops if it returns an error. Once they are on the ledger, Init can be repeated without Admins.
+	Offer func(c *client.Client, operator ledger.OrgID, bodies [][]byte) error
 	// Nodes are the URLs of the nodes, and Policy is the path of the trust policy, which is copied to Dir.
 	Nodes  []string
 	Policy string
@@ -70,8 +74,10 @@ func Init(ctx context.Context, ic InitConfig) (*Config, error) {
 	if err := in.cfg.check(); err != nil {
 		return nil, input.Usage(err)
 	}
-	if err := in.registrar.checkAdmins(); err != nil {
-		return nil, err
+	if len(ic.Admins) > 0 && ic.Offer == nil { // Fail before any key is generated.
+		if err := in.registrar.checkAdmins(); err != nil {
+			return nil, err
+		}
 	}
 	caKey, err := in.key(in.cfg.CA.Key)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/offer"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -27,6 +28,7 @@ type registrar struct {
 	org        client.Organisation
 	namespaces []client.Namespace // the operator's DNS and PLMN namespaces, in order of their values
 	admins     []ledger.Signer
+	offer      func(*client.Client, ledger.OrgID, [][]byte) error // may be nil
 	now        func() time.Time
 }
 
@@ -39,7 +41,7 @@ func newRegistrar(ctx context.Context, c *client.Client, ic InitConfig) (*regist
 	if i < 0 || orgs[i].Roles&ledger.RoleOperator == 0 {
 		return nil, input.Usage(fmt.Errorf("the ledger has no operator %q; see quorate org list", ic.Organisation))
 	}
-	r := &registrar{client: c, org: orgs[i], admins: ic.Admins, now: ic.Now}
+	r := &registrar{client: c, org: orgs[i], admins: ic.Admins, offer: ic.Offer, now: ic.Now}
 	if r.namespaces, err = c.Namespaces(ctx); err != nil {
 		return nil, err
 	}
@@ -84,7 +86,7 @@ func (r *registrar) checkAdmins() error {
 		}
 	}
 	if given < r.org.AdminM {
-		return reason.New(reason.NotAuthorised, "%s requires %d of its admin keys; %d given", r.org.Name, r.org.AdminM, given)
+		return reason.New(reason.NotAuthorised, "%s %s", offer.TooFewAdmins(r.org.Name, r.org.AdminM, given), offer.Hint)
 	}
 	return nil
 }
@@ -102,6 +104,12 @@ func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, s
 	bodies := slices.DeleteFunc([][]byte{caBody, keyBody}, func(body []byte) bool { return body == nil })
 	if len(bodies) == 0 {
 		return nil
+	}
+	if r.offer != nil {
+		return r.offer(r.client, r.org.ID, bodies)
+	}
+	if err := r.checkAdmins(); err != nil {
+		return err
 	}
 	result, err := r.client.Operate(ctx, bodies, ledger.EachAlone, r.now(), r.admins...)
 	if err != nil {

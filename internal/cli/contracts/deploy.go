@@ -1,6 +1,7 @@
 package contracts
 
 import (
+	"cmp"
 	"path/filepath"
 	"strings"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
@@ -128,36 +130,54 @@ ends in every scope. Keys and signers are those of "quorate contract appoint".`,
 
 func roleCommand(withdraw bool, cmd *cobra.Command) *cobra.Command {
 	a := ledger.Appoint{Withdraw: withdraw}
-	var signers []string
+	var f signing.Flags
 	cmd.Args = cli.Args(cobra.RangeArgs(2, 1+ledger.MaxOperations))
 	cmd.Flags().StringVar(&a.Role, "role", "", "the role's name")
 	cmd.Flags().StringVar(&a.Scope, "scope", "", "what the role is limited to; the contract gives it its meaning")
-	cmd.Flags().StringArrayVar(&signers, "signer", nil, "an admin key or the service key of the organisation (repeatable)")
+	f.AddSigning(cmd)
 	return online(cmd, func(s *session, args []string) error {
 		a.Contract = args[0]
-		if err := a.Check(); err != nil {
+		if err := cmp.Or(a.Check(), f.Check()); err != nil {
 			return input.Usage(err)
 		}
-		keys, err := readSigners(signers)
+		admins, err := f.OpenWith(cmd, s.client)
 		if err != nil {
 			return err
 		}
-		var appointments []ledger.Appoint
-		for _, name := range args[1:] {
-			if a.Key, err = keyID(name); err != nil {
-				return err
-			}
-			appointments = append(appointments, a)
-		}
-		if err := s.client.Appoint(cmd.Context(), appointments, keys...); err != nil {
+		if err := appoint(admins, a, args[1:]); err != nil {
 			return err
 		}
 		done := "appointed"
 		if withdraw {
 			done = "withdrawn"
 		}
-		return s.print(map[string]int{done: len(appointments)}, "%s %s", cli.Count(len(appointments), "key"), done)
+		return s.print(map[string]int{done: len(args[1:])}, "%s %s", cli.Count(len(args[1:]), "key"), done)
 	})
+}
+
+// appoint submits a copy of a for each named key, on behalf of the signers' organisation.
+func appoint(s *signing.Session, a ledger.Appoint, names []string) error {
+	first, err := s.FirstKey()
+	if err != nil {
+		return err
+	}
+	if a.Organisation, _, err = s.Client.KeyOwner(s.Ctx, first); err != nil {
+		return err
+	}
+	var bodies [][]byte
+	for _, name := range names {
+		if a.Key, err = keyID(name); err != nil {
+			return err
+		}
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint, a))
+	}
+	verdicts, err := s.Transact(bodies, ledger.AllOrNothing)
+	for _, v := range verdicts {
+		if v.Code != reason.Accepted && v.Code != reason.NotApplied {
+			return &reason.Error{Code: v.Code, Detail: s.Shortfall(v.Code, a.Organisation)}
+		}
+	}
+	return err
 }
 
 // keyID returns the id of a key that is given by its id, a public key file or a certificate file.

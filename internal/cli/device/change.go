@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -28,8 +29,7 @@ func newChanges() []*cobra.Command {
 }
 
 func newChange(verb string, action ledger.Action, short string) *cobra.Command {
-	var r cli.Remote
-	var signers []string
+	var r signing.Flags
 	var why, scope string
 	var asJSON bool
 	use, long, example, arguments := " --node URL --policy FILE --signer KEY... [--scope certificate|key|custody] [--json] CERT... | DIR... | -", "", "", cobra.MinimumNArgs(1)
@@ -50,34 +50,30 @@ one is not published. With --json it is an object of docs/guides/gateway/status.
 		Example: "  quorate " + verb + " --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem" + example,
 		Args:    cli.Args(arguments),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			first := ""
-			if len(signers) > 0 {
-				first = signers[0]
-			}
-			if err := cli.Needs(map[string]string{"signer": first}); err != nil {
+			if err := r.Check(); err != nil {
 				return err
 			}
 			if len(names) == 0 {
 				f := cmd.Flags()
-				if len(signers) > 1 || asJSON || f.Changed("reason") && why != "keyCompromise" || f.Changed("scope") && scope != "key" {
-					return input.Usage(errors.New("a certificate is missing; without one, a key revokes itself as compromised: one --signer, no --json, and no other --reason or --scope"))
+				if len(r.Signers) != 1 || r.Offer != "" || asJSON || f.Changed("reason") && why != "keyCompromise" || f.Changed("scope") && scope != "key" {
+					return input.Usage(errors.New("a certificate is missing; without one, a key revokes itself as compromised: one --signer, no --json or --offer, and no other --reason or --scope"))
 				}
 				if f.Changed("node") && !f.Changed("policy") {
 					// The key may belong to another consortium or channel than the policy in the environment.
 					r.Policy = ""
 				}
-				return revokeKey(cmd, &r, first)
+				return revokeKey(cmd, &r.Remote, r.Signers[0])
 			}
-			c, err := r.Client()
+			s, err := r.Open(cmd)
 			if err != nil {
 				return err
 			}
-			x := &changing{out: cmd.OutOrStdout(), json: asJSON, c: c}
+			x := &changing{out: cmd.OutOrStdout(), json: asJSON, c: s.Client, s: s, keys: s.Keys}
 			if x.change, err = describe(action, why, scope); err != nil {
 				return err
 			}
-			if x.keys, err = input.ReadSigners(signers); err != nil {
-				return err
+			if s.Offering() {
+				return x.offer(cmd, names)
 			}
 			if rely.One(names) && !asJSON {
 				return x.one(cmd.Context(), names[0])
@@ -85,9 +81,8 @@ one is not published. With --json it is an object of docs/guides/gateway/status.
 			return x.list(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr())
 		},
 	}
-	r.Flags(cmd)
+	r.Add(cmd)
 	f := cmd.Flags()
-	f.StringArrayVar(&signers, "signer", nil, "key file, may be repeated")
 	f.StringVar(&scope, "scope", "certificate", "what it covers: certificate, key (all certificates of the key, and the key is barred), or custody (the use of the device by the operator that claimed it)")
 	f.BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
 	if action == ledger.Revoke {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
@@ -24,6 +25,9 @@ type changing struct {
 	c      *client.Client
 	change ledger.StatusChange // what is asked for each certificate
 	keys   []ledger.Signer
+	s      *signing.Session
+
+	shortfall string // caches the message about missing admin signatures
 }
 
 // of is the change of one certificate that is published in a leaf.
@@ -37,7 +41,7 @@ func (x *changing) of(it client.Item, leaf uint64) (client.StatusChange, error) 
 	if x.change.Scope == ledger.ScopeCertificate {
 		out.Leaf = &leaf
 	}
-	if slices.ContainsFunc(x.keys, func(k ledger.Signer) bool { return k.KeyID() == out.Target }) {
+	if x.s.Signs(out.Target) {
 		out.SPKI = cert.SPKI
 	}
 	return out, nil
@@ -50,12 +54,16 @@ func (x *changing) one(ctx context.Context, name string) error {
 		return err
 	}
 	it, leaf, operator := client.Item{Name: name, DER: der}, uint64(0), false
+	var parties []ledger.OrgID
 	if x.change.Scope != ledger.ScopeCustody {
 		f, err := rely.Find(ctx, x.c, name, der)
 		if err != nil {
 			return err
 		}
 		leaf, operator = f.Leaf, f.Profile == ledger.OperatorProfile
+		if owner := f.Effects.Owner; owner != nil {
+			parties = append(parties, *owner)
+		}
 	}
 	change, err := x.of(it, leaf)
 	if err != nil {
@@ -75,7 +83,8 @@ func (x *changing) one(ctx context.Context, name string) error {
 	}
 	already := x.already(done[0])
 	if done[0].Code != reason.Accepted && !already {
-		return refusedFile(x.out, name, done[0].Code)
+		cli.PrintLine(x.out, "refused  %s  %s (%d): %s", name, done[0].Code, done[0].Code, x.s.Explain(done[0].Code, parties...))
+		return cli.Exit(cli.ExitNo)
 	}
 	standing := cli.ShowStanding(nil, done[0].Standing.Standing)
 	if already {
@@ -204,6 +213,12 @@ func (x *changing) tell(ctx context.Context, t *cli.Tally, j *cli.Judgement, key
 	case x.already(done):
 		return t.Say(j, "already "+j.Standing.Status, cli.ExitYes)
 	default:
+		if x.shortfall == "" {
+			x.shortfall = x.s.Shortfall(done.Code)
+		}
+		if done.Code == reason.NotAuthorised {
+			j.Detail = x.shortfall
+		}
 		return t.Say(j, done.Code.String(), cli.ExitNo)
 	}
 }

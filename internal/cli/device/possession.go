@@ -93,14 +93,10 @@ has a status of its own, which quorate revoke --scope custody ends.`,
 			if p.ways() != 1 {
 				return input.Usage(errors.New("exactly one of --device-key, --challenge and --proof; see quorate device claim --help"))
 			}
-			if p.challenge != "" {
-				v.offer = "" // nothing is signed yet
-				v.signers = nil
-			}
 			return v.claim(cmd, files[0], &p)
 		},
 	}
-	v.flags(cmd)
+	v.Add(cmd)
 	p.flags(cmd, "device-key", "the device's")
 	return cmd
 }

@@ -3,7 +3,6 @@ package device
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -46,7 +45,7 @@ the old key then signs alone.`,
 			return v.rekey(cmd, files[0], next, issuer, uint64(as.ID), &p)
 		},
 	}
-	v.flags(cmd)
+	v.Add(cmd)
 	v.evidenceFlag(cmd, "what the owner has on file when the old key does not sign")
 	p.flags(cmd, "new-key", "the new")
 	cmd.Flags().StringVar(&next, "new", "", "file of the certificate over the new key")
@@ -76,7 +75,7 @@ func (v *lifeStep) rekey(cmd *cobra.Command, old, next, issuer string, as uint64
 	if step.Evidence, err = v.document(); err != nil {
 		return err
 	}
-	if v.signs(d.key) {
+	if v.s != nil && v.s.Signs(d.key) {
 		step.SPKI = d.spki
 	}
 	message, err := v.message(step, d.life.Owner)
@@ -88,7 +87,7 @@ func (v *lifeStep) rekey(cmd *cobra.Command, old, next, issuer string, as uint64
 		return v.challenged(p, err)
 	}
 	// Whoever offers it names a line key, or leaves it to the owner's admins.
-	if err := v.do(ctx, []ledger.LifeStep{step}, []*device{d}, d.life.Owner); err != nil || v.offer != "" {
+	if err := v.do(ctx, []ledger.LifeStep{step}, []*device{d}, d.life.Owner); err != nil {
 		return err
 	}
 	f, err := v.c.Find(ctx, der)
@@ -119,12 +118,4 @@ func readNext(path, issuer string) (*profile.Certificate, *ledger.Hash, error) {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return cert, nil, nil
-}
-
-// signs says whether a key is among those that sign, here or elsewhere.
-func (v *lifeStep) signs(id ledger.Hash) bool {
-	return slices.Contains(v.ids, id) || slices.ContainsFunc(v.cosigners, func(s string) bool {
-		other, err := cosigner(s)
-		return err == nil && other == id
-	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/reason"
@@ -45,6 +46,7 @@ type submission struct {
 
 func newSubmit() *cobra.Command {
 	var r cli.Remote
+	var later signing.Flags
 	var signer, prof, outDir, issuer string
 	var countersigners []string
 	var dryRun, whole, asJSON bool
@@ -65,6 +67,9 @@ With --ca, the registered CA that issued the certificates endorses them (quorate
 then a line key of the CA's owner, and the log records that possession of the devices' keys was not shown. To show
 possession, submit one certificate with its own key as --signer. See docs/guides/factory/existing-devices.md.
 
+If the line key or the CA was revoked, the admins must sign too. Pass their keys with --countersigner, or use --offer and
+"quorate sign". After the offer is submitted, run this command without --offer to get the receipts.
+
 One line per certificate: published, already published, or refused with the reason code, its sentence and the
 offending value. With --json the line is an object of docs/guides/gateway/status.md.`,
 		Example: `  quorate submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key dev1/cert.pem
@@ -75,6 +80,9 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 		RunE: func(cmd *cobra.Command, files []string) error {
 			if err := cli.Needs(map[string]string{"signer": signer}); err != nil {
 				return err
+			}
+			if dryRun && later.Offer != "" {
+				return input.Usage(errors.New("--dry-run cannot be combined with --offer"))
 			}
 			r.MaxAge = rely.DefaultMaxAge // of how something stands that was published before
 			c, err := r.Client()
@@ -99,6 +107,9 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 				if s.p.CA, err = issuedBy(cmd.Context(), c, issuer, signer, key, files); err != nil {
 					return err
 				}
+			}
+			if later.Offer != "" {
+				return offerPublications(cmd, &later, s.p, files)
 			}
 			s.why = refusal.NewExplainer(s.p)
 			if s.stream = slices.Contains(files, "-"); s.stream {
@@ -132,6 +143,7 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 	f.BoolVar(&dryRun, "dry-run", false, "say what the verdicts would be; write nothing")
 	f.BoolVar(&whole, "all-or-nothing", false, "one refusal undoes the whole transaction it is in")
 	f.BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
+	later.AddOffer(cmd)
 	return cmd
 }
 

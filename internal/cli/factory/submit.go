@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -161,7 +162,7 @@ func extract(cmd *cobra.Command, path, dir string, serials []string) error {
 }
 
 func newRevoke() *cobra.Command {
-	var a cli.Administered
+	var a signing.Flags
 	var why string
 	cmd := &cobra.Command{
 		Use:   "revoke --signer KEY... (BATCH | ID)",
@@ -187,14 +188,14 @@ Name the batch by its file or its id. "quorate explain" shows the batch id of an
 			if err != nil {
 				return err
 			}
-			h, keys, err := a.Open(cmd)
+			s, err := a.Open(cmd)
 			if err != nil {
 				return err
 			}
-			return h.CutOff(cmd, ledger.CutOff{Scope: ledger.ScopeBatch, Target: id[:], Reason: code}, keys)
+			return s.CutOff(ledger.CutOff{Scope: ledger.ScopeBatch, Target: id[:], Reason: code})
 		},
 	}
-	a.Flags(cmd)
+	a.Add(cmd)
 	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn", "RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	return cmd
 }

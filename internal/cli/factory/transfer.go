@@ -2,7 +2,6 @@ package factory
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -14,20 +13,18 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/device"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/offer"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 // transferring holds the flags of "batch transfer".
 type transferring struct {
-	cli.Administered
-	to, offer, evidence, report string
-	cosigners                   []string
-	service                     bool
-	valid                       time.Duration
+	signing.Flags
+	to, evidence, report string
+	service              bool
 }
 
 func newTransfer() *cobra.Command {
@@ -39,44 +36,44 @@ func newTransfer() *cobra.Command {
 completes the transfer with "quorate batch accept". A device that is not published, not good or held by somebody
 else is left out, and the exit code is then 1.
 
-An offer fixes its signers. By default the recipient's first admin keys must sign.`,
-		Example: "  quorate batch transfer --to op-one --service-key --signer admin-1.key --signer admin-2.key --offer lot.offer lot.batch",
+An offer fixes its signers. By default the first admin keys of both sides must sign. Each admin can sign separately with
+"quorate sign".`,
+		Example: "  quorate batch transfer --to op-one --service-key --signer admin-1.key --signer admin-2.key --offer lot.Offer lot.batch",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case t.to == "" || t.offer == "":
+			if t.to == "" || t.Offer == "" {
 				return input.Usage(errors.New("--to and --offer are required"))
-			case t.valid <= 0 || t.valid > 24*time.Hour:
-				return input.Usage(errors.New("--valid must be more than 0 and at most 24h"))
 			}
-			if err := cmp.Or(distinct(args[0], t.offer, t.report), absent(t.offer)); err != nil {
+			if err := distinct(args[0], t.Offer, t.report); err != nil {
 				return err
 			}
 			return withBatch(args[0], func(f *batch.File) error { return t.run(cmd, f) })
 		},
 	}
-	t.Flags(cmd)
+	t.Add(cmd)
 	reportFlag(cmd, &t.report)
 	f := cmd.Flags()
 	f.StringVar(&t.to, "to", "", "short name of the recipient")
-	f.StringVar(&t.offer, "offer", "", "the offer file to write")
 	f.BoolVar(&t.service, "service-key", false, "the recipient's newest service key accepts, instead of its admins")
-	f.StringArrayVar(&t.cosigners, "cosigner", nil, "a further key that must sign, by its id or its public key file; may be repeated")
-	f.DurationVar(&t.valid, "valid", 23*time.Hour, "how long the offer can be accepted, at most 24h")
 	f.StringVar(&t.evidence, "evidence", "", "a contract or delivery note whose SHA-256 goes on the log")
 	return cmd
 }
 
 func (t *transferring) run(cmd *cobra.Command, f *batch.File) error {
-	h, keys, err := t.Open(cmd)
+	s, err := t.Open(cmd)
 	if err != nil {
 		return err
 	}
-	cfg, err := t.config(cmd.Context(), h.Client, keys)
+	cfg, err := t.config(s)
 	if err != nil {
 		return err
 	}
-	file, err := create(t.offer, 0o644)
+	terms, err := s.Terms(ledger.EachAlone, cfg.From, cfg.To)
+	cfg.Signers, cfg.Expiry = terms.Signers, terms.Expiry
+	if err != nil {
+		return err
+	}
+	file, err := create(t.Offer, 0o644)
 	if err != nil {
 		return err
 	}
@@ -91,26 +88,21 @@ func (t *transferring) run(cmd *cobra.Command, f *batch.File) error {
 	}
 	if r.counts[reason.Accepted] == 0 {
 		_ = r.finish() // the error below says more
-		return fmt.Errorf("%s was not written, because it would be empty", t.offer)
+		return fmt.Errorf("%s was not written, because it would be empty", t.Offer)
 	}
 	if err := commit(file); err != nil {
 		return err
 	}
-	err = r.finish()
-	fmt.Fprintf(cmd.OutOrStdout(), "offer  %s  until %s\n", t.offer, cfg.Expiry.UTC().Format(time.RFC3339))
-	listKeys(cmd, h.Client, "missing", without(cfg.Signers, keys))
-	return err
+	return cmp.Or(r.finish(), s.PrintOffer(terms))
 }
 
-func (t *transferring) config(ctx context.Context, c *client.Client, keys []ledger.Signer) (batch.OfferConfig, error) {
-	cfg := batch.OfferConfig{Client: c, Keys: keys, Expiry: time.Now().Add(t.valid)}
-	first, err := c.RegisteredKey(ctx, keys[0].KeyID())
-	if errors.Is(err, ledger.ErrNotFound) || err == nil && first.Role != ledger.KeyRoleAdmin {
-		return cfg, reason.New(reason.NotTheHolder, "the first --signer is not an admin key")
-	} else if err != nil {
+// config returns the configuration of the offer, except for its signers and expiry.
+func (t *transferring) config(s *signing.Session) (cfg batch.OfferConfig, err error) {
+	cfg = batch.OfferConfig{Client: s.Client, Keys: s.Keys}
+	if cfg.From, err = s.Owner(); err != nil {
 		return cfg, err
 	}
-	to, err := c.Organisation(ctx, t.to)
+	to, err := s.Client.Organisation(s.Ctx, t.to)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return cfg, reason.New(reason.UnknownOrganisation, "%s", t.to)
 	} else if err != nil {
@@ -126,8 +118,9 @@ func (t *transferring) config(ctx context.Context, c *client.Client, keys []ledg
 		}
 		cfg.Evidence = new(ledger.Sum(data))
 	}
-	cfg.From = first.Owner
-	cfg.Signers, err = device.TransferSigners(ctx, c, cfg.From, to, keys, t.cosigners, t.service)
+	if t.service {
+		err = s.AddServiceKey(cfg.To, to.Name)
+	}
 	return cfg, err
 }
 
@@ -138,9 +131,9 @@ func without(ids []ledger.Hash, keys []ledger.Signer) []ledger.Hash {
 	})
 }
 
-func listKeys(cmd *cobra.Command, c *client.Client, label string, ids []ledger.Hash) {
+func listKeys(cmd *cobra.Command, d *offer.Directory, label string, ids []ledger.Hash) {
 	for _, id := range ids {
-		fmt.Fprintf(cmd.OutOrStdout(), "%-8s %s\n", label, device.KeyOwner(cmd.Context(), c, id))
+		fmt.Fprintf(cmd.OutOrStdout(), "%-8s %s  %x\n", label, d.KeyName(id), id)
 	}
 }
 
@@ -162,8 +155,8 @@ its own. Otherwise the signatures are added to the file, for you to pass on. You
 run it again until the offer expires.
 
 --show changes nothing. With --report it lists the serials that are on offer.`,
-		Example: `  quorate batch accept --show --report delivery.csv lot.offer
-  quorate batch accept --signer service.key lot.offer`,
+		Example: `  quorate batch accept --show --report delivery.csv lot.Offer
+  quorate batch accept --signer service.key lot.Offer`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if a.show == (len(a.signers) > 0) {
@@ -205,10 +198,14 @@ func (a *accepting) run(cmd *cobra.Command, f *os.File) error {
 	if err != nil {
 		return err
 	}
+	names, err := offer.LookUpKeys(ctx, c, slices.Concat(offers.Signed, offers.Missing))
+	if err != nil {
+		return err
+	}
 	fmt.Fprintf(cmd.OutOrStdout(), "offer    %s to %s, until %s\n", cli.Count(offers.Devices, "device"), to.Name, offers.Expiry.Format(time.RFC3339))
-	listKeys(cmd, c, "signed", offers.Signed)
+	listKeys(cmd, names, "signed", offers.Signed)
 	missing := without(offers.Missing, keys)
-	listKeys(cmd, c, "missing", missing)
+	listKeys(cmd, names, "missing", missing)
 	for _, k := range keys {
 		if !slices.Contains(offers.Missing, k.KeyID()) && !slices.Contains(offers.Signed, k.KeyID()) {
 			return input.Usage(fmt.Errorf("the offer does not name key %x; ask for one made with --service-key or --cosigner", k.KeyID()))
@@ -219,6 +216,8 @@ func (a *accepting) run(cmd *cobra.Command, f *os.File) error {
 		success, work = "offered", func(sink batch.Sink) error { return offers.List(ctx, sink) }
 	} else if len(missing) > 0 {
 		return countersign(cmd, f.Name(), offers, keys)
+	} else if err := offer.CheckWindow(offers.Expiry, time.Now()); err != nil {
+		return err
 	}
 	r, err := newReport(cmd, a.report, success, offers.Devices)
 	if err != nil {

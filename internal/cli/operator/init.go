@@ -2,6 +2,7 @@ package operator
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/url"
 	"path/filepath"
@@ -10,15 +11,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/service/signin"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 func newInit() *cobra.Command {
 	var ic service.InitConfig
-	var signers []string
+	var admins signing.Flags
 	var csr bool
 	cmd := &cobra.Command{
 		Use:   "init --dir DIR --org NAME --signer ADMIN... --url URL --http-url URL [--csr | --chain FILE]",
@@ -26,6 +30,9 @@ func newInit() *cobra.Command {
 		Long: `Create a root CA, an issuing CA and a service key in DIR, register the last two on the ledger, and write the
 configuration DIR/service.json and the admin file DIR/admin.json. As many admins must sign as the operator requires.
 The service needs neither their keys nor the root's key afterwards. If the command fails, run it again.
+
+If the admin keys are on other machines, run the command with --offer, have the admins sign and submit that file with
+"quorate sign", and run the command again without --offer and --signer.
 
 Every certificate names --http-url for OCSP and CRLs, so choose a URL that will last.
 
@@ -45,13 +52,13 @@ again with --chain. A key is a file or a KMS URI, and is generated if it does no
 			if csr {
 				return writeCSR(cmd, ic)
 			}
-			return initService(cmd, ic, signers)
+			return initService(cmd, ic, &admins)
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&ic.Dir, "dir", "", "directory for the service's files")
 	f.StringVar(&ic.Organisation, "org", "", "short name of the operator")
-	f.StringArrayVar(&signers, "signer", nil, "admin key of the operator; may be repeated")
+	admins.AddSigning(cmd)
 	f.StringSliceVar(&ic.Nodes, "node", nil, "URL of a node; name the node of every member")
 	f.StringVar(&ic.Policy, "policy", "", "trust policy file")
 	f.StringVar(&ic.HTTPS.URL, "url", "", "HTTPS URL at which clients reach ACME, EST and the admin API")
@@ -78,11 +85,16 @@ func writeCSR(cmd *cobra.Command, ic service.InitConfig) error {
 	return nil
 }
 
-func initService(cmd *cobra.Command, ic service.InitConfig, signers []string) (err error) {
-	if err := cli.Needs(map[string]string{"signer": strings.Join(signers, ""), "url": ic.HTTPS.URL, "http-url": ic.HTTP.URL}); err != nil {
+func initService(cmd *cobra.Command, ic service.InitConfig, admins *signing.Flags) (err error) {
+	if err := cli.Needs(map[string]string{"url": ic.HTTPS.URL, "http-url": ic.HTTP.URL}); err != nil {
 		return err
 	}
-	if ic.Admins, err = input.ReadSigners(signers); err != nil {
+	if admins.Offer == "" {
+		ic.Admins, err = input.ReadSigners(admins.Signers)
+	} else {
+		ic.Offer, err = offerRegistration(cmd, admins), admins.Check()
+	}
+	if err != nil {
 		return err
 	}
 	ic.HTTPS, ic.HTTP = withDefaults(ic.HTTPS, "443"), withDefaults(ic.HTTP, "80")
@@ -102,6 +114,20 @@ func initService(cmd *cobra.Command, ic service.InitConfig, signers []string) (e
 	fmt.Fprintf(out, "Start the service with: quorate serve --config %s\n", config)
 	fmt.Fprintf(out, "Login for subscribers is off. To switch it on, %s.\n", signin.HowToEnable)
 	return nil
+}
+
+// offerRegistration returns a function that writes the service's registrations to the --offer file.
+func offerRegistration(cmd *cobra.Command, admins *signing.Flags) func(*client.Client, ledger.OrgID, [][]byte) error {
+	return func(c *client.Client, operator ledger.OrgID, bodies [][]byte) error {
+		s, err := admins.OpenWith(cmd, c)
+		if err != nil {
+			return err
+		}
+		if err = s.WriteOffer(bodies, ledger.EachAlone, operator); errors.Is(err, signing.Offered) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "After the offer is submitted, run this command again without --offer and --signer.")
+		}
+		return err
+	}
 }
 
 // withDefaults completes an endpoint. It listens on the URL's port, and only on the loopback interface if the URL is local.

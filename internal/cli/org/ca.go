@@ -2,10 +2,9 @@ package org
 
 import (
 	"bytes"
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
@@ -36,9 +36,9 @@ func newCA() *cobra.Command {
 }
 
 func newCARegister() *cobra.Command {
-	var r cli.Remote
+	var f signing.Flags
 	var key caPossession
-	var signers, namespaces []string
+	var namespaces []string
 	cmd := &cobra.Command{
 		Use:   "register --node URL --policy FILE (--key CAKEY | --challenge FILE | --proof FILE) --signer KEY... [--namespace NAMESPACE]... CACERT",
 		Short: "Register an organisation's own CA",
@@ -57,60 +57,40 @@ again with --proof. See docs/guides/factory/existing-devices.md.`,
 		Example: "  quorate ca register --node http://127.0.0.1:8440 --policy q/policy --key ca.key --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key ca.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
-			return runRegisterCA(cmd, &r, a[0], key, signers, namespaces)
+			return registerCA(cmd, &f, a[0], key, namespaces)
 		},
 	}
-	r.Flags(cmd)
-	caSigners(cmd, &key, &signers)
+	f.Add(cmd)
+	key.flags(cmd)
 	cmd.Flags().StringArrayVar(&namespaces, "namespace", nil, "namespace of the organisation that the CA vouches in: value, type:value or id; may be repeated")
 	return cmd
 }
 
-// caSigners are the flags of who signs a CA's registration.
-func caSigners(cmd *cobra.Command, key *caPossession, signers *[]string) {
-	key.flags(cmd)
-	cmd.Flags().StringArrayVar(signers, "signer", nil, "admin key file of the organisation, may be repeated")
-}
-
-// runRegisterCA registers a CA certificate for namespaces.
-func runRegisterCA(cmd *cobra.Command, r *cli.Remote, file string, key caPossession, signers, namespaces []string) error {
-	first := ""
-	if len(signers) > 0 {
-		first = signers[0]
-	}
-	if err := cli.Needs(map[string]string{"signer": first}); err != nil {
+// registerCA registers the CA certificate in the file name for the given namespaces.
+func registerCA(cmd *cobra.Command, f *signing.Flags, name string, key caPossession, namespaces []string) error {
+	if err := cmp.Or(f.Check(), key.check()); err != nil {
 		return err
 	}
-	if err := key.check(); err != nil {
-		return err
-	}
-	c, err := r.Client()
+	s, err := f.Open(cmd)
 	if err != nil {
 		return err
 	}
-	der, err := input.ReadCertificate(file)
+	der, err := input.ReadCertificate(name)
 	if err != nil {
 		return err
 	}
-	admins, err := input.ReadSigners(signers)
-	if err != nil {
-		return err
-	}
-	return registerCA(cmd.Context(), cmd.OutOrStdout(), c, file, der, key, admins, namespaces)
-}
-
-func registerCA(ctx context.Context, out io.Writer, c *client.Client, name string, der []byte, key caPossession, admins []ledger.Signer, namespaces []string) error {
+	out := cmd.OutOrStdout()
 	cert, err := profile.ParseAuthority(der)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	owner, err := ownerOf(ctx, c, admins[0])
+	owner, err := s.Owner()
 	if err != nil {
 		return err
 	}
 	a := ledger.CA{Owner: owner, Certificate: der}
 	if len(namespaces) > 0 {
-		all, err := c.Namespaces(ctx)
+		all, err := s.Client.Namespaces(s.Ctx)
 		if err != nil {
 			return err
 		}
@@ -129,14 +109,13 @@ func registerCA(ctx context.Context, out io.Writer, c *client.Client, name strin
 	if a.Alg, a.Possession, err = key.sign(cert, name, message); err != nil {
 		return err
 	}
-	res, err := c.Operate(ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, a)}, ledger.EachAlone, time.Now(), admins...)
+	verdicts, err := s.Transact([][]byte{ledger.EncodeBody(ledger.OpCA, a)}, ledger.EachAlone, owner)
 	if err != nil {
 		return err
 	}
-	v := res.Verdicts[0]
+	v := verdicts[0]
 	if v.Code != reason.Accepted {
-		row := reason.Of(v.Code)
-		fmt.Fprintf(out, "refused  %s  %s (%d): %s%s\n", name, row.Slug, v.Code, row.Sentence, caRefusal(cert, v.Code))
+		fmt.Fprintf(out, "refused  %s  %s (%d): %s%s\n", name, v.Code, v.Code, s.Explain(v.Code, owner), caRefusal(cert, v.Code))
 		return cli.Exit(cli.ExitNo)
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -167,18 +146,6 @@ func caRefusal(cert *profile.Authority, code reason.Code) string {
 		}
 	}
 	return ""
-}
-
-// ownerOf finds whose admin key a key is.
-func ownerOf(ctx context.Context, c *client.Client, admin ledger.Signer) (ledger.OrgID, error) {
-	k, err := c.RegisteredKey(ctx, admin.KeyID())
-	switch {
-	case errors.Is(err, ledger.ErrNotFound), err == nil && k.Role != ledger.KeyRoleAdmin:
-		return ledger.OrgID{}, reason.New(reason.NotAuthorised, "key %x is no organisation's admin key", admin.KeyID())
-	case err != nil:
-		return ledger.OrgID{}, err
-	}
-	return k.Owner, nil
 }
 
 // namespacesOf finds namespaces in force of an organisation, each by its value, by type:value or by its id. They come

@@ -9,14 +9,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
 // newCARetire registers a CA's certificate again, for no namespace.
 func newCARetire() *cobra.Command {
-	var r cli.Remote
+	var f signing.Flags
 	var key caPossession
-	var signers []string
 	cmd := &cobra.Command{
 		Use:   "retire --node URL --policy FILE (--key CAKEY | --challenge FILE | --proof FILE) --signer KEY... CACERT",
 		Short: "Let a CA vouch for nothing from now on; what it vouched for stays",
@@ -27,11 +27,11 @@ of the CA's, is for ever, and can revoke what it vouched for.`,
 		Example: "  quorate ca retire --node http://127.0.0.1:8440 --policy q/policy --key ca.key --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key ca.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
-			return runRegisterCA(cmd, &r, a[0], key, signers, nil)
+			return registerCA(cmd, &f, a[0], key, nil)
 		},
 	}
-	r.Flags(cmd)
-	caSigners(cmd, &key, &signers)
+	f.Add(cmd)
+	key.flags(cmd)
 	return cmd
 }
 
@@ -49,10 +49,7 @@ Keep the CA's key until the last certificate that it issued has ended, and go on
 certificates by it (quorate ca responders): a member that has none answers stock clients with unauthorized,
 and some of them take that for no objection.`,
 		Example: "  quorate ca cutoff --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key --from 120 ca.pem",
-	}, ledger.ScopeCA, func(_ *cli.Holdings, name string) ([]byte, error) {
-		id, err := cli.CANamed(name)
-		return id[:], err
-	})
+	}, ledger.ScopeCA, registeredTarget(cli.CANamed))
 }
 
 func newCAList() *cobra.Command {

@@ -1,35 +1,60 @@
 package org
 
 import (
+	"errors"
+
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
+// A cutOffTarget returns the id that a command's argument names, and the organisation that owns it if that is known.
+type cutOffTarget func(s *signing.Session, name string) (id []byte, owners []ledger.OrgID, err error)
+
+// registeredTarget returns the cutOffTarget for a registered key whose id is found by parse.
+func registeredTarget(parse func(name string) (ledger.Hash, error)) cutOffTarget {
+	return func(s *signing.Session, name string) ([]byte, []ledger.OrgID, error) {
+		id, err := parse(name)
+		if err != nil || !s.Offering() {
+			return id[:], nil, err
+		}
+		key, err := s.Client.RegisteredKey(s.Ctx, id)
+		if errors.Is(err, ledger.ErrNotFound) {
+			return nil, nil, reason.New(reason.UnknownTarget, "%s is not registered", name)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		return id[:], []ledger.OrgID{key.Owner}, nil
+	}
+}
+
 // newCutOff completes a command that cuts something off; target is what its argument names.
-func newCutOff(cmd *cobra.Command, scope ledger.Scope, target func(h *cli.Holdings, name string) ([]byte, error)) *cobra.Command {
-	var a cli.Administered
+func newCutOff(cmd *cobra.Command, scope ledger.Scope, target cutOffTarget) *cobra.Command {
+	var a signing.Flags
 	var from uint64
 	var why string
 	cmd.Args = cli.Args(cobra.ExactArgs(1))
 	cmd.RunE = func(cmd *cobra.Command, names []string) error {
-		h, keys, err := a.Open(cmd)
+		h, err := a.Open(cmd)
 		if err != nil {
 			return err
 		}
-		reason, err := input.Named("reason", why, input.CutReasons)
+		code, err := input.Named("reason", why, input.CutReasons)
 		if err != nil {
 			return err
 		}
-		id, err := target(h, names[0])
+		id, owners, err := target(h, names[0])
 		if err != nil {
 			return err
 		}
-		return h.CutOff(cmd, ledger.CutOff{Scope: scope, Target: id, From: from, Reason: reason}, keys)
+		return h.CutOff(ledger.CutOff{Scope: scope, Target: id, From: from, Reason: code}, owners...)
 	}
-	a.Flags(cmd)
+	a.Add(cmd)
 	cmd.Flags().Uint64Var(&from, "from", 0, "first leaf: what was published before it stays; 0 cuts off all")
 	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn", "RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	return cmd

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -42,7 +43,7 @@ type lineForm struct {
 }
 
 func newLineRegister() *cobra.Command {
-	var a cli.Administered
+	var a signing.Flags
 	var f lineForm
 	cmd := &cobra.Command{
 		Use:   "register --node URL --policy FILE --signer ADMIN... --org NAME --namespace TYPE:VALUE... KEY",
@@ -59,18 +60,18 @@ other.`,
 			if err := cli.Needs(map[string]string{"org": f.owner}); err != nil {
 				return err
 			}
-			h, keys, err := a.Open(cmd)
+			h, err := a.Open(cmd)
 			if err != nil {
 				return err
 			}
-			line, err := f.record(h)
+			line, err := f.record(h.Holdings)
 			if err != nil {
 				return err
 			}
-			return registerKey(cmd, h, "line key", line, paths[0], keys)
+			return registerKey(cmd, h, "line key", line, paths[0])
 		},
 	}
-	a.Flags(cmd)
+	a.Add(cmd)
 	x := cmd.Flags()
 	x.StringVar(&f.owner, "org", "", "organisation: short name, or id")
 	x.StringArrayVar(&f.namespaces, "namespace", nil, "namespace that it publishes in, type:value or id; 1 to 16")
@@ -85,7 +86,7 @@ other.`,
 }
 
 // registerKey completes a registration with the key in a file and its proof of possession, and submits it.
-func registerKey(cmd *cobra.Command, h *cli.Holdings, kind string, l *ledger.LineKey, path string, admins []ledger.Signer) error {
+func registerKey(cmd *cobra.Command, h *signing.Session, kind string, l *ledger.LineKey, path string) error {
 	key, spki, err := input.ReadSigner(path)
 	if err != nil {
 		return err
@@ -94,11 +95,11 @@ func registerKey(cmd *cobra.Command, h *cli.Holdings, kind string, l *ledger.Lin
 	if l.Possession, err = key.SignCOSE(ledger.PossessionMessage(l.Owner, spki)); err != nil {
 		return input.Usage(err)
 	}
-	v, err := cli.Operate(cmd, h.Client, ledger.EncodeBody(ledger.OpLineKey, l), admins...)
+	index, err := h.Operate(ledger.OpLineKey, l, l.Owner)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "registered  %s %x in leaf %d\n", kind, ledger.Sum(spki), v.Leaf)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "registered  %s %x in leaf %d\n", kind, ledger.Sum(spki), index)
 	return err
 }
 
@@ -150,13 +151,7 @@ at once, however much it is, and it publishes nothing any more but what its owne
 (quorate submit --countersigner). Nothing undoes it. The owner's admins sign, as many as its registration
 demands, or governance keys of a quorum of members.`,
 		Example: "  quorate key public q/orgs/acme-cells/line.key > line.pub\n  quorate line cutoff --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key --from 120 line.pub",
-	}, ledger.ScopeLineKey, keyTarget)
-}
-
-// keyTarget returns the id of the key that a command's argument names.
-func keyTarget(_ *cli.Holdings, name string) ([]byte, error) {
-	id, err := cli.KeyNamed(name)
-	return id[:], err
+	}, ledger.ScopeLineKey, registeredTarget(cli.KeyNamed))
 }
 
 func newLineList() *cobra.Command {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/govern"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -70,7 +71,7 @@ node tells, and the line says so; that there is no other, and that none has ende
 }
 
 func newNamespaceDelegate() *cobra.Command {
-	var a cli.Administered
+	var a signing.Flags
 	var parent, method, document, checked string
 	var delegable bool
 	cmd := &cobra.Command{
@@ -90,7 +91,7 @@ go together.`,
 			if err != nil {
 				return err
 			}
-			h, keys, err := a.Open(cmd)
+			h, err := a.Open(cmd)
 			if err != nil {
 				return err
 			}
@@ -106,15 +107,15 @@ go together.`,
 			if n.Type == ledger.NamespacePLMN { // below one are DNS names
 				n.Type = ledger.NamespaceDNS
 			}
-			v, err := cli.Operate(cmd, h.Client, ledger.EncodeBody(ledger.OpNamespace, n), keys...)
+			index, err := h.Operate(ledger.OpNamespace, n, from.Owner)
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "delegated  %s:%s to %s in leaf %d\n", ledger.NamespaceTypeName(n.Type), cli.Printable(n.Value), to.Name, v.Leaf)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "delegated  %s:%s to %s in leaf %d\n", ledger.NamespaceTypeName(n.Type), cli.Printable(n.Value), to.Name, index)
 			return err
 		},
 	}
-	a.Flags(cmd)
+	a.Add(cmd)
 	f := cmd.Flags()
 	f.StringVar(&parent, "parent", "", "namespace that it is a part of, type:value or id")
 	f.StringVar(&method, "method", "", "how control was checked: dns, registry or contract")
@@ -136,7 +137,7 @@ func seen(method, document, checked string) (*ledger.Evidence, error) {
 }
 
 func newNamespaceTakeBack() *cobra.Command {
-	var a cli.Administered
+	var a signing.Flags
 	cmd := &cobra.Command{
 		Use:     "takeback --node URL --policy FILE --signer ADMIN... TYPE:VALUE",
 		Short:   "Take a delegated namespace back",
@@ -144,7 +145,7 @@ func newNamespaceTakeBack() *cobra.Command {
 		Example: "  quorate namespace takeback --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dns:sub.group.example",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			h, keys, err := a.Open(cmd)
+			h, err := a.Open(cmd)
 			if err != nil {
 				return err
 			}
@@ -152,14 +153,22 @@ func newNamespaceTakeBack() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			v, err := cli.Operate(cmd, h.Client, ledger.EncodeBody(ledger.OpNamespaceChange, ledger.NamespaceChange{Namespace: n.ID, Action: ledger.EndNamespace}), keys...)
+			var owners []ledger.OrgID
+			if n.Parent != nil {
+				parent, err := h.Namespace(n.Parent.String())
+				if err != nil {
+					return err
+				}
+				owners = append(owners, parent.Owner)
+			}
+			index, err := h.Operate(ledger.OpNamespaceChange, ledger.NamespaceChange{Namespace: n.ID, Action: ledger.EndNamespace}, owners...)
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "taken back  %s in leaf %d\n", cli.Printable(names[0]), v.Leaf)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "taken back  %s in leaf %d\n", cli.Printable(names[0]), index)
 			return err
 		},
 	}
-	a.Flags(cmd)
+	a.Add(cmd)
 	return cmd
 }

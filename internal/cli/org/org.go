@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/govern"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -104,7 +105,7 @@ holds the public key and the signature; hand it to who changes the admin keys: t
 }
 
 func newOrgAdmins() *cobra.Command {
-	var a cli.Administered
+	var a signing.Flags
 	var org string
 	var needed, of uint64
 	var add, remove []string
@@ -129,7 +130,7 @@ agreed.`,
 			if needed == 0 || needed > of {
 				return input.Usage(errors.New("--needed M --of N: how many admins must sign then, and how many there are; at least one, and no more than there are"))
 			}
-			h, keys, err := a.Open(cmd)
+			h, err := a.Open(cmd)
 			if err != nil {
 				return err
 			}
@@ -144,15 +145,15 @@ agreed.`,
 			if n := len(c.Admins); uint64(n) != of {
 				return input.Usage(fmt.Errorf("%s would have %d admins, by what the node tells of those of now, and not %d", o.Name, n, of))
 			}
-			v, err := cli.Operate(cmd, h.Client, ledger.EncodeBody(ledger.OpOrganisationChange, c), keys...)
+			index, err := h.Operate(ledger.OpOrganisationChange, c, o.ID)
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "changed  %s has %d admins, of whom %d sign, since leaf %d\n", o.Name, len(c.Admins), c.AdminM, v.Leaf)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "changed  %s has %d admins, of whom %d sign, since leaf %d\n", o.Name, len(c.Admins), c.AdminM, index)
 			return err
 		},
 	}
-	a.Flags(cmd)
+	a.Add(cmd)
 	f := cmd.Flags()
 	f.StringVar(&org, "org", "", "organisation: short name, or id")
 	f.Uint64Var(&needed, "needed", 0, "how many admins must sign from then on")
@@ -200,11 +201,11 @@ func newOrgCutOff() *cobra.Command {
 the organisation is suspended until the members let it publish again. Its own admins sign, or governance keys
 of a quorum of members.`,
 		Example: "  quorate org cutoff --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/other-cells/admin-1.key --from 120 other-cells",
-	}, ledger.ScopeOrganisation, func(h *cli.Holdings, name string) ([]byte, error) {
+	}, ledger.ScopeOrganisation, func(h *signing.Session, name string) ([]byte, []ledger.OrgID, error) {
 		o, err := h.Organisation(name)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		return o.ID[:], nil
+		return o.ID[:], []ledger.OrgID{o.ID}, nil
 	})
 }

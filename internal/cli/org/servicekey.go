@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -34,7 +35,7 @@ organisation's admins register it with some of these rights:
 }
 
 func newServiceKeyRegister() *cobra.Command {
-	var a cli.Administered
+	var a signing.Flags
 	var f lineForm
 	var rights []string
 	cmd := &cobra.Command{
@@ -50,7 +51,7 @@ organisation's roles. The quotas count operator certificates, and the organisati
 			if err := cli.Needs(map[string]string{"org": f.owner}); err != nil {
 				return err
 			}
-			h, admins, err := a.Open(cmd)
+			h, err := a.Open(cmd)
 			if err != nil {
 				return err
 			}
@@ -58,17 +59,17 @@ organisation's roles. The quotas count operator certificates, and the organisati
 			if err != nil {
 				return err
 			}
-			key, err := f.record(h)
+			key, err := f.record(h.Holdings)
 			if err != nil {
 				return err
 			}
 			if key.Rights, err = serviceRights(rights, owner.Roles); err != nil {
 				return err
 			}
-			return registerKey(cmd, h, "service key", key, paths[0], admins)
+			return registerKey(cmd, h, "service key", key, paths[0])
 		},
 	}
-	a.Flags(cmd)
+	a.Add(cmd)
 	x := cmd.Flags()
 	x.StringVar(&f.owner, "org", "", "organisation: short name, or id")
 	x.StringSliceVar(&rights, "right", nil, "upload, accept, activate, issue, call or appoint; may be repeated")
@@ -149,5 +150,5 @@ sign, or the governance keys of a quorum of members.`,
 		Example: `  quorate key public q/orgs/op-one/service.key > service.pub
   quorate service-key revoke --node http://127.0.0.1:8440 --policy q/policy --from 120 \
     --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key service.pub`,
-	}, ledger.ScopeLineKey, keyTarget)
+	}, ledger.ScopeLineKey, registeredTarget(cli.KeyNamed))
 }

@@ -1,0 +1,232 @@
+package signing
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/offer"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// signFlags holds the flags of "quorate sign".
+type signFlags struct {
+	cli.Remote
+	signers              []string
+	yes, submit, offline bool
+}
+
+// NewSign returns the command "quorate sign".
+func NewSign() *cobra.Command {
+	var f signFlags
+	cmd := &cobra.Command{
+		Use:   "sign [--signer KEY]... [--submit] OFFER",
+		Short: "Review, sign or submit an offer file",
+		Long: `Show the transaction in a file that another command wrote with --offer: its operations, its channel, its expiry and
+who has signed. With --signer, ask for confirmation and add that key's signature to the file. Once every key has
+signed, anyone can submit the file with --submit, which needs no key.
+
+Everything shown is decoded from the bytes that you sign. These bytes identify organisations, namespaces and devices
+by id. If nodes are configured, the command looks up the names and verifies the earlier signatures. Without nodes,
+or with --offline, it uses no network and shows the ids.
+
+A signature cannot be withdrawn. It is valid until the offer expires.`,
+		Example: `  quorate revoke --offer stolen.offer dev1/cert.pem
+  quorate sign stolen.offer
+  quorate sign --signer admin-1.key stolen.offer
+  quorate sign --signer admin-2.key --offline stolen.offer
+  quorate sign --submit stolen.offer`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+	}
+	f.Flags(cmd)
+	cli.JSONFlag(cmd)
+	x := cmd.Flags()
+	x.StringArrayVar(&f.signers, "signer", nil, "the key to sign with, as a file or a KMS URI; may be repeated")
+	x.BoolVar(&f.yes, "yes", false, "sign without asking; required if standard input is not a terminal")
+	x.BoolVar(&f.submit, "submit", false, "submit the offer to the ledger")
+	x.BoolVar(&f.offline, "offline", false, "do not contact any node")
+	return cmd
+}
+
+func (f *signFlags) run(cmd *cobra.Command, path string) (err error) {
+	if f.offline && f.submit {
+		return input.Usage(errors.New("--submit needs a node, so it cannot be combined with --offline"))
+	}
+	var c *client.Client
+	if f.submit || !f.offline && len(f.Nodes) > 0 {
+		if c, err = f.Client(); err != nil {
+			return err
+		}
+	}
+	keys, err := input.ReadSigners(f.signers)
+	if err != nil {
+		return err
+	}
+	r, err := OpenReview(cmd, c, path)
+	if errors.Is(err, client.ErrNoNode) && !f.submit {
+		return fmt.Errorf("%w; use --offline to continue without names", err)
+	}
+	if err != nil {
+		return err
+	}
+	r.Show()
+	if len(keys) > 0 {
+		if err := r.Check(keys); err != nil {
+			return err
+		}
+		if err := f.confirm(cmd); err != nil {
+			return err
+		}
+		if err := r.Sign(keys); err != nil {
+			return err
+		}
+	}
+	if f.submit {
+		_, err = r.Submit()
+		return err
+	}
+	return r.Finish()
+}
+
+// confirm returns nil if the user agrees to sign.
+func (f *signFlags) confirm(cmd *cobra.Command) error {
+	if f.yes {
+		return nil
+	}
+	if wantsJSON(cmd) || !term.IsTerminal(int(os.Stdin.Fd())) {
+		return input.Usage(errors.New("nothing was signed; review the offer, then add --yes to sign without a prompt"))
+	}
+	return ask(cmd.InOrStdin(), cmd.ErrOrStderr())
+}
+
+func ask(in io.Reader, out io.Writer) error {
+	fmt.Fprint(out, "Sign this offer? [y/N] ")
+	answer, err := bufio.NewReader(in).ReadString('\n')
+	if err != nil && err != io.EOF {
+		return err
+	}
+	if answer = strings.ToLower(strings.TrimSpace(answer)); answer != "y" && answer != "yes" {
+		return errors.New("nothing was signed")
+	}
+	return nil
+}
+
+// A Review is an offer file that a command has opened. The file is read only once, so the bytes that are signed are those
+// that were shown.
+type Review struct {
+	File *offer.File
+	// Names has the names of the ids in File. It is empty if the review is offline.
+	Names *offer.Directory
+
+	cmd    *cobra.Command
+	client *client.Client
+	path   string
+	signed bool
+}
+
+// OpenReview reads an offer file. Unless c is nil, it also looks up the names and verifies the signatures so far.
+func OpenReview(cmd *cobra.Command, c *client.Client, path string) (*Review, error) {
+	data, err := input.ReadSmall(path, offer.MaxSize)
+	if err != nil {
+		return nil, err
+	}
+	r := &Review{Names: &offer.Directory{}, cmd: cmd, client: c, path: path}
+	if r.File, err = offer.Parse(data); err == nil && c != nil {
+		r.Names, err = offer.LookUp(cmd.Context(), c, r.File)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return r, nil
+}
+
+func (r *Review) report() *report {
+	x := newReport(r.path, r.File.Terms, r.File.Missing(), r.Names)
+	x.Operations = r.File.Describe(r.Names)
+	if r.client != nil {
+		x.Verified, x.ChannelName = true, r.client.Name()
+	}
+	return x
+}
+
+// Show prints the offer. With --json it prints nothing, because Finish or Submit prints a single document.
+func (r *Review) Show() {
+	if !wantsJSON(r.cmd) {
+		r.report().printReview(r.cmd.OutOrStdout())
+	}
+}
+
+// Check returns an error if the offer can no longer succeed, or if it does not name one of the keys.
+func (r *Review) Check(keys []ledger.Signer) error {
+	if err := r.File.CheckExpiry(time.Now()); err != nil {
+		return err
+	}
+	for _, op := range r.File.Operations {
+		if err := r.Names.CheckCurrent(op); err != nil && r.File.Mode == ledger.AllOrNothing {
+			return err
+		}
+	}
+	for _, k := range keys {
+		if !slices.Contains(r.File.Signers, k.KeyID()) {
+			return input.Usage(fmt.Errorf("the offer does not name key %x as a signer; write a new offer with --cosigner %[1]x", k.KeyID()))
+		}
+	}
+	return nil
+}
+
+// Sign adds the signatures of keys and replaces the file.
+func (r *Review) Sign(keys []ledger.Signer) error {
+	if err := r.File.Sign(keys...); err != nil {
+		return err
+	}
+	r.signed = true
+	return input.WriteNamed(r.path, r.File.Format())
+}
+
+// Finish ends a review that does not submit the offer. It returns an error if the offer has expired.
+func (r *Review) Finish() error {
+	if out := r.cmd.OutOrStdout(); wantsJSON(r.cmd) {
+		if err := cli.PrintJSON(out, r.report()); err != nil {
+			return err
+		}
+	} else if r.signed {
+		cli.PrintLine(out, "\nSigned.")
+		r.report().printProgress(out)
+	}
+	return r.File.CheckExpiry(time.Now())
+}
+
+// Submit submits the offer and prints the results. It returns a cli.Exit if the ledger refuses an operation.
+func (r *Review) Submit() ([]ledger.Verdict, error) {
+	verdicts, err := r.File.Submit(r.cmd.Context(), r.client, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	x := r.report()
+	for _, v := range verdicts {
+		res := result{Code: v.Code, Reason: v.Code.String(), Leaf: v.Leaf}
+		if !v.Code.OK() {
+			res.Leaf, res.Detail, err = 0, reason.Of(v.Code).Sentence, cli.Exit(cli.ExitNo)
+		}
+		x.Results = append(x.Results, res)
+	}
+	if wantsJSON(r.cmd) {
+		return verdicts, cmp.Or(cli.PrintJSON(r.cmd.OutOrStdout(), x), err)
+	}
+	x.printResults(r.cmd.OutOrStdout())
+	return verdicts, err
+}

@@ -1,0 +1,194 @@
+// Package offer lets several people sign one transaction on separate machines.
+//
+// An offer is a transaction that still lacks signatures. It travels as a [File]. Its operations, its expiry and the keys
+// that must sign are part of the signed bytes, so they are fixed when the offer is written. The file contains nothing
+// else: [File.Describe] decodes the operations, and takes names only from the ledger.
+package offer
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+const (
+	// MaxSize is the size limit of a file in bytes. It allows for the transfer of more than a million devices.
+	MaxSize = 256 << 20
+
+	// Window is how long before its expiry an offer can be submitted. It is the ledger's limit of 24 hours, less a minute
+	// because clocks differ. An offer can be signed at any earlier time.
+	Window = time.Duration(ledger.MaxExpiryAhead)*time.Millisecond - time.Minute
+)
+
+// Terms are the properties that all transactions of a file share.
+type Terms struct {
+	Channel ledger.Hash
+	Expiry  time.Time
+	Mode    ledger.Mode
+	Signers []ledger.Hash // the ids of all keys that must sign
+}
+
+// A File is a sequence of PEM blocks with one transaction each. It has several only if the operations do not fit in one.
+type File struct {
+	Terms
+	// Operations are the decoded operations of all transactions, in order. Each is a pointer such as *ledger.Transfer.
+	Operations []any
+
+	parts []*ledger.Offer
+}
+
+// New returns an unsigned offer of the encoded operations. In mode EachAlone it splits them into as many transactions
+// as the ledger's limits require. It returns the errors of Parse.
+func New(t Terms, bodies [][]byte) (*File, error) {
+	var data []byte
+	for len(bodies) > 0 {
+		n := len(bodies)
+		if t.Mode == ledger.EachAlone {
+			n = fitting(bodies)
+		}
+		tx := ledger.Tx{Channel: t.Channel, Mode: t.Mode, Expiry: ledger.MillisOf(t.Expiry)}
+		rand.Read(tx.Nonce[:])
+		data = append(data, ledger.NewOffer(tx, bodies[:n], t.Signers).Format()...)
+		bodies = bodies[n:]
+	}
+	return Parse(data)
+}
+
+// fitting returns how many of the bodies fit in one transaction, and at least one.
+func fitting(bodies [][]byte) int {
+	const header = 3 // the CBOR length of a body
+	room := ledger.MaxSubmission - ledger.MaxEnvelope - 16
+	for i, body := range bodies {
+		if room -= len(body) + header; i == ledger.MaxOperations || i > 0 && room < 0 {
+			return i
+		}
+	}
+	return len(bodies)
+}
+
+// Parse decodes an offer file. It does not verify the signatures. It refuses a file with an operation that Describe cannot
+// show, or whose transactions differ in their terms or in who has signed. Errors have reason codes.
+func Parse(data []byte) (*File, error) {
+	if len(data) > MaxSize {
+		return nil, reason.New(reason.TooLarge, "the offer has %d bytes; the limit is %d", len(data), MaxSize)
+	}
+	f := &File{}
+	for text := range bytes.SplitAfterSeq(data, []byte("-----END QUORATE OFFER-----\n")) {
+		if len(text) == 0 && len(f.parts) > 0 {
+			break
+		}
+		part, err := ledger.ParseOffer(text)
+		if err != nil {
+			return nil, err
+		}
+		if err := f.add(part); err != nil {
+			return nil, err
+		}
+	}
+	return f, nil
+}
+
+func (f *File) add(part *ledger.Offer) error {
+	tx := part.Tx
+	if f.parts = append(f.parts, part); len(f.parts) == 1 {
+		f.Terms = Terms{Channel: tx.Channel, Expiry: tx.Expiry.Time(), Mode: tx.Mode, Signers: tx.Signers}
+	} else if first := f.parts[0].Tx; tx.Channel != first.Channel || tx.Expiry != first.Expiry ||
+		!slices.Equal(tx.Signers, first.Signers) || !slices.Equal(part.Missing(), f.Missing()) {
+		return reason.New(reason.Malformed, "the transactions of the offer differ in their channel, expiry or signers")
+	} else if tx.Mode != ledger.EachAlone || first.Mode != ledger.EachAlone {
+		return reason.New(reason.Malformed, "an all-or-nothing offer must be a single transaction")
+	}
+	if tx.Work != 0 {
+		return reason.New(reason.OfferUnsupported, "the transaction pays for contract calls")
+	}
+	for _, body := range part.Bodies {
+		_, op, err := ledger.ParseBody(body)
+		if err != nil {
+			return err
+		}
+		if _, err := new(Directory).describe(op); err != nil {
+			return err
+		}
+		f.Operations = append(f.Operations, op)
+	}
+	return nil
+}
+
+// Format returns the contents of the file.
+func (f *File) Format() []byte {
+	var data []byte
+	for _, part := range f.parts {
+		data = append(data, part.Format()...)
+	}
+	return data
+}
+
+// Missing returns the ids of the keys that have not signed yet.
+func (f *File) Missing() []ledger.Hash { return f.parts[0].Missing() }
+
+// NotBefore returns the earliest time at which the offer can be submitted.
+func (f *File) NotBefore() time.Time { return f.Expiry.Add(-Window) }
+
+// Sign adds the signatures of keys, which must be among f.Signers. After an error, f must be discarded.
+func (f *File) Sign(keys ...ledger.Signer) error {
+	for _, part := range f.parts {
+		for _, key := range keys {
+			if err := part.Sign(key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// CheckExpiry returns an error with the code reason.Expired if the offer has expired.
+func (f *File) CheckExpiry(now time.Time) error {
+	if !now.Before(f.Expiry) {
+		return reason.New(reason.Expired, "the offer expired at %s; write a new one", timestamp(f.Expiry))
+	}
+	return nil
+}
+
+// CheckWindow returns an error unless an offer with the given expiry can be submitted now.
+func CheckWindow(expiry, now time.Time) error {
+	if from := expiry.Add(-Window); now.Before(from) {
+		return reason.New(reason.OfferTooEarly, "submit the offer between %s and %s", timestamp(from), timestamp(expiry))
+	}
+	return nil
+}
+
+// Submit submits a completely signed offer and returns the verified result of each operation. It may be called again
+// after an error, because the ledger executes each transaction only once.
+func (f *File) Submit(ctx context.Context, c *client.Client, now time.Time) ([]ledger.Verdict, error) {
+	if missing := len(f.Missing()); missing > 0 {
+		return nil, reason.New(reason.OfferIncomplete, "%d of %d keys have signed", len(f.Signers)-missing, len(f.Signers))
+	}
+	if err := CheckWindow(f.Expiry, now); err != nil {
+		return nil, err
+	}
+	var verdicts []ledger.Verdict
+	for i, part := range f.parts {
+		s, err := part.Submission()
+		if err != nil {
+			return nil, err
+		}
+		result, err := c.Transact(ctx, s)
+		if err != nil && i > 0 {
+			err = fmt.Errorf("%d of %d transactions are done; submit the offer again to continue: %w", i, len(f.parts), err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		verdicts = append(verdicts, result.Verdicts...)
+	}
+	return verdicts, nil
+}
+
+func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
