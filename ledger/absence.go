@@ -6,17 +6,17 @@ import (
 	"fmt"
 )
 
-// AbsenceContext comes before the bytes of a statement when a member signs that it knows no such certificates.
+// AbsenceContext is the domain separation prefix for the signature on an [AbsenceStatement].
 const AbsenceContext = "quorate/absence/1\n"
 
-// CertificateName names a certificate that may or may not be published.
+// A CertificateName identifies a certificate that may or may not be published.
 type CertificateName struct {
 	_           struct{} `cbor:",toarray"`
 	Key         Hash     // SHA-256 of the SPKI
 	Certificate Hash     // SHA-256 of the DER
 }
 
-// Compare orders names by key, then by certificate.
+// Compare orders names by key and then by certificate. It returns -1, 0 or +1.
 func (n CertificateName) Compare(o CertificateName) int {
 	if c := bytes.Compare(n.Key[:], o.Key[:]); c != 0 {
 		return c
@@ -24,24 +24,26 @@ func (n CertificateName) Compare(o CertificateName) int {
 	return bytes.Compare(n.Certificate[:], o.Certificate[:])
 }
 
-// Absence is a member's word, signed by its responder key, that certificates are not published in a tree. It proves
-// nothing but who said so: with a receipt of one of them below Size it is proof that the member lied.
+// An Absence is a member's signed statement that some certificates are not published in a given tree. It does not prove
+// that they are absent. If a receipt shows one of them at an index below Size, the two together prove that the member
+// lied.
 type Absence struct {
 	_         struct{} `cbor:",toarray"`
-	Statement []byte   // an AbsenceStatement
-	Signature []byte   // as in an envelope, by the member's responder key, over AbsenceContext || Statement
+	Statement []byte   // an encoded AbsenceStatement
+	// Signature is made by the member's responder key over [Absence.Signed]. It has the same form as a transaction's.
+	Signature []byte
 }
 
-// AbsenceStatement is what is signed.
+// An AbsenceStatement is the signed content of an [Absence].
 type AbsenceStatement struct {
 	Version uint64            `cbor:"1,keyasint"`
-	Member  uint64            `cbor:"2,keyasint"` // its number in the member set
-	Size    uint64            `cbor:"3,keyasint"` // of the tree
+	Member  uint64            `cbor:"2,keyasint"` // the member's number in the member set
+	Size    uint64            `cbor:"3,keyasint"` // size of the tree
 	Root    Hash              `cbor:"4,keyasint"`
-	Absent  []CertificateName `cbor:"5,keyasint"` // 1 to MaxOperations, ascending, distinct
+	Absent  []CertificateName `cbor:"5,keyasint"` // 1 to MaxOperations names, sorted and distinct
 }
 
-// Sign states s.
+// Sign sets s.Version, signs the statement and returns the encoded [Absence].
 func (s *AbsenceStatement) Sign(by Signer) ([]byte, error) {
 	s.Version = 1
 	a := Absence{Statement: Encode(s)}
@@ -52,13 +54,13 @@ func (s *AbsenceStatement) Sign(by Signer) ([]byte, error) {
 	return Encode(a), nil
 }
 
-// Signed is what the signature is over.
+// Signed returns the bytes that the signature covers: AbsenceContext followed by the statement.
 func (a *Absence) Signed() []byte { return append([]byte(AbsenceContext), a.Statement...) }
 
-// ParseAbsence decodes an Absence and its statement. The signature is the caller's to check.
+// ParseAbsence decodes an Absence and its statement. It does not verify the signature.
 func ParseAbsence(raw []byte) (*Absence, *AbsenceStatement, error) {
 	if len(raw) > MaxAbsence {
-		return nil, nil, fmt.Errorf("%d bytes, at most %d", len(raw), MaxAbsence)
+		return nil, nil, fmt.Errorf("the input has %d bytes, but the limit is %d", len(raw), MaxAbsence)
 	}
 	var a Absence
 	if err := Decode(raw, &a); err != nil {
@@ -69,11 +71,11 @@ func ParseAbsence(raw []byte) (*Absence, *AbsenceStatement, error) {
 		return nil, nil, err
 	}
 	if s.Version != 1 || len(s.Absent) == 0 || len(s.Absent) > MaxOperations {
-		return nil, nil, fmt.Errorf("version %d, %d certificates", s.Version, len(s.Absent))
+		return nil, nil, fmt.Errorf("invalid statement of absence: version %d with %d certificates", s.Version, len(s.Absent))
 	}
 	for i := 1; i < len(s.Absent); i++ {
 		if s.Absent[i-1].Compare(s.Absent[i]) >= 0 {
-			return nil, nil, errors.New("the certificates are not in order, or one comes twice")
+			return nil, nil, errors.New("the certificates are not sorted and distinct")
 		}
 	}
 	return &a, &s, nil

@@ -2,30 +2,30 @@ package ledger
 
 import "fmt"
 
-// OpCA registers an organisation's own CA, which then vouches for the certificates that it issues. Registering the same
-// certificate again replaces the namespaces that it vouches in. With none, it no longer vouches.
+// OpCA registers an organisation's own CA, which then endorses the certificates that it issues. Registering the same
+// certificate again replaces the CA's namespaces. A CA without namespaces no longer endorses certificates.
 const OpCA Op = 78
 
 // Limits of registered CAs.
 const (
-	MaxCAs          = 1024 // CA certificates of one organisation
-	MaxCANamespaces = 16   // namespaces that one CA vouches in
+	MaxCAs          = 1024 // CA certificates per organisation
+	MaxCANamespaces = 16   // namespaces per CA
 )
 
-// CA registers a CA certificate of an organisation. Its admins sign the transaction, as many as its registration asks
-// for, and the CA's key the possession: so nobody has somebody else's CA for his own.
+// CA registers an organisation's CA certificate. The organisation's admins sign the transaction. The CA's key signs a
+// proof of possession, so that an organisation cannot register a CA that it does not control.
 type CA struct {
 	Owner       OrgID   `cbor:"1,keyasint"`
 	Certificate []byte  `cbor:"2,keyasint"`           // DER, 1 to MaxCertificate bytes (profile.ParseAuthority)
 	Alg         int64   `cbor:"3,keyasint"`           // COSE algorithm of the possession signature, or profile.NativeSignature
-	Possession  []byte  `cbor:"4,keyasint"`           // by the CA's key, over CAMessage
-	Namespaces  []OrgID `cbor:"5,keyasint,omitempty"` // of its owner's, those that it vouches in; none: for no name by itself
+	Possession  []byte  `cbor:"4,keyasint"`           // signature by the CA's key over CAMessage
+	Namespaces  []OrgID `cbor:"5,keyasint,omitempty"` // the owner's namespaces in which the CA may endorse names
 }
 
-// CAContext precedes what a CA's key signs to agree to its registration.
+// CAContext is the domain separation prefix of [CAMessage].
 const CAContext = "quorate/ca/1\n"
 
-// CAMessage is what the possession signature of a CA covers.
+// CAMessage returns the message that a CA's key signs to agree to its registration.
 func CAMessage(owner OrgID, certificate []byte) []byte {
 	b := append([]byte(CAContext), owner[:]...)
 	return append(b, certificate...)
@@ -34,24 +34,25 @@ func CAMessage(owner OrgID, certificate []byte) []byte {
 func (a *CA) check() error {
 	switch {
 	case len(a.Certificate) == 0 || len(a.Certificate) > MaxCertificate:
-		return fmt.Errorf("a CA certificate of %d bytes", len(a.Certificate))
+		return fmt.Errorf("invalid CA certificate size: %d bytes", len(a.Certificate))
 	case len(a.Possession) < 64 || len(a.Possession) > 1024:
-		return fmt.Errorf("a signature of %d bytes", len(a.Possession))
+		return fmt.Errorf("invalid signature size: %d bytes", len(a.Possession))
 	case len(a.Namespaces) > MaxCANamespaces:
-		return fmt.Errorf("%d namespaces", len(a.Namespaces))
+		return fmt.Errorf("too many namespaces: %d", len(a.Namespaces))
 	}
 	return nil
 }
 
-// CARecord is a CA as registered, by the SHA-256 of its certificate. The certificate itself is in the leaf.
+// A CARecord describes a registered CA. Its key is the SHA-256 of the CA certificate, which is itself stored only in
+// the log entry.
 type CARecord struct {
 	Owner      OrgID   `cbor:"1,keyasint"`
 	Key        Hash    `cbor:"2,keyasint"` // SHA-256 of its SPKI
-	Name       []byte  `cbor:"3,keyasint"` // its subject, DER of the Name: the issuer of what it issues
-	KeyBits    []byte  `cbor:"4,keyasint"` // content of the BIT STRING of its key, of which a CertID has the hash
+	Name       []byte  `cbor:"3,keyasint"` // DER of the CA's subject name
+	KeyBits    []byte  `cbor:"4,keyasint"` // content of the key's BIT STRING, which an OCSP CertID hashes
 	Namespaces []OrgID `cbor:"5,keyasint,omitempty"`
 	NotAfter   int64   `cbor:"6,keyasint"` // seconds since 1970
-	Leaf       uint64  `cbor:"7,keyasint"` // of the registration, the newest
+	Leaf       uint64  `cbor:"7,keyasint"` // log index of the latest registration
 	SPKI       []byte  `cbor:"8,keyasint,omitempty"`
 	KeyID      []byte  `cbor:"9,keyasint,omitempty"`  // content of its subjectKeyIdentifier
 	NotBefore  int64   `cbor:"10,keyasint,omitempty"` // seconds since 1970

@@ -26,9 +26,9 @@ func ParseBatchID(s string) (BatchID, error) {
 	return BatchID(b), nil
 }
 
-// Manifest is a line key's endorsement of the publications that follow it in a transaction. The line key signs it offline,
-// and it does not expire. The line key itself, or a key of its owner with RightUpload, signs the transaction later.
-// Manifests with the same line key and nonce belong to one batch.
+// Manifest is a line key's endorsement of the publications that follow it in a transaction. The line key signs it
+// offline, and it does not expire. The line key itself, or a key of its owner with RightUpload, signs the transaction
+// later. Manifests with the same line key and nonce belong to one batch.
 type Manifest struct {
 	LineKey   Hash     `cbor:"1,keyasint"` // key id
 	Nonce     [16]byte `cbor:"2,keyasint"`
@@ -76,6 +76,6 @@ func ManifestOf(tx *Parsed) *Manifest {
 type BatchRecord struct {
 	Owner   OrgID  `cbor:"1,keyasint"`
 	LineKey Hash   `cbor:"2,keyasint"`
-	Leaf    uint64 `cbor:"3,keyasint"`           // of the first manifest
+	Leaf    uint64 `cbor:"3,keyasint"`           // log index of the first manifest
 	Cuts    []Cut  `cbor:"4,keyasint,omitempty"` // bulk revocations, oldest first
 }

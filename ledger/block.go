@@ -11,44 +11,45 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Header is what a proposer signs. Its hash covers no vote and no engine data beyond the view.
+// A Header is the part of a block that its proposer signs. It contains no votes, and no data of the ordering engine
+// other than the view.
 type Header struct {
 	Version  uint64 `cbor:"1,keyasint"` // HeaderVersion
-	Channel  Hash   `cbor:"2,keyasint"` // zero in genesis: the channel id is the hash of what genesis holds
+	Channel  Hash   `cbor:"2,keyasint"` // channel id; zero in genesis, from which the id is derived
 	Log      uint64 `cbor:"3,keyasint"`
 	Height   uint64 `cbor:"4,keyasint"`
 	View     uint64 `cbor:"5,keyasint"` // the orderer's term; 0 only in genesis
 	Previous Hash   `cbor:"6,keyasint"` // hash of the previous header; zero in genesis
-	Payload  Hash   `cbor:"7,keyasint"` // RFC 6962 tree hash over the envelopes; in a log's first block, over its opening and them
+	Payload  Hash   `cbor:"7,keyasint"` // see PayloadHash
 	Time     Millis `cbor:"8,keyasint"` // later than the previous block's
 	Proposer Hash   `cbor:"9,keyasint"` // key id of the block key
 }
 
-// SignedHeader is a header's bytes and the proposer's Ed25519 signature over HeaderContext and these bytes.
+// A SignedHeader is an encoded [Header] and the proposer's Ed25519 signature over HeaderContext followed by that
+// encoding.
 type SignedHeader struct {
 	_         struct{} `cbor:",toarray"`
 	Header    []byte
 	Signature []byte
 }
 
-// HeaderContext precedes the header's bytes in what is signed, so that no other signature can pose as one.
+// HeaderContext is the domain separation prefix for header signatures.
 const HeaderContext = "quorate/header/1\n"
 
-// HeaderVersion is the format version of every block header. Version 1 belonged to development builds. It is refused,
-// so that their genesis blocks are not mistaken for blocks of this protocol.
+// HeaderVersion is the format version of every block header. Headers with any other version are rejected.
 const HeaderVersion = 2
 
-// Hash returns the SHA-256 of the header's bytes followed by the signature. It covers the signature because the epoch
-// leaf does: otherwise a proposer could sign one header twice and give members different trees under one hash.
+// Hash returns the SHA-256 of the encoded header followed by the signature. The hash covers the signature because the
+// epoch entry does. Otherwise a proposer could sign one header twice and give members different trees under one hash.
 func (s *SignedHeader) Hash() Hash {
 	return Sum(append(append(make([]byte, 0, 512), s.Header...), s.Signature...))
 }
 
-// Decode returns the header inside.
+// Decode decodes the header. It checks the length of the signature but does not verify it.
 func (s *SignedHeader) Decode() (*Header, error) {
 	h, err := ParseHeader(s.Header)
 	if err == nil && len(s.Signature) != ed25519.SignatureSize {
-		err = fmt.Errorf("header signature of %d bytes", len(s.Signature))
+		err = fmt.Errorf("invalid header signature size: %d bytes", len(s.Signature))
 	}
 	if err != nil {
 		return nil, err
@@ -56,19 +57,19 @@ func (s *SignedHeader) Decode() (*Header, error) {
 	return h, nil
 }
 
-// ParseHeader decodes a header by itself.
+// ParseHeader decodes an unsigned header.
 func ParseHeader(raw []byte) (*Header, error) {
 	var h Header
 	if err := Decode(raw, &h); err != nil {
 		return nil, err
 	}
 	if h.Version != HeaderVersion {
-		return nil, fmt.Errorf("header version %d", h.Version)
+		return nil, fmt.Errorf("unsupported header version %d", h.Version)
 	}
 	return &h, nil
 }
 
-// VerifiedBy reports whether the proposer's block key signed the header.
+// VerifiedBy reports whether key signed the header.
 func (s *SignedHeader) VerifiedBy(key ed25519.PublicKey) bool {
 	return len(key) == ed25519.PublicKeySize && ed25519.Verify(key, append([]byte(HeaderContext), s.Header...), s.Signature)
 }
@@ -86,7 +87,7 @@ type blockWire struct {
 	Txs     []submissionWire
 }
 
-// firstBlockWire is the first block of every log but log 0: version 2.
+// firstBlockWire is version 2 of the block format. It is used for the first block of every log except log 0.
 type firstBlockWire struct {
 	_       struct{} `cbor:",toarray"`
 	Version uint64
@@ -95,23 +96,25 @@ type firstBlockWire struct {
 	Opening []byte
 }
 
-// Block is a decoded block whose form, body digests and payload hash were checked; nothing else was.
+// A Block is a decoded block. [ParseBlock] has checked its form, its body digests and its payload hash, but no
+// signatures.
 type Block struct {
 	Signed  SignedHeader
 	Header  *Header
-	Hash    Hash // of the header
+	Hash    Hash // see SignedHeader.Hash
 	Txs     []*Parsed
-	Opening *BlockOpening // of the first block of a log, log 0 apart; else nil
+	Opening *BlockOpening // set only in the first block of a log other than log 0
 }
 
-// BlockOpening is the opening in a block.
+// A BlockOpening is the [Opening] that a block carries, in its raw, signed and decoded forms.
 type BlockOpening struct {
 	Raw     []byte
 	Signed  *SignedOpening
 	Decoded *Opening
 }
 
-// EncodeBlock builds the bytes of a block. opening is nil but for the first block of a log.
+// EncodeBlock returns the encoding of a block. opening must be nil unless the block is the first of a log other than
+// log 0.
 func EncodeBlock(h SignedHeader, opening []byte, txs []*Parsed) []byte {
 	subs := make([]submissionWire, len(txs))
 	for i, t := range txs {
@@ -124,8 +127,8 @@ func EncodeBlock(h SignedHeader, opening []byte, txs []*Parsed) []byte {
 	return w.append(make([]byte, 0, w.size()))
 }
 
-// ParseBlock decodes a block, whose parts are parts of raw: nobody may change that afterwards. An error means that the
-// block as a whole is invalid, never one transaction of it.
+// ParseBlock decodes a block. The result shares memory with raw, which the caller must not modify afterwards. An error
+// means that the whole block is invalid, not just one of its transactions.
 func ParseBlock(raw []byte) (*Block, error) {
 	if len(raw) > MaxBlock {
 		return nil, reason.New(reason.TooLarge, "block of %d bytes, at most %d", len(raw), MaxBlock)
@@ -135,7 +138,7 @@ func ParseBlock(raw []byte) (*Block, error) {
 		return nil, reason.New(reason.Malformed, "%v", err)
 	}
 	if len(w.Txs) == 0 || len(w.Txs) > MaxOperations {
-		return nil, reason.New(reason.Malformed, "block with %d transactions", len(w.Txs))
+		return nil, reason.New(reason.Malformed, "invalid number of transactions in a block: %d", len(w.Txs))
 	}
 	h, err := w.Header.Decode()
 	if err != nil {
@@ -148,7 +151,7 @@ func ParseBlock(raw []byte) (*Block, error) {
 			return nil, err
 		}
 		if b.Opening.Decoded.Log != h.Log {
-			return nil, reason.New(reason.BadOpening, "of log %d in a block of log %d", b.Opening.Decoded.Log, h.Log)
+			return nil, reason.New(reason.BadOpening, "the opening is for log %d, but its block is in log %d", b.Opening.Decoded.Log, h.Log)
 		}
 	}
 	work := uint64(0)
@@ -171,10 +174,10 @@ func ParseBlock(raw []byte) (*Block, error) {
 	return b, nil
 }
 
-// firstBlock reports whether bytes begin as a block of version 2 does: its array has one element more.
+// firstBlock reports whether raw starts like a version 2 block, whose array has four elements instead of three.
 func firstBlock(raw []byte) bool { return len(raw) > 0 && raw[0] == majorArray|4 }
 
-// decodeBlock decodes either version.
+// decodeBlock decodes a block of either version.
 func decodeBlock(raw []byte) (w firstBlockWire, err error) {
 	if firstBlock(raw) {
 		if err = Decode(raw, &w); err == nil && w.Version != 2 {
@@ -184,12 +187,12 @@ func decodeBlock(raw []byte) (w firstBlockWire, err error) {
 	}
 	var one blockWire
 	if err = Decode(raw, &one); err == nil && one.Version != 1 {
-		err = fmt.Errorf("block version %d", one.Version)
+		err = fmt.Errorf("unsupported block version %d", one.Version)
 	}
 	return firstBlockWire{Version: one.Version, Header: one.Header, Txs: one.Txs}, err
 }
 
-// BlockHeader reads the header of a block, and nothing else: the rest may not even decode.
+// BlockHeader returns the header of a block and the header's hash. It does not validate the rest of the block.
 func BlockHeader(raw []byte) (*Header, Hash, error) {
 	s, err := blockHeader(raw)
 	if err != nil {
@@ -207,7 +210,7 @@ func blockHeader(raw []byte) (s SignedHeader, err error) {
 		return s, reason.New(reason.TooLarge, "block of %d bytes, at most %d", len(raw), MaxBlock)
 	}
 	if w := (blockWire{}); w.decode(raw) && w.Version == 1 {
-		return w.Header, nil // of nearly every block, at a tenth of the cost of what follows
+		return w.Header, nil // the fast path, about ten times cheaper than the code below
 	}
 	var version uint64
 	want := uint64(1)
@@ -232,7 +235,7 @@ func blockHeader(raw []byte) (s SignedHeader, err error) {
 		version, s = w.Version, w.Header
 	}
 	if err == nil && version != want {
-		err = fmt.Errorf("block version %d", version)
+		err = fmt.Errorf("unsupported block version %d", version)
 	}
 	if err != nil {
 		return s, reason.New(reason.Malformed, "%v", err)
@@ -240,9 +243,9 @@ func blockHeader(raw []byte) (s SignedHeader, err error) {
 	return s, nil
 }
 
-// PayloadHash is the RFC 6962 tree hash over the opening, if there is one, and the envelopes, so that a block can be
-// checked from tiles, which hold openings (opening leaves) and envelopes (transaction leaves) or their leaf hashes
-// (epoch key 6).
+// PayloadHash returns the RFC 6962 tree hash over the opening, if it is not nil, and the transactions' envelopes. An
+// auditor can recompute it from tiles alone, because the log contains each opening, and each envelope or its leaf hash
+// (see [Epoch.Leafless]).
 func PayloadHash(opening []byte, txs []*Parsed) Hash {
 	hs := make([]Hash, 0, len(txs)+1)
 	if opening != nil {

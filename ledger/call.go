@@ -16,8 +16,8 @@ import (
 const (
 	OpCall    Op = 8
 	OpAppoint Op = 11
-	OpDeploy  Op = 81 // in genesis, and within a proposal
-	OpSource  Op = 82 // in genesis, and by a member
+	OpDeploy  Op = 81 // only in genesis or in a proposal
+	OpSource  Op = 82 // in genesis, or signed by a member
 )
 
 // Limits of calls. Package contract has the others.
@@ -184,11 +184,11 @@ func (t *Tx) checkWork() error {
 	return nil
 }
 
-// A CallEffect is what an accepted call did.
+// A CallEffect records the outcome of an accepted call.
 type CallEffect struct {
-	Version   uint64      `cbor:"1,keyasint"`           // of the contract that ran
+	Version   uint64      `cbor:"1,keyasint"`           // version of the contract that ran
 	Submitter string      `cbor:"2,keyasint"`           // the short name of the organisation that paid
-	Work      uint64      `cbor:"3,keyasint"`           // used
+	Work      uint64      `cbor:"3,keyasint"`           // work that the call used
 	Writes    uint16      `cbor:"4,keyasint,omitempty"` // the number of write entries that follow
 	Result    []byte      `cbor:"5,keyasint,omitempty"`
 	Events    []CallEvent `cbor:"6,keyasint,omitempty"`
@@ -203,9 +203,9 @@ type CallEvent struct {
 
 // A CallOutcome is the part of a verdict that only calls have.
 type CallOutcome struct {
-	Work   uint64 // used; 0 if it is no longer known
+	Work   uint64 // work that the call used; 0 if it is no longer known
 	Writes uint16
-	Result []byte // of an accepted call
+	Result []byte // set if the call was accepted
 	// Message explains a refusal. It is not on the log, so only the node that executed the call while the caller was
 	// waiting can report it.
 	Message string
@@ -219,10 +219,10 @@ type WriteLeaf struct {
 	Key      []byte `cbor:"3,keyasint"`
 	Value    []byte `cbor:"4,keyasint,omitempty"` // empty if the key is deleted
 	Previous uint64 `cbor:"5,keyasint,omitempty"` // the index of the write that this one replaces, or 0
-	Time     Millis `cbor:"6,keyasint"`           // of the block
+	Time     Millis `cbor:"6,keyasint"`           // block time
 }
 
-// Encode returns the leaf's bytes.
+// Encode returns the encoded log entry.
 func (l *WriteLeaf) Encode() []byte { return encodeEntry(KindWrite, l) }
 
 // WritesOf returns the number of write entries that follow the entry of the operation at a position.

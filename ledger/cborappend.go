@@ -1,8 +1,8 @@
 package ledger
 
-// Leaves and records of publications are encoded by hand, as canonical CBOR: it is a tenth of what the codec takes, at
-// every member for every certificate. TestByHand holds each to what the codec makes of the same value. What is read by
-// hand is in cborread.go.
+// This file has hand-written CBOR encoders for the values that every member encodes for every certificate. They are
+// about ten times faster than the general codec. TestByHand checks that both produce the same bytes. The matching
+// decoders are in cborread.go.
 
 // Major types of CBOR (RFC 8949 section 3.1).
 const (
@@ -11,10 +11,10 @@ const (
 	majorText  byte = 3 << 5
 	majorArray byte = 4 << 5
 	majorMap   byte = 5 << 5
-	simpleTrue byte = 7<<5 | 21 // the whole value
+	simpleTrue byte = 7<<5 | 21 // the complete encoding of true
 )
 
-// appendHead appends a head with its shortest argument (RFC 8949 section 4.2.1).
+// appendHead appends a CBOR head in its shortest form (RFC 8949 section 4.2.1).
 func appendHead(b []byte, major byte, n uint64) []byte {
 	switch {
 	case n < 24:
@@ -33,16 +33,16 @@ func appendUint(b []byte, n uint64) []byte { return appendHead(b, majorUint, n) 
 
 func appendBytes(b, p []byte) []byte { return append(appendHead(b, majorBytes, uint64(len(p))), p...) }
 
-// appendLeaf appends a map of one pair: the number 1 and a leaf.
+// appendLeaf appends the map {1: leaf}.
 func appendLeaf(b []byte, leaf uint64) []byte { return appendUint(append(b, majorMap|1, 1), leaf) }
 
-// Encode returns the record.
+// Encode returns the encoded record.
 func (r DeviceRecord) Encode() []byte { return appendLeaf(nil, r.Leaf) }
 
-// Encode returns the record.
+// Encode returns the encoded record.
 func (r CertIDRecord) Encode() []byte { return appendLeaf(nil, r.Leaf) }
 
-// Encode returns the record.
+// Encode returns the encoded record.
 func (p *PublicationRecord) Encode() []byte {
 	b := make([]byte, 0, 264+len(p.Issuer)+len(p.KeyBits))
 	b = appendUint(append(b, majorArray|11), p.Leaf)
@@ -68,7 +68,7 @@ func (w *submissionWire) append(b []byte) []byte {
 	return b
 }
 
-// size is the length of the submission's encoding.
+// size returns the length of the submission's encoding.
 func (w *submissionWire) size() int {
 	n := 2 + bstrSize(len(w.Envelope)) + headSize(len(w.Bodies))
 	for _, b := range w.Bodies {
@@ -88,7 +88,7 @@ func (w *blockWire) append(b []byte) []byte {
 	return b
 }
 
-// size is the length of the block's encoding.
+// size returns the length of the block's encoding.
 func (w *blockWire) size() int {
 	n := 3 + bstrSize(len(w.Header.Header)) + bstrSize(len(w.Header.Signature)) + headSize(len(w.Txs))
 	for i := range w.Txs {
@@ -149,7 +149,7 @@ func (w *keyWire) append(b []byte) []byte {
 	return b
 }
 
-// append appends the fields, without the array around them.
+// append appends the fields without an array head.
 func (s *Standing) append(b []byte) []byte {
 	b = appendUint(b, uint64(s.Status))
 	b = appendUint(b, s.Cause)
@@ -158,7 +158,7 @@ func (s *Standing) append(b []byte) []byte {
 	return appendUint(b, uint64(s.Authority))
 }
 
-// append appends the leaf's encoding, without the entry around it.
+// append appends the encoding of l without the enclosing entryWire.
 func (l *OpLeaf) append(b []byte) []byte {
 	b = appendUint(append(b, majorMap|4, 1), l.Tx)
 	b = appendUint(append(b, 2), l.Position)
@@ -166,7 +166,7 @@ func (l *OpLeaf) append(b []byte) []byte {
 	return l.Effects.append(append(b, 4))
 }
 
-// append appends the encoding; what is empty is left out.
+// append appends the encoding of e. It omits empty optional fields.
 func (e *Effects) append(b []byte) []byte {
 	start, pairs := len(b), byte(0)
 	b = append(b, majorMap)
@@ -230,7 +230,7 @@ func (e *Effects) append(b []byte) []byte {
 	number(16, uint64(e.Decision), false)
 	if len(e.Cuts) > 0 {
 		pairs++
-		b = append(append(b, 20), Encode(e.Cuts)...) // few and far between
+		b = append(append(b, 20), Encode(e.Cuts)...) // rare, so the general codec is fast enough
 	}
 	if e.Suspension {
 		pairs++

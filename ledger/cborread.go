@@ -1,14 +1,18 @@
 package ledger
 
-// What every member reads for every certificate, and for every OCSP answer, is read by hand: submissions, blocks,
-// headers, and the records that find a publication. It is a tenth of what the codec takes, which copies every byte
-// string, encodes the value again and compares. Here nothing but the one encoding is accepted to begin with, and byte
-// strings are part of what they are read from: nobody changes it afterwards. TestDecodeByHand holds each to the codec.
+// This file has hand-written CBOR decoders for the values that are read for every certificate and every OCSP response:
+// submissions, blocks, headers and the records that locate a publication. They are about ten times faster than the
+// general codec, which copies every byte string and re-encodes the value to compare it.
+//
+// These decoders accept only the canonical encoding. Decoded byte strings share memory with the input, which must not
+// be modified afterwards. TestDecodeByHand checks the decoders against the general codec.
 
-// byHand is what Decode leaves to the value: false when data is not its one encoding.
+// byHand is implemented by types that have a hand-written decoder, which Decode then uses. The decode method returns
+// false if data is not a canonical encoding of the type.
 type byHand interface{ decode(data []byte) bool }
 
-// cutHead takes a head of a major type with its shortest argument from the front; false when there is none.
+// cutHead removes a CBOR head of the given major type from the start of b and returns its argument. ok is false if b
+// does not start with such a head in its shortest form.
 func cutHead(b []byte, major byte) (n uint64, rest []byte, ok bool) {
 	if len(b) == 0 || b[0]&0xe0 != major {
 		return 0, nil, false
@@ -28,16 +32,16 @@ func cutHead(b []byte, major byte) (n uint64, rest []byte, ok bool) {
 	}
 }
 
-// reading is what is left of an encoding. What it gives after a mistake is zero, and bad stays.
-type reading struct {
+// cborReader is a cursor over CBOR input. After the first error, bad remains set and all reads return zero values.
+type cborReader struct {
 	rest []byte
 	bad  bool
 }
 
-// whole reports whether all was read, without a mistake.
-func (r *reading) whole() bool { return !r.bad && len(r.rest) == 0 }
+// done reports whether all input was consumed without an error.
+func (r *cborReader) done() bool { return !r.bad && len(r.rest) == 0 }
 
-func (r *reading) head(major byte) uint64 {
+func (r *cborReader) head(major byte) uint64 {
 	n, rest, ok := cutHead(r.rest, major)
 	if r.bad = r.bad || !ok; r.bad {
 		return 0
@@ -46,10 +50,10 @@ func (r *reading) head(major byte) uint64 {
 	return n
 }
 
-func (r *reading) uint() uint64 { return r.head(majorUint) }
+func (r *cborReader) uint() uint64 { return r.head(majorUint) }
 
-// bytes is a byte string, without copying it.
-func (r *reading) bytes() []byte {
+// bytes reads a byte string without copying it.
+func (r *cborReader) bytes() []byte {
 	n := r.head(majorBytes)
 	if r.bad = r.bad || n > uint64(len(r.rest)); r.bad {
 		return nil
@@ -59,22 +63,23 @@ func (r *reading) bytes() []byte {
 	return p
 }
 
-// fixed reads a byte string of one length.
-func (r *reading) fixed(to []byte) {
+// fixed reads a byte string of exactly len(to) bytes into to.
+func (r *cborReader) fixed(to []byte) {
 	b := r.bytes()
 	r.bad = r.bad || len(b) != len(to)
 	copy(to, b)
 }
 
-// is takes a byte that must come next: a head with its argument, or the key of a pair.
-func (r *reading) is(b byte) {
+// expect consumes the next byte, which must equal b. It is used for one-byte heads and map keys.
+func (r *cborReader) expect(b byte) {
 	if r.bad = r.bad || len(r.rest) == 0 || r.rest[0] != b; !r.bad {
 		r.rest = r.rest[1:]
 	}
 }
 
-// many is the number of an array's elements: as many as the codec takes, and as there may be in what is left.
-func (r *reading) many() int {
+// arrayLen reads an array head and returns the array's length. It fails if the length exceeds the general codec's limit
+// or the remaining input.
+func (r *cborReader) arrayLen() int {
 	n := r.head(majorArray)
 	if r.bad = r.bad || n > MaxOperations+1 || n > uint64(len(r.rest)); r.bad {
 		return 0
@@ -82,8 +87,8 @@ func (r *reading) many() int {
 	return int(n)
 }
 
-func (r *reading) hashes() []Hash {
-	out := make([]Hash, r.many())
+func (r *cborReader) hashes() []Hash {
+	out := make([]Hash, r.arrayLen())
 	for i := range out {
 		r.fixed(out[i][:])
 	}
@@ -91,11 +96,11 @@ func (r *reading) hashes() []Hash {
 }
 
 func decodeLeaf(data []byte, leaf *uint64) bool {
-	r := reading{rest: data}
-	r.is(majorMap | 1)
-	r.is(1)
+	r := cborReader{rest: data}
+	r.expect(majorMap | 1)
+	r.expect(1)
 	*leaf = r.uint()
-	return r.whole()
+	return r.done()
 }
 
 func (r *DeviceRecord) decode(data []byte) bool { return decodeLeaf(data, &r.Leaf) }
@@ -103,112 +108,112 @@ func (r *DeviceRecord) decode(data []byte) bool { return decodeLeaf(data, &r.Lea
 func (r *CertIDRecord) decode(data []byte) bool { return decodeLeaf(data, &r.Leaf) }
 
 func (p *PublicationRecord) decode(data []byte) bool {
-	r := reading{rest: data}
-	r.is(majorArray | 11)
+	r := cborReader{rest: data}
+	r.expect(majorArray | 11)
 	p.Leaf = r.uint()
 	for _, to := range [][]byte{p.Key[:], p.Owner[:], p.Device[:], p.TBS[:], p.DER[:], p.Voucher[:]} {
 		r.fixed(to)
 	}
 	p.Published = Millis(r.uint())
 	p.Issuer, p.KeyBits, p.Batch = r.bytes(), r.bytes(), r.bytes()
-	return r.whole()
+	return r.done()
 }
 
 func (t *Tx) decode(data []byte) bool {
-	r := reading{rest: data}
+	r := cborReader{rest: data}
 	pairs := r.head(majorMap)
-	r.is(1)
+	r.expect(1)
 	t.Version = r.uint()
-	r.is(2)
+	r.expect(2)
 	r.fixed(t.Channel[:])
-	r.is(3)
+	r.expect(3)
 	t.Expiry = Millis(r.uint())
-	r.is(4)
+	r.expect(4)
 	mode := r.uint()
 	t.Mode = Mode(mode)
-	r.is(5)
+	r.expect(5)
 	t.Signers = r.hashes()
-	r.is(6)
+	r.expect(6)
 	r.fixed(t.Nonce[:])
-	r.is(7)
+	r.expect(7)
 	t.Bodies = r.hashes()
 	if t.Work = 0; pairs == 8 {
-		r.is(8)
+		r.expect(8)
 		t.Work = r.uint()
 	}
-	return r.whole() && mode == uint64(t.Mode) && (pairs == 7 || t.Work != 0)
+	return r.done() && mode == uint64(t.Mode) && (pairs == 7 || t.Work != 0)
 }
 
 func (h *Header) decode(data []byte) bool {
-	r := reading{rest: data}
-	r.is(majorMap | 9)
-	r.is(1)
+	r := cborReader{rest: data}
+	r.expect(majorMap | 9)
+	r.expect(1)
 	h.Version = r.uint()
-	r.is(2)
+	r.expect(2)
 	r.fixed(h.Channel[:])
-	r.is(3)
+	r.expect(3)
 	h.Log = r.uint()
-	r.is(4)
+	r.expect(4)
 	h.Height = r.uint()
-	r.is(5)
+	r.expect(5)
 	h.View = r.uint()
-	r.is(6)
+	r.expect(6)
 	r.fixed(h.Previous[:])
-	r.is(7)
+	r.expect(7)
 	r.fixed(h.Payload[:])
-	r.is(8)
+	r.expect(8)
 	h.Time = Millis(r.uint())
-	r.is(9)
+	r.expect(9)
 	r.fixed(h.Proposer[:])
-	return r.whole()
+	return r.done()
 }
 
 func (e *envelope) decode(data []byte) bool {
-	r := reading{rest: data}
-	r.is(majorArray | 4)
+	r := cborReader{rest: data}
+	r.expect(majorArray | 4)
 	e.Protected = r.bytes()
-	r.is(majorMap)
+	r.expect(majorMap)
 	e.Payload = r.bytes()
-	e.Signatures = make([]coseSignature, r.many())
+	e.Signatures = make([]coseSignature, r.arrayLen())
 	for i := range e.Signatures {
 		s := &e.Signatures[i]
-		r.is(majorArray | 3)
+		r.expect(majorArray | 3)
 		s.Protected = r.bytes()
-		r.is(majorMap)
+		r.expect(majorMap)
 		s.Signature = r.bytes()
 	}
-	return r.whole()
+	return r.done()
 }
 
-func (w *submissionWire) read(r *reading) {
-	r.is(majorArray | 3)
+func (w *submissionWire) read(r *cborReader) {
+	r.expect(majorArray | 3)
 	w.Version = r.uint()
 	w.Envelope = r.bytes()
-	w.Bodies = make([][]byte, r.many())
+	w.Bodies = make([][]byte, r.arrayLen())
 	for i := range w.Bodies {
 		w.Bodies[i] = r.bytes()
 	}
 }
 
 func (w *submissionWire) decode(data []byte) bool {
-	r := reading{rest: data}
+	r := cborReader{rest: data}
 	w.read(&r)
-	return r.whole()
+	return r.done()
 }
 
-func (w *blockWire) read(r *reading) {
+func (w *blockWire) read(r *cborReader) {
 	w.Version = r.uint()
-	r.is(majorArray | 2)
+	r.expect(majorArray | 2)
 	w.Header.Header, w.Header.Signature = r.bytes(), r.bytes()
-	w.Txs = make([]submissionWire, r.many())
+	w.Txs = make([]submissionWire, r.arrayLen())
 	for i := range w.Txs {
 		w.Txs[i].read(r)
 	}
 }
 
 func (w *blockWire) decode(data []byte) bool {
-	r := reading{rest: data}
-	r.is(majorArray | 3)
+	r := cborReader{rest: data}
+	r.expect(majorArray | 3)
 	w.read(&r)
-	return r.whole()
+	return r.done()
 }

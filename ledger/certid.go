@@ -8,22 +8,23 @@ import (
 	"crypto/sha512"
 )
 
-// CertIDRecord finds a certificate by an OCSP CertID. The first certificate with a serial number is found by SerialKey
-// alone, for every hash algorithm; another one with the same number, which only chance or malice makes, by CertIDKey,
-// once for each.
+// A CertIDRecord maps an OCSP CertID to a publication. The first certificate with a given serial number is stored once,
+// under [SerialKey]. A later certificate with the same serial number is stored under [CertIDKey], once for each hash
+// algorithm. Such collisions happen only by chance or in an attack.
 type CertIDRecord struct {
-	Leaf uint64 `cbor:"1,keyasint"` // of the publication
+	Leaf uint64 `cbor:"1,keyasint"` // log index of the publication
 }
 
-// SerialKey is the key of the CertIDRecord of the first certificate with a serial number: SHA-256 of its content
-// octets.
+// SerialKey returns the key of the CertIDRecord for the first certificate with a serial number. The key is the SHA-256
+// of the serial number's content octets.
 func SerialKey(serial []byte) []byte {
 	h := sha256.Sum256(serial)
 	return h[:]
 }
 
-// CertIDKey is the key of the CertIDRecord of any other: hash algorithm (1 SHA-1, 2 SHA-256, 3 SHA-384) and
-// SHA-256(issuerNameHash || issuerKeyHash || serial content octets).
+// CertIDKey returns the key of the CertIDRecord for a certificate whose serial number was already in use. The key is
+// alg || SHA-256(nameHash || keyHash || serial), where alg is a number from [CertIDAlgorithms] and serial is the
+// content octets.
 func CertIDKey(alg uint8, nameHash, keyHash, serial []byte) []byte {
 	h := sha256.New()
 	h.Write(nameHash)
@@ -32,13 +33,14 @@ func CertIDKey(alg uint8, nameHash, keyHash, serial []byte) []byte {
 	return h.Sum([]byte{alg})
 }
 
-// CertIDAlgorithms are the hash functions of CertIDKey, by number (RFC 6960 section 4.1.1).
+// CertIDAlgorithms returns the hash functions that an OCSP CertID may use (RFC 6960 section 4.1.1), by their numbers in
+// [CertIDKey].
 func CertIDAlgorithms() map[uint8]crypto.Hash {
 	return map[uint8]crypto.Hash{1: crypto.SHA1, 2: crypto.SHA256, 3: crypto.SHA384}
 }
 
-// hashes reports whether sum is what an algorithm of CertIDAlgorithms makes of b. It leaves no garbage: OCSP asks twice
-// for each certificate.
+// hashes reports whether sum is the hash of b under an algorithm from CertIDAlgorithms. It does not allocate, because
+// the OCSP responder calls it twice for each certificate.
 func hashes(alg uint8, b, sum []byte) bool {
 	switch alg {
 	case 1:
@@ -54,12 +56,12 @@ func hashes(alg uint8, b, sum []byte) bool {
 	return false
 }
 
-// FindCertID finds the publication of a certificate by a CertID with a hash algorithm of CertIDAlgorithms; nil when
-// there is none.
+// FindCertID returns the publication that matches an OCSP CertID, or nil if there is none. alg is a number from
+// [CertIDAlgorithms].
 func FindCertID(get GetRecord, alg uint8, nameHash, keyHash, serial []byte) (*PublicationRecord, error) {
 	p, err := publicationAt(get, SerialKey(serial))
 	if err != nil || p == nil {
-		return nil, err // only after the first with this number is there another
+		return nil, err // a CertIDKey record exists only if the SerialKey record does
 	}
 	if hashes(alg, p.Issuer, nameHash) && hashes(alg, p.KeyBits, keyHash) {
 		return p, nil
@@ -67,7 +69,7 @@ func FindCertID(get GetRecord, alg uint8, nameHash, keyHash, serial []byte) (*Pu
 	return publicationAt(get, CertIDKey(alg, nameHash, keyHash, serial))
 }
 
-// publicationAt reads the publication that the CertIDRecord under a key names; nil when there is no such record.
+// publicationAt returns the publication that the CertIDRecord under key refers to, or nil if there is no such record.
 func publicationAt(get GetRecord, key []byte) (*PublicationRecord, error) {
 	var r CertIDRecord
 	if found, err := get.Into(RecordCertID, key, &r); err != nil || !found {

@@ -6,19 +6,19 @@ import (
 	"slices"
 )
 
-// Operations by which members, and organisations' admins, change what is registered.
+// Operations that change existing registrations.
 const (
-	OpOrganisationChange Op = 71 // within a proposal; admin keys also by the organisation's admins
-	OpNamespaceChange    Op = 72 // within a proposal; what was delegated is also taken back by who delegated it
-	OpCutOff             Op = 73 // within a proposal; also by the owner's admins
+	OpOrganisationChange Op = 71 // in a proposal; an organisation's admins may also change their own keys
+	OpNamespaceChange    Op = 72 // in a proposal; a delegator may also withdraw its delegation
+	OpCutOff             Op = 73 // in a proposal, or signed by the owner's admins
 )
 
-// Limits of what admins register without a vote.
+// Limits on the changes that admins can make without a vote.
 const (
-	MaxDelegations = 256 // namespaces in force that are delegated from one
-	MaxCuts        = 64  // cut-offs of one line key or organisation
-	// MaxCutOffs bounds the cut-offs in one transaction, including those in its proposals. Each may revoke all that
-	// somebody ever vouched for, and every member does that work before the next block.
+	MaxDelegations = 256 // active namespaces delegated from one namespace
+	MaxCuts        = 64  // bulk revocations per line key or organisation
+	// MaxCutOffs bounds the bulk revocations in one transaction, including those in its proposals. Each one may revoke
+	// every certificate that a key has ever endorsed, and every member must do that work before the next block.
 	MaxCutOffs = 16
 	// MaxOrganisationKeys bounds the line keys and admin keys of one organisation, including those no longer in use,
 	// because each stays in every member's memory. The members can still replace the admin keys by vote, and the keys
@@ -29,15 +29,15 @@ const (
 	MaxDelegated = 1024
 )
 
-// CutOffs counts the cut-offs among operations, those in proposals too.
+// CutOffs returns the number of bulk revocations among the operation bodies, including those inside proposals.
 func CutOffs(bodies [][]byte) (n int) {
 	for _, raw := range bodies {
-		switch a := late(raw).(type) {
+		switch a := parseCutOffOrProposal(raw).(type) {
 		case *CutOff:
 			n++
 		case *Propose:
 			for _, inner := range a.Bodies {
-				if _, ok := late(inner).(*CutOff); ok {
+				if _, ok := parseCutOffOrProposal(inner).(*CutOff); ok {
 					n++
 				}
 			}
@@ -46,18 +46,19 @@ func CutOffs(bodies [][]byte) (n int) {
 	return n
 }
 
-// UndoesCutOffs reports whether a transaction may undo a cut-off: it is all or nothing, and has one, or a vote that may
-// decide on some, with something else that may be refused.
+// UndoesCutOffs reports whether executing tx might require rolling back a bulk revocation. This can happen in an
+// all-or-nothing transaction with several operations, if one of them is a bulk revocation or a vote that might enact
+// one.
 func UndoesCutOffs(tx *Parsed) bool {
 	return tx.Tx.Mode == AllOrNothing && len(tx.Bodies) > 1 && (CutOffs(tx.Bodies) > 0 ||
 		slices.ContainsFunc(tx.Bodies, func(raw []byte) bool { return len(raw) > 2 && raw[0] == 0x82 && raw[1] == 0x18 && Op(raw[2]) == OpVote }))
 }
 
-// Revokes reports whether a transaction has a revocation or a cut-off: those go before all else, and are held until
-// they are decided.
+// Revokes reports whether tx contains a revocation or a bulk revocation. Nodes give such transactions priority and keep
+// them until they are final.
 func Revokes(tx *Parsed) bool { return slices.ContainsFunc(tx.Bodies, IsRevocation) }
 
-// IsRevocation reports whether a body is that of a revocation or a cut-off.
+// IsRevocation reports whether raw is the body of a revocation or a bulk revocation.
 func IsRevocation(raw []byte) bool {
 	_, args, err := ParseBody(raw)
 	if err != nil {
@@ -70,8 +71,9 @@ func IsRevocation(raw []byte) bool {
 	return cutsOff
 }
 
-// late parses a body when it begins as a cut-off or a proposal does: nearly none does, and all are asked.
-func late(raw []byte) any {
+// parseCutOffOrProposal parses raw if it is the body of a bulk revocation or a proposal, and returns nil otherwise. It
+// checks the first bytes before parsing, because it is called for every body and few bodies match.
+func parseCutOffOrProposal(raw []byte) any {
 	if len(raw) < 3 || raw[0] != 0x82 || raw[1] != 0x18 || Op(raw[2]) != OpCutOff && Op(raw[2]) != OpPropose {
 		return nil
 	}
@@ -82,13 +84,13 @@ func late(raw []byte) any {
 	return args
 }
 
-// OrgState is whether an organisation may publish.
+// OrgState says whether an organisation may publish certificates.
 type OrgState uint64
 
 const (
 	OrgActive    OrgState = 0
-	OrgSuspended OrgState = 1 // publishes and registers nothing; still revokes. The members end it
-	OrgEnded     OrgState = 2 // as suspended, for ever
+	OrgSuspended OrgState = 1 // may revoke, but not publish or register, until the members reinstate it
+	OrgEnded     OrgState = 2 // like OrgSuspended, but permanent
 )
 
 func (s OrgState) String() string {
@@ -103,7 +105,8 @@ func (s OrgState) String() string {
 	return fmt.Sprintf("state-%d", uint64(s))
 }
 
-// OrganisationChange changes what an organisation is, or may do; what is not named stays. Its name never changes.
+// OrganisationChange changes an organisation's registration. Fields that are not set keep their values. The short name
+// cannot be changed.
 type OrganisationChange struct {
 	Organisation OrgID     `cbor:"1,keyasint"`
 	LegalName    *string   `cbor:"2,keyasint,omitempty"`
@@ -113,46 +116,46 @@ type OrganisationChange struct {
 	QuotaTotal   *uint64   `cbor:"6,keyasint,omitempty"`
 	LegacyRSA    *bool     `cbor:"7,keyasint,omitempty"`
 	State        *OrgState `cbor:"8,keyasint,omitempty"`
-	Admins       []Admin   `cbor:"9,keyasint,omitempty"`  // all admin keys from then on; with AdminM
-	AdminM       uint64    `cbor:"10,keyasint,omitempty"` // admin signatures needed from then on
+	Admins       []Admin   `cbor:"9,keyasint,omitempty"`  // the complete new list of admin keys; requires AdminM
+	AdminM       uint64    `cbor:"10,keyasint,omitempty"` // the new number of admin signatures required
 	SM2          *bool     `cbor:"11,keyasint,omitempty"`
 }
 
-// Granted reports whether anything but the admin keys changes: what the organisation was given by vote.
+// Granted reports whether c changes anything other than the admin keys. Such changes need a vote.
 func (c *OrganisationChange) Granted() bool {
 	return c.LegalName != nil || c.Roles != nil || c.Profiles != nil || c.QuotaDay != nil || c.QuotaTotal != nil || c.LegacyRSA != nil ||
 		c.SM2 != nil || c.State != nil
 }
 
-// Admin is an admin key. One that is new to the organisation shows that its holder agreed; one that stays says no more
-// than its SPKI.
+// An Admin is an admin key in an [OrganisationChange]. A key that is new to the organisation needs a proof of
+// possession. An existing key needs only its SPKI.
 type Admin struct {
 	_          struct{} `cbor:",toarray"`
 	SPKI       []byte
-	Alg        int64  // of the possession signature; 0 when there is none
-	Possession []byte // over AdminMessage; empty for a key that stays
+	Alg        int64  // COSE algorithm of Possession; 0 for an existing key
+	Possession []byte // signature over AdminMessage; empty for an existing key
 }
 
-// AdminMessage is what the possession signature of a new admin key covers.
+// AdminMessage returns the message that a new admin key signs as its proof of possession.
 func AdminMessage(org OrgID, spki []byte) []byte {
 	return append(append([]byte("quorate/admin-key/1\n"), org[:]...), spki...)
 }
 
-// NamespaceAction is what becomes of a namespace.
+// NamespaceAction is the kind of a [NamespaceChange].
 type NamespaceAction uint64
 
 const (
-	EndNamespace      NamespaceAction = 1 // with all that is delegated from it
-	TransferNamespace NamespaceAction = 2 // to another owner; what is published keeps its voucher
+	EndNamespace      NamespaceAction = 1 // also ends all namespaces delegated from it
+	TransferNamespace NamespaceAction = 2 // changes the owner; published certificates keep their endorser
 )
 
-// NamespaceChange ends a namespace or gives it to another organisation. The names of one that was delegated fall back
-// to where they were delegated from.
+// NamespaceChange ends a namespace or transfers it to another organisation. When a delegated namespace ends, its names
+// return to the parent namespace.
 type NamespaceChange struct {
 	Namespace OrgID           `cbor:"1,keyasint"`
 	Action    NamespaceAction `cbor:"2,keyasint"`
-	Owner     *OrgID          `cbor:"3,keyasint,omitempty"` // of a transfer: the new one
-	Evidence  *Evidence       `cbor:"4,keyasint,omitempty"` // of a transfer: how the new owner's control was checked
+	Owner     *OrgID          `cbor:"3,keyasint,omitempty"` // transfers only: the new owner
+	Evidence  *Evidence       `cbor:"4,keyasint,omitempty"` // transfers only: how the new owner's control was checked
 }
 
 // Methods of checking that an organisation controls a name.
@@ -162,43 +165,46 @@ const (
 	MethodContract uint64 = 3 // a document between the parties
 )
 
-// Evidence is how control of a namespace was checked: claimed by who registers it, and voted on with it.
+// Evidence describes how an organisation's control of a namespace was checked. The registrant supplies it, and the
+// members vote on it with the registration.
 type Evidence struct {
 	Method   uint64 `cbor:"1,keyasint"`
-	Document Hash   `cbor:"2,keyasint"` // SHA-256 of what was seen
+	Document Hash   `cbor:"2,keyasint"` // SHA-256 of the record or document that was checked
 	Checked  Millis `cbor:"3,keyasint"`
 }
 
 func (e *Evidence) check() error {
 	if e != nil && (e.Method < MethodDNS || e.Method > MethodContract) {
-		return fmt.Errorf("control checked by method %d", e.Method)
+		return fmt.Errorf("unknown method %d for checking control of a namespace", e.Method)
 	}
 	return nil
 }
 
-// CutOff is a bulk revocation. It revokes the certificates of a line key, a CA, an organisation or a batch from a leaf on,
-// and stops further publications.
+// CutOff is a bulk revocation. It revokes the certificates of a line key, a CA, an organisation or a batch that were
+// published at or after a log index, and it stops further publications.
 type CutOff struct {
-	Scope  Scope  `cbor:"1,keyasint"` // ScopeBatch, ScopeLineKey, ScopeCA or ScopeOrganisation
-	Target []byte `cbor:"2,keyasint"` // id of the line key or of the CA's key (32 bytes), of the batch (20) or of the organisation (16)
-	From   uint64 `cbor:"3,keyasint"` // first leaf
-	Reason uint64 `cbor:"4,keyasint"` // RFC 5280
+	Scope Scope `cbor:"1,keyasint"` // ScopeBatch, ScopeLineKey, ScopeCA or ScopeOrganisation
+	// Target is the id of the line key or CA key (32 bytes), the batch (20 bytes) or the organisation (16 bytes).
+	Target []byte `cbor:"2,keyasint"`
+	From   uint64 `cbor:"3,keyasint"` // first log index to revoke
+	Reason uint64 `cbor:"4,keyasint"` // RFC 5280 reason code
 }
 
-// CutEffect is a cut-off as it took effect, in the leaf that brought it.
+// A CutEffect describes a bulk revocation in the log entry that enacted it.
 type CutEffect struct {
 	_      struct{} `cbor:",toarray"`
 	Scope  Scope
 	Target []byte
 	From   uint64
 	Reason uint64
-	Runs   uint64 // runs of leaves that are revoked
-	Leaves uint64 // leaves in them
+	Runs   uint64 // number of runs of revoked entries
+	Leaves uint64 // total number of entries in those runs
 	Hash   Hash   // RFC 6962 tree hash over the encoded runs, in order
 }
 
-// Covers reports whether a publication at a leaf, of these effects, is revoked by this cut-off, which the leaf at
-// brought: who vouched for it is cut off, a line key as a line key and a CA as a CA, or its owner.
+// Covers reports whether this bulk revocation, enacted at log index at, revokes the publication at index leaf. p holds
+// the publication's effects. The index must be in range, and the target must be the publication's endorser, service
+// key, batch or owner, as the scope requires.
 func (c *CutEffect) Covers(leaf, at uint64, p *Effects) bool {
 	if !c.spans(leaf, at) {
 		return false
@@ -219,7 +225,8 @@ func (c *CutEffect) Covers(leaf, at uint64, p *Effects) bool {
 
 func (c *CutEffect) spans(leaf, at uint64) bool { return c.From <= leaf && leaf < at }
 
-// CutSpanning is the first of a leaf's cut-offs whose leaves span one; nil when there is none.
+// CutSpanning returns the first bulk revocation in e whose range includes the log index leaf, or nil. at is the index
+// of the entry that e belongs to.
 func (e *Effects) CutSpanning(leaf, at uint64) *CutEffect {
 	for i := range e.Cuts {
 		if e.Cuts[i].spans(leaf, at) {
@@ -229,24 +236,26 @@ func (e *Effects) CutSpanning(leaf, at uint64) *CutEffect {
 	return nil
 }
 
-// Cut is a cut-off in the record of a line key, CA's key or organisation. What it vouched for at leaves from From on
-// and before Leaf is revoked.
+// A Cut is a bulk revocation as stored in the record of a line key, CA key, organisation or batch. It revokes the
+// target's certificates with log indexes in [From, Leaf).
 type Cut struct {
 	_         struct{} `cbor:",toarray"`
 	From      uint64
-	Leaf      uint64 // that brought it: the cut-off, or the vote that decided
+	Leaf      uint64 // log index of the bulk revocation, or of the vote that enacted it
 	Time      Millis // block time
-	Reason    uint64 // RFC 5280
+	Reason    uint64 // RFC 5280 reason code
 	Authority Authority
 }
 
-// Covers reports whether the cut-off revoked a leaf that its line key or organisation vouched for.
+// Covers reports whether the log index leaf is in the revoked range.
 func (c *Cut) Covers(leaf uint64) bool { return c.From <= leaf && leaf < c.Leaf }
 
-// CutOff gives the certificates of a key the status they have: a KeyRecord says nothing of the cut-offs of who vouched.
-// cuts finds those of a line key, a CA's key, an organisation or a batch, by its id. What was revoked by itself
-// keeps its own date, because it was so before: nothing that is cut off is revoked again. Else the first cut-off that
-// covers a certificate is its cause. Whoever reads the status of a KeyRecord reads it after this.
+// CutOff applies bulk revocations to the certificates in k. A stored KeyRecord does not reflect them, so callers must
+// call CutOff before they read a status. cuts returns the bulk revocations of a line key, CA key, organisation or
+// batch, given its id.
+//
+// A certificate that is already revoked keeps its cause and date, because its own revocation must have come first. For
+// any other certificate, the earliest bulk revocation that covers it becomes the cause.
 func (k *KeyRecord) CutOff(cuts func(target []byte) ([]Cut, error)) error {
 	owners, err := cuts(k.Owner[:])
 	if err != nil {
@@ -282,8 +291,8 @@ func (k *KeyRecord) CutOff(cuts func(target []byte) ([]Cut, error)) error {
 	return nil
 }
 
-// CutsOf reads the cut-offs of a line key, CA's key, organisation or batch, by its id. get reads one record, and returns
-// false if there is none.
+// CutsOf returns the bulk revocations of the line key, CA key, organisation or batch whose id is target. get reads one
+// record, and returns false if there is none.
 func CutsOf(target []byte, get func(kind RecordKind, key []byte, into any) (bool, error)) ([]Cut, error) {
 	if len(target) == len(BatchID{}) {
 		var b BatchRecord
@@ -300,9 +309,9 @@ func CutsOf(target []byte, get func(kind RecordKind, key []byte, into any) (bool
 	return k.Cuts, err
 }
 
-// Countersigned reports whether what a line key or a CA vouches for needs the signatures of its owner's admins. It does
-// if the key was cut off, or if its owner was cut off after the key was registered. owner is the owner's record, or nil
-// if that is not known.
+// Countersigned reports whether certificates endorsed by this line key or CA also need the signatures of the owner's
+// admins. They do if the key was bulk-revoked, or if its owner was bulk-revoked after the key was registered. owner may
+// be nil if the owner's record is not available.
 func (k *RegisteredKey) Countersigned(owner *OrgRecord) bool {
 	if k.Role != KeyRoleLine && k.Role != KeyRoleCA {
 		return false
@@ -310,7 +319,7 @@ func (k *RegisteredKey) Countersigned(owner *OrgRecord) bool {
 	return len(k.Cuts) > 0 || owner != nil && slices.ContainsFunc(owner.Cuts, func(c Cut) bool { return k.Leaf < c.Leaf })
 }
 
-// VouchedRun is consecutive leaves of one transaction that one line key, or CA, vouched for.
+// A VouchedRun is a range of consecutive log entries, from one transaction, that one line key or CA endorsed.
 type VouchedRun struct {
 	_     struct{} `cbor:",toarray"`
 	First uint64
@@ -322,9 +331,9 @@ func checkOrganisationChange(c *OrganisationChange) error {
 	case !c.Granted() && c.Admins == nil && c.AdminM == 0:
 		return errors.New("nothing to change")
 	case (len(c.Admins) == 0) != (c.AdminM == 0):
-		return errors.New("admin keys and their number needed go together")
+		return errors.New("the admin keys and the number of required signatures must be set together")
 	case len(c.Admins) > 16:
-		return fmt.Errorf("%d admin keys", len(c.Admins))
+		return fmt.Errorf("too many admin keys: %d", len(c.Admins))
 	case c.State != nil && *c.State > OrgEnded:
 		return fmt.Errorf("%v", *c.State)
 	}
@@ -333,10 +342,10 @@ func checkOrganisationChange(c *OrganisationChange) error {
 
 func checkNamespaceChange(c *NamespaceChange) error {
 	if c.Action != EndNamespace && c.Action != TransferNamespace {
-		return fmt.Errorf("namespace action %d", c.Action)
+		return fmt.Errorf("unknown namespace action %d", c.Action)
 	}
 	if (c.Action == TransferNamespace) != (c.Owner != nil) || c.Action == EndNamespace && c.Evidence != nil {
-		return errors.New("a new owner and evidence go with a transfer, and only with it")
+		return errors.New("a transfer requires a new owner, and only a transfer may have a new owner or evidence")
 	}
 	return c.Evidence.check()
 }
@@ -350,10 +359,10 @@ func checkCutOff(c *CutOff) error {
 	case ScopeOrganisation:
 		size = len(OrgID{})
 	default:
-		return fmt.Errorf("a cut-off of scope %d", c.Scope)
+		return fmt.Errorf("scope %d is not valid for a bulk revocation", c.Scope)
 	}
 	if len(c.Target) != size {
-		return fmt.Errorf("a target of %d bytes", len(c.Target))
+		return fmt.Errorf("a target of %d bytes does not match the scope", len(c.Target))
 	}
 	return nil
 }

@@ -8,39 +8,40 @@ import (
 	"slices"
 )
 
-// OpChannel is about a further channel of the consortium. Within a proposal it creates one. By
-// itself, signed by one member, it restates one that is in force, and is refused unless it says exactly that: a receipt
-// of such a leaf proves the channel.
+// OpChannel describes an additional channel of the consortium. In a proposal, it creates the channel. On its own,
+// signed by one member, it restates an existing channel and is rejected unless it matches that channel exactly. The
+// receipt of such a restatement therefore proves that the channel exists.
 const OpChannel Op = 77
 
-// Channel is all that the main channel knows of a further one, and so all that members outside it do.
+// Channel is the main channel's description of an additional channel. Members outside that channel learn nothing else
+// about it.
 type Channel struct {
 	Name     string    `cbor:"1,keyasint"` // [a-z0-9-]{1,32}
-	ID       Hash      `cbor:"2,keyasint"` // of its genesis transaction
-	Genesis  Hash      `cbor:"3,keyasint"` // SHA-256 of its genesis block's bytes
-	Members  []uint64  `cbor:"4,keyasint"` // their numbers on the main channel, and on this one; ascending
-	Consents []Consent `cbor:"5,keyasint"` // one of each member, in the same order
+	ID       Hash      `cbor:"2,keyasint"` // id of the channel's genesis transaction
+	Genesis  Hash      `cbor:"3,keyasint"` // SHA-256 of the encoded genesis block
+	Members  []uint64  `cbor:"4,keyasint"` // member numbers, ascending; the same on both channels
+	Consents []Consent `cbor:"5,keyasint"` // one for each member, in the same order
 }
 
-// MaxChannels is how many further channels a consortium may have.
+// MaxChannels is the maximum number of channels in a consortium, not counting the main channel.
 const MaxChannels = 256
 
-// FurtherChannel is a channel that was created.
+// FurtherChannel is the main channel's record of an additional channel.
 type FurtherChannel struct {
 	Channel
-	Leaf     uint64 `cbor:"20,keyasint"`           // of the proposal
-	Decision uint64 `cbor:"21,keyasint"`           // leaf of the vote that decided
-	Restated uint64 `cbor:"22,keyasint,omitempty"` // newest leaf that restates it; 0: none yet
+	Leaf     uint64 `cbor:"20,keyasint"`           // log index of the proposal
+	Decision uint64 `cbor:"21,keyasint"`           // log index of the deciding vote
+	Restated uint64 `cbor:"22,keyasint,omitempty"` // log index of the latest restatement, or 0
 }
 
-// Consent is a member's signature over ConsentMessage, by its governance key.
+// A Consent is a signature by a member's governance key over [Channel.ConsentMessage].
 type Consent struct {
 	_         struct{} `cbor:",toarray"`
 	Alg       int64
 	Signature []byte // 64 to 1,024 bytes; ECDSA as r||s
 }
 
-// ConsentContext precedes what a member signs to say that it is to be a member of a further channel.
+// ConsentContext is the domain separation prefix of [Channel.ConsentMessage].
 const ConsentContext = "quorate/channel/1\n"
 
 type consented struct {
@@ -51,8 +52,9 @@ type consented struct {
 	Members []uint64
 }
 
-// ConsentMessage is what every member of a further channel signs: which channel creates it, its name and id, and who is
-// in it. The id is of everything that the channel begins with. The block is not in it: it is made when all have signed.
+// ConsentMessage returns the message that each member signs to agree to join the channel. It covers the main channel's
+// id and the new channel's name, id and members. The id in turn commits to the whole genesis transaction. The message
+// cannot cover the genesis block, which is built only after all members have signed.
 func (c *Channel) ConsentMessage(main Hash) []byte {
 	return append([]byte(ConsentContext), Encode(consented{Main: main, Name: c.Name, ID: c.ID, Members: c.Members})...)
 }
@@ -60,28 +62,29 @@ func (c *Channel) ConsentMessage(main Hash) []byte {
 func (c *Channel) check() error {
 	switch {
 	case !ValidName(c.Name):
-		return fmt.Errorf("name %q", c.Name)
+		return fmt.Errorf("invalid channel name %q", c.Name)
 	case c.ID == Hash{} || c.Genesis == Hash{}:
-		return errors.New("no id, or no genesis block")
+		return errors.New("the channel id or the hash of its genesis block is missing")
 	case len(c.Members) == 0 || len(c.Members) > MaxMembers || len(c.Members) != len(c.Consents):
-		return fmt.Errorf("%d members and %d consents", len(c.Members), len(c.Consents))
+		return fmt.Errorf("the channel has %d members and %d consents, but needs 1 to %d members with one consent each",
+			len(c.Members), len(c.Consents), MaxMembers)
 	}
 	for i, n := range c.Members {
 		if n == 0 || i > 0 && n <= c.Members[i-1] {
-			return fmt.Errorf("member %d out of order or twice", n)
+			return fmt.Errorf("member number %d is zero, repeated or out of order", n)
 		}
 		if size := len(c.Consents[i].Signature); size < 64 || size > 1024 {
-			return fmt.Errorf("a consent of %d bytes", size)
+			return fmt.Errorf("invalid consent signature size: %d bytes", size)
 		}
 	}
 	return nil
 }
 
-// ChannelDraft is the genesis of a channel before its members have signed: a file that goes round among them.
+// A ChannelDraft is a channel's unsigned genesis transaction. The members exchange it as a file and each signs it.
 type ChannelDraft struct {
 	Version uint64   `cbor:"1,keyasint"` // 1
-	Main    Hash     `cbor:"2,keyasint"` // id of the main channel; zero in the draft of that one itself
-	Payload []byte   `cbor:"3,keyasint"` // of the genesis transaction
+	Main    Hash     `cbor:"2,keyasint"` // id of the main channel; zero in a draft of the main channel
+	Payload []byte   `cbor:"3,keyasint"` // payload of the genesis transaction
 	Bodies  [][]byte `cbor:"4,keyasint"`
 
 	tx         Tx
@@ -89,10 +92,10 @@ type ChannelDraft struct {
 	set        *MemberSet
 }
 
-// MaxDraft bounds a draft, in bytes.
+// MaxDraft is the maximum size of an encoded ChannelDraft, in bytes.
 const MaxDraft = MaxSubmission
 
-// Draft is the founding without the members' signatures.
+// Draft returns the genesis transaction that f describes, without the members' signatures.
 func (f Founding) Draft() (*ChannelDraft, error) {
 	bodies, err := f.bodies()
 	if err != nil {
@@ -111,28 +114,28 @@ func (f Founding) Draft() (*ChannelDraft, error) {
 	return ParseChannelDraft(Encode(d))
 }
 
-// ParseChannelDraft decodes a draft and checks that it hangs together. Whether it is a genesis that the rules accept
-// shows when it is judged.
+// ParseChannelDraft decodes a draft and checks that its parts are consistent. It does not check that the genesis
+// transaction is valid, which package ledger/state does.
 func ParseChannelDraft(raw []byte) (*ChannelDraft, error) {
 	if len(raw) > MaxDraft {
-		return nil, fmt.Errorf("a draft of %d bytes", len(raw))
+		return nil, fmt.Errorf("the draft is too large: %d bytes", len(raw))
 	}
 	var d ChannelDraft
 	if err := Decode(raw, &d); err != nil {
 		return nil, err
 	}
 	if d.Version != 1 {
-		return nil, fmt.Errorf("draft version %d", d.Version)
+		return nil, fmt.Errorf("unsupported draft version %d", d.Version)
 	}
 	if err := Decode(d.Payload, &d.tx); err != nil {
 		return nil, err
 	}
 	if len(d.Bodies) == 0 || len(d.Bodies) != len(d.tx.Bodies) {
-		return nil, fmt.Errorf("%d bodies, %d digests", len(d.Bodies), len(d.tx.Bodies))
+		return nil, fmt.Errorf("the transaction has %d bodies but %d digests", len(d.Bodies), len(d.tx.Bodies))
 	}
 	for i, b := range d.Bodies {
 		if Sum(b) != d.tx.Bodies[i] {
-			return nil, fmt.Errorf("body %d is not the one that is to be signed", i)
+			return nil, fmt.Errorf("body %d does not match its digest in the transaction", i)
 		}
 	}
 	_, args, err := ParseBody(d.Bodies[0])
@@ -141,7 +144,7 @@ func ParseChannelDraft(raw []byte) (*ChannelDraft, error) {
 	}
 	c, ok := args.(*Consortium)
 	if !ok || c.Main == nil && d.Main != (Hash{}) || c.Main != nil && (*c.Main != d.Main || d.Main == Hash{}) {
-		return nil, errors.New("it does not found a channel of this main channel")
+		return nil, errors.New("the draft's first operation does not create a channel under the main channel that the draft names")
 	}
 	d.consortium = c
 	d.set, err = ParseMemberSet(c.MemberSet)
@@ -151,19 +154,19 @@ func ParseChannelDraft(raw []byte) (*ChannelDraft, error) {
 // Encode returns the draft's bytes.
 func (d *ChannelDraft) Encode() []byte { return Encode(d) }
 
-// ID is the id that the channel will have.
+// ID returns the id that the channel will have.
 func (d *ChannelDraft) ID() Hash { return Sum(d.Payload) }
 
-// Seed is what the ids of its records derive from.
+// Seed returns the seed from which the ids of the genesis records are derived. See [RecordID].
 func (d *ChannelDraft) Seed() Hash { return GenesisSeed(d.tx.Nonce) }
 
-// Members is the member set that the channel begins with.
+// Members returns the channel's initial member set.
 func (d *ChannelDraft) Members() *MemberSet { return d.set }
 
-// Time is the time of the genesis block, which follows from the transaction's expiry.
+// Time returns the time of the genesis block, which is derived from the transaction's expiry.
 func (d *ChannelDraft) Time() Millis { return d.tx.Expiry - min(d.tx.Expiry, MaxExpiryAhead) }
 
-// Channel is what the main channel is told, without the block and the consents.
+// Channel returns the channel's description for the main channel, with Genesis and Consents unset.
 func (d *ChannelDraft) Channel() *Channel {
 	c := &Channel{Name: d.consortium.Channel, ID: d.ID()}
 	for _, m := range d.set.Members {
@@ -172,34 +175,34 @@ func (d *ChannelDraft) Channel() *Channel {
 	return c
 }
 
-// DraftSignature is what a member hands back: its signature on the genesis transaction, and its consent.
+// A DraftSignature is a member's reply to a draft: its signature on the genesis transaction, and its consent.
 type DraftSignature struct {
 	Version   uint64  `cbor:"1,keyasint"` // 1
-	ID        Hash    `cbor:"2,keyasint"` // of the draft
-	Protected []byte  `cbor:"3,keyasint"` // as in an envelope
+	ID        Hash    `cbor:"2,keyasint"` // see ChannelDraft.ID
+	Protected []byte  `cbor:"3,keyasint"` // COSE protected header of the signature
 	Signature []byte  `cbor:"4,keyasint"`
-	Consent   Consent `cbor:"5,keyasint"` // empty for the main channel: nobody is there to be told
+	Consent   Consent `cbor:"5,keyasint"` // has no signature in a draft of the main channel
 }
 
-// ParseDraftSignature decodes what Sign made.
+// ParseDraftSignature decodes an encoded DraftSignature. It does not verify the signatures.
 func ParseDraftSignature(raw []byte) (*DraftSignature, error) {
 	if len(raw) > 4<<10 {
-		return nil, fmt.Errorf("a signature of %d bytes", len(raw))
+		return nil, fmt.Errorf("invalid signature size: %d bytes", len(raw))
 	}
 	var s DraftSignature
 	if err := Decode(raw, &s); err != nil {
 		return nil, err
 	}
 	if s.Version != 1 {
-		return nil, fmt.Errorf("signature version %d", s.Version)
+		return nil, fmt.Errorf("unsupported signature version %d", s.Version)
 	}
 	return &s, nil
 }
 
-// Sign signs the draft by a member's governance key.
+// Sign signs the draft with a member's governance key.
 func (d *ChannelDraft) Sign(key Signer) (*DraftSignature, error) {
 	if !slices.Contains(d.tx.Signers, key.KeyID()) {
-		return nil, errors.New("the key is no governance key of the channel's members")
+		return nil, errors.New("the key is not the governance key of a member of the channel")
 	}
 	s := &DraftSignature{Version: 1, ID: d.ID(), Protected: Encode(coseHeader{Alg: key.Alg(), KID: key.KeyID()}), Consent: Consent{Alg: key.Alg()}}
 	var err error
@@ -215,9 +218,10 @@ func (d *ChannelDraft) Sign(key Signer) (*DraftSignature, error) {
 	return s, nil
 }
 
-// Complete makes the genesis block, and what the main channel is asked to create (nil for itself), of the signatures of
-// all members. block is the block key of one of them. The signatures are not verified here: judging the block, and the
-// proposal, does.
+// Complete builds the genesis block from the signatures of all members, and signs it with block, which is one member's
+// block key. It also returns the Channel to propose on the main channel, or nil if the draft is for the main channel.
+//
+// Complete does not verify the signatures. They are verified when the block and the proposal are validated.
 func (d *ChannelDraft) Complete(sigs []*DraftSignature, block ed25519.PrivateKey) ([]byte, *Channel, error) {
 	by := map[Hash]*DraftSignature{}
 	for _, s := range sigs {
@@ -226,7 +230,7 @@ func (d *ChannelDraft) Complete(sigs []*DraftSignature, block ed25519.PrivateKey
 			return nil, nil, err
 		}
 		if s.ID != d.ID() || !slices.Contains(d.tx.Signers, h.KID) {
-			return nil, nil, fmt.Errorf("a signature by key %x is not of this draft", h.KID)
+			return nil, nil, fmt.Errorf("the signature by key %x does not belong to this draft", h.KID)
 		}
 		by[h.KID] = s
 	}
@@ -252,16 +256,17 @@ func (d *ChannelDraft) Complete(sigs []*DraftSignature, block ed25519.PrivateKey
 	return genesis, c, c.check()
 }
 
-// ChannelProof is all that somebody who trusts the main channel's policy needs to trust a further channel's log: a
-// statement by the main channel, and what the id in it is the hash of, as far as that says who the members are.
+// A ChannelProof lets a relying party that trusts the main channel also trust an additional channel. It contains the
+// main channel's statement of the channel id, and the parts of the genesis transaction that link this id to the
+// channel's members.
 type ChannelProof struct {
 	Version   uint64 `cbor:"1,keyasint"` // 1
-	Statement []byte `cbor:"2,keyasint"` // receipt of a leaf of the main channel's log that restates the channel
-	Payload   []byte `cbor:"3,keyasint"` // of the channel's genesis transaction
-	Founding  []byte `cbor:"4,keyasint"` // its first operation's body: consortium, channel, member set
+	Statement []byte `cbor:"2,keyasint"` // receipt of a main channel entry that restates the channel
+	Payload   []byte `cbor:"3,keyasint"` // payload of the channel's genesis transaction
+	Founding  []byte `cbor:"4,keyasint"` // body of the first genesis operation, which has the member set
 }
 
-// MaxChannelProof bounds a ChannelProof, in bytes.
+// MaxChannelProof is the maximum size of an encoded ChannelProof, in bytes.
 const MaxChannelProof = 256 << 10
 
 // Encode returns the proof's bytes.
@@ -270,23 +275,23 @@ func (p *ChannelProof) Encode() []byte {
 	return Encode(p)
 }
 
-// ParseChannelProof decodes a proof. What it proves, package verify says.
+// ParseChannelProof decodes a proof without verifying it. Use verify.Channel to verify it.
 func ParseChannelProof(raw []byte) (*ChannelProof, error) {
 	if len(raw) > MaxChannelProof {
-		return nil, fmt.Errorf("a channel's proof of %d bytes", len(raw))
+		return nil, fmt.Errorf("the channel proof is too large: %d bytes", len(raw))
 	}
 	var p ChannelProof
 	if err := Decode(raw, &p); err != nil {
 		return nil, err
 	}
 	if p.Version != 1 {
-		return nil, fmt.Errorf("proof version %d", p.Version)
+		return nil, fmt.Errorf("unsupported proof version %d", p.Version)
 	}
 	return &p, nil
 }
 
-// Genesis checks that the proof's parts are those of one genesis transaction, and returns the id that it gives its
-// channel and the operation that founds it.
+// Genesis checks that Payload and Founding belong to the same genesis transaction. It returns the channel id and the
+// transaction's first operation.
 func (p *ChannelProof) Genesis() (Hash, *Consortium, error) {
 	var tx Tx
 	if err := Decode(p.Payload, &tx); err != nil {
@@ -301,7 +306,7 @@ func (p *ChannelProof) Genesis() (Hash, *Consortium, error) {
 	}
 	c, ok := args.(*Consortium)
 	if !ok {
-		return Hash{}, nil, errors.New("the first operation of genesis founds nothing")
+		return Hash{}, nil, errors.New("the first genesis operation does not create a channel")
 	}
 	return Sum(p.Payload), c, nil
 }

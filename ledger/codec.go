@@ -9,8 +9,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// ErrNotCanonical means that bytes decode but are not the one encoding of what they say.
-var ErrNotCanonical = errors.New("not in the one accepted encoding")
+// ErrNotCanonical means that the input is not the canonical encoding of a value of the expected type.
+var ErrNotCanonical = errors.New("not canonically encoded")
 
 type codec struct {
 	enc cbor.EncMode
@@ -19,7 +19,7 @@ type codec struct {
 
 var newCodec = sync.OnceValue(func() codec {
 	opts := cbor.CoreDetEncOptions()
-	opts.NilContainers = cbor.NilContainerAsEmpty // never null, so a null re-encodes to something else and is refused
+	opts.NilContainers = cbor.NilContainerAsEmpty // never encode null, so that Decode rejects it
 	enc, err := opts.EncMode()
 	if err != nil {
 		panic(fmt.Errorf("the CBOR encoding options are constants: %w", err))
@@ -40,7 +40,8 @@ var newCodec = sync.OnceValue(func() codec {
 	return codec{enc, dec}
 })
 
-// Encode returns the one encoding of v. It fails only on types that this package never passes.
+// Encode returns the canonical CBOR encoding of v. It panics if v cannot be encoded, which does not happen for the
+// types of this package.
 func Encode(v any) []byte {
 	b, err := newCodec().enc.Marshal(v)
 	if err != nil {
@@ -49,8 +50,10 @@ func Encode(v any) []byte {
 	return b
 }
 
-// Decode reads data into v and demands that v encodes to exactly these bytes again, so that missing keys, long
-// integers, wrong order and over-long or short byte strings are all refused. The caller checks the size before.
+// Decode decodes data into v and checks that v encodes to exactly the same bytes. It therefore rejects missing or
+// misordered map keys, integers that are not in their shortest form, and fixed-size byte strings of the wrong length.
+//
+// The caller must limit the size of data. Byte strings in v may share memory with data.
 func Decode(data []byte, v any) error {
 	if r, ok := v.(byHand); ok {
 		if !r.decode(data) {

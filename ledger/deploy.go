@@ -13,8 +13,8 @@ const (
 	MaxSourcePart = 16_000 // bytes
 	MaxParameters = 8_192  // bytes
 	MaxRoleScope  = 128    // bytes
-	MaxOwnRoles   = 32     // that one organisation gives one key in one contract
-	MaxRoles      = 512    // of one key in one contract
+	MaxOwnRoles   = 32     // roles that one organisation gives one key in one contract
+	MaxRoles      = 512    // roles of one key in one contract
 )
 
 // Source stores a part of a contract's source text under its SHA-256. A whole text may not fit in one operation.
@@ -74,8 +74,8 @@ func ReadSource(get GetRecord, parts []Hash) (source []byte, err error) {
 type ContractRecord struct {
 	Deploy
 	Code     Hash   `cbor:"20,keyasint"`           // SHA-256 of the source text
-	Leaf     uint64 `cbor:"21,keyasint"`           // the proposal or genesis operation that deployed this version
-	Decision uint64 `cbor:"22,keyasint,omitempty"` // the vote that approved the proposal
+	Leaf     uint64 `cbor:"21,keyasint"`           // log index of the proposal or genesis operation that deployed it
+	Decision uint64 `cbor:"22,keyasint,omitempty"` // log index of the vote that approved the proposal
 }
 
 // ReadContract returns the record of a contract, or nil.
@@ -93,7 +93,7 @@ type Appoint struct {
 	Contract     string `cbor:"1,keyasint"`
 	Organisation OrgID  `cbor:"2,keyasint"`
 	Key          Hash   `cbor:"3,keyasint"`           // SHA-256 of the SubjectPublicKeyInfo
-	Role         string `cbor:"4,keyasint,omitempty"` // a withdrawal without a role ends all that the organisation gave
+	Role         string `cbor:"4,keyasint,omitempty"` // if empty, a withdrawal ends all roles from this organisation
 	Scope        string `cbor:"5,keyasint,omitempty"` // a withdrawal without a scope ends the role in every scope
 	Withdraw     bool   `cbor:"6,keyasint,omitempty"`
 }

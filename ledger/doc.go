@@ -1,9 +1,25 @@
-// Package ledger is the vocabulary of the ledger: transactions, blocks, entries, receipts and status proofs as
-// bytes, and the two interfaces (Reader, Submitter) through which everything outside talks to a ledger.
+// Package ledger defines the ledger's data types and their encodings: transactions, blocks, log entries, receipts and
+// status proofs. It also defines [Reader] and [Submitter], the interfaces through which all other code uses a ledger.
 //
-// It promises that every format has exactly one encoding (deterministic CBOR, RFC 8949 section 4.2.1, strict on
-// decoding: whatever does not re-encode to its own bytes is refused) and that sizes are checked before anything
-// is allocated. docs/reference/formats/README.md is the truth about the bytes.
+// Every value has exactly one encoding, which is deterministic CBOR (RFC 8949 section 4.2.1). Decoding rejects input
+// that does not re-encode to the same bytes, and the parsers check sizes before they allocate memory. The formats are
+// specified in docs/reference/formats.
 //
-// It must never judge: what is accepted is decided in ledger/state. It has no I/O and no clock.
+// This package does no I/O and reads no clock. It checks only that data is well formed. Package ledger/state decides
+// whether a transaction is accepted.
+//
+// # Terms
+//
+//   - A consortium's members run the nodes. A quorum is more than two thirds of the n members, and f is n minus the
+//     quorum. A block is final once a quorum has cosigned a checkpoint that contains it.
+//   - A channel is one ledger of the consortium. It has one Merkle tree, whose leaves are the log entries. A number
+//     named Leaf is a log index, not an end-entity certificate.
+//   - A channel's logs are numbered. To recover from a dishonest leader, the members seal the current log and open the
+//     next one, which continues the same tree.
+//   - An epoch is the last entry of a block. It commits to the status of all earlier entries.
+//   - A receipt proves that an entry is in the log. A status proof proves an entry's status as of an epoch.
+//   - A line key is a factory's signing key. A voucher is the line key or CA that endorsed a certificate.
+//   - A cut-off is a bulk revocation. A claim is an operator's activation of a device. A finding is a report that a
+//     member misbehaved.
+//   - In the layout of a key or a message, u16 and u64 are big-endian integers and || is concatenation.
 package ledger

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
-// Kind is the kind of a leaf. Append-only.
+// Kind is the type of a log entry. The values are part of the wire format and must not be renumbered.
 type Kind uint64
 
 const (
@@ -21,7 +21,7 @@ const (
 	KindWrite   Kind = 5
 )
 
-// TxLeaf records an authenticated transaction and its verdicts.
+// TxLeaf is the log entry for an authenticated transaction. It records the result code of each operation.
 type TxLeaf struct {
 	Envelope []byte        `cbor:"1,keyasint"`
 	Codes    []reason.Code `cbor:"2,keyasint"` // one per operation
@@ -29,27 +29,27 @@ type TxLeaf struct {
 	Writes []uint16 `cbor:"3,keyasint,omitempty"`
 }
 
-// OpLeaf records an accepted operation.
+// OpLeaf is the log entry for an accepted operation.
 type OpLeaf struct {
-	Tx       uint64  `cbor:"1,keyasint"` // index of the transaction leaf
-	Position uint64  `cbor:"2,keyasint"` // of the operation in it
+	Tx       uint64  `cbor:"1,keyasint"` // log index of the transaction's entry
+	Position uint64  `cbor:"2,keyasint"` // position of the operation in the transaction
 	Body     []byte  `cbor:"3,keyasint"`
 	Effects  Effects `cbor:"4,keyasint"`
 }
 
-// NameEvidence says what entitles a certificate to its names.
+// Values of [Effects.Evidence], which says what entitles a certificate to its names.
 const (
 	EvidenceLine  uint64 = 1 // signed by a line key of the namespace's owner
 	EvidenceChain uint64 = 2 // issued by the owner's registered CA
 	EvidenceToken uint64 = 3 // signed by a single-use token key of the owner
-	EvidenceOwner uint64 = 4 // signed by the owner's admins; of a rekey
+	EvidenceOwner uint64 = 4 // a rekey signed by the owner's admins
 )
 
-// Possession says how it was shown that the key is there.
+// Values of [Effects.Possession], which says how possession of the private key was proved.
 const (
-	PossessionSelf  uint64 = 1 // the certificate's own signature (replayable, and recorded as such)
-	PossessionProof uint64 = 2 // a signature over a ProofMessage, which counts once
-	// PossessionRequest is that the key signed the transaction, which counts once; of what a CA vouches for.
+	PossessionSelf  uint64 = 1 // the certificate's self-signature, which can be replayed
+	PossessionProof uint64 = 2 // a single-use signature over ProofMessage
+	// PossessionRequest means that the key of a CA-issued certificate signed the transaction, which cannot be replayed.
 	PossessionRequest uint64 = 4
 	// PossessionAttested means that the operator states that it checked an enrolment protocol's proof. The ledger has
 	// only the hash of that proof.
@@ -58,11 +58,11 @@ const (
 	PossessionNone uint64 = 6
 )
 
-// Authority is in which capacity a status was changed, lowest first.
+// Authority is the role in which a signer changed a status. Higher values have more authority.
 type Authority uint64
 
 const (
-	BySelf      Authority = 1 // the key itself
+	BySelf      Authority = 1 // the certificate's own key
 	ByLineKey   Authority = 2 // a line key or a service key
 	ByCustodian Authority = 3
 	ByOwner     Authority = 4 // the owner's admin keys, m of n
@@ -85,34 +85,39 @@ func (a Authority) String() string {
 	return fmt.Sprintf("authority %d", uint64(a))
 }
 
-// Effects are what judgement found and fold applies.
+// Effects are the results of validating an operation. They are stored in the log entry, so that a node can apply the
+// entry to its state without validating it again.
 type Effects struct {
-	Owner      *OrgID    `cbor:"1,keyasint,omitempty"`
-	Evidence   uint64    `cbor:"2,keyasint,omitempty"`
-	Protection *uint64   `cbor:"3,keyasint,omitempty"` // 0 unknown, 1 secure element, 2 attested
-	Possession uint64    `cbor:"4,keyasint,omitempty"`
-	Runs       []Run     `cbor:"5,keyasint,omitempty"`
-	Voucher    *Hash     `cbor:"6,keyasint,omitempty"` // key id of the line key, or of the CA's key
-	Namespaces []OrgID   `cbor:"7,keyasint,omitempty"`
-	Profile    uint64    `cbor:"8,keyasint,omitempty"`
-	Device     *Hash     `cbor:"9,keyasint,omitempty"`
-	Time       Millis    `cbor:"10,keyasint"`           // block time
-	Batch      *BatchID  `cbor:"11,keyasint,omitempty"` // of a manifest, and of the publications that it endorses
-	Custodian  *OrgID    `cbor:"12,keyasint,omitempty"` // who holds the device afterwards, if not its owner
-	Rules      uint64    `cbor:"13,keyasint"`           // protocol version it was judged by
-	Authority  Authority `cbor:"14,keyasint,omitempty"` // of a status change or life event, or of a line key's registration
-	Members    []uint64  `cbor:"15,keyasint,omitempty"` // members that propose or vote, by number; of a finding, whom it is about
-	Decision   Decision  `cbor:"16,keyasint,omitempty"` // of a vote that decided
+	Owner      *OrgID   `cbor:"1,keyasint,omitempty"`
+	Evidence   uint64   `cbor:"2,keyasint,omitempty"`
+	Protection *uint64  `cbor:"3,keyasint,omitempty"` // 0 unknown, 1 secure element, 2 attested
+	Possession uint64   `cbor:"4,keyasint,omitempty"`
+	Runs       []Run    `cbor:"5,keyasint,omitempty"`
+	Voucher    *Hash    `cbor:"6,keyasint,omitempty"` // key id of the endorsing line key or CA
+	Namespaces []OrgID  `cbor:"7,keyasint,omitempty"`
+	Profile    uint64   `cbor:"8,keyasint,omitempty"`
+	Device     *Hash    `cbor:"9,keyasint,omitempty"`
+	Time       Millis   `cbor:"10,keyasint"`           // block time
+	Batch      *BatchID `cbor:"11,keyasint,omitempty"` // set for a manifest and for the publications that it endorses
+	Custodian  *OrgID   `cbor:"12,keyasint,omitempty"` // the organisation that now holds the device, if not its owner
+	Rules      uint64   `cbor:"13,keyasint"`           // protocol version under which it was validated
+	// Authority is set for a status change, a lifecycle event or the registration of a line key.
+	Authority Authority `cbor:"14,keyasint,omitempty"`
+	// Members lists the numbers of the members that proposed or voted. In a finding, it names the accused member.
+	Members  []uint64 `cbor:"15,keyasint,omitempty"`
+	Decision Decision `cbor:"16,keyasint,omitempty"` // set for a deciding vote
 
-	Cuts []CutEffect `cbor:"20,keyasint,omitempty"` // of a cut-off, and of a vote that decided on some: fold makes the same list
+	// Cuts is set for a bulk revocation, and for a vote that enacted any. Applying the entry recomputes the same list.
+	Cuts []CutEffect `cbor:"20,keyasint,omitempty"`
 
-	Suspension bool `cbor:"21,keyasint,omitempty"` // of a finding: its leaf is a proposal to suspend the member, too (Fact.Suspension)
+	// Suspension is set for a finding that is also a proposal to suspend the member. See [Fact.Suspension].
+	Suspension bool `cbor:"21,keyasint,omitempty"`
 
-	Call       *CallEffect `cbor:"22,keyasint,omitempty"` // of a contract call
+	Call       *CallEffect `cbor:"22,keyasint,omitempty"` // set for a contract call
 	ServiceKey *Hash       `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
 }
 
-// Run gives a status to Count leaves from First on.
+// A Run sets the status of Count consecutive log entries, starting at index First.
 type Run struct {
 	_      struct{} `cbor:",toarray"`
 	First  uint64
@@ -120,25 +125,25 @@ type Run struct {
 	Status Status
 }
 
-// Epoch is the last leaf of every block.
+// An Epoch is the last log entry of a block. It commits to the block's header and to the status of all earlier entries.
 type Epoch struct {
 	Header     SignedHeader `cbor:"1,keyasint"`
-	First      uint64       `cbor:"2,keyasint"` // first leaf of the block
-	StatusRoot Hash         `cbor:"3,keyasint"` // over leaves [0, this leaf)
+	First      uint64       `cbor:"2,keyasint"` // log index of the block's first entry
+	StatusRoot Hash         `cbor:"3,keyasint"` // root of the status chunks for all entries before this one
 	Rules      uint64       `cbor:"4,keyasint"`
 	MemberSet  Hash         `cbor:"5,keyasint"`
-	Leafless   []Leafless   `cbor:"6,keyasint"`           // transactions of the block that left no leaf
+	Leafless   []Leafless   `cbor:"6,keyasint"`           // transactions of the block that have no log entry
 	Keys       *Hash        `cbor:"7,keyasint,omitempty"` // reserved: key dictionary root
 }
 
-// Leafless names a transaction of the block that left no leaf.
+// Leafless identifies a transaction that is in a block but has no log entry.
 type Leafless struct {
 	_        struct{} `cbor:",toarray"`
 	Position uint64
 	Leaf     Hash // tlog.LeafHash of the envelope
 }
 
-// Entry is a decoded leaf: exactly one of the pointers is set.
+// An Entry is a decoded log entry. Exactly one of the pointers is set.
 type Entry struct {
 	Kind    Kind
 	Tx      *TxLeaf
@@ -148,13 +153,12 @@ type Entry struct {
 	Write   *WriteLeaf
 }
 
-// OpeningLeaf is the first leaf of a log's first block, log 0 apart: what made the log go on under this number. Its
-// bytes are those of a SignedOpening; the entry holds them as they are.
+// OpeningLeaf is the first entry of every log except log 0. It holds the encoded [SignedOpening] that started the log.
 type OpeningLeaf struct {
 	BlockOpening
 }
 
-// Encode returns the leaf's bytes.
+// Encode returns the encoded log entry.
 func (l *OpeningLeaf) Encode() []byte { return encodeEntry(KindOpening, l.Raw) }
 
 type entryWire struct {
@@ -165,31 +169,31 @@ type entryWire struct {
 }
 
 func encodeEntry(k Kind, leaf any) []byte {
-	return append([]byte{0x83, 1, byte(k)}, Encode(leaf)...) // an entryWire: an array of three, small numbers first
+	return append([]byte{0x83, 1, byte(k)}, Encode(leaf)...) // the encoding of an entryWire
 }
 
-// Encode returns the leaf's bytes.
+// Encode returns the encoded log entry.
 func (l *TxLeaf) Encode() []byte { return encodeEntry(KindTx, l) }
 
-// Encode returns the leaf's bytes.
+// Encode returns the encoded log entry.
 func (l *OpLeaf) Encode() []byte {
 	return l.append(append(make([]byte, 0, len(l.Body)+256), 0x83, 1, byte(KindOp)))
 }
 
-// Encode returns the leaf's bytes.
+// Encode returns the encoded log entry.
 func (l *Epoch) Encode() []byte { return encodeEntry(KindEpoch, l) }
 
-// ParseEntry decodes a leaf.
+// ParseEntry decodes a log entry.
 func ParseEntry(raw []byte) (*Entry, error) {
 	if len(raw) > MaxEntry {
-		return nil, fmt.Errorf("entry of %d bytes", len(raw))
+		return nil, fmt.Errorf("the entry is too large: %d bytes", len(raw))
 	}
 	var w entryWire
 	if err := Decode(raw, &w); err != nil {
 		return nil, err
 	}
 	if w.Version != 1 {
-		return nil, fmt.Errorf("entry version %d", w.Version)
+		return nil, fmt.Errorf("unsupported entry version %d", w.Version)
 	}
 	e := &Entry{Kind: w.Kind}
 	var leaf any
@@ -218,7 +222,7 @@ func ParseEntry(raw []byte) (*Entry, error) {
 		}
 		return e, nil
 	default:
-		return nil, fmt.Errorf("entry kind %d", w.Kind)
+		return nil, fmt.Errorf("unknown entry kind %d", w.Kind)
 	}
 	if err := Decode(w.Leaf, leaf); err != nil {
 		return nil, err
@@ -229,43 +233,44 @@ func ParseEntry(raw []byte) (*Entry, error) {
 	return e, nil
 }
 
-// IsEpoch says whether a leaf that parses is an epoch entry, at no cost: the encoding leaves one way to begin one.
+// IsEpoch reports whether a well-formed log entry is an epoch. It looks only at the first bytes.
 func IsEpoch(raw []byte) bool {
 	return len(raw) > 3 && raw[0] == 0x83 && raw[1] == 1 && raw[2] == byte(KindEpoch)
 }
 
-// IsOpening says whether a leaf that parses is an opening.
+// IsOpening reports whether a well-formed log entry is an opening. It looks only at the first bytes.
 func IsOpening(raw []byte) bool {
 	return len(raw) > 3 && raw[0] == 0x83 && raw[1] == 1 && raw[2] == byte(KindOpening)
 }
 
-// check holds an entry to the limits that its encoding cannot express.
+// check enforces the limits that decoding does not.
 func (e *Entry) check() error {
 	switch {
 	case e.Tx != nil && (len(e.Tx.Codes) == 0 || len(e.Tx.Codes) > MaxOperations):
-		return fmt.Errorf("%d verdicts", len(e.Tx.Codes))
+		return fmt.Errorf("invalid number of result codes: %d", len(e.Tx.Codes))
 	case e.Tx != nil && len(e.Tx.Writes) > 0 && len(e.Tx.Writes) != len(e.Tx.Codes):
 		return fmt.Errorf("%d counts of writes for %d operations", len(e.Tx.Writes), len(e.Tx.Codes))
 	case e.Write != nil && (len(e.Write.Key) > contract.MaxKey || len(e.Write.Value) > contract.MaxValue):
 		return errors.New("the key or the value of a write is too large")
 	case e.Op != nil && len(e.Op.Effects.Runs) > MaxRuns:
-		return fmt.Errorf("%d status runs", len(e.Op.Effects.Runs))
+		return fmt.Errorf("too many status runs: %d", len(e.Op.Effects.Runs))
 	case e.Op != nil && len(e.Op.Effects.Cuts) > MaxProposalBodies:
-		return fmt.Errorf("%d cut-offs", len(e.Op.Effects.Cuts))
+		return fmt.Errorf("too many bulk revocations: %d", len(e.Op.Effects.Cuts))
 	case e.Epoch != nil && len(e.Epoch.Leafless) > MaxLeafless:
-		return errors.New("too many transactions without a leaf")
+		return errors.New("too many transactions without a log entry")
 	}
 	if e.Op != nil {
 		for _, r := range e.Op.Effects.Runs {
 			if r.Status > Revoked {
-				return fmt.Errorf("status %d", r.Status)
+				return fmt.Errorf("unknown status %d", r.Status)
 			}
 		}
 	}
 	return nil
 }
 
-// PublishedIn is the certificate that an entry publishes; nil when it publishes none, or is no entry.
+// PublishedIn returns the DER certificate that a log entry publishes. It returns nil if the entry is malformed or
+// publishes no certificate.
 func PublishedIn(entry []byte) []byte {
 	if p := PublicationOf(DoneIn(entry)); p != nil {
 		return p.Certificate
@@ -273,7 +278,8 @@ func PublishedIn(entry []byte) []byte {
 	return nil
 }
 
-// DoneIn is what the operation of an entry does, as ParseBody has it; nil when the entry is of none.
+// DoneIn returns the arguments of the operation in a log entry, as [ParseBody] does. It returns nil if the entry is
+// malformed or is not an operation.
 func DoneIn(entry []byte) any {
 	e, err := ParseEntry(entry)
 	if err != nil || e.Op == nil {
@@ -286,8 +292,8 @@ func DoneIn(entry []byte) any {
 	return args
 }
 
-// ReceiptOf is the encoded ReceiptExtra of an entry's receipt, and the certificate that the entry publishes, which the
-// receipt leaves out; nil when it publishes none.
+// ReceiptOf returns the encoded [ReceiptExtra] for a log entry. If the entry publishes a certificate, the extra data
+// omits the certificate and der holds it. Otherwise der is nil.
 func ReceiptOf(entry []byte) (extra, der []byte, err error) {
 	x := ReceiptExtra{Version: 1, Before: entry, After: []byte{}}
 	if der = PublishedIn(entry); der != nil {
@@ -298,14 +304,14 @@ func ReceiptOf(entry []byte) (extra, der []byte, err error) {
 	return Encode(x), der, nil
 }
 
-// SplitPublication cuts a publication's entry around its certificate, so that entry = before || der || after.
+// SplitPublication splits a publication's log entry around its certificate, so that entry = before || der || after.
 func SplitPublication(entry, der []byte) (before, after []byte, err error) {
 	if len(der) == 0 {
 		return nil, nil, errors.New("no certificate to split the entry at")
 	}
 	i := bytes.Index(entry, der)
 	if i < 0 {
-		return nil, nil, errors.New("the entry does not hold this certificate")
+		return nil, nil, errors.New("the entry does not contain this certificate")
 	}
 	return entry[:i:i], entry[i+len(der):], nil
 }

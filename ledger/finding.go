@@ -12,19 +12,19 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Operations that hold members to account.
+// Operations that deal with misbehaving members.
 const (
-	OpFinding  Op = 79 // by whoever signs transactions, and by members' block keys
-	OpStanding Op = 80 // only within a proposal, or of a finding
+	OpFinding  Op = 79 // signed by any key that may sign transactions, or by a member's block key
+	OpStanding Op = 80 // only in a proposal, including the one that a finding opens
 )
 
-// ContradictionKind is what sort of statements contradict each other.
+// ContradictionKind is the type of the two statements in a [Contradiction].
 type ContradictionKind uint64
 
 const (
-	TwoHeaders     ContradictionKind = 1 // by one block key, of one log, height and view
-	TwoCheckpoints ContradictionKind = 2 // cosigned by one key, of one log, which no one tree has both
-	TwoVotes       ContradictionKind = 3 // by one block key, in one place where a member votes once
+	TwoHeaders     ContradictionKind = 1 // two headers by one block key for the same log, height and view
+	TwoCheckpoints ContradictionKind = 2 // two inconsistent checkpoints of one log, cosigned by one key
+	TwoVotes       ContradictionKind = 3 // two conflicting votes by one block key; see LogVote.Contradicts
 )
 
 func (k ContradictionKind) String() string {
@@ -39,41 +39,46 @@ func (k ContradictionKind) String() string {
 	return fmt.Sprintf("kind %d", uint64(k))
 }
 
-// Contradiction is evidence: two statements by one key of a member that no honest member makes both of. It proves
-// itself, whoever shows it: a member that keeps to the protocol cannot be accused by it.
+// A Contradiction is evidence that a member equivocated. It holds two statements, signed by the same key, that an
+// honest member would never both sign. Anyone can verify it, and it cannot be forged against a member that follows the
+// protocol.
 //
-//   - TwoHeaders: the statements are the encodings of two SignedHeaders, in the order of their bytes.
-//   - TwoCheckpoints: two notes with one signature line each, the member's cosignature; the smaller tree first, or in the order of their bytes. Of two
-//     sizes, Root and Consistency show which root the larger tree has at the smaller size: another than was cosigned.
-//   - TwoVotes: the encodings of two SignedLogVotes, in the order of their bytes.
+// First and Second depend on the kind:
 //
-// What it cannot show: that a member cosigned one tree that is not the log, and nothing larger that is. That is a
-// member which went wrong, or was misled, and said one thing only.
+//   - TwoHeaders: two encoded SignedHeaders, in bytewise order.
+//   - TwoCheckpoints: two signed notes, each with the member's cosignature as its only signature. The smaller tree
+//     comes first, and trees of equal size are in bytewise order. If the sizes differ, Root and Consistency prove that
+//     the larger tree had a different root at the smaller size.
+//   - TwoVotes: two encoded SignedLogVotes, in bytewise order.
+//
+// A Contradiction cannot accuse a member that cosigned one wrong tree and nothing that conflicts with it. Such a member
+// is faulty or was misled, but it did not equivocate.
 type Contradiction struct {
-	Version     uint64            `cbor:"1,keyasint"` // 1
-	Kind        ContradictionKind `cbor:"2,keyasint"`
-	First       []byte            `cbor:"3,keyasint"`
-	Second      []byte            `cbor:"4,keyasint"`
-	Root        *Hash             `cbor:"5,keyasint,omitempty"` // of the second checkpoint's tree at the first one's size
-	Consistency []Hash            `cbor:"6,keyasint,omitempty"` // RFC 6962 section 2.1.2, from that root to the second checkpoint's
+	Version uint64            `cbor:"1,keyasint"` // 1
+	Kind    ContradictionKind `cbor:"2,keyasint"`
+	First   []byte            `cbor:"3,keyasint"`
+	Second  []byte            `cbor:"4,keyasint"`
+	Root    *Hash             `cbor:"5,keyasint,omitempty"` // root of the second tree at the size of the first
+	// Proof from Root to the second checkpoint (RFC 6962 section 2.1.2).
+	Consistency []Hash `cbor:"6,keyasint,omitempty"`
 }
 
-// MaxContradiction is the most bytes of a Contradiction's encoding.
+// MaxContradiction is the maximum size of an encoded Contradiction, in bytes.
 const MaxContradiction = 8_192
 
-// MaxFindings is how many findings about one member the log takes. A member, or who has its key, could make
-// contradictions for ever.
+// MaxFindings is the maximum number of findings that the log accepts about one member. Without a limit, anyone with the
+// member's key could fill the log with contradictions.
 const MaxFindings = 64
 
-// FindingExpiry is how long members may vote on the suspension that a finding proposes, in ms.
+// FindingExpiry is how long the members may vote on the suspension that a finding proposes.
 const FindingExpiry Millis = 7 * 24 * 60 * 60 * 1000
 
-// Finding records a contradiction.
+// A Finding is a misbehaviour report. It records a contradiction on the log.
 type Finding struct {
-	Evidence []byte `cbor:"1,keyasint"` // encoding of the Contradiction
+	Evidence []byte `cbor:"1,keyasint"` // an encoded Contradiction
 }
 
-// StandingAction is what a member's standing becomes.
+// StandingAction says whether a [StandingChange] suspends or restores a member.
 type StandingAction uint64
 
 const (
@@ -91,31 +96,32 @@ func (a StandingAction) String() string {
 	return fmt.Sprintf("action %d", uint64(a))
 }
 
-// StandingChange suspends a member or restores it, by vote. Who is suspended leads no block and decides nothing; it
-// stays in the set, and its cosignatures count.
+// StandingChange suspends or restores a member by vote. A suspended member cannot lead blocks or take part in
+// governance decisions. It remains in the member set, and its cosignatures still count.
 type StandingChange struct {
-	Member uint64         `cbor:"1,keyasint"` // by number
+	Member uint64         `cbor:"1,keyasint"` // the member's number
 	Action StandingAction `cbor:"2,keyasint"`
 }
 
-// Fact is what a contradiction proves. Another contradiction that proves the same says nothing new.
+// A Fact is the misbehaviour that a contradiction proves. Contradictions that prove the same Fact are duplicates.
 type Fact struct {
 	Kind    ContradictionKind `cbor:"1,keyasint"`
-	Member  uint64            `cbor:"2,keyasint"` // whose key it is or was
-	Key     Hash              `cbor:"3,keyasint"` // key id of the key that signed both
+	Member  uint64            `cbor:"2,keyasint"` // number of the member that has or had the key
+	Key     Hash              `cbor:"3,keyasint"` // id of the key that signed both statements
 	Log     uint64            `cbor:"4,keyasint"`
-	Height  uint64            `cbor:"5,keyasint,omitempty"` // of headers and votes for blocks
-	View    uint64            `cbor:"6,keyasint,omitempty"` // of headers
-	Size    uint64            `cbor:"7,keyasint,omitempty"` // of the smaller tree
-	Opening bool              `cbor:"8,keyasint,omitempty"` // of votes: for openings of the log
+	Height  uint64            `cbor:"5,keyasint,omitempty"` // for headers, and for votes on blocks
+	View    uint64            `cbor:"6,keyasint,omitempty"` // for headers
+	Size    uint64            `cbor:"7,keyasint,omitempty"` // for checkpoints: the size of the smaller tree
+	Opening bool              `cbor:"8,keyasint,omitempty"` // for votes: they were cast on openings
 }
 
-// ID is SHA-256("quorate/finding/1\n" || the fact's encoding).
+// ID returns SHA-256("quorate/finding/1\n" || encoding of f).
 func (f *Fact) ID() Hash {
 	return sha256.Sum256(append([]byte("quorate/finding/1\n"), Encode(f)...))
 }
 
-// String says it in words.
+// String describes the fact. The text is part of the ledger's state, through the title that [Fact.Suspension] builds,
+// so changing it changes the protocol.
 func (f *Fact) String() string {
 	switch {
 	case f.Kind == TwoHeaders:
@@ -128,31 +134,32 @@ func (f *Fact) String() string {
 	return fmt.Sprintf("it voted for two headers at height %d of log %d", f.Height, f.Log)
 }
 
-// Suspension is the proposal that a finding opens, in its own leaf: of the fact, the digest of the finding's operation
-// body and the block's time, so that the leaf alone says what it proposes.
+// Suspension returns the proposal to suspend the member, which a finding opens implicitly. digest is the SHA-256 of the
+// finding's operation body, and time is the block time. The proposal can therefore be rebuilt from the finding's log
+// entry.
 func (f *Fact) Suspension(digest Hash, time Millis) *Propose {
 	return &Propose{Title: fmt.Sprintf("Suspend member %d: %v", f.Member, f), Expires: time + FindingExpiry, Nonce: [16]byte(digest[:16]),
 		Bodies: [][]byte{EncodeBody(OpStanding, StandingChange{Member: f.Member, Action: SuspendMember})}}
 }
 
-// FindingRecord is a finding; its key is the id of its fact.
+// A FindingRecord is a stored finding. Its key is [Fact.ID].
 type FindingRecord struct {
 	Fact
 	Leaf     uint64 `cbor:"20,keyasint"`
 	Time     Millis `cbor:"21,keyasint"`           // block time
-	Proposal bool   `cbor:"22,keyasint,omitempty"` // its leaf is a proposal to suspend the member, too
+	Proposal bool   `cbor:"22,keyasint,omitempty"` // the finding is also a proposal to suspend the member
 }
 
-// MemberStanding is how a member stands; its key is the u64 number of the member. Of a member of which nothing was ever
-// found or decided there is none.
+// MemberStanding records a member's findings and whether it is suspended. Its key is the u64 member number. A member
+// without findings or decisions about it has no such record.
 type MemberStanding struct {
 	Findings  uint64 `cbor:"1,keyasint"`
 	Suspended bool   `cbor:"2,keyasint,omitempty"`
-	Proposal  uint64 `cbor:"3,keyasint,omitempty"` // leaf of the proposal that decided it last
-	Height    uint64 `cbor:"4,keyasint,omitempty"` // at which it took effect
+	Proposal  uint64 `cbor:"3,keyasint,omitempty"` // log index of the proposal that last changed Suspended
+	Height    uint64 `cbor:"4,keyasint,omitempty"` // height at which that proposal took effect
 }
 
-// Contradict makes the contradiction of two headers or votes by their encodings. It checks nothing.
+// Contradict builds a contradiction from two encoded headers or votes. It does not check them.
 func Contradict(kind ContradictionKind, a, b []byte) *Contradiction {
 	if bytes.Compare(a, b) > 0 {
 		a, b = b, a
@@ -163,7 +170,8 @@ func Contradict(kind ContradictionKind, a, b []byte) *Contradiction {
 // Encode returns the contradiction's bytes.
 func (c *Contradiction) Encode() []byte { return Encode(c) }
 
-// ParseContradiction decodes a contradiction. It checks neither what is stated nor any signature: Check does.
+// ParseContradiction decodes a contradiction and checks that its statements conflict. It does not verify their
+// signatures, which [Contradiction.Check] does.
 func ParseContradiction(raw []byte) (*Contradiction, error) {
 	if len(raw) > MaxContradiction {
 		return nil, reason.New(reason.TooLarge, "evidence of %d bytes, at most %d", len(raw), MaxContradiction)
@@ -174,9 +182,9 @@ func ParseContradiction(raw []byte) (*Contradiction, error) {
 	}
 	switch {
 	case c.Version != 1 || c.Kind < TwoHeaders || c.Kind > TwoVotes:
-		return nil, reason.New(reason.BadEvidence, "version %d, %v", c.Version, c.Kind)
+		return nil, reason.New(reason.BadEvidence, "unsupported version or kind of evidence: version %d, %v", c.Version, c.Kind)
 	case c.Kind != TwoCheckpoints && (c.Root != nil || len(c.Consistency) > 0):
-		return nil, reason.New(reason.BadEvidence, "a proof of consistency goes with checkpoints")
+		return nil, reason.New(reason.BadEvidence, "only evidence about checkpoints may have a consistency proof")
 	}
 	if _, err := c.claim(); err != nil {
 		return nil, err
@@ -184,8 +192,8 @@ func ParseContradiction(raw []byte) (*Contradiction, error) {
 	return &c, nil
 }
 
-// Claim is what a contradiction says that it proves. The member is not in it, nor is the key of checkpoints, and no
-// signature was checked.
+// Claim returns the fact that c claims to prove, without verifying any signature. The fact's Member is not set, and for
+// checkpoints neither is its Key.
 func (c *Contradiction) Claim() (*Fact, error) {
 	k, err := c.claim()
 	if err != nil {
@@ -194,8 +202,8 @@ func (c *Contradiction) Claim() (*Fact, error) {
 	return &k.fact, nil
 }
 
-// Check demands that a contradiction proves something about one of the members of these sets of a channel, which may
-// all be past, and says what.
+// Check verifies that a member of one of the given sets signed both statements for this channel, and returns the proven
+// fact. The sets may include past member sets.
 func (c *Contradiction) Check(channel Hash, sets []*MemberSet) (*Fact, *reason.Error) {
 	k, err := c.claim()
 	if err != nil {
@@ -203,7 +211,7 @@ func (c *Contradiction) Check(channel Hash, sets []*MemberSet) (*Fact, *reason.E
 		return nil, reason.New(code, "%v", err)
 	}
 	if k.channel != (Hash{}) && k.channel != channel {
-		return nil, reason.New(reason.EvidenceOfNobody, "of another channel")
+		return nil, reason.New(reason.EvidenceOfNobody, "it belongs to another channel")
 	}
 	for _, set := range sets {
 		for i := range set.Members {
@@ -218,11 +226,11 @@ func (c *Contradiction) Check(channel Hash, sets []*MemberSet) (*Fact, *reason.E
 	return nil, reason.New(reason.EvidenceOfNobody, "")
 }
 
-// claim is what two statements would prove, if a member signed both.
+// A claim is the fact that two statements would prove if a member signed both.
 type claim struct {
 	fact    Fact
-	channel Hash   // zero: the origin says it
-	purpose uint64 // of the key
+	channel Hash   // zero for checkpoints, whose origin names the channel
+	purpose uint64 // purpose of the signing key, such as KeyBlock
 	signed  func(*MemberSet, *Member) bool
 }
 
@@ -236,7 +244,7 @@ func (c *Contradiction) claim() (*claim, error) {
 	return c.votes()
 }
 
-// inOrder holds two statements to the one order that they have.
+// inOrder checks that the two statements are in strictly ascending bytewise order.
 func (c *Contradiction) inOrder() error {
 	if bytes.Compare(c.First, c.Second) >= 0 {
 		return reason.New(reason.BadEvidence, "the statements are not in order")
@@ -244,7 +252,7 @@ func (c *Contradiction) inOrder() error {
 	return nil
 }
 
-func nothing(format string, args ...any) error {
+func notContradictory(format string, args ...any) error {
 	return reason.New(reason.EvidenceProvesNothing, format, args...)
 }
 
@@ -265,13 +273,13 @@ func (c *Contradiction) headers() (*claim, error) {
 	}
 	switch {
 	case h[0].Proposer != h[1].Proposer || h[0].Channel != h[1].Channel:
-		return nil, nothing("headers by two keys, or of two channels")
+		return nil, notContradictory("the headers have different proposers or channels")
 	case h[0].Log != h[1].Log || h[0].Height != h[1].Height || h[0].View != h[1].View:
-		return nil, nothing("headers of two logs, heights or views")
+		return nil, notContradictory("the headers have different logs, heights or views")
 	case signed[0].Hash() == signed[1].Hash():
-		return nil, nothing("one header twice")
+		return nil, notContradictory("the two headers are identical")
 	case h[0].Height == 0:
-		return nil, nothing("a channel is founded by all its members")
+		return nil, notContradictory("genesis headers cannot be used as evidence")
 	}
 	return &claim{fact: Fact{Kind: TwoHeaders, Key: h[0].Proposer, Log: h[0].Log, Height: h[0].Height, View: h[0].View}, channel: h[0].Channel, purpose: KeyBlock,
 		signed: byBlockKey(h[0].Proposer, func(key ed25519.PublicKey) bool { return signed[0].VerifiedBy(key) && signed[1].VerifiedBy(key) })}, nil
@@ -294,9 +302,9 @@ func (c *Contradiction) votes() (*claim, error) {
 	}
 	switch {
 	case !v[0].SameSlot(v[1]):
-		return nil, nothing("votes by two keys, or in two places")
+		return nil, notContradictory("the votes have different signers or are on different questions")
 	case !v[0].Contradicts(v[1]):
-		return nil, nothing("votes for the same")
+		return nil, notContradictory("the votes do not conflict")
 	}
 	fact := Fact{Kind: TwoVotes, Key: v[0].Key, Log: v[0].Log, Height: v[0].Height}
 	if v[0].Opening != nil {
@@ -325,14 +333,14 @@ func (c *Contradiction) checkpoints() (*claim, error) {
 		cp[i], sig[i] = checkpoint, sigs[0]
 	}
 	if cp[0].Origin != cp[1].Origin || sig[0].Name != sig[1].Name || sig[0].ID != sig[1].ID {
-		return nil, nothing("checkpoints of two logs, or by two keys")
+		return nil, notContradictory("the checkpoints have different origins or signers")
 	}
 	if err := c.differ(cp[0], cp[1]); err != nil {
 		return nil, err
 	}
 	log, err := strconv.ParseUint(cp[0].Origin[strings.LastIndex(cp[0].Origin, "/")+1:], 10, 64)
 	if err != nil {
-		return nil, reason.New(reason.BadEvidence, "checkpoints of %q, which is no log of a channel", cp[0].Origin)
+		return nil, reason.New(reason.BadEvidence, "the origin %q does not end in a log number", cp[0].Origin)
 	}
 	return &claim{fact: Fact{Kind: TwoCheckpoints, Log: log, Size: cp[0].Size}, purpose: KeyCosigning, signed: func(set *MemberSet, m *Member) bool {
 		public, ok := Ed25519FromSPKI(m.Keys[KeyCosigning])
@@ -349,41 +357,41 @@ func (c *Contradiction) checkpoints() (*claim, error) {
 	}}, nil
 }
 
-// differ demands that no one tree has both checkpoints.
+// differ checks that checkpoints a and b cannot belong to the same tree.
 func (c *Contradiction) differ(a, b tlog.Checkpoint) error {
 	if a.Size == b.Size {
 		switch {
 		case c.Root != nil || len(c.Consistency) > 0:
-			return reason.New(reason.BadEvidence, "a proof of consistency goes with two sizes")
+			return reason.New(reason.BadEvidence, "checkpoints of equal size must not have a consistency proof")
 		case a.Root == b.Root:
-			return nothing("one tree")
+			return notContradictory("the checkpoints have the same root")
 		}
 		return c.inOrder()
 	}
 	switch {
 	case a.Size > b.Size || a.Size == 0:
-		return reason.New(reason.BadEvidence, "the smaller tree comes first, and an empty one contradicts none")
+		return reason.New(reason.BadEvidence, "the smaller tree must come first and must not be empty")
 	case c.Root == nil || len(c.Consistency) > 64:
-		return reason.New(reason.BadEvidence, "of two sizes, a proof of at most 64 hashes shows the larger tree's root at the smaller")
+		return reason.New(reason.BadEvidence, "checkpoints of different sizes need a root and a consistency proof of at most 64 hashes")
 	case *c.Root == a.Root:
-		return nothing("the larger tree goes on from the smaller")
+		return notContradictory("the larger tree extends the smaller one")
 	}
 	if err := tlog.VerifyConsistency(c.Consistency, a.Size, b.Size, *c.Root, b.Root); err != nil {
-		return nothing("the proof of consistency: %v", err)
+		return notContradictory("invalid consistency proof: %v", err)
 	}
 	return nil
 }
 
 func (a *Finding) check() error {
 	if len(a.Evidence) == 0 || len(a.Evidence) > MaxContradiction {
-		return fmt.Errorf("evidence of %d bytes", len(a.Evidence))
+		return fmt.Errorf("invalid evidence size: %d bytes", len(a.Evidence))
 	}
 	return nil
 }
 
 func (a *StandingChange) check() error {
 	if a.Member == 0 || a.Action < SuspendMember || a.Action > RestoreMember {
-		return fmt.Errorf("member %d, %v", a.Member, a.Action)
+		return fmt.Errorf("invalid member number or action: member %d, %v", a.Member, a.Action)
 	}
 	return nil
 }

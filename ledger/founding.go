@@ -5,29 +5,29 @@ import (
 	"fmt"
 )
 
-// Founding is what a genesis block says: the consortium, its members, organisations, namespaces and line keys.
-// Organisations refer to each other by name here and by id in the block.
+// Founding describes the contents of a genesis block: the consortium and its members, organisations, namespaces, line
+// keys and contracts. It refers to organisations by name, whereas the block uses their ids.
 type Founding struct {
 	Consortium    string
 	Channel       string
 	Rules         uint64 // protocol version of the channel, 1 to NewestRules
-	Quorum        uint64 // 3*quorum > 2*members
+	Quorum        uint64 // must be more than two thirds of the members
 	Members       []FoundingMember
 	Organisations []Organisation
 	Namespaces    []FoundingNamespace
 	LineKeys      []FoundingLineKey
 	Contracts     []FoundingContract
-	Nonce         [16]byte // random: it seeds the ids of the records
-	Time          Millis   // of the genesis block
+	Nonce         [16]byte // random; the record ids are derived from it
+	Time          Millis   // time of the genesis block
 
-	// Main is the id of the channel whose members create this one. Zero: it is the first channel of its consortium.
+	// Main is the id of the main channel, whose members create this one. It is zero for the main channel itself.
 	Main Hash
 }
 
-// FoundingMember is a member; an organisation of the same name must be among the organisations.
+// A FoundingMember is an initial member. Founding.Organisations must contain an organisation with the same name.
 type FoundingMember struct {
 	Name   string
-	Number uint64            // in the member set; ascending. Default: its place, from 1
+	Number uint64            // must be ascending; 0 means the position in the list, counted from 1
 	Keys   map[uint64][]byte // purpose -> SPKI
 }
 
@@ -42,7 +42,7 @@ type FoundingNamespace struct {
 // FoundingLineKey is a line key or a service key. With RightPublish, it gets all namespaces of its owner.
 type FoundingLineKey struct {
 	Owner  string
-	Signer Signer // signs its possession
+	Signer Signer // signs the key's proof of possession
 	LineKey
 }
 
@@ -53,8 +53,8 @@ type FoundingContract struct {
 	Parameters []byte // an encoded record, or nil
 }
 
-// Found builds the signed genesis block. governance are the members' governance keys, all of them; block is the
-// block key of one member.
+// Found builds the signed genesis block. governance must contain the governance keys of all members, and block is the
+// block key of any one member.
 func Found(f Founding, governance []Signer, block ed25519.PrivateKey) ([]byte, error) {
 	bodies, err := f.bodies()
 	if err != nil {
@@ -62,20 +62,20 @@ func Found(f Founding, governance []Signer, block ed25519.PrivateKey) ([]byte, e
 	}
 	sub, err := SignTx(f.tx(), bodies, ForLedger, governance...)
 	if err != nil {
-		return nil, fmt.Errorf("founding: %w", err)
+		return nil, fmt.Errorf("building the genesis block: %w", err)
 	}
 	return genesisBlock(sub, f.Time, block)
 }
 
-// tx is the genesis transaction without what SignTx completes.
+// tx returns the genesis transaction without the fields that SignTx fills in.
 func (f *Founding) tx() Tx {
 	return Tx{Expiry: f.Time + MaxExpiryAhead, Mode: AllOrNothing, Nonce: f.Nonce}
 }
 
-// bodies are the operations of genesis.
+// bodies returns the operation bodies of the genesis transaction.
 func (f *Founding) bodies() ([][]byte, error) {
 	seed := GenesisSeed(f.Nonce)
-	// Positions: the consortium, then the organisations, namespaces and line keys in order.
+	// Record ids depend on the order of the operations: the consortium, organisations, namespaces and then line keys.
 	orgs := map[string]OrgID{}
 	for i, o := range f.Organisations {
 		orgs[o.Name] = RecordID(seed, uint16(1+i))
@@ -89,7 +89,7 @@ func (f *Founding) bodies() ([][]byte, error) {
 		set.Members = append(set.Members, Member{Number: number, Name: m.Name, Org: orgs[m.Name], Keys: m.Keys})
 	}
 	if err := set.check(); err != nil {
-		return nil, fmt.Errorf("founding: %w", err)
+		return nil, fmt.Errorf("building the genesis block: %w", err)
 	}
 	first := Consortium{Name: f.Consortium, Channel: f.Channel, RuleVersion: f.Rules, MemberSet: Encode(set)}
 	if f.Main != (Hash{}) {
@@ -112,7 +112,7 @@ func (f *Founding) bodies() ([][]byte, error) {
 		}
 		sig, err := l.Signer.SignCOSE(PossessionMessage(k.Owner, k.SPKI))
 		if err != nil {
-			return nil, fmt.Errorf("founding: line key of %s: %w", l.Owner, err)
+			return nil, fmt.Errorf("building the genesis block: line key of %s: %w", l.Owner, err)
 		}
 		k.Possession = sig
 		bodies = append(bodies, EncodeBody(OpLineKey, k))
@@ -124,11 +124,11 @@ func (f *Founding) bodies() ([][]byte, error) {
 	return bodies, nil
 }
 
-// genesisBlock puts the signed genesis transaction into its block.
+// genesisBlock wraps the signed genesis transaction in a block.
 func genesisBlock(sub *Submission, at Millis, block ed25519.PrivateKey) ([]byte, error) {
 	parsed, err := ParseSubmission(sub.Encode(), ForLedger)
 	if err != nil {
-		return nil, fmt.Errorf("founding: %w", err)
+		return nil, fmt.Errorf("building the genesis block: %w", err)
 	}
 	h := &Header{Version: HeaderVersion, Payload: PayloadHash(nil, []*Parsed{parsed}), Time: at, Proposer: Sum(Ed25519SPKI(block.Public().(ed25519.PublicKey)))}
 	return EncodeBlock(SignHeader(h, block), nil, []*Parsed{parsed}), nil

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Operations by which members decide.
+// Governance operations.
 const (
 	OpPropose  Op = 68
 	OpVote     Op = 69
@@ -20,28 +20,29 @@ const (
 const (
 	MaxTitle          = 200                      // bytes
 	MaxProposalBodies = 16                       // operations in one proposal
-	MaxProposalAhead  = 90 * 24 * 60 * 60 * 1000 // ms from the block's time to a proposal's expiry, and of a hold
-	MaxLiveProposals  = 64                       // open or waiting, of all members; a member that has none may always make one
-	MaxOwnProposals   = 16                       // of one member
+	MaxProposalAhead  = 90 * 24 * 60 * 60 * 1000 // milliseconds; bounds a proposal's lifetime and its activation delay
+	MaxLiveProposals  = 64                       // open or waiting proposals in total; a member with none may always add one
+	MaxOwnProposals   = 16                       // open or waiting proposals per member
 )
 
-// Propose puts operations to the vote of the members: all of them take effect, or none. A member's governance key signs
-// it.
+// Propose asks the members to vote on a list of operations. Either all of the operations take effect or none does. A
+// member's governance key signs it.
 type Propose struct {
-	Title   string   `cbor:"1,keyasint"`           // for people, at most MaxTitle bytes
+	Title   string   `cbor:"1,keyasint"`           // human-readable, at most MaxTitle bytes
 	Bodies  [][]byte `cbor:"2,keyasint"`           // operation bodies, 1 to MaxProposalBodies
-	Expires Millis   `cbor:"3,keyasint"`           // block time after which nobody can vote any more
-	Hold    Millis   `cbor:"4,keyasint,omitempty"` // ms between decision and effect
-	Nonce   [16]byte `cbor:"5,keyasint"`           // random; record ids follow from it, so that bodies can name what those before them make
+	Expires Millis   `cbor:"3,keyasint"`           // block time at which voting ends
+	Hold    Millis   `cbor:"4,keyasint,omitempty"` // activation delay between approval and effect
+	// Nonce is random. Record ids are derived from it, so a body can refer to a record that an earlier body creates.
+	Nonce [16]byte `cbor:"5,keyasint"`
 }
 
-// Choice is what a member says of a proposal.
+// Choice is a member's vote on a proposal.
 type Choice uint64
 
 const (
 	Approve Choice = 1
 	Reject  Choice = 2
-	Abstain Choice = 3 // takes an earlier vote back
+	Abstain Choice = 3 // withdraws an earlier vote
 )
 
 func (c Choice) String() string {
@@ -56,8 +57,8 @@ func (c Choice) String() string {
 	return fmt.Sprintf("choice %d", uint64(c))
 }
 
-// Decision is what a vote decided about its proposal. The quorum that cosigned the log counted, so the deciding vote's
-// receipt proves it.
+// Decision is the outcome that a deciding vote gave its proposal. The members that cosigned the log also counted the
+// votes, so the receipt of the deciding vote proves the outcome.
 type Decision uint64
 
 const (
@@ -65,7 +66,7 @@ const (
 	Rejected Decision = 2
 )
 
-// String is empty when nothing was decided.
+// String returns "approved" or "rejected", or the empty string for the zero Decision.
 func (d Decision) String() string {
 	switch d {
 	case 0:
@@ -78,39 +79,39 @@ func (d Decision) String() string {
 	return fmt.Sprintf("decision %d", uint64(d))
 }
 
-// Vote is a vote on a proposal. Governance keys sign it, and it is the vote of every member whose key did.
+// Vote votes on a proposal. It counts for every member whose governance key signs the transaction.
 type Vote struct {
-	Proposal uint64 `cbor:"1,keyasint"` // leaf of the proposal
+	Proposal uint64 `cbor:"1,keyasint"` // log index of the proposal
 	Choice   Choice `cbor:"2,keyasint"`
-	Digest   Hash   `cbor:"3,keyasint"` // SHA-256 of the proposal's operation body: nobody votes for what he did not see
-	// Signatures on the member set that the proposal has, of exactly the keys that sign the vote; present when it
-	// approves one, and only then.
+	Digest   Hash   `cbor:"3,keyasint"` // SHA-256 of the proposal's body, so that the signature covers its content
+	// Signatures is set only when the vote approves a proposal that changes the member set. It has one signature on the
+	// new member set from each key that signs the vote.
 	Signatures []MemberSignature `cbor:"4,keyasint,omitempty"`
 }
 
-// Withdraw ends a proposal before it is decided, or while it waits. Either the member that made the proposal signs it,
-// or the members vote on it.
+// Withdraw cancels a proposal that is open or waiting to take effect. Either the member that made the proposal signs
+// it, or the members vote on it.
 type Withdraw struct {
-	Proposal uint64 `cbor:"1,keyasint"` // leaf of the proposal
+	Proposal uint64 `cbor:"1,keyasint"` // log index of the proposal
 }
 
-// Rules sets by what the channel is judged, from the next height on.
+// Rules sets the channel's consortium parameters, starting at the next height.
 type Rules struct {
-	Version uint64 `cbor:"1,keyasint"`           // the version in force, or the one after it
-	Hold    Millis `cbor:"2,keyasint,omitempty"` // ms that what widens trust waits at least, after it was decided
+	Version uint64 `cbor:"1,keyasint"`           // the current protocol version, or the next one
+	Hold    Millis `cbor:"2,keyasint,omitempty"` // minimum activation delay of proposals that grant privileges
 }
 
-// ProposalState is where a proposal stands.
+// ProposalState is the state of a proposal.
 type ProposalState uint64
 
 const (
 	ProposalOpen      ProposalState = 1
-	ProposalWaiting   ProposalState = 2 // approved; takes effect when its hold is over
+	ProposalWaiting   ProposalState = 2 // approved; takes effect after its activation delay
 	ProposalInForce   ProposalState = 3
-	ProposalRejected  ProposalState = 4 // so many members rejected it that it cannot be approved any more
+	ProposalRejected  ProposalState = 4 // too many members rejected it for it to be approved
 	ProposalWithdrawn ProposalState = 5
 	ProposalExpired   ProposalState = 6
-	ProposalFailed    ProposalState = 7 // approved, but by then an operation in it could not take effect
+	ProposalFailed    ProposalState = 7 // approved, but one of its operations was no longer valid
 )
 
 func (s ProposalState) String() string {
@@ -124,36 +125,39 @@ func (s ProposalState) String() string {
 // Live reports whether a proposal may still take effect.
 func (s ProposalState) Live() bool { return s == ProposalOpen || s == ProposalWaiting }
 
-// ProposalRecord is a proposal and what became of it; its key is the u64 leaf of the proposal.
+// A ProposalRecord is a proposal with its votes and outcome. Its key is the proposal's u64 log index.
 type ProposalRecord struct {
 	Propose
-	Member   uint64        `cbor:"20,keyasint"` // that proposed it; 0: a finding did
-	Digest   Hash          `cbor:"21,keyasint"` // of its operation body
+	Member   uint64        `cbor:"20,keyasint"` // number of the proposing member; 0 if a finding opened it
+	Digest   Hash          `cbor:"21,keyasint"` // SHA-256 of its operation body
 	Proposed Millis        `cbor:"22,keyasint"` // block time
 	State    ProposalState `cbor:"23,keyasint"`
-	Votes    []MemberVote  `cbor:"24,keyasint"`           // by member number; the last of each
+	Votes    []MemberVote  `cbor:"24,keyasint"`           // each member's latest vote, by member number
 	Decided  Millis        `cbor:"25,keyasint,omitempty"` // block time at which it was approved, rejected, withdrawn or found expired
-	Leaf     uint64        `cbor:"26,keyasint,omitempty"` // that ended the voting: the deciding vote, or the withdrawal; of one withdrawn by vote, the proposal to do so
-	Height   uint64        `cbor:"27,keyasint,omitempty"` // at which it took effect, or failed
-	Code     reason.Code   `cbor:"28,keyasint,omitempty"` // why it failed
-	Needed   uint64        `cbor:"29,keyasint"`           // approvals, as of the last vote
-	// Signatures of the members that approve now, on the member set that the proposal has.
+	// Leaf is the log index of the deciding vote or the withdrawal. If the members voted to withdraw the proposal, it
+	// is the index of the proposal to withdraw it.
+	Leaf   uint64      `cbor:"26,keyasint,omitempty"`
+	Height uint64      `cbor:"27,keyasint,omitempty"` // height at which it took effect or failed
+	Code   reason.Code `cbor:"28,keyasint,omitempty"` // why it failed
+	Needed uint64      `cbor:"29,keyasint"`           // approvals required, as of the last vote
+	// Signatures has the signatures on the proposed member set from the members that currently approve it.
 	Signatures []MemberSignature `cbor:"30,keyasint,omitempty"`
 }
 
-// Due is the block time from which an approved proposal takes effect.
+// Due returns the block time at which an approved proposal takes effect.
 func (p *ProposalRecord) Due() Millis { return p.Decided + p.Hold }
 
-// MemberVote is the last vote of a member.
+// A MemberVote is a member's latest vote on a proposal.
 type MemberVote struct {
 	_      struct{} `cbor:",toarray"`
 	Member uint64
 	Choice Choice
-	Leaf   uint64 // of the vote
+	Leaf   uint64 // log index of the vote
 }
 
-// ProposalSeed stands for the transaction id in the record ids that a proposal makes: SHA-256("quorate/proposal/1\n" ||
-// nonce || u64 number of the member that proposed), so that no other member can take them first.
+// ProposalSeed returns the [RecordID] seed for the records that a proposal creates: SHA-256("quorate/proposal/1\n" ||
+// nonce || u64 member). It includes the number of the proposing member, so that no other member can take the same ids
+// first.
 func ProposalSeed(nonce [16]byte, member uint64) Hash {
 	b := append([]byte("quorate/proposal/1\n"), nonce[:]...)
 	return sha256.Sum256(binary.BigEndian.AppendUint64(b, member))
@@ -162,11 +166,11 @@ func ProposalSeed(nonce [16]byte, member uint64) Hash {
 func checkPropose(p *Propose) error {
 	switch {
 	case p.Title == "" || len(p.Title) > MaxTitle:
-		return fmt.Errorf("a title of %d bytes", len(p.Title))
+		return fmt.Errorf("the title has %d bytes, but must have 1 to %d", len(p.Title), MaxTitle)
 	case len(p.Bodies) == 0 || len(p.Bodies) > MaxProposalBodies:
-		return fmt.Errorf("%d operations in a proposal", len(p.Bodies))
+		return fmt.Errorf("the proposal has %d operations, but must have 1 to %d", len(p.Bodies), MaxProposalBodies)
 	case p.Hold > MaxProposalAhead:
-		return fmt.Errorf("a hold of %d ms", p.Hold)
+		return fmt.Errorf("the activation delay of %d ms exceeds the limit of %d ms", p.Hold, uint64(MaxProposalAhead))
 	}
 	return nil
 }

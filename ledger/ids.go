@@ -13,31 +13,32 @@ import (
 // Hash is a SHA-256 value.
 type Hash = tlog.Hash
 
-// OrgID identifies an organisation within a channel; namespaces have ids of the same form.
+// OrgID identifies an organisation within a channel. Namespace ids use the same type.
 type OrgID [16]byte
 
 func (id OrgID) String() string { return hex.EncodeToString(id[:]) }
 
-// IsZero reports whether the id names nobody.
+// IsZero reports whether id is all zeros, which means no organisation.
 func (id OrgID) IsZero() bool { return id == OrgID{} }
 
-// Millis is a time in milliseconds since 1970-01-01 UTC, the only form of time inside the ledger.
+// Millis is a time in milliseconds since 1970-01-01 UTC, or a duration in milliseconds.
 type Millis uint64
 
-// MillisOf converts a time; times before 1970 become 0.
+// MillisOf converts t to Millis. Times before 1970 become 0.
 func MillisOf(t time.Time) Millis { return Millis(max(0, t.UnixMilli())) }
 
-// Time converts back.
+// Time converts m to a time in UTC.
 func (m Millis) Time() time.Time { return time.UnixMilli(int64(m)).UTC() }
 
-// Day numbers the UTC day of m, for daily quotas.
+// Day returns the number of the UTC day that contains m. Daily quotas use it.
 func (m Millis) Day() uint32 { return uint32(m / 86_400_000) }
 
-// Sum is SHA-256.
+// Sum returns the SHA-256 of b.
 func Sum(b []byte) Hash { return sha256.Sum256(b) }
 
-// RecordID derives the id of an organisation or namespace: SHA-256(transaction id || u16 position)[:16]. In
-// genesis, whose id cannot be part of what it hashes, the seed is GenesisSeed instead of the transaction id.
+// RecordID returns the id of an organisation or namespace: the first 16 bytes of SHA-256(seed || u16 position).
+// position is that of the creating operation. seed is the transaction id, [GenesisSeed] in genesis, or [ProposalSeed]
+// in a proposal.
 func RecordID(seed Hash, position uint16) OrgID {
 	var b [34]byte
 	copy(b[:], seed[:])
@@ -46,11 +47,12 @@ func RecordID(seed Hash, position uint16) OrgID {
 	return OrgID(h[:16])
 }
 
-// GenesisSeed stands for the transaction id in the record ids of genesis: SHA-256(nonce of the genesis
-// transaction). The member-set document, part of what the transaction id hashes, needs these ids.
+// GenesisSeed returns the [RecordID] seed for genesis records, which is the SHA-256 of the genesis transaction's nonce.
+// The transaction id cannot be used, because it covers the member set, which contains these record ids.
 func GenesisSeed(nonce [16]byte) Hash { return sha256.Sum256(nonce[:]) }
 
-// Device identifies a device within its organisation: SHA-256(organisation || type || serial).
+// Device returns the hash that identifies a device: SHA-256(owner || kind || serial). kind is DeviceSerial or
+// DeviceInstance.
 func Device(owner OrgID, kind uint8, serial string) Hash {
 	b := make([]byte, 0, 17+len(serial))
 	b = append(b, owner[:]...)
@@ -59,13 +61,13 @@ func Device(owner OrgID, kind uint8, serial string) Hash {
 	return sha256.Sum256(b)
 }
 
-// Types of a device: what identifies it.
+// Kinds of device identifier.
 const (
 	DeviceSerial   uint8 = 1 // the serial number of the certificate's subject
 	DeviceInstance uint8 = 2 // the instance id of a network function, 36 characters in lower case
 )
 
-// ParseHash reads 64 hexadecimal digits.
+// ParseHash parses a hash from 64 hexadecimal digits.
 func ParseHash(s string) (Hash, error) {
 	var h Hash
 	b, err := hex.DecodeString(s)

@@ -6,35 +6,37 @@ import (
 	"fmt"
 )
 
-// LifeStep is an operation on a device itself: who holds it, who uses it, by which key it is known. It names the key
-// that the device has, and the leaf of the device's last life event: the one that this one follows, so that of two that
-// were signed at the same time one counts. Before the first, that is the leaf of the device's first publication.
+// A LifeStep is an operation in a device's lifecycle: a rekey, transfer, activation, retirement or return.
+//
+// Each step names the device's current key and the log index of its previous lifecycle event. If two steps are signed
+// concurrently, only one of them can therefore succeed. The first step names the device's first publication instead.
 type LifeStep interface {
-	// Follows are the key id of the device's key and the leaf of its last life event.
+	// Follows returns the id of the device's key and the log index of its previous lifecycle event.
 	Follows() (target Hash, previous uint64)
-	// Op is the operation's number.
+	// Op returns the operation's number.
 	Op() Op
 
 	check() error
 }
 
-// Rekey gives a device another key. It publishes the certificate over the new key, and those over the old one are
+// Rekey replaces a device's key. It publishes a certificate for the new key and revokes the old key's certificates as
 // superseded.
 type Rekey struct {
 	Profile     uint64 `cbor:"1,keyasint"`
-	Certificate []byte `cbor:"2,keyasint"` // DER, over the new key
+	Certificate []byte `cbor:"2,keyasint"` // DER certificate for the new key
 	Target      Hash   `cbor:"3,keyasint"` // key id of the old key
 	Previous    uint64 `cbor:"4,keyasint"`
-	Alg         int64  `cbor:"5,keyasint"`           // of the proof
-	Proof       []byte `cbor:"6,keyasint"`           // that somebody has the new key: over ProofMessage, for the device's owner
-	SPKI        []byte `cbor:"7,keyasint,omitempty"` // of the old key, when it signs the transaction; only then
-	Evidence    *Hash  `cbor:"8,keyasint,omitempty"` // SHA-256 of what the owner has on file; needed when the old key does not sign
-	// CA is the SHA-256 of the CA certificate that vouches for the names of the new certificate, which it issued; nil:
-	// a line key, or the owner's admins, do.
+	Alg         int64  `cbor:"5,keyasint"`           // COSE algorithm of Proof
+	Proof       []byte `cbor:"6,keyasint"`           // signature by the new key over ProofMessage for the device's owner
+	SPKI        []byte `cbor:"7,keyasint,omitempty"` // the old key; set only if that key signs the transaction
+	// SHA-256 of the owner's records; required if the old key does not sign.
+	Evidence *Hash `cbor:"8,keyasint,omitempty"`
+	// CA is the SHA-256 of the certificate of the CA that issued and endorses the new certificate. It is nil if a line
+	// key or the owner's admins endorse it.
 	CA *Hash `cbor:"9,keyasint,omitempty"`
 }
 
-// Transfer hands a device on: from who holds it to another organisation, both of which sign.
+// Transfer passes custody of a device to another organisation. Both the current holder and the recipient sign.
 type Transfer struct {
 	Target   Hash   `cbor:"1,keyasint"`
 	Previous uint64 `cbor:"2,keyasint"`
@@ -47,13 +49,13 @@ type Transfer struct {
 type Claim struct {
 	Target   Hash   `cbor:"1,keyasint"`
 	Previous uint64 `cbor:"2,keyasint"`
-	SPKI     []byte `cbor:"3,keyasint,omitempty"` // of the device's key
-	Alg      int64  `cbor:"4,keyasint,omitempty"` // of the proof
-	Proof    []byte `cbor:"5,keyasint,omitempty"` // by the device's key over ProofMessage, for the operator
+	SPKI     []byte `cbor:"3,keyasint,omitempty"` // the device's public key
+	Alg      int64  `cbor:"4,keyasint,omitempty"` // COSE algorithm of Proof
+	Proof    []byte `cbor:"5,keyasint,omitempty"` // signature by the device over ProofMessage for the operator
 	Attested *Hash  `cbor:"6,keyasint,omitempty"` // SHA-256 of the enrolment message that authenticated the device
 }
 
-// Retire ends a device for ever.
+// Retire takes a device out of service permanently.
 type Retire struct {
 	Target   Hash   `cbor:"1,keyasint"`
 	Previous uint64 `cbor:"2,keyasint"`
@@ -97,7 +99,7 @@ func (*Retire) Op() Op { return OpRetire }
 // Op implements LifeStep.
 func (*Return) Op() Op { return OpReturn }
 
-// maxSPKI is the most bytes of an SPKI in an operation.
+// maxSPKI is the maximum size of an SPKI in an operation, in bytes.
 const maxSPKI = 2048
 
 func (a *Rekey) check() error {
@@ -105,7 +107,7 @@ func (a *Rekey) check() error {
 		return errors.New("no certificate")
 	}
 	if len(a.SPKI) > maxSPKI || len(a.SPKI) > 0 && Sum(a.SPKI) != a.Target {
-		return fmt.Errorf("SPKI of %d bytes is not the target's", len(a.SPKI))
+		return fmt.Errorf("the public key (%d bytes) does not match the target key id", len(a.SPKI))
 	}
 	return checkProof(a.Proof)
 }
@@ -113,15 +115,15 @@ func (a *Rekey) check() error {
 func (a *Claim) check() error {
 	if a.Attested != nil {
 		if len(a.SPKI) > 0 || a.Alg != 0 || len(a.Proof) > 0 {
-			return errors.New("an attestation together with a proof")
+			return errors.New("an activation must not have both an attestation and a proof of possession")
 		}
 		return nil
 	}
 	if a.Alg == 0 {
-		return errors.New("no algorithm")
+		return errors.New("the proof of possession has no algorithm")
 	}
 	if len(a.SPKI) == 0 || len(a.SPKI) > maxSPKI || Sum(a.SPKI) != a.Target {
-		return fmt.Errorf("SPKI of %d bytes is not the target's", len(a.SPKI))
+		return fmt.Errorf("the public key (%d bytes) does not match the target key id", len(a.SPKI))
 	}
 	return checkProof(a.Proof)
 }
@@ -132,17 +134,19 @@ func (*Return) check() error   { return nil }
 
 func checkProof(sig []byte) error {
 	if n := len(sig); n < 64 || n > 1024 {
-		return fmt.Errorf("proof of %d bytes", n)
+		return fmt.Errorf("invalid size of the proof of possession: %d bytes", n)
 	}
 	return nil
 }
 
-// ProofContext precedes what a device's key signs to show that it is there.
+// ProofContext is the domain separation prefix of [ProofMessage].
 const ProofContext = "quorate/possession/1\n"
 
-// ProofMessage is what a proof of possession covers: ProofContext || channel (32) || operation (1) || organisation (16)
-// || target (32) || u64 big-endian previous. It counts once, in one place of the log, for one organisation: who sees it
-// cannot use it.
+// ProofMessage returns the message that a device signs to prove possession of its key:
+//
+//	ProofContext || channel (32 bytes) || operation (1) || org (16) || target (32) || previous (u64)
+//
+// The message is bound to one organisation and one point in the device's history, so the proof cannot be replayed.
 func ProofMessage(channel Hash, org OrgID, step LifeStep) []byte {
 	target, previous := step.Follows()
 	b := append([]byte(ProofContext), channel[:]...)
@@ -152,8 +156,8 @@ func ProofMessage(channel Hash, org OrgID, step LifeStep) []byte {
 	return binary.BigEndian.AppendUint64(b, previous)
 }
 
-// PublicationOf is the publication that an operation makes: a publication itself, a rekey's, or that of an operator
-// certificate. It is nil for every other operation.
+// PublicationOf returns the publication that a Publish, Rekey or Issue operation makes, or nil for any other operation.
+// args is a result of [ParseBody].
 func PublicationOf(args any) *Publish {
 	switch a := args.(type) {
 	case *Publish:
@@ -166,9 +170,9 @@ func PublicationOf(args any) *Publish {
 	return nil
 }
 
-// ChangeOf is the status change that an operation amounts to, for the leaves in its effects other than its own: a
-// status change itself, that of a life step, or the replacement of a device's oldest operator certificate. It is nil for
-// every other operation.
+// ChangeOf returns the status change that an operation implies for earlier log entries, or nil if it implies none.
+// Besides a StatusChange itself, lifecycle steps revoke entries, and an Issue may supersede a device's oldest operator
+// certificate. args is a result of [ParseBody].
 func ChangeOf(args any) *StatusChange {
 	switch a := args.(type) {
 	case *StatusChange:

@@ -9,83 +9,82 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// How one member set follows another. A document of number n+1 names the hash of document n, and is signed by
-// governance keys: a quorum of the members of n, a quorum of its own members, and the member whose keys are new.
-// Whoever has document n can so check document n+1 by these bytes alone, however the members came to agree on it.
+// This file defines how one member set succeeds another. Document n+1 contains the hash of document n. It is signed by
+// the governance keys of a quorum of set n, a quorum of set n+1, and any member that is new or has new keys. A verifier
+// that has document n can therefore check document n+1 without seeing the vote.
 
-// OpMemberSet changes the members, within a proposal.
+// OpMemberSet changes the member set. It is valid only in a proposal.
 const OpMemberSet Op = 74
 
-// MemberSetContext comes before the bytes of a document when governance keys sign it.
+// MemberSetContext is the domain separation prefix of [MemberSetMessage].
 const MemberSetContext = "quorate/member-set/1\n"
 
-// MemberSetMessage is what governance keys sign of a document.
+// MemberSetMessage returns the message that governance keys sign to approve a member-set document.
 func MemberSetMessage(document []byte) []byte { return append([]byte(MemberSetContext), document...) }
 
-// MemberSignature is a governance key's signature over MemberSetMessage of a document, by the one algorithm of the
-// key's kind.
+// A MemberSignature is a governance key's signature over [MemberSetMessage]. The key's type determines the algorithm.
 type MemberSignature struct {
 	_         struct{} `cbor:",toarray"`
 	Key       Hash     // id of the governance key
-	Signature []byte   // as in an envelope; 64 to 1,024 bytes
+	Signature []byte   // 64 to 1,024 bytes, in the same form as a transaction's
 }
 
-// MemberSetChange puts a member set in force. Members vote on it; a vote carries the signature of who cast it.
+// MemberSetChange activates a new member set. Each approving vote carries the voter's signature on the document.
 type MemberSetChange struct {
 	Document []byte `cbor:"1,keyasint"`
-	// Signatures of governance keys that are in the document, by key id, distinct: of the member that is new or has new
-	// keys at least.
+	// Signatures are by governance keys in the document, sorted by key id and distinct. They must include the signature
+	// of a member that is new or has new keys.
 	Signatures []MemberSignature `cbor:"2,keyasint"`
 }
 
-// MemberSetLink is a document and the signatures that make it follow the one before. The first of a chain needs none:
-// it is the one that the reader knows.
+// A MemberSetLink is a member-set document with the signatures that authorise it as the successor of the previous one.
+// The first link of a chain needs no signatures, because the verifier already trusts it.
 type MemberSetLink struct {
 	_          struct{} `cbor:",toarray"`
 	Document   []byte
-	Signatures []MemberSignature // by key id, distinct; at most 2*MaxMembers
+	Signatures []MemberSignature // sorted by key id and distinct; at most 2*MaxMembers
 }
 
-// MemberSetRecord is a member set that is or was in force; its key is the u64 number of the document. There is none
-// while the first set is in force: the channel's record has that.
+// A MemberSetRecord is a current or past member set. Its key is the document's u64 number. These records exist only
+// after the first change of members. Until then, the only set is in the ChannelRecord.
 type MemberSetRecord struct {
 	Document   []byte            `cbor:"1,keyasint"`
-	Signatures []MemberSignature `cbor:"2,keyasint"` // none of the first: genesis is signed by all
-	Leaf       uint64            `cbor:"3,keyasint"` // of the vote that decided it, or of the genesis operation
+	Signatures []MemberSignature `cbor:"2,keyasint"` // empty for the first set, which all members signed in genesis
+	Leaf       uint64            `cbor:"3,keyasint"` // log index of the deciding vote or of the genesis operation
 	From       uint64            `cbor:"4,keyasint"` // first height that this set makes final
 }
 
-// Link is the record as part of a chain.
+// Link returns the record as a link of a chain.
 func (r *MemberSetRecord) Link() MemberSetLink {
 	return MemberSetLink{Document: r.Document, Signatures: r.Signatures}
 }
 
-// MemberChain is a file of links, oldest first.
+// A MemberChain is a list of member-set links, oldest first.
 type MemberChain struct {
 	_       struct{} `cbor:",toarray"`
 	Version uint64   // 1
 	Links   []MemberSetLink
 }
 
-// ProvenChain is a chain for who has no network. That members signed a document does not say that it came into force:
-// the receipt of an epoch that names the last one does.
+// A ProvenChain is a chain of member sets for offline verifiers. Signatures on a document do not prove that it ever
+// took effect, so the chain includes the receipt of an epoch that names the last document.
 type ProvenChain struct {
 	_       struct{} `cbor:",toarray"`
 	Version uint64   // 2
 	Links   []MemberSetLink
-	Epoch   []byte // tlog-proof; empty beside a single link, which leads nowhere
+	Epoch   []byte // receipt of the epoch; empty if there is only one link
 }
 
-// MaxMemberChain bounds a chain file, in bytes; MaxMemberLinks its links.
+// MaxMemberChain is the maximum size of an encoded chain, in bytes. MaxMemberLinks is the maximum number of its links.
 const (
 	MaxMemberChain = 8 << 20
 	MaxMemberLinks = 1024
 )
 
-// Encode is the chain's bytes.
+// Encode returns the chain's bytes.
 func (c *MemberChain) Encode() []byte { return Encode(c) }
 
-// ParseMemberChain decodes a chain file. What it says is Walk's to check.
+// ParseMemberChain decodes a chain without verifying it. Use [Walk] to verify the links.
 func ParseMemberChain(raw []byte) (*MemberChain, error) {
 	if len(raw) > MaxMemberChain {
 		return nil, fmt.Errorf("a chain of %d bytes, at most %d", len(raw), MaxMemberChain)
@@ -95,16 +94,16 @@ func ParseMemberChain(raw []byte) (*MemberChain, error) {
 		return nil, err
 	}
 	if c.Version != 1 || len(c.Links) == 0 || len(c.Links) > MaxMemberLinks {
-		return nil, fmt.Errorf("version %d with %d member sets", c.Version, len(c.Links))
+		return nil, fmt.Errorf("invalid chain: version %d with %d member sets", c.Version, len(c.Links))
 	}
 	return &c, nil
 }
 
-// Encode is the chain's bytes.
+// Encode returns the chain's bytes.
 func (c *ProvenChain) Encode() []byte { return Encode(c) }
 
-// ParseProvenChain decodes a chain for who has no network. One that was written before there were epochs in them has
-// none, and whoever needs one refuses it.
+// ParseProvenChain decodes a ProvenChain without verifying it. It also accepts an encoded [MemberChain], and then
+// returns a chain with an empty Epoch.
 func ParseProvenChain(raw []byte) (*ProvenChain, error) {
 	if old, err := ParseMemberChain(raw); err == nil {
 		return &ProvenChain{Version: 2, Links: old.Links, Epoch: []byte{}}, nil
@@ -117,20 +116,21 @@ func ParseProvenChain(raw []byte) (*ProvenChain, error) {
 		return nil, err
 	}
 	if c.Version != 2 || len(c.Links) == 0 || len(c.Links) > MaxMemberLinks {
-		return nil, fmt.Errorf("version %d with %d member sets", c.Version, len(c.Links))
+		return nil, fmt.Errorf("invalid chain: version %d with %d member sets", c.Version, len(c.Links))
 	}
 	return &c, nil
 }
 
-// Verifier checks a signature of a key, given as SPKI, by the one algorithm of its kind; profile.VerifySPKI is one.
+// A Verifier reports whether signature is a valid signature of message by the key spki. The key's type determines the
+// algorithm. profile.VerifySPKI is a Verifier.
 type Verifier func(spki, message, signature []byte) bool
 
-// Walk follows links from the document that the caller knows by its hash, and returns its member set and all that
-// follow, oldest first. Links before that document are passed over. The refusal says which link does not follow.
+// Walk verifies a chain of member sets, starting at the trusted document whose hash is known. It ignores earlier links.
+// It returns the trusted set and all its successors, oldest first, or an error for the first invalid link.
 func Walk(known Hash, links []MemberSetLink, verify Verifier) ([]*MemberSet, *reason.Error) {
 	i := slices.IndexFunc(links, func(l MemberSetLink) bool { return Sum(l.Document) == known })
 	if i < 0 {
-		return nil, reason.New(reason.MemberSetUnknown, "none of %d member sets is the one with hash %x", len(links), known)
+		return nil, reason.New(reason.MemberSetUnknown, "none of the %d member sets has the hash %x", len(links), known)
 	}
 	set, no := ParseMemberSetStrict(links[i].Document)
 	if no != nil {
@@ -154,7 +154,7 @@ func Walk(known Hash, links []MemberSetLink, verify Verifier) ([]*MemberSet, *re
 	return out, nil
 }
 
-// ParseMemberSetStrict is ParseMemberSet, with the code of what is wrong.
+// ParseMemberSetStrict is like [ParseMemberSet], but its error always has a reason code.
 func ParseMemberSetStrict(document []byte) (*MemberSet, *reason.Error) {
 	m, err := ParseMemberSet(document)
 	switch code, ok := reason.CodeOf(err); {
@@ -166,30 +166,30 @@ func ParseMemberSetStrict(document []byte) (*MemberSet, *reason.Error) {
 	return nil, reason.New(reason.BadMemberSet, "%v", err)
 }
 
-// Step checks that next follows this set, whose document has a hash, by one step: at most one member is new, gone, in
-// another's place, or has new keys; and that nothing of an earlier set, of which past has all from this one back, is
-// another's now.
+// Step checks that next is a valid successor of m, whose document has the given hash. At most one member may be added,
+// removed, replaced or given new keys. No number, name or key from an earlier set may be reused. past must contain m
+// and all earlier sets that are known. Step does not check signatures.
 func (m *MemberSet) Step(hash Hash, next *MemberSet, past *MemberHistory) *reason.Error {
 	if next.Consortium != m.Consortium || next.Channel != m.Channel {
-		return reason.New(reason.MemberSetNotNext, "of %s/%s, not %s/%s", next.Consortium, next.Channel, m.Consortium, m.Channel)
+		return reason.New(reason.MemberSetNotNext, "the member set is for %s/%s, not %s/%s", next.Consortium, next.Channel, m.Consortium, m.Channel)
 	}
 	if next.Number != m.Number+1 || next.Previous != hash {
-		return reason.New(reason.MemberSetNotNext, "number %d after %x; number %d with hash %x is in force", next.Number, next.Previous, m.Number, hash)
+		return reason.New(reason.MemberSetNotNext, "member set %d follows hash %x, but the current set is number %d with hash %x", next.Number, next.Previous, m.Number, hash)
 	}
 	if (len(m.Members) == 1) != (len(next.Members) == 1) {
-		return reason.New(reason.MemberSetAlone, "%d members, now %d", len(next.Members), len(m.Members))
+		return reason.New(reason.MemberSetAlone, "the new set has %d members, and the current set has %d", len(next.Members), len(m.Members))
 	}
 	added, gone, changed := m.difference(next)
 	switch {
 	case len(added) > 1 || len(gone) > 1 || len(changed) > 1 || len(changed) == 1 && len(added)+len(gone) > 0:
-		return reason.New(reason.MemberSetStep, "%d members are new, %d gone, %d have other keys", len(added), len(gone), len(changed))
+		return reason.New(reason.MemberSetStep, "%d members are added, %d are removed and %d have new keys", len(added), len(gone), len(changed))
 	case len(added)+len(gone)+len(changed) == 0 && next.Quorum == m.Quorum:
 		return reason.New(reason.MemberSetStep, "nothing changes")
 	}
 	return past.Fits(m, next)
 }
 
-// Follower is a set to edit into the one that follows this.
+// Follower returns a deep copy of m with Number and Previous set for its successor. The caller then edits the copy.
 func (m *MemberSet) Follower() *MemberSet {
 	next := *m
 	next.Number, next.Previous, next.Members = m.Number+1, Sum(Encode(m)), slices.Clone(m.Members)
@@ -199,7 +199,7 @@ func (m *MemberSet) Follower() *MemberSet {
 	return &next
 }
 
-// difference says which members are new, gone, or have other keys.
+// difference returns the members that next adds, removes or changes.
 func (m *MemberSet) difference(next *MemberSet) (added, gone, changed []*Member) {
 	for i := range next.Members {
 		x := &next.Members[i]
@@ -231,50 +231,51 @@ func (x *Member) same(y *Member) bool {
 	return true
 }
 
-// MemberHistory is what members of earlier sets had: nothing of it is ever another's.
+// A MemberHistory records the numbers, names and keys in past member sets, so that they cannot be reused.
 type MemberHistory struct {
-	last  uint64 // greatest number
+	last  uint64 // highest member number so far
 	names map[string]uint64
-	keys  map[Hash]keyPlace
+	keys  map[Hash]keyOwner
 }
 
-// keyPlace is whose a key is, and what for.
-type keyPlace struct{ member, purpose uint64 }
+// keyOwner records the member that a key belongs to and the key's purpose.
+type keyOwner struct{ member, purpose uint64 }
 
-// NewMemberHistory is the history that these sets make.
+// NewMemberHistory returns a history that contains the given sets.
 func NewMemberHistory(sets ...*MemberSet) *MemberHistory {
-	h := &MemberHistory{names: map[string]uint64{}, keys: map[Hash]keyPlace{}}
+	h := &MemberHistory{names: map[string]uint64{}, keys: map[Hash]keyOwner{}}
 	for _, m := range sets {
 		h.Add(m)
 	}
 	return h
 }
 
-// Add notes a set.
+// Add adds a member set to the history.
 func (h *MemberHistory) Add(m *MemberSet) {
 	for _, x := range m.Members {
 		h.last, h.names[x.Name] = max(h.last, x.Number), x.Number
 		for p, spki := range x.Keys {
-			h.keys[Sum(spki)] = keyPlace{x.Number, p}
+			h.keys[Sum(spki)] = keyOwner{x.Number, p}
 		}
 	}
 }
 
-// Has reports whether a key was ever a member's.
+// Has reports whether the key with this id ever belonged to a member.
 func (h *MemberHistory) Has(key Hash) bool { _, ok := h.keys[key]; return ok }
 
-// Fits demands that no number, name or key of a set was another's. A key that a member gave up it must not take again.
+// Fits checks that next, the successor of m, reuses no number, name or key of another member. A member also must not
+// reuse a key that it has replaced.
 func (h *MemberHistory) Fits(m, next *MemberSet) *reason.Error {
 	for _, x := range next.Members {
 		old := m.ByNumber(x.Number)
 		if old == nil && x.Number <= h.last {
-			return reason.New(reason.MemberReused, "number %d, and %d was given already", x.Number, h.last)
+			return reason.New(reason.MemberReused, "a new member has number %d, but numbers up to %d are already used", x.Number, h.last)
 		}
 		if old != nil && (old.Name != x.Name || old.Org != x.Org) {
 			return reason.New(reason.MemberReused, "number %d is %q, not %q", x.Number, old.Name, x.Name)
 		}
 		if n, taken := h.names[x.Name]; taken && n != x.Number {
-			return reason.New(reason.MemberReused, "the name %q was member %d's", x.Name, n)
+			return reason.New(reason.MemberReused, "the name %q belonged to member %d", x.Name, n)
 		}
 		for p := KeyLog; p <= KeyGovernance; p++ {
 			spki := x.Keys[p]
@@ -286,23 +287,25 @@ func (h *MemberHistory) Fits(m, next *MemberSet) *reason.Error {
 	return nil
 }
 
-// SignedNext checks the signatures of a link: each valid and of a governance key of either set, a quorum of this set, a
-// quorum of the next, and the member that is new or has new keys. verify nil: they were checked one by one.
+// SignedNext checks the signatures in l, the link for next. Each must be a valid signature by a governance key of m or
+// next. The signers must include a quorum of m, a quorum of next, and any member that is new or has new keys. verify
+// may be nil if the caller has already verified each signature.
 func (m *MemberSet) SignedNext(next *MemberSet, l MemberSetLink, verify Verifier) *reason.Error {
 	signed, no := m.Signers(next, l, verify)
 	if no != nil {
 		return no
 	}
-	if n := m.governors(signed); n < m.Quorum {
-		return reason.New(reason.MemberSetSignatures, "%d members of set %d signed, %d must", n, m.Number, m.Quorum)
+	if n := m.countSigners(signed); n < m.Quorum {
+		return reason.New(reason.MemberSetSignatures, "%d members of set %d signed, but %d are required", n, m.Number, m.Quorum)
 	}
-	if n := next.governors(signed); n < next.Quorum {
-		return reason.New(reason.MemberSetSignatures, "%d members of set %d signed, %d must", n, next.Number, next.Quorum)
+	if n := next.countSigners(signed); n < next.Quorum {
+		return reason.New(reason.MemberSetSignatures, "%d members of set %d signed, but %d are required", n, next.Number, next.Quorum)
 	}
 	return m.Consented(next, signed)
 }
 
-// Consented demands the signature of the member that is new or has new keys, by its governance key in the next set.
+// Consented checks that each member that is new or has new keys in next has signed with its governance key from next.
+// signed is a result of [MemberSet.Signers].
 func (m *MemberSet) Consented(next *MemberSet, signed map[Hash]bool) *reason.Error {
 	added, _, changed := m.difference(next)
 	for _, x := range append(added, changed...) {
@@ -313,15 +316,16 @@ func (m *MemberSet) Consented(next *MemberSet, signed map[Hash]bool) *reason.Err
 	return nil
 }
 
-// Signers are the ids of the governance keys that signed a link's document.
+// Signers checks the signatures in l and returns the ids of the governance keys that made them. If verify is nil, it
+// checks only the order of the signatures and that their keys belong to m or next.
 func (m *MemberSet) Signers(next *MemberSet, l MemberSetLink, verify Verifier) (map[Hash]bool, *reason.Error) {
 	if len(l.Signatures) > 2*MaxMembers {
-		return nil, reason.New(reason.MemberSetSignatures, "%d signatures", len(l.Signatures))
+		return nil, reason.New(reason.MemberSetSignatures, "too many signatures: %d", len(l.Signatures))
 	}
 	message, signed := MemberSetMessage(l.Document), map[Hash]bool{}
 	for i, s := range l.Signatures {
 		if i > 0 && bytes.Compare(l.Signatures[i-1].Key[:], s.Key[:]) >= 0 {
-			return nil, reason.New(reason.MemberSetSignatures, "signatures out of order, or one twice")
+			return nil, reason.New(reason.MemberSetSignatures, "the signatures are not sorted and distinct")
 		}
 		spki := m.governance(s.Key)
 		if spki == nil {
@@ -329,7 +333,7 @@ func (m *MemberSet) Signers(next *MemberSet, l MemberSetLink, verify Verifier) (
 		}
 		switch {
 		case spki == nil:
-			return nil, reason.New(reason.MemberSetSignatures, "key %x is no governance key of set %d or %d", s.Key[:8], m.Number, next.Number)
+			return nil, reason.New(reason.MemberSetSignatures, "key %x is not a governance key of set %d or %d", s.Key[:8], m.Number, next.Number)
 		case verify != nil && !verify(spki, message, s.Signature):
 			return nil, reason.New(reason.MemberSetSignatures, "the signature of key %x on document %d does not verify", s.Key[:8], next.Number)
 		}
@@ -338,7 +342,7 @@ func (m *MemberSet) Signers(next *MemberSet, l MemberSetLink, verify Verifier) (
 	return signed, nil
 }
 
-// governance is the governance key with an id.
+// governance returns the SPKI of the governance key with the given id, or nil.
 func (m *MemberSet) governance(id Hash) []byte {
 	for _, x := range m.Members {
 		if spki := x.Keys[KeyGovernance]; Sum(spki) == id {
@@ -348,8 +352,8 @@ func (m *MemberSet) governance(id Hash) []byte {
 	return nil
 }
 
-// governors counts the members whose governance keys are among these.
-func (m *MemberSet) governors(keys map[Hash]bool) (n uint64) {
+// countSigners returns the number of members whose governance key id is in keys.
+func (m *MemberSet) countSigners(keys map[Hash]bool) (n uint64) {
 	for _, x := range m.Members {
 		if keys[Sum(x.Keys[KeyGovernance])] {
 			n++
@@ -358,7 +362,8 @@ func (m *MemberSet) governors(keys map[Hash]bool) (n uint64) {
 	return n
 }
 
-// JoinSignatures puts signatures into the one order that a link has them in; of one key the first stands.
+// JoinSignatures merges lists of signatures and sorts them by key id, as a link requires. It keeps only the first
+// signature of each key.
 func JoinSignatures(lists ...[]MemberSignature) []MemberSignature {
 	out := []MemberSignature{}
 	for _, list := range lists {
@@ -372,7 +377,7 @@ func JoinSignatures(lists ...[]MemberSignature) []MemberSignature {
 	return out
 }
 
-// SignMemberSet signs a document by a governance key.
+// SignMemberSet signs a member-set document with a governance key.
 func SignMemberSet(document []byte, by Signer) (MemberSignature, error) {
 	sig, err := by.SignCOSE(MemberSetMessage(document))
 	if err != nil {

@@ -12,29 +12,30 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Purposes of a member's six keys, one purpose each.
+// Purposes of a member's six keys. Each key has exactly one purpose.
 const (
 	KeyLog        uint64 = 1 // signs checkpoints under the origin's name; Ed25519
-	KeyCosigning  uint64 = 2 // cosigns checkpoints: "judged, and consistent with all I signed before"; Ed25519
+	KeyCosigning  uint64 = 2 // cosigns checkpoints that are valid and consistent with its earlier ones; Ed25519
 	KeyBlock      uint64 = 3 // signs block headers; Ed25519
-	KeyTLS        uint64 = 4 // between nodes
-	KeyResponder  uint64 = 5 // signs OCSP answers
-	KeyGovernance uint64 = 6 // votes; a quorum of them is "the quorum"
+	KeyTLS        uint64 = 4 // authenticates TLS connections between nodes
+	KeyResponder  uint64 = 5 // signs OCSP responses
+	KeyGovernance uint64 = 6 // signs proposals and votes
 )
 
-// MemberSet is a numbered document that says who the members are. Its hash is SHA-256 of its bytes.
+// A MemberSet is a numbered document that lists a channel's members and their keys. It is identified by the SHA-256 of
+// its encoding.
 type MemberSet struct {
 	_          struct{} `cbor:",toarray"`
 	Version    uint64
-	Consortium string // by name, so that the document can be part of genesis
+	Consortium string // a name rather than an id, so that genesis can contain the document
 	Channel    string
 	Number     uint64 // 1, 2, ...
-	Quorum     uint64 // 3*quorum > 2*members
-	Previous   Hash   // hash of document number-1; zero for the first
+	Quorum     uint64 // more than two thirds of the members
+	Previous   Hash   // hash of the previous document; zero in the first
 	Members    []Member
 }
 
-// Member is one row of a member set.
+// A Member is one member of a [MemberSet].
 type Member struct {
 	_      struct{} `cbor:",toarray"`
 	Number uint64   // never reused
@@ -55,7 +56,7 @@ func ValidConsortium(s string) bool { return consortiumForm.MatchString(s) }
 // ParseMemberSet decodes and checks a member-set document.
 func ParseMemberSet(raw []byte) (*MemberSet, error) {
 	if len(raw) > MaxBody {
-		return nil, fmt.Errorf("member set of %d bytes", len(raw))
+		return nil, fmt.Errorf("the member set is too large: %d bytes", len(raw))
 	}
 	var m MemberSet
 	if err := Decode(raw, &m); err != nil {
@@ -68,20 +69,20 @@ func (m *MemberSet) check() error {
 	n := uint64(len(m.Members))
 	switch {
 	case m.Version != 1:
-		return fmt.Errorf("member-set version %d", m.Version)
+		return fmt.Errorf("unsupported member-set version %d", m.Version)
 	case !ValidConsortium(m.Consortium) || !ValidName(m.Channel):
-		return fmt.Errorf("names %q, %q", m.Consortium, m.Channel)
+		return fmt.Errorf("invalid consortium name %q or channel name %q", m.Consortium, m.Channel)
 	case m.Number == 0 || (m.Number == 1) != (m.Previous == Hash{}):
 		return errors.New("number and previous hash contradict each other")
 	case n == 0 || n > MaxMembers:
-		return fmt.Errorf("%d members", n)
+		return fmt.Errorf("a member set must have 1 to %d members, not %d", MaxMembers, n)
 	case m.Quorum > n || 3*m.Quorum <= 2*n:
 		return reason.New(reason.MemberSetQuorum, "a quorum of %d of %d members", m.Quorum, n)
 	}
 	names, keys, last := map[string]bool{}, map[Hash]bool{}, uint64(0)
 	for _, x := range m.Members {
 		if x.Number <= last || !ValidName(x.Name) || names[x.Name] {
-			return fmt.Errorf("member %d %q out of order or twice", x.Number, x.Name)
+			return fmt.Errorf("member %d %q has an invalid or repeated name, or its number is out of order", x.Number, x.Name)
 		}
 		last, names[x.Name] = x.Number, true
 		for p := KeyLog; p <= KeyGovernance; p++ {
@@ -100,25 +101,25 @@ func (m *MemberSet) check() error {
 			return fmt.Errorf("member %q: unknown key purpose", x.Name)
 		}
 	}
-	// A set whose policy nobody can read would lock all relying parties out: by a member called as a word of such
-	// files.
+	// Relying parties could not verify anything if the set had no valid trust policy. That would happen, for example,
+	// if a member's name were a keyword of the policy format.
 	p := m.Policy(0)
 	if err := p.Check(); err != nil {
-		return fmt.Errorf("its policy file: %v", err) // a bad member set, and no bad policy
+		return fmt.Errorf("the member set gives an invalid trust policy: %v", err) // %v drops the policy's reason code, because the set is at fault
 	}
-	// Other readers of policy files may want each log key to have an id of its own. In a later log two may share one,
-	// which our verifiers take.
+	// Other policy parsers may require distinct key ids for the log keys. Ids can still collide in a later log, which
+	// our verifiers tolerate.
 	ids := map[uint32]bool{}
 	for i, l := range p.Logs {
 		if ids[l.Key.ID()] {
-			return fmt.Errorf("member %q: its log key has the id of another's, %08x", m.Members[i].Name, l.Key.ID())
+			return fmt.Errorf("member %q: its log key has the same id as another member's, %08x", m.Members[i].Name, l.Key.ID())
 		}
 		ids[l.Key.ID()] = true
 	}
 	return nil
 }
 
-// ByNumber finds a member by its number; nil when there is none.
+// ByNumber returns the member with the given number, or nil.
 func (m *MemberSet) ByNumber(number uint64) *Member {
 	for i := range m.Members {
 		if m.Members[i].Number == number {
@@ -128,7 +129,7 @@ func (m *MemberSet) ByNumber(number uint64) *Member {
 	return nil
 }
 
-// ByName finds a member by its name; nil when there is none.
+// ByName returns the member with the given name, or nil.
 func (m *MemberSet) ByName(name string) *Member {
 	for i := range m.Members {
 		if m.Members[i].Name == name {
@@ -138,22 +139,22 @@ func (m *MemberSet) ByName(name string) *Member {
 	return nil
 }
 
-// Origin is the origin line of a log of this channel: <consortium>/<channel>/<log number>.
+// Origin returns the checkpoint origin of one of the channel's logs: <consortium>/<channel>/<log number>.
 func (m *MemberSet) Origin(log uint64) string {
 	return fmt.Sprintf("%s/%s/%d", m.Consortium, m.Channel, log)
 }
 
-// LogOf is the log number in the origin of one of this channel's logs.
+// LogOf returns the log number in a checkpoint origin, and reports whether the origin belongs to this channel.
 func (m *MemberSet) LogOf(origin string) (uint64, bool) {
 	number, ok := strings.CutPrefix(origin, m.Consortium+"/"+m.Channel+"/")
 	log, err := strconv.ParseUint(number, 10, 64)
 	return log, ok && err == nil && m.Origin(log) == origin
 }
 
-// CosignerName is the name a member cosigns under: <consortium>/<member>.
+// CosignerName returns the key name under which a member cosigns: <consortium>/<member>.
 func (m *MemberSet) CosignerName(member string) string { return m.Consortium + "/" + member }
 
-// Policy is the C2SP tlog-policy that this member set amounts to for one of its logs.
+// Policy returns the trust policy (C2SP tlog-policy) that corresponds to this member set for the given log.
 func (m *MemberSet) Policy(log uint64) *tlog.Policy {
 	p := &tlog.Policy{Origin: m.Origin(log), Quorum: int(m.Quorum)}
 	for _, x := range m.Members {
@@ -166,15 +167,16 @@ func (m *MemberSet) Policy(log uint64) *tlog.Policy {
 	return p
 }
 
-// PolicyUntil is Policy as a file that says which document it is of, and until when it may be trusted (seconds since
-// 1970).
+// PolicyUntil is like Policy, but the result also names this member set and has an expiry. expires is in seconds since
+// 1970, and 0 means that the policy never expires.
 func (m *MemberSet) PolicyUntil(log uint64, expires int64) *tlog.Policy {
 	p := m.Policy(log)
 	p.Set, p.Expires = &tlog.PolicySet{Number: m.Number, Hash: Sum(Encode(m))}, expires
 	return p
 }
 
-// ByBlockKey finds the member whose block key has this id.
+// ByBlockKey returns the member whose block key has the given id, and that key. It returns nil if there is no such
+// member.
 func (m *MemberSet) ByBlockKey(id Hash) (*Member, ed25519.PublicKey) {
 	for i := range m.Members {
 		if spki := m.Members[i].Keys[KeyBlock]; Sum(spki) == id {
@@ -185,10 +187,11 @@ func (m *MemberSet) ByBlockKey(id Hash) (*Member, ed25519.PublicKey) {
 	return nil, nil
 }
 
-// ed25519Prefix opens the SPKI of an Ed25519 key (RFC 8410 section 4); 32 key bytes follow.
+// ed25519Prefix is the start of every Ed25519 SPKI (RFC 8410 section 4). The 32 key bytes follow it.
 const ed25519Prefix = "\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00"
 
-// Ed25519FromSPKI reads the key out of an Ed25519 SPKI.
+// Ed25519FromSPKI returns the key in an Ed25519 SPKI, and false if spki is anything else. The key shares memory with
+// spki.
 func Ed25519FromSPKI(spki []byte) (ed25519.PublicKey, bool) {
 	if len(spki) != len(ed25519Prefix)+ed25519.PublicKeySize || string(spki[:len(ed25519Prefix)]) != ed25519Prefix {
 		return nil, false

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Names of what leaves hold as numbers, for people and for JSON. They are stable: scripts read them.
+// This file gives names to the numbers in log entries, for display and for JSON. The names must not change, because
+// scripts depend on them.
 
 func (a Action) String() string {
 	switch a {
@@ -79,7 +80,7 @@ func (o Op) String() string {
 	return fmt.Sprintf("operation-%d", uint64(o))
 }
 
-// ReasonName is the name that RFC 5280 section 5.3.1 gives a CRLReason; the number itself when it gives none.
+// ReasonName returns the name of a CRLReason (RFC 5280 section 5.3.1), or its decimal number if it has no name.
 func ReasonName(n uint64) string {
 	switch n {
 	case Unspecified:
@@ -106,7 +107,7 @@ func ReasonName(n uint64) string {
 	return fmt.Sprint(n)
 }
 
-// EvidenceName says what entitles a certificate to its names.
+// EvidenceName returns the name of an [Effects.Evidence] value.
 func EvidenceName(n uint64) string {
 	switch n {
 	case EvidenceLine:
@@ -121,7 +122,7 @@ func EvidenceName(n uint64) string {
 	return fmt.Sprintf("evidence-%d", n)
 }
 
-// PossessionName says how it was shown that the submitter's side holds the key.
+// PossessionName returns the name of an [Effects.Possession] value.
 func PossessionName(n uint64) string {
 	switch n {
 	case PossessionSelf:
@@ -138,7 +139,7 @@ func PossessionName(n uint64) string {
 	return fmt.Sprintf("possession-%d", n)
 }
 
-// ProtectionName says how well the key is known to be kept.
+// ProtectionName returns the name of an [Effects.Protection] value, which says how the private key is protected.
 func ProtectionName(n uint64) string {
 	switch n {
 	case 0:
@@ -151,7 +152,7 @@ func ProtectionName(n uint64) string {
 	return fmt.Sprintf("protection-%d", n)
 }
 
-// NamespaceTypeName says what names a namespace holds.
+// NamespaceTypeName returns the name of a namespace type.
 func NamespaceTypeName(n uint64) string {
 	switch n {
 	case NamespaceSerial:
@@ -166,10 +167,10 @@ func NamespaceTypeName(n uint64) string {
 	return fmt.Sprintf("namespace-%d", n)
 }
 
-// roleNames are the roles of an organisation, by bit.
+// roleNames are the names of an organisation's roles, by bit.
 var roleNames = []string{"member", "vendor", "operator", "regulator", "relying-party"}
 
-// RoleNames names the roles that are set.
+// RoleNames returns the names of the roles that are set.
 func RoleNames(roles uint64) []string { return bitNames(roles, roleNames) }
 
 func bitNames(set uint64, names []string) []string {
@@ -182,7 +183,7 @@ func bitNames(set uint64, names []string) []string {
 	return out
 }
 
-// RoleByName finds a role's bit; false when there is none.
+// RoleByName returns the bit of a role, and false if there is no such role.
 func RoleByName(name string) (uint64, bool) {
 	i := slices.Index(roleNames, name)
 	return 1 << max(i, 0), i >= 0
@@ -198,7 +199,7 @@ func (a NamespaceAction) String() string {
 	return fmt.Sprintf("action-%d", uint64(a))
 }
 
-// MethodName says how control of a namespace was checked.
+// MethodName returns the name of an [Evidence.Method] value.
 func MethodName(n uint64) string {
 	switch n {
 	case MethodDNS:

@@ -2,5 +2,5 @@
 
 package ledger
 
-// This build stands in for a future release in the upgrade test. It knows one protocol version more.
+// This build simulates a future release in the upgrade test. It supports one more protocol version.
 const newestRules uint64 = 2

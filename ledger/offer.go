@@ -10,18 +10,18 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Offer is a transaction on its way to the signatures that it needs: complete but for those. Organisations that sign
-// the same one pass it around as a file, each adds its own, and the last submits it. What is signed, by which keys and
-// until when, is fixed when the offer is made.
+// An Offer is a transaction that is still collecting signatures. The signers pass it on as a file, each adds a
+// signature, and the last one submits it. The content, the signers and the expiry are fixed when the offer is created.
 type Offer struct {
 	Tx      Tx
 	Bodies  [][]byte
 	payload []byte
 	purpose Purpose
-	signed  []*coseSignature // in the order of Tx.Signers; nil: missing
+	signed  []*coseSignature // in the order of Tx.Signers; nil for a missing signature
 }
 
-// NewOffer completes tx (version, signers, body digests) for the keys that are to sign it.
+// NewOffer returns an unsigned offer for the keys whose ids are in signers. It fills in the version, signers and body
+// digests of tx.
 func NewOffer(tx Tx, bodies [][]byte, signers []Hash) *Offer {
 	return newOffer(tx, bodies, signers, ForLedger)
 }
@@ -35,11 +35,12 @@ func newOffer(tx Tx, bodies [][]byte, signers []Hash, p Purpose) *Offer {
 	return &Offer{Tx: tx, Bodies: bodies, payload: Encode(&tx), purpose: p, signed: make([]*coseSignature, len(signers))}
 }
 
-// Sign adds a signature. A key that the offer does not name cannot sign it; one that signed already signs anew.
+// Sign adds a signature by s, or replaces the earlier one by the same key. It fails if s is not one of the offer's
+// signers.
 func (o *Offer) Sign(s Signer) error {
 	i := slices.Index(o.Tx.Signers, s.KeyID())
 	if i < 0 {
-		return fmt.Errorf("signing a transaction: it is not for key %x to sign", s.KeyID())
+		return fmt.Errorf("signing a transaction: key %x is not one of its signers", s.KeyID())
 	}
 	protected := Encode(coseHeader{Alg: s.Alg(), KID: s.KeyID()})
 	sig, err := s.SignCOSE(toBeSigned(protected, o.payload, o.purpose))
@@ -50,7 +51,7 @@ func (o *Offer) Sign(s Signer) error {
 	return nil
 }
 
-// Missing are the ids of the keys that have not signed.
+// Missing returns the ids of the keys that have not yet signed.
 func (o *Offer) Missing() (out []Hash) {
 	for i, s := range o.signed {
 		if s == nil {
@@ -60,7 +61,7 @@ func (o *Offer) Missing() (out []Hash) {
 	return out
 }
 
-// Signatures are those that are there. Nobody has verified them.
+// Signatures returns the signatures collected so far. They have not been verified.
 func (o *Offer) Signatures() (out []Signature) {
 	for _, s := range o.signed {
 		if s == nil {
@@ -68,17 +69,17 @@ func (o *Offer) Signatures() (out []Signature) {
 		}
 		var h coseHeader
 		if err := Decode(s.Protected, &h); err != nil {
-			panic(err) // it was made here, or decoded before
+			panic(err) // Sign encoded this header, or ParseOffer checked it
 		}
 		out = append(out, Signature{KeyID: h.KID, Alg: h.Alg, ToBeSigned: toBeSigned(s.Protected, o.payload, o.purpose), Bytes: s.Signature})
 	}
 	return out
 }
 
-// Submission is the transaction, once every key has signed.
+// Submission returns the signed transaction. It fails if any signature is missing.
 func (o *Offer) Submission() (*Submission, error) {
 	if missing := o.Missing(); len(missing) > 0 {
-		return nil, fmt.Errorf("signing a transaction: %d signatures are missing, the first of key %x", len(missing), missing[0])
+		return nil, fmt.Errorf("signing a transaction: %d signatures are missing, including that of key %x", len(missing), missing[0])
 	}
 	env := envelope{Protected: []byte{}, Payload: o.payload}
 	for _, s := range o.signed {
@@ -101,10 +102,10 @@ type offerWire struct {
 
 const offerBlock = "QUORATE OFFER"
 
-// MaxOfferFile is the most bytes of an offer file: a submission of the largest size, in base64.
+// MaxOfferFile is the maximum size of an offer file, in bytes. It allows for the largest submission in PEM form.
 const MaxOfferFile = MaxSubmission/3*4 + MaxSubmission/48 + 256
 
-// Format writes the offer as text, which survives a letter: PEM (RFC 7468) with the label QUORATE OFFER.
+// Format returns the offer as PEM (RFC 7468) with the label QUORATE OFFER, so that it can be sent as text.
 func (o *Offer) Format() []byte {
 	w := offerWire{Version: 1, Payload: o.payload, Bodies: o.Bodies, Signatures: []coseSignature{}}
 	for _, s := range o.signed {
@@ -115,21 +116,22 @@ func (o *Offer) Format() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: offerBlock, Bytes: Encode(w)})
 }
 
-// ParseOffer reads an offer file and checks its form, not its signatures. Errors carry reason codes.
+// ParseOffer decodes an offer file and checks its form. It does not verify the signatures. Its errors have reason
+// codes.
 func ParseOffer(file []byte) (*Offer, error) {
 	if len(file) > MaxOfferFile {
 		return nil, reason.New(reason.TooLarge, "an offer file of %d bytes, at most %d", len(file), MaxOfferFile)
 	}
 	block, _ := pem.Decode(file)
 	if block == nil || !bytes.Equal(pem.EncodeToMemory(&pem.Block{Type: offerBlock, Bytes: block.Bytes}), file) {
-		return nil, reason.New(reason.Malformed, "not one PEM block %s as it was written", offerBlock)
+		return nil, reason.New(reason.Malformed, "the file must contain exactly one unmodified PEM block %s", offerBlock)
 	}
 	var w offerWire
 	if err := Decode(block.Bytes, &w); err != nil {
 		return nil, reason.New(reason.Malformed, "the offer: %v", err)
 	}
 	if w.Version != 1 {
-		return nil, reason.New(reason.Malformed, "offer version %d", w.Version)
+		return nil, reason.New(reason.Malformed, "unsupported offer version %d", w.Version)
 	}
 	o := &Offer{Bodies: w.Bodies, payload: w.Payload, purpose: ForLedger}
 	if err := Decode(w.Payload, &o.Tx); err != nil {
@@ -141,7 +143,7 @@ func ParseOffer(file []byte) (*Offer, error) {
 	return o, o.checkForm()
 }
 
-// adopt puts signatures at the places of their keys: in order, each once, none of another key.
+// adopt assigns each signature to its signer. The signatures must be distinct and in the order of o.Tx.Signers.
 func (o *Offer) adopt(signatures []coseSignature) error {
 	o.signed = make([]*coseSignature, len(o.Tx.Signers))
 	from := 0
@@ -152,7 +154,7 @@ func (o *Offer) adopt(signatures []coseSignature) error {
 		}
 		i := slices.Index(o.Tx.Signers[from:], h.KID)
 		if i < 0 {
-			return reason.New(reason.Malformed, "the offer: signatures not in the order of the signers, or of no signer")
+			return reason.New(reason.Malformed, "the offer: a signature is out of order or is not by one of the signers")
 		}
 		o.signed[from+i] = &s
 		from += i + 1
@@ -160,8 +162,8 @@ func (o *Offer) adopt(signatures []coseSignature) error {
 	return nil
 }
 
-// checkForm holds an offer to the form of the transaction that it becomes. What is missing is stood in for, to have one
-// check of both.
+// checkForm checks that the offer will be a well-formed transaction once it is fully signed. It substitutes
+// placeholders for the missing signatures, so that it can use the parser for submissions.
 func (o *Offer) checkForm() error {
 	env := envelope{Protected: []byte{}, Payload: o.payload}
 	for i, s := range o.signed {
@@ -180,8 +182,9 @@ func (o *Offer) checkForm() error {
 	return nil
 }
 
-// ProofBytes is a signature over a ProofMessage as an operation carries it: as it is, or from the DER form of ECDSA
-// that OpenSSL and most hardware give. size is the length of r and of s: 32 for P-256, 48 for P-384, 0 for other keys.
+// ProofBytes converts a signature over a [ProofMessage] to the form that operations use. It converts a DER-encoded
+// ECDSA signature, as produced by OpenSSL and most hardware, to r||s, and returns other signatures unchanged. size is
+// the length of r and of s in bytes: 32 for P-256, 48 for P-384, and 0 for other keys.
 func ProofBytes(sig []byte, size int) ([]byte, error) {
 	switch {
 	case size == 0 || len(sig) == 2*size:

@@ -7,40 +7,42 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Opening begins the next log of a channel: a quorum sealed the log before, and this is where the next one starts. It
-// decides nothing about what is on the log; leaves, sizes and roots go on.
+// An Opening starts a channel's next log after a quorum has sealed the previous one. It names the position from which
+// the new log continues. The Merkle tree and its indexes carry over unchanged.
 type Opening struct {
-	Version     uint64             `cbor:"1,keyasint"` // 1
-	Channel     Hash               `cbor:"2,keyasint"`
-	Log         uint64             `cbor:"3,keyasint"`           // the log that it opens
-	Start       Position           `cbor:"4,keyasint"`           // the highest position among the seals
-	Seals       []SignedSeal       `cbor:"5,keyasint"`           // of log-1, each member's once
-	Certificate *QuorumCertificate `cbor:"6,keyasint,omitempty"` // of the start, or
-	Final       *Finality          `cbor:"7,keyasint,omitempty"` // that the start is final; neither of genesis, which needs none
+	Version uint64       `cbor:"1,keyasint"` // 1
+	Channel Hash         `cbor:"2,keyasint"`
+	Log     uint64       `cbor:"3,keyasint"` // the log that it opens
+	Start   Position     `cbor:"4,keyasint"` // the highest position among the seals
+	Seals   []SignedSeal `cbor:"5,keyasint"` // seals of the previous log, at most one per member
+	// Certificate proves that a quorum voted for Start. Either it or Final is set, but neither is needed if Start is
+	// genesis.
+	Certificate *QuorumCertificate `cbor:"6,keyasint,omitempty"`
+	Final       *Finality          `cbor:"7,keyasint,omitempty"` // proves that Start is final
 	Key         Hash               `cbor:"8,keyasint"`           // key id of the proposer's block key
 }
 
-// Finality is a quorum's cosignatures on the checkpoint of a state that is known from elsewhere.
+// Finality holds a quorum's cosignatures on a checkpoint. The verifier supplies the checkpoint's size and root.
 type Finality struct {
-	Log       uint64        `cbor:"1,keyasint"` // in the checkpoint's origin
+	Log       uint64        `cbor:"1,keyasint"` // the log number in the checkpoint's origin
 	Cosigners []Cosignature `cbor:"2,keyasint"`
 }
 
-// Cosignature is a tlog.Signature without its name, which follows from the key.
+// A Cosignature is a tlog.Signature without the key name, which the member set provides.
 type Cosignature struct {
 	_     struct{} `cbor:",toarray"`
 	ID    uint64   // key id, C2SP signed-note
 	Bytes []byte   // time and signature
 }
 
-// SignedOpening is an opening's bytes and the Ed25519 signature over OpeningContext and these bytes.
+// A SignedOpening is an encoded [Opening] and an Ed25519 signature over OpeningContext followed by that encoding.
 type SignedOpening struct {
 	_         struct{} `cbor:",toarray"`
 	Statement []byte
 	Signature []byte
 }
 
-// OpeningContext precedes the opening's bytes in what is signed.
+// OpeningContext is the domain separation prefix for signatures on openings.
 const OpeningContext = "quorate/opening/1\n"
 
 // Limits of openings, in bytes.
@@ -49,19 +51,19 @@ const (
 	MaxOpeningMessage = 49_152 // an OpeningMessage
 )
 
-// SignOpening signs an opening by a block key.
+// SignOpening signs an opening with a block key.
 func SignOpening(v *Opening, key ed25519.PrivateKey) SignedOpening {
 	s, sig := signStatement(OpeningContext, v, key)
 	return SignedOpening{Statement: s, Signature: sig}
 }
 
-// Hash is what is voted for: SHA-256 of the opening's bytes without the signature.
+// Hash returns the SHA-256 of the encoded opening, without the signature. Votes refer to the opening by this hash.
 func (s *SignedOpening) Hash() Hash { return Sum(s.Statement) }
 
-// Encode returns the bytes that a block and its leaf carry.
+// Encode returns the signed opening as it appears in a block and in its log entry.
 func (s *SignedOpening) Encode() []byte { return Encode(s) }
 
-// ParseOpening decodes an opening and checks its form. It checks no signature.
+// ParseOpening decodes a signed opening and checks its form. It does not verify signatures.
 func ParseOpening(raw []byte) (*SignedOpening, *Opening, error) {
 	var s SignedOpening
 	if err := decodeMessage(raw, MaxOpening, &s); err != nil {
@@ -71,7 +73,7 @@ func ParseOpening(raw []byte) (*SignedOpening, *Opening, error) {
 	return &s, o, err
 }
 
-// Decode returns the opening inside.
+// Decode decodes the opening and checks its form. It does not verify signatures.
 func (s *SignedOpening) Decode() (*Opening, error) {
 	var o Opening
 	if err := decodeStatement(s.Statement, s.Signature, MaxOpening, &o); err != nil {
@@ -79,45 +81,49 @@ func (s *SignedOpening) Decode() (*Opening, error) {
 	}
 	switch {
 	case o.Version != 1 || o.Log == 0 || o.Start.Log >= o.Log:
-		return nil, reason.New(reason.BadOpening, "version %d, of log %d from log %d", o.Version, o.Log, o.Start.Log)
+		return nil, reason.New(reason.BadOpening, "invalid opening: version %d, for log %d with a start in log %d", o.Version, o.Log, o.Start.Log)
 	case len(o.Seals) == 0 || len(o.Seals) > 2*MaxMembers:
-		return nil, reason.New(reason.BadOpening, "%d seals", len(o.Seals))
+		return nil, reason.New(reason.BadOpening, "invalid number of seals: %d", len(o.Seals))
 	case o.Certificate != nil && o.Final != nil, o.Certificate == nil && o.Final == nil && !o.Start.genesis():
-		return nil, reason.New(reason.BadOpening, "its start has a certificate or is final")
+		return nil, reason.New(reason.BadOpening, "the start needs exactly one of a quorum certificate and a proof of finality")
 	case o.Final != nil && (o.Final.Log != o.Start.Log || len(o.Final.Cosigners) == 0 || len(o.Final.Cosigners) > 2*MaxMembers):
-		return nil, reason.New(reason.BadOpening, "%d cosignatures in log %d", len(o.Final.Cosigners), o.Final.Log)
+		return nil, reason.New(reason.BadOpening, "invalid proof of finality: %d cosignatures in log %d", len(o.Final.Cosigners), o.Final.Log)
 	}
 	if c := o.Certificate; c != nil {
-		if err := c.form(); err != nil {
+		if err := c.checkForm(); err != nil {
 			return nil, err
 		}
 		if c.Position() != o.Start {
-			return nil, reason.New(reason.BadOpening, "its certificate is of another position than the start")
+			return nil, reason.New(reason.BadOpening, "the quorum certificate is not for the start position")
 		}
 	}
 	return &o, nil
 }
 
-// VerifiedBy reports whether a block key signed the opening.
+// VerifiedBy reports whether key signed the opening.
 func (s *SignedOpening) VerifiedBy(key ed25519.PublicKey) bool {
 	return verifyStatement(OpeningContext, s.Statement, s.Signature, key)
 }
 
-// Proposer is the block key of who proposes the opening of a log: the members take turns.
+// Proposer returns the id of the block key of the member that must propose the opening of a log. The members take
+// turns.
 func (m *MemberSet) Proposer(log uint64) Hash {
 	return Sum(m.Members[log%uint64(len(m.Members))].Keys[KeyBlock])
 }
 
-// Check demands that the opening follows from its seals and that its start is certain, for who has that start: its tree
-// and its header. electors is the member set that makes the start final, after the one in force after it.
+// Check verifies the opening o, which is the decoded form of s. It checks the proposer's signature, the seals, and the
+// proof that the start was certified or final.
+//
+// header, height and tree describe the caller's own copy of the start block. electors is the member set that makes that
+// block final, and after is the set that is active after it.
 func (s *SignedOpening) Check(o *Opening, channel, header Hash, height uint64, tree tlog.Checkpoint, electors, after *MemberSet) error {
 	key := after.Proposer(o.Log)
 	_, pub := after.ByBlockKey(key)
 	switch {
 	case o.Channel != channel:
-		return reason.New(reason.BadOpening, "of another channel")
+		return reason.New(reason.BadOpening, "it belongs to another channel")
 	case o.Start.Header != header || o.Start.Height != height:
-		return reason.New(reason.BadOpening, "it starts at height %d, from another header than this", o.Start.Height)
+		return reason.New(reason.BadOpening, "the opening starts at height %d from a different block than expected", o.Start.Height)
 	case o.Key != key:
 		return reason.New(reason.BadOpening, "it is another member's turn to open log %d", o.Log)
 	case !s.VerifiedBy(pub):
@@ -144,31 +150,31 @@ func (s *SignedOpening) Check(o *Opening, channel, header Hash, height uint64, t
 	return o.seals(nil, sets)
 }
 
-// ShowsFinal reports whether an opening shows that its start is final: by cosignatures, or by the certificate of an
-// opening that began there and did.
+// ShowsFinal reports whether the opening proves that its start is final. The proof is either cosignatures, or the
+// quorum certificate of an earlier opening that had the same start and proved it final.
 func (o *Opening) ShowsFinal() bool {
 	return o.Final != nil || o.Certificate != nil && o.Certificate.Opening != nil && o.Certificate.Final
 }
 
-// seals demands a quorum's seals of the log before: of one set alone, or of all. None is above the start, and one is at
-// it.
+// seals checks that a quorum sealed the previous log, and that the start is the highest position among the seals. If
+// alone is not nil, a quorum of that set is enough. Otherwise each of sets must reach its quorum.
 func (o *Opening) seals(alone *MemberSet, sets []*MemberSet) error {
-	signed, at := make([]keyed, len(o.Seals)), false
+	signed, at := make([]signedStatement, len(o.Seals)), false
 	for i := range o.Seals {
 		s, err := o.Seals[i].Decode()
 		if err != nil {
 			return err
 		}
 		if s.Channel != o.Channel || s.Log != o.Log-1 {
-			return reason.New(reason.BadOpening, "a seal of log %d, to open log %d", s.Log, o.Log)
+			return reason.New(reason.BadOpening, "a seal of log %d does not belong to the opening of log %d on this channel", s.Log, o.Log)
 		}
 		switch above := s.Position.Compare(o.Start); {
 		case above > 0 || above == 0 && s.Position != o.Start:
-			return reason.New(reason.BadOpening, "a seal is at height %d of log %d, above the start or beside it", s.Position.Height, s.Position.Log)
+			return reason.New(reason.BadOpening, "a seal at height %d of log %d is above the start or conflicts with it", s.Position.Height, s.Position.Log)
 		case above == 0:
 			at = true
 		}
-		signed[i] = keyed{s.Key, o.Seals[i].VerifiedBy}
+		signed[i] = signedStatement{s.Key, o.Seals[i].VerifiedBy}
 	}
 	if !at {
 		return reason.New(reason.BadOpening, "no seal is at its start")
@@ -180,7 +186,7 @@ func (o *Opening) seals(alone *MemberSet, sets []*MemberSet) error {
 	return quorumOf(signed, reason.BadSeal, sets, quorums)
 }
 
-// check demands a quorum of one of the sets.
+// check verifies that a quorum of either electors or after cosigned tree.
 func (f *Finality) check(tree tlog.Checkpoint, electors, after *MemberSet) error {
 	for _, set := range []*MemberSet{electors, after} {
 		p := set.Policy(f.Log)
@@ -201,17 +207,16 @@ func (f *Finality) check(tree tlog.Checkpoint, electors, after *MemberSet) error
 	return reason.New(reason.BadOpening, "no quorum cosigned its start in log %d", f.Log)
 }
 
-// OpeningMessage is an opening as members send it to each other: as it is proposed, and with the quorum's votes once it
-// has them.
+// An OpeningMessage is an opening as members send it to each other. It has no certificate while it is only proposed.
 type OpeningMessage struct {
 	Opening     SignedOpening      `cbor:"1,keyasint"`
-	Certificate *QuorumCertificate `cbor:"2,keyasint,omitempty"` // of the opening
+	Certificate *QuorumCertificate `cbor:"2,keyasint,omitempty"` // the quorum's votes for the opening
 
 	Decoded *Opening `cbor:"-"`
 }
 
-// ParseOpeningMessage decodes an opening and checks its form, and that its certificate, if there is one, is of it. It
-// checks no signature.
+// ParseOpeningMessage decodes a message and checks its form. If the message has a certificate, that must be for the
+// same opening. ParseOpeningMessage does not verify signatures.
 func ParseOpeningMessage(raw []byte) (*OpeningMessage, error) {
 	var m OpeningMessage
 	if err := decodeMessage(raw, MaxOpeningMessage, &m); err != nil {
@@ -222,17 +227,17 @@ func ParseOpeningMessage(raw []byte) (*OpeningMessage, error) {
 		return nil, err
 	}
 	if c := m.Certificate; c != nil {
-		if err := c.form(); err != nil {
+		if err := c.checkForm(); err != nil {
 			return nil, err
 		}
 		if c.Opening == nil || *c.Opening != m.Opening.Hash() || c.Position() != m.Decoded.Opened() || c.Final != m.Decoded.ShowsFinal() {
-			return nil, reason.New(reason.BadOpening, "the certificate is of another opening")
+			return nil, reason.New(reason.BadOpening, "the quorum certificate is for another opening")
 		}
 	}
 	return &m, nil
 }
 
-// Opened is the position that its certificate makes certain: the start, in the log that it opens.
+// Opened returns the position that the opening's certificate certifies: the start block, in the new log.
 func (o *Opening) Opened() Position {
 	return Position{Log: o.Log, Height: o.Start.Height, Header: o.Start.Header}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Op numbers an operation. Append-only.
+// Op identifies the type of an operation. The values are part of the wire format and must not be renumbered.
 type Op uint64
 
 const (
@@ -20,24 +20,24 @@ const (
 	OpRetire       Op = 6
 	OpReturn       Op = 7
 	OpConsortium   Op = 64 // genesis only
-	OpOrganisation Op = 65 // in genesis, and within a proposal
-	OpNamespace    Op = 66 // in genesis, and within a proposal; a delegated one by its parent's owner
-	OpLineKey      Op = 67 // in genesis, and by its organisation's admins
+	OpOrganisation Op = 65 // only in genesis or in a proposal
+	OpNamespace    Op = 66 // in genesis or in a proposal; the parent's owner signs a delegation
+	OpLineKey      Op = 67 // in genesis, or signed by the organisation's admins
 	OpRule         Op = 76 // only within a proposal
 )
 
-// Publish puts a certificate on the log: a self-issued one on a line key's word, or one on the word of the registered
-// CA that issued it.
+// Publish adds a certificate to the log. A line key endorses a self-issued certificate. A registered CA endorses the
+// certificates that it issued.
 type Publish struct {
 	Profile     uint64 `cbor:"1,keyasint"`
 	Certificate []byte `cbor:"2,keyasint,omitempty"` // DER
-	Commitment  *Hash  `cbor:"3,keyasint,omitempty"` // SHA-256(salt || DER); reserved, refused until its store exists
-	// CA is the SHA-256 of the CA certificate that vouches; nil: a line key does. The transaction is then signed by
-	// the certificate's own key, or by a line key of the CA's owner.
+	Commitment  *Hash  `cbor:"3,keyasint,omitempty"` // SHA-256(salt || DER); reserved, and currently rejected
+	// CA is the SHA-256 of the endorsing CA's certificate, or nil if a line key endorses the certificate. If CA is set,
+	// the certificate's own key or a line key of the CA's owner signs the transaction.
 	CA *Hash `cbor:"4,keyasint,omitempty"`
 }
 
-// Action changes a status.
+// Action is the kind of a [StatusChange].
 type Action uint64
 
 const (
@@ -46,7 +46,7 @@ const (
 	Resume  Action = 3
 )
 
-// Status is how a leaf stands after it.
+// Status returns the status that results from the action.
 func (a Action) Status() Status {
 	switch a {
 	case Revoke:
@@ -67,11 +67,11 @@ const (
 	ScopeBatch       Scope = 4
 	ScopeLineKey     Scope = 5
 	ScopeCA          Scope = 6
-	// ScopeOrganisation is of cut-offs alone.
+	// ScopeOrganisation is valid only in bulk revocations.
 	ScopeOrganisation Scope = 7
 )
 
-// Reasons of RFC 5280 section 5.3.1.
+// Revocation reason codes (RFC 5280 section 5.3.1).
 const (
 	Unspecified        = 0
 	KeyCompromise      = 1
@@ -85,16 +85,16 @@ const (
 	AACompromise       = 10
 )
 
-// StatusChange revokes, suspends or resumes.
+// StatusChange revokes, suspends or resumes certificates or a device's activation.
 type StatusChange struct {
 	Action     Action  `cbor:"1,keyasint"`
 	Scope      Scope   `cbor:"2,keyasint"`
-	Target     Hash    `cbor:"3,keyasint"`           // scopes 1 to 3: SHA-256 of the SPKI
-	Leaf       *uint64 `cbor:"4,keyasint,omitempty"` // scope 1 only: the certificate's leaf
-	Reason     uint64  `cbor:"5,keyasint"`           // RFC 5280; 6 to suspend, 8 to resume
-	Invalidity *Millis `cbor:"6,keyasint,omitempty"` // since when the key is thought lost (a claim)
-	Previous   *uint64 `cbor:"7,keyasint,omitempty"` // compare-and-swap: leaf of the status change this one follows
-	SPKI       []byte  `cbor:"8,keyasint,omitempty"` // when the key itself signs: its SPKI, so that the signature can be checked
+	Target     Hash    `cbor:"3,keyasint"`           // SHA-256 of the SPKI, for the certificate, key and custody scopes
+	Leaf       *uint64 `cbor:"4,keyasint,omitempty"` // log index of the certificate; only for ScopeCertificate
+	Reason     uint64  `cbor:"5,keyasint"`           // RFC 5280 code; CertificateHold to suspend, RemoveFromCRL to resume
+	Invalidity *Millis `cbor:"6,keyasint,omitempty"` // when the signer believes the key was compromised; unverified
+	Previous   *uint64 `cbor:"7,keyasint,omitempty"` // log index of the previous status change, for compare-and-swap
+	SPKI       []byte  `cbor:"8,keyasint,omitempty"` // the target key, if that key signs the transaction
 }
 
 // NewestRules is the newest protocol version that this build knows. A channel records its protocol version, and its
@@ -103,13 +103,13 @@ type StatusChange struct {
 // The build tag nextversion adds one version that changes no behaviour, so that tests can perform an upgrade.
 const NewestRules = newestRules
 
-// Consortium opens genesis.
+// Consortium is the first operation of a genesis transaction. It names the channel and its initial members.
 type Consortium struct {
 	Name        string `cbor:"1,keyasint"` // e.g. quorate.example; no '+', no spaces
 	Channel     string `cbor:"2,keyasint"` // [a-z0-9-]{1,32}
 	RuleVersion uint64 `cbor:"3,keyasint"` // 1..NewestRules
-	MemberSet   []byte `cbor:"4,keyasint"` // member-set document 1
-	// Main is the id of the channel that creates this one; absent in the first channel.
+	MemberSet   []byte `cbor:"4,keyasint"` // the first MemberSet, encoded
+	// Main is the id of the main channel, which creates this one. It is nil in the main channel itself.
 	Main *Hash `cbor:"5,keyasint,omitempty"`
 }
 
@@ -130,8 +130,8 @@ type Organisation struct {
 	AdminKeys  [][]byte `cbor:"4,keyasint"` // SPKIs, 1..16
 	AdminM     uint64   `cbor:"5,keyasint"` // admin signatures needed
 	Profiles   []uint64 `cbor:"6,keyasint"`
-	QuotaDay   uint64   `cbor:"7,keyasint"`            // publications a UTC day
-	QuotaTotal uint64   `cbor:"8,keyasint"`            // publications in all
+	QuotaDay   uint64   `cbor:"7,keyasint"`            // publications per UTC day
+	QuotaTotal uint64   `cbor:"8,keyasint"`            // publications in total
 	LegacyRSA  bool     `cbor:"9,keyasint,omitempty"`  // may publish RSA 2048
 	SM2        bool     `cbor:"10,keyasint,omitempty"` // may publish SM2 keys and signatures
 }
@@ -141,21 +141,21 @@ const (
 	NamespaceSerial uint64 = 1 // value is a prefix of device serials
 	NamespaceDNS    uint64 = 2 // value is a DNS suffix, lower-case A-labels
 	NamespacePLMN   uint64 = 4 // value is MCC and MNC, six digits, the MNC padded (15 is 015)
-	// 3 and 5 are kept for URI authorities and NIDs.
+	// Types 3 and 5 are reserved for URI authorities and network identifiers (NIDs).
 	NamespaceHardware uint64 = 6 // value is a dotted OID: the hwTypes (RFC 4108) at or below it
 )
 
-// Namespace gives an organisation a part of the names.
+// Namespace grants an organisation the right to use a set of names.
 type Namespace struct {
 	Owner     OrgID     `cbor:"1,keyasint"`
 	Type      uint64    `cbor:"2,keyasint"`
 	Value     string    `cbor:"3,keyasint"`           // at most 253 bytes
-	Parent    *OrgID    `cbor:"4,keyasint,omitempty"` // that it is delegated from
+	Parent    *OrgID    `cbor:"4,keyasint,omitempty"` // the namespace from which this one is delegated
 	Delegable bool      `cbor:"5,keyasint,omitempty"` // its owner's admins may delegate parts of it
 	Evidence  *Evidence `cbor:"6,keyasint,omitempty"` // how control was checked
 }
 
-// Range is a run of device serials: prefix followed by a decimal number from Low to High.
+// A Range is a range of device serial numbers. Each consists of Prefix followed by a decimal number from Low to High.
 type Range struct {
 	_      struct{} `cbor:",toarray"`
 	Prefix string   // at most 32 bytes
@@ -166,34 +166,34 @@ type Range struct {
 // Rights of a line key, as bits.
 const (
 	RightPublish uint64 = 1
-	RightSuspend uint64 = 2 // suspend its own recent publications
+	RightSuspend uint64 = 2 // suspend the key's own recent publications
 )
 
-// LineKey registers a factory line's key, or a service key (see IsService).
+// LineKey registers a line key, which is a factory's signing key, or a service key (see [LineKey.IsService]).
 type LineKey struct {
 	Owner      OrgID    `cbor:"1,keyasint"`
 	SPKI       []byte   `cbor:"2,keyasint"`           // P-256, P-384 or Ed25519
-	Alg        int64    `cbor:"3,keyasint"`           // of the possession signature
-	Possession []byte   `cbor:"4,keyasint"`           // over PossessionContext || owner || SPKI
+	Alg        int64    `cbor:"3,keyasint"`           // COSE algorithm of Possession
+	Possession []byte   `cbor:"4,keyasint"`           // signature over PossessionMessage
 	Namespaces []OrgID  `cbor:"5,keyasint"`           // at most 16; at least 1 with RightPublish
 	Profiles   []uint64 `cbor:"6,keyasint"`           // at most 32; at least 1 with RightPublish
-	Ranges     []Range  `cbor:"7,keyasint,omitempty"` // none: all serials of its namespaces
+	Ranges     []Range  `cbor:"7,keyasint,omitempty"` // if empty, all serial numbers in its namespaces
 	Rights     uint64   `cbor:"8,keyasint"`
 	QuotaDay   uint64   `cbor:"9,keyasint"`
 	QuotaTotal uint64   `cbor:"10,keyasint"`
-	Begins     Millis   `cbor:"11,keyasint,omitempty"` // first block time in force
-	Ends       Millis   `cbor:"12,keyasint,omitempty"` // block time from which on it is no more in force; 0: no end
+	Begins     Millis   `cbor:"11,keyasint,omitempty"` // block time from which the key is active
+	Ends       Millis   `cbor:"12,keyasint,omitempty"` // block time from which the key is inactive; 0 means never
 }
 
-// InForce reports whether the line key is in force in a block of this time.
+// InForce reports whether the key is active in a block whose time is now.
 func (l *LineKey) InForce(now Millis) bool {
 	return now >= l.Begins && (l.Ends == 0 || now < l.Ends)
 }
 
-// PossessionContext precedes what a new line key signs to show that its holder agreed.
+// PossessionContext is the domain separation prefix of [PossessionMessage].
 const PossessionContext = "quorate/line-key/1\n"
 
-// PossessionMessage is what the possession signature of a line key covers.
+// PossessionMessage returns the message that a new line key signs as its proof of possession.
 func PossessionMessage(owner OrgID, spki []byte) []byte {
 	b := append([]byte(PossessionContext), owner[:]...)
 	return append(b, spki...)
@@ -205,12 +205,14 @@ type bodyWire struct {
 	Arguments cbor.RawMessage
 }
 
-// EncodeBody builds the bytes of an operation body.
+// EncodeBody returns the encoded body of an operation with the given arguments.
 func EncodeBody(op Op, arguments any) []byte {
 	return Encode(bodyWire{Op: op, Arguments: Encode(arguments)})
 }
 
-// ParseBody decodes an operation body into one of the operation types above.
+// ParseBody decodes an operation body and checks its form. It returns the operation's number and a pointer to its
+// arguments, such as *Publish for OpPublish. The arguments may share memory with raw. An error has the code
+// reason.BadBody or reason.UnknownOperation.
 func ParseBody(raw []byte) (Op, any, error) {
 	if p := parsePublish(raw); p != nil {
 		return OpPublish, p, nil
@@ -293,24 +295,23 @@ func ParseBody(raw []byte) (Op, any, error) {
 	return w.Op, args, nil
 }
 
-// parsePublish reads the body of a publication in the forms that all of today's have, with a certificate, and the CA
-// that issued it, in the one encoding: nil when it is any other, which the codec then reads, or says what is wrong. The
-// certificate is part of raw.
+// parsePublish is the fast path of ParseBody for a publication with a certificate and, optionally, a CA. It returns nil
+// for any other input, which the general codec then decodes or rejects. The certificate shares memory with raw.
 func parsePublish(raw []byte) *Publish {
-	r := reading{rest: raw}
-	r.is(majorArray | 2)
-	r.is(byte(OpPublish))
+	r := cborReader{rest: raw}
+	r.expect(majorArray | 2)
+	r.expect(byte(OpPublish))
 	pairs := r.head(majorMap)
-	r.is(1)
+	r.expect(1)
 	p := &Publish{Profile: r.uint()}
-	r.is(2)
+	r.expect(2)
 	p.Certificate = r.bytes()
 	if pairs == 3 {
-		r.is(4)
+		r.expect(4)
 		p.CA = new(Hash)
 		r.fixed(p.CA[:])
 	}
-	if !r.whole() || len(p.Certificate) == 0 || pairs != 2 && pairs != 3 {
+	if !r.done() || len(p.Certificate) == 0 || pairs != 2 && pairs != 3 {
 		return nil
 	}
 	return p
@@ -320,20 +321,20 @@ func checkBody(args any) error {
 	switch a := args.(type) {
 	case *Publish:
 		if (len(a.Certificate) == 0) == (a.Commitment == nil) {
-			return errors.New("exactly one of certificate and commitment")
+			return errors.New("a publication needs exactly one of a certificate and a commitment")
 		}
 		if a.CA != nil && a.Commitment != nil {
-			return errors.New("a CA with a commitment")
+			return errors.New("a publication by commitment must not name a CA")
 		}
 	case *StatusChange:
 		if a.Action < Revoke || a.Action > Resume || a.Scope < ScopeCertificate || a.Scope > ScopeCA {
-			return fmt.Errorf("action %d, scope %d", a.Action, a.Scope)
+			return fmt.Errorf("invalid action %d or scope %d", a.Action, a.Scope)
 		}
 		if (a.Scope == ScopeCertificate) != (a.Leaf != nil) {
-			return errors.New("a leaf goes with scope certificate, and only with it")
+			return errors.New("a log index is required for the scope certificate, and not allowed for other scopes")
 		}
 		if len(a.SPKI) > maxSPKI {
-			return fmt.Errorf("SPKI of %d bytes", len(a.SPKI))
+			return fmt.Errorf("the public key is too large: %d bytes", len(a.SPKI))
 		}
 	case *Call:
 		return a.Check()

@@ -36,7 +36,7 @@ const MaxOperatorCertificates = 16
 // Records of operator certificates. Each such certificate also has a PublicationRecord and a CertIDRecord, but it is in
 // no KeyRecord's Certificates, because its key is not an identity.
 const (
-	RecordOperator    RecordKind = 'O' // u64 leaf -> OperatorCertificate
+	RecordOperator    RecordKind = 'O' // u64 log index -> OperatorCertificate
 	RecordOperatorDER RecordKind = 'P' // SHA-256 of the certificate -> CertIDRecord
 	RecordAttestedKey RecordKind = 'Q' // SHA-256 of the SPKI -> AttestedKey
 )
@@ -51,31 +51,31 @@ type OperatorCertificate struct {
 	Issuer   Hash   // id of the service key
 	Device   Hash   // device hash; zero for the operator's own names
 	NotAfter int64  // seconds since 1970
-	Previous uint64 // leaf of the previous operator certificate over the same key; 0 if there is none
+	Previous uint64 // log index of the previous operator certificate for the same key, or 0
 	Standing
 
 	// The certificate is suspended while either of these is set.
-	SuspendedBy     Authority // who suspended the certificate itself; 0 if nobody did
+	SuspendedBy     Authority // the authority that suspended the certificate itself, or 0
 	DeviceSuspended bool      // its device, or the device's activation, is suspended
 }
 
 // AttestedKey is the state of a key that has operator certificates.
 type AttestedKey struct {
-	// Newest is the leaf of the newest operator certificate over the key that blocklisting has not revoked yet. The
-	// others follow by OperatorCertificate.Previous.
+	// Newest is the log index of the key's newest operator certificate that blocklisting has not yet revoked. Older
+	// ones are linked through OperatorCertificate.Previous.
 	Newest uint64 `cbor:"1,keyasint,omitempty"`
 	Barred bool   `cbor:"2,keyasint,omitempty"` // the key is blocklisted
 }
 
-// ReadOperatorCertificate returns the operator certificate at a leaf, or nil if the leaf has none. It applies the bulk
-// revocations that cuts returns for its service key, its CA's key and its operator.
+// ReadOperatorCertificate returns the operator certificate at a log index, or nil if there is none. It applies the bulk
+// revocations that cuts returns for the certificate's service key, CA key and operator.
 func ReadOperatorCertificate(get GetRecord, leaf uint64, cuts func(target []byte) ([]Cut, error)) (*OperatorCertificate, error) {
 	c := new(OperatorCertificate)
 	if found, err := get.Into(RecordOperator, PublicationKey(leaf), c); err != nil || !found {
 		return nil, err
 	}
 	if c.Leaf != leaf {
-		return nil, fmt.Errorf("%w: the operator certificate of leaf %d names leaf %d", ErrBadRecord, leaf, c.Leaf)
+		return nil, fmt.Errorf("%w: the operator certificate stored for entry %d names entry %d", ErrBadRecord, leaf, c.Leaf)
 	}
 	if c.Status == Revoked {
 		return c, nil
@@ -94,7 +94,8 @@ func ReadOperatorCertificate(get GetRecord, leaf uint64, cuts func(target []byte
 	return c, nil
 }
 
-// FindOperatorCertificate returns the leaf of the operator certificate that has a SHA-256, and false if there is none.
+// FindOperatorCertificate returns the log index of the operator certificate whose SHA-256 is der, and false if there is
+// none.
 func FindOperatorCertificate(get GetRecord, der Hash) (uint64, bool, error) {
 	var r CertIDRecord
 	found, err := get.Into(RecordOperatorDER, der[:], &r)

@@ -2,32 +2,34 @@ package ledger
 
 import "fmt"
 
-// ReceiptExtra is the extra data of a receipt: with the certificate it rebuilds the entry that the tlog-proof
-// proves. Receipts of entries that are no publications carry the whole entry in Before.
+// ReceiptExtra is the extra data of a receipt, which is a C2SP tlog-proof. A verifier rebuilds the log entry from it
+// and the certificate. If the entry is not a publication, Before holds the whole entry.
 type ReceiptExtra struct {
-	Version    uint64   `cbor:"1,keyasint"`
-	Before     []byte   `cbor:"2,keyasint"` // entry = Before || certificate || After
-	After      []byte   `cbor:"3,keyasint"`
-	MemberSets [][]byte `cbor:"4,keyasint,omitempty"` // encoded MemberSetLinks, oldest first, and the receipt of an epoch that names the last
-	Salt       []byte   `cbor:"5,keyasint,omitempty"` // reserved: commitment form
+	Version uint64 `cbor:"1,keyasint"`
+	Before  []byte `cbor:"2,keyasint"` // entry = Before || certificate || After
+	After   []byte `cbor:"3,keyasint"`
+	// MemberSets optionally holds encoded MemberSetLinks, oldest first, followed by the receipt of an epoch that names
+	// the last of them.
+	MemberSets [][]byte `cbor:"4,keyasint,omitempty"`
+	Salt       []byte   `cbor:"5,keyasint,omitempty"` // reserved for publications by commitment
 }
 
-// StatusExtra is the extra data of a status proof, which is a tlog-proof of the epoch leaf.
+// StatusExtra is the extra data of a status proof, which is a C2SP tlog-proof of an epoch entry.
 type StatusExtra struct {
 	Version uint64       `cbor:"1,keyasint"`
-	Epoch   []byte       `cbor:"2,keyasint"` // the entry proved
-	Number  uint64       `cbor:"3,keyasint"` // chunk number = leaf / 1024
+	Epoch   []byte       `cbor:"2,keyasint"` // the encoded epoch entry
+	Number  uint64       `cbor:"3,keyasint"` // chunk number: the log index divided by ChunkLeaves
 	Chunk   []byte       `cbor:"4,keyasint"`
-	Path    []Hash       `cbor:"5,keyasint"`           // from the chunk to the status root
-	Cause   *StatusCause `cbor:"6,keyasint,omitempty"` // present when the status was ever changed
+	Path    []Hash       `cbor:"5,keyasint"`           // inclusion proof of the chunk under the status root
+	Cause   *StatusCause `cbor:"6,keyasint,omitempty"` // set if the status has ever changed
 }
 
-// StatusCause proves the entry that gave the leaf its present status.
+// A StatusCause is the log entry that caused the current status, with its inclusion proof.
 type StatusCause struct {
 	_     struct{} `cbor:",toarray"`
 	Index uint64
 	Entry []byte
-	Path  []Hash // inclusion proof in the same checkpoint
+	Path  []Hash // inclusion proof under the status proof's checkpoint
 }
 
 // ParseReceiptExtra decodes the extra data of a receipt.
@@ -37,12 +39,12 @@ func ParseReceiptExtra(raw []byte) (*ReceiptExtra, error) {
 		return nil, err
 	}
 	if x.Version != 1 || x.Salt != nil {
-		return nil, fmt.Errorf("receipt extra version %d", x.Version)
+		return nil, fmt.Errorf("unsupported receipt extra data (version %d)", x.Version)
 	}
 	return &x, nil
 }
 
-// Bring has a receipt bring the way to a newer member set.
+// Bring stores a chain of member sets in x, so that a verifier with an older trust policy can verify the receipt.
 func (x *ReceiptExtra) Bring(way *ProvenChain) {
 	x.MemberSets = nil
 	for _, l := range way.Links {
@@ -51,7 +53,7 @@ func (x *ReceiptExtra) Bring(way *ProvenChain) {
 	x.MemberSets = append(x.MemberSets, way.Epoch)
 }
 
-// Way decodes what a receipt brings; nil when it brings nothing.
+// Way decodes the chain of member sets in x. It returns nil if there is none.
 func (x *ReceiptExtra) Way() (*ProvenChain, error) {
 	if len(x.MemberSets) == 0 {
 		return nil, nil
@@ -73,7 +75,7 @@ func ParseStatusExtra(raw []byte) (*StatusExtra, error) {
 		return nil, err
 	}
 	if x.Version != 1 {
-		return nil, fmt.Errorf("status extra version %d", x.Version)
+		return nil, fmt.Errorf("unsupported status extra version %d", x.Version)
 	}
 	return &x, nil
 }

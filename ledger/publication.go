@@ -8,12 +8,11 @@ import (
 	"iter"
 )
 
-// Records of publications. What a publication says for ever is one record under its leaf index. What finds it, under
-// hashes of its key, its device and its serial number, names the leaf and little more: records under hashes have no
-// order in common with the time they are written, so an index on disk writes them again and again, and those that are
-// in order nearly never.
+// The immutable data of a publication is stored in one record, keyed by log index. The lookup records, which are keyed
+// by hashes of the key, device and serial number, hold little more than that index. This reduces write amplification:
+// compaction rewrites records with random keys many times, but records with sequential keys almost never.
 
-// PublicationRecord is what a publication says for ever.
+// A PublicationRecord holds the data of a publication that never changes.
 type PublicationRecord struct {
 	_         struct{} `cbor:",toarray"`
 	Leaf      uint64
@@ -22,39 +21,41 @@ type PublicationRecord struct {
 	Device    Hash
 	TBS       Hash
 	DER       Hash
-	Voucher   Hash // key id of the line key, or of the CA's key; zero: the owner's admins
+	Voucher   Hash // key id of the endorsing line key or CA; zero if the owner's admins endorsed it
 	Published Millis
 	Issuer    []byte // the issuer's Name, DER
-	KeyBits   []byte // the content of the issuer's key, its own or its CA's, of which a CertID has the hash
+	KeyBits   []byte // content of the issuer key's BIT STRING, which an OCSP CertID hashes
 	Batch     []byte // the BatchID, or empty
 }
 
-// PublicationKey is the key of a PublicationRecord: u64 leaf.
+// PublicationKey returns the key of a PublicationRecord, which is the u64 log index.
 func PublicationKey(leaf uint64) []byte { return binary.BigEndian.AppendUint64(nil, leaf) }
 
-// DeviceRecord says that a device has a key.
+// A DeviceRecord links a device to its key.
 type DeviceRecord struct {
-	Leaf uint64 `cbor:"1,keyasint"` // of the first publication over it; a rekey is one
+	Leaf uint64 `cbor:"1,keyasint"` // log index of the key's first publication, which may be a rekey
 }
 
-// KeyRecord is all that was published over one public key, and the life of the device whose key it is. ReadKey puts it
-// together from the key's record and its publications'.
+// A KeyRecord describes the certificates of one public key and the lifecycle of its device. [ReadKey] assembles it from
+// the key's stored record and its publication records.
 type KeyRecord struct {
 	Owner        OrgID
 	Device       Hash
-	Custodian    OrgID             // zero: nobody but the owner
-	Barred       bool              // revoked as a key: never to be published again
+	Custodian    OrgID             // zero if the owner holds the device
+	Barred       bool              // the key itself is revoked and can never be published again
 	Certificates []CertificateInfo // oldest first
 
-	Life      uint64 // leaf of the device's last life event; 0: none
-	Use       *Use   // the holder's claim, until the device changes hands
+	Life      uint64 // log index of the device's last lifecycle event, or 0
+	Use       *Use   // the current holder's activation; cleared when custody changes
 	Retired   bool
-	Successor *Hash    // the key that a rekey put in place of this one; the device's life goes on in its record
-	Denied    []OrgID  // whose use a quorum revoked, once the use is forgotten; they claim the device no more
-	Issued    []uint64 // leaves of the device's operator certificates, oldest first: all that are live, and at most MaxOperatorCertificates
+	Successor *Hash   // the key that replaced this one; its record continues the device's lifecycle
+	Denied    []OrgID // operators whose past activation a quorum revoked; they cannot activate it again
+	// Issued lists the log indexes of the device's operator certificates, oldest first. It includes all that are still
+	// valid, and has at most MaxOperatorCertificates elements.
+	Issued []uint64
 }
 
-// Holder is who holds the device: the custodian, else the owner.
+// Holder returns the organisation that holds the device: the custodian if there is one, and otherwise the owner.
 func (k *KeyRecord) Holder() OrgID {
 	if k.Custodian.IsZero() {
 		return k.Owner
@@ -62,7 +63,8 @@ func (k *KeyRecord) Holder() OrgID {
 	return k.Custodian
 }
 
-// LastEvent is the leaf that the device's next life step follows: its last life event, else its first publication.
+// LastEvent returns the log index that the device's next [LifeStep] must name as Previous. That is its last lifecycle
+// event or, if it has none, its first publication.
 func (k *KeyRecord) LastEvent() uint64 {
 	if k.Life == 0 && len(k.Certificates) > 0 {
 		return k.Certificates[0].Leaf
@@ -70,38 +72,38 @@ func (k *KeyRecord) LastEvent() uint64 {
 	return k.Life
 }
 
-// Standing is the status of a leaf, since when, by whom and why.
+// Standing is the status of a log entry, with its cause.
 type Standing struct {
 	Status    Status
-	Cause     uint64    // leaf that gave it this status: its own, or the last status change
+	Cause     uint64    // log index of the last status change, or of the entry itself
 	Since     Millis    // block time of the cause
-	Reason    uint64    // RFC 5280; meaningful when suspended or revoked
-	Authority Authority // who suspended or revoked; 0 when good
+	Reason    uint64    // RFC 5280 reason code, if suspended or revoked
+	Authority Authority // the authority that suspended or revoked it; 0 if good
 }
 
-// Use is an operator's use of a device, since its claim. The claim's leaf has a status of its own.
+// A Use is an operator's activation of a device. The activation's log entry has its own status.
 type Use struct {
 	_    struct{} `cbor:",toarray"`
-	Leaf uint64   // of the claim
+	Leaf uint64   // log index of the Claim
 	By   OrgID
 	Standing
 }
 
-// CertificateInfo is one publication of a key.
+// CertificateInfo describes one published certificate of a key.
 type CertificateInfo struct {
 	Leaf      uint64
 	TBS       Hash
 	DER       Hash
-	Voucher   Hash    // key id of the line key, or of the CA's key; zero: the owner's admins
-	Batch     BatchID // zero: none
+	Voucher   Hash    // key id of the endorsing line key or CA; zero if the owner's admins endorsed it
+	Batch     BatchID // zero if it is not part of a batch
 	Published Millis
 	Standing
 }
 
-// MaxCertificatesPerKey bounds a KeyRecord.
+// MaxCertificatesPerKey is the maximum number of certificates in a KeyRecord.
 const MaxCertificatesPerKey = 64
 
-// keyWire is the record of a key: of a KeyRecord what its publications do not say.
+// keyWire is the stored form of a KeyRecord. It omits the data that is in the publication records.
 type keyWire struct {
 	Custodian    OrgID        `cbor:"1,keyasint,omitzero"`
 	Barred       bool         `cbor:"2,keyasint,omitempty"`
@@ -114,14 +116,14 @@ type keyWire struct {
 	Issued       []uint64     `cbor:"9,keyasint,omitempty"`
 }
 
-// statusWire is where a certificate stands. Cause and Since are 0 while they are the publication itself and its time.
+// statusWire is the stored status of a certificate. Cause and Since are 0 until the status first changes.
 type statusWire struct {
 	_    struct{} `cbor:",toarray"`
 	Leaf uint64
 	Standing
 }
 
-// Encode returns the key's record; the publications' are their own.
+// Encode returns the key's stored record. The publication records are stored separately.
 func (k *KeyRecord) Encode() []byte {
 	w := keyWire{Custodian: k.Custodian, Barred: k.Barred, Certificates: make([]statusWire, len(k.Certificates)),
 		Life: k.Life, Use: k.Use, Retired: k.Retired, Successor: k.Successor, Denied: k.Denied, Issued: k.Issued}
@@ -135,10 +137,11 @@ func (k *KeyRecord) Encode() []byte {
 	return w.append(make([]byte, 0, 64))
 }
 
-// GetRecord reads a record of the final state; nil when there is none.
+// A GetRecord function returns a record of the final state, or nil if there is none.
 type GetRecord func(kind RecordKind, key []byte) ([]byte, error)
 
-// Into decodes a record into v; false when there is none.
+// Into decodes a record into v and reports whether the record exists. If it does not decode, the error wraps
+// [ErrBadRecord].
 func (get GetRecord) Into(kind RecordKind, key []byte, v any) (bool, error) {
 	raw, err := get(kind, key)
 	if err != nil || raw == nil {
@@ -150,13 +153,13 @@ func (get GetRecord) Into(kind RecordKind, key []byte, v any) (bool, error) {
 	return true, nil
 }
 
-// getter is a Reader that gets one record by its whole key, which takes less than walking to it: nil when there is
-// none.
+// getter is an optional interface of a Reader. Record looks up one record by its full key, which is faster than
+// iterating. It returns nil if there is no such record.
 type getter interface {
 	Record(ctx context.Context, kind RecordKind, key []byte) ([]byte, error)
 }
 
-// RecordsOf gets the records of a Reader, each as of the moment it is read.
+// RecordsOf returns a GetRecord that reads from r, usually a [Reader]. Successive reads may see different heights.
 func RecordsOf(ctx context.Context, r interface {
 	Records(ctx context.Context, kind RecordKind, prefix, after []byte) iter.Seq2[Record, error]
 }) GetRecord {
@@ -171,26 +174,29 @@ func RecordsOf(ctx context.Context, r interface {
 			if len(rec.Key) == len(key) {
 				return rec.Value, nil
 			}
-			break // it would be the first
+			break // an exact match would have come first
 		}
 		return nil, nil
 	}
 }
 
-// ErrBadRecord means that a record does not decode, or contradicts another: the fault of a store, or the lie of a node.
-var ErrBadRecord = errors.New("a record is not what it should be")
+// ErrBadRecord means that a record cannot be decoded or contradicts another record. Either the store is corrupt or the
+// node that served the record is dishonest.
+var ErrBadRecord = errors.New("a state record is malformed or inconsistent")
 
-// ReadPublication reads the record of a publication that another record names.
+// ReadPublication returns the publication record at a log index that another record refers to. If the record is
+// missing, the error wraps [ErrBadRecord].
 func ReadPublication(get GetRecord, leaf uint64) (*PublicationRecord, error) {
 	var p PublicationRecord
 	found, err := get.Into(RecordPublication, PublicationKey(leaf), &p)
 	if err == nil && (!found || p.Leaf != leaf) {
-		err = fmt.Errorf("%w: leaf %d has no record of a publication", ErrBadRecord, leaf)
+		err = fmt.Errorf("%w: entry %d has no publication record", ErrBadRecord, leaf)
 	}
 	return &p, err
 }
 
-// ReadKey reads what was published over a key; nil when nothing was.
+// ReadKey returns the record of the key with the given id, or nil if the key has no published certificates. Call
+// [KeyRecord.CutOff] on the result before reading a status.
 func ReadKey(get GetRecord, key Hash) (*KeyRecord, error) {
 	var w keyWire
 	if found, err := get.Into(RecordKey, key[:], &w); err != nil || !found {
@@ -204,12 +210,12 @@ func ReadKey(get GetRecord, key Hash) (*KeyRecord, error) {
 			return nil, err
 		}
 		if p.Key != key {
-			return nil, fmt.Errorf("%w: leaf %d published another key", ErrBadRecord, s.Leaf)
+			return nil, fmt.Errorf("%w: entry %d published another key", ErrBadRecord, s.Leaf)
 		}
 		if s.Cause == 0 {
 			s.Cause, s.Since = p.Leaf, p.Published
 		}
-		k.Owner, k.Device = p.Owner, p.Device // the same in all
+		k.Owner, k.Device = p.Owner, p.Device // the same in all publications of a key
 		k.Certificates[i] = CertificateInfo{Leaf: p.Leaf, TBS: p.TBS, DER: p.DER, Voucher: p.Voucher, Published: p.Published, Standing: s.Standing}
 		copy(k.Certificates[i].Batch[:], p.Batch)
 	}

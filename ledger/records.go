@@ -8,118 +8,121 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Records of the final state, derived from leaves by fold. Their encoding is canonical CBOR, so that two nodes'
-// states can be compared byte by byte; it is no wire format and may change with a rebuild.
+// The records of the final state are derived from the log entries. They are encoded as canonical CBOR, so that the
+// states of two nodes can be compared byte for byte. The encoding is not a wire format, and it may change if the index
+// is rebuilt.
 
-// InstanceRecord binds the instance id of a network function, for ever, to who published it first and to the first DNS
-// name of that certificate. An operator certificate leaves the name empty.
+// An InstanceRecord permanently binds a network function's instance id to the organisation that first published it, and
+// to the first DNS name of that certificate. An operator certificate leaves the name empty.
 type InstanceRecord struct {
 	Owner OrgID  `cbor:"1,keyasint"`
 	Name  string `cbor:"2,keyasint"`
-	Leaf  uint64 `cbor:"3,keyasint"` // of the publication that bound it
+	Leaf  uint64 `cbor:"3,keyasint"` // log index of the publication that bound it
 }
 
-// OpeningRecord is where a log begins.
+// An OpeningRecord says where a log begins.
 type OpeningRecord struct {
-	Leaf   uint64 `cbor:"1,keyasint"` // of its opening
-	Height uint64 `cbor:"2,keyasint"` // of its first block
-	From   uint64 `cbor:"3,keyasint"` // the log of the block before
+	Leaf   uint64 `cbor:"1,keyasint"` // log index of its opening
+	Height uint64 `cbor:"2,keyasint"` // height of its first block
+	From   uint64 `cbor:"3,keyasint"` // log number of the preceding block
 }
 
-// Change is a status change that was applied to a publication: the whole history of one is found by its leaf.
+// A Change records one status change of a publication. The Change records of a publication form its status history.
 type Change struct {
-	Status Status `cbor:"1,keyasint"` // that it gave
+	Status Status `cbor:"1,keyasint"` // the resulting status
 }
 
-// ChangeKey is the key of a Change: u64 leaf of the publication || the complement of the u64 leaf of the change. So the
-// newest change of a publication is found first, however many there are.
+// ChangeKey returns the key of a Change: u64 leaf || u64 ^change. leaf is the log index of the publication, and change
+// is that of the status change. The complement makes the newest change sort first.
 func ChangeKey(leaf, change uint64) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, leaf), ^change)
 }
 
-// ParseChangeKey takes the key of a Change apart.
+// ParseChangeKey is the inverse of [ChangeKey].
 func ParseChangeKey(key []byte) (leaf, change uint64, err error) {
 	if len(key) != 16 {
-		return 0, 0, fmt.Errorf("a change's key of %d bytes", len(key))
+		return 0, 0, fmt.Errorf("invalid key size for a status change record: %d bytes", len(key))
 	}
 	return binary.BigEndian.Uint64(key), ^binary.BigEndian.Uint64(key[8:]), nil
 }
 
-// LifeRecord is a life event of a device.
+// A LifeRecord is an event in a device's lifecycle.
 type LifeRecord struct {
 	Op Op `cbor:"1,keyasint"`
 }
 
-// LifeKey is the key of a LifeRecord: device (32) || the complement of the u64 leaf of the event. So the newest is
-// found first.
+// LifeKey returns the key of a LifeRecord: device || u64 ^leaf, where leaf is the log index of the event. The
+// complement makes the newest event sort first.
 func LifeKey(device Hash, leaf uint64) []byte {
 	return binary.BigEndian.AppendUint64(device[:], ^leaf)
 }
 
-// ParseLifeKey takes the key of a LifeRecord apart.
+// ParseLifeKey is the inverse of [LifeKey].
 func ParseLifeKey(key []byte) (device Hash, leaf uint64, err error) {
 	if len(key) != len(device)+8 {
-		return device, 0, fmt.Errorf("a life event's key of %d bytes", len(key))
+		return device, 0, fmt.Errorf("invalid key size for a lifecycle record: %d bytes", len(key))
 	}
 	copy(device[:], key)
 	return device, ^binary.BigEndian.Uint64(key[len(device):]), nil
 }
 
-// Refusal is an operation that a transaction on the log asked for in vain.
+// A Refusal records a rejected operation of a transaction that is on the log.
 type Refusal struct {
 	Code reason.Code `cbor:"1,keyasint"`
 }
 
-// RefusalKey is the key of a Refusal: SHA-256 of the operation's body, which the transaction names and the log does not
-// hold || the complement of the u64 leaf of the transaction || u16 position in it. The newest are found first.
+// RefusalKey returns the key of a Refusal: body || u64 ^tx || u16 position. body is the SHA-256 of the operation's
+// body, which is itself not on the log. tx is the log index of the transaction, and its complement makes the newest
+// refusal sort first.
 func RefusalKey(body Hash, tx uint64, position uint16) []byte {
 	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(body[:], ^tx), position)
 }
 
-// ParseRefusalKey takes the key of a Refusal apart.
+// ParseRefusalKey is the inverse of [RefusalKey].
 func ParseRefusalKey(key []byte) (body Hash, tx uint64, position uint16, err error) {
 	if len(key) != len(body)+10 {
-		return body, 0, 0, fmt.Errorf("a refusal's key of %d bytes", len(key))
+		return body, 0, 0, fmt.Errorf("invalid key size for a refusal record: %d bytes", len(key))
 	}
 	copy(body[:], key)
 	return body, ^binary.BigEndian.Uint64(key[len(body):]), binary.BigEndian.Uint16(key[len(body)+8:]), nil
 }
 
-// RekeyKey is the key of a refused rekey: u64 leaf of the transaction || u16 position in it.
+// RekeyKey returns the key of a [RecordRekey] record: u64 tx || u16 position, where tx is the log index of the
+// transaction.
 func RekeyKey(tx uint64, position uint16) []byte {
 	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, tx), position)
 }
 
-// ParseRekeyKey takes the key of a refused rekey apart.
+// ParseRekeyKey is the inverse of [RekeyKey].
 func ParseRekeyKey(key []byte) (tx uint64, position uint16, err error) {
 	if len(key) != 10 {
-		return 0, 0, fmt.Errorf("a refused rekey's key of %d bytes", len(key))
+		return 0, 0, fmt.Errorf("invalid key size for a refused rekey record: %d bytes", len(key))
 	}
 	return binary.BigEndian.Uint64(key), binary.BigEndian.Uint16(key[8:]), nil
 }
 
-// TxRecord remembers a transaction: ids are never forgotten, so nothing is ever executed twice.
+// A TxRecord locates an executed transaction. These records are never deleted, so no transaction can run twice.
 type TxRecord struct {
 	Leaf   uint64 `cbor:"1,keyasint"`
 	Height uint64 `cbor:"2,keyasint"`
 }
 
-// OrgRecord is an organisation as registered.
+// An OrgRecord is a registered organisation.
 type OrgRecord struct {
 	Organisation
-	Leaf     uint64 `cbor:"20,keyasint"`           // of the grant: its own, or the proposal's
-	Decision uint64 `cbor:"21,keyasint,omitempty"` // of a proposal: leaf of the vote that decided
+	Leaf     uint64 `cbor:"20,keyasint"`           // log index of the operation or proposal that registered it
+	Decision uint64 `cbor:"21,keyasint,omitempty"` // log index of the deciding vote, if there was a proposal
 
 	State OrgState `cbor:"22,keyasint,omitempty"`
-	Cuts  []Cut    `cbor:"23,keyasint,omitempty"` // oldest first
+	Cuts  []Cut    `cbor:"23,keyasint,omitempty"` // bulk revocations, oldest first
 }
 
-// NamespaceRecord is a namespace as granted.
+// A NamespaceRecord is a granted namespace.
 type NamespaceRecord struct {
 	Namespace
-	Leaf     uint64 `cbor:"20,keyasint"` // as OrgRecord's
+	Leaf     uint64 `cbor:"20,keyasint"` // log index of the operation or proposal that granted it
 	Decision uint64 `cbor:"21,keyasint,omitempty"`
-	Ended    uint64 `cbor:"22,keyasint,omitempty"` // leaf that ended it; 0: in force
+	Ended    uint64 `cbor:"22,keyasint,omitempty"` // log index of the entry that ended it; 0 while it is active
 	// Delegator is the organisation that delegated the namespace, or nil if it has no parent.
 	Delegator *OrgID `cbor:"23,keyasint,omitempty"`
 }
@@ -129,50 +132,52 @@ const (
 	KeyRoleLine       uint64 = 1
 	KeyRoleAdmin      uint64 = 2
 	KeyRoleGovernance uint64 = 3
-	KeyRoleRetired    uint64 = 4 // was an admin key: signs nothing any more, and is never registered again
-	KeyRoleCA         uint64 = 5 // of a CA that vouches: signs certificates, and no transaction
+	KeyRoleRetired    uint64 = 4 // a former admin key, which can neither sign nor be registered again
+	KeyRoleCA         uint64 = 5 // a registered CA's key, which signs certificates but not transactions
 )
 
-// RegisteredKey is a key that may sign transactions, or a CA's.
+// A RegisteredKey is a key that may sign transactions, or the key of a registered CA.
 type RegisteredKey struct {
 	Role     uint64   `cbor:"1,keyasint"`
 	Owner    OrgID    `cbor:"2,keyasint"`
 	SPKI     []byte   `cbor:"3,keyasint"`
-	Line     *LineKey `cbor:"4,keyasint,omitempty"` // role line
-	Member   uint64   `cbor:"5,keyasint,omitempty"` // role governance: member number
-	Leaf     uint64   `cbor:"6,keyasint"`           // as OrgRecord's
+	Line     *LineKey `cbor:"4,keyasint,omitempty"` // set for KeyRoleLine
+	Member   uint64   `cbor:"5,keyasint,omitempty"` // the member's number, for KeyRoleGovernance
+	Leaf     uint64   `cbor:"6,keyasint"`           // log index of the operation or proposal that registered it
 	Decision uint64   `cbor:"7,keyasint,omitempty"`
-	Cuts     []Cut    `cbor:"8,keyasint,omitempty"` // roles line and CA: oldest first
+	Cuts     []Cut    `cbor:"8,keyasint,omitempty"` // bulk revocations of a line key or CA, oldest first
 }
 
-// Usage counts against quotas.
+// Usage holds the counters of a key, organisation or batch that quotas are checked against.
 type Usage struct {
 	Day       uint32 `cbor:"1,keyasint"` // UTC day of the daily counts
-	Published uint64 `cbor:"2,keyasint"` // that day
-	Suspended uint64 `cbor:"3,keyasint"` // that day
+	Published uint64 `cbor:"2,keyasint"` // publications on that day
+	Suspended uint64 `cbor:"3,keyasint"` // suspensions on that day
 	Total     uint64 `cbor:"4,keyasint"`
-	Work      uint64 `cbor:"12,keyasint,omitempty"` // that an organisation declared for contract calls that day
+	Work      uint64 `cbor:"12,keyasint,omitempty"` // work that an organisation declared for contract calls on that day
 
-	// What it vouched for, for cut-offs: the last run, and how many complete runs have a record (RunKey).
+	// These fields list the endorsed entries for bulk revocation. Runs is the number of completed runs, which are
+	// stored under RunKey. First and Count describe the latest run.
 	Runs  uint64 `cbor:"5,keyasint,omitempty"`
 	First uint64 `cbor:"6,keyasint,omitempty"`
 	Count uint64 `cbor:"7,keyasint,omitempty"`
 }
 
-// RunKey is the key of a VouchedRun: id of the line key || u64 number, from 0.
+// RunKey returns the key of an endorser's nth VouchedRun, counted from 0: voucher || u64 n. voucher is the endorser's
+// id.
 func RunKey(voucher []byte, n uint64) []byte {
 	return binary.BigEndian.AppendUint64(slices.Clone(voucher), n)
 }
 
-// BlockRecord finds a block in the log.
+// A BlockRecord locates a block in the log.
 type BlockRecord struct {
-	First  uint64 `cbor:"1,keyasint"` // first leaf
-	Epoch  uint64 `cbor:"2,keyasint"` // epoch leaf
+	First  uint64 `cbor:"1,keyasint"` // log index of the block's first entry
+	Epoch  uint64 `cbor:"2,keyasint"` // log index of its epoch entry
 	Header Hash   `cbor:"3,keyasint"` // header hash
 	Time   Millis `cbor:"4,keyasint"`
 }
 
-// ChannelRecord is what the state knows of its channel as a whole.
+// A ChannelRecord holds the channel's parameters and the position of its last block.
 type ChannelRecord struct {
 	Channel    Hash   `cbor:"1,keyasint"`
 	Consortium string `cbor:"2,keyasint"`
@@ -184,8 +189,10 @@ type ChannelRecord struct {
 	Header     Hash   `cbor:"8,keyasint"` // hash of the last header
 	View       uint64 `cbor:"9,keyasint"`
 	Time       Millis `cbor:"10,keyasint"`
-	Size       uint64 `cbor:"11,keyasint"`           // leaves, the last epoch included
-	NextRules  uint64 `cbor:"12,keyasint,omitempty"` // protocol version from the next height on; 0: the same. Never on disk: the block's end clears it
-	Hold       Millis `cbor:"13,keyasint,omitempty"` // that what widens trust waits at least
-	Main       *Hash  `cbor:"14,keyasint,omitempty"` // of a further channel: the one that created it
+	Size       uint64 `cbor:"11,keyasint"` // number of log entries, including the last epoch
+	// NextRules is the protocol version from the next height on, or 0 if it does not change. It is cleared at the end
+	// of each block, so it is never stored.
+	NextRules uint64 `cbor:"12,keyasint,omitempty"`
+	Hold      Millis `cbor:"13,keyasint,omitempty"` // minimum activation delay of proposals that grant privileges
+	Main      *Hash  `cbor:"14,keyasint,omitempty"` // id of the main channel; nil in the main channel itself
 }

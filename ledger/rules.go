@@ -8,17 +8,18 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Members' own admission rules. The texts are on the log; package policies reads and runs them,
-// and whoever judges is given it as a RuleEngine.
+// This file defines admission rules, which members write to restrict the certificates that may be published. The source
+// text of each rule is on the log. Package policies compiles and runs it, and the validator uses that package through
+// RuleEngine.
 
-// MaxRules is the most rules that a channel has in force: each is in memory at every node.
+// MaxRules is the maximum number of active rules in a channel. Every node keeps all of them in memory.
 const MaxRules = 256
 
-// MaxRule is the most bytes of a rule's text: it fits into an operation's body.
+// MaxRule is the maximum size of a rule's text, in bytes. A text of this size fits in one operation body.
 const MaxRule = 16_000
 
-// RuleScope says whose certificates a rule judges. There is at most one rule for each scope; a certificate is judged by
-// all whose scope it is in, which are four at most.
+// A RuleScope selects the certificates that a rule applies to. Each scope has at most one rule. A certificate must pass
+// the rules of all four scopes that it is in (see [Scopes]).
 type RuleScope struct {
 	Profile      uint64 // 0: every profile
 	Organisation OrgID  // zero: every organisation
@@ -28,11 +29,11 @@ type RuleScope struct {
 type RuleChange struct {
 	Profile      uint64 `cbor:"1,keyasint,omitempty"` // 0: every profile
 	Organisation *OrgID `cbor:"2,keyasint,omitempty"` // nil: every organisation
-	Text         string `cbor:"3,keyasint,omitempty"` // at most MaxRule bytes; empty: the rule is removed
-	Replaces     *Hash  `cbor:"4,keyasint,omitempty"` // SHA-256 of the text that is the scope's until then; nil: it has none
+	Text         string `cbor:"3,keyasint,omitempty"` // at most MaxRule bytes; empty to remove the rule
+	Replaces     *Hash  `cbor:"4,keyasint,omitempty"` // TextHash of the scope's current rule; nil if it has none
 }
 
-// Scope is that of the rule.
+// Scope returns the scope of the rule that is changed.
 func (a *RuleChange) Scope() RuleScope {
 	s := RuleScope{Profile: a.Profile}
 	if a.Organisation != nil {
@@ -41,97 +42,101 @@ func (a *RuleChange) Scope() RuleScope {
 	return s
 }
 
-// Narrows reports whether the change can only make the ledger accept less: a rule where there was none.
+// Narrows reports whether the change can only restrict what the ledger accepts. That is the case if it adds a rule to a
+// scope that had none.
 func (a *RuleChange) Narrows() bool { return a.Replaces == nil }
 
 func (a *RuleChange) check() error {
 	switch {
 	case len(a.Text) > MaxRule:
-		return fmt.Errorf("a rule of %d bytes", len(a.Text))
+		return fmt.Errorf("the rule is too large: %d bytes", len(a.Text))
 	case a.Text == "" && a.Replaces == nil:
-		return errors.New("a rule without a text that replaces none")
+		return errors.New("the change neither sets a rule nor removes one")
 	case a.Organisation != nil && a.Organisation.IsZero():
-		return errors.New("an organisation id of zeros")
+		return errors.New("the organisation id must not be zero")
 	}
 	return nil
 }
 
-// RuleRecord is the text of a scope from a height on. All that ever were are kept: what a certificate was judged by can
-// be found again.
+// A RuleRecord is a scope's rule from a given height on. Old records are kept, so that the rules that applied to any
+// certificate can be found later.
 type RuleRecord struct {
-	Text     string `cbor:"1,keyasint"`           // empty: none
-	Leaf     uint64 `cbor:"2,keyasint"`           // of the proposal that has it
-	Decision uint64 `cbor:"3,keyasint"`           // the vote that decided
+	Text     string `cbor:"1,keyasint"`           // empty if the rule was removed
+	Leaf     uint64 `cbor:"2,keyasint"`           // log index of the proposal
+	Decision uint64 `cbor:"3,keyasint"`           // log index of the deciding vote
 	Since    Millis `cbor:"4,keyasint,omitempty"` // time of the block that enacted it
-	Before   *Hash  `cbor:"5,keyasint,omitempty"` // TextHash of what it took the place of; nil: there was none
+	Before   *Hash  `cbor:"5,keyasint,omitempty"` // TextHash of the rule that it replaced, or nil
 }
 
-// RuleKey is the key of a RuleRecord: u64 profile || organisation id || the complement of the u64 height from which it
-// is in force. The newest of a scope is found first.
+// RuleKey returns the key of a RuleRecord: u64 profile || organisation id || u64 ^from, where from is the first height
+// at which the rule applies. The complement makes a scope's newest rule sort first.
 func RuleKey(s RuleScope, from uint64) []byte {
 	b := append(binary.BigEndian.AppendUint64(nil, s.Profile), s.Organisation[:]...)
 	return binary.BigEndian.AppendUint64(b, ^from)
 }
 
-// RuleKeySize is that of a RuleKey.
+// RuleKeySize is the length of a [RuleKey], in bytes.
 const RuleKeySize = 8 + len(OrgID{}) + 8
 
-// ParseRuleKey takes the key of a RuleRecord apart.
+// ParseRuleKey is the inverse of [RuleKey].
 func ParseRuleKey(key []byte) (s RuleScope, from uint64, err error) {
 	if len(key) != RuleKeySize {
-		return s, 0, fmt.Errorf("a rule's key of %d bytes", len(key))
+		return s, 0, fmt.Errorf("invalid key size for a rule record: %d bytes", len(key))
 	}
 	s.Profile, s.Organisation = binary.BigEndian.Uint64(key), OrgID(key[8:24])
 	return s, ^binary.BigEndian.Uint64(key[24:]), nil
 }
 
-// Scopes are those that a certificate is in, in the order in which their rules judge it: the first that refuses names
-// the verdict.
+// Scopes returns the scopes that a certificate is in, in the order in which their rules run. The first rule that
+// rejects the certificate determines the result.
 func Scopes(profile uint64, organisation OrgID) [4]RuleScope {
 	return [4]RuleScope{{}, {Profile: profile}, {Organisation: organisation}, {Profile: profile, Organisation: organisation}}
 }
 
-// TextHash names a rule's text.
+// TextHash returns the SHA-256 of a rule's text, which identifies the rule.
 func TextHash(text string) Hash { return Sum([]byte(text)) }
 
-// RuleEngine makes rules of texts. What it answers depends on the text alone. Safe for concurrent use.
+// A RuleEngine compiles admission rules. Its results must depend only on the text, and it must be safe for concurrent
+// use.
 type RuleEngine interface {
-	// Compile reads a text; digest is its TextHash. Its error is a *reason.Error that says why it is no rule.
+	// Compile compiles text, whose TextHash is digest. An error is a *reason.Error that explains why the text is
+	// invalid.
 	Compile(digest Hash, text string) (Rule, error)
 }
 
-// Rule is an admission rule: a pure function of a candidate, the same at every member. Safe for concurrent use.
+// A Rule is a compiled admission rule. It must be a pure function of the candidate, so that all members get the same
+// result, and it must be safe for concurrent use.
 type Rule interface {
-	// Judge never fails: a rule that does refuses, with the code of what went wrong.
+	// Judge runs the rule. If the rule fails at run time, the verdict rejects the candidate with the failure's code.
 	Judge(c *Candidate) RuleVerdict
 }
 
-// RuleVerdict is what a rule says of a candidate. Only the code is on the log; the text can be found again by whoever
-// has the rule and the certificate.
+// A RuleVerdict is the result of running a rule. Only the code is stored on the log. Anyone who has the rule and the
+// certificate can reproduce the text.
 type RuleVerdict struct {
 	Code reason.Code // Accepted, RuleRefused, or why the rule failed
-	Text string      // RuleRefused: the rule's sentence; else what went wrong, and in which line
+	Text string      // the rule's message for RuleRefused; otherwise the error and its line number
 }
 
-// BrokenRule refuses everything: a text that is in force and does not compile, which can only be one that another build
-// accepted.
+// BrokenRule is a Rule that rejects every candidate. It replaces an active rule that does not compile, which can happen
+// only if a different build accepted the rule.
 type BrokenRule struct{ Why RuleVerdict }
 
 // Judge implements Rule.
 func (b BrokenRule) Judge(*Candidate) RuleVerdict { return b.Why }
 
-// Candidate is what a rule may know of a certificate that is to be published: what it says itself, who vouches for it,
-// and the block's time. docs/guides/member/rules.md says what each field holds.
+// A Candidate is the input of a rule: the contents of a certificate that is about to be published, its endorser and the
+// block time. docs/guides/member/rules.md describes each field.
 type Candidate struct {
-	Kind string // of submission: "publish", "rekey"
-	Time Millis // of the block
+	Kind string // kind of operation, such as "publish" or "rekey"
+	Time Millis // block time
 
 	Profile        string
 	Organisation   string // short name of the owner
 	OrganisationID string // hex
 	Roles          []string
 	Voucher        string   // key id of the line key, hex
-	Namespaces     []string // that its names are drawn from: type, colon, value
+	Namespaces     []string // the namespaces of its names, each as type:value
 	NameEvidence   string
 	Possession     string
 	Protection     string

@@ -6,62 +6,64 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Seal says: I vote and cosign in this log, and in those before it, never again; and no certificate that I had is above
-// this position.
+// A Seal is a member's promise never again to vote or cosign in this log or an earlier one. It also states that the
+// member has no quorum certificate for a position above Position.
 type Seal struct {
 	Version  uint64   `cbor:"1,keyasint"` // 1
 	Channel  Hash     `cbor:"2,keyasint"`
 	Log      uint64   `cbor:"3,keyasint"`
-	Position Position `cbor:"4,keyasint"` // highest that this member has certified or final
+	Position Position `cbor:"4,keyasint"` // the highest position that the member knows to be certified or final
 	Key      Hash     `cbor:"5,keyasint"` // key id of the member's block key
 }
 
-// SignedSeal is a seal's bytes and the Ed25519 signature over SealContext and these bytes.
+// A SignedSeal is an encoded [Seal] and an Ed25519 signature over SealContext followed by that encoding.
 type SignedSeal struct {
 	_         struct{} `cbor:",toarray"`
 	Statement []byte
 	Signature []byte
 }
 
-// SealContext precedes the seal's bytes in what is signed.
+// SealContext is the domain separation prefix for signatures on seals.
 const SealContext = "quorate/seal/1\n"
 
-// MaxSealMessage bounds a SealMessage, in bytes.
+// MaxSealMessage is the maximum size of an encoded SealMessage, in bytes.
 const MaxSealMessage = 16_384
 
-// SignSeal signs a seal by a block key.
+// SignSeal signs a seal with a block key.
 func SignSeal(v *Seal, key ed25519.PrivateKey) SignedSeal {
 	s, sig := signStatement(SealContext, v, key)
 	return SignedSeal{Statement: s, Signature: sig}
 }
 
-// Decode returns the seal inside.
+// Decode decodes the seal and checks its form. It does not verify the signature.
 func (s *SignedSeal) Decode() (*Seal, error) {
 	var v Seal
 	if err := decodeStatement(s.Statement, s.Signature, MaxStatement, &v); err != nil {
 		return nil, err
 	}
 	if v.Version != 1 || v.Position.Log > v.Log {
-		return nil, reason.New(reason.BadSeal, "version %d, of log %d with a position in log %d", v.Version, v.Log, v.Position.Log)
+		return nil, reason.New(reason.BadSeal, "invalid seal: version %d, for log %d with a position in log %d", v.Version, v.Log, v.Position.Log)
 	}
 	return &v, nil
 }
 
-// VerifiedBy reports whether a block key signed the seal.
+// VerifiedBy reports whether key signed the seal.
 func (s *SignedSeal) VerifiedBy(key ed25519.PublicKey) bool {
 	return verifyStatement(SealContext, s.Statement, s.Signature, key)
 }
 
 // SealMessage is a seal as members send it to each other.
 type SealMessage struct {
-	Seal        SignedSeal         `cbor:"1,keyasint"`
-	Certificate *QuorumCertificate `cbor:"2,keyasint,omitempty"` // of the position; nil: it is final, catch up to see that
+	Seal SignedSeal `cbor:"1,keyasint"`
+	// Certificate certifies the seal's position. It is nil if the position is final, which the receiver can confirm by
+	// catching up.
+	Certificate *QuorumCertificate `cbor:"2,keyasint,omitempty"`
 
 	Decoded *Seal `cbor:"-"`
 }
 
-// ParseSealMessage decodes a seal and checks that its certificate, if there is one, is of its position. It checks no
-// signature.
+// ParseSealMessage decodes a message and checks that its certificate, if it has one, is for the seal's position. It
+// does not verify signatures.
 func ParseSealMessage(raw []byte) (*SealMessage, error) {
 	var m SealMessage
 	if err := decodeMessage(raw, MaxSealMessage, &m); err != nil {
@@ -72,11 +74,11 @@ func ParseSealMessage(raw []byte) (*SealMessage, error) {
 		return nil, err
 	}
 	if c := m.Certificate; c != nil {
-		if err := c.form(); err != nil {
+		if err := c.checkForm(); err != nil {
 			return nil, err
 		}
 		if c.Position() != m.Decoded.Position {
-			return nil, reason.New(reason.BadSeal, "its certificate is of another position")
+			return nil, reason.New(reason.BadSeal, "the quorum certificate is not for the seal's position")
 		}
 	}
 	return &m, nil

@@ -20,11 +20,11 @@ type keySigner struct {
 	key  crypto.Signer
 	id   Hash
 	alg  int64
-	size int // bytes of r and of s; 0 unless ECDSA
+	size int // length of r and of s in bytes; 0 unless the key is ECDSA
 }
 
-// NewSigner makes a transaction signer of a key (file, PKCS#11, ...) and its SPKI. P-256, P-384, Ed25519 and
-// RSA of at least 2048 bits are accepted.
+// NewSigner returns a Signer for key, whose DER SubjectPublicKeyInfo is spki. The key must be P-256, P-384, Ed25519, or
+// RSA with at least 2048 bits. It may be held in hardware.
 func NewSigner(key crypto.Signer, spki []byte) (Signer, error) {
 	s := &keySigner{key: key, id: Sum(spki)}
 	switch pub := key.Public().(type) {
@@ -41,7 +41,7 @@ func NewSigner(key crypto.Signer, spki []byte) (Signer, error) {
 		s.alg = AlgEdDSA
 	case *rsa.PublicKey:
 		if pub.N.BitLen() < 2048 {
-			return nil, fmt.Errorf("RSA key of %d bits", pub.N.BitLen())
+			return nil, fmt.Errorf("the RSA key has %d bits, but at least 2048 are required", pub.N.BitLen())
 		}
 		s.alg = AlgPS256
 	default:
@@ -72,7 +72,7 @@ func (s *keySigner) SignCOSE(tbs []byte) ([]byte, error) {
 	return rawECDSA(der, s.size)
 }
 
-// rawECDSA turns the DER form that crypto.Signer gives into r||s.
+// rawECDSA converts a DER-encoded ECDSA signature to r||s, where r and s have size bytes each.
 func rawECDSA(der []byte, size int) ([]byte, error) {
 	var r, t big.Int
 	in, seq := cryptobyte.String(der), cryptobyte.String(nil)

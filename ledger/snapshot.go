@@ -10,18 +10,18 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// SnapshotLine is the first line of a status snapshot: what it is, and its version.
+// SnapshotLine is the first line of a status snapshot. It identifies the format and its version.
 const SnapshotLine = "quorate/snapshot/1\n"
 
-// SnapshotHead is how a status snapshot begins: SnapshotLine, the length of the proof in decimal and a line feed, and
-// the proof, which is the receipt of the epoch that ends its tree. All status chunks follow, ChunkSize bytes each, and
-// nothing else.
+// SnapshotHead returns the header of a status snapshot: SnapshotLine, the length of proof in decimal, a line feed, and
+// proof. proof is the receipt of the epoch that ends the tree. The rest of a snapshot consists of all status chunks,
+// ChunkSize bytes each.
 func SnapshotHead(proof []byte) []byte {
 	return append([]byte(SnapshotLine+strconv.Itoa(len(proof))+"\n"), proof...)
 }
 
-// ReadSnapshotHead reads what SnapshotHead wrote, at most tlog.MaxProof bytes and two lines, and returns the proof, not
-// verified. An error that wraps io.EOF or io.ErrUnexpectedEOF means that the snapshot is cut short.
+// ReadSnapshotHead reads the header of a status snapshot and returns its proof, without verifying it. It reads at most
+// two lines and tlog.MaxProof bytes. If the snapshot is truncated, the error wraps io.EOF or io.ErrUnexpectedEOF.
 func ReadSnapshotHead(r *bufio.Reader) ([]byte, error) {
 	first := make([]byte, len(SnapshotLine))
 	if _, err := io.ReadFull(r, first); err != nil {
@@ -40,12 +40,12 @@ func ReadSnapshotHead(r *bufio.Reader) ([]byte, error) {
 			break
 		}
 		if digits = append(digits, b); len(digits) > 6 {
-			return nil, fmt.Errorf("the second line is no length of at most %d", tlog.MaxProof)
+			return nil, fmt.Errorf("the second line is not a length of at most %d", tlog.MaxProof)
 		}
 	}
 	n, err := strconv.ParseUint(string(digits), 10, 32)
 	if err != nil || strconv.FormatUint(n, 10) != string(digits) || n > tlog.MaxProof {
-		return nil, fmt.Errorf("%q is no length of at most %d", digits, tlog.MaxProof)
+		return nil, fmt.Errorf("%q is not a length of at most %d", digits, tlog.MaxProof)
 	}
 	proof := make([]byte, n)
 	if _, err := io.ReadFull(r, proof); err != nil {

@@ -1,10 +1,10 @@
 package ledger
 
-// Status is the two bits a leaf has.
+// Status is the revocation status of a log entry. It is stored in two bits.
 type Status uint8
 
 const (
-	NoStatus  Status = 0 // not a publication; never good
+	NoStatus  Status = 0 // the entry is of a kind that has no status
 	Good      Status = 1
 	Suspended Status = 2
 	Revoked   Status = 3
@@ -23,25 +23,26 @@ func (s Status) String() string {
 }
 
 const (
-	ChunkSize   = 256  // bytes of a status chunk
-	ChunkLeaves = 1024 // leaves a chunk holds the status of
+	ChunkSize   = 256  // size of a status chunk, in bytes
+	ChunkLeaves = 1024 // number of log entries that one chunk covers
 )
 
-// Chunk is a status chunk: leaf i has bits 2*(i mod 4).. of byte (i mod 1024)/4, low bits first.
+// A Chunk holds the statuses of ChunkLeaves consecutive log entries. The status of entry i is in byte (i mod 1024)/4,
+// in the two bits that start at bit 2*(i mod 4). Bit 0 is the least significant.
 type Chunk [ChunkSize]byte
 
-// Get reads the status of a leaf in its chunk.
+// Get returns the status of the entry at log index leaf. c must be the chunk that covers that index.
 func (c *Chunk) Get(leaf uint64) Status {
 	i := leaf % ChunkLeaves
 	return Status(c[i/4] >> (2 * (i % 4)) & 3)
 }
 
-// Set writes the status of a leaf in its chunk.
+// Set sets the status of the entry at log index leaf. c must be the chunk that covers that index.
 func (c *Chunk) Set(leaf uint64, s Status) {
 	i := leaf % ChunkLeaves
 	shift := 2 * (i % 4)
 	c[i/4] = c[i/4]&^(3<<shift) | byte(s&3)<<shift
 }
 
-// Chunks is the number of chunks that cover leaves [0, leaves).
+// Chunks returns the number of chunks that are needed for the given number of log entries.
 func Chunks(leaves uint64) uint64 { return (leaves + ChunkLeaves - 1) / ChunkLeaves }

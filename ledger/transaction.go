@@ -12,8 +12,8 @@ import (
 type Mode uint8
 
 const (
-	EachAlone    Mode = 0 // each operation stands alone
-	AllOrNothing Mode = 1 // one refusal undoes all (the others get the code not-applied)
+	EachAlone    Mode = 0 // each operation succeeds or fails independently
+	AllOrNothing Mode = 1 // one rejection undoes all operations; the others get the code not-applied
 )
 
 // Tx is the signed payload of a transaction. Its id is the hash of its encoding.
@@ -22,18 +22,18 @@ type Tx struct {
 	Channel Hash     `cbor:"2,keyasint"` // SHA-256 of the genesis payload; zero in genesis itself
 	Expiry  Millis   `cbor:"3,keyasint"` // block time < expiry <= block time + 24 h
 	Mode    Mode     `cbor:"4,keyasint"`
-	Signers []Hash   `cbor:"5,keyasint"` // key ids, sorted, exactly those of the envelope
+	Signers []Hash   `cbor:"5,keyasint"` // sorted ids of the keys that sign the envelope
 	Nonce   [16]byte `cbor:"6,keyasint"`
 	Bodies  []Hash   `cbor:"7,keyasint"` // SHA-256 of each operation body, in order
 	// Work is the work limit of each contract call. If it is set, the only signer is the service key that pays.
 	Work uint64 `cbor:"8,keyasint,omitempty"`
 }
 
-// ID is the transaction id.
+// ID returns the transaction id.
 func (t *Tx) ID() Hash { return Sum(Encode(t)) }
 
-// coseTag opens every envelope: CBOR tag 98, COSE_Sign (RFC 9052 section 4.1). It is the only tag accepted, in
-// the only place, so the decoder itself can forbid tags.
+// coseTag is the prefix of every envelope: CBOR tag 98, COSE_Sign (RFC 9052 section 4.1). It is stripped before
+// decoding, so that the decoder can forbid all tags.
 var coseTag = []byte{0xd8, 0x62}
 
 type emptyMap struct{}
@@ -66,7 +66,7 @@ const (
 	AlgPS256 int64 = -37
 )
 
-// Signature is one signature of an envelope, not yet verified.
+// A Signature is one unverified signature of an envelope.
 type Signature struct {
 	KeyID      Hash
 	Alg        int64
@@ -74,7 +74,7 @@ type Signature struct {
 	Bytes      []byte
 }
 
-// Envelope is a decoded, unverified transaction.
+// An Envelope is a decoded COSE_Sign message that holds a transaction. Its signatures have not been verified.
 type Envelope struct {
 	Raw        []byte
 	Payload    []byte
@@ -83,18 +83,18 @@ type Envelope struct {
 	Signatures []Signature // in the order of Tx.Signers
 }
 
-// Purpose is the external_aad of a transaction's signatures: what the signature may be used for.
+// Purpose restricts what a transaction's signatures may be used for. It is their COSE external_aad.
 type Purpose string
 
 const (
 	// ForLedger is the purpose of a real transaction.
 	ForLedger Purpose = "quorate/tx/1"
-	// ForDryRun makes a transaction that nodes judge but no ledger accepts, so that nobody who sees a dry run can
-	// submit it.
+	// ForDryRun is the purpose of a transaction that nodes validate but never commit. Someone who sees a dry run
+	// therefore cannot submit it.
 	ForDryRun Purpose = "quorate/dry-run/1"
 )
 
-// toBeSigned is the Sig_structure (RFC 9052 section 4.4) of a signature.
+// toBeSigned returns the Sig_structure (RFC 9052 section 4.4) of a signature.
 func toBeSigned(protected, payload []byte, p Purpose) []byte {
 	const context = "Signature"
 	b := make([]byte, 0, 32+len(protected)+len(p)+len(payload))
@@ -103,15 +103,16 @@ func toBeSigned(protected, payload []byte, p Purpose) []byte {
 	return appendBytes(appendBytes(b, []byte(p)), payload)
 }
 
-// Signer signs transactions with one key.
+// A Signer signs transactions and other messages with one key. See [NewSigner].
 type Signer interface {
 	KeyID() Hash // SHA-256 of the SPKI
 	Alg() int64
-	// SignCOSE signs a Sig_structure; ECDSA signatures are r||s of fixed size (RFC 9053 section 2.1).
+	// SignCOSE hashes and signs the message tbs. An ECDSA signature has the fixed-size form r||s (RFC 9053 section
+	// 2.1).
 	SignCOSE(tbs []byte) ([]byte, error)
 }
 
-// SignTx completes tx (version, signers, body digests) and signs it.
+// SignTx fills in the version, signers and body digests of tx, and signs it with each of signers.
 func SignTx(tx Tx, bodies [][]byte, p Purpose, signers ...Signer) (*Submission, error) {
 	var ids []Hash
 	for _, s := range signers {
@@ -126,7 +127,8 @@ func SignTx(tx Tx, bodies [][]byte, p Purpose, signers ...Signer) (*Submission, 
 	return o.Submission()
 }
 
-// ParseEnvelope decodes an envelope and checks its form, not its signatures. Errors carry reason codes.
+// ParseEnvelope decodes an envelope and checks its form. It does not verify the signatures. Its errors have reason
+// codes.
 func ParseEnvelope(raw []byte, p Purpose) (*Envelope, error) {
 	if len(raw) > MaxEnvelope {
 		return nil, reason.New(reason.TooLarge, "envelope of %d bytes, at most %d", len(raw), MaxEnvelope)
@@ -155,11 +157,11 @@ func (e *Envelope) checkForm(env *envelope, p Purpose) error {
 	case len(env.Protected) != 0:
 		return errors.New("body protected header must be empty")
 	case tx.Version != 1:
-		return fmt.Errorf("version %d", tx.Version)
+		return fmt.Errorf("unsupported version %d", tx.Version)
 	case tx.Mode > AllOrNothing:
-		return fmt.Errorf("mode %d", tx.Mode)
+		return fmt.Errorf("unknown mode %d", tx.Mode)
 	case len(tx.Bodies) == 0 || len(tx.Bodies) > MaxOperations:
-		return fmt.Errorf("%d operations", len(tx.Bodies))
+		return fmt.Errorf("invalid number of operations: %d", len(tx.Bodies))
 	case len(tx.Signers) == 0 || len(tx.Signers) > MaxSigners || len(tx.Signers) != len(env.Signatures):
 		return fmt.Errorf("%d signers and %d signatures", len(tx.Signers), len(env.Signatures))
 	}
@@ -181,10 +183,10 @@ func (e *Envelope) checkForm(env *envelope, p Purpose) error {
 		switch h.Alg {
 		case AlgES256, AlgES384, AlgEdDSA, AlgPS256:
 		default:
-			return fmt.Errorf("algorithm %d", h.Alg)
+			return fmt.Errorf("unsupported algorithm %d", h.Alg)
 		}
 		if n := len(s.Signature); n < 64 || n > 1024 {
-			return fmt.Errorf("signature of %d bytes", n)
+			return fmt.Errorf("invalid signature size: %d bytes", n)
 		}
 		e.Signatures = append(e.Signatures, Signature{KeyID: id, Alg: h.Alg,
 			ToBeSigned: toBeSigned(s.Protected, env.Payload, p), Bytes: s.Signature})
@@ -192,7 +194,8 @@ func (e *Envelope) checkForm(env *envelope, p Purpose) error {
 	return nil
 }
 
-// Submission is an envelope with the operation bodies it signs, as it travels and as blocks carry it.
+// A Submission is an envelope together with the operation bodies that it signs. Clients send transactions in this form,
+// and blocks contain them in this form.
 type Submission struct {
 	Envelope []byte
 	Bodies   [][]byte
@@ -211,14 +214,15 @@ func (s *Submission) Encode() []byte {
 	return w.append(make([]byte, 0, w.size()))
 }
 
-// Parsed is a submission whose form was checked: what judgement starts from.
+// Parsed is a well-formed submission, ready for validation. Its signatures have not been verified.
 type Parsed struct {
 	*Envelope
 	Bodies [][]byte
 }
 
-// ParseSubmission decodes a submission, its envelope, and checks that the bodies are those signed. They are part of
-// raw, which nobody may change afterwards.
+// ParseSubmission decodes a submission and checks that the bodies match the digests in the envelope. It does not verify
+// the signatures. The result shares memory with raw, which the caller must not modify afterwards. Its errors have
+// reason codes.
 func ParseSubmission(raw []byte, p Purpose) (*Parsed, error) {
 	if len(raw) > MaxSubmission {
 		return nil, reason.New(reason.TooLarge, "submission of %d bytes, at most %d", len(raw), MaxSubmission)
@@ -232,14 +236,14 @@ func ParseSubmission(raw []byte, p Purpose) (*Parsed, error) {
 
 func (w *submissionWire) parse(p Purpose) (*Parsed, error) {
 	if w.Version != 1 {
-		return nil, reason.New(reason.Malformed, "submission version %d", w.Version)
+		return nil, reason.New(reason.Malformed, "unsupported submission version %d", w.Version)
 	}
 	env, err := ParseEnvelope(w.Envelope, p)
 	if err != nil {
 		return nil, err
 	}
 	if len(w.Bodies) != len(env.Tx.Bodies) {
-		return nil, reason.New(reason.BodyMismatch, "%d bodies, %d digests", len(w.Bodies), len(env.Tx.Bodies))
+		return nil, reason.New(reason.BodyMismatch, "the transaction has %d bodies but %d digests", len(w.Bodies), len(env.Tx.Bodies))
 	}
 	for i, b := range w.Bodies {
 		if len(b) == 0 || len(b) > MaxBody {
@@ -254,7 +258,7 @@ func (w *submissionWire) parse(p Purpose) (*Parsed, error) {
 
 func bstrSize(n int) int { return headSize(n) + n }
 
-// headSize is the length of a CBOR head with this argument (RFC 8949 section 3).
+// headSize returns the length of a CBOR head whose argument is n (RFC 8949 section 3).
 func headSize(n int) int {
 	switch {
 	case n < 24:

@@ -8,29 +8,29 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Votes, seals and openings are how a channel recovers from a dishonest leader: see
-// ledger/commit/DESIGN.md. They are signed by members' block keys (Ed25519), each kind under its own context.
+// Votes, seals and openings let a channel recover from a dishonest leader, as ledger/commit/DESIGN.md explains. Members
+// sign them with their Ed25519 block keys, with a different domain separation prefix for each type.
 
-// LogVote says: in this log I hold no other header for this height, and never will. Or, with an opening: in this log I
-// start from this header, and from no other.
+// A LogVote is a member's vote for a block or an opening. A vote for a block is a promise to accept no other header at
+// this height in this log. A vote for an opening is a promise to start this log from no other header.
 type LogVote struct {
 	Version uint64 `cbor:"1,keyasint"` // 1
 	Channel Hash   `cbor:"2,keyasint"`
 	Log     uint64 `cbor:"3,keyasint"`
-	Height  uint64 `cbor:"4,keyasint"`           // of the header; with an opening, of its start
-	Header  Hash   `cbor:"5,keyasint"`           // hash of the header; with an opening, of its start
+	Height  uint64 `cbor:"4,keyasint"`           // height of the block, or of the opening's start
+	Header  Hash   `cbor:"5,keyasint"`           // header hash of the block, or of the opening's start
 	Key     Hash   `cbor:"6,keyasint"`           // key id of the voter's block key
-	Opening *Hash  `cbor:"7,keyasint,omitempty"` // hash of the opening that is voted for; nil: a vote for a block
-	Final   bool   `cbor:"8,keyasint,omitempty"` // with an opening: it shows that its start is final
+	Opening *Hash  `cbor:"7,keyasint,omitempty"` // hash of the opening; nil in a vote for a block
+	Final   bool   `cbor:"8,keyasint,omitempty"` // the opening proves that its start is final
 }
 
-// Position is where the vote is.
+// Position returns the position that the vote is for.
 func (v *LogVote) Position() Position {
 	return Position{Log: v.Log, Height: v.Height, Header: v.Header}
 }
 
-// SameSlot reports whether two votes of one member may not both exist, unless they are equal: of one log and height, or
-// both for openings of one log.
+// SameSlot reports whether v and o are votes by the same key on the same question: the block at one height of a log, or
+// the opening of a log.
 func (v *LogVote) SameSlot(o *LogVote) bool {
 	if v.Channel != o.Channel || v.Log != o.Log || v.Key != o.Key || (v.Opening == nil) != (o.Opening == nil) {
 		return false
@@ -38,61 +38,61 @@ func (v *LogVote) SameSlot(o *LogVote) bool {
 	return v.Opening != nil || v.Height == o.Height
 }
 
-// Contradicts reports whether a member may not give both votes. Of one opening it may say later that its start has
-// become final.
+// Contradicts reports whether an honest member could not have cast both votes. Two votes for the same opening may
+// differ in Final, because its start can become final between them.
 func (v *LogVote) Contradicts(o *LogVote) bool {
 	return v.SameSlot(o) && (v.Header != o.Header || v.Opening != nil && *v.Opening != *o.Opening)
 }
 
-// SignedLogVote is a vote's bytes and the Ed25519 signature over VoteContext and these bytes.
+// A SignedLogVote is an encoded [LogVote] and an Ed25519 signature over VoteContext followed by that encoding.
 type SignedLogVote struct {
 	_         struct{} `cbor:",toarray"`
 	Statement []byte
 	Signature []byte
 }
 
-// VoteContext precedes the vote's bytes in what is signed.
+// VoteContext is the domain separation prefix for signatures on votes.
 const VoteContext = "quorate/vote/1\n"
 
-// Limits of what travels between members, in bytes.
+// Size limits of messages between members, in bytes.
 const (
 	MaxStatement   = 256   // a vote's or a seal's statement
 	MaxVoteMessage = 2_048 // a VoteMessage
 )
 
-// SignVote signs a vote by a block key.
+// SignVote signs a vote with a block key.
 func SignVote(v *LogVote, key ed25519.PrivateKey) SignedLogVote {
 	s, sig := signStatement(VoteContext, v, key)
 	return SignedLogVote{Statement: s, Signature: sig}
 }
 
-// Decode returns the vote inside.
+// Decode decodes the vote. It does not verify the signature.
 func (s *SignedLogVote) Decode() (*LogVote, error) {
 	var v LogVote
 	if err := decodeStatement(s.Statement, s.Signature, MaxStatement, &v); err != nil {
 		return nil, err
 	}
 	if v.Version != 1 {
-		return nil, reason.New(reason.BadVote, "version %d", v.Version)
+		return nil, reason.New(reason.BadVote, "unsupported version %d", v.Version)
 	}
 	return &v, nil
 }
 
-// VerifiedBy reports whether a block key signed the vote.
+// VerifiedBy reports whether key signed the vote.
 func (s *SignedLogVote) VerifiedBy(key ed25519.PublicKey) bool {
 	return verifyStatement(VoteContext, s.Statement, s.Signature, key)
 }
 
-// VoteMessage is a vote as members send it to each other. The header, which the vote's signature does not cover, is
-// what a vote for a block is for: who has two votes for one height so has the proposer's two signatures as well.
+// A VoteMessage is a vote as members send it to each other. A vote for a block comes with the block's signed header. A
+// member that receives votes for two blocks at one height therefore also has both proposer signatures as evidence.
 type VoteMessage struct {
 	Vote   SignedLogVote `cbor:"1,keyasint"`
-	Header *SignedHeader `cbor:"2,keyasint,omitempty"` // nil with an opening
+	Header *SignedHeader `cbor:"2,keyasint,omitempty"` // nil in a vote for an opening
 
 	Decoded *LogVote `cbor:"-"`
 }
 
-// ParseVoteMessage decodes a vote and checks that its header is the one that it is for. It checks no signature.
+// ParseVoteMessage decodes a message and checks that its header matches the vote. It does not verify signatures.
 func ParseVoteMessage(raw []byte) (*VoteMessage, error) {
 	var m VoteMessage
 	if err := decodeMessage(raw, MaxVoteMessage, &m); err != nil {
@@ -103,7 +103,7 @@ func ParseVoteMessage(raw []byte) (*VoteMessage, error) {
 		return nil, err
 	}
 	if (m.Header == nil) != (v.Opening != nil) || v.Final && v.Opening == nil {
-		return nil, reason.New(reason.BadVote, "a block is voted for with its header, an opening without one")
+		return nil, reason.New(reason.BadVote, "a vote for a block needs its header and cannot be marked final, and a vote for an opening must have no header")
 	}
 	if m.Header != nil {
 		h, err := m.Header.Decode()
@@ -111,7 +111,7 @@ func ParseVoteMessage(raw []byte) (*VoteMessage, error) {
 			return nil, reason.New(reason.BadVote, "%v", err)
 		}
 		if m.Header.Hash() != v.Header || h.Channel != v.Channel || h.Log != v.Log || h.Height != v.Height {
-			return nil, reason.New(reason.BadVote, "its header is another than it is for")
+			return nil, reason.New(reason.BadVote, "the header does not match the vote")
 		}
 	}
 	m.Decoded = v
@@ -121,8 +121,8 @@ func ParseVoteMessage(raw []byte) (*VoteMessage, error) {
 // Encode returns the message's bytes.
 func (m *VoteMessage) Encode() []byte { return Encode(m) }
 
-// Position is a place in a channel's history: a header, and the log in which a quorum voted for it, or made it final. A
-// later log's decides over an earlier one's, whatever the heights.
+// A Position is a point in a channel's history: a block header, and the log in which a quorum voted for it or made it
+// final. A position in a later log takes precedence over one in an earlier log, regardless of height.
 type Position struct {
 	_      struct{} `cbor:",toarray"`
 	Log    uint64
@@ -130,15 +130,15 @@ type Position struct {
 	Header Hash
 }
 
-// Compare orders positions by log, then height.
+// Compare orders positions by log and then by height. It returns -1, 0 or +1.
 func (p Position) Compare(o Position) int {
 	return cmp.Or(cmp.Compare(p.Log, o.Log), cmp.Compare(p.Height, o.Height))
 }
 
-// genesis reports whether this is where every channel begins: nobody need show that.
+// genesis reports whether p is the position of the genesis block, which needs no certificate.
 func (p Position) genesis() bool { return p.Log == 0 && p.Height == 0 }
 
-// QuorumCertificate is a quorum's votes for one header, or one opening, in one log.
+// A QuorumCertificate holds a quorum's votes for one block or one opening. It is not an X.509 certificate.
 type QuorumCertificate struct {
 	Version uint64        `cbor:"1,keyasint"` // 1
 	Channel Hash          `cbor:"2,keyasint"`
@@ -146,18 +146,19 @@ type QuorumCertificate struct {
 	Height  uint64        `cbor:"4,keyasint"`
 	Header  Hash          `cbor:"5,keyasint"`
 	Votes   []CertifiedBy `cbor:"6,keyasint"`           // by ascending key id
-	Opening *Hash         `cbor:"7,keyasint,omitempty"` // of an opening's certificate
+	Opening *Hash         `cbor:"7,keyasint,omitempty"` // hash of the opening; nil in a certificate for a block
 	Final   bool          `cbor:"8,keyasint,omitempty"` // as in the votes
 }
 
-// CertifiedBy is one vote of a certificate: the voter, and the signature over the vote that the certificate implies.
+// CertifiedBy is one vote in a QuorumCertificate: the id of the voter's block key, and its signature. The signed
+// LogVote is rebuilt from the certificate's fields.
 type CertifiedBy struct {
 	_         struct{} `cbor:",toarray"`
 	Key       Hash
 	Signature []byte
 }
 
-// Among is the certificate without the votes of all who are in none of the sets.
+// Among returns a copy of c that has only the votes by members of the given sets.
 func (c *QuorumCertificate) Among(sets ...*MemberSet) *QuorumCertificate {
 	out := *c
 	out.Votes = slices.DeleteFunc(slices.Clone(c.Votes), func(v CertifiedBy) bool {
@@ -166,12 +167,13 @@ func (c *QuorumCertificate) Among(sets ...*MemberSet) *QuorumCertificate {
 	return &out
 }
 
-// Position is what the certificate makes certain.
+// Position returns the position that c certifies.
 func (c *QuorumCertificate) Position() Position {
 	return Position{Log: c.Log, Height: c.Height, Header: c.Header}
 }
 
-// Certify makes a certificate of votes that are equal but for their voters. It checks nothing.
+// Certify builds a certificate from votes that differ only in their voter. It decodes the votes, but does not check
+// that they match, verify their signatures or count them.
 func Certify(votes []SignedLogVote) (*QuorumCertificate, error) {
 	var c QuorumCertificate
 	for i := range votes {
@@ -188,19 +190,22 @@ func Certify(votes []SignedLogVote) (*QuorumCertificate, error) {
 	return &c, nil
 }
 
-// vote is what a voter signed.
+// vote rebuilds the signed vote of one voter.
 func (c *QuorumCertificate) vote(by CertifiedBy) SignedLogVote {
 	return SignedLogVote{Signature: by.Signature, Statement: Encode(&LogVote{Version: 1, Channel: c.Channel, Log: c.Log, Height: c.Height, Header: c.Header,
 		Key: by.Key, Opening: c.Opening, Final: c.Final})}
 }
 
-// Check demands that the votes are by members, each once, and that they are a quorum: of the header's electors; of an
-// opening's start, of the set in force after it, and of its electors too unless the opening shows that it is final.
+// Check verifies that the votes are signed by distinct members and form a quorum. electors is the member set that makes
+// the certified block final, and after is the set that is active after it.
+//
+// A certificate for a block needs a quorum of electors. A certificate for an opening needs a quorum of after, and also
+// of electors unless the opening proves that its start is final.
 func (c *QuorumCertificate) Check(channel Hash, electors, after *MemberSet) error {
 	alone, both := []*MemberSet{electors}, []*MemberSet{electors, after}
 	switch {
 	case c.Opening == nil || electors.Number == after.Number:
-		return c.check(channel, alone, alone) // those after a header do not vote for it
+		return c.check(channel, alone, alone) // the set after a block does not vote on that block
 	case c.Final:
 		return c.check(channel, both, both[1:])
 	}
@@ -208,20 +213,20 @@ func (c *QuorumCertificate) Check(channel Hash, electors, after *MemberSet) erro
 }
 
 func (c *QuorumCertificate) check(channel Hash, of, quorums []*MemberSet) error {
-	if err := c.form(); err != nil {
+	if err := c.checkForm(); err != nil {
 		return err
 	}
 	if c.Channel != channel {
-		return reason.New(reason.BadVote, "a certificate of another channel")
+		return reason.New(reason.BadVote, "the quorum certificate is for another channel")
 	}
-	votes := make([]keyed, len(c.Votes))
+	votes := make([]signedStatement, len(c.Votes))
 	for i, by := range c.Votes {
-		votes[i] = keyed{by.Key, func(key ed25519.PublicKey) bool { s := c.vote(by); return s.VerifiedBy(key) }}
+		votes[i] = signedStatement{by.Key, func(key ed25519.PublicKey) bool { s := c.vote(by); return s.VerifiedBy(key) }}
 	}
 	return quorumOf(votes, reason.BadVote, of, quorums)
 }
 
-func (c *QuorumCertificate) form() error {
+func (c *QuorumCertificate) checkForm() error {
 	if c.Version != 1 || len(c.Votes) == 0 || len(c.Votes) > 2*MaxMembers {
 		return reason.New(reason.BadVote, "a certificate of version %d with %d votes", c.Version, len(c.Votes))
 	}
@@ -233,20 +238,20 @@ func (c *QuorumCertificate) form() error {
 	return nil
 }
 
-// keyed is something signed by a block key.
-type keyed struct {
+// signedStatement is a statement's signing key id, with a function that verifies the statement's signature.
+type signedStatement struct {
 	key      Hash
 	verified func(ed25519.PublicKey) bool
 }
 
-// quorumOf demands that members of the sets signed, each key once, and a quorum of each of quorums. A member that has
-// another block key in one set than in another signs by either and counts in both: it signs once, and where the sets
-// change a quorum of both is needed.
-func quorumOf(signed []keyed, code reason.Code, of, quorums []*MemberSet) error {
-	seen, members := map[Hash]bool{}, map[uint64]bool{} // members by number
+// quorumOf checks that each statement is signed by a distinct block key from the sets in of, and that the signers form
+// a quorum of each set in quorums. A member whose block key differs between the sets may sign with either key and
+// counts in both, because it signs only once.
+func quorumOf(signed []signedStatement, code reason.Code, of, quorums []*MemberSet) error {
+	seen, members := map[Hash]bool{}, map[uint64]bool{} // members is keyed by member number
 	for _, s := range signed {
 		if seen[s.key] {
-			return reason.New(code, "key %x twice", s.key[:8])
+			return reason.New(code, "key %x signed twice", s.key[:8])
 		}
 		seen[s.key] = true
 		var key ed25519.PublicKey
@@ -256,7 +261,7 @@ func quorumOf(signed []keyed, code reason.Code, of, quorums []*MemberSet) error 
 			}
 		}
 		if key == nil {
-			return reason.New(code, "key %x is no member's block key", s.key[:8])
+			return reason.New(code, "key %x is not a member's block key", s.key[:8])
 		}
 		if !s.verified(key) {
 			return reason.New(code, "the signature by key %x does not verify", s.key[:8])
@@ -270,7 +275,7 @@ func quorumOf(signed []keyed, code reason.Code, of, quorums []*MemberSet) error 
 			}
 		}
 		if count < set.Quorum {
-			return reason.New(code, "%d of member set %d, whose quorum is %d", count, set.Number, set.Quorum)
+			return reason.New(code, "%d members of set %d signed, but its quorum is %d", count, set.Number, set.Quorum)
 		}
 	}
 	return nil
@@ -287,14 +292,14 @@ func verifyStatement(context string, statement, signature []byte, key ed25519.Pu
 
 func decodeStatement(statement, signature []byte, limit int, v any) error {
 	if len(signature) != ed25519.SignatureSize {
-		return reason.New(reason.BadVote, "a signature of %d bytes", len(signature))
+		return reason.New(reason.BadVote, "invalid signature size: %d bytes", len(signature))
 	}
 	return decodeMessage(statement, limit, v)
 }
 
 func decodeMessage(raw []byte, limit int, v any) error {
 	if len(raw) > limit {
-		return reason.New(reason.TooLarge, "%d bytes, at most %d", len(raw), limit)
+		return reason.New(reason.TooLarge, "the input has %d bytes, but the limit is %d", len(raw), limit)
 	}
 	if err := Decode(raw, v); err != nil {
 		return reason.New(reason.Malformed, "%v", err)

@@ -9,18 +9,22 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Further is a further channel of a consortium, proved by the main channel's policy.
+// Further is an additional channel of a consortium, verified against the main channel's trust policy.
 type Further struct {
 	ledger.Channel
-	Set    *ledger.MemberSet // that it began with
-	Policy *tlog.Policy      // of its log, by that member set, until when the main channel's is; Trust follows those that came later
-	Leaf   uint64            // of the main channel's log: the statement
+	Set *ledger.MemberSet // the channel's initial member set
+	// Policy is the trust policy for Set. It expires with the main channel's policy. Use [Trust] to follow later member
+	// sets.
+	Policy *tlog.Policy
+	Leaf   uint64 // log index of the main channel's statement about this channel
 }
 
-// Channel verifies that the main channel, which p is of, created a further channel by a vote that took effect, and
-// returns what that channel's receipts and statuses are verified by. From the genesis transaction, whose hash the main
-// channel voted for, it takes the member set: a quorum of that one's members speaks for that channel, and nobody of the
-// main channel has to.
+// Channel verifies an encoded [ledger.ChannelProof], which shows that the main channel's members created an additional
+// channel. p must be the trust anchor of the main channel.
+//
+// The result includes the trust policy for the additional channel's receipts and status proofs. That policy comes from
+// the channel's genesis transaction, whose hash the main channel approved. It needs only a quorum of the additional
+// channel's members.
 func Channel(p *Trust, proof []byte) (*Further, error) {
 	x, err := ledger.ParseChannelProof(proof)
 	if err != nil {
@@ -32,19 +36,19 @@ func Channel(p *Trust, proof []byte) (*Further, error) {
 	}
 	entry, err := ledger.ParseEntry(raw)
 	if err != nil || entry.Op == nil {
-		return nil, reason.New(reason.ChannelProof, "leaf %d is of another kind", at.Index)
+		return nil, reason.New(reason.ChannelProof, "entry %d is not an operation", at.Index)
 	}
-	// Within a proposal it would be the body of a proposal's body: only asked for.
+	// A proposal to create the channel is a *ledger.Propose, so a channel that was only proposed fails here.
 	c, ok := arguments(entry.Op).(*ledger.Channel)
 	if !ok {
-		return nil, reason.New(reason.ChannelProof, "leaf %d is another operation", at.Index)
+		return nil, reason.New(reason.ChannelProof, "entry %d is a different kind of operation", at.Index)
 	}
 	id, founding, err := x.Genesis()
 	if err != nil {
 		return nil, reason.New(reason.ChannelProof, "%v", err)
 	}
 	if id != c.ID {
-		return nil, reason.New(reason.ChannelNotCreated, "the main channel created %x, this genesis is %x", c.ID, id)
+		return nil, reason.New(reason.ChannelNotCreated, "the main channel created channel %x, but this genesis is for %x", c.ID, id)
 	}
 	set, err := ledger.ParseMemberSet(founding.MemberSet)
 	if err != nil {
@@ -57,11 +61,11 @@ func Channel(p *Trust, proof []byte) (*Further, error) {
 	consortium, _, _ := strings.Cut(p.Policy().Origin, "/")
 	switch {
 	case set.Consortium != consortium || founding.Name != consortium:
-		return nil, reason.New(reason.ChannelProof, "it is of consortium %q, the policy of %q", set.Consortium, consortium)
+		return nil, reason.New(reason.ChannelProof, "the channel belongs to consortium %q, but the policy is for %q", set.Consortium, consortium)
 	case set.Channel != c.Name || founding.Channel != c.Name:
-		return nil, reason.New(reason.ChannelProof, "its genesis is that of channel %q, the main channel created %q", set.Channel, c.Name)
+		return nil, reason.New(reason.ChannelProof, "the genesis is for channel %q, but the main channel created %q", set.Channel, c.Name)
 	case set.Number != 1 || !slices.Equal(numbers, c.Members):
-		return nil, reason.New(reason.ChannelProof, "its members are %v, the main channel said %v", numbers, c.Members)
+		return nil, reason.New(reason.ChannelProof, "the genesis has the members %v, but the main channel lists %v", numbers, c.Members)
 	}
 	return &Further{Channel: *c, Set: set, Policy: set.PolicyUntil(0, p.Policy().Expires), Leaf: at.Index}, nil
 }

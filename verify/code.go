@@ -2,9 +2,9 @@ package verify
 
 import "github.com/quorate-pki/quorate/internal/reason"
 
-// CodeOf is the number and the name of why something was refused, by this package or verify/online: of revoked, stale
-// and so on (docs/reference/reasons.md). They never change; the text of the error may. ok is false of other errors, as of a
-// network's.
+// CodeOf returns the reason code and its name, such as "revoked" or "stale", for an error from this package or from
+// verify/online. docs/reference/reasons.md lists the codes. Codes and names are stable, but error texts may change. ok
+// is false if err has no code, as with a network error.
 func CodeOf(err error) (code int, name string, ok bool) {
 	c, ok := reason.CodeOf(err)
 	if !ok {
@@ -13,6 +13,6 @@ func CodeOf(err error) (code int, name string, ok bool) {
 	return int(c), c.String(), true
 }
 
-// ErrNotCovered is what Peers.Standing answers about a leaf that it knows nothing of, as before a first snapshot: the
-// peer's own status proof decides then.
+// ErrNotCovered is the error that a [Peers.Standing] function returns when it has no status for a log index, for
+// example before its first snapshot. The peer's own status proof is then used.
 var ErrNotCovered error = reason.New(reason.LeafNotCovered, "")

@@ -9,27 +9,30 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Evidence is what somebody has to show of a certificate. None of it is trusted.
+// Evidence holds the unverified proofs for a certificate. [Evidence.Weigh] verifies them.
 type Evidence struct {
-	Receipt []byte // tlog-proof of the publication
-	Status  []byte // tlog-proof of the newest epoch with the status; nil where a snapshot says it
+	Receipt []byte // tlog-proof of the certificate's publication
+	Status  []byte // status proof; may be nil if a snapshot provides the status
 
-	// Held says that members' word was found that they hold a revocation that is not final yet (docs/guides/gateway/ocsp.md). It can
-	// only make the answer worse: the certificate is treated as suspended, whatever Status proves.
+	// Held is set if members reported a pending revocation, which is not yet final (docs/guides/gateway/ocsp.md). A
+	// certificate that would otherwise be accepted is then treated as suspended.
 	Held bool
 }
 
-// Source finds evidence: verify/online asks members by OCSP, a directory of files would do as well. It is called from
-// many goroutines at once. A Source need not be honest for what it gives to be safe; it can only keep a certificate
-// from being accepted.
+// A Source fetches the evidence for a DER certificate. Package verify/online has a Source that queries members by OCSP.
+// A Source must be safe for concurrent use. It need not be trusted, because the caller verifies the proofs that it
+// returns.
 type Source interface {
 	Evidence(ctx context.Context, der []byte) (*Evidence, error)
 }
 
-// Weigh is the whole answer that evidence gives about a certificate: nil means published, neither revoked, suspended
-// nor held as of a fresh time, and within its validity. What was proved is returned beside a refusal, as far as it was.
-// more may be nil; it is a standing known from elsewhere, such as a snapshot, of the leaf that the receipt proves: a
-// revocation counts, else the newer of both; of a leaf that it does not cover the evidence's own.
+// Weigh verifies the evidence for the DER certificate der. It returns a nil error only if the certificate is published,
+// is within its validity period at now, and was neither revoked, suspended nor on hold at most maxAge ago. With an
+// error, it also returns the results that it had already verified.
+//
+// more is optional. It returns a verified status from another source, such as a snapshot, for the certificate's log
+// index. If either status is revoked, Weigh uses that one, and otherwise it uses the newer one. If more returns
+// [ErrNotCovered], Weigh uses e.Status alone.
 func (e *Evidence) Weigh(p tlog.NoteVerifier, der []byte, now time.Time, maxAge time.Duration, more func(leaf uint64) (*Standing, error)) (*Published, *Standing, error) {
 	if len(e.Receipt) == 0 {
 		return nil, nil, reason.New(reason.NoEvidence, "no receipt")
@@ -51,7 +54,7 @@ func (e *Evidence) Weigh(p tlog.NoteVerifier, der []byte, now time.Time, maxAge 
 		other, err := more(pub.Leaf)
 		code, _ := reason.CodeOf(err)
 		switch {
-		case code == reason.LeafNotCovered && standing != nil: // published since: it says nothing of this one
+		case code == reason.LeafNotCovered && standing != nil: // the certificate is newer than the other source
 			other = standing
 		case err != nil:
 			return pub, standing, err
@@ -64,14 +67,14 @@ func (e *Evidence) Weigh(p tlog.NoteVerifier, der []byte, now time.Time, maxAge 
 		return pub, standing, err
 	}
 	if e.Held {
-		return pub, standing, reason.New(reason.SuspendedCert, "members hold a revocation that is not final yet")
+		return pub, standing, reason.New(reason.SuspendedCert, "members report a pending revocation that is not final yet")
 	}
 	return pub, standing, nil
 }
 
-// newer tells whether a standing is of a later state than another: of the larger tree, since a channel's logs are one.
-// Times are by the members' clocks, and an older tree may be cosigned again after a newer one: they count between equal
-// trees alone.
+// newer reports whether s describes a later state than the other status. It compares tree sizes first, because all logs
+// of a channel share one tree. Times only break ties, because they depend on the members' clocks and an older tree can
+// be cosigned again later.
 func (s *Standing) newer(than *Standing) bool {
 	if s.Size != than.Size {
 		return s.Size > than.Size

@@ -16,39 +16,40 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// MaxOCSPAnswer bounds an OCSP answer about one certificate with its proofs, in bytes: two proofs as large as they may
-// be, and room for the rest.
+// MaxOCSPAnswer is the maximum size of an OCSP response for one certificate, including its two proofs, in bytes.
 const MaxOCSPAnswer = 256 << 10
 
-// OCSPStatus is what a responder says of a certificate (RFC 6960 section 2.2).
+// OCSPStatus is the certificate status in an OCSP response (RFC 6960 section 2.2).
 type OCSPStatus uint8
 
-// The zero OCSPStatus is none of these.
+// The values of OCSPStatus. The zero value is not a valid status.
 const (
 	OCSPGood OCSPStatus = iota + 1
 	OCSPRevoked
 	OCSPUnknown
 )
 
-// OCSPAnswer is an OCSP answer about one certificate, as it reads. What it says is its responder's word, or nobody's,
-// before Signer; what its proofs say is for Receipt and Status to find out.
+// An OCSPAnswer is a parsed but unverified OCSP response for one certificate. [OCSPAnswer.Signer] verifies the
+// responder's signature, and the functions [Receipt] and [Status] verify the proofs.
 type OCSPAnswer struct {
+	// Told is the status that the responder reported.
 	Told       OCSPStatus
-	Since      time.Time // of OCSPRevoked
+	Since      time.Time // revocation time, if Told is OCSPRevoked
 	ThisUpdate time.Time
 	Nonce      []byte // nil when there is none
 
-	// The extension with proofs (docs/guides/gateway/ocsp.md); nil when the answer does not have it.
+	// Receipt and Status come from the proofs extension (docs/guides/gateway/ocsp.md). They are nil if the response
+	// lacks it.
 	Receipt []byte
 	Status  []byte
 
-	responder []byte // SHA-1 of the bits of its key: ResponderID byKey
+	responder []byte // ResponderID byKey: the SHA-1 of the responder's public key
 	signed    []byte // DER of ResponseData
 	algorithm profile.SigAlg
 	signature []byte
 }
 
-// Object identifiers, as content octets. privateArc is the one of docs/guides/gateway/ocsp.md.
+// Object identifiers, as DER content octets. docs/guides/gateway/ocsp.md defines oidProofs.
 const (
 	oidBasicResponse = "\x2b\x06\x01\x05\x05\x07\x30\x01\x01"
 	oidNonce         = "\x2b\x06\x01\x05\x05\x07\x30\x01\x02"
@@ -63,14 +64,17 @@ func badOCSP(format string, args ...any) *reason.Error {
 	return reason.New(reason.BadOCSPAnswer, format, args...)
 }
 
-// ParseOCSP reads an answer about one certificate (RFC 6960 section 4.2.1), strict DER with nothing after it. issuer is
-// the certificate of the CA that issued it, nil when it is self-issued. The certificates that may come with the answer
-// are not looked at: a responder is known by its key. An OCSP error is reason.OCSPNotAnswered.
+// ParseOCSP parses a DER OCSP response (RFC 6960 section 4.2.1) and checks that it is about exactly the certificate
+// der. issuer is the DER certificate of the issuing CA, or nil if der is self-issued.
+//
+// ParseOCSP verifies neither the response's signature nor its proofs. It ignores certificates in the response, because
+// responders are identified by their keys. An OCSP error response gives the code reason.OCSPNotAnswered, and a
+// malformed response gives reason.BadOCSPAnswer.
 func ParseOCSP(response, der, issuer []byte) (*OCSPAnswer, error) {
 	if len(response) > MaxOCSPAnswer {
-		return nil, badOCSP("%d bytes, at most %d", len(response), MaxOCSPAnswer)
+		return nil, badOCSP("the input has %d bytes, but the limit is %d", len(response), MaxOCSPAnswer)
 	}
-	about, err := subjectOf(der, issuer)
+	about, err := certIDFieldsOf(der, issuer)
 	if err != nil {
 		return nil, reason.New(reason.BadCertificateFile, "%v", err)
 	}
@@ -82,7 +86,7 @@ func ParseOCSP(response, der, issuer []byte) (*OCSPAnswer, error) {
 	}
 	if status != 0 {
 		if !outer.Empty() {
-			return nil, badOCSP("an error with an answer")
+			return nil, badOCSP("an error response must not have a body")
 		}
 		return nil, reason.New(reason.OCSPNotAnswered, "%s", ocspError(status))
 	}
@@ -102,11 +106,11 @@ func ParseOCSP(response, der, issuer []byte) (*OCSPAnswer, error) {
 	return a, a.data(data, about)
 }
 
-// Unauthorized reports whether an OCSP response says that the CA that issued the certificate gave the responder no
-// right to answer (RFC 6960 section 2.3).
+// Unauthorized reports whether response is the OCSP error "unauthorized" (RFC 6960 section 2.3). A node returns it if
+// the certificate's CA has not authorised the node as a responder.
 func Unauthorized(response []byte) bool { return string(response) == "\x30\x03\x0a\x01\x06" }
 
-// readWhole reads one element that is all of in.
+// readWhole reads the content of an element with tag t into out, and reports whether that element was all of in.
 func readWhole(in *cryptobyte.String, t asn1.Tag, out *cryptobyte.String) bool {
 	var content cryptobyte.String
 	if !in.ReadASN1(&content, t) || !in.Empty() {
@@ -116,7 +120,7 @@ func readWhole(in *cryptobyte.String, t asn1.Tag, out *cryptobyte.String) bool {
 	return true
 }
 
-// tag is [n] EXPLICIT.
+// tag returns the ASN.1 tag [n] EXPLICIT.
 func tag(n uint8) asn1.Tag { return asn1.Tag(n).ContextSpecific().Constructed() }
 
 func ocspError(status int) string {
@@ -132,19 +136,19 @@ func ocspError(status int) string {
 	case 6:
 		return "unauthorized"
 	}
-	return "an error that is none"
+	return "an unknown response status"
 }
 
-// data reads ResponseData, whose version, v1, is the DEFAULT.
-func (a *OCSPAnswer) data(whole cryptobyte.String, about *asked) error {
+// data parses ResponseData. The version field must be absent, because DER omits its default value v1.
+func (a *OCSPAnswer) data(whole cryptobyte.String, about *certIDFields) error {
 	var in, responder, responses, single cryptobyte.String
 	var produced time.Time
 	if !whole.ReadASN1(&in, asn1.SEQUENCE) || !in.ReadASN1(&responder, tag(2)) ||
 		!responder.ReadASN1Bytes(&a.responder, asn1.OCTET_STRING) || !responder.Empty() || len(a.responder) != sha1.Size {
-		return badOCSP("the responder is not named by its key")
+		return badOCSP("the responder is not identified by its key hash")
 	}
 	if !in.ReadASN1GeneralizedTime(&produced) || !in.ReadASN1(&responses, asn1.SEQUENCE) || !readWhole(&responses, asn1.SEQUENCE, &single) {
-		return badOCSP("not one answer")
+		return badOCSP("the response must contain exactly one SingleResponse")
 	}
 	if err := a.single(single, about); err != nil {
 		return err
@@ -153,21 +157,21 @@ func (a *OCSPAnswer) data(whole cryptobyte.String, about *asked) error {
 		switch {
 		case oid == oidNonce:
 			if !value.ReadASN1Bytes(&a.Nonce, asn1.OCTET_STRING) || !value.Empty() {
-				return badOCSP("the nonce")
+				return badOCSP("malformed nonce extension")
 			}
 		case critical:
-			return badOCSP("a critical extension that is not known here")
+			return badOCSP("unknown critical extension")
 		}
 		return nil
 	})
 }
 
-// single reads the SingleResponse, which must be about the certificate.
-func (a *OCSPAnswer) single(in cryptobyte.String, about *asked) error {
+// single parses the SingleResponse and checks that it is about the expected certificate.
+func (a *OCSPAnswer) single(in cryptobyte.String, about *certIDFields) error {
 	var id, status cryptobyte.String
 	var kind asn1.Tag
-	if !in.ReadASN1(&id, asn1.SEQUENCE) || !about.named(id) {
-		return badOCSP("about another certificate")
+	if !in.ReadASN1(&id, asn1.SEQUENCE) || !about.matches(id) {
+		return badOCSP("the response is about another certificate")
 	}
 	if !in.ReadAnyASN1(&status, &kind) {
 		return badOCSP("no status")
@@ -183,10 +187,11 @@ func (a *OCSPAnswer) single(in cryptobyte.String, about *asked) error {
 	case kind == asn1.Tag(2).ContextSpecific() && status.Empty():
 		a.Told = OCSPUnknown
 	default:
-		return badOCSP("a status that is none")
+		return badOCSP("invalid certificate status")
 	}
-	if !in.ReadASN1GeneralizedTime(&a.ThisUpdate) || !in.SkipOptionalASN1(tag(0)) { // nextUpdate is for caches
-		return badOCSP("the times")
+	// NextUpdate is skipped: only caches use it.
+	if !in.ReadASN1GeneralizedTime(&a.ThisUpdate) || !in.SkipOptionalASN1(tag(0)) {
+		return badOCSP("malformed thisUpdate or nextUpdate")
 	}
 	return eachExtension(&in, 1, func(oid string, critical bool, value cryptobyte.String) error {
 		var proofs cryptobyte.String
@@ -194,34 +199,35 @@ func (a *OCSPAnswer) single(in cryptobyte.String, about *asked) error {
 		case oid == oidProofs:
 			if !readWhole(&value, asn1.SEQUENCE, &proofs) || !proofs.ReadASN1Bytes(&a.Receipt, asn1.OCTET_STRING) ||
 				!proofs.ReadASN1Bytes(&a.Status, asn1.OCTET_STRING) || !proofs.Empty() {
-				return badOCSP("the proofs")
+				return badOCSP("malformed proofs extension")
 			}
 		case critical:
-			return badOCSP("a critical extension that is not known here")
+			return badOCSP("unknown critical extension")
 		}
 		return nil
 	})
 }
 
-// asked is a certificate as a CertID names it.
-type asked struct {
-	issuer  []byte // name, DER
-	keyBits []byte // of the issuer's key, its own or its CA's
+// certIDFields holds the fields of a certificate from which its OCSP CertID is computed.
+type certIDFields struct {
+	issuer  []byte // DER of the issuer's name
+	keyBits []byte // the issuer's public key, which is the certificate's own if it is self-issued
 	serial  []byte // content of the INTEGER
 }
 
-// subjectOf reads a certificate and that of its CA, which must have issued it.
-func subjectOf(der, issuer []byte) (*asked, error) {
+// certIDFieldsOf returns the CertID fields of the certificate der. If issuer is not nil, it checks that this CA issued
+// the certificate.
+func certIDFieldsOf(der, issuer []byte) (*certIDFields, error) {
 	if issuer == nil {
 		cert, err := profile.Parse(der)
 		if err != nil {
 			return nil, err
 		}
-		return &asked{cert.Issuer, cert.KeyBits, cert.Serial}, nil
+		return &certIDFields{cert.Issuer, cert.KeyBits, cert.Serial}, nil
 	}
 	ca, err := profile.ParseAuthority(issuer)
 	if err != nil {
-		return nil, fmt.Errorf("the CA's: %w", err)
+		return nil, fmt.Errorf("the CA certificate: %w", err)
 	}
 	cert, err := profile.ParseIssued(der)
 	if err != nil {
@@ -233,11 +239,11 @@ func subjectOf(der, issuer []byte) (*asked, error) {
 	if !cert.IssuedBy(ca.Key) {
 		return nil, reason.New(reason.IssuerSignature, "")
 	}
-	return &asked{cert.Issuer, ca.KeyBits, cert.Serial}, nil
+	return &certIDFields{cert.Issuer, ca.KeyBits, cert.Serial}, nil
 }
 
-// named tells whether a CertID is the certificate's.
-func (a *asked) named(id cryptobyte.String) bool {
+// matches reports whether the CertID id matches the certificate.
+func (a *certIDFields) matches(id cryptobyte.String) bool {
 	var algorithm, oid cryptobyte.String
 	var name, key []byte
 	var serial cryptobyte.String
@@ -260,12 +266,13 @@ func (a *asked) named(id cryptobyte.String) bool {
 	return bytes.Equal(name, sum(a.issuer)) && bytes.Equal(key, sum(a.keyBits)) && bytes.Equal(serial, a.serial)
 }
 
-// eachExtension reads Extensions under [n] EXPLICIT, if they are there, up to the end; none may be there twice.
+// eachExtension calls read for each extension in the optional Extensions field with tag [n] EXPLICIT. That field must
+// be the last one in in. Duplicate extensions are an error.
 func eachExtension(in *cryptobyte.String, n uint8, read func(oid string, critical bool, value cryptobyte.String) error) error {
 	var list cryptobyte.String
 	var present bool
 	if !in.ReadOptionalASN1(&list, &present, tag(n)) || !in.Empty() || present && !readWhole(&list, asn1.SEQUENCE, &list) {
-		return badOCSP("the extensions")
+		return badOCSP("malformed extensions")
 	}
 	seen := map[string]bool{}
 	for !list.Empty() {
@@ -274,7 +281,7 @@ func eachExtension(in *cryptobyte.String, n uint8, read func(oid string, critica
 		if !list.ReadASN1(&item, asn1.SEQUENCE) || !item.ReadASN1(&oid, asn1.OBJECT_IDENTIFIER) ||
 			item.PeekASN1Tag(asn1.BOOLEAN) && !item.ReadASN1Boolean(&critical) ||
 			!item.ReadASN1(&value, asn1.OCTET_STRING) || !item.Empty() || seen[string(oid)] {
-			return badOCSP("an extension")
+			return badOCSP("malformed or duplicate extension")
 		}
 		seen[string(oid)] = true
 		if err := read(string(oid), critical, value); err != nil {
@@ -284,8 +291,9 @@ func eachExtension(in *cryptobyte.String, n uint8, read func(oid string, critica
 	return nil
 }
 
-// Signer finds the member whose responder key signed the answer. The set must be proved to be the one in force:
-// Standing.Members, of the answer's own status proof for one.
+// Signer verifies the response's signature and returns the member whose responder key made it. The caller must have
+// verified that set is the current member set, for example with [Standing.Members] on the response's own status proof.
+// The error has the code reason.NotAResponder.
 func (a *OCSPAnswer) Signer(set *ledger.MemberSet) (*ledger.Member, error) {
 	for i := range set.Members {
 		key, err := profile.ParseSPKI(set.Members[i].Keys[ledger.KeyResponder])

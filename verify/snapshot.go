@@ -13,26 +13,27 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Epoch is the newest epoch of a checkpoint, proved: what every status of that moment hangs on.
+// An Epoch is the verified last entry of a checkpoint's tree. It commits to the status of every earlier entry.
 type Epoch struct {
-	Origin     string // of the checkpoint: which log of the channel
-	Leaf       uint64 // of the epoch entry; statuses are of the leaves before it
-	Size       uint64 // of the tree, Leaf + 1
+	Origin     string // the checkpoint's origin, which names the channel and log
+	Leaf       uint64 // log index of the epoch entry
+	Size       uint64 // size of the tree, which is Leaf + 1
 	Root       ledger.Hash
-	AsOf       time.Time // freshness: the (f+1)-th latest cosignature time
+	AsOf       time.Time // the (f+1)-th latest cosignature time, which Fresh checks
 	StatusRoot ledger.Hash
-	MemberSet  ledger.Hash // of the document in force
+	MemberSet  ledger.Hash // hash of the active member-set document
 }
 
-// Fresh refuses an epoch older than maxAge or ahead of the clock, as Standing.Fresh does.
+// Fresh checks the age of the epoch, as [Standing.Fresh] does for a status.
 func (e *Epoch) Fresh(now time.Time, maxAge time.Duration) error { return fresh(e.AsOf, now, maxAge) }
 
-// Tree is the tree that the epoch ends, as its checkpoint has it.
+// Tree returns the checkpoint of the tree that ends with the epoch.
 func (e *Epoch) Tree() tlog.Checkpoint {
 	return tlog.Checkpoint{Origin: e.Origin, Size: e.Size, Root: e.Root}
 }
 
-// LastEpoch verifies the receipt of an epoch entry that is the last leaf of its checkpoint.
+// LastEpoch verifies the receipt of an epoch entry, which must be the last entry in the receipt's checkpoint. It does
+// not check the epoch's age.
 func LastEpoch(p tlog.NoteVerifier, receipt []byte) (*Epoch, error) {
 	proof, v, raw, err := Entry(p, receipt, nil)
 	if err != nil {
@@ -45,20 +46,21 @@ func LastEpoch(p tlog.NoteVerifier, receipt []byte) (*Epoch, error) {
 	return &Epoch{Origin: v.Origin, Leaf: proof.Index, Size: v.Size, Root: v.Root, AsOf: unix(v.Time), StatusRoot: e.StatusRoot, MemberSet: e.MemberSet}, nil
 }
 
-// Snapshot is a status snapshot that was verified as a whole: every status of every leaf before its epoch. It keeps the
-// hashes of the chunks, 32 bytes for 1,024 leaves, and no chunk.
+// A Snapshot is a verified status snapshot, which gives the status of every log entry before its epoch. It keeps only
+// the hashes of the status chunks in memory, which is 32 bytes per 1,024 entries.
 type Snapshot struct {
 	Epoch
-	Counts [4]uint64 // how many leaves have each status
+	Counts [4]uint64 // number of entries with each ledger.Status
 	chunks []ledger.Hash
-	from   int64 // where the chunks begin in the file
+	from   int64 // file offset of the first chunk
 }
 
-// IsSnapshot tells a snapshot, of whatever version, from a status proof by how it begins.
+// IsSnapshot reports whether file starts like a status snapshot of any version, as opposed to a status proof.
 func IsSnapshot(file []byte) bool { return bytes.HasPrefix(file, []byte("quorate/snapshot/")) }
 
-// ReadSnapshot verifies a snapshot (docs/reference/formats/README.md, Snapshots) as it reads it. It reads no chunk before a quorum has
-// vouched for how many there are, and nothing beyond the last but what tells that there is nothing.
+// ReadSnapshot reads and verifies a status snapshot (docs/reference/formats). It verifies the epoch first, which limits
+// the number of chunks that it reads, and it rejects trailing data. It does not check the snapshot's age, which
+// [Epoch.Fresh] does.
 func ReadSnapshot(p tlog.NoteVerifier, r io.Reader) (*Snapshot, error) {
 	in := bufio.NewReader(r)
 	receipt, err := SnapshotReceipt(in)
@@ -85,18 +87,20 @@ func ReadSnapshot(p tlog.NoteVerifier, r io.Reader) (*Snapshot, error) {
 	}
 	switch _, err := in.ReadByte(); {
 	case err == nil:
-		return nil, badSnapshot(errors.New("more after the last chunk"))
+		return nil, badSnapshot(errors.New("unexpected data after the last chunk"))
 	case !errors.Is(err, io.EOF):
 		return nil, fmt.Errorf("reading a snapshot: %w", err)
 	}
 	if tree.Root() != e.StatusRoot {
 		return nil, reason.New(reason.WrongStatusRoot, "%d chunks", tree.Size())
 	}
-	s.Counts[ledger.NoStatus] -= ledger.ChunkLeaves*ledger.Chunks(e.Leaf) - e.Leaf // what is beyond the epoch is no leaf
+	// Do not count the padding in the last chunk.
+	s.Counts[ledger.NoStatus] -= ledger.ChunkLeaves*ledger.Chunks(e.Leaf) - e.Leaf
 	return s, nil
 }
 
-// SnapshotReceipt reads how a snapshot begins, and returns the receipt of its epoch, not verified. The chunks follow.
+// SnapshotReceipt reads the header of a snapshot and returns the unverified receipt of its epoch. It leaves in at the
+// first chunk.
 func SnapshotReceipt(in *bufio.Reader) ([]byte, error) {
 	receipt, err := ledger.ReadSnapshotHead(in)
 	if err != nil {
@@ -105,7 +109,8 @@ func SnapshotReceipt(in *bufio.Reader) ([]byte, error) {
 	return receipt, nil
 }
 
-// badSnapshot tells a file that is wrong from one that could not be read.
+// badSnapshot adds the code reason.BadSnapshotFile to an error about a malformed or truncated file. It gives I/O errors
+// no code.
 func badSnapshot(err error) error {
 	var cut = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 	if !cut && errors.Unwrap(err) != nil {
@@ -114,11 +119,14 @@ func badSnapshot(err error) error {
 	return reason.New(reason.BadSnapshotFile, "%v", err)
 }
 
-// Standing is what the snapshot says of a leaf, read from the file that ReadSnapshot read. It names no cause: whoever
-// wants to know why asks for a status proof.
+// Standing returns the status of the entry at log index leaf. file must have the bytes that [ReadSnapshot] read, and
+// the chunk that Standing reads from it is checked against the verified hash. The error has the code
+// reason.LeafNotCovered if the entry is not older than the snapshot's epoch.
+//
+// A snapshot does not say why a status changed. Use a status proof for that.
 func (s *Snapshot) Standing(file io.ReaderAt, leaf uint64) (*Standing, error) {
 	if leaf >= s.Leaf {
-		return nil, reason.New(reason.LeafNotCovered, "leaf %d, epoch at leaf %d", leaf, s.Leaf)
+		return nil, reason.New(reason.LeafNotCovered, "entry %d is not before the epoch at index %d", leaf, s.Leaf)
 	}
 	var c ledger.Chunk
 	n := leaf / ledger.ChunkLeaves
@@ -130,7 +138,7 @@ func (s *Snapshot) Standing(file io.ReaderAt, leaf uint64) (*Standing, error) {
 	}
 	status := c.Get(leaf)
 	if status == ledger.NoStatus {
-		return nil, reason.New(reason.NoStatus, "leaf %d", leaf)
+		return nil, reason.New(reason.NoStatus, "entry %d", leaf)
 	}
 	return &Standing{Leaf: leaf, Status: status, Size: s.Size, AsOf: s.AsOf, MemberSet: s.MemberSet}, nil
 }

@@ -14,58 +14,64 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Peers says whom a TLS server or client written in Go believes. It takes the place of roots: crypto/x509 would need a
-// chain to a CA, and a self-issued certificate has none. What it checks of a peer, in every handshake:
+// Peers configures a TLS server or client to authenticate its peers against the ledger instead of against root CAs. In
+// every handshake, it checks that:
 //
-//   - exactly one certificate, published: its receipt is verified against the policy;
-//   - it stands, as of a time no older than MaxAge: a status proof, or a snapshot;
-//   - the dates of the certificate, by Now;
-//   - its name: a client demands that the certificate has the name it connects to, as crypto/x509 does; what a server's clients may be called
-//     only Admit knows;
-//   - its usage: digitalSignature, and clientAuth or serverAuth where it has an extended key usage.
+//   - the peer presents one certificate, followed at most by that of its issuing CA;
+//   - a receipt proves that the certificate is published;
+//   - a status proof or snapshot, at most MaxAge old, shows that the certificate is neither revoked nor suspended;
+//   - the certificate is within its validity period;
+//   - a server's certificate matches the name that the client connects to (only Admit checks a client's name);
+//   - the key usage allows digitalSignature, and any extended key usage allows clientAuth or serverAuth.
 //
-// That the peer has the key is shown by TLS itself, after these checks and before a byte of it is read (RFC 8446
-// section 4.4.3). What crypto/tls does not do any more with the configurations made here is crypto/x509's part: chains,
-// roots, name constraints. All else is its own.
+// These checks replace the chain, root and name constraint checks of crypto/x509. The rest of the handshake is
+// unchanged. In particular, TLS verifies that the peer has the private key after these checks and before any
+// application data is read (RFC 8446 section 4.4.3).
 //
-// Receipt and status come stapled (RFC 6066, RFC 8446 section 4.4.2.1, both directions): an OCSP answer with proofs,
-// kept in tls.Certificate.OCSPStaple by the peer and renewed well within MaxAge. Who does not staple is asked about at
-// Source.
+// A client or server normally staples its proofs (RFC 6066, RFC 8446 section 4.4.2.1). It puts an OCSP response with
+// proofs in tls.Certificate.OCSPStaple and renews it well within MaxAge. If a peer has no usable staple, the proofs are
+// fetched from Source.
 type Peers struct {
-	// Policy is the one thing trusted. Required.
+	// Policy is the trust anchor. It is required.
 	Policy *tlog.Policy
-	// Trust verifies by the member sets that followed the policy's, too, as online.Client knows them: its method Trust.
-	// It may ask within the context. Nil: by the policy alone, which must be renewed when the members or their keys
-	// change. Either way nobody is believed once Policy has expired: make the configuration anew from the renewed file,
-	// as the example of verify/online does.
+	// Trust optionally returns a verifier that also follows changes of the member set, such as the Trust method of
+	// online.Client. It may make requests until the context ends. If Trust is nil, Policy must be renewed whenever the
+	// members or their keys change.
+	//
+	// In both cases, all peers are rejected once Policy has expired. Build a new configuration from the renewed policy
+	// file, as the example in verify/online does.
 	Trust func(context.Context) tlog.NoteVerifier
-	// MaxAge is how old a status may be. Required. Danger: a peer that was revoked is believed this long after, if it
-	// goes on stapling an answer from before. An open connection is not looked at again: call VerifyConnection of the
-	// configuration with its state for that.
+	// MaxAge is the maximum age of a status proof. It is required. A revoked peer that staples an old response is
+	// accepted for up to MaxAge after its revocation.
+	//
+	// Open connections are not checked again. To check one, call the configuration's VerifyConnection with the
+	// connection's state.
 	MaxAge time.Duration
-	// Now is the clock. Required.
+	// Now returns the current time. It is required.
 	Now func() time.Time
 
-	// Admit is the last word, about a peer that all else was proved of: whether this one may connect. Required of a
-	// server, since every certificate of every vendor in the consortium is published; a client may have one beside its
-	// name check. The handshake may still fail after it: nothing may be granted, only refused.
+	// Admit decides whether a peer that passed all other checks may connect. A server must set it, because the
+	// certificates of every vendor in the consortium pass those checks. It is optional for a client.
+	//
+	// Admit runs before the peer has proved possession of its key, and the handshake can still fail. It must therefore
+	// only reject peers, and never grant access as a side effect.
 	Admit func(*Peer) error
 
-	// Source is asked, within Timeout, about a peer whose staple does not do. Nil: only staples are believed.
+	// Source fetches the proofs for a peer that has no usable staple. If it is nil, such peers are rejected.
 	Source Source
-	// Timeout bounds what Trust and Source ask about one peer. Default 5 seconds.
+	// Timeout limits the total time that Trust and Source may take for one peer. The default is 5 seconds.
 	Timeout time.Duration
-	// Standing says how a leaf stands by a snapshot, read beforehand: see Snapshot.Standing. Then a staple, or Source,
-	// need have no more than a receipt; when it has a status as well, a revocation counts, else the newer of both, and
-	// its own alone for what was published after the snapshot. Nil: none.
+	// Standing optionally returns the status of a log index from a snapshot (see [Snapshot.Standing]). The staple or
+	// Source then needs to provide only a receipt. If it provides a status proof too, the two are combined as in
+	// [Evidence.Weigh].
 	Standing func(leaf uint64) (*Standing, error)
 
-	// Name is what the server's certificate must be called where tls.Config.ServerName is not: when a client connects
-	// to an IP address. Default: the ServerName.
+	// Name is the name that a server's certificate must match. It defaults to tls.Config.ServerName. Set it when the
+	// client connects to an IP address.
 	Name string
 }
 
-// Peer is a peer of whom all was proved.
+// A Peer is a TLS peer whose certificate has passed verification.
 type Peer struct {
 	Certificate *x509.Certificate
 	Published   *Published
@@ -76,7 +82,7 @@ const defaultTimeout = 5 * time.Second
 
 func (p Peers) check() (*Peers, error) {
 	if p.Policy == nil || p.Now == nil || p.MaxAge <= 0 {
-		return nil, errors.New("peers: a policy, a clock and a largest age are required")
+		return nil, errors.New("peers: Policy, Now and a positive MaxAge are required")
 	}
 	if err := p.Policy.Check(); err != nil {
 		return nil, fmt.Errorf("peers: %w", err)
@@ -87,42 +93,45 @@ func (p Peers) check() (*Peers, error) {
 	return &p, nil
 }
 
-// Server makes the configuration of a server whose clients must be admitted. base has its certificate and what else it
-// needs, and is not changed. TLS 1.3 only, without resumption: a session outlives a revocation.
+// Server returns a copy of base that requires client certificates and verifies them as [Peers] describes. base provides
+// the server's certificate and other settings, and must not set GetConfigForClient. p.Admit must be set.
+//
+// The configuration requires TLS 1.3. It disables session resumption, because a session could outlive a revocation.
 func (p Peers) Server(base *tls.Config) (*tls.Config, error) {
 	own, err := p.check()
 	if err != nil {
 		return nil, err
 	}
 	if own.Admit == nil {
-		return nil, errors.New("peers: a server must say whom it admits")
+		return nil, errors.New("peers: a server must set Admit")
 	}
 	if base.GetConfigForClient != nil {
 		return nil, errors.New("peers: GetConfigForClient would replace the configuration")
 	}
 	c := own.clone(base, x509.ExtKeyUsageClientAuth)
-	c.ClientAuth, c.ClientCAs = tls.RequireAnyClientCert, nil // a client whose certificate is of none of them would not show it
+	// With ClientCAs set, clients would withhold other certificates.
+	c.ClientAuth, c.ClientCAs = tls.RequireAnyClientCert, nil
 	return c, nil
 }
 
-// Client makes the configuration of a client that believes the servers it connects to. base has its certificate, if it
-// has one, and is not changed.
+// Client returns a copy of base that verifies servers as [Peers] describes. base provides the client's certificate, if
+// it has one. The configuration requires TLS 1.3 and disables session resumption.
 func (p Peers) Client(base *tls.Config) (*tls.Config, error) {
 	own, err := p.check()
 	if err != nil {
 		return nil, err
 	}
 	c := own.clone(base, x509.ExtKeyUsageServerAuth)
-	c.InsecureSkipVerify = true // of crypto/x509's chains; VerifyConnection is called all the same
+	c.InsecureSkipVerify = true // skips only crypto/x509's checks; VerifyConnection still runs
 	return c, nil
 }
 
 func (p *Peers) clone(base *tls.Config, usage x509.ExtKeyUsage) *tls.Config {
 	c, before := base.Clone(), base.VerifyConnection
-	c.MinVersion = tls.VersionTLS13 // before 1.3 a client cannot staple
+	c.MinVersion = tls.VersionTLS13 // a client cannot staple before TLS 1.3
 	c.SessionTicketsDisabled, c.ClientSessionCache = true, nil
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
-		if err := p.connection(&cs, usage); err != nil {
+		if err := p.verifyPeer(&cs, usage); err != nil {
 			return err
 		}
 		if before != nil {
@@ -133,17 +142,17 @@ func (p *Peers) clone(base *tls.Config, usage x509.ExtKeyUsage) *tls.Config {
 	return c
 }
 
-// connection decides about the other end of a connection.
-func (p *Peers) connection(cs *tls.ConnectionState, usage x509.ExtKeyUsage) error {
-	// One that is self-issued, or one that a CA issued, and the CA's after it: which names it in a staple.
+// verifyPeer verifies the peer of a TLS connection.
+func (p *Peers) verifyPeer(cs *tls.ConnectionState, usage x509.ExtKeyUsage) error {
+	// A CA-issued certificate may be followed by the CA's certificate, which is needed to match the staple's CertID.
 	n := len(cs.PeerCertificates)
 	if n == 0 || n > 2 {
-		return reason.New(reason.PeerCertificate, "%d certificates", n)
+		return reason.New(reason.PeerCertificate, "the peer sent %d certificates", n)
 	}
 	cert, issuer := cs.PeerCertificates[0], []byte(nil)
 	if n == 2 {
 		if bytes.Equal(cert.RawIssuer, cert.RawSubject) {
-			return reason.New(reason.PeerCertificate, "a self-issued one, and another")
+			return reason.New(reason.PeerCertificate, "the peer sent another certificate after a self-issued one")
 		}
 		issuer = cs.PeerCertificates[1].Raw
 	}
@@ -156,12 +165,12 @@ func (p *Peers) connection(cs *tls.ConnectionState, usage x509.ExtKeyUsage) erro
 			return reason.New(reason.PeerName, "%q", name)
 		}
 	}
-	if err := usable(cert, usage); err != nil {
+	if err := checkKeyUsage(cert, usage); err != nil {
 		return err
 	}
 	peer := &Peer{Certificate: cert}
 	var err error
-	if peer.Published, peer.Standing, err = p.stands(cert.Raw, issuer, cs.OCSPResponse); err != nil {
+	if peer.Published, peer.Standing, err = p.verifyStatus(cert.Raw, issuer, cs.OCSPResponse); err != nil {
 		return err
 	}
 	if p.Admit != nil {
@@ -170,33 +179,33 @@ func (p *Peers) connection(cs *tls.ConnectionState, usage x509.ExtKeyUsage) erro
 	return nil
 }
 
-// usable demands the usages of one side of TLS 1.3 (RFC 8446 section 4.4.2.2).
-func usable(cert *x509.Certificate, usage x509.ExtKeyUsage) error {
+// checkKeyUsage checks that the certificate's key usages allow the given role in TLS 1.3 (RFC 8446 section 4.4.2.2).
+func checkKeyUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) error {
 	if cert.KeyUsage != 0 && cert.KeyUsage&x509.KeyUsageDigitalSignature == 0 {
-		return reason.New(reason.PeerUsage, "no digitalSignature")
+		return reason.New(reason.PeerUsage, "the key usage does not include digitalSignature")
 	}
 	if len(cert.ExtKeyUsage)+len(cert.UnknownExtKeyUsage) == 0 || slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny) {
 		return nil
 	}
-	return reason.New(reason.PeerUsage, "another extended key usage")
+	return reason.New(reason.PeerUsage, "the extended key usage does not allow this side of a TLS connection")
 }
 
-// stands weighs the staple, and asks when that does not do. What is proved to be revoked or suspended is, whoever
-// proves it.
-func (p *Peers) stands(der, issuer, staple []byte) (*Published, *Standing, error) {
+// verifyStatus verifies the certificate's status from the staple, and falls back to Source if the staple is missing or
+// unusable. A staple that shows a revocation or suspension is final, and Source is not asked.
+func (p *Peers) verifyStatus(der, issuer, staple []byte) (*Published, *Standing, error) {
 	policy, err := NewTrust(p.Policy, p.Now())
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.Timeout) // crypto/tls gives none
+	ctx, cancel := context.WithTimeout(context.Background(), p.Timeout) // crypto/tls passes no context to VerifyConnection
 	defer cancel()
 	trust := tlog.NoteVerifier(policy)
 	if p.Trust != nil {
 		trust = p.Trust(ctx)
 	}
-	first := error(reason.New(reason.NoEvidence, "nothing stapled"))
+	first := error(reason.New(reason.NoEvidence, "the peer stapled no OCSP response"))
 	if len(staple) > 0 {
-		pub, standing, err := p.stapled(trust, der, issuer, staple)
+		pub, standing, err := p.verifyStaple(trust, der, issuer, staple)
 		code, _ := reason.CodeOf(err)
 		if err == nil || code == reason.RevokedCertificate || code == reason.SuspendedCert {
 			return pub, standing, err
@@ -208,14 +217,14 @@ func (p *Peers) stands(der, issuer, staple []byte) (*Published, *Standing, error
 	}
 	e, err := p.Source.Evidence(ctx, der)
 	if err != nil {
-		return nil, nil, fmt.Errorf("asking about a peer: %w", err)
+		return nil, nil, fmt.Errorf("fetching the peer's proofs: %w", err)
 	}
 	return e.Weigh(trust, der, p.Now(), p.MaxAge, p.Standing)
 }
 
-// stapled weighs a staple by its proofs alone. The responder's signature adds nothing to them: what it says that is
-// worse, its own subject would not show.
-func (p *Peers) stapled(trust tlog.NoteVerifier, der, issuer, staple []byte) (*Published, *Standing, error) {
+// verifyStaple verifies the proofs in a staple. It does not verify the responder's signature, which would add nothing:
+// the signature protects only an unproved bad status, and a peer would not staple that about itself.
+func (p *Peers) verifyStaple(trust tlog.NoteVerifier, der, issuer, staple []byte) (*Published, *Standing, error) {
 	a, err := ParseOCSP(staple, der, issuer)
 	if err != nil {
 		return nil, nil, err

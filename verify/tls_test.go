@@ -256,7 +256,7 @@ func TestPeers(t *testing.T) {
 		{"not admitted", "not today", w.stapled("ACME-1"), func(p *verify.Peers) {
 			p.Admit = func(*verify.Peer) error { return errors.New("not today") }
 		}},
-		{"no staple, and the source is down", "asking about a peer: connection refused", w.shows("ACME-1", nil), func(p *verify.Peers) {
+		{"no staple, and the source is down", "fetching the peer's proofs: connection refused", w.shows("ACME-1", nil), func(p *verify.Peers) {
 			p.Source = sourceFunc(func([]byte) (*verify.Evidence, error) { return nil, errors.New("connection refused") })
 		}},
 		{"no staple, and a source", "good", w.shows("ACME-1", nil), func(p *verify.Peers) {

@@ -10,23 +10,26 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Trust is a policy file, or the newest of the member sets that were proved to follow the one it is of. Once a newer
-// set is known, the older are not trusted any more, by their own word or anybody's: their members may have left, and
-// their keys may have been given up for a reason. A receipt that an older set signed is renewed by asking any node for
-// it. A Trust is never changed; safe for concurrent use.
+// Trust is a trust anchor that can follow changes of the member set. It starts from a trust policy and verifies
+// checkpoints against the newest member set that is proved to succeed the policy's.
+//
+// Once a newer set is known, older sets are no longer trusted, because their members may have left or their keys may be
+// compromised. To renew a receipt that an older set signed, fetch it again from any node.
+//
+// A Trust is immutable and safe for concurrent use.
 type Trust struct {
 	file   *tlog.Policy
 	newest *tlog.Policy
-	before *tlog.Policy           // of the set before the newest; nil when no links were followed
-	set    *ledger.MemberSet      // of newest; nil when no links were followed
-	links  []ledger.MemberSetLink // from the file's set to the newest
-	epoch  []byte                 // receipt of an epoch that names the newest; nil when that was not asked for
+	before *tlog.Policy           // policy of the set before the newest; nil if there is none
+	set    *ledger.MemberSet      // the newest set; nil if no links were followed
+	links  []ledger.MemberSetLink // the chain from the policy file's set to the newest
+	epoch  []byte                 // receipt of an epoch that names the newest set; nil if none was required
 }
 
 var _ tlog.NoteVerifier = (*Trust)(nil)
 
-// NewTrust begins with a policy file. It refuses one past its expiry: keys that were given up since may be in anybody's
-// hands, so nothing that only this file vouches for can be believed, the way to a newer member set included.
+// NewTrust returns a Trust for the policy p. It fails with reason.PolicyExpired if p has expired at now. An expired
+// policy cannot even be used to follow the member sets, because its keys may have been retired and then stolen.
 func NewTrust(p *tlog.Policy, now time.Time) (*Trust, error) {
 	if err := p.Check(); err != nil {
 		return nil, err
@@ -38,8 +41,8 @@ func NewTrust(p *tlog.Policy, now time.Time) (*Trust, error) {
 	return t, nil
 }
 
-// Usable refuses a Trust once its policy file is past its expiry: who keeps one for long asks again before it believes
-// anything.
+// Usable returns an error with the code reason.PolicyExpired if the policy has expired at now. The other methods do not
+// check the expiry, so a program that keeps a Trust must call Usable before each use.
 func (t *Trust) Usable(now time.Time) error {
 	p := t.file
 	if p.ExpiredAt(now.Unix()) {
@@ -48,36 +51,39 @@ func (t *Trust) Usable(now time.Time) error {
 	return nil
 }
 
-// Follow returns a Trust in the member set in force that a chain leads to from the file's. Its links are oldest first,
-// and begin with that one's document or before it. Members sign a document when they vote for it, and it may wait then,
-// and be withdrawn or fail: signatures alone could lead to members that there never were. So the chain's epoch must
-// name the last set. The file's own set needs no proof.
+// Follow verifies a chain of member sets and returns a Trust for its last set. The chain must include the set that the
+// policy file names.
+//
+// Signatures alone do not prove that a set took effect. Members sign a set when they vote for it, and the proposal can
+// still be withdrawn or fail afterwards. The chain's epoch must therefore name the last set, unless that is the policy
+// file's own set.
 func (t *Trust) Follow(way *ledger.ProvenChain) (*Trust, error) {
 	next, err := t.FollowJudged(way.Links)
 	if err != nil || len(next.links) == 1 {
 		return next, err
 	}
 	if len(way.Epoch) == 0 {
-		return nil, reason.New(reason.MemberSetNotInForce, "nothing beside the signatures says that number %d is", next.set.Number)
+		return nil, reason.New(reason.MemberSetNotInForce, "the chain has no epoch to prove that member set %d took effect", next.set.Number)
 	}
 	e, err := LastEpoch(handover{next}, way.Epoch)
 	if err != nil {
-		return nil, reason.New(reason.MemberSetNotInForce, "the epoch that is to name number %d: %v", next.set.Number, err)
+		return nil, reason.New(reason.MemberSetNotInForce, "invalid epoch for member set %d: %v", next.set.Number, err)
 	}
 	if e.MemberSet != ledger.Sum(next.links[len(next.links)-1].Document) {
-		return nil, reason.New(reason.MemberSetNotInForce, "the epoch at leaf %d names another one than this number %d", e.Leaf, next.set.Number)
+		return nil, reason.New(reason.MemberSetNotInForce, "the epoch at index %d does not name this chain's member set %d", e.Leaf, next.set.Number)
 	}
 	next.epoch = way.Epoch
 	return next, nil
 }
 
-// handover verifies the epoch of a chain: the first one that names a member set is final by the set before it.
+// handover verifies the epoch of a chain. It also accepts the previous member set, because that set cosigns the first
+// epoch that names a new one.
 type handover struct{ t *Trust }
 
 func (h handover) Verify(note []byte) (*tlog.Verified, error) { return h.t.VerifyHandover(note) }
 
-// FollowJudged is Follow for who knows from elsewhere that the last set was in force, as an auditor does who judged the
-// log.
+// FollowJudged is like [Trust.Follow], but does not require proof that the last set took effect. The caller must
+// already know that it did, as an auditor does after validating the log.
 func (t *Trust) FollowJudged(links []ledger.MemberSetLink) (*Trust, error) {
 	base := t.file
 	if base.Set == nil {
@@ -89,7 +95,7 @@ func (t *Trust) FollowJudged(links []ledger.MemberSetLink) (*Trust, error) {
 	}
 	log, ok := sets[0].LogOf(base.Origin)
 	if !ok || sets[0].Number != base.Set.Number || !base.Same(sets[0].Policy(log)) {
-		return nil, reason.New(reason.BadPolicy, "its keys are not those of the member set it names")
+		return nil, reason.New(reason.BadPolicy, "the policy's keys do not match the member set that it names")
 	}
 	last := sets[len(sets)-1]
 	out := &Trust{file: base, newest: last.PolicyUntil(log, base.Expires), set: last, links: links[len(links)-len(sets):]}
@@ -99,24 +105,27 @@ func (t *Trust) FollowJudged(links []ledger.MemberSetLink) (*Trust, error) {
 	return out, out.newest.Check()
 }
 
-// Policy is the newest policy. Its expiry is the file's.
+// Policy returns the policy of the newest member set. It has the same expiry as the policy file.
 func (t *Trust) Policy() *tlog.Policy { return t.newest }
 
-// Members is the newest member set; nil when no links were followed.
+// Members returns the newest member set, or nil if no links were followed.
 func (t *Trust) Members() *ledger.MemberSet { return t.set }
 
-// Way is the chain that was followed, from the file's member set on, for who has that file and no network.
+// Way returns the chain that t followed, starting at the policy file's member set. An offline verifier with the same
+// policy file can pass it to [Trust.Follow].
 func (t *Trust) Way() *ledger.ProvenChain {
 	return &ledger.ProvenChain{Version: 2, Links: t.links, Epoch: append([]byte{}, t.epoch...)}
 }
 
-// Verify implements tlog.NoteVerifier.
+// Verify implements [tlog.NoteVerifier] with the policy of the newest member set.
 func (t *Trust) Verify(note []byte) (*tlog.Verified, error) { return t.newest.Verify(note) }
 
-// VerifyHandover verifies a checkpoint that the newest set has not cosigned yet, by the set before it: the height at
-// which the members changed is final by that one, and is the newest checkpoint until a quorum of the new members has
-// cosigned it too. It is for who asks nodes about now, knows that the newest set is the newest, and bounds for how long
-// he does so: client.Client.Verify; and for that height's word that there is a new set.
+// VerifyHandover is like Verify, but also accepts a checkpoint that the previous member set cosigned. The previous set
+// makes the block that changes the members final, and its checkpoint remains the latest until a quorum of the new set
+// has cosigned.
+//
+// Use it only to verify that block's epoch, or for a limited time when querying nodes for the current state, as
+// client.Client.Verify does.
 func (t *Trust) VerifyHandover(note []byte) (*tlog.Verified, error) {
 	v, err := t.Verify(note)
 	if err != nil && t.before != nil {
@@ -127,9 +136,12 @@ func (t *Trust) VerifyHandover(note []byte) (*tlog.Verified, error) {
 	return v, err
 }
 
-// Portable is a receipt for whoever has the policy file alone, and no network: when members signed it whom that file
-// does not know, or one of the proofs that go with it, such as the certificate's status, it brings the member sets that
-// lead to them. More of them than a receipt holds are left out, and go beside it as a file (ledger.ProvenChain).
+// Portable prepares a receipt for an offline verifier that has only the policy file. If that file cannot verify the
+// receipt or one of the proofs in with, such as a status proof, Portable embeds the chain of member sets in the
+// receipt.
+//
+// It returns the receipt unchanged if the chain is not needed or does not fit. A chain that does not fit must be
+// delivered separately (see [Trust.Way]).
 func (t *Trust) Portable(receipt []byte, with ...[]byte) []byte {
 	proof, err := tlog.ParseProof(receipt)
 	if err != nil || len(t.epoch) == 0 {
@@ -156,7 +168,8 @@ func (t *Trust) Portable(receipt []byte, with ...[]byte) []byte {
 	return proof.Format()
 }
 
-// Carried is t, or what a receipt leads to by the member sets that it brings: for a status that comes with it.
+// Carried returns the Trust that results from following the member sets embedded in a receipt. It returns t if the
+// receipt has no valid, newer sets. Use the result to verify a status proof that accompanies the receipt.
 func (t *Trust) Carried(receipt []byte) *Trust {
 	proof, err := tlog.ParseProof(receipt)
 	if err != nil {
@@ -166,15 +179,15 @@ func (t *Trust) Carried(receipt []byte) *Trust {
 	if err != nil {
 		return t
 	}
-	if next, err := carried(t, extra); err == nil && next != nil {
+	if next, err := followEmbedded(t, extra); err == nil && next != nil {
 		return next.(*Trust)
 	}
 	return t
 }
 
-// carried is p and what a receipt itself brings of the way from p's member set to the one that signed it; nil when it
-// brings nothing.
-func carried(p tlog.NoteVerifier, extra *ledger.ReceiptExtra) (tlog.NoteVerifier, error) {
+// followEmbedded follows the member sets embedded in a receipt. It returns nil if p is not a *Trust or the receipt has
+// no newer set.
+func followEmbedded(p tlog.NoteVerifier, extra *ledger.ReceiptExtra) (tlog.NoteVerifier, error) {
 	t, ok := p.(*Trust)
 	if !ok || len(extra.MemberSets) == 0 {
 		return nil, nil
@@ -185,7 +198,7 @@ func carried(p tlog.NoteVerifier, extra *ledger.ReceiptExtra) (tlog.NoteVerifier
 	}
 	next, err := t.Follow(way)
 	if err != nil || next.set.Number <= t.newest.Set.Number {
-		return nil, err // nothing newer
+		return nil, err // err is nil if the chain is valid but has nothing newer
 	}
 	return next, nil
 }

@@ -47,13 +47,14 @@ func Value(p tlog.NoteVerifier, receipt, status []byte, contract, key string, no
 	return w, s, nil
 }
 
-// overwritten accepts a write as the cause of the revocation of the write that it replaces.
+// overwritten checks that the write w replaced the write at s.Leaf, and records it as the cause of that entry's
+// revocation.
 func (s *Standing) overwritten(c *ledger.StatusCause, w *ledger.WriteLeaf) error {
 	if w.Previous != s.Leaf {
-		return reason.New(reason.BadCause, "leaf %d does not replace leaf %d", c.Index, s.Leaf)
+		return reason.New(reason.BadCause, "entry %d does not replace entry %d", c.Index, s.Leaf)
 	}
 	if s.Status != ledger.Revoked {
-		return reason.New(reason.CauseStatusMismatch, "leaf %d replaces the value, the chunk says %s", c.Index, s.Status)
+		return reason.New(reason.CauseStatusMismatch, "entry %d replaces the value, but the status chunk says %s", c.Index, s.Status)
 	}
 	s.Cause, s.Since = c, w.Time.Time()
 	return nil

@@ -1,9 +1,19 @@
-// Package verify checks receipts and status proofs offline, for relying parties written in Go. It trusts a policy file,
-// and the member sets that were proved to follow its own (Trust), and nothing else: no node, no network, no clock but
-// the time passed in. docs/reference/formats/README.md gives the rules in the order they are applied here; every refusal is a
-// *reason.Error that names the rule.
+// Package verify checks receipts and status proofs offline. It is for relying parties written in Go.
 //
-// It must never say "good" without a quorum of distinct members behind the very bytes it says it of.
+// To check a certificate, parse the trust policy with [tlog.ParsePolicy] and pass it to [NewTrust]. Then call [Receipt]
+// to verify that the certificate is published, [Status] to verify its status proof, and [Verdict] for the decision.
+// [Evidence.Weigh] performs these three steps in one call, and [Peers] performs them in TLS handshakes. Package
+// verify/online fetches the proofs.
+//
+// The package trusts only the policy and the member sets that are proved to succeed it (see [Trust]). It accepts a
+// certificate only if a quorum of distinct members cosigned a tree that contains it. It does not use the network, and
+// the caller supplies the time.
+//
+// A failed check returns an error with a stable reason code, which [CodeOf] extracts. docs/reference/formats specifies
+// the checks and their order.
+//
+// In this package, a number named Leaf is a log index, and f is the number of members that may be dishonest
+// ([tlog.Policy.F]).
 package verify
 
 import (
@@ -19,36 +29,37 @@ import (
 // MaxFuture is how far ahead of the verifier's clock a cosignature time may be.
 const MaxFuture = 5 * time.Minute
 
-// Published is what a receipt proves: this certificate was published, by whom, on whose word.
+// Published describes a certificate's publication, as proved by its receipt.
 type Published struct {
 	Leaf      uint64
 	Profile   uint64
 	Effects   ledger.Effects
-	Log       uint64    // of the checkpoint that the proof is under
-	Size      uint64    // of the tree the proof is in
-	CheckedAt time.Time // what at least one honest member swore: the (f+1)-th latest cosignature time
+	Log       uint64    // log number of the receipt's checkpoint
+	Size      uint64    // tree size of the receipt's checkpoint
+	CheckedAt time.Time // the (f+1)-th latest cosignature time, so an honest member attested to it or a later one
 	DER       [32]byte  // SHA-256 of the certificate
 }
 
-// Standing is what a status proof proves of a leaf.
+// Standing is the verified status of a log entry, from a status proof or a snapshot.
 type Standing struct {
 	Leaf   uint64
 	Status ledger.Status
 	Size   uint64
-	AsOf   time.Time            // freshness: the (f+1)-th latest cosignature time
-	Cause  *ledger.StatusCause  // entry that changed the status; nil when nothing ever did, and in a snapshot, which has no causes
-	Change *ledger.StatusChange // what it did; of a life event, what it amounts to
-	Cut    *ledger.CutEffect    // instead of Change: a cut-off. That it is of who vouched, the receipt proves: see Vouched
+	AsOf   time.Time            // the (f+1)-th latest cosignature time, which Fresh checks
+	Cause  *ledger.StatusCause  // the entry that last changed the status; nil if none did, or if from a snapshot
+	Change *ledger.StatusChange // the status change that Cause made or implied
+	Cut    *ledger.CutEffect    // set instead of Change if Cause is a bulk revocation; see Vouched
 	Since  time.Time            // block time of the change
 	By     ledger.Authority
 
-	cuts []ledger.CutEffect // all that the cause brought
+	cuts []ledger.CutEffect // all bulk revocations that Cause enacted
 
-	MemberSet ledger.Hash // of the document in force at the epoch
+	MemberSet ledger.Hash // hash of the member-set document that was active at the epoch
 }
 
-// Entry verifies a receipt of any entry and returns the entry's bytes. der is the certificate for publications,
-// nil for other entries.
+// Entry verifies the receipt of any log entry. It returns the parsed proof, the verified checkpoint and the encoded
+// entry. der must be the DER certificate if the entry is a publication, and nil otherwise. If p is a *Trust, Entry can
+// follow member sets that are embedded in the receipt.
 func Entry(p tlog.NoteVerifier, receipt, der []byte) (*tlog.Proof, *tlog.Verified, []byte, error) {
 	proof, err := tlog.ParseProof(receipt)
 	if err != nil {
@@ -61,9 +72,9 @@ func Entry(p tlog.NoteVerifier, receipt, der []byte) (*tlog.Proof, *tlog.Verifie
 	entry := append(append(append([]byte{}, extra.Before...), der...), extra.After...)
 	v, err := proof.Verify(p, tlog.LeafHash(entry))
 	if err != nil {
-		// Only then is it looked at what the receipt brings of newer member sets: nothing in it can spoil a receipt
-		// that is good without.
-		next, no := carried(p, extra)
+		// Use the embedded member sets only after a failure, so that a bad chain cannot invalidate a receipt that
+		// verifies without it.
+		next, no := followEmbedded(p, extra)
 		if no != nil {
 			return nil, nil, nil, no
 		}
@@ -77,7 +88,8 @@ func Entry(p tlog.NoteVerifier, receipt, der []byte) (*tlog.Proof, *tlog.Verifie
 	return proof, v, entry, nil
 }
 
-// Receipt verifies that a certificate was published.
+// Receipt verifies that the DER certificate der was published. It does not show that the certificate is still valid.
+// Use [Status] and [Verdict] for that.
 func Receipt(p tlog.NoteVerifier, receipt, der []byte) (*Published, error) {
 	if len(der) == 0 || len(der) > ledger.MaxCertificate {
 		return nil, reason.New(reason.BadCertificateFile, "%d bytes", len(der))
@@ -88,22 +100,22 @@ func Receipt(p tlog.NoteVerifier, receipt, der []byte) (*Published, error) {
 	}
 	entry, err := ledger.ParseEntry(raw)
 	if err != nil || entry.Op == nil {
-		return nil, reason.New(reason.NotAPublication, "leaf %d is of another kind", proof.Index)
+		return nil, reason.New(reason.NotAPublication, "entry %d is not an operation", proof.Index)
 	}
 	pub := ledger.PublicationOf(arguments(entry.Op))
 	if pub == nil {
-		return nil, reason.New(reason.NotAPublication, "leaf %d is another operation", proof.Index)
+		return nil, reason.New(reason.NotAPublication, "entry %d is a different kind of operation", proof.Index)
 	}
-	// The proof covers the bytes; this makes sure that the certificate stands where a publication has it and was
-	// not smuggled into another field.
+	// The proof shows only that der is somewhere in the entry. Check that it is the published certificate, and not
+	// bytes hidden in another field.
 	if string(pub.Certificate) != string(der) {
-		return nil, reason.New(reason.WrongCertificate, "leaf %d", proof.Index)
+		return nil, reason.New(reason.WrongCertificate, "entry %d", proof.Index)
 	}
 	return &Published{Leaf: proof.Index, Profile: pub.Profile, Effects: entry.Op.Effects, Log: v.Log(), Size: v.Size,
 		CheckedAt: unix(v.Time), DER: sha256.Sum256(der)}, nil
 }
 
-// arguments decodes the body of an op-leaf; nil when it is no body.
+// arguments returns the decoded arguments of an operation entry, or nil if its body is malformed.
 func arguments(op *ledger.OpLeaf) any {
 	if len(op.Body) > ledger.MaxBody {
 		return nil
@@ -115,7 +127,9 @@ func arguments(op *ledger.OpLeaf) any {
 	return args
 }
 
-// Status verifies a status proof of a leaf. It does not look at the age: Fresh does.
+// Status verifies a status proof for the entry at log index leaf, which is usually Published.Leaf. A nil error means
+// only that the proof is valid. The status may be revoked or suspended, and the proof may be old. [Verdict] checks
+// both.
 func Status(p tlog.NoteVerifier, status []byte, leaf uint64) (*Standing, error) {
 	proof, err := tlog.ParseProof(status)
 	if err != nil {
@@ -134,54 +148,54 @@ func Status(p tlog.NoteVerifier, status []byte, leaf uint64) (*Standing, error) 
 		return nil, err
 	}
 	if leaf >= proof.Index {
-		return nil, reason.New(reason.LeafNotCovered, "leaf %d, epoch at leaf %d", leaf, proof.Index)
+		return nil, reason.New(reason.LeafNotCovered, "entry %d is not before the epoch at index %d", leaf, proof.Index)
 	}
 	s := &Standing{Leaf: leaf, Size: v.Size, AsOf: unix(v.Time), MemberSet: epoch.MemberSet}
 	if s.Status, err = chunkStatus(x, epoch.StatusRoot, proof.Index, leaf); err != nil {
 		return nil, err
 	}
 	if s.Status == ledger.NoStatus {
-		return nil, reason.New(reason.NoStatus, "leaf %d", leaf)
+		return nil, reason.New(reason.NoStatus, "entry %d", leaf)
 	}
 	return s, s.cause(x.Cause, v)
 }
 
-// lastEpoch decodes the entry proved, which must be the epoch that ends the checkpoint's tree.
+// lastEpoch decodes the proved entry and checks that it is an epoch and the last entry of the checkpoint's tree.
 func lastEpoch(proof *tlog.Proof, v *tlog.Verified, raw []byte) (*ledger.Epoch, error) {
 	if proof.Index != v.Size-1 {
 		return nil, reason.New(reason.EpochNotLast, "index %d in a tree of %d", proof.Index, v.Size)
 	}
 	entry, err := ledger.ParseEntry(raw)
 	if err != nil || entry.Epoch == nil {
-		return nil, reason.New(reason.NotAnEpoch, "leaf %d", proof.Index)
+		return nil, reason.New(reason.NotAnEpoch, "entry %d", proof.Index)
 	}
-	if entry.Epoch.First > proof.Index { // equal when no transaction of the block left a leaf
-		return nil, reason.New(reason.EpochMismatch, "its block begins at leaf %d", entry.Epoch.First)
+	if entry.Epoch.First > proof.Index { // equal if no transaction in the block has a log entry
+		return nil, reason.New(reason.EpochMismatch, "the epoch's block begins after it, at index %d", entry.Epoch.First)
 	}
-	return entry.Epoch, ofLog(v.Log(), proof.Index, entry.Epoch)
+	return entry.Epoch, checkEpochLog(v.Log(), proof.Index, entry.Epoch)
 }
 
-// ofLog demands that the epoch's block is of the checkpoint's log or of one before it: a log begins with the tree of
-// the log before, whose last block it cosigns again under its own number, and it may be sealed in turn before it has a
-// block.
-func ofLog(log, leaf uint64, e *ledger.Epoch) error {
+// checkEpochLog checks that the epoch's block belongs to the checkpoint's log or an earlier one. An earlier log is
+// valid because a new log starts by cosigning the existing tree under its own number, and it may be sealed before it
+// has a block.
+func checkEpochLog(log, leaf uint64, e *ledger.Epoch) error {
 	h, err := ledger.ParseHeader(e.Header.Header)
 	if err != nil {
-		return reason.New(reason.NotAnEpoch, "leaf %d: its header: %v", leaf, err)
+		return reason.New(reason.NotAnEpoch, "entry %d: invalid block header: %v", leaf, err)
 	}
 	if h.Log > log {
-		return reason.New(reason.EpochOfLaterLog, "its block is of log %d, the checkpoint of log %d", h.Log, log)
+		return reason.New(reason.EpochOfLaterLog, "the epoch's block is in log %d, but the checkpoint is for log %d", h.Log, log)
 	}
 	return nil
 }
 
-// chunkStatus reads a leaf's status from the chunk, once the chunk is proved under the status root.
+// chunkStatus verifies the chunk against the status root and returns the status of the entry at log index leaf.
 func chunkStatus(x *ledger.StatusExtra, root ledger.Hash, epoch, leaf uint64) (ledger.Status, error) {
 	if len(x.Chunk) != ledger.ChunkSize {
 		return 0, reason.New(reason.BadChunk, "%d bytes", len(x.Chunk))
 	}
 	if x.Number != leaf/ledger.ChunkLeaves {
-		return 0, reason.New(reason.WrongChunk, "chunk %d for leaf %d", x.Number, leaf)
+		return 0, reason.New(reason.WrongChunk, "chunk %d does not cover entry %d", x.Number, leaf)
 	}
 	if tlog.VerifyInclusion(x.Path, x.Number, ledger.Chunks(epoch), tlog.LeafHash(x.Chunk), root) != nil {
 		return 0, reason.New(reason.ChunkNotInRoot, "chunk %d of %d", x.Number, ledger.Chunks(epoch))
@@ -190,8 +204,8 @@ func chunkStatus(x *ledger.StatusExtra, root ledger.Hash, epoch, leaf uint64) (l
 	return chunk.Get(leaf), nil
 }
 
-// cause verifies the entry said to have changed the status, under the same checkpoint. Good without a cause is
-// how it was published; any other status has one.
+// cause verifies the entry that changed the status, under the same checkpoint, and records it in s. Only the status
+// Good may have no cause.
 func (s *Standing) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 	if c == nil {
 		if s.Status != ledger.Good {
@@ -200,17 +214,17 @@ func (s *Standing) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 		return nil
 	}
 	if tlog.VerifyInclusion(c.Path, c.Index, v.Size, tlog.LeafHash(c.Entry), v.Root) != nil {
-		return reason.New(reason.BadCause, "leaf %d is not proved", c.Index)
+		return reason.New(reason.BadCause, "the inclusion proof of entry %d is invalid", c.Index)
 	}
 	entry, err := ledger.ParseEntry(c.Entry)
 	if err == nil && entry.Write != nil {
 		return s.overwritten(c, entry.Write)
 	}
 	if err != nil || entry.Op == nil {
-		return reason.New(reason.BadCause, "leaf %d is no operation", c.Index)
+		return reason.New(reason.BadCause, "entry %d is not an operation", c.Index)
 	}
-	if c.Index == s.Leaf { // a rekey makes its own leaf good, which is no change
-		return reason.New(reason.BadCause, "leaf %d is no change of itself", c.Index)
+	if c.Index == s.Leaf { // a rekey sets its own entry to good, which is not a change
+		return reason.New(reason.BadCause, "entry %d cannot be the cause of its own status", c.Index)
 	}
 	change := ledger.ChangeOf(arguments(entry.Op))
 	if change == nil {
@@ -221,33 +235,34 @@ func (s *Standing) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 			continue
 		}
 		if r.Status != s.Status {
-			return reason.New(reason.CauseStatusMismatch, "leaf %d gives %s, the chunk %s", c.Index, r.Status, s.Status)
+			return reason.New(reason.CauseStatusMismatch, "entry %d sets the status to %s, but the status chunk says %s", c.Index, r.Status, s.Status)
 		}
 		s.Cause, s.Change, s.Since, s.By = c, change, entry.Op.Effects.Time.Time(), entry.Op.Effects.Authority
 		return nil
 	}
-	return reason.New(reason.BadCause, "leaf %d does not touch leaf %d", c.Index, s.Leaf)
+	return reason.New(reason.BadCause, "entry %d does not change the status of entry %d", c.Index, s.Leaf)
 }
 
-// cut takes a cut-off, or the vote that decided on it, for the cause of a revocation.
+// cut checks that op is a bulk revocation, or a vote that enacted one, whose range includes s.Leaf. It records op as
+// the cause.
 func (s *Standing) cut(c *ledger.StatusCause, op *ledger.OpLeaf) error {
 	switch arguments(op).(type) {
 	case *ledger.CutOff, *ledger.Vote:
 	default:
-		return reason.New(reason.BadCause, "leaf %d changes no status", c.Index)
+		return reason.New(reason.BadCause, "entry %d changes no status", c.Index)
 	}
 	cut := op.Effects.CutSpanning(s.Leaf, c.Index)
 	if cut == nil {
-		return reason.New(reason.BadCause, "leaf %d does not touch leaf %d", c.Index, s.Leaf)
+		return reason.New(reason.BadCause, "entry %d does not change the status of entry %d", c.Index, s.Leaf)
 	}
 	if s.Status != ledger.Revoked {
-		return reason.New(reason.CauseStatusMismatch, "leaf %d revokes, the chunk says %s", c.Index, s.Status)
+		return reason.New(reason.CauseStatusMismatch, "entry %d is a revocation, but the status chunk says %s", c.Index, s.Status)
 	}
 	s.Cause, s.Cut, s.cuts, s.Since, s.By = c, cut, op.Effects.Cuts, op.Effects.Time.Time(), op.Effects.Authority
 	return nil
 }
 
-// Reason is the reason of RFC 5280 section 5.3.1 that the cause gives; false when nothing is known of one.
+// Reason returns the reason code (RFC 5280 section 5.3.1) of the last status change, and false if none is known.
 func (s *Standing) Reason() (uint64, bool) {
 	switch {
 	case s.Change != nil:
@@ -258,11 +273,12 @@ func (s *Standing) Reason() (uint64, bool) {
 	return 0, false
 }
 
-// unix converts a cosignature's seconds. Times beyond the year 9999 are not told apart: they are all in the future, and
-// time.Time would wrap around to the past.
+// unix converts a cosignature's timestamp to a time. It clamps the value to the end of the year 9999, because time.Time
+// could otherwise overflow into the past.
 func unix(seconds uint64) time.Time { return time.Unix(int64(min(seconds, 253402300799)), 0).UTC() }
 
-// Fresh refuses a standing older than maxAge or ahead of the clock.
+// Fresh checks the age of the status. The error has the code reason.Stale if s.AsOf is more than maxAge before now, and
+// reason.FromTheFuture if it is more than MaxFuture after now.
 func (s *Standing) Fresh(now time.Time, maxAge time.Duration) error {
 	return fresh(s.AsOf, now, maxAge)
 }
@@ -277,7 +293,7 @@ func fresh(asOf, now time.Time, maxAge time.Duration) error {
 	return nil
 }
 
-// when says since when a certificate does not stand; a snapshot says only that it does not.
+// when describes the time of the status for an error message. Without a cause, only the time of the proof is known.
 func (s *Standing) when() string {
 	if s.Cause == nil {
 		return "as of " + s.AsOf.Format(time.RFC3339)
@@ -285,9 +301,11 @@ func (s *Standing) when() string {
 	return "since " + s.Since.Format(time.RFC3339)
 }
 
-// Vouched refuses a cut-off of somebody else than who vouched for a publication, or its owner, by what its receipt
-// proves; of several that one vote brought, it takes the right one. A leaf that is revoked is revoked all the same:
-// only the cause is a wrong one.
+// Vouched checks that a bulk revocation given as the cause really targets this publication, whose effects e come from
+// its receipt. If one vote enacted several bulk revocations, Vouched sets s.Cut to the matching one. It returns nil if
+// the cause is not a bulk revocation.
+//
+// An error has the code reason.BadCause. It means that the stated cause is wrong, but the certificate is still revoked.
 func (s *Standing) Vouched(e *ledger.Effects) error {
 	if s.Cut == nil {
 		return nil
@@ -298,12 +316,13 @@ func (s *Standing) Vouched(e *ledger.Effects) error {
 			return nil
 		}
 	}
-	return reason.New(reason.BadCause, "leaf %d cuts off somebody else", s.Cause.Index)
+	return reason.New(reason.BadCause, "the bulk revocation in entry %d does not apply to this certificate", s.Cause.Index)
 }
 
-// Verdict is the whole answer about a certificate: nil means published, not revoked or suspended as of a fresh
-// time, and within its validity. standing may be nil: then the answer is StatusNotChecked at best. Fresh was
-// called by Verdict.
+// Verdict decides whether to accept the DER certificate der, given the results of [Receipt] and [Status]. It returns
+// nil only if the certificate is within its validity period at now, and was neither revoked nor suspended at most
+// maxAge ago. The caller does not need to call Fresh. If standing is nil, the error has the code
+// reason.StatusNotChecked.
 func Verdict(pub *Published, standing *Standing, der []byte, now time.Time, maxAge time.Duration) error {
 	if pub.DER != sha256.Sum256(der) {
 		return reason.New(reason.WrongCertificate, "")
@@ -312,13 +331,13 @@ func Verdict(pub *Published, standing *Standing, der []byte, now time.Time, maxA
 		return reason.New(reason.StatusNotChecked, "")
 	}
 	if standing.Leaf != pub.Leaf {
-		return reason.New(reason.ReceiptMismatch, "leaf %d and leaf %d", pub.Leaf, standing.Leaf)
+		return reason.New(reason.ReceiptMismatch, "the receipt is for entry %d, but the status is for entry %d", pub.Leaf, standing.Leaf)
 	}
 	if err := standing.Vouched(&pub.Effects); err != nil {
 		return err
 	}
 	switch standing.Status {
-	case ledger.Revoked: // for ever: its age does not matter
+	case ledger.Revoked: // a revocation is permanent, so the proof's age does not matter
 		return reason.New(reason.RevokedCertificate, "%s", standing.when())
 	case ledger.Suspended:
 		if err := standing.Fresh(now, maxAge); err != nil {
@@ -332,7 +351,8 @@ func Verdict(pub *Published, standing *Standing, der []byte, now time.Time, maxA
 	return Validity(der, now)
 }
 
-// Validity refuses a certificate outside its own dates.
+// Validity checks that now is within the validity period of the DER certificate der. The error has the code
+// reason.BeforeValidity, reason.AfterValidity or reason.BadCertificateFile.
 func Validity(der []byte, now time.Time) error {
 	cert, err := profile.Read(der)
 	if err != nil {

@@ -11,20 +11,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// MaxDelegation bounds the file of a delegation, in bytes.
+// MaxDelegation is the maximum size of a Delegation file, in bytes.
 const MaxDelegation = 2*ledger.MaxCertificate + 1<<10
 
-// Delegation is the file of a responder certificate that a registered CA gave this member.
+// A Delegation is a file that stores the OCSP responder certificate that a registered CA issued to this member.
 type Delegation struct {
 	Version   uint64 `cbor:"1,keyasint"` // 1
-	CA        []byte `cbor:"2,keyasint"` // its certificate, DER
-	Responder []byte `cbor:"3,keyasint"` // what it issued over the member's responder key, DER
-	// Sum is SHA-256 of the record without this key.
+	CA        []byte `cbor:"2,keyasint"` // the CA certificate, DER
+	Responder []byte `cbor:"3,keyasint"` // the certificate for the member's responder key, DER
+	// Sum is the SHA-256 of the record's encoding without this field.
 	Sum []byte `cbor:"4,keyasint,omitempty"`
 }
 
-// DelegationOf is the name of the file of what a CA gave, within the node's directory. All certificates of a CA's name
-// and key have one.
+// DelegationOf returns the path of a CA's Delegation file, relative to the data directory. CA certificates with the
+// same subject and key share one file.
 func DelegationOf(ca *x509.Certificate) string {
 	return path.Join(Delegations, fmt.Sprintf("%x", ledger.Sum(append(bytes.Clone(ca.RawSubject), ca.RawSubjectPublicKeyInfo...))))
 }
@@ -40,15 +40,16 @@ func (d Delegation) sum() []byte {
 	return sumOf(d)
 }
 
-// ParseDelegation decodes the file of that name within the node's directory, and returns what the CA issued. That the
-// CA is registered was found out before it was written.
+// ParseDelegation decodes a Delegation file, whose path relative to the data directory is name. It also returns the
+// responder certificate, and checks that the CA signed it. It does not check that the CA is registered, which was done
+// before the file was written.
 func ParseDelegation(name string, raw []byte) (*Delegation, *x509.Certificate, error) {
 	var d Delegation
 	if err := ledger.Decode(raw, &d); err != nil {
 		return nil, nil, err
 	}
 	if d.Version != 1 || !bytes.Equal(d.Sum, d.sum()) {
-		return nil, nil, errors.New("its bytes are damaged, or of another version")
+		return nil, nil, errors.New("the file is damaged or has an unsupported version")
 	}
 	issuer, err := ca.ParseIssuer(d.CA)
 	if err != nil {
@@ -59,7 +60,7 @@ func ParseDelegation(name string, raw []byte) (*Delegation, *x509.Certificate, e
 		return nil, nil, err
 	}
 	if name != DelegationOf(issuer) {
-		return nil, nil, errors.New("it is of another CA than its name says")
+		return nil, nil, errors.New("the file name does not match the CA in the file")
 	}
 	return &d, responder, responder.CheckSignatureFrom(issuer)
 }

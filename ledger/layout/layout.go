@@ -1,23 +1,24 @@
-// Package layout says what a node's directory holds: the names of its files, and the records of its index that no
-// leaf gives. ledger/node writes them, ledger/fsck reads them without trusting the node.
+// Package layout defines the contents of a node's data directory: the file names, and the records that cannot be
+// derived from the log. Package ledger/node writes them, and package ledger/fsck checks them without trusting the node.
 //
-//	genesis.block                the signed genesis block
-//	signer                       signer memory (ledger/cosign)
-//	rejoin                       there while a member has not signed since it was wiped, or ever; also orderer/rejoin, for elections of one that was wiped
-//	diverged                     why this member signs nothing any more, in words; there once it computed or signed another log than a quorum
-//	LOCK                         held while a node runs
-//	opened                       the opening of the newest log but log 0, with the blocks up to its start that were not final then
-//	log/<n>/checkpoint           the newest cosigned checkpoint of each log
-//	log/0/tile/...               full entry bundles and full hash tiles, under their C2SP paths: one tree for all logs
-//	log/0/edge                   u64 bundle number, then the entries of the bundle that is not full, in bundle form
-//	index/                       Pebble: records of the final state, Final under FinalKey, and what the node notes of refused rekeys
-//	evidence/<member>-<size>     a cosignature that contradicts this log, as a note
-//	evidence/<kind>-<n>-<fact>   two statements of member n that contradict each other: ledger.Contradiction
-//	holds/<id>                   a revocation that was accepted and is not decided: Hold
-//	delegations/<ca>             a responder certificate that a registered CA gave this member: Delegation; cmd/quorate writes it
-//	orderer/                     what the ordering engine of log 0 keeps
-//	orderer/<n>/                 the same of log n; when the next log opens, that of the one before goes
-//	*.tmp                        left by a crash inside durable.Replace; overwritten by the next one
+//	genesis.block               the signed genesis block
+//	signer                      the record of what this member has signed (ledger/cosign)
+//	rejoin                      exists until a new or wiped member signs for the first time
+//	diverged                    explains why this member stopped signing, if its log differs from the quorum's
+//	LOCK                        locked while a node runs
+//	opened                      the opening of the latest log, if that is not log 0 (OpenedLog)
+//	log/<n>/checkpoint          the latest cosigned checkpoint of log n
+//	log/0/tile/...              full entry bundles and hash tiles at their C2SP paths; all logs share this tree
+//	log/0/edge                  the incomplete bundle: its u64 number, followed by its entries
+//	index/                      a Pebble database with the final state, the Final record and refused rekeys
+//	evidence/<member>-<size>    a signed note with a cosignature that contradicts this log
+//	evidence/<kind>-<n>-<fact>  two conflicting statements by member n (ledger.Contradiction)
+//	holds/<id>                  a revocation that is accepted but not yet final (Hold)
+//	delegations/<ca>            an OCSP responder certificate from a registered CA (Delegation)
+//	orderer/                    the ordering engine's state for log 0
+//	orderer/<n>/                the ordering engine's state for log n, removed when the next log opens
+//	orderer/rejoin              marks a wiped member for the purpose of leader elections
+//	*.tmp                       left by a crash during durable.Replace, and overwritten by the next call
 package layout
 
 import (
@@ -28,10 +29,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// ErrDamaged: files are not as the node left them. No start helps; the other members have what was final.
+// ErrDamaged means that files in the data directory are corrupt or missing. Restarting does not help, but the other
+// members still have all final data.
 var ErrDamaged = errors.New("the directory is damaged")
 
-// Names in a node's directory.
+// Names in a node's data directory.
 const (
 	Genesis  = "genesis.block"
 	Signer   = "signer"
@@ -40,14 +42,14 @@ const (
 	Lock     = "LOCK"
 	Index    = "index"
 	Evidence = "evidence"
-	Orderer  = "orderer" // OrdererOf names each log's
+	Orderer  = "orderer" // see OrdererOf
 	Opened   = "opened"
-	Holds    = "holds" // HoldOf names each
+	Holds    = "holds" // see HoldOf
 
-	Delegations = "delegations" // DelegationOf names each
+	Delegations = "delegations" // see DelegationOf
 )
 
-// MaxDiverged bounds the file of that name, in bytes.
+// MaxDiverged is the maximum size of the Diverged file, in bytes.
 const MaxDiverged = 64 << 10
 
 // Names in a log's directory.
@@ -57,13 +59,13 @@ const (
 	EdgeHeader = 8 // bytes before the entries of the edge file
 )
 
-// Temporary ends the name of a file that durable.Replace has not renamed yet.
+// Temporary is the suffix of a file that durable.Replace has not yet renamed.
 const Temporary = ".tmp"
 
-// Log is the directory of a log, within the node's.
+// Log returns the directory of a log, relative to the data directory.
 func Log(number uint64) string { return path.Join("log", fmt.Sprint(number)) }
 
-// OrdererOf is the directory of a log's ordering engine, within the node's.
+// OrdererOf returns the directory of a log's ordering engine, relative to the data directory.
 func OrdererOf(log uint64) string {
 	if log == 0 {
 		return Orderer
@@ -74,30 +76,33 @@ func OrdererOf(log uint64) string {
 // FinalKey is the key of Final in the index. It sorts before every record kind.
 const FinalKey = "\x00final"
 
-// FinalVersion changes with what the records of the index are: one that another build made is not read. It is a fold of
-// the leaves, and made anew from a copy of the log's directory.
+// FinalVersion is the version of the index format. It must change whenever the index records change. A node does not
+// read an index with another version, which must be rebuilt from a copy of the log directory.
 const FinalVersion = 5
 
-// Final is the one record of the index that is not a fold of leaves: how far a node is final, and by what.
+// Final records the node's last final block and the checkpoint that made it final. Unlike the state records in the
+// index, it cannot be derived from log entries.
 type Final struct {
-	Version    uint64      `cbor:"1,keyasint"`
-	Height     uint64      `cbor:"2,keyasint"`
-	Size       uint64      `cbor:"3,keyasint"`
-	Root       ledger.Hash `cbor:"4,keyasint"`
-	Index      uint64      `cbor:"5,keyasint"` // the orderer's
-	View       uint64      `cbor:"6,keyasint"`
-	Header     ledger.Hash `cbor:"7,keyasint"`
-	Checkpoint []byte      `cbor:"8,keyasint"` // cosigned by a quorum; of a larger tree while catching up; empty while genesis awaits its first
+	Version uint64      `cbor:"1,keyasint"`
+	Height  uint64      `cbor:"2,keyasint"`
+	Size    uint64      `cbor:"3,keyasint"`
+	Root    ledger.Hash `cbor:"4,keyasint"`
+	Index   uint64      `cbor:"5,keyasint"` // the block's index in the ordering engine
+	View    uint64      `cbor:"6,keyasint"`
+	Header  ledger.Hash `cbor:"7,keyasint"`
+	// Checkpoint is cosigned by a quorum. While the node catches up, it may be for a larger tree. It is empty until
+	// genesis has been cosigned.
+	Checkpoint []byte `cbor:"8,keyasint"`
 }
 
-// ParseFinal decodes the final record.
+// ParseFinal decodes a Final record and checks its version.
 func ParseFinal(raw []byte) (*Final, error) {
 	var f Final
 	if err := ledger.Decode(raw, &f); err != nil {
 		return nil, fmt.Errorf("reading the final record: %w", err)
 	}
 	if f.Version != FinalVersion {
-		return nil, fmt.Errorf("the index has version %d, this build reads %d: make it anew from the log's directory", f.Version, FinalVersion)
+		return nil, fmt.Errorf("the index has version %d, but this build reads version %d: rebuild the index from the log directory", f.Version, FinalVersion)
 	}
 	return &f, nil
 }

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	recentCount = 16      // bundles that recentBundles keeps
-	recentSize  = 1 << 20 // bytes of the largest bundle that it keeps, so it holds at most 16 MiB
+	recentCount = 16      // number of bundles that recentBundles keeps
+	recentSize  = 1 << 20 // size in bytes of the largest bundle that it keeps, so it uses at most 16 MiB
 )
 
 // recentBundles keeps the full bundles from which single entries were read last. A proof reads the same entry several

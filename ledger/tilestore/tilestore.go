@@ -1,7 +1,9 @@
-// Package tilestore keeps a log's entries and tiles in files: a node's, and an auditor's copy of it. Full bundles and
-// full hash tiles are files under their C2SP paths (tlog-tiles), written once, so that a directory can be served, or
-// read, by whoever knows those. It knows no PKI and verifies nothing: whoever opens it compares Root with what an index
-// beside it says.
+// Package tilestore stores a log's entries and hash tiles in files. Nodes use it for their log, and auditors for their
+// copy.
+//
+// Each full entry bundle and full hash tile is written once, at its C2SP tlog-tiles path, so other tools can read or
+// serve the directory. The package does not interpret or verify entries. After opening a store, the caller must compare
+// [Store.Root] with the root in its own index.
 package tilestore
 
 import (
@@ -21,40 +23,41 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Store is a log's entries and tiles. What is not full yet is one append-only file, `edge`: u64 bundle number, then the
-// bundle's entries so far, in bundle form; partial hash tiles are computed from it and live in memory.
+// A Store holds a log's entries and tiles. The entries of the incomplete last bundle are in an append-only file named
+// "edge", after the bundle's u64 number. Partial hash tiles are computed when the store is opened and kept in memory.
 //
-// Leaves are durable when append returns. Readers may ask only within a size that the index committed to.
+// Entries are durable when Append returns. Reads may run concurrently with one Append, but must stay within a tree size
+// that the caller's index has committed.
 type Store struct {
 	fs   vfs.FS
 	dir  string
-	edge vfs.File // owned by Append
-	made []string // directories that are durable; owned by Append
+	edge vfs.File // used only by the appending goroutine
+	made []string // directories known to be durable; used only by the appending goroutine
 
-	single chan struct{} // has one for each bundle that is read for one of its entries
-	recent recentBundles
+	entryReads chan struct{} // semaphore that limits the concurrent bundle reads of Entry
+	recent     recentBundles
 
 	mu      sync.RWMutex
 	tree    *tlog.TileTree
-	number  uint64            // of the bundle that entries begin with
-	entries [][]byte          // of the bundle that is not full, behind those that are full and not durable as files yet
-	fresh   map[string][]byte // hash tiles completed and not durable yet: readers must not miss them
+	number  uint64            // number of the bundle in which entries starts
+	entries [][]byte          // entries that are not yet in a durable full bundle
+	fresh   map[string][]byte // completed hash tiles that are not yet durable, but must be visible to readers
 	cache   map[string][]byte // full hash tiles
 }
 
 const (
 	cacheTiles = 1 << 11 // full hash tiles kept in memory: at most 16 MiB
 
-	// MaxBundle is the largest an entry bundle can be, in bytes.
+	// MaxBundle is the maximum size of an entry bundle, in bytes.
 	MaxBundle = tlog.TileWidth * (2 + ledger.MaxEntry)
 
-	maxSingle = 8 // bundles that are read at once for one entry of each
+	maxSingle = 8 // number of bundles that Entry may read concurrently
 )
 
-// Open brings the files below dir to size, which the index committed to: what lies beyond is ignored and will be
-// rewritten identical.
+// Open opens or creates the store in dir, which must be below the existing directory root. size is the number of
+// entries that the caller's index has committed. Open ignores any later entries, which the caller will append again.
 func Open(fsys vfs.FS, root, dir string, size uint64) (*Store, error) {
-	t := &Store{fs: fsys, dir: dir, number: size / tlog.TileWidth, fresh: map[string][]byte{}, cache: map[string][]byte{}, single: make(chan struct{}, maxSingle)}
+	t := &Store{fs: fsys, dir: dir, number: size / tlog.TileWidth, fresh: map[string][]byte{}, cache: map[string][]byte{}, entryReads: make(chan struct{}, maxSingle)}
 	if err := durable.MkdirAll(fsys, root, path.Join(dir, "tile")); err != nil {
 		return nil, err
 	}
@@ -71,8 +74,9 @@ func Open(fsys vfs.FS, root, dir string, size uint64) (*Store, error) {
 	return t, nil
 }
 
-// recoverEdge returns the entries of the bundle that size cuts. They are in the edge file, or, when a crash came
-// after the bundle was completed and before the index committed, in the full bundle.
+// recoverEdge returns the entries of the last, incomplete bundle of a tree with the given size. They are normally in
+// the edge file. If a crash happened after the bundle was completed but before the index committed, they are in the
+// full bundle.
 func (t *Store) recoverEdge(size uint64) ([][]byte, error) {
 	number, want := size/tlog.TileWidth, int(size%tlog.TileWidth)
 	if want == 0 {
@@ -83,7 +87,7 @@ func (t *Store) recoverEdge(size uint64) ([][]byte, error) {
 		return nil, err
 	}
 	if len(data) < layout.EdgeHeader {
-		return nil, errors.New("the edge file is cut")
+		return nil, errors.New("the edge file is truncated")
 	}
 	var entries [][]byte
 	if at := binary.BigEndian.Uint64(data); at > number {
@@ -94,17 +98,17 @@ func (t *Store) recoverEdge(size uint64) ([][]byte, error) {
 			return nil, err
 		}
 	} else if at < number {
-		return nil, fmt.Errorf("the edge file is of bundle %d, the index of bundle %d", at, number)
+		return nil, fmt.Errorf("the edge file holds bundle %d, but the index expects bundle %d", at, number)
 	} else {
 		entries = splitPrefix(data[layout.EdgeHeader:])
 	}
 	if len(entries) < want {
-		return nil, fmt.Errorf("bundle %d has %d entries, the index %d", number, len(entries), want)
+		return nil, fmt.Errorf("bundle %d has %d entries, but the index expects %d", number, len(entries), want)
 	}
 	return slices.Clip(entries[:want]), nil
 }
 
-// splitPrefix splits a bundle whose last entry a crash may have cut.
+// splitPrefix splits a bundle into entries. It ignores a last entry that a crash has truncated.
 func splitPrefix(data []byte) (out [][]byte) {
 	for len(data) >= 2 {
 		n := int(binary.BigEndian.Uint16(data))
@@ -117,7 +121,7 @@ func splitPrefix(data []byte) (out [][]byte) {
 	return out
 }
 
-// edgeReader serves what OpenTileTree needs: partial tiles, computed from the tiles below them.
+// edgeReader provides the partial tiles that OpenTileTree needs. It computes them from the level below.
 type edgeReader struct {
 	t    *Store
 	size uint64
@@ -148,7 +152,7 @@ func (r edgeReader) ReadTile(tile tlog.Tile) ([]byte, error) {
 	return out, nil
 }
 
-// Append makes leaves durable at the end of the log.
+// Append appends entries to the log and makes them durable.
 func (t *Store) Append(leaves [][]byte) error {
 	hashes := make([]tlog.Hash, len(leaves))
 	for i, l := range leaves {
@@ -157,20 +161,20 @@ func (t *Store) Append(leaves [][]byte) error {
 	return t.write(leaves, t.add(leaves, hashes))
 }
 
-// AppendHashed is Append by who has the leaves' hashes, and the root that they lead to. It writes nothing that leads to
-// another one; the log is of no use then until it is opened again.
+// AppendHashed is like Append for a caller that already has the entries' leaf hashes and the expected root. If the
+// resulting root differs, it writes nothing and returns an error. The store must then be reopened before further use.
 func (t *Store) AppendHashed(leaves [][]byte, hashes []tlog.Hash, root tlog.Hash) error {
 	if len(hashes) != len(leaves) {
-		return fmt.Errorf("%d hashes of %d leaves", len(hashes), len(leaves))
+		return fmt.Errorf("got %d hashes for %d entries", len(hashes), len(leaves))
 	}
 	files := t.add(leaves, hashes)
 	if t.tree.Root() != root {
-		return errors.New("the leaves lead to another root than was said")
+		return errors.New("the entries do not produce the expected root")
 	}
 	return t.write(leaves, files)
 }
 
-// add takes leaves into memory and returns the hash tiles that they complete.
+// add appends entries in memory and returns the hash tiles that they complete.
 func (t *Store) add(leaves [][]byte, hashes []tlog.Hash) (files []durable.File) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -184,7 +188,7 @@ func (t *Store) add(leaves [][]byte, hashes []tlog.Hash) (files []durable.File) 
 	return files
 }
 
-// write makes durable what was added.
+// write makes the entries and tiles from add durable.
 func (t *Store) write(leaves [][]byte, files []durable.File) error {
 	if len(t.entries) >= tlog.TileWidth {
 		return t.complete(files)
@@ -199,15 +203,16 @@ func (t *Store) write(leaves [][]byte, files []durable.File) error {
 	if _, err := t.edge.Write(unwritten); err != nil {
 		return fmt.Errorf("writing the edge: %w", err)
 	}
-	// A crash before this leaves part of these entries; the index did not commit to them.
+	// A crash before the sync may leave some of these entries in the file. That is safe, because the index has not
+	// committed them.
 	if err := t.edge.Sync(); err != nil {
 		return fmt.Errorf("writing the edge: %w", err)
 	}
 	return nil
 }
 
-// complete writes the bundles that are full, beside the hash tiles completed with them, then a new edge with the
-// entries that are left.
+// complete writes the full bundles and the completed hash tiles. It then writes a new edge file with the remaining
+// entries.
 func (t *Store) complete(files []durable.File) error {
 	number, left := t.number, t.entries
 	for ; len(left) >= tlog.TileWidth; number, left = number+1, left[tlog.TileWidth:] {
@@ -232,11 +237,12 @@ func (t *Store) complete(files []durable.File) error {
 	t.number, t.entries = number, slices.Clone(left)
 	clear(t.fresh)
 	t.mu.Unlock()
-	// A crash before this leaves the old edge and the full bundle: the same entries twice.
+	// A crash at this point leaves the same entries in both the old edge file and the full bundle, which recoverEdge
+	// handles.
 	return t.replaceEdge(number)
 }
 
-// bundleSize is the length of entries in bundle form.
+// bundleSize returns the size of entries when they are encoded as a bundle.
 func bundleSize(entries [][]byte) (n int) {
 	for _, e := range entries {
 		n += 2 + len(e)
@@ -244,7 +250,7 @@ func bundleSize(entries [][]byte) (n int) {
 	return n
 }
 
-// appendBundle appends entries in bundle form.
+// appendBundle appends the bundle encoding of entries to out.
 func appendBundle(out []byte, entries [][]byte) (_ []byte, err error) {
 	for _, e := range entries {
 		if out, err = tlog.AppendBundleEntry(out, e); err != nil {
@@ -254,7 +260,7 @@ func appendBundle(out []byte, entries [][]byte) (_ []byte, err error) {
 	return out, nil
 }
 
-// mkdir makes a directory durable, once: a thousand tiles follow.
+// mkdir creates a directory durably. It remembers recent directories, because each one receives a thousand tiles.
 func (t *Store) mkdir(dir string) error {
 	if slices.Contains(t.made, dir) {
 		return nil
@@ -262,15 +268,15 @@ func (t *Store) mkdir(dir string) error {
 	if err := durable.MkdirAll(t.fs, t.dir, dir); err != nil {
 		return err
 	}
-	t.made = append(t.made[max(0, len(t.made)-7):], dir) // as many as are in use at once: two, and one for each level above
+	t.made = append(t.made[max(0, len(t.made)-7):], dir) // eight is enough for the directories in use at one time
 	return nil
 }
 
-// replaceEdge writes the edge file anew for a bundle, with the entries in memory.
+// replaceEdge rewrites the edge file for the given bundle number, from the entries in memory.
 func (t *Store) replaceEdge(number uint64) error {
 	if t.edge != nil {
 		old := t.edge
-		t.edge = nil // closed once, whatever comes
+		t.edge = nil // never close it twice, even if a later step fails
 		if err := old.Close(); err != nil {
 			return err
 		}
@@ -327,7 +333,7 @@ func (t *Store) readFile(tile tlog.Tile) ([]byte, error) {
 	return data, nil
 }
 
-// ReadTile implements tlog.TileReader for any tile of the log as far as it is appended.
+// ReadTile implements tlog.TileReader for all hash tiles and entry bundles that have been appended.
 func (t *Store) ReadTile(tile tlog.Tile) ([]byte, error) {
 	if tile.Level < 0 {
 		data, _, err := t.bundle(tile)
@@ -345,15 +351,15 @@ func (t *Store) ReadTile(tile tlog.Tile) ([]byte, error) {
 	return data[:tile.Width*32], nil
 }
 
-// atEdge returns the entries of a bundle that is not a file yet, as far as there are any.
+// atEdge returns the entries in memory, and reports whether they belong to the bundle with the given index.
 func (t *Store) atEdge(index uint64) (entries [][]byte, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.entries, t.number == index
 }
 
-// bundle returns the first Width entries of a bundle, and their bytes as they are served. They share memory, if they
-// are of a file: one entry keeps all of it.
+// bundle returns the first tile.Width entries of a bundle, both encoded and split. If the bundle was read from a file,
+// the results share one buffer, so keeping one entry keeps the whole bundle in memory.
 func (t *Store) bundle(tile tlog.Tile) (data []byte, entries [][]byte, err error) {
 	entries, edge := t.atEdge(tile.Index)
 	if !edge {
@@ -375,8 +381,10 @@ func (t *Store) bundle(tile tlog.Tile) (data []byte, entries [][]byte, err error
 	return data, entries, err
 }
 
-// Entry returns one leaf. Unless its bundle was read recently, Entry reads the whole bundle, which may be 16 MiB. It
-// therefore limits the concurrent reads, and returns a copy that does not keep the bundle in memory.
+// Entry returns the log entry at index, or ledger.ErrNotFound. The caller must not modify it.
+//
+// Unless its bundle was read recently, Entry reads the whole bundle, which may be 16 MiB. It therefore limits
+// concurrent reads, and returns a copy that does not keep the bundle in memory.
 func (t *Store) Entry(index uint64) ([]byte, error) {
 	at, i := index/tlog.TileWidth, int(index%tlog.TileWidth)
 	if entries, ok := t.atEdge(at); ok {
@@ -388,8 +396,8 @@ func (t *Store) Entry(index uint64) ([]byte, error) {
 	if entries := t.recent.get(at); entries != nil {
 		return bytes.Clone(entries[i]), nil
 	}
-	t.single <- struct{}{}
-	defer func() { <-t.single }()
+	t.entryReads <- struct{}{}
+	defer func() { <-t.entryReads }()
 	_, entries, err := t.bundle(tlog.Tile{Level: tlog.EntriesLevel, Index: at, Width: tlog.TileWidth})
 	if err != nil {
 		return nil, err
@@ -398,13 +406,13 @@ func (t *Store) Entry(index uint64) ([]byte, error) {
 	return bytes.Clone(entries[i]), nil
 }
 
-// Root is the root of the tree of what was appended.
+// Root returns the Merkle root of all appended entries. It must not be called concurrently with Append.
 func (t *Store) Root() tlog.Hash { return t.tree.Root() }
 
-// Frontier is the right edge of the same tree. Not while Append runs.
+// Frontier returns the right edge of the tree. It must not be called concurrently with Append.
 func (t *Store) Frontier() tlog.Frontier { return t.tree.Frontier() }
 
-// Close ends it; nothing may be asked any more.
+// Close closes the store, which must not be used afterwards.
 func (t *Store) Close() error {
 	if t.edge == nil {
 		return nil

@@ -6,8 +6,9 @@ import (
 	"math"
 )
 
-// AppendBundleEntry appends an entry to a bundle: a big-endian u16 length and the entry (c2sp.org/tlog-tiles, "Log
-// entries"). An entry has at most 65,535 bytes; of a longer one nothing is written.
+// AppendBundleEntry appends an entry to a bundle, as a big-endian 16-bit length followed by the entry
+// (c2sp.org/tlog-tiles, "Log entries"). If the entry is longer than 65,535 bytes, it returns dst unchanged and an
+// error.
 func AppendBundleEntry(dst, entry []byte) ([]byte, error) {
 	if len(entry) > math.MaxUint16 {
 		return dst, fmt.Errorf("appending to a bundle: an entry of %d bytes, at most %d fit", len(entry), math.MaxUint16)
@@ -16,8 +17,8 @@ func AppendBundleEntry(dst, entry []byte) ([]byte, error) {
 	return append(dst, entry...), nil
 }
 
-// SplitBundle takes a bundle apart. The entries share memory with data. A bundle has at most 256 entries; the caller
-// compares their number with the tile's width.
+// SplitBundle splits a bundle into its entries, which share memory with data. It rejects a bundle with more than 256
+// entries. The caller must check that their number matches the tile's width.
 func SplitBundle(data []byte) ([][]byte, error) {
 	var entries [][]byte
 	for len(data) > 0 {
@@ -25,7 +26,7 @@ func SplitBundle(data []byte) ([][]byte, error) {
 			return nil, fmt.Errorf("splitting a bundle: more than %d entries", TileWidth)
 		}
 		if len(data) < 2 {
-			return nil, fmt.Errorf("splitting a bundle: entry %d: half a length", len(entries))
+			return nil, fmt.Errorf("splitting a bundle: entry %d: the length field is truncated", len(entries))
 		}
 		n := int(binary.BigEndian.Uint16(data))
 		if n > len(data)-2 {

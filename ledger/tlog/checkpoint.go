@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	// MaxNote bounds a signed checkpoint, in bytes.
+	// MaxNote is the maximum size of a signed checkpoint, in bytes.
 	MaxNote = 64 << 10
 
-	// maxSignatures bounds a note's signature lines; golang.org/x/mod stops at the same number.
+	// maxSignatures is the maximum number of signature lines in a note. golang.org/x/mod has the same limit.
 	maxSignatures = 100
 
 	signaturePrefix = "— " // em dash (U+2014) and a space
 	keyIDSize       = 4
 )
 
-// Checkpoint says which tree a log has (c2sp.org/tlog-checkpoint).
+// A Checkpoint identifies a log's Merkle tree at one size (c2sp.org/tlog-checkpoint).
 type Checkpoint struct {
 	Origin string // the log's name: non-empty, no spaces, no +, at most 255 bytes
 	Size   uint64 // number of leaves, at most 2^63-1
 	Root   Hash
 }
 
-// Body is the text that log signatures and cosignatures cover: origin, size and root, a line each, and never an
-// extension line.
+// Body returns the text that log signatures and cosignatures cover. It has one line each for the origin, size and root,
+// and no extension lines.
 func (c Checkpoint) Body() string {
 	return c.Origin + "\n" + strconv.FormatUint(c.Size, 10) + "\n" + base64.StdEncoding.EncodeToString(c.Root[:]) + "\n"
 }
@@ -41,11 +41,11 @@ func (c Checkpoint) Body() string {
 type Signature struct {
 	Name  string
 	ID    uint32
-	Bytes []byte // 64 bytes of a log, 8 + 64 of a cosigner; other signers' may have any length but 0
+	Bytes []byte // 64 bytes for a log signature, 72 for a cosignature, any non-zero length for other types
 }
 
-// FormatNote is the signed note: body, empty line, and the signature lines in the order given. ParseNote reads it back
-// if the checkpoint and the names are valid and there is a signature.
+// FormatNote returns a signed note: the checkpoint's body, an empty line, and the signature lines in the given order.
+// [ParseNote] accepts the result if the checkpoint and the key names are valid and sigs is not empty.
 func FormatNote(c Checkpoint, sigs []Signature) []byte {
 	var b bytes.Buffer
 	b.WriteString(c.Body())
@@ -58,9 +58,10 @@ func FormatNote(c Checkpoint, sigs []Signature) []byte {
 	return b.Bytes()
 }
 
-// ParseNote takes a signed checkpoint apart, without verifying anything: until Policy.Verify has, nothing it returns is
-// worth more than the place it came from. It accepts what FormatNote gives and nothing else: at most 64 KiB, 1 to 100
-// signatures, no extension lines. A refusal is reason.BadCheckpoint.
+// ParseNote parses a signed checkpoint. It verifies no signatures, so use [Policy.Verify] before trusting the result.
+//
+// It accepts only the output of [FormatNote], with at most MaxNote bytes and 1 to 100 signatures. An error has the code
+// reason.BadCheckpoint.
 func ParseNote(note []byte) (Checkpoint, []Signature, error) {
 	c, sigs, err := parseNote(note)
 	if err != nil {
@@ -105,8 +106,8 @@ func parseNote(note []byte) (Checkpoint, []Signature, error) {
 	return c, sigs, nil
 }
 
-// ParseBody is the inverse of Body and accepts nothing else: what somebody keeps for himself of a checkpoint that he
-// verified. A refusal is reason.BadCheckpoint.
+// ParseBody is the inverse of [Checkpoint.Body] and accepts no other encoding. It is meant for reading back a
+// checkpoint that the caller verified and stored earlier. An error has the code reason.BadCheckpoint.
 func ParseBody(body []byte) (Checkpoint, error) {
 	text, ok := strings.CutSuffix(string(body[:min(len(body), MaxNote)]), "\n")
 	c, err := parseBody(text)

@@ -7,19 +7,21 @@ import (
 	"slices"
 )
 
-// ChunkTree is the Merkle tree (RFC 6962 section 2.1) over chunks that change and are added to, such as status chunks;
-// its leaves are LeafHash of the chunks. A tree never changes: Overlay gives a new one that shares every unchanged
-// node, so that pending states can be stacked on the final one and dropped. Safe for concurrent use. The zero value is
-// empty.
+// A ChunkTree is a Merkle tree (RFC 6962 section 2.1) over chunks that can be replaced and appended, such as status
+// chunks. Its leaves are the [LeafHash] values of the chunks.
 //
-// A tree of n chunks takes about 96 bytes per chunk, an overlay about 50*log2(n) bytes per changed chunk.
+// A ChunkTree is immutable and safe for concurrent use. [ChunkTree.Overlay] returns a new tree that shares all
+// unchanged nodes, so pending states can be built on the final state and discarded cheaply. The zero value is an empty
+// tree.
+//
+// A tree of n chunks uses about 96 bytes per chunk. An overlay uses about 50*log2(n) bytes per changed chunk.
 type ChunkTree struct {
 	root *chunkNode // nil when empty
 	n    uint64
 }
 
-// chunkNode is a node over some number of chunks, split as RFC 6962 splits them; that number follows from its place. A
-// leaf has no children.
+// A chunkNode is the root of a subtree, split as in RFC 6962. The size of the subtree is not stored, because it follows
+// from the node's position. A leaf has no children.
 type chunkNode struct {
 	hash        Hash
 	left, right *chunkNode
@@ -30,7 +32,7 @@ type chunkChange struct {
 	hash  Hash
 }
 
-// NewChunkTree builds the tree over leaf hashes.
+// NewChunkTree returns the tree with the given leaf hashes.
 func NewChunkTree(hashes []Hash) *ChunkTree {
 	changes := make([]chunkChange, len(hashes))
 	for i, h := range hashes {
@@ -39,9 +41,11 @@ func NewChunkTree(hashes []Hash) *ChunkTree {
 	return (&ChunkTree{}).apply(changes, uint64(len(hashes)))
 }
 
-// Overlay is the tree of n chunks in which the leaf hashes of changes replace those of t; t stays as it is. Trees only
-// grow: n is at least t.Len(), and changes has a hash for every chunk that is added. Anything else is a mistake of the
-// caller's and panics. It takes about log2(n) hashes per change.
+// Overlay returns a tree of n chunks that is t with the leaf hashes in changes replaced or added. It does not modify t.
+// It computes about log2(n) hashes per change.
+//
+// Overlay panics if n is less than t.Len(), if changes lacks a hash for an added chunk, or if it has an index of n or
+// more.
 func (t *ChunkTree) Overlay(changes map[uint64]Hash, n uint64) *ChunkTree {
 	sorted := make([]chunkChange, 0, len(changes))
 	for _, i := range slices.Sorted(maps.Keys(changes)) {
@@ -50,7 +54,7 @@ func (t *ChunkTree) Overlay(changes map[uint64]Hash, n uint64) *ChunkTree {
 	return t.apply(sorted, n)
 }
 
-// apply is Overlay for changes in order of index.
+// apply implements Overlay for changes that are sorted by index.
 func (t *ChunkTree) apply(changes []chunkChange, n uint64) *ChunkTree {
 	if n < t.n {
 		panic(fmt.Sprintf("tlog: a tree of %d chunks cannot shrink to %d", t.n, n))
@@ -65,8 +69,9 @@ func (t *ChunkTree) apply(changes []chunkChange, n uint64) *ChunkTree {
 	return &ChunkTree{root: t.root.update(t.n, n, 0, changes), n: n}
 }
 
-// update is the node over the n chunks from first on, with changes applied. c is the node over the first old of these
-// chunks, nil if there is none; all changes lie within, and they name every chunk from old on.
+// update returns the node for the n chunks that start at index first, with changes applied. c is the existing node for
+// the first old of these chunks, or nil if old is 0. All changes must be in this range, and they must include every
+// added chunk.
 func (c *chunkNode) update(old, n, first uint64, changes []chunkChange) *chunkNode {
 	if len(changes) == 0 {
 		return c // nothing added, so old == n
@@ -87,16 +92,16 @@ func (c *chunkNode) update(old, n, first uint64, changes []chunkChange) *chunkNo
 	return &chunkNode{hash: NodeHash(left.hash, right.hash), left: left, right: right}
 }
 
-// searchChange is the position of the first change whose index is at least i.
+// searchChange returns the position of the first change whose index is at least i.
 func searchChange(changes []chunkChange, i uint64) int {
 	at, _ := slices.BinarySearchFunc(changes, i, func(c chunkChange, i uint64) int { return cmp.Compare(c.index, i) })
 	return at
 }
 
-// Len is the number of chunks.
+// Len returns the number of chunks.
 func (t *ChunkTree) Len() uint64 { return t.n }
 
-// Root is the root over all chunks.
+// Root returns the tree's root hash.
 func (t *ChunkTree) Root() Hash {
 	if t.root == nil {
 		return Root(nil)
@@ -104,13 +109,14 @@ func (t *ChunkTree) Root() Hash {
 	return t.root.hash
 }
 
-// Leaf is the leaf hash of chunk i, which must exist.
+// Leaf returns the leaf hash of chunk i. It panics if i is out of range.
 func (t *ChunkTree) Leaf(i uint64) Hash {
 	leaf, _ := t.descend(i)
 	return leaf
 }
 
-// Path is the audit path of chunk i, which must exist, from the leaf's sibling upwards (RFC 6962 section 2.1.1).
+// Path returns the audit path of chunk i, from the leaf's sibling upwards (RFC 6962 section 2.1.1). It panics if i is
+// out of range.
 func (t *ChunkTree) Path(i uint64) []Hash {
 	_, path := t.descend(i)
 	return path

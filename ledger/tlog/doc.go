@@ -1,19 +1,20 @@
-// Package tlog is the transparency log as bytes and hashes: Merkle trees, tiles, checkpoints, cosignatures,
-// policies and proofs. It knows no PKI: an entry is a string of bytes, a member a name and a key.
+// Package tlog implements the data structures of a transparency log: Merkle trees, tiles, checkpoints, cosignatures,
+// trust policies and proofs. It knows nothing about certificates. An entry is a byte string, and a member is a name and
+// a key.
 //
-// It promises the exact formats of these specifications, in the restricted forms that docs/reference/formats/README.md states:
+// The package follows these specifications, with the restrictions that are stated in docs/reference/formats:
 //
-//   - RFC 6962 section 2.1: tree hash, audit path, consistency proof, with SHA-256 (verified by the algorithms of
-//     RFC 9162 sections 2.1.3.2 and 2.1.4.2)
-//   - c2sp.org/tlog-tiles: tiles of 256 hashes, entry bundles, their paths
-//   - c2sp.org/signed-note and c2sp.org/tlog-checkpoint: no extension lines; Ed25519 (type 0x01)
-//   - c2sp.org/tlog-cosignature: Ed25519 (type 0x04)
-//   - c2sp.org/tlog-policy: all logs of one origin, one witness or one flat group, and more than two thirds of it
-//   - c2sp.org/tlog-proof
+//   - RFC 6962 section 2.1: tree hashes, audit paths and consistency proofs with SHA-256. They are verified as in RFC
+//     9162 sections 2.1.3.2 and 2.1.4.2.
+//   - c2sp.org/tlog-tiles: tiles of 256 hashes, entry bundles and their paths.
+//   - c2sp.org/signed-note and c2sp.org/tlog-checkpoint: Ed25519 signatures (type 0x01), without extension lines.
+//   - c2sp.org/tlog-cosignature: Ed25519 cosignatures (type 0x04).
+//   - c2sp.org/tlog-policy: one origin, one witness or one flat group, and a quorum of more than two thirds.
+//   - c2sp.org/tlog-proof.
 //
-// Every parser accepts one encoding only: what it accepts, Format gives back byte for byte (policies excepted,
-// where blank lines, comments and white space are free). Sizes are checked before anything is allocated.
-// Refusals that a verifier reports are *reason.Error.
+// Each parser accepts only the canonical encoding, so formatting a parsed value reproduces the input. Policies are the
+// exception, because they may contain blank lines, comments and extra white space. Parsers check sizes before they
+// allocate. Errors that a verifier reports to its user have the type *reason.Error.
 //
-// It must never trust less than a quorum, do I/O of its own, or read a clock: times are passed in and given out.
+// The package never trusts a checkpoint without a quorum of cosignatures. It does no I/O and reads no clock.
 package tlog

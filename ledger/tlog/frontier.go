@@ -5,23 +5,22 @@ import (
 	"math/bits"
 )
 
-// Frontier is the right edge of a tree: enough to append leaves and to know the root, nothing else. The zero
-// value is the empty tree. It is a plain value of about 2 KiB: an assignment makes an independent copy, and two
-// frontiers of the same tree are equal under ==.
+// A Frontier is the right edge of a Merkle tree, which is enough to append leaves and compute the root. The zero value
+// is the empty tree. A Frontier is a plain value of about 2 KiB, so it can be copied by assignment and compared with
+// ==.
 type Frontier struct {
 	size uint64
-	// edge[l] is the root of the complete subtree of 2^l leaves that bit l of size stands for; zero when that
-	// bit is not set.
+	// If bit l of size is set, edge[l] is the root of the corresponding complete subtree of 2^l leaves. Otherwise it is
+	// zero.
 	edge [63]Hash
 }
 
-// Append adds a leaf hash at the right end. One NodeHash on average, 62 at most. It panics when the tree has maxSize
-// leaves (2^63-1), which no log reaches: leaves are added one by one, and a size from outside only says how large
-// another tree is.
+// Append appends a leaf hash to the tree. It computes one node hash on average and 62 at most. It panics if the tree
+// already has 2^63-1 leaves, which cannot happen by appending leaves one at a time.
 func (f *Frontier) Append(leaf Hash) { f.add(leaf, nil) }
 
-// add appends a leaf and calls completed, if not nil, for every subtree that the leaf completes, from the leaf
-// itself (level 0) upwards; a subtree of level l has 2^l leaves.
+// add appends a leaf. If completed is not nil, add calls it for each subtree that the leaf completes, starting with the
+// leaf itself at level 0. A subtree at level l has 2^l leaves.
 func (f *Frontier) add(leaf Hash, completed func(level int, root Hash)) {
 	if f.size >= maxSize {
 		panic("tlog: the tree is full")
@@ -41,10 +40,10 @@ func (f *Frontier) add(leaf Hash, completed func(level int, root Hash)) {
 	f.size++
 }
 
-// Size is the number of leaves.
+// Size returns the number of leaves.
 func (f *Frontier) Size() uint64 { return f.size }
 
-// Root is the tree's root, RFC 6962 section 2.1.
+// Root returns the tree's root hash (RFC 6962 section 2.1).
 func (f *Frontier) Root() Hash {
 	if f.size == 0 {
 		return sha256.Sum256(nil)
@@ -59,5 +58,5 @@ func (f *Frontier) Root() Hash {
 	return root
 }
 
-// Clone is an independent copy.
+// Clone returns an independent copy of f.
 func (f *Frontier) Clone() Frontier { return *f }

@@ -2,12 +2,12 @@ package tlog
 
 import "strings"
 
-// LogNumber takes the origin of a channel's log apart: <consortium>/<channel>/<log number>, the number decimal, without
-// leading zeros, of at most 64 bits. channel is what comes before the number, the last slash included. An origin of
-// another form is that of one log, which has no number.
+// LogNumber splits an origin of the form <consortium>/<channel>/<log number>. channel is the text before the number,
+// including the last slash. The number must be decimal, have no leading zeros and fit in 64 bits. ok is false for any
+// other origin, which names a single unnumbered log.
 //
-// A channel has one tree, whose logs are numbered: after a dishonest leader the members seal a log and go on under the
-// next number. So whoever trusts the members of a channel trusts what they sign under any number.
+// All logs of a channel share one Merkle tree. To recover from a dishonest leader, the members seal the current log and
+// continue under the next number. A verifier that trusts the members therefore accepts checkpoints with any log number.
 func LogNumber(origin string) (channel string, number uint64, ok bool) {
 	at := strings.LastIndexByte(origin, '/') + 1
 	channel = origin[:at]
@@ -19,8 +19,8 @@ func LogNumber(origin string) (channel string, number uint64, ok bool) {
 	return channel, number, err == nil
 }
 
-// Covers reports whether a checkpoint of this origin may be one that the policy trusts: it is the policy's, whatever
-// the numbers of the two logs.
+// Covers reports whether the policy applies to checkpoints with the given origin. The origin must equal p.Origin or
+// differ from it only in the log number.
 func (p *Policy) Covers(origin string) bool {
 	if origin == p.Origin {
 		return true
@@ -30,7 +30,7 @@ func (p *Policy) Covers(origin string) bool {
 	return ok1 && ok2 && ours == its
 }
 
-// Log is the number of the log that a checkpoint is of; 0 when its origin has none.
+// Log returns the log number in the checkpoint's origin, or 0 if the origin has none.
 func (c Checkpoint) Log() uint64 {
 	_, number, _ := LogNumber(c.Origin)
 	return number

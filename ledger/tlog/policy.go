@@ -10,59 +10,65 @@ import (
 )
 
 const (
-	// MaxMembers bounds a policy's witnesses.
+	// MaxMembers is the maximum number of witnesses in a policy.
 	MaxMembers = 16
 
-	// maxLogs bounds a policy's logs: each member's log key, and room while keys change.
+	// maxLogs is the maximum number of log keys in a policy. It allows two per member, for key rotation.
 	maxLogs = 2 * MaxMembers
 
-	// maxURL bounds a URL, in bytes, so that the largest policy fits in MaxPolicy.
+	// maxURL is the maximum length of a URL, in bytes. It ensures that the largest policy fits in MaxPolicy.
 	maxURL = 512
 )
 
-// Policy says when a checkpoint is trusted: any log key signed it and a quorum of the members cosigned it
-// (c2sp.org/tlog-policy). Which of a channel's logs its origin numbers does not matter here (LogNumber); other readers
-// of the file see the one. The form is restricted: all logs have one origin, all witnesses are in the one quorum, and
-// the quorum is more than two thirds of them. No public key and no key name serves twice, so that nobody counts twice.
+// A Policy is a trust policy (c2sp.org/tlog-policy). It trusts a checkpoint that one of the log keys signed and a
+// quorum of the witnesses cosigned. The witnesses are the consortium's members.
+//
+// Only a subset of the format is supported. All logs have the same origin, all witnesses are in one group, and the
+// quorum is more than two thirds of them. Public keys and witness key names are unique, so that no member counts twice.
+//
+// This package applies a policy to all logs of its channel (see [LogNumber]). Other tools apply it only to the origin
+// in the file.
 type Policy struct {
-	Origin    string // of the log, or one of the channel's logs: the name of every log key
+	Origin    string // the name of every log key
 	Logs      []PolicyLog
 	Witnesses []PolicyWitness
 	Quorum    int // how many of the witnesses must cosign
 
-	// What our own comment lines say (policyterms.go); other readers of the file do not see it.
-	Set     *PolicySet // the member set that the file is of; nil: it does not say, and no newer one can be reached from it
-	Expires int64      // seconds since 1970 after which it is not to be trusted; 0: never
+	// These fields come from "# quorate:" comment lines, which other tools ignore. See policyterms.go.
+	Set     *PolicySet // the member set that the policy represents; if nil, later sets cannot be verified
+	Expires int64      // expiry in seconds since 1970; 0 means never
 }
 
-// PolicyLog is a log line.
+// A PolicyLog is a "log" line of a policy.
 type PolicyLog struct {
 	Key VKey   // TypeLog
 	URL string // optional; http or https
 }
 
-// PolicyWitness is a witness line: a member, by its cosigning key.
+// A PolicyWitness is a "witness" line of a policy. It gives a member's cosigning key.
 type PolicyWitness struct {
 	Name string // the member's name within the policy
 	Key  VKey   // TypeCosignature
 	URL  string // optional; http or https
 }
 
-// N is the number of members.
+// N returns the number of members.
 func (p *Policy) N() int { return len(p.Witnesses) }
 
-// F is the number of members that may be dishonest or silent: n - q.
+// F returns the number of members that may be dishonest or unavailable, which is N minus the quorum.
 func (p *Policy) F() int { return len(p.Witnesses) - p.Quorum }
 
-// Same reports whether two policies trust the same keys, by the same quorum; URLs and terms apart.
+// Same reports whether two policies have the same origin, quorum, keys and witness names, in the same order. It ignores
+// URLs, Set and Expires.
 func (p *Policy) Same(o *Policy) bool {
 	logs := func(a, b PolicyLog) bool { return a.Key.String() == b.Key.String() }
 	witnesses := func(a, b PolicyWitness) bool { return a.Name == b.Name && a.Key.String() == b.Key.String() }
 	return p.Origin == o.Origin && p.Quorum == o.Quorum && slices.EqualFunc(p.Logs, o.Logs, logs) && slices.EqualFunc(p.Witnesses, o.Witnesses, witnesses)
 }
 
-// Check refuses a policy that ParsePolicy would not give, with reason.PolicyBreaksQuorum if the quorum is not more than
-// two thirds (3q > 2n) and with reason.BadPolicy otherwise. Verify does it by itself.
+// Check checks that p is a policy that [ParsePolicy] could have returned. The error has the code
+// reason.PolicyBreaksQuorum if the quorum is not more than two thirds of the witnesses, and reason.BadPolicy otherwise.
+// [Policy.Verify] calls Check.
 func (p *Policy) Check() error {
 	if err := p.check(); err != nil {
 		return reason.New(reason.BadPolicy, "%v", err)
@@ -86,7 +92,7 @@ func (p *Policy) check() error {
 	if p.Quorum < 0 || p.Quorum > len(p.Witnesses) {
 		return fmt.Errorf("a quorum of %d of %d witnesses", p.Quorum, len(p.Witnesses))
 	}
-	public := make(map[string]bool) // keys of both kinds: a key makes one kind of statement
+	public := make(map[string]bool) // shared by logs and witnesses, so that no key is used for both
 	for _, l := range p.Logs {
 		if err := checkPolicyKey(l.Key, TypeLog, l.URL, public); err != nil {
 			return fmt.Errorf("log: %w", err)
@@ -108,14 +114,14 @@ func (p *Policy) check() error {
 			return fmt.Errorf("two witnesses named %s", w.Name)
 		}
 		if cosigners[w.Key.Name] {
-			return fmt.Errorf("two witnesses with keys of %s", w.Key.Name)
+			return fmt.Errorf("two witnesses have keys named %s", w.Key.Name)
 		}
 		names[w.Name], cosigners[w.Key.Name] = true, true
 	}
 	return nil
 }
 
-// urlForm is a grammar of our own: no two libraries agree on what else is a URL.
+// urlForm defines the accepted URLs explicitly, because URL libraries disagree about unusual forms.
 var urlForm = regexp.MustCompile(`^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?([/?][!"$-~]*)?$`)
 
 // checkPolicyKey checks the key and URL of a line, and adds the key to those seen.
@@ -145,7 +151,7 @@ func checkPolicyKey(v VKey, typ byte, rawURL string, seen map[string]bool) error
 	return nil
 }
 
-// checkPolicyName refuses what cannot name a witness or a group.
+// checkPolicyName checks that name is a valid name for a witness or a group.
 func checkPolicyName(name string) error {
 	switch name {
 	case "log", "witness", "group", "quorum", "all", "any", "none":
@@ -157,18 +163,18 @@ func checkPolicyName(name string) error {
 	return checkToken(name)
 }
 
-// checkToken refuses a word that parsers split in different ways, or that the specification has no place for.
+// checkToken rejects a word that the specification does not allow or that parsers would split differently.
 func checkToken(s string) error {
 	if !validName(strings.ReplaceAll(s, "+", "")) {
 		return fmt.Errorf("%q has a space or control character", s)
 	}
-	if strings.ContainsAny(s, "#\x7f") { // some parsers see a comment in every #
+	if strings.ContainsAny(s, "#\x7f") { // some parsers treat every # as the start of a comment
 		return fmt.Errorf("%q has a # or control character", s)
 	}
 	return nil
 }
 
-// Format is the one canonical text of a policy that Check accepts; logs and witnesses keep their order.
+// Format returns the canonical text of the policy, which must pass [Policy.Check]. Logs and witnesses keep their order.
 func (p *Policy) Format() []byte {
 	var b strings.Builder
 	line := func(words ...string) { b.WriteString(strings.TrimRight(strings.Join(words, " "), " ") + "\n") }

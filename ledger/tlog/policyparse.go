@@ -9,13 +9,15 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// MaxPolicy bounds a policy file, in bytes.
+// MaxPolicy is the maximum size of a policy file, in bytes.
 const MaxPolicy = 64 << 10
 
-// ParsePolicy parses a policy file (c2sp.org/tlog-policy) of the restricted form: log lines of one origin, and as
-// quorum either the only witness or one group of all witnesses. Blank lines, comment lines, spaces and tabs are free,
-// but for comment lines that begin with "# quorate:", which are terms (policyterms.go); a '#' that does not begin a
-// line is refused, because parsers disagree on it. A refusal is reason.BadPolicy or reason.PolicyBreaksQuorum.
+// ParsePolicy parses a trust policy file (c2sp.org/tlog-policy). All log lines must have the same origin. The quorum
+// must be either the only witness or one group of all witnesses.
+//
+// Blank lines, comment lines and extra spaces and tabs are ignored, except that comments starting with "# quorate:" set
+// Policy.Set and Policy.Expires. A '#' elsewhere in a line is rejected, because parsers disagree about its meaning. An
+// error has the code reason.BadPolicy or reason.PolicyBreaksQuorum.
 func ParsePolicy(data []byte) (*Policy, error) {
 	p, err := parsePolicy(data)
 	if err != nil {
@@ -59,13 +61,13 @@ func parsePolicy(data []byte) (*Policy, error) {
 	return parser.finish()
 }
 
-// policyParser is what the lines so far said.
+// policyParser holds the state from the lines that have been parsed so far.
 type policyParser struct {
 	policy    Policy
-	group     string   // its name, "" before there is one
-	members   []string // of the group
-	threshold int      // of the group
-	quorum    string   // the name in the quorum line, "" before there is one
+	group     string   // the group's name, or "" if none is defined yet
+	members   []string // the group's members
+	threshold int      // the group's threshold
+	quorum    string   // the name in the quorum line, or "" if there is none yet
 }
 
 func (p *policyParser) line(words []string) error {
@@ -83,7 +85,7 @@ func (p *policyParser) line(words []string) error {
 	}
 }
 
-// log <vkey> [<url>]
+// log parses the arguments of "log <vkey> [<url>]".
 func (p *policyParser) log(args []string) error {
 	if len(args) < 1 || len(args) > 2 {
 		return errors.New("want: log <vkey> [<url>]")
@@ -99,7 +101,7 @@ func (p *policyParser) log(args []string) error {
 	return nil
 }
 
-// witness <name> <vkey> [<url>]
+// witness parses the arguments of "witness <name> <vkey> [<url>]".
 func (p *policyParser) witness(args []string) error {
 	if len(args) < 2 || len(args) > 3 {
 		return errors.New("want: witness <name> <vkey> [<url>]")
@@ -115,7 +117,7 @@ func (p *policyParser) witness(args []string) error {
 	return nil
 }
 
-// group <name> all|any|<k> <name>...
+// defineGroup parses the arguments of "group <name> all|any|<k> <name>...".
 func (p *policyParser) defineGroup(args []string) error {
 	if len(args) < 3 {
 		return errors.New("want: group <name> all|any|<k> <name> and more names")
@@ -151,7 +153,7 @@ func (p *policyParser) defineGroup(args []string) error {
 	return nil
 }
 
-// quorum <name>
+// defineQuorum parses the arguments of "quorum <name>".
 func (p *policyParser) defineQuorum(args []string) error {
 	if len(args) != 1 {
 		return errors.New("want: quorum <name>")
@@ -166,7 +168,7 @@ func (p *policyParser) defineQuorum(args []string) error {
 	return nil
 }
 
-// finish settles the quorum: Check says whether it suffices.
+// finish resolves the quorum line and returns the policy. Policy.Check then decides whether the quorum is large enough.
 func (p *policyParser) finish() (*Policy, error) {
 	counted := p.members
 	switch p.quorum {
@@ -180,7 +182,7 @@ func (p *policyParser) finish() (*Policy, error) {
 		counted = []string{p.quorum}
 		p.policy.Quorum = 1
 		if p.group != "" {
-			return nil, errors.New("a group that is not the quorum")
+			return nil, errors.New("the policy defines a group that its quorum line does not use")
 		}
 	}
 	if len(counted) != len(p.policy.Witnesses) {
@@ -189,7 +191,7 @@ func (p *policyParser) finish() (*Policy, error) {
 	return &p.policy, nil
 }
 
-// checkNew refuses a name that is no name or taken.
+// checkNew checks that name is valid and not yet defined.
 func (p *policyParser) checkNew(name string) error {
 	if err := checkPolicyName(name); err != nil {
 		return err
@@ -204,7 +206,7 @@ func (p *policyParser) isWitness(name string) bool {
 	return slices.ContainsFunc(p.policy.Witnesses, func(w PolicyWitness) bool { return w.Name == name })
 }
 
-// optional is the i-th word, "" if there are fewer.
+// optional returns words[i], or "" if there are not enough words.
 func optional(words []string, i int) string {
 	if i < len(words) {
 		return words[i]

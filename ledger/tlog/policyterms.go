@@ -9,17 +9,16 @@ import (
 	"time"
 )
 
-// Terms: what a policy file says that c2sp.org/tlog-policy has no line for. They are comment lines,
+// Terms extend c2sp.org/tlog-policy with two settings that it lacks:
 //
 //	# quorate: member-set <number> <SHA-256 of the document, 64 hex digits>
 //	# quorate: expires <time, RFC 3339, UTC, whole seconds>
 //
-// because every reader of the specification skips comments, and refuses keywords that it does not know: the same file
-// stays good for stock tools, which cannot follow a member set to the next one and do not look at an expiry anyway. A
-// comment that begins with "quorate:" and is not exactly a term is refused, so that a slip of the pen does not make a
-// policy that never expires.
+// They are comments because other parsers skip comments but reject unknown keywords. The same file therefore works with
+// standard tools. A comment that starts with "quorate:" but is not a valid term is rejected, so that a typing mistake
+// cannot produce a policy that never expires.
 
-// PolicySet names a member-set document.
+// A PolicySet identifies a member-set document by its number and its SHA-256.
 type PolicySet struct {
 	Number uint64
 	Hash   Hash
@@ -27,7 +26,7 @@ type PolicySet struct {
 
 const termPrefix = "quorate:"
 
-// comment takes a comment line, which may be a term.
+// comment parses a comment line, and applies it to p if it is a term.
 func (p *Policy) comment(line string, words []string) error {
 	text := strings.ToLower(strings.TrimLeft(strings.TrimSpace(line), "# \t"))
 	if !strings.HasPrefix(text, termPrefix) {
@@ -42,7 +41,7 @@ func (p *Policy) comment(line string, words []string) error {
 	case len(args) == 2 && args[0] == "expires":
 		return p.expiryTerm(args[1])
 	}
-	return errors.New("no term that is known: want member-set or expires")
+	return errors.New("unknown term: want member-set or expires")
 }
 
 func (p *Policy) setTerm(number, hash string) error {
@@ -52,9 +51,9 @@ func (p *Policy) setTerm(number, hash string) error {
 	case p.Set != nil:
 		return errors.New("a second member-set term")
 	case err != nil || n == 0:
-		return fmt.Errorf("member set number %.40q", number)
+		return fmt.Errorf("invalid member set number %.40q", number)
 	case hexErr != nil || len(raw) != len(Hash{}) || hex.EncodeToString(raw) != hash:
-		return fmt.Errorf("member set hash %.80q", hash)
+		return fmt.Errorf("invalid member set hash %.80q", hash)
 	}
 	p.Set = &PolicySet{Number: n, Hash: Hash(raw)}
 	return nil
@@ -66,13 +65,13 @@ func (p *Policy) expiryTerm(text string) error {
 	case p.Expires != 0:
 		return errors.New("a second expires term")
 	case err != nil || t.UTC().Format(time.RFC3339) != text || t.Unix() <= 0:
-		return fmt.Errorf("expiry %.40q", text)
+		return fmt.Errorf("invalid expiry %.40q: want an RFC 3339 time in UTC", text)
 	}
 	p.Expires = t.Unix()
 	return nil
 }
 
-// formatTerms writes the terms that there are.
+// formatTerms writes the terms that are set.
 func (p *Policy) formatTerms(line func(words ...string)) {
 	if p.Set != nil {
 		line("#", termPrefix, "member-set", strconv.FormatUint(p.Set.Number, 10), hex.EncodeToString(p.Set.Hash[:]))
@@ -82,5 +81,5 @@ func (p *Policy) formatTerms(line func(words ...string)) {
 	}
 }
 
-// ExpiredAt reports whether a policy is past its expiry at a time, in seconds since 1970.
+// ExpiredAt reports whether the policy has expired at the given time, in seconds since 1970.
 func (p *Policy) ExpiredAt(seconds int64) bool { return p.Expires != 0 && seconds >= p.Expires }

@@ -12,28 +12,30 @@ import (
 )
 
 const (
-	// MaxExtra bounds a proof's extra data, in bytes: other parsers read lines of 64 KiB.
+	// MaxExtra is the maximum size of a proof's extra data, in bytes. Its base64 form fits in the 64 KiB lines that
+	// other parsers accept.
 	MaxExtra = 49_000
 
-	// MaxPath bounds an audit path: the height of a tree of 2^63-1 leaves.
+	// MaxPath is the maximum length of an audit path, which is the height of a tree of 2^63-1 leaves.
 	MaxPath = 63
 
-	// MaxProof bounds a proof file, in bytes: the checkpoint, and enough for everything else at its limit.
+	// MaxProof is the maximum size of a proof file, in bytes. It allows for the largest checkpoint, path and extra
+	// data.
 	MaxProof = MaxNote + (70 << 10)
 
 	proofHeader = "c2sp.org/tlog-proof@v1"
 )
 
-// Proof says that an entry is in a log (c2sp.org/tlog-proof): where, the audit path, and a signed checkpoint of the
-// tree.
+// A Proof shows that an entry is in a log (c2sp.org/tlog-proof). It consists of the entry's index, its audit path and a
+// signed checkpoint.
 type Proof struct {
-	Extra []byte // 1 to 49,000 bytes, not authenticated by anything; nil or empty is absent
-	Index uint64 // of the entry, from 0
-	Path  []Hash // from the leaf's sibling upwards, at most 63
-	Note  []byte // the signed checkpoint as ParseNote reads it
+	Extra []byte // optional and unauthenticated; at most MaxExtra bytes
+	Index uint64 // zero-based index of the entry
+	Path  []Hash // audit path from the leaf's sibling upwards; at most MaxPath hashes
+	Note  []byte // the signed checkpoint; see ParseNote
 }
 
-// Format is the proof file.
+// Format returns the proof in the tlog-proof file format.
 func (p *Proof) Format() []byte {
 	var b bytes.Buffer
 	b.WriteString(proofHeader + "\n")
@@ -49,8 +51,8 @@ func (p *Proof) Format() []byte {
 	return b.Bytes()
 }
 
-// ParseProof is the inverse of Format and accepts nothing else. It verifies nothing: Verify does. A refusal is
-// reason.BadProofFile, or reason.BadCheckpoint if only the checkpoint in it is malformed.
+// ParseProof is the inverse of [Proof.Format] and accepts no other encoding. It does not verify the proof. An error has
+// the code reason.BadProofFile, or reason.BadCheckpoint if only the checkpoint is malformed.
 func ParseProof(data []byte) (*Proof, error) {
 	p, err := parseProof(data)
 	if err != nil {
@@ -118,7 +120,7 @@ func parseExtra(encoded string) ([]byte, error) {
 		return nil, err
 	}
 	if len(extra) == 0 {
-		return nil, errors.New("empty: without extra data there is no such line")
+		return nil, errors.New("the line is empty; omit it if there is no extra data")
 	}
 	if len(extra) > MaxExtra {
 		return nil, fmt.Errorf("more than %d bytes", MaxExtra)
@@ -126,8 +128,9 @@ func parseExtra(encoded string) ([]byte, error) {
 	return extra, nil
 }
 
-// Verify decides whether trust, a Policy mostly, trusts the checkpoint and the entry with this leaf hash is in its tree
-// at p.Index. A refusal is a reason of Policy.Verify, or reason.NotIncluded. It says nothing about Extra.
+// Verify checks that trust accepts the proof's checkpoint, and that the checkpoint's tree has the hash leaf at p.Index.
+// trust is usually a *Policy. The error comes from trust or has the code reason.NotIncluded. Verify does not
+// authenticate p.Extra.
 func (p *Proof) Verify(trust NoteVerifier, leaf Hash) (*Verified, error) {
 	v, err := trust.Verify(p.Note)
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"slices"
 )
 
-// InclusionProof is the audit path of leaf index in the tree of size leaves, from the leaf's sibling upwards (RFC 6962
-// section 2.1.1). It is as good as the tiles are: whoever hands it on checks it with VerifyInclusion.
+// InclusionProof returns the audit path of the leaf at index in the tree of the given size, from the leaf's sibling
+// upwards (RFC 6962 section 2.1.1). It does not authenticate the tiles, so the caller should check the result with
+// [VerifyInclusion].
 func InclusionProof(r TileReader, index, size uint64) ([]Hash, error) {
 	if size > maxSize || index >= size {
 		return nil, fmt.Errorf("proving inclusion: leaf %d of a tree of %d leaves", index, size)
@@ -32,12 +33,12 @@ func InclusionProof(r TileReader, index, size uint64) ([]Hash, error) {
 		}
 		path = append(path, sibling)
 	}
-	slices.Reverse(path) // found from the root down
+	slices.Reverse(path) // the loop collected the hashes from the root down
 	return path, nil
 }
 
-// ConsistencyProof proves that the tree of old leaves is a prefix of the tree of size leaves (RFC 6962 section 2.1.2).
-// It is empty when old is 0 or size. It is as good as the tiles are.
+// ConsistencyProof returns the proof that the tree of old leaves is a prefix of the tree of size leaves (RFC 6962
+// section 2.1.2). The proof is empty if old is 0 or equals size. ConsistencyProof does not authenticate the tiles.
 func ConsistencyProof(r TileReader, old, size uint64) ([]Hash, error) {
 	if size > maxSize || old > size {
 		return nil, fmt.Errorf("proving consistency: from %d to %d leaves", old, size)
@@ -55,8 +56,8 @@ func ConsistencyProof(r TileReader, old, size uint64) ([]Hash, error) {
 		path = append(path, h)
 		return nil
 	}
-	// SUBPROOF(old, D[lo:hi], whole), from the root down: old stays absolute here, and whole says that the
-	// verifier knows the root of D[0:old], so that lo is still 0.
+	// This is the RFC's SUBPROOF(m, D[lo:hi], b), unrolled from the root down. Unlike m, old is an absolute size. The
+	// flag b is true while lo is 0.
 	lo, hi := uint64(0), size
 	for old != hi {
 		mid := lo + split(hi-lo)
@@ -81,7 +82,7 @@ func ConsistencyProof(r TileReader, old, size uint64) ([]Hash, error) {
 	return path, nil
 }
 
-// TreeRoot is the root of the tree of size leaves, from the tiles of its right edge.
+// TreeRoot returns the root of the tree of size leaves, computed from the tiles on its right edge.
 func TreeRoot(r TileReader, size uint64) (Hash, error) {
 	t, err := OpenTileTree(r, size)
 	if err != nil {
@@ -90,7 +91,7 @@ func TreeRoot(r TileReader, size uint64) (Hash, error) {
 	return t.Root(), nil
 }
 
-// split is k of RFC 6962 section 2.1: the largest power of two smaller than n, for n > 1.
+// split returns k of RFC 6962 section 2.1, the largest power of two that is less than n. n must be greater than 1.
 func split(n uint64) uint64 { return 1 << (bits.Len64(n-1) - 1) }
 
 // tiledTree computes hashes of one tree from its tiles, reading each tile once.
@@ -104,7 +105,7 @@ func newTiledTree(r TileReader, size uint64) *tiledTree {
 	return &tiledTree{r: r, size: size, read: make(map[Tile][]byte)}
 }
 
-// hash is MTH(D[lo:hi]) for a range that is a node of the tree: a complete subtree, or what is right of one.
+// hash returns MTH(D[lo:hi]). The range must be a node of the tree: a complete subtree, or a node on the right edge.
 func (t *tiledTree) hash(lo, hi uint64) (Hash, error) {
 	if n := hi - lo; n&(n-1) == 0 {
 		return t.complete(bits.TrailingZeros64(n), lo)
@@ -121,11 +122,11 @@ func (t *tiledTree) hash(lo, hi uint64) (Hash, error) {
 	return NodeHash(left, right), nil
 }
 
-// complete is the root of the complete subtree of 2^level leaves that begins at leaf lo. It lies within one tile of
-// level level/8, as 2^(level%8) of its hashes.
+// complete returns the root of the complete subtree of 2^level leaves that starts at leaf lo. The subtree corresponds
+// to 2^(level%8) hashes in one tile at tile level level/8.
 func (t *tiledTree) complete(level int, lo uint64) (Hash, error) {
 	tileLevel := level / tileHeight
-	first := lo >> (tileHeight * tileLevel) // in hashes of the tile's level
+	first := lo >> (tileHeight * tileLevel) // index among the hashes at the tile's level
 	tile, ok := TileAt(tileLevel, first/TileWidth, t.size)
 	if !ok {
 		return Hash{}, fmt.Errorf("no tile at level %d for leaf %d of %d", tileLevel, lo, t.size)

@@ -8,27 +8,28 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Verified is a checkpoint that a policy trusts.
+// Verified is a checkpoint whose signatures satisfy a policy.
 type Verified struct {
 	Checkpoint
 
-	// Members are the witnesses, by their names in the policy, whose cosignatures are valid: a quorum at least, each
-	// once. Times[i] is what Members[i] swore, in seconds since 1970, newest first.
+	// Members lists the policy's names of the witnesses that cosigned. They are distinct and form a quorum. Times[i] is
+	// the time in the cosignature of Members[i], in seconds since 1970. Both lists are sorted newest first.
 	Members []string
 	Times   []uint64
 
-	// Time is the (f+1)-th latest of Times: at least one honest member swore that the tree was the latest at this
-	// time or later.
+	// Time is the (f+1)-th latest of Times, where f is [Policy.F]. At least one honest member therefore attested that
+	// this tree was the latest at Time or later.
 	Time uint64
 }
 
-// Verify decides whether the policy trusts a signed checkpoint: it is of the policy's channel, whatever the number of
-// its log, a log key signed it under its origin, and at least a quorum of distinct members cosigned it. Unknown signers
-// are ignored. A key of the policy signs once and validly, or the whole note is refused. It does not judge times: it
-// has no clock.
+// Verify checks a signed checkpoint against the policy. The checkpoint must belong to a log of the policy's channel, be
+// signed by a log key, and be cosigned by a quorum of distinct members.
 //
-// A refusal is a reason: of Check for the policy, BadCheckpoint, WrongOrigin, NoLogSignature, QuorumNotReached or
-// DuplicateCosigner for the note.
+// Verify ignores signatures by unknown keys. It rejects the whole note if a key in the policy has an invalid signature
+// or more than one. It checks neither the checkpoint's age nor the policy's expiry.
+//
+// The error is that of [Policy.Check], or has one of the reason codes BadCheckpoint, WrongOrigin, NoLogSignature,
+// QuorumNotReached and DuplicateCosigner.
 func (p *Policy) Verify(note []byte) (*Verified, error) {
 	if err := p.Check(); err != nil {
 		return nil, err
@@ -55,12 +56,12 @@ func (p *Policy) Verify(note []byte) (*Verified, error) {
 		v.Members = append(v.Members, vote.member)
 		v.Times = append(v.Times, vote.time)
 	}
-	v.Time = v.Times[p.F()] // there are q of them at least, and q > f because 3q > 2n
+	v.Time = v.Times[p.F()] // in range, because the quorum is greater than f
 	return v, nil
 }
 
-// Knows reports whether a signature is of a key of the policy, by what its line says: whether it is valid only Verify
-// tells. Log keys sign under the origin of a checkpoint.
+// Knows reports whether the name and key id of s match a key in the policy. It does not verify the signature. origin is
+// the checkpoint's origin, which log keys use as their name.
 func (p *Policy) Knows(origin string, s Signature) bool {
 	return slices.ContainsFunc(p.Logs, func(l PolicyLog) bool {
 		key := l.Key
@@ -69,23 +70,23 @@ func (p *Policy) Knows(origin string, s Signature) bool {
 	}) || slices.ContainsFunc(p.Witnesses, func(w PolicyWitness) bool { return w.Key.Name == s.Name && w.Key.ID() == s.ID })
 }
 
-// NoteVerifier decides whether a signed checkpoint is trusted, as Policy.Verify does.
+// A NoteVerifier verifies signed checkpoints. [Policy] is the basic implementation.
 type NoteVerifier interface {
 	Verify(note []byte) (*Verified, error)
 }
 
-// Remember returns a verifier that gives the same answers as v and checks the signatures of a note once for as long as
-// the same bytes come again: for many proofs under one checkpoint. Not safe for concurrent use.
-func Remember(v NoteVerifier) NoteVerifier { return &rememberer{policy: v} }
+// Remember returns a verifier that wraps v and caches the last note that v accepted. It speeds up the verification of
+// many proofs under one checkpoint. The result is not safe for concurrent use.
+func Remember(v NoteVerifier) NoteVerifier { return &cachingVerifier{policy: v} }
 
-type rememberer struct {
+type cachingVerifier struct {
 	policy NoteVerifier
 	note   []byte
 	last   *Verified
 }
 
-// Verify implements NoteVerifier. A refusal is not remembered.
-func (r *rememberer) Verify(note []byte) (*Verified, error) {
+// Verify implements NoteVerifier. It does not cache errors.
+func (r *cachingVerifier) Verify(note []byte) (*Verified, error) {
 	if r.last != nil && bytes.Equal(note, r.note) {
 		return r.last, nil
 	}
@@ -97,34 +98,35 @@ func (r *rememberer) Verify(note []byte) (*Verified, error) {
 	return v, nil
 }
 
-// verifyLog demands one valid signature of a log key at least, and none that is invalid or repeated.
+// verifyLog checks that there is at least one valid log signature, and none that is invalid or repeated.
 //
-// Two log keys may have one id in the log at hand: an id is 32 bits of a hash over the origin, and a member can search
-// for a key that has another's in the next log. That must not keep anybody from verifying that log, so a signature
-// counts if any key of its id made it.
+// A key id is only 32 bits of a hash that includes the origin. A dishonest member could therefore choose a key whose id
+// collides with another member's in a later log. To keep that log verifiable, a signature counts if any key with its id
+// made it.
 func (p *Policy) verifyLog(c Checkpoint, sigs []Signature) error {
 	signed := 0
 	for _, l := range p.Logs {
-		key := l.in(c.Origin)
+		key := l.keyFor(c.Origin)
 		s, n := key.find(sigs)
 		switch {
 		case n == 0:
 			continue
 		case n > 1:
 			return reason.New(reason.BadCheckpoint, "%d signatures by the log key %08x", n, s.ID)
-		case !VerifyLogSignature(c, key, s) && !slices.ContainsFunc(p.Logs, func(o PolicyLog) bool { return VerifyLogSignature(c, o.in(c.Origin), s) }):
+		case !VerifyLogSignature(c, key, s) && !slices.ContainsFunc(p.Logs, func(o PolicyLog) bool { return VerifyLogSignature(c, o.keyFor(c.Origin), s) }):
 			return reason.New(reason.BadCheckpoint, "the signature by the log key %08x is invalid", s.ID)
 		}
 		signed++
 	}
 	if signed == 0 {
-		return reason.New(reason.NoLogSignature, "none of %d log keys", len(p.Logs))
+		return reason.New(reason.NoLogSignature, "none of the policy's %d log keys signed the checkpoint", len(p.Logs))
 	}
 	return nil
 }
 
-// in is the log's key under the origin of a checkpoint, which differs from the policy's in its number at most.
-func (l PolicyLog) in(origin string) VKey {
+// keyFor returns the log key with the given origin as its name. The origin may have another log number than the
+// policy's.
+func (l PolicyLog) keyFor(origin string) VKey {
 	key := l.Key
 	key.Name = origin
 	return key
@@ -136,7 +138,8 @@ type vote struct {
 	time   uint64 // seconds since 1970
 }
 
-// cosignatures returns the valid cosignatures, newest first, those of equal times in the policy's order.
+// cosignatures verifies the witnesses' cosignatures and returns them newest first. Those with equal times are in the
+// policy's order.
 func (p *Policy) cosignatures(c Checkpoint, sigs []Signature) ([]vote, error) {
 	var votes []vote
 	for _, w := range p.Witnesses {
@@ -157,7 +160,7 @@ func (p *Policy) cosignatures(c Checkpoint, sigs []Signature) ([]vote, error) {
 	return votes, nil
 }
 
-// find is the first signature by this key and the number of all.
+// find returns the first signature in sigs that has the name and id of v, and the number of such signatures.
 func (v VKey) find(sigs []Signature) (first Signature, n int) {
 	id := v.ID()
 	for _, s := range sigs {

@@ -7,36 +7,38 @@ import (
 	"strconv"
 )
 
-// timeSize is the length of the time in a cosignature, big-endian seconds.
+// timeSize is the length in bytes of a cosignature's timestamp, which is a big-endian count of seconds.
 const timeSize = 8
 
-// SignCheckpoint is a log's signature: Ed25519 over the body, type 0x01, under the name origin, which is c.Origin; it
-// does not verify under another.
+// SignCheckpoint returns a log signature on c: an Ed25519 signature (type 0x01) over the checkpoint's body. origin is
+// the key name, and the signature verifies only if it equals c.Origin.
 func SignCheckpoint(c Checkpoint, origin string, key ed25519.PrivateKey) Signature {
 	v := VKey{Name: origin, Type: TypeLog, Public: key.Public().(ed25519.PublicKey)}
 	return Signature{Name: origin, ID: v.ID(), Bytes: ed25519.Sign(key, []byte(c.Body()))}
 }
 
-// VerifyLogSignature reports whether s is the signature of the log c.Origin on c by the key v.
+// VerifyLogSignature reports whether s is a valid log signature on c by the key v, whose name must be c.Origin.
 func VerifyLogSignature(c Checkpoint, v VKey, s Signature) bool {
-	return v.Type == TypeLog && v.Name == c.Origin && v.made(s) &&
+	return v.Type == TypeLog && v.Name == c.Origin && v.matches(s) &&
 		len(v.Public) == ed25519.PublicKeySize &&
 		ed25519.Verify(v.Public, []byte(c.Body()), s.Bytes)
 }
 
-// Cosign is a cosigner's statement, type 0x04, that at time (seconds since 1970, 1 to 2^63-1) c is the largest tree
-// that it has seen of this log, consistent with all it signed before. The statement does not name its signer
-// (c2sp.org/tlog-cosignature), so a key must never cosign under two names.
+// Cosign returns a cosignature (type 0x04) on c under the key name name. It states that, at the given time, c is the
+// largest tree that the cosigner has seen for this log, and is consistent with all that it signed before. time is in
+// seconds since 1970 and must be from 1 to 2^63-1.
+//
+// The signed message does not include the name (c2sp.org/tlog-cosignature), so a key must never cosign under two names.
 func Cosign(c Checkpoint, name string, time uint64, key ed25519.PrivateKey) Signature {
 	v := VKey{Name: name, Type: TypeCosignature, Public: key.Public().(ed25519.PublicKey)}
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, timeSize+ed25519.SignatureSize), time)
 	return Signature{Name: name, ID: v.ID(), Bytes: append(b, ed25519.Sign(key, cosigned(c, time))...)}
 }
 
-// VerifyCosignature reports whether s is a cosignature on c by the key v, and its time in seconds since 1970. A time of
-// 0 or of more than 63 bits never verifies. Whether the time is plausible is for the caller to say, who has a clock.
+// VerifyCosignature reports whether s is a valid cosignature on c by the key v, and returns its time in seconds since
+// 1970. It rejects a time of 0 or above 2^63-1. The caller must check that the time is plausible.
 func VerifyCosignature(c Checkpoint, v VKey, s Signature) (time uint64, ok bool) {
-	if v.Type != TypeCosignature || !v.made(s) || len(v.Public) != ed25519.PublicKeySize ||
+	if v.Type != TypeCosignature || !v.matches(s) || len(v.Public) != ed25519.PublicKeySize ||
 		len(s.Bytes) != timeSize+ed25519.SignatureSize {
 		return 0, false
 	}
@@ -47,7 +49,8 @@ func VerifyCosignature(c Checkpoint, v VKey, s Signature) (time uint64, ok bool)
 	return time, true
 }
 
-// cosigned is the message of an Ed25519 cosignature. Its second line keeps it apart from every checkpoint body.
+// cosigned returns the message that a cosignature covers. Its second line is not a number, so it cannot be mistaken for
+// a checkpoint body.
 func cosigned(c Checkpoint, time uint64) []byte {
 	return []byte("cosignature/v1\ntime " + strconv.FormatUint(time, 10) + "\n" + c.Body())
 }

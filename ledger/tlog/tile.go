@@ -10,41 +10,41 @@ import (
 )
 
 const (
-	// TileWidth is the width of a full tile, in hashes or entries; its height is tileHeight.
+	// TileWidth is the number of hashes or entries in a full tile. It equals 2^tileHeight.
 	TileWidth  = 256
 	tileHeight = 8
 
 	// EntriesLevel is the level of entry bundles.
 	EntriesLevel = -1
 
-	// maxLevel bounds the levels that a path may name (c2sp.org/tlog-tiles); no tree here reaches beyond 7.
+	// maxLevel is the highest level that a tile path may name (c2sp.org/tlog-tiles). Trees in this package never exceed
+	// level 7.
 	maxLevel = 63
 
-	// maxTilePath bounds a path in bytes: tile/entries/, seven elements of an index of 20 digits, .p/255.
+	// maxTilePath is the length of the longest valid tile path, in bytes.
 	maxTilePath = len("tile/entries/x018/x446/x744/x073/x709/x551/615.p/255")
 )
 
-// Tile names a tile of c2sp.org/tlog-tiles: Width consecutive hashes of tile level Level, from hash Index*256 on.
-// A hash at level L is the root of 256^L leaves.
+// A Tile identifies a tile (c2sp.org/tlog-tiles). The tile holds Width consecutive hashes at level Level, starting at
+// hash number Index*256. A hash at level L is the root of 256^L leaves.
 type Tile struct {
-	Level int    // 0..63; EntriesLevel is the bundle of the entries themselves
-	Index uint64 // counted in full tiles
-	Width int    // 1..256; under 256 the tile is partial
+	Level int    // 0 to 63, or EntriesLevel for an entry bundle
+	Index uint64 // position of the tile within its level
+	Width int    // 1 to 256; a tile narrower than 256 is partial
 }
 
-// TileReader reads tiles. An implementation that holds only a wider tile returns the prefix asked for.
+// A TileReader reads tiles. If an implementation has only a wider version of a tile, it returns the requested prefix.
 type TileReader interface {
-	// ReadTile returns exactly Width*32 bytes of a hash tile, or the Width entries of a bundle as
-	// AppendBundleEntry writes them. The caller does not change the bytes. What a reader returns is not
-	// trusted: whoever builds on it checks against a root.
+	// ReadTile returns exactly t.Width*32 bytes for a hash tile, or t.Width entries encoded by AppendBundleEntry for a
+	// bundle. The caller must not modify the result, and must check it against a trusted root before relying on it.
 	ReadTile(t Tile) ([]byte, error)
 }
 
-// ErrNoTile says that a reader does not hold the tile; ask another.
+// ErrNoTile means that a reader does not have the tile. Another reader may have it.
 var ErrNoTile = errors.New("no such tile")
 
-// TileAt is the widest tile at this level and index in a tree of size leaves; false when there is none, because a
-// tile is never empty.
+// TileAt returns the widest tile at the given level and index in a tree of size leaves, and false if the tree has no
+// such tile.
 func TileAt(level int, index, size uint64) (Tile, bool) {
 	if level < EntriesLevel || level > maxLevel {
 		return Tile{}, false
@@ -57,20 +57,21 @@ func TileAt(level int, index, size uint64) (Tile, bool) {
 	return Tile{Level: level, Index: index, Width: int(width)}, width > 0
 }
 
-// In reports whether the tile, at its width, is part of a tree of size leaves.
+// In reports whether a tree of size leaves contains the tile at its full t.Width.
 func (t Tile) In(size uint64) bool {
 	widest, ok := TileAt(t.Level, t.Index, size)
 	return ok && t.Width >= 1 && t.Width <= widest.Width
 }
 
-// Full is the same tile at width 256.
+// Full returns the same tile with the width TileWidth.
 func (t Tile) Full() Tile {
 	t.Width = TileWidth
 	return t
 }
 
-// Path is the tile's path below a log's prefix, without a leading slash: tile/<L>/<N>[.p/<W>], where N comes in
-// elements of three digits, all but the last with an x: tile/0/x001/x234/067.p/8, tile/entries/000.
+// Path returns the tile's path relative to the log's prefix, in the form tile/<L>/<N>[.p/<W>]. N is split into groups
+// of three digits, and all groups but the last start with "x". Examples are tile/0/x001/x234/067.p/8 and
+// tile/entries/000.
 func (t Tile) Path() string {
 	level := "entries"
 	if t.Level != EntriesLevel {
@@ -87,7 +88,7 @@ func (t Tile) Path() string {
 	return path
 }
 
-// ParseTilePath is the inverse of Path: it takes exactly the paths that Path gives for valid tiles.
+// ParseTilePath is the inverse of [Tile.Path]. It accepts only the paths that Path returns for valid tiles.
 func ParseTilePath(path string) (Tile, error) {
 	malformed := fmt.Errorf("malformed tile path %.80q", path)
 	if len(path) > maxTilePath {
@@ -141,7 +142,7 @@ func readHashes(r TileReader, t Tile) ([]byte, error) {
 	return data, nil
 }
 
-// hashesRoot is the root over consecutive hashes of a tile; their number is a power of two.
+// hashesRoot returns the root of the concatenated hashes in data. Their number must be a power of two.
 func hashesRoot(data []byte) Hash {
 	if len(data) == sha256.Size {
 		return Hash(data)

@@ -15,15 +15,16 @@ type CompletedTile struct {
 	Data []byte // 8,192 bytes
 }
 
-// TileTree is a log's tiles as they grow: the partial tiles of the right edge in memory, the full ones handed out
-// once. It holds 64 KiB at most. The zero value is the empty tree. Not safe for concurrent use.
+// A TileTree computes a log's hash tiles as leaves are appended. It keeps only the partial tiles on the right edge, at
+// most 64 KiB, and returns each full tile once from Append. The zero value is the empty tree. A TileTree is not safe
+// for concurrent use.
 type TileTree struct {
 	frontier Frontier
-	partial  [tileLevels][]byte // by level: the hashes of the edge's partial tile, fewer than 256
+	partial  [tileLevels][]byte // the hashes of the partial tile at each level
 }
 
-// OpenTileTree rebuilds the tree of size leaves. It reads at most one tile per level, the partial ones. The caller
-// compares Root with what it knows: the tiles are not trusted.
+// OpenTileTree restores the tree of size leaves from its partial tiles, of which there is at most one per level. It
+// does not authenticate the tiles, so the caller must compare Root with a trusted root.
 func OpenTileTree(r TileReader, size uint64) (*TileTree, error) {
 	if size > maxSize {
 		return nil, fmt.Errorf("opening the tile tree: a tree of %d leaves", size)
@@ -41,7 +42,7 @@ func OpenTileTree(r TileReader, size uint64) (*TileTree, error) {
 			return nil, fmt.Errorf("opening the tile tree: %w", err)
 		}
 		t.partial[level] = append(make([]byte, 0, TileWidth*sha256.Size), data...)
-		// The bits of the width, from the highest, are the complete subtrees of the tile, from the left.
+		// Each set bit of width corresponds to a complete subtree in the tile. The highest bit is the leftmost subtree.
 		for bit := tileHeight - 1; bit >= 0; bit-- {
 			if n := sha256.Size << bit; width>>bit&1 == 1 {
 				t.frontier.edge[tileHeight*level+bit] = hashesRoot(data[:n])
@@ -52,8 +53,8 @@ func OpenTileTree(r TileReader, size uint64) (*TileTree, error) {
 	return t, nil
 }
 
-// Append adds a leaf hash and returns the hash tiles that it completes, lowest level first: none 255 times of 256.
-// Their data is the caller's own.
+// Append appends a leaf hash and returns the hash tiles that it completes, lowest level first. Only every 256th leaf
+// completes a tile. The caller owns the returned data.
 func (t *TileTree) Append(leaf Hash) []CompletedTile {
 	var done []CompletedTile
 	position := t.frontier.size
@@ -75,16 +76,16 @@ func (t *TileTree) Append(leaf Hash) []CompletedTile {
 	return done
 }
 
-// Size is the number of leaves.
+// Size returns the number of leaves.
 func (t *TileTree) Size() uint64 { return t.frontier.size }
 
-// Root is the tree's root.
+// Root returns the tree's root hash.
 func (t *TileTree) Root() Hash { return t.frontier.Root() }
 
-// Frontier is the right edge, an independent copy.
+// Frontier returns a copy of the tree's right edge.
 func (t *TileTree) Frontier() Frontier { return t.frontier }
 
-// Partial lists the partial hash tiles of the current size, lowest level first.
+// Partial returns the partial hash tiles of the current tree, lowest level first.
 func (t *TileTree) Partial() []Tile {
 	var tiles []Tile
 	for level := range tileLevels {
@@ -96,8 +97,8 @@ func (t *TileTree) Partial() []Tile {
 	return tiles
 }
 
-// ReadTile returns a copy of a partial hash tile of the right edge, at its current width or any smaller one; of
-// every other tile ErrNoTile.
+// ReadTile returns a copy of a partial hash tile on the right edge, at its current width or a smaller one. It returns
+// [ErrNoTile] for any other tile.
 func (t *TileTree) ReadTile(tile Tile) ([]byte, error) {
 	if tile.Level < 0 || tile.Level >= tileLevels || tile.Width < 1 {
 		return nil, ErrNoTile

@@ -8,13 +8,14 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// VerifyInclusion checks that leaf is leaf number index of the tree of size leaves with this root (RFC 9162 section
-// 2.1.3.2). The path must have exactly the length that index and size demand. A refusal is reason.NotIncluded.
+// VerifyInclusion checks that path proves the hash leaf to be at index in the tree with the given size and root (RFC
+// 9162 section 2.1.3.2). The path must have exactly the length that index and size require. An error has the code
+// reason.NotIncluded.
 func VerifyInclusion(path []Hash, index, size uint64, leaf, root Hash) error {
 	if index >= size {
 		return reason.New(reason.NotIncluded, "leaf %d of a tree of %d leaves", index, size)
 	}
-	at, last := index, size-1 // positions at the level of h: of h itself, and of the tree's last node
+	at, last := index, size-1 // positions of h and of the last node, at the level of h
 	h := leaf
 	for _, p := range path {
 		if last == 0 {
@@ -22,7 +23,7 @@ func VerifyInclusion(path []Hash, index, size uint64, leaf, root Hash) error {
 		}
 		if at&1 == 1 || at == last {
 			h = NodeHash(p, h)
-			// A last node without a sibling stands at a higher level under the same hash.
+			// A last node without a sibling moves up a level and keeps its hash.
 			for at&1 == 0 && at != 0 {
 				at, last = at>>1, last>>1
 			}
@@ -40,13 +41,13 @@ func VerifyInclusion(path []Hash, index, size uint64, leaf, root Hash) error {
 	return nil
 }
 
-// VerifyConsistency checks that the tree of old leaves with oldRoot is a prefix of the tree of size leaves with newRoot
-// (RFC 9162 section 2.1.4.2). The path must have exactly the length that old and size demand: none when old is 0 or
-// size. The root of the empty tree is Root(nil).
+// VerifyConsistency checks that path proves the tree of old leaves with oldRoot to be a prefix of the tree of size
+// leaves with newRoot (RFC 9162 section 2.1.4.2). The path must have exactly the required length, and so must be empty
+// if old is 0 or equals size. The root of the empty tree is Root(nil).
 func VerifyConsistency(path []Hash, old, size uint64, oldRoot, newRoot Hash) error {
 	switch {
 	case old > size:
-		return fmt.Errorf("verifying consistency: from %d leaves to fewer, %d", old, size)
+		return fmt.Errorf("verifying consistency: the old size %d is larger than the new size %d", old, size)
 	case old == 0 && oldRoot != Root(nil), size == 0 && newRoot != Root(nil):
 		return errors.New("verifying consistency: the empty tree has another root")
 	case old == 0 || old == size:
@@ -54,7 +55,7 @@ func VerifyConsistency(path []Hash, old, size uint64, oldRoot, newRoot Hash) err
 			return fmt.Errorf("verifying consistency: a path of %d hashes from %d to %d leaves", len(path), old, size)
 		}
 		if old == size && oldRoot != newRoot {
-			return fmt.Errorf("verifying consistency: two roots of %d leaves", size)
+			return fmt.Errorf("verifying consistency: two different roots for %d leaves", size)
 		}
 		return nil
 	}
@@ -62,7 +63,7 @@ func VerifyConsistency(path []Hash, old, size uint64, oldRoot, newRoot Hash) err
 	at, last := old-1, size-1 // as in VerifyInclusion, for the last leaf of the old tree
 	shift := bits.TrailingZeros64(old)
 	at, last = at>>shift, last>>shift
-	start := oldRoot // the complete subtree that ends the old tree: all of it if old is a power of two
+	start := oldRoot // root of the old tree's last complete subtree, which is oldRoot if old is a power of two
 	if at != 0 {
 		if len(path) == 0 {
 			return fmt.Errorf("verifying consistency: no path from %d to %d leaves", old, size)

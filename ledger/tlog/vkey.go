@@ -18,18 +18,19 @@ const (
 	TypeCosignature byte = 0x04 // Ed25519 cosignature/v1 with a time, c2sp.org/tlog-cosignature
 )
 
-// maxName bounds origins and key names, in bytes: ML-DSA cosignatures will sign them with a length of one byte.
+// maxName is the maximum length of an origin or key name, in bytes. ML-DSA cosignatures encode that length in one byte.
 const maxName = 255
 
-// VKey is a public key under a name, for one type of signature: <name>+<id in hex>+base64(type || public key)
-// (c2sp.org/signed-note, "Verifier keys").
+// A VKey is a verifier key: a named public key for one signature type (c2sp.org/signed-note, "Verifier keys"). Its text
+// form is <name>+<hex id>+base64(type || public key).
 type VKey struct {
 	Name   string
 	Type   byte // TypeLog or TypeCosignature
 	Public ed25519.PublicKey
 }
 
-// ID is the key's id in signature lines: SHA-256(name || 0x0A || type || public key)[:4], big-endian.
+// ID returns the key id that signature lines use: the first four bytes of SHA-256(name || 0x0A || type || public key),
+// as a big-endian number.
 func (v VKey) ID() uint32 {
 	b := make([]byte, 0, len(v.Name)+2+len(v.Public))
 	b = append(b, v.Name...)
@@ -39,15 +40,15 @@ func (v VKey) ID() uint32 {
 	return binary.BigEndian.Uint32(sum[:])
 }
 
-// String is the key in vkey encoding.
+// String returns the key's text form.
 func (v VKey) String() string {
 	return fmt.Sprintf("%s+%08x+%s", v.Name, v.ID(), base64.StdEncoding.EncodeToString(append([]byte{v.Type}, v.Public...)))
 }
 
-// ParseVKey is the inverse of String. It refuses other types than TypeLog and TypeCosignature, and an id that is not
-// the key's.
+// ParseVKey is the inverse of [VKey.String]. It accepts only the types TypeLog and TypeCosignature, and checks the key
+// id.
 func ParseVKey(s string) (VKey, error) {
-	// Errors quote the name alone: the string may be a private key given by mistake.
+	// Errors quote only the name, because s might be a private key that was passed by mistake.
 	name, rest, _ := strings.Cut(s, "+")
 	_, encoded, _ := strings.Cut(rest, "+")
 	if len(encoded) > base64.StdEncoding.EncodedLen(1+ed25519.PublicKeySize) {
@@ -70,7 +71,7 @@ func ParseVKey(s string) (VKey, error) {
 	return v, nil
 }
 
-// check refuses what ParseVKey would not give.
+// check checks that v is a key that ParseVKey could have returned.
 func (v VKey) check() error {
 	if err := checkName(v.Name); err != nil {
 		return fmt.Errorf("verifier key: %w", err)
@@ -84,10 +85,10 @@ func (v VKey) check() error {
 	return nil
 }
 
-// made reports whether the signature line claims to be by this key.
-func (v VKey) made(s Signature) bool { return s.ID == v.ID() && s.Name == v.Name }
+// matches reports whether s has the name and id of this key. It does not verify the signature.
+func (v VKey) matches(s Signature) bool { return s.ID == v.ID() && s.Name == v.Name }
 
-// checkName refuses origins and key names of ours that a signed note cannot carry or that are too long.
+// checkName checks that an origin or key name is valid in a signed note and has at most maxName bytes.
 func checkName(name string) error {
 	if len(name) > maxName {
 		return fmt.Errorf("a name of %d bytes, at most %d are allowed", len(name), maxName)
@@ -98,14 +99,14 @@ func checkName(name string) error {
 	return nil
 }
 
-// validName is the rule of c2sp.org/signed-note for key names.
+// validName reports whether c2sp.org/signed-note allows name as a key name.
 func validName(name string) bool {
 	return name != "" && utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool {
 		return r < 0x20 || r == '+' || unicode.IsSpace(r)
 	})
 }
 
-// Equal reports whether two keys are the same, under the same name.
+// Equal reports whether v and o have the same name, type and public key.
 func (v VKey) Equal(o VKey) bool {
 	return v.Name == o.Name && v.Type == o.Type && v.Public.Equal(o.Public)
 }

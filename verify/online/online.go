@@ -1,9 +1,13 @@
-// Package online asks members how a certificate stands, by OCSP with proofs, for relying parties written in Go. It
-// believes what package verify proves against the policy, and members' word only where that makes the answer worse:
-// members that hold a revocation say so before it is final, and must have signed that with the responder keys that the
-// member set in force has for them. One of them may lie, so the others are asked too, and f+1 decide.
+// Package online checks the status of certificates by sending OCSP requests to the members' nodes. It is for relying
+// parties written in Go. Responses carry a receipt and a status proof, which the client verifies against the trust
+// policy with package verify.
 //
-// That a certificate is unknown nobody can prove; f+1 members say it (client.Lookup).
+// Two answers cannot be proved, and both can only cause a certificate to be rejected. For these, the client relies on
+// signed statements from f+1 members, where f is the number of members that may be dishonest:
+//
+//   - A revocation is pending but not yet final. If one member reports this, the client asks the others. It accepts the
+//     certificate only if fewer than f+1 members report the revocation and at least f+1 report none.
+//   - The certificate is not published (see [client.Client.Lookup]).
 package online
 
 import (
@@ -29,47 +33,48 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Config of a Client.
+// Config configures a [Client].
 type Config struct {
-	// Nodes are base URLs of members' nodes, such as http://node-a.example:8440; OCSP is at /ocsp below each. The one
-	// that gave the last answer that could be believed is asked first. Required; with one alone that one can keep a
-	// certificate from being accepted.
+	// Nodes lists the base URLs of members' nodes, such as http://node-a.example:8440. It is required. The client first
+	// asks the node whose response it last accepted. If there is only one node, that node can prevent a certificate
+	// from being accepted.
 	Nodes   []string
 	Channel string           // channel name; default "main"
-	Policy  *tlog.Policy     // the one thing trusted; required
-	MaxAge  time.Duration    // how old a status may be; required
+	Policy  *tlog.Policy     // the trust anchor; required
+	MaxAge  time.Duration    // maximum age of a status proof; required
 	Now     func() time.Time // the clock; required
-	HTTP    *http.Client     // default: one with a timeout of 10 seconds
+	HTTP    *http.Client     // default: a client with a timeout of 10 seconds
 
-	// Patience is how long a node is waited for before the next is asked beside it, where the context has no deadline.
-	// Default 5 s.
+	// Patience is how long the client waits for a node before it also asks the next one. It applies only if the context
+	// has no deadline. The default is 5 seconds.
 	Patience time.Duration
 
-	// Issuers are certificates, DER, of the CAs whose certificates are asked about: OCSP names a certificate by its
-	// issuer's key. None are trusted. Default: self-issued certificates alone are asked about.
+	// Issuers lists the DER certificates of the CAs whose certificates will be checked. They are needed to build OCSP
+	// requests, and they are not trust anchors. If Issuers is empty, only self-issued certificates can be checked.
 	Issuers [][]byte
 }
 
-// Client asks members about certificates. It implements verify.Source. Safe for concurrent use.
+// A Client checks certificates by querying members' nodes. It implements [verify.Source] and is safe for concurrent
+// use.
 type Client struct {
-	cfg    Config
-	ledger *client.Client
-	apart  []*client.Client // the same of one node each: who the members are is asked of the node that is to be believed
-	last   atomic.Int64     // index of the node that was believed last
+	cfg     Config
+	ledger  *client.Client
+	perNode []*client.Client // one client per node, so that member sets are fetched from the node that answered
+	last    atomic.Int64     // index of the node whose response was last accepted
 }
 
 var _ verify.Source = (*Client)(nil)
 
-// nonceSize is RFC 9654's for clients.
+// nonceSize is the nonce length that RFC 9654 specifies for clients, in bytes.
 const nonceSize = 32
 
-// New checks a Config.
+// New validates cfg and returns a Client. It does not contact any node.
 func New(cfg Config) (*Client, error) {
 	if cfg.Policy == nil || cfg.Now == nil || cfg.MaxAge <= 0 {
-		return nil, errors.New("asking members: a policy, a clock and a largest age are required")
+		return nil, errors.New("online: Config.Policy, Config.Now and a positive Config.MaxAge are required")
 	}
 	if err := cfg.Policy.Check(); err != nil {
-		return nil, fmt.Errorf("asking members: %w", err)
+		return nil, fmt.Errorf("online: %w", err)
 	}
 	if cfg.HTTP == nil {
 		cfg.HTTP = &http.Client{Timeout: 10 * time.Second}
@@ -80,22 +85,23 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Channel == "" {
 		cfg.Channel = "main"
 	}
-	nodes := make([]string, len(cfg.Nodes)) // the caller's stay as they are
+	nodes := make([]string, len(cfg.Nodes)) // copy, so that the caller's slice is not modified
 	copy(nodes, cfg.Nodes)
 	c, err := client.New(client.Config{Nodes: nodes, Channel: cfg.Channel, Policy: cfg.Policy, Now: cfg.Now, HTTP: cfg.HTTP})
 	if err != nil {
-		return nil, fmt.Errorf("asking members: %w", err)
+		return nil, fmt.Errorf("online: %w", err)
 	}
 	apart, err := c.Apart()
 	if err != nil {
-		return nil, fmt.Errorf("asking members: %w", err)
+		return nil, fmt.Errorf("online: %w", err)
 	}
 	cfg.Nodes = nodes
-	return &Client{cfg: cfg, ledger: c, apart: apart}, nil
+	return &Client{cfg: cfg, ledger: c, perNode: apart}, nil
 }
 
-// Check is the whole answer about a certificate: nil means published, neither revoked, suspended nor held as of a time
-// no older than MaxAge, and within its validity. What was proved is returned beside a refusal, as far as it was.
+// Check fetches and verifies the status of the DER certificate der. It returns a nil error only if the certificate is
+// published, is within its validity period, and was neither revoked, suspended nor on hold at most MaxAge ago. With an
+// error, it also returns the results that it had already verified. [verify.CodeOf] gives the error's reason code.
 func (c *Client) Check(ctx context.Context, der []byte) (*verify.Published, *verify.Standing, error) {
 	e, err := c.Evidence(ctx, der)
 	if err != nil {
@@ -108,25 +114,27 @@ func (c *Client) weigh(ctx context.Context, e *verify.Evidence, der []byte) (*ve
 	return e.Weigh(c.Trust(ctx), der, c.cfg.Now(), c.cfg.MaxAge, nil)
 }
 
-// Trust is for verify.Peers: it verifies by the policy and by the member sets that followed the policy's, as this
-// client knows them. When none of those will do, the nodes are asked for newer ones, each for its share of the time
-// that ctx leaves: one that keeps them back, or is silent, costs that.
-func (c *Client) Trust(ctx context.Context) tlog.NoteVerifier { return trusting{ctx, c} }
+// Trust returns a verifier that accepts checkpoints from the policy's member set or its verified successors. The method
+// is meant to be assigned to [verify.Peers.Trust].
+//
+// If the known member set does not verify a checkpoint, the verifier asks each node in turn for newer sets. Each node
+// gets a share of the time left in ctx, so an unresponsive or dishonest node only causes a delay.
+func (c *Client) Trust(ctx context.Context) tlog.NoteVerifier { return contextVerifier{ctx, c} }
 
-// trusting is a client for the time of one call.
-type trusting struct {
+// contextVerifier is a tlog.NoteVerifier that binds a Client to the context of one call.
+type contextVerifier struct {
 	ctx context.Context
 	c   *Client
 }
 
 // Verify implements tlog.NoteVerifier.
-func (t trusting) Verify(note []byte) (*tlog.Verified, error) {
+func (t contextVerifier) Verify(note []byte) (*tlog.Verified, error) {
 	v, err := t.c.ledger.Verify(note)
 	if code, _ := reason.CodeOf(err); code != reason.QuorumNotReached && code != reason.NoLogSignature {
 		return v, err
 	}
-	for i, one := range t.c.apart {
-		ctx, cancel := t.c.share(t.ctx, len(t.c.apart)-i+1) // one is left for what is asked next
+	for i, one := range t.c.perNode {
+		ctx, cancel := t.c.share(t.ctx, len(t.c.perNode)-i+1) // reserve one share for the caller's next request
 		v, again := one.Following(ctx).Verify(note)
 		cancel()
 		if again == nil {
@@ -136,8 +144,8 @@ func (t trusting) Verify(note []byte) (*tlog.Verified, error) {
 	return nil, err
 }
 
-// share is ctx for one of so many parts of the time that is left; where there is no end, all but the last have
-// Config.Patience.
+// share returns a context that expires after 1/parts of the time left in ctx. If ctx has no deadline, the context
+// expires after Config.Patience, except that the last part has no limit.
 func (c *Client) share(ctx context.Context, parts int) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); ok {
 		return context.WithTimeout(ctx, time.Until(end)/time.Duration(parts))
@@ -148,7 +156,8 @@ func (c *Client) share(ctx context.Context, parts int) (context.Context, context
 	return context.WithCancel(ctx)
 }
 
-// Evidence implements verify.Source. It is verified, except for the certificate's own dates.
+// Evidence implements [verify.Source]. It returns proofs that it has verified, even if they show that the certificate
+// is revoked or suspended. It does not check the certificate's validity period.
 func (c *Client) Evidence(ctx context.Context, der []byte) (*verify.Evidence, error) {
 	a, err := c.ask(ctx, der)
 	if err != nil {
@@ -157,9 +166,11 @@ func (c *Client) Evidence(ctx context.Context, der []byte) (*verify.Evidence, er
 	return &a.evidence, nil
 }
 
-// Staple is an answer with proofs for tls.Certificate.OCSPStaple, by which verify.Peers believe whoever holds this
-// certificate's key. Ask again well within the MaxAge of those who are to believe it. Only peers that use package
-// verify can do anything with it: stock TLS clients refuse answers about self-issued certificates.
+// Staple returns an OCSP response with proofs for the DER certificate der, for use as tls.Certificate.OCSPStaple. It
+// fails if [Client.Check] would reject the certificate. Renew the staple well before the peers' MaxAge has passed.
+//
+// Only peers that use [verify.Peers] can use the staple. Standard TLS clients reject OCSP responses for self-issued
+// certificates.
 func (c *Client) Staple(ctx context.Context, der []byte) ([]byte, error) {
 	a, err := c.ask(ctx, der)
 	if err != nil {
@@ -171,22 +182,23 @@ func (c *Client) Staple(ctx context.Context, der []byte) ([]byte, error) {
 	return a.raw, nil
 }
 
-// answered is an answer that can be believed, but for what a member says beyond its proofs.
-type answered struct {
+// response is one node's response, with verified proofs. A pending revocation in it is only that member's report.
+type response struct {
 	raw      []byte
 	evidence verify.Evidence
-	revoked  bool   // proved
-	member   uint64 // number of the one that answered, where nothing is revoked
-	needed   int    // f+1 of the members in force
+	revoked  bool   // the status proof shows a revocation
+	member   uint64 // number of the responding member; not set if revoked
+	needed   int    // f+1 for the current member set
 	node     int
 }
 
-// heard are answers while somebody says that a revocation is held. It is when f+1 members say so, for one of them is
-// honest; it is not when fewer do of all that answer, and f+1 say that they hold none.
-type heard struct{ held, not []*answered } // of a member each
+// holdReports collects responses after a member has reported a pending revocation. The report is confirmed when f+1
+// members make it, because one of them is honest. It is dismissed if fewer members make it and f+1 members report none.
+type holdReports struct{ held, not []*response } // at most one response per member in each list
 
-// take takes an answer, and returns the one that is to be believed, if no other can change that.
-func (h *heard) take(a *answered) *answered {
+// add records a response. It returns the response to use if further responses cannot change the outcome, and nil
+// otherwise.
+func (h *holdReports) add(a *response) *response {
 	if a.revoked || !a.evidence.Held && len(h.held) == 0 {
 		return a
 	}
@@ -194,7 +206,7 @@ func (h *heard) take(a *answered) *answered {
 	if a.evidence.Held {
 		side = &h.held
 	}
-	if !slices.ContainsFunc(*side, func(b *answered) bool { return b.member == a.member }) {
+	if !slices.ContainsFunc(*side, func(b *response) bool { return b.member == a.member }) {
 		*side = append(*side, a)
 	}
 	if a.evidence.Held && len(h.held) >= a.needed {
@@ -203,8 +215,8 @@ func (h *heard) take(a *answered) *answered {
 	return nil
 }
 
-// last is what is to be believed when nobody else answers; nil when nothing settles it.
-func (h *heard) last() *answered {
+// result returns the response to use when no more will arrive, or nil if there is none.
+func (h *holdReports) result() *response {
 	if len(h.not) > 0 && len(h.not) >= h.not[0].needed {
 		return h.not[0]
 	}
@@ -214,17 +226,19 @@ func (h *heard) last() *answered {
 	return nil
 }
 
-// ask asks the nodes in turn until one can be believed. Each has its share of the time that ctx leaves before the next
-// is asked beside it: one that lies, is stale or silent costs time, and nothing else, and one that is far away may
-// still answer. When none can be believed, the error of the first one asked stands. One that says unknown, or that it
-// holds a revocation, has the others asked whether they say so, too.
-func (c *Client) ask(ctx context.Context, der []byte) (*answered, error) {
+// ask queries the nodes in turn until it has a response that it can accept. Each node gets a share of the time left in
+// ctx before ask also queries the next one. A dishonest, stale or unresponsive node therefore only causes a delay, and
+// a slow node can still answer.
+//
+// If a node reports a pending revocation or an unknown certificate, ask seeks confirmation from the other nodes. If no
+// response is usable, it returns the error of the first node that failed, in the order of the requests.
+func (c *Client) ask(ctx context.Context, der []byte) (*response, error) {
 	q, err := c.question(der)
 	if err != nil {
 		return nil, err
 	}
 	type answer struct {
-		*answered
+		*response
 		err error
 		i   int
 	}
@@ -232,28 +246,28 @@ func (c *Client) ask(ctx context.Context, der []byte) (*answered, error) {
 	defer end()
 	nodes, begin := len(c.cfg.Nodes), int(c.last.Load())
 	answers, errs := make(chan answer, nodes), make([]error, nodes)
-	unknown, said := false, heard{}
-	believe := func(a *answered) *answered {
+	unknown, said := false, holdReports{}
+	believe := func(a *response) *response {
 		c.last.Store(int64(a.node))
 		return a
 	}
 	for next, open := 0, 0; next < nodes || open > 0; {
 		if next < nodes {
 			go func(i int) {
-				a, err := c.one(asked, (begin+i)%nodes, q)
+				a, err := c.queryNode(asked, (begin+i)%nodes, q)
 				answers <- answer{a, err, i}
 			}(next)
 			next, open = next+1, open+1
 		}
 		parts := nodes - next + 1
 		if unknown || len(said.held) > 0 {
-			parts++ // one is left for asking the others, and nobody is waited for without end
+			parts++ // reserve time for the confirmation, and never wait without a limit
 		}
 		patience, cancel := c.share(ctx, parts)
 		select {
 		case a := <-answers:
 			if open--; a.err == nil {
-				if settled := said.take(a.answered); settled != nil {
+				if settled := said.add(a.response); settled != nil {
 					cancel()
 					return believe(settled), nil
 				}
@@ -268,11 +282,11 @@ func (c *Client) ask(ctx context.Context, der []byte) (*answered, error) {
 		}
 		cancel()
 	}
-	if a := said.last(); a != nil {
+	if a := said.result(); a != nil {
 		return believe(a), nil
 	}
 	if unknown {
-		return nil, c.unknown(ctx, der)
+		return nil, c.confirmUnknown(ctx, der)
 	}
 	for i, err := range errs {
 		if err != nil {
@@ -282,7 +296,7 @@ func (c *Client) ask(ctx context.Context, der []byte) (*answered, error) {
 	return nil, fmt.Errorf("%s: %w", c.cfg.Nodes[begin], context.Cause(ctx))
 }
 
-// question finds the issuer of a certificate, among those configured when a CA issued it.
+// question builds the Question for a certificate. If a CA issued the certificate, that CA must be in Config.Issuers.
 func (c *Client) question(der []byte) (Question, error) {
 	q := Question{Certificate: der, Channel: c.cfg.Channel}
 	cert, err := profile.Read(der)
@@ -298,52 +312,54 @@ func (c *Client) question(der []byte) (Question, error) {
 			return q, nil
 		}
 	}
-	return q, reason.New(reason.NoEvidence, "a CA issued it that is none of the %d configured", len(c.cfg.Issuers))
+	return q, reason.New(reason.NoEvidence, "the certificate's CA is not among the %d configured issuers", len(c.cfg.Issuers))
 }
 
-// unknown asks whether f+1 members know no such certificate.
-func (c *Client) unknown(ctx context.Context, der []byte) error {
+// confirmUnknown asks the members to confirm that the certificate is not published, and returns an error that describes
+// the outcome.
+func (c *Client) confirmUnknown(ctx context.Context, der []byte) error {
 	places, err := c.ledger.Lookup(ctx, [][]byte{der}, func(e *verify.Epoch) error { return e.Fresh(c.cfg.Now(), c.cfg.MaxAge) })
 	if err != nil {
 		return err
 	}
 	switch p := places[0]; {
 	case p.Found != nil:
-		return reason.New(reason.StatusNotChecked, "published, and the responders say that it is not")
+		return reason.New(reason.StatusNotChecked, "the certificate is published, but the OCSP responders report it as unknown")
 	case p.Unknown():
-		return reason.New(reason.UnknownCertificate, "%s say so", strings.Join(p.Absent, ", "))
+		return reason.New(reason.UnknownCertificate, "reported by %s", strings.Join(p.Absent, ", "))
 	default:
-		return reason.New(reason.NoEvidence, "%d of %d members say that they know no such certificate", len(p.Absent), p.Needed)
+		return reason.New(reason.NoEvidence, "%d of the %d required members report that the certificate is not published", len(p.Absent), p.Needed)
 	}
 }
 
-// one asks one node, by its index, and believes nothing that is not proved.
-func (c *Client) one(ctx context.Context, at int, q Question) (*answered, error) {
+// queryNode queries the node with index at and verifies its response.
+func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, error) {
 	der := q.Certificate
 	raw, a, err := Ask(ctx, c.cfg.HTTP, c.cfg.Nodes[at], q)
 	if err != nil {
 		return nil, err
 	}
 	if a.Told == verify.OCSPUnknown {
-		return nil, reason.New(reason.UnknownCertificate, "told by one responder")
+		return nil, reason.New(reason.UnknownCertificate, "reported by one responder")
 	}
-	out := &answered{raw: raw, evidence: verify.Evidence{Receipt: a.Receipt, Status: a.Status}, node: at}
+	out := &response{raw: raw, evidence: verify.Evidence{Receipt: a.Receipt, Status: a.Status}, node: at}
 	if len(a.Receipt) == 0 || len(a.Status) == 0 {
-		return nil, reason.New(reason.NoEvidence, "one member's word, without proofs")
+		return nil, reason.New(reason.NoEvidence, "the OCSP response has no proofs")
 	}
-	trust := c.apart[at].Following(ctx)
+	trust := c.perNode[at].Following(ctx)
 	pub, err := verify.Receipt(trust, a.Receipt, der)
 	if err != nil {
 		return nil, err
 	}
 	standing, err := verify.Status(trust, a.Status, pub.Leaf)
-	if out.revoked = err == nil && standing.Status == ledger.Revoked; err != nil || out.revoked { // proved: for ever, whoever says so
+	// A revocation is permanent, so its proof needs no age or signer check.
+	if out.revoked = err == nil && standing.Status == ledger.Revoked; err != nil || out.revoked {
 		return out, err
 	}
 	if err := standing.Fresh(c.cfg.Now(), c.cfg.MaxAge); err != nil {
 		return nil, err
 	}
-	set, err := c.apart[at].MembersOf(ctx, standing.MemberSet, standing.Members)
+	set, err := c.perNode[at].MembersOf(ctx, standing.MemberSet, standing.Members)
 	if err != nil {
 		return nil, err
 	}
@@ -356,16 +372,19 @@ func (c *Client) one(ctx context.Context, at int, q Question) (*answered, error)
 	return out, nil
 }
 
-// Question is the certificate that an answer is to be about.
+// A Question identifies the certificate that [Ask] asks about.
 type Question struct {
 	Certificate []byte // DER
-	Issuer      []byte // DER of the CA's that issued it; nil: it is self-issued
-	Channel     string // whose answer is wanted, by name; "": the worst of all channels that the node serves there, with the proofs of that one
+	Issuer      []byte // DER certificate of the issuing CA; nil if Certificate is self-issued
+	// Channel is the name of the channel to query. If it is empty, the node returns the worst status among all its
+	// channels, with the proofs from that channel.
+	Channel string
 }
 
-// Ask asks one member's node about a certificate by OCSP, with proofs, and reads the answer: it is about this
-// certificate, and to this very question. Nothing else about it is checked. The answer's bytes are returned as far as
-// there are any, also beside an error.
+// Ask sends an OCSP request for a certificate and its proofs to the node with the given base URL. It returns the raw
+// and the parsed response. It checks that the response is about this certificate and has the request's nonce, but it
+// verifies neither the signature nor the proofs. If the response cannot be parsed, Ask returns its bytes with the
+// error.
 func Ask(ctx context.Context, client *http.Client, node string, q Question) ([]byte, *verify.OCSPAnswer, error) {
 	issuer := q.Issuer
 	if issuer == nil {
@@ -382,10 +401,10 @@ func Ask(ctx context.Context, client *http.Client, node string, q Question) ([]b
 		return nil, nil, err
 	}
 	var raw []byte
-	if err = errNowhere; q.Channel != "" {
+	if err = errNotFound; q.Channel != "" {
 		raw, err = post(ctx, client, node+"/ocsp/"+q.Channel, req.Raw)
 	}
-	if errors.Is(err, errNowhere) { // builds before December 2026 answer for all channels alone
+	if errors.Is(err, errNotFound) { // fall back to the endpoint for all channels
 		raw, err = post(ctx, client, node+"/ocsp", req.Raw)
 	}
 	if err != nil {
@@ -393,13 +412,13 @@ func Ask(ctx context.Context, client *http.Client, node string, q Question) ([]b
 	}
 	a, err := verify.ParseOCSP(raw, q.Certificate, q.Issuer)
 	if err == nil && !bytes.Equal(a.Nonce, nonce) {
-		err = reason.New(reason.BadOCSPAnswer, "another nonce")
+		err = reason.New(reason.BadOCSPAnswer, "the response's nonce does not match the request's")
 	}
 	return raw, a, err
 }
 
-// errNowhere means that nothing is served at an address.
-var errNowhere error = reason.New(reason.OCSPNotAnswered, "HTTP 404")
+// errNotFound is the error for an HTTP 404 response.
+var errNotFound error = reason.New(reason.OCSPNotAnswered, "HTTP 404")
 
 func post(ctx context.Context, client *http.Client, url string, body []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
@@ -413,10 +432,11 @@ func post(ctx context.Context, client *http.Client, url string, body []byte) ([]
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNotFound {
-		return nil, errNowhere
+		return nil, errNotFound
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, reason.New(reason.OCSPNotAnswered, "HTTP %s", resp.Status)
 	}
-	return io.ReadAll(io.LimitReader(resp.Body, verify.MaxOCSPAnswer+1)) // ParseOCSP refuses one more
+	// The extra byte lets ParseOCSP detect an oversized response.
+	return io.ReadAll(io.LimitReader(resp.Body, verify.MaxOCSPAnswer+1))
 }

@@ -10,36 +10,36 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// What callers must do about an error.
+// Errors that a Reader or Submitter returns.
 var (
-	// ErrNotFound: there is no such thing in the final state. Asking again later may help.
+	// ErrNotFound means that the item is not in the final state. It may appear later.
 	ErrNotFound = errors.New("not found in the final state")
-	// ErrBusy: nothing was taken; send the same bytes again after a pause.
+	// ErrBusy means that the node did not accept the transaction. Send the same bytes again after a pause.
 	ErrBusy = errors.New("busy; send the same bytes again later")
-	// ErrHeld: a revocation was taken, and what it revokes is shown on hold; the members decide it as soon as a quorum
-	// of them is there. Send the same bytes again to hear of it.
-	ErrHeld = errors.New("the revocation is taken, and waits for a quorum of members")
-	// ErrStopping: this node takes nothing any more; use another.
+	// ErrHeld means that the node accepted a revocation that is not yet final. The node reports the certificates as on
+	// hold until a quorum of members is available to commit it. Send the same bytes again to get the result.
+	ErrHeld = errors.New("the revocation is accepted and is waiting for a quorum of members")
+	// ErrStopping means that the node is shutting down. Use another node.
 	ErrStopping = errors.New("the node is stopping")
 )
 
-// Head is the newest final checkpoint.
+// Head describes the latest final checkpoint.
 type Head struct {
 	Channel Hash   // channel id
-	Origin  string // of the log
+	Origin  string // the checkpoint's origin, which names the log
 	Height  uint64
 	Size    uint64
 	Root    Hash
 	Note    []byte    // the checkpoint, signed by the log key and cosigned by a quorum
-	Time    time.Time // the (f+1)-th latest cosignature time: what at least one honest member vouches for
+	Time    time.Time // the (f+1)-th latest cosignature time, so an honest member attested to this time or a later one
 }
 
-// RecordKind is a kind of record in the final state, for Records.
+// RecordKind identifies a type of record in the final state. The comment on each kind gives its key and its value.
 type RecordKind byte
 
 const (
-	RecordKey         RecordKind = 'k' // SHA-256(SPKI) -> what ReadKey reads
-	RecordPublication RecordKind = 'b' // u64 leaf -> PublicationRecord
+	RecordKey         RecordKind = 'k' // SHA-256(SPKI) -> see ReadKey
+	RecordPublication RecordKind = 'b' // u64 log index -> PublicationRecord
 	RecordDevice      RecordKind = 'd' // device hash -> DeviceRecord
 	RecordInstance    RecordKind = 'f' // instance id of a network function, 16 bytes -> InstanceRecord
 	RecordCertID      RecordKind = 'i' // SerialKey or CertIDKey -> CertIDRecord
@@ -52,11 +52,11 @@ const (
 	RecordChange      RecordKind = 'e' // ChangeKey -> Change
 	RecordLife        RecordKind = 'l' // LifeKey -> LifeRecord
 	RecordRefusal     RecordKind = 'x' // RefusalKey -> Refusal
-	RecordProposal    RecordKind = 'p' // u64 leaf of the proposal -> ProposalRecord
+	RecordProposal    RecordKind = 'p' // u64 log index of the proposal -> ProposalRecord
 	RecordRule        RecordKind = 'a' // RuleKey -> RuleRecord
 	RecordRun         RecordKind = 's' // RunKey -> VouchedRun
 	RecordMemberSet   RecordKind = 'g' // u64 number of the document -> MemberSetRecord
-	RecordFurther     RecordKind = 'w' // id of a further channel -> FurtherChannel
+	RecordFurther     RecordKind = 'w' // id of an additional channel -> FurtherChannel
 	RecordCA          RecordKind = 'y' // SHA-256(CA certificate) -> CARecord
 	RecordOpening     RecordKind = 'q' // u64 number of the log -> OpeningRecord
 	RecordFinding     RecordKind = 'z' // id of a fact -> FindingRecord
@@ -75,12 +75,12 @@ const (
 	RecordSignedCall RecordKind = 'S' // SHA-256 of Call.Message -> the index of the call's entry
 )
 
-// RecordRekey is no record of the final state: a node's own note of a rekey that it judged and that was refused.
-// RekeyKey -> the operation's body, which the log has only the digest of. It is bounded, and a node that was away then
-// has none.
+// RecordRekey is a node's local record of a rejected rekey, and is not part of the final state. It maps a [RekeyKey] to
+// the operation's body, because the log has only the body's digest. A node keeps a limited number of them, and has none
+// for the time that it was offline.
 const RecordRekey RecordKind = 'v'
 
-// Known reports whether k is one of the kinds of the final state: what else a store holds is nobody's business.
+// Known reports whether k is a record kind of the final state, as opposed to data that is private to a node.
 func (k RecordKind) Known() bool {
 	switch k {
 	case RecordContract, RecordValue, RecordRoles, RecordBusiness, RecordSource, RecordSignedCall:
@@ -94,60 +94,66 @@ func (k RecordKind) Known() bool {
 	return false
 }
 
-// Record is one record of the final state: canonical CBOR (a chunk is raw bytes).
+// A Record is one record of the final state. Its value is canonical CBOR, except that a status chunk is raw bytes.
 type Record struct {
 	Key   []byte // without the kind
 	Value []byte
 }
 
-// StatusAnswer is what the final state says of a leaf.
+// A StatusAnswer is the status of a log entry in the final state, with its proof.
 type StatusAnswer struct {
 	Leaf   uint64
 	Status Status
-	Proof  []byte // status proof (a tlog-proof of the epoch leaf with StatusExtra)
+	Proof  []byte // status proof: a tlog-proof of the epoch entry with StatusExtra
 }
 
-// Verdict is the outcome of one operation.
+// A Verdict is the result of validating one operation.
 type Verdict struct {
 	Code reason.Code
-	Leaf uint64       // of the operation, or of the old publication; meaningful when Code.OK()
-	Call *CallOutcome // of a contract call; may be nil if the call was refused
+	Leaf uint64       // log index of the operation, or of the existing publication; valid if Code.OK()
+	Call *CallOutcome // set for a contract call; may be nil if the call was refused
 }
 
 // Result is the recorded outcome of a transaction.
 type Result struct {
 	ID       Hash
-	Leaf     uint64 // of the transaction leaf
+	Leaf     uint64 // log index of the transaction's entry
 	Height   uint64
 	Verdicts []Verdict
 }
 
-// Reader answers from the final state only. Safe for concurrent use. A Head read before another call is never
-// newer than what that call sees, so whoever needs "as of" reads the Head first.
+// A Reader reads the final state of a channel. It is safe for concurrent use.
+//
+// A call never sees a state older than a Head that was returned before it. A caller that needs to know how recent a
+// result is should therefore call Head first.
 type Reader interface {
+	// Head returns the latest final checkpoint.
 	Head(ctx context.Context) (Head, error)
-	// Entry returns a leaf's bytes; ErrNotFound at or beyond the final size.
+	// Entry returns the encoded log entry at index, or ErrNotFound if that entry is not final.
 	Entry(ctx context.Context, index uint64) ([]byte, error)
-	// Receipt returns a leaf's receipt: a tlog-proof with ReceiptExtra under the newest checkpoint.
+	// Receipt returns the receipt of the entry at index: a tlog-proof with ReceiptExtra under the latest checkpoint.
 	Receipt(ctx context.Context, index uint64) ([]byte, error)
-	// Status returns a leaf's status and its proof under the newest checkpoint.
+	// Status returns the status of the entry at log index leaf, with a proof under the latest checkpoint.
 	Status(ctx context.Context, leaf uint64) (StatusAnswer, error)
-	// Result returns the recorded verdict of a transaction; ErrNotFound when none is final.
+	// Result returns the result of the transaction with the given id, or ErrNotFound if the transaction is not final.
 	Result(ctx context.Context, id Hash) (Result, error)
-	// Records walks the records of a kind whose key begins with prefix and is greater than after (nil: all), in key
-	// order, as of one height.
+	// Records iterates in key order over the records of a kind whose keys start with prefix. If after is not nil, it
+	// yields only keys greater than after. All records come from the same height.
 	Records(ctx context.Context, kind RecordKind, prefix, after []byte) iter.Seq2[Record, error]
-	// Tile returns a tile of the current log (C2SP tlog-tiles); any width that the final size covers.
+	// Tile returns a tile of the log (C2SP tlog-tiles). The tile may have any width that the final tree covers.
 	Tile(ctx context.Context, t tlog.Tile) ([]byte, error)
 }
 
-// Submitter takes transactions. Safe for concurrent use.
+// A Submitter accepts transactions. It is safe for concurrent use.
 type Submitter interface {
-	// Submit returns once the transaction is final, with its recorded verdicts; the same bytes again return the same
-	// verdicts. A *reason.Error means refused before the log, nothing was recorded. ErrBusy: send the same bytes later.
-	// ErrHeld: a revocation is taken and not decided. Any other error: unknown whether it was taken; sending the same
-	// bytes again is always safe. What was submitted is kept: nobody changes the bytes afterwards.
+	// Submit submits an encoded Submission, waits until it is final and returns its result. Submitting the same bytes
+	// again is always safe and gives the same result. The caller must not modify submission afterwards.
+	//
+	// A *reason.Error means that the transaction was rejected and nothing was recorded. ErrBusy and ErrHeld mean that
+	// the caller should send the same bytes again later. After any other error, the transaction may or may not be
+	// committed.
 	Submit(ctx context.Context, submission []byte) (Result, error)
-	// Judge says what the verdicts would be now, of a transaction signed ForDryRun. It records nothing.
+	// Judge validates a transaction that is signed with ForDryRun against the current state, and returns the verdicts
+	// that it would get. It records nothing.
 	Judge(ctx context.Context, submission []byte) ([]Verdict, error)
 }
