@@ -15,11 +15,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// app is the node as its orderer sees it.
+// app adapts the node to order.App, the interface through which the orderer builds, validates and delivers blocks.
 type app struct {
 	n     *Node
-	log   uint64    // that it orders
-	start order.Ref // where that begins; zero when it is final for long
+	log   uint64    // number of the log being ordered
+	start order.Ref // block that the log starts after; zero if the log already has final blocks
 }
 
 var _ order.App = app{}
@@ -29,14 +29,14 @@ func (a app) Last() order.Ordered {
 	a.n.mu.Lock()
 	defer a.n.mu.Unlock()
 	if a.start.Height > a.n.final.Height {
-		return order.Ordered{Ref: a.start} // executed here, and of no orderer's log
+		return order.Ordered{Ref: a.start} // executed here, but not in any orderer's log
 	}
 	return a.n.final
 }
 
 // Fit implements order.App.
 func (a app) Fit(ctx context.Context) error {
-	_, err := look(ctx, a.n, func() (struct{}, error) {
+	_, err := onLoop(ctx, a.n, func() (struct{}, error) {
 		if err := a.n.failed(); err != nil {
 			return struct{}{}, err
 		}
@@ -54,7 +54,8 @@ func (a app) Fit(ctx context.Context) error {
 	return err
 }
 
-// clockWrong says that this node's clock is not the others'; a node alone has nothing to compare it with.
+// clockWrong returns an error if this node's clock disagrees with most other members' clocks. It returns nil for a
+// single-member consortium, which has nothing to compare with.
 func (n *Node) clockWrong() error {
 	if n.exchange == nil {
 		return nil
@@ -62,9 +63,9 @@ func (n *Node) clockWrong() error {
 	return n.exchange.clocks.wrong(n.cfg.Now(), len(n.members().Members))
 }
 
-// Assemble implements order.App (step 2 of the commit path). It waits, and the transactions with it, while proposing
-// would be pointless: the last block is not executed, too many are not final, or this node's clock was set back and its
-// block would be refused.
+// Assemble implements order.App (step 2 of the commit path). It blocks while a proposal would be pointless: the
+// previous block is not yet executed, too many blocks are not yet final, or this node's clock was set back so that the
+// block would be rejected.
 func (a app) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) (block []byte, ref order.Ref, err error) {
 	for {
 		err = a.n.run(ctx, func() error {
@@ -84,20 +85,20 @@ func (a app) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]
 
 var errNotNow = errors.New("not now")
 
-// propose assembles a block if now is the time for one, on the loop.
+// propose assembles a block, or returns errNotNow if the caller must wait. It runs on the loop.
 func (n *Node) propose(log uint64, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
 	if log != n.machine.Log() {
-		return nil, order.Ref{}, fmt.Errorf("log %d is over", log)
+		return nil, order.Ref{}, fmt.Errorf("log %d is sealed", log)
 	}
-	if n.machine.Ordered() || n.machine.Pending() >= ledger.MaxPending || n.ahead() > 0 {
+	if n.machine.Ordered() || n.machine.Pending() >= ledger.MaxPending || n.logTimeAhead() > 0 {
 		return nil, order.Ref{}, errNotNow
 	}
 	return n.assemble(prev, view, txs)
 }
 
-// ahead is by how much the newest block's time is further ahead of this node's clock than a block may be; 0 when it is
-// not. Time never goes back on the log, so a clock set back by an hour means an hour without new blocks.
-func (n *Node) ahead() time.Duration {
+// logTimeAhead returns how far the newest block's time is ahead of this node's clock, or 0 if that is within
+// ledger.MaxTimeAhead. Block times never decrease, so setting the clock back by an hour stops new blocks for an hour.
+func (n *Node) logTimeAhead() time.Duration {
 	head, now := n.machine.Head().Channel().Time, ledger.MillisOf(n.cfg.Now())
 	if head+1 <= now+ledger.MaxTimeAhead {
 		return 0
@@ -117,11 +118,12 @@ func (n *Node) assemble(prev order.Ref, view uint64, txs [][]byte) ([]byte, orde
 	if why := n.machine.Divergence(); why != nil {
 		return nil, order.Ref{}, why
 	}
-	if prev.Height < ch.Height { // the other way round, what was delivered last had no effect when its turn came, or a quorum voted for another block
+	// The height of prev may be higher: the last delivered block had no effect, or a quorum voted for another one.
+	if prev.Height < ch.Height {
 		return nil, order.Ref{}, fmt.Errorf("the orderer builds on height %d, this node is at %d", prev.Height, ch.Height)
 	}
 	if prev.View == view && prev.Height > ch.Height {
-		return nil, order.Ref{}, fmt.Errorf("height %d of view %d, which this member signed, has no effect: it signs no other", prev.Height, view)
+		return nil, order.Ref{}, fmt.Errorf("this member's block at height %d of view %d had no effect, and it must not sign another in the same view", prev.Height, view)
 	}
 	if n.suspended() {
 		return nil, order.Ref{}, reason.New(reason.MemberSuspended, "%q", n.cfg.Member)
@@ -132,7 +134,7 @@ func (n *Node) assemble(prev order.Ref, view uint64, txs [][]byte) ([]byte, orde
 	for _, raw := range txs {
 		tx, err := n.parsed.submission(raw)
 		if err != nil {
-			n.cfg.Log.Error("the pool held what does not parse", "err", err)
+			n.cfg.Log.Error("dropping a pooled transaction that does not parse", "err", err)
 			continue
 		}
 		if seen[tx.ID] {
@@ -146,7 +148,7 @@ func (n *Node) assemble(prev order.Ref, view uint64, txs [][]byte) ([]byte, orde
 			n.dropped(tx.ID, no)
 			continue
 		}
-		seen[tx.ID] = true // not before: a copy with a wrong signature keeps none out
+		seen[tx.ID] = true // only after the check, so that a copy with a bad signature cannot exclude the real one
 		in = append(in, tx)
 	}
 	if len(in) == 0 {
@@ -158,15 +160,15 @@ func (n *Node) assemble(prev order.Ref, view uint64, txs [][]byte) ([]byte, orde
 	}
 	key := n.keyIn(members, ledger.KeyBlock)
 	if key == nil {
-		return nil, order.Ref{}, fmt.Errorf("this member's block key in member set %d is not here", members.Number)
+		return nil, order.Ref{}, fmt.Errorf("this node lacks its block key for member set %d", members.Number)
 	}
 	log := n.machine.Log()
 	var opening []byte
 	if log > ch.Log {
 		if n.opened == nil || n.opened.Decoded.Log != log {
-			return nil, order.Ref{}, fmt.Errorf("how log %d opened is not known here", log)
+			return nil, order.Ref{}, fmt.Errorf("this node has not received the opening of log %d", log)
 		}
-		opening = n.opened.Opening.Encode() // its first block brings it
+		opening = n.opened.Opening.Encode() // the first block of a log carries its opening
 	}
 	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Log: log, Height: ch.Height + 1, View: view, Previous: ch.Header,
 		Payload: ledger.PayloadHash(opening, in), Time: now, Proposer: ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))}
@@ -186,13 +188,13 @@ func (a app) Validate(_ context.Context, view uint64, raw []byte) error {
 	if b.Header.Log != a.log {
 		return fmt.Errorf("a block of log %d in log %d", b.Header.Log, a.log)
 	}
-	// Blocks of before, that another leader passes on, are history.
-	if a.n.isBanned(b.Header.Proposer) && view >= a.n.taker().view {
-		return fmt.Errorf("height %d is by a member that signed two blocks for one place", b.Header.Height)
+	// Accept blocks of earlier views from a banned proposer, because a later leader may have to replicate them.
+	if a.n.isBanned(b.Header.Proposer) && view >= a.n.leaderView().view {
+		return fmt.Errorf("the proposer of height %d is banned for signing two blocks at one height", b.Header.Height)
 	}
-	// Who signs a height that is further than the next here, of a set that this member has not executed, is looked at
-	// when it is.
-	if s := a.n.stands.Load(); !s.proposer(b) && b.Header.Height <= s.height+1 {
+	// A block beyond the next height may be signed by a member set that this node has not executed yet. Its proposer is
+	// checked when the block is executed.
+	if s := a.n.membership.Load(); !s.proposer(b) && b.Header.Height <= s.height+1 {
 		return fmt.Errorf("height %d is not signed by a member's block key", b.Header.Height)
 	}
 	if who := a.n.refusedProposer(b, view); who != "" {
@@ -210,8 +212,8 @@ func (a app) Validate(_ context.Context, view uint64, raw []byte) error {
 	return nil
 }
 
-// warmAhead starts checking a block's signatures before it is committed, on free cores. What does not find a free place
-// is checked when the block is executed.
+// warmAhead verifies a block's signatures in the background before the block is committed. If no concurrency slot is
+// free, it does nothing, and the signatures are verified during execution.
 func (n *Node) warmAhead(b *ledger.Block) {
 	select {
 	case n.warming <- struct{}{}:
@@ -231,16 +233,16 @@ func (a app) Deliver(ctx context.Context, o order.Ordered) (order.Members, error
 	b, err := a.n.parsed.block(o.Block)
 	if err != nil {
 		a.n.cfg.Log.Warn("a block does not decode", "height", o.Height, "err", err)
-		return order.Members{}, order.ErrNoEffect // at every member
+		return order.Members{}, order.ErrNoEffect // every member reaches the same result
 	}
 	if a.n.exchange != nil {
-		if err := a.n.keepUp(ctx); err != nil {
+		if err := a.n.catchUpIfBehind(ctx); err != nil {
 			return order.Members{}, err
 		}
 	}
 	err = a.n.run(ctx, func() error {
 		if a.log != a.n.machine.Log() {
-			return order.ErrNoEffect // the log is over
+			return order.ErrNoEffect // the log has been sealed
 		}
 		if a.n.machine.Outdated() != nil {
 			return order.ErrLater
@@ -249,20 +251,20 @@ func (a app) Deliver(ctx context.Context, o order.Ordered) (order.Members, error
 			return err
 		}
 		if why := a.n.machine.Divergence(); why != nil && a.n.exchange == nil {
-			return fmt.Errorf("diverged: %w", why) // nobody else has the block: it stays in the orderer's log
+			return fmt.Errorf("diverged: %w", why) // no other member has the block, so keep it in the orderer's log
 		}
 		if a.n.noEffect == b.Hash || a.n.machine.Divergence() != nil {
-			return order.ErrNoEffect // diverged, it computes nothing more, and the engine need keep nothing for it
+			return order.ErrNoEffect // a diverged node executes nothing more, so the engine need not keep the block
 		}
 		return nil
 	})
 	return order.Members{Set: a.n.members()}, err
 }
 
-// Pending implements order.App. What led to the start of a log is in no orderer's, and what another brought here than
-// the orderer is, with a quorum's votes.
+// Pending implements order.App. It omits blocks of earlier logs, which are not in this orderer's log. It includes
+// blocks that a quorum voted for and that were fetched from peers.
 func (a app) Pending(ctx context.Context) ([]order.Ordered, error) {
-	return look(ctx, a.n, func() (out []order.Ordered, err error) {
+	return onLoop(ctx, a.n, func() (out []order.Ordered, err error) {
 		for _, d := range a.n.machine.Above(a.n.machine.Final().Channel().Height) {
 			if h := d.Block.Header; h.Log == a.log {
 				out = append(out, order.Ordered{Ref: order.Ref{Height: h.Height, Hash: d.Block.Hash, View: h.View}, Index: d.Index, Block: encodeBlock(d.Block)})
@@ -272,10 +274,10 @@ func (a app) Pending(ctx context.Context) ([]order.Ordered, error) {
 	})
 }
 
-// keepUp catches up by tiles when so much is not final here that the others must be further: the leader proposes no
-// more than K blocks above what is final for it.
-func (n *Node) keepUp(ctx context.Context) error {
-	final, err := look(ctx, n, func() (uint64, error) {
+// catchUpIfBehind catches up from peers' tiles when more than twice ledger.MaxPending blocks are not final here. The
+// leader proposes at most ledger.MaxPending blocks above its own final height, so the other members must be ahead.
+func (n *Node) catchUpIfBehind(ctx context.Context) error {
+	final, err := onLoop(ctx, n, func() (uint64, error) {
 		if n.machine.Pending() <= 2*ledger.MaxPending {
 			return 0, errNotNow
 		}

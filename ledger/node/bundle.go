@@ -11,24 +11,24 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// bundle is what members say to each other on the exchange: cosignatures of their own, and what recovery needs, which
-// anybody may pass on.
+// bundle is the content of one exchange message between members. It holds the sender's own cosignatures, and the
+// messages for sealing a log and opening the next, which any member may relay.
 type bundle struct {
-	Notes    [][]byte // of a checkpoint with one cosignature each
+	Notes    [][]byte // checkpoints with one cosignature each
 	Votes    [][]byte // ledger.VoteMessage
 	Seals    [][]byte // ledger.SealMessage
 	Openings [][]byte // ledger.OpeningMessage
-	Want     *uint64  // the log that the sender wants sealed; its last word
+	Want     *uint64  // the log that the sender currently wants sealed, if any
 }
 
-// cosignatures is the message both ways while there is nothing to recover from.
+// cosignatures is the wire format of a bundle that contains only cosignatures.
 type cosignatures struct {
 	_       struct{} `cbor:",toarray"`
 	Version uint64   // 1
 	Notes   [][]byte
 }
 
-// recoveries is the message with all of a bundle.
+// recoveries is the wire format of any other bundle.
 type recoveries struct {
 	_        struct{} `cbor:",toarray"`
 	Version  uint64   // 2
@@ -39,7 +39,7 @@ type recoveries struct {
 	Want     *uint64
 }
 
-// How many of each go into one message, and wait for a peer that does not answer: the newest stay.
+// These limits apply to one message and to the queue for an unreachable peer. A full queue drops its oldest items.
 const (
 	maxNotes    = 2 * ledger.MaxPending
 	maxVotes    = commit.MaxVotes
@@ -49,7 +49,7 @@ const (
 	maxMessage  = maxNotes*(maxNote+8) + maxVotes*(ledger.MaxVoteMessage+8) + maxSeals*(ledger.MaxSealMessage+8) + maxOpenings*(ledger.MaxOpeningMessage+8) + 64
 )
 
-// lists are the parts, with their limits: how many, and of how many bytes each.
+// lists returns the bundle's lists, each with its maximum item count and its maximum item size in bytes.
 func (b *bundle) lists() []struct {
 	of         *[][]byte
 	most, size int
@@ -60,12 +60,12 @@ func (b *bundle) lists() []struct {
 	}{{&b.Notes, maxNotes, maxNote}, {&b.Votes, maxVotes, ledger.MaxVoteMessage}, {&b.Seals, maxSeals, ledger.MaxSealMessage}, {&b.Openings, maxOpenings, ledger.MaxOpeningMessage}}
 }
 
-// plain reports whether there is nothing in it but cosignatures.
+// plain reports whether the bundle contains only cosignatures.
 func (b *bundle) plain() bool { return len(b.Votes)+len(b.Seals)+len(b.Openings) == 0 && b.Want == nil }
 
 func (b *bundle) empty() bool { return len(b.Notes)+len(b.Votes)+len(b.Seals)+len(b.Openings) == 0 }
 
-// add puts what another has behind what is there, each once, and keeps the newest.
+// add appends the items of o, skipping duplicates. If a list exceeds its limit, add drops the oldest items.
 func (b *bundle) add(o bundle) {
 	more := o.lists()
 	for i, l := range b.lists() {
@@ -78,7 +78,7 @@ func (b *bundle) add(o bundle) {
 	}
 }
 
-// encode makes a message. It uses the shorter form, version 1, when the bundle holds only cosignatures.
+// encode returns the wire format. It uses the shorter version 1 when the bundle contains only cosignatures.
 func (b *bundle) encode() []byte {
 	list := func(l [][]byte) [][]byte { return append([][]byte{}, l...) }
 	if b.plain() {
@@ -100,7 +100,7 @@ func parseBundle(raw []byte) (*bundle, error) {
 		}
 		b = &bundle{Notes: m.Notes, Votes: m.Votes, Seals: m.Seals, Openings: m.Openings, Want: m.Want}
 		if b.plain() {
-			return nil, errors.New("a message of version 2 that version 1 says") // one message, one encoding
+			return nil, errors.New("a message with only cosignatures must use version 1, not 2") // each bundle has exactly one encoding
 		}
 	} else {
 		var m cosignatures
@@ -111,13 +111,14 @@ func parseBundle(raw []byte) (*bundle, error) {
 	}
 	for _, l := range b.lists() {
 		if len(*l.of) > l.most || slices.ContainsFunc(*l.of, func(x []byte) bool { return len(x) > l.size }) {
-			return nil, fmt.Errorf("%d parts of a kind, at most %d of %d bytes", len(*l.of), l.most, l.size)
+			return nil, fmt.Errorf("a list of %d items exceeds the limit of %d items of %d bytes each", len(*l.of), l.most, l.size)
 		}
 	}
 	return b, nil
 }
 
-// inputs are what the machine is told of a bundle, nothing of it verified. A note must be the sender's own.
+// inputs converts a bundle to inputs for the commit machine, which verifies the signatures. Each note must carry
+// exactly one signature, by the named cosigner.
 func (b *bundle) inputs(cosigner string) (in []commit.Input, err error) {
 	for _, raw := range b.Openings {
 		m, err := ledger.ParseOpeningMessage(raw)
@@ -143,7 +144,7 @@ func (b *bundle) inputs(cosigner string) (in []commit.Input, err error) {
 	for _, note := range b.Notes {
 		cp, sigs, err := tlog.ParseNote(note)
 		if err != nil || len(sigs) != 1 || sigs[0].Name != cosigner {
-			return nil, errors.Join(errors.New("what is not a cosignature of its own"), err)
+			return nil, errors.Join(errors.New("a note that does not carry exactly its own cosignature"), err)
 		}
 		in = append(in, commit.Cosigned{Checkpoint: cp, Signature: sigs[0]})
 	}

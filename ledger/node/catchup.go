@@ -19,15 +19,16 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Catching up: a node that is far behind takes the leaves that it lacks from any peer, folds them without judging, and
-// believes the result only when the root is one that a quorum cosigned. Which peer it was does not matter.
+// This file implements catching up. A node that is far behind downloads the missing log entries from any peer and
+// applies them to its state without validating them again (state.Fold). It accepts the result only if the root is
+// consistent with a checkpoint that a quorum cosigned, so it does not need to trust the peer.
 
-const catchUpPause = 500 * time.Millisecond // before the peers are asked again
+const catchUpPause = 500 * time.Millisecond // between rounds of requests to the peers
 
 // Fetch implements order.App.
 func (a app) Fetch(ctx context.Context, atLeast uint64) (order.Ordered, error) {
 	for {
-		for peer, err := range a.n.exhaust(ctx) {
+		for peer, err := range a.n.catchUpFromPeers(ctx) {
 			if err != nil {
 				a.n.cfg.Log.Warn("catching up", "peer", peer, "err", err)
 			}
@@ -35,7 +36,7 @@ func (a app) Fetch(ctx context.Context, atLeast uint64) (order.Ordered, error) {
 				return order.Ordered{}, err
 			}
 			if a.n.tooOld.Load() || a.n.diverged.Load() {
-				<-ctx.Done() // nothing that a peer has can be folded by this build, or may be by this member
+				<-ctx.Done() // this build is too old, or this member has diverged: no peer can help
 				return order.Ordered{}, ctx.Err()
 			}
 			if last := a.Last(); last.Height >= atLeast {
@@ -50,77 +51,78 @@ func (a app) Fetch(ctx context.Context, atLeast uint64) (order.Ordered, error) {
 	}
 }
 
-// levelUp takes from the peers what is final there, before the orderer is started: proof is cheaper than executing
-// again. Peers that do not answer are passed over; what they alone have comes from the orderer.
-func (n *Node) levelUp(ctx context.Context) {
+// catchUpOnce fetches everything that is final at the reachable peers. The node calls it before it starts the orderer,
+// because verifying a proof is cheaper than executing blocks. The orderer delivers whatever is still missing.
+func (n *Node) catchUpOnce(ctx context.Context) {
 	if n.exchange == nil || n.diverged.Load() {
 		return
 	}
-	for peer, err := range n.exhaust(ctx) {
+	for peer, err := range n.catchUpFromPeers(ctx) {
 		if err != nil {
-			n.cfg.Log.Debug("nothing to catch up with", "peer", peer, "err", err)
+			n.cfg.Log.Debug("cannot catch up from peer", "peer", peer, "err", err)
 		}
 	}
 }
 
-// overtakenFor is how long others may be ahead while nothing becomes final here.
-const overtakenFor = 20 * time.Second
+// maxLagTime is how long other members may be ahead while nothing becomes final here.
+const maxLagTime = 20 * time.Second
 
-// standstill is how far this member is final, and since when.
+// standstill records this member's final tree size and since when it has not grown.
 type standstill struct {
 	size  uint64
 	since time.Time
 }
 
-// askWhenOvertaken has this member ask the others for what is final there when it waited long enough for its orderer to
-// bring it: a dishonest leader may keep blocks from it alone. On the loop, at a tick.
-func (n *Node) askWhenOvertaken() {
+// catchUpIfStalled starts catching up when other members have been ahead for maxLagTime and the orderer has delivered
+// nothing. A dishonest leader may withhold blocks from this member only. It runs on the loop, once per tick.
+func (n *Node) catchUpIfStalled() {
 	now, size := n.cfg.Now(), n.machine.Final().Size()
 	if n.exchange == nil || size != n.standstill.size || !n.machine.Overtaken() {
 		n.standstill = standstill{size, now}
 		return
 	}
-	if now.Sub(n.standstill.since) < overtakenFor || n.tooOld.Load() || n.diverged.Load() || !n.levelling.CompareAndSwap(false, true) {
+	if now.Sub(n.standstill.since) < maxLagTime || n.tooOld.Load() || n.diverged.Load() || !n.catchingUp.CompareAndSwap(false, true) {
 		return
 	}
 	n.standstill.since = now
-	n.cfg.Log.Warn("others are ahead, and this member's orderer brings nothing: it asks them", "size", size)
+	n.cfg.Log.Warn("other members are ahead and the orderer delivers no blocks; catching up from peers", "size", size)
 	n.exchange.wg.Go(func() {
-		defer n.levelling.Store(false)
-		n.levelUp(n.running)
+		defer n.catchingUp.Store(false)
+		n.catchUpOnce(n.running)
 	})
 }
 
-// source is a log somewhere else: a checkpoint of it, and its tiles. It is believed in nothing.
+// source is an untrusted copy of the log: a checkpoint and the tiles below it.
 type source struct {
 	note   []byte
-	target *tlog.Verified // what the note says, by the policy
+	target *tlog.Verified // the note, verified against the trust policy
 	tiles  tlog.TileReader
-	until  time.Time // a part that takes longer ends with the next block; zero: when it has its size
+	until  time.Time // after this time a part ends at the next block boundary; zero means no deadline
 }
 
-// part is a run of whole blocks of a source, and the proof that it is on the log that a quorum cosigned.
+// part is a run of whole blocks from a source, with a consistency proof to the source's cosigned checkpoint.
 type part struct {
 	from   *state.State
 	leaves [][]byte
-	proof  []tlog.Hash // from the part's end to the checkpoint; nil at its end
+	proof  []tlog.Hash // from the end of the part to the checkpoint; nil for the last part
 }
 
-// A part ends with the block in which it reaches one of these, so that a gap of any size takes a bounded memory: some
-// hundred MiB with what fold makes of it.
+// A part ends with the block in which it reaches one of these limits. Catching up therefore needs a few hundred MiB of
+// memory at most, however large the gap is.
 const (
-	defaultPart = 1 << 15 // leaves
+	defaultPart = 1 << 15 // log entries
 	partBytes   = 32 << 20
 )
 
-// A peer that drips is as good as silent, and the next one is asked.
+// A peer that exceeds one of these timeouts is treated as unreachable, and the node tries the next peer.
 const (
-	headTime = 3 * time.Second // for its checkpoint
-	partTime = 2 * time.Minute // for the leaves of a part
+	headTime = 3 * time.Second // to fetch its checkpoint
+	partTime = 2 * time.Minute // to fetch the entries of one part
 )
 
-// inTurn are the other members, beginning with another one each time: whoever is slow does not always come first.
-func (n *Node) inTurn() []string {
+// rotatedPeers returns the other members, starting with a different one on each call, so that a slow peer is not always
+// tried first.
+func (n *Node) rotatedPeers() []string {
 	all := n.others()
 	if len(all) == 0 {
 		return nil
@@ -129,20 +131,20 @@ func (n *Node) inTurn() []string {
 	return append(all[first:len(all):len(all)], all[:first]...)
 }
 
-// exhaust catches up with the other members, and yields each when it has no more, or failed. The next part comes from
-// whoever gave its last one soonest: one that drips costs the time of a part, and is asked again when the others have
-// no more.
-func (n *Node) exhaust(ctx context.Context) iter.Seq2[string, error] {
+// catchUpFromPeers catches up from all other members. It yields each peer once that peer has no more entries or has
+// failed. Each part comes from the peer that delivered its previous part fastest, so a slow peer delays only one part
+// and is retried after the others.
+func (n *Node) catchUpFromPeers(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		took := map[string]time.Duration{} // for its last part; nothing: it was not asked yet
-		for peers := n.inTurn(); len(peers) > 0; {
+		took := map[string]time.Duration{} // duration of each peer's last part; zero if it has not been tried
+		for peers := n.rotatedPeers(); len(peers) > 0; {
 			slices.SortStableFunc(peers, func(a, b string) int { return cmp.Compare(took[a], took[b]) })
 			peer, began := peers[0], time.Now()
 			done, err := n.catchUp(ctx, peer)
 			took[peer] = time.Since(began)
 			if !done && err == nil {
-				if took[peer] > partTime/2 { // those that failed may do better by now
-					peers = n.inTurn()
+				if took[peer] > partTime/2 { // this peer is slow, so retry those that failed earlier
+					peers = n.rotatedPeers()
 				}
 				continue
 			}
@@ -153,33 +155,35 @@ func (n *Node) exhaust(ctx context.Context) iter.Seq2[string, error] {
 	}
 }
 
-// catchUp takes the next part of what a peer has final. Done: nothing was left above it when the peer was asked.
+// catchUp fetches and applies the next part of a peer's final log. It reports done if that part reached the peer's
+// checkpoint.
 func (n *Node) catchUp(ctx context.Context, peer string) (done bool, err error) {
 	soon, cancel := context.WithTimeout(ctx, headTime)
 	defer cancel()
 	note, err := n.exchange.do(soon, "GET", peer, pathHead, nil, 64<<10)
 	if code, _ := reason.CodeOf(err); code == reason.NotAMember {
-		return false, n.dismissed(ctx, peer, err)
+		return false, n.confirmRemoval(ctx, peer, err)
 	}
 	if err != nil {
 		return false, err
 	}
 	src := &source{note: note}
 	if src.target, err = n.verifyAhead(ctx, peer, note); err != nil {
-		return false, fmt.Errorf("its checkpoint: %w", err)
+		return false, fmt.Errorf("verifying the peer's checkpoint: %w", err)
 	}
 	return n.catchPart(ctx, peer, src)
 }
 
-// catchPart takes the next part. Done: it was the last.
+// catchPart fetches and applies the next part of src. It reports done if that was the last part.
 func (n *Node) catchPart(ctx context.Context, peer string, src *source) (done bool, err error) {
-	from, err := look(ctx, n, func() (*state.State, error) { return n.machine.Final(), nil })
+	from, err := onLoop(ctx, n, func() (*state.State, error) { return n.machine.Final(), nil })
 	if err != nil || src.target.Size <= from.Size() {
 		return true, err
 	}
 	soon, cancel := context.WithTimeout(ctx, partTime)
 	defer cancel()
-	src.tiles, src.until = peerTiles{soon, n.exchange, peer}, time.Now().Add(partTime/2) // a slow line brings small parts, and none in vain
+	// On a slow link, shorten the part so that it arrives before the timeout.
+	src.tiles, src.until = peerTiles{soon, n.exchange, peer}, time.Now().Add(partTime/2)
 	p, err := src.next(from, n.cfg.Part)
 	if err != nil {
 		return false, err
@@ -196,7 +200,7 @@ func (n *Node) catchPart(ctx context.Context, peer string, src *source) (done bo
 	return err == nil && p.from.Size()+uint64(len(p.leaves)) == src.target.Size, err
 }
 
-// peerTiles are a peer's.
+// peerTiles reads tiles from a peer.
 type peerTiles struct {
 	ctx  context.Context
 	x    *exchange
@@ -208,13 +212,13 @@ func (t peerTiles) ReadTile(tile tlog.Tile) ([]byte, error) {
 	return t.x.do(t.ctx, "GET", t.peer, "/peer/1/"+tile.Path(), nil, tilestore.MaxBundle)
 }
 
-// next takes the leaves after a state, as many as make a part.
+// next reads the part that follows the state from. The part has about most entries, or defaultPart if most is 0.
 func (s *source) next(from *state.State, most int) (*part, error) {
 	if most == 0 {
 		most = defaultPart
 	}
 	var leaves [][]byte
-	whole, bytes := 0, 0 // leaves up to the last block's end
+	whole, bytes := 0, 0 // whole counts the entries up to the last block boundary
 	late := func() bool { return !s.until.IsZero() && time.Now().After(s.until) }
 	for at := from.Size(); at < s.target.Size && (whole == 0 || len(leaves) < most && bytes < partBytes && !late()); {
 		tile, _ := tlog.TileAt(tlog.EntriesLevel, at/tlog.TileWidth, s.target.Size)
@@ -238,22 +242,23 @@ func (s *source) next(from *state.State, most int) (*part, error) {
 		at = tile.Index*tlog.TileWidth + uint64(tile.Width)
 	}
 	if whole == 0 {
-		return nil, errors.New("the leaves do not end with a block")
+		return nil, errors.New("the log entries do not end at a block boundary")
 	}
 	return s.upTo(&part{from: from, leaves: leaves}, whole)
 }
 
-// upTo is a part with its first leaves only, which end with a block.
+// upTo truncates p to the given number of entries and proves the result. The last entry must end a block.
 func (s *source) upTo(p *part, leaves int) (*part, error) {
 	end := p.from.Size() + uint64(leaves)
 	proof, err := tlog.ConsistencyProof(s.tiles, end, s.target.Size)
 	if err != nil {
-		return nil, fmt.Errorf("from leaf %d on: %w", end, err)
+		return nil, fmt.Errorf("proving consistency from log index %d: %w", end, err)
 	}
 	return &part{from: p.from, leaves: p.leaves[:leaves], proof: proof}, nil
 }
 
-// foldedTo says how far leaves could be folded: the rules that the next block is judged by are newer than this build.
+// foldedTo is the error for a part that could be applied only up to a number of entries, because the next block uses a
+// protocol version that this build does not support.
 type foldedTo struct {
 	leaves int
 	err    error
@@ -262,7 +267,8 @@ type foldedTo struct {
 func (f *foldedTo) Error() string { return f.err.Error() }
 func (f *foldedTo) Unwrap() error { return f.err }
 
-// fold makes states of a part, and believes them only if the last is on the log that a quorum cosigned.
+// fold applies a part and returns the state after each block. It fails unless the last state is consistent with the
+// cosigned checkpoint.
 func (s *source) fold(p *part) ([]*commit.Pending, error) {
 	blocks, err := fold(p.from, p.leaves)
 	if err != nil {
@@ -270,27 +276,27 @@ func (s *source) fold(p *part) ([]*commit.Pending, error) {
 	}
 	last := blocks[len(blocks)-1].State
 	if err := tlog.VerifyConsistency(p.proof, last.Size(), s.target.Size, last.Root(), s.target.Root); err != nil {
-		return nil, fmt.Errorf("the leaves fold to another log than a quorum cosigned at size %d: %w", s.target.Size, err)
+		return nil, fmt.Errorf("the log entries are inconsistent with the checkpoint that a quorum cosigned at size %d: %w", s.target.Size, err)
 	}
 	return blocks, nil
 }
 
-// final is the record of a part's end. Its checkpoint may be of a larger tree: then the node is in the midst of
-// catching up, and shows readers nothing newer until it is there.
+// final returns the Final record for the end of a part. Its checkpoint may be of a larger tree. In that case the node
+// is still catching up, and shows readers nothing newer until it reaches the checkpoint.
 func (s *source) final(last *state.State) *layout.Final {
 	ch := last.Channel()
 	return &layout.Final{Version: layout.FinalVersion, Height: ch.Height, Size: last.Size(), Root: last.Root(), Index: ch.Height, View: ch.View, Header: ch.Header,
 		Checkpoint: s.note}
 }
 
-// adopt folds a part onto the final state and makes the result final, on the loop. Nothing of it is written before it
-// is believed.
+// adopt applies a part to the final state and makes the result final. It writes nothing until the part is verified. It
+// runs on the loop.
 func (n *Node) adopt(src *source, p *part) error {
 	if err := n.failed(); err != nil {
 		return err
 	}
 	if n.machine.Final() != p.from {
-		return nil // final moved on meanwhile
+		return nil // the final state advanced while the part was fetched
 	}
 	if why := n.machine.Divergence(); why != nil {
 		return fmt.Errorf("diverged: %w", why)
@@ -302,25 +308,25 @@ func (n *Node) adopt(src *source, p *part) error {
 	last := blocks[len(blocks)-1].State
 	memory := n.machine.Memory()
 	if memory != nil && memory.Size <= last.Size() && !signedOn(*memory, p.from, blocks) {
-		n.machine.Diverge(fmt.Errorf("this member signed another root at size %d than a quorum", memory.Size))
+		n.machine.Diverge(fmt.Errorf("this member's signed root at size %d differs from the one that a quorum cosigned", memory.Size))
 		return errors.Join(n.machine.Divergence(), n.step(n.tick()))
 	}
 	if last.Size() == src.target.Size {
-		// Who is there may have changed since the set that the checkpoint was looked at with. What is stored must
-		// verify when the node starts.
+		// The members may have changed since the checkpoint was first verified. Verify it against the new state too,
+		// because the node does so at its next start.
 		if _, err := verified(src.note, last); err != nil {
-			return fmt.Errorf("its checkpoint: %w", err)
+			return fmt.Errorf("verifying the peer's checkpoint: %w", err)
 		}
-		if src.note, err = byMembers(src.note, last); err != nil {
-			return fmt.Errorf("its checkpoint: %w", err)
+		if src.note, err = stripForeignSignatures(src.note, last); err != nil {
+			return fmt.Errorf("verifying the peer's checkpoint: %w", err)
 		}
 	}
 	f := src.final(last)
-	n.least = max(n.least, src.target.Size) // on the way there it signs nothing
+	n.minSignSize = max(n.minSignSize, src.target.Size) // sign nothing until the node has caught up
 	if err := n.noteUnsigned(last); err != nil {
 		return n.fail(err)
 	}
-	if err := n.keep(blocks, p.leaves, f); err != nil {
+	if err := n.persist(blocks, p.leaves, f); err != nil {
 		return n.fail(err)
 	}
 	above := n.machine.Above(f.Height)
@@ -337,23 +343,23 @@ func (n *Node) adopt(src *source, p *part) error {
 	return n.step(n.tick())
 }
 
-// keep makes a part durable.
-func (n *Node) keep(blocks []*commit.Pending, leaves [][]byte, f *layout.Final) error {
+// persist writes a part durably.
+func (n *Node) persist(blocks []*commit.Pending, leaves [][]byte, f *layout.Final) error {
 	if err := n.tiles.Append(leaves); err != nil {
 		return err
 	}
-	// A crash here: bytes beyond the index's size, as in finalise.
+	// A crash here leaves tile data beyond the size in the index, as in finalise.
 	if err := n.store.commit(blocks, f); err != nil {
 		return err
 	}
-	// A crash here: the node starts at the part's end, and catches up from there.
+	// After a crash here, the node starts at the end of the part and catches up from there.
 	for _, b := range blocks {
 		b.State.Detach()
 	}
 	return nil
 }
 
-// fold makes states of leaves, one a block.
+// fold applies log entries to a state and returns one state per block.
 func fold(from *state.State, leaves [][]byte) ([]*commit.Pending, error) {
 	var blocks []*commit.Pending
 	st, begin := from, 0
@@ -367,22 +373,22 @@ func fold(from *state.State, leaves [][]byte) ([]*commit.Pending, error) {
 			return nil, &foldedTo{begin, err}
 		}
 		if err != nil {
-			return nil, fmt.Errorf("the block that ends at leaf %d: %w", from.Size()+uint64(i), err)
+			return nil, fmt.Errorf("the block that ends at log index %d: %w", from.Size()+uint64(i), err)
 		}
 		blocks = append(blocks, &commit.Pending{Executed: &state.Executed{State: st, Leaves: leaves[begin : i+1]}})
 		begin = i + 1
 	}
 	if begin != len(leaves) || len(blocks) == 0 {
-		return nil, errors.New("the leaves do not end with a block")
+		return nil, errors.New("the log entries do not end at a block boundary")
 	}
 	return blocks, nil
 }
 
-// signedOn reports whether what this member signed is on this log, or was replaced: where a log ended without a quorum
-// for it, blocks of the next are there.
+// signedOn reports whether this member's last signature m is consistent with the given blocks. That is also the case if
+// m was superseded: its log was sealed before m had a quorum, and blocks of a later log now cover that size.
 func signedOn(m commit.Signed, from *state.State, blocks []*commit.Pending) bool {
 	if m.Size < from.Size() {
-		return true // compared before
+		return true // already compared
 	}
 	states := []*state.State{from}
 	for _, b := range blocks {
@@ -396,7 +402,8 @@ func signedOn(m commit.Signed, from *state.State, blocks []*commit.Pending) bool
 	return false
 }
 
-// answerRecorded answers whoever waits for what became final by catching up, and ends what was held of it.
+// answerRecorded answers the clients that wait for transactions which became final by catching up, and removes the
+// pending revocations among those transactions.
 func (n *Node) answerRecorded() {
 	n.mu.Lock()
 	var ids []ledger.Hash
@@ -409,9 +416,9 @@ func (n *Node) answerRecorded() {
 			n.answer(id, answer{result: res})
 		}
 	}
-	for _, id := range n.holds.transactions() {
+	for _, id := range n.revocations.transactions() {
 		if _, err := n.Result(context.Background(), id); err == nil {
-			n.lift(id)
+			n.removeRevocation(id)
 		}
 	}
 }

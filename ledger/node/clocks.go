@@ -9,19 +9,19 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// clocks compares this member's clock with what the others' say, as the Date of their answers has it (RFC 9110 section
-// 6.6.1). Block times, expiry and the age of status all rest on clocks, and a leader whose clock is wrong would refuse
-// every transaction as expired, or propose what the others refuse. Peers may lie: it takes more than half of all
-// members.
+// clocks compares this member's clock with the Date headers of its peers' responses (RFC 9110 section 6.6.1). Block
+// times, transaction expiry and status freshness all depend on clocks. A leader with a wrong clock would reject every
+// transaction as expired, or propose blocks that the others reject. Peers may lie, so the clock counts as wrong only if
+// more than half of all members disagree with it.
 type clocks struct {
-	mu    sync.Mutex
-	heard map[string]heard // by peer, the newest
+	mu      sync.Mutex
+	samples map[string]clockSample // newest sample by peer
 }
 
-// heard is a peer's clock, and when it said so.
-type heard struct{ date, at time.Time }
+// clockSample is the time that a peer reported, and the local time at which it did so.
+type clockSample struct{ date, at time.Time }
 
-// note takes what a peer says.
+// note records the Date header of a peer's response.
 func (c *clocks) note(peer, date string) {
 	t, err := http.ParseTime(date)
 	if err != nil {
@@ -29,19 +29,19 @@ func (c *clocks) note(peer, date string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.heard == nil {
-		c.heard = map[string]heard{}
+	if c.samples == nil {
+		c.samples = map[string]clockSample{}
 	}
-	c.heard[peer] = heard{t, time.Now()}
+	c.samples[peer] = clockSample{t, time.Now()}
 }
 
-// wrong says that a clock that now shows this is far from those of more than half of the members, itself among them;
-// nil when it is not.
+// wrong returns an error if now is more than ledger.MaxTimeAhead ahead of, or behind, the clocks of more than half of
+// the members. The count members includes this member.
 func (c *clocks) wrong(now time.Time, members int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ahead, behind := 0, 0
-	for _, h := range c.heard {
+	for _, h := range c.samples {
 		switch off := now.Sub(h.date.Add(time.Since(h.at))).Milliseconds(); {
 		case off > int64(ledger.MaxTimeAhead):
 			ahead++

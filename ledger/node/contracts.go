@@ -30,7 +30,7 @@ func (n *Node) Declaration(ctx context.Context, name string) (*contract.Declarat
 	return state.Declaration(v.state, snapshot{ctx, v}, name, n.facts)
 }
 
-// tryCalls is Judge for a transaction with a work limit. It runs on the final state.
+// tryCalls performs the dry run of a transaction with a work limit. It runs on the final state.
 func (n *Node) tryCalls(ctx context.Context, tx *ledger.Parsed) (verdicts []ledger.Verdict, err error) {
 	err = n.besideLoop(ctx, n.facts.dryRuns, func(s snapshot) (err error) {
 		verdicts, err = state.Try(s.state.On(s), tx, n.now(s.state), n.facts)
@@ -56,12 +56,13 @@ func (n *Node) besideLoop(ctx context.Context, slots chan struct{}, f func(snaps
 	return f(snapshot{ctx, v})
 }
 
-// snapshot is a view as a state.Scanner. Its reads fail once the context has ended, which stops the contract.
+// snapshot adapts a view to state.Scanner. Its reads fail once the context has ended, which stops the contract.
 type snapshot struct {
 	ctx context.Context
 	*view
 }
 
+// Get implements state.Scanner.
 func (s snapshot) Get(key []byte) ([]byte, error) {
 	if err := s.ctx.Err(); err != nil {
 		return nil, err
@@ -69,6 +70,7 @@ func (s snapshot) Get(key []byte) ([]byte, error) {
 	return s.record(ledger.RecordKind(key[0]), key[1:])
 }
 
+// Scan implements state.Scanner.
 func (s snapshot) Scan(kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
 	return func(yield func(ledger.Record, error) bool) {
 		for record, err := range records(s.snap, kind, prefix, after) {
@@ -82,8 +84,8 @@ func (s snapshot) Scan(kind ledger.RecordKind, prefix, after []byte) iter.Seq2[l
 	}
 }
 
-// checkCalls refuses a transaction that would take a work limit into the lane of revocations, where it would hold
-// up those behind it.
+// checkCalls rejects a transaction with a work limit that would enter the urgent lane, where it would delay
+// revocations.
 func checkCalls(tx *ledger.Parsed) error {
 	if tx.Tx.Work > 0 && (ledger.Revokes(tx) || urgent(tx)) {
 		return reason.New(reason.Malformed, "a transaction with a work limit cannot revoke or only change statuses; send those separately")
@@ -92,7 +94,7 @@ func checkCalls(tx *ledger.Parsed) error {
 }
 
 // work returns the work that a transaction declares.
-func (p *parsed) work(raw []byte) uint64 {
+func (p *parseCache) work(raw []byte) uint64 {
 	tx, err := p.submission(raw)
 	if err != nil {
 		return 0
@@ -101,12 +103,12 @@ func (p *parsed) work(raw []byte) uint64 {
 }
 
 // Contract implements state.Facts.
-func (f *facts) Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
+func (f *factCache) Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
 	return f.contracts.Load(hash, source)
 }
 
 // warmCall verifies the detached signatures of a call in advance, if its work limit pays for them.
-func (f *facts) warmCall(tx *ledger.Tx, args any) {
+func (f *factCache) warmCall(tx *ledger.Tx, args any) {
 	c, ok := args.(*ledger.Call)
 	if !ok || c.Signed == nil || c.SignatureWork() > tx.Work {
 		return

@@ -333,7 +333,7 @@ func TestDiskHangs(t *testing.T) {
 	}()
 	<-reached
 	h, err := n.Health(t.Context())
-	if err != nil || h.OK || !strings.Contains(h.Trouble, "disk hangs") {
+	if err != nil || h.OK || !strings.Contains(h.Trouble, "has not responded") {
 		t.Errorf("health: %+v, %v", h, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)

@@ -12,31 +12,33 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// A member that computed or signed another log than a quorum cannot say which of its statements were right. It signs
-// nothing any more, restarts included, and serves what is final in its directory.
+// A member has diverged if it computed or signed a different log than a quorum did. It cannot know which of its
+// statements were correct. It therefore stops signing, even across restarts, and only serves the final state on its
+// disk.
 
-// diverges makes it durable, and then tells it. On the loop.
-func (n *Node) diverges(why error) error {
-	// A crash before this: nobody was told. The next start finds it in the signer memory, or by the same cosignatures
-	// as long as peers send them.
+// markDiverged durably records that this member has diverged, then logs it and fails all waiting clients. It runs on
+// the loop.
+func (n *Node) markDiverged(why error) error {
+	// After a crash before this write, the next start detects the divergence again, either from the signer memory or
+	// from the cosignatures that peers resend.
 	if err := durable.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Diverged), []byte(why.Error())); err != nil {
-		return fmt.Errorf("remembering that this member diverged: %w", err)
+		return fmt.Errorf("recording that this member diverged: %w", err)
 	}
 	n.diverged.Store(true)
-	n.cfg.Log.Error("DIVERGED: this node signs nothing any more and serves what is final", "why", why,
-		"then", "compare its build with the other members', install the right one, and bring the member back as docs/guides/member/operations.md says")
+	n.cfg.Log.Error("DIVERGED: this node has stopped signing and only serves its final state", "why", why,
+		"then", "compare this build with the other members' builds, install the right one, and recover the member; see docs/guides/member/operations.md")
 	no := reason.New(reason.Diverged, "%v", why)
 	n.answerAll(no)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.view == nil {
-		return no // it has nothing to serve: it was wiped, or stopped in the midst of catching up
+		return no // nothing to serve: the directory was wiped, or the node stopped while catching up
 	}
 	return nil
 }
 
-// divergence is why this member signs nothing any more, as it found before or as its signer memory shows; nil when it
-// may sign.
+// divergence returns why this member must not sign, or nil if it may. It checks for a recorded divergence, then
+// compares the signer memory with the log.
 func (n *Node) divergence(st *state.State, f *layout.Final) (why, err error) {
 	name := path.Join(n.cfg.Dir, layout.Diverged)
 	if there, err := durable.Exists(n.cfg.FS, name); err != nil {
@@ -54,7 +56,7 @@ func (n *Node) divergence(st *state.State, f *layout.Final) (why, err error) {
 	}
 	root, err := tlog.TreeRoot(n.tiles, m.Size)
 	if err == nil && root != m.Root {
-		why = fmt.Errorf("this member signed another root at size %d than its log has", m.Size)
+		why = fmt.Errorf("this member's signed root at size %d differs from the root of its own log", m.Size)
 	}
 	return why, err
 }

@@ -114,7 +114,7 @@ func TestDivergedSigned(t *testing.T) {
 	c.signs("ca-d", cp)
 	c.publish("ca-a", 1)
 	c.Start("ca-d")
-	c.staysDiverged("this member signed another root")
+	c.staysDiverged("this member's signed root")
 	c.Stop("ca-d")
 	for _, name := range c.Running() {
 		bigger := c.elsewhere(1)

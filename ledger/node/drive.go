@@ -16,8 +16,10 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// step feeds the machine and performs what it asks for, on the loop. The first error is for good: what is in
-// memory may be ahead of the disk, so the node answers what is final, takes nothing more, and is started again.
+// step feeds one input to the commit machine and performs its outputs. It runs on the loop.
+//
+// Any error is permanent, because memory may then be ahead of the disk. The node keeps serving final state, accepts
+// nothing more, and must be restarted.
 func (n *Node) step(in commit.Input) error {
 	if err := n.failed(); err != nil {
 		return err
@@ -39,14 +41,14 @@ func (n *Node) step(in commit.Input) error {
 			}
 		}
 	}
-	n.listened()
-	if err := n.restand(); err != nil {
+	n.storeCosignTimes()
+	if err := n.refreshMembership(); err != nil {
 		return n.fail(err)
 	}
 	if ordered && !n.machine.Ordered() {
-		n.tock()
+		n.wakeProposer()
 	}
-	n.meet()
+	n.connectPendingMembers()
 	return nil
 }
 
@@ -60,14 +62,14 @@ func (n *Node) fail(err error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.failure == nil {
-		n.failure = err // the first is the cause
+		n.failure = err // keep the first error, which is the cause
 		close(n.broken)
 	}
 	n.answerLocked(fmt.Errorf("%w: %w", ledger.ErrStopping, err))
 	return err
 }
 
-// answerAll tells everybody who waits that this node will not know.
+// answerAll fails every waiting client with err.
 func (n *Node) answerAll(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -83,7 +85,7 @@ func (n *Node) answerLocked(err error) {
 	}
 }
 
-// perform does one output and returns what to tell the machine of it.
+// perform carries out one output of the commit machine and returns the resulting input, if any.
 func (n *Node) perform(o commit.Output) (commit.Input, error) {
 	switch o := o.(type) {
 	case commit.Sign:
@@ -92,8 +94,8 @@ func (n *Node) perform(o commit.Output) (commit.Input, error) {
 			return nil, err
 		}
 		if (n.rejoins || n.unsigned) && s.Signed.Size > 0 {
-			// The memory holds what this member signed from here on. A crash before this asks the peers again.
-			if err := n.rejoined(); err != nil {
+			// The signer memory is now complete. After a crash before this point, the node asks its peers again.
+			if err := n.finishRejoin(); err != nil {
 				return nil, err
 			}
 		}
@@ -115,35 +117,36 @@ func (n *Node) perform(o commit.Output) (commit.Input, error) {
 	case commit.Conflict:
 		return nil, n.keepEvidence(o)
 	case commit.Diverged:
-		return nil, n.diverges(o.Why)
+		return nil, n.markDiverged(o.Why)
 	case commit.Propose:
 		return n.proposeOpening(o.Opening)
 	case commit.Opened:
-		return nil, n.opens(o)
+		return nil, n.persistOpening(o)
 	case commit.Equivocation:
 		return nil, n.equivocated(o)
 	case commit.DoubleVote:
 		return nil, n.votedTwice(o)
 	case commit.Want:
-		n.wants(o)
+		n.announceWant(o)
 		return nil, nil
 	case commit.Stray:
-		n.stray(o)
+		n.fetchMissingBlock(o)
 		return nil, nil
 	case commit.SendVote:
-		n.give(bundle{Votes: [][]byte{o.Message.Encode()}})
+		n.broadcast(bundle{Votes: [][]byte{o.Message.Encode()}})
 		return nil, nil
 	case commit.SendSeal:
-		n.give(bundle{Seals: [][]byte{o.Message.Encode()}})
+		n.broadcast(bundle{Seals: [][]byte{o.Message.Encode()}})
 		return nil, nil
 	case commit.SendOpening:
-		n.give(bundle{Openings: [][]byte{o.Message.Encode()}})
+		n.broadcast(bundle{Openings: [][]byte{o.Message.Encode()}})
 		return nil, nil
 	}
 	return nil, fmt.Errorf("no way to perform %T", o)
 }
 
-// finalise is step 8 of the commit path.
+// finalise writes final blocks to disk, publishes their checkpoint and answers the waiting clients (step 8 of the
+// commit path).
 func (n *Node) finalise(o commit.Finalise) (commit.Input, error) {
 	last := o.Blocks[len(o.Blocks)-1]
 	var leaves [][]byte
@@ -154,7 +157,7 @@ func (n *Node) finalise(o commit.Finalise) (commit.Input, error) {
 	if err := n.tiles.AppendHashed(leaves, hashes, o.Checkpoint.Root); err != nil {
 		return nil, fmt.Errorf("writing height %d: %w", last.Block.Header.Height, err)
 	}
-	// A crash here: bytes beyond the index's size; ignored, and rewritten identical.
+	// A crash here leaves tile data beyond the size in the index. The node ignores it and later writes the same bytes.
 	note, err := n.note(o.Checkpoint, o.Cosigners, last.State)
 	if err != nil {
 		return nil, err
@@ -171,7 +174,7 @@ func (n *Node) finalise(o commit.Finalise) (commit.Input, error) {
 		return nil, fmt.Errorf("committing height %d: %w", f.Height, err)
 	}
 	n.setFinal(last.State)
-	// A crash here: the checkpoint file is rewritten from the batch.
+	// After a crash here, the node rewrites the checkpoint file from the index.
 	if err := n.publish(note, last.State); err != nil {
 		return nil, err
 	}
@@ -181,11 +184,11 @@ func (n *Node) finalise(o commit.Finalise) (commit.Input, error) {
 		}
 		n.answerFinal(p)
 	}
-	n.tock()
+	n.wakeProposer()
 	return commit.Persisted{Height: f.Height}, nil
 }
 
-// setFinal notes what the index holds: the orderer need not deliver it again.
+// setFinal records the last block in the index, which the orderer need not deliver again.
 func (n *Node) setFinal(st *state.State) {
 	ch := st.Channel()
 	n.mu.Lock()
@@ -193,22 +196,22 @@ func (n *Node) setFinal(st *state.State) {
 	n.final = order.Ordered{Ref: order.Ref{Height: ch.Height, Hash: ch.Header, View: ch.View}, Index: ch.Height}
 }
 
-// refresh publishes the final checkpoint with newer cosignatures. The index keeps the older ones: a crash loses
-// freshness, which the next signature brings back, and nothing else.
+// refresh publishes the final checkpoint with newer cosignatures. The index usually keeps the older ones, so a crash
+// loses only freshness, which the next cosignature restores.
 func (n *Node) refresh(o commit.Refresh) error {
 	st := n.machine.Final()
 	note, err := n.note(o.Checkpoint, o.Cosigners, st)
 	if err != nil {
 		return err
 	}
-	handover, err := handsOver(st)
+	handover, err := changesMembers(st)
 	if err != nil {
 		return err
 	}
 	if len(n.lastNote) == 0 || handover || n.lastOrigin != o.Checkpoint.Origin {
-		// The first checkpoint, of genesis: from here on the signer memory must exist. Or the first of the next log. Or
-		// one where the members change: this member signs other things soon, and the others may need what it signed
-		// here.
+		// Three checkpoints must be durable. After the genesis checkpoint, the signer memory must exist. The first
+		// checkpoint of a new log has a new origin. At a membership change, other members may still need this member's
+		// cosignature after it has signed later checkpoints.
 		ch := st.Channel()
 		f := &layout.Final{Version: layout.FinalVersion, Height: ch.Height, Size: o.Checkpoint.Size, Root: o.Checkpoint.Root, Index: n.finalIndex, View: ch.View, Header: ch.Header, Checkpoint: note}
 		if err := n.noteUnsigned(st); err != nil {
@@ -221,8 +224,8 @@ func (n *Node) refresh(o commit.Refresh) error {
 	return n.publish(note, st)
 }
 
-// note is a checkpoint of a state with cosignatures and this member's log signature: by its log key in each set that
-// may ask for one.
+// note formats a checkpoint as a signed note with the given cosignatures and this member's log signature. If its log
+// key changes with this state, it signs with both keys.
 func (n *Node) note(cp tlog.Checkpoint, cosigners []tlog.Signature, st *state.State) ([]byte, error) {
 	electors, after, err := setsOf(st)
 	if err != nil {
@@ -237,15 +240,16 @@ func (n *Node) note(cp tlog.Checkpoint, cosigners []tlog.Signature, st *state.St
 	}
 	switch {
 	case last == nil && electors.ByName(n.cfg.Member) == nil && after.ByName(n.cfg.Member) == nil:
-		return nil, fmt.Errorf("%w by member set %d", ErrRemoved, electors.Number) // heights above its last are others' to publish
+		// The remaining members publish later heights.
+		return nil, fmt.Errorf("%w by member set %d", ErrRemoved, electors.Number)
 	case last == nil:
-		return nil, fmt.Errorf("this member's log key in member set %d is not here", after.Number)
+		return nil, fmt.Errorf("this node lacks its log key for member set %d", after.Number)
 	}
 	return tlog.FormatNote(cp, append(sigs, cosigners...)), nil
 }
 
-// setsOf are the members whose quorum makes a state final, and those that make what follows it: others where the
-// members change with it.
+// setsOf returns the member set whose quorum makes st final, and the set that makes later states final. They differ
+// only if st changes the members.
 func setsOf(st *state.State) (electors, after *ledger.MemberSet, err error) {
 	if electors, err = st.Electors(); err != nil {
 		return nil, nil, err
@@ -254,14 +258,14 @@ func setsOf(st *state.State) (electors, after *ledger.MemberSet, err error) {
 	return electors, after, err
 }
 
-// handsOver reports whether the members change with a state.
-func handsOver(st *state.State) (bool, error) {
+// changesMembers reports whether the member set changes with st.
+func changesMembers(st *state.State) (bool, error) {
 	electors, after, err := setsOf(st)
 	return electors != after, err
 }
 
-// verified checks a checkpoint of a state by whose quorum makes it final, or made what follows it. The time is the
-// later one that they swear to: where the members change, those after renew it.
+// verified verifies a checkpoint of st against the member set before or after st. If both sets have cosigned it, the
+// result has the later time, because the new set renews the checkpoint after a membership change.
 func verified(note []byte, st *state.State) (v *tlog.Verified, err error) {
 	electors, after, err := setsOf(st)
 	if err != nil {
@@ -278,8 +282,9 @@ func verified(note []byte, st *state.State) (v *tlog.Verified, err error) {
 	return v, err
 }
 
-// byMembers is a verified checkpoint without the signatures of others: a peer may add any, and what is kept has none.
-func byMembers(note []byte, st *state.State) ([]byte, error) {
+// stripForeignSignatures removes the signatures of non-members from a verified checkpoint. A peer can append arbitrary
+// signatures, and the node must not store them.
+func stripForeignSignatures(note []byte, st *state.State) ([]byte, error) {
 	cp, sigs, err := tlog.ParseNote(note)
 	if err != nil {
 		return nil, err
@@ -296,7 +301,7 @@ func byMembers(note []byte, st *state.State) ([]byte, error) {
 	})), nil
 }
 
-// verifiedBy checks a checkpoint of any of a channel's logs by a member set.
+// verifiedBy verifies a checkpoint of any of the channel's logs against a member set.
 func verifiedBy(m *ledger.MemberSet, note []byte) (*tlog.Verified, error) {
 	cp, _, err := tlog.ParseNote(note)
 	if err != nil {
@@ -309,32 +314,33 @@ func verifiedBy(m *ledger.MemberSet, note []byte) (*tlog.Verified, error) {
 	return p.Verify(note)
 }
 
-// policyOf is a member set's policy for the log that a checkpoint is of.
+// policyOf returns a member set's trust policy for the log that cp belongs to.
 func policyOf(m *ledger.MemberSet, cp tlog.Checkpoint) (*tlog.Policy, error) {
 	log, ok := m.LogOf(cp.Origin)
 	if !ok {
-		return nil, fmt.Errorf("a checkpoint of %q", cp.Origin)
+		return nil, fmt.Errorf("the checkpoint has the unknown origin %q", cp.Origin)
 	}
 	return m.Policy(log), nil
 }
 
-// idle does what nobody waits for: it writes the newest checkpoint to its file, for those who copy the log's directory.
-// The file is a copy of what the index has, or an earlier one with the same promise; the next start puts it right.
-func (n *Node) idle() {
+// flushCheckpoint writes the newest checkpoint to its file, for tools that copy the log directory. The loop calls it
+// when idle. The file may lag behind the index but is always valid, and the next start rewrites it.
+func (n *Node) flushCheckpoint() {
 	if n.unwritten == nil || n.failed() != nil {
 		return
 	}
 	if err := n.writeCheckpoint(); err != nil {
-		n.cfg.Log.Error("the node stops", "err", n.fail(err))
+		n.cfg.Log.Error("the node has failed and is stopping", "err", n.fail(err))
 	}
 	n.unwritten = nil
 }
 
-// writeCheckpoint writes the newest checkpoint into the directory of its log. The tree has one: that of log 0.
+// writeCheckpoint writes the newest checkpoint into the directory of its log. The tiles of all logs are in the
+// directory of log 0.
 func (n *Node) writeCheckpoint() error {
 	log, ok := n.members().LogOf(n.lastOrigin)
 	if !ok {
-		return fmt.Errorf("a checkpoint of %q", n.lastOrigin)
+		return fmt.Errorf("the checkpoint has the unknown origin %q", n.lastOrigin)
 	}
 	dir := path.Join(n.cfg.Dir, layout.Log(log))
 	if log > 0 {
@@ -345,7 +351,7 @@ func (n *Node) writeCheckpoint() error {
 	return durable.Replace(n.cfg.FS, path.Join(dir, layout.Checkpoint), n.unwritten)
 }
 
-// publish shows readers a new checkpoint.
+// publish makes a new checkpoint visible to readers.
 func (n *Node) publish(note []byte, st *state.State) error {
 	v, err := verified(note, st)
 	if err != nil {
@@ -353,14 +359,14 @@ func (n *Node) publish(note []byte, st *state.State) error {
 	}
 	ch := st.Channel()
 	if n.lastOrigin != v.Origin {
-		n.idle() // the last checkpoint of a log stays in its directory
+		n.flushCheckpoint() // keep the last checkpoint of the previous log in its directory
 	}
 	next := newView(&n.views, n.store, st, ledger.Head{Channel: ch.Channel, Origin: v.Origin, Height: ch.Height,
 		Size: v.Size, Root: v.Root, Note: note, Time: time.Unix(int64(v.Time), 0).UTC()})
 	n.mu.Lock()
 	old := n.view
 	n.view = next
-	n.tellChanged()
+	n.notifyChanged()
 	n.mu.Unlock()
 	if old == nil {
 		close(n.ready)
@@ -369,12 +375,12 @@ func (n *Node) publish(note []byte, st *state.State) error {
 	if old != nil {
 		old.release()
 	} else {
-		n.idle() // from here on there is a checkpoint file
+		n.flushCheckpoint() // make sure that a checkpoint file exists
 	}
 	return n.failed()
 }
 
-// acquire returns the newest view; release it.
+// acquire returns the newest view. The caller must release it.
 func (n *Node) acquire() (*view, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -395,18 +401,20 @@ func (n *Node) answer(id ledger.Hash, a answer) {
 	}
 }
 
-// answerFinal tells the waiters of a block (step 9).
+// answerFinal answers the clients that wait for the transactions of a final block (step 9).
 func (n *Node) answerFinal(p *commit.Pending) {
 	for _, r := range p.Results {
-		n.lift(r.ID) // what it decided is public
+		n.removeRevocation(r.ID) // the result is now public
 		n.answer(r.ID, answer{result: r})
 	}
-	for _, r := range p.Refused { // which decides nothing: a leader may have put a bad copy there. What is hopeless pursue ends
+	// A refused transaction stays pending, because the leader may have included a bad copy. retryPendingRevocations
+	// drops those that can no longer succeed.
+	for _, r := range p.Refused {
 		n.dropped(r.ID, r.Why)
 	}
 }
 
-// answerRefused tells the waiters of a block that had no effect to send again.
+// answerRefused returns ledger.ErrBusy to the clients that wait for a block that had no effect, so that they resubmit.
 func (n *Node) answerRefused(txs []*ledger.Parsed, why error) {
 	for _, t := range txs {
 		n.answer(t.ID, answer{err: fmt.Errorf("%w: %w", ledger.ErrBusy, why)})

@@ -11,12 +11,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest/dishonest"
 )
 
-// asBuilt makes a member that equivocates: when it leads log 0 and a file DIR.victims is beside its directory, it sends
-// the members that are named there another block than the rest, once. It is there for
-// e2e/scripts/testdata/script/sealed.txtar, and for nothing else.
-func asBuilt(cfg Config) Config {
+// applyBuildTags makes this member equivocate. If it leads log 0 and the file DIR.victims exists next to its directory,
+// it sends the members named in that file a different block than the rest, once. Only
+// e2e/scripts/testdata/script/sealed.txtar uses this build.
+func applyBuildTags(cfg Config) Config {
 	leader := dishonest.NewLeader(cfg.BlockKey, func() []string {
-		names, _ := os.ReadFile(cfg.Dir + ".victims") // none: it is honest
+		names, _ := os.ReadFile(cfg.Dir + ".victims") // without the file, the member is honest
 		return strings.Fields(string(names))
 	})
 	cfg.dial = func(log uint64, dial dialFunc) dialFunc {

@@ -13,34 +13,33 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// keepEvidence stores a cosignature that contradicts this node's log: a checkpoint with a member's signature, which
-// anybody can verify and hold against the log. There is one for each member and size at most, so the directory is
-// bounded by what members sign.
+// keepEvidence stores a member's cosignature that contradicts this node's log. Anyone can verify it and compare it with
+// the log. The node keeps at most one file per member and tree size.
 func (n *Node) keepEvidence(o commit.Conflict) error {
 	note := tlog.FormatNote(o.Checkpoint, []tlog.Signature{o.Signature})
 	member := strings.TrimPrefix(o.Signature.Name, n.members().CosignerName(""))
 	kept, err := n.keepFile(member, fmt.Sprint(o.Checkpoint.Size), note)
-	if n.accuses(member, kept) {
-		n.cfg.Log.Error("EVIDENCE: a member cosigned another tree than this node has", "member", member, "note", string(note))
+	if n.shouldLogEvidence(member, kept) {
+		n.cfg.Log.Error("EVIDENCE: a member cosigned a checkpoint that conflicts with this node's log", "member", member, "note", string(note))
 	}
 	return err
 }
 
-// accuses reports whether evidence against a member is to be logged: what is new, and the first of each member since
-// the start. Another may have filled the room there is for evidence; the same again and again fills no log.
-func (n *Node) accuses(member string, kept bool) bool {
+// shouldLogEvidence reports whether to log evidence against a member. It does so for newly stored evidence, and for the
+// first evidence against each member since the start even if that was not stored. Repeated evidence cannot flood the
+// log.
+func (n *Node) shouldLogEvidence(member string, kept bool) bool {
 	first := !n.accused[member]
 	n.accused[member] = true
 	return kept || first
 }
 
-// maxEvidence is how many files of evidence are kept of a kind against one member: who contradicts itself at every
-// height is found out by the first, fills no disk, and takes no room from the evidence against others.
+// maxEvidence is the number of evidence files kept per kind and member. A member that contradicts itself at every
+// height can neither fill the disk nor crowd out evidence against others.
 const maxEvidence = 256
 
-// keepFile makes a file of evidence durable, unless it is there, or there are many against the same. Its name is who,
-// which may have hyphens, and about what, which has none. A member can send the same again and again: that costs a
-// look, and no write.
+// keepFile durably stores evidence under the name "<against>-<about>". Only against may contain hyphens. It writes
+// nothing if the file exists or maxEvidence is reached, so repeated evidence costs only a lookup.
 func (n *Node) keepFile(against, about string, data []byte) (kept bool, err error) {
 	dir := path.Join(n.cfg.Dir, layout.Evidence)
 	name := against + "-" + about
@@ -52,36 +51,37 @@ func (n *Node) keepFile(against, about string, data []byte) (kept bool, err erro
 	}
 	there, err := n.cfg.FS.List(dir)
 	if err != nil {
-		return false, fmt.Errorf("keeping evidence: %w", err)
+		return false, fmt.Errorf("storing evidence: %w", err)
 	}
 	there = slices.DeleteFunc(there, func(x string) bool { return x[:max(strings.LastIndexByte(x, '-'), 0)] != against })
 	if len(there) >= maxEvidence {
 		return false, nil
 	}
 	if err := durable.Replace(n.cfg.FS, path.Join(dir, name), data); err != nil {
-		return false, fmt.Errorf("keeping evidence: %w", err)
+		return false, fmt.Errorf("storing evidence: %w", err)
 	}
 	return true, nil
 }
 
-// keepContradiction stores two statements of a member that contradict each other, by what they are about: of one place,
-// one. It is reported at a tick.
+// keepContradiction stores two contradictory statements of a member, once per fact. A later tick reports them to the
+// ledger.
 func (n *Node) keepContradiction(c *ledger.Contradiction) error {
-	s := n.stands.Load()
+	s := n.membership.Load()
 	fact, no := c.Check(s.channel, s.known)
 	if no != nil {
-		n.cfg.Log.Error("two statements of a member prove nothing", "why", no) // the machine has checked them, and what a peer says stops no node
+		// The machine has already checked them, and a peer's input must not stop the node.
+		n.cfg.Log.Error("ignoring evidence that proves no contradiction", "why", no)
 		return nil
 	}
 	id := fact.ID()
 	kept, err := n.keepFile(fmt.Sprintf("%v-%d", fact.Kind, fact.Member), fmt.Sprintf("%x", id[:8]), c.Encode())
-	if n.accuses(fmt.Sprint("member ", fact.Member), kept) {
-		n.cfg.Log.Error("EVIDENCE: a member contradicts itself", "member", fact.Member, "what", fact.String())
+	if n.shouldLogEvidence(fmt.Sprint("member ", fact.Member), kept) {
+		n.cfg.Log.Error("EVIDENCE: a member signed contradictory statements", "member", fact.Member, "what", fact.String())
 	}
 	return err
 }
 
-// evidence are the files of it that are whole.
+// evidence returns the names of the completely written evidence files.
 func (n *Node) evidence() ([]string, error) {
 	dir := path.Join(n.cfg.Dir, layout.Evidence)
 	there, err := durable.Exists(n.cfg.FS, dir)
@@ -92,7 +92,7 @@ func (n *Node) evidence() ([]string, error) {
 	return slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, layout.Temporary) }), err
 }
 
-// readFile reads one of them.
+// readFile reads an evidence file.
 func (n *Node) readFile(name string) ([]byte, error) {
 	return durable.Read(n.cfg.FS, path.Join(n.cfg.Dir, layout.Evidence, name), 1<<16)
 }

@@ -19,44 +19,44 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// exchange brings this member's cosignatures to every peer, and takes theirs (step 7 of the commit path). For each peer
-// there is one sender: what a peer has not taken waits for it, bounded, the newest kept. Every answer carries the
-// peer's own newest cosignature, so whoever connects learns where the other stands.
+// exchange sends this member's cosignatures to every peer and receives theirs (step 7 of the commit path). Each peer
+// has one sending goroutine and a bounded outbox that keeps the newest items. Responses carry the peer's own newest
+// cosignature, so the sender also learns the peer's progress.
 type exchange struct {
-	n        *Node
-	http     *http.Client
-	unproved *http.Client
-	clocks   clocks
-	builds   builds
-	heeded   *share.Places // what peers sent and is looked at
+	n               *Node
+	http            *http.Client
+	unauthenticated *http.Client
+	clocks          clocks
+	versions        peerVersions
+	inbound         *share.Places // concurrency slots for bundles received from peers
 
-	mu      sync.Mutex
-	running context.Context // nil before start
-	own     []byte          // this member's newest cosignature, as a note
-	ownAt   commit.Statement
-	want    *uint64              // the log that this member wants sealed
-	boxes   map[string]*outbox   // by peer
-	hears   map[string]time.Time // when a peer said something last, by this node's clock
-	wg      sync.WaitGroup
+	mu       sync.Mutex
+	running  context.Context // nil before start
+	own      []byte          // this member's newest cosignature, as a note
+	ownAt    commit.Statement
+	want     *uint64              // the log that this member wants sealed, if any
+	boxes    map[string]*outbox   // by peer
+	lastSeen map[string]time.Time // when each peer last sent a message, by this node's clock
+	wg       sync.WaitGroup
 }
 
-// outbox is what one peer has not taken yet.
+// outbox holds the messages that one peer has not yet acknowledged.
 type outbox struct {
 	bundle
-	wake    chan struct{} // one token: there is something to send
+	wake    chan struct{} // signals that there is something to send
 	stop    context.CancelFunc
-	leaving bool // no member of the newest set
-	coming  bool // of a set that is not in force
-	wants   bool // it said that it wants a log sealed
+	leaving bool // the peer is not in the newest member set
+	coming  bool // the peer is only in a member set that is not yet active
+	wants   bool // the peer wants a log sealed
 }
 
-// heedEach is how many bundles of one peer are looked at at a time. An honest one sends the next when the last was
-// answered, or when it waited for too long.
-const heedEach = 2
+// inboundPerPeer is the number of bundles from one peer that are processed concurrently. An honest peer sends its next
+// bundle only after a response or a timeout.
+const inboundPerPeer = 2
 
 const (
-	againFirst     = 50 * time.Millisecond // after a peer did not answer; doubles
-	againLast      = 2 * time.Second
+	retryMin       = 50 * time.Millisecond // delay after a failed request; doubles up to retryMax
+	retryMax       = 2 * time.Second
 	pathCosign     = "/peer/1/cosignatures"
 	pathSubmit     = "/peer/1/transaction"
 	pathRevocation = "/peer/1/revocation"
@@ -66,21 +66,21 @@ const (
 	pathHead       = "/peer/1/checkpoint"
 	pathTile       = "/peer/1/tile/"
 	pathMembers    = "/peer/1/members"
-	pathPosition   = "/peer/1/position/" // then the log and the index
+	pathPosition   = "/peer/1/position/" // followed by the log number and the Raft index
 	octetStream    = "application/octet-stream"
 )
 
 func newExchange(n *Node) *exchange {
-	x := &exchange{n: n, http: n.cfg.Network.Client(), unproved: n.cfg.Network.Unproved(), boxes: map[string]*outbox{}, hears: map[string]time.Time{},
-		heeded: share.NewPlaces(heedEach*ledger.MaxMembers, heedEach)}
+	x := &exchange{n: n, http: n.cfg.Network.Client(), unauthenticated: n.cfg.Network.Unproved(), boxes: map[string]*outbox{}, lastSeen: map[string]time.Time{},
+		inbound: share.NewPlaces(inboundPerPeer*ledger.MaxMembers, inboundPerPeer)}
 	if wrap := n.cfg.WrapExchange; wrap != nil {
-		x.http.Transport, x.unproved.Transport = wrap(x.http.Transport), wrap(x.unproved.Transport)
+		x.http.Transport, x.unauthenticated.Transport = wrap(x.http.Transport), wrap(x.unauthenticated.Transport)
 	}
 	x.follow(n.members())
 	return x
 }
 
-// start begins sending; it ends with ctx.
+// start starts the senders, which run until ctx ends.
 func (x *exchange) start(ctx context.Context) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -90,15 +90,15 @@ func (x *exchange) start(ctx context.Context) {
 	}
 }
 
-// begin sends to one peer, until it is none any more. With the lock.
+// begin starts the sender for one peer. The caller must hold x.mu.
 func (x *exchange) begin(peer string, b *outbox) {
 	ctx, cancel := context.WithCancel(x.running)
 	b.stop = cancel
 	x.wg.Go(func() { x.send(ctx, peer, b) })
 }
 
-// follow has an outbox for every other member of a set, and one fewer set long for those of the set before: they may
-// lack what was signed last.
+// follow creates an outbox for every other member of set. A member that has left keeps its outbox until the next
+// membership change, because it may lack the last cosignatures.
 func (x *exchange) follow(set *ledger.MemberSet) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -115,8 +115,9 @@ func (x *exchange) follow(set *ledger.MemberSet) {
 	}
 }
 
-// meet has an outbox also for members of a set that is not in force, until it is given another; nil: for nobody.
-func (x *exchange) meet(set *ledger.MemberSet) {
+// followPending creates outboxes for the members of a set that is not yet active, and drops those of the previous such
+// set. A nil set only drops them.
+func (x *exchange) followPending(set *ledger.MemberSet) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for peer, b := range x.boxes {
@@ -129,7 +130,7 @@ func (x *exchange) meet(set *ledger.MemberSet) {
 	}
 }
 
-// open makes the outboxes that a set's members lack. With the lock.
+// open creates the missing outboxes for the members of set. The caller must hold x.mu.
 func (x *exchange) open(set *ledger.MemberSet, coming bool) {
 	for _, m := range set.Members {
 		if m.Name == x.n.cfg.Member || x.boxes[m.Name] != nil {
@@ -146,7 +147,7 @@ func (x *exchange) open(set *ledger.MemberSet, coming bool) {
 	}
 }
 
-// drop ends an outbox. With the lock.
+// drop stops a peer's sender and removes its outbox. The caller must hold x.mu.
 func (x *exchange) drop(peer string) {
 	if stop := x.boxes[peer].stop; stop != nil {
 		stop()
@@ -154,19 +155,20 @@ func (x *exchange) drop(peer string) {
 	delete(x.boxes, peer)
 }
 
-// release puts this member's cosignature into every outbox. It is remembered.
+// release puts this member's cosignature into every outbox. The signer memory must already contain it.
 func (x *exchange) release(s commit.Signed) {
 	note := tlog.FormatNote(tlog.Checkpoint{Origin: x.n.members().Origin(s.Log), Size: s.Size, Root: s.Root}, []tlog.Signature{s.Signature})
 	x.mu.Lock()
-	if s.Log > x.ownAt.Log || s.Log == x.ownAt.Log && s.Size >= x.ownAt.Size { // else it is one of a height where the members changed, sent again
+	// An older one is a resent cosignature on a membership change.
+	if s.Log > x.ownAt.Log || s.Log == x.ownAt.Log && s.Size >= x.ownAt.Size {
 		x.own, x.ownAt = note, s.Statement
 	}
 	x.mu.Unlock()
-	x.give(bundle{Notes: [][]byte{note}})
+	x.broadcast(bundle{Notes: [][]byte{note}})
 }
 
-// give puts something into every outbox. What is this member's is remembered.
-func (x *exchange) give(o bundle) {
+// broadcast adds o to every outbox. This member's own statements in o must already be in the signer memory.
+func (x *exchange) broadcast(o bundle) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, b := range x.boxes {
@@ -175,15 +177,16 @@ func (x *exchange) give(o bundle) {
 	}
 }
 
-// hear notes that a peer said something.
-func (x *exchange) hear(peer string) {
+// markSeen records that a peer has just sent a message.
+func (x *exchange) markSeen(peer string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.hears[peer] = x.n.cfg.Now()
+	x.lastSeen[peer] = x.n.cfg.Now()
 }
 
-// heard is how many others of a set said something lately. Who has been silent for a while is spoken to.
-func (x *exchange) heard(set *ledger.MemberSet, now time.Time) (count int) {
+// countReachable returns how many other members of set sent a message within reachableFor. It also wakes the senders of
+// peers that have been silent for a while.
+func (x *exchange) countReachable(set *ledger.MemberSet, now time.Time) (count int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, m := range set.Members {
@@ -191,11 +194,11 @@ func (x *exchange) heard(set *ledger.MemberSet, now time.Time) (count int) {
 		if b == nil {
 			continue
 		}
-		age := now.Sub(x.hears[m.Name])
-		if age >= 0 && age < heardFor {
+		age := now.Sub(x.lastSeen[m.Name])
+		if age >= 0 && age < reachableFor {
 			count++
 		}
-		if age < 0 || age > heardFor/3 {
+		if age < 0 || age > reachableFor/3 {
 			b.poke()
 		}
 	}
@@ -209,15 +212,15 @@ func (b *outbox) poke() {
 	}
 }
 
-// wants says with every bundle from now on which log this member wants sealed; nil: none.
-func (x *exchange) wants(log *uint64) {
+// setWant sets the log that all later bundles ask to seal. Nil withdraws the request.
+func (x *exchange) setWant(log *uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.want = log
 }
 
-// ask sends the newest cosignature again, to learn the peers'.
-func (x *exchange) ask() {
+// poll resends this member's newest cosignature, so that the peers respond with theirs.
+func (x *exchange) poll() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, b := range x.boxes {
@@ -228,9 +231,9 @@ func (x *exchange) ask() {
 	}
 }
 
-// send serves one outbox.
+// send delivers one outbox until ctx ends, and retries with exponential backoff.
 func (x *exchange) send(ctx context.Context, peer string, b *outbox) {
-	pause := againFirst
+	pause := retryMin
 	for {
 		select {
 		case <-b.wake:
@@ -242,12 +245,12 @@ func (x *exchange) send(ctx context.Context, peer string, b *outbox) {
 		b.bundle = bundle{}
 		out.Want = x.want
 		x.mu.Unlock()
-		err := x.tell(ctx, peer, out)
+		err := x.roundTrip(ctx, peer, out)
 		if err == nil {
-			pause = againFirst
+			pause = retryMin
 			continue
 		}
-		x.n.cfg.Log.Debug("a peer does not take cosignatures", "peer", peer, "err", err)
+		x.n.cfg.Log.Debug("cannot send cosignatures to peer", "peer", peer, "err", err)
 		x.mu.Lock()
 		newer := b.bundle
 		b.bundle = out
@@ -259,26 +262,27 @@ func (x *exchange) send(ctx context.Context, peer string, b *outbox) {
 		case <-ctx.Done():
 			return
 		}
-		pause = min(2*pause, againLast)
+		pause = min(2*pause, retryMax)
 	}
 }
 
-// tell sends something to a peer and takes what it answers.
-func (x *exchange) tell(ctx context.Context, peer string, out bundle) error {
+// roundTrip sends a bundle to a peer and processes the response.
+func (x *exchange) roundTrip(ctx context.Context, peer string, out bundle) error {
 	raw, err := x.post(ctx, peer, pathCosign, out.encode(), maxMessage)
 	if err != nil {
 		return err
 	}
-	_, err = x.take(ctx, peer, raw)
+	_, err = x.receive(ctx, peer, raw)
 	return err
 }
 
-// take feeds the machine what a peer says. A peer cosigns and wants for itself only. asks: it is answered with this
-// member's newest cosignature, which whoever sends nothing but votes does not wait for.
-func (x *exchange) take(ctx context.Context, peer string, raw []byte) (asks bool, err error) {
+// receive feeds a peer's bundle to the commit machine. A peer can cosign and request a seal only in its own name. The
+// result asks reports whether the peer expects this member's newest cosignature in the response, which it does unless
+// it sent only votes, seals or openings.
+func (x *exchange) receive(ctx context.Context, peer string, raw []byte) (asks bool, err error) {
 	b, err := parseBundle(raw)
 	if err != nil {
-		return false, fmt.Errorf("a message of %s is not one of these versions: %w", peer, err)
+		return false, fmt.Errorf("cannot decode the message from %s: %w", peer, err)
 	}
 	name := x.n.members().CosignerName(peer)
 	in, err := b.inputs(name)
@@ -286,9 +290,9 @@ func (x *exchange) take(ctx context.Context, peer string, raw []byte) (asks bool
 		return false, fmt.Errorf("%s sent %w", peer, err)
 	}
 	asks = len(b.Notes) > 0 || b.empty()
-	x.hear(peer)
+	x.markSeen(peer)
 	x.mu.Lock()
-	wanted := x.wanted(peer, b.Want)
+	wanted := x.noteWant(peer, b.Want)
 	x.mu.Unlock()
 	if wanted {
 		w := commit.Wanted{Member: name, None: b.Want == nil}
@@ -301,8 +305,8 @@ func (x *exchange) take(ctx context.Context, peer string, raw []byte) (asks bool
 		return asks, nil
 	}
 	return asks, x.n.run(ctx, func() error {
-		if !x.n.cleared {
-			return ledger.ErrBusy // the peer sends it again
+		if !x.n.maySign {
+			return ledger.ErrBusy // the peer will retry
 		}
 		for _, i := range in {
 			if err := x.n.step(i); err != nil {
@@ -313,9 +317,9 @@ func (x *exchange) take(ctx context.Context, peer string, raw []byte) (asks bool
 	})
 }
 
-// wanted notes what a peer wants, and reports whether the machine is to be told: whenever it wants something, and once
-// when it does no more. With the lock.
-func (x *exchange) wanted(peer string, want *uint64) bool {
+// noteWant records whether a peer wants a log sealed, and reports whether to notify the commit machine. It does so for
+// every request and once for a withdrawal. The caller must hold x.mu.
+func (x *exchange) noteWant(peer string, want *uint64) bool {
 	b := x.boxes[peer]
 	if b == nil {
 		return false
@@ -325,11 +329,12 @@ func (x *exchange) wanted(peer string, want *uint64) bool {
 	return before || b.wants
 }
 
-// forward is Raft's Forward: its errors say what Submit's do. What only says that the leader cannot is ErrBusy.
+// forward implements order.RaftConfig.Forward. It returns order.ErrBusy if the leader is unreachable or temporarily
+// unable to accept the transaction.
 func (x *exchange) forward(ctx context.Context, leader string, tx []byte) error {
 	_, err := x.post(ctx, leader, pathSubmit, tx, 1<<10)
 	if code, ok := reason.CodeOf(err); ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.RateLimited) || err != nil && !ok {
-		return fmt.Errorf("the leader %s did not take it (%v): %w", leader, err, order.ErrBusy)
+		return fmt.Errorf("the leader %s did not accept the transaction (%v): %w", leader, err, order.ErrBusy)
 	}
 	return err
 }
@@ -351,17 +356,18 @@ func (x *exchange) do(ctx context.Context, method, peer, path string, body []byt
 	}
 	defer resp.Body.Close()
 	x.clocks.note(peer, resp.Header.Get("Date"))
-	x.builds.note(peer, resp.Header.Get(headerRules))
+	x.versions.note(peer, resp.Header.Get(headerRules))
 	return readAnswer(resp, peer, limit)
 }
 
-// hearsay is what whoever answers at a peer's address has at a path, and is believed in nothing.
-func (x *exchange) hearsay(ctx context.Context, peer, path string, limit int64) ([]byte, error) {
+// getUnauthenticated fetches path from a peer's address without authenticating the server. The caller must verify the
+// result.
+func (x *exchange) getUnauthenticated(ctx context.Context, peer, path string, limit int64) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, "GET", "http://"+peer+path, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := x.unproved.Do(req)
+	resp, err := x.unauthenticated.Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -375,7 +381,7 @@ func readAnswer(resp *http.Response, peer string, limit int64) ([]byte, error) {
 	}
 	data, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if err == nil && int64(len(data)) > limit {
-		err = fmt.Errorf("%s answers more than %d bytes", peer, limit)
+		err = fmt.Errorf("the response of %s exceeds %d bytes", peer, limit)
 	}
 	return data, err
 }

@@ -49,7 +49,7 @@ func NewTaker() func(key, id ledger.Hash, now time.Time) bool { return newLimite
 
 // IsSettled reports whether Settled would return at once.
 func (n *Node) IsSettled(ctx context.Context) (bool, error) {
-	p, err := n.pledged(ctx)
+	p, err := n.signedSoFar(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -94,19 +94,19 @@ func (n *Node) Show(ctx context.Context, cp tlog.Checkpoint, sig tlog.Signature)
 
 // ReportsNothing has the node behave as if it waited for ever for a finding to be ordered.
 func (n *Node) ReportsNothing() {
-	for !n.informing.CompareAndSwap(false, true) {
+	for !n.reporting.CompareAndSwap(false, true) {
 		runtime.Gosched()
 	}
 }
 
 // Beat has time pass once, and returns what stopped the node.
 func (n *Node) Beat(ctx context.Context) error {
-	return n.run(ctx, func() error { n.beat(); return n.failed() })
+	return n.run(ctx, func() error { n.onTick(); return n.failed() })
 }
 
 // Deposed says whether the orderer was told to follow its leader no more.
 func (n *Node) Deposed(ctx context.Context) (bool, error) {
-	return look(ctx, n, func() (bool, error) { return n.asked > 0, nil })
+	return onLoop(ctx, n, func() (bool, error) { return n.deposals > 0, nil })
 }
 
 // Hold holds a revocation, and waits for no verdict.
@@ -115,18 +115,18 @@ func (n *Node) Hold(ctx context.Context, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	x, err := n.hold(ctx, tx, raw)
+	x, err := n.addRevocation(ctx, tx, raw)
 	if x == nil {
 		return err
 	}
-	return n.keepHold(ctx, x)
+	return n.persistRevocation(ctx, x)
 }
 
 // HoldDecided holds a leaf for a transaction that is decided, as a node does that has caught up with its decision and
 // shows it only now.
 func (n *Node) HoldDecided(id ledger.Hash, leaf uint64) {
 	now := n.cfg.Now()
-	_, _ = n.holds.take(&hold{id: id, leaves: []uint64{leaf}, since: now, shown: true, expiry: ledger.MillisOf(now.Add(time.Hour))})
+	_, _ = n.revocations.take(&pendingRevocation{id: id, leaves: []uint64{leaf}, since: now, visible: true, expiry: ledger.MillisOf(now.Add(time.Hour))})
 }
 
 // HoldMany holds revocations by a key until there is room for no more, and returns their ids.
@@ -134,7 +134,7 @@ func (n *Node) HoldMany(key ledger.Hash) (ids []ledger.Hash) {
 	now := n.cfg.Now()
 	for {
 		id := ledger.Hash{0: byte(len(ids)), 1: byte(len(ids) >> 8), 31: key[0]}
-		if _, err := n.holds.take(&hold{id: id, shares: []ledger.Hash{key}, since: now, handed: now, told: now, expiry: ledger.MillisOf(now.Add(time.Hour))}); err != nil {
+		if _, err := n.revocations.take(&pendingRevocation{id: id, shares: []ledger.Hash{key}, since: now, submitted: now, sent: now, expiry: ledger.MillisOf(now.Add(time.Hour))}); err != nil {
 			return ids
 		}
 		ids = append(ids, id)
@@ -142,11 +142,11 @@ func (n *Node) HoldMany(key ledger.Hash) (ids []ledger.Hash) {
 }
 
 // Lift ends the hold of a transaction, as its decision does.
-func (n *Node) Lift(id ledger.Hash) { n.lift(id) }
+func (n *Node) Lift(id ledger.Hash) { n.removeRevocation(id) }
 
 // Classify says whose a transaction is, and whether it is urgent.
 func Classify(raw []byte) (string, bool) {
-	who, lane := new(parsed).classify(raw)
+	who, lane := new(parseCache).classify(raw)
 	return who, lane == order.Urgent
 }
 
@@ -210,7 +210,7 @@ func (n *Node) Checked(body ledger.Hash) bool {
 
 // Examine has a body examined so many times, each time as another one, and returns how many bytes are kept of them.
 func Examine(body []byte, times int) (kept int) {
-	f := newFacts()
+	f := newFactCache()
 	for i := range times {
 		f.Operation(ledger.Hash{byte(i), byte(i >> 8), byte(i >> 16)}, body)
 	}
@@ -220,7 +220,7 @@ func Examine(body []byte, times int) (kept int) {
 // CheckedForLong reports whether a certificate's signature that was checked is still known to be valid when so many
 // other bodies were examined since.
 func CheckedForLong(body []byte, others int) bool {
-	f := newFacts()
+	f := newFactCache()
 	if !f.Operation(ledger.Sum(body), body).SelfSigned() {
 		return false
 	}
@@ -236,12 +236,12 @@ func Enough(set *ledger.MemberSet, others ...string) bool {
 	for _, name := range others {
 		heard[name] = true
 	}
-	return (&standing{met: set}).enough(heard)
+	return (&membership{newest: set}).enough(heard)
 }
 
 // Pursue does what a tick does for what is held.
 func (n *Node) Pursue(ctx context.Context) error {
-	return n.run(ctx, func() error { n.pursue(); return nil })
+	return n.run(ctx, func() error { n.retryPendingRevocations(); return nil })
 }
 
 // Renew does what a tick does for what is signed.
@@ -255,11 +255,11 @@ func (n *Node) KeepEvidence(against, about string) (bool, error) {
 }
 
 // Accuses says whether evidence against a member would be logged.
-func (n *Node) Accuses(member string, kept bool) bool { return n.accuses(member, kept) }
+func (n *Node) Accuses(member string, kept bool) bool { return n.shouldLogEvidence(member, kept) }
 
 // WantSealed has the node tell its peers that it wants its log sealed.
 func (n *Node) WantSealed(ctx context.Context) error {
-	return n.run(ctx, func() error { n.wants(commit.Want{Log: n.machine.Log()}); return nil })
+	return n.run(ctx, func() error { n.announceWant(commit.Want{Log: n.machine.Log()}); return nil })
 }
 
 // Tells is the log that the node tells its peers it wants sealed; nil: none.
@@ -272,7 +272,7 @@ func (n *Node) Tells() *uint64 {
 // PartOf is how many leaves this node takes at once from another one's tiles, when it began with them at a time and has
 // so long.
 func (n *Node) PartOf(ctx context.Context, other *Node, until time.Time) (leaves int, err error) {
-	from, err := look(ctx, n, func() (*state.State, error) { return n.machine.Final(), nil })
+	from, err := onLoop(ctx, n, func() (*state.State, error) { return n.machine.Final(), nil })
 	if err != nil {
 		return 0, err
 	}

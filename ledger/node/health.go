@@ -10,66 +10,68 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Health is what a node says of itself.
+// Health is a node's report on its own state.
 type Health struct {
-	Channel   string               `json:"channel"`
-	Origin    string               `json:"origin"`
-	Member    string               `json:"member"`
-	MemberSet uint64               `json:"member_set"` // number of the one in force
-	Orderer   order.Status         `json:"orderer"`
-	Height    uint64               `json:"height"`
-	Final     uint64               `json:"final_height"`
-	Lag       uint64               `json:"lag"` // ordered blocks that are not final here
-	Size      uint64               `json:"size"`
-	Cosigned  map[string]time.Time `json:"cosigned"`          // by member of the set in force: when it cosigned last, by its own clock
-	Unheard   []string             `json:"unheard,omitempty"` // members that cosigned nothing since this node started: for them Cosigned is when that was
-	Recovery  recoveryHealth       `json:"recovery"`
-	Held      heldHealth           `json:"held"`
-	Diverged  string               `json:"diverged,omitempty"`
-	Trouble   string               `json:"trouble,omitempty"`
-	Freshness time.Time            `json:"freshness"`
-	Rules     uint64               `json:"rules"`             // version that the next block is judged by
-	Newest    uint64               `json:"newest_rules"`      // version that this build judges by
-	Builds    map[string]uint64    `json:"builds"`            // by member: newest protocol version of its build, as far as it told this node
-	Upgrade   *Upgrade             `json:"upgrade,omitempty"` // a version that this build does not know
-	OK        bool                 `json:"ok"`
+	Channel   string       `json:"channel"`
+	Origin    string       `json:"origin"`
+	Member    string       `json:"member"`
+	MemberSet uint64       `json:"member_set"` // number of the active member set
+	Orderer   order.Status `json:"orderer"`
+	Height    uint64       `json:"height"`
+	Final     uint64       `json:"final_height"`
+	Lag       uint64       `json:"lag"` // ordered blocks that are not final here
+	Size      uint64       `json:"size"`
+	// Cosigned is the time of each current member's last cosignature, by that member's clock.
+	Cosigned map[string]time.Time `json:"cosigned"`
+	// Unheard lists the members that have not cosigned since this node started. For them, Cosigned is the node's start
+	// time.
+	Unheard   []string          `json:"unheard,omitempty"`
+	Recovery  recoveryHealth    `json:"recovery"`
+	Held      heldHealth        `json:"held"`
+	Diverged  string            `json:"diverged,omitempty"`
+	Trouble   string            `json:"trouble,omitempty"`
+	Freshness time.Time         `json:"freshness"`
+	Rules     uint64            `json:"rules"`             // protocol version of the next block
+	Newest    uint64            `json:"newest_rules"`      // newest protocol version that this build supports
+	Builds    map[string]uint64 `json:"builds"`            // newest protocol version that each member reports
+	Upgrade   *Upgrade          `json:"upgrade,omitempty"` // a version that this build does not support
+	OK        bool              `json:"ok"`
 
-	// Of a node that answers no readers yet; whoever starts it tells.
+	// The code that starts the node sets these fields while the node is not yet ready.
 	Starting  bool     `json:"starting,omitempty"`
-	Unreached []string `json:"unreached,omitempty"` // members that it has no connection with
+	Unreached []string `json:"unreached,omitempty"` // members that the node is not connected to
 }
 
-// recoveryHealth is where a node is with votes, seals and openings: what stands between the members and a dishonest
-// leader.
+// recoveryHealth reports the state of votes, seals and openings, which protect the members from a dishonest leader.
 type recoveryHealth struct {
-	Log       uint64            `json:"log"`             // number of the log that is open
-	Votes     bool              `json:"votes"`           // blocks are voted for before they are cosigned
-	Voted     int               `json:"voted"`           // blocks above the final one that this member voted for
-	Certified uint64            `json:"certified"`       // height up to which a quorum voted
-	Sealed    bool              `json:"sealed"`          // this member sealed the log, and the next has not opened
-	Contested bool              `json:"contested"`       // two blocks of one height above the final one have votes
-	Wants     map[string]uint64 `json:"wants,omitempty"` // by member: the log that it wants sealed
-	spares    bool              // a quorum is there without any one member
-	Dishonest []string          `json:"dishonest,omitempty"` // members that were proved to have signed two headers for one place; they do not lead
+	Log       uint64            `json:"log"`             // number of the open log
+	Votes     bool              `json:"votes"`           // members vote for a block before they cosign it
+	Voted     int               `json:"voted"`           // non-final blocks that this member voted for
+	Certified uint64            `json:"certified"`       // height up to which a quorum has voted
+	Sealed    bool              `json:"sealed"`          // this member has sealed the log, and the next is not yet open
+	Contested bool              `json:"contested"`       // two blocks at the same non-final height have votes
+	Wants     map[string]uint64 `json:"wants,omitempty"` // the log that each member wants sealed
+	spares    bool              // a quorum remains if any one member fails
+	Dishonest []string          `json:"dishonest,omitempty"` // members that provably equivocated and may not lead
 }
 
-// heldHealth are the revocations that are shown as suspensions here, and that no final block has decided.
+// heldHealth describes the pending revocations, which this node reports as suspensions until they are final.
 type heldHealth struct {
 	Revocations int     `json:"revocations"`
-	Oldest      float64 `json:"oldest_seconds"` // age; 0: there is none
+	Oldest      float64 `json:"oldest_seconds"` // age of the oldest; 0 if there is none
 }
 
-// stuckFor is how long a block may wait for its quorum before the node calls it trouble.
+// stuckFor is how long a block may wait for a quorum before Health reports trouble.
 const stuckFor = 10 * time.Second
 
-// busyFor is how long the node may be at one thing before it says so instead of what it would find out.
+// busyFor is how long Health waits for the loop before it reports the node as unresponsive.
 const busyFor = 2 * time.Second
 
-// Health asks the node how it is. It answers even when the disk does not.
+// Health returns the node's current state. It returns even if the disk hangs.
 func (n *Node) Health(ctx context.Context) (Health, error) {
 	soon, cancel := context.WithTimeout(ctx, busyFor)
 	defer cancel()
-	h, err := look(soon, n, func() (Health, error) {
+	h, err := onLoop(soon, n, func() (Health, error) {
 		h := n.loopHealth()
 		n.healthy.Store(&h)
 		return h, nil
@@ -77,9 +79,9 @@ func (n *Node) Health(ctx context.Context) (Health, error) {
 	switch {
 	case err != nil && ctx.Err() == nil && soon.Err() != nil:
 		if last := n.healthy.Load(); last != nil {
-			h = *last // what it found out before: who watches the node's figures is to see none of them fall to nothing
+			h = *last // reuse the last values, so that metrics do not drop to zero
 		}
-		h.Trouble = fmt.Sprintf("the node has been at one thing for over %s: its disk hangs, or the machine has too much to do", busyFor)
+		h.Trouble = fmt.Sprintf("the node's main loop has not responded for %s; check the disk and the CPU load", busyFor)
 	case err != nil:
 		return h, err
 	}
@@ -87,14 +89,14 @@ func (n *Node) Health(ctx context.Context) (Health, error) {
 	switch {
 	case n.exchange == nil:
 	case h.Recovery.Votes && h.Recovery.spares:
-		h.Orderer.Tolerates += "; a dishonest leader halts a log, and the others open the next"
+		h.Orderer.Tolerates += "; recovers from a dishonest leader by opening a new log"
 	default:
-		h.Orderer.Tolerates += "; no dishonest leader"
+		h.Orderer.Tolerates += "; cannot recover from a dishonest leader"
 	}
-	h.Newest, h.Builds = ledger.NewestRules, n.exchange.told(n.cfg.Member)
+	h.Newest, h.Builds = ledger.NewestRules, n.exchange.reportedVersions(n.cfg.Member)
 	h.Cosigned, h.Unheard = n.cosigned()
 	now := n.cfg.Now()
-	held, _, waits := n.holds.undecided(now)
+	held, _, waits := n.revocations.undecided(now)
 	h.Held = heldHealth{held, waits.Seconds()}
 	head, err := n.Head(ctx)
 	if err != nil {
@@ -111,49 +113,49 @@ func (n *Node) Health(ctx context.Context) (Health, error) {
 	return h, nil
 }
 
-// loopHealth is what only the loop knows.
+// loopHealth returns the fields of Health that only the loop may read.
 func (n *Node) loopHealth() (h Health) {
 	ch := n.machine.Head().Channel()
 	h.MemberSet = n.members().Number
 	if row := n.members().ByName(n.cfg.Member); row == nil && n.removedAt.IsZero() {
-		h.Trouble = "this member is none yet: it waits for a member set that has it"
+		h.Trouble = "this node is not a member yet; waiting for the consortium to admit it"
 	} else if row == nil {
 		h.Trouble = fmt.Sprintf("this member was removed by member set %d", n.members().Number)
 	} else if err := n.haveKeys(); err != nil {
 		h.Trouble = err.Error()
 	} else if n.cfg.Network != nil {
-		if err := n.cfg.Network.Shows(n.stands.Load().met); err != nil {
+		if err := n.cfg.Network.Shows(n.membership.Load().newest); err != nil {
 			h.Trouble = fmt.Sprintf("%v: %v", ErrKeys, err)
 		}
 	}
-	h.Rules, h.Upgrade = ch.Rules, n.missing()
+	h.Rules, h.Upgrade = ch.Rules, n.unsupportedUpgrade()
 	h.Recovery = n.recovery()
 	h.Channel, h.Height, h.Lag = ch.Name, ch.Height, uint64(n.machine.Pending())
 	if why := n.machine.Divergence(); why != nil {
 		h.Diverged = why.Error()
 	}
-	if d := n.ahead(); d > 0 {
+	if d := n.logTimeAhead(); d > 0 {
 		h.Trouble = fmt.Sprintf("the log is %s ahead of this node's clock; no new blocks until then", d)
 	}
 	if err := n.clockWrong(); err != nil {
 		h.Trouble = err.Error()
 	}
 	if waits := n.cfg.Now().Sub(n.stuck); n.stuckAt != 0 && waits > stuckFor {
-		h.Trouble = fmt.Sprintf("height %d has been without a quorum of cosignatures for %s", n.stuckAt, waits.Round(time.Second))
+		h.Trouble = fmt.Sprintf("height %d has been waiting for a quorum of cosignatures for %s", n.stuckAt, waits.Round(time.Second))
 	}
-	if !n.cleared {
+	if !n.maySign {
 		h.Trouble = n.waitingForQuorum()
 	}
 	if h.Recovery.Sealed {
-		h.Trouble = fmt.Sprintf("log %d is sealed here: nothing is published until a quorum has sealed it and opened the next", h.Recovery.Log)
-		if !h.Recovery.Votes && n.removedAt.IsZero() { // the others seal nothing any more, and need this member
-			h.Trouble = fmt.Sprintf("log %d is sealed here, and since the members changed every one is needed in it: wipe this member, and have it rejoin", h.Recovery.Log)
+		h.Trouble = fmt.Sprintf("this member has sealed log %d; publishing resumes when a quorum has sealed it and opened the next log", h.Recovery.Log)
+		if !h.Recovery.Votes && n.removedAt.IsZero() { // the others can no longer seal the log, and they need this member
+			h.Trouble = fmt.Sprintf("this member has sealed log %d, but after a membership change that log needs every member; wipe this node's directory and recover the member", h.Recovery.Log)
 		}
 	}
 	return h
 }
 
-// recovery is what the machine says of it, with members' names. On the loop.
+// recovery returns the commit machine's recovery state, with member names. It runs on the loop.
 func (n *Node) recovery() recoveryHealth {
 	r := n.machine.Recovery()
 	out := recoveryHealth{Log: n.machine.Log(), Votes: r.Votes, spares: r.Spares, Voted: r.Voted, Certified: r.Certified, Sealed: r.Sealed > n.machine.Log(), Contested: r.Contested, Wants: map[string]uint64{}}
@@ -161,7 +163,7 @@ func (n *Node) recovery() recoveryHealth {
 		if log, ok := r.Wants[n.members().CosignerName(m.Name)]; ok {
 			out.Wants[m.Name] = log
 		}
-		if n.shuns(m.Name) {
+		if n.isBannedMember(m.Name) {
 			out.Dishonest = append(out.Dishonest, m.Name)
 		}
 	}
@@ -171,20 +173,22 @@ func (n *Node) recovery() recoveryHealth {
 	return out
 }
 
-// listened notes for Health what the machine has heard; on the loop, or before it runs.
-func (n *Node) listened() {
+// storeCosignTimes copies the members' last cosignature times from the commit machine for Health. It runs on the loop,
+// or before the loop starts.
+func (n *Node) storeCosignTimes() {
 	heard := n.machine.Cosigned()
-	n.heard.Store(&heard)
+	n.cosignTimes.Store(&heard)
 }
 
-// lastSecond is the last one that JSON has a form for, of the year 9999. A member may call any time its own.
+// lastSecond is the last second of the year 9999, the latest time that encoding/json can marshal. A member can put any
+// time into its cosignature.
 const lastSecond = 253_402_300_799
 
-// cosigned is when each member cosigned last. Who was never heard of gets older from this node's start on, as one that
-// stopped then.
+// cosigned returns when each member last cosigned. A member with no known cosignature is listed in unheard and gets
+// this node's start time, as if it had stopped then.
 func (n *Node) cosigned() (at map[string]time.Time, unheard []string) {
 	at = map[string]time.Time{}
-	heard, set := *n.heard.Load(), n.members()
+	heard, set := *n.cosignTimes.Load(), n.members()
 	for _, m := range set.Members {
 		if t, ok := heard[set.CosignerName(m.Name)]; ok {
 			at[m.Name] = time.Unix(int64(min(t, lastSecond)), 0).UTC()

@@ -75,7 +75,7 @@ func TestHealthOfTheBusy(t *testing.T) {
 	c.Node("ca-a").Hang(release)
 	h := c.health("ca-a")
 	close(release)
-	if h.OK || !strings.Contains(h.Trouble, "at one thing") || h.Height != before.Height || h.Rules != before.Rules || h.MemberSet != before.MemberSet {
+	if h.OK || !strings.Contains(h.Trouble, "has not responded") || h.Height != before.Height || h.Rules != before.Rules || h.MemberSet != before.MemberSet {
 		t.Errorf("%+v, and before it was busy %+v", h, before)
 	}
 }

@@ -2,5 +2,5 @@
 
 package node
 
-// asBuilt is what this build makes of a configuration: nothing. One that equivocates is in equivocates.go.
-func asBuilt(cfg Config) Config { return cfg }
+// applyBuildTags returns cfg unchanged. The test build in equivocates.go replaces it.
+func applyBuildTags(cfg Config) Config { return cfg }

@@ -8,12 +8,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// limiter bounds how often a key that nobody registered (a device's own) may have a transaction put on the log: a
-// published certificate must not be a licence to fill it. Nor must a registered key that is good for nothing any more,
-// whoever has it (state.State.Entitled). Owned by the loop. The others have quotas instead, and can be cut off.
+// limiter limits the transaction rate of unregistered keys, such as device keys, so that one published certificate does
+// not allow anyone to flood the log. It also limits registered keys that have lost all rights (see
+// state.State.Entitled). Other keys have quotas instead, and can be bulk-revoked. The loop owns the limiter.
 type limiter struct{ used, before map[ledger.Hash]allowance }
 
-// allowance is a key's bucket, and what it was spent on: the same transaction again is free.
+// allowance is a key's token bucket and its recent transaction ids. Resubmitting one of those costs no token.
 type allowance struct {
 	share.Bucket
 	spent [deviceBurst]ledger.Hash
@@ -21,14 +21,14 @@ type allowance struct {
 }
 
 const (
-	deviceBurst  = 8           // transactions at once
-	devicePeriod = time.Minute // in which one more is allowed
-	limiterKeys  = 1 << 16     // keys remembered; a forgotten one starts with a full burst
+	deviceBurst  = 8           // bucket size, in transactions
+	devicePeriod = time.Minute // time to gain one token
+	limiterKeys  = 1 << 16     // keys per generation; an evicted key starts with a full bucket
 )
 
 func newLimiter() *limiter { return &limiter{used: map[ledger.Hash]allowance{}} }
 
-// take reports whether a key may have a transaction at a time.
+// take reports whether key may submit the transaction id at time now, and spends a token if needed.
 func (l *limiter) take(key, id ledger.Hash, now time.Time) bool {
 	a, ok := l.used[key]
 	if !ok {

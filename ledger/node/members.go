@@ -16,32 +16,33 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// ErrRemoved: this member is none any more. Its node has cosigned the last height that was its own, and stops for good.
+// ErrRemoved means that this member was removed from the consortium. The node stops permanently.
 var ErrRemoved = errors.New("this member was removed from the consortium")
 
-// ErrKeys: the member set in force gives this member a key that is not here.
-var ErrKeys = errors.New("a key that the member set gives this member is not here")
+// ErrKeys means that the node lacks a private key that the active member set assigns to this member.
+var ErrKeys = errors.New("this node lacks a key that the member set requires")
 
-// MemberKeys are keys that a member has besides those in Config: what a coming member set has, or what a set before
-// had. A key signs from the height on at which a member set with it is in force.
+// MemberKeys are additional keys of this member, for a future or a previous member set. The node signs with a key from
+// the height at which a member set that lists the key becomes active.
 type MemberKeys struct {
 	Log, Cosigning, Block ed25519.PrivateKey // any may be nil
 }
 
-// standing is who the members are. It is replaced whenever what is final or executed changes, and nobody changes one.
-type standing struct {
-	channel ledger.Hash
-	set     *ledger.MemberSet      // in force from the final height's successor on
-	before  *ledger.MemberSet      // the one before it; nil when there is none
-	final   *ledger.MemberSet      // whose quorum made the final state final
-	known   []*ledger.MemberSet    // every set that was executed, oldest first
-	height  uint64                 // that was executed last
-	barred  map[ledger.Hash]string // by id of its block key: members that are suspended from the next height on
-	met     *ledger.MemberSet      // whom this node meets: the newest set that it was proved, which may be further than what it has
+// membership is an immutable snapshot of the member sets. The loop replaces it whenever the final or the executed state
+// changes.
+type membership struct {
+	channel   ledger.Hash
+	set       *ledger.MemberSet      // active for the heights above the final one
+	before    *ledger.MemberSet      // the previous set, or nil
+	final     *ledger.MemberSet      // whose quorum made the final state final
+	known     []*ledger.MemberSet    // every executed set, oldest first
+	height    uint64                 // last executed height
+	suspended map[ledger.Hash]string // members suspended from the next height, by block key id
+	newest    *ledger.MemberSet      // newest verified set, which the node connects to; may be ahead of the log
 }
 
-// standingOf reads who the members are out of what is final and what is executed.
-func standingOf(final, head *state.State) (*standing, error) {
+// membershipOf reads the member sets from the final state and the newest executed state.
+func membershipOf(final, head *state.State) (*membership, error) {
 	set, err := final.Members()
 	if err != nil {
 		return nil, err
@@ -50,7 +51,7 @@ func standingOf(final, head *state.State) (*standing, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &standing{channel: final.Channel().Channel, barred: map[ledger.Hash]string{}, set: set, final: electors, height: head.Channel().Height}
+	s := &membership{channel: final.Channel().Channel, suspended: map[ledger.Hash]string{}, set: set, final: electors, height: head.Channel().Height}
 	for _, l := range head.MemberLinks(1) {
 		m, err := ledger.ParseMemberSet(l.Document)
 		if err != nil {
@@ -67,18 +68,18 @@ func standingOf(final, head *state.State) (*standing, error) {
 	}
 	for _, m := range coming.Members {
 		if head.Suspended(m.Number) {
-			s.barred[ledger.Sum(m.Keys[ledger.KeyBlock])] = m.Name
+			s.suspended[ledger.Sum(m.Keys[ledger.KeyBlock])] = m.Name
 		}
 	}
 	return s, nil
 }
 
-// members is the set in force, as of what is final.
-func (n *Node) members() *ledger.MemberSet { return n.stands.Load().set }
+// members returns the active member set, according to the final state.
+func (n *Node) members() *ledger.MemberSet { return n.membership.Load().set }
 
-// others are the names of the other members, of the newest set that is proved here.
+// others returns the names of the other members in the newest verified member set.
 func (n *Node) others() (out []string) {
-	for _, m := range n.stands.Load().met.Members {
+	for _, m := range n.membership.Load().newest.Members {
 		if m.Name != n.cfg.Member {
 			out = append(out, m.Name)
 		}
@@ -86,23 +87,23 @@ func (n *Node) others() (out []string) {
 	return out
 }
 
-// restand looks again at who the members are; on the loop, or before it runs.
-func (n *Node) restand() error {
+// refreshMembership updates n.membership from the commit machine. It runs on the loop, or before the loop starts.
+func (n *Node) refreshMembership() error {
 	final, head := n.machine.Final(), n.machine.Head()
-	old := n.stands.Load()
-	if old != nil && old.height == head.Channel().Height && n.stoodAt == final {
+	old := n.membership.Load()
+	if old != nil && old.height == head.Channel().Height && n.membershipFrom == final {
 		return nil
 	}
-	s, err := standingOf(final, head)
+	s, err := membershipOf(final, head)
 	if err != nil {
 		return err
 	}
-	if s.met = s.set; old != nil && old.met.Number > s.set.Number {
-		s.met = old.met
+	if s.newest = s.set; old != nil && old.newest.Number > s.set.Number {
+		s.newest = old.newest
 	}
-	n.stands.Store(s)
-	n.stoodAt = final
-	n.lookAhead(head)
+	n.membership.Store(s)
+	n.membershipFrom = final
+	n.checkUpgrade(head)
 	if old != nil && old.set.Number != s.set.Number {
 		n.cfg.Log.Warn("the members changed", "set", s.set.Number, "members", memberNames(s.set))
 		return n.follow(s)
@@ -110,39 +111,41 @@ func (n *Node) restand() error {
 	return nil
 }
 
-// follow has connections and outboxes be those of a new set. The engine looks by itself.
-func (n *Node) follow(s *standing) error {
+// follow switches the connections and outboxes to a new member set. The ordering engine polls for the change itself.
+func (n *Node) follow(s *membership) error {
 	if n.exchange == nil {
 		return nil
 	}
-	if s.met.Number == s.set.Number {
+	if s.newest.Number == s.set.Number {
 		switch err := n.cfg.Network.Follow(s.set, s.before); {
-		case errors.Is(err, peer.ErrNoKey): // it goes on by the old one, and cosigns; Health says what it lacks
-			n.cfg.Log.Error("A KEY IS MISSING: put it beside the old one, and restart this node", "err", err)
+		// The node keeps its old TLS key and still cosigns; Health reports the missing key.
+		case errors.Is(err, peer.ErrNoKey):
+			n.cfg.Log.Error("A KEY IS MISSING: put the new key file next to the old one and restart this node", "err", err)
 		case err != nil:
 			return err
 		}
 		n.exchange.follow(s.set)
 	}
 	if s.set.ByName(n.cfg.Member) == nil && s.before != nil && s.before.ByName(n.cfg.Member) != nil {
-		n.cfg.Log.Error("REMOVED: this member is none any more; its node stops soon", "set", s.set.Number)
+		n.cfg.Log.Error("REMOVED: this member was removed from the consortium; the node will stop shortly", "set", s.set.Number)
 		n.removedAt = n.cfg.Now()
 	}
 	return nil
 }
 
-// meet has members heard that a pending block is to bring, while the next log may need them. On the loop.
-func (n *Node) meet() {
+// connectPendingMembers lets the members that a non-final block would add use the exchange, while the next log may need
+// them. It runs on the loop.
+func (n *Node) connectPendingMembers() {
 	if n.exchange == nil {
 		return
 	}
 	coming := n.machine.Coming()
-	if coming == n.coming {
+	if coming == n.pendingSet {
 		return
 	}
-	n.coming = coming
+	n.pendingSet = coming
 	n.cfg.Network.Meet(coming)
-	n.exchange.meet(coming)
+	n.exchange.followPending(coming)
 }
 
 func memberNames(m *ledger.MemberSet) (out []string) {
@@ -152,27 +155,28 @@ func memberNames(m *ledger.MemberSet) (out []string) {
 	return out
 }
 
-// farewell is how long a removed member's node still answers: the others may need its cosignature on the height that
-// removed it.
-const farewell = 10 * time.Second
+// removalGrace is how long the node of a removed member keeps running. The other members may need its cosignature on
+// the height that removed it.
+const removalGrace = 10 * time.Second
 
-// leave ends the node of a removed member; on the loop, at a tick.
-func (n *Node) leave() {
-	if !n.removedAt.IsZero() && n.cfg.Now().Sub(n.removedAt) > farewell {
+// stopIfRemoved stops the node once removalGrace has passed since its member was removed. It runs on the loop, once per
+// tick.
+func (n *Node) stopIfRemoved() {
+	if !n.removedAt.IsZero() && n.cfg.Now().Sub(n.removedAt) > removalGrace {
 		_ = n.fail(fmt.Errorf("%w by member set %d", ErrRemoved, n.members().Number))
 	}
 }
 
-// removed reports whether this member was one, and is none any more, as of a state.
+// removed reports whether, in st, this member is in an earlier member set but not in the active one.
 func (n *Node) removed(st *state.State) (bool, error) {
-	s, err := standingOf(st, st)
+	s, err := membershipOf(st, st)
 	if err != nil || s.set.ByName(n.cfg.Member) != nil {
 		return false, err
 	}
 	return slices.ContainsFunc(s.known, func(m *ledger.MemberSet) bool { return m.ByName(n.cfg.Member) != nil }), nil
 }
 
-// keysFor are the keys of a purpose that this member has.
+// keysFor returns all of this member's private keys for a purpose.
 func (n *Node) keysFor(purpose uint64) (out []ed25519.PrivateKey) {
 	add := func(k ed25519.PrivateKey) {
 		if k != nil {
@@ -193,7 +197,8 @@ func (n *Node) keysFor(purpose uint64) (out []ed25519.PrivateKey) {
 	return out
 }
 
-// keyIn is this member's key of a purpose in a set; nil when it is no member or the key is not here.
+// keyIn returns this member's private key for a purpose in the set m. It returns nil if the member is not in m or the
+// node lacks the key.
 func (n *Node) keyIn(m *ledger.MemberSet, purpose uint64) ed25519.PrivateKey {
 	row := m.ByName(n.cfg.Member)
 	if row == nil {
@@ -207,9 +212,10 @@ func (n *Node) keyIn(m *ledger.MemberSet, purpose uint64) ed25519.PrivateKey {
 	return nil
 }
 
-// haveKeys demands the keys that the set in force gives this member; who is none yet needs none.
+// haveKeys returns ErrKeys if the node lacks a key that the newest verified member set assigns to this member. A node
+// that is not yet a member needs no keys.
 func (n *Node) haveKeys() error {
-	m := n.stands.Load().met
+	m := n.membership.Load().newest
 	if m.ByName(n.cfg.Member) == nil {
 		return nil
 	}
@@ -221,11 +227,10 @@ func (n *Node) haveKeys() error {
 	return nil
 }
 
-// proposer is whose block key signed a header, by one of the sets that were executed; false when it is nobody's that is
-// known.
-func (s *standing) proposer(b *ledger.Block) bool { return s.signed(&b.Signed, b.Header) }
+// proposer reports whether the block's header is signed by a block key of any executed member set.
+func (s *membership) proposer(b *ledger.Block) bool { return s.signed(&b.Signed, b.Header) }
 
-func (s *standing) signed(signed *ledger.SignedHeader, h *ledger.Header) bool {
+func (s *membership) signed(signed *ledger.SignedHeader, h *ledger.Header) bool {
 	for _, m := range slices.Backward(s.known) {
 		if _, key := m.ByBlockKey(h.Proposer); key != nil && signed.VerifiedBy(key) {
 			return true
@@ -234,45 +239,47 @@ func (s *standing) signed(signed *ledger.SignedHeader, h *ledger.Header) bool {
 	return false
 }
 
-// suspended reports whether this member is, as of the head; on the loop.
+// suspended reports whether this member is suspended in the newest executed state. It runs on the loop.
 func (n *Node) suspended() bool {
 	m, err := n.machine.Head().Members()
 	if err != nil {
-		return false // nobody founded the channel
+		return false // the channel has not been bootstrapped
 	}
 	row := m.ByName(n.cfg.Member)
 	return row != nil && n.machine.Head().Suspended(row.Number)
 }
 
-// refusedProposer is the name of a suspended member that leads now and proposes the next height, or empty. A block of
-// an earlier leader's term is stored all the same: a majority may have stored it before it knew, and who refuses what
-// is committed follows no leader any more. It has no effect.
+// refusedProposer returns the name of the block's proposer if that is a suspended member proposing the next height in
+// the current term. Otherwise it returns "".
+//
+// A block from an earlier term must still be stored, although it has no effect. A majority may have committed it before
+// learning of the suspension, and a node that rejects a committed entry can follow no leader.
 func (n *Node) refusedProposer(b *ledger.Block, view uint64) string {
-	s := n.stands.Load()
-	if name, barred := s.barred[b.Header.Proposer]; barred && b.Header.Height == s.height+1 && view >= n.engine().Status().View {
+	s := n.membership.Load()
+	if name, barred := s.suspended[b.Header.Proposer]; barred && b.Header.Height == s.height+1 && view >= n.engine().Status().View {
 		return name
 	}
 	return ""
 }
 
-// engineMembers is what the engine's configuration follows.
+// engineMembers returns the members and the quorum that the Raft configuration must converge to.
 func (n *Node) engineMembers() ([]string, int) {
 	m := n.members()
 	return memberNames(m), int(m.Quorum)
 }
 
-// engineKnown is what it is held against.
+// engineKnown returns the members of every executed set. The engine checks Raft configurations against them.
 func (n *Node) engineKnown() (out [][]string) {
-	for _, m := range n.stands.Load().known {
+	for _, m := range n.membership.Load().known {
 		out = append(out, memberNames(m))
 	}
 	return out
 }
 
-// verifyAhead verifies a peer's checkpoint, which may be of a member set that this node has not heard of: then the peer
-// gives the sets in between, each signed by a quorum of the one before.
+// verifyAhead verifies a peer's checkpoint, which may be cosigned by a member set that this node does not know yet. In
+// that case it fetches the intermediate sets from the peer. Each must be signed by a quorum of the previous one.
 func (n *Node) verifyAhead(ctx context.Context, peer string, note []byte) (*tlog.Verified, error) {
-	s := n.stands.Load()
+	s := n.membership.Load()
 	v, err := verifiedBy(s.set, note)
 	if err == nil {
 		return v, nil
@@ -291,7 +298,7 @@ func (n *Node) verifyAhead(ctx context.Context, peer string, note []byte) (*tlog
 	return verifyBy(s.set, chain.Links, note)
 }
 
-// verifyBy verifies a checkpoint by the newest set that trusts it, of those that links lead to from one that is known.
+// verifyBy follows links from a known member set, and verifies the checkpoint against the newest set that accepts it.
 func verifyBy(known *ledger.MemberSet, links []ledger.MemberSetLink, note []byte) (*tlog.Verified, error) {
 	sets, no := ledger.Walk(ledger.Sum(ledger.Encode(known)), links, profile.VerifySPKI)
 	if no != nil {
@@ -307,8 +314,8 @@ func verifyBy(known *ledger.MemberSet, links []ledger.MemberSetLink, note []byte
 	return nil, err
 }
 
-// setsAfter asks a peer for the member sets that follow one, each signed by a quorum of the one before; that one is the
-// first.
+// setsAfter fetches from a peer the member sets that follow known, and verifies that a quorum of the previous set
+// signed each. The result starts with known.
 func (n *Node) setsAfter(ctx context.Context, peer string, known *ledger.MemberSet) ([]*ledger.MemberSet, error) {
 	raw, err := n.exchange.do(ctx, "GET", peer, setsFrom(known), nil, ledger.MaxMemberChain)
 	if err != nil {
@@ -333,45 +340,47 @@ func parseSets(raw []byte, known *ledger.MemberSet) ([]*ledger.MemberSet, error)
 	return sets, nil
 }
 
-// learn asks at every address that is configured for the sets that followed, and meets the newest from then on: who was
-// away, is at genesis again, or is new, may know few that are still there, and none by the key that it has now. The
-// sets prove themselves. Doubted: it was shown a set that too few members answer for, or do not yet.
-func (n *Node) learn(ctx context.Context) (doubted bool) {
-	s := n.stands.Load()
+// discoverMemberSets asks every configured address for newer member sets, and connects to the members of the newest
+// one. A node that was offline, was wiped or is new may know few of the current members, and none of their current
+// keys. The requests need no authentication, because the sets are signed.
+//
+// It returns true if a peer offered a set that too few members confirm so far.
+func (n *Node) discoverMemberSets(ctx context.Context) (doubted bool) {
+	s := n.membership.Load()
 	for _, peer := range n.cfg.Network.Addressed() {
-		raw, err := n.exchange.hearsay(ctx, peer, setsFrom(s.set), ledger.MaxMemberChain)
+		raw, err := n.exchange.getUnauthenticated(ctx, peer, setsFrom(s.set), ledger.MaxMemberChain)
 		if err != nil {
 			continue
 		}
 		sets, err := parseSets(raw, s.set)
-		if err != nil || sets[len(sets)-1].Number <= s.met.Number {
+		if err != nil || sets[len(sets)-1].Number <= s.newest.Number {
 			continue
 		}
 		next := *s
-		next.met = sets[len(sets)-1]
-		followed, err := n.cfg.Network.FollowIf(next.met, sets[len(sets)-2], func() bool { return n.cameIntoForce(ctx, sets) })
+		next.newest = sets[len(sets)-1]
+		followed, err := n.cfg.Network.FollowIf(next.newest, sets[len(sets)-2], func() bool { return n.confirmMemberSet(ctx, sets) })
 		if err != nil {
-			n.cfg.Log.Warn("a newer member set cannot be followed", "set", next.met.Number, "err", err)
+			n.cfg.Log.Warn("cannot switch to a newer member set", "set", next.newest.Number, "err", err)
 			continue
 		}
 		if !followed {
-			n.cfg.Log.Info("too few members show a member set for it to be followed", "set", next.met.Number, "peer", peer)
+			n.cfg.Log.Info("too few members confirm a newer member set", "set", next.newest.Number, "peer", peer)
 			doubted = true
 			continue
 		}
-		if !n.stands.CompareAndSwap(s, &next) { // the log went on meanwhile; it is asked from there the next time
+		if !n.membership.CompareAndSwap(s, &next) { // the log advanced in the meantime; the next call starts from there
 			return doubted
 		}
-		n.exchange.follow(next.met)
+		n.exchange.follow(next.newest)
 		s = &next
 	}
 	return doubted
 }
 
-// cameIntoForce reports whether more members of the last of these sets show it than may be dishonest, of it or of the
-// one before: a change that was decided, waited and was withdrawn left a document with all its signatures. Its own
-// members are asked, for of those before few may be left.
-func (n *Node) cameIntoForce(ctx context.Context, sets []*ledger.MemberSet) bool {
+// confirmMemberSet reports whether the last of sets became active. Its signatures do not prove that, because a change
+// can be approved and then withdrawn during its delay. More members must confirm the set than can be dishonest in it or
+// in the previous set. The node asks the new set's members, because few of the previous ones may remain.
+func (n *Node) confirmMemberSet(ctx context.Context, sets []*ledger.MemberSet) bool {
 	known, before, last := sets[0], sets[len(sets)-2], sets[len(sets)-1]
 	id, shown := ledger.Sum(ledger.Encode(last)), uint64(0)
 	for _, m := range last.Members {
@@ -386,16 +395,15 @@ func (n *Node) cameIntoForce(ctx context.Context, sets []*ledger.MemberSet) bool
 	return shown > max(uint64(len(before.Members))-before.Quorum, uint64(len(last.Members))-last.Quorum)
 }
 
-// left reports whether a peer was a member until the set in force, and is none any more: no height above its last is
-// its to see.
-func (s *standing) left(peer string) bool {
+// left reports whether the most recent membership change removed peer. A removed member may not read later heights.
+func (s *membership) left(peer string) bool {
 	return s.set.ByName(peer) == nil && s.before != nil && s.before.ByName(peer) != nil
 }
 
-// dismissed is what follows when a peer says that this member is none any more. The sets prove it, and more members
-// than may be dishonest say that they are in force, or it is not so. Whoever was away learns it like this: it is given
-// no leaves to find it in.
-func (n *Node) dismissed(ctx context.Context, peer string, why error) error {
+// confirmRemoval handles a peer's claim that this member was removed. It stops the node if the signed member sets show
+// the removal and more members confirm it than can be dishonest. Otherwise it returns why. A member that was offline
+// learns of its removal this way, because peers no longer give it log entries.
+func (n *Node) confirmRemoval(ctx context.Context, peer string, why error) error {
 	known := n.members()
 	if known.ByName(n.cfg.Member) == nil {
 		return why
@@ -408,8 +416,7 @@ func (n *Node) dismissed(ctx context.Context, peer string, why error) error {
 	if newest.ByName(n.cfg.Member) != nil {
 		return why
 	}
-	// A change that was decided, waited and was withdrawn left a document with all its signatures. One member that
-	// shows it may lie.
+	// A withdrawn change also leaves a fully signed member set, so one peer's answer is not enough.
 	said, stayed := uint64(0), uint64(0)
 	for _, m := range known.Members {
 		if newest.ByName(m.Name) == nil {
@@ -421,18 +428,18 @@ func (n *Node) dismissed(ctx context.Context, peer string, why error) error {
 		}
 	}
 	if need := min(uint64(len(known.Members))-known.Quorum+1, stayed); said < need {
-		return fmt.Errorf("%w; %d members say so, of %d that must", why, said, need)
+		return fmt.Errorf("%w; %d of the required %d members confirm the removal", why, said, need)
 	}
-	n.cfg.Log.Error("REMOVED: this member is none any more; its node stops", "set", newest.Number)
+	n.cfg.Log.Error("REMOVED: this member was removed from the consortium; the node is stopping", "set", newest.Number)
 	return n.fail(fmt.Errorf("%w by member set %d", ErrRemoved, newest.Number))
 }
 
-// await has a node whose member is none yet catch up, again and again: once its member set is in force the others let
-// it in.
-func (n *Node) await(ctx context.Context) {
+// awaitAdmission keeps trying to catch up until this node's member is in the active member set. The other members
+// accept its connections once that set is active.
+func (n *Node) awaitAdmission(ctx context.Context) {
 	for n.members().ByName(n.cfg.Member) == nil && n.failed() == nil {
-		n.learn(ctx)
-		n.levelUp(ctx)
+		n.discoverMemberSets(ctx)
+		n.catchUpOnce(ctx)
 		select {
 		case <-time.After(catchUpPause):
 		case <-ctx.Done():

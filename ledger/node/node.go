@@ -1,9 +1,10 @@
-// Package node is one member's node for one channel: it drives the commit path's outputs to disk and answers
-// readers. See DESIGN.md beside this file for the flow and every crash point.
+// Package node runs one member's node for one channel. It accepts transactions, performs the disk and network
+// operations that ledger/commit asks for, and answers readers. DESIGN.md describes the data flow and every crash point.
 //
-// It promises that whatever Submit returned is durable and provable for ever, that readers see final state only,
-// and that it stops rather than guess when the disk fails. It must never decide anything that ledger/state or
-// ledger/commit decide.
+// A result that Submit returns is durable and stays provable. Readers see only final state. If the disk fails, the node
+// stops instead of guessing. Decisions that belong to ledger/state or ledger/commit must never be made here.
+//
+// One goroutine, called "the loop" in this package, owns the commit machine and performs the writes.
 package node
 
 import (
@@ -30,155 +31,162 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tilestore"
 )
 
-// Config of a node.
+// Config configures a node.
 type Config struct {
-	FS      vfs.FS // file system of everything the node writes
+	FS      vfs.FS // file system for everything that the node writes
 	Dir     string // the node's own directory
 	Genesis []byte // the signed genesis block
 	Member  string // this member's name
 
 	LogKey       ed25519.PrivateKey // signs checkpoints under the origin's name
 	CosigningKey ed25519.PrivateKey // cosigns checkpoints
-	BlockKey     ed25519.PrivateKey // signs headers
+	BlockKey     ed25519.PrivateKey // signs block headers
 
-	// More are further keys of this member: of a coming member set, or of the one before while that is needed. Which
-	// signs is the member set's to say.
+	// More holds this member's keys for future or previous member sets. The active member set determines which keys
+	// sign.
 	More []MemberKeys
 
 	Now     func() time.Time // the clock; required
 	Log     *slog.Logger     // required
-	Segment int64            // bytes after which the local orderer starts a new log file; default 16 MiB
+	Segment int64            // size in bytes at which the local orderer starts a new file; default 16 MiB
 
-	// What a member among several needs; a member alone has neither.
+	// Network and Listen are nil in a single-member consortium.
 	Network *peer.Network // connections to the other members; the node serves and closes it
-	Listen  net.Listener  // where peers connect; nil: the network's port, which channels share
-	// Heartbeat: without a sign of the leader for this long a member stands for election; default 1 s.
+	Listen  net.Listener  // listener for peers; nil uses the network's shared port
+	// Heartbeat is how long a member waits without hearing from the leader before it starts an election. The default is
+	// 1 s.
 	Heartbeat time.Duration
-	// Entries of the orderer's log after which it is cut; default 512. A member that lags further catches up by tiles.
+	// Entries is the number of Raft entries after which the orderer compacts its log. A member that lags further
+	// catches up from tiles. The default is 512.
 	Entries uint64
 
-	// Part is how many leaves are caught up with, or restored, at a time; default 32,768. Memory grows with it.
+	// Part is the number of log entries that the node applies at a time when it catches up or restores. Memory use
+	// grows with it. The default is 32,768.
 	Part int
 
-	// Rejoin is for Init: the member runs elsewhere no more, has lost its directory and keeps its keys. Until it has
-	// heard from enough peers what its keys signed, and has caught up, it neither signs nor votes. Danger: where a copy
-	// of it still runs, no rejoin is safe; rotate its keys.
+	// Rejoin makes Init prepare the recovery of a member that has lost its directory but kept its keys. The node
+	// neither signs nor votes until it has learned from enough peers what its keys signed, and has caught up.
+	//
+	// Recovery is unsafe if another copy of the member is still running. In that case, rotate the member's keys.
 	Rejoin bool
 
-	// Withheld is how long an accepted revocation may be undecided before this member asks for another leader; after
-	// six times as long it renews its signature no more. Default 10 s.
+	// Withheld is how long a revocation may be pending before this member stops following the leader. After six times
+	// as long, the member also stops renewing its cosignature. The default is 10 s.
 	Withheld time.Duration
 
-	// How long a log may be stuck before this member wants it sealed: with two blocks of one height, default 10 s;
-	// else, default 10 min. And how long the opening of the next may take, default 5 s, twice as long for each that did
-	// not open. Danger: with less than a few seconds a slow network looks dishonest.
+	// ContestedAfter is how long a log may be stuck with two blocks at one height before this member asks to seal it
+	// (default 10 s). StuckAfter is the same limit for any other cause (default 10 min). OpenAfter is how long the next
+	// log may take to open (default 5 s), and doubles after each failed attempt. With less than a few seconds, members
+	// mistake a slow network for a dishonest leader.
 	ContestedAfter, StuckAfter, OpenAfter time.Duration
 
-	Resign time.Duration // how often the last signature is renewed; default 30 s
-	Tick   time.Duration // how often time is looked at; default 1 s
+	Resign time.Duration // interval for renewing the last cosignature; default 30 s
+	Tick   time.Duration // interval for periodic work; default 1 s
 
-	// WrapExchange wraps the transport over which this member sends to its peers, so that tests can change what it says.
+	// WrapExchange wraps the transport for requests to peers, so that tests can alter them.
 	WrapExchange func(http.RoundTripper) http.RoundTripper
 
-	dial   func(log uint64, dial dialFunc) dialFunc // tests, and a build that equivocates, put a dishonest leader's lies here
-	orders func(order.App) order.App                // and here what it does with its pool
+	dial   func(log uint64, dial dialFunc) dialFunc // lets tests alter the leader's Raft traffic
+	orders func(order.App) order.App                // lets tests alter how the leader builds blocks
 }
 
 // dialFunc connects to a member's orderer.
 type dialFunc = func(ctx context.Context, member string) (net.Conn, error)
 
-// ErrNotInitialised: the directory was never initialised, or was wiped. A wiped member rejoins; it must not start
-// afresh under the same keys.
+// ErrNotInitialised means that the directory was never initialised or was wiped. A wiped member must recover with
+// Config.Rejoin, and must not start from scratch with the same keys.
 var ErrNotInitialised = errors.New("the node's directory is not initialised")
 
-// Node is a running node. It implements ledger.Reader and ledger.Submitter. Safe for concurrent use.
+// Node is a running node. It implements ledger.Reader and ledger.Submitter, and is safe for concurrent use.
 type Node struct {
-	cfg       Config
-	stands    atomic.Pointer[standing]
-	lock      io.Closer
-	store     *store
-	tiles     *tilestore.Store
-	signer    *cosign.Signer
-	facts     *facts
-	parsed    parsed
-	holds     holds
-	turns     atomic.Uint64        // how often the others were asked in turn
-	levelling atomic.Bool          // peers are asked for what is final there
-	tooOld    atomic.Bool          // catching up ended where the rules become newer than this build
-	diverged  atomic.Bool          // this member signs nothing any more, and neither orders nor catches up
-	informing atomic.Bool          // evidence is being reported, by who owns informed
-	informed  map[string]bool      // files of evidence that need no report any more
-	warning   atomic.Bool          // the others are being shown who must not lead, by who owns warned
-	warned    map[string]time.Time // by file and member: when it was shown last
-	pursuing  atomic.Bool          // held transactions are being handed to the orderer
-	telling   atomic.Bool          // the others are being told of them again
-	orders    atomic.Pointer[ordering]
-	turned    chan struct{}                        // one token: look whether another log is open than the orderer's
-	banned    atomic.Pointer[map[ledger.Hash]bool] // block keys that signed two headers for one place
-	started   time.Time
-	heard     atomic.Pointer[map[string]uint64] // what the machine last said of when members cosigned: a disk that hangs keeps the loop, and nobody from growing old
+	cfg          Config
+	membership   atomic.Pointer[membership]
+	lock         io.Closer
+	store        *store
+	tiles        *tilestore.Store
+	signer       *cosign.Signer
+	facts        *factCache
+	parsed       parseCache
+	revocations  pendingRevocations
+	turns        atomic.Uint64        // calls of rotatedPeers
+	catchingUp   atomic.Bool          // catchUpIfStalled has a goroutine running
+	tooOld       atomic.Bool          // catching up reached an unsupported protocol version
+	diverged     atomic.Bool          // this member no longer signs, orders or catches up
+	reporting    atomic.Bool          // reportAll is running, and owns reported
+	reported     map[string]bool      // evidence files that need no further report
+	warning      atomic.Bool          // warnAll is running, and owns warned
+	warned       map[string]time.Time // when each proof was last sent, by file and member
+	resubmitting atomic.Bool          // pending revocations are being resubmitted to the orderer
+	resending    atomic.Bool          // pending revocations are being resent to the peers
+	orders       atomic.Pointer[ordering]
+	logChanged   chan struct{}                        // signals that the open log may have changed
+	banned       atomic.Pointer[map[ledger.Hash]bool] // block keys that provably equivocated
+	started      time.Time
+	// cosignTimes holds each member's last cosignature time. It is a copy, so that Health can read it while a hung disk
+	// blocks the loop.
+	cosignTimes atomic.Pointer[map[string]uint64]
 
-	// Of a member among several; nil of one alone.
+	// exchange and serving are nil in a single-member consortium.
 	exchange *exchange
 	serving  *http.Server
 	running  context.Context // ends when the node closes
 	stop     context.CancelFunc
-	// The orderer follows the log until this ends.
+	// following ends when the node must stop starting orderers for new logs.
 	following context.Context
 	unfollow  context.CancelFunc
 	follows   sync.WaitGroup
-	outgoing  []string      // who led logs that were sealed; of who makes the orderers
-	warming   chan struct{} // places for signature checks ahead of execution
+	outgoing  []string      // leaders of sealed logs; owned by the goroutine that starts orderers
+	warming   chan struct{} // concurrency slots for warmAhead
 
-	healthy atomic.Pointer[Health] // what the loop said last
+	healthy atomic.Pointer[Health] // last result of loopHealth
 
-	work chan func() // runs on the loop, which owns what follows
+	work chan func() // functions to run on the loop, which owns the fields below
 	quit chan struct{}
 	done chan struct{}
 
 	looping bool          // the loop was started
-	ticked  chan struct{} // one token: look at the time again
+	ticked  chan struct{} // wakes a waiting Assemble
 
-	machine    *commit.Machine
-	opened     *ledger.OpeningMessage // of the newest log that opened here; nil in log 0
-	straying   bool                   // a block that a quorum voted for is being fetched
-	keys       *limiter
-	lastNote   []byte
-	lastOrigin string            // of lastNote
-	unwritten  []byte            // the newest checkpoint, while its file is older
-	cleared    bool              // enough peers have said that the directory was not rolled back: it may sign
-	rejoins    bool              // at the start nothing was signed with this directory: it was wiped, or never used to sign
-	unsigned   bool              // it is a member, has never signed, and that is noted in the directory
-	least      uint64            // no smaller tree is signed; set before anything may be
-	votedTo    uint64            // votes for nothing up to there; of a member that rejoins
-	accused    map[string]bool   // members against whom evidence was logged, by name or by number
-	noEffect   ledger.Hash       // header of the last block that changed nothing
-	standstill standstill        // since when nothing became final
-	stuckAt    uint64            // height of the oldest block that was not final at the last tick
-	stuck      time.Time         // when that was first so
-	tenure     tenure            // who leads, and who withholds a revocation
-	stalled    stalled           // the last log that this member wanted sealed, unless that went on
-	finalIndex uint64            // the orderer's, of the final block
-	stoodAt    *state.State      // the final state that stands was read from
-	coming     *ledger.MemberSet // whom it meets beside those in force; nil: nobody
-	removedAt  time.Time         // when this member was found to be none any more
-	upgrade    state.Upgrade     // the newest protocol version that the log speaks of
-	asked      int               // how often the leader was refused for withholding a revocation
+	machine        *commit.Machine
+	opened         *ledger.OpeningMessage // opening of the newest log; nil in log 0
+	fetchingBlock  bool                   // a block that a quorum voted for is being fetched
+	keys           *limiter
+	lastNote       []byte
+	lastOrigin     string            // origin of lastNote
+	unwritten      []byte            // the newest checkpoint, if its file is not yet written
+	maySign        bool              // enough peers confirmed that the directory was not rolled back
+	rejoins        bool              // the directory was wiped, or had never signed, at the start
+	unsigned       bool              // the directory records that this member has never signed
+	minSignSize    uint64            // smallest tree size to sign; set before maySign
+	votedTo        uint64            // a recovering member does not vote up to this height
+	accused        map[string]bool   // members, by name or number, against which evidence was logged
+	noEffect       ledger.Hash       // header hash of the last block that had no effect
+	standstill     standstill        // since when nothing has become final
+	stuckAt        uint64            // oldest non-final height at the last tick
+	stuck          time.Time         // when stuckAt last changed
+	leaderTime     leaderTime        // how long each leader has led
+	stalled        stalled           // the last log that this member wanted sealed, unless it resumed
+	finalIndex     uint64            // orderer's index of the final block
+	membershipFrom *state.State      // the final state that membership was read from
+	pendingSet     *ledger.MemberSet // member set of a non-final block that the node also connects to, or nil
+	removedAt      time.Time         // when the node learned that this member was removed
+	upgrade        state.Upgrade     // the newest protocol version mentioned in the log
+	deposals       int               // how often this member rejected a leader for withholding a revocation
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	view    *view
-	final   order.Ordered // what is durable
-	ready   chan struct{} // closed with the first view
-	changed chan struct{} // closed with the next view, and when the node closes; nil while nobody waits
-	broken  chan struct{} // closed with the first failure
+	final   order.Ordered // the last durable block
+	ready   chan struct{} // closed when the first view is published
+	changed chan struct{} // closed on the next view or on Close; nil if there are no waiters
+	broken  chan struct{} // closed on the first failure
 	waiters map[ledger.Hash]waiting
 	failure error
 	closing bool
 
-	views sync.WaitGroup // views whose snapshots are open
+	views sync.WaitGroup // open views and background goroutines that Close waits for
 }
 
-// waiting are those who wait for a transaction.
+// waiting holds the clients that wait for one transaction.
 type waiting struct {
 	since time.Time
 	to    []chan answer
@@ -189,7 +197,7 @@ type answer struct {
 	err    error
 }
 
-// Open starts a node on an initialised directory: step 11 of the commit path.
+// Open starts a node on an initialised directory (step 11 of the commit path).
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Resign == 0 {
 		cfg.Resign = 30 * time.Second
@@ -200,7 +208,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Withheld == 0 {
 		cfg.Withheld = 10 * time.Second
 	}
-	n := &Node{cfg: asBuilt(cfg), started: cfg.Now(), facts: newFacts(), informed: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), turned: make(chan struct{}, 1),
+	n := &Node{cfg: applyBuildTags(cfg), started: cfg.Now(), facts: newFactCache(), reported: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), logChanged: make(chan struct{}, 1),
 		waiters: map[ledger.Hash]waiting{}, ready: make(chan struct{}),
 		broken: make(chan struct{}), warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	n.running, n.stop = context.WithCancel(context.Background())
@@ -214,24 +222,24 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// stopPeers returns when no peer is served or spoken to any more.
+// stopPeers stops the peer server and waits for the goroutines that send to peers.
 func (n *Node) stopPeers() {
 	if n.serving == nil {
 		return
 	}
-	// Errors here are of connections that are cut: peers send again to whoever is there.
+	// These errors only concern closed connections, and peers retry.
 	_ = n.serving.Close()
 	_ = n.cfg.Network.Close()
 	n.exchange.wg.Wait()
 }
 
-// release frees what open took, in reverse. Readers that still hold a view end first.
+// release closes everything that open opened, in reverse order. It first waits for readers to release their views.
 func (n *Node) release() error {
 	var errs []error
 	n.mu.Lock()
 	last := n.view
 	n.view, n.closing = nil, true
-	n.tellChanged()
+	n.notifyChanged()
 	n.mu.Unlock()
 	if last != nil {
 		last.release()
@@ -252,8 +260,8 @@ func (n *Node) release() error {
 	return errors.Join(errs...)
 }
 
-// Close stops the node: it takes nothing more, finishes the block at hand, and closes its files. Whoever still
-// waits is told that the node is stopping; the bytes may have been taken.
+// Close stops accepting transactions, finishes the current block and closes the node's files. Waiting clients get
+// ledger.ErrStopping, although their transactions may still be committed.
 func (n *Node) Close() error {
 	n.mu.Lock()
 	again := n.closing
@@ -275,7 +283,7 @@ func (n *Node) Close() error {
 	return errors.Join(err, n.release())
 }
 
-// stopLoop returns when the loop does nothing any more.
+// stopLoop stops the loop and waits for it to exit.
 func (n *Node) stopLoop() {
 	close(n.quit)
 	if n.looping {
@@ -283,22 +291,22 @@ func (n *Node) stopLoop() {
 	}
 }
 
-// loop owns the machine and everything that writes. Of what is ready it takes one at random: whoever keeps a node busy
-// keeps neither time from it, in which a log that stands still is sealed, nor its end.
+// loop owns the commit machine and performs the node's writes. It picks among the ready channels at random, so heavy
+// load can starve neither shutdown nor the ticks that detect a stuck log.
 func (n *Node) loop() {
 	defer close(n.done)
 	tick := time.NewTicker(n.cfg.Tick)
 	defer tick.Stop()
 	for {
-		f := n.beat
+		f := n.onTick
 		select {
 		case f = <-n.work:
 		case <-tick.C:
 		case <-n.quit:
-			n.idle()
+			n.flushCheckpoint()
 			return
 		default:
-			n.idle()
+			n.flushCheckpoint()
 			select {
 			case f = <-n.work:
 			case <-tick.C:
@@ -310,35 +318,35 @@ func (n *Node) loop() {
 	}
 }
 
-// beat is what a node does as time passes.
-func (n *Node) beat() {
-	if !n.cleared {
-		n.pursue() // a hold is told to the others, and ends in time, all the same
+// onTick performs the node's periodic work.
+func (n *Node) onTick() {
+	if !n.maySign {
+		n.retryPendingRevocations() // revocations are resent and expire even before the node may sign
 		return
 	}
 	before := n.failed()
-	if err := n.step(n.tick()); err != nil && before == nil { // said once
-		n.cfg.Log.Error("the node stops", "err", err)
+	if err := n.step(n.tick()); err != nil && before == nil { // log the failure only once
+		n.cfg.Log.Error("the node has failed and is stopping", "err", err)
 	}
-	n.hurry()
-	n.pursue()
-	n.askWhenOvertaken()
-	n.inform()
-	n.leave()
-	n.tock()
-	n.idle() // under load there is no other moment
+	n.pollIfStuck()
+	n.retryPendingRevocations()
+	n.catchUpIfStalled()
+	n.reportEvidence()
+	n.stopIfRemoved()
+	n.wakeProposer()
+	n.flushCheckpoint() // under load the loop is never idle
 }
 
-// tock lets a proposal that waits look again whether its time has come.
-func (n *Node) tock() {
+// wakeProposer makes a waiting Assemble try again.
+func (n *Node) wakeProposer() {
 	select {
 	case n.ticked <- struct{}{}:
 	default:
 	}
 }
 
-// hurry asks the peers where they stand when a block is not final a tick later.
-func (n *Node) hurry() {
+// pollIfStuck asks the peers for their cosignatures when a block is still not final one tick later.
+func (n *Node) pollIfStuck() {
 	if n.exchange == nil {
 		return
 	}
@@ -347,14 +355,14 @@ func (n *Node) hurry() {
 		waiting = n.machine.Final().Channel().Height + 1
 	}
 	if waiting != 0 && waiting == n.stuckAt || len(n.lastNote) == 0 {
-		n.exchange.ask()
+		n.exchange.poll()
 	}
 	if waiting != n.stuckAt {
 		n.stuckAt, n.stuck = waiting, n.cfg.Now()
 	}
 }
 
-// Ready waits until the node answers readers: a quorum has cosigned at least genesis.
+// Ready waits until the node can answer readers, which requires a checkpoint that a quorum has cosigned.
 func (n *Node) Ready(ctx context.Context) error {
 	select {
 	case <-n.ready:
@@ -368,8 +376,8 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 }
 
-// Changed returns a channel that is closed once readers may see another head than now, or nothing any more. Whoever
-// waits for news takes the channel first and reads the head then.
+// Changed returns a channel that is closed when the head changes or the node closes. To miss no change, call Changed
+// before reading the head.
 func (n *Node) Changed() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -379,16 +387,16 @@ func (n *Node) Changed() <-chan struct{} {
 	return n.changed
 }
 
-// tellChanged wakes whoever waits for news. It needs the lock.
-func (n *Node) tellChanged() {
+// notifyChanged closes the channel that Changed returned. The caller must hold n.mu.
+func (n *Node) notifyChanged() {
 	if n.changed != nil {
 		close(n.changed)
 		n.changed = nil
 	}
 }
 
-// Failure waits until the node cannot go on, and says why: it answers what is final, takes nothing more, and is to be
-// closed and started again. Nil when ctx ends first.
+// Failure waits until the node has failed and returns the cause, or returns nil if ctx ends first. A failed node serves
+// final state but accepts no transactions. The caller should close and reopen it.
 func (n *Node) Failure(ctx context.Context) error {
 	select {
 	case <-n.broken:
@@ -398,9 +406,9 @@ func (n *Node) Failure(ctx context.Context) error {
 	}
 }
 
-// look asks the loop something, for as long as ctx lasts: a disk that hangs keeps the loop. What f changes, it changes
-// even when nobody waits any more.
-func look[T any](ctx context.Context, n *Node, f func() (T, error)) (T, error) {
+// onLoop runs f on the loop and returns its result. It returns early if ctx ends, because a hung disk can block the
+// loop. Once f has started, it runs to completion even then.
+func onLoop[T any](ctx context.Context, n *Node, f func() (T, error)) (T, error) {
 	type answer struct {
 		value T
 		err   error
@@ -425,7 +433,7 @@ func look[T any](ctx context.Context, n *Node, f func() (T, error)) (T, error) {
 	}
 }
 
-// run does something on the loop and waits for it, however long it takes once it began.
+// run runs f on the loop. Unlike onLoop, it always waits for f once f has started.
 func (n *Node) run(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	select {

@@ -81,7 +81,7 @@ func TestRolledBackTogether(t *testing.T) {
 	c.publish("ca-a", 1)
 	c.publish("ca-d", 1)
 	c.Check(c.ctx, c.oracle)
-	if log.count(fmt.Sprintf(`msg="this member signs from now on" least=%d`, final.Size)) != 1 {
+	if log.count(fmt.Sprintf(`msg="this member has started signing" least=%d`, final.Size)) != 1 {
 		t.Errorf("ca-d signs smaller trees than one of size %d", final.Size)
 	}
 }

@@ -18,22 +18,22 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Init creates a node's directory at genesis. It refuses a directory that holds anything. A crash inside leaves a
-// directory that Open refuses; whoever founds a member makes it in a place that a rename makes real.
+// Init creates a node's directory with the genesis state. It fails if the directory is not empty. A crash during Init
+// leaves a directory that Open rejects, so callers should initialise a temporary directory and rename it.
 func Init(cfg Config) error {
 	if err := durable.MkdirAll(cfg.FS, path.Dir(cfg.Dir), cfg.Dir); err != nil {
 		return err
 	}
 	names, err := cfg.FS.List(cfg.Dir)
 	if err != nil || len(names) > 0 {
-		return fmt.Errorf("initialising %s: it holds files already (%v)", cfg.Dir, err)
+		return fmt.Errorf("initialising %s: the directory is not empty (%v)", cfg.Dir, err)
 	}
 	x, err := executeGenesis(cfg.Genesis)
 	if err != nil {
 		return fmt.Errorf("initialising a node: %w", err)
 	}
 	if cfg.Rejoin {
-		// First of all: from here on no crash makes this a new member's directory.
+		// Write the marker first, so that no crash can leave a directory that looks like a new member's.
 		if err := durable.Replace(cfg.FS, path.Join(cfg.Dir, layout.Rejoin), nil); err != nil {
 			return err
 		}
@@ -68,17 +68,18 @@ func executeGenesis(raw []byte) (*state.Executed, error) {
 	if err != nil {
 		return nil, fmt.Errorf("genesis: %w", err)
 	}
-	x, err := state.Execute(state.Empty(nothing{}), b, state.Direct{})
+	x, err := state.Execute(state.Empty(emptyStore{}), b, state.Direct{})
 	if err != nil {
 		return nil, fmt.Errorf("genesis: %w", err)
 	}
 	return x, nil
 }
 
-// nothing is the store before genesis.
-type nothing struct{}
+// emptyStore is the state store before genesis.
+type emptyStore struct{}
 
-func (nothing) Get([]byte) ([]byte, error) { return nil, nil }
+// Get implements state.Store.
+func (emptyStore) Get([]byte) ([]byte, error) { return nil, nil }
 
 // openDirectory locks the directory and opens the index, the tiles and the state in it.
 func (n *Node) openDirectory() (*state.State, *layout.Final, error) {
@@ -90,7 +91,7 @@ func (n *Node) openDirectory() (*state.State, *layout.Final, error) {
 		return nil, nil, errors.Join(ErrNotInitialised, err)
 	}
 	if n.lock, err = n.cfg.FS.Lock(path.Join(n.cfg.Dir, layout.Lock)); err != nil {
-		return nil, nil, fmt.Errorf("another process uses it: %w", err)
+		return nil, nil, fmt.Errorf("another process is using the directory: %w", err)
 	}
 	if n.store, err = openStore(n.cfg.FS, n.cfg.Dir, n.cfg.Log); err != nil {
 		return nil, nil, err
@@ -128,11 +129,11 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.readEvidence(); err != nil {
 		return err
 	}
-	if err := n.readHolds(ctx, st); err != nil {
+	if err := n.loadRevocations(ctx, st); err != nil {
 		return err
 	}
-	// Who rejoins may have the keys of a later set alone, and be among the first that start.
-	for n.exchange != nil && n.rejoins && n.learn(ctx) && n.haveKeys() != nil {
+	// A recovering member may have only the keys of a later member set, and may start before that set can be confirmed.
+	for n.exchange != nil && n.rejoins && n.discoverMemberSets(ctx) && n.haveKeys() != nil {
 		select {
 		case <-time.After(catchUpPause):
 		case <-ctx.Done():
@@ -145,11 +146,12 @@ func (n *Node) open(ctx context.Context) error {
 	remembered := n.signer.Last()
 	memory := remembered
 	if n.rejoins && diverged == nil {
-		if memory, err = n.recall(ctx); err != nil {
+		if memory, err = n.recoverMemory(ctx); err != nil {
 			return err
 		}
-		// A crash may have come between its first signature and the end of the mark: nobody else has seen that one.
-		if remembered != nil && (memory == nil || beyond(remembered, memory)) {
+		// The node may have crashed after its first signature but before it removed the marker. No peer has seen that
+		// signature.
+		if remembered != nil && (memory == nil || newerThan(remembered, memory)) {
 			memory = remembered
 		}
 	}
@@ -163,29 +165,29 @@ func (n *Node) open(ctx context.Context) error {
 	n.looping = true
 	go n.loop()
 	if n.exchange != nil {
-		n.meetPeers()
+		n.startPeers()
 	} else if len(n.members().Members) > 1 {
-		return errors.New("a member among several needs a network")
+		return errors.New("a consortium with several members requires a peer network")
 	}
-	// Peers are served already, so that members that start together can ask one another; nothing is signed before this.
-	known := &recognition{n: n, own: remembered, heard: map[string]bool{}}
+	// The node already serves peers, so members that start together can answer each other. It has signed nothing yet.
+	known := &rollbackCheck{n: n, own: remembered, heard: map[string]bool{}}
 	enough, err := known.ask(ctx)
 	if err != nil {
 		return err
 	}
 	if enough {
-		if err := n.takePart(ctx, begun); err != nil {
+		if err := n.startSigning(ctx, begun); err != nil {
 			return err
 		}
 	}
 	n.follows.Go(func() {
-		if !enough { // readers are answered meanwhile
+		if !enough { // the node answers readers while it waits
 			err := known.wait(n.following)
 			if err == nil {
-				err = n.takePart(n.following, begun)
+				err = n.startSigning(n.following, begun)
 			}
 			if err != nil && n.following.Err() == nil {
-				n.cfg.Log.Error("the node stops", "err", n.fail(err))
+				n.cfg.Log.Error("the node has failed and is stopping", "err", n.fail(err))
 			}
 		}
 		n.followLog(n.following)
@@ -193,14 +195,15 @@ func (n *Node) open(ctx context.Context) error {
 	return nil
 }
 
-// takePart has the node sign and order from now on. begun are the blocks that the open log begins with.
-func (n *Node) takePart(ctx context.Context, begun []*ledger.Block) error {
+// startSigning lets the node sign, catches up and starts the orderer. The blocks in begun are those that the open log
+// starts with.
+func (n *Node) startSigning(ctx context.Context, begun []*ledger.Block) error {
 	err := n.run(ctx, func() error {
-		n.cleared = true
-		n.cfg.Log.Info("this member signs from now on", "least", n.least)
-		n.machine.SignFrom(n.least)
-		n.letStale(n.cfg.Now())   // a restart renews nothing that a withheld revocation let grow old
-		for _, b := range begun { // before anything that the orderer has
+		n.maySign = true
+		n.cfg.Log.Info("this member has started signing", "least", n.minSignSize)
+		n.machine.SignFrom(n.minSignSize)
+		n.stopRenewalIfWithheld(n.cfg.Now()) // a restart must not renew a cosignature while a revocation is withheld
+		for _, b := range begun {            // these precede all blocks from the orderer
 			if err := n.step(commit.Deliver{Block: b}); err != nil {
 				return err
 			}
@@ -210,38 +213,38 @@ func (n *Node) takePart(ctx context.Context, begun []*ledger.Block) error {
 	if err != nil {
 		return err
 	}
-	n.levelUp(ctx)
+	n.catchUpOnce(ctx)
 	if err := n.failed(); err != nil {
 		return err
 	}
 	if n.exchange != nil {
-		n.exchange.wg.Go(func() { n.await(n.running) })
+		n.exchange.wg.Go(func() { n.awaitAdmission(n.running) })
 	}
 	return n.order(ctx)
 }
 
-// openState cuts the tiles to what the index committed to and loads the state.
+// openState truncates the tiles to the size in the index and loads the state.
 func (n *Node) openState(channel ledger.Hash, f *layout.Final) (*state.State, error) {
 	var err error
 	if n.tiles, err = tilestore.Open(n.cfg.FS, n.cfg.Dir, path.Join(n.cfg.Dir, layout.Log(0)), f.Size); err != nil {
 		return nil, err
 	}
 	if n.tiles.Root() != f.Root {
-		return nil, fmt.Errorf("%w: the tiles have another root than the index at size %d", layout.ErrDamaged, f.Size)
+		return nil, fmt.Errorf("%w: the tiles and the index have different roots at size %d", layout.ErrDamaged, f.Size)
 	}
 	st, err := state.Load(n.store, n.tiles.Frontier())
 	if err != nil {
 		return nil, err
 	}
 	if st.Channel().Channel != channel {
-		return nil, errors.New("the directory belongs to another channel than the genesis block")
+		return nil, errors.New("the directory and the genesis block belong to different channels")
 	}
-	stands, err := standingOf(st, st)
+	stands, err := membershipOf(st, st)
 	if err != nil {
 		return nil, err
 	}
-	stands.met = stands.set
-	n.stands.Store(stands)
+	stands.newest = stands.set
+	n.membership.Store(stands)
 	n.finalIndex = f.Index
 	switch gone, err := n.removed(st); {
 	case err != nil:
@@ -252,7 +255,7 @@ func (n *Node) openState(channel ledger.Hash, f *layout.Final) (*state.State, er
 		return st, nil
 	}
 	if err := n.cfg.Network.Follow(stands.set, stands.before); err != nil {
-		// Who rejoins may have destroyed the keys of the first set long since, and learns which one it is in.
+		// A recovering member may have destroyed its keys for the first member set. It discovers its current set later.
 		if rejoins, no := durable.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin)); no != nil || !rejoins {
 			return nil, fmt.Errorf("%w: %w", ErrKeys, errors.Join(err, no))
 		}
@@ -260,22 +263,22 @@ func (n *Node) openState(channel ledger.Hash, f *layout.Final) (*state.State, er
 	return st, nil
 }
 
-// openSigner opens the signer memory.
+// openSigner opens the signer memory, the file that records what this member has signed.
 func (n *Node) openSigner(st *state.State, f *layout.Final) error {
 	ch := st.Channel()
 	var err error
 	if n.rejoins, err = durable.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin)); err != nil {
 		return err
 	}
-	// Before the first checkpoint this key has signed nothing: the memory is durable before a signature leaves. A
-	// member that rejoins is told by its peers what it signed. Who is no member yet has signed nothing.
+	// The signer memory may be absent in three cases. Before the first checkpoint, no signature has left the node. A
+	// recovering member learns from its peers what it signed. A node that is not yet a member has signed nothing.
 	n.signer, err = cosign.Open(cosign.Config{FS: n.cfg.FS, Path: path.Join(n.cfg.Dir, layout.Signer), Keys: n.keysFor(ledger.KeyCosigning),
 		Name: n.members().CosignerName(n.cfg.Member), Origin: n.members().Origin, Channel: ch.Channel, Block: n.keysFor(ledger.KeyBlock), Inception: len(f.Checkpoint) == 0 || n.rejoins || n.members().ByName(n.cfg.Member) == nil})
 	return err
 }
 
-// replaced reports whether the log has blocks of a later log at a size that this member signed: where a log ended
-// without a quorum for what it signed, the next began below, and its signature binds it no more.
+// replaced reports whether blocks of a later log cover the size that this member signed in m. That happens when a log
+// is sealed before m has a quorum and the next log starts below m. The signature then no longer binds the member.
 func (n *Node) replaced(m commit.Signed, st *state.State) (bool, error) {
 	if m.Log >= st.Channel().Log {
 		return false, nil
@@ -289,7 +292,7 @@ func (n *Node) replaced(m commit.Signed, st *state.State) (bool, error) {
 			return false, err
 		}
 		if log := binary.BigEndian.Uint64(r.Key); log > m.Log {
-			return m.Size > o.Leaf, nil // they are in order
+			return m.Size > o.Leaf, nil // the records are sorted by log number
 		}
 	}
 	return false, nil
@@ -298,19 +301,19 @@ func (n *Node) replaced(m commit.Signed, st *state.State) (bool, error) {
 func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Signed) error {
 	var cosigners []tlog.Signature
 	finalLog := uint64(0)
-	reached := false // the tree that the checkpoint is of; before genesis' checkpoint, and while catching up, it is not
+	reached := false // whether the state is at the checkpoint; false before the first one and while catching up
 	if len(f.Checkpoint) > 0 {
 		cp, _, err := tlog.ParseNote(f.Checkpoint)
 		if err != nil {
 			return fmt.Errorf("the stored checkpoint: %w", err)
 		}
-		if reached = cp.Size == f.Size; reached { // else whoever made it final is not known yet
+		if reached = cp.Size == f.Size; reached { // otherwise the member set that cosigned it may not be known yet
 			if _, err := verified(f.Checkpoint, st); err != nil {
 				return fmt.Errorf("the stored checkpoint: %w", err)
 			}
 		}
 		if cp.Size < f.Size || reached && cp.Root != f.Root {
-			return errors.New("the stored checkpoint is of another tree")
+			return errors.New("the stored checkpoint does not match the stored log")
 		}
 		_, sigs, err := tlog.ParseNote(f.Checkpoint)
 		if err != nil {
@@ -331,7 +334,7 @@ func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Sign
 	}
 	log := max(finalLog, st.Channel().Log)
 	if o := n.opened; o != nil && o.Decoded.Log < log {
-		n.opened = nil // the log tells how the newest one opened
+		n.opened = nil // a newer opening is already in the log
 	} else if o != nil {
 		log = o.Decoded.Log
 	}
@@ -340,37 +343,40 @@ func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Sign
 		ContestedAfter: millis(n.cfg.ContestedAfter), StuckAfter: millis(n.cfg.StuckAfter), OpenAfter: millis(n.cfg.OpenAfter),
 		Final: st, Cosigners: cosigners, Keys: n.signer.VKeys(),
 		Self: n.members().CosignerName(n.cfg.Member), Memory: memory, Resign: ledger.Millis(n.cfg.Resign.Milliseconds()),
-		Facts: n.facts, Least: n.least, Seen: seen})
+		Facts: n.facts, Least: n.minSignSize, Seen: seen})
 	if err != nil {
 		return err
 	}
 	n.machine = machine
 	if n.exchange != nil {
-		n.exchange.wants(nil) // a new machine wants nothing sealed yet, and tells of what it does
+		n.exchange.setWant(nil) // a new machine has not asked to seal anything
 	}
-	n.listened()
-	if err := n.restand(); err != nil {
+	n.storeCosignTimes()
+	if err := n.refreshMembership(); err != nil {
 		return err
 	}
 	n.setFinal(st)
-	n.turn() // the log may be another one now
+	n.signalLogChange() // the open log may have changed
 	if !reached {
-		return nil // published with the next quorum
+		return nil // the node publishes once a quorum has cosigned
 	}
 	return n.publish(f.Checkpoint, st)
 }
 
-// promises are what binds this member, with its memory or without. One that lost its memory does not know what it voted
-// for: in the log that is open it votes for nothing up to where a quorum's members know it to have voted, nor below
-// what is final. What stands for that in the memory is a vote for no header. A vote that only a dishonest leader saw
-// may be contradicted: as with cosignatures this mitigates, and f counts a member without a memory.
+// promises returns the votes and seals that bind this member.
+//
+// A recovering member does not know what it voted for. In the open log it therefore abstains up to the highest vote
+// that its peers have seen, which the result represents as a vote for no header. It may still contradict a vote that
+// only a dishonest leader saw. As with cosignatures, this is only a mitigation: a member without its signer memory
+// counts as one of the f faulty members.
 func (n *Node) promises(st *state.State, log uint64) *commit.Promises {
 	p := n.signer.Promises()
 	if p != nil || !n.rejoins {
 		return p
 	}
 	p = &commit.Promises{Sealed: log, Log: log}
-	// Bounded: no honest member votes further ahead, and nobody is to keep this one from voting for long.
+	// Cap the height, so that a lying peer cannot stop this member from voting for long. No honest member votes further
+	// ahead.
 	if to := min(n.votedTo, st.Channel().Height+2*ledger.MaxPending); to > st.Channel().Height {
 		p.Votes = []commit.Voted{{Height: to}}
 	}

@@ -18,20 +18,19 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Every log has an orderer of its own, with its own directory, terms and connections. When the next log opens, the one
-// of the log before is stopped, the machine is told that nothing more comes of it, and the next one is started where
-// the log starts.
+// Each log has its own orderer, with its own directory, Raft terms and connections. When the next log opens, the node
+// stops the previous orderer, notifies the commit machine, and starts a new orderer at the start of the new log.
 
-// ordering is the engine of a log.
+// ordering is the ordering engine of one log.
 type ordering struct {
 	log    uint64
 	engine order.Orderer
-	raft   *order.Raft // the same; nil of a member alone
-	// outgoing led logs before it when they were sealed, and are passed over.
+	raft   *order.Raft // the same value as engine; nil in a single-member consortium
+	// outgoing lists the leaders of earlier sealed logs, which this member avoids electing.
 	outgoing []string
 }
 
-// retire stops the engine of a log that is over.
+// retire stops the engine of a sealed log.
 func (o *ordering) retire() error {
 	if o.raft != nil {
 		return o.raft.Retire()
@@ -39,15 +38,15 @@ func (o *ordering) retire() error {
 	return o.engine.Close()
 }
 
-// engine is that of the log that is open. Between two logs it takes nothing.
+// engine returns the engine of the open log. Between two logs it returns a placeholder that rejects all transactions.
 func (n *Node) engine() order.Orderer {
 	if o := n.orders.Load(); o != nil {
 		return o.engine
 	}
-	return between{diverged: n.diverged.Load()}
+	return noEngine{diverged: n.diverged.Load()}
 }
 
-// raft is engine of a member among several; nil of one alone, and between two logs.
+// raft returns the Raft engine of the open log. It returns nil in a single-member consortium and between two logs.
 func (n *Node) raft() *order.Raft {
 	if o := n.orders.Load(); o != nil {
 		return o.raft
@@ -55,42 +54,45 @@ func (n *Node) raft() *order.Raft {
 	return nil
 }
 
-// between is the engine while there is none.
-type between struct {
+// noEngine is the placeholder that is used while no engine runs.
+type noEngine struct {
 	order.Orderer
-	diverged bool // there will be none
+	diverged bool // no engine will be started
 }
 
-func (between) Submit(context.Context, []byte) error {
+// Submit implements order.Orderer. It always returns order.ErrBusy.
+func (noEngine) Submit(context.Context, []byte) error {
 	return fmt.Errorf("the orderer is being started: %w", order.ErrBusy)
 }
 
-func (b between) Status() order.Status {
+// Status implements order.Orderer.
+func (b noEngine) Status() order.Status {
 	s := order.Status{Engine: "none", Tolerates: "nothing", Trouble: "the orderer is being started"}
 	if b.diverged {
-		s.Trouble = "this member diverged, and orders nothing"
+		s.Trouble = "this member has diverged and does not order blocks"
 	}
 	return s
 }
 
-// opens makes the next log durable: from here on a restart begins in it. On the loop.
-func (n *Node) opens(o commit.Opened) error {
+// persistOpening durably records that the next log has opened, so that a restart begins in that log. It runs on the
+// loop.
+func (n *Node) persistOpening(o commit.Opened) error {
 	file := layout.OpenedLog{Message: o.Message.Encode(), Blocks: [][]byte{}}
 	for _, p := range o.Blocks {
 		file.Blocks = append(file.Blocks, encodeBlock(p.Block))
 	}
 	d := o.Message.Decoded
-	// A crash before this: the log before, sealed; the peers tell of the opening again.
+	// After a crash before this write, the node starts in the sealed log, and peers resend the opening.
 	if err := durable.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Opened), file.Encode()); err != nil {
-		return fmt.Errorf("remembering that log %d opened: %w", d.Log, err)
+		return fmt.Errorf("recording the opening of log %d: %w", d.Log, err)
 	}
 	n.opened = o.Message
-	n.cfg.Log.Error("LOG OPENED: the log before it is sealed, and the channel goes on in the next", "log", d.Log, "start", d.Start.Height, "undecided", n.machine.Pending())
-	n.turn()
+	n.cfg.Log.Error("LOG OPENED: the previous log is sealed, and the channel continues in a new log", "log", d.Log, "start", d.Start.Height, "undecided", n.machine.Pending())
+	n.signalLogChange()
 	return nil
 }
 
-// encodeBlock is a block as it was ordered.
+// encodeBlock returns the bytes of a block as it was ordered.
 func encodeBlock(b *ledger.Block) []byte {
 	var opening []byte
 	if b.Opening != nil {
@@ -99,7 +101,7 @@ func encodeBlock(b *ledger.Block) []byte {
 	return ledger.EncodeBlock(b.Signed, opening, b.Txs)
 }
 
-// readOpened reads how the newest log opened; nil before any did.
+// readOpened reads the opening of the newest log and the blocks that the log starts with. It returns nil in log 0.
 func (n *Node) readOpened() (*ledger.OpeningMessage, []*ledger.Block, error) {
 	name := path.Join(n.cfg.Dir, layout.Opened)
 	if there, err := durable.Exists(n.cfg.FS, name); err != nil || !there {
@@ -116,35 +118,36 @@ func (n *Node) readOpened() (*ledger.OpeningMessage, []*ledger.Block, error) {
 	return m, blocks, nil
 }
 
-// turn has the orderer of the log that is open be the one that runs.
-func (n *Node) turn() {
+// signalLogChange asks followLog to check that the running orderer belongs to the open log.
+func (n *Node) signalLogChange() {
 	select {
-	case n.turned <- struct{}{}:
+	case n.logChanged <- struct{}{}:
 	default:
 	}
 }
 
-// followLog has the orderer follow the log until ctx ends.
+// followLog starts a new orderer whenever a new log opens, until ctx ends.
 func (n *Node) followLog(ctx context.Context) {
 	for {
 		select {
-		case <-n.turned:
+		case <-n.logChanged:
 		case <-ctx.Done():
 			return
 		}
 		if err := n.order(ctx); err != nil && ctx.Err() == nil {
-			n.cfg.Log.Error("the node stops", "err", n.fail(err))
+			n.cfg.Log.Error("the node has failed and is stopping", "err", n.fail(err))
 		}
 	}
 }
 
-// order starts the orderer of the log that is open, after stopping another one's.
+// order starts the orderer of the open log, after stopping that of an earlier log. It does nothing if the right one is
+// running.
 func (n *Node) order(ctx context.Context) error {
 	if n.diverged.Load() {
-		return nil // what runs goes on, and keeps nothing
+		return nil // a running orderer continues, but its blocks have no effect
 	}
 	var last stalled
-	log, err := look(ctx, n, func() (uint64, error) { last = n.stalled; return n.machine.Log(), n.failed() })
+	log, err := onLoop(ctx, n, func() (uint64, error) { last = n.stalled; return n.machine.Log(), n.failed() })
 	if err != nil {
 		return err
 	}
@@ -154,22 +157,23 @@ func (n *Node) order(ctx context.Context) error {
 	}
 	if old != nil {
 		n.orders.Store(nil)
-		if last.log != old.log || last.leader == "" { // it heard that the log is sealed before it wanted that, or had lost sight of the leader then
+		// This member had not asked for the seal, or knew no leader when it did.
+		if last.log != old.log || last.leader == "" {
 			last.leader = old.engine.Status().Leader
 		}
-		n.passOver(last.leader)
+		n.avoidLeader(last.leader)
 		if err := old.retire(); err != nil {
-			n.cfg.Log.Info("stopping the orderer of a log that is over", "log", old.log, "err", err)
+			n.cfg.Log.Info("stopping the orderer of a sealed log", "log", old.log, "err", err)
 		}
 	}
-	// Also where none ran: the log may have opened while this node was starting.
+	// Notify the machine even if no orderer was running, because the log may have opened while the node was starting.
 	if err := n.run(ctx, func() error { return n.step(commit.Begun{Log: log}) }); err != nil {
 		return err
 	}
 	next, start, err := n.newOrdering(ctx, log)
-	if errors.Is(err, errUntold) {
-		n.cfg.Log.Info("waiting to be told how the log opened", "log", log)
-		return nil // then it is this member's turn again
+	if errors.Is(err, errOpeningUnknown) {
+		n.cfg.Log.Info("waiting for a peer to send the log's opening", "log", log)
+		return nil // order is called again when the opening arrives
 	}
 	if err != nil {
 		return err
@@ -178,14 +182,13 @@ func (n *Node) order(ctx context.Context) error {
 		return errors.Join(err, next.engine.Close())
 	}
 	n.orders.Store(next)
-	n.forgetOrderers(log)
+	n.removeOldOrderers(log)
 	return nil
 }
 
-// forgetOrderers removes what the orderers of logs before the open one kept: none runs again, since that this one
-// opened is durable, and what raft takes of the disk it never gives back. What an error or a crash leaves goes with the
-// next start.
-func (n *Node) forgetOrderers(open uint64) {
+// removeOldOrderers deletes the files of the orderers of earlier logs. They never run again once the new opening is
+// durable, and Raft's database never shrinks. The next start removes whatever an error or a crash leaves behind.
+func (n *Node) removeOldOrderers(open uint64) {
 	if open == 0 {
 		return
 	}
@@ -194,41 +197,41 @@ func (n *Node) forgetOrderers(open uint64) {
 	for _, name := range names {
 		log, no := strconv.ParseUint(name, 10, 64)
 		if no != nil {
-			log = 0 // its files lie there themselves
+			log = 0 // the files of log 0 are directly in dir
 		}
 		if log < open && name != layout.Rejoin {
 			err = errors.Join(err, n.cfg.FS.RemoveAll(path.Join(dir, name)))
 		}
 	}
 	if err != nil {
-		n.cfg.Log.Info("removing the orderers of logs that are over", "err", err)
+		n.cfg.Log.Info("removing the orderer files of sealed logs", "err", err)
 	}
 }
 
-// origin is where a log begins.
+// origin describes the start of a log.
 type origin struct {
-	start   order.Ref // the block that its first one follows
+	start   order.Ref // the block that precedes the log's first block
 	members *ledger.MemberSet
 }
 
-// errUntold: what is final here was cosigned in a log of which no block is final yet. How that opened only those know
-// who opened it, and they tell it every half minute.
-var errUntold = errors.New("how the log opened is not known here yet")
+// errOpeningUnknown means that the final checkpoint was cosigned in a log that has no final block yet, and this node
+// lacks the opening. The members that opened the log resend the opening every 30 seconds.
+var errOpeningUnknown = errors.New("this node has not received the log's opening yet")
 
-// originOf is where the log that is open begins, on the loop. Log 0 begins at genesis.
+// originOf returns the start of the open log. Log 0 starts at genesis. It runs on the loop.
 func (n *Node) originOf(log uint64) (from origin, err error) {
-	first := uint64(0) // height
+	first := uint64(0) // height of the log's first block
 	if o := n.opened; o != nil && o.Decoded.Log == log {
 		from.start = order.Ref{Height: o.Decoded.Start.Height, Hash: o.Decoded.Start.Header}
 		first = from.start.Height + 1
 	} else if log > 0 {
-		// Its first block is final, so nobody asks what that follows.
+		// The log's first block is final, so from.start is not needed.
 		get := ledger.GetRecord(func(kind ledger.RecordKind, key []byte) ([]byte, error) { return n.store.Get(state.Key(kind, key)) })
 		var r ledger.OpeningRecord
 		if there, err := get.Into(ledger.RecordOpening, state.Uint64Key(log), &r); err != nil {
 			return from, err
 		} else if !there {
-			return from, fmt.Errorf("log %d: %w", log, errUntold)
+			return from, fmt.Errorf("log %d: %w", log, errOpeningUnknown)
 		}
 		first = r.Height
 	}
@@ -236,10 +239,10 @@ func (n *Node) originOf(log uint64) (from origin, err error) {
 	return from, err
 }
 
-// passOver has who led a log when it was sealed lead none of the next for a while, as far as this member has a say in
-// it. That it kept the log from going on is not proved; if it did, it would again. At most as many are passed over as
-// may be dishonest, the last ones. The list of before is the old engine's.
-func (n *Node) passOver(leader string) {
+// avoidLeader records the leader of a sealed log, so that this member avoids electing it in the next log for a while.
+// That leader may have stalled the log, although there is no proof. The list keeps only the most recent leaders, as
+// many as can be dishonest. It is copied because the old engine still uses it.
+func (n *Node) avoidLeader(leader string) {
 	set := n.members()
 	n.outgoing = slices.DeleteFunc(slices.Clone(n.outgoing), func(name string) bool { return name == leader })
 	if leader != "" {
@@ -248,9 +251,10 @@ func (n *Node) passOver(leader string) {
 	n.outgoing = n.outgoing[max(0, len(n.outgoing)-(len(set.Members)-int(set.Quorum))):]
 }
 
-// newOrdering makes the engine that the number of members asks for, in the log's own directory, and what it orders for.
+// newOrdering creates the engine for a log and the order.App to start it with. The engine is order.Local for a single
+// member and order.Raft otherwise.
 func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.App, error) {
-	from, err := look(ctx, n, func() (origin, error) { return n.originOf(log) })
+	from, err := onLoop(ctx, n, func() (origin, error) { return n.originOf(log) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -269,7 +273,7 @@ func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.Ap
 	}
 	rejoin := layout.Rejoin
 	if log > 0 {
-		rejoin = path.Join("..", rejoin) // Init made it before it knew which log is open
+		rejoin = path.Join("..", rejoin) // Init wrote the marker without knowing which log is open
 	}
 	protocol := peer.RaftOf(log)
 	dial := func(ctx context.Context, member string) (net.Conn, error) {
@@ -280,13 +284,13 @@ func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.Ap
 	}
 	r := order.NewRaft(order.RaftConfig{Dir: dir, Self: n.cfg.Member, Members: memberNames(from.members), Quorum: int(from.members.Quorum),
 		Now: n.engineMembers, Known: n.engineKnown, Listen: n.cfg.Network.Streams(protocol), Dial: dial,
-		Forward: n.exchange.forward, Position: n.exchange.position(log), Shun: n.shuns, Outgoing: n.outgoing, Pool: pool, Log: n.cfg.Log, Failed: failed, Rejoin: rejoin,
+		Forward: n.exchange.forward, Position: n.exchange.position(log), Shun: n.isBannedMember, Outgoing: n.outgoing, Pool: pool, Log: n.cfg.Log, Failed: failed, Rejoin: rejoin,
 		Heartbeat: n.cfg.Heartbeat, Snapshot: n.cfg.Entries})
 	return &ordering{log: log, engine: r, raft: r, outgoing: n.outgoing}, start, nil
 }
 
-// meetPeers serves the other members and begins to speak to them.
-func (n *Node) meetPeers() {
+// startPeers starts serving the other members and sending to them.
+func (n *Node) startPeers() {
 	n.serving = n.cfg.Network.ServeHTTP(n.peerHandler())
 	requests := n.cfg.Network.Streams(peer.Exchange)
 	n.exchange.wg.Go(func() { _ = n.serving.Serve(requests) })

@@ -15,15 +15,15 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// peerHandler is what members ask of one another. Whoever asks is authenticated as a member, and believed in nothing
-// else: transactions are checked as if a user had sent them, cosignatures by the machine.
+// peerHandler returns the HTTP API that members offer each other. The client is an authenticated member but is not
+// trusted: transactions are checked like a user's, and the commit machine verifies cosignatures.
 func (n *Node) peerHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+pathCosign, n.peerCosignatures)
 	mux.HandleFunc("POST "+pathSubmit, n.peerTransaction)
 	mux.HandleFunc("POST "+pathRevocation, n.peerRevocation)
 	mux.HandleFunc("POST "+pathEvidence, n.peerEvidence)
-	mux.HandleFunc("GET "+pathTrace, n.peerTrace)
+	mux.HandleFunc("GET "+pathTrace, n.peerLastCosignature)
 	mux.HandleFunc("GET "+pathVoted, n.peerVoted)
 	mux.HandleFunc("GET "+pathHead, n.forMembers(n.peerCheckpoint))
 	mux.HandleFunc("GET "+pathTile, n.forMembers(n.peerTile))
@@ -31,18 +31,18 @@ func (n *Node) peerHandler() http.Handler {
 	mux.HandleFunc("GET "+pathPosition+"{log}/{index}", n.peerPosition)
 	mux.HandleFunc("GET "+pathBlock+"{hash}", n.forMembers(n.peerBlock))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Date", n.cfg.Now().UTC().Format(http.TimeFormat)) // for its clocks
-		n.exchange.builds.note(peer.Of(r.Context()), r.Header.Get(headerRules))
+		w.Header().Set("Date", n.cfg.Now().UTC().Format(http.TimeFormat)) // the peer compares its clock with this
+		n.exchange.versions.note(peer.Of(r.Context()), r.Header.Get(headerRules))
 		w.Header().Set(headerRules, strconv.FormatUint(ledger.NewestRules, 10))
 		mux.ServeHTTP(w, r)
 	})
 }
 
-// forMembers gives the log to nobody who left: his key is answered for one member set more, so that he can hear that he
-// did.
+// forMembers wraps h to deny the log to a removed member. That member can still connect until the next membership
+// change, so that it can learn of its removal.
 func (n *Node) forMembers(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if s := n.stands.Load(); s.left(peer.Of(r.Context())) {
+		if s := n.membership.Load(); s.left(peer.Of(r.Context())) {
 			refusePeer(w, reason.New(reason.NotAMember, "%q left with member set %d", peer.Of(r.Context()), s.set.Number))
 			return
 		}
@@ -50,10 +50,10 @@ func (n *Node) forMembers(h http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// peerCosignatures takes what a peer has signed. A bundle has up to a hundred signatures, which are checked on the
-// loop, so few of one peer are looked at at a time.
+// peerCosignatures receives a bundle from a peer. A bundle has up to a hundred signatures, which are verified on the
+// loop, so each peer gets only a few concurrency slots.
 func (n *Node) peerCosignatures(w http.ResponseWriter, r *http.Request) {
-	leave, err := n.exchange.heeded.Take(peer.Of(r.Context()))
+	leave, err := n.exchange.inbound.Take(peer.Of(r.Context()))
 	if err != nil {
 		refusePeer(w, fmt.Errorf("%w: %w", ledger.ErrBusy, err))
 		return
@@ -62,7 +62,7 @@ func (n *Node) peerCosignatures(w http.ResponseWriter, r *http.Request) {
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxMessage))
 	asks := false
 	if err == nil {
-		asks, err = n.exchange.take(r.Context(), peer.Of(r.Context()), raw)
+		asks, err = n.exchange.receive(r.Context(), peer.Of(r.Context()), raw)
 	}
 	if err != nil {
 		refusePeer(w, err)
@@ -75,10 +75,10 @@ func (n *Node) peerCosignatures(w http.ResponseWriter, r *http.Request) {
 	}
 	answer.Want = n.exchange.want
 	n.exchange.mu.Unlock()
-	_, _ = w.Write(answer.encode()) // the peer asks again
+	_, _ = w.Write(answer.encode()) // the peer retries after an error
 }
 
-// peerTransaction takes a transaction from a member that takes this one for the leader.
+// peerTransaction receives a transaction that a member forwards to this node as the leader.
 func (n *Node) peerTransaction(w http.ResponseWriter, r *http.Request) {
 	n.peerSubmission(w, r, func(_ *ledger.Parsed, raw []byte) error {
 		if engine := n.raft(); engine != nil {
@@ -88,21 +88,23 @@ func (n *Node) peerTransaction(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// peerRevocation takes a revocation that another member holds: it is held here, and from then on handed to the orderer.
+// peerRevocation receives another member's pending revocation. It becomes pending here too, and this node starts
+// submitting it to the orderer.
 func (n *Node) peerRevocation(w http.ResponseWriter, r *http.Request) {
 	n.peerSubmission(w, r, func(tx *ledger.Parsed, raw []byte) error {
-		if !urgent(tx) { // no member takes one from a user: it waits with what is published, and would make the leader look as if it withheld it
-			return reason.New(reason.TooLarge, "a revocation with much else")
+		// Submit rejects these too: they wait in the normal lane, so the leader would seem to withhold them.
+		if !urgent(tx) {
+			return reason.New(reason.TooLarge, "a transaction that mixes a revocation with too many other operations")
 		}
-		x, err := n.hold(r.Context(), tx, raw)
+		x, err := n.addRevocation(r.Context(), tx, raw)
 		if err != nil || x == nil {
 			return err
 		}
-		return n.keepHold(r.Context(), x)
+		return n.persistRevocation(r.Context(), x)
 	})
 }
 
-// peerSubmission reads a transaction and checks it as if a user had sent it.
+// peerSubmission reads a transaction, checks it as if a user had sent it, and passes it to then.
 func (n *Node) peerSubmission(w http.ResponseWriter, r *http.Request, then func(tx *ledger.Parsed, raw []byte) error) {
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxSubmission))
 	if err != nil {
@@ -121,10 +123,11 @@ func (n *Node) peerSubmission(w http.ResponseWriter, r *http.Request, then func(
 	}
 }
 
-// peerTrace answers a member that lost its memory with what it is known here to have signed.
-func (n *Node) peerTrace(w http.ResponseWriter, r *http.Request) {
+// peerLastCosignature returns the requesting member's newest cosignature that this node knows. Members ask for it when
+// they start or recover.
+func (n *Node) peerLastCosignature(w http.ResponseWriter, r *http.Request) {
 	name := n.members().CosignerName(peer.Of(r.Context()))
-	answer, err := look(r.Context(), n, func() (cosignatures, error) {
+	answer, err := onLoop(r.Context(), n, func() (cosignatures, error) {
 		answer := cosignatures{Version: 1, Notes: [][]byte{}}
 		if cp, sig, ok := n.machine.Trace(name); ok {
 			answer.Notes = append(answer.Notes, tlog.FormatNote(cp, []tlog.Signature{sig}))
@@ -138,12 +141,12 @@ func (n *Node) peerTrace(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(ledger.Encode(answer))
 }
 
-// peerVoted answers a member that lost its memory with how far it is known here to have voted, in decimal.
+// peerVoted returns, in decimal, the highest height at which this node has seen a vote of the requesting member.
 func (n *Node) peerVoted(w http.ResponseWriter, r *http.Request) {
 	name := peer.Of(r.Context())
-	height, err := look(r.Context(), n, func() (uint64, error) {
+	height, err := onLoop(r.Context(), n, func() (uint64, error) {
 		var keys []ledger.Hash
-		for _, set := range n.stands.Load().known {
+		for _, set := range n.membership.Load().known {
 			if row := set.ByName(name); row != nil {
 				keys = append(keys, ledger.Sum(row.Keys[ledger.KeyBlock]))
 			}
@@ -166,14 +169,14 @@ func (n *Node) peerCheckpoint(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(head.Note)
 }
 
-// peerMembers gives the member sets from a number on, and what makes each follow the one before.
+// peerMembers returns the signed chain of member sets, starting at the number in the query parameter "from".
 func (n *Node) peerMembers(w http.ResponseWriter, r *http.Request) {
 	from, err := strconv.ParseUint(r.URL.Query().Get("from"), 10, 63)
 	if err != nil {
 		refusePeer(w, reason.New(reason.NotFound, "%v", err))
 		return
 	}
-	links, err := look(r.Context(), n, func() ([]ledger.MemberSetLink, error) { return n.machine.Final().MemberLinks(from), nil })
+	links, err := onLoop(r.Context(), n, func() ([]ledger.MemberSetLink, error) { return n.machine.Final().MemberLinks(from), nil })
 	if err != nil {
 		refusePeer(w, err)
 		return
@@ -195,7 +198,7 @@ func (n *Node) peerTile(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(data)
 }
 
-// refusePeer maps errors to problems.
+// refusePeer writes err as a problem response with a reason code.
 func refusePeer(w http.ResponseWriter, err error) {
 	why, ok := errors.AsType[*reason.Error](err)
 	switch {

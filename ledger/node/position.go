@@ -12,9 +12,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
-// Where the orderers of the members are: each asks the others before it takes a snapshot of one.
+// Before a member installs a Raft snapshot, it asks its peers what their Raft logs contain at the snapshot's index.
 
-// position is what a peer answers about a place in a log.
+// position is the wire format of order.Position.
 type position struct {
 	_             struct{} `cbor:",toarray"`
 	Version       uint64
@@ -28,7 +28,7 @@ type position struct {
 
 const maxPosition = 256
 
-// position is Raft's Position, of a log's.
+// position returns the order.RaftConfig.Position function for a log.
 func (x *exchange) position(log uint64) func(ctx context.Context, peer string, index uint64) (order.Position, error) {
 	return func(ctx context.Context, peer string, index uint64) (order.Position, error) {
 		raw, err := x.do(ctx, http.MethodGet, peer, fmt.Sprintf("%s%d/%d", pathPosition, log, index), nil, maxPosition)
@@ -46,7 +46,7 @@ func (x *exchange) position(log uint64) func(ctx context.Context, peer string, i
 	}
 }
 
-// peerPosition tells a peer what is at an index of a log here.
+// peerPosition returns this node's order.Position at a Raft index of a log.
 func (n *Node) peerPosition(w http.ResponseWriter, r *http.Request) {
 	log, err := strconv.ParseUint(r.PathValue("log"), 10, 64)
 	index, no := strconv.ParseUint(r.PathValue("index"), 10, 64)

@@ -27,8 +27,8 @@ func (n *Node) Head(context.Context) (ledger.Head, error) {
 	return v.head, nil
 }
 
-// Sealed returns the last checkpoint that this node published of a log before the channel's newest; ledger.ErrNotFound
-// when it has none.
+// Sealed returns the last checkpoint that this node published for a sealed log. It returns ledger.ErrNotFound if the
+// log is not sealed or the node has no such checkpoint.
 func (n *Node) Sealed(ctx context.Context, log uint64) ([]byte, error) {
 	h, err := n.Head(ctx)
 	if err != nil {
@@ -95,7 +95,7 @@ func (n *Node) Receipt(_ context.Context, index uint64) ([]byte, error) {
 func (n *Node) prove(v *view, index uint64, extra []byte) ([]byte, error) {
 	path, err := tlog.InclusionProof(n.tiles, index, v.head.Size)
 	if err != nil {
-		return nil, fmt.Errorf("proving leaf %d: %w", index, err)
+		return nil, fmt.Errorf("proving log entry %d: %w", index, err)
 	}
 	return (&tlog.Proof{Extra: extra, Index: index, Path: path, Note: v.head.Note}).Format(), nil
 }
@@ -136,13 +136,13 @@ func (n *Node) chunk(v *view, number uint64) (c ledger.Chunk, err error) {
 	return c, err
 }
 
-// cause proves the entry that gave a leaf its status, unless that is the publication itself, which the receipt
-// proves.
+// cause returns an inclusion proof for the entry that set the status of leaf. It returns nil if that entry is the
+// publication itself, which the receipt already proves.
 func (n *Node) cause(v *view, leaf uint64, s ledger.Status) (*ledger.StatusCause, error) {
 	if s == ledger.NoStatus {
 		return nil, nil
 	}
-	at, err := n.caused(v, leaf)
+	at, err := n.causeIndex(v, leaf)
 	if err != nil || at == leaf {
 		return nil, err
 	}
@@ -154,22 +154,23 @@ func (n *Node) cause(v *view, leaf uint64, s ledger.Status) (*ledger.StatusCause
 	return &ledger.StatusCause{Index: at, Entry: entry, Path: path}, err
 }
 
-// caused finds the leaf that gave another its status: itself, when nothing changed it since.
-func (n *Node) caused(v *view, leaf uint64) (uint64, error) {
+// causeIndex returns the log index of the entry that set the status of leaf, or leaf itself if the status never
+// changed.
+func (n *Node) causeIndex(v *view, leaf uint64) (uint64, error) {
 	var p ledger.PublicationRecord
 	published, err := ledger.GetRecord(v.record).Into(ledger.RecordPublication, ledger.PublicationKey(leaf), &p)
 	if err != nil {
 		return 0, err
 	}
 	if !published {
-		// A claim: the record of its device forgets it when the device changes hands, and the history of its status
-		// does not.
+		// The entry is an activation. The device record drops it when the device is transferred, so use the status
+		// history.
 		for rec, err := range records(v.snap, ledger.RecordChange, ledger.ChangeKey(leaf, 0)[:8], nil) {
 			if err != nil {
 				return 0, err
 			}
 			_, change, err := ledger.ParseChangeKey(rec.Key)
-			return change, err // the newest is first
+			return change, err // the newest change comes first
 		}
 		return leaf, nil
 	}
@@ -223,13 +224,13 @@ func (n *Node) recorded(v *view, id ledger.Hash, rec ledger.TxRecord) (ledger.Re
 	}
 	e, err := ledger.ParseEntry(raw)
 	if err != nil || e.Tx == nil {
-		return out, errors.Join(fmt.Errorf("leaf %d is no transaction", rec.Leaf), err)
+		return out, errors.Join(fmt.Errorf("log entry %d is not a transaction", rec.Leaf), err)
 	}
 	out.Verdicts = e.Tx.Verdicts(rec.Leaf)
 	return out, n.addOutcomes(v, e.Tx, out.Verdicts)
 }
 
-// Record returns the record of a whole key, as Records has it, without what walking takes; nil when there is none.
+// Record returns the record with exactly the given key, or nil if there is none. It is faster than Records.
 func (n *Node) Record(_ context.Context, kind ledger.RecordKind, key []byte) ([]byte, error) {
 	v, err := n.acquire()
 	if err != nil {

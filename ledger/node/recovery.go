@@ -17,79 +17,81 @@ import (
 	"github.com/quorate-pki/quorate/ledger/commit"
 )
 
-// What the machine asks for when a leader is dishonest: votes, seals and openings to the peers, blocks from them,
-// evidence on the disk.
+// This file performs the commit machine's outputs for recovering from a dishonest leader. It sends votes, seals and
+// openings, fetches missing blocks, and stores evidence.
 
 const (
-	heardFor   = 3 * time.Second  // a peer counts as heard for so long
-	waitsFor   = 10 * time.Second // a transaction that waits longer for a block says that something is stuck
-	pathBlock  = "/peer/1/block/"
-	blockLimit = ledger.MaxBlock
+	reachableFor = 3 * time.Second  // a peer counts as reachable for this long after its last message
+	waitsFor     = 10 * time.Second // a transaction that waits longer suggests that the log is stuck
+	pathBlock    = "/peer/1/block/"
+	blockLimit   = ledger.MaxBlock
 )
 
-// propose signs the opening of a log whose turn it is to this member's.
+// proposeOpening signs and broadcasts the opening of a log when it is this member's turn to propose it.
 func (n *Node) proposeOpening(o *ledger.Opening) (commit.Input, error) {
 	for _, key := range n.keysFor(ledger.KeyBlock) {
 		if ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey))) != o.Key {
 			continue
 		}
 		m := &ledger.OpeningMessage{Opening: ledger.SignOpening(o, key), Decoded: o}
-		n.give(bundle{Openings: [][]byte{m.Encode()}})
+		n.broadcast(bundle{Openings: [][]byte{m.Encode()}})
 		return commit.Opening{Message: m}, nil
 	}
-	return nil, fmt.Errorf("the block key %x is not here", o.Key[:8])
+	return nil, fmt.Errorf("this node lacks the block key %x", o.Key[:8])
 }
 
-// give sends something to every peer.
-func (n *Node) give(b bundle) {
+// broadcast sends a bundle to every peer.
+func (n *Node) broadcast(b bundle) {
 	if n.exchange != nil {
-		n.exchange.give(b)
+		n.exchange.broadcast(b)
 	}
 }
 
-// stalled is a log that a member wanted sealed, and who led it then.
+// stalled identifies a log that this member wanted sealed, and its leader at that time.
 type stalled struct {
 	log    uint64
-	leader string // "": nobody, as far as this member knew
+	leader string // empty if this member knew no leader
 }
 
-// after is what is remembered when a member wants something else, while a log is open and somebody leads it. A log that
-// it wants sealed no more went on, and when it is sealed later that is not for the same leader's sake; but when the
-// next one is open already, it was sealed, and the leader is still to be passed over.
+// after returns the new value of s when this member's seal request changes to o. The arguments open and leader are the
+// open log and its leader.
+//
+// Withdrawing the request while the log is still open means that the log resumed, so its leader is not blamed for a
+// later seal. If the next log is already open, the log was sealed, and its leader must still be avoided.
 func (s stalled) after(o commit.Want, open uint64, leader string) stalled {
 	switch {
 	case o.None && s.log == open:
 		return stalled{}
-	case o.None || o.Log != open: // of a log that is not open yet nobody led anything
+	case o.None || o.Log != open: // a log that is not yet open has had no leader
 		return s
 	}
 	return stalled{open, leader}
 }
 
-// wants tells the peers which log this member wants sealed.
-func (n *Node) wants(o commit.Want) {
+// announceWant notifies the peers that this member wants a log sealed, or no longer does.
+func (n *Node) announceWant(o commit.Want) {
 	n.stalled = n.stalled.after(o, n.machine.Log(), n.engine().Status().Leader)
 	if o.None {
-		n.cfg.Log.Warn("this member wants no log sealed any more")
+		n.cfg.Log.Warn("this member has withdrawn its request to seal the log")
 	} else {
-		n.cfg.Log.Error("STUCK: this member wants the log sealed; a quorum that does seals it, and the next one opens", "log", o.Log)
+		n.cfg.Log.Error("STUCK: this member requests sealing the log; a new log opens if a quorum agrees", "log", o.Log)
 	}
 	if n.exchange == nil {
 		return
 	}
 	if o.None {
-		n.exchange.wants(nil)
+		n.exchange.setWant(nil)
 	} else {
-		n.exchange.wants(&o.Log)
+		n.exchange.setWant(&o.Log)
 	}
-	n.exchange.ask()
+	n.exchange.poll()
 }
 
-// tick is what the machine is told of time.
+// tick returns the periodic input for the commit machine.
 func (n *Node) tick() commit.Tick {
 	t := commit.Tick{Heard: 1}
 	if n.exchange != nil {
-		t.Heard += n.exchange.heard(n.members(), n.cfg.Now())
+		t.Heard += n.exchange.countReachable(n.members(), n.cfg.Now())
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -99,17 +101,18 @@ func (n *Node) tick() commit.Tick {
 	return t
 }
 
-// stray asks the peers for a block that this member lacks, or for the log up to it, one question at a time.
-func (n *Node) stray(o commit.Stray) {
-	if n.exchange == nil || n.straying {
-		return // the machine asks again
+// fetchMissingBlock starts fetching a block that a quorum voted for and that this member lacks. Only one fetch runs at
+// a time.
+func (n *Node) fetchMissingBlock(o commit.Stray) {
+	if n.exchange == nil || n.fetchingBlock {
+		return // the machine will ask again
 	}
-	n.straying = true
+	n.fetchingBlock = true
 	n.exchange.wg.Go(func() {
 		if err := n.fetchBlock(n.running, o); err != nil && n.running.Err() == nil {
-			n.cfg.Log.Warn("a block that a quorum voted for is not here", "height", o.Height, "err", err)
+			n.cfg.Log.Warn("cannot fetch a block that a quorum voted for", "height", o.Height, "err", err)
 		}
-		_ = n.run(n.running, func() error { n.straying = false; return nil })
+		_ = n.run(n.running, func() error { n.fetchingBlock = false; return nil })
 	})
 }
 
@@ -121,14 +124,15 @@ func (n *Node) fetchBlock(ctx context.Context, o commit.Stray) (err error) {
 			if no == nil && b.Hash == o.Header {
 				return n.run(ctx, func() error { return n.step(commit.Fetched{Block: b}) })
 			}
-			err = errors.Join(err, fmt.Errorf("%s sent another block", peer), no)
+			err = errors.Join(err, fmt.Errorf("%s sent the wrong block", peer), no)
 			continue
 		}
-		// Not above what is final there: perhaps below. What is further than a part the machine asks for again.
+		// The block may already be final at the peer, so try to catch up. If one part is not enough, the machine asks
+		// again.
 		if _, no := n.catchUp(ctx, peer); no != nil {
 			err = errors.Join(err, no)
 		}
-		if final, no := look(ctx, n, func() (uint64, error) { return n.machine.Final().Channel().Height, nil }); no == nil && final >= o.Height {
+		if final, no := onLoop(ctx, n, func() (uint64, error) { return n.machine.Final().Channel().Height, nil }); no == nil && final >= o.Height {
 			return nil
 		}
 		err = errors.Join(err, no)
@@ -136,14 +140,14 @@ func (n *Node) fetchBlock(ctx context.Context, o commit.Stray) (err error) {
 	return err
 }
 
-// peerBlock gives a block that is executed here and not final, by its hash.
+// peerBlock returns an executed, non-final block by its hash.
 func (n *Node) peerBlock(w http.ResponseWriter, r *http.Request) {
 	hash, err := hex.DecodeString(r.PathValue("hash"))
 	if err != nil || len(hash) != len(ledger.Hash{}) {
 		refusePeer(w, reason.New(reason.NotFound, "%v", err))
 		return
 	}
-	b, err := look(r.Context(), n, func() (*ledger.Block, error) {
+	b, err := onLoop(r.Context(), n, func() (*ledger.Block, error) {
 		for _, p := range n.machine.Above(n.machine.Final().Channel().Height) {
 			if p.Block.Hash == ledger.Hash(hash) {
 				return p.Block, nil
@@ -158,18 +162,18 @@ func (n *Node) peerBlock(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(encodeBlock(b))
 }
 
-// equivocated keeps the proof that a member signed two headers where it signs one; it does not lead here any more.
+// equivocated handles the proof that a member signed two headers for the same log, height and view.
 func (n *Node) equivocated(o commit.Equivocation) error {
 	h, err := o.A.Decode()
 	if err != nil {
 		return err
 	}
-	return n.convict(h.Proposer, ledger.Contradict(ledger.TwoHeaders, ledger.Encode(o.A), ledger.Encode(o.B)))
+	return n.banProposer(h.Proposer, ledger.Contradict(ledger.TwoHeaders, ledger.Encode(o.A), ledger.Encode(o.B)))
 }
 
-// convict keeps the proof that a block key signed two headers for one place, and has its owner lead here no more; on
-// the loop.
-func (n *Node) convict(key ledger.Hash, proof *ledger.Contradiction) error {
+// banProposer stores the proof that a block key equivocated, and stops accepting its owner as leader. It runs on the
+// loop.
+func (n *Node) banProposer(key ledger.Hash, proof *ledger.Contradiction) error {
 	if err := n.keepContradiction(proof); err != nil {
 		return err
 	}
@@ -177,22 +181,22 @@ func (n *Node) convict(key ledger.Hash, proof *ledger.Contradiction) error {
 	return nil
 }
 
-// peerEvidence takes such a proof from another member. Who is shunned by some and not by others could lead these, and
-// those would have no leader. The proof proves itself: who brings it is believed in nothing.
+// peerEvidence receives a proof of equivocation from another member and verifies it. All members need the proof.
+// Otherwise some could keep following the dishonest leader, and leave the rest without a leader.
 func (n *Node) peerEvidence(w http.ResponseWriter, r *http.Request) {
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxContradiction))
 	if err != nil {
 		refusePeer(w, err)
 		return
 	}
-	key, err := n.provedBy(raw)
+	key, err := n.equivocatingKey(raw)
 	if err == nil && !n.isBanned(key) {
-		_, err = look(r.Context(), n, func() (struct{}, error) {
+		_, err = onLoop(r.Context(), n, func() (struct{}, error) {
 			proof, err := ledger.ParseContradiction(raw)
 			if err != nil {
 				return struct{}{}, err
 			}
-			return struct{}{}, n.convict(key, proof)
+			return struct{}{}, n.banProposer(key, proof)
 		})
 	}
 	if err != nil {
@@ -200,7 +204,7 @@ func (n *Node) peerEvidence(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// votedTwice keeps the proof that a member voted twice where it votes once.
+// votedTwice stores the proof that a member cast two conflicting votes.
 func (n *Node) votedTwice(o commit.DoubleVote) error {
 	return n.keepContradiction(ledger.Contradict(ledger.TwoVotes, ledger.Encode(o.A), ledger.Encode(o.B)))
 }
@@ -218,14 +222,14 @@ func (n *Node) isBanned(key ledger.Hash) bool {
 	return b != nil && (*b)[key]
 }
 
-// shuns reports whether a member was proved dishonest as a leader by the key that it has: it must not lead. With
-// another key it may.
-func (n *Node) shuns(member string) bool {
+// isBannedMember reports whether a member's current block key has provably equivocated. Such a member may not lead
+// until it rotates the key.
+func (n *Node) isBannedMember(member string) bool {
 	row := n.members().ByName(member)
 	return row != nil && n.isBanned(ledger.Sum(row.Keys[ledger.KeyBlock]))
 }
 
-// readEvidence finds out again who must not lead. What does not prove it, bans nobody.
+// readEvidence rebuilds the set of banned block keys from the evidence files. It skips files that prove nothing.
 func (n *Node) readEvidence() error {
 	names, err := n.evidence()
 	if err != nil {
@@ -239,9 +243,9 @@ func (n *Node) readEvidence() error {
 		if err != nil {
 			return err
 		}
-		key, err := n.provedBy(raw)
+		key, err := n.equivocatingKey(raw)
 		if err != nil {
-			n.cfg.Log.Warn("a file of evidence proves nothing", "file", name, "err", err)
+			n.cfg.Log.Warn("ignoring an invalid evidence file", "file", name, "err", err)
 			continue
 		}
 		n.ban(key)
@@ -249,19 +253,20 @@ func (n *Node) readEvidence() error {
 	return nil
 }
 
-// provedBy is the block key that signed two headers of one log, height and view.
-func (n *Node) provedBy(raw []byte) (ledger.Hash, error) {
+// equivocatingKey verifies a proof that a block key signed two headers for the same log, height and view, and returns
+// the key's id.
+func (n *Node) equivocatingKey(raw []byte) (ledger.Hash, error) {
 	c, err := ledger.ParseContradiction(raw)
 	if err != nil {
 		return ledger.Hash{}, err
 	}
-	s := n.stands.Load()
+	s := n.membership.Load()
 	fact, no := c.Check(s.channel, s.known)
 	if no != nil {
 		return ledger.Hash{}, no
 	}
 	if fact.Kind != ledger.TwoHeaders {
-		return ledger.Hash{}, errors.New("it is not two headers of one log, height and view")
+		return ledger.Hash{}, errors.New("the evidence is not two headers for the same log, height and view")
 	}
 	return fact.Key, nil
 }

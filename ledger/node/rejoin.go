@@ -18,17 +18,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Rejoining: a member whose directory was wiped does not know what its cosigning key said, and must not contradict it.
-// It asks the peers what they hold of it, takes the largest for its memory, and so signs nothing below it and nothing
-// beside it; nor below what any of them has final, for a peer knows of signatures only while it runs. A quorum's worth
-// of members must answer, itself included: every signature of its that made anything final is then known to at least
-// one honest member among them, or lies at or below what that one has final.
+// This file implements recovery after data loss, and the check for a rolled-back directory.
+//
+// A member whose directory was wiped does not know what it cosigned, but must not contradict it. It asks its peers for
+// its newest cosignature and uses that as its signer memory. It also signs nothing below any peer's final size, because
+// peers forget cosignatures when they restart.
+//
+// A quorum, including this member, must answer. Every cosignature of this member that made a checkpoint final is then
+// either known to an honest peer among them, or at or below that peer's final size.
 
-// recall asks the peers for this member's newest cosignature, nil when they know of none, and how large a log they
-// have.
-func (n *Node) recall(ctx context.Context) (*commit.Signed, error) {
+// recoverMemory asks the peers for this member's newest cosignature, and retries until a quorum has answered. It
+// returns nil if they know none. It also raises n.minSignSize and n.votedTo.
+func (n *Node) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 	if n.exchange == nil {
-		return nil, errors.New("a member alone has nobody who knows what it signed: it cannot rejoin")
+		return nil, errors.New("the only member of a consortium cannot recover: it has no peers that know what it signed")
 	}
 	heard, told := map[string]bool{}, map[string]string{}
 	var newest *commit.Signed
@@ -37,20 +40,21 @@ func (n *Node) recall(ctx context.Context) (*commit.Signed, error) {
 			if heard[peer] {
 				continue
 			}
-			s, err := n.trace(ctx, peer)
+			s, err := n.fetchOwnCosignature(ctx, peer)
 			if err == nil {
-				err = n.noLessThan(ctx, peer)
+				err = n.raiseMinSignSize(ctx, peer)
 			}
 			if err == nil {
-				err = n.notVotedTo(ctx, peer)
+				err = n.raiseVotedTo(ctx, peer)
 			}
 			if no := n.failed(); no != nil {
 				return nil, no
 			}
 			if err != nil {
-				if why := err.Error(); told[peer] != why { // it may take days until a quorum runs
+				// Log each error once, because it can take days until a quorum is online.
+				if why := err.Error(); told[peer] != why {
 					told[peer] = why
-					n.cfg.Log.Warn("asking what this member signed", "peer", peer, "err", err)
+					n.cfg.Log.Warn("cannot get this member's last cosignature from peer", "peer", peer, "err", err)
 				}
 				continue
 			}
@@ -59,70 +63,73 @@ func (n *Node) recall(ctx context.Context) (*commit.Signed, error) {
 				continue
 			}
 			if newest != nil && newest.Log == s.Log && newest.Size == s.Size && newest.Root != s.Root {
-				return nil, fmt.Errorf("this member's key signed two roots at size %d of log %d: rotate it", s.Size, s.Log)
+				return nil, fmt.Errorf("this member's key signed two roots at size %d of log %d; rotate the key", s.Size, s.Log)
 			}
-			if newest == nil || beyond(s, newest) {
+			if newest == nil || newerThan(s, newest) {
 				newest = s
 			}
 		}
-		if n.stands.Load().enough(heard) {
+		if n.membership.Load().enough(heard) {
 			return newest, nil
 		}
-		n.learn(ctx)
+		n.discoverMemberSets(ctx)
 		select {
 		case <-time.After(catchUpPause):
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%d members have answered what this one signed, %d must: %w", len(heard), n.stands.Load().met.Quorum-1, ctx.Err())
+			return nil, fmt.Errorf("%d of the required %d peers have reported this member's last cosignature: %w", len(heard), n.membership.Load().newest.Quorum-1, ctx.Err())
 		}
 	}
 }
 
-// ErrRolledBack: the directory is older than what this member signed: it was restored from a copy, or another copy of
-// the member runs. Nothing was signed from it. If no other runs, wipe it and rejoin.
+// ErrRolledBack means that the directory is older than this member's newest signature. Either it was restored from a
+// backup, or another copy of the member is running. The node has signed nothing from this directory. If no other copy
+// is running, wipe the directory and recover with Config.Rejoin.
 var ErrRolledBack = errors.New("the directory is older than what this member has signed")
 
-// recognition asks the peers whether this member signed more than it remembers: the memory is durable before a
-// signature leaves, so no crash does that. It signs nothing, and orders nothing, until a quorum's worth of members have
-// answered, itself included. Nothing can be final before.
-type recognition struct {
+// rollbackCheck asks the peers whether this member has signed more than its signer memory records. A crash cannot cause
+// that, because the memory is durable before a signature is sent. The node neither signs nor orders until a quorum,
+// including itself, has answered. Nothing could become final with fewer members anyway.
+type rollbackCheck struct {
 	n     *Node
-	own   *commit.Signed // what it remembers
+	own   *commit.Signed // the newest signature in the signer memory
 	heard map[string]bool
 }
 
-// ask asks those that have not answered yet, and reports whether enough have.
-func (r *recognition) ask(ctx context.Context) (enough bool, err error) {
+// ask queries the peers that have not answered yet, and reports whether enough have now answered.
+func (r *rollbackCheck) ask(ctx context.Context) (enough bool, err error) {
 	n := r.n
-	if n.exchange == nil || n.rejoins || n.diverged.Load() { // who rejoins has asked, and who diverged signs nothing
+	// A recovering member has already asked, and a diverged one never signs.
+	if n.exchange == nil || n.rejoins || n.diverged.Load() {
 		return true, nil
 	}
 	for _, peer := range n.others() {
 		if r.heard[peer] {
 			continue
 		}
-		s, err := n.trace(ctx, peer)
-		if s != nil && (r.own == nil || beyond(s, r.own) || s.Log == r.own.Log && s.Size == r.own.Size && s.Root != r.own.Root) {
-			return false, fmt.Errorf("%s holds a signature of size %d: %w", peer, s.Size, ErrRolledBack)
+		s, err := n.fetchOwnCosignature(ctx, peer)
+		if s != nil && (r.own == nil || newerThan(s, r.own) || s.Log == r.own.Log && s.Size == r.own.Size && s.Root != r.own.Root) {
+			return false, fmt.Errorf("%s has this member's cosignature for tree size %d: %w", peer, s.Size, ErrRolledBack)
 		}
 		if err == nil {
-			err = n.noLessThan(ctx, peer) // it may have forgotten what it has final since
+			err = n.raiseMinSignSize(ctx, peer) // the peer may have forgotten cosignatures on its final log
 		}
 		if err := n.failed(); err != nil {
 			return false, err
 		}
 		if err != nil {
-			n.cfg.Log.Debug("asking what this member signed", "peer", peer, "err", err)
+			n.cfg.Log.Debug("cannot get this member's last cosignature from peer", "peer", peer, "err", err)
 			continue
 		}
 		r.heard[peer] = true
 	}
-	s := n.stands.Load()
-	return s.met.ByName(n.cfg.Member) == nil || s.enough(r.heard), nil // who is no member yet signs nothing anyway
+	s := n.membership.Load()
+	// A node that is not yet a member signs nothing anyway.
+	return s.newest.ByName(n.cfg.Member) == nil || s.enough(r.heard), nil
 }
 
-// wait asks again and again until enough have answered.
-func (r *recognition) wait(ctx context.Context) error {
-	for pause := againFirst; ; pause = min(2*pause, catchUpPause) {
+// wait repeats ask until enough peers have answered.
+func (r *rollbackCheck) wait(ctx context.Context) error {
+	for pause := retryMin; ; pause = min(2*pause, catchUpPause) {
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -131,72 +138,72 @@ func (r *recognition) wait(ctx context.Context) error {
 		if enough, err := r.ask(ctx); enough || err != nil {
 			return err
 		}
-		r.n.learn(ctx) // those that it knows may be members no more
+		r.n.discoverMemberSets(ctx) // the known peers may no longer be members
 	}
 }
 
-// beyond reports whether a signature is newer than another of the same member: of a later log, or else larger, or else
-// later.
-func beyond(s, o *commit.Signed) bool {
+// newerThan reports whether s is newer than o, a signature of the same member. It compares the log number, then the
+// tree size, then the time.
+func newerThan(s, o *commit.Signed) bool {
 	return cmp.Or(cmp.Compare(s.Log, o.Log), cmp.Compare(s.Size, o.Size), cmp.Compare(s.Time, o.Time)) > 0
 }
 
-// enough reports whether a quorum's worth of the newest member set have answered, this member included. Who was asked
-// before that set was known, and left with it, does not count.
-func (s *standing) enough(heard map[string]bool) bool {
+// enough reports whether a quorum of the newest member set has answered, counting this member. Answers from members
+// that are not in that set do not count.
+func (s *membership) enough(heard map[string]bool) bool {
 	n := uint64(1)
-	for _, m := range s.met.Members {
+	for _, m := range s.newest.Members {
 		if heard[m.Name] {
 			n++
 		}
 	}
-	return n >= s.met.Quorum
+	return n >= s.newest.Quorum
 }
 
-// noLessThan notes how large a peer's final log is: this member signs no smaller tree. If it is none any more, the node
-// fails.
-func (n *Node) noLessThan(ctx context.Context, peer string) error {
+// raiseMinSignSize raises n.minSignSize to the size of a peer's final log. If the peer shows that this member was
+// removed, the node fails.
+func (n *Node) raiseMinSignSize(ctx context.Context, peer string) error {
 	note, err := n.exchange.do(ctx, "GET", peer, pathHead, nil, 64<<10)
 	switch code, _ := reason.CodeOf(err); {
 	case err == nil:
 	case code == reason.Stopping:
-		return nil // it has published nothing yet
+		return nil // the peer has published nothing yet
 	case code == reason.NotAMember:
-		return n.dismissed(ctx, peer, err)
+		return n.confirmRemoval(ctx, peer, err)
 	default:
 		return err
 	}
 	v, err := n.verifyAhead(ctx, peer, note)
 	if err != nil {
-		return fmt.Errorf("its checkpoint: %w", err)
+		return fmt.Errorf("verifying the peer's checkpoint: %w", err)
 	}
-	n.least = max(n.least, v.Size)
+	n.minSignSize = max(n.minSignSize, v.Size)
 	return nil
 }
 
-// notVotedTo notes how far a peer knows this member to have voted: it votes for nothing up to there.
-func (n *Node) notVotedTo(ctx context.Context, peer string) error {
+// raiseVotedTo raises n.votedTo to the highest height at which a peer has seen a vote of this member.
+func (n *Node) raiseVotedTo(ctx context.Context, peer string) error {
 	raw, err := n.exchange.do(ctx, "GET", peer, pathVoted, nil, 32)
 	if err != nil {
 		return err
 	}
 	height, err := strconv.ParseUint(string(raw), 10, 63)
 	if err != nil {
-		return fmt.Errorf("its answer is no height: %w", err)
+		return fmt.Errorf("the peer's response is not a height: %w", err)
 	}
 	n.votedTo = max(n.votedTo, height)
 	return nil
 }
 
-// trace is what one peer holds of this member.
-func (n *Node) trace(ctx context.Context, peer string) (*commit.Signed, error) {
+// fetchOwnCosignature returns this member's newest cosignature that a peer knows, or nil if the peer knows none.
+func (n *Node) fetchOwnCosignature(ctx context.Context, peer string) (*commit.Signed, error) {
 	raw, err := n.exchange.do(ctx, "GET", peer, pathTrace, nil, maxMessage)
 	if err != nil {
 		return nil, err
 	}
 	var msg cosignatures
 	if err := ledger.Decode(raw, &msg); err != nil || msg.Version != 1 || len(msg.Notes) > 1 {
-		return nil, errors.Join(errors.New("its answer is not of this version"), err)
+		return nil, errors.Join(errors.New("the peer's response has an unsupported format"), err)
 	}
 	if len(msg.Notes) == 0 {
 		return nil, nil
@@ -204,19 +211,19 @@ func (n *Node) trace(ctx context.Context, peer string) (*commit.Signed, error) {
 	cp, sigs, err := tlog.ParseNote(msg.Notes[0])
 	log, ours := n.members().LogOf(cp.Origin)
 	if err != nil || len(sigs) != 1 || !ours {
-		return nil, errors.Join(errors.New("its answer is no cosignature on this log"), err)
+		return nil, errors.Join(errors.New("the peer's response is not a cosignature on this log"), err)
 	}
 	for _, key := range n.signer.VKeys() {
 		if at, ok := tlog.VerifyCosignature(cp, key, sigs[0]); ok {
 			return &commit.Signed{Statement: commit.Statement{Log: log, Size: cp.Size, Root: cp.Root, Time: at}, Signature: sigs[0]}, nil
 		}
 	}
-	return nil, errors.New("its answer is not signed by this member's key")
+	return nil, errors.New("the peer's response is not signed by this member's key")
 }
 
-// noteUnsigned notes in the directory that this member has never signed, before the directory says that it is one, or
-// that anything is final. Without the note a start before its first signature would take the memory for lost; with it
-// the member asks its peers, as one that was wiped does, and they know of nothing.
+// noteUnsigned records in the directory that this member has never signed. It must run before the index shows that the
+// node is a member or that anything is final. Otherwise a restart before the first signature would treat the signer
+// memory as lost. With the marker, the node asks its peers as a wiped member does, and they report no signature.
 func (n *Node) noteUnsigned(next *state.State) error {
 	if n.rejoins || n.unsigned || n.signer.Last() != nil || n.signer.Promises() != nil {
 		return nil
@@ -226,17 +233,17 @@ func (n *Node) noteUnsigned(next *state.State) error {
 		return err
 	}
 	if err := durable.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin), nil); err != nil {
-		return fmt.Errorf("noting that this member has not signed: %w", err)
+		return fmt.Errorf("recording that this member has never signed: %w", err)
 	}
 	n.unsigned = true
 	return nil
 }
 
-// rejoined ends it: the signer memory is durable.
-func (n *Node) rejoined() error {
+// finishRejoin removes the recovery marker once the signer memory is durable.
+func (n *Node) finishRejoin() error {
 	n.rejoins, n.unsigned = false, false
 	if err := n.cfg.FS.Remove(path.Join(n.cfg.Dir, layout.Rejoin)); err != nil {
-		return fmt.Errorf("ending the rejoin: %w", err)
+		return fmt.Errorf("removing the recovery marker: %w", err)
 	}
 	return durable.SyncDir(n.cfg.FS, n.cfg.Dir)
 }

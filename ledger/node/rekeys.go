@@ -10,13 +10,13 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// keptRekeys is how many refused rekeys a node remembers, the newest: whoever signs transactions can add to them, and
-// fills no disk.
+// keptRekeys is the number of most recent refused rekeys that a node stores. The limit keeps submitters from filling
+// the disk.
 const keptRekeys = 1024
 
-// noteRekeys keeps the bodies of refused rekeys. The log has their digests, and nobody makes a body again from the
-// certificate in it: there is a proof of possession, too. Blocks that come without their transactions, by catching up,
-// have no bodies.
+// noteRekeys adds the bodies of refused rekeys to the batch. The log has only their digests, and a body cannot be
+// rebuilt from its certificate because it also has a proof of possession. Blocks obtained by catching up have no
+// bodies.
 func (s *store) noteRekeys(b *pebble.Batch, blocks []*commit.Pending) error {
 	var fresh []ledger.Record
 	for _, p := range blocks {
@@ -48,7 +48,7 @@ func (s *store) noteRekeys(b *pebble.Batch, blocks []*commit.Pending) error {
 	return nil
 }
 
-// refusedRekeys are those of a block, in the order of the log.
+// refusedRekeys returns the refused rekeys of a block, in log order.
 func refusedRekeys(p *commit.Pending) (out []ledger.Record) {
 	for _, r := range p.Results {
 		if !slices.ContainsFunc(r.Verdicts, func(v ledger.Verdict) bool { return !v.Code.OK() }) {

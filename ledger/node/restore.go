@@ -8,11 +8,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Restore folds a log into a directory that Init made and that no node uses: what peers would give when the node
-// starts, from a copy of the log's tiles. note is a checkpoint of it. Nothing is written that is not proved to be on
-// the log that a quorum cosigned. Interrupted, it goes on when it is called again.
+// Restore rebuilds a node's state from a copy of the log's tiles and a checkpoint (note) of that log. Init must have
+// created the directory, and no node may be using it. Restore writes only entries that are proved consistent with the
+// cosigned checkpoint. If it is interrupted, the next call resumes.
 //
-// It makes no signer memory. A member whose keys have signed was initialised with Rejoin, and asks its peers.
+// Restore does not create the signer memory. If the member's keys have ever signed, initialise the directory with
+// Config.Rejoin, so that the node asks its peers.
 func Restore(ctx context.Context, cfg Config, note []byte, tiles tlog.TileReader) error {
 	n := &Node{cfg: cfg}
 	return errors.Join(n.restore(ctx, &source{note: note, tiles: tiles}), n.release())
@@ -23,7 +24,7 @@ func (n *Node) restore(ctx context.Context, src *source) error {
 	if err != nil {
 		return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
 	}
-	if src.target, err = verifiedBy(n.stands.Load().set, src.note); err != nil {
+	if src.target, err = verifiedBy(n.membership.Load().set, src.note); err != nil {
 		return fmt.Errorf("restoring %s: the checkpoint: %w", n.cfg.Dir, err)
 	}
 	for st.Size() < src.target.Size {
@@ -39,11 +40,11 @@ func (n *Node) restore(ctx context.Context, src *source) error {
 			return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
 		}
 		st = blocks[len(blocks)-1].State
-		if err := n.keep(blocks, p.leaves, src.final(st)); err != nil {
+		if err := n.persist(blocks, p.leaves, src.final(st)); err != nil {
 			return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
 		}
 	}
-	// A crash here, or while merging: the index has every record, in more tables.
+	// A crash here or during the merge loses no records. They are only spread over more tables.
 	if err := n.store.merge(ctx); err != nil {
 		return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
 	}

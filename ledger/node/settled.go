@@ -8,48 +8,50 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// pledged is what this member cosigned, as far as it knows: something above what is final here may be final elsewhere.
-type pledged struct {
-	newest *commit.Signed // nil before its first
-	least  uint64         // it may have signed a tree of so many leaves and not know it any more
+// signedSoFar is an upper bound on what this member has cosigned. Any of it may be final elsewhere before it is final
+// here.
+type signedSoFar struct {
+	newest *commit.Signed // nil before the first cosignature
+	least  uint64         // the member may have signed a tree of this size and lost the record
 }
 
-// within reports whether a final head has all of it. What is final in a log that was sealed is in every later one; what
-// was cosigned there and is not final may be in none.
-func (p pledged) within(h ledger.Head) bool {
+// within reports whether the final head h covers everything in p. A head of a later log covers the cosignatures of a
+// sealed log: it contains all that was final there, and the rest may never become final.
+func (p signedSoFar) within(h ledger.Head) bool {
 	_, log, _ := tlog.LogNumber(h.Origin)
 	return h.Size >= p.least && (p.newest == nil || h.Size >= p.newest.Size || log > p.newest.Log)
 }
 
-// Settled returns once everything that this member has cosigned so far is final here. Whatever is final anywhere a
-// quorum has cosigned, and two quorums share an honest member: who has waited for a quorum, and reads what the newest
-// of them has, misses nothing that was final before.
+// Settled waits until everything that this member has cosigned so far is final here.
+//
+// A quorum has cosigned every final checkpoint, and any two quorums share an honest member. A client that calls Settled
+// on a quorum and reads the newest of their heads therefore sees everything that was final before the call.
 func (n *Node) Settled(ctx context.Context) error {
-	p, err := n.pledged(ctx)
+	p, err := n.signedSoFar(ctx)
 	if err != nil {
 		return err
 	}
 	return n.until(ctx, p.within)
 }
 
-func (n *Node) pledged(ctx context.Context) (pledged, error) {
-	return look(ctx, n, func() (pledged, error) {
-		if !n.cleared {
-			return pledged{}, ledger.ErrBusy // it may have signed what it does not know
+func (n *Node) signedSoFar(ctx context.Context) (signedSoFar, error) {
+	return onLoop(ctx, n, func() (signedSoFar, error) {
+		if !n.maySign {
+			return signedSoFar{}, ledger.ErrBusy // the node does not yet know what it has signed
 		}
-		return pledged{n.machine.Memory(), n.least}, nil
+		return signedSoFar{n.machine.Memory(), n.minSignSize}, nil
 	})
 }
 
-// Reached returns once the final tree has so many leaves.
+// Reached waits until the final tree has at least the given number of entries.
 func (n *Node) Reached(ctx context.Context, leaves uint64) error {
 	return n.until(ctx, func(h ledger.Head) bool { return h.Size >= leaves })
 }
 
-// until returns once a final head is as it has to be.
+// until waits for a final head for which enough returns true.
 func (n *Node) until(ctx context.Context, enough func(ledger.Head) bool) error {
 	for {
-		changed := n.Changed() // before the look, or a change between them were missed
+		changed := n.Changed() // before reading the head, so that no change is missed
 		h, err := n.Head(ctx)
 		if err != nil || enough(h) {
 			return err

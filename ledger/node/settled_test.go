@@ -15,19 +15,19 @@ func TestPledged(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name string
-		p    pledged
+		p    signedSoFar
 		log  string
 		size uint64
 		want bool
 	}{
-		{"nothing signed", pledged{}, "0", 5, true},
-		{"signed and final", pledged{newest: signed(0, 5)}, "0", 5, true},
-		{"signed, and not final here", pledged{newest: signed(0, 6)}, "0", 5, false},
-		{"in a log that was sealed", pledged{newest: signed(0, 6)}, "1", 5, true},
-		{"in the next, which has nothing final yet", pledged{newest: signed(1, 6)}, "0", 5, false},
-		{"may have signed more than it knows", pledged{newest: signed(0, 5), least: 6}, "0", 5, false},
-		{"and has it now", pledged{newest: signed(0, 5), least: 6}, "0", 6, true},
-		{"the same in a later log", pledged{newest: signed(0, 5), least: 6}, "1", 5, false},
+		{"nothing signed", signedSoFar{}, "0", 5, true},
+		{"signed and final", signedSoFar{newest: signed(0, 5)}, "0", 5, true},
+		{"signed, and not final here", signedSoFar{newest: signed(0, 6)}, "0", 5, false},
+		{"in a log that was sealed", signedSoFar{newest: signed(0, 6)}, "1", 5, true},
+		{"in the next, which has nothing final yet", signedSoFar{newest: signed(1, 6)}, "0", 5, false},
+		{"may have signed more than it knows", signedSoFar{newest: signed(0, 5), least: 6}, "0", 5, false},
+		{"and has it now", signedSoFar{newest: signed(0, 5), least: 6}, "0", 6, true},
+		{"the same in a later log", signedSoFar{newest: signed(0, 5), least: 6}, "1", 5, false},
 	} {
 		if got := c.p.within(ledger.Head{Origin: "quorate.example/main/" + c.log, Size: c.size}); got != c.want {
 			t.Errorf("%s: %v", c.name, got)

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Epoch returns the receipt of the newest epoch entry, under the checkpoint that it ends.
+// Epoch returns the receipt of the newest epoch entry, which is the last entry under the newest checkpoint.
 func (n *Node) Epoch(context.Context) ([]byte, error) {
 	v, err := n.acquire()
 	if err != nil {
@@ -27,9 +27,9 @@ func (n *Node) epoch(v *view) ([]byte, error) {
 	return n.prove(v, last, ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}))
 }
 
-// Snapshot writes the status snapshot (docs/reference/formats/README.md, Snapshots) of the newest epoch to what begin returns, which is
-// told its length in bytes before. An error after begin leaves a part of it written. It holds the state as of that
-// epoch until it returns.
+// Snapshot writes the status snapshot of the newest epoch (see Snapshots in docs/reference/formats/README.md). It calls
+// begin with the length in bytes, and writes to the returned writer. An error after that call leaves the output
+// incomplete. The node retains the state of that epoch until Snapshot returns.
 func (n *Node) Snapshot(ctx context.Context, begin func(length int64) io.Writer) error {
 	v, err := n.acquire()
 	if err != nil {

@@ -20,43 +20,41 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// store is the index: records of the final state in Pebble.
+// store is the index, a Pebble database with the records of the final state.
 type store struct{ db *pebble.DB }
 
-// Most records are under hashes, so that whatever merges new ones into old ones writes all of the old ones again. It is
-// put off until there is much to merge: what was never published costs no read, thanks to the state's filter, and the
-// few reads of what is there may look into so many tables. At 10^6 certificates half as much is written as with
-// Pebble's defaults.
+// Most keys are hashes, so each compaction rewrites all existing data. These settings delay compaction until there is
+// much to merge. The extra tables cost little, because the state's filter avoids reads for unpublished keys and other
+// reads are rare. With a million certificates, this writes half as much as Pebble's defaults.
 const (
-	memTable    = 16 << 20  // bytes in memory before they are a table
-	youngTables = 20        // of them, one upon the other, before they are merged
-	baseLevel   = 256 << 20 // bytes of the level that they are merged into
+	memTable    = 16 << 20  // memtable size in bytes
+	youngTables = 20        // level 0 tables that trigger a compaction
+	baseLevel   = 256 << 20 // size in bytes of the level that they are compacted into
 )
 
-// A record is found by two reads, of its table's own index and of one block, when that index is one block: with
-// Pebble's defaults it has two levels, and a million certificates lie in a hundred tables, so that a reader mostly
-// begins in another one than the last time.
+// These settings keep each table's index in one block, so a lookup takes two reads. With Pebble's defaults the index
+// has two levels, and a million certificates are spread over a hundred tables, so most lookups open a different table.
 const (
-	mergedTable = 64 << 20  // bytes of a merged table
-	tableIndex  = 512 << 10 // bytes of its index, some 300 KiB; a longer one has two levels
+	mergedTable = 64 << 20  // size in bytes of a compacted table
+	tableIndex  = 512 << 10 // index block size in bytes; a table needs about 300 KiB
 )
 
-// indexCache is how many bytes of the index are kept in memory. OCSP asks about any certificate at any time: with
-// Pebble's 8 MiB not even the tables' own indexes stay there, and every answer reads them again.
+// indexCache is the size of Pebble's block cache in bytes. OCSP lookups are random, and Pebble's default of 8 MiB
+// cannot even hold the tables' index blocks.
 const indexCache = 64 << 20
 
 func openStore(fsys vfs.FS, dir string, log *slog.Logger) (*store, error) {
 	cache := pebble.NewCache(indexCache)
-	defer cache.Unref() // the store has its own
+	defer cache.Unref() // the database holds its own reference
 	o := &pebble.Options{Cache: cache, FS: fsys, Logger: pebbleLog{log}, MemTableSize: memTable, FormatMajorVersion: pebble.FormatNewest,
 		L0CompactionThreshold: youngTables, L0StopWritesThreshold: 2 * youngTables, LBaseMaxBytes: baseLevel}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy, o.Levels[i].IndexBlockSize = bloom.FilterPolicy(10), tableIndex
 		if i > 0 {
-			o.TargetFileSizes[i] = mergedTable // the first one's is of those that are not merged
+			o.TargetFileSizes[i] = mergedTable // level 0 keeps the default
 		}
 	}
-	// Records are hashes for the most part: compressing them costs more than the seventh of the disk that it saves.
+	// Records are mostly hashes. Compression would save only a seventh of the space, which is not worth the CPU time.
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	db, err := openIndex(path.Join(dir, layout.Index), o, log)
 	if err != nil {
@@ -65,8 +63,9 @@ func openStore(fsys vfs.FS, dir string, log *slog.Logger) (*store, error) {
 	return &store{db}, nil
 }
 
-// openIndex opens an index, or ends with what keeps Pebble from it: on a full disk that tries again for ever, without a
-// pause, and nobody could end it. What it had begun stands still then, with the index locked, until the process ends.
+// openIndex opens the database, and fails on the first background error during opening. On a full disk, pebble.Open
+// would otherwise retry forever and could not be cancelled. After such a failure, Pebble's goroutines stay blocked and
+// the index stays locked until the process exits.
 func openIndex(dir string, o *pebble.Options, log *slog.Logger) (*pebble.DB, error) {
 	type opened struct {
 		db  *pebble.DB
@@ -94,11 +93,16 @@ func openIndex(dir string, o *pebble.Options, log *slog.Logger) (*pebble.DB, err
 	}
 }
 
-// pebbleLog passes on what matters. Fatalf must not return: the index cannot go on, and neither can the node.
+// pebbleLog forwards Pebble's errors to the node's logger.
 type pebbleLog struct{ log *slog.Logger }
 
-func (p pebbleLog) Infof(string, ...any)      {}
+// Infof discards the message.
+func (p pebbleLog) Infof(string, ...any) {}
+
+// Errorf logs the message as an error.
 func (p pebbleLog) Errorf(f string, a ...any) { p.log.Error("index", "msg", fmt.Sprintf(f, a...)) }
+
+// Fatalf panics. Pebble requires that it does not return.
 func (p pebbleLog) Fatalf(f string, a ...any) { panic(fmt.Errorf("the index failed: "+f, a...)) }
 
 type pebbleReader interface {
@@ -126,8 +130,8 @@ func (s *store) Records(kind ledger.RecordKind, prefix []byte) iter.Seq2[ledger.
 
 func records(r pebbleReader, kind ledger.RecordKind, prefix, past []byte) iter.Seq2[ledger.Record, error] {
 	return func(yield func(ledger.Record, error) bool) {
-		if past == nil && whole(kind, len(prefix)) {
-			// No other key begins with a whole one: getting it takes half of what looking for it does.
+		if past == nil && isFullKey(kind, len(prefix)) {
+			// The prefix is a complete key, so at most one record matches. Get takes half the time of an iterator.
 			v, err := get(r, state.Key(kind, prefix))
 			if err != nil || v != nil {
 				yield(ledger.Record{Key: bytes.Clone(prefix), Value: v}, err)
@@ -136,7 +140,7 @@ func records(r pebbleReader, kind ledger.RecordKind, prefix, past []byte) iter.S
 		}
 		low, high := state.Key(kind, prefix), after(state.Key(kind, prefix))
 		if past != nil {
-			// The least key above past.
+			// Start at the smallest key greater than past.
 			low = slices.MaxFunc([][]byte{low, append(state.Key(kind, past), 0)}, bytes.Compare)
 		}
 		it, err := r.NewIter(&pebble.IterOptions{LowerBound: low, UpperBound: high})
@@ -157,18 +161,18 @@ func records(r pebbleReader, kind ledger.RecordKind, prefix, past []byte) iter.S
 	}
 }
 
-// whole says whether a prefix of so many bytes is a whole key. CertIDs have two kinds of them, both with a hash: that
-// one begins with another takes a collision of 256 bits.
-func whole(kind ledger.RecordKind, n int) bool {
+// isFullKey reports whether a prefix of n bytes is a complete key of the given kind. CertID keys have two lengths, but
+// both contain a hash, so one can be a prefix of another only through a 256-bit collision.
+func isFullKey(kind ledger.RecordKind, n int) bool {
 	return n > 0 && (n == keySizes[kind] || kind == ledger.RecordCertID && n == len(ledger.Hash{}))
 }
 
-// keySizes are the lengths of the keys of kinds whose keys have one length.
+// keySizes gives the key length in bytes for each kind of record with fixed-length keys.
 var keySizes = map[ledger.RecordKind]int{ledger.RecordKey: 32, ledger.RecordPublication: 8, ledger.RecordDevice: 32, ledger.RecordCertID: 33, ledger.RecordTx: 32,
 	ledger.RecordBatch: 20, ledger.RecordOperator: 8, ledger.RecordOperatorDER: 32, ledger.RecordAttestedKey: 32,
 	ledger.RecordOrg: 16, ledger.RecordNamespace: 16, ledger.RecordRegistry: 32, ledger.RecordChunk: 8, ledger.RecordCA: 32, ledger.RecordFinding: 32, ledger.RecordStanding: 8, ledger.RecordHeight: 8}
 
-// after is the least key above all keys that begin with prefix.
+// after returns the smallest key greater than all keys that begin with prefix, or nil if there is none.
 func after(prefix []byte) []byte {
 	out := append([]byte{}, prefix...)
 	for i := len(out) - 1; i >= 0; i-- {
@@ -179,7 +183,7 @@ func after(prefix []byte) []byte {
 	return nil
 }
 
-// final reads how far the store is final; nil in a store that was never initialised.
+// final reads the Final record. It returns nil if the store was never initialised.
 func (s *store) final() (*layout.Final, error) {
 	raw, err := s.Get([]byte(layout.FinalKey))
 	if err != nil || raw == nil {
@@ -188,13 +192,13 @@ func (s *store) final() (*layout.Final, error) {
 	return layout.ParseFinal(raw)
 }
 
-// commit makes blocks and the final record durable in one batch.
+// commit durably writes the blocks' records and the Final record in one batch.
 func (s *store) commit(blocks []*commit.Pending, f *layout.Final) error {
 	b := s.db.NewBatch()
 	defer b.Close()
 	for _, p := range blocks {
 		writes := p.State.Writes()
-		// In order, each finds its place in the store's memory near the last one's.
+		// Inserting into the memtable is faster in key order.
 		for _, k := range slices.Sorted(maps.Keys(writes)) {
 			if err := b.Set([]byte(k), writes[k], nil); err != nil {
 				return err
@@ -202,7 +206,7 @@ func (s *store) commit(blocks []*commit.Pending, f *layout.Final) error {
 		}
 	}
 	if err := s.noteRekeys(b, blocks); err != nil {
-		return fmt.Errorf("noting refused rekeys: %w", err)
+		return fmt.Errorf("storing refused rekeys: %w", err)
 	}
 	if err := b.Set([]byte(layout.FinalKey), ledger.Encode(f), nil); err != nil {
 		return err
@@ -210,9 +214,8 @@ func (s *store) commit(blocks []*commit.Pending, f *layout.Final) error {
 	return b.Commit(pebble.Sync)
 }
 
-// merge makes one level of all tables, so that a record is looked for in one of them. What was folded from a log lies
-// in many, one upon the other, and where nothing is published, nothing merges them. It takes some 4 us for each
-// certificate.
+// merge compacts all tables into one level, so that a lookup reads only one table. A restore leaves many overlapping
+// tables, and Pebble does not compact them until there are new writes. It takes about 4 µs per certificate.
 func (s *store) merge(ctx context.Context) error {
 	if err := s.db.Compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {
 		return fmt.Errorf("merging the index: %w", err)

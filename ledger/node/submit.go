@@ -22,22 +22,23 @@ func (n *Node) Submit(ctx context.Context, submission []byte) (ledger.Result, er
 		return ledger.Result{}, err
 	}
 	if ledger.Revokes(tx) && !urgent(tx) {
-		return ledger.Result{}, reason.New(reason.TooLarge, "%d operations, one of which revokes and another one does not: at most %d; send the revocations by themselves",
+		return ledger.Result{}, reason.New(reason.TooLarge, "the transaction mixes revocations with other operations and has %d operations (limit %d); submit the revocations separately",
 			len(tx.Bodies), maxMixed)
 	}
-	res, err := n.decided(ctx, tx, submission)
-	if _, refused := errors.AsType[*reason.Error](err); err != nil && !refused && n.holds.shown(tx.ID) {
+	res, err := n.submitAndWait(ctx, tx, submission)
+	if _, refused := errors.AsType[*reason.Error](err); err != nil && !refused && n.revocations.visible(tx.ID) {
 		if gone := ctx.Err(); gone != nil {
 			return ledger.Result{}, fmt.Errorf("%w: %w", ledger.ErrHeld, gone)
 		}
-		return ledger.Result{}, fmt.Errorf("%w (%v)", ledger.ErrHeld, err) // and not that nothing was taken
+		// Do not wrap err, which would suggest that nothing was accepted.
+		return ledger.Result{}, fmt.Errorf("%w (%v)", ledger.ErrHeld, err)
 	}
 	return res, err
 }
 
-// decided holds what a transaction revokes, has it ordered, and waits for the verdicts.
-func (n *Node) decided(ctx context.Context, tx *ledger.Parsed, submission []byte) (ledger.Result, error) {
-	// Wait first, look then: a verdict that becomes final between the two is not missed.
+// submitAndWait records tx as pending if it is a revocation, submits it to the orderer, and waits for the final result.
+func (n *Node) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission []byte) (ledger.Result, error) {
+	// Register before looking up the result, so that a result that becomes final in between is not missed.
 	wait := n.wait(tx.ID)
 	defer n.forget(tx.ID, wait)
 	if done, err := n.Result(ctx, tx.ID); err == nil || !errors.Is(err, ledger.ErrNotFound) {
@@ -46,32 +47,31 @@ func (n *Node) decided(ctx context.Context, tx *ledger.Parsed, submission []byte
 	if err := n.accept(ctx, tx); err != nil {
 		return ledger.Result{}, err
 	}
-	switch x, err := n.hold(ctx, tx, submission); {
+	switch x, err := n.addRevocation(ctx, tx, submission); {
 	case err != nil:
 		return ledger.Result{}, err
 	case x != nil:
-		n.spread(submission) // the others write theirs meanwhile
-		if err := n.keepHold(ctx, x); err != nil {
+		n.broadcastRevocation(submission) // the peers write their copies in parallel
+		if err := n.persistRevocation(ctx, x); err != nil {
 			return ledger.Result{}, err
 		}
 	}
-	taker := n.taker()
-	if err := n.hand(ctx, tx, submission); err != nil {
+	taker := n.leaderView()
+	if err := n.submitToOrderer(ctx, tx, submission); err != nil {
 		return ledger.Result{}, err
 	}
-	// Odd periods, so that nothing that happens regularly meets every attempt of a transaction.
-	again := time.NewTicker(lookAgain + time.Duration(tx.ID[0])*time.Millisecond)
+	// Vary the period by transaction, so that no periodic event coincides with every attempt.
+	again := time.NewTicker(leaderCheckInterval + time.Duration(tx.ID[0])*time.Millisecond)
 	defer again.Stop()
 	for rounds := 1; ; rounds++ {
 		select {
 		case a := <-wait:
 			return a.result, a.err
 		case <-again.C:
-			// The leader that had it may be gone, or may have lost it. Whether this one takes it shows when it is
-			// ordered.
-			if now := n.taker(); now != taker || rounds%resubmit == 0 {
+			// The leader may have changed or lost the transaction. Only a block shows that a leader has accepted it.
+			if now := n.leaderView(); now != taker || rounds%resubmit == 0 {
 				taker = now
-				if why, refused := errors.AsType[*reason.Error](n.hand(ctx, tx, submission)); refused {
+				if why, refused := errors.AsType[*reason.Error](n.submitToOrderer(ctx, tx, submission)); refused {
 					return ledger.Result{}, why
 				}
 			}
@@ -81,9 +81,10 @@ func (n *Node) decided(ctx context.Context, tx *ledger.Parsed, submission []byte
 	}
 }
 
-// hand gives a transaction to the orderer. What the leader refuses and this member does not is waited for: one of the
-// two knows less or is dishonest, and a refusal is never passed on in this member's name.
-func (n *Node) hand(ctx context.Context, tx *ledger.Parsed, submission []byte) error {
+// submitToOrderer passes a transaction to the orderer. If the leader refuses it, this node checks it again and returns
+// only its own result. The leader may be dishonest, or one of the two may be behind, so the client keeps waiting unless
+// this node refuses it too.
+func (n *Node) submitToOrderer(ctx context.Context, tx *ledger.Parsed, submission []byte) error {
 	err := n.engine().Submit(ctx, submission)
 	switch why, refused := errors.AsType[*reason.Error](err); {
 	case err == nil:
@@ -98,34 +99,35 @@ func (n *Node) hand(ctx context.Context, tx *ledger.Parsed, submission []byte) e
 }
 
 const (
-	lookAgain = 150 * time.Millisecond // and up to a quarter of a second: how often a waiting transaction asks who leads
-	resubmit  = 8                      // times that it asked and is in no final block: it is handed to the orderer again
+	leaderCheckInterval = 150 * time.Millisecond // interval between leader checks of a waiting transaction, plus up to 255 ms
+	resubmit            = 8                      // leader checks after which the transaction is resubmitted anyway
 )
 
-// taker is who puts transactions into blocks, and since when.
-type taker struct {
+// leaderView identifies a leader and its view (Raft term).
+type leaderView struct {
 	leader string
 	view   uint64
 }
 
-func (n *Node) taker() taker {
+func (n *Node) leaderView() leaderView {
 	s := n.engine().Status()
-	return taker{s.Leader, s.View}
+	return leaderView{s.Leader, s.View}
 }
 
-// accept refuses what would leave no leaf, and checks signatures on all cores before anything queues.
+// accept rejects a transaction that would produce no log entry. Otherwise it verifies the signatures on all cores
+// before the transaction is queued.
 func (n *Node) accept(ctx context.Context, tx *ledger.Parsed) error {
-	if err := fewCutOffs(tx); err != nil {
+	if err := checkCutOffs(tx); err != nil {
 		return err
 	}
-	_, err := look(ctx, n, func() (struct{}, error) { return struct{}{}, n.acceptable(tx) })
+	_, err := onLoop(ctx, n, func() (struct{}, error) { return struct{}{}, n.acceptable(tx) })
 	if err == nil {
 		n.facts.warm(tx)
 	}
 	return err
 }
 
-// acceptable says why a transaction is not accepted, on the loop.
+// acceptable returns why a transaction cannot be accepted, or nil. It runs on the loop.
 func (n *Node) acceptable(tx *ledger.Parsed) error {
 	if err := n.failed(); err != nil {
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
@@ -134,7 +136,7 @@ func (n *Node) acceptable(tx *ledger.Parsed) error {
 		return reason.New(reason.Diverged, "%v", why)
 	}
 	if why := n.machine.Outdated(); why != nil {
-		return fmt.Errorf("%w: %w", ledger.ErrStopping, why) // another member may take it
+		return fmt.Errorf("%w: %w", ledger.ErrStopping, why) // another member may accept it
 	}
 	head := n.machine.Head()
 	no, err := state.CheckTransaction(head, tx, n.now(head), n.facts)
@@ -142,13 +144,14 @@ func (n *Node) acceptable(tx *ledger.Parsed) error {
 	case err != nil:
 		return err
 	case no != nil && no.Code == reason.Replayed:
-		return nil // committed and not final yet: wait for it with the others
+		return nil // it is committed but not yet final, so wait for its result
 	case no != nil:
 		return no
-	case n.holds.leadsOn(tx):
-		return fmt.Errorf("%w: the key that goes on is about to be revoked", ledger.ErrBusy)
+	case n.revocations.rekeysRevokedKey(tx):
+		return fmt.Errorf("%w: the device's current key has a pending revocation", ledger.ErrBusy)
 	}
-	answered := slices.ContainsFunc(tx.Tx.Signers, head.Entitled) // then a registered key beside it is free
+	// If any signer is entitled, registered keys are not rate-limited.
+	answered := slices.ContainsFunc(tx.Tx.Signers, head.Entitled)
 	for _, id := range tx.Tx.Signers {
 		if answered && head.Registered(id) || n.keys.take(id, tx.ID, n.cfg.Now()) {
 			continue
@@ -164,7 +167,7 @@ func (n *Node) acceptable(tx *ledger.Parsed) error {
 	return nil
 }
 
-// now is the time that a block proposed now would have.
+// now returns the time that a block proposed now would have.
 func (n *Node) now(head *state.State) ledger.Millis {
 	return max(ledger.MillisOf(n.cfg.Now()), head.Channel().Time+1)
 }
@@ -173,7 +176,7 @@ func (n *Node) now(head *state.State) ledger.Millis {
 func (n *Node) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict, error) {
 	tx, err := parseSubmission(submission, ledger.ForDryRun)
 	if err == nil {
-		err = fewCutOffs(tx)
+		err = checkCutOffs(tx)
 	}
 	if err != nil {
 		return nil, err
@@ -181,9 +184,9 @@ func (n *Node) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict, 
 	if tx.Tx.Work > 0 {
 		return n.tryCalls(ctx, tx)
 	}
-	// Whose it is first: nobody has a thousand signatures checked for the asking. Then those, beside the loop, which
-	// has blocks to judge.
-	if _, err := look(ctx, n, func() (struct{}, error) {
+	// Authenticate first, so that a stranger cannot make the node verify a thousand signatures. Then verify those
+	// outside the loop, which has blocks to execute.
+	if _, err := onLoop(ctx, n, func() (struct{}, error) {
 		head := n.machine.Head()
 		no, err := state.CheckTransaction(head, tx, n.now(head), n.facts)
 		if no != nil {
@@ -194,7 +197,7 @@ func (n *Node) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict, 
 		return nil, err
 	}
 	n.facts.warm(tx)
-	return look(ctx, n, func() ([]ledger.Verdict, error) {
+	return onLoop(ctx, n, func() ([]ledger.Verdict, error) {
 		head := n.machine.Head()
 		return state.Try(head, tx, n.now(head), n.facts)
 	})
@@ -223,21 +226,21 @@ func (n *Node) forget(id ledger.Hash, w chan answer) {
 	}
 }
 
-// dropped answers the waiters of a transaction that was refused after it was accepted: it expired in the pool,
-// or its signer lost the right.
+// dropped answers the clients that wait for a transaction that was accepted and later refused. For example, it expired
+// in the pool or its signer lost the right to submit it.
 func (n *Node) dropped(id ledger.Hash, why *reason.Error) {
 	switch why.Code {
-	case reason.Replayed: // applied meanwhile: answered when that is final
-	case reason.BadSignature: // a copy: the signatures of whoever waits were checked, and the id is the same whatever they are
-	case reason.ExpiryTooFar: // by a clock that is behind, or said to be: a later block may have it
+	case reason.Replayed: // already applied; clients are answered when that block is final
+	case reason.BadSignature: // a forged copy with the same id; the waiting clients' signatures were verified
+	case reason.ExpiryTooFar: // the leader's clock is behind; a later block may include it
 	default:
 		n.answer(id, answer{err: why})
 	}
 }
 
-// classify puts revocations in the urgent lane and names the submitter by its first key. It reads what the node has
-// parsed once already, so it cannot fail on anything that was accepted.
-func (p *parsed) classify(raw []byte) (string, order.Lane) {
+// classify returns a transaction's submitter, identified by its first key, and its lane in the pool. Revocations go to
+// the urgent lane. The node has parsed every accepted transaction before, so parsing cannot fail for one.
+func (p *parseCache) classify(raw []byte) (string, order.Lane) {
 	tx, err := p.submission(raw)
 	if err != nil {
 		return "", order.Normal
@@ -249,24 +252,24 @@ func (p *parsed) classify(raw []byte) (string, order.Lane) {
 	return string(tx.Tx.Signers[0][:]), lane
 }
 
-// maxMixed is the most operations of a transaction that revokes something and does something else besides, such as
-// putting a device's next certificate in the place of the one revoked. More would take a factory's load past everybody
-// else's; what is not urgent, however, would make a leader with a long queue look as if it withheld a revocation.
+// maxMixed is the maximum number of operations in a transaction that both revokes and does something else, such as
+// publishing a replacement certificate. A higher limit would let a factory's bulk load use the urgent lane. Using the
+// normal lane instead would make a busy leader appear to withhold the revocation.
 const maxMixed = 16
 
-// fewCutOffs refuses a transaction with too many cut-offs, or one that could undo a cut-off, before it is ordered.
-func fewCutOffs(tx *ledger.Parsed) error {
+// checkCutOffs rejects a transaction that has too many bulk revocations or could roll one back.
+func checkCutOffs(tx *ledger.Parsed) error {
 	if n := ledger.CutOffs(tx.Bodies); n > ledger.MaxCutOffs {
-		return reason.New(reason.TooLarge, "%d cut-offs, at most %d; send the others by themselves", n, ledger.MaxCutOffs)
+		return reason.New(reason.TooLarge, "the transaction has %d bulk revocations (limit %d); submit the rest separately", n, ledger.MaxCutOffs)
 	}
 	if ledger.UndoesCutOffs(tx) {
-		return reason.New(reason.Reserved, "a cut-off or a vote with other operations, all or nothing")
+		return reason.New(reason.Reserved, "an all-or-nothing transaction cannot combine a bulk revocation or a vote with other operations")
 	}
 	return nil
 }
 
-// urgent says whether a transaction goes before all that publish: it changes statuses or cuts off only, or revokes with
-// little else.
+// urgent reports whether a transaction belongs in the urgent lane, ahead of publications. It does if it has only status
+// changes and bulk revocations, or if it revokes something and has at most maxMixed operations.
 func urgent(tx *ledger.Parsed) bool {
 	for _, b := range tx.Bodies {
 		if op, _, err := ledger.ParseBody(b); err != nil || op != ledger.OpStatus && op != ledger.OpCutOff {

@@ -10,20 +10,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// view is the final state as of one checkpoint, for readers: nothing newer is seen through it.
+// view is a consistent read-only snapshot of the final state at one checkpoint.
 type view struct {
 	head  ledger.Head
-	state *state.State // only its immutable parts: channel, chunk tree
+	state *state.State // use only its immutable parts: the channel and the chunk tree
 	snap  *pebble.Snapshot
 	refs  atomic.Int64
-	open  *sync.WaitGroup // the node's: one for each view whose snapshot is open
+	open  *sync.WaitGroup // the node's count of open views
 
 	mu      sync.Mutex
-	seekers map[section][]*pebble.Iterator // on snap, nobody's at the moment; by where each looked last
+	seekers map[section][]*pebble.Iterator // idle iterators on snap, by the section that each last read
 }
 
-// section is an eighth of a kind's keys. An iterator that is asked for others of the same mostly stays in the same
-// table: to open another one takes a fifth of finding a record.
+// section is one eighth of the key space of a record kind. An iterator that is reused within a section usually stays in
+// the same table. Opening another table takes a fifth of a lookup's time.
 type section struct {
 	kind   ledger.RecordKind
 	eighth byte
@@ -36,11 +36,11 @@ func sectionOf(kind ledger.RecordKind, key []byte) section {
 	return section{kind, key[0] >> 5}
 }
 
-// maxSeekers is how many iterators of a section a view keeps for its next readers. Each holds some blocks of the index
-// in memory, and on disk the tables that were merged since, until the last reader of the view has left it.
+// maxSeekers is the number of idle iterators that a view keeps per section. Each pins some index blocks in memory, and
+// compacted tables on disk, until the view's last reader releases it.
 const maxSeekers = 4
 
-// newView returns a view of what the store has now, with one reference.
+// newView returns a view of the store's current contents, with one reference.
 func newView(open *sync.WaitGroup, s *store, st *state.State, head ledger.Head) *view {
 	open.Add(1)
 	v := &view{head: head, state: st, snap: s.db.NewSnapshot(), open: open, seekers: make(map[section][]*pebble.Iterator)}
@@ -48,22 +48,21 @@ func newView(open *sync.WaitGroup, s *store, st *state.State, head ledger.Head) 
 	return v
 }
 
-// release gives a view back; the last one closes its snapshot.
+// release drops a reference to the view. The last one closes the snapshot.
 func (v *view) release() {
 	if v.refs.Add(-1) == 0 {
 		for _, idle := range v.seekers {
 			for _, it := range idle {
-				_ = it.Close() // says what it said when it was used
+				_ = it.Close() // any error was reported when the iterator was used
 			}
 		}
-		v.snap.Close() // frees memory; the snapshot wrote nothing that could fail
+		v.snap.Close() // only frees memory, so it cannot fail
 		v.open.Done()
 	}
 }
 
-// record is a ledger.GetRecord. With 10^6 certificates, and all else that a request does in between, an iterator that
-// looked nearby before finds a record in less than two thirds of the time that the snapshot's own Get takes, which
-// makes an iterator each time.
+// record is a ledger.GetRecord. It reuses iterators, because the snapshot's Get creates one for each call. With a
+// million certificates, this cuts the lookup time by more than a third.
 func (v *view) record(kind ledger.RecordKind, key []byte) ([]byte, error) {
 	near := sectionOf(kind, key)
 	it, err := v.seeker(near)
@@ -71,13 +70,13 @@ func (v *view) record(kind ledger.RecordKind, key []byte) ([]byte, error) {
 		return nil, err
 	}
 	var value []byte
-	found := it.SeekPrefixGE(state.Key(kind, key)) // with Pebble's usual order of keys, the prefix is the whole key
+	found := it.SeekPrefixGE(state.Key(kind, key)) // with Pebble's default comparer, the prefix is the whole key
 	if err = it.Error(); found && err == nil {
 		value, err = it.ValueAndErr()
 		value = append([]byte{}, value...)
 	}
 	if err != nil {
-		_ = it.Close() // it says the same again
+		_ = it.Close() // returns the same error
 		return nil, err
 	}
 	v.keep(near, it)
@@ -104,6 +103,6 @@ func (v *view) keep(near section, it *pebble.Iterator) {
 	}
 	v.mu.Unlock()
 	if full {
-		_ = it.Close() // it had no error
+		_ = it.Close() // the iterator had no error
 	}
 }

@@ -13,7 +13,7 @@ func (n *Node) waitingForQuorum() string {
 	if n.cfg.Network != nil {
 		unreached = n.cfg.Network.Unreached()
 	}
-	set := n.stands.Load().met
+	set := n.membership.Load().newest
 	var missing []string
 	for _, m := range set.Members {
 		if slices.Contains(unreached, m.Name) {

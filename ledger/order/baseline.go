@@ -13,15 +13,16 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// Baseline is hashicorp/raft by itself: voters in one process, over loopback without TLS, with the stores of Raft and a
-// state machine that does nothing. What a commit takes there is the limit that latency is measured against.
+// Baseline is a plain hashicorp/raft cluster for benchmarks. Its voters run in one process and connect over loopback
+// without TLS. They use the same log store as Raft and a state machine that does nothing. Its commit latency is the
+// lower bound that the ledger's latency is compared with.
 type Baseline struct {
 	voters []*raft.Raft
 	stores []*raftboltdb.BoltStore
 	leader *raft.Raft
 }
 
-// NewBaseline starts n voters below dir, and returns when one leads.
+// NewBaseline starts n voters with their data under dir, and waits until one is the leader.
 func NewBaseline(dir string, n int) (*Baseline, error) {
 	b := &Baseline{}
 	if err := b.start(dir, n); err != nil {
@@ -35,7 +36,7 @@ func (b *Baseline) start(dir string, n int) error {
 	var servers []raft.Server
 	var transports []*raft.NetworkTransport
 	for i := range n {
-		t, err := raft.NewTCPTransportWithLogger("127.0.0.1:0", nil, 3, flushWait, quiet)
+		t, err := raft.NewTCPTransportWithLogger("127.0.0.1:0", nil, 3, messageTimeout, quiet)
 		if err != nil {
 			return err
 		}
@@ -58,7 +59,7 @@ func (b *Baseline) start(dir string, n int) error {
 		if err := raft.BootstrapCluster(c, store, store, snapshots, t, raft.Configuration{Servers: servers}); err != nil {
 			return err
 		}
-		v, err := raft.NewRaft(c, idle{}, store, store, snapshots, t)
+		v, err := raft.NewRaft(c, nopFSM{}, store, store, snapshots, t)
 		if err != nil {
 			return err
 		}
@@ -72,10 +73,10 @@ func (b *Baseline) start(dir string, n int) error {
 			}
 		}
 	}
-	return errors.New("nobody leads")
+	return errors.New("no leader was elected")
 }
 
-// Commit returns when a majority of the voters has stored the entry.
+// Commit appends an entry and waits until a majority of the voters has stored it.
 func (b *Baseline) Commit(data []byte) error { return b.leader.Apply(data, 0).Error() }
 
 // Close stops the voters.
@@ -90,11 +91,11 @@ func (b *Baseline) Close() error {
 	return errors.Join(errs...)
 }
 
-// idle is a state machine that does nothing.
-type idle struct{}
+// nopFSM is a raft.FSM and a raft.FSMSnapshot that does nothing.
+type nopFSM struct{}
 
-func (idle) Apply(*raft.Log) any                 { return nil }
-func (idle) Snapshot() (raft.FSMSnapshot, error) { return idle{}, nil }
-func (idle) Restore(r io.ReadCloser) error       { return r.Close() }
-func (idle) Persist(s raft.SnapshotSink) error   { return s.Close() }
-func (idle) Release()                            {}
+func (nopFSM) Apply(*raft.Log) any                 { return nil }
+func (nopFSM) Snapshot() (raft.FSMSnapshot, error) { return nopFSM{}, nil }
+func (nopFSM) Restore(r io.ReadCloser) error       { return r.Close() }
+func (nopFSM) Persist(s raft.SnapshotSink) error   { return s.Close() }
+func (nopFSM) Release()                            {}

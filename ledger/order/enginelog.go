@@ -12,36 +12,36 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// engineLog passes the library's errors on. What a member that is down makes the library say twice a second, for as
-// long as it is down, is said once a minute, with how often it was not said. What connections say that Stop closes is
-// nobody's trouble. Safe for concurrent use.
+// engineLog forwards the errors of the Raft library to a slog.Logger. The library reports an unreachable member twice a
+// second, so each distinct error is logged at most once a minute, with a count of the suppressed ones. Errors during
+// shutdown are dropped. It is safe for concurrent use.
 type engineLog struct {
 	log   *slog.Logger
-	ended context.Context // done when the engine is told to stop
-	sayings
+	ended context.Context // done when the engine starts to shut down
+	logThrottle
 }
 
-// sayings keep a log from filling with what is always the same. Safe for concurrent use.
-type sayings struct {
-	now  func() time.Time
-	mu   sync.Mutex
-	said map[string]*saying
+// logThrottle suppresses repeated log messages. It is safe for concurrent use.
+type logThrottle struct {
+	now      func() time.Time
+	mu       sync.Mutex
+	messages map[string]*throttled
 }
 
-// saying is one error about one member.
-type saying struct {
+// throttled is the state of one distinct message.
+type throttled struct {
 	last     time.Time
-	unlogged int // since then
+	unlogged int // occurrences suppressed since last
 }
 
 const (
-	sayAgain  = time.Minute
-	maxSaying = 1024 // the library has some dozens of errors, a consortium 16 members: then all may be said again
+	throttleInterval = time.Minute
+	maxThrottled     = 1024 // table size; enough for a few dozen errors for each of 16 members
 )
 
 func newEngineLog(ended context.Context, log *slog.Logger, now func() time.Time) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Error, Output: io.Discard})
-	l.RegisterSink(&engineLog{log: log, ended: ended, sayings: sayings{now: now}})
+	l.RegisterSink(&engineLog{log: log, ended: ended, logThrottle: logThrottle{now: now}})
 	return l
 }
 
@@ -68,29 +68,29 @@ func (l *engineLog) Accept(_ string, level hclog.Level, msg string, args ...any)
 		}
 		fields = append(fields, name, value)
 	}
-	if unlogged, loud := l.again(key); loud {
+	if unlogged, loud := l.allow(key); loud {
 		l.log.Warn("raft", append(fields, "unlogged", unlogged)...)
 	}
 }
 
-// again says whether something is to be said now, and how often it was not since it was.
-func (l *sayings) again(key string) (unlogged int, loud bool) {
+// allow reports whether to log the message with this key now, and how often it was suppressed since it was last logged.
+func (l *logThrottle) allow(key string) (unlogged int, loud bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
-	s := l.said[key]
+	s := l.messages[key]
 	if s == nil {
-		if l.said == nil || len(l.said) >= maxSaying {
-			l.said = map[string]*saying{}
+		if l.messages == nil || len(l.messages) >= maxThrottled {
+			l.messages = map[string]*throttled{}
 		}
-		l.said[key] = &saying{last: now}
+		l.messages[key] = &throttled{last: now}
 		return 0, true
 	}
-	if since := now.Sub(s.last); since >= 0 && since < sayAgain {
+	if since := now.Sub(s.last); since >= 0 && since < throttleInterval {
 		s.unlogged++
 		return 0, false
 	}
 	unlogged = s.unlogged
-	*s = saying{last: now}
+	*s = throttled{last: now}
 	return unlogged, true
 }

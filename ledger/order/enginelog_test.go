@@ -51,7 +51,7 @@ func TestEngineLog(t *testing.T) {
 func TestRefusalsAreSaidOnce(t *testing.T) {
 	var out bytes.Buffer
 	now := time.Unix(1_800_000_000, 0)
-	tr := &transport{log: slog.New(slog.NewTextHandler(&out, nil)), refused: sayings{now: func() time.Time { return now }}}
+	tr := &transport{log: slog.New(slog.NewTextHandler(&out, nil)), refused: logThrottle{now: func() time.Time { return now }}}
 	for range 2 * 60 {
 		for _, peer := range []string{"ca-b", "ca-c"} {
 			tr.refuse(peer, raft.RPC{RespChan: make(chan raft.RPCResponse, 1)}, errMessage)

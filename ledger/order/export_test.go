@@ -22,13 +22,13 @@ func Snapshot(r *Raft) error { return r.raft.Snapshot().Error() }
 func Applied(r *Raft) uint64 { return r.raft.AppliedIndex() }
 
 // TellIdle sets after how long an idle leader's library tells followers what is committed; 0: its own default.
-func TellIdle(c *RaftConfig, d time.Duration) { c.idle = d }
+func TellIdle(c *RaftConfig, d time.Duration) { c.commitTimeout = d }
 
 // BlockBytes is how many bytes of transactions a block takes.
 const BlockBytes = blockBytes
 
 // Turns is who is passed over, as of a sequence of looks.
-type Turns struct{ t turns }
+type Turns struct{ t rotation }
 
 // Look takes in what is seen now; a heartbeat is a second.
 func (t *Turns) Look(now time.Time, term, final uint64, waits bool, leader string, members []string, f int) []string {

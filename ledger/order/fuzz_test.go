@@ -26,7 +26,7 @@ func FuzzConfiguration(f *testing.F) {
 	f.Add(raft.EncodeConfiguration(servers("abx", "")))
 	f.Add([]byte("noise"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		if fits(raw, known) != nil {
+		if checkConfiguration(raw, known) != nil {
 			return
 		}
 		voters := map[string]bool{}
@@ -156,8 +156,8 @@ func FuzzMessages(f *testing.F) {
 	f.Add(bytes.Join(honest, nil))
 	f.Add([]byte("\x00\x81\xa6Leader\xc6\xff\xff\xff\xff"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		v := vet{founders: raft.EncodeConfiguration(servers("abc", "")), known: func() [][]string { return sets("abc") }, term: func() uint64 { return 2 }, leader: func() string { return "b" },
-			applied: func() uint64 { return 0 }, tail: minTail, keeps: func(string, []*raft.Log) error { return nil }, block: func(uint64, []byte) error { return nil }}
+		v := vet{initial: raft.EncodeConfiguration(servers("abc", "")), known: func() [][]string { return sets("abc") }, term: func() uint64 { return 2 }, leader: func() string { return "b" },
+			applied: func() uint64 { return 0 }, tail: minTail, checkFinalKept: func(string, []*raft.Log) error { return nil }, block: func(uint64, []byte) error { return nil }}
 		ours, theirs := net.Pipe()
 		c := from{theirs, make(chan struct{})}
 		l := make(once, 1)

@@ -22,44 +22,44 @@ import (
 // LocalConfig configures the local engine.
 type LocalConfig struct {
 	FS     vfs.FS
-	Dir    string // the engine's own; created if missing
+	Dir    string // the engine's own directory; created if missing
 	Pool   PoolConfig
 	Log    *slog.Logger
-	Rotate int64 // bytes after which a segment is replaced; default 16 MiB
-	// Failed is told once when the engine stops by itself: what it took will not be ordered. Optional.
+	Rotate int64 // size in bytes at which a new segment starts; default 16 MiB
+	// Failed, if set, is called once when the engine stops because of an error. Pooled transactions are then lost.
 	Failed func(error)
 }
 
-// Local orders for one member alone: an fsynced log of blocks. It is the engine of a one-member consortium and
-// the fake that other engines are compared with.
+// Local is the ordering engine of a single-member consortium. It appends blocks to an fsynced log. Tests also use it as
+// the reference for other engines.
 //
-// The log is a segment file <view>-<number>.blocks of records {u32 length, u32 CRC-32C, u64 view, block}. A view is a
-// start of the engine: its segment is durable before any header names it, so no header is ever signed twice for one
-// view.
+// The log is a segment file named <view>-<number>.blocks, with records {u32 length, u32 CRC-32C, u64 view, block}. Each
+// start of the engine begins a new view. The view's segment is durable before any header refers to the view, so the
+// member never signs two headers for the same height and view.
 type Local struct {
 	cfg    LocalConfig
 	app    App
 	pool   *Pool
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
-	done   chan struct{} // no App call runs any more
+	done   chan struct{} // closed when no more App calls will run
 
 	// Owned by Start, then by run, then by Close.
 	number  uint64
-	name    string // of the segment
+	name    string // file name of the current segment
 	segment vfs.File
 	size    int64
 	kept    []Ordered // blocks in the segment that may not be final
 
 	mu      sync.Mutex
 	height  uint64
-	view    uint64 // written by Start, then by run, with the lock
+	view    uint64 // written by Start and then by run, under the lock
 	trouble error
 	started bool
 	stopped bool
 }
 
-// NewLocal returns a local engine that is not started.
+// NewLocal returns a local engine. The caller must start it.
 func NewLocal(cfg LocalConfig) *Local {
 	if cfg.Rotate == 0 {
 		cfg.Rotate = 16 << 20
@@ -71,7 +71,7 @@ func NewLocal(cfg LocalConfig) *Local {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Start implements Orderer. A Local starts once.
+// Start implements Orderer. It can be called only once.
 func (l *Local) Start(ctx context.Context, app App) error {
 	l.mu.Lock()
 	if l.started || l.stopped {
@@ -82,12 +82,12 @@ func (l *Local) Start(ctx context.Context, app App) error {
 	l.mu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)() // Close ends the redelivery too
+	defer context.AfterFunc(l.ctx, cancel)() // Close also interrupts the redelivery
 	err := l.recover(ctx)
 	if errors.Is(err, ErrLater) {
-		// What only a newer build can execute stays in the segment for one, and nothing is ordered above it. The app
-		// answers what is final.
-		l.cfg.Log.Warn("the orderer orders nothing", "err", err)
+		// Keep the block in the segment for a newer build, and order nothing after it. The app still serves its final
+		// state.
+		l.cfg.Log.Warn("the orderer is paused until this node is upgraded", "err", err)
 		l.mu.Lock()
 		l.trouble = err
 		l.mu.Unlock()
@@ -135,18 +135,18 @@ func (l *Local) recover(ctx context.Context) error {
 	l.kept = after(blocks, last.Height)
 	for i, o := range l.kept {
 		if o.Height != last.Height+1+uint64(i) {
-			// The log and the final state are not of one history: one of them was restored from a copy.
-			return fmt.Errorf("the log goes on at height %d where %d is next", o.Height, last.Height+1+uint64(i))
+			// The log and the final state do not match, so one of them was restored from a backup.
+			return fmt.Errorf("the orderer's log continues at height %d, but the next height is %d", o.Height, last.Height+1+uint64(i))
 		}
 	}
 	if err := l.rotate(names); err != nil {
 		return err
 	}
 	for i, o := range l.kept {
-		// A crash here redelivers from the new segment, which holds the same blocks.
+		// After a crash here, the blocks are redelivered from the new segment.
 		err := l.deliver(ctx, o)
 		if errors.Is(err, ErrNoEffect) && i == len(l.kept)-1 {
-			// The last one, and a crash came before its place was given to another.
+			// The last block had no effect, and the engine crashed before it discarded that block.
 			l.kept = l.kept[:i]
 			return l.rotate(nil)
 		}
@@ -169,8 +169,8 @@ func (l *Local) segments() ([]string, error) {
 	return names, nil
 }
 
-// after keeps the blocks above a height, each height once: carried-over blocks stand in two segments when a crash
-// came between writing the new one and removing the old.
+// after returns the blocks above height, without duplicates. A crash during rotation leaves the same blocks in two
+// segments.
 func after(blocks []Ordered, height uint64) []Ordered {
 	var out []Ordered
 	for _, b := range blocks {
@@ -181,7 +181,7 @@ func after(blocks []Ordered, height uint64) []Ordered {
 	return out
 }
 
-// read returns the blocks of a segment up to the first record that a crash cut.
+// read returns the blocks of a segment, up to the first incomplete record.
 func (l *Local) read(name string) ([]Ordered, error) {
 	data, err := durable.Read(l.cfg.FS, path.Join(l.cfg.Dir, name), 1<<32)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -195,7 +195,7 @@ func (l *Local) read(name string) ([]Ordered, error) {
 		n, sum := int(binary.BigEndian.Uint32(data)), binary.BigEndian.Uint32(data[4:])
 		view := binary.BigEndian.Uint64(data[8:])
 		if n > ledger.MaxBlock || len(data) < 16+n || crc32.Checksum(data[8:16+n], castagnoli) != sum {
-			break // not acknowledged: the write was never synced
+			break // the write was never synced, so it was never acknowledged
 		}
 		b, err := ledger.ParseBlock(data[16 : 16+n])
 		if err != nil {
@@ -233,7 +233,7 @@ func (l *Local) rotate(old []string) error {
 	if err := f.Sync(); err != nil {
 		return err
 	}
-	// A crash here leaves the old segments and perhaps the new one: recover reads both.
+	// A crash here leaves the old segments and possibly the new one. recover reads all of them.
 	if err := durable.SyncDir(l.cfg.FS, l.cfg.Dir); err != nil {
 		return err
 	}
@@ -277,7 +277,7 @@ func (l *Local) run(ctx context.Context) {
 		}
 		if err != nil {
 			if ctx.Err() == nil {
-				l.cfg.Log.Error("the orderer stops", "err", err)
+				l.cfg.Log.Error("the orderer has failed and is stopping", "err", err)
 				l.fail(err)
 			}
 			return
@@ -301,7 +301,7 @@ func (l *Local) propose(ctx context.Context, prev Ref, txs [][]byte) (Ref, error
 	if err := l.segment.Sync(); err != nil {
 		return prev, err
 	}
-	// Ordered. A crash from here on redelivers the block.
+	// The block is now ordered. After a crash, it is redelivered.
 	l.kept = append(after(l.kept, l.app.Last().Height), o)
 	err = l.deliver(ctx, o)
 	if errors.Is(err, ErrNoEffect) {
@@ -318,8 +318,8 @@ func (l *Local) propose(ctx context.Context, prev Ref, txs [][]byte) (Ref, error
 	return ref, nil
 }
 
-// nextView gives the place of a block that had no effect to the next one: its header is signed, so another one for that
-// height is of another view, and it is in no segment any more when that is written.
+// nextView discards a block that had no effect, so that the next block can use its height. The discarded header is
+// already signed, so the replacement needs a new view. The new segment does not contain the discarded block.
 func (l *Local) nextView() error {
 	l.mu.Lock()
 	l.view++
@@ -372,7 +372,7 @@ func (l *Local) Status() Status {
 	return s
 }
 
-// Close implements Orderer. What the pool holds is lost: it was not acknowledged.
+// Close implements Orderer. It discards the pool, whose transactions were never acknowledged as ordered.
 func (l *Local) Close() error {
 	l.mu.Lock()
 	again, started := l.stopped, l.started

@@ -206,7 +206,7 @@ func TestRestoredCopies(t *testing.T) {
 	mid.Lag = 1
 	ordered(t, fs, mid, 0, 10, 3)
 	old := ordertest.NewApp(c) // at genesis; the log begins later
-	if err := local(0)(fs, pool).Start(t.Context(), old); err == nil || !strings.Contains(err.Error(), "is next") {
+	if err := local(0)(fs, pool).Start(t.Context(), old); err == nil || !strings.Contains(err.Error(), "the next height is") {
 		t.Errorf("%v", err)
 	}
 	if err := durable.Replace(fs, "orderer/strange.blocks", nil); err != nil {

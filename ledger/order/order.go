@@ -1,9 +1,9 @@
-// Package order fixes one sequence of blocks for one channel, behind one interface, and holds the engines. It is
-// the only importer of a consensus library.
+// Package order puts the blocks of one channel into a single sequence. It defines the Orderer interface and two
+// engines: Local for a single member, and Raft for several. No other package imports a consensus library.
 //
-// An engine neither executes nor cosigns; terms, node numbers and its configuration never leave it, the header's
-// view apart. It must never deliver two blocks for one height of one view, nor skip one it delivered before a
-// crash and after which App.Last has not moved.
+// An engine neither executes nor cosigns blocks. Its terms, node ids and configuration stay internal, except for the
+// view in each block header. An engine must never deliver two blocks for the same height and view. After a crash, it
+// must deliver again every block above App.Last that it had delivered before.
 package order
 
 import (
@@ -13,33 +13,33 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// What Submit's caller must do.
+// Submit returns these errors.
 var (
-	// ErrBusy: the pool is full; submit the same bytes again after a pause.
+	// ErrBusy means that the engine cannot accept the transaction now. Submit the same bytes again after a pause.
 	ErrBusy = errors.New("the orderer's pool is full")
-	// ErrTooLarge: the transaction fits in no block.
-	ErrTooLarge = errors.New("the transaction fits in no block")
-	// ErrStopped: the engine takes nothing any more.
+	// ErrTooLarge means that the transaction is too large for a block.
+	ErrTooLarge = errors.New("the transaction is too large for a block")
+	// ErrStopped means that the engine no longer accepts transactions.
 	ErrStopped = errors.New("the orderer is stopped")
 )
 
-// Orderer fixes ONE sequence of blocks for one channel. Safe for concurrent use.
+// Orderer puts the blocks of one channel into a single sequence. It is safe for concurrent use.
 type Orderer interface {
 	// Start resumes after app.Last() and returns once blocks may be delivered.
 	Start(ctx context.Context, app App) error
-	// Submit takes an already checked transaction. Nil means taken, NOT ordered, and a crash may lose it:
-	// resubmit until seen or expired; execution removes duplicates.
+	// Submit queues a transaction that the caller has already checked. A nil error does not mean that it is ordered,
+	// and a crash may lose it. Resubmit it until it appears in a block or expires. Execution removes duplicates.
 	Submit(ctx context.Context, tx []byte) error
 	Status() Status
-	// Close returns when no App call runs any more.
+	// Close stops the engine and waits for all App calls to return.
 	Close() error
 }
 
-// Status says what runs and how it is.
+// Status describes an engine and its health.
 type Status struct {
 	Engine    string `json:"engine"`
-	Tolerates string `json:"tolerates"` // crash or byzantine faults, and of how many
-	Leader    string `json:"leader"`    // a hint
+	Tolerates string `json:"tolerates"` // kind and number of tolerated faults, as text
+	Leader    string `json:"leader"`    // may be out of date
 	Height    uint64 `json:"height"`
 	View      uint64 `json:"view"`
 	PoolBytes int    `json:"pool_bytes"`
@@ -47,14 +47,15 @@ type Status struct {
 	Trouble   string `json:"trouble,omitempty"`
 }
 
-// Ref names a block.
+// Ref identifies a block.
 type Ref struct {
 	Height uint64
 	Hash   [32]byte
 	View   uint64
 }
 
-// Ordered is a block at its place. Proof (votes) stands beside the block and differs per node.
+// Ordered is a block with its position in the engine's log. Proof holds the engine's votes, if any. It is not part of
+// the block and can differ between nodes.
 type Ordered struct {
 	Ref
 	Index uint64
@@ -62,40 +63,42 @@ type Ordered struct {
 	Proof []byte
 }
 
-// Members is the set of members in force from the next height.
+// Members is the member set that is active from the next height.
 type Members struct{ Set *ledger.MemberSet }
 
-// ErrNothing is Assemble's answer when no transaction is left to propose.
+// ErrNothing is returned by App.Assemble when no transaction is left to propose.
 var ErrNothing = errors.New("no transaction left to propose")
 
-// ErrNoEffect is Deliver's answer for a block that changed nothing, the same at every member: the engine goes on, and
-// the next block builds on the one before it.
+// ErrNoEffect is returned by App.Deliver for a block that changed nothing. Every member reaches the same result. The
+// engine continues, and the next block builds on the block before this one.
 var ErrNoEffect = errors.New("the block had no effect")
 
-// ErrLater is Deliver's answer for a block that this build cannot execute and a newer one can. The engine goes on
-// taking part, and from then on forgets nothing that it has: started again, it delivers the block again.
-var ErrLater = errors.New("the block is for a newer build")
+// ErrLater is returned by App.Deliver for a block that only a newer build can execute. The engine keeps running but
+// stops compacting its log, so that it can deliver the block again after an upgrade.
+var ErrLater = errors.New("the block requires a newer build")
 
-// App is what an engine orders blocks for. One call of Deliver runs at a time, and one of Fetch; all others may run
-// beside them.
+// App is the application that an engine orders blocks for. At most one call of Deliver and one call of Fetch run at a
+// time. All other methods may run concurrently with them.
 type App interface {
-	// Last is the newest block that is final and durable.
+	// Last returns the newest block that is final and durable.
 	Last() Ordered
-	// Assemble builds and signs the block after prev (leader only) and drops what is applied already. It waits
-	// while too many blocks are not final. ErrNothing: there is no block to make.
+	// Assemble builds and signs the block after prev, leaving out transactions that are already applied. Only the
+	// leader calls it. It waits while too many blocks are not final, and returns ErrNothing if the block would be
+	// empty.
 	Assemble(ctx context.Context, prev Ref, view uint64, txs [][]byte) ([]byte, Ref, error)
-	// Fit says why this node should not lead, though it may take part: it is at one thing for too long, its clock is
-	// not the others', it has diverged. Nil when it may. It answers when ctx ends.
+	// Fit returns why this node should not lead, or nil if it may. For example, the node is unresponsive, its clock is
+	// wrong, or it has diverged. It can still be a follower. Fit returns when ctx ends at the latest.
 	Fit(ctx context.Context) error
-	// Validate checks a block before this node stores or votes for it; it is no verdict on results.
+	// Validate checks a block before this node stores it or votes for it. It does not execute the transactions.
 	Validate(ctx context.Context, view uint64, block []byte) error
-	// Deliver takes the next block, in order. It never waits for finality. An error but ErrNoEffect and ErrLater is
-	// fatal: the engine stops. A block that does not decode has no effect: the engine has read its header only.
+	// Deliver passes the next block to the app, in order. It never waits for finality. Any error other than ErrNoEffect
+	// and ErrLater stops the engine. The engine has parsed only the header, and a block that does not decode has no
+	// effect.
 	Deliver(ctx context.Context, o Ordered) (Members, error)
-	// Pending are the blocks above Last that were delivered and may have an effect yet, in that order: what an engine
-	// must still have of a log that it cuts. It runs beside no Deliver. An error means that the node stops.
+	// Pending returns the delivered blocks above Last that may still take effect, in order. An engine must keep these
+	// when it compacts its log. Pending never runs concurrently with Deliver. An error means that the node is stopping.
 	Pending(ctx context.Context) ([]Ordered, error)
-	// Fetch is how an engine says that it is behind: catch up by tiles to at least this height, and say what Last is
-	// then. It asks again until it has succeeded or ctx ends.
+	// Fetch makes the app catch up from its peers' tiles to at least the given height, and returns the new Last. An
+	// engine calls it when its log no longer reaches back far enough. Fetch retries until it succeeds or ctx ends.
 	Fetch(ctx context.Context, atLeast uint64) (Ordered, error)
 }

@@ -11,19 +11,22 @@ import (
 	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
-// Lane says how urgent a transaction is.
+// Lane is the priority of a transaction in the pool.
 type Lane int
 
 const (
 	Normal Lane = iota
-	Urgent      // revocations: drained first, never crowded out by publications
+	Urgent      // for revocations; drained first, and has its own capacity
 )
 
-// What one block takes from the pool.
+// These constants limit what one block takes from the pool.
 const (
-	blockBytes = ledger.MaxSubmission // one must fit; the rest, 32 KiB, is for the header, and for the opening that the first block of a log brings
-	// A transaction may take the right to sign from any number behind it, which then leave no leaf. No more are in a
-	// block than may do that: else one that an honest leader made in good faith would have no effect.
+	// blockBytes fits the largest transaction. It leaves 32 KiB of a block for the header and, in the first block of a
+	// log, the opening.
+	blockBytes = ledger.MaxSubmission
+	// One transaction can remove the signing rights of all later ones in its block, which then produce no log entry. A
+	// block with more than ledger.MaxLeafless of those has no effect, so an honest leader never includes more
+	// transactions than that.
 	blockTxs = ledger.MaxLeafless
 )
 
@@ -31,26 +34,26 @@ const (
 // whole block, so the limits in bytes would allow a backlog of hours.
 const maxBacklog = 64 * contract.MaxBlockWork
 
-// PoolConfig bounds a Pool.
+// PoolConfig configures a Pool.
 type PoolConfig struct {
-	Bytes     int                                           // in all, per lane; default 64 MiB
-	Submitter int                                           // per submitter and lane; default 16 MiB
-	Classify  func(tx []byte) (submitter string, lane Lane) // required; cheap, total
+	Bytes     int                                           // capacity per lane; default 64 MiB
+	Submitter int                                           // bytes per submitter and lane; default 16 MiB
+	Classify  func(tx []byte) (submitter string, lane Lane) // required; must be fast and accept any input
 	Work      func(tx []byte) uint64                        // the contract work that a transaction declares; nil means none
 }
 
-// Pool holds transactions that wait for a block, bounded in bytes. Safe for concurrent use.
+// Pool holds the transactions that wait for a block. Its size in bytes is bounded. It is safe for concurrent use.
 //
 // Submitters share contract work by start-time fair queueing. Each lane has a clock that counts work. A transaction's
-// turn is the clock's value when it arrives, or the end of its submitter's waiting work if that is later. So a backlog of
-// calls delays only its own submitter, and transactions without work keep their order of arrival.
+// turn is the clock's value when it arrives, or the end of its submitter's waiting work if that is later. So a backlog
+// of calls delays only its own submitter, and transactions without work keep their order of arrival.
 type Pool struct {
 	cfg     PoolConfig
 	mu      sync.Mutex
 	lanes   [2]lane
-	held    map[[32]byte]bool // SHA-256 of what is held: the same bytes again are free
+	held    map[[32]byte]bool // SHA-256 of each pooled transaction, to ignore duplicates
 	yielded bool              // calls were left out of the last block in favour of revocations
-	wake    chan struct{}     // one token: something was added
+	wake    chan struct{}     // signals that a transaction was added
 }
 
 type lane struct {
@@ -86,12 +89,12 @@ func NewPool(cfg PoolConfig) *Pool {
 	return p
 }
 
-// Add takes a transaction, or answers ErrBusy or ErrTooLarge. What it holds already it takes again at no cost: sending
-// the same bytes once more is always safe.
+// Add adds a transaction, or returns ErrBusy or ErrTooLarge. Adding a transaction that is already in the pool does
+// nothing, so resubmitting is always safe.
 func (p *Pool) Add(tx []byte) error {
 	from, which := p.cfg.Classify(tx)
 	if len(tx) > min(p.cfg.Bytes, p.cfg.Submitter) {
-		return ErrTooLarge // however long one waits
+		return ErrTooLarge // it would not fit even into an empty pool
 	}
 	hash, work := sha256.Sum256(tx), uint64(0)
 	if p.cfg.Work != nil {
@@ -120,8 +123,8 @@ func (p *Pool) Add(tx []byte) error {
 	return nil
 }
 
-// Take waits for transactions and removes up to limit bytes and count of them, urgent ones first, each lane in
-// turn. Together they declare no more work than a block may. It returns nil when ctx ends.
+// Take waits for transactions, then removes and returns at most count of them with at most limit bytes. Urgent ones
+// come first. Together they declare no more contract work than a block allows. Take returns nil when ctx ends.
 func (p *Pool) Take(ctx context.Context, limit, count int) [][]byte {
 	for ctx.Err() == nil {
 		if txs := p.take(limit, count); len(txs) > 0 {
@@ -147,7 +150,7 @@ func (p *Pool) take(limit, count int) (out [][]byte) {
 		l := &p.lanes[which]
 		for len(l.txs) > 0 && len(out) < count && len(l.txs[0].tx) <= limit && l.txs[0].work <= work {
 			t := l.txs[0]
-			l.txs[0] = pooled{} // the array behind may live long
+			l.txs[0] = pooled{} // let the garbage collector free the transaction
 			l.txs = l.txs[1:]
 			delete(p.held, t.hash)
 			l.bytes -= len(t.tx)
@@ -167,7 +170,7 @@ func (p *Pool) take(limit, count int) (out [][]byte) {
 	return out
 }
 
-// Clear forgets everything.
+// Clear removes all transactions.
 func (p *Pool) Clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -177,7 +180,7 @@ func (p *Pool) Clear() {
 	}
 }
 
-// Bytes is what the pool holds.
+// Bytes returns the total size of the pooled transactions.
 func (p *Pool) Bytes() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

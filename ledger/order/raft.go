@@ -20,59 +20,64 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// RaftConfig configures the raft engine.
+// RaftConfig configures the Raft engine.
 type RaftConfig struct {
-	Dir     string   // the engine's own, on a real disk: its store maps its file into memory
+	Dir     string   // the engine's own directory; must be on a real disk, because the store uses mmap
 	Self    string   // this member's name
-	Members []string // names of the members that founded the channel, the same list in the same order everywhere
-	// Quorum is how many cosignatures make a block final; what is tolerated depends on it too. Default: a majority.
+	Members []string // names of the initial members, in the same order at every member
+	// Quorum is the number of cosignatures that make a block final. The number of tolerated faults depends on it. The
+	// default is a majority.
 	Quorum int
 
-	// Now says who the members are by what is final here, and how many cosignatures make a block final: the engine's
-	// configuration follows it. Default: Members and Quorum, for ever.
+	// Now returns the current members and quorum, according to the final state. The Raft configuration follows it. The
+	// default always returns Members and Quorum.
 	Now func() (names []string, quorum int)
-	// Known are the members of every set that this member has executed, oldest first; what a leader changes the
-	// configuration to is held against them. Default: Members alone.
+	// Known returns the members of every set that this node has executed, oldest first. A leader's configuration
+	// changes are checked against them. The default returns only Members.
 	Known func() [][]string
 
-	// Listen brings connections from members; each must say by Peer who authenticated it, and that is believed.
+	// Listen accepts connections from members. Each connection must have a Peer method that returns the name of the
+	// authenticated member. The engine trusts that name.
 	Listen net.Listener
-	// Dial connects to a member and has authenticated it.
+	// Dial returns an authenticated connection to a member.
 	Dial func(ctx context.Context, member string) (net.Conn, error)
-	// Forward hands a transaction to another member's Forwarded. Its errors are Submit's.
+	// Forward passes a transaction to another member's Raft.Forwarded. Submit returns its errors.
 	Forward func(ctx context.Context, member string, tx []byte) error
-	// Position asks another member for its Position. Required of several: no snapshot is taken that too few confirm.
-	// Danger: whoever answers here must be authenticated as that member.
+	// Position calls another member's Raft.Position, and must authenticate that member. It is required if there are
+	// several members, because a snapshot is installed only if enough of them confirm it.
 	Position func(ctx context.Context, member string, index uint64) (Position, error)
 
 	Pool   PoolConfig
 	Log    *slog.Logger
-	Failed func(error) // told once when the engine stops by itself; optional
+	Failed func(error) // called once if the engine stops because of an error; optional
 
-	// Shun says whose messages this member takes none of: who was proved dishonest must not lead. Optional; asked at
-	// every message.
+	// Shun, if set, reports whether to reject all messages from a member, to keep a provably dishonest member from
+	// leading. It is called for every message.
 	Shun func(member string) bool
 
-	// Outgoing led logs before this one when they were sealed: nothing proves that they kept those from going on, and
-	// they may do the same to this one. For 3,600 heartbeats this member does not follow them, nor vote for them,
-	// unless nobody leads: members may have seen different ones, and nothing makes them agree. Optional.
+	// Outgoing lists the members that led earlier logs when those were sealed. They may have stalled those logs,
+	// although there is no proof. For 3,600 heartbeats this member neither follows nor votes for them. It ends that
+	// early if no leader emerges, because the members' lists can differ. It is optional.
 	Outgoing []string
 
-	// Rejoin is the path, from Dir, of a file that says that this member's log was lost: it takes no part in elections
-	// until it has caught up, and the file is removed then.
+	// Rejoin is the path, relative to Dir, of a marker file that exists if this member has lost its Raft log. The
+	// member then stays out of elections until it has caught up, and removes the file.
 	Rejoin string
 
-	Heartbeat time.Duration // without one for this long a follower stands for election; default 1 s
-	Stuck     time.Duration // a leader whose block is not committed for this long hands leadership on; default 10 s
-	Snapshot  uint64        // log entries after which the log is cut; default 512. Twice as many stay for members that lag
+	Heartbeat time.Duration // a follower starts an election after this long without a heartbeat; default 1 s
+	Stuck     time.Duration // a leader steps down if its block is not committed in this time; default 10 s
+	// Snapshot is the number of entries after which the log is compacted. Twice as many are kept for lagging members.
+	// The default is 512.
+	Snapshot uint64
 
-	idle time.Duration // after which the library tells followers by itself what is committed; default its own. Tests have it never do so
+	commitTimeout time.Duration // the library's CommitTimeout, which tests raise; zero keeps the library's default
 }
 
-// Raft orders for several members by hashicorp/raft: it tolerates crashes of less than half of them. A dishonest
-// leader can halt it, and nothing worse: what is final is decided by cosignatures, never here.
+// Raft is the ordering engine for several members, based on hashicorp/raft. It tolerates crashes of fewer than half of
+// the members. A dishonest leader can halt it but can do nothing worse, because cosignatures, not Raft, decide what is
+// final.
 //
-// Server ids and addresses are member names; where a member listens is Dial's business.
+// Server ids and addresses are member names. RaftConfig.Dial resolves them.
 type Raft struct {
 	cfg       RaftConfig
 	pool      *Pool
@@ -80,39 +85,39 @@ type Raft struct {
 	store     *raftboltdb.BoltStore
 	logs      raft.LogStore
 	snapshots raft.SnapshotStore
-	places    places
+	history   logHistory
 	transport *transport
 	raft      *raft.Raft
 	notify    chan bool
-	ordered   chan struct{}   // one token: a block is committed and about to be delivered
+	ordered   chan struct{}   // signals that a block is committed and about to be delivered
 	ctx       context.Context // ends with Close
 	cancel    context.CancelFunc
 	leading   sync.WaitGroup
-	fetching  chan struct{} // one place: a Fetch runs
-	changing  sync.Mutex    // the configuration: one change at a time
+	fetching  chan struct{} // allows one Fetch at a time
+	changing  sync.Mutex    // allows one configuration change at a time
 
 	mu      sync.Mutex
 	head    Ref // newest delivered block
 	trouble error
-	later   bool        // the app got a block that only a newer build can execute
-	ended   raft.Future // of the library's shutdown, once that began
+	later   bool        // the app received a block that only a newer build can execute
+	ended   raft.Future // result of the library's first Shutdown call, or nil
 	started bool
 	stopped bool
 }
 
 const (
-	entryVersion = 1    // first byte of every raft entry; the block follows
-	maxEntries   = 8    // of at most a block each, in one message
-	cachedLogs   = 32   // of at most a block each
-	minTail      = 4096 // entries that are not committed, and stored all the same
-	electionFor  = 3    // heartbeats that a silent member keeps out of elections
-	deposedFor   = 10   // heartbeats that a deposed leader is not followed
-	outgoingFor  = 3600 // heartbeats that the last leader of a sealed log is not followed in the next
-	transferWait = 3e9  // for handing on leadership at Close
-	flushWait    = 10e9 // of one message on the network
+	entryVersion   = 1    // first byte of every Raft entry; the block follows
+	maxEntries     = 8    // entries per message, each at most one block
+	cachedLogs     = 32   // entries in the log cache
+	minTail        = 4096 // lower bound on the number of uncommitted entries that a follower accepts
+	electionFor    = 3    // heartbeats for which a silenced member stays out of elections
+	deposedFor     = 10   // heartbeats for which a deposed leader is ignored
+	outgoingFor    = 3600 // heartbeats for which the last leader of a sealed log is ignored
+	transferWait   = 3e9  // timeout in nanoseconds for transferring leadership in Close
+	messageTimeout = 10e9 // network timeout in nanoseconds for one message
 )
 
-// NewRaft returns an engine that is not started.
+// NewRaft returns a Raft engine. The caller must start it.
 func NewRaft(cfg RaftConfig) *Raft {
 	if cfg.Heartbeat == 0 {
 		cfg.Heartbeat = time.Second
@@ -133,7 +138,7 @@ func NewRaft(cfg RaftConfig) *Raft {
 
 var _ Orderer = (*Raft)(nil)
 
-// Start implements Orderer. A Raft starts once. It returns when the engine takes part, whether or not there is a
+// Start implements Orderer. It can be called only once. It returns as soon as the engine runs, without waiting for a
 // leader.
 func (r *Raft) Start(ctx context.Context, app App) error {
 	r.mu.Lock()
@@ -149,13 +154,13 @@ func (r *Raft) Start(ctx context.Context, app App) error {
 		return fmt.Errorf("starting raft: %w", err)
 	}
 	r.leading.Go(r.watch)
-	r.leading.Go(r.attend)
+	r.leading.Go(r.monitorFitness)
 	r.leading.Go(r.followMembers)
-	r.leading.Go(func() { r.keepTurns(r.ctx) })
+	r.leading.Go(func() { r.runRotation(r.ctx) })
 	return nil
 }
 
-// cancelUnlessStarted ends a Start that waits for peers.
+// cancelUnlessStarted interrupts a Start that is still waiting for peers.
 func (r *Raft) cancelUnlessStarted() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,8 +178,8 @@ func (r *Raft) start() error {
 	c.SnapshotInterval = 5 * r.cfg.Heartbeat
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = r.notify
-	if r.cfg.idle != 0 {
-		c.CommitTimeout = r.cfg.idle
+	if r.cfg.commitTimeout != 0 {
+		c.CommitTimeout = r.cfg.commitTimeout
 	}
 	c.Logger = newEngineLog(r.ctx, r.cfg.Log, time.Now)
 	var err error
@@ -195,9 +200,9 @@ func (r *Raft) start() error {
 	for _, m := range r.cfg.Members {
 		servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(m), Address: raft.ServerAddress(m)})
 	}
-	r.transport = newTransport(r.ctx, r.cfg, held(logs, r.snapshots), vet{founders: raft.EncodeConfiguration(servers), known: r.known, term: r.term, leader: r.leader,
-		applied: r.applied, tail: max(8*r.cfg.Snapshot, minTail), keeps: r.keeps, block: r.validate}, r.vetted, c.Logger)
-	r.transport.passOver(r.cfg.Outgoing)
+	r.transport = newTransport(r.ctx, r.cfg, hasEntry(logs, r.snapshots), vet{initial: raft.EncodeConfiguration(servers), known: r.known, term: r.term, leader: r.leader,
+		applied: r.applied, tail: max(8*r.cfg.Snapshot, minTail), checkFinalKept: r.checkFinalKept, block: r.validate}, r.vetSnapshot, c.Logger)
+	r.transport.exclude(r.cfg.Outgoing)
 	if err := r.mute(); err != nil {
 		return err
 	}
@@ -206,8 +211,8 @@ func (r *Raft) start() error {
 		return err
 	}
 	if !known && slices.Contains(r.cfg.Members, r.cfg.Self) {
-		// Who came later has the list from the log, like all that follows. Every founder bootstraps by the same list:
-		// they agree on it by genesis, not by asking.
+		// All initial members bootstrap with the same list, which comes from the genesis block. Members that join later
+		// get the configuration from the log.
 		if err := raft.BootstrapCluster(c, logs, r.store, r.snapshots, r.transport, servers); err != nil {
 			return err
 		}
@@ -222,9 +227,8 @@ func (r *Raft) start() error {
 	return nil
 }
 
-// openBolt opens the store of entries, terms and votes. What is in it is durable then: the library acknowledges entries
-// that it has without writing them again, and those of a process that ended before its last write was durable may be
-// there all the same.
+// openBolt opens and syncs the store for entries, terms and votes. The previous process may have left writes that are
+// not yet durable, and the library acknowledges stored entries without writing them again.
 func openBolt(dir string) (*raftboltdb.BoltStore, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"),
 		BoltOptions: &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
@@ -237,8 +241,8 @@ func openBolt(dir string) (*raftboltdb.BoltStore, error) {
 	return store, nil
 }
 
-// mute keeps a member that lost its log out of elections: its vote could elect a leader that lacks what it had helped
-// to commit. A crash after the file is gone finds the log that made it go.
+// mute keeps a member that lost its log out of elections. Its vote could elect a leader that lacks entries which this
+// member had helped to commit. The marker file is removed only after those entries are back on disk.
 func (r *Raft) mute() error {
 	if r.cfg.Rejoin == "" {
 		return nil
@@ -248,16 +252,16 @@ func (r *Raft) mute() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	r.transport.begun = func() {
+	r.transport.caughtUp = func() {
 		if err := os.Remove(marker); err != nil {
-			r.cfg.Log.Info("this member is back, but the mark stays until the next start", "err", err)
+			r.cfg.Log.Info("this member has recovered its log but cannot remove the recovery marker", "err", err)
 		}
 	}
 	r.transport.mute.Store(true)
 	return err
 }
 
-// Submit implements Orderer: the leader pools, everybody else hands the transaction to the leader.
+// Submit implements Orderer. The leader adds the transaction to its pool, and a follower forwards it to the leader.
 func (r *Raft) Submit(ctx context.Context, tx []byte) error {
 	if len(tx) > ledger.MaxSubmission {
 		return ErrTooLarge
@@ -276,15 +280,15 @@ func (r *Raft) Submit(ctx context.Context, tx []byte) error {
 	return r.cfg.Forward(ctx, string(leader), tx)
 }
 
-// Forwarded takes a transaction from a member that takes this one for the leader; ErrBusy when it is not. The caller
-// has checked the transaction as if a user had submitted it.
+// Forwarded accepts a transaction that another member forwarded. It returns ErrBusy if this member is not the leader.
+// The caller must have checked the transaction as if a user had submitted it.
 func (r *Raft) Forwarded(tx []byte) error {
 	engine, err := r.running()
 	if err != nil {
 		return err
 	}
 	if _, leader := engine.LeaderWithID(); string(leader) != r.cfg.Self {
-		return fmt.Errorf("this member does not lead: %w", ErrBusy)
+		return fmt.Errorf("this member is not the leader: %w", ErrBusy)
 	}
 	return r.pool.Add(tx)
 }
@@ -317,7 +321,7 @@ func (r *Raft) Status() Status {
 	switch {
 	case !s.Healthy:
 	case r.transport.mute.Load():
-		s.Healthy, s.Trouble = false, "this member lost its log and does not have it back yet: it takes no part in elections"
+		s.Healthy, s.Trouble = false, "this member is recovering its Raft log and stays out of elections until it has caught up"
 	case leader == "":
 		s.Healthy, s.Trouble = false, "no leader"
 	}
@@ -335,19 +339,19 @@ func (r *Raft) fail(err error) {
 	if !first {
 		return
 	}
-	r.cfg.Log.Error("the orderer stops", "err", err)
+	r.cfg.Log.Error("the orderer has failed and is stopping", "err", err)
 	if engine != nil {
-		r.shutdown(engine) // does not wait: this may run on one of its goroutines
+		r.shutdown(engine) // do not wait, because this may run on one of the library's goroutines
 	}
 	if r.cfg.Failed != nil {
 		r.cfg.Failed(err)
 	}
 }
 
-// Close implements Orderer. A leader hands leadership on first, so that the others need no election.
+// Close implements Orderer. A leader first transfers its leadership, so that the others need not wait for a timeout.
 func (r *Raft) Close() error { return r.end(true) }
 
-// Retire is Close where nobody needs a leader any more: the log is sealed.
+// Retire is like Close but does not transfer leadership. Use it when the log is sealed.
 func (r *Raft) Retire() error { return r.end(false) }
 
 func (r *Raft) end(handOn bool) error {
@@ -384,8 +388,8 @@ func (r *Raft) end(handOn bool) error {
 	return errors.Join(errs...)
 }
 
-// shutdown has the library end. The future of the first call is the one that waits for its goroutines, and they use the
-// store.
+// shutdown shuts the library down and returns the future of the first such call. Only that future waits for the
+// library's goroutines, which use the store.
 func (r *Raft) shutdown(engine *raft.Raft) raft.Future {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -395,16 +399,16 @@ func (r *Raft) shutdown(engine *raft.Raft) raft.Future {
 	return r.ended
 }
 
-// HandOver makes another member lead, if this one does and another can.
+// HandOver transfers leadership to another member, if this member leads and another is eligible.
 func (r *Raft) HandOver() {
 	if engine, err := r.running(); err == nil {
 		r.handOver(engine)
 	}
 }
 
-// Depose has this member follow the present leader no more, nor vote for it, for a few elections' time, and returns who
-// that is; empty when nobody leads, or this member does. A majority that does so elects another; fewer only go without,
-// for as long.
+// Depose makes this member ignore the current leader for ten heartbeats, and returns the leader's name. It returns ""
+// if there is no leader or this member leads. If a majority does the same, it elects another leader. A minority only
+// has no leader for that time.
 func (r *Raft) Depose() (leader string) {
 	engine, err := r.running()
 	if err != nil {
@@ -418,8 +422,8 @@ func (r *Raft) Depose() (leader string) {
 	return string(id)
 }
 
-// handOver names who is to lead: the library might ask one who is ignored. He would stand for election in vain, and be
-// in a later term then, where he takes no entries.
+// handOver transfers leadership to the most up-to-date voter that is not ignored. The library's own choice might be an
+// ignored member, which would lose the election and then reject entries because of its higher term.
 func (r *Raft) handOver(engine *raft.Raft) {
 	f := engine.GetConfiguration()
 	if engine.State() != raft.Leader || f.Error() != nil {
@@ -428,16 +432,16 @@ func (r *Raft) handOver(engine *raft.Raft) {
 	var to raft.Server
 	for _, s := range f.Configuration().Servers {
 		if s.Suffrage == raft.Voter && string(s.ID) != r.cfg.Self && !r.transport.ignores(string(s.ID)) &&
-			(to.ID == "" || r.transport.reached.up(string(s.ID)) > r.transport.reached.up(string(to.ID))) {
+			(to.ID == "" || r.transport.progress.get(string(s.ID)) > r.transport.progress.get(string(to.ID))) {
 			to = s
 		}
 	}
 	if to.ID != "" {
-		_ = engine.LeadershipTransferToServer(to.ID, to.Address).Error() // at worst they elect
+		_ = engine.LeadershipTransferToServer(to.ID, to.Address).Error() // if this fails, the members hold an election
 	}
 }
 
-// term is the library's; 0 before it is started.
+// term returns the current Raft term, or 0 before the engine has started.
 func (r *Raft) term() uint64 {
 	r.mu.Lock()
 	engine := r.raft
@@ -448,7 +452,7 @@ func (r *Raft) term() uint64 {
 	return engine.CurrentTerm()
 }
 
-// applied is the index up to which the library has applied the log; 0 while it does not run.
+// applied returns the index of the last applied entry, or 0 if the engine is not running.
 func (r *Raft) applied() uint64 {
 	engine, err := r.running()
 	if err != nil {
@@ -457,7 +461,7 @@ func (r *Raft) applied() uint64 {
 	return engine.AppliedIndex()
 }
 
-// leader is whom this member follows, or itself; empty when there is none.
+// leader returns the current leader as this member knows it, or "" if there is none.
 func (r *Raft) leader() string {
 	engine, err := r.running()
 	if err != nil {

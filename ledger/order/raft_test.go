@@ -41,10 +41,10 @@ func poll(ctx context.Context, holds func() bool) error {
 	return nil
 }
 
-// alone is raft of one member whose Start waits until it leads, as the suite expects of an engine.
-type alone struct{ *order.Raft }
+// isolateConfiguration is raft of one member whose Start waits until it leads, as the suite expects of an engine.
+type isolateConfiguration struct{ *order.Raft }
 
-func (a alone) Start(ctx context.Context, app order.App) error {
+func (a isolateConfiguration) Start(ctx context.Context, app order.App) error {
 	if err := a.Raft.Start(ctx, app); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func TestRaftAlone(t *testing.T) {
 		if dirs[fs] == "" {
 			dirs[fs] = t.TempDir()
 		}
-		return alone{order.NewRaft(order.RaftConfig{Dir: dirs[fs], Self: "ca-a", Members: []string{"ca-a"}, Pool: pool,
+		return isolateConfiguration{order.NewRaft(order.RaftConfig{Dir: dirs[fs], Self: "ca-a", Members: []string{"ca-a"}, Pool: pool,
 			Log: slog.New(slog.DiscardHandler), Heartbeat: heartbeat})}
 	})
 }
@@ -75,7 +75,7 @@ func TestRaftCloseEarly(t *testing.T) {
 	app.Lag = 3
 	raw, id := ordertest.Tx(cons, 1)
 	for round := range 20 {
-		e := alone{order.NewRaft(order.RaftConfig{Dir: dir, Self: "ca-a", Members: []string{"ca-a"}, Log: slog.New(slog.DiscardHandler),
+		e := isolateConfiguration{order.NewRaft(order.RaftConfig{Dir: dir, Self: "ca-a", Members: []string{"ca-a"}, Log: slog.New(slog.DiscardHandler),
 			Heartbeat: heartbeat, Pool: order.PoolConfig{Classify: func([]byte) (string, order.Lane) { return "", order.Normal }}})}
 		begun := make(chan struct{})
 		held := sync.OnceFunc(func() { close(begun) })
@@ -227,7 +227,7 @@ type trio struct {
 	nonce    uint64
 	leaving  []string                   // Outgoing, at whoever is started
 	patience time.Duration              // without a leader's sign before an election, of whoever is started
-	idle     time.Duration              // after which a leader that has nothing to say says what is committed; 0: the library's
+	nopFSM   time.Duration              // after which a leader that has nothing to say says what is committed; 0: the library's
 	sets     atomic.Pointer[[][]string] // of members, that all have executed and final; nil: the first alone
 }
 
@@ -284,7 +284,7 @@ func (c *trio) start(names ...string) {
 			},
 			Known: c.known, Now: func() ([]string, int) { sets := c.known(); return sets[len(sets)-1], 2 },
 			Pool: pool, Log: slog.New(slog.DiscardHandler), Heartbeat: c.patience, Stuck: 5 * heartbeat, Snapshot: c.entries, Outgoing: c.leaving}
-		order.TellIdle(&cfg, c.idle)
+		order.TellIdle(&cfg, c.nopFSM)
 		e := order.NewRaft(cfg)
 		c.mu.Lock()
 		c.engines[name] = e

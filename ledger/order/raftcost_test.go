@@ -17,7 +17,7 @@ func TestInVain(t *testing.T) {
 	defer tr.Close()
 	send := func(term uint64) (passed bool, blocks int) {
 		read = 0
-		passed = tr.honest("b", raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("b"), Addr: []byte("b")}, Term: term,
+		passed = tr.admit("b", raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("b"), Addr: []byte("b")}, Term: term,
 			Entries: []*raft.Log{{Index: 1, Term: term, Type: raft.LogCommand}}}})
 		return passed, read
 	}
@@ -36,7 +36,7 @@ func TestInVain(t *testing.T) {
 // transportOf is the transport of a, in term 5, which b leads.
 func transportOf(t *testing.T, block func(uint64, []byte) error) *transport {
 	v := vet{known: func() [][]string { return sets("abc") }, term: func() uint64 { return 5 }, leader: func() string { return "b" }, applied: func() uint64 { return 0 }, tail: minTail,
-		keeps: func(string, []*raft.Log) error { return nil }, block: block}
+		checkFinalKept: func(string, []*raft.Log) error { return nil }, block: block}
 	return newTransport(t.Context(), RaftConfig{Self: "a", Log: slog.New(slog.DiscardHandler)}, func(uint64, uint64) bool { return false }, v,
 		func(string, *raft.InstallSnapshotRequest, []byte) error { return nil }, hclog.NewNullLogger())
 }
@@ -48,7 +48,7 @@ func TestVotesOfWhoIsIgnored(t *testing.T) {
 	defer tr.Close()
 	tr.depose("b", time.Minute)
 	for answered, want := range map[uint64]error{5: nil, 6: errDeposed} {
-		if err := tr.believe("b", nil, 5, &answered); err != want {
+		if err := tr.checkResponse("b", nil, 5, &answered); err != want {
 			t.Errorf("asked in term 5, answered in %d: %v", answered, err)
 		}
 	}

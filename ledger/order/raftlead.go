@@ -10,7 +10,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// watch leads while this member is the leader. The library waits until its word is taken, so nothing here may block it.
+// watch runs lead whenever this member is the leader. The library blocks until its notification is received, so watch
+// must never block elsewhere.
 func (r *Raft) watch() {
 	end := func() {}
 	defer func() { end() }()
@@ -20,11 +21,11 @@ func (r *Raft) watch() {
 			end()
 			end = func() {}
 			if !leader {
-				r.pool.Clear() // it was promised to nobody, and its submitters send it to the new leader
+				r.pool.Clear() // submitters resend these transactions to the new leader
 			} else {
 				ctx, cancel := context.WithCancel(r.ctx)
 				end = cancel
-				r.transport.reign.Store(&ctx)
+				r.transport.leadership.Store(&ctx)
 				r.leading.Go(func() { r.lead(ctx) })
 			}
 		case <-r.ctx.Done():
@@ -33,9 +34,9 @@ func (r *Raft) watch() {
 	}
 }
 
-// attend keeps this member out of leadership while the app says that it is of no use there. It goes on voting and
-// storing what others lead.
-func (r *Raft) attend() {
+// monitorFitness keeps this member from leading while App.Fit returns an error. The member still votes and stores
+// entries.
+func (r *Raft) monitorFitness() {
 	every := time.NewTicker(r.cfg.Heartbeat)
 	defer every.Stop()
 	fit := true
@@ -51,10 +52,10 @@ func (r *Raft) attend() {
 			continue
 		}
 		if r.ctx.Err() == nil && fit {
-			r.cfg.Log.Warn("this member keeps out of leadership", "err", err)
+			r.cfg.Log.Warn("this member is not fit to be the leader", "err", err)
 		}
 		fit = false
-		r.transport.silence(electionFor*r.cfg.Heartbeat + r.cfg.Stuck) // as long as the next question may take
+		r.transport.silence(electionFor*r.cfg.Heartbeat + r.cfg.Stuck) // long enough to cover the next call of Fit
 	}
 }
 
@@ -64,16 +65,16 @@ func (r *Raft) fit() error {
 	return r.app.Fit(ctx)
 }
 
-// lead proposes one block at a time in one term.
+// lead proposes one block at a time during one term.
 //
-// A header names its term as its view, and one header is signed for a height and view. The term is read before and
-// after a barrier that succeeds: it is then a term in which this member led, and not one for which it only stands.
-// Whatever happens to a block that was signed, this term signs none in its place: the loop ends, and the term with it.
+// A header's view is its Raft term, and the member signs only one header per height and view. lead reads the term
+// before and after a successful barrier, which shows that this member is the leader of that term and not only a
+// candidate. If a signed block fails for any reason, the member gives up the term instead of signing a replacement.
 func (r *Raft) lead(ctx context.Context) {
 	term := r.raft.CurrentTerm()
-	err := r.answer(ctx, r.raft.Barrier(r.cfg.Stuck))
+	err := r.await(ctx, r.raft.Barrier(r.cfg.Stuck))
 	if err == nil && r.raft.CurrentTerm() != term {
-		return // its own leading has its own word from the library
+		return // the library sends a separate notification for the new term
 	}
 	for err == nil {
 		txs := r.pool.Take(ctx, blockBytes, blockTxs)
@@ -83,14 +84,14 @@ func (r *Raft) lead(ctx context.Context) {
 		err = r.propose(ctx, term, txs)
 	}
 	if ctx.Err() == nil {
-		r.cfg.Log.Warn("this member gives up leadership", "term", term, "err", err)
+		r.cfg.Log.Warn("this member is stepping down as leader", "term", term, "err", err)
 		r.resign(ctx)
 	}
 }
 
-// resign keeps silent until this member leads no more, and then for long enough to elect another. A library that hangs
-// over its disk does not notice, and goes on sending heartbeats: whoever had elected nobody by then would follow it for
-// ever.
+// resign stops sending Raft requests until this member is no longer the leader, and then long enough for the others to
+// elect a new one. If the library is blocked on a hung disk, it would otherwise keep sending heartbeats, and followers
+// would never replace it.
 func (r *Raft) resign(ctx context.Context) {
 	again := time.NewTicker(r.cfg.Heartbeat)
 	defer again.Stop()
@@ -104,14 +105,15 @@ func (r *Raft) resign(ctx context.Context) {
 	}
 }
 
-// propose has one block made of transactions, if one can be, and ordered.
+// propose assembles a block from txs and commits it. It does nothing if no transaction is left.
 func (r *Raft) propose(ctx context.Context, term uint64, txs [][]byte) error {
-	block, ref, err := r.app.Assemble(ctx, r.newest(), term, txs) // what was delivered last may have been final by then, and passed over
+	// Not r.delivered, which skips blocks that were already final.
+	block, ref, err := r.app.Assemble(ctx, r.newest(), term, txs)
 	if errors.Is(err, ErrNothing) {
 		return nil
 	}
 	if err == nil {
-		err = r.parted(ctx) // not before: a block that is delivered is executed when the next one is assembled
+		err = r.awaitRemovals(ctx) // after Assemble, which waits until the previous block is executed
 	}
 	if err == nil {
 		err = r.commit(ctx, block)
@@ -122,9 +124,10 @@ func (r *Raft) propose(ctx context.Context, term uint64, txs [][]byte) error {
 	return err
 }
 
-// commit has a block ordered and delivered here. A library that does not even take it is waiting for a disk.
+// commit replicates a block and waits until it is delivered here. It fails after RaftConfig.Stuck. The library also
+// times out if a hung disk keeps it from accepting the entry.
 func (r *Raft) commit(ctx context.Context, block []byte) error {
-	done := answered(r.raft.Apply(append([]byte{entryVersion}, block...), r.cfg.Stuck))
+	done := futureResult(r.raft.Apply(append([]byte{entryVersion}, block...), r.cfg.Stuck))
 	stuck := time.NewTimer(r.cfg.Stuck)
 	defer stuck.Stop()
 	for {
@@ -132,40 +135,41 @@ func (r *Raft) commit(ctx context.Context, block []byte) error {
 		case err := <-done:
 			select {
 			case <-r.ordered:
-				r.tell()
+				r.announceCommit()
 			default:
 			}
 			return err
 		case <-r.ordered:
-			r.tell() // followers need not wait until it is executed here
+			r.announceCommit() // followers need not wait for the execution here
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-stuck.C:
-			return errors.New("too few members take its blocks")
+			return errors.New("too few members have acknowledged the block")
 		}
 	}
 }
 
-// tell has followers learn that a block is committed: they do with the next entry, or else when the idle timer ends.
-// There may be no other block before they have voted for this one.
-func (r *Raft) tell() {
+// announceCommit appends a barrier so that followers learn at once that a block is committed. Otherwise they would
+// learn it only with the next entry or after the commit timeout, and the next block may have to wait for their votes on
+// this one.
+func (r *Raft) announceCommit() {
 	r.raft.Barrier(r.cfg.Stuck)
 }
 
-// answered is a future's error, once it has one. The library forgets the futures its state machine still holds when it
-// shuts down: nobody may wait for one alone.
-func answered(f raft.Future) <-chan error {
+// futureResult returns a channel that receives the future's error. At shutdown the library never completes futures that
+// are queued for the state machine, so callers must also select on a context.
+func futureResult(f raft.Future) <-chan error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	return done
 }
 
-// answer waits for a future for as long as this member leads or runs, and no longer than a leader may be stuck.
-func (r *Raft) answer(ctx context.Context, f raft.Future) error {
+// await waits for a future until ctx ends, and for at most RaftConfig.Stuck.
+func (r *Raft) await(ctx context.Context, f raft.Future) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Stuck)
 	defer cancel()
 	select {
-	case err := <-answered(f):
+	case err := <-futureResult(f):
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -178,8 +182,7 @@ func (r *Raft) delivered() Ref {
 	return r.head
 }
 
-// newest is the newest block that is delivered here, or final by other ways: then it may be later than what the log led
-// to.
+// newest returns the last delivered block, or the app's final block if catching up has made that newer.
 func (r *Raft) newest() Ref {
 	head, last := r.delivered(), r.app.Last().Ref
 	if last.Height > head.Height {
@@ -188,30 +191,30 @@ func (r *Raft) newest() Ref {
 	return head
 }
 
-// fsm hands the app what is committed.
+// fsm delivers committed entries to the app.
 type fsm struct{ r *Raft }
 
 var _ raft.ConfigurationStore = fsm{}
 
 // Apply implements raft.FSM.
 func (f fsm) Apply(l *raft.Log) any {
-	defer func() { f.r.places.applied(place{l.Index, l.Term, f.r.newest()}) }()
+	defer func() { f.r.history.applied(appliedAt{l.Index, l.Term, f.r.newest()}) }()
 	block, err := entryBlock(l.Data)
 	if err != nil {
-		return nil // a majority of members stored what this one would not have: no effect, the same everywhere
+		return nil // an invalid entry that a majority stored has no effect at any member
 	}
 	h, hash, err := ledger.BlockHeader(block)
 	if err != nil || h.View != l.Term {
-		return nil // the same
+		return nil // likewise
 	}
 	return f.r.deliver(Ordered{Ref: Ref{Height: h.Height, Hash: hash, View: l.Term}, Index: l.Index, Block: block})
 }
 
-// StoreConfiguration implements raft.ConfigurationStore. It has nothing to do: configurations are noted when they are
-// stored. But without it the log would not be cut up to one.
+// StoreConfiguration implements raft.ConfigurationStore. It does nothing, because checkedLogs records configurations.
+// Without this method, the library would not compact the log up to a configuration entry.
 func (fsm) StoreConfiguration(uint64, raft.Configuration) {}
 
-// deliver passes on a block that is not final here. Runs on the library's apply goroutine only.
+// deliver passes a block to the app unless it is already final. It runs only on the library's apply goroutine.
 func (r *Raft) deliver(o Ordered) error {
 	r.mu.Lock()
 	trouble := r.trouble
@@ -224,7 +227,7 @@ func (r *Raft) deliver(o Ordered) error {
 	}
 	select {
 	case r.ordered <- struct{}{}:
-	default: // nobody leads here, or the leader knows
+	default: // this member is not the leader, or a signal is already pending
 	}
 	_, err := r.app.Deliver(r.ctx, o)
 	if errors.Is(err, ErrNoEffect) {

@@ -45,7 +45,7 @@ func TestRaftHandsOn(t *testing.T) {
 // them. The library would tell them by itself, here after an hour.
 func TestRaftIdle(t *testing.T) {
 	c := newTrio(t, 0)
-	c.idle = time.Hour
+	c.nopFSM = time.Hour
 	soon, cancel := context.WithTimeout(c.ctx, 40*time.Second)
 	defer cancel()
 	var txs [][]byte

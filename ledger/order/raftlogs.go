@@ -9,8 +9,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// checkedLogs has the app check every block before this member stores it, as leader here and as follower in vet: what
-// is not stored is not acknowledged, so it commits only where enough members accept it.
+// checkedLogs is a log store that validates the leader's own blocks before storing them. Followers validate blocks in
+// vet. A member acknowledges only what it stores, so a block commits only if a majority accepts it.
 type checkedLogs struct {
 	raft.LogStore
 	r *Raft
@@ -19,10 +19,11 @@ type checkedLogs struct {
 // StoreLog implements raft.LogStore.
 func (c checkedLogs) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
-// GetLog implements raft.LogStore. At its start the library reads all that is behind its snapshot.
+// GetLog implements raft.LogStore. At startup the library reads every entry after its snapshot.
 //
-// A noop is read as a barrier, which has no more effect. But the library cuts the log up to the newest entry that its
-// state machine was given, and gives it no noop: a leader that sends nothing else would fill the disk.
+// A no-op entry is returned as a barrier, which also has no effect. The library compacts only up to the last entry that
+// it passed to the state machine, and never passes no-ops. A leader that sent only no-ops could otherwise fill the
+// disk.
 func (c checkedLogs) GetLog(index uint64, l *raft.Log) error {
 	err := c.LogStore.GetLog(index, l)
 	if err != nil {
@@ -35,13 +36,13 @@ func (c checkedLogs) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// configured notes a configuration that is in the log.
+// configured records l if it is a configuration entry.
 func (c checkedLogs) configured(l *raft.Log) {
 	if l.Type != raft.LogConfiguration {
 		return
 	}
 	if servers, err := configuration(l.Data); err == nil {
-		c.r.places.configure(l.Index, servers)
+		c.r.history.configure(l.Index, servers)
 	}
 }
 
@@ -57,21 +58,21 @@ func (c checkedLogs) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	if err := c.LogStore.StoreLogs(logs); err != nil {
-		// The library would go on and try again for ever: a member whose disk is full would look well.
+		// The library would retry forever, and a member with a full disk would appear healthy.
 		err = fmt.Errorf("storing entries of the orderer's log: %w", err)
 		c.r.fail(err)
 		return err
 	}
 	for i, l := range logs {
 		if i == 0 {
-			c.r.places.replaced(l.Index)
+			c.r.history.replaced(l.Index)
 		}
 		c.configured(l)
 	}
 	return nil
 }
 
-// validate has the app check the block in an entry's data.
+// validate asks the app to check the block in an entry's data.
 func (r *Raft) validate(term uint64, data []byte) error {
 	block, err := entryBlock(data)
 	if err != nil {
@@ -80,7 +81,7 @@ func (r *Raft) validate(term uint64, data []byte) error {
 	return r.app.Validate(r.ctx, term, block)
 }
 
-// leads is true on the library's main goroutine while it stores what it proposes itself.
+// leads reports whether this member is the leader. In StoreLogs, that means that the entries are its own.
 func (r *Raft) leads() bool {
 	r.mu.Lock()
 	engine := r.raft
@@ -90,7 +91,7 @@ func (r *Raft) leads() bool {
 
 func entryBlock(data []byte) ([]byte, error) {
 	if len(data) < 1 || data[0] != entryVersion || len(data) > 1+ledger.MaxBlock {
-		return nil, errors.New("no block of this version and size")
+		return nil, errors.New("the entry has an unsupported version or size")
 	}
 	return data[1:], nil
 }

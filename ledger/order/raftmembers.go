@@ -10,15 +10,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The engine's configuration follows the member sets, and never leads them: the leader changes it, one member at a
-// time, once a set is in force by what is final; every member holds what the leader changes it to against the sets that
-// it has executed itself. Who comes is sent the log first, and votes when it has it.
+// The Raft configuration follows the ledger's member sets. Once a set is active in the final state, the leader changes
+// the configuration one member at a time. Each follower checks those changes against the sets that it has executed. A
+// new member first receives the log as a non-voter, and becomes a voter when it has caught up.
 
-// memberSteps is how many member sets in a row a configuration may be between: they may change faster than the engine
-// does.
+// memberSteps is the number of consecutive member sets that one configuration may mix. Member sets can change faster
+// than the configuration follows.
 const memberSteps = 4
 
-// now is who the members are, and how many cosignatures make a block final.
+// now returns the current members and the number of cosignatures that make a block final.
 func (r *Raft) now() (names []string, quorum int) {
 	if r.cfg.Now != nil {
 		return r.cfg.Now()
@@ -26,7 +26,7 @@ func (r *Raft) now() (names []string, quorum int) {
 	return r.cfg.Members, r.cfg.Quorum
 }
 
-// known are the names of the member sets that this member has executed, oldest first.
+// known returns the members of each set that this member has executed, oldest first.
 func (r *Raft) known() [][]string {
 	if r.cfg.Known != nil {
 		return r.cfg.Known()
@@ -34,18 +34,19 @@ func (r *Raft) known() [][]string {
 	return [][]string{r.cfg.Members}
 }
 
-// configuration decodes a configuration that a peer sent; the library panics over one that does not decode.
+// configuration decodes a configuration from a peer. It recovers from the library's panic on invalid input.
 func configuration(data []byte) (c raft.Configuration, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = unlikely("a configuration that does not decode")
+			err = invalidMessage("a configuration that does not decode")
 		}
 	}()
 	return raft.DecodeConfiguration(data), nil
 }
 
-// fits demands that a configuration is that of a member set, or on the way from one to another that follows.
-func fits(data []byte, known [][]string) error {
+// checkConfiguration returns an error unless the encoded configuration matches a known member set or is a step between
+// consecutive known sets.
+func checkConfiguration(data []byte, known [][]string) error {
 	c, err := configuration(data)
 	if err != nil {
 		return err
@@ -53,7 +54,7 @@ func fits(data []byte, known [][]string) error {
 	voters, all := map[string]bool{}, map[string]bool{}
 	for _, s := range c.Servers {
 		if string(s.ID) != string(s.Address) || all[string(s.ID)] || s.Suffrage != raft.Voter && s.Suffrage != raft.Nonvoter {
-			return unlikely("a configuration with %q at %q", s.ID, s.Address)
+			return invalidMessage("a configuration with %q at %q", s.ID, s.Address)
 		}
 		all[string(s.ID)], voters[string(s.ID)] = true, s.Suffrage == raft.Voter
 	}
@@ -73,12 +74,12 @@ func fits(data []byte, known [][]string) error {
 			}
 		}
 	}
-	return fmt.Errorf("%w: a configuration of no member set that is known here", errMessage)
+	return fmt.Errorf("%w: a configuration that matches no known member set", errMessage)
 }
 
-// alone cuts what is sent so that a configuration goes by itself, after all that is before it: a follower that has not
-// executed the block that it follows from refuses it, and must not refuse that block with it.
-func alone(entries []*raft.Log) []*raft.Log {
+// isolateConfiguration truncates a batch so that a configuration entry is sent in a message of its own. A follower
+// rejects a configuration until it has executed the block that caused it, and must not reject that block along with it.
+func isolateConfiguration(entries []*raft.Log) []*raft.Log {
 	for i, e := range entries {
 		if e.Type == raft.LogConfiguration && e.Index > 1 {
 			return entries[:max(i, 1)]
@@ -87,13 +88,13 @@ func alone(entries []*raft.Log) []*raft.Log {
 	return entries
 }
 
-// reached remembers up to which index of the log peers have it.
-type reached struct {
+// progress records the highest log index that each peer has acknowledged.
+type progress struct {
 	mu sync.Mutex
 	of map[string]uint64
 }
 
-func (x *reached) note(peer string, index uint64) {
+func (x *progress) note(peer string, index uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.of == nil {
@@ -102,13 +103,13 @@ func (x *reached) note(peer string, index uint64) {
 	x.of[peer] = index
 }
 
-func (x *reached) up(peer string) uint64 {
+func (x *progress) get(peer string) uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.of[peer]
 }
 
-// followMembers has the configuration follow while this member leads.
+// followMembers updates the Raft configuration to the current member set while this member leads.
 func (r *Raft) followMembers() {
 	every := time.NewTicker(r.cfg.Heartbeat)
 	defer every.Stop()
@@ -120,16 +121,17 @@ func (r *Raft) followMembers() {
 		}
 		if engine, err := r.running(); err == nil && engine.State() == raft.Leader {
 			if err := r.step(engine); err != nil && r.ctx.Err() == nil {
-				r.cfg.Log.Warn("the engine's members do not follow the member set yet", "err", err)
+				r.cfg.Log.Warn("cannot update the Raft configuration to the member set yet", "err", err)
 			}
 		}
 	}
 }
 
-// parted waits until nobody is in the configuration whom a block that is delivered here removed: the library would send
-// him what is proposed next, which is not his to see. The configuration follows once that block is final; until then
-// nobody would cosign what comes above it either. Who was removed itself does not wait: the app has no block of its.
-func (r *Raft) parted(ctx context.Context) error {
+// awaitRemovals waits until the configuration contains no member that a delivered block has removed. Otherwise the
+// library would send that member the next block, which it may not see. The configuration changes once the removing
+// block is final, and no later block could be cosigned before then anyway. A leader that was itself removed does not
+// wait, because its app assembles no more blocks.
+func (r *Raft) awaitRemovals(ctx context.Context) error {
 	again := time.NewTicker(r.cfg.Heartbeat / 10)
 	defer again.Stop()
 	for {
@@ -142,7 +144,7 @@ func (r *Raft) parted(ctx context.Context) error {
 		if !left || !slices.Contains(newest, r.cfg.Self) {
 			return nil
 		}
-		_ = r.step(r.raft) // followMembers says what is wrong
+		_ = r.step(r.raft) // followMembers logs any error
 		select {
 		case <-again.C:
 		case <-ctx.Done():
@@ -151,32 +153,33 @@ func (r *Raft) parted(ctx context.Context) error {
 	}
 }
 
-// step makes the next change of the configuration, if there is one to make.
+// step makes the next configuration change, if one is needed.
 func (r *Raft) step(engine *raft.Raft) error {
 	r.changing.Lock()
 	defer r.changing.Unlock()
 	names, _ := r.now()
 	if !slices.Contains(names, r.cfg.Self) {
-		r.handOver(engine) // another member takes this one out
+		r.handOver(engine) // the next leader removes this member
 		return nil
 	}
 	f := engine.GetConfiguration()
 	if err := f.Error(); err != nil {
 		return err
 	}
-	change := next(f.Configuration().Servers, names, func(name string) bool { return r.transport.reached.up(name)+2*maxEntries >= engine.AppliedIndex() })
+	change := next(f.Configuration().Servers, names, func(name string) bool { return r.transport.progress.get(name)+2*maxEntries >= engine.AppliedIndex() })
 	if change == nil {
 		return nil
 	}
-	// What is stored behind this barrier is sent with word that all before it is committed: who gets the change can
-	// have executed what it follows.
-	if err := r.answer(r.ctx, engine.Barrier(r.cfg.Stuck)); err != nil {
+	// Entries after this barrier are sent with a commit index that covers all earlier entries. A follower can then
+	// execute the membership change before it checks the configuration.
+	if err := r.await(r.ctx, engine.Barrier(r.cfg.Stuck)); err != nil {
 		return err
 	}
-	return r.answer(r.ctx, change(engine, r.cfg.Stuck))
+	return r.await(r.ctx, change(engine, r.cfg.Stuck))
 }
 
-// next is the change of the configuration that comes next: who is new is sent the log, who has it votes, who left goes.
+// next returns the next configuration change, or nil. It adds new members as non-voters, promotes them when they have
+// caught up, and then removes members that have left.
 func next(have []raft.Server, want []string, caughtUp func(name string) bool) func(*raft.Raft, time.Duration) raft.IndexFuture {
 	has := map[string]raft.ServerSuffrage{}
 	for _, s := range have {

@@ -49,7 +49,7 @@ func TestConfigurationFits(t *testing.T) {
 		{"ab", "", sets("abcd", "abcde", "bcde"), false},
 		{"", "", sets("abcd"), false},
 	} {
-		err := fits(raft.EncodeConfiguration(servers(x.voters, x.others)), x.known)
+		err := checkConfiguration(raft.EncodeConfiguration(servers(x.voters, x.others)), x.known)
 		if (err == nil) != x.good {
 			t.Errorf("%s+%s of %v: %v", x.voters, x.others, x.known, err)
 		}
@@ -59,11 +59,11 @@ func TestConfigurationFits(t *testing.T) {
 	elsewhere := servers("abcd", "")
 	elsewhere.Servers[3].Address = "a"
 	for _, c := range []raft.Configuration{twice, elsewhere} {
-		if fits(raft.EncodeConfiguration(c), sets("abcd")) == nil {
+		if checkConfiguration(raft.EncodeConfiguration(c), sets("abcd")) == nil {
 			t.Errorf("%v", c)
 		}
 	}
-	if fits([]byte("noise"), sets("abcd")) == nil {
+	if checkConfiguration([]byte("noise"), sets("abcd")) == nil {
 		t.Error("noise")
 	}
 }
@@ -106,7 +106,7 @@ func TestAlone(t *testing.T) {
 		{log(raft.LogConfiguration, raft.LogCommand), 1},
 		{nil, 0},
 	} {
-		if got := alone(x.in); len(got) != x.want {
+		if got := isolateConfiguration(x.in); len(got) != x.want {
 			t.Errorf("%d of %d, want %d", len(got), len(x.in), x.want)
 		}
 	}

@@ -6,44 +6,47 @@ import (
 	"io"
 )
 
-// messageReader passes on what a peer says, as long as it has the form of what the library itself sends. The library
-// decodes a message before anybody can judge it: an entry of one byte takes a hundred in memory, and for a time it
-// makes as much room as is announced. What is within the bounds of a message could fill the memory.
+// messageReader passes a peer's bytes through as long as they have the structure of the Raft library's messages. The
+// library decodes a message before anything can check it. A one-byte entry takes a hundred bytes of memory, and the
+// decoder allocates any announced length for a timestamp. A message within the size limit could therefore exhaust
+// memory.
 //
-// The form of a question is a byte for the kind and a map of msgpack: names, each with a value that holds no others,
-// but for Entries, an array of such maps. Behind a snapshot's come its bytes, as many as its Size says. That of an
-// answer is an error, as a string, and such a map, or nothing. Nothing that the library reads otherwise may pass: it
-// would take for a message what was passed on as bytes, unseen.
+// A request is a kind byte and a MessagePack map. The map's values are scalars, except for Entries, which is an array
+// of such maps. An InstallSnapshot request is followed by Size bytes of data. A response is an error string followed by
+// such a map or nil.
+//
+// The reader must reject anything that the library would parse differently. Otherwise the library could decode
+// unchecked payload bytes as a message.
 type messageReader struct {
-	answers bool // else questions
+	answers bool // the stream carries responses, not requests
 
-	in   *bufio.Reader
-	head []byte // seen, to be passed on first; in room
-	room [1 + maxName]byte
-	pass uint64 // bytes to be passed on behind it as they are
-	left []int  // names and values to come: of the message, of its entries, of one of them
-	kind byte   // of the message
-	name string // of the value that comes next
-	told bool   // an answer's error has passed, the rest has not
-	size uint64 // of the snapshot behind the message
+	in         *bufio.Reader
+	head       []byte // checked bytes to return first; backed by room
+	room       [1 + maxName]byte
+	pass       uint64 // number of payload bytes to return unchecked after head
+	left       []int  // items left at each nesting level: message, entries, entry
+	kind       byte   // kind of the current request
+	name       string // field name of the next value
+	inResponse bool   // a response's error string has been read, but not its body
+	size       uint64 // size of the snapshot that follows the message
 }
 
-// formal is a connection on which nothing has another form.
-type formal struct {
+// checkedConn is a connection whose incoming bytes pass through a messageReader.
+type checkedConn struct {
 	*bounded
 	messages *messageReader
 }
 
-func (c formal) Read(p []byte) (int, error) { return c.messages.Read(p) }
+func (c checkedConn) Read(p []byte) (int, error) { return c.messages.Read(p) }
 
 const (
-	maxFields = 16 // of a message, or of an entry; the library's have 11 at most
-	maxName   = 31 // bytes of a field's name
-	maxMoment = 31 // bytes of a time; the library's have 16 at most
+	maxFields    = 16 // fields per message or entry; the library uses at most 11
+	maxName      = 31 // bytes in a field name
+	maxTimestamp = 31 // bytes in a timestamp; the library uses at most 16
 
 	msgpackNil = 0xc0
 
-	installSnapshot = 2 // the library's kind of the one message that bytes follow
+	installSnapshot = 2 // the library's kind byte for InstallSnapshot
 )
 
 func newMessageReader(in io.Reader, answers bool) *messageReader {
@@ -67,7 +70,7 @@ func (m *messageReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// next sees what comes next: the beginning of a message, one name or value of it, or the bytes behind it.
+// next checks the next item: the start of a message, a field name, a value, or the snapshot data.
 func (m *messageReader) next() error {
 	m.head = m.room[:0]
 	for len(m.left) > 0 && m.left[len(m.left)-1] == 0 {
@@ -93,14 +96,14 @@ func (m *messageReader) next() error {
 	return m.value(level == 0 && !m.answers && m.kind == installSnapshot && m.name == "Size")
 }
 
-// begin takes what stands before the fields.
+// begin reads the start of a message, up to its first field.
 func (m *messageReader) begin() error {
-	if m.answers && !m.told {
-		m.told, m.name = true, ""
+	if m.answers && !m.inResponse {
+		m.inResponse, m.name = true, ""
 		return m.value(false)
 	}
 	if m.answers {
-		m.told = false
+		m.inResponse = false
 		if next, err := m.in.Peek(1); err != nil || next[0] == msgpackNil {
 			return m.take(1)
 		}
@@ -114,7 +117,7 @@ func (m *messageReader) begin() error {
 	return err
 }
 
-// take adds the next bytes to the head.
+// take appends the next n bytes to m.head.
 func (m *messageReader) take(n int) error {
 	at := len(m.head)
 	m.head = m.head[:at+n]
@@ -122,7 +125,7 @@ func (m *messageReader) take(n int) error {
 	return err
 }
 
-// number takes the next bytes as a number.
+// number reads the next n bytes as a big-endian number.
 func (m *messageReader) number(n int) (uint64, error) {
 	if err := m.take(n); err != nil {
 		return 0, err
@@ -132,37 +135,37 @@ func (m *messageReader) number(n int) (uint64, error) {
 	return binary.BigEndian.Uint64(b[:]), nil
 }
 
-// fields begins a map.
+// fields reads a map header.
 func (m *messageReader) fields() error {
 	c, err := m.number(1)
 	n := c & 0x0f
 	if err == nil && c == 0xde {
 		n, err = m.number(2)
 	} else if err == nil && c&0xf0 != 0x80 {
-		return unlikely("a message with %#x for a map", c)
+		return invalidMessage("a message with %#x for a map", c)
 	}
 	if n > maxFields {
-		return unlikely("a message of %d fields", n)
+		return invalidMessage("a message of %d fields", n)
 	}
 	m.left = append(m.left, 2*int(n))
 	return err
 }
 
-// field takes a name.
+// field reads a field name.
 func (m *messageReader) field() error {
 	c, err := m.number(1)
 	if err != nil {
 		return err
 	}
 	if c&0xe0 != 0xa0 {
-		return unlikely("a message with %#x for a name", c)
+		return invalidMessage("a message with %#x for a name", c)
 	}
 	err = m.take(int(c & maxName))
 	m.name = string(m.head[1:])
 	return err
 }
 
-// entries begins an array of maps.
+// entries reads the header of the Entries array.
 func (m *messageReader) entries() error {
 	c, err := m.number(1)
 	n := c & 0x0f
@@ -172,17 +175,17 @@ func (m *messageReader) entries() error {
 	case c == 0xdc:
 		n, err = m.number(2)
 	case c&0xf0 != 0x90:
-		return unlikely("a message with %#x for its entries", c)
+		return invalidMessage("a message with %#x for its entries", c)
 	}
 	if n > maxEntries {
-		return unlikely("a message of %d entries", n)
+		return invalidMessage("a message of %d entries", n)
 	}
 	m.left = append(m.left, int(n))
 	return err
 }
 
-// value takes what holds no other values: a number, true, false, nothing, or bytes. A snapshot's size is a number, and
-// not below zero.
+// value reads a scalar: a number, a boolean, nil, a string or bytes. If size is true, the value is a snapshot's size
+// and must be a non-negative number.
 func (m *messageReader) value(size bool) error {
 	c, err := m.number(1)
 	if err != nil {
@@ -195,10 +198,10 @@ func (m *messageReader) value(size bool) error {
 		n, err = m.number(1 << (c & 3))
 	case c >= 0xd0 && c <= 0xd3: // signed
 		if n, err = m.number(1 << (c & 3)); n>>(8<<(c&3)-1) == 1 && size {
-			return unlikely("a snapshot of less than nothing")
+			return invalidMessage("a snapshot with a negative size")
 		}
 	case size:
-		return unlikely("a snapshot of the size %#x", c)
+		return invalidMessage("a snapshot of the size %#x", c)
 	case c >= 0xe0 || c == msgpackNil || c == 0xc2 || c == 0xc3:
 	case c&0xe0 == 0xa0:
 		m.pass = c & 0x1f
@@ -207,16 +210,16 @@ func (m *messageReader) value(size bool) error {
 	case c >= 0xd9 && c <= 0xdb:
 		m.pass, err = m.number(1 << (c - 0xd9))
 	default:
-		return unlikely("a message with the value %#x", c)
+		return invalidMessage("a message with the value %#x", c)
 	}
-	if m.name == "AppendedAt" && m.pass > maxMoment {
-		return unlikely("a time of %d bytes", m.pass)
+	if m.name == "AppendedAt" && m.pass > maxTimestamp {
+		return invalidMessage("a time of %d bytes", m.pass)
 	}
 	if !size {
 		return err
 	}
 	if n > maxSnapshot {
-		return unlikely("a snapshot of %d bytes", n)
+		return invalidMessage("a snapshot of %d bytes", n)
 	}
 	m.size = n
 	return err

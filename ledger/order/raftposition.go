@@ -12,36 +12,36 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// No signature covers where a block is in the engine's log, and the library takes a snapshot's word for it: a member at
-// a made-up position applies nothing up to it, and votes for nobody who is behind it. So a snapshot is taken only where
-// enough others are.
+// No signature covers a block's index in the Raft log, and the library trusts the index that a snapshot claims. A
+// member that installed a snapshot with a forged index would skip all entries up to it, and would not vote for any
+// member behind it. A member therefore installs a snapshot only if enough others confirm its position.
 
-// Position is what a member says of a place in its log that it has applied.
+// Position describes a member's Raft log at an index that the member has applied.
 type Position struct {
-	Term          uint64   // of the entry there
-	Head          Ref      // the newest block up to there; where that is forgotten, a later one
-	Configured    uint64   // index of the configuration that counts there
-	Configuration [32]byte // its hash
+	Term          uint64   // term of the entry at the index
+	Head          Ref      // newest block at or before the index, or a later one if that is no longer known
+	Configured    uint64   // index of the configuration that applies there
+	Configuration [32]byte // hash of that configuration
 }
 
-// ErrNoPosition: this member has not applied the log up to there, or has forgotten what was there.
-var ErrNoPosition = errors.New("this position is not known here")
+// ErrNoPosition means that this member has not applied its log up to the index, or no longer knows that position.
+var ErrNoPosition = errors.New("this member does not know that log position")
 
-// errPosition is a position that too few members confirm.
-var errPosition = errors.New("too few members are at this position")
+// errPosition means that too few members confirm a position.
+var errPosition = errors.New("too few members confirm this log position")
 
-// maxPlaces is how many blocks back a member knows at which index which block was the newest, at least half of it.
-const maxPlaces = 1 << 12
+// maxHistory limits the records of each kind in logHistory. At the limit, the older half is dropped.
+const maxHistory = 1 << 12
 
-// places remember what the log led to. Safe for concurrent use.
-type places struct {
+// logHistory records the newest block and the configuration at recent log indexes. It is safe for concurrent use.
+type logHistory struct {
 	mu             sync.Mutex
-	heads          []place      // in order
-	configurations []configured // in order
+	heads          []appliedAt  // sorted by index
+	configurations []configured // sorted by index
 }
 
-// place is an index up to which the log was applied, with a block or with a snapshot.
-type place struct {
+// appliedAt is the newest block after applying an entry or a snapshot at an index.
+type appliedAt struct {
 	index, term uint64
 	head        Ref
 }
@@ -51,30 +51,30 @@ type configured struct {
 	hash  [32]byte
 }
 
-// applied notes a block.
-func (p *places) applied(at place) {
+// applied records an applied entry.
+func (p *logHistory) applied(at appliedAt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.heads) == maxPlaces {
-		p.heads = slices.Clone(p.heads[maxPlaces/2:])
+	if len(p.heads) == maxHistory {
+		p.heads = slices.Clone(p.heads[maxHistory/2:])
 	}
 	p.heads = append(p.heads, at)
 }
 
-// restored notes a snapshot: what is before it is forgotten.
-func (p *places) restored(meta *raft.SnapshotMeta, head Ref) {
+// restored records a snapshot, and drops the blocks recorded before it.
+func (p *logHistory) restored(meta *raft.SnapshotMeta, head Ref) {
 	p.configure(meta.ConfigurationIndex, meta.Configuration)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.heads = []place{{meta.Index, meta.Term, head}}
+	p.heads = []appliedAt{{meta.Index, meta.Term, head}}
 }
 
-// configure notes a configuration.
-func (p *places) configure(index uint64, c raft.Configuration) {
+// configure records the configuration at an index.
+func (p *logHistory) configure(index uint64, c raft.Configuration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.configurations) == maxPlaces {
-		p.configurations = slices.Clone(p.configurations[maxPlaces/2:])
+	if len(p.configurations) == maxHistory {
+		p.configurations = slices.Clone(p.configurations[maxHistory/2:])
 	}
 	at, there := slices.BinarySearchFunc(p.configurations, index, func(x configured, i uint64) int { return compare(x.index, i) })
 	if !there {
@@ -83,18 +83,18 @@ func (p *places) configure(index uint64, c raft.Configuration) {
 	p.configurations[at].hash = ledger.Sum(raft.EncodeConfiguration(c))
 }
 
-// replaced forgets the configurations from an index on: other entries are stored there.
-func (p *places) replaced(from uint64) {
+// replaced drops the configurations at or after an index, because those entries are being overwritten.
+func (p *logHistory) replaced(from uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.configurations = slices.DeleteFunc(p.configurations, func(x configured) bool { return x.index >= from })
 }
 
-// around are the last place up to an index and the first from there on; zero where there is none.
-func (p *places) around(index uint64) (before, after place) {
+// around returns the last record at or before index and the first at or after it. A missing record is zero.
+func (p *logHistory) around(index uint64) (before, after appliedAt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	at, there := slices.BinarySearchFunc(p.heads, index, func(x place, i uint64) int { return compare(x.index, i) })
+	at, there := slices.BinarySearchFunc(p.heads, index, func(x appliedAt, i uint64) int { return compare(x.index, i) })
 	if at < len(p.heads) {
 		after = p.heads[at]
 	}
@@ -106,8 +106,8 @@ func (p *places) around(index uint64) (before, after place) {
 	return before, after
 }
 
-// configuration is the one that counts at an index.
-func (p *places) configuration(index uint64) (c configured, ok bool) {
+// configuration returns the configuration that applies at an index.
+func (p *logHistory) configuration(index uint64) (c configured, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, x := range p.configurations {
@@ -118,8 +118,8 @@ func (p *places) configuration(index uint64) (c configured, ok bool) {
 	return c, ok
 }
 
-// final is the largest index up to which all is final here, by the height up to which it is.
-func (p *places) final(height uint64) uint64 {
+// final returns the largest log index whose newest block is at or below the final height.
+func (p *logHistory) final(height uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, x := range slices.Backward(p.heads) {
@@ -140,7 +140,7 @@ func compare(a, b uint64) int {
 	return 0
 }
 
-// Position tells another member what is at an index here. ErrNoPosition, or ErrStopped.
+// Position returns this member's position at a log index, for a peer. Its errors are ErrNoPosition and ErrStopped.
 func (r *Raft) Position(index uint64) (Position, error) {
 	engine, err := r.running()
 	if err != nil {
@@ -151,30 +151,32 @@ func (r *Raft) Position(index uint64) (Position, error) {
 	}
 	term, ok := r.termAt(index)
 	head, known := r.headAt(index)
-	c, configured := r.places.configuration(index)
+	c, configured := r.history.configuration(index)
 	if !ok || !known || !configured {
 		return Position{}, ErrNoPosition
 	}
 	return Position{Term: term, Head: head, Configured: c.index, Configuration: c.hash}, nil
 }
 
-// termAt is the term of an entry, by the log or by what is remembered of it: terms never go back.
+// termAt returns the term of the entry at index. Terms never decrease, so the term of a compacted entry is known if the
+// records before and after it have the same term.
 func (r *Raft) termAt(index uint64) (term uint64, ok bool) {
 	var l raft.Log
 	if r.logs.GetLog(index, &l) == nil {
 		return l.Term, true
 	}
-	before, after := r.places.around(index)
+	before, after := r.history.around(index)
 	return after.term, before.index > 0 && before.term == after.term
 }
 
-// headAt is the newest block up to an index, or a later one where that is forgotten.
+// headAt returns the newest block at or before index, or a later one if that is no longer known.
 func (r *Raft) headAt(index uint64) (Ref, bool) {
-	before, after := r.places.around(index)
+	before, after := r.history.around(index)
 	for i := index; before.index > 0 && i > before.index; i-- {
 		var l raft.Log
-		if r.logs.GetLog(i, &l) != nil || l.Type == raft.LogCommand { // a block that is not applied yet
-			before = place{}
+		// The entry is gone, or is a block that is not yet applied.
+		if r.logs.GetLog(i, &l) != nil || l.Type == raft.LogCommand {
+			before = appliedAt{}
 		}
 	}
 	if before.index > 0 {
@@ -183,10 +185,11 @@ func (r *Raft) headAt(index uint64) (Ref, bool) {
 	return after.head, after.index > 0
 }
 
-// confirmed asks the other members about a position until as many agree with its sender that one of them is honest.
+// confirmed asks the other members for their position at index. It succeeds once so many agree that, counting the
+// sender, at least one of them is honest.
 func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agrees func(Position) error) error {
 	names, quorum := r.now()
-	need := len(names) - quorum // of those who may be dishonest one is the sender
+	need := len(names) - quorum // f members and the sender make f+1
 	if !slices.Contains(names, sender) {
 		need++
 	}
@@ -205,7 +208,7 @@ func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agree
 			answers <- answer{name, at, err}
 		}()
 	}
-	errs := []error{fmt.Errorf("%w: index %d of %s, and it takes %d others", errPosition, index, sender, need)}
+	errs := []error{fmt.Errorf("%w: index %d from %s needs %d confirmations", errPosition, index, sender, need)}
 	for range others {
 		if need <= 0 {
 			return nil
@@ -226,9 +229,9 @@ func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agree
 	return errors.Join(errs...)
 }
 
-// placed demands of a snapshot that it ends where enough members are, with the configuration that counts there, and
-// leaves out no block up to there: what it leaves out, the library would not bring again.
-func (r *Raft) placed(ctx context.Context, sender string, in *raft.InstallSnapshotRequest, blocks []Ordered) error {
+// checkSnapshotPosition checks that enough members confirm the snapshot's last index, term and configuration. It also
+// checks that the snapshot omits no block up to that index, because the library would never deliver such a block.
+func (r *Raft) checkSnapshotPosition(ctx context.Context, sender string, in *raft.InstallSnapshotRequest, blocks []Ordered) error {
 	c, err := configuration(in.Configuration)
 	if err != nil {
 		return err
@@ -237,22 +240,22 @@ func (r *Raft) placed(ctx context.Context, sender string, in *raft.InstallSnapsh
 	return r.confirmed(ctx, sender, in.LastLogIndex, func(p Position) error {
 		switch {
 		case p.Term != in.LastLogTerm:
-			return fmt.Errorf("it is of term %d there, and not of %d", p.Term, in.LastLogTerm)
+			return fmt.Errorf("its entry has term %d, not %d", p.Term, in.LastLogTerm)
 		case p.Configured != in.ConfigurationIndex || p.Configuration != hash:
-			return errors.New("it has another configuration there")
+			return errors.New("it has a different configuration at that index")
 		}
-		return leads(blocks, r.app.Last().Height, p.Head)
+		return checkChain(blocks, r.app.Last().Height, p.Head)
 	})
 }
 
-// keeps demands of entries that they put nothing in the place of what is final here, unless it is so where other
-// members are: the library would cut this member's log, and apply nothing until it is as long again. Errors wrap
+// checkFinalKept rejects entries that would overwrite a final part of this member's log, unless enough members confirm
+// them. The library would truncate the log and then apply nothing until the log reached its old length. Errors wrap
 // errPosition.
-func (r *Raft) keeps(sender string, entries []*raft.Log) error {
+func (r *Raft) checkFinalKept(sender string, entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	final := r.places.final(r.app.Last().Height)
+	final := r.history.final(r.app.Last().Height)
 	for _, e := range entries {
 		if e.Index > final {
 			return nil
@@ -265,7 +268,7 @@ func (r *Raft) keeps(sender string, entries []*raft.Log) error {
 		defer cancel()
 		return r.confirmed(ctx, sender, e.Index, func(p Position) error {
 			if p.Term != e.Term {
-				return fmt.Errorf("it is of term %d there, and not of %d", p.Term, e.Term)
+				return fmt.Errorf("its entry has term %d, not %d", p.Term, e.Term)
 			}
 			return nil
 		})
@@ -273,12 +276,12 @@ func (r *Raft) keeps(sender string, entries []*raft.Log) error {
 	return nil
 }
 
-// leads demands that blocks lead from a height to a head.
-func leads(blocks []Ordered, from uint64, head Ref) error {
+// checkChain checks that blocks contains the whole hash chain from the height from, exclusive, up to head.
+func checkChain(blocks []Ordered, from uint64, head Ref) error {
 	for at := head.Hash; head.Height > from; head.Height-- {
 		i := slices.IndexFunc(blocks, func(b Ordered) bool { return b.Hash == at })
 		if i < 0 {
-			return fmt.Errorf("its block of height %d is not there", head.Height)
+			return fmt.Errorf("the snapshot lacks its block at height %d", head.Height)
 		}
 		h, _, err := ledger.BlockHeader(blocks[i].Block)
 		if err != nil {

@@ -101,10 +101,10 @@ func TestRaftPosition(t *testing.T) {
 	}{
 		"an absurd index":              {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogIndex = 1 << 40 }, "too few members"},
 		"the next index":               {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogIndex = order.LastIndex(c.engine("ca-c")) + 1 }, "too few members"},
-		"an absurd term":               {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogTerm = 1 << 20 }, "is of term"},
-		"a configuration of elsewhere": {whole, func(r *raft.InstallSnapshotRequest) { r.ConfigurationIndex++ }, "another configuration"},
-		"a block left out":             {short, same, "is not there"},
-		"a block of elsewhere":         {ledger.Encode([]any{1, c.apps["ca-c"].Last().Height, []any{[]any{index + 1, c.apps["ca-c"].Delivered()[3]}}}), same, "beyond"},
+		"an absurd term":               {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogTerm = 1 << 20 }, "its entry has term"},
+		"a configuration of elsewhere": {whole, func(r *raft.InstallSnapshotRequest) { r.ConfigurationIndex++ }, "different configuration"},
+		"a block left out":             {short, same, "lacks its block"},
+		"a block of elsewhere":         {ledger.Encode([]any{1, c.apps["ca-c"].Last().Height, []any{[]any{index + 1, c.apps["ca-c"].Delivered()[3]}}}), same, "at a later index"},
 	} {
 		if _, err := send(x.data, x.change); err == nil || !strings.Contains(err.Error(), x.why) {
 			t.Errorf("%s: %v", what, err)
@@ -209,7 +209,7 @@ func TestRaftOutgoing(t *testing.T) {
 		"a vote": as.RequestVote("ca-a", "ca-a", &raft.RequestVoteRequest{RPCHeader: header, Term: term, LastLogIndex: 1000, LastLogTerm: 999,
 			LeadershipTransfer: true}, new(raft.RequestVoteResponse)),
 	} {
-		if err == nil || !strings.Contains(err.Error(), "follows another leader") {
+		if err == nil || !strings.Contains(err.Error(), "temporarily ignoring") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

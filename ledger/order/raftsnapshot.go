@@ -11,12 +11,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// snapshot stands for the log below it: how far this member was final, and what it had delivered above. Whoever
-// restores it fetches what is final from the members, by proof, and trusts nothing in here.
+// snapshot replaces a compacted part of the Raft log. It holds the member's final height and the blocks delivered above
+// it. It contains no state: a member that restores it fetches the final log from its peers, with proofs.
 type snapshot struct {
 	_       struct{} `cbor:",toarray"`
 	Version uint64
-	Height  uint64 // final
+	Height  uint64 // final height
 	Blocks  []snapshotBlock
 }
 
@@ -26,10 +26,10 @@ type snapshotBlock struct {
 	Block []byte
 }
 
-// maxSnapshot bounds it: the app keeps 4K blocks at most that are not final.
+// maxSnapshot is the maximum size of a snapshot in bytes. The app keeps at most 4*ledger.MaxPending non-final blocks.
 const maxSnapshot = 4 * ledger.MaxPending * (ledger.MaxBlock + 64)
 
-var errSnapshot = errors.New("the snapshot is not one of this version")
+var errSnapshot = errors.New("the snapshot is invalid")
 
 func parseSnapshot(raw []byte) (*snapshot, []Ordered, error) {
 	var s snapshot
@@ -56,13 +56,13 @@ func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	later := f.r.later
 	f.r.mu.Unlock()
 	if later {
-		return nil, ErrLater // what is in no snapshot stays in the log
+		return nil, ErrLater // without a snapshot, the blocks stay in the log
 	}
 	blocks, err := f.r.app.Pending(f.r.ctx)
 	if err != nil {
 		return nil, err
 	}
-	// Last is read second: what became final in between is in both, and not in neither.
+	// Read Last after Pending, so that a block that becomes final in between is covered twice instead of being missed.
 	s := snapshot{Version: 1, Height: f.r.app.Last().Height, Blocks: []snapshotBlock{}}
 	for _, o := range blocks {
 		s.Blocks = append(s.Blocks, snapshotBlock{Index: o.Index, Block: o.Block})
@@ -72,7 +72,7 @@ func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 
 type encoded []byte
 
-// Persist implements raft.FSMSnapshot. The store syncs it before it counts.
+// Persist implements raft.FSMSnapshot. The sink syncs the snapshot when it is closed.
 func (e encoded) Persist(sink raft.SnapshotSink) error {
 	if _, err := sink.Write(e); err != nil {
 		return errors.Join(err, sink.Cancel())
@@ -83,7 +83,7 @@ func (e encoded) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (encoded) Release() {}
 
-// Restore implements raft.FSM: at start, and when this member is so far behind that the leader's log does not reach.
+// Restore implements raft.FSM. It runs at startup, and when the leader has compacted entries that this member lacks.
 func (f fsm) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
 	raw, err := io.ReadAll(io.LimitReader(rc, maxSnapshot+1))
@@ -117,11 +117,11 @@ func (f fsm) Restore(rc io.ReadCloser) error {
 			return err
 		}
 	}
-	// The library restores the newest, which is the one that it has just stored or begins with.
+	// The library always restores the newest stored snapshot.
 	kept, err := f.r.snapshots.List()
 	if err != nil || len(kept) == 0 {
-		return errors.Join(errors.New("the snapshot that is restored is not there"), err)
+		return errors.Join(errors.New("the restored snapshot is not in the snapshot store"), err)
 	}
-	f.r.places.restored(kept[0], f.r.newest())
+	f.r.history.restored(kept[0], f.r.newest())
 	return nil
 }

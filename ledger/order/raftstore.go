@@ -9,25 +9,26 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// pieces are entries in a store of raft-boltdb, each as records of at most pieceSize bytes in one transaction. The
-// store's B-tree has two records at least in every leaf and writes the last leaf anew at every append: with a block as
-// one record each block is written three times.
+// pieces is a raft.LogStore that splits each entry into raft-boltdb records of at most pieceSize bytes, written in one
+// transaction. Bolt keeps at least two records in each B-tree leaf and rewrites the last leaf on every append. With one
+// record per block, it would write each block three times.
 //
-// A record's index has the top bit set, the entry's index above pieceBits bits, and the number of the piece in these.
-// What a store of before pieces holds has its entry's own index, below all others, and is read as it is.
+// A record's index consists of a set top bit, the entry's index, and the piece number in the low pieceBits bits. An
+// unsplit entry is stored under its own index, below all pieces, and is read unchanged.
 type pieces struct{ *raftboltdb.BoltStore }
 
 const (
 	pieceSize = 32 << 10
 	pieceBits = 16
 	inPieces  = 1 << 63
-	// maxIndex bounds the indexes of a log. Danger: the records of an entry beyond it would be another's.
+	// maxIndex is the largest entry index. The records of a much larger index would collide with those of other
+	// entries.
 	maxIndex = 1 << 46
 )
 
 func pieceIndex(entry uint64, piece int) uint64 { return inPieces | entry<<pieceBits | uint64(piece) }
 
-// entryIndex is the index of the entry that a record belongs to.
+// entryIndex returns the index of the entry that a record belongs to.
 func entryIndex(record uint64, err error) (uint64, error) {
 	if record >= inPieces {
 		record = record &^ inPieces >> pieceBits
@@ -44,14 +45,14 @@ func (p pieces) LastIndex() (uint64, error) { return entryIndex(p.BoltStore.Last
 // StoreLog implements raft.LogStore.
 func (p pieces) StoreLog(l *raft.Log) error { return p.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore: all entries are there afterwards, or none.
+// StoreLogs implements raft.LogStore. It stores all entries or none.
 func (p pieces) StoreLogs(logs []*raft.Log) error {
 	var records []*raft.Log
 	for _, l := range logs {
 		if l.Index > maxIndex {
-			return fmt.Errorf("entry %d: no log is that long", l.Index)
+			return fmt.Errorf("entry %d: the index is too large", l.Index)
 		}
-		// The first piece says how long all are together.
+		// The first piece starts with the total length.
 		first := *l
 		rest := l.Data[min(len(l.Data), pieceSize):]
 		first.Index = pieceIndex(l.Index, 0)
@@ -69,7 +70,7 @@ func (p pieces) StoreLogs(logs []*raft.Log) error {
 // GetLog implements raft.LogStore.
 func (p pieces) GetLog(index uint64, l *raft.Log) error {
 	if index > maxIndex {
-		return raft.ErrLogNotFound // whoever leads may ask for any
+		return raft.ErrLogNotFound // a leader can make the library ask for any index
 	}
 	err := p.BoltStore.GetLog(pieceIndex(index, 0), l)
 	if errors.Is(err, raft.ErrLogNotFound) {
@@ -80,13 +81,13 @@ func (p pieces) GetLog(index uint64, l *raft.Log) error {
 	}
 	size, n := binary.Uvarint(l.Data)
 	if n <= 0 || size > 1<<pieceBits*pieceSize {
-		return fmt.Errorf("entry %d: its first piece does not say how long it is", index)
+		return fmt.Errorf("entry %d: its first piece has an invalid length", index)
 	}
 	l.Index = index
 	l.Data = append(make([]byte, 0, size), l.Data[n:]...)
 	for k := 1; uint64(len(l.Data)) < size; k++ {
 		var next raft.Log
-		// Each is read for itself: meanwhile the entry may have gone, and another be there, which is of another term.
+		// Each piece is read in its own transaction, so the entry may have been replaced by one of another term.
 		if err := p.BoltStore.GetLog(pieceIndex(index, k), &next); err != nil || next.Term != l.Term || len(next.Data) == 0 {
 			return fmt.Errorf("entry %d, piece %d: %w", index, k, errors.Join(err, errPiece))
 		}
@@ -95,9 +96,9 @@ func (p pieces) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-var errPiece = errors.New("the store has not all of it")
+var errPiece = errors.New("the stored entry is incomplete")
 
-// DeleteRange implements raft.LogStore: of a range at either end of the log.
+// DeleteRange implements raft.LogStore. The range must be at the start or the end of the log.
 func (p pieces) DeleteRange(first, last uint64) error {
 	oldest, err := p.BoltStore.FirstIndex()
 	if err != nil {
@@ -115,8 +116,9 @@ func (p pieces) DeleteRange(first, last uint64) error {
 	return nil
 }
 
-// recordRanges are the records of entries, to be deleted one range after the other: a crash between them leaves no gap
-// in the log. oldest is the first record's index, newest the last entry's.
+// recordRanges returns the ranges of records for the entries first to last. They are ordered so that a crash between
+// two deletions leaves no gap in the log. The argument oldest is the first record's index, and newest is the last
+// entry's.
 func recordRanges(oldest, newest, first, last uint64) [][2]uint64 {
 	last = min(last, maxIndex)
 	parted, before := [2]uint64{pieceIndex(first, 0), pieceIndex(last, 1<<pieceBits-1)}, [2]uint64{first, last}
@@ -125,7 +127,7 @@ func recordRanges(oldest, newest, first, last uint64) [][2]uint64 {
 		return nil
 	case oldest >= inPieces:
 		return [][2]uint64{parted}
-	case last < newest: // from the beginning
+	case last < newest: // the range is at the start of the log
 		return [][2]uint64{before, parted}
 	}
 	return [][2]uint64{parted, before}

@@ -17,78 +17,81 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errSilent is what a member says to itself while it keeps out of leadership.
-var errSilent = errors.New("this member keeps silent")
+// errSilent is the result of this member's own requests while it stays out of leadership.
+var errSilent = errors.New("this member is staying out of leadership")
 
-// transport is the library's network transport once per peer: what comes over a connection that a peer authenticated is
-// taken as that peer's, and refused when it claims to be another's. The library itself believes what a message says.
+// transport implements raft.Transport with one raft.NetworkTransport per peer. The library trusts the sender named in a
+// message, so transport rejects any message whose sender is not the peer that authenticated the connection.
 type transport struct {
-	self     string
-	vet      vet
-	snapshot func(peer string, in *raft.InstallSnapshotRequest, raw []byte) error // vetted
-	cfg      RaftConfig
-	ended    context.Context // done when the engine is told to stop
-	library  hclog.Logger
-	mu       sync.Mutex
-	peers    map[string]*peerTransport // of everybody who was ever spoken with, and is or was a member
-	reached  reached
-	in       chan raft.RPC
-	quit     chan struct{}
-	holds    func(index, term uint64) bool
-	log      *slog.Logger
-	refused  sayings                  // of each peer
-	mute     atomic.Bool              // this member rejoins: it takes no part in elections
-	begun    func()                   // told when it has caught up
-	deposed  map[string]time.Duration // peers that are not followed: until when, since begin
-	out      []string                 // whose turn it is to be passed over
-	quiet    atomic.Int64             // until when nothing is asked of others, in ns since start
-	begin    time.Time
-	reign    atomic.Pointer[context.Context] // done when this member leads no more; nil: it never did
-	close    sync.Once
-	judging  sync.WaitGroup // what the app is asked; guarded by mu against an end
-	heart    atomic.Pointer[func(raft.RPC)]
+	self        string
+	vet         vet
+	snapshot    func(peer string, in *raft.InstallSnapshotRequest, raw []byte) error // Raft.vetSnapshot
+	cfg         RaftConfig
+	ended       context.Context // done when the engine starts to shut down
+	library     hclog.Logger
+	mu          sync.Mutex
+	peers       map[string]*peerTransport // every current or former member contacted so far
+	progress    progress
+	in          chan raft.RPC
+	quit        chan struct{}
+	hasEntry    func(index, term uint64) bool
+	log         *slog.Logger
+	refused     logThrottle              // throttles the log of rejected messages, by peer
+	mute        atomic.Bool              // this member is recovering its log and stays out of elections
+	caughtUp    func()                   // called when the recovering member has caught up
+	deposed     map[string]time.Duration // until when each deposed peer is ignored, relative to begin
+	excluded    []string                 // peers that the rotation currently excludes
+	quiet       atomic.Int64             // until when this member sends no requests, in nanoseconds since begin
+	begin       time.Time
+	leadership  atomic.Pointer[context.Context] // ends with this member's leadership; nil if it has never led
+	close       sync.Once
+	appCalls    sync.WaitGroup // running calls into the app; Add is guarded by mu
+	onHeartbeat atomic.Pointer[func(raft.RPC)]
 }
 
-// peerTransport talks with one peer.
+// peerTransport is the transport for one peer.
 type peerTransport struct {
 	*raft.NetworkTransport
 	stream *stream
-	beats  chan struct{} // has one when the peer has answered a heartbeat since it was last taken
+	beats  chan struct{} // signals that the peer has answered a heartbeat
 }
 
-// errUnreachable: a peer takes no connection.
+// errUnreachable means that a connection to the peer failed.
 var errUnreachable = errors.New("the member cannot be reached")
 
-// stream is the library's StreamLayer for one peer.
+// stream is the raft.StreamLayer for one peer.
 type stream struct {
 	peer   string
 	dial   func(ctx context.Context, member string) (net.Conn, error)
 	accept chan net.Conn
-	large  chan struct{} // places for large messages, of all its connections
+	large  chan struct{} // concurrency slots for large messages, shared by the peer's connections
 	ended  context.Context
 	quit   chan struct{}
 	once   sync.Once
 }
 
+// Accept implements net.Listener. It limits the size and checks the structure of incoming messages.
 func (s *stream) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.accept:
 		b := &bounded{Conn: c, limit: maxMessage, left: maxMessage, large: s.large}
-		return formal{b, newMessageReader(b, false)}, nil
+		return checkedConn{b, newMessageReader(b, false)}, nil
 	case <-s.quit:
 		return nil, net.ErrClosed
 	}
 }
 
+// Close implements net.Listener.
 func (s *stream) Close() error {
 	s.once.Do(func() { close(s.quit) })
 	return nil
 }
 
+// Addr implements net.Listener.
 func (s *stream) Addr() net.Addr { return name(s.peer) }
 
-// Dial connects until the engine ends. The library ends when all that it asked is answered or has failed: a silent
-// member would hold it, and the next log with it, for as long as a message may take.
+// Dial implements raft.StreamLayer. The connection is closed when the engine shuts down. The library waits for all of
+// its requests at shutdown, so an unresponsive peer would otherwise delay the start of the next log.
 func (s *stream) Dial(_ raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.ended, timeout)
 	defer cancel()
@@ -97,18 +100,18 @@ func (s *stream) Dial(_ raft.ServerAddress, timeout time.Duration) (net.Conn, er
 		return nil, fmt.Errorf("%w: %w", errUnreachable, err)
 	}
 	b := &bounded{Conn: c, limit: maxReply, left: maxReply, closed: context.AfterFunc(s.ended, func() { _ = c.Close() })}
-	return formal{b, newMessageReader(b, true)}, nil
+	return checkedConn{b, newMessageReader(b, true)}, nil
 }
 
-// name is a member's name as an address.
+// name is a member's name as a net.Addr.
 type name string
 
 func (name) Network() string  { return "member" }
 func (n name) String() string { return string(n) }
 
-// newTransport serves an engine until Close, and asks others for it until ended is done.
+// newTransport returns a transport that receives requests until Close, and sends requests until ended is done.
 func newTransport(ended context.Context, cfg RaftConfig, holds func(index, term uint64) bool, v vet, snapshot func(string, *raft.InstallSnapshotRequest, []byte) error, log hclog.Logger) *transport {
-	t := &transport{ended: ended, cfg: cfg, library: log, holds: holds, log: cfg.Log, self: cfg.Self, vet: v, snapshot: snapshot, peers: map[string]*peerTransport{}, deposed: map[string]time.Duration{}, in: make(chan raft.RPC), quit: make(chan struct{}), begin: time.Now(), refused: sayings{now: time.Now}}
+	t := &transport{ended: ended, cfg: cfg, library: log, hasEntry: holds, log: cfg.Log, self: cfg.Self, vet: v, snapshot: snapshot, peers: map[string]*peerTransport{}, deposed: map[string]time.Duration{}, in: make(chan raft.RPC), quit: make(chan struct{}), begin: time.Now(), refused: logThrottle{now: time.Now}}
 	if cfg.Listen != nil {
 		go t.accept(cfg.Listen)
 		go func() { <-t.quit; _ = cfg.Listen.Close() }()
@@ -116,8 +119,8 @@ func newTransport(ended context.Context, cfg RaftConfig, holds func(index, term 
 	return t
 }
 
-// peer is the transport of a member, made when it is first spoken with. Nil for a name that is nobody's, and after
-// Close.
+// peer returns the transport for a member, and creates it on first use. It returns nil for an unknown name, for this
+// member itself, and for a new peer after Close.
 func (t *transport) peer(m string) *peerTransport {
 	if m == t.self || !slices.ContainsFunc(t.vet.known(), func(set []string) bool { return slices.Contains(set, m) }) {
 		return nil
@@ -133,15 +136,15 @@ func (t *transport) peer(m string) *peerTransport {
 	default:
 	}
 	s := &stream{peer: m, dial: t.cfg.Dial, accept: make(chan net.Conn), large: make(chan struct{}, maxLarge), ended: t.ended, quit: make(chan struct{})}
-	p := &peerTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: flushWait, Logger: t.library}), s, make(chan struct{}, 1)}
+	p := &peerTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: messageTimeout, Logger: t.library}), s, make(chan struct{}, 1)}
 	p.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if !t.honest(m, rpc) {
+		if !t.admit(m, rpc) {
 			return
 		}
-		if h := t.heart.Load(); h != nil {
+		if h := t.onHeartbeat.Load(); h != nil {
 			(*h)(rpc)
 		} else {
-			t.pass(rpc) // the library is not started yet; unanswered, the leader would wait for its time limit
+			t.pass(rpc) // the library has not started yet; queue the heartbeat so that the leader does not time out
 		}
 	})
 	t.peers[m] = p
@@ -149,7 +152,7 @@ func (t *transport) peer(m string) *peerTransport {
 	return p
 }
 
-// accept gives every connection to the transport of the peer that authenticated it.
+// accept passes each incoming connection to the transport of its authenticated peer.
 func (t *transport) accept(l net.Listener) {
 	for {
 		c, err := l.Accept()
@@ -174,12 +177,12 @@ func (t *transport) accept(l net.Listener) {
 	}
 }
 
-// merge passes on what a peer asks, after checking that the peer speaks for itself.
+// merge checks a peer's requests and passes them to the library.
 func (t *transport) merge(peer string, p *peerTransport) {
 	for {
 		select {
 		case rpc := <-p.Consumer():
-			if !t.honest(peer, rpc) {
+			if !t.admit(peer, rpc) {
 				continue
 			}
 			select {
@@ -193,19 +196,19 @@ func (t *transport) merge(peer string, p *peerTransport) {
 	}
 }
 
-// honest checks that a message is its sender's own and one that an honest member may send, and a snapshot before
-// anything stores it; it answers what is not.
-func (t *transport) honest(peer string, rpc raft.RPC) bool {
+// admit reports whether a request may be passed to the library. The request must name its real sender and be one that
+// an honest member could send. admit responds to rejected requests itself, and passes snapshots on through install.
+func (t *transport) admit(peer string, rpc raft.RPC) bool {
 	msg, ok := rpc.Command.(raft.WithRPCHeader)
 	if !ok || string(msg.GetRPCHeader().ID) != peer || string(msg.GetRPCHeader().Addr) != peer {
-		t.refuse(peer, rpc, unlikely("a message in another's name"))
+		t.refuse(peer, rpc, invalidMessage("a message that names a different sender"))
 		return false
 	}
-	if t.ignores(peer) { // before its blocks are read, and their signatures checked
+	if t.ignores(peer) { // check this before the costly validation of its blocks
 		t.refuse(peer, rpc, errDeposed)
 		return false
 	}
-	if err := t.judged(func() error { return t.vet.message(peer, rpc.Command) }); err != nil {
+	if err := t.callApp(func() error { return t.vet.message(peer, rpc.Command) }); err != nil {
 		t.refuse(peer, rpc, err)
 		return false
 	}
@@ -224,8 +227,8 @@ func (t *transport) honest(peer string, rpc raft.RPC) bool {
 	}
 }
 
-// judged is what the app says, which is asked nothing any more once Close has returned.
-func (t *transport) judged(ask func() error) error {
+// callApp runs ask, which calls into the app, unless the transport is closed. Close waits for running calls.
+func (t *transport) callApp(ask func() error) error {
 	t.mu.Lock()
 	select {
 	case <-t.quit:
@@ -233,34 +236,34 @@ func (t *transport) judged(ask func() error) error {
 		return ErrStopped
 	default:
 	}
-	t.judging.Add(1)
+	t.appCalls.Add(1)
 	t.mu.Unlock()
-	defer t.judging.Done()
+	defer t.appCalls.Done()
 	return ask()
 }
 
 func (t *transport) refuse(peer string, rpc raft.RPC, err error) {
 	if !errors.Is(err, errDeposed) {
-		if unlogged, loud := t.refused.again(peer); loud {
+		if unlogged, loud := t.refused.allow(peer); loud {
 			t.log.Warn("a message is refused", "peer", peer, "err", err, "unlogged", unlogged)
 		}
 	}
 	if rpc.Reader != nil {
-		_, _ = io.Copy(io.Discard, rpc.Reader) // the next message begins behind it
+		_, _ = io.Copy(io.Discard, rpc.Reader) // skip the snapshot data to reach the next message
 	}
 	rpc.Respond(nil, err)
 }
 
-// install reads a snapshot and checks it.
+// install reads and checks a snapshot, and passes it to the library if it is valid. It always returns false.
 func (t *transport) install(peer string, in *raft.InstallSnapshotRequest, rpc raft.RPC) bool {
 	raw, err := io.ReadAll(rpc.Reader)
 	if err == nil && int64(len(raw)) != in.Size {
 		err = errSnapshot
 	}
 	if err == nil {
-		err = t.judged(func() error { return t.snapshot(peer, in, raw) })
+		err = t.callApp(func() error { return t.snapshot(peer, in, raw) })
 	}
-	if errors.Is(err, errHas) { // the sender goes on behind it
+	if errors.Is(err, errSnapshotApplied) { // report success, so that the leader continues after the snapshot
 		term := t.vet.term()
 		rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: in.Term >= term}, nil)
 		return false
@@ -272,57 +275,58 @@ func (t *transport) install(peer string, in *raft.InstallSnapshotRequest, rpc ra
 	return t.pass(raft.RPC{Command: in, Reader: bytes.NewReader(raw), RespChan: rpc.RespChan})
 }
 
-// errRejoins is the answer to whoever wants this member's vote before it has caught up.
-var errRejoins = errors.New("this member has lost its log and is not back yet")
+// errRejoins is the response to vote requests while this member is recovering its log.
+var errRejoins = errors.New("this member is still recovering its Raft log")
 
-// follow ends the silence of a member that lost its log: what a majority had committed, with this member's help
-// perhaps, is in its log again once that holds what the leader knows to be committed in its own term.
+// follow lets a recovering member vote again once it has an entry that the leader committed in its own term. Its log
+// then contains everything that it may have helped to commit before the loss.
 func (t *transport) follow(a *raft.AppendEntriesRequest) {
-	if t.mute.Load() && a.LeaderCommitIndex > 0 && t.holds(a.LeaderCommitIndex, a.Term) {
+	if t.mute.Load() && a.LeaderCommitIndex > 0 && t.hasEntry(a.LeaderCommitIndex, a.Term) {
 		t.mute.Store(false)
-		t.begun()
+		t.caughtUp()
 	}
 }
 
-// held says whether this member has an entry of a term, in its log or under a snapshot that ends with it.
-func held(logs raft.LogStore, snapshots raft.SnapshotStore) func(index, term uint64) bool {
+// hasEntry returns a function that reports whether this member has the entry with an index and term, either in its log
+// or under a snapshot that ends in that term.
+func hasEntry(logs raft.LogStore, snapshots raft.SnapshotStore) func(index, term uint64) bool {
 	return func(index, term uint64) bool {
 		var l raft.Log
 		if logs.GetLog(index, &l) == nil {
 			return l.Term == term
 		}
-		// Between storing a snapshot and having restored it the library answers nobody.
+		// The library answers no request between storing a snapshot and restoring it.
 		kept, err := snapshots.List()
 		return err == nil && len(kept) > 0 && kept[0].Index >= index && kept[0].Term == term
 	}
 }
 
-// errDeposed is the answer to a leader that this member follows no more.
-var errDeposed = errors.New("this member follows another leader, or none, for now")
+// errDeposed is the response to a peer that this member currently ignores.
+var errDeposed = errors.New("this member is temporarily ignoring the sender")
 
-// depose refuses whatever a peer sends, for a while.
+// depose rejects all messages from a peer for the duration d.
 func (t *transport) depose(peer string, d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.deposed[peer] = max(t.deposed[peer], time.Since(t.begin)+d)
 }
 
-// passOver refuses whatever these peers send, and nobody else's because of an earlier call.
-func (t *transport) passOver(peers []string) {
+// exclude rejects all messages from the given peers. It replaces the list of the previous call.
+func (t *transport) exclude(peers []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.out = peers
+	t.excluded = peers
 }
 
-// ignores reports whether nothing that a peer says counts now.
+// ignores reports whether a peer is currently deposed, excluded or shunned.
 func (t *transport) ignores(peer string) bool {
 	t.mu.Lock()
-	ignored := time.Since(t.begin) < t.deposed[peer] || slices.Contains(t.out, peer)
+	ignored := time.Since(t.begin) < t.deposed[peer] || slices.Contains(t.excluded, peer)
 	t.mu.Unlock()
 	return ignored || t.cfg.Shun != nil && t.cfg.Shun(peer)
 }
 
-// pass hands on a message that was changed, and reports false: the original is not to be passed on.
+// pass queues a request for the library. It returns false, so that the caller does not also pass the original.
 func (t *transport) pass(rpc raft.RPC) bool {
 	select {
 	case t.in <- rpc:
@@ -331,8 +335,8 @@ func (t *transport) pass(rpc raft.RPC) bool {
 	return false
 }
 
-// silence makes this member neither lead nor stand for election for a while: the others elect one of themselves, and
-// whatever only this member has in its log is overwritten.
+// silence stops this member's outgoing requests for the duration d, so it can neither lead nor be a candidate. The
+// others elect a new leader, who overwrites any entries that only this member has.
 func (t *transport) silence(d time.Duration) { t.quiet.Store(int64(time.Since(t.begin) + d)) }
 
 func (t *transport) to(id raft.ServerID) (*peerTransport, error) {
@@ -352,25 +356,25 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.in }
 // LocalAddr implements raft.Transport.
 func (t *transport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(t.self) }
 
-// AppendEntriesPipeline implements raft.Transport. There is none: a pipeline would go on while this member is silent,
-// and one block is under way at a time.
+// AppendEntriesPipeline implements raft.Transport. Pipelining is not supported, because a pipeline would keep sending
+// while this member is silenced. Only one block is in flight at a time anyway.
 func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// AppendEntries implements raft.Transport. A peer that cannot be reached is waited for, for as long as this member
-// leads: with each failure the library waits twice as long before it tries again, up to ten seconds, and whoever was
-// away for half a minute would be back all that time and get nothing.
+// AppendEntries implements raft.Transport. While this member leads, it waits for an unreachable peer instead of
+// returning an error. The library would back off exponentially, so a peer that returns after 30 seconds would get
+// nothing for up to ten more.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	args.Entries = alone(args.Entries) // the library goes on with what was sent
+	args.Entries = isolateConfiguration(args.Entries) // the library advances by the entries that were actually sent
 	for {
 		p, err := t.to(id)
 		if err != nil {
 			return err
 		}
-		err = t.believe(id, p.AppendEntries(id, target, args, resp), args.Term, &resp.Term)
+		err = t.checkResponse(id, p.AppendEntries(id, target, args, resp), args.Term, &resp.Term)
 		switch {
-		case args.PrevLogEntry == 0 && len(args.Entries) == 0: // a heartbeat: those have a limit of their own
+		case args.PrevLogEntry == 0 && len(args.Entries) == 0: // a heartbeat, which has its own backoff limit
 			if err == nil {
 				select {
 				case p.beats <- struct{}{}:
@@ -378,20 +382,20 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 				}
 			}
 			return err
-		case errors.Is(err, errUnreachable) && t.back(p, string(id), args.Term):
+		case errors.Is(err, errUnreachable) && t.awaitPeer(p, string(id), args.Term):
 			continue
 		}
 		if err == nil && resp.Success {
-			t.reached.note(string(id), args.PrevLogEntry+uint64(len(args.Entries)))
+			t.progress.note(string(id), args.PrevLogEntry+uint64(len(args.Entries)))
 		}
 		return err
 	}
 }
 
-// back waits until a peer answers heartbeats again; false when this member does not lead the term any more, or the peer
-// is no member.
-func (t *transport) back(p *peerTransport, name string, term uint64) bool {
-	reign := t.reign.Load()
+// awaitPeer waits until a peer answers a heartbeat again. It returns false if this member no longer leads the term, or
+// the peer is no longer a member.
+func (t *transport) awaitPeer(p *peerTransport, name string, term uint64) bool {
+	reign := t.leadership.Load()
 	if reign == nil {
 		return false
 	}
@@ -424,7 +428,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if err != nil {
 		return err
 	}
-	return t.believe(id, p.RequestVote(id, target, args, resp), args.Term, &resp.Term)
+	return t.checkResponse(id, p.RequestVote(id, target, args, resp), args.Term, &resp.Term)
 }
 
 // RequestPreVote implements raft.WithPreVote.
@@ -436,7 +440,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if err != nil {
 		return err
 	}
-	return t.believe(id, p.RequestPreVote(id, target, args, resp), args.Term, &resp.Term)
+	return t.checkResponse(id, p.RequestPreVote(id, target, args, resp), args.Term, &resp.Term)
 }
 
 // InstallSnapshot implements raft.Transport.
@@ -445,7 +449,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if err != nil {
 		return err
 	}
-	return t.believe(id, p.InstallSnapshot(id, target, args, resp, data), args.Term, &resp.Term)
+	return t.checkResponse(id, p.InstallSnapshot(id, target, args, resp, data), args.Term, &resp.Term)
 }
 
 // TimeoutNow implements raft.Transport.
@@ -457,12 +461,12 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 	return p.TimeoutNow(id, target, args, resp)
 }
 
-// believe withholds an answer in a term that no election reaches, and one by which somebody who is ignored would end
-// this member's term: in a later one than was asked in. In that one it may be a vote, and votes of who is ignored
-// count: there may be no quorum without.
-func (t *transport) believe(id raft.ServerID, err error, asked uint64, term *uint64) error {
+// checkResponse rejects a response with an implausibly high term. It also rejects a higher term from an ignored peer,
+// which would end this member's term. An ignored peer's response in the same term is accepted, because its vote may be
+// needed for a majority.
+func (t *transport) checkResponse(id raft.ServerID, err error, asked uint64, term *uint64) error {
 	if err == nil {
-		err = t.vet.reachable(*term)
+		err = t.vet.checkTerm(*term)
 	}
 	if err == nil && *term > asked && t.ignores(string(id)) {
 		err = errDeposed
@@ -473,14 +477,14 @@ func (t *transport) believe(id raft.ServerID, err error, asked uint64, term *uin
 	return err
 }
 
-// EncodePeer implements raft.Transport: an address is a name.
+// EncodePeer implements raft.Transport. An address is a member's name.
 func (t *transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte { return []byte(addr) }
 
 // DecodePeer implements raft.Transport.
 func (t *transport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
 
 // SetHeartbeatHandler implements raft.Transport.
-func (t *transport) SetHeartbeatHandler(cb func(raft.RPC)) { t.heart.Store(&cb) }
+func (t *transport) SetHeartbeatHandler(cb func(raft.RPC)) { t.onHeartbeat.Store(&cb) }
 
 // Close implements raft.WithClose.
 func (t *transport) Close() error {
@@ -489,11 +493,12 @@ func (t *transport) Close() error {
 		t.mu.Lock()
 		close(t.quit)
 		for _, p := range t.peers {
-			errs = append(errs, p.Close()) // and its stream
+			errs = append(errs, p.Close()) // also closes its stream
 		}
 		t.mu.Unlock()
-		t.judging.Wait()
-		// Not waited for: who reads a snapshot from a silent peer ends when the connections are closed, by their owner.
+		t.appCalls.Wait()
+		// Close does not wait for goroutines that are reading a snapshot. They end when the connection's owner closes
+		// it.
 	})
 	return errors.Join(errs...)
 }

@@ -12,45 +12,45 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// The library trusts its peers: it follows any term, stores any entry at any place, and panics over a configuration
-// that does not decode. What a message may say is checked here, before the library sees it, so that a dishonest member
-// can keep the others from ordering at most, and never stops one of them.
+// The Raft library trusts its peers. It accepts any term, stores any entry at any index, and panics on a configuration
+// that does not decode. This file checks each message before the library sees it. A dishonest member can then at worst
+// stall the ordering, and cannot crash another member.
 
 const (
-	// maxTermStep: a term further ahead is no election's work. The greatest there is would be the last; it takes 2^36
-	// steps to get there, each of which waits for a disk. So many elections, one a second, take eight years.
+	// maxTermStep is the largest accepted jump in the term. Honest elections at one per second would take eight years
+	// to get that far. An attacker needs 2^36 jumps, each with a disk sync, to exhaust the terms.
 	maxTermStep = 1 << 28
-	// maxMessage bounds one message: the entries of as many blocks, or a snapshot.
+	// maxMessage is the maximum size of a request: maxEntries blocks, or a snapshot.
 	maxMessage = max(maxEntries*(ledger.MaxBlock+1<<10), maxSnapshot) + 64<<10
 	maxReply   = 64 << 10
-	// Of one peer's messages at most maxLarge at once are longer than smallMessage: an honest one sends a follower
-	// entries, or a snapshot, and may have begun again over another connection. A peer has up to 64 connections, and a
-	// message is held in memory until it is whole.
+	// A peer may send at most maxLarge messages larger than smallMessage at a time. A message stays in memory until it
+	// is complete, and a peer can have 64 connections. An honest peer sends one such message, and may retry it on a
+	// second connection.
 	smallMessage = ledger.MaxBlock + 64<<10
 	maxLarge     = 2
-	// Entries without data take some hundred bytes, and a member takes so many times more of them behind what is
-	// committed: one that a dishonest leader left with as many blocks as it takes can lead, which begins with such
-	// entries, and the others take them.
+	// bareTail multiplies the limit on uncommitted entries for entries without data, which take only a few hundred
+	// bytes. A new leader starts with such entries. It must be able to append them even if a dishonest leader left the
+	// maximum number of uncommitted blocks.
 	bareTail = 256
 )
 
-// errMessage is a message that no honest member sends.
-var errMessage = errors.New("no honest member sends that")
+// errMessage marks a message that no honest member would send.
+var errMessage = errors.New("protocol violation")
 
-func unlikely(format string, args ...any) error {
+func invalidMessage(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", errMessage, fmt.Sprintf(format, args...))
 }
 
-// vet checks a message of a peer.
+// vet checks the messages of peers.
 type vet struct {
-	founders []byte            // what every founder bootstraps with, encoded
-	known    func() [][]string // the members of the sets that this member has executed
-	term     func() uint64     // this member's
-	leader   func() string     // whom this member follows
-	applied  func() uint64     // the index up to which this member has applied the log
-	tail     uint64            // how far behind what is committed it stores blocks
-	keeps    func(peer string, entries []*raft.Log) error
-	block    func(term uint64, data []byte) error // Validate, of an entry's data
+	initial        []byte            // the encoded initial configuration
+	known          func() [][]string // the members of each set that this member has executed
+	term           func() uint64     // this member's current term
+	leader         func() string     // the leader that this member follows
+	applied        func() uint64     // this member's last applied index
+	tail           uint64            // maximum number of uncommitted blocks to store
+	checkFinalKept func(peer string, entries []*raft.Log) error
+	block          func(term uint64, data []byte) error // validates the block in an entry's data
 }
 
 func (v vet) message(peer string, cmd any) error {
@@ -60,51 +60,52 @@ func (v vet) message(peer string, cmd any) error {
 	case *raft.InstallSnapshotRequest:
 		return v.snapshot(c)
 	case *raft.RequestVoteRequest:
-		return v.reachable(c.Term)
+		return v.checkTerm(c.Term)
 	case *raft.RequestPreVoteRequest:
-		return v.reachable(c.Term)
+		return v.checkTerm(c.Term)
 	case *raft.TimeoutNowRequest:
 		switch leader := v.leader(); leader {
 		case peer:
-		case "": // the leader that stops may be followed no more when its message comes
+		case "": // this member may already have dropped a leader that is shutting down
 			return errDeposed
 		default:
-			return unlikely("%s hands leadership on, and %s leads", peer, leader)
+			return invalidMessage("%s transfers leadership, but the leader is %s", peer, leader)
 		}
 		return nil
 	}
-	return unlikely("a %T", cmd)
+	return invalidMessage("a %T", cmd)
 }
 
-// reachable also judges the terms of answers: the library takes over the term of whoever refuses it.
-func (v vet) reachable(term uint64) error {
+// checkTerm rejects a term that is more than maxTermStep ahead. It applies to responses too, because the library adopts
+// a higher term from a response.
+func (v vet) checkTerm(term uint64) error {
 	if now := v.term(); term > now && term-now > maxTermStep {
-		return unlikely("term %d, in term %d", term, now)
+		return invalidMessage("term %d, in term %d", term, now)
 	}
 	return nil
 }
 
-// entries checks that they follow one another and the one before them, and that every block may be stored: the library
-// forgets what it has when it begins to store, and must not stop there.
+// entries checks that the entries are consecutive and that each is valid. This must happen before the library sees
+// them, because it deletes conflicting entries before it stores the new ones.
 func (v vet) entries(peer string, a *raft.AppendEntriesRequest) error {
-	if err := v.reachable(a.Term); err != nil {
+	if err := v.checkTerm(a.Term); err != nil {
 		return err
 	}
 	if a.Term < v.term() {
-		return nil // terms never fall: the library refuses it before it looks at an entry, and so costs it nothing here
+		return nil // the library rejects an old term without reading the entries, so skip the validation
 	}
 	if len(a.Entries) > maxEntries || a.PrevLogEntry > maxIndex-maxEntries {
-		return unlikely("%d entries after index %d", len(a.Entries), a.PrevLogEntry)
+		return invalidMessage("%d entries after index %d", len(a.Entries), a.PrevLogEntry)
 	}
 	term := a.PrevLogTerm
 	for i, e := range a.Entries {
-		// Terms never fall in a log. Were they to, a later snapshot would count as older than the one before it, and
-		// the library panic at the next start, where that ends.
+		// Terms must never decrease within a log. Otherwise a later snapshot would sort as older than an earlier one,
+		// and the library would panic at the next start.
 		if e == nil || e.Index != a.PrevLogEntry+1+uint64(i) || e.Term < term || e.Term > a.Term || len(e.Extensions) > 0 {
-			return unlikely("entry %d of %d after index %d", i, len(a.Entries), a.PrevLogEntry)
+			return invalidMessage("entry %d of %d after index %d", i, len(a.Entries), a.PrevLogEntry)
 		}
 		term = e.Term
-		if err := v.near(e, max(a.LeaderCommitIndex, v.applied())); err != nil {
+		if err := v.checkUncommitted(e, max(a.LeaderCommitIndex, v.applied())); err != nil {
 			return err
 		}
 		switch e.Type {
@@ -114,32 +115,32 @@ func (v vet) entries(peer string, a *raft.AppendEntriesRequest) error {
 			}
 		case raft.LogNoop, raft.LogBarrier:
 			if len(e.Data) > 0 {
-				return unlikely("an entry of type %d with data", e.Type)
+				return invalidMessage("an entry of type %d with data", e.Type)
 			}
 		case raft.LogConfiguration:
-			// Members change by governance, and the library follows.
-			if e.Index == 1 && !bytes.Equal(e.Data, v.founders) {
-				return unlikely("another configuration, at index %d", e.Index)
+			// Only governance changes the members, so the configuration must match a member set.
+			if e.Index == 1 && !bytes.Equal(e.Data, v.initial) {
+				return invalidMessage("another configuration, at index %d", e.Index)
 			}
-			if err := fits(e.Data, v.known()); e.Index > 1 && err != nil {
+			if err := checkConfiguration(e.Data, v.known()); e.Index > 1 && err != nil {
 				return fmt.Errorf("entry %d: %w", e.Index, err)
 			}
 		default:
-			return unlikely("an entry of type %d", e.Type)
+			return invalidMessage("an entry of type %d", e.Type)
 		}
 	}
-	return v.keeps(peer, a.Entries)
+	return v.checkFinalKept(peer, a.Entries)
 }
 
-// near bounds what a leader sends and never commits: that is cut by no snapshot. What it calls committed is applied,
-// and cut.
-func (v vet) near(e *raft.Log, committed uint64) error {
+// checkUncommitted limits how far an entry may be beyond the commit index. Snapshots compact only committed entries, so
+// a leader that never commits could otherwise fill the disk.
+func (v vet) checkUncommitted(e *raft.Log, committed uint64) error {
 	tail := v.tail
 	if len(e.Data) == 0 {
 		tail *= bareTail
 	}
 	if e.Index > committed && e.Index-committed > tail {
-		return unlikely("entry %d, where no more than %d are committed", e.Index, committed)
+		return invalidMessage("entry %d is too far beyond the commit index %d", e.Index, committed)
 	}
 	return nil
 }
@@ -147,26 +148,27 @@ func (v vet) near(e *raft.Log, committed uint64) error {
 func (v vet) snapshot(in *raft.InstallSnapshotRequest) error {
 	switch {
 	case in.SnapshotVersion != 1:
-		return unlikely("a snapshot of version %d", in.SnapshotVersion)
+		return invalidMessage("a snapshot of version %d", in.SnapshotVersion)
 	case in.Size < 0 || in.Size > maxSnapshot:
-		return unlikely("a snapshot of %d bytes", in.Size)
+		return invalidMessage("a snapshot of %d bytes", in.Size)
 	case in.ConfigurationIndex > in.LastLogIndex:
-		return unlikely("a snapshot with a configuration from beyond it")
-	case in.LastLogIndex > maxIndex/2: // there must be room behind it
-		return unlikely("a snapshot of index %d", in.LastLogIndex)
+		return invalidMessage("a snapshot whose configuration is after its last index")
+	case in.LastLogIndex > maxIndex/2: // leave room for further entries
+		return invalidMessage("a snapshot of index %d", in.LastLogIndex)
 	case in.LastLogTerm > in.Term:
-		return unlikely("a snapshot of term %d, in term %d", in.LastLogTerm, in.Term)
+		return invalidMessage("a snapshot of term %d, in term %d", in.LastLogTerm, in.Term)
 	}
-	return v.reachable(in.Term)
+	return v.checkTerm(in.Term)
 }
 
-// errHas is a snapshot of what this member has: going back, the library would look for entries that are gone, and
-// panic.
-var errHas = errors.New("a snapshot of what is here")
+// errSnapshotApplied means that this member has already applied everything in a snapshot. Installing it would make the
+// library look for compacted entries and panic.
+var errSnapshotApplied = errors.New("the snapshot is already applied")
 
-// vetted checks what a snapshot of a peer says: its blocks as entries are checked, what it calls final is final, its
-// members are a set's, and it ends where other members are. errHas: it need not be installed.
-func (r *Raft) vetted(peer string, in *raft.InstallSnapshotRequest, raw []byte) error {
+// vetSnapshot checks a peer's snapshot before it is installed. Its blocks must be valid, its final height must really
+// be final, its configuration must match a member set, and other members must confirm its position. It returns
+// errSnapshotApplied if the snapshot is not needed.
+func (r *Raft) vetSnapshot(peer string, in *raft.InstallSnapshotRequest, raw []byte) error {
 	s, blocks, err := parseSnapshot(raw)
 	if err != nil {
 		return err
@@ -177,20 +179,20 @@ func (r *Raft) vetted(peer string, in *raft.InstallSnapshotRequest, raw []byte) 
 	}
 	if in.LastLogIndex <= engine.AppliedIndex() {
 		if term, ok := r.termAt(in.LastLogIndex); ok && term == in.LastLogTerm {
-			return errHas
+			return errSnapshotApplied
 		}
-		return unlikely("a snapshot of index %d and term %d, which is not the entry that was applied here", in.LastLogIndex, in.LastLogTerm)
+		return invalidMessage("a snapshot of index %d and term %d, which is not the entry that was applied here", in.LastLogIndex, in.LastLogTerm)
 	}
 	for _, b := range blocks {
 		if b.Index > in.LastLogIndex {
-			return unlikely("a snapshot of index %d with a block from beyond it", in.LastLogIndex)
+			return invalidMessage("a snapshot of index %d with a block at a later index", in.LastLogIndex)
 		}
 		if err := r.app.Validate(r.ctx, b.View, b.Block); err != nil {
 			return fmt.Errorf("%w: height %d: %w", errSnapshot, b.Height, err)
 		}
 	}
-	// Here and not in Restore, where the library waits: whether the members are that far is not the sender's word to
-	// give. What is fetched before the time is over stays, and the sender tries again.
+	// Catch up here instead of in Restore, which blocks the library, because the sender may lie about the final height.
+	// After a timeout, the fetched entries are kept and the sender retries.
 	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.Stuck/2)
 	defer cancel()
 	if r.app.Last().Height < s.Height {
@@ -198,14 +200,14 @@ func (r *Raft) vetted(peer string, in *raft.InstallSnapshotRequest, raw []byte) 
 			return fmt.Errorf("%w: catching up to height %d: %w", errSnapshot, s.Height, err)
 		}
 	}
-	// Now this member knows the sets up to there.
-	if err := fits(in.Configuration, r.known()); err != nil {
+	// This member now knows the member sets up to the snapshot.
+	if err := checkConfiguration(in.Configuration, r.known()); err != nil {
 		return err
 	}
-	return r.placed(ctx, peer, in, blocks)
+	return r.checkSnapshotPosition(ctx, peer, in, blocks)
 }
 
-// fetch is the app's, one call at a time.
+// fetch calls App.Fetch, one call at a time.
 func (r *Raft) fetch(ctx context.Context, height uint64) (Ordered, error) {
 	select {
 	case r.fetching <- struct{}{}:
@@ -216,27 +218,29 @@ func (r *Raft) fetch(ctx context.Context, height uint64) (Ordered, error) {
 	return r.app.Fetch(ctx, height)
 }
 
-// bounded is a connection on which no message is longer than a limit. A message ends when the other side is written to.
+// bounded is a connection that limits the size of each incoming message. A write to the connection marks the end of a
+// message.
 type bounded struct {
 	net.Conn
 	limit int
-	left  int           // by the one goroutine that reads and writes in turn, as what follows
-	large chan struct{} // places for large messages of this peer; nil: the limit alone counts
-	holds bool          // one of them
+	left  int           // bytes left in this message; one goroutine alternately reads and writes
+	large chan struct{} // the peer's slots for large messages; nil if only limit applies
+	holds bool          // this connection holds one of those slots
 
-	closed func() bool // told by Close; optional
+	closed func() bool // called by Close; optional
 }
 
+// Read fails if the message exceeds the limit, or is large and finds no free slot.
 func (b *bounded) Read(p []byte) (int, error) {
 	if b.left <= 0 {
-		return 0, unlikely("a message of more than %d bytes", b.limit)
+		return 0, invalidMessage("a message of more than %d bytes", b.limit)
 	}
 	if b.large != nil && !b.holds && b.limit-b.left > smallMessage {
 		select {
 		case b.large <- struct{}{}:
 			b.holds = true
 		default:
-			return 0, unlikely("%d messages of more than %d bytes at once", maxLarge+1, smallMessage)
+			return 0, invalidMessage("%d messages of more than %d bytes at once", maxLarge+1, smallMessage)
 		}
 	}
 	n, err := b.Conn.Read(p[:min(len(p), b.left)])
@@ -244,8 +248,8 @@ func (b *bounded) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// whole ends a message.
-func (b *bounded) whole() {
+// endMessage resets the limit and releases the slot, if any.
+func (b *bounded) endMessage() {
 	b.left = b.limit
 	if b.holds {
 		<-b.large
@@ -253,16 +257,17 @@ func (b *bounded) whole() {
 	}
 }
 
-// Close also gives the place up.
+// Close releases the slot and closes the connection.
 func (b *bounded) Close() error {
-	b.whole()
+	b.endMessage()
 	if b.closed != nil {
 		b.closed()
 	}
 	return b.Conn.Close()
 }
 
+// Write ends the current incoming message and writes p.
 func (b *bounded) Write(p []byte) (int, error) {
-	b.whole()
+	b.endMessage()
 	return b.Conn.Write(p)
 }

@@ -47,7 +47,7 @@ func TestRaftNames(t *testing.T) {
 			as.RequestPreVote("ca-a", "ca-a", &raft.RequestPreVoteRequest{RPCHeader: header, Term: 9}, new(raft.RequestPreVoteResponse)),
 			as.AppendEntries("ca-a", "ca-a", &raft.AppendEntriesRequest{RPCHeader: header, Term: 1}, new(raft.AppendEntriesResponse)))
 		for i, err := range errs {
-			if refused := err != nil && strings.Contains(err.Error(), "in another's name"); refused != (claimed != "ca-b") {
+			if refused := err != nil && strings.Contains(err.Error(), "names a different sender"); refused != (claimed != "ca-b") {
 				t.Errorf("message %d as %q: %v", i, claimed, err)
 			}
 		}
@@ -67,7 +67,7 @@ func TestRaftHostile(t *testing.T) {
 	same := raft.EncodeConfiguration(members)
 	members.Servers = members.Servers[:1]
 	other := raft.EncodeConfiguration(members)
-	const never, unread = "no honest member sends that", "EOF" // the connection is ended before the library has read it
+	const never, unread = "protocol violation", "EOF" // the connection is ended before the library has read it
 	for what, x := range map[string]struct {
 		append raft.AppendEntriesRequest
 		why    string
@@ -87,7 +87,7 @@ func TestRaftHostile(t *testing.T) {
 		"noops very far from it":           {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1 << 21, PrevLogTerm: 1, Entries: noops(1<<21+1, 2, 8)}, never},
 		"the last term":                    {raft.AppendEntriesRequest{Term: 1<<64 - 1}, never},
 		"a block of noise":                 {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("\x01noise")}}}, "entry 2"},
-		"a block of another entry version": {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("\x02")}}}, "no block of this version"},
+		"a block of another entry version": {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("\x02")}}}, "unsupported version"},
 	} {
 		x.append.RPCHeader = header
 		if err := as.AppendEntries("ca-a", "ca-a", &x.append, new(raft.AppendEntriesResponse)); err == nil || !strings.Contains(err.Error(), x.why) {
@@ -103,8 +103,8 @@ func TestRaftHostile(t *testing.T) {
 		data []byte
 		why  string
 	}{
-		"noise":                   {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1}, []byte("noise"), "not one of this version"},
-		"of another version":      {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1}, ledger.Encode([]any{2, 7, []any{}}), "not one of this version"},
+		"noise":                   {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1}, []byte("noise"), "snapshot is invalid"},
+		"of another version":      {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1}, ledger.Encode([]any{2, 7, []any{}}), "snapshot is invalid"},
 		"of an old library":       {raft.InstallSnapshotRequest{Peers: []byte("noise")}, empty, never},
 		"other members":           {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: other, ConfigurationIndex: 1}, empty, never},
 		"members of noise":        {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: []byte("noise"), ConfigurationIndex: 1}, empty, never},
@@ -151,7 +151,7 @@ func TestRaftEndlessTail(t *testing.T) {
 	for err == nil && last < 5000 {
 		err = send(raft.LogCommand, block)
 	}
-	if err == nil || !strings.Contains(err.Error(), "committed") {
+	if err == nil || !strings.Contains(err.Error(), "beyond the commit index") {
 		t.Fatalf("%d entries were taken: %v", last, err)
 	}
 	if err := send(raft.LogNoop, nil); err != nil {

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// Conn is a connection with a member that proved its key.
+// Conn is a TLS connection to an authenticated member.
 type Conn struct {
 	*tls.Conn
 	peer     string
@@ -15,16 +15,16 @@ type Conn struct {
 	raw      net.Conn
 }
 
-// Peer is the name of the member at the other end.
+// Peer returns the name of the member at the other end.
 func (c *Conn) Peer() string { return c.peer }
 
 // Close closes the connection.
 func (c *Conn) Close() error {
-	defer c.n.forget(c.raw) // after: until it is closed, Network.Close must find it
+	defer c.n.forget(c.raw) // forget it last, so that Network.Close can interrupt a blocked Close
 	return c.Conn.Close()
 }
 
-// streams are the accepted connections of one protocol.
+// streams is the listener for one protocol.
 type streams struct {
 	n        *Network
 	protocol string
@@ -33,9 +33,9 @@ type streams struct {
 	once     sync.Once
 }
 
-// Streams are the connections that members open to us for a protocol; each Accept returns a *Conn. Call it before
-// Serve: a protocol is refused while it has no listener. A connection that nobody accepts within 10 s is closed. Calls
-// for the same protocol share one listener until it is closed.
+// Streams returns a listener for the connections that members open for a protocol. Its Accept returns a *Conn. Call
+// Streams before Serve, because a protocol without a listener is rejected. A connection that is not accepted within 10
+// s is closed. Calls for the same protocol return the same listener until it is closed.
 func (n *Network) Streams(protocol string) net.Listener {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -65,7 +65,7 @@ func (s *streams) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// Close ends Accept, and the protocol; connections that were accepted live on.
+// Close unblocks Accept and stops offering the protocol. Accepted connections stay open.
 func (s *streams) Close() error {
 	s.once.Do(func() {
 		close(s.quit)
@@ -76,7 +76,7 @@ func (s *streams) Close() error {
 	return nil
 }
 
-// Addr implements net.Listener; it is no address.
+// Addr implements net.Listener. It returns the protocol name, not a network address.
 func (s *streams) Addr() net.Addr { return address(s.protocol) }
 
 type address string

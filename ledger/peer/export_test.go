@@ -10,7 +10,7 @@ const (
 )
 
 // SetPatience shortens how long a handshake and an Accept may take; before Serve.
-func (n *Network) SetPatience(d time.Duration) { n.patience = d }
+func (n *Network) SetPatience(d time.Duration) { n.handshakeTimeout = d }
 
 // Open is how many connections and listeners Close would close.
 func (n *Network) Open() int {
@@ -20,4 +20,4 @@ func (n *Network) Open() int {
 }
 
 // SetParting shortens how long connections by keys that are not in force any more stand.
-func (n *Network) SetParting(d time.Duration) { n.parting = d }
+func (n *Network) SetParting(d time.Duration) { n.retiredKeyGrace = d }

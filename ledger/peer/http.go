@@ -12,23 +12,25 @@ import (
 	"time"
 )
 
-// peerKey is where ServeHTTP keeps the peer's name in a context.
+// peerKey is the context key for the peer's name.
 type peerKey struct{}
 
-// Of is the name of the member that sent a request, "" if the request came otherwise than through ServeHTTP.
+// Of returns the name of the member that sent a request, or "" if the request did not come through ServeHTTP.
 func Of(ctx context.Context) string {
 	name, _ := ctx.Value(peerKey{}).(string)
 	return name
 }
 
-// Client sends requests to members: http://MEMBER/path, over Exchange. A whole request takes 10 s at most; the client
-// is the caller's own, so it may set another Timeout, and all share the connections. No proxy, no redirect is followed,
-// and https is refused: http here is inside TLS. The caller bounds what it reads of an answer.
+// Client returns an HTTP client for URLs of the form http://MEMBER/path, which it sends over the Exchange protocol. The
+// connection already uses TLS, so https URLs are rejected. The client uses no proxy and follows no redirects.
+//
+// Each call returns a new client with a Timeout of 10 s, which the caller may change. All clients share their
+// connections. The caller must limit how much of a response it reads.
 func (n *Network) Client() *http.Client { return client(n.client) }
 
-// Unproved is Client for what proves itself: whoever answers at a member's address is heard, whatever key it shows, for
-// that may be one which the member has been given since. A name will do that is in no member set known here, if the
-// configuration has its address. The other end still wants to know who asks.
+// Unproved is like Client but does not authenticate the server, whose key may have changed. Use it only for data that
+// the caller verifies itself. It accepts any name with a configured address, even one that is in no known member set.
+// The server still authenticates this member.
 func (n *Network) Unproved() *http.Client { return client(n.unproved) }
 
 func client(t *http.Transport) *http.Client {
@@ -42,45 +44,46 @@ func client(t *http.Transport) *http.Client {
 func (n *Network) transport(proved bool) *http.Transport {
 	return &http.Transport{
 		Protocols: http1(),
-		Proxy:     nil, // a peer is asked directly or not at all
+		Proxy:     nil, // peers are only contacted directly
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			member, port, err := net.SplitHostPort(addr)
 			if err != nil || port != "80" {
-				return nil, fmt.Errorf("%q is no member: http://MEMBER/path", addr)
+				return nil, fmt.Errorf("%q is not a member address; use http://MEMBER/path", addr)
 			}
 			ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 			defer cancel()
 			c, err := n.reach(ctx, Exchange, member, proved)
 			if err != nil {
-				return nil, err // not c: a nil *Conn is no nil net.Conn
+				return nil, err // returning c would produce a non-nil net.Conn
 			}
 			return c, nil
 		},
 		DialTLSContext: func(context.Context, string, string) (net.Conn, error) {
-			return nil, errors.New("https to a member: http is inside TLS already")
+			return nil, errors.New("use http, not https: the peer connection already uses TLS")
 		},
-		DisableCompression:     true, // an answer is as large as it is
+		DisableCompression:     true, // no decompression, so size limits apply to what was sent
 		MaxIdleConnsPerHost:    4,
-		MaxConnsPerHost:        16, // well below what the other end accepts of one member
+		MaxConnsPerHost:        16, // well below maxAccepted
 		IdleConnTimeout:        time.Minute,
 		MaxResponseHeaderBytes: 64 << 10,
 	}
 }
 
-// Addressed are the names of the others whose address the configuration has, in order; some may be no members any more,
-// or not yet.
+// Addressed returns the sorted names of all other nodes with a configured address. They may include former and future
+// members.
 func (n *Network) Addressed() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(n.addresses)), func(name string) bool { return name == n.self })
 }
 
-// ServeHTTP is a server, not started, whose handler finds the peer's name by Of. Start it on Streams(Exchange); on
-// anything else it answers nobody. The handler bounds the bodies it reads.
+// ServeHTTP returns an HTTP server for h, which can get the peer's name from Of. The caller must start it on
+// Streams(Exchange), because it drops requests from any other listener. The handler must limit the size of request
+// bodies.
 func (n *Network) ServeHTTP(h http.Handler) *http.Server {
 	return &http.Server{
 		Protocols: http1(),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if Of(r.Context()) == "" {
-				panic(http.ErrAbortHandler) // closes the connection without a word
+				panic(http.ErrAbortHandler) // close the connection without a response
 			}
 			h.ServeHTTP(w, r)
 		}),
@@ -93,7 +96,7 @@ func (n *Network) ServeHTTP(h http.Handler) *http.Server {
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       30 * time.Second,
 		WriteTimeout:      30 * time.Second,
-		IdleTimeout:       2 * time.Minute, // longer than the client's, which then never sends into a closing connection
+		IdleTimeout:       2 * time.Minute, // longer than the client's, so that it never reuses a closing connection
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          slog.NewLogLogger(n.log.Handler(), slog.LevelWarn),
 	}

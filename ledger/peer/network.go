@@ -1,11 +1,10 @@
-// Package peer is how the members of a consortium talk to each other: mutual TLS 1.3 without a CA. A peer is who its
-// TLS public key says, compared byte for byte with the TLS keys of the member set; one TCP port carries several
-// protocols, chosen by ALPN.
+// Package peer connects the members of a consortium with mutual TLS 1.3, without a CA. It identifies a peer by
+// comparing its TLS public key, byte for byte, with the keys in the member set. One TCP port carries several protocols
+// and channels, selected by ALPN.
 //
-// It promises: both ends of every connection it hands out have proved the key of the member they are named after, on
-// the protocol and for the channel that was asked for, and Close ends every one of them. It must never trust an address
-// or the names in a certificate, never answer a peer that it cannot name, and never take a member of one channel for
-// one of another.
+// Both ends of every connection have proved possession of their member's key, for the requested protocol and channel.
+// Network.Close closes all connections. The package never trusts an address or a name in a certificate, never answers
+// an unidentified peer, and never accepts a member of one channel as a member of another.
 package peer
 
 import (
@@ -26,14 +25,14 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Protocols. On the wire they are ALPN names; those of a channel that has a Tag end in "/" and its 64 hex digits.
+// These are the ALPN protocol names. If a channel has a Config.Tag, its names end in "/" and the tag's 64 hex digits.
 const (
-	Raft     = "quorate-raft/1" // the orderer's of log 0; RaftOf names each log's
-	Exchange = "quorate-peer/1" // HTTP/1.1 inside
+	Raft     = "quorate-raft/1" // the orderer of log 0; see RaftOf for later logs
+	Exchange = "quorate-peer/1" // carries HTTP/1.1
 )
 
-// RaftOf is the protocol of a log's orderer: what the orderer of one log says must not reach that of another, whose
-// terms and entries begin anew.
+// RaftOf returns the protocol name for the orderer of a log. Each log restarts its Raft terms and indexes, so its
+// messages must not reach another log's orderer.
 func RaftOf(log uint64) string {
 	if log == 0 {
 		return Raft
@@ -42,75 +41,76 @@ func RaftOf(log uint64) string {
 }
 
 const (
-	patience      = 10 * time.Second // for a handshake, and for somebody to accept what came of it
-	maxHandshakes = 64               // of one client at once; four times as many in all, so that a stranger does not keep members away
-	maxAccepted   = 64               // open connections accepted from one member
-	maxRefusals   = 10               // logged in one minute; the next one logged says how many were not
-	parting       = time.Minute      // that a connection stands by a key that is not in force any more: all have heard of the change by then
+	handshakeTimeout = 10 * time.Second // limit for a handshake, and again for Accept to take the connection
+	maxHandshakes    = 64               // concurrent handshakes per client; the total is four times this, so one client cannot block members
+	maxAccepted      = 64               // open incoming connections per member
+	maxRefusals      = 10               // rejections logged per minute; the next logged one counts the suppressed ones
+	// How long a connection with a retired key stays open, so that the peer learns of the change.
+	retiredKeyGrace = time.Minute
 )
 
-// Config of a Network.
+// Config configures a Network.
 type Config struct {
-	Members   *ledger.MemberSet // required; Follow takes the sets that come after it
-	Earlier   bool              // Members need not be in force any more: whether Key is this member's, Follow says
+	Members   *ledger.MemberSet // required; pass later sets to Follow
+	Earlier   bool              // Members may be outdated, so New does not check Key against it
 	Self      string            // this member's name; it need not be a member yet
 	Key       crypto.Signer     // this member's TLS key: ECDSA P-256 or P-384, or Ed25519; safe for concurrent use
-	More      []crypto.Signer   // TLS keys that it has besides: the one before, and the one that a coming member set has
+	More      []crypto.Signer   // further TLS keys, for the previous or a future member set
 	Addresses map[string]string // member name -> host:port where it listens for peers; Self may be missing
 	Now       func() time.Time  // required
 	Log       *slog.Logger      // required
 
-	// Tag tells this channel's connections from those of others that share a Port: the hash of its genesis block. Zero
-	// for the consortium's first channel. Members with different tags do not talk to each other at all.
+	// Tag distinguishes this channel from others that share a Port. It is the hash of the genesis block, or zero for
+	// the consortium's first channel. Members with different tags cannot connect to each other.
 	Tag ledger.Hash
 
-	// Port is what Serve takes connections from when it is given no listener: one that several channels share. Default:
-	// none.
+	// Port is an optional port that several channels share. Serve uses it when it is given no listener.
 	Port *Port
 }
 
-// Network is this member among the others. Safe for concurrent use.
+// Network manages this member's connections to the other members of one channel. It is safe for concurrent use.
 type Network struct {
-	self      string
-	addresses map[string]string
-	excused   map[string]bool            // whose address nobody misses: who left, this member itself, and those whose want was told
-	certs     map[string]tls.Certificate // of this member's own keys, by SPKI
-	now       func() time.Time
-	log       *slog.Logger
-	suffix    string // of protocols on the wire
-	port      *Port  // nil: none is shared
-	patience  time.Duration
-	parting   time.Duration
-	client    *http.Transport
-	unproved  *http.Transport
+	self             string
+	addresses        map[string]string
+	excused          map[string]bool            // members whose missing address needs no (further) warning
+	certs            map[string]tls.Certificate // certificates for this member's own keys, by SPKI
+	now              func() time.Time
+	log              *slog.Logger
+	suffix           string // appended to ALPN names
+	port             *Port  // nil if no port is shared
+	handshakeTimeout time.Duration
+	retiredKeyGrace  time.Duration
+	client           *http.Transport
+	unproved         *http.Transport
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc
 
 	mu       sync.Mutex
 	keys     map[string]string // member name -> SPKI of its TLS key in the newest set
-	names    map[string]string // and back; also keys of the set before that, of members whose key is another now or who left
-	followed *ledger.MemberSet // whose keys these are
-	coming   map[string]string // member name -> SPKI, of a set that Meet was given
+	names    map[string]string // SPKI -> member name, for the newest set and the previous one
+	followed *ledger.MemberSet // the set that keys comes from
+	coming   map[string]string // member name -> SPKI, for the set passed to Meet
 	cert     tls.Certificate
-	open     map[io.Closer]met   // everything Close must close
-	streams  map[string]*streams // by the protocol's name on the wire
+	open     map[io.Closer]connInfo // everything that Close must close
+	streams  map[string]*streams    // by ALPN name
 }
 
-// met is the other end of a connection; zero of what has none, or none yet.
-type met struct {
-	key      string // that it proved
-	protocol string // on the wire
-	from     string // the member's name, when the connection was accepted from it
+// connInfo describes the other end of a connection. It is zero for a port and during a handshake.
+type connInfo struct {
+	key      string // SPKI of the peer's authenticated key
+	protocol string // ALPN name
+	from     string // the member's name, for an incoming connection
 }
 
-// New checks that Key is Self's in the member set.
+// New returns a Network. Unless cfg.Earlier is set, it returns ErrNoKey if cfg lacks the TLS key that the member set
+// assigns to this member.
 func New(cfg Config) (*Network, error) {
 	if cfg.Members == nil || cfg.Key == nil || cfg.Now == nil || cfg.Log == nil {
 		return nil, errors.New("peer: members, key, clock and log are required")
 	}
 	n := &Network{self: cfg.Self, certs: map[string]tls.Certificate{}, addresses: maps.Clone(cfg.Addresses), excused: map[string]bool{cfg.Self: true},
-		now: cfg.Now, log: cfg.Log, port: cfg.Port, patience: patience, parting: parting, open: map[io.Closer]met{}, streams: map[string]*streams{}}
+		now: cfg.Now, log: cfg.Log, port: cfg.Port, handshakeTimeout: handshakeTimeout, retiredKeyGrace: retiredKeyGrace, open: map[io.Closer]connInfo{}, streams: map[string]*streams{}}
 	if cfg.Tag != (ledger.Hash{}) {
 		n.suffix = fmt.Sprintf("/%x", cfg.Tag)
 	}
@@ -142,26 +142,28 @@ func New(cfg Config) (*Network, error) {
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.client = n.transport(true)
 	n.unproved = n.transport(false)
-	n.unproved.DisableKeepAlives = true // it would keep who answered, by whatever key
+	n.unproved.DisableKeepAlives = true // never reuse an unauthenticated connection
 	return n, nil
 }
 
-// Follow takes the member set in force, and the one before it, nil when there is none. A member is reached by its key
-// in force; who shows a key that only the set before has is still answered, on Exchange, so that whoever has not heard
-// of the change can. Connections that could not be made anew are closed a minute later. With ErrNoKey the set is
-// followed all the same, and this member shows the key that it showed before.
+// Follow switches to a new active member set. The argument before is the previous set, or nil.
+//
+// Outgoing connections require a member's current key. A key that is only in the previous set is still accepted on
+// Exchange, so that its owner can learn of the change. After a minute, Follow closes the connections that would no
+// longer be allowed. If it returns ErrNoKey, it has switched anyway, and this member keeps presenting its previous key.
 func (n *Network) Follow(set, before *ledger.MemberSet) error {
 	if err := n.follow(set, before, false); err != nil {
 		return err
 	}
-	time.AfterFunc(n.parting, n.part)
+	time.AfterFunc(n.retiredKeyGrace, n.closeRetired)
 	return n.Shows(set)
 }
 
-// ErrNoKey means that this member does not have the TLS key that a member set gives it.
+// ErrNoKey means that this member lacks the TLS key that a member set assigns to it.
 var ErrNoKey = errors.New("peer: no key")
 
-// Shows says whether this member has the TLS key that a set gives it, or ErrNoKey. Who is no member needs none.
+// Shows returns ErrNoKey if this member lacks the TLS key that set assigns to it. A node that is not in set needs no
+// key.
 func (n *Network) Shows(set *ledger.MemberSet) error {
 	if row := set.ByName(n.self); row != nil {
 		if _, has := n.certs[string(row.Keys[ledger.KeyTLS])]; !has {
@@ -171,8 +173,9 @@ func (n *Network) Shows(set *ledger.MemberSet) error {
 	return nil
 }
 
-// FollowIf is Follow for a set that may never have come into force: its members are spoken with while inForce asks
-// them, and when it says no, those from before again, unless Follow was called meanwhile.
+// FollowIf is like Follow, for a set that may never have become active. It switches to the set so that the callback can
+// ask its members. If the callback returns false, FollowIf switches back, unless Follow was called in the meantime. It
+// reports whether the switch was kept.
 func (n *Network) FollowIf(set, before *ledger.MemberSet, inForce func() bool) (bool, error) {
 	n.mu.Lock()
 	keys, names, cert, followed := n.keys, n.names, n.cert, n.followed
@@ -184,7 +187,7 @@ func (n *Network) FollowIf(set, before *ledger.MemberSet, inForce func() bool) (
 		return false, err
 	}
 	if inForce() {
-		time.AfterFunc(n.parting, n.part)
+		time.AfterFunc(n.retiredKeyGrace, n.closeRetired)
 		return true, nil
 	}
 	n.mu.Lock()
@@ -192,13 +195,13 @@ func (n *Network) FollowIf(set, before *ledger.MemberSet, inForce func() bool) (
 		n.keys, n.names, n.cert, n.followed = keys, names, cert, followed
 	}
 	n.mu.Unlock()
-	n.part() // who is a member by that set alone may have connected meanwhile
+	n.closeRetired() // members of the rejected set may have connected in the meantime
 	return false, nil
 }
 
-// part closes the connections by keys that are not in force any more: a key may have been given up because somebody
-// else has it.
-func (n *Network) part() {
+// closeRetired closes the connections whose keys are no longer allowed. A key may have been rotated because it was
+// stolen.
+func (n *Network) closeRetired() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c, m := range n.open {
@@ -206,13 +209,13 @@ func (n *Network) part() {
 		if m.key == "" || name != "" && (n.keys[name] == m.key || m.protocol == Exchange+n.suffix) {
 			continue
 		}
-		n.log.Info("closing a connection by a key that is not in force any more", "peer", name, "protocol", m.protocol)
-		_ = c.Close() // whoever uses it finds out, and connects anew if he can
+		n.log.Info("closing a connection that uses a retired key", "peer", name, "protocol", m.protocol)
+		_ = c.Close() // its user sees an error and reconnects if it still can
 	}
 }
 
-// Meet also has members of a set spoken with that is not in force, on Exchange: they may be needed before it is. It
-// replaces what it was given before; nil: nobody.
+// Meet also allows the members of a set that is not yet active on Exchange, because they may be needed before it
+// activates. It replaces the set of the previous call. A nil set allows no extra members.
 func (n *Network) Meet(set *ledger.MemberSet) {
 	coming := map[string]string{}
 	if set != nil {
@@ -230,7 +233,7 @@ func (n *Network) follow(set, before *ledger.MemberSet, earlier bool) error {
 	for _, m := range set.Members {
 		key := string(m.Keys[ledger.KeyTLS])
 		if other, twice := names[key]; twice || key == "" {
-			return fmt.Errorf("peer: TLS key of %q is missing or that of %q", m.Name, other)
+			return fmt.Errorf("peer: TLS key of %q is missing or the same as that of %q", m.Name, other)
 		}
 		keys[m.Name], names[key] = key, m.Name
 	}
@@ -248,15 +251,16 @@ func (n *Network) follow(set, before *ledger.MemberSet, earlier bool) error {
 	}
 	n.keys, n.names, n.followed = keys, names, set
 	for _, m := range set.Members {
-		if _, ok := n.addresses[m.Name]; !ok && !n.excused[m.Name] && !earlier { // else the newest set is still to come
+		if _, ok := n.addresses[m.Name]; !ok && !n.excused[m.Name] && !earlier { // an outdated set needs no warning
 			n.excused[m.Name] = true
-			n.log.Warn("no address of a member: it can dial us, we cannot dial it", "peer", m.Name)
+			n.log.Warn("no address is configured for a member; this node can only accept its connections", "peer", m.Name)
 		}
 	}
 	return nil
 }
 
-// Unreached are the members of the newest set that this one has no connection with, neither to nor from them.
+// Unreached returns the sorted names of the members of the newest set that have no connection with this member in
+// either direction.
 func (n *Network) Unreached() (names []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -273,16 +277,15 @@ func (n *Network) Unreached() (names []string) {
 	return names
 }
 
-// Dial connects to a member and checks that the key that answers is that member's. TLS 1.3 ends the handshake of the
-// side that dials first: that the member refuses us shows at the first Read. No Dial takes longer than 10 s.
+// Dial connects to a member and verifies its key. It takes at most 10 s. In TLS 1.3 the client finishes its handshake
+// first, so a rejection by the member appears only at the first Read.
 func (n *Network) Dial(ctx context.Context, protocol, member string) (*Conn, error) {
 	return n.reach(ctx, protocol, member, true)
 }
 
-// reach is Dial; unless the other end is to be proved, whoever answers at the member's address will do, and the Conn
-// names no peer.
+// reach implements Dial. If proved is false, it accepts any server key, and the Conn has no peer name.
 func (n *Network) reach(ctx context.Context, protocol, member string, proved bool) (*Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
 	c, err := n.dial(ctx, protocol, member, proved)
@@ -306,7 +309,7 @@ func (n *Network) dial(ctx context.Context, protocol, member string, proved bool
 	case key == "" && proved:
 		return nil, errors.New("no such member")
 	case member == n.self:
-		return nil, errors.New("that is this member")
+		return nil, errors.New("a member cannot dial itself")
 	case addr == "":
 		return nil, errors.New("no address is configured")
 	}
@@ -335,14 +338,14 @@ func (n *Network) dial(ctx context.Context, protocol, member string, proved bool
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.ctx.Err() == nil { // else Close has closed it
-		n.open[raw] = met{key: key, protocol: wire}
+	if n.ctx.Err() == nil { // otherwise Close has already closed it
+		n.open[raw] = connInfo{key: key, protocol: wire}
 	}
 	return c, nil
 }
 
-// Close closes what Serve listens on and every connection, accepted or dialled. Nothing is open when it returns, and
-// nothing can be opened.
+// Close closes the listener that was passed to Serve, and all incoming and outgoing connections. No new connection can
+// be opened afterwards.
 func (n *Network) Close() error {
 	n.stop()
 	n.mu.Lock()
@@ -350,7 +353,7 @@ func (n *Network) Close() error {
 	n.open = nil
 	n.mu.Unlock()
 	var errs []error
-	for c := range open { // below TLS: a peer that does not read cannot delay it
+	for c := range open { // close below TLS, so that a peer that does not read cannot delay it
 		if err := c.Close(); !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, err)
 		}
@@ -359,14 +362,14 @@ func (n *Network) Close() error {
 	return errors.Join(errs...)
 }
 
-// track makes Close close c; false after Close.
+// track registers c to be closed by Close. It returns false after Close.
 func (n *Network) track(c io.Closer) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ctx.Err() != nil {
 		return false
 	}
-	n.open[c] = met{}
+	n.open[c] = connInfo{}
 	return true
 }
 

@@ -196,15 +196,15 @@ func TestServerRefuses(t *testing.T) {
 		cfg  *tls.Config
 		warn string
 	}{
-		"stranger":          {base(stranger), "is no member's"},
-		"another purpose":   {base(certificate(t, c.Key("ca-b/block"))), "is no member's"},
+		"stranger":          {base(stranger), "does not belong to a member"},
+		"another purpose":   {base(certificate(t, c.Key("ca-b/block"))), "does not belong to a member"},
 		"own key":           {base(certificate(t, c.Key("ca-a/tls"))), "own key"},
 		"no certificate":    {base(), "certificate"},
 		"without the key":   {base(tls.Certificate{Certificate: good.Certificate, PrivateKey: c.Key("stranger")}), "signature"},
-		"borrowed chain":    {base(tls.Certificate{Certificate: append(stranger.Certificate[:1:1], good.Certificate...), PrivateKey: c.Key("stranger")}), "is no member's"},
+		"borrowed chain":    {base(tls.Certificate{Certificate: append(stranger.Certificate[:1:1], good.Certificate...), PrivateKey: c.Key("stranger")}), "does not belong to a member"},
 		"unknown protocol":  {protocols("h2"), "protocol"},
 		"protocol unserved": {protocols(peer.Exchange), "protocol"},
-		"no protocol":       {protocols(), "chose no protocol"},
+		"no protocol":       {protocols(), "did not select a supported protocol"},
 		"TLS 1.2":           {old, "version"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -15,36 +15,36 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 )
 
-// Port is a TCP port that several Networks of one process share, a channel each. Which of them a connection is for, it
-// says by ALPN; whether it may, that Network's member set alone says: who is known from one channel is a stranger to
-// the next. Safe for concurrent use.
+// Port is a TCP port that several Networks in one process share, one per channel. ALPN selects the Network, and only
+// that Network's member set authenticates the peer. Membership in one channel gives no access to another. A Port is
+// safe for concurrent use.
 type Port struct {
-	now      func() time.Time
-	log      *slog.Logger
-	patience time.Duration
-	shaking  *share.Places // one for every handshake that runs
+	now              func() time.Time
+	log              *slog.Logger
+	handshakeTimeout time.Duration
+	handshakes       *share.Places // concurrency slots for handshakes
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc
 
-	added chan struct{} // closed with the first network
+	added chan struct{} // closed when the first network is added
 
 	mu       sync.Mutex
-	open     map[io.Closer]bool // listeners, and connections whose handshake is not over
+	open     map[io.Closer]bool // listeners, and connections that are still in their handshake
 	networks []*Network
-	minute   int64           // of the newest refusal
-	said     map[string]bool // in it: whom was refused, and why
+	minute   int64           // Unix minute of the last rejection
+	logged   map[string]bool // clients and reasons logged in that minute
 	unlogged int
 }
 
-// NewPort returns a port that nobody listens on yet. Both arguments are required.
+// NewPort returns a Port that is not yet listening. Both arguments are required.
 func NewPort(now func() time.Time, log *slog.Logger) *Port {
-	p := &Port{now: now, log: log, patience: patience, shaking: share.NewPlaces(4*maxHandshakes, maxHandshakes), added: make(chan struct{}), open: map[io.Closer]bool{}}
+	p := &Port{now: now, log: log, handshakeTimeout: handshakeTimeout, handshakes: share.NewPlaces(4*maxHandshakes, maxHandshakes), added: make(chan struct{}), open: map[io.Closer]bool{}}
 	p.ctx, p.stop = context.WithCancel(context.Background())
 	return p
 }
 
-// Add has the port take connections for a network, until that is closed. Two networks of one channel are refused.
+// Add makes the port accept connections for n until n is closed. It fails if the port already serves the same channel.
 func (p *Port) Add(n *Network) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -61,8 +61,8 @@ func (p *Port) Add(n *Network) error {
 	return nil
 }
 
-// network is the one that speaks a protocol of those offered. Who offers none that is spoken here is refused by the
-// first.
+// network returns the Network that supports one of the offered protocols. If none does, it returns the first Network,
+// which rejects the connection.
 func (p *Port) network(offered []string) (*Network, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -79,12 +79,12 @@ func (p *Port) network(offered []string) (*Network, error) {
 		}
 	}
 	if first == nil {
-		return nil, errors.New("nothing is spoken here any more")
+		return nil, errors.New("the port no longer serves any channel")
 	}
 	return first, nil
 }
 
-// Serve accepts connections from the first Add until Close, and returns nil after it. It owns l.
+// Serve accepts connections on l, starting with the first Add. It returns nil after Close. It takes ownership of l.
 func (p *Port) Serve(l net.Listener) error {
 	var wg sync.WaitGroup
 	if !p.track(l) {
@@ -92,7 +92,7 @@ func (p *Port) Serve(l net.Listener) error {
 		return nil
 	}
 	select {
-	case <-p.added: // who connects before waits, instead of being refused
+	case <-p.added: // until then, early clients wait instead of being rejected
 	case <-p.ctx.Done():
 	}
 	for {
@@ -105,7 +105,7 @@ func (p *Port) Serve(l net.Listener) error {
 			wg.Wait()
 			return nil
 		case err == nil:
-		case errors.As(err, &t) && t.Temporary(): // no file descriptor is left, say
+		case errors.As(err, &t) && t.Temporary(): // for example, no file descriptors are left
 			p.log.Warn("accepting a peer", "err", err)
 			select {
 			case <-time.After(time.Second):
@@ -117,7 +117,7 @@ func (p *Port) Serve(l net.Listener) error {
 			_ = l.Close()
 			return fmt.Errorf("accepting peers: %w", err)
 		}
-		leave, err := p.shaking.Take(share.Client(raw.RemoteAddr().String()))
+		leave, err := p.handshakes.Take(share.Client(raw.RemoteAddr().String()))
 		if err != nil {
 			_ = raw.Close()
 			p.refused(raw, fmt.Errorf("too many handshakes at once: %w", err))
@@ -127,22 +127,23 @@ func (p *Port) Serve(l net.Listener) error {
 	}
 }
 
-// receive takes one connection from the first byte to whoever accepts its protocol. It leaves the handshake's place.
+// receive performs the handshake and passes the connection to its protocol's listener. It calls leave after the
+// handshake, to release the concurrency slot.
 func (p *Port) receive(raw net.Conn, leave func()) {
-	c, s, err := p.shake(raw)
+	c, s, err := p.handshake(raw)
 	leave()
 	if err != nil {
 		p.refused(raw, err)
 		_ = raw.Close()
 		return
 	}
-	t := time.NewTimer(p.patience)
+	t := time.NewTimer(p.handshakeTimeout)
 	defer t.Stop()
 	select {
 	case s.in <- c:
 		return
 	case <-t.C:
-		c.n.log.Warn("nobody accepted a peer's connection", "peer", c.peer, "protocol", c.protocol)
+		c.n.log.Warn("closing a peer's connection that was not accepted in time", "peer", c.peer, "protocol", c.protocol)
 	case <-s.quit:
 	case <-p.ctx.Done():
 	case <-c.n.ctx.Done():
@@ -150,13 +151,13 @@ func (p *Port) receive(raw net.Conn, leave func()) {
 	_ = c.Close()
 }
 
-// shake names the peer of an accepted connection, or refuses it.
-func (p *Port) shake(raw net.Conn) (*Conn, *streams, error) {
+// handshake authenticates the peer of an incoming connection.
+func (p *Port) handshake(raw net.Conn) (*Conn, *streams, error) {
 	if !p.track(raw) {
 		return nil, nil, net.ErrClosed
 	}
 	defer p.forget(raw)
-	ctx, cancel := context.WithTimeout(p.ctx, p.patience)
+	ctx, cancel := context.WithTimeout(p.ctx, p.handshakeTimeout)
 	defer cancel()
 	var n *Network
 	tc := tls.Server(raw, &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (cfg *tls.Config, err error) {
@@ -171,8 +172,8 @@ func (p *Port) shake(raw net.Conn) (*Conn, *streams, error) {
 	return n.accepted(raw, tc)
 }
 
-// Close closes what is listened on, and every connection that has not reached its network. Those that have are their
-// network's.
+// Close closes the listeners and all connections that are still in their handshake. Established connections belong to
+// their Network.
 func (p *Port) Close() error {
 	p.stop()
 	p.mu.Lock()
@@ -180,7 +181,7 @@ func (p *Port) Close() error {
 	p.open = nil
 	p.mu.Unlock()
 	var errs []error
-	for c := range open { // below TLS: a peer that does not read cannot delay it
+	for c := range open { // close below TLS, so that a peer that does not read cannot delay it
 		if err := c.Close(); !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, err)
 		}
@@ -188,7 +189,7 @@ func (p *Port) Close() error {
 	return errors.Join(errs...)
 }
 
-// track makes Close close c; false after Close.
+// track registers c to be closed by Close. It returns false after Close.
 func (p *Port) track(c io.Closer) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -205,8 +206,8 @@ func (p *Port) forget(c io.Closer) {
 	delete(p.open, c)
 }
 
-// refused logs a refusal: once a minute of each client and reason, for a member that is to come knocks for days.
-// Strangers do not fill the disk.
+// refused logs a rejected connection, at most once a minute per client and reason, and at most maxRefusals times a
+// minute. A future member may retry for days, and strangers must not fill the disk.
 func (p *Port) refused(raw net.Conn, err error) {
 	if p.ctx.Err() != nil {
 		return
@@ -214,12 +215,12 @@ func (p *Port) refused(raw net.Conn, err error) {
 	remote := raw.RemoteAddr().String()
 	what := share.Client(remote) + " " + err.Error()
 	p.mu.Lock()
-	if now := p.now().Unix() / 60; now != p.minute || p.said == nil {
-		p.minute, p.said = now, map[string]bool{}
+	if now := p.now().Unix() / 60; now != p.minute || p.logged == nil {
+		p.minute, p.logged = now, map[string]bool{}
 	}
-	loud, unlogged := !p.said[what] && len(p.said) < maxRefusals, p.unlogged
+	loud, unlogged := !p.logged[what] && len(p.logged) < maxRefusals, p.unlogged
 	if p.unlogged++; loud {
-		p.said[what], p.unlogged = true, 0
+		p.logged[what], p.unlogged = true, 0
 	}
 	p.mu.Unlock()
 	if loud {

@@ -105,7 +105,7 @@ func TestPort(t *testing.T) {
 			t.Fatal(err)
 		}
 		ended(t, conn)
-		(&side{name: "ca-a", logged: s.logged}).warned(t, "is no member's")
+		(&side{name: "ca-a", logged: s.logged}).warned(t, "does not belong to a member")
 		_ = conn.Close()
 	}
 	// Another genesis block of the same name is another channel.

@@ -7,8 +7,8 @@ import (
 	"net"
 )
 
-// Serve accepts connections until Close, and returns nil after it: on the port that is shared, when there is one and l
-// is nil, or on l, which it owns.
+// Serve accepts connections on l, and takes ownership of it. If l is nil, it uses the shared Config.Port. It returns
+// nil after Close.
 func (n *Network) Serve(l net.Listener) error {
 	if l == nil {
 		if n.port == nil {
@@ -21,7 +21,7 @@ func (n *Network) Serve(l net.Listener) error {
 		return nil
 	}
 	p := NewPort(n.now, n.log)
-	p.patience = n.patience
+	p.handshakeTimeout = n.handshakeTimeout
 	if !n.track(p) {
 		_ = p.Close()
 		return p.Serve(l)
@@ -33,7 +33,7 @@ func (n *Network) Serve(l net.Listener) error {
 	return p.Serve(l)
 }
 
-// accepted names the peer of a connection whose handshake is over, and finds who speaks its protocol.
+// accepted identifies the peer after a handshake, and returns the connection with the listener for its protocol.
 func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) {
 	cs := tc.ConnectionState()
 	peer, err := n.nameOf(cs)
@@ -47,8 +47,8 @@ func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) 
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := n.streams[cs.NegotiatedProtocol]
-	if s == nil || cs.NegotiatedProtocol == "" { // TLS lets pass who offers none
-		return nil, nil, fmt.Errorf("%s chose no protocol that is spoken here: %q", peer, cs.NegotiatedProtocol)
+	if s == nil || cs.NegotiatedProtocol == "" { // TLS accepts a client that offers no protocol
+		return nil, nil, fmt.Errorf("%s did not select a supported protocol: %q", peer, cs.NegotiatedProtocol)
 	}
 	if n.ctx.Err() != nil {
 		return nil, nil, net.ErrClosed
@@ -62,6 +62,6 @@ func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) 
 	if have >= maxAccepted {
 		return nil, nil, fmt.Errorf("%s has %d connections open already", peer, have)
 	}
-	n.open[raw] = met{key: key, protocol: cs.NegotiatedProtocol, from: peer}
+	n.open[raw] = connInfo{key: key, protocol: cs.NegotiatedProtocol, from: peer}
 	return &Conn{Conn: tc, peer: peer, protocol: s.protocol, n: n, raw: raw}, s, nil
 }

@@ -73,7 +73,7 @@ func TestPatience(t *testing.T) {
 		}
 	}
 	ended(t, conn)
-	a.warned(t, "nobody accepted")
+	a.warned(t, "not accepted in time")
 	if err := conn.Close(); err != nil {
 		t.Error(err)
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// selfSigned wraps a key into the certificate that TLS demands. Only its key means anything: it has no names, and
-// neither end judges its dates, so a clock that is wrong cannot part the members.
+// selfSigned wraps a key in the certificate that TLS requires. Only the key matters. The certificate has no names, and
+// neither end checks its dates, so a wrong clock cannot disconnect members.
 func selfSigned(key crypto.Signer, now time.Time) (cert tls.Certificate, spki string, err error) {
 	switch pub := key.Public().(type) {
 	case ed25519.PublicKey:
@@ -41,14 +41,15 @@ func selfSigned(key crypto.Signer, now time.Time) (cert tls.Certificate, spki st
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, string(leaf.RawSubjectPublicKeyInfo), nil
 }
 
-// serverTLS is for one connection: what is spoken here may change.
+// serverTLS returns the configuration for one incoming connection. The protocols and the key can change between
+// connections.
 func (n *Network) serverTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		Certificates:           n.own(),
-		ClientAuth:             tls.RequireAnyClientCert, // VerifyConnection judges it, by its key alone
+		ClientAuth:             tls.RequireAnyClientCert, // VerifyConnection checks its key
 		NextProtos:             n.protocols(),
-		SessionTicketsDisabled: true, // every connection proves its key
+		SessionTicketsDisabled: true, // every connection must prove its key
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			_, err := n.nameOf(cs)
 			return err
@@ -56,7 +57,8 @@ func (n *Network) serverTLS() *tls.Config {
 	}
 }
 
-// clientTLS accepts one key. No ClientSessionCache: every connection proves its key.
+// clientTLS returns a configuration that accepts only the given server key. It has no session cache, so every
+// connection proves its key.
 func (n *Network) clientTLS(protocol, key string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -67,21 +69,21 @@ func (n *Network) clientTLS(protocol, key string) *tls.Config {
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			got, err := keyOf(cs)
 			if err == nil && got != key {
-				err = fmt.Errorf("key %s answers, which is not that member's", n.describe(got))
+				err = fmt.Errorf("the server presented key %s, which is not that member's key", n.describe(got))
 			}
 			return err
 		},
 	}
 }
 
-// own is the certificate of this member's key in force.
+// own returns the certificate for this member's current key.
 func (n *Network) own() []tls.Certificate {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return []tls.Certificate{n.cert}
 }
 
-// named is the member with a key; current when it is its key in the newest set.
+// named returns the member that owns a key, and whether that is its key in the newest set.
 func (n *Network) named(key string) (name string, current bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -95,15 +97,16 @@ func (n *Network) named(key string) (name string, current bool) {
 	return name, name != "" && n.keys[name] == key
 }
 
-// keyOf is the SPKI of the key that the peer proved to hold.
+// keyOf returns the SPKI of the key that the peer authenticated with.
 func keyOf(cs tls.ConnectionState) (string, error) {
 	if len(cs.PeerCertificates) == 0 {
-		return "", errors.New("the peer showed no certificate")
+		return "", errors.New("the peer presented no certificate")
 	}
-	return string(cs.PeerCertificates[0].RawSubjectPublicKeyInfo), nil // the others of the chain prove nothing
+	// The handshake proves only the first certificate's key.
+	return string(cs.PeerCertificates[0].RawSubjectPublicKeyInfo), nil
 }
 
-// nameOf is the member whose key the peer proved to hold.
+// nameOf returns the member that the peer authenticated as, or an error if its key is not allowed on this protocol.
 func (n *Network) nameOf(cs tls.ConnectionState) (string, error) {
 	key, err := keyOf(cs)
 	if err != nil {
@@ -112,16 +115,16 @@ func (n *Network) nameOf(cs tls.ConnectionState) (string, error) {
 	name, current := n.named(key)
 	switch {
 	case name != "" && !current && cs.NegotiatedProtocol != Exchange+n.suffix:
-		return "", fmt.Errorf("key %s is not in force", n.describe(key))
+		return "", fmt.Errorf("key %s is not in the active member set", n.describe(key))
 	case name == "":
-		return "", fmt.Errorf("key %s is no member's", n.describe(key))
+		return "", fmt.Errorf("key %s does not belong to a member", n.describe(key))
 	case name == n.self:
-		return "", errors.New("the peer holds this member's own key: a copy of this member runs")
+		return "", errors.New("the peer has this member's own key; another copy of this member is running")
 	}
 	return name, nil
 }
 
-// describe names a key for people.
+// describe formats a key's id, and its owner if known, for error messages.
 func (n *Network) describe(key string) string {
 	id := ledger.Sum([]byte(key))
 	if name, _ := n.named(key); name != "" {
@@ -130,7 +133,7 @@ func (n *Network) describe(key string) string {
 	return fmt.Sprintf("%x", id[:8])
 }
 
-// protocols are those that have a listener, as on the wire.
+// protocols returns the ALPN names that have a listener.
 func (n *Network) protocols() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

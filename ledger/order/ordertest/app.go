@@ -13,30 +13,30 @@ import (
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
-// App is an App that executes nothing: it signs headers, remembers every block, and calls final whatever is Lag
-// blocks old. It survives crashes by Clone.
+// App is a fake order.App that executes nothing. It signs headers, records every block, and treats a block as final
+// once Lag more blocks follow it. Clone simulates a crash.
 type App struct {
 	C   *ledgertest.Consortium
 	Lag int
 
-	Peer    *App // whom Fetch takes from; optional
-	Fetched int  // how often it did
-	// Hold, when set, is called by Assemble and by Deliver before they do anything.
+	Peer    *App // source for Fetch; optional
+	Fetched int  // number of successful calls of Fetch
+	// Hold, if set, is called at the start of Assemble, Validate, Deliver and Fetch. It may block or return an error.
 	Hold func(ctx context.Context, call string) error
 
 	mu        sync.Mutex
 	changed   chan struct{} // closed and replaced at every delivery
 	last      order.Ordered
-	delivered map[uint64]order.Ordered // by height, over all starts
-	order     []uint64                 // heights as this start delivered them
-	txs       map[ledger.Hash]bool     // delivered
-	taken     [][][]byte               // what Assemble was given
+	delivered map[uint64]order.Ordered // by height, across restarts
+	order     []uint64                 // heights delivered since the last restart, in order
+	txs       map[ledger.Hash]bool     // ids of delivered transactions
+	taken     [][][]byte               // arguments of Assemble
 	signed    map[[2]uint64]ledger.Hash
-	running   map[string]int // calls under way, by name
+	running   map[string]int // calls in progress, by name
 	wrong     error
 }
 
-// NewApp is an App at genesis.
+// NewApp returns an App at genesis.
 func NewApp(c *ledgertest.Consortium) *App {
 	g, err := ledger.ParseBlock(c.Genesis)
 	if err != nil {
@@ -46,8 +46,8 @@ func NewApp(c *ledgertest.Consortium) *App {
 		delivered: map[uint64]order.Ordered{}, txs: map[ledger.Hash]bool{}, signed: map[[2]uint64]ledger.Hash{}}
 }
 
-// Clone is the app after a crash at this moment: final is what was, and what was delivered or signed is remembered to
-// hold the engine to it.
+// Clone returns the app as it would be after a crash at this moment. The clone keeps the final height. It also keeps
+// the record of delivered and signed blocks, to check the restarted engine against it.
 func (a *App) Clone() *App {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -72,21 +72,21 @@ func (a *App) enter(ctx context.Context, call string) (leave func(), err error) 
 	}, err
 }
 
-// fault keeps the first thing that an engine may not do; mu is held.
+// fault records the engine's first contract violation. The caller must hold a.mu.
 func (a *App) fault(format string, args ...any) {
 	if a.wrong == nil {
 		a.wrong = fmt.Errorf(format, args...)
 	}
 }
 
-// Check says what the engine did wrong.
+// Check returns the engine's first contract violation, or nil.
 func (a *App) Check() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.wrong
 }
 
-// Running is the number of calls that run.
+// Running returns the number of calls in progress.
 func (a *App) Running() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -132,7 +132,7 @@ func (a *App) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][
 	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: a.C.Channel, Height: prev.Height + 1, View: view, Previous: prev.Hash,
 		Payload: ledger.PayloadHash(nil, in), Time: ledger.MillisOf(ledgertest.Start) + ledger.Millis(prev.Height) + 1}
 	s := ledger.SignHeader(h, a.C.Key("ca-a/block"))
-	// A header is signed once for a height and view: anything else is equivocation.
+	// Signing two headers for the same height and view is equivocation.
 	if old, ok := a.signed[[2]uint64{h.Height, view}]; ok && old != s.Hash() {
 		a.fault("two headers for height %d of view %d", h.Height, view)
 	}
@@ -206,7 +206,7 @@ func (a *App) Pending(context.Context) (out []order.Ordered, err error) {
 	return out, nil
 }
 
-// Fetch implements order.App: it takes over what Peer has final.
+// Fetch implements order.App. It copies the final blocks of a.Peer.
 func (a *App) Fetch(ctx context.Context, atLeast uint64) (order.Ordered, error) {
 	leave, err := a.enter(ctx, "fetch")
 	defer leave()
@@ -255,7 +255,7 @@ func (a *App) Fetch(ctx context.Context, atLeast uint64) (order.Ordered, error) 
 	return last, nil
 }
 
-// Delivered are the blocks that were ever delivered, by height, or fetched.
+// Delivered returns all delivered or fetched blocks, by height.
 func (a *App) Delivered() map[uint64][]byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -266,7 +266,7 @@ func (a *App) Delivered() map[uint64][]byte {
 	return out
 }
 
-// Wait waits until something holds of the app.
+// Wait waits until the condition is true. It returns early on a contract violation or when ctx ends.
 func (a *App) Wait(ctx context.Context, holds func(*App) bool) error {
 	for {
 		a.mu.Lock()
@@ -283,19 +283,19 @@ func (a *App) Wait(ctx context.Context, holds func(*App) bool) error {
 	}
 }
 
-// Seen reports whether transactions were delivered, for Wait.
+// Seen returns a condition for Wait that is true once all the transactions have been delivered.
 func Seen(ids ...ledger.Hash) func(*App) bool {
 	return func(a *App) bool {
 		return !slices.ContainsFunc(ids, func(id ledger.Hash) bool { return !a.txs[id] })
 	}
 }
 
-// Tx is a small transaction, as the suite submits.
+// Tx returns a small transaction like those that Suite submits.
 func Tx(c *ledgertest.Consortium, nonce uint64) (raw []byte, id ledger.Hash) {
 	return tx(c, nonce, false)
 }
 
-// tx is a small transaction; an urgent one is all-or-nothing.
+// tx returns a small transaction. The all-or-nothing mode marks it as urgent.
 func tx(c *ledgertest.Consortium, nonce uint64, urgent bool) (raw []byte, id ledger.Hash) {
 	o := ledgertest.TxOptions{Nonce: nonce}
 	if urgent {

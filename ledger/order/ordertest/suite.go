@@ -1,5 +1,5 @@
-// Package ordertest is what every engine of package order must pass, and an App that holds an engine to its contract.
-// Tests only.
+// Package ordertest provides the conformance tests for the engines of package order, and a fake App that detects
+// violations of the engine contract. Only tests may import it.
 package ordertest
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
-// New makes an engine whose files are in the directory "orderer" of a file system.
+// New returns an engine that keeps its files in the directory "orderer" of fs.
 type New func(fs vfs.FS, pool order.PoolConfig) order.Orderer
 
 func classify(tx []byte) (string, order.Lane) {
@@ -31,7 +31,7 @@ func classify(tx []byte) (string, order.Lane) {
 	return "", order.Normal
 }
 
-// Suite is what every engine must do, on one node.
+// Suite runs the single-node tests that every engine must pass.
 func Suite(t *testing.T, newOrderer New) {
 	c := ledgertest.Found(5, 1)
 	pool := order.PoolConfig{Classify: classify}
@@ -77,7 +77,7 @@ func Suite(t *testing.T, newOrderer New) {
 			e := begin(t, fs, pool, app)
 			height := app.Last().Height
 			for k := range uint64(10) {
-				// One at a time, so that there are blocks, and some together.
+				// Wait after every other pair, to get several blocks of different sizes.
 				ids := submit(t, e, 100*start+2*k, 100*start+2*k+1)
 				if k%2 == 0 {
 					if err := app.Wait(ctx, Seen(ids...)); err != nil {
@@ -237,7 +237,7 @@ func Suite(t *testing.T, newOrderer New) {
 			ids := submit(t, e, 1, 2, 3)
 			<-held
 			end(t, e, app)
-			// Whatever came of it, a restart goes on.
+			// A restart must continue, whether or not the block was ordered.
 			app = app.Clone()
 			e = begin(t, fs, pool, app)
 			submit(t, e, 1, 2, 3)
@@ -272,8 +272,8 @@ func Suite(t *testing.T, newOrderer New) {
 	})
 }
 
-// Crashes crashes the machine at every step of the file system, while a first start orders, and while a second one
-// recovers. It is for engines that write through the file system they are given.
+// Crashes simulates a crash at every file system operation while the engine orders blocks, and further crashes while it
+// recovers. It works only for engines that write through the given file system.
 func Crashes(t *testing.T, newOrderer New) {
 	c, pool := ledgertest.Found(5, 1), order.PoolConfig{Classify: classify}
 	seed := uint64(time.Now().UnixNano())
@@ -281,9 +281,9 @@ func Crashes(t *testing.T, newOrderer New) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	// run starts on a file system and orders n transactions more.
+	// run starts an engine on fs and orders n more transactions.
 	run := func(fs vfs.FS, app *App, nonce uint64, n int) error {
-		must := app.Clone() // what must come again
+		must := app.Clone() // the blocks that must be redelivered
 		e := newOrderer(fs, pool)
 		err := e.Start(ctx, app)
 		for i := range n {
@@ -312,7 +312,7 @@ func Crashes(t *testing.T, newOrderer New) {
 		hook := &ledgertest.HookFS{FS: mem, Before: func(op ledgertest.Op) error {
 			for _, kept := range []int{0, 100, 50} {
 				if depth > 0 && rng.IntN(20) > 0 {
-					continue // every second crash of every first would take minutes
+					continue // sample the second crashes, because trying all would take minutes
 				}
 				clone := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})
 				count++

@@ -102,7 +102,7 @@ func TestClusterSuspendsItsLeader(t *testing.T) {
 	}
 	c.Level(c.ctx)
 	_, err = c.accuse(honest[1], evidence)
-	if no, _ := reason.CodeOf(err); no != reason.EvidenceKnown || !strings.Contains(err.Error(), "in leaf ") {
+	if no, _ := reason.CodeOf(err); no != reason.EvidenceKnown || !strings.Contains(err.Error(), "at log index ") {
 		t.Errorf("the same again: %v", err)
 	}
 	_, err = c.accuse(honest[1], c.C.TwoHeaders("nobody", ledger.Header{Channel: h.Channel, Height: 7, View: 3, Time: 5}).Encode())

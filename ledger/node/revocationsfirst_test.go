@@ -14,11 +14,11 @@ import (
 // TestFirstRevocation: what revokes something that is held is not first, but what is held itself; nor what cuts
 // somebody off where a hold does.
 func TestFirstRevocation(t *testing.T) {
-	var h holds
+	var h pendingRevocations
 	cut := func(target byte, from uint64) []ledger.CutOff {
 		return []ledger.CutOff{{Target: []byte{target}, From: from}}
 	}
-	named, off := &hold{id: ledger.Hash{1}, leaves: []uint64{7, 8}}, &hold{id: ledger.Hash{2}, cuts: cut(5, 100)}
+	named, off := &pendingRevocation{id: ledger.Hash{1}, leaves: []uint64{7, 8}}, &pendingRevocation{id: ledger.Hash{2}, cuts: cut(5, 100)}
 	first := func(name string, id ledger.Hash, leaves []uint64, cuts []ledger.CutOff, want bool) {
 		t.Helper()
 		if got := h.first(id, leaves, cuts); got != want {
@@ -27,7 +27,7 @@ func TestFirstRevocation(t *testing.T) {
 	}
 	first("leaves, and nothing is held", named.id, named.leaves, nil, true)
 	first("a cut-off, and nothing is held", off.id, nil, off.cuts, true)
-	for _, x := range []*hold{named, off} {
+	for _, x := range []*pendingRevocation{named, off} {
 		if _, err := h.take(x); err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestFirstRevocation(t *testing.T) {
 	first("the same one cut off from later on", other, nil, cut(5, 101), false)
 	first("the same one cut off from before", other, nil, cut(5, 99), true)
 	first("another one cut off", other, nil, cut(6, 100), true)
-	h.lift(off.id)
+	h.remove(off.id)
 	first("the same one, when it is decided", other, nil, cut(5, 101), true)
 	if len(h.cuts) != 0 {
 		t.Errorf("%d are remembered that nobody cuts off", len(h.cuts))
@@ -50,22 +50,22 @@ func TestFirstRevocation(t *testing.T) {
 // TestHoldsAreBounded: whoever may revoke something fills nobody's memory, however long his transactions are; and what
 // is decided makes room.
 func TestHoldsAreBounded(t *testing.T) {
-	var h holds
+	var h pendingRevocations
 	raw, bytes := make([]byte, ledger.MaxSubmission), 0
 	id := func(i int) ledger.Hash { return ledger.Hash{byte(i), byte(i >> 8), 1} }
 	for i := range maxHolds {
-		if _, err := h.take(&hold{id: id(i), raw: raw, leaves: []uint64{7}}); err == nil {
+		if _, err := h.take(&pendingRevocation{id: id(i), raw: raw, leaves: []uint64{7}}); err == nil {
 			bytes += len(raw)
 		}
 	}
 	if bytes == 0 || bytes > 64<<20 {
 		t.Errorf("%d MiB are held", bytes>>20)
 	}
-	next := &hold{id: id(maxHolds), raw: raw, leaves: []uint64{7}}
+	next := &pendingRevocation{id: id(maxHolds), raw: raw, leaves: []uint64{7}}
 	if _, err := h.take(next); !errors.Is(err, ledger.ErrBusy) {
 		t.Errorf("there is no room: %v", err)
 	}
-	h.lift(id(0))
+	h.remove(id(0))
 	if _, err := h.take(next); err != nil {
 		t.Errorf("what is decided makes no room: %v", err)
 	}
@@ -78,14 +78,14 @@ func TestHoldsAreShared(t *testing.T) {
 	one, other := ledger.Hash{1}, ledger.Hash{2}
 	for _, c := range []struct {
 		name  string
-		each  hold
+		each  pendingRevocation
 		holds int
 	}{
-		{"transactions", hold{}, maxHolds / 4},
-		{"bytes", hold{raw: make([]byte, 1<<18)}, maxHeldBytes / 4 >> 18},
-		{"leaves", hold{leaves: make([]uint64, layout.MaxHeldLeaves)}, 1},
+		{"transactions", pendingRevocation{}, maxHolds / 4},
+		{"bytes", pendingRevocation{raw: make([]byte, 1<<18)}, maxHeldBytes / 4 >> 18},
+		{"leaves", pendingRevocation{leaves: make([]uint64, layout.MaxHeldLeaves)}, 1},
 	} {
-		var h holds
+		var h pendingRevocations
 		take := func(i int, signers ...ledger.Hash) error {
 			x := c.each
 			x.id, x.shares = ledger.Hash{byte(i), byte(i >> 8)}, signers
@@ -102,12 +102,12 @@ func TestHoldsAreShared(t *testing.T) {
 		if err := take(held, other); err != nil {
 			t.Errorf("%s: another key has no room: %v", c.name, err)
 		}
-		h.lift(ledger.Hash{})
+		h.remove(ledger.Hash{})
 		if err := take(held+1, one); err != nil {
 			t.Errorf("%s: what is decided makes no room: %v", c.name, err)
 		}
 		for i := range held + 2 {
-			h.lift(ledger.Hash{byte(i), byte(i >> 8)})
+			h.remove(ledger.Hash{byte(i), byte(i >> 8)})
 		}
 		if len(h.by) != 0 {
 			t.Errorf("%s: %d keys are remembered that have nothing", c.name, len(h.by))
@@ -131,8 +131,8 @@ func TestBlamed(t *testing.T) {
 		"who orders what comes":        {"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", 3, false},
 		"nobody":                       {"--------------------", 1000, false},
 	} {
-		var seen tenure
-		var waits *hold
+		var seen leaderTime
+		var waits *pendingRevocation
 		most := time.Duration(0)
 		for i, leader := range strings.Split(c.leaders, "") {
 			if leader == "-" {
@@ -141,7 +141,7 @@ func TestBlamed(t *testing.T) {
 			now := at.Add(time.Duration(i) * time.Second)
 			seen.tick(now, leader)
 			if i%c.decided == 0 {
-				waits = &hold{ready: now, led: seen.by}
+				waits = &pendingRevocation{ready: now, led: seen.total}
 			}
 			most = max(most, seen.withheld(waits))
 		}
@@ -154,9 +154,9 @@ func TestBlamed(t *testing.T) {
 // TestBlamedAllTheSame: whoever leads eight seconds of nine, and orders an older revocation in each of his terms, is
 // blamed for the one that he withholds.
 func TestBlamedAllTheSame(t *testing.T) {
-	var seen tenure
+	var seen leaderTime
 	now, most := time.Unix(1000, 0), time.Duration(0)
-	var waiting []*hold
+	var waiting []*pendingRevocation
 	for i := range 60 {
 		now = now.Add(time.Second)
 		leader := "a"
@@ -165,7 +165,7 @@ func TestBlamedAllTheSame(t *testing.T) {
 		}
 		seen.tick(now, leader)
 		if i < 8 {
-			waiting = append(waiting, &hold{ready: now, led: seen.by}) // the last is withheld
+			waiting = append(waiting, &pendingRevocation{ready: now, led: seen.total}) // the last is withheld
 		}
 		if i%9 == 0 && len(waiting) > 1 {
 			waiting = waiting[1:]
@@ -181,8 +181,8 @@ func TestBlamedAllTheSame(t *testing.T) {
 // and one that was deposed for none of what it has paid for.
 func TestBlamedForOthers(t *testing.T) {
 	at := time.Unix(1000, 0)
-	var seen tenure
-	x := &hold{ready: at}
+	var seen leaderTime
+	x := &pendingRevocation{ready: at}
 	seen.tick(at, "a")
 	seen.tick(at.Add(30*time.Second), "b")
 	if got := seen.withheld(x); got != 0 {
@@ -192,8 +192,8 @@ func TestBlamedForOthers(t *testing.T) {
 	if got := seen.withheld(x); got != 30*time.Second {
 		t.Errorf("a, which led for 30 s, is blamed for %s", got)
 	}
-	seen.pardon("a")
-	if a, b := seen.withheld(x), seen.by["b"]-seen.pardoned["b"]; a != 0 || b != time.Second {
+	seen.excuse("a")
+	if a, b := seen.withheld(x), seen.total["b"]-seen.excused["b"]; a != 0 || b != time.Second {
 		t.Errorf("once a was deposed it is blamed for %s, b for %s", a, b)
 	}
 }

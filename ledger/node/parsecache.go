@@ -8,25 +8,26 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// parsed keeps what was parsed last: a block is validated, and delivered soon after; who leads reads a transaction when
-// it comes, for its lane, and for its block. Safe for concurrent use.
-type parsed struct {
+// parseCache keeps the most recently parsed blocks and transactions. A block is parsed for validation and again for
+// delivery. The leader parses a transaction on arrival, to choose its lane, and to build its block. The cache is safe
+// for concurrent use.
+type parseCache struct {
 	blocks      recent[ledger.Block]
 	submissions recent[ledger.Parsed]
 }
 
-// block parses a block, unless it is kept. Nobody changes it.
-func (p *parsed) block(raw []byte) (*ledger.Block, error) {
+// block parses a block or returns the cached result, which the caller must not modify.
+func (p *parseCache) block(raw []byte) (*ledger.Block, error) {
 	return p.blocks.parse(raw, ledger.ParseBlock)
 }
 
-// submission parses a transaction that is meant for the ledger, unless it is kept. Nobody changes it.
-func (p *parsed) submission(raw []byte) (*ledger.Parsed, error) {
+// submission parses a transaction for the ledger or returns the cached result, which the caller must not modify.
+func (p *parseCache) submission(raw []byte) (*ledger.Parsed, error) {
 	return p.submissions.parse(raw, func(raw []byte) (*ledger.Parsed, error) { return parseSubmission(raw, ledger.ForLedger) })
 }
 
-// parseSubmission parses a transaction from a client or a peer. It rejects one that carries something else in the place
-// of a certificate, such as a private key, because the orderer stores even the operations that execution refuses.
+// parseSubmission parses a transaction from a client or a peer. It rejects one that carries something else instead of a
+// certificate, such as a private key, because the orderer stores even the operations that execution refuses.
 func parseSubmission(raw []byte, purpose ledger.Purpose) (*ledger.Parsed, error) {
 	tx, err := ledger.ParseSubmission(raw, purpose)
 	if err != nil {
@@ -41,7 +42,7 @@ func parseSubmission(raw []byte, purpose ledger.Purpose) (*ledger.Parsed, error)
 	return tx, nil
 }
 
-// recent are the last of one kind.
+// recent is a ring buffer of parse results.
 type recent[T any] struct {
 	mu   sync.Mutex
 	kept [keptParsed]struct {
@@ -51,7 +52,7 @@ type recent[T any] struct {
 	next int
 }
 
-// keptParsed are 4 MiB at most, and what is parsed of them.
+// keptParsed is the size of the ring. It holds at most 4 MiB of input, plus the parsed forms.
 const keptParsed = 8
 
 func (r *recent[T]) parse(raw []byte, by func([]byte) (*T, error)) (*T, error) {

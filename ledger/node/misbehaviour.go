@@ -15,21 +15,24 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Accuse records evidence of a contradiction as a finding, and returns its leaf once that is final. Anybody may bring
-// evidence: it proves itself, and is checked before anything queues. The node's own block key signs the transaction,
-// because the governance key is not here; what that key may report, and how often, bounds what strangers can have
-// written. A *reason.Error says why it is no finding, and of one that is known already which leaf has it.
+// Accuse records evidence of a contradiction on the ledger as a misbehaviour report (a finding), and returns the
+// report's log index once it is final. Anyone may submit evidence, because the node verifies it before queueing
+// anything.
+//
+// The node signs the transaction with its block key, because it does not have the governance key. The limits on that
+// key's reports bound what strangers can write to the log. A *reason.Error explains why the evidence was rejected. For
+// evidence that is already recorded, it names the log index.
 func (n *Node) Accuse(ctx context.Context, evidence []byte) (uint64, error) {
 	c, err := ledger.ParseContradiction(evidence)
 	if err != nil {
 		return 0, err
 	}
-	s := n.stands.Load()
+	s := n.membership.Load()
 	fact, no := c.Check(s.channel, slices.Clone(s.known))
 	if no != nil {
 		return 0, no
 	}
-	submission, err := look(ctx, n, func() ([]byte, error) { return n.report(fact, evidence) })
+	submission, err := onLoop(ctx, n, func() ([]byte, error) { return n.report(fact, evidence) })
 	if err != nil {
 		return 0, err
 	}
@@ -38,8 +41,8 @@ func (n *Node) Accuse(ctx context.Context, evidence []byte) (uint64, error) {
 		return 0, err
 	}
 	switch v := res.Verdicts[0]; {
-	case v.Code == reason.EvidenceKnown: // reported elsewhere meanwhile
-		return 0, n.known(ctx, fact)
+	case v.Code == reason.EvidenceKnown: // another node reported it in the meantime
+		return 0, n.alreadyReported(ctx, fact)
 	case !v.Code.OK():
 		return 0, reason.New(v.Code, "")
 	default:
@@ -47,17 +50,17 @@ func (n *Node) Accuse(ctx context.Context, evidence []byte) (uint64, error) {
 	}
 }
 
-// report makes the transaction that records a fact, if it is new; on the loop. The same within an hour is the same
-// transaction.
+// report builds the transaction that records a new fact. The same evidence yields the same transaction within one clock
+// hour. It runs on the loop.
 func (n *Node) report(fact *ledger.Fact, evidence []byte) ([]byte, error) {
 	head := n.machine.Head()
 	if old, err := head.Found(fact); err != nil {
 		return nil, err
 	} else if old != nil {
-		return nil, reason.New(reason.EvidenceKnown, "in leaf %d", old.Leaf)
+		return nil, reason.New(reason.EvidenceKnown, "recorded at log index %d", old.Leaf)
 	}
 	if no := head.RoomForFindings(fact.Member); no != nil {
-		return nil, no // else each would be a transaction that says so
+		return nil, no // otherwise each rejected report would still add a transaction to the log
 	}
 	members, err := head.Members()
 	if err != nil {
@@ -65,7 +68,7 @@ func (n *Node) report(fact *ledger.Fact, evidence []byte) ([]byte, error) {
 	}
 	key := n.keyIn(members, ledger.KeyBlock)
 	if key == nil {
-		return nil, reason.New(reason.NotAuthenticated, "this node's member is none; bring it to another's")
+		return nil, reason.New(reason.NotAuthenticated, "this node has no block key in the current member set; submit the evidence to another member's node")
 	}
 	signer, err := ledger.NewSigner(key, ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))
 	if err != nil {
@@ -76,13 +79,13 @@ func (n *Node) report(fact *ledger.Fact, evidence []byte) ([]byte, error) {
 	tx := ledger.Tx{Channel: head.Channel().Channel, Expiry: ledger.MillisOf(until), Nonce: [16]byte(id[:16])}
 	sub, err := ledger.SignTx(tx, [][]byte{ledger.EncodeBody(ledger.OpFinding, ledger.Finding{Evidence: evidence})}, ledger.ForLedger, signer)
 	if err != nil {
-		return nil, fmt.Errorf("signing a finding: %w", err)
+		return nil, fmt.Errorf("signing the misbehaviour report: %w", err)
 	}
 	return sub.Encode(), nil
 }
 
-// known names the finding of a fact.
-func (n *Node) known(ctx context.Context, fact *ledger.Fact) error {
+// alreadyReported returns the error for a fact that is already recorded, with the log index of its report.
+func (n *Node) alreadyReported(ctx context.Context, fact *ledger.Fact) error {
 	var rec ledger.FindingRecord
 	id := fact.ID()
 	ok, err := ledger.RecordsOf(ctx, n).Into(ledger.RecordFinding, id[:], &rec)
@@ -92,28 +95,29 @@ func (n *Node) known(ctx context.Context, fact *ledger.Fact) error {
 	if !ok {
 		return reason.New(reason.EvidenceKnown, "")
 	}
-	return reason.New(reason.EvidenceKnown, "in leaf %d", rec.Leaf)
+	return reason.New(reason.EvidenceKnown, "recorded at log index %d", rec.Leaf)
 }
 
-// settled are answers after which a piece of evidence is not reported again.
-var settled = []reason.Code{reason.EvidenceKnown, reason.EvidenceOfNobody, reason.EvidenceProvesNothing, reason.BadEvidence, reason.TooManyFindings}
+// permanentRefusals are the reason codes after which the node does not report the same evidence again.
+var permanentRefusals = []reason.Code{reason.EvidenceKnown, reason.EvidenceOfNobody, reason.EvidenceProvesNothing, reason.BadEvidence, reason.TooManyFindings}
 
-// inform reports what evidence is in this node's directory and on no log yet, and shows the others who must not lead;
-// on the loop, at a tick. A restart looks at all of it again. A report waits until it is final, and the leader may see
-// to it that it never is: the others are told beside it.
-func (n *Node) inform() {
-	n.besides(&n.informing, n.informAll)
+// reportEvidence reports stored evidence to the ledger, and sends proofs of equivocation to the other members. The two
+// run concurrently, because a dishonest leader can keep a report from becoming final. After a restart the node
+// processes all evidence again. It runs on the loop, once per tick.
+func (n *Node) reportEvidence() {
+	n.processEvidence(&n.reporting, n.reportAll)
 	if n.exchange != nil {
-		n.besides(&n.warning, n.warnAll)
+		n.processEvidence(&n.warning, n.warnAll)
 	}
 }
 
-// besides does something with what evidence there is, beside the loop, unless it is being done.
-func (n *Node) besides(busy *atomic.Bool, do func(ctx context.Context, names []string) error) {
+// processEvidence calls do with the names of the evidence files in a new goroutine, unless busy shows that the previous
+// call is still running.
+func (n *Node) processEvidence(busy *atomic.Bool, do func(ctx context.Context, names []string) error) {
 	if !busy.CompareAndSwap(false, true) {
 		return
 	}
-	n.views.Add(1) // what the node waits for when it closes
+	n.views.Add(1) // Close waits for this goroutine
 	go func() {
 		defer n.views.Done()
 		defer busy.Store(false)
@@ -127,32 +131,32 @@ func (n *Node) besides(busy *atomic.Bool, do func(ctx context.Context, names []s
 	}()
 }
 
-func (n *Node) informAll(ctx context.Context, names []string) error {
+func (n *Node) reportAll(ctx context.Context, names []string) error {
 	var errs []error
 	for _, name := range names {
-		if n.informed[name] {
+		if n.reported[name] {
 			continue
 		}
 		raw, err := n.readFile(name)
 		if err != nil {
 			return err
 		}
-		done, err := n.informOf(ctx, raw)
+		done, err := n.reportOne(ctx, raw)
 		if code, _ := reason.CodeOf(err); code == reason.RateLimited {
-			break // by this node's block key: the rest waits for its turn, too
+			break // the node's block key is rate-limited, so the rest must wait too
 		}
 		errs = append(errs, err)
-		n.informed[name] = done
+		n.reported[name] = done
 	}
 	return errors.Join(errs...)
 }
 
-// warnAgain is when a member is shown a proof again: it may have been wiped since, or not have known whose key it is
-// about.
+// warnAgain is the interval at which a proof is resent to a member. The member may have been wiped since, or may not
+// have known the key in the proof.
 const warnAgain = 5 * time.Minute
 
-// warnAll shows every other member each proof that somebody must not lead. The log tells too late: while some shun the
-// leader and others do not, nobody takes a transaction from those who do.
+// warnAll sends every proof of equivocation to every other member. Waiting for the ledger would not work: while only
+// some members refuse to follow the leader, those members cannot submit transactions.
 func (n *Node) warnAll(ctx context.Context, names []string) error {
 	now := n.cfg.Now()
 	for _, name := range names {
@@ -179,20 +183,20 @@ func (n *Node) warnAll(ctx context.Context, names []string) error {
 	return nil
 }
 
-// warn shows a member a proof that another must not lead, and reports whether that needs no repeating.
+// warn sends a proof of equivocation to a peer, and reports whether the peer gave a definite answer.
 func (n *Node) warn(ctx context.Context, peer string, proof []byte) bool {
-	ctx, cancel := context.WithTimeout(ctx, spreadWait)
+	ctx, cancel := context.WithTimeout(ctx, peerPostTimeout)
 	defer cancel()
 	_, err := n.exchange.post(ctx, peer, pathEvidence, proof, 1<<10)
 	code, answered := reason.CodeOf(err)
 	if err != nil {
-		n.cfg.Log.Debug("a peer does not take evidence", "peer", peer, "err", err)
+		n.cfg.Log.Debug("cannot send evidence to peer", "peer", peer, "err", err)
 	}
 	return err == nil || answered && code != reason.Busy && code != reason.Stopping
 }
 
-// informOf reports one piece, if it proves something by now.
-func (n *Node) informOf(ctx context.Context, raw []byte) (done bool, err error) {
+// reportOne reports one piece of evidence, if it already proves a contradiction. It returns done if no retry is needed.
+func (n *Node) reportOne(ctx context.Context, raw []byte) (done bool, err error) {
 	evidence := raw
 	if cp, sigs, err := tlog.ParseNote(raw); err == nil && len(sigs) == 1 {
 		c, err := n.contradict(ctx, cp, sigs[0])
@@ -203,17 +207,18 @@ func (n *Node) informOf(ctx context.Context, raw []byte) (done bool, err error) 
 	}
 	leaf, err := n.Accuse(ctx, evidence)
 	if err == nil {
-		n.cfg.Log.Warn("evidence is on the log", "leaf", leaf)
+		n.cfg.Log.Warn("evidence is recorded in the log", "leaf", leaf)
 		return true, nil
 	}
-	if code, ok := reason.CodeOf(err); ok && slices.Contains(settled, code) {
+	if code, ok := reason.CodeOf(err); ok && slices.Contains(permanentRefusals, code) {
 		return true, nil
 	}
 	return false, err
 }
 
-// contradict finds what contradicts a checkpoint that a member cosigned and that is not this log's: its cosignature on
-// the final checkpoint. Nil when that does not have one, or is smaller.
+// contradict builds a contradiction from a member's cosignature on cp, which is not a checkpoint of this log, and the
+// same member's cosignature on the final checkpoint. It returns nil if the final checkpoint lacks that cosignature or
+// is smaller than cp.
 func (n *Node) contradict(ctx context.Context, cp tlog.Checkpoint, sig tlog.Signature) (*ledger.Contradiction, error) {
 	head, err := n.Head(ctx)
 	if err != nil {

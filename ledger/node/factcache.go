@@ -16,30 +16,33 @@ import (
 	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
 
-// facts remember what was examined and checked in parallel at ingest, so that judgement need not do it again. They are
-// about bytes alone, never verdicts; a miss costs the work. Bounded. Safe for concurrent use.
-type facts struct {
-	mu       sync.Mutex // guards what follows
+// factCache implements state.Facts. It caches the parsing and signature checks that run in parallel when a transaction
+// arrives, so that execution need not repeat them. Cached results depend only on the input bytes, never on the state.
+// The cache is bounded and safe for concurrent use.
+type factCache struct {
+	mu       sync.Mutex // guards the fields below
 	examined generations[*state.Examined]
-	valid    generations[struct{}] // signatures: those of certificates by the body that has them, once that is in examined no more; the others by fact
-	rules    *policies.Engine
+	// valid holds verified signatures. The key is the body digest for a self-signed certificate that was evicted from
+	// examined, and the result of fact for all others.
+	valid generations[struct{}]
+	rules *policies.Engine
 
 	contracts        *contract.Cache
 	queries, dryRuns chan struct{} // slots for contract code that runs outside blocks
 }
 
 const (
-	keptExamined   = 1 << 13  // a generation: about 25 MiB
-	keptBodies     = 16 << 20 // bytes of them: what was examined holds its body, and the largest are thirty times the usual ones
+	keptExamined   = 1 << 13  // entries per generation, about 25 MiB
+	keptBodies     = 16 << 20 // body bytes per generation; the largest bodies are thirty times the usual size
 	keptSignatures = 1 << 16
 )
 
-func newFacts() *facts {
-	f := &facts{examined: generations[*state.Examined]{most: keptExamined, room: keptBodies}, valid: generations[struct{}]{most: keptSignatures},
+func newFactCache() *factCache {
+	f := &factCache{examined: generations[*state.Examined]{most: keptExamined, room: keptBodies}, valid: generations[struct{}]{most: keptSignatures},
 		rules: policies.NewEngine(), contracts: contract.NewCache(starlark.New())}
 	slots := max(1, runtime.GOMAXPROCS(0)/4)
 	f.queries, f.dryRuns = make(chan struct{}, 2*slots), make(chan struct{}, slots)
-	f.examined.forgets = func(digest ledger.Hash, x *state.Examined) {
+	f.examined.onEvict = func(digest ledger.Hash, x *state.Examined) {
 		if x.FoundSelfSigned() {
 			f.valid.put(digest, struct{}{}, 0)
 		}
@@ -47,14 +50,15 @@ func newFacts() *facts {
 	return f
 }
 
-var _ state.Facts = (*facts)(nil)
+var _ state.Facts = (*factCache)(nil)
 
-// generations is a map of bounded size: at most two of most entries, and of room bytes and one entry.
+// generations is a bounded map with two generations. Each holds at most most entries, and at most room bytes plus one
+// entry.
 type generations[V any] struct {
 	most, room int
-	forgets    func(ledger.Hash, V) // told of what there is no room for any more; nil: nobody is
+	onEvict    func(ledger.Hash, V) // called for each evicted entry; may be nil
 	new, old   map[ledger.Hash]V
-	taken      int // bytes of new
+	taken      int // bytes in new
 }
 
 func (g *generations[V]) get(k ledger.Hash) (V, bool) {
@@ -65,25 +69,25 @@ func (g *generations[V]) get(k ledger.Hash) (V, bool) {
 	return v, ok
 }
 
-// put adds what is not in the newer of them, and holds so many bytes elsewhere.
+// put adds an entry that is not in the new generation. The entry counts as size bytes.
 func (g *generations[V]) put(k ledger.Hash, v V, size int) {
 	if g.new == nil || len(g.new) >= g.most || g.taken > g.room {
 		if g.old == nil {
 			g.old = map[ledger.Hash]V{}
 		}
-		if g.forgets != nil {
+		if g.onEvict != nil {
 			for k, v := range g.old {
-				g.forgets(k, v)
+				g.onEvict(k, v)
 			}
 		}
-		clear(g.old) // which has grown to its size already
+		clear(g.old) // reuse the map, which has already grown to full size
 		g.new, g.old, g.taken = g.old, g.new, 0
 	}
 	g.new[k] = v
 	g.taken += size
 }
 
-// drop forgets what was put with a size.
+// drop removes an entry. The size must be the one that was passed to put.
 func (g *generations[V]) drop(k ledger.Hash, size int) {
 	if _, ok := g.new[k]; ok {
 		delete(g.new, k)
@@ -94,18 +98,18 @@ func (g *generations[V]) drop(k ledger.Hash, size int) {
 }
 
 // Operation implements state.Facts.
-func (f *facts) Operation(digest ledger.Hash, body []byte) *state.Examined {
+func (f *factCache) Operation(digest ledger.Hash, body []byte) *state.Examined {
 	f.mu.Lock()
 	x, ok := f.examined.get(digest)
 	f.mu.Unlock()
 	if ok {
 		return x
 	}
-	x = state.Examine(bytes.Clone(body)) // the body is part of a submission, or of a block, which must not stay as long
+	x = state.Examine(bytes.Clone(body)) // copy the body so that the cache does not retain the whole submission or block
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if before, ok := f.examined.get(digest); ok {
-		return before // by somebody else meanwhile: there is one check of its signature
+		return before // another goroutine was faster; share its entry so that the signature is checked once
 	}
 	if _, ok := f.valid.get(digest); ok {
 		x.KnownSelfSigned()
@@ -114,14 +118,14 @@ func (f *facts) Operation(digest ledger.Hash, body []byte) *state.Examined {
 	return x
 }
 
-func (f *facts) remember(k ledger.Hash) {
+func (f *factCache) remember(k ledger.Hash) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.valid.put(k, struct{}{}, 0)
 }
 
-// fact names a signature check by all its inputs, each with its length, so that no two checks share a name. No kind is
-// the first byte of a body.
+// fact returns the cache key of a signature check. It hashes all inputs with their lengths, so different checks have
+// different keys. No operation body starts with a kind byte, so the keys also differ from body digests.
 func fact(kind byte, parts ...[]byte) ledger.Hash {
 	h := sha256.New()
 	h.Write([]byte{kind})
@@ -133,7 +137,7 @@ func fact(kind byte, parts ...[]byte) ledger.Hash {
 }
 
 // Transaction implements state.Facts.
-func (f *facts) Transaction(spki []byte, s ledger.Signature) bool {
+func (f *factCache) Transaction(spki []byte, s ledger.Signature) bool {
 	k := fact(2, spki, binary.BigEndian.AppendUint64(nil, uint64(s.Alg)), s.ToBeSigned, s.Bytes)
 	f.mu.Lock()
 	_, ok := f.valid.get(k)
@@ -148,7 +152,7 @@ func (f *facts) Transaction(spki []byte, s ledger.Signature) bool {
 }
 
 // Issued implements state.Facts.
-func (f *facts) Issued(spki []byte, cert *profile.Certificate) bool {
+func (f *factCache) Issued(spki []byte, cert *profile.Certificate) bool {
 	k := fact(3, spki, []byte{byte(cert.SigAlg)}, cert.TBS, cert.Signature)
 	f.mu.Lock()
 	_, ok := f.valid.get(k)
@@ -163,13 +167,12 @@ func (f *facts) Issued(spki []byte, cert *profile.Certificate) bool {
 }
 
 // Rule implements state.Facts.
-func (f *facts) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
+func (f *factCache) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
 	return f.rules.Compile(digest, text)
 }
 
-// done forgets what was examined of a transaction that was judged and is final: kept, it is work for the garbage
-// collector.
-func (f *facts) done(tx *ledger.Parsed) {
+// done evicts the operations of a final transaction, to save work for the garbage collector.
+func (f *factCache) done(tx *ledger.Parsed) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, digest := range tx.Tx.Bodies {
@@ -177,8 +180,8 @@ func (f *facts) done(tx *ledger.Parsed) {
 	}
 }
 
-// warm examines a submission's operations, and checks the signatures of its certificates, on all cores.
-func (f *facts) warm(tx *ledger.Parsed) {
+// warm parses a submission's operations and verifies the signatures of its certificates, using all cores.
+func (f *factCache) warm(tx *ledger.Parsed) {
 	var wg sync.WaitGroup
 	var next atomic.Int64
 	for range min(runtime.NumCPU(), len(tx.Bodies)) {

@@ -109,7 +109,7 @@ func TestHeldThoughNobodyWaits(t *testing.T) {
 	left := make(chan struct{})
 	var armed atomic.Bool
 	cfg.Now = func() time.Time {
-		if stack := make([]byte, 1<<12); armed.Load() && bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("(*Node).hold.func")) {
+		if stack := make([]byte, 1<<12); armed.Load() && bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("(*Node).addRevocation.func")) {
 			armed.Store(false)
 			leave()
 			select {

@@ -38,7 +38,7 @@ func (l *logged) count(what string) int {
 	return strings.Count(l.text.String(), what)
 }
 
-const overSaid = "a revocation that was held can be ordered no more"
+const overSaid = "dropping a pending revocation that can no longer succeed"
 
 // TestExpiredHoldIsTold: nobody orders a revocation until it expires. The certificate is good again, and the node's log
 // says so once, whether the node ran then or starts later; of one that was decided it says nothing.

@@ -1,0 +1,45 @@
+package node
+
+import (
+	"maps"
+	"time"
+)
+
+// leaderTime measures how long each member has been the leader, as observed at this node's ticks. It adds up all of a
+// member's terms. Otherwise a leader that is re-elected every few seconds could withhold a revocation until it expires.
+type leaderTime struct {
+	leader  string // leader at the last tick; empty if there was none
+	last    time.Time
+	total   map[string]time.Duration // copied at each tick, because pending revocations keep old versions
+	excused map[string]time.Duration // the part of total that no longer counts against each leader
+}
+
+// tick credits the time since the previous tick to the leader at that tick.
+func (t *leaderTime) tick(now time.Time, leader string) {
+	if t.leader != "" {
+		by := maps.Clone(t.total)
+		if by == nil {
+			by = map[string]time.Duration{}
+		}
+		by[t.leader] += now.Sub(t.last)
+		t.total = by
+	}
+	t.leader, t.last = leader, now
+}
+
+// excuse resets the time that counts against a leader, after this member has deposed it.
+func (t *leaderTime) excuse(leader string) {
+	pardoned := map[string]time.Duration{leader: t.total[leader]}
+	for who, d := range t.excused {
+		pardoned[who] = max(pardoned[who], d)
+	}
+	t.excused = pardoned
+}
+
+// withheld returns how long the current leader has led since x could be ordered.
+func (t *leaderTime) withheld(x *pendingRevocation) time.Duration {
+	if x == nil || t.leader == "" {
+		return 0
+	}
+	return min(t.total[t.leader]-max(x.led[t.leader], t.excused[t.leader]), x.waited(t.last))
+}

@@ -1,0 +1,314 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/state"
+)
+
+// broadcastRevocation sends a revocation to every other member. Each records it as pending and submits it to the
+// orderer.
+func (n *Node) broadcastRevocation(raw []byte) {
+	if n.exchange == nil {
+		return
+	}
+	for _, peer := range n.others() {
+		n.exchange.wg.Go(func() { n.sendRevocations(peer, raw) })
+	}
+}
+
+// rebroadcastRevocations resends revocations that have been pending for a long time. A member may have been offline, or
+// may have received the revocation before it knew the certificate.
+func (n *Node) rebroadcastRevocations(raws [][]byte) {
+	if n.exchange == nil || len(raws) == 0 || !n.resending.CompareAndSwap(false, true) {
+		return
+	}
+	n.views.Add(1) // Close waits for this goroutine
+	go func() {
+		defer n.views.Done()
+		defer n.resending.Store(false)
+		var asked sync.WaitGroup
+		for _, peer := range n.others() {
+			asked.Go(func() { n.sendRevocations(peer, raws...) })
+		}
+		asked.Wait()
+	}()
+}
+
+// sendRevocations forwards revocations to a peer. It stops at the first network error, because the peer will receive
+// the rest in a retry or in the leader's block.
+func (n *Node) sendRevocations(peer string, raws ...[]byte) {
+	for _, raw := range raws {
+		ctx, cancel := context.WithTimeout(n.running, peerPostTimeout)
+		_, err := n.exchange.do(ctx, http.MethodPost, peer, pathRevocation, raw, 1<<10)
+		cancel()
+		if err == nil {
+			continue
+		}
+		n.cfg.Log.Debug("cannot send a revocation to peer", "peer", peer, "err", err)
+		if _, refused := errors.AsType[*reason.Error](err); !refused {
+			return
+		}
+	}
+}
+
+const peerPostTimeout = 5 * time.Second
+
+// retryPendingRevocations resubmits accepted revocations that are not yet final, and drops those that can no longer
+// succeed. It runs on the loop, once per tick.
+//
+// If a leader leaves a revocation pending for Config.Withheld, this member stops following that leader. After six times
+// as long, the member stops renewing its cosignature, so relying parties see that the status is stale.
+func (n *Node) retryPendingRevocations() {
+	now := n.cfg.Now()
+	n.leaderTime.tick(now, n.leaderView().leader)
+	due, over := n.revocations.due(now)
+	for _, id := range over {
+		n.expireRevocation(id)
+	}
+	var again, tell [][]byte
+	judged := selectForRecheck(due)
+	for _, x := range due {
+		if _, err := n.Result(n.running, x.id); err == nil {
+			n.removeRevocation(x.id) // it became final through catching up, before that part was published
+			continue
+		}
+		why := n.checkAuthorityLost(x)
+		if why == nil && judged[x] && now.Sub(x.since) > n.cfg.Withheld/2 {
+			why = n.checkSuperseded(x)
+		}
+		if why != nil {
+			n.logAbandoned(x.id, why)
+			n.removeRevocation(x.id)
+			continue
+		}
+		again = append(again, x.raw)
+		if now.Sub(x.sent) >= n.cfg.Withheld && len(tell) < maxResentPerTick {
+			x.sent = now // only the loop uses this field
+			tell = append(tell, x.raw)
+		}
+	}
+	n.rebroadcastRevocations(tell)
+	oldest := n.stopRenewalIfWithheld(now)
+	if n.machine.Apart() { // the leader is not to blame when too many members are unreachable
+		n.leaderTime.excused = n.leaderTime.total
+	}
+	if n.leaderTime.withheld(oldest) > n.cfg.Withheld && n.raft() != nil {
+		if leader := n.raft().Depose(); leader != "" {
+			n.deposals++
+			n.leaderTime.excuse(leader)
+			n.cfg.Log.Warn("the leader has not ordered a pending revocation; this member will ignore it for a while", "leader", leader, "since", oldest.waited(now))
+		}
+	}
+	if len(again) == 0 || !n.resubmitting.CompareAndSwap(false, true) {
+		return
+	}
+	n.views.Add(1) // Close waits for this goroutine
+	go func() {
+		defer n.views.Done()
+		defer n.resubmitting.Store(false)
+		for _, raw := range again {
+			_ = n.engine().Submit(n.running, raw) // a later tick retries
+		}
+	}()
+}
+
+// selectForRecheck chooses the revocations to validate again in this tick. It takes the oldest of those that the leader
+// is responsible for. It also takes, in rotation, some of the blocked ones, which can stay pending for a long time. It
+// runs on the loop.
+func selectForRecheck(due []*pendingRevocation) map[*pendingRevocation]bool {
+	var ready, idle []*pendingRevocation
+	for _, x := range due {
+		if x.blocked {
+			idle = append(idle, x)
+		} else {
+			ready = append(ready, x)
+		}
+	}
+	slices.SortStableFunc(ready, func(a, b *pendingRevocation) int { return a.ready.Compare(b.ready) })
+	slices.SortStableFunc(idle, func(a, b *pendingRevocation) int { return cmp.Compare(a.checkedAt, b.checkedAt) })
+	chosen := map[*pendingRevocation]bool{}
+	for _, kind := range [][]*pendingRevocation{ready, idle} {
+		for _, x := range kind[:min(len(kind), maxRecheckedPerTick)] {
+			chosen[x] = true
+		}
+	}
+	return chosen
+}
+
+// stopRenewalIfWithheld suspends the renewal of this member's cosignature while a revocation has been pending for too
+// long. It returns the revocation that has waited longest, or nil. It runs on the loop.
+func (n *Node) stopRenewalIfWithheld(now time.Time) *pendingRevocation {
+	_, oldest, waits := n.revocations.undecided(now)
+	n.machine.LetStale(waits > staleAfter*n.cfg.Withheld)
+	return oldest
+}
+
+// expireRevocation removes a pending revocation whose transaction has expired. If an executed block already contains
+// the transaction, the revocation stays pending until that block is final. It runs on the loop.
+func (n *Node) expireRevocation(id ledger.Hash) {
+	done, err := n.machine.Head().Applied(id)
+	if err != nil {
+		return // the next tick retries
+	}
+	if done == nil {
+		n.logAbandoned(id, reason.New(reason.Expired, ""))
+	} else if _, err := n.Result(n.running, id); err != nil {
+		return
+	}
+	n.removeRevocation(id)
+}
+
+// logAbandoned logs that a pending revocation was dropped without a result. The certificate is no longer suspended, and
+// the revocation must be submitted again.
+func (n *Node) logAbandoned(id ledger.Hash, why *reason.Error) {
+	n.cfg.Log.Warn("dropping a pending revocation that can no longer succeed", "id", id, "why", why)
+}
+
+// checkSuperseded returns why a pending revocation can never take effect, or nil. That happens when other transactions
+// have revoked all of its targets or changed their state. The leader may then reject it under its key's rate limit (see
+// firstRevocation) and is not to blame. If the refusal may be temporary, checkSuperseded marks the revocation as
+// blocked instead.
+//
+// The executed and the final state must agree, and the leader must have led for a while. After a restart, the block
+// that published the certificate may exist only in the orderer's log. Each revocation is checked once per final height,
+// so the check costs nothing while there is no quorum. It runs on the loop.
+func (n *Node) checkSuperseded(x *pendingRevocation) (why *reason.Error) {
+	final := n.machine.Final()
+	height := final.Channel().Height
+	if x.checkedAt == height || n.leaderTime.total[n.leaderTime.leader] < n.cfg.Withheld/2 {
+		return nil
+	}
+	x.checkedAt = height
+	tx, err := ledger.ParseSubmission(x.raw, ledger.ForLedger)
+	if err != nil {
+		return nil
+	}
+	useless, forGood := true, true
+	for _, s := range []*state.State{final, n.machine.Head()} {
+		would, err := state.Try(s, tx, n.now(s), n.facts)
+		if err != nil {
+			return nil
+		}
+		refused, no := allRefused(tx, would)
+		useless, forGood, why = useless && refused, forGood && no != nil, no
+	}
+	if forGood {
+		return why
+	}
+	n.revocations.setBlocked(x, useless, n.cfg.Now(), n.leaderTime.total)
+	return nil
+}
+
+// allRefused reports whether the results in would refuse every revocation in tx. If the refusal is permanent, it also
+// returns the reason. A suspension by a higher authority is an example of a temporary refusal.
+func allRefused(tx *ledger.Parsed, would []ledger.Verdict) (refused bool, why *reason.Error) {
+	passes := false
+	for i, v := range would {
+		switch {
+		case !ledger.IsRevocation(tx.Bodies[i]):
+		case v.Code.OK():
+			return false, nil
+		case v.Code == reason.AlreadyRevoked, v.Code == reason.AlreadyCutOff, v.Code == reason.StateChanged:
+			why = reason.New(v.Code, "")
+		case v.Code != reason.NotApplied: // NotApplied only means that another operation failed
+			passes = true
+		}
+	}
+	if passes {
+		why = nil
+	}
+	return true, why
+}
+
+// checkAuthorityLost returns why no block can include a pending revocation any more, or nil. That happens when its
+// signer has lost the right to submit it. It runs on the loop.
+//
+// The executed and the final state must agree, because either may be about to change. Time-based refusals do not count,
+// because clocks differ. Nothing counts while there is no leader: after a restart, the block that granted the right may
+// exist only in the orderer's log.
+func (n *Node) checkAuthorityLost(x *pendingRevocation) *reason.Error {
+	if n.leaderTime.leader == "" {
+		return nil
+	}
+	tx, err := ledger.ParseSubmission(x.raw, ledger.ForLedger)
+	if err != nil {
+		return nil
+	}
+	var why *reason.Error
+	for _, s := range []*state.State{n.machine.Head(), n.machine.Final()} {
+		why, err = state.CheckTransaction(s, tx, n.now(s), n.facts)
+		if err != nil || why == nil || why.Code == reason.Replayed || why.Code == reason.Expired || why.Code == reason.ExpiryTooFar {
+			return nil
+		}
+	}
+	return why
+}
+
+// due returns the revocations to resubmit, oldest first, and the ids of the expired ones.
+func (h *pendingRevocations) due(now time.Time) (again []*pendingRevocation, over []ledger.Hash) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for id, x := range h.of {
+		if x.expiry <= ledger.MillisOf(now) {
+			if x.expired(now) {
+				over = append(over, id)
+			}
+			continue
+		}
+		if now.Sub(x.submitted) >= resubmitInterval {
+			x.submitted = now
+			again = append(again, x)
+		}
+	}
+	slices.SortFunc(again, func(a, b *pendingRevocation) int { return a.since.Compare(b.since) })
+	return again, over
+}
+
+// undecided returns the number of unexpired pending revocations. It also returns the one that a leader could have
+// ordered earliest, or nil, and how long that one has waited. Expired transactions do not count, because no leader can
+// order them.
+func (h *pendingRevocations) undecided(now time.Time) (count int, oldest *pendingRevocation, waits time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, x := range h.of {
+		if x.expiry > ledger.MillisOf(now) {
+			count++
+			if !x.blocked && (oldest == nil || x.ready.Before(oldest.ready)) {
+				oldest = x
+			}
+		}
+	}
+	return count, oldest, oldest.waited(now)
+}
+
+// waited returns for how long a leader has been able to order x. The caller must be the loop or hold the lock.
+func (x *pendingRevocation) waited(now time.Time) time.Duration {
+	if x == nil {
+		return 0
+	}
+	return now.Sub(x.ready)
+}
+
+// setBlocked records whether the ledger would refuse x now. When x becomes unblocked, its waiting time starts again.
+func (h *pendingRevocations) setBlocked(x *pendingRevocation, idle bool, now time.Time, led map[string]time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if x.blocked && !idle {
+		x.ready, x.led = now, led
+	}
+	x.blocked = idle
+}
+
+// expired reports whether no block can include the transaction any more, even allowing for clock skew.
+func (x *pendingRevocation) expired(now time.Time) bool {
+	return x.expiry+ledger.MaxTimeAhead < ledger.MillisOf(now)
+}

@@ -1,0 +1,362 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/state"
+)
+
+// pendingRevocations tracks the revocations that this node has authenticated and validated but that are not yet final.
+// Readers see each of them immediately as a suspension (certificateHold in OCSP).
+//
+// The node sends each revocation to every member, and every member resubmits it until it is decided, so a leader cannot
+// hide it. If the ledger refuses the revocation, the suspension ends. A revocation is on disk before any reader sees it
+// (revocationfiles.go), so a restart never retracts an answer.
+type pendingRevocations struct {
+	mu     sync.Mutex
+	of     map[ledger.Hash]*pendingRevocation // by transaction id
+	leaves map[uint64][]*pendingRevocation    // by revoked log index, oldest first
+	// cuts holds bulk revocations, oldest first, by the id of their target: a line key, a CA key, an organisation or a
+	// device key.
+	cuts    map[string][]pendingCut
+	bytes   int                  // total size of the transactions
+	by      map[ledger.Hash]load // capacity used by each key and organisation
+	version atomic.Uint64        // increases whenever what readers see changes
+}
+
+// pendingRevocation is one accepted transaction that revokes something and is not yet final.
+type pendingRevocation struct {
+	id        ledger.Hash
+	raw       []byte
+	shares    []ledger.Hash // keys and organisations whose capacity it uses; see sharesOf
+	leaves    []uint64      // log indexes that it revokes individually
+	cuts      []ledger.CutOff
+	since     time.Time
+	expiry    ledger.Millis
+	submitted time.Time // when it was last submitted to the orderer
+	sent      time.Time // when it was last sent to the other members
+	checkedAt uint64    // final height at its last recheck; owned by the loop
+	visible   bool      // its file is durable, so readers may see it
+
+	ready   time.Time                // since when the ledger would accept it
+	led     map[string]time.Duration // leaderTime.total at the time ready; nil after a restart
+	blocked bool                     // the ledger would refuse it now, but perhaps not later
+}
+
+// pendingCut is a pending bulk revocation of everything that a target published at or after the log index from. It also
+// covers what the target publishes while the revocation is pending.
+type pendingCut struct {
+	*pendingRevocation
+	from uint64
+}
+
+// load is the capacity that the pending revocations of one key or organisation use.
+type load struct{ holds, bytes, leaves int }
+
+// with returns l with x added the given number of times, which may be negative.
+func (l load) with(x *pendingRevocation, times int) load {
+	return load{l.holds + times, l.bytes + times*len(x.raw), l.leaves + times*len(x.leaves)}
+}
+
+// fair reports whether l is within the share of one key or organisation.
+func (l load) fair() bool {
+	return l.holds <= maxHolds/holdShares && l.bytes <= maxHeldBytes/holdShares && l.leaves <= maxHeldLeaves/holdShares
+}
+
+// These constants limit the number of pending revocations, their total size in bytes (the same as one lane of the
+// orderer's pool), and the number of log entries that they name. The node rejects anything beyond them as busy.
+//
+// A quarter of each limit is available to one key, to all registered keys of an organisation together, and to all of
+// its device keys together. No single party can therefore block revocations by others.
+const (
+	maxHolds            = 1 << 12
+	maxHeldBytes        = 64 << 20
+	holdShares          = 4
+	maxHeldLeaves       = holdShares * layout.MaxHeldLeaves
+	resubmitInterval    = 2 * time.Second // interval between submissions of a pending revocation
+	maxResentPerTick    = 64              // revocations resent to the peers per tick
+	maxRecheckedPerTick = 64              // revocations rechecked per tick, plus as many blocked ones
+	staleAfter          = 6               // multiple of Config.Withheld after which renewal stops
+)
+
+// Held reports whether a pending revocation covers the certificate at a log index, and since when. The revocation may
+// name the certificate, its key, its endorser or its owner. Held reads the certificate's record only while a revocation
+// of one of the last three kinds is pending.
+func (n *Node) Held(ctx context.Context, leaf uint64) (since time.Time, held bool, err error) {
+	since, cuts := n.revocations.held(leaf)
+	if cuts {
+		p, err := ledger.ReadPublication(ledger.RecordsOf(ctx, n), leaf)
+		if err != nil {
+			return since, false, fmt.Errorf("reading the endorser of log entry %d: %w", leaf, err)
+		}
+		var operator ledger.OperatorCertificate
+		if _, err := ledger.RecordsOf(ctx, n).Into(ledger.RecordOperator, ledger.PublicationKey(leaf), &operator); err != nil {
+			return since, false, fmt.Errorf("reading the service key of log entry %d: %w", leaf, err)
+		}
+		since = n.revocations.cutOff(p, operator.Issuer, since)
+	}
+	return since, !since.IsZero(), nil
+}
+
+// HoldsVersion returns a counter that changes whenever a result of Held may have changed.
+func (n *Node) HoldsVersion() uint64 { return n.revocations.version.Load() }
+
+// held returns since when a log entry has been individually revoked by a pending revocation, or the zero time. It also
+// reports whether any bulk revocation is pending.
+func (h *pendingRevocations) held(leaf uint64) (since time.Time, cuts bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, x := range h.leaves[leaf] {
+		since = x.earliest(since)
+	}
+	return since, len(h.cuts) > 0
+}
+
+// cutOff returns the earlier of since and the start of any pending bulk revocation that covers p. Such a revocation may
+// target p's key, endorser, owner or batch, or the service key of an operator certificate.
+func (h *pendingRevocations) cutOff(p *ledger.PublicationRecord, service ledger.Hash, since time.Time) time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, target := range [][]byte{p.Key[:], p.Voucher[:], p.Owner[:], p.Batch, service[:]} {
+		for _, c := range h.cuts[string(target)] {
+			if c.from <= p.Leaf {
+				since = c.earliest(since)
+			}
+		}
+	}
+	return since
+}
+
+// rekeysRevokedKey reports whether tx rekeys a device whose current key has a pending revocation. Once that revocation
+// is final, only the owner can rekey the device. Rejecting the rekey now keeps a key thief from outrunning the
+// revocation.
+func (h *pendingRevocations) rekeysRevokedKey(tx *ledger.Parsed) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.cuts) == 0 || h.of[tx.ID] != nil {
+		return false
+	}
+	return slices.ContainsFunc(tx.Bodies, func(b []byte) bool {
+		_, args, err := ledger.ParseBody(b)
+		step, ok := args.(*ledger.Rekey)
+		return err == nil && ok && len(step.SPKI) > 0 && len(h.cuts[string(step.Target[:])]) > 0
+	})
+}
+
+// earliest returns the earlier of since and the time at which x became pending. It ignores a zero since, and an x that
+// is not yet visible.
+func (x *pendingRevocation) earliest(since time.Time) time.Time {
+	if x.visible && (since.IsZero() || x.since.Before(since)) {
+		return x.since
+	}
+	return since
+}
+
+// firstRevocation reports whether tx is already a pending revocation, or revokes only things that no pending revocation
+// covers. Such a transaction is exempt from its key's rate limit. It runs on the loop.
+func (n *Node) firstRevocation(head *state.State, tx *ledger.Parsed) (bool, error) {
+	if !ledger.Revokes(tx) {
+		return false, nil
+	}
+	leaves, cuts, err := state.Revocations(head, tx, n.now(head), n.facts)
+	if _, refused := errors.AsType[*reason.Error](err); refused {
+		return false, nil
+	}
+	if err != nil || len(leaves)+len(cuts) == 0 {
+		return false, err
+	}
+	return n.revocations.first(tx.ID, leaves, cuts), nil
+}
+
+// first reports whether the transaction is already pending, or overlaps with no pending revocation. An overlap is a log
+// entry that both name, or a bulk revocation that a pending one already covers.
+func (h *pendingRevocations) first(id ledger.Hash, leaves []uint64, cuts []ledger.CutOff) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.of[id] != nil {
+		return true
+	}
+	return !slices.ContainsFunc(leaves, func(leaf uint64) bool { return len(h.leaves[leaf]) > 0 }) &&
+		!slices.ContainsFunc(cuts, func(c ledger.CutOff) bool {
+			return slices.ContainsFunc(h.cuts[string(c.Target)], func(held pendingCut) bool { return held.from <= c.From })
+		})
+}
+
+// addRevocation records tx as a pending revocation if the ledger would accept it. It returns nil if tx revokes nothing
+// or is already pending, and ledger.ErrBusy if a limit is reached. Readers see the revocation once persistRevocation
+// has written it.
+func (n *Node) addRevocation(ctx context.Context, tx *ledger.Parsed, raw []byte) (*pendingRevocation, error) {
+	if !ledger.Revokes(tx) {
+		return nil, nil
+	}
+	// Validate and add in one step on the loop, so that the transaction cannot become final in between and stay pending
+	// forever. The step completes even if the client has gone.
+	var held *pendingRevocation
+	err := n.run(ctx, func() error {
+		head := n.machine.Head()
+		leaves, cuts, err := state.Revocations(head, tx, n.now(head), n.facts)
+		if err != nil || len(leaves)+len(cuts) == 0 {
+			return err
+		}
+		shares, err := sharesOf(head, tx)
+		if err != nil {
+			return err
+		}
+		now := n.cfg.Now()
+		x := &pendingRevocation{id: tx.ID, raw: raw, shares: shares, leaves: leaves, cuts: cuts, since: now, ready: now, expiry: tx.Tx.Expiry, submitted: now, sent: now, led: n.leaderTime.total}
+		held, err = n.revocations.take(x)
+		return err
+	})
+	if _, refused := errors.AsType[*reason.Error](err); refused {
+		return nil, nil // it is already committed, or never will be
+	}
+	return held, err
+}
+
+// sharesOf returns the ids whose capacity a pending revocation uses: the keys that signed tx, and the organisations
+// responsible for them. An organisation has one share for its registered keys and a separate one for its device keys,
+// which third parties may control.
+func sharesOf(on *state.State, tx *ledger.Parsed) ([]ledger.Hash, error) {
+	shares := slices.Clone(tx.Tx.Signers)
+	for _, key := range tx.Tx.Signers {
+		org, err := on.Answerable(key)
+		if err != nil {
+			return nil, err
+		}
+		of := org[:]
+		if !on.Registered(key) {
+			of = append([]byte("devices of "), of...)
+		}
+		if share := ledger.Sum(of); !org.IsZero() && !slices.Contains(shares, share) {
+			shares = append(shares, share)
+		}
+	}
+	return shares, nil
+}
+
+// visible reports whether readers can see the transaction as a pending revocation.
+func (h *pendingRevocations) visible(id ledger.Hash) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.of[id] != nil && h.of[id].visible
+}
+
+// take adds x and returns it. It returns nil if x is already pending, and ledger.ErrBusy if a limit is reached.
+func (h *pendingRevocations) take(x *pendingRevocation) (*pendingRevocation, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.of[x.id] != nil {
+		return nil, nil
+	}
+	if len(h.of) >= maxHolds || h.bytes+len(x.raw) > maxHeldBytes || len(h.leaves)+len(x.leaves) > maxHeldLeaves {
+		return nil, fmt.Errorf("%w: too many revocations are pending", ledger.ErrBusy)
+	}
+	for _, who := range x.shares {
+		if !h.by[who].with(x, 1).fair() {
+			return nil, fmt.Errorf("%w: too many revocations by this key or organisation are pending", ledger.ErrBusy)
+		}
+	}
+	h.add(x)
+	return x, nil
+}
+
+// restore adds a revocation that was pending before a restart. It skips the limits, which were checked before the
+// restart.
+func (h *pendingRevocations) restore(x *pendingRevocation) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.add(x)
+}
+
+// add indexes x. The caller must hold h.mu.
+func (h *pendingRevocations) add(x *pendingRevocation) {
+	if h.of == nil {
+		h.of, h.leaves, h.cuts, h.by = map[ledger.Hash]*pendingRevocation{}, map[uint64][]*pendingRevocation{}, map[string][]pendingCut{}, map[ledger.Hash]load{}
+	}
+	h.of[x.id] = x
+	h.bytes += len(x.raw)
+	for _, who := range x.shares {
+		h.by[who] = h.by[who].with(x, 1)
+	}
+	for _, leaf := range x.leaves {
+		h.leaves[leaf] = append(h.leaves[leaf], x)
+	}
+	for _, c := range x.cuts {
+		target := string(c.Target)
+		if n := len(h.cuts[target]); n > 0 && h.cuts[target][n-1].pendingRevocation == x {
+			h.cuts[target][n-1].from = min(h.cuts[target][n-1].from, c.From)
+			continue
+		}
+		h.cuts[target] = append(h.cuts[target], pendingCut{x, c.From})
+	}
+	if x.visible {
+		h.version.Add(1)
+	}
+}
+
+// show makes a durable revocation visible to readers. It returns false if x has been removed in the meantime.
+func (h *pendingRevocations) show(x *pendingRevocation) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.of[x.id] != x {
+		return false
+	}
+	x.visible = true
+	h.version.Add(1)
+	return true
+}
+
+// remove removes a revocation whose result is public, or that can no longer succeed. It reports whether the revocation
+// was visible to readers.
+func (h *pendingRevocations) remove(id ledger.Hash) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	x := h.of[id]
+	if x == nil {
+		return false
+	}
+	delete(h.of, id)
+	h.bytes -= len(x.raw)
+	for _, who := range x.shares {
+		if h.by[who] = h.by[who].with(x, -1); h.by[who].holds == 0 {
+			delete(h.by, who)
+		}
+	}
+	for _, leaf := range x.leaves {
+		without(h.leaves, leaf, func(y *pendingRevocation) bool { return y == x })
+	}
+	for _, c := range x.cuts {
+		without(h.cuts, string(c.Target), func(c pendingCut) bool { return c.pendingRevocation == x })
+	}
+	if x.visible {
+		h.version.Add(1)
+	}
+	return x.visible
+}
+
+// without removes the matching values from of[key], and deletes the key if none remain.
+func without[K comparable, V any](of map[K][]V, key K, its func(V) bool) {
+	of[key] = slices.DeleteFunc(of[key], its)
+	if len(of[key]) == 0 {
+		delete(of, key)
+	}
+}
+
+// transactions returns the ids of all pending revocations.
+func (h *pendingRevocations) transactions() (out []ledger.Hash) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for id := range h.of {
+		out = append(out, id)
+	}
+	return out
+}
