@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/auditor"
 	"github.com/quorate-pki/quorate/internal/cli/contracts"
+	"github.com/quorate-pki/quorate/internal/cli/credentials"
 	"github.com/quorate-pki/quorate/internal/cli/demo"
 	"github.com/quorate-pki/quorate/internal/cli/device"
 	"github.com/quorate-pki/quorate/internal/cli/factory"
@@ -32,6 +33,7 @@ func newRoot() *cobra.Command {
 		org.Group(),
 		operator.Group(),
 		rely.Group(),
+		credentials.Group(),
 		contracts.Group(),
 		scenario.Group(),
 		slice.Group(),

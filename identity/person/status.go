@@ -11,8 +11,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/store"
 )
 
-// Suspend stops a person's logins at once and withdraws the roles of their pseudonyms. With the error
-// reason.WithdrawalPending, the suspension is in effect at this operator and reaches the ledger later.
+// Suspend stops a person's logins at once, revokes their credentials and withdraws the roles of their pseudonyms. With the
+// error reason.WithdrawalPending, the suspension is in effect at this operator and reaches the ledger later.
 func (s *Service) Suspend(ctx context.Context, did string) error {
 	return s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) { return suspend(ctx, tx, did, false) })
 }
@@ -20,6 +20,10 @@ func (s *Service) Suspend(ctx context.Context, did string) error {
 // suspend marks a person as suspended and returns the withdrawals for the ledger.
 func suspend(ctx context.Context, tx *sql.Tx, did string, final bool) ([]withdrawal, error) {
 	if err := setSuspended(ctx, tx, did, 1); err != nil {
+		return nil, err
+	}
+	// A credential without a person is revoked. Package credential publishes that.
+	if _, err := tx.ExecContext(ctx, `UPDATE credentials SET did = NULL WHERE did = $1`, did); err != nil {
 		return nil, err
 	}
 	list := []withdrawal{{kind: suspendPerson, subject: idOf(did)}}

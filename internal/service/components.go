@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/credentials"
 	"github.com/quorate-pki/quorate/internal/service/persons"
 	"github.com/quorate-pki/quorate/internal/service/signin"
 )
@@ -33,6 +34,7 @@ func components(ca *issuingCA) []namedComponent {
 		{"cmp", ca.mountCMP},
 		{"est", mountEST},
 		{"persons", subscribers.Mount},
+		{"credentials", credentials.Mount(subscribers)},
 		{signin.Name, signin.Mount(subscribers)},
 	}
 }

@@ -39,15 +39,22 @@ func New(t testing.TB) *Consortium {
 	for name, source := range map[string]string{
 		login.PersonsContract: person.Source, apps.Contract: apps.Source, login.ConsentContract: consent.Source,
 	} {
-		code, err := starlark.New().Load([]byte(source))
-		if err == nil {
-			err = c.ledger.Deploy(name, code, nil)
-		}
-		if err != nil {
-			t.Fatalf("deploying %s: %v", name, err)
-		}
+		c.Deploy(t, name, source)
 	}
 	return c
+}
+
+// Deploy deploys a contract without parameters.
+func (c *Consortium) Deploy(t testing.TB, name, source string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	code, err := starlark.New().Load([]byte(source))
+	if err == nil {
+		err = c.ledger.Deploy(name, code, nil)
+	}
+	if err != nil {
+		t.Fatalf("deploying %s: %v", name, err)
+	}
 }
 
 // Operator registers an operator and returns its view of the ledger. The view cannot Prove, since there is no log.

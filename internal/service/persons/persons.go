@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
@@ -20,7 +21,7 @@ import (
 // A Component holds what later components can use once Mount has run. Its fields stay nil if it is disabled.
 type Component struct {
 	Service *person.Service
-	// Ledger has a verified copy of the contracts persons, apps, consent and endpoints.
+	// Ledger has a verified copy of the identity contracts.
 	Ledger *registry.Connection
 }
 
@@ -43,8 +44,9 @@ func (c *Component) Mount(_ context.Context, env *component.Env) error {
 	}
 	ledger, err := registry.Open(registry.Config{Client: env.Ledger, Signer: env.ServiceKey,
 		Operator: env.Organisation.Name, OperatorID: env.Organisation.ID,
-		Contracts: []string{login.PersonsContract, login.ConsentContract, apps.Contract, endpoints.Name},
-		Path:      env.Path("registry.state"), MaxAge: maxAge, Logger: env.Logger, Now: env.Now})
+		Contracts: []string{login.PersonsContract, login.ConsentContract, apps.Contract, endpoints.Name,
+			credential.Contract},
+		Path: env.Path("registry.state"), MaxAge: maxAge, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}

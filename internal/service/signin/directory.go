@@ -15,7 +15,6 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/reason"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
@@ -106,17 +105,10 @@ func (d *directory) Sync(ctx context.Context, self oidc.Operator) error {
 	if err := d.ledger.Refresh(ctx); err != nil {
 		return err
 	}
-	organisations, err := d.caller.Client.Organisations(ctx)
+	names, err := registry.ActiveOperators(ctx, d.caller.Client)
 	if err != nil {
 		return err
 	}
-	var names []string
-	for _, o := range organisations {
-		if o.Roles&ledger.RoleOperator != 0 && o.State == ledger.OrgActive {
-			names = append(names, o.Name)
-		}
-	}
-	slices.Sort(names)
 	d.names.Store(&names)
 
 	err = d.publish(ctx, self)

@@ -1,0 +1,142 @@
+package credential
+
+import (
+	"database/sql"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/identity/registry/registrytest"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/storetest"
+	"github.com/quorate-pki/quorate/policies/contract"
+)
+
+func TestContract(t *testing.T) {
+	for _, r := range must(contract.RunTests("credentials.star", []byte(Source))) {
+		if r.Failure != "" {
+			t.Errorf("%s: %s", r.Name, r.Failure)
+		}
+	}
+}
+
+// A world has two instances of an issuer on one database, and the DIDs of two subscribers.
+type world struct {
+	t          *testing.T
+	ledger     *registrytest.Consortium
+	persons    *person.Service
+	one, two   *Issuer
+	alice, bob string
+}
+
+func newWorld(t *testing.T, db *sql.DB, listSize int64) *world {
+	w := &world{t: t, ledger: registrytest.New(t)}
+	w.ledger.Deploy(t, Contract, Source)
+	cfg := Config{DB: db, Ledger: w.ledger.Operator("op-one"), ID: "issuer", StatusURL: "http://op-one.example/status", ListSize: listSize, Now: noon}
+	w.persons = must(person.New(person.Config{DB: db, Ledger: cfg.Ledger, Consortium: "test"}))
+	cfg.Persons = w.persons
+	w.one, w.two = must(NewIssuer(cfg)), must(NewIssuer(cfg))
+	enrol := func(phone string, claims map[string]any) string {
+		return must(w.persons.Enrol(t.Context(), person.Enrolment{Phone: phone, Claims: claims,
+			Possession: must(person.ProvePossession(newKey(), phone))}))[0].DID
+	}
+	w.alice, w.bob = enrol("+8613800000001", map[string]any{"name": "Alice", "age_over_18": true}), enrol("+8613800000002", nil)
+	return w
+}
+
+func holderKeys(n int) (keys []jose.JSONWebKey) {
+	for range n {
+		keys = append(keys, jose.JSONWebKey{Key: newKey().Public(), KeyID: "the same for all"})
+	}
+	return keys
+}
+
+func (w *world) issue(by *Issuer, did string, n int) (issued []*sdJWT) {
+	for _, text := range must(by.Issue(w.t.Context(), did, holderKeys(n), nil)).Credentials {
+		issued = append(issued, must(parseSDJWT(text)))
+	}
+	return issued
+}
+
+// check checks credentials against the list that an instance serves, which must be the one on the ledger.
+func (w *world) check(what string, by *Issuer, credentials []*sdJWT, want reason.Code) {
+	w.t.Helper()
+	server := httptest.NewServer(by)
+	defer server.Close()
+	compressed := must(downloadList(w.t.Context(), server.Client(), server.URL))
+	list := must(openStatusList(compressed, must(by.readAnchor()).Digest))
+	for _, c := range credentials {
+		expect(w.t, what, list.check(c.Status.List.Index), want)
+	}
+}
+
+func TestBatchIsUnlinkable(t *testing.T) {
+	w := newWorld(t, storetest.SQLite(t), 0)
+	batch, other := w.issue(w.one, w.alice, 20), w.issue(w.one, w.bob, 1)[0]
+	seen := map[string]bool{}
+	var indexes []int64
+	for _, c := range batch {
+		if c.IssuedAt != noon().Add(-12*time.Hour).Unix() || c.Expiry != c.IssuedAt+7*86400 || len(c.Digests) != len(other.Digests) {
+			t.Errorf("the times or the number of digests tell the person apart: %+v", c.payload)
+		}
+		visible := string(c.signed.UnsafePayloadWithoutVerification())
+		if strings.Contains(visible, "kid") || strings.Contains(visible, w.alice) || strings.Contains(visible, "Alice") {
+			t.Errorf("the credential shows %s", visible)
+		}
+		for _, value := range append(c.Digests, string(must(c.Confirmation.Key.MarshalJSON()))) {
+			if seen[value] {
+				t.Errorf("two credentials share %s", value)
+			}
+			seen[value] = true
+		}
+		indexes = append(indexes, c.Status.List.Index)
+	}
+	if slices.IsSorted(indexes) || slices.Max(indexes)-slices.Min(indexes) < DefaultListSize/8 {
+		t.Errorf("the status indexes are not random: %d", indexes)
+	}
+	keys := holderKeys(1)
+	for name, keys := range map[string][]jose.JSONWebKey{"no keys": nil, "one key twice": append(keys, keys...), "a private key": {{Key: newKey()}}} {
+		expect(t, name, errOf(w.one.Issue(t.Context(), w.alice, keys, nil)), reason.BadCredentialRequest)
+	}
+}
+
+func TestRevocation(t *testing.T) {
+	t.Run("SQLite", func(t *testing.T) { testRevocation(t, storetest.SQLite(t)) })
+	t.Run("PostgreSQL", func(t *testing.T) {
+		db := must(store.Open(t.Context(), storetest.Postgres(t)))
+		defer db.Close()
+		testRevocation(t, db)
+	})
+}
+
+func testRevocation(t *testing.T, db *sql.DB) {
+	w, ctx := newWorld(t, db, 64), t.Context()
+	expect(t, "too many", errOf(w.one.Issue(ctx, w.alice, holderKeys(65), nil)), reason.StatusListFull)
+	alice, bob := w.issue(w.one, w.alice, 10), w.issue(w.two, w.bob, 10)
+	w.check("new", w.two, alice, reason.Accepted)
+
+	expect(t, "suspending", w.persons.Suspend(ctx, w.alice), reason.Accepted)
+	expect(t, "resuming", w.persons.Resume(ctx, w.alice), reason.Accepted)
+	w.check("after a suspension", w.two, alice, reason.CredentialRevoked)
+	w.check("of another person", w.one, bob, reason.Accepted)
+
+	alice = w.issue(w.one, w.alice, 2)
+	w.check("after resuming", w.one, alice, reason.Accepted)
+	w.ledger.SetDown(true)
+	expect(t, "revoking during an outage", errOf(w.one.Revoke(ctx, w.alice)), reason.WithdrawalPending)
+	w.ledger.SetDown(false)
+	w.check("after the outage", w.two, alice, reason.CredentialRevoked)
+
+	expect(t, "erasing", w.persons.Erase(ctx, w.bob), reason.Accepted)
+	w.check("after erasure", w.one, bob, reason.CredentialRevoked)
+	requests := w.ledger.Requests()
+	if w.check("again", w.two, bob, reason.CredentialRevoked); w.ledger.Requests() != requests {
+		t.Error("an unchanged list was published again")
+	}
+}

@@ -1,0 +1,210 @@
+package credentials_test
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"encoding/json"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/quorate-pki/quorate/identity/credential"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/credentials"
+	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
+	"github.com/quorate-pki/quorate/internal/service/persons"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// A gate is a verifier named gate-7, together with one subscriber of op-one who has a batch of credentials.
+type gate struct {
+	*operatorstest.Net
+	t          *testing.T
+	dir, phone string
+}
+
+func newGate(t *testing.T, net *operatorstest.Net, phone string) *gate {
+	g := &gate{Net: net, t: t, dir: t.TempDir(), phone: phone}
+	must(subscriber.Enrol(t.Context(), net.OpOne.Admin, net.OpOne.Issuer(), phone, map[string]any{"name": "Alice Wang", "birthdate": "1990-05-01"}))
+	g.run(0, "Claims: age_over_18, birthdate, name", "issue", phone, "--wallet", g.file("wallet"))
+	g.run(0, "op-one    ok", "fetch", "--issuers", g.file("issuers"))
+	return g
+}
+
+func (g *gate) file(name string) string { return filepath.Join(g.dir, name) }
+
+func (g *gate) write(name, content string) {
+	if err := os.WriteFile(g.file(name), []byte(content), 0o600); err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+// run runs "quorate credential" and checks its exit code and a part of its output.
+func (g *gate) run(code int, want string, args ...string) string {
+	g.t.Helper()
+	got, output := cli.Execute(g.t.Context(), cli.NewRoot(credentials.Group()), append([]string{"credential"}, args...)...)
+	if got != code || !strings.Contains(output, want) {
+		g.t.Fatalf("%q: exit code %d, want %d and %q in:\n%s", args, got, code, want, output)
+	}
+	return strings.TrimSpace(output)
+}
+
+func (g *gate) challenge() string { return g.run(0, "", "challenge", "--nonces", g.file("nonces")) }
+
+func (g *gate) present(nonce string, flags ...string) string {
+	g.t.Helper()
+	return g.run(0, "~", append([]string{"present", "--wallet", g.file("wallet"), "--audience", "gate-7", "--nonce", nonce,
+		"--claim", "age_over_18"}, flags...)...)
+}
+
+func (g *gate) verify(presentation string, code int, want string, flags ...string) string {
+	g.t.Helper()
+	g.write("shown", presentation)
+	return g.run(code, want, append([]string{"verify", g.file("shown"), "--issuers", g.file("issuers"), "--nonces", g.file("nonces"),
+		"--audience", "gate-7"}, flags...)...)
+}
+
+func (g *gate) person(route string) {
+	if err := g.OpOne.Admin.Call(g.t.Context(), http.MethodPost, persons.Path+route, persons.Request{Person: g.phone}, nil); err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+func TestCredentials(t *testing.T) {
+	net := operatorstest.Start(t, 1)
+	t.Setenv("QUORATE_NODE", net.Nodes[0])
+	t.Setenv("QUORATE_POLICY", net.Policy)
+	t.Setenv("QUORATE_SERVICE", net.OpOne.AdminFile())
+	t.Run("npm", func(t *testing.T) { testPeer(newGate(t, net, "+8613800000001")) })
+	t.Run("presentation", func(t *testing.T) { testPresentation(newGate(t, net, "+8613800000002")) })
+	t.Run("revocation", func(t *testing.T) { testRevocation(newGate(t, net, "+8613800000003")) })
+	t.Run("outage", func(t *testing.T) { testOutage(newGate(t, net, "+8613800000004")) })
+}
+
+func testPresentation(g *gate) {
+	shown := g.present(g.challenge())
+	g.verify(shown, 1, "claim-not-shown", "--require", "age_over_18=false")
+	g.verify(shown, 1, "claim-not-shown", "--require", "name=Alice Wang")
+	g.verify(shown, 1, "bad-key-binding", "--audience", "gate-8")
+	if out := g.verify(shown, 0, `"age_over_18": true`, "--require", "age_over_18=true", "--json"); strings.Contains(out, "Alice") {
+		g.t.Errorf("the verifier sees a claim that was not disclosed: %s", out)
+	}
+	g.verify(shown, 1, `"reason": "nonce-not-pending"`, "--json")
+	g.verify(g.present("chosen-by-the-holder"), 1, "nonce-not-pending")
+
+	// A failure does not use up a credential.
+	flags := []string{"present", "--wallet", g.file("wallet"), "--audience", "gate-7", "--nonce", "n"}
+	g.run(1, "no-credential", append(flags, "--claim", "email")...)
+	g.run(1, "no such file", append(flags, "--qr", g.file("missing/qr.png"))...)
+	if left := len(must(os.ReadDir(g.file("wallet")))); left != 8 {
+		g.t.Errorf("the wallet has %d of 10 credentials after two presentations", left)
+	}
+}
+
+func (g *gate) issuers() (proofs map[string]*credential.IssuerProof) {
+	if err := json.Unmarshal(must(os.ReadFile(g.file("issuers"))), &proofs); err != nil {
+		g.t.Fatal(err)
+	}
+	return proofs
+}
+
+func testRevocation(g *gate) {
+	before := g.issuers()
+	g.person("suspend")
+	g.run(1, "person-suspended", "issue", g.phone, "--wallet", g.file("wallet"))
+	g.person("resume")
+	g.run(0, "", "fetch", "--issuers", g.file("issuers"))
+	shown := g.present(g.challenge())
+	g.verify(shown, 1, "credential-revoked")
+
+	// Neither an older list nor another operator's proof can replace the current ones.
+	forged := g.issuers()
+	forged["op-one"].StatusList = before["op-one"].StatusList
+	g.write("issuers", string(must(json.Marshal(forged))))
+	g.verify(shown, 1, "bad-status-list")
+	g.write("issuers", "{}")
+	g.verify(shown, 1, "unknown-issuer")
+	must(subscriber.Enrol(g.t.Context(), g.OpTwo.Admin, g.OpTwo.Issuer(), "+8613900000001", nil))
+	g.run(0, "", "issue", "+8613900000001", "--wallet", g.file("other"), "--service", g.OpTwo.AdminFile())
+	g.run(0, "op-two    ok", "fetch", "--issuers", g.file("issuers"))
+	forged["op-one"] = g.issuers()["op-two"]
+	g.write("issuers", string(must(json.Marshal(forged))))
+	g.verify(shown, 1, "not-a-value")
+
+	for _, revoke := range []func(){func() { g.run(0, "Revoked 1 credential.", "revoke", g.phone) }, func() { g.person("erase") }} {
+		g.run(0, `"issued": 1`, "issue", g.phone, "--wallet", g.file("wallet"), "--count", "1", "--json")
+		shown = g.present(g.challenge())
+		revoke()
+		g.run(0, "", "fetch", "--issuers", g.file("issuers"))
+		g.verify(shown, 1, "credential-revoked")
+	}
+}
+
+func testOutage(g *gate) {
+	if err := g.OpOne.Stop(); err != nil {
+		g.t.Fatal(err)
+	}
+	g.run(3, "op-one    failed", "fetch", "--issuers", g.file("issuers"))
+	shown := g.present(g.challenge())
+	g.verify(shown, 0, "The presentation is valid.")
+
+	v := credential.Verifier{Trust: g.Client.Trust(), Issuers: g.issuers(), Audience: "gate-7", Nonces: credential.NonceDir(g.dir)}
+	if _, err := v.Verify(shown, time.Now().Add(25*time.Hour)); err == nil || !strings.Contains(err.Error(), "stale") {
+		g.t.Errorf("with a proof that is too old: %v", err)
+	}
+}
+
+// testPeer checks both directions with npm's @sd-jwt/sd-jwt-vc. It needs a status list without revocations.
+func testPeer(g *gate) {
+	node := testtier.Peer(g.t, "node")
+	if _, err := os.Stat("testdata/peer/node_modules/@sd-jwt/sd-jwt-vc"); err != nil {
+		testtier.Missing(g.t, "npm's @sd-jwt/sd-jwt-vc")
+	}
+	type object = map[string]any
+	peer := func(ok bool, want, command string, arguments object) string {
+		g.t.Helper()
+		out, err := exec.Command(node, "testdata/peer/peer.js", command, string(must(json.Marshal(arguments)))).CombinedOutput()
+		if (err == nil) != ok || !strings.Contains(string(out), want) {
+			g.t.Fatalf("%s: %v, want %q in:\n%s", command, err, want, out)
+		}
+		return string(out)
+	}
+	var scalar []byte
+	if err := g.OpOne.Env.DB.QueryRow(`SELECT private_key FROM credential_key`).Scan(&scalar); err != nil {
+		g.t.Fatal(err)
+	}
+	key := jose.JSONWebKey{Key: must(ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar))}
+
+	g.present("n-1", "--qr", g.file("qr.png"))
+	scan := object{"image": g.file("qr.png"), "issuerKey": key.Public(), "nonce": "n-1"}
+	if out := peer(true, `"age_over_18":true`, "scan", scan); strings.Contains(out, "Alice") || !strings.Contains(out, `"audience":"gate-7"`) {
+		g.t.Errorf("the library sees %s", out)
+	}
+
+	present := func(held []byte, frame object) string {
+		return peer(true, "~", "present", object{"held": json.RawMessage(held), "frame": frame, "aud": "gate-7", "nonce": g.challenge()})
+	}
+	ours := must(os.ReadFile(must(filepath.Glob(g.file("wallet/*")))[0]))
+	g.verify(present(ours, object{"name": true}), 0, "Alice Wang")
+	theirs := peer(true, "", "issue", object{"issuerKey": key, "vct": credential.Type,
+		"iss": credential.IssuerID(g.Client.Trust().Policy().Origin, "op-one")})
+	g.verify(present([]byte(theirs), object{"name": true, "address": object{"city": true}, "zones": object{"1": true}}), 0, "",
+		"--require", "name=Zoë", "--require", `address={"city":"Wuhan"}`, "--require", `zones=["B"]`)
+
+	g.run(0, "Revoked 10", "revoke", g.phone)
+	peer(false, "Status is not valid", "scan", scan)
+}

@@ -1,0 +1,161 @@
+// Package credentials holds the commands that issue, present and verify the credentials of subscribers.
+package credentials
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/identity/credential"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	service "github.com/quorate-pki/quorate/internal/service/credentials"
+)
+
+// Group returns the command "credential".
+func Group() cli.Group {
+	cmd := &cobra.Command{
+		Use:   "credential",
+		Short: "Issue, present and verify claims such as age_over_18",
+		Long: `An operator issues credentials (SD-JWT, RFC 9901) to a subscriber, who shows chosen claims to a verifier that may be
+offline. The operator runs issue and revoke. The person runs present. The verifier runs fetch, challenge and verify.
+See docs/guides/operator/identity-services.md.`,
+		Example: issueExample,
+		Args:    cli.Args(cobra.NoArgs),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newIssue(), newRevoke(), newPresent(), newFetch(), newChallenge(), newVerify())
+	return cli.Group{Title: "Credentials of subscribers:", Commands: []*cobra.Command{cmd}}
+}
+
+const issueExample = "  quorate credential issue +8613800000001 --wallet alice.wallet"
+
+func newIssue() *cobra.Command {
+	var svc cli.Service
+	cmd := &cobra.Command{
+		Use:   "issue PERSON --wallet DIR [--count 10] [--claim NAME]... [--json]",
+		Short: "Issue a batch of single-use credentials to a subscriber",
+		Long: `Generate a key for each credential, have the operator sign the credentials, and store both in the wallet. The operator's
+service sees only the public keys. PERSON is a phone number or a DID.
+
+By default, the credentials carry all of the person's claims. With --claim you can also name phone_number, or a claim
+such as age_over_21, which the operator computes from the claim birthdate.`,
+		Example: issueExample,
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	svc.Flags(cmd)
+	wallet := cmd.Flags().String("wallet", "", "directory for the credentials and their private keys")
+	count := cmd.Flags().Int("count", 10, "number of credentials; each presentation uses one")
+	claims := cmd.Flags().StringSlice("claim", nil, "a claim to include; may be repeated")
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := cli.Needs(map[string]string{"wallet": *wallet}); err != nil {
+			return err
+		}
+		if *count < 1 || *count > credential.MaxBatch {
+			return input.Usage(fmt.Errorf("--count is %d; want 1 to %d", *count, credential.MaxBatch))
+		}
+		api, err := svc.Client()
+		if err != nil {
+			return err
+		}
+		batch, err := credential.Wallet(*wallet).Fill(*count, func(keys []jose.JSONWebKey) (*credential.Batch, error) {
+			batch, request := new(credential.Batch), service.IssueRequest{Person: args[0], Keys: keys, Claims: *claims}
+			return batch, api.Call(cmd.Context(), http.MethodPost, service.IssuePath, request, batch)
+		})
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), map[string]any{"issued": *count, "claims": batch.Claims, "expiry": batch.Expiry})
+		}
+		cli.PrintLine(cmd.OutOrStdout(), "Stored %s in %s, valid until %s.", cli.Count(*count, "credential"), *wallet, batch.Expiry.Format(time.RFC3339))
+		cli.PrintLine(cmd.OutOrStdout(), "Claims: %s", strings.Join(batch.Claims, ", "))
+		return nil
+	}
+	return cmd
+}
+
+func newRevoke() *cobra.Command {
+	var svc cli.Service
+	cmd := &cobra.Command{
+		Use:     "revoke PERSON [--json]",
+		Short:   "Revoke all of a subscriber's credentials",
+		Long:    "Revoke all of a subscriber's credentials, for example after the loss of a phone. Suspending or erasing a person does this too.",
+		Example: "  quorate credential revoke +8613800000001",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	svc.Flags(cmd)
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		api, err := svc.Client()
+		if err != nil {
+			return err
+		}
+		var result service.Revocation
+		if err := api.Call(cmd.Context(), http.MethodPost, service.RevokePath, service.RevokeRequest{Person: args[0]}, &result); err != nil {
+			return err
+		}
+		if *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), result)
+		}
+		cli.PrintLine(cmd.OutOrStdout(), "Revoked %s.", cli.Count(int(result.Revoked), "credential"))
+		return nil
+	}
+	return cmd
+}
+
+func newPresent() *cobra.Command {
+	var challenge credential.Challenge
+	cmd := &cobra.Command{
+		Use:   "present --wallet DIR --audience NAME --nonce NONCE [--claim NAME]... [--qr FILE] [--json]",
+		Short: "Answer a verifier's challenge with chosen claims",
+		Long: `Print a presentation that discloses only the named claims. It is valid for one verifier and one nonce. The command
+removes the credential from the wallet, so that verifiers cannot link two presentations. It needs no network.`,
+		Example: `  quorate credential present --wallet alice.wallet --audience gate-7 --nonce "$nonce" --claim age_over_18 --qr show.png`,
+		Args:    cli.Args(cobra.NoArgs),
+	}
+	wallet := cmd.Flags().String("wallet", "", "directory with the credentials, from quorate credential issue")
+	cmd.Flags().StringVar(&challenge.Audience, "audience", "", "the verifier's name")
+	cmd.Flags().StringVar(&challenge.Nonce, "nonce", "", "the verifier's nonce")
+	claims := cmd.Flags().StringSlice("claim", nil, "a claim to disclose; may be repeated")
+	qr := cmd.Flags().String("qr", "", "also write the presentation to this file, as a QR code in PNG format")
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := cli.Needs(map[string]string{"wallet": *wallet, "audience": challenge.Audience, "nonce": challenge.Nonce}); err != nil {
+			return err
+		}
+		presentation, err := credential.Wallet(*wallet).Present(challenge, *claims, time.Now(), func(presentation string) error {
+			return writeQRCode(*qr, presentation)
+		})
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), map[string]string{"presentation": presentation})
+		}
+		fmt.Fprintln(cmd.OutOrStdout(), presentation)
+		return nil
+	}
+	return cmd
+}
+
+// writeQRCode writes a presentation to a PNG file, unless the path is empty. The file is private, because it has claims.
+func writeQRCode(path, presentation string) error {
+	if path == "" {
+		return nil
+	}
+	if err := input.SparesKeys(path); err != nil {
+		return err
+	}
+	image, err := credential.QRCode(presentation)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, image, 0o600)
+}

@@ -1,0 +1,77 @@
+// Package credentials is the part of an operator's service that issues credentials to subscribers, and its admin API.
+package credentials
+
+import (
+	"context"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/quorate-pki/quorate/identity/credential"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/persons"
+)
+
+// Routes of the component.
+const (
+	IssuePath  = "/admin/credentials/issue"  // POST takes an IssueRequest and returns a credential.Batch
+	RevokePath = "/admin/credentials/revoke" // POST takes a RevokeRequest and returns a Revocation
+	StatusPath = "/credentials/status"       // GET returns the status list, to anyone
+)
+
+// An IssueRequest asks for a batch of credentials. See credential.Issuer.Issue.
+type IssueRequest struct {
+	Person string            `json:"person"` // a DID or a phone number
+	Keys   []jose.JSONWebKey `json:"keys"`
+	Claims []string          `json:"claims,omitempty"`
+}
+
+// A RevokeRequest asks to revoke all of a person's credentials.
+type RevokeRequest struct {
+	Person string `json:"person"` // a DID or a phone number
+}
+
+// A Revocation says how many credentials were revoked.
+type Revocation struct {
+	Revoked int64 `json:"revoked"`
+}
+
+// settings is the component's section in the configuration. See credential.Config.
+type settings struct {
+	ValidityDays int   `json:"validity_days"`
+	ListSize     int64 `json:"list_size"`
+}
+
+// Mount returns the component. It must be mounted after subscribers, and does nothing if that is disabled.
+func Mount(subscribers *persons.Component) component.Mount {
+	return func(_ context.Context, env *component.Env) error {
+		var s settings
+		if err := env.Decode(&s); err != nil || subscribers.Service == nil {
+			return err
+		}
+		issuer, err := credential.NewIssuer(credential.Config{DB: env.DB, Ledger: subscribers.Ledger, Persons: subscribers.Service,
+			ID:        credential.IssuerID(env.Ledger.Trust().Policy().Origin, env.Organisation.Name),
+			StatusURL: env.HTTPURL + StatusPath, ValidityDays: s.ValidityDays, ListSize: s.ListSize, Logger: env.Logger, Now: env.Now})
+		if err != nil {
+			return input.Usage(err)
+		}
+		env.Go(issuer.Run)
+		env.HTTP.Handle("GET "+StatusPath, issuer)
+		env.Admin.Handle("POST "+IssuePath, admin.Handle(env.Logger, func(ctx context.Context, r IssueRequest) (*credential.Batch, error) {
+			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
+			if err != nil {
+				return nil, err
+			}
+			return issuer.Issue(ctx, did, r.Keys, r.Claims)
+		}))
+		env.Admin.Handle("POST "+RevokePath, admin.Handle(env.Logger, func(ctx context.Context, r RevokeRequest) (out Revocation, err error) {
+			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
+			if err == nil {
+				out.Revoked, err = issuer.Revoke(ctx, did)
+			}
+			return out, err
+		}))
+		return nil
+	}
+}
