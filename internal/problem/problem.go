@@ -31,12 +31,12 @@ type Details struct {
 // Status is the HTTP status a reason has.
 func Status(c reason.Code) int {
 	switch c {
-	case reason.UnknownPerson, reason.UnknownApp, reason.NotFound, reason.UnknownChannel, reason.UnknownContract:
+	case reason.UnknownPerson, reason.UnknownApp, reason.NotFound, reason.UnknownChannel, reason.UnknownContract, reason.ConsoleOff:
 		return http.StatusNotFound
 	case reason.EvidenceKnown:
 		return http.StatusConflict
 	case reason.Busy, reason.Stopping, reason.Diverged, reason.Starting, reason.LedgerUnavailable,
-		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable:
+		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable:
 		return http.StatusServiceUnavailable
 	case reason.RateLimited:
 		return http.StatusTooManyRequests
@@ -52,7 +52,8 @@ func Status(c reason.Code) int {
 		return http.StatusInternalServerError
 	case reason.BadSignature, reason.NotAuthenticated:
 		return http.StatusForbidden
-	case reason.Malformed, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate:
+	case reason.Malformed, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate,
+		reason.BadFilter, reason.BadSearch, reason.SearchPrivateKey:
 		return http.StatusBadRequest
 	}
 	return http.StatusUnprocessableEntity

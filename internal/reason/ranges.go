@@ -40,6 +40,7 @@ var ranges = []Range{
 	{950, 979, "Gateways", "Refusals by `quorate gateway`. See docs/guides/gateway/README.md.", gateways},
 	{1000, 1255, "Refusals by a contract", "Each contract documents its own codes.", contractRefusals},
 	{1300, 1339, "5G slices", "See docs/guides/operator/slicing.md.", slicing},
+	{1400, 1419, "Web console", "See docs/guides/member/console.md.", consoles},
 	{1420, 1439, "Offer files", "Errors from `quorate sign`. See docs/guides/member/governance.md.", offers},
 	{1550, 1579, "Credentials", "See docs/guides/operator/identity-services.md.", credentials},
 }

@@ -1,0 +1,180 @@
+package console
+
+import (
+	"cmp"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
+const (
+	callRows = 20
+	// argumentPrefix keeps the arguments of a query apart from the console's own parameters.
+	argumentPrefix = "arg."
+)
+
+func (r *request) contractPath(name string) string { return r.Base + "/contracts/" + url.PathEscape(name) }
+
+func (r *request) contractBadge(c *ledger.ContractRecord) cell {
+	if c.Paused {
+		return r.badge("paused")
+	}
+	return r.badge("active")
+}
+
+func (r *request) contracts() error {
+	r.Title, r.Lead = r.T("Contracts"), r.T("Contracts are programs that the members have approved, and that every member runs.")
+	s := r.table("", "", "Name", "Status", "Version", "Description")
+	listRecords(r, s, ledger.RecordContract, "after", func(_ []byte, c *ledger.ContractRecord) []cell {
+		var summary string
+		if d, err := r.c.Contracts.Declaration(r.ctx, c.Name); err == nil { // The contract's own page shows an error.
+			summary, _, _ = strings.Cut(d.Doc, "\n\n")
+		}
+		return []cell{mono(c.Name).to(r.contractPath(c.Name)), r.contractBadge(c), number(c.Version), text(paragraph(summary))}
+	})
+	return nil
+}
+
+// paragraph removes the line breaks from a docstring.
+func paragraph(doc string) string { return clean(strings.Join(strings.Fields(doc), " ")) }
+
+// readContract returns the contract in the URL's path.
+func (r *request) readContract() (*ledger.ContractRecord, *contract.Declaration, error) {
+	c, err := ledger.ReadContract(r.get, r.http.PathValue("contract"))
+	if err != nil {
+		return nil, nil, err
+	}
+	if c == nil {
+		return nil, nil, ledger.ErrNotFound
+	}
+	d, err := r.c.Contracts.Declaration(r.ctx, c.Name)
+	return c, d, err
+}
+
+func (r *request) contract() error {
+	c, d, err := r.readContract()
+	if err != nil {
+		return err
+	}
+	r.Kind, r.Title, r.Badge, r.Lead = r.T("Contract"), c.Name, r.contractBadge(c), paragraph(d.Doc)
+	s := r.add("Deployment", "")
+	r.fact(s, "Version", number(c.Version))
+	r.fact(s, "Log index", r.entryLink(c.Leaf))
+	if parameters, err := contract.EncodedToJSON(c.Parameters); err == nil && string(parameters) != "{}" {
+		r.fact(s, "Parameters", mono(string(parameters)))
+	}
+	r.fact(s, "SHA-256", mono(hexOf(c.Code)))
+	for i, q := range d.Queries {
+		class := "half"
+		if i%2 == 0 && i == len(d.Queries)-1 {
+			class = ""
+		}
+		r.queryForm(c.Name, &q, class)
+	}
+	commands := r.table("Commands", "", "Command", "Arguments", "Description")
+	for _, f := range d.Commands {
+		var arguments []string
+		for _, a := range f.Arguments {
+			arguments = append(arguments, a.Name+": "+a.Type.String())
+		}
+		commands.row(mono(f.Name), mono(strings.Join(arguments, "\n")), text(paragraph(f.Doc)))
+	}
+	r.callTable(c.Name)
+	source, err := ledger.ReadSource(r.get, c.Parts)
+	r.add("Source", "numbered").Code = lines(string(source))
+	return err
+}
+
+func (r *request) callTable(name string) {
+	entries, err := r.c.Index.Entries(r.ctx, index.CallsOf(name), r.before(), callRows+1)
+	r.ok(err)
+	s := r.table("Recent calls", "", "Command", "Submitted by", "Business id", "Block time", "Log index")
+	if len(entries) > callRows {
+		entries = entries[:callRows]
+		r.more(s, "before", strconv.FormatUint(entries[callRows-1], 10))
+	}
+	for _, at := range entries {
+		if call := r.readEntry(at).Call; call != nil {
+			link := r.entryLink(at)
+			s.row(mono(call.Command).to(link.Link), text(call.Submitter), mono(call.Business), timestamp(call.Time), link)
+		}
+	}
+}
+
+// queryForm adds the form of a query, with one field for each declared argument.
+func (r *request) queryForm(name string, q *contract.Function, class string) {
+	s := r.add("", class)
+	s.Title, s.Note = r.T("Query %s", q.Name), paragraph(q.Doc)
+	s.Form = &form{Action: r.contractPath(name) + "/queries/" + url.PathEscape(q.Name), Submit: r.T("Run")}
+	for _, a := range q.Arguments {
+		f := field{Name: argumentPrefix + a.Name, Label: a.Name, Type: "text", Placeholder: a.Type.String(),
+			Value: r.http.Form.Get(argumentPrefix + a.Name), Required: !a.Optional && !acceptsEmpty(a.Type)}
+		if a.Optional {
+			f.Label = r.T("%s (optional)", a.Name)
+		}
+		if a.Type.Kind == "bool" {
+			f.Options = []option{{"", ""}, {"true", "true"}, {"false", "false"}}
+		}
+		s.Form.Fields = append(s.Form.Fields, f)
+	}
+}
+
+// acceptsEmpty reports whether an empty field is a value of a type.
+func acceptsEmpty(t contract.Type) bool { return t.Kind == "string" || t.Kind == "bytes" || t.Kind == "list" }
+
+// query runs a query and shows its result, or the contract's error, below its form.
+func (r *request) query() error {
+	c, d, err := r.readContract()
+	if err != nil {
+		return err
+	}
+	q := d.Query(r.http.PathValue("query"))
+	if q == nil {
+		return ledger.ErrNotFound
+	}
+	r.Kind, r.Title = r.T("Contract"), c.Name
+	r.queryForm(c.Name, q, "")
+	r.Sections[0].Links = []cell{text(r.T("Back to the contract")).to(r.contractPath(c.Name))}
+	result, next, err := r.runQuery(c.Name, q)
+	if _, refused := reason.CodeOf(err); refused && r.ctx.Err() == nil {
+		r.Problem = clean(err.Error())
+		return nil
+	}
+	if err != nil {
+		return cmp.Or(r.ctx.Err(), err)
+	}
+	value, err := contract.EncodedToJSON(result)
+	s := r.add("Result", "")
+	s.Note, s.Code = r.T("This node ran the query. The result has no proof."), r.jsonLines(value)
+	if next != "" {
+		r.more(s, "after", next)
+	}
+	return err
+}
+
+func (r *request) runQuery(name string, q *contract.Function) (result []byte, next string, err error) {
+	var words []string
+	for _, a := range q.Arguments {
+		if value := r.http.Form.Get(argumentPrefix + a.Name); value != "" || !a.Optional && acceptsEmpty(a.Type) {
+			words = append(words, a.Name+"="+value)
+		}
+	}
+	var encoded []byte
+	arguments, err := contract.ParseWords(words, q.Arguments)
+	if err == nil {
+		encoded, err = contract.EncodeValue(arguments)
+	}
+	if err != nil {
+		return nil, "", reason.New(reason.BadArguments, "%v", err)
+	}
+	if len(encoded) > contract.MaxArguments {
+		return nil, "", reason.New(reason.TooLarge, "the arguments are larger than %d bytes", contract.MaxArguments)
+	}
+	return r.c.Contracts.Query(r.ctx, contract.Query{Contract: name, Name: q.Name, Arguments: encoded,
+		Page: contract.Page{After: r.http.Form.Get("after"), Limit: pageRows}})
+}

@@ -1,0 +1,262 @@
+package console
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/identity/did"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// Limits of a device page. It shows the newest of each.
+const (
+	maxTimeline = 60
+	maxKeys     = 8
+)
+
+// A certificate is a published certificate with its current status.
+type certificate struct {
+	*profile.Certificate
+	entry    logEntry
+	standing ledger.Standing
+}
+
+// readCertificate reads the certificate at a log index. It returns nil after an error.
+func (r *request) readCertificate(at uint64, standing ledger.Standing) *certificate {
+	c := &certificate{entry: r.readEntry(at), standing: standing}
+	p := ledger.PublicationOf(c.entry.args)
+	if p == nil {
+		r.ok(fmt.Errorf("entry %d publishes no certificate", at))
+		return nil
+	}
+	var err error
+	if c.Certificate, err = index.ReadCertificate(p); !r.ok(err) {
+		return nil
+	}
+	return c
+}
+
+// readOperatorCertificate returns nil after an error.
+func (r *request) readOperatorCertificate(at uint64) *certificate {
+	record, err := ledger.ReadOperatorCertificate(r.get, at, r.get.Cuts)
+	if err == nil && record == nil {
+		err = fmt.Errorf("entry %d has no operator certificate", at)
+	}
+	if !r.ok(err) {
+		return nil
+	}
+	return r.readCertificate(at, record.Standing)
+}
+
+// readKey reads a key's record and its certificates, newest first, with bulk revocations applied.
+func (r *request) readKey(id ledger.Hash) (key *ledger.KeyRecord, certificates []*certificate) {
+	key, err := ledger.ReadKey(r.get, id)
+	if err == nil && key == nil {
+		err = fmt.Errorf("key %x is not published", id)
+	}
+	if !r.ok(err) || !r.ok(key.CutOff(r.get.Cuts)) {
+		return nil, nil
+	}
+	for _, info := range slices.Backward(key.Certificates) {
+		certificates = append(certificates, r.readCertificate(info.Leaf, info.Standing))
+	}
+	return key, certificates
+}
+
+// A device is what the final state says about a device.
+type device struct {
+	*ledger.KeyRecord                // of its current key
+	current           []*certificate // over that key, newest first
+	earlier           []*certificate // over earlier keys, newest first
+	operator          []*certificate // newest first
+	steps             []uint64       // log indexes of its lifecycle steps, newest first
+	activations       []uint64
+}
+
+func (r *request) readDevice(hash ledger.Hash) (*device, error) {
+	var record ledger.DeviceRecord
+	if !r.record(ledger.RecordDevice, hash[:], &record) {
+		return nil, ledger.ErrNotFound
+	}
+	newest, err := ledger.ReadPublication(r.get, record.Leaf)
+	if err != nil {
+		return nil, err
+	}
+	d, keys := &device{}, 1
+	if d.KeyRecord, d.current = r.readKey(newest.Key); r.err != nil {
+		return nil, r.err
+	}
+	for key, step := range records[ledger.LifeRecord](r, ledger.RecordLife, hash[:], nil) {
+		_, at, err := ledger.ParseLifeKey(key)
+		if !r.ok(err) || len(d.steps) > maxTimeline {
+			break
+		}
+		d.steps = append(d.steps, at)
+		if step.Op == ledger.OpClaim {
+			d.activations = append(d.activations, at)
+		}
+		if step.Op != ledger.OpRekey || keys == maxKeys {
+			continue
+		}
+		if rekey, ok := r.readEntry(at).args.(*ledger.Rekey); ok {
+			_, certificates := r.readKey(rekey.Target)
+			d.earlier, keys = append(d.earlier, certificates...), keys+1
+		}
+	}
+	for _, at := range slices.Backward(d.Issued) {
+		d.operator = append(d.operator, r.readOperatorCertificate(at))
+	}
+	return d, r.err
+}
+
+func (r *request) certificatePath(device ledger.Hash, at uint64) string {
+	return r.devicePath(device) + "?certificate=" + strconv.FormatUint(at, 10)
+}
+
+func (r *request) device() error {
+	hash, err := ledger.ParseHash(r.http.PathValue("hash"))
+	if err != nil {
+		return ledger.ErrNotFound
+	}
+	d, err := r.readDevice(hash)
+	if err != nil {
+		return err
+	}
+	identities := slices.Concat(d.current, d.earlier)
+	shown := identities[0]
+	if wanted := r.http.Form.Get("certificate"); wanted != "" {
+		i := slices.IndexFunc(identities, func(c *certificate) bool { return strconv.FormatUint(c.entry.Leaf, 10) == wanted })
+		if i >= 0 {
+			shown = identities[i]
+		} else {
+			r.Lead = r.T("The requested certificate is not among this device's recent ones. The newest is shown.")
+		}
+	}
+	r.deviceSummary(d)
+	r.receiptSection(shown)
+	r.certificateSection("Identity certificate", "wide", shown)
+	r.timeline(d, slices.Concat(identities, d.operator))
+	r.certificateTable("Operator certificates", d.operator).Empty = r.T("No operator has issued a certificate to this device.")
+	if len(identities) > 1 {
+		r.certificateTable("All identity certificates", identities)
+	}
+	return nil
+}
+
+func (r *request) deviceSummary(d *device) {
+	var identities []index.Identity
+	for _, c := range d.current {
+		identities = append(identities, index.Identity{Status: c.standing.Status, Expires: c.NotAfter})
+	}
+	status, expires := index.StatusOf(identities, d.Retired)
+	newest := d.current[0]
+	serial, instance := index.Serial(newest.Certificate, &newest.entry.effects)
+	r.Kind, r.Title, r.Badge = r.T("Device"), clean(serial), r.badge(string(status.At(r.now.Unix(), expires)))
+
+	s := r.add("Summary", "wide")
+	r.fact(s, "Owner", r.orgLink(d.Owner))
+	r.fact(s, "Holder", r.orgLink(d.Holder()))
+	if d.Use != nil {
+		r.fact(s, "Activation", r.badge(d.Use.Status.String()).noting(r.orgName(d.Use.By)))
+	} else {
+		r.fact(s, "Activation", text(r.T("not activated")))
+	}
+	r.fact(s, "Profile", text(profileName(newest.entry.effects.Profile)))
+	r.fact(s, "Expires", date(time.Unix(expires, 0)))
+	if r.channel.Main == nil { // Only the main channel has DIDs.
+		id := did.Device(r.channel.Consortium, r.orgName(d.Owner), serial)
+		if instance {
+			id.Kind = "nf"
+		}
+		r.fact(s, "DID", mono(id.String()))
+	}
+}
+
+// status shows a certificate's status, with the reason if it is not good.
+func (r *request) status(c *certificate) cell {
+	badge := r.badge(string(index.Status(c.standing.Status.String()).At(r.now.Unix(), c.NotAfter)))
+	if c.standing.Status == ledger.Revoked {
+		return badge.noting(ledger.ReasonName(c.standing.Reason))
+	}
+	return badge
+}
+
+func (r *request) certificateSection(title, class string, c *certificate) *section {
+	s, p := r.add(title, class), c.entry.Publication
+	r.fact(s, "Status", r.status(c))
+	r.fact(s, "Subject", text(profile.FormatName(c.Subject)))
+	if p.CA != "" {
+		r.fact(s, "Issuer", text(profile.FormatName(c.Issuer)))
+	}
+	r.fact(s, "DNS names", mono(strings.Join(c.DNSNames, "\n")))
+	r.fact(s, "Valid from", timestamp(time.Unix(c.NotBefore, 0)))
+	r.fact(s, "Valid until", timestamp(time.Unix(c.NotAfter, 0)))
+	r.fact(s, "Log index", text("#"+strconv.FormatUint(c.entry.Leaf, 10)))
+	r.fact(s, "Batch", r.batchLink(p.Batch))
+	r.fact(s, "Endorsing key", shortID(p.Voucher))
+	r.fact(s, "Serial number", mono(hex.EncodeToString(c.Serial)))
+	r.fact(s, "SHA-256", mono(p.Certificate))
+	s.Links = []cell{text(r.T("Receipt")).to(r.receiptPath(c.entry.Leaf))}
+	return s
+}
+
+func (r *request) certificateTable(title string, certificates []*certificate) *section {
+	s := r.table(title, "", "Subject", "Status", "Owner", "Published", "Expires", "Log index")
+	for _, c := range certificates {
+		link := r.entryLink(c.entry.Leaf)
+		s.row(text(profile.FormatName(c.Subject)).to(link.Link), r.status(c), r.orgLink(*c.entry.effects.Owner),
+			date(c.entry.Publication.Time), date(time.Unix(c.NotAfter, 0)), link)
+	}
+	return s
+}
+
+// A receipt is what assets/receipt.js needs to verify a publication.
+type receipt struct {
+	URL, PolicyURL string
+	Index          uint64
+	Certificate    string // DER in base64
+}
+
+func (r *request) receiptPath(at uint64) string {
+	return fmt.Sprintf("/v1/%s/receipts/%d", r.c.Channel, at)
+}
+
+func (r *request) receiptSection(c *certificate) {
+	r.add("Verification in this browser", "narrow").Receipt = &receipt{URL: r.receiptPath(c.entry.Leaf), PolicyURL: r.Base + "/policy",
+		Index: c.entry.Leaf, Certificate: base64.StdEncoding.EncodeToString(c.Raw)}
+}
+
+// timeline adds the newest events of a device, of its certificates and of its activations.
+func (r *request) timeline(d *device, certificates []*certificate) {
+	entries, subjects := slices.Clone(d.steps), slices.Clone(d.activations)
+	for _, c := range certificates {
+		entries = append(entries, c.entry.Leaf, c.standing.Cause) // The cause can be a bulk revocation, which has no record of a change.
+		subjects = append(subjects, c.entry.Leaf)
+	}
+	for _, subject := range subjects {
+		n := 0
+		for key := range records[ledger.Change](r, ledger.RecordChange, uint64Key(subject), nil) {
+			_, at, err := ledger.ParseChangeKey(key)
+			if n++; !r.ok(err) || n > maxTimeline+1 {
+				break
+			}
+			entries = append(entries, at)
+		}
+	}
+	slices.Sort(entries)
+	entries = slices.Compact(entries)
+	s := r.add("Timeline", "narrow")
+	if len(entries) > maxTimeline {
+		entries, s.Note = entries[len(entries)-maxTimeline:], r.T("Only the newest %d events are shown.", maxTimeline)
+	}
+	for _, at := range slices.Backward(entries) {
+		s.Timeline = append(s.Timeline, r.moment(r.readEntry(at), false))
+	}
+}

@@ -1,0 +1,178 @@
+package console
+
+import (
+	"bytes"
+	"encoding/json"
+	"strconv"
+	"strings"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+)
+
+// entry shows a log entry. It redirects to the page of an identity certificate's device, or of a proposal.
+func (r *request) entry() error {
+	at, err := r.pathIndex()
+	if err != nil {
+		return err
+	}
+	e := r.readEntry(at)
+	_, operator := e.args.(*ledger.Issue)
+	switch {
+	case r.err != nil:
+		return r.err
+	case operator:
+		r.operatorCertificate(at)
+		return nil
+	case e.Publication != nil && e.effects.Device != nil:
+		r.redirect = r.certificatePath(*e.effects.Device, at)
+		return nil
+	case e.Proposal != nil && e.Finding == nil:
+		r.redirect = r.proposalPath(at)
+		return nil
+	}
+	r.Kind, r.Title = r.T("Log entry"), "#"+strconv.FormatUint(at, 10)
+	s, m := r.add("Summary", ""), r.moment(e, true)
+	r.fact(s, "Event", m.What)
+	if e.args != nil {
+		r.fact(s, "Block time", timestamp(e.effects.Time.Time()))
+	}
+	if at > 0 {
+		s.Links = append(s.Links, text(r.T("Previous entry")).to(r.entryLink(at-1).Link))
+	}
+	if at+1 < r.head.Size {
+		s.Links = append(s.Links, text(r.T("Next entry")).to(r.entryLink(at+1).Link))
+	}
+	s.Links = append(s.Links, text(r.T("Receipt")).to(r.receiptPath(at)))
+	r.add("Content", "").Code = r.jsonLines(struct {
+		api.Event
+		Entry []byte `json:"entry,omitempty"` // hides the raw bytes
+	}{Event: e.Event})
+	return nil
+}
+
+// jsonLines formats a value as indented JSON.
+func (r *request) jsonLines(value any) []cell {
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetIndent("", "  ")
+	encoder.SetEscapeHTML(false) // The template escapes it.
+	r.ok(encoder.Encode(value))
+	return lines(out.String())
+}
+
+func (r *request) operatorCertificate(at uint64) {
+	c := r.readOperatorCertificate(at)
+	if c == nil {
+		return
+	}
+	r.Kind, r.Title, r.Badge = r.T("Operator certificate"), clean(nameIn(c.Certificate)), r.status(c).noting("")
+	s := r.certificateSection("Certificate", "wide", c)
+	r.fact(s, "Operator", r.orgLink(*c.entry.effects.Owner))
+	if device := c.entry.effects.Device; device != nil {
+		r.fact(s, "Device", r.deviceLink(*device))
+	}
+	r.receiptSection(c)
+}
+
+// nameIn returns the first DNS name of a certificate, or else its subject.
+func nameIn(c *profile.Certificate) string {
+	if len(c.DNSNames) > 0 {
+		return c.DNSNames[0]
+	}
+	return profile.FormatName(c.Subject)
+}
+
+// deviceLink links to a device by its serial.
+func (r *request) deviceLink(hash ledger.Hash) cell {
+	var record ledger.DeviceRecord
+	if !r.record(ledger.RecordDevice, hash[:], &record) {
+		return cell{}
+	}
+	c := r.readCertificate(record.Leaf, ledger.Standing{})
+	if c == nil {
+		return cell{}
+	}
+	serial, _ := index.Serial(c.Certificate, &c.entry.effects)
+	return mono(serial).to(r.devicePath(hash))
+}
+
+// moment describes a log entry for a timeline. With nameDevice, it names and links the device that the entry concerns.
+func (r *request) moment(e logEntry, nameDevice bool) moment {
+	when := e.effects.Time.Time()
+	m := moment{When: cell{Text: r.age(r.now.Sub(when)), Hint: timestamp(when).Text}, Entry: r.entryLink(e.Leaf)}
+	m.What, m.Tone = r.describe(e)
+	if !nameDevice {
+		m.When = timestamp(when)
+		return m
+	}
+	device := e.effects.Device
+	if change, ok := e.args.(*ledger.StatusChange); ok && device == nil {
+		if key, err := ledger.ReadKey(r.get, change.Target); r.ok(err) && key != nil {
+			device = &key.Device
+		}
+	}
+	if device != nil {
+		link := r.deviceLink(*device)
+		m.What.Text, m.What.Link = r.T("%s: %s", link.Text, m.What.Text), link.Link
+	}
+	return m
+}
+
+// describe says in a few words what a log entry did.
+func (r *request) describe(e logEntry) (what cell, tone string) {
+	if len(e.CutOffs) > 0 {
+		var causes []string
+		for _, c := range e.CutOffs {
+			causes = append(causes, r.T(c.Scope), c.Reason)
+		}
+		return text(r.T("Bulk revocation")).noting(strings.Join(causes, ", ")), "bad"
+	}
+	switch a := e.args.(type) {
+	case *ledger.Publish:
+		return text(r.T("Published by %s", r.nameOf(e.Publication.Owner))), "good"
+	case *ledger.Issue:
+		return text(r.T("Operator certificate issued by %s", r.nameOf(e.Publication.Owner))), "good"
+	case *ledger.Rekey:
+		return text(r.T("Key replaced")), "accent"
+	case *ledger.Transfer:
+		return text(r.T("Transferred to %s", r.nameOf(e.Life.Holder))), "accent"
+	case *ledger.Return:
+		return text(r.T("Returned to %s", r.nameOf(e.Life.Holder))), "accent"
+	case *ledger.Claim:
+		return text(r.T("Activated by %s", r.nameOf(e.Life.Holder))), "accent"
+	case *ledger.Retire:
+		return text(r.T("Retired")), "bad"
+	case *ledger.StatusChange:
+		return r.describeChange(a, &e.effects)
+	case *ledger.Call:
+		return text(r.T("%s called %s.%s", e.Call.Submitter, a.Contract, a.Command)).to(r.contractPath(a.Contract)), "plain"
+	case *ledger.Propose:
+		return text(r.T("Proposal: %s", a.Title)).to(r.proposalPath(e.Leaf)), "accent"
+	case *ledger.Vote:
+		return text(r.T("Vote on proposal %d: %s", a.Proposal, r.T(e.Vote.Choice))).to(r.proposalPath(a.Proposal)), "accent"
+	}
+	return r.operationTitle(e.Kind, e.Registered), "plain"
+}
+
+func (r *request) describeChange(c *ledger.StatusChange, effects *ledger.Effects) (what cell, tone string) {
+	subject := r.T("Certificate")
+	switch {
+	case c.Scope == ledger.ScopeCustody:
+		subject = r.T("Activation")
+	case effects.Profile == ledger.OperatorProfile:
+		subject = r.T("Operator certificate")
+	case c.Scope == ledger.ScopeKey:
+		subject = r.T("Key")
+	}
+	by := r.T([]string{"", "by the key itself", "by a line or service key", "by the holder", "by the owner", "by the consortium"}[min(effects.Authority, ledger.ByQuorum)])
+	switch c.Action {
+	case ledger.Suspend:
+		return text(r.T("%s suspended", subject)).noting(by), "warn"
+	case ledger.Resume:
+		return text(r.T("%s resumed", subject)).noting(by), "good"
+	}
+	return text(r.T("%s revoked", subject)).noting(by + ", " + ledger.ReasonName(c.Reason)), "bad"
+}

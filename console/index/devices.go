@@ -1,0 +1,229 @@
+package index
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// A Device is a row of a device list.
+type Device struct {
+	Entry          uint64 // the log index of its first certificate
+	Hash           ledger.Hash
+	Serial         string
+	Vendor, Holder ledger.OrgID
+	Batch          ledger.BatchID // of its first certificate; zero if there is none
+	Status         Status
+	Published      time.Time
+	Expires        time.Time
+}
+
+const selectDevices = `SELECT d.id, hash, serial, vendor, holder, batch, status, published, expires
+	FROM devices d CROSS JOIN cohorts c ON c.id = d.cohort `
+
+func (d *Device) columns() []any {
+	return []any{&d.Entry, fixed(d.Hash[:]), &d.Serial, fixed(d.Vendor[:]), fixed(d.Holder[:]), fixed(d.Batch[:]), &d.Status,
+		seconds{&d.Published}, seconds{&d.Expires}}
+}
+
+// fixed scans a blob into an array.
+type fixed []byte
+
+func (f fixed) Scan(value any) error {
+	b, _ := value.([]byte)
+	copy(f, b)
+	return nil
+}
+
+// seconds scans seconds since 1970 into a time.
+type seconds struct{ t *time.Time }
+
+func (s seconds) Scan(value any) error {
+	n, _ := value.(int64)
+	*s.t = time.Unix(n, 0).UTC()
+	return nil
+}
+
+func readDevices(s *statements, now time.Time, condition string, args ...any) ([]Device, error) {
+	devices, err := collect(s, (*Device).columns, selectDevices+condition, args...)
+	for i := range devices {
+		devices[i].Status = devices[i].Status.At(now.Unix(), devices[i].Expires.Unix())
+	}
+	return devices, err
+}
+
+// A Filter selects devices. A zero field selects all.
+type Filter struct {
+	Vendor, Holder ledger.OrgID
+	Batch          ledger.BatchID
+	Status         Status
+	ExpiresAfter   time.Time // inclusive
+	ExpiresBefore  time.Time // exclusive
+}
+
+// A selection is a filter in terms of the tables: a condition on cohorts, and a range [from, to) of expiry times.
+type selection struct {
+	condition string
+	args      []any
+	from, to  int64
+}
+
+func (f Filter) selection(now time.Time) selection {
+	s := selection{to: math.MaxInt64}
+	if !f.ExpiresAfter.IsZero() {
+		s.from = f.ExpiresAfter.Unix()
+	}
+	if !f.ExpiresBefore.IsZero() {
+		s.to = f.ExpiresBefore.Unix()
+	}
+	switch f.Status {
+	case Good:
+		s.from = max(s.from, now.Unix())
+	case Expired:
+		s.to, f.Status = min(s.to, now.Unix()), Good
+	}
+	s.condition, s.args = "day > ? AND day < ?", []any{s.from - day, s.to}
+	equal := func(column string, value any, given bool) {
+		if given {
+			s.condition, s.args = s.condition+" AND "+column+" = ?", append(s.args, value)
+		}
+	}
+	equal("vendor", f.Vendor[:], !f.Vendor.IsZero())
+	equal("holder", f.Holder[:], !f.Holder.IsZero())
+	equal("batch", f.Batch[:], f.Batch != ledger.BatchID{})
+	equal("status", string(f.Status), f.Status != "")
+	return s
+}
+
+// count adds up the cohorts' counters. It counts devices only in the cohorts that a bound of the expiry time splits.
+func (sel selection) count(s *statements) (n int64, err error) {
+	_, err = s.row(fmt.Sprintf(`SELECT coalesce(sum(CASE WHEN day >= ?1 AND day + %d <= ?2 THEN devices
+		ELSE (SELECT count(*) FROM devices WHERE cohort = c.id AND expires >= ?1 AND expires < ?2) END), 0)
+		FROM cohorts c WHERE %s`, day, sel.condition), append([]any{sel.from, sel.to}, sel.args...), &n)
+	return n, err
+}
+
+// newest returns the highest ids of selected devices below an id, in descending order. It visits the cohorts from the
+// newest, and stops at the first one that cannot improve the result.
+func (sel selection) newest(s *statements, before uint64, limit int) (ids []uint64, err error) {
+	cohorts, err := s.tx.QueryContext(s.ctx, `SELECT id, highest FROM cohorts WHERE lowest < ? AND `+sel.condition+` ORDER BY highest DESC`,
+		append([]any{before}, sel.args...)...)
+	if err != nil {
+		return nil, err
+	}
+	defer cohorts.Close()
+	for floor := uint64(0); cohorts.Next(); {
+		var cohort, highest uint64
+		if err := cohorts.Scan(&cohort, &highest); err != nil || highest <= floor {
+			return ids, err
+		}
+		more, err := collect(s, single[uint64], `SELECT id FROM devices INDEXED BY devices_by_cohort
+			WHERE cohort = ? AND id > ? AND id < ? AND expires >= ? AND expires < ? ORDER BY id DESC LIMIT ?`, cohort, floor, before, sel.from, sel.to, limit)
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, more...)
+		slices.Sort(ids)
+		slices.Reverse(ids)
+		if len(ids) >= limit {
+			ids, floor = ids[:limit], ids[limit-1]
+		}
+	}
+	return ids, cohorts.Err()
+}
+
+// A DevicePage is one page of a device list.
+type DevicePage struct {
+	Devices []Device
+	Total   int64  // devices that match the filter, on all pages
+	Next    uint64 // the argument before of the next page; 0 on the last page
+	Indexed uint64 // log entries that the page reflects
+}
+
+// Devices returns up to limit devices, newest first. If before is not 0, it returns only devices with a lower Entry.
+func (x *Index) Devices(ctx context.Context, f Filter, now time.Time, before uint64, limit int) (page DevicePage, err error) {
+	sel := f.selection(now)
+	err = x.read(ctx, func(s *statements) error {
+		if _, err := s.row(`SELECT size FROM progress`, nil, &page.Indexed); err != nil {
+			return err
+		}
+		if page.Total, err = sel.count(s); err != nil || page.Total == 0 {
+			return err
+		}
+		ids, err := sel.newest(s, below(before), limit+1)
+		if err != nil {
+			return err
+		}
+		if len(ids) > limit {
+			ids, page.Next = ids[:limit], ids[limit-1]
+		}
+		list := strings.ReplaceAll(fmt.Sprint(ids), " ", ",") // a JSON array
+		page.Devices, err = readDevices(s, now, `WHERE d.id IN (SELECT value FROM json_each(?)) ORDER BY d.id DESC`, list)
+		return err
+	})
+	return page, err
+}
+
+// below turns a paging cursor into an exclusive bound that SQLite can hold.
+func below(before uint64) uint64 {
+	if before == 0 {
+		return math.MaxInt64
+	}
+	return min(before, math.MaxInt64)
+}
+
+// Count returns the number of devices that match a filter.
+func (x *Index) Count(ctx context.Context, f Filter, now time.Time) (n int64, err error) {
+	err = x.read(ctx, func(s *statements) error {
+		n, err = f.selection(now).count(s)
+		return err
+	})
+	return n, err
+}
+
+// lastRune sorts after every character that can follow a prefix.
+const lastRune = "\U0010FFFF"
+
+// BySerial returns up to limit devices whose serial starts with a prefix, in order of serial. It ignores ASCII case.
+func (x *Index) BySerial(ctx context.Context, prefix string, now time.Time, limit int) (devices []Device, err error) {
+	err = x.read(ctx, func(s *statements) error {
+		devices, err = readDevices(s, now, `WHERE serial >= ? AND serial < ? ORDER BY serial LIMIT ?`, prefix, prefix+lastRune, limit)
+		return err
+	})
+	return devices, err
+}
+
+// A Name is a DNS name in a published certificate.
+type Name struct {
+	Name   string
+	Entry  uint64 // the certificate's log index
+	Owner  ledger.OrgID
+	Status Status // of the certificate
+}
+
+// ByName returns up to limit DNS names that start with a prefix, in alphabetical order. It ignores case.
+func (x *Index) ByName(ctx context.Context, prefix string, now time.Time, limit int) (names []Name, err error) {
+	prefix = strings.ToLower(prefix)
+	type row struct {
+		Name
+		Identity
+	}
+	err = x.read(ctx, func(s *statements) error {
+		rows, err := collect(s, func(r *row) []any {
+			return []any{&r.Name.Name, &r.Entry, fixed(r.Owner[:]), &r.Identity.Status, &r.Expires}
+		}, `SELECT name, n.entry, owner, status, expires FROM names n
+			CROSS JOIN certificates c ON c.entry = n.entry CROSS JOIN origins o ON o.id = c.origin
+			WHERE name >= ? AND name < ? ORDER BY name, n.entry DESC LIMIT ?`, prefix, prefix+lastRune, limit)
+		for _, r := range rows {
+			r.Name.Status = Status(r.Identity.Status.String()).At(now.Unix(), r.Expires)
+			names = append(names, r.Name)
+		}
+		return err
+	})
+	return names, err
+}

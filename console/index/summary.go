@@ -1,0 +1,132 @@
+package index
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+)
+
+// The widths of the stored buckets, in seconds.
+const (
+	minute = 60
+	hour   = 60 * minute
+	day    = 24 * hour
+)
+
+// Counts are numbers of identity and operator certificates.
+type Counts struct{ Published, Revoked int64 }
+
+// A Bucket counts the certificates that were published or revoked in a span of block time.
+type Bucket struct {
+	Start time.Time
+	Counts
+}
+
+// Activity returns n consecutive buckets, the last of which contains now. The width is a minute, an hour or whole days.
+func (x *Index) Activity(ctx context.Context, width time.Duration, n int, now time.Time) ([]Bucket, error) {
+	first := now.UTC().Truncate(width).Add(-time.Duration(n-1) * width)
+	buckets := make([]Bucket, n)
+	for i := range buckets {
+		buckets[i].Start = first.Add(time.Duration(i) * width)
+	}
+	err := x.read(ctx, func(s *statements) error {
+		stored, err := collect(s, func(b *Bucket) []any { return []any{seconds{&b.Start}, &b.Published, &b.Revoked} },
+			`SELECT start, published, revoked FROM activity WHERE width = ? AND start >= ?`, min(int64(width.Seconds()), day), first.Unix())
+		for _, b := range stored {
+			into := &buckets[min(int(b.Start.Sub(first)/width), n-1)] // Block time can be ahead of this node's clock.
+			into.Published += b.Published
+			into.Revoked += b.Revoked
+		}
+		return err
+	})
+	return buckets, err
+}
+
+// Totals counts all certificates, and returns the time of the first publication.
+func (x *Index) Totals(ctx context.Context) (c Counts, since time.Time, err error) {
+	err = x.read(ctx, func(s *statements) error {
+		_, err := s.row(`SELECT coalesce(sum(published), 0), coalesce(sum(revoked), 0), (SELECT time FROM origins ORDER BY id LIMIT 1)
+			FROM activity WHERE width = ?`, []any{day}, &c.Published, &c.Revoked, seconds{&since})
+		return err
+	})
+	return c, since, err
+}
+
+// EndorsedBy counts the certificates that a line key or a CA's key endorsed.
+func (x *Index) EndorsedBy(ctx context.Context, key ledger.Hash) (c Counts, err error) {
+	err = x.read(ctx, func(s *statements) error {
+		_, err := s.row(`SELECT coalesce(sum(published), 0), coalesce(sum(revoked), 0) FROM origins WHERE endorser = ?`, []any{key[:]},
+			&c.Published, &c.Revoked)
+		return err
+	})
+	return c, err
+}
+
+// A Batch is a factory batch with at least one published certificate.
+type Batch struct {
+	Entry  uint64 // the log index of its first certificate
+	ID     ledger.BatchID
+	Vendor ledger.OrgID
+	Time   time.Time
+	Counts
+}
+
+// Batches returns up to limit batches, newest first. If before is not 0, it returns only batches with a lower Entry.
+func (x *Index) Batches(ctx context.Context, before uint64, limit int) (batches []Batch, err error) {
+	err = x.read(ctx, func(s *statements) error {
+		batches, err = collect(s, func(b *Batch) []any {
+			return []any{&b.Entry, fixed(b.ID[:]), fixed(b.Vendor[:]), seconds{&b.Time}, &b.Published, &b.Revoked}
+		}, `SELECT min(id) AS first, batch, owner, time, sum(published), sum(revoked) FROM origins WHERE length(batch) > 0
+			GROUP BY batch HAVING first < ? ORDER BY first DESC LIMIT ?`, below(before), limit)
+		return err
+	})
+	return batches, err
+}
+
+// A Topic names a list of log entries.
+type Topic string
+
+// Latest is the topic of the last few operations of any kind.
+const Latest Topic = "latest"
+
+const maxLatest = 8
+
+// CallsOf returns the topic of a contract's accepted calls.
+func CallsOf(contract string) Topic { return Topic("calls " + contract) }
+
+// ChangesOf returns the topic of all operations on the same record as r, or "" if r changes no record. The topic lists
+// only operations with a log entry of their own, and not those inside proposals.
+func ChangesOf(r api.Registered) Topic {
+	switch {
+	case r.Organisation != nil:
+		return Topic("organisation " + r.Organisation.ID)
+	case r.OrganisationChange != nil:
+		return Topic("organisation " + r.OrganisationChange.Organisation)
+	case r.Namespace != nil:
+		return Topic("namespace " + r.Namespace.ID)
+	case r.NamespaceChange != nil:
+		return Topic("namespace " + r.NamespaceChange.Namespace)
+	case r.Deployment != nil:
+		return Topic("contract " + r.Deployment.Name)
+	case r.Rule != nil:
+		return Topic(fmt.Sprintf("rule %d %s", r.Rule.Profile, r.Rule.Organisation))
+	case r.Channel != nil:
+		return Topic("channel " + r.Channel.ID)
+	case r.Rules != nil:
+		return "parameters"
+	}
+	return ""
+}
+
+// Entries returns up to limit log indexes of a topic, newest first. If before is not 0, it returns only lower ones.
+func (x *Index) Entries(ctx context.Context, topic Topic, before uint64, limit int) (entries []uint64, err error) {
+	err = x.read(ctx, func(s *statements) error {
+		entries, err = collect(s, single[uint64], `SELECT entry FROM topics WHERE topic = ? AND entry < ? ORDER BY entry DESC LIMIT ?`,
+			string(topic), below(before), limit)
+		return err
+	})
+	return entries, err
+}

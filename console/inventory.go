@@ -1,0 +1,191 @@
+package console
+
+import (
+	"encoding/json"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const inventoryPath = "/devices.json"
+
+// MaxInventoryPage is the most devices in one page of an Inventory.
+const MaxInventoryPage = 1000
+
+// InventoryPath returns the path at which a node serves a channel's Inventory. docs/guides/member/console.md lists the
+// URL's parameters.
+func InventoryPath(channel string) string { return Prefix + "/" + channel + inventoryPath }
+
+// An Inventory is one page of a device list, newest first. A node reports it without proofs.
+type Inventory struct {
+	Devices []InventoryDevice `json:"devices"`
+	Total   int64             `json:"total"`          // devices that match, on all pages
+	Next    uint64            `json:"next,omitempty"` // the parameter "before" of the next page; absent on the last
+	Behind  uint64            `json:"behind"`         // final log entries that the list does not reflect yet
+}
+
+// An InventoryDevice is a device in an Inventory.
+type InventoryDevice struct {
+	Serial    string       `json:"serial"`
+	Vendor    string       `json:"vendor"`
+	Holder    string       `json:"holder"`
+	Status    index.Status `json:"status"`
+	Batch     string       `json:"batch,omitempty"` // hexadecimal id
+	Published time.Time    `json:"published"`
+	Expires   time.Time    `json:"expires"`
+	LogIndex  uint64       `json:"log_index"` // of its first certificate
+	Device    string       `json:"device"`    // the device hash, hexadecimal
+}
+
+// filter reads the filter of a device list from the URL.
+func (r *request) filter() (f index.Filter) {
+	values := r.http.Form
+	org := func(name string) ledger.OrgID {
+		if values.Get(name) == "" {
+			return ledger.OrgID{}
+		}
+		id, found := r.orgNamed(values.Get(name))
+		if found == nil {
+			r.ok(reason.New(reason.BadFilter, "%s %.40q is not a registered organisation", name, values.Get(name)))
+		}
+		return id
+	}
+	when := func(name string) time.Time {
+		for _, layout := range []string{time.DateOnly, time.RFC3339} {
+			if t, err := time.Parse(layout, values.Get(name)); err == nil || values.Get(name) == "" {
+				return t
+			}
+		}
+		r.ok(reason.New(reason.BadFilter, "%s %.40q is not a date such as 2030-01-31", name, values.Get(name)))
+		return time.Time{}
+	}
+	f = index.Filter{Vendor: org("vendor"), Holder: org("holder"), Status: index.Status(values.Get("status")),
+		ExpiresAfter: when("expires-after"), ExpiresBefore: when("expires-before")}
+	if f.Status != "" && !slices.Contains(index.Statuses(), f.Status) {
+		r.ok(reason.New(reason.BadFilter, "status %.40q is not one of %v", f.Status, index.Statuses()))
+	}
+	if batch := strings.TrimSpace(values.Get("batch")); batch != "" {
+		var err error
+		if f.Batch, err = ledger.ParseBatchID(batch); err != nil || f.Batch == (ledger.BatchID{}) {
+			r.ok(reason.New(reason.BadFilter, "batch %.50q is not an id of 40 hexadecimal digits", batch))
+		}
+	}
+	return f
+}
+
+// inventory reads the page of devices that the URL selects.
+func (r *request) inventory(limit int) (index.DevicePage, error) {
+	f, before := r.filter(), r.before()
+	if r.err != nil {
+		return index.DevicePage{}, r.err
+	}
+	return r.c.Index.Devices(r.ctx, f, r.now, before, limit)
+}
+
+func (r *request) inventoryJSON() (err error) {
+	limit := pageRows
+	if value := r.http.Form.Get("limit"); value != "" {
+		if limit, err = strconv.Atoi(value); err != nil || limit < 1 || limit > MaxInventoryPage {
+			return reason.New(reason.BadFilter, "limit %.40q is not between 1 and %d", value, MaxInventoryPage)
+		}
+	}
+	page, err := r.inventory(limit)
+	if err != nil {
+		return err
+	}
+	out := Inventory{Devices: []InventoryDevice{}, Total: page.Total, Next: page.Next, Behind: r.head.Size - min(page.Indexed, r.head.Size)}
+	for _, d := range page.Devices {
+		out.Devices = append(out.Devices, InventoryDevice{Serial: d.Serial, Vendor: r.orgName(d.Vendor), Holder: r.orgName(d.Holder),
+			Status: d.Status, Batch: batchText(d.Batch), Published: d.Published, Expires: d.Expires, LogIndex: d.Entry, Device: hexOf(d.Hash)})
+	}
+	r.media = "application/json"
+	r.body, err = json.Marshal(out)
+	return err
+}
+
+func batchText(id ledger.BatchID) string {
+	if id == (ledger.BatchID{}) {
+		return ""
+	}
+	return id.String()
+}
+
+func (r *request) batchLink(id string) cell { return shortID(id).to(r.devicesPath("batch", id)) }
+
+// devicesPath returns the path of the device list with filters, given as names and values.
+func (r *request) devicesPath(filters ...string) string {
+	values := url.Values{}
+	for pair := range slices.Chunk(filters, 2) {
+		values.Set(pair[0], pair[1])
+	}
+	return r.Base + "/devices?" + values.Encode()
+}
+
+func (r *request) devicePath(hash ledger.Hash) string { return r.Base + "/devices/" + hexOf(hash) }
+
+func (r *request) devices() error {
+	page, err := r.inventory(pageRows)
+	if err != nil {
+		return err
+	}
+	r.Title, r.Lead = r.T("Devices"), r.T("Matching devices: %s. The newest come first.", number(page.Total).Text)
+	r.add("", "").Form = r.filterForm()
+	s := r.deviceTable("", page.Devices)
+	s.Empty = r.T("No device matches.")
+	if page.Next != 0 {
+		r.more(s, "before", strconv.FormatUint(page.Next, 10))
+	}
+	return nil
+}
+
+func (r *request) deviceTable(title string, devices []index.Device) *section {
+	s := r.table(title, "", "Serial", "Status", "Vendor", "Holder", "Batch", "Published", "Expires")
+	for _, d := range devices {
+		s.row(mono(d.Serial).to(r.devicePath(d.Hash)), r.badge(string(d.Status)), r.orgLink(d.Vendor), r.orgLink(d.Holder),
+			r.batchLink(batchText(d.Batch)), date(d.Published), date(d.Expires))
+	}
+	return s
+}
+
+func (r *request) filterForm() *form {
+	all := option{"", r.T("All")}
+	orgs, statuses := []option{all}, []option{all}
+	for _, org := range r.allOrganisations() {
+		orgs = append(orgs, option{org.Name, org.Name})
+	}
+	for _, s := range index.Statuses() {
+		statuses = append(statuses, option{string(s), r.T(string(s))})
+	}
+	f := &form{Action: r.Base + "/devices", Submit: r.T("Filter"), Fields: []field{
+		{Name: "vendor", Label: r.T("Vendor"), Options: orgs},
+		{Name: "holder", Label: r.T("Holder"), Options: orgs},
+		{Name: "status", Label: r.T("Status"), Options: statuses},
+		{Name: "batch", Label: r.T("Batch"), Type: "text"},
+		{Name: "expires-after", Label: r.T("Expires after"), Type: "date"},
+		{Name: "expires-before", Label: r.T("Expires before"), Type: "date"},
+	}}
+	for i := range f.Fields {
+		f.Fields[i].Value = r.http.Form.Get(f.Fields[i].Name)
+	}
+	return f
+}
+
+func (r *request) batches() error {
+	batches, err := r.c.Index.Batches(r.ctx, r.before(), pageRows+1)
+	r.Title, r.Lead = r.T("Batches"), r.T("A batch is a set of certificates that a factory signed together.")
+	s := r.table("", "", "Batch", "Vendor", "Certificates", "Revoked", "Published", "Log index")
+	if len(batches) > pageRows {
+		batches = batches[:pageRows]
+		r.more(s, "before", strconv.FormatUint(batches[pageRows-1].Entry, 10))
+	}
+	for _, b := range batches {
+		s.row(r.batchLink(b.ID.String()), r.orgLink(b.Vendor), number(b.Published), number(b.Revoked), timestamp(b.Time), r.entryLink(b.Entry))
+	}
+	return err
+}

@@ -1,0 +1,111 @@
+package console
+
+import (
+	"encoding/binary"
+	"slices"
+	"strconv"
+
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+type proposal struct {
+	*ledger.ProposalRecord
+	entry uint64
+}
+
+// allProposals returns the proposals, oldest first. There are few, because only members can propose.
+func (r *request) allProposals() (all []proposal) {
+	for key, p := range records[ledger.ProposalRecord](r, ledger.RecordProposal, nil, nil) {
+		all = append(all, proposal{p, binary.BigEndian.Uint64(key)})
+	}
+	return all
+}
+
+func (r *request) proposalPath(entry uint64) string {
+	return r.Base + "/proposals/" + strconv.FormatUint(entry, 10)
+}
+
+func (r *request) proposalBadge(p proposal) cell {
+	if p.State.String() == "in-force" {
+		return r.badge("in effect")
+	}
+	return r.badge(p.State.String())
+}
+
+func (r *request) approvals(p proposal) cell {
+	n := 0
+	for _, v := range p.Votes {
+		if v.Choice == ledger.Approve {
+			n++
+		}
+	}
+	return text(r.T("%d of %d needed", n, p.Needed))
+}
+
+// memberName returns the name of a current or former member.
+func (r *request) memberName(number uint64) cell {
+	if m := r.members.ByNumber(number); m != nil {
+		return text(m.Name)
+	}
+	for _, record := range records[ledger.MemberSetRecord](r, ledger.RecordMemberSet, nil, nil) {
+		if set, err := ledger.ParseMemberSet(record.Document); r.ok(err) && set.ByNumber(number) != nil {
+			return text(set.ByNumber(number).Name)
+		}
+	}
+	return text(r.T("a misbehaviour report"))
+}
+
+func (r *request) proposals() error {
+	r.Title, r.Lead = r.T("Proposals"), r.T("The members vote on every change to the consortium.")
+	s := r.table("", "", "Title", "Status", "Approvals", "Proposed by", "Proposed", "Log index")
+	before := r.before()
+	for _, p := range slices.Backward(r.allProposals()) {
+		if before != 0 && p.entry >= before {
+			continue
+		}
+		if len(s.Rows) == pageRows {
+			r.more(s, "before", strconv.FormatUint(p.entry+1, 10))
+			break
+		}
+		s.row(text(p.Title).to(r.proposalPath(p.entry)), r.proposalBadge(p), r.approvals(p), r.memberName(p.Member),
+			timestamp(p.Proposed.Time()), r.entryLink(p.entry))
+	}
+	return nil
+}
+
+func (r *request) proposal() error {
+	at, err := r.pathIndex()
+	p := proposal{new(ledger.ProposalRecord), at}
+	if err != nil || !r.record(ledger.RecordProposal, uint64Key(at), p.ProposalRecord) {
+		return ledger.ErrNotFound
+	}
+	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), clean(p.Title), r.proposalBadge(p)
+	s := r.add("Summary", "half")
+	r.fact(s, "Proposed by", r.memberName(p.Member))
+	r.fact(s, "Proposed", timestamp(p.Proposed.Time()))
+	r.fact(s, "Approvals", r.approvals(p))
+	if p.State == ledger.ProposalOpen {
+		r.fact(s, "Voting ends", timestamp(p.Expires.Time()))
+	} else {
+		r.fact(s, "Decided", timestamp(p.Decided.Time()))
+	}
+	if p.State == ledger.ProposalWaiting {
+		r.fact(s, "Takes effect", timestamp(p.Due().Time()))
+	}
+	if p.Code != 0 {
+		r.fact(s, "Cause of failure", mono(p.Code.String()))
+	}
+	r.fact(s, "Digest", mono(hexOf(p.Digest)))
+
+	votes := r.table("Votes", "half", "Member", "Vote", "Log index")
+	for _, v := range p.Votes {
+		votes.row(r.memberName(v.Member), r.badge(v.Choice.String()), r.entryLink(v.Leaf))
+	}
+	for _, m := range r.members.Members {
+		if p.State == ledger.ProposalOpen && !slices.ContainsFunc(p.Votes, func(v ledger.MemberVote) bool { return v.Member == m.Number }) {
+			votes.row(text(m.Name), r.badge("not voted"), cell{})
+		}
+	}
+	r.differences(p)
+	return nil
+}

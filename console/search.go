@@ -1,0 +1,209 @@
+package console
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"net/url"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/identity/did"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const (
+	maxSearch     = 32 << 10 // bytes, which is enough for a short chain in PEM
+	maxSearchText = 320      // bytes of anything but a certificate or a DID
+	searchRows    = 25
+)
+
+// A search is the parsed text of the search box. It has a certificate, a DID or a text.
+type search struct {
+	certificate []byte // DER
+	did         *did.DID
+	text        string // a serial, ORG/SERIAL, a DNS name, an organisation's name or the start of one of these
+
+	// The text can also have one of these meanings.
+	index *uint64
+	id    []byte // a hash or a batch id
+}
+
+// parseSearch parses the text of the search box. An error never quotes a text that might hold a private key.
+func parseSearch(input string) (s search, err error) {
+	input = strings.TrimSpace(input)
+	switch {
+	case strings.Contains(input, "PRIVATE KEY"):
+		return s, reason.New(reason.SearchPrivateKey, "")
+	case len(input) > maxSearch:
+		return s, reason.New(reason.BadSearch, "it is longer than %d bytes", maxSearch)
+	case strings.HasPrefix(input, "did:"):
+		u, err := did.ParseURL(input)
+		if err != nil {
+			return s, err
+		}
+		return search{did: &u.DID}, nil
+	case strings.Contains(input, "-----BEGIN") || len(input) > maxSearchText:
+		s.certificate, err = pastedCertificate(input)
+		return s, err
+	case !utf8.ValidString(input) || clean(input) != input:
+		return s, reason.New(reason.BadSearch, "it contains unprintable characters")
+	}
+	s.text = input
+	if n, err := strconv.ParseUint(strings.TrimPrefix(input, "#"), 10, 63); err == nil {
+		s.index = &n
+	}
+	if id, err := hex.DecodeString(strings.ReplaceAll(input, ":", "")); err == nil && (len(id) == len(ledger.Hash{}) || len(id) == len(ledger.BatchID{})) {
+		s.id = id
+	}
+	return s, nil
+}
+
+// pastedCertificate returns the first certificate in PEM or bare base64. It does not use encoding/pem, because a browser
+// removes the line breaks from what is pasted into a search box.
+func pastedCertificate(input string) ([]byte, error) {
+	if _, rest, ok := strings.Cut(input, "-----BEGIN CERTIFICATE-----"); ok {
+		input, _, _ = strings.Cut(rest, "-----END")
+	}
+	der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(input), ""))
+	if err != nil || len(der) == 0 || len(der) > ledger.MaxCertificate {
+		return nil, reason.New(reason.BadSearch, "it is not a certificate in PEM or base64")
+	}
+	return der, nil
+}
+
+// search redirects to the only match, or lists the matches. The box uses POST to keep a pasted key out of URLs and logs.
+func (r *request) search() error {
+	s, err := parseSearch(r.http.Form.Get("q"))
+	if err != nil {
+		return err
+	}
+	r.Title = r.T("Search")
+	switch {
+	case s.certificate != nil:
+		r.redirect, r.Lead = r.findCertificate(s.certificate), r.T("This node's log does not have this certificate.")
+	case s.did != nil:
+		r.Search, r.redirect, r.Lead = s.did.String(), r.findDID(*s.did), r.T("This node's log has no device or organisation with this DID.")
+	case s.text == "":
+		r.Lead = r.T("Enter a serial, a DNS name, a DID or a log index, or paste a certificate.")
+	case r.http.Method == "POST":
+		r.redirect = r.Base + "/search?q=" + url.QueryEscape(s.text)
+	default:
+		r.Search = s.text
+		r.findText(s)
+	}
+	return nil
+}
+
+// findCertificate returns the path of a published certificate's entry, or "".
+func (r *request) findCertificate(der []byte) string {
+	hash := ledger.Sum(der)
+	if index, found, err := ledger.FindOperatorCertificate(r.get, hash); r.ok(err) && found {
+		return r.entryLink(index).Link
+	}
+	cert, err := profile.Read(der)
+	if err != nil {
+		r.ok(reason.New(reason.BadSearch, "it is not a certificate that the ledger can read"))
+		return ""
+	}
+	if key, err := ledger.ReadKey(r.get, ledger.Sum(cert.SPKI)); r.ok(err) && key != nil {
+		for _, c := range key.Certificates {
+			if c.DER == hash {
+				return r.certificatePath(key.Device, c.Leaf)
+			}
+		}
+	}
+	return ""
+}
+
+// findDID returns the path of a DID's subject, or "". Persons have no page.
+func (r *request) findDID(d did.DID) string {
+	if d.Consortium != r.channel.Consortium || d.Kind == "person" {
+		return ""
+	}
+	if d.Kind != "org" {
+		return r.findDevice(d.Parts[0], d.Parts[1])
+	}
+	if id, org := r.orgNamed(d.Parts[0]); org != nil {
+		return r.orgLink(id).Link
+	}
+	return ""
+}
+
+// findDevice returns the path of a vendor's device, or "". It does not need the index.
+func (r *request) findDevice(vendor, serial string) string {
+	if id, org := r.orgNamed(vendor); org != nil {
+		for _, kind := range []uint8{ledger.DeviceSerial, ledger.DeviceInstance} {
+			if hash := ledger.Device(id, kind, serial); r.record(ledger.RecordDevice, hash[:], new(ledger.DeviceRecord)) {
+				return r.devicePath(hash)
+			}
+		}
+	}
+	return ""
+}
+
+// findExact returns links to everything that a text names exactly, apart from serials and DNS names.
+func (r *request) findExact(s search) (matches []fact) {
+	match := func(label, link string) {
+		if link != "" {
+			matches = append(matches, fact{r.T(label), mono(s.text).to(link)})
+		}
+	}
+	if s.index != nil && *s.index < r.head.Size {
+		match("Log entry", r.entryLink(*s.index).Link)
+	}
+	if vendor, serial, ok := strings.Cut(s.text, "/"); ok {
+		match("Device", r.findDevice(vendor, serial))
+	} else if id, org := r.orgNamed(s.text); org != nil {
+		match("Organisation", r.orgLink(id).Link)
+	}
+	if len(s.id) == len(ledger.BatchID{}) && r.record(ledger.RecordBatch, s.id, new(ledger.BatchRecord)) {
+		match("Batch", r.devicesPath("batch", hex.EncodeToString(s.id)))
+	}
+	if len(s.id) == len(ledger.Hash{}) {
+		if r.record(ledger.RecordDevice, s.id, new(ledger.DeviceRecord)) {
+			match("Device", r.devicePath(ledger.Hash(s.id)))
+		} else if key, err := ledger.ReadKey(r.get, ledger.Hash(s.id)); r.ok(err) && key != nil {
+			match("Device", r.devicePath(key.Device))
+		}
+	}
+	return matches
+}
+
+func (r *request) findText(s search) {
+	exact := r.findExact(s)
+	devices, err := r.c.Index.BySerial(r.ctx, s.text, r.now, searchRows)
+	if code, _ := reason.CodeOf(err); code == reason.IndexUnavailable && len(exact) > 0 {
+		r.redirect = exact[0].Value.Link
+		return
+	}
+	r.ok(err)
+	names, err := r.c.Index.ByName(r.ctx, s.text, r.now, searchRows)
+	r.ok(err)
+	switch {
+	case len(exact)+len(devices)+len(names) == 0:
+		r.Lead = r.T("Nothing matches. Enter a serial, a DNS name, a DID or a log index, or paste a certificate.")
+	case len(exact) == 1 && len(devices)+len(names) == 0:
+		r.redirect = exact[0].Value.Link
+	case len(exact) == 0 && len(devices) == 1 && strings.EqualFold(devices[0].Serial, s.text):
+		r.redirect = r.devicePath(devices[0].Hash)
+	case len(exact)+len(devices) == 0 && len(names) == 1 && strings.EqualFold(names[0].Name, s.text):
+		r.redirect = r.entryLink(names[0].Entry).Link
+	case len(devices) == searchRows || len(names) == searchRows:
+		r.Lead = r.T("Only the first %d matches of each kind are shown. Type more to narrow the search.", searchRows)
+	}
+	if len(exact) > 0 {
+		r.add("Exact matches", "").Facts = exact
+	}
+	if len(devices) > 0 {
+		r.deviceTable("Devices", devices)
+	}
+	if len(names) > 0 {
+		table := r.table("DNS names", "", "DNS name", "Status", "Owner", "Log index")
+		for _, n := range names {
+			table.row(mono(n.Name).to(r.entryLink(n.Entry).Link), r.badge(string(n.Status)), r.orgLink(n.Owner), r.entryLink(n.Entry))
+		}
+	}
+}
