@@ -18,7 +18,9 @@ const (
 	argumentPrefix = "arg."
 )
 
-func (r *request) contractPath(name string) string { return r.Base + "/contracts/" + url.PathEscape(name) }
+func (r *request) contractPath(name string) string {
+	return r.Base + "/contracts/" + url.PathEscape(name)
+}
 
 func (r *request) contractBadge(c *ledger.ContractRecord) cell {
 	if c.Paused {
@@ -125,7 +127,9 @@ func (r *request) queryForm(name string, q *contract.Function, class string) {
 }
 
 // acceptsEmpty reports whether an empty field is a value of a type.
-func acceptsEmpty(t contract.Type) bool { return t.Kind == "string" || t.Kind == "bytes" || t.Kind == "list" }
+func acceptsEmpty(t contract.Type) bool {
+	return t.Kind == "string" || t.Kind == "bytes" || t.Kind == "list"
+}
 
 // query runs a query and shows its result, or the contract's error, below its form.
 func (r *request) query() error {

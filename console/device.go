@@ -191,9 +191,9 @@ func (r *request) status(c *certificate) cell {
 func (r *request) certificateSection(title, class string, c *certificate) *section {
 	s, p := r.add(title, class), c.entry.Publication
 	r.fact(s, "Status", r.status(c))
-	r.fact(s, "Subject", text(profile.FormatName(c.Subject)))
+	r.fact(s, "Subject", text(formatName(c.Subject)))
 	if p.CA != "" {
-		r.fact(s, "Issuer", text(profile.FormatName(c.Issuer)))
+		r.fact(s, "Issuer", text(formatName(c.Issuer)))
 	}
 	r.fact(s, "DNS names", mono(strings.Join(c.DNSNames, "\n")))
 	r.fact(s, "Valid from", timestamp(time.Unix(c.NotBefore, 0)))
@@ -211,7 +211,7 @@ func (r *request) certificateTable(title string, certificates []*certificate) *s
 	s := r.table(title, "", "Subject", "Status", "Owner", "Published", "Expires", "Log index")
 	for _, c := range certificates {
 		link := r.entryLink(c.entry.Leaf)
-		s.row(text(profile.FormatName(c.Subject)).to(link.Link), r.status(c), r.orgLink(*c.entry.effects.Owner),
+		s.row(text(formatName(c.Subject)).to(link.Link), r.status(c), r.orgLink(*c.entry.effects.Owner),
 			date(c.entry.Publication.Time), date(time.Unix(c.NotAfter, 0)), link)
 	}
 	return s

@@ -82,7 +82,7 @@ func nameIn(c *profile.Certificate) string {
 	if len(c.DNSNames) > 0 {
 		return c.DNSNames[0]
 	}
-	return profile.FormatName(c.Subject)
+	return formatName(c.Subject)
 }
 
 // deviceLink links to a device by its serial.

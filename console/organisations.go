@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
@@ -176,7 +175,7 @@ func (r *request) authorityTable(title string, owner ledger.OrgID) {
 		}
 		counts, err := r.c.Index.EndorsedBy(r.ctx, ca.Key)
 		r.ok(err)
-		return []cell{text(profile.FormatName(ca.Name)), r.orgLink(ca.Owner), r.badge(status), mono(strings.Join(namespaces, "\n")),
+		return []cell{text(formatName(ca.Name)), r.orgLink(ca.Owner), r.badge(status), mono(strings.Join(namespaces, "\n")),
 			number(counts.Published), date(time.Unix(ca.NotAfter, 0)), r.entryLink(ca.Leaf)}
 	})
 }

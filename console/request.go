@@ -221,3 +221,12 @@ func profileName(id uint64) string {
 	}
 	return strconv.FormatUint(id, 10)
 }
+
+// formatName returns a distinguished name as text, without the quotes that error messages need.
+func formatName(der []byte) string {
+	name := profile.FormatName(der)
+	if unquoted, err := strconv.Unquote(name); err == nil {
+		return unquoted
+	}
+	return name
+}

@@ -37,6 +37,7 @@ type Consortium struct {
 	Dir          string
 	GenesisBlock []byte
 	Now          func() time.Time // the members' clock; it may be replaced before Start
+	NoConsole    bool             // turns the members' consoles off; it may be set before Start
 	founders     *ledger.MemberSet
 	Set          *ledger.MemberSet       // the newest that a node here has in force
 	here         []ledger.Member         // those of it that run here
@@ -212,7 +213,8 @@ func (c *Consortium) startMember(ctx context.Context, m ledger.Member, listen st
 	}
 	return server.Start(ctx, server.MemberConfig{Name: m.Name, Data: filepath.Join(c.Dir, "nodes", m.Name), GenesisBlock: c.GenesisBlock, Keys: keys,
 		Certificate: func(now time.Time, key crypto.Signer) ([]byte, error) { return c.certificate(m.Name, now, key) },
-		Listen:      listen, Channels: filepath.Join(c.Dir, server.ChannelsName, m.Name), Peers: peers, Addresses: c.addresses, Now: c.Now, Log: c.log})
+		Listen:      listen, Channels: filepath.Join(c.Dir, server.ChannelsName, m.Name), Peers: peers, Addresses: c.addresses, Now: c.Now, Log: c.log,
+		NoConsole: c.NoConsole})
 }
 
 // certificate is a member's responder certificate over the key that it answers by; all are renewed when one must be.

@@ -79,6 +79,9 @@ type Config struct {
 	// all others away.
 	Proxied bool `json:"proxied,omitempty"`
 
+	// NoConsole turns off the web console, its index and "quorate device list" on this node. The default is false.
+	NoConsole bool `json:"no_console,omitempty"`
+
 	// Log is the least level that is logged, to standard error: debug, info, warn, error. Default warn.
 	Log string `json:"log,omitempty"`
 
@@ -347,7 +350,8 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		return cfg, input.Usage(err)
 	}
 	cfg = MemberConfig{Name: c.Member, Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
-		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, proxied: c.Proxied, logWaiting: true, Addresses: c.Peers, Now: Clock, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.level}))}
+		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, proxied: c.Proxied, NoConsole: c.NoConsole, logWaiting: true,
+		Addresses: c.Peers, Now: Clock, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.level}))}
 	if !c.Alone() {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/share"
@@ -25,7 +26,9 @@ import (
 // its own. What is not served at an address is not told there either, by no page of it.
 type faces struct {
 	m        *Member
-	capacity *api.Capacity // of all channels, wherever they are served
+	capacity *api.Capacity  // of all channels, wherever they are served
+	pages    *share.Places  // of the consoles
+	indexing sync.WaitGroup // the consoles' indexes
 
 	mu  sync.Mutex
 	All []*face // the first is the member's own
@@ -41,7 +44,8 @@ type face struct {
 	routes   atomic.Pointer[routes]
 	channels atomic.Pointer[[]*Channel]
 	apis     map[*Channel]http.Handler // of those that run
-	answered ocsp.Answered             // by one responder after the other
+	consoles map[*Channel]http.Handler
+	answered ocsp.Answered // by one responder after the other
 
 	delegating sync.Mutex // guards answers, and is held while a CA gives it a certificate
 	answers    *responder // nil while no channel runs here
@@ -54,7 +58,8 @@ func (fs *faces) open(address string) (*face, error) {
 		return nil, fmt.Errorf("listen: %w", err)
 	}
 	l = share.Listener(l, share.Parted(MaxConnections, 8, fs.m.cfg.proxied))
-	f := &face{m: fs.m, address: address, url: "http://" + l.Addr().String(), apis: map[*Channel]http.Handler{}}
+	f := &face{m: fs.m, address: address, url: "http://" + l.Addr().String(), apis: map[*Channel]http.Handler{},
+		consoles: map[*Channel]http.Handler{}}
 	f.routes.Store(&routes{})
 	f.channels.Store(&[]*Channel{})
 	var stop context.CancelFunc
@@ -141,7 +146,7 @@ func (fs *faces) again(c *Channel) error {
 func (f *face) lay() error {
 	var out routes
 	var from []answeredFrom
-	var first http.Handler
+	var first, home http.Handler
 	var row *ledger.Member // of the first channel here that runs: whose responder key answers
 	for _, c := range *f.channels.Load() {
 		n, _ := c.running()
@@ -157,10 +162,10 @@ func (f *face) lay() error {
 			f.apis[c] = h
 		}
 		if first == nil {
-			first, row = h, c.inForce()
+			first, home, row = h, f.console(c, n), c.inForce()
 		}
 		from = append(from, answeredFrom{c.Name, n, c.Data})
-		out = append(out, route{"/v1/" + c.Name, h}, route{"/log/" + c.Name, h})
+		out = append(out, route{"/v1/" + c.Name, h}, route{"/log/" + c.Name, h}, route{console.Prefix + "/" + c.Name, f.console(c, n)})
 		if c == f.m.first {
 			resolver := did.NewHandler(did.Config{Ledger: n, Now: f.m.cfg.Now, Logger: f.m.cfg.Log})
 			out = append(out, route{did.Prefix, admitted(maxResolutions, f.m.cfg.proxied, resolver)})
@@ -186,7 +191,7 @@ func (f *face) lay() error {
 	if first == nil {
 		out = append(out, route{"", notYet(all)})
 	} else {
-		out = append(out, route{"", ocspAnywhere(answers)})
+		out = append(out, route{"", withHomePage(home, ocspAnywhere(answers))})
 	}
 	f.routes.Store(&out)
 	return nil
@@ -228,6 +233,7 @@ func (fs *faces) stop() error {
 		})
 	}
 	wg.Wait()
+	fs.indexing.Wait()
 	return errors.Join(errs...)
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -110,6 +111,7 @@ type MemberConfig struct {
 	followers   int               // of the change feed, for each address; 0: the default
 	proxied     bool              // no address is held to a share
 	logWaiting  bool              // log the members that the node is waiting for
+	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's only clock; deadlines apart, which are measured
 	Log         *slog.Logger
 }
@@ -137,7 +139,7 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	}
 	first.Data = cfg.Data
 	m := &Member{cfg: cfg, Name: cfg.Name, Done: make(chan error, 1), first: first}
-	m.Faces = &faces{m: m, capacity: api.NewCapacity(cfg.followers, cfg.proxied)}
+	m.Faces = &faces{m: m, capacity: api.NewCapacity(cfg.followers, cfg.proxied), pages: share.Parted(maxConsolePages, 4, cfg.proxied)}
 	if cfg.Peers != nil {
 		m.port = peer.NewPort(cfg.Now, cfg.Log)
 		go func() { m.ends(m.port.Serve(cfg.Peers)) }()

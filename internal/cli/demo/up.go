@@ -93,6 +93,7 @@ func serve(cmd *cobra.Command, dir string, running []*server.Member) error {
 		fmt.Fprintf(cmd.OutOrStdout(), "ready %s member %s policy %s\n", m.URL, m.Name, filepath.Join(dir, bootstrap.PolicyName))
 		go func() { ends <- endOf(m) }()
 	}
+	fmt.Fprintf(cmd.OutOrStdout(), "console %s/\n", running[0].URL)
 	for _, m := range running {
 		m.Attend(operate.Announce(cmd.OutOrStdout(), m.Name))
 	}

@@ -24,7 +24,7 @@ func newDevice() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return input.Usage(fmt.Errorf("a command is missing; see %s --help", cmd.CommandPath()))
 		}}
-	cmd.AddCommand(newDeviceNew(), newTransfer(), newAccept(), newClaim(), newProve(), newReturn(), newRetire(), newRekey())
+	cmd.AddCommand(newDeviceNew(), newList(), newTransfer(), newAccept(), newClaim(), newProve(), newReturn(), newRetire(), newRekey())
 	return cmd
 }
 

@@ -197,6 +197,9 @@ func (f *FoundedCheck) data(name, dir, prefix string) error {
 		return err
 	}
 	for _, x := range findings {
+		if strings.HasPrefix(x.Path, server.ConsoleDir+"/") {
+			continue // The console checks its index itself, and rebuilds it from the log.
+		}
 		x.Path = prefix + x.Path
 		f.Findings = append(f.Findings, x)
 	}

@@ -1,0 +1,237 @@
+package console_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"encoding/pem"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+)
+
+// A chromium is one browser tab. It resolves insecure.test to this machine, which gives a page no WebCrypto.
+type chromium struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+func startChromium(t *testing.T) *chromium {
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(testtier.Peer(t, "chromium")), chromedp.DisableGPU,
+		chromedp.WSURLReadTimeout(2*time.Minute), chromedp.Flag("disable-component-update", true), chromedp.Flag("accept-lang", "en"),
+		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP insecure.test 127.0.0.1"))
+	if os.Geteuid() == 0 {
+		options = append(options, chromedp.NoSandbox)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewContext(ctx)
+	t.Cleanup(cancel)
+	return &chromium{t, ctx}
+}
+
+func run[T any](c *chromium, action chromedp.Action[T]) T {
+	c.t.Helper()
+	result, err := chromedp.Run(c.ctx, action)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return result
+}
+
+// eval returns the value of a script, in which $ is document.querySelector.
+func (c *chromium) eval(format string, args ...any) string {
+	c.t.Helper()
+	return run(c, chromedp.Evaluate[string](`String(($ => `+fmt.Sprintf(format, args...)+`)(s => document.querySelector(s)))`))
+}
+
+// await waits until the page has loaded, shows a text and has finished any verification. It outlasts navigations.
+func (c *chromium) await(text string) {
+	c.t.Helper()
+	eventually(c.t, fmt.Sprintf("%q in the browser", text), func() bool {
+		got, _ := chromedp.Run(c.ctx, chromedp.Evaluate[bool](fmt.Sprintf(`document.readyState == "complete" &&
+			document.body.innerText.includes(%q) && !document.querySelector("[data-state=script], [data-state=working]")`, text)))
+		return got
+	})
+}
+
+func (c *chromium) open(address string) {
+	c.t.Helper()
+	run(c, chromedp.Navigate(address))
+	c.await("Quorate")
+}
+
+// verdict returns the visible text of the verification's panel.
+func (c *chromium) verdict() string {
+	c.t.Helper()
+	c.await("")
+	return strings.Join(strings.Fields(c.eval(`$("#receipt").innerText`)), " ")
+}
+
+func TestBrowser(t *testing.T) {
+	t.Parallel()
+	c := startChromium(t)
+	w := newWorld(t, 4)
+	s := w.populate()
+	c.verifiesReceipts(w, s)
+	c.submitsForms(w)
+	c.showsEveryPage(w, s)
+}
+
+// forger is a proxy for a node that changes the receipts that pass through it.
+func forger(w *world, forge *atomic.Pointer[func(*tlog.Proof)]) string {
+	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(w.node)))
+	proxy.ModifyResponse = func(resp *http.Response) error {
+		if strings.Contains(resp.Request.URL.Path, "/receipts/") {
+			proof := must(tlog.ParseProof(must(io.ReadAll(resp.Body))))
+			resp.Body.Close()
+			(*forge.Load())(proof)
+			resp.Header = http.Header{"Cache-Control": {"no-store"}}
+			resp.Body = io.NopCloser(bytes.NewReader(proof.Format()))
+		}
+		return nil
+	}
+	server := httptest.NewServer(proxy)
+	w.t.Cleanup(server.Close)
+	return server.URL
+}
+
+func (c *chromium) verifiesReceipts(w *world, s story) {
+	expect := func(what string, texts ...string) {
+		c.t.Helper()
+		for _, text := range texts {
+			if got := c.verdict(); !strings.Contains(got, text) || strings.Contains(got, "Publication verified") != (texts[0] == "Publication verified") {
+				c.t.Errorf("%s: want %q in: %s", what, text, got)
+			}
+		}
+	}
+	policy := string(must(os.ReadFile(w.Policy)))
+	fingerprint := fmt.Sprintf("%x", sha256.Sum256([]byte(regexp.MustCompile(`(?m)^#.*\n`).ReplaceAllString(policy, ""))))
+	device := "/console/main" + w.devicePath("ACME-0001")
+	c.open(fmt.Sprint(w.base, "/entries/", must(w.Client.Find(c.t.Context(), s.operatorCertificate)).Leaf))
+	expect("an operator certificate", "Publication verified")
+	c.open(w.node + device)
+	expect("the node's policy", "Publication verified", "From this node", fingerprint)
+
+	paste := func(policy string) { c.eval(`($("#policy-text").value = %q, $("#use-policy").click())`, policy) }
+	paste(policy)
+	c.open(w.node + device)
+	expect("a remembered policy", "Publication verified", "Your own file", fingerprint)
+	set, _, err := w.Client.Members(c.t.Context())
+	other := must(set, err).Policy(0)
+	for i := range other.Witnesses {
+		other.Witnesses[i].Key.Public = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{byte(i)}, 32)).Public().(ed25519.PublicKey)
+	}
+	paste(string(other.Format()))
+	expect("another consortium's policy", "quorum-not-reached", "Your own file")
+	paste("nonsense")
+	expect("no policy", "bad-policy")
+	c.eval(`(files => (files.items.add(new File([%q], "policy")), $("#policy-file").files = files.files,
+		$("#policy-file").dispatchEvent(new Event("change"))))(new DataTransfer())`, policy)
+	c.await("Publication verified")
+	c.eval(`$("#forget").click()`)
+	expect("a forgotten policy", "Publication verified", "From this node")
+
+	c.open(strings.Replace(w.node, "127.0.0.1", "insecure.test", 1) + device)
+	expect("plain HTTP", "This browser cannot verify the receipt")
+
+	var forge atomic.Pointer[func(*tlog.Proof)]
+	forged := forger(w, &forge)
+	resign := func(change func(*tlog.Checkpoint, []tlog.Signature) []tlog.Signature) func(*tlog.Proof) {
+		return func(p *tlog.Proof) {
+			checkpoint, signatures, err := tlog.ParseNote(p.Note)
+			signatures = change(&checkpoint, must(signatures, err))
+			p.Note = tlog.FormatNote(checkpoint, signatures)
+		}
+	}
+	for _, f := range []struct {
+		name, want string
+		forge      func(*tlog.Proof)
+	}{
+		{"an unchanged receipt", "Publication verified", func(*tlog.Proof) {}},
+		{"a changed path", "not-included", func(p *tlog.Proof) { p.Path[0][0]++ }},
+		{"another device's receipt", "not-included", func(p *tlog.Proof) { *p = *must(tlog.ParseProof(w.devices["ACME-0002"].Receipt)) }},
+		{"a changed root", "no-log-signature", resign(func(c *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature { c.Root[0]++; return s })},
+		{"repeated cosignatures", "quorum-not-reached", resign(func(_ *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature {
+			return []tlog.Signature{s[0], s[1], s[2], s[2], s[1]}
+		})},
+	} {
+		forge.Store(&f.forge)
+		c.open(forged + device)
+		expect(f.name, f.want)
+	}
+}
+
+func (c *chromium) submitsForms(w *world) {
+	submit := func(selector, value string) {
+		c.eval(`setTimeout(input => (input.value = %q, input.form.requestSubmit()), 0, $(%q))`, value, selector)
+	}
+	c.open(w.node)
+	submit("#search input", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: w.devices["ACME-0007"].DER})))
+	c.await("acme-0007.acme-cells.example")
+	c.open(w.base + "/devices")
+	submit("[name=status]", "revoked")
+	c.await("Matching devices: 6.")
+	c.open(w.base + "/contracts/notes")
+	c.eval(`$("[name='arg.times']").value = 2`)
+	submit("[name='arg.key']", "greeting")
+	c.await("<script>alert(2)</script>")
+	if ran := c.eval(`(document.body.append(Object.assign(document.createElement("script"), {text: "window.ran = true"})), window.ran)`); ran != "undefined" {
+		c.t.Error("the content security policy allows inline scripts")
+	}
+}
+
+// showsEveryPage opens each page on a laptop in English, and on a dark phone in Chinese. Run the test with -artifacts to
+// keep the screenshots.
+func (c *chromium) showsEveryPage(w *world, s story) {
+	pages := map[string]string{"overview": "/?", "devices": "/devices?", "device": w.devicePath("ACME-0001") + "?", "batches": "/batches?",
+		"search": "/search?q=acme-005&", "hostile": "/search?q=" + url.QueryEscape(hostile) + "&", "organisations": "/organisations?",
+		"organisation": "/organisations/bolt-sensors?", "namespaces": "/namespaces?", "cas": "/cas?", "proposals": "/proposals?",
+		"renamed": fmt.Sprint("/proposals/", s.renamed, "?"), "upgrade": fmt.Sprint("/proposals/", s.upgrade, "?"), "contracts": "/contracts?",
+		"contract": "/contracts/notes?", "query": "/contracts/notes/queries/read?arg.key=greeting&arg.times=1&",
+		"entry": fmt.Sprint("/entries/", s.renamed+2, "?"), "missing": "/nothing?"}
+	for _, screen := range []struct {
+		name, language, scheme string
+		width                  int64
+	}{{"laptop", "en", "light", 1280}, {"phone", "zh", "dark", 360}} {
+		run(c, chromedp.EmulateViewport(screen.width, 800))
+		must(chromedp.Call(c.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: screen.scheme}}}))
+		for name, path := range pages {
+			c.open(w.base + path + "lang=" + screen.language)
+			if faults := c.eval(`[
+				document.documentElement.scrollWidth > %d && "it is too wide",
+				getComputedStyle(document.body).margin != "0px" && "it has no style",
+				(document.scripts.length != 1 || document.images.length != 1 || $("[style]")) && "it has injected markup",
+				document.body.innerText.includes("%%!") && "a format is wrong",
+				...[...document.querySelectorAll(":lang(zh) :is(h2, th, dt, button, summary, .badge, .kind, .areas a, .actions a, .timeline p, footer)")]
+					.map(e => e.textContent).filter(text => !/\p{Script=Han}|^DID$|^SHA-256$|UTC/u.test(text)).map(text => text + " is not translated"),
+			].filter(Boolean)`, screen.width); faults != "" {
+				c.t.Errorf("%s on a %s: %s", name, screen.name, faults)
+			}
+			if flag.Lookup("test.artifacts").Value.String() == "true" {
+				must(0, os.WriteFile(filepath.Join(c.t.ArtifactDir(), screen.name+"-"+name+".png"), run(c, chromedp.FullScreenshot(100)), 0o644))
+			}
+		}
+	}
+}

@@ -1,0 +1,200 @@
+package console_test
+
+import (
+	"encoding/pem"
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+func serials(page console.Inventory) string {
+	var out []string
+	for _, d := range page.Devices {
+		out = append(out, strings.TrimPrefix(d.Serial, "ACME-"))
+	}
+	return strings.Join(out, " ")
+}
+
+var markup = regexp.MustCompile(`(\s*<[^>]*>)+\s*`)
+
+// textOf returns the text of a page, with one space in place of its markup.
+func textOf(body string) string { return html.UnescapeString(markup.ReplaceAllString(body, " ")) }
+
+// expect checks which devices each filter lists, and that their own pages agree about their status.
+func (w *world) expect(want map[string]string) {
+	w.t.Helper()
+	for query, listed := range want {
+		page := w.list(query)
+		if got := serials(page); got != listed || page.Total != int64(len(page.Devices)) {
+			w.t.Errorf("%q lists %q with a total of %d, want %q", query, got, page.Total, listed)
+		}
+		for _, d := range page.Devices {
+			if _, _, body := fetch(http.Get(w.base + "/devices/" + d.Device)); !strings.Contains(textOf(body), fmt.Sprint("Device ", d.Serial, " ", d.Status)) {
+				w.t.Errorf("%s is listed as %s, but its page says: %s", d.Serial, d.Status, textOf(body))
+			}
+		}
+	}
+}
+
+func TestListsFollowTheLedger(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	noon := time.Now().UTC().AddDate(3, 0, 0).Truncate(24 * time.Hour).Add(12 * time.Hour)
+	first := w.publish(noon, "ACME-1", "ACME-2", "ACME-3", "ACME-4")
+	second := w.publish(noon.Add(time.Hour), "ACME-5", "ACME-6")
+	w.publish(noon.AddDate(1, 0, 0), "ACME-7", "ACME-8")
+	w.change("ACME-1", ledger.Suspend, ledger.CertificateHold)
+	w.change("ACME-2", ledger.Revoke, ledger.KeyCompromise)
+	w.transfer("ACME-3", "op-one")
+	w.transfer("ACME-5", "op-two")
+	w.enrol("ACME-3")
+	halfPast := noon.Add(30 * time.Minute).Format(time.RFC3339)
+	w.expect(map[string]string{
+		"":                                       "8 7 6 5 4 3 2 1",
+		"status=good":                            "8 7 6 5 4 3",
+		"status=suspended":                       "1",
+		"status=revoked":                         "2",
+		"status=expired":                         "",
+		"vendor=bolt-sensors":                    "",
+		"vendor=acme-cells&holder=op-one":        "3",
+		"holder=acme-cells&status=good":          "8 7 6 4",
+		"batch=" + first.String():                "4 3 2 1",
+		"expires-before=" + halfPast:             "4 3 2 1",
+		"expires-after=" + halfPast:              "8 7 6 5",
+		"expires-before=" + halfPast[:10]:        "",
+		"expires-after=" + halfPast[:10]:         "8 7 6 5 4 3 2 1",
+		"holder=op-two&batch=" + second.String(): "5",
+	})
+	var pages []string
+	for page := w.list("limit=3"); ; page = w.list(fmt.Sprint("limit=3&before=", page.Next)) {
+		if pages = append(pages, fmt.Sprint(serials(page), "/", page.Total)); page.Next == 0 {
+			break
+		}
+	}
+	if got := strings.Join(pages, ", "); got != "8 7 6/8, 5 4 3/8, 2 1/8" {
+		t.Errorf("pages: %s", got)
+	}
+
+	w.change("ACME-1", ledger.Resume, ledger.RemoveFromCRL)
+	w.rekey("ACME-6", noon.AddDate(2, 0, 0)) // Its new certificate is not in the batch.
+	d := w.record("ACME-4")
+	w.do(ledger.OpRetire, ledger.Retire{Target: d.Key, Previous: d.LastEvent}, w.admins("acme-cells")...)
+	d = w.record("ACME-3")
+	w.do(ledger.OpReturn, ledger.Return{Target: d.Key, Previous: d.LastEvent}, w.admins("op-one")...)
+	w.do(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeBatch, Target: second[:], Reason: ledger.Superseded}, w.admins("acme-cells")...)
+	w.expect(map[string]string{"status=good": "8 7 6 3 1", "status=retired": "4", "status=revoked": "5 2", "holder=op-one": "",
+		"expires-after=" + noon.AddDate(1, 6, 0).Format(time.DateOnly): "6"})
+
+	w.transfer("ACME-7", "op-one")
+	operatorCertificate := must(w.Client.Find(t.Context(), w.enrol("ACME-7"))).Leaf
+	caKey := ledger.Sum(w.OpOne.Env.Issuer.Chain()[0].RawSubjectPublicKeyInfo)
+	w.do(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeCA, Target: caKey[:], From: operatorCertificate, Reason: ledger.Superseded}, w.admins("op-one")...)
+	line := w.Signer(t, "acme-cells", "line.key").KeyID()
+	w.do(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeLineKey, Target: line[:], From: w.devices["ACME-8"].Leaf, Reason: ledger.Superseded},
+		w.admins("acme-cells")...)
+	w.expect(map[string]string{"status=good": "7 6 3 1", "status=revoked": "8 5 2"})
+	if _, _, body := fetch(http.Get(w.base + "/search?q=acme-7.")); !strings.Contains(textOf(body),
+		"acme-7.acme-cells.example good acme-cells #"+fmt.Sprint(w.devices["ACME-7"].Leaf)+" acme-7.op-one.example revoked") {
+		t.Errorf("the CA's bulk revocation is missing in: %s", textOf(body))
+	}
+
+	acme := w.orgID("acme-cells")
+	w.propose("Revoke all", ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeOrganisation, Target: acme[:], Reason: ledger.PrivilegeWithdrawn}, 1)
+	w.expect(map[string]string{"status=good": "", "status=revoked": "8 7 6 5 3 2 1", "status=retired": "4"})
+	if _, _, body := fetch(http.Get(w.node)); !strings.Contains(textOf(body), "Devices 8 Certificates 11 revoked: 11") {
+		t.Errorf("the overview's counters are wrong: %s", textOf(body))
+	}
+}
+
+func TestPages(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	s := w.populate()
+	for _, c := range []struct {
+		path   string
+		status int
+		want   string
+	}{
+		{"/", 200, "ca-a leader, this node online"},
+		{"/?span=year", 200, "61 in this period"},
+		{"/devices", 200, "Next page"},
+		{w.devicePath("ACME-0001"), 200, "Owner acme-cells Holder op-one Activation good op-one"},
+		{w.devicePath("ACME-0001"), 200, "Timeline .* Activated by op-one .* Transferred to op-one .* Key resumed .* Key suspended .* Published by"},
+		{w.devicePath("ACME-0001"), 200, "Operator certificates .*acme-0001.op-one.example[^#]* good op-one"},
+		{w.devicePath("ACME-0060"), 200, "Timeline Bulk revocation batch, superseded"},
+		{"/batches", 200, s.batch.String()[:12] + " acme-cells 6 6 .* acme-cells 54 0"},
+		{"/organisations", 200, "bolt-sensors Bolt II " + regexp.QuoteMeta(hostile)},
+		{"/organisations/op-one", 200, "Devices made 0 Devices held 1"},
+		{"/namespaces", 200, "ACME- serial acme-cells active"},
+		{"/cas", 200, `op-one active [^#]* 1 \d{4}-`},
+		{"/proposals", 200, "Rename again in effect"},
+		{fmt.Sprint("/proposals/", s.renamed), 200, `legal_name Bolt [^"I]+ Bolt "'>`}, // Before is the name at that time.
+		{fmt.Sprint("/proposals/", s.upgrade), 200, `version 1 2 .*- +"""Stores a note.""" \+ +"""Saves a note."""`},
+		{"/contracts", 200, "notes active 2 Keeps short notes"},
+		{"/contracts/notes", 200, "Recent calls .* write op-one .* Source .*def write"},
+		{"/contracts/notes/queries/read?arg.key=greeting&arg.times=1", 200, "Result .*onerror"},
+		{"/contracts/notes/queries/read?arg.key=greeting&arg.times=many", 200, "bad-arguments"},
+		{"/contracts/notes/queries/keys", 200, `Result .*"greeting"`},
+		{"/contracts/notes/queries/write", 404, "Not found"},
+		{"/devices?vendor=nobody", 400, `bad-filter: vendor "nobody" is not a registered organisation`},
+		{"/devices?before=-1", 400, "bad-filter"},
+		{"/devices?expires-after=soon", 400, "bad-filter"},
+		{"/devices.json?limit=1001", 400, "bad-filter"},
+		{"/devices?batch=" + strings.Repeat("a", 20000), 413, "too-large"},
+		{"/devices/" + strings.Repeat("0", 64), 404, "Not found"},
+		{"/entries/99999", 404, "Not found"},
+		{"/proposals/1", 404, "Not found"},
+		{"/nothing", 404, "Not found"},
+	} {
+		status, _, body := fetch(http.Get(w.base + c.path))
+		if status != c.status || !regexp.MustCompile("(?s)"+c.want).MatchString(textOf(body)) {
+			t.Errorf("%.80s: got %d, want %d and %q in: %.3000s", c.path, status, c.status, c.want, textOf(body))
+		}
+	}
+	for i := range must(w.Client.Head(t.Context())).Size {
+		if status, _, body := fetch(http.Get(fmt.Sprint(w.base, "/entries/", i))); status != 200 || strings.Contains(body, "<img src=x") {
+			t.Errorf("entry %d: %d %s", i, status, textOf(body))
+		}
+	}
+	t.Run("search", func(t *testing.T) { testSearch(t, w, s) })
+}
+
+func testSearch(t *testing.T, w *world, s story) {
+	pasted := func(der []byte) string {
+		return strings.ReplaceAll(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), "\n", "")
+	}
+	d, device := w.devices["ACME-0002"], w.devicePath("ACME-0002")
+	set, _, err := w.Client.Members(t.Context())
+	prefix := "did:quorate:" + must(set, err).Consortium
+	for _, c := range []struct{ query, path, want string }{
+		{" acme-0002 ", device, "ACME-0002"},
+		{"acme-cells/ACME-0002", device, "ACME-0002"},
+		{"ACME-0002.acme-cells.example", device, "ACME-0002"},
+		{prefix + ":device:acme-cells:ACME-0002", device, "ACME-0002"},
+		{fmt.Sprint(d.Leaf), device, "ACME-0002"},
+		{fmt.Sprintf("%x", w.record("ACME-0002").Key[:]), device, "ACME-0002"},
+		{pasted(d.DER), device, "ACME-0002"},
+		{pasted(s.operatorCertificate), fmt.Sprint("/entries/", must(w.Client.Find(t.Context(), s.operatorCertificate)).Leaf), "Device ACME-0001"},
+		{prefix + ":org:op-two", "/organisations/op-two", "op-two"},
+		{s.batch.String(), "/devices", "Matching devices: 6."},
+		{"ACME-005", "/search", "ACME-0054 suspended"},
+		{"ACME-%", "/search", "Nothing matches"},
+		{hostile, "/search", "Nothing matches"},
+		{"did:quorate:other.example:org:op-two", "/search", "no device or organisation with this DID"},
+		{pasted(selfIssue(d.Key, "ACME-0002", time.Time{})), "/search", "does not have this certificate"},
+		{pasted(d.DER) + "-----BEGIN PRIVATE KEY-----secret", "/search", "That is a private key"},
+	} {
+		_, path, body := fetch(http.PostForm(w.base+"/search", url.Values{"q": {c.query}}))
+		if path != "/console/main"+c.path || !strings.Contains(textOf(body), c.want) || strings.Contains(body, "secret") || strings.Contains(body, "<img src=x") {
+			t.Errorf("%.50q leads to %s, want %s and %q in: %.500s", c.query, path, c.path, c.want, textOf(body))
+		}
+	}
+}

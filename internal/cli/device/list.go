@@ -1,0 +1,130 @@
+package device
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const (
+	listTimeout  = 20 * time.Second // for each node
+	maxListBytes = 4 << 20
+)
+
+func newList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List devices by vendor, holder, batch, status or expiry",
+		Long: `List the devices on the ledger, newest first. A device is listed if it matches all filters.
+
+The list is reported by the node and is not verified. It comes from the index of the node's web console, which can be
+behind the log. Use "quorate status" to verify the status of a device.
+
+The command prints one page. If there are more, it prints the value of --before that selects the next page.`,
+		Example: `  quorate device list --vendor acme-cells --status revoked
+  quorate device list --holder op-one --expires-before 2030-01-01 --json`,
+		Args: cli.Args(cobra.NoArgs),
+	}
+	var remote cli.Remote
+	remote.Flags(cmd)
+	flags := cmd.Flags()
+	flags.String("vendor", "", "name of the organisation that published the devices")
+	flags.String("holder", "", "name of the organisation that holds the devices")
+	flags.String("batch", "", "id of the batch that the devices were published in")
+	flags.String("status", "", "good, suspended, revoked, retired or expired")
+	flags.String("expires-after", "", "earliest expiry, as a UTC date such as 2030-01-31 or an RFC 3339 time")
+	flags.String("expires-before", "", "list only devices that expire before this date or time")
+	flags.Int("limit", 50, fmt.Sprintf("devices on a page, at most %d", console.MaxInventoryPage))
+	flags.Uint64("before", 0, "list only devices that were first published before this log index")
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := remote.Client()
+		if err != nil {
+			return err
+		}
+		query := url.Values{}
+		for _, name := range []string{"vendor", "holder", "batch", "status", "expires-after", "expires-before", "limit", "before"} {
+			query.Set(name, flags.Lookup(name).Value.String())
+		}
+		page, err := fetchInventory(cmd.Context(), remote.Nodes, console.InventoryPath(c.Name())+"?"+query.Encode())
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), page)
+		}
+		return printInventory(cmd.OutOrStdout(), cmd.ErrOrStderr(), page)
+	}
+	return cmd
+}
+
+// fetchInventory returns the answer of the first node that has one.
+func fetchInventory(ctx context.Context, nodes []string, path string) (*console.Inventory, error) {
+	var errs []error
+	for _, node := range nodes {
+		page, err := inventoryAt(ctx, strings.TrimRight(node, "/")+path)
+		if err == nil {
+			return page, nil
+		}
+		if code, _ := reason.CodeOf(err); code == reason.BadFilter {
+			return nil, input.Usage(err)
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", node, err))
+	}
+	return nil, errors.Join(errs...)
+}
+
+func inventoryAt(ctx context.Context, address string) (*console.Inventory, error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, problem.Read(resp)
+	}
+	page := new(console.Inventory)
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxListBytes)).Decode(page); err != nil {
+		return nil, fmt.Errorf("reading the device list: %w", err)
+	}
+	return page, nil
+}
+
+// printInventory prints the table to out, and what else the user should know to notes.
+func printInventory(out, notes io.Writer, page *console.Inventory) error {
+	table := cli.NewTable("VENDOR", "SERIAL", "STATUS", "HOLDER", "EXPIRES", "LOG INDEX", "BATCH")
+	for _, d := range page.Devices {
+		table.Add(d.Vendor, d.Serial, d.Status, d.Holder, d.Expires.Format(time.DateOnly), d.LogIndex, d.Batch)
+	}
+	if err := table.Print(out); err != nil {
+		return err
+	}
+	fmt.Fprintf(notes, "Showing %d of %d matching devices, as reported by the node and not verified.\n", len(page.Devices), page.Total)
+	if page.Next != 0 {
+		fmt.Fprintln(notes, "For the next page, add --before", page.Next)
+	}
+	if page.Behind > 0 {
+		fmt.Fprintf(notes, "The node's index is %d log entries behind, so recent changes may be missing.\n", page.Behind)
+	}
+	return nil
+}
