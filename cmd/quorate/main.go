@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/credentials"
 	"github.com/quorate-pki/quorate/internal/cli/demo"
 	"github.com/quorate-pki/quorate/internal/cli/device"
+	"github.com/quorate-pki/quorate/internal/cli/disclosures"
 	"github.com/quorate-pki/quorate/internal/cli/factory"
 	"github.com/quorate-pki/quorate/internal/cli/govern"
 	"github.com/quorate-pki/quorate/internal/cli/operate"
@@ -40,6 +41,7 @@ func newRoot() *cobra.Command {
 		operate.Group(),
 		govern.Group(),
 		auditor.Group(),
+		disclosures.Group(),
 	)
 	root.AddCommand(newGenMan(), newGenReference())
 	return root

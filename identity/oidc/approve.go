@@ -79,14 +79,17 @@ func (p *Provider) request(s *session) (*phone.Request, error) {
 	return r, nil
 }
 
-// cardholder returns the active person whose card signed a message. An unknown key and a wrong signature give the same
-// error, so that nobody can test whether a key is enrolled.
-func (p *Provider) cardholder(ctx context.Context, keyID string, message []byte, signature login.Signature) (*person.Person, error) {
-	who, err := p.cfg.Persons.ByKey(ctx, keyID)
+// cardholder returns the active person whose card signed the message of a recent query. An unknown key and a wrong
+// signature give the same error, so that nobody can test whether a key is enrolled.
+func (p *Provider) cardholder(ctx context.Context, q phone.Query, message []byte) (*person.Person, error) {
+	if skew := p.cfg.Now().Sub(time.Unix(q.Time, 0)).Abs(); skew > time.Minute {
+		return nil, reason.New(reason.BadRequest, "the phone's clock is off by %v", skew.Round(time.Second))
+	}
+	who, err := p.cfg.Persons.ByKey(ctx, q.KeyID)
 	if err != nil {
 		return nil, err
 	}
-	if key := who.Key(keyID); key.Kind != login.Card || key.Verify(message, signature) != nil {
+	if key := who.Key(q.KeyID); key.Kind != login.Card || key.Verify(message, q.Signature) != nil {
 		return nil, reason.New(reason.UnknownPerson, "")
 	}
 	if who.Status != login.Active {
@@ -97,10 +100,7 @@ func (p *Provider) cardholder(ctx context.Context, keyID string, message []byte,
 
 // pending answers a phone's query.
 func (p *Provider) pending(ctx context.Context, q phone.Query) ([]*phone.Request, error) {
-	if skew := p.cfg.Now().Sub(time.Unix(q.Time, 0)).Abs(); skew > time.Minute {
-		return nil, reason.New(reason.BadRequest, "the phone's clock is off by %v", skew.Round(time.Second))
-	}
-	who, err := p.cardholder(ctx, q.KeyID, q.Message(p.cfg.Issuer), q.Signature)
+	who, err := p.cardholder(ctx, q, q.Message(p.cfg.Issuer))
 	if err != nil {
 		return nil, err
 	}

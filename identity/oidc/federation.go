@@ -243,39 +243,25 @@ func (p *Provider) releaseToOperator(ctx context.Context, in envelope) (out enve
 
 // releaseFromHome asks the home operator about a login, and checks the answer against the ledger.
 func (p *Provider) releaseFromHome(ctx context.Context, s *session, withProof bool) (*release, error) {
-	home, err := p.other(s.Remote.Operator)
-	if err != nil {
-		return nil, err
-	}
-	q := inquiry{Ticket: s.Remote.Ticket, WithProof: withProof, Challenge: login.NewID()}
-	sealed, err := p.seal(typeInquiry, home.Name, q)
-	if err != nil {
-		return nil, err
-	}
-	if sealed, err = p.inquire(ctx, home, sealed); is(err, reason.LoginEnded) {
-		return nil, err
-	} else if err != nil {
-		p.cfg.Logger.Warn("a home operator does not answer", "home", home.Name, "error", err)
-		return nil, reason.New(reason.HomeUnavailable, "%s", home.Name)
-	}
+	home, q := s.Remote.Operator, inquiry{Ticket: s.Remote.Ticket, WithProof: withProof, Challenge: login.NewID()}
 	var response releaseResponse
-	from, err := p.open(typeRelease, sealed, &response)
-	if err != nil {
+	if err := p.askHome(ctx, home, question{releasePath, typeInquiry, typeRelease}, q, &response, reason.LoginEnded); err != nil {
 		return nil, err
 	}
 	r := response.Release
-	if from.Name != home.Name || response.Challenge != q.Challenge || r == nil || r.RequestID != s.id ||
+	if response.Challenge != q.Challenge || r == nil || r.RequestID != s.id ||
 		r.Consent.ClientID != s.Ask.ClientID || s.DID != "" && r.DID != s.DID {
-		return nil, reason.New(reason.UntrustedOperator, "%s has answered for another login", home.Name)
+		return nil, reason.New(reason.UntrustedOperator, "%s has answered for another login", home)
 	}
 	r.Claims = intersect(r.Claims, claimsOf(s.Ask.Scopes))
-	return r, p.checkHome(ctx, r.DID, home.Name)
+	return r, p.checkHome(ctx, r.DID, home)
 }
 
 // checkHome checks that the ledger names an operator as the home of an active person.
 func (p *Provider) checkHome(ctx context.Context, did, operator string) error {
 	entry, err := p.cfg.Persons.Entry(did)
-	if is(err, reason.UnknownPerson) && p.cfg.Ledger.Refresh(ctx) == nil { // The person may have enrolled a moment ago.
+	// The person may have enrolled or moved a moment ago.
+	if (is(err, reason.UnknownPerson) || err == nil && entry.Operator != operator) && p.cfg.Ledger.Refresh(ctx) == nil {
 		entry, err = p.cfg.Persons.Entry(did)
 	}
 	switch {
@@ -289,13 +275,40 @@ func (p *Provider) checkHome(ctx context.Context, did, operator string) error {
 	return nil
 }
 
-// inquire sends a sealed inquiry and returns the sealed response.
-func (p *Provider) inquire(ctx context.Context, home *Operator, sealed string) (string, error) {
+// A question is a kind of request over the back channel: its path, and the JWT types of the request and the response.
+type question struct{ path, request, response string }
+
+// askHome sends a signed request to a home operator, and verifies and decodes the response. It returns the operator's
+// refusal if that has one of the expected codes. Any other failure to get a response is reason.HomeUnavailable.
+func (p *Provider) askHome(ctx context.Context, name string, q question, request, response any, expected ...reason.Code) error {
+	home, err := p.other(name)
+	if err != nil {
+		return err
+	}
+	sealed, err := p.seal(q.request, name, request)
+	if err != nil {
+		return err
+	}
+	if sealed, err = p.post(ctx, home.Issuer+q.path, sealed); is(err, expected...) {
+		return err
+	} else if err != nil {
+		p.cfg.Logger.Warn("a home operator does not answer", "home", name, "error", err)
+		return reason.New(reason.HomeUnavailable, "%s", name)
+	}
+	from, err := p.open(q.response, sealed, response)
+	if err == nil && from.Name != name {
+		return reason.New(reason.UntrustedOperator, "%s has answered for %s", from.Name, name)
+	}
+	return err
+}
+
+// post sends a sealed request and returns the sealed response.
+func (p *Provider) post(ctx context.Context, address, sealed string) (string, error) {
 	body, err := json.Marshal(envelope{sealed})
 	if err != nil {
 		return "", err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, home.Issuer+releasePath, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
 		return "", err
 	}

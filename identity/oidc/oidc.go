@@ -27,6 +27,7 @@ import (
 	"github.com/go-webauthn/webauthn/webauthn"
 
 	"github.com/quorate-pki/quorate/identity/camara"
+	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -127,6 +128,10 @@ func (p *Provider) routes() http.Handler {
 	mux.Handle("POST "+phone.RequestsPath, serveJSON(p, p.pending))
 	mux.Handle("POST "+phone.AnswersPath, serveJSON(p, p.answerFromPhone))
 	mux.Handle("POST "+releasePath, serveJSON(p, p.releaseToOperator))
+	mux.Handle("POST "+phone.IdentityPath, serveJSON(p, p.identify))
+	mux.Handle("POST "+portingPath, serveJSON(p, p.portOut))
+	mux.Handle("POST "+disclosure.Path, serveJSON(p, p.discloseSubject))
+	mux.Handle("POST "+referredDisclosurePath, serveJSON(p, p.discloseToOperator))
 	mux.HandleFunc("GET /consents/{id}/proof", p.serveConsentProof)
 	mux.Handle("GET /assets/", pages.Assets())
 	network := camara.NewHandler(camara.Config{Backend: camaraBackend{p}, Logger: p.cfg.Logger, Now: p.cfg.Now})

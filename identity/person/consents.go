@@ -60,6 +60,13 @@ func (s *Service) Consent(ctx context.Context, did, id string) (*login.Receipt, 
 	return &receipts[0], nil
 }
 
+// EverConsented reports whether the operator holds a consent of a person to an app, even one that has ended.
+func (s *Service) EverConsented(ctx context.Context, did, clientID string) (bool, error) {
+	var n int64
+	err := s.cfg.DB.QueryRowContext(ctx, `SELECT count(*) FROM person_consents WHERE did = $1 AND client_id = $2`, did, clientID).Scan(&n)
+	return n > 0, err
+}
+
 func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]login.Receipt, error) {
 	rows, err := collect(ctx, s.reads, func(encoded *[]byte) []any { return []any{encoded} },
 		`SELECT receipt FROM person_consents WHERE did = $1 AND withdrawn = 0 AND `+condition+` ORDER BY issued_at DESC`, did, argument)

@@ -9,6 +9,7 @@ ID_TAKEN = 3
 UNKNOWN_PERSON = 4
 OTHER_OPERATOR = 5
 CHANGED = 6
+NOT_RELEASED = 7
 
 def check_commitment(commitment):
     require(len(commitment) == 32, BAD_PERSON, "a commitment has 32 bytes")
@@ -62,6 +63,48 @@ def erase(id):
     state.put("person/" + id, dict(own(id), status = "erased", commitment = b""))
 
 command(erase, id = str)
+
+def port_out(id, version, to, expiry):
+    """Lets another operator take over a person until expiry, in Unix seconds. A change of the person cancels this."""
+    require(version == own(id)["version"], CHANGED, "the person has changed in the meantime")
+    organisation = pki.organisation(to)
+    require(organisation and "operator" in organisation.kinds, NOT_AN_OPERATOR, "a person can move only to an operator")
+    state.put("porting/" + id, {"to": to, "version": version, "expiry": expiry})
+
+command(port_out, id = str, version = int, to = str, expiry = int)
+
+def port_in(id, version, commitment):
+    """Makes the submitting operator the home of a person whom port_out has released to it."""
+    by, release = signers()[0].organisation, state.get("porting/" + id)
+    require(release and release["to"] == by and now() < release["expiry"], NOT_RELEASED, "the person is not released to this operator")
+    person = state.get("person/" + id)
+    unchanged = person["status"] == "active" and person["version"] == release["version"]
+    require(unchanged and version == person["version"] + 1, CHANGED, "the person has changed in the meantime")
+    check_commitment(commitment)
+    state.put("person/" + id, dict(person, operator = by, version = version, commitment = commitment))
+    state.delete("porting/" + id)
+
+command(port_in, id = str, version = int, commitment = bytes)
+
+def test_porting_needs_both_operators(t):
+    for name in ["op-one", "op-two", "op-three"]:
+        t.organisation(name, "operator")
+    one, two, id = t.service_key("op-one"), t.service_key("op-two"), "ab" * 16
+    release = {"id": id, "version": 1, "to": "op-two", "expiry": t.now() + 60}
+    arrival = {"id": id, "version": 2, "commitment": sha256("b")}
+    t.call("enrol", one, id = id, commitment = sha256("a"))
+    t.refused(NOT_RELEASED, "port_in", two, arrival)
+    t.refused(OTHER_OPERATOR, "port_out", two, release)
+    t.call("port_out", one, release)
+    t.refused(NOT_RELEASED, "port_in", t.service_key("op-three"), arrival)
+    t.call("suspend", one, id = id)
+    t.refused(CHANGED, "port_in", two, arrival)
+    t.call("resume", one, id = id)
+    t.advance(60)
+    t.refused(NOT_RELEASED, "port_in", two, arrival)
+    t.call("port_out", one, dict(release, expiry = t.now() + 60))
+    t.call("port_in", two, arrival)
+    t.refused(OTHER_OPERATOR, "update", one, dict(arrival, version = 3))
 
 def test_only_the_home_operator_changes_a_person(t):
     t.organisation("op-one", "operator")

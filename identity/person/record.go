@@ -20,6 +20,7 @@ type Person struct {
 	Commitment []byte `json:"commitment"`
 	Record
 
+	encoded []byte // the stored body
 	salt    []byte
 	digests [][]byte
 }
@@ -31,8 +32,9 @@ type Record struct {
 	Claims       map[string]any `json:"claims,omitempty"`        // OpenID Connect claims, such as name and birthdate
 	Keys         []Key          `json:"keys"`                    // oldest first
 	KeyChangedAt time.Time      `json:"key_changed_at"`          // when a key was last added or removed
-	SIMChangedAt time.Time      `json:"sim_changed_at,omitzero"` // when a card key was last added
+	SIMChangedAt time.Time      `json:"sim_changed_at,omitzero"` // of the last new card or porting
 	Link         *Link          `json:"link,omitempty"`
+	Porting      *Porting       `json:"porting,omitempty"` // the request that brought the person here
 }
 
 // A Key is one of a person's login keys.
@@ -118,7 +120,8 @@ func unseal(did string, encoded []byte, entry *login.PersonEntry) (*Person, erro
 	if !bytes.Equal(login.Commit(digests), entry.Commitment) {
 		return nil, reason.New(reason.RecordMismatch, "")
 	}
-	return &Person{DID: did, Status: entry.Status, Commitment: entry.Commitment, Record: b.Record, salt: b.Salt, digests: digests}, nil
+	return &Person{DID: did, Status: entry.Status, Commitment: entry.Commitment, Record: b.Record,
+		encoded: encoded, salt: b.Salt, digests: digests}, nil
 }
 
 // open returns the opening of one of the person's keys.

@@ -34,7 +34,9 @@ var Source string
 const (
 	refusedIDTaken       = 3
 	refusedUnknownPerson = 4
+	refusedOtherOperator = 5
 	refusedChanged       = 6
+	refusedNotReleased   = 7
 )
 
 // DefaultCoolingOff is the default of Config.CoolingOff.

@@ -71,22 +71,28 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 // their pseudonyms and consents. With the error reason.WithdrawalPending, the data is gone and the ledger
 // follows later.
 func (s *Service) Erase(ctx context.Context, did string) error {
-	err := s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) {
-		list, err := suspend(ctx, tx, did, true)
-		if err != nil {
-			return nil, err
-		}
-		consents, err := collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
-			`SELECT id FROM person_consents WHERE did = $1 AND withdrawn = 0`, did)
-		if err != nil {
-			return nil, err
-		}
-		_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1`, did)
-		return append(list, consents...), err
-	})
+	if err := s.settleDepartures(ctx); err != nil { // Erasing a ported person would destroy their sub at this operator's apps.
+		return err
+	}
+	err := s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) { return remove(ctx, tx, did) })
 	// This also runs if the person is unknown, so that repeating an interrupted erasure completes it.
 	if err := store.Scrub(context.WithoutCancel(ctx), s.cfg.DB); err != nil {
 		return fmt.Errorf("removing deleted data from the database's files: %w", err)
 	}
 	return err
+}
+
+// remove deletes a person's rows and returns the withdrawals for the ledger. The first one erases the DID.
+func remove(ctx context.Context, tx *sql.Tx, did string) ([]withdrawal, error) {
+	list, err := suspend(ctx, tx, did, true)
+	if err != nil {
+		return nil, err
+	}
+	consents, err := collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
+		`SELECT id FROM person_consents WHERE did = $1 AND withdrawn = 0`, did)
+	if err != nil {
+		return nil, err
+	}
+	_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1`, did)
+	return append(list, consents...), err
 }

@@ -66,10 +66,11 @@ func (s *Service) withdrawLater(ctx context.Context, list ...withdrawal) {
 	}
 }
 
-// Run retries the withdrawals that have not reached the ledger, until ctx ends.
+// Run deletes the subscribers who have moved to another operator, and retries the withdrawals that have not reached the
+// ledger, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
 	for failing := false; ; {
-		err := s.flush(ctx)
+		err := errors.Join(s.settleDepartures(ctx), s.flush(ctx))
 		if err != nil && !failing && ctx.Err() == nil {
 			s.cfg.Logger.Warn("cannot send withdrawals to the ledger; retrying", "error", err)
 		}
@@ -152,5 +153,5 @@ func (w withdrawal) done(refusal error) bool {
 	case w.kind == withdrawConsent:
 		return registry.Refused(refusal, consent.UnknownConsent)
 	}
-	return registry.Refused(refusal, refusedUnknownPerson)
+	return registry.Refused(refusal, refusedUnknownPerson) || registry.Refused(refusal, refusedOtherOperator)
 }

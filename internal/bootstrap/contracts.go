@@ -6,6 +6,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/credential"
+	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/ledger"
@@ -32,6 +33,7 @@ func standardContracts() []standardContract {
 		{slicing.Name, slicing.Source, nil},
 		{login.PersonsContract, person.Source, nil},
 		{apps.Contract, apps.Source, nil},
+		{disclosure.Contract, disclosure.Source, nil},
 		{consent.Contract, consent.Source, nil},
 		{credential.Contract, credential.Source, nil},
 	}

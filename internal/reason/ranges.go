@@ -42,6 +42,7 @@ var ranges = []Range{
 	{1300, 1339, "5G slices", "See docs/guides/operator/slicing.md.", slicing},
 	{1400, 1419, "Web console", "See docs/guides/member/console.md.", consoles},
 	{1420, 1439, "Offer files", "Errors from `quorate sign`. See docs/guides/member/governance.md.", offers},
+	{1500, 1549, "Number porting and lawful disclosure", "See docs/guides/operator/identity-services.md.", disclosures},
 	{1550, 1579, "Credentials", "See docs/guides/operator/identity-services.md.", credentials},
 }
 

@@ -77,6 +77,16 @@ func (c *Client) query(ctx context.Context, scanned string) (requests []Request,
 	return requests, err
 }
 
+// Identity returns the identity of the card's owner.
+func (c *Client) Identity(ctx context.Context) (me Identity, err error) {
+	q := Query{KeyID: c.keyID, Time: c.cfg.Now().Unix()}
+	if q.Signature, err = login.Sign(c.cfg.Card, q.IdentityMessage(c.cfg.Issuer)); err != nil {
+		return me, err
+	}
+	err = c.post(ctx, IdentityPath, q, &me)
+	return me, err
+}
+
 // A Choice is what the person enters when they approve a request.
 type Choice struct {
 	Code     string   // the matching code, if the request has one; a wrong code cancels the login

@@ -14,6 +14,7 @@ import (
 const (
 	RequestsPath = "/phone/requests" // POST a Query, receive a list of Request
 	AnswersPath  = "/phone/answers"  // POST an Answer
+	IdentityPath = "/phone/identity" // POST a Query, receive an Identity
 	ScanPath     = "/scan/"          // followed by a request's id, this is the content of a QR code
 )
 
@@ -98,6 +99,19 @@ type Query struct {
 // Message returns the bytes that the key signs.
 func (q *Query) Message(issuer string) []byte {
 	return append([]byte("quorate/phone/query/1\n"), ledger.Encode([]any{issuer, q.KeyID, q.Time, q.Scanned})...)
+}
+
+// IdentityMessage returns the bytes that the key signs to ask for its owner's Identity instead.
+func (q *Query) IdentityMessage(issuer string) []byte {
+	return append([]byte("quorate/phone/identity/1\n"), ledger.Encode([]any{issuer, q.KeyID, q.Time})...)
+}
+
+// An Identity is what a phone needs to write a porting request.
+type Identity struct {
+	DID      string `json:"did"`
+	Version  uint64 `json:"version"` // of the person's record
+	Phone    string `json:"phone"`
+	Operator string `json:"operator"` // the short name of the home operator
 }
 
 // An Answer approves or refuses a request.

@@ -11,10 +11,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/disclosures"
 	"github.com/quorate-pki/quorate/internal/cli/operator"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/devnet/operators"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -29,7 +33,7 @@ type loginTest struct {
 // quorate runs a command with this standard input, and checks its exit code and a part of its output.
 func (l *loginTest) quorate(stdin string, code int, want string, args ...string) string {
 	l.t.Helper()
-	root := cli.NewRoot(operator.Group())
+	root := cli.NewRoot(operator.Group(), disclosures.Group(), cli.Group{Title: "Offers:", Commands: []*cobra.Command{signing.NewSign()}})
 	root.SetIn(strings.NewReader(stdin))
 	got, output := cli.Execute(l.t.Context(), root, args...)
 	if got != code || !strings.Contains(output, want) {
@@ -53,6 +57,7 @@ func (l *loginTest) post(path string, form url.Values) (answer map[string]any) {
 
 // An idToken has the claims that the tests look at.
 type idToken struct {
+	Subject string         `json:"sub"`
 	Name    string         `json:"name"`
 	Phone   string         `json:"phone_number"`
 	Consent *login.Consent `json:"consent"`

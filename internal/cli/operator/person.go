@@ -34,7 +34,7 @@ func newPerson() *cobra.Command {
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newPersonEnrol(),
+	cmd.AddCommand(newPersonEnrol(), newPortIn(),
 		newPersonRoute("show", "Show a person's status, claims, keys and pseudonyms"),
 		newPersonRoute("suspend", "Stop a person's logins and pseudonyms"),
 		newPersonRoute("resume", "End a suspension"),
@@ -56,7 +56,7 @@ func (a personAPI) call(route string, r persons.Request) (*persons.View, error) 
 	return view, a.client.Call(a.ctx, http.MethodPost, persons.Path+route, r, view)
 }
 
-// personCommand completes a command that takes one person and prints the person that run returns.
+// personCommand completes a command that takes one argument and prints the person that run returns.
 func personCommand(cmd *cobra.Command, run func(personAPI) (*persons.View, error)) *cobra.Command {
 	var svc cli.Service
 	var asJSON bool

@@ -137,6 +137,7 @@ func TestPersons(t *testing.T) {
 	t.Run("erasure", func(t *testing.T) { testErasure(newPersonTest(t, net)) })
 	t.Run("login proof", func(t *testing.T) { testLoginProof(newPersonTest(t, net)) })
 	t.Run("login", func(t *testing.T) { testLogin(newPersonTest(t, net)) })
+	t.Run("disclosure and porting", func(t *testing.T) { testServices(newPersonTest(t, net)) })
 	t.Run("outage", func(t *testing.T) { testOutage(newPersonTest(t, net)) })
 	t.Run("CSV", func(t *testing.T) { testCSV(newPersonTest(t, net)) })
 }

@@ -30,9 +30,11 @@ func newSIM() *cobra.Command {
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newApprove())
+	cmd.AddCommand(newApprove(), newSIMPort())
 	return cmd
 }
+
+const issuerHelp = "the home operator's issuer; default: the one in the environment of quorate up that knows the card"
 
 type approveFlags struct {
 	card, issuer, scan string
@@ -53,7 +55,7 @@ signing. With --yes the command asks nothing, not even for the matching code, so
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	cmd.Flags().StringVar(&f.card, "card", "", esim.NameHelp)
-	cmd.Flags().StringVar(&f.issuer, "issuer", "", "the home operator's issuer; default: the one in the environment of quorate up that knows the card")
+	cmd.Flags().StringVar(&f.issuer, "issuer", "", issuerHelp)
 	cmd.Flags().StringVar(&f.scan, "scan", "", "the content of a QR code")
 	cmd.Flags().StringVar(&f.choice.Code, "code", "", "the matching code that the browser shows")
 	cmd.Flags().StringSliceVar(&f.choice.Declined, "decline", nil, "a claim to withhold; may be repeated")
@@ -77,7 +79,7 @@ func (f *approveFlags) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
-	client, err := f.home(ctx, key)
+	client, err := homeOf(ctx, f.issuer, key)
 	if err != nil {
 		return err
 	}
@@ -103,9 +105,9 @@ func (f *approveFlags) run(cmd *cobra.Command) (err error) {
 }
 
 // issuers returns --issuer, or else the variables NAME_ISSUER that quorate up writes next to NAME_SERVICE.
-func (f *approveFlags) issuers() (list []string) {
-	if f.issuer != "" {
-		return []string{f.issuer}
+func issuers(flag string) (list []string) {
+	if flag != "" {
+		return []string{flag}
 	}
 	for _, variable := range slices.Sorted(slices.Values(os.Environ())) {
 		name, value, _ := strings.Cut(variable, "=")
@@ -116,10 +118,10 @@ func (f *approveFlags) issuers() (list []string) {
 	return list
 }
 
-// home returns a client for the operator that knows the card.
-func (f *approveFlags) home(ctx context.Context, key crypto.Signer) (*phone.Client, error) {
+// homeOf returns a client for the operator that knows the card. The flag is the value of --issuer.
+func homeOf(ctx context.Context, flag string, key crypto.Signer) (*phone.Client, error) {
 	failure := input.Usage(errors.New("--issuer is needed, or the environment that quorate up writes"))
-	for i, issuer := range f.issuers() {
+	for i, issuer := range issuers(flag) {
 		client, err := phone.New(phone.Config{Issuer: issuer, Card: key})
 		if err != nil {
 			return nil, err

@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/service/admin"
@@ -23,6 +24,9 @@ const AppsPath = "/admin/apps"
 
 // LinksPath is the admin route of passkey links. POST takes a persons.Request and returns an oidc.PasskeyLink.
 const LinksPath = persons.Path + "passkey-link"
+
+// PortInPath is the admin route of number porting. POST takes a person.Porting and returns a persons.View.
+const PortInPath = persons.Path + "port-in"
 
 // HowToEnable tells an operator how to switch login on.
 const HowToEnable = `add "login" under "components" in service.json, as "Switch on login" in docs/guides/operator/README.md shows`
@@ -47,6 +51,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 			})
 			env.Admin.Handle(AppsPath, off)
 			env.Admin.Handle(LinksPath, off)
+			env.Admin.Handle(PortInPath, off)
 			return nil
 		}
 		if err := env.Decode(&s); err != nil {
@@ -73,6 +78,13 @@ func Mount(subscribers *persons.Component) component.Mount {
 				return nil, err
 			}
 			return provider.NewPasskeyLink(ctx, did)
+		}))
+		env.Admin.Handle("POST "+PortInPath, admin.Handle(env.Logger, func(ctx context.Context, r person.Porting) (*persons.View, error) {
+			p, err := provider.PortIn(ctx, &r)
+			if err != nil {
+				return nil, err
+			}
+			return &persons.View{DID: p.DID, Status: p.Status, Record: &p.Record}, nil
 		}))
 		return env.Listen(s.Endpoint, provider)
 	}

@@ -1,0 +1,126 @@
+package oidc
+
+// This file implements the operators' side of lawful disclosure. It is the only code that finds a person by their sub.
+// It keeps no state of its own: the ledger has each step, so the regulator can repeat a request after any failure.
+
+import (
+	"cmp"
+	"context"
+	"crypto/subtle"
+
+	"github.com/quorate-pki/quorate/identity/disclosure"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+const referredDisclosurePath = "/federation/disclosure"
+
+// Types of the JWTs of a disclosure.
+const (
+	typeDisclosure = "quorate-disclosure+jwt"
+	typeDisclosed  = "quorate-disclosed+jwt"
+)
+
+// discloseSubject answers a regulator, as the app's operator.
+func (p *Provider) discloseSubject(ctx context.Context, o disclosure.Opening) (answer disclosure.Answer, err error) {
+	r, err := disclosure.Lookup(ctx, p.cfg.Ledger, o.ID)
+	if err != nil {
+		return answer, err
+	}
+	if !r.Opens(o) || r.Operator != p.cfg.Ledger.Operator() {
+		return answer, reason.New(reason.DisclosureMismatch, "")
+	}
+	// Before the approval, not even the existence of the sub may be revealed.
+	if err := disclosure.Confirm(ctx, p.cfg.Ledger, r, p.cfg.Now()); err != nil {
+		return answer, err
+	}
+	did, secret, err := p.findSubject(ctx, r.App, o.Subject)
+	if err != nil {
+		return answer, err
+	}
+	entry, err := p.cfg.Persons.Entry(did)
+	if err != nil {
+		return answer, err
+	}
+	if entry.Status == login.Erased {
+		return answer, reason.New(reason.UnknownSubject, "")
+	}
+	// A client id has no slash, so this salt cannot be the sub at any app.
+	referral := disclosure.Referral{ID: r.ID, DID: did, Salt: keyedHash(secret, "disclosure/"+r.ID)}
+	if err := disclosure.Refer(ctx, p.cfg.Ledger, r, entry.Operator, referral); err != nil {
+		return answer, err
+	}
+	if entry.Operator == p.cfg.Ledger.Operator() {
+		return p.disclosePerson(ctx, referral)
+	}
+	err = p.askHome(ctx, entry.Operator, question{referredDisclosurePath, typeDisclosure, typeDisclosed}, referral, &answer,
+		reason.DisclosureNotApproved, reason.DisclosureExpired, reason.DisclosureMismatch, reason.UnknownSubject)
+	return answer, err
+}
+
+// findSubject returns the person who has a sub at an app, and their pairwise secret. The database has no index for this
+// on purpose, so it tries the secret of every person who has signed in here.
+func (p *Provider) findSubject(ctx context.Context, clientID, sub string) (did string, secret []byte, err error) {
+	for after := ""; ; after = did {
+		rows, err := p.cfg.DB.QueryContext(ctx, `SELECT did, secret FROM oidc_subjects WHERE did > $1 ORDER BY did LIMIT 1000`, after)
+		if err != nil {
+			return "", nil, err
+		}
+		found := false
+		for !found && err == nil && rows.Next() {
+			err = rows.Scan(&did, &secret)
+			found = subtle.ConstantTimeCompare([]byte(keyedHash(secret, clientID)), []byte(sub)) == 1
+		}
+		switch err := cmp.Or(err, rows.Err(), rows.Close()); {
+		case err != nil || found:
+			return did, secret, err
+		case did == after:
+			return "", nil, reason.New(reason.UnknownSubject, "")
+		}
+	}
+}
+
+// discloseToOperator answers the app's operator, as the home operator.
+func (p *Provider) discloseToOperator(ctx context.Context, in envelope) (out envelope, err error) {
+	var referral disclosure.Referral
+	from, err := p.open(typeDisclosure, in.JWT, &referral)
+	if err != nil {
+		return out, err
+	}
+	if err := p.cfg.Ledger.Refresh(ctx); err != nil { // The other operator has just referred the request.
+		return out, err
+	}
+	answer, err := p.disclosePerson(ctx, referral)
+	if err != nil {
+		return out, err
+	}
+	out.JWT, err = p.seal(typeDisclosed, from.Name, answer)
+	return out, err
+}
+
+// disclosePerson encrypts one of the operator's subscribers to the regulator, if the ledger allows it.
+func (p *Provider) disclosePerson(ctx context.Context, referral disclosure.Referral) (answer disclosure.Answer, err error) {
+	r, err := disclosure.Lookup(ctx, p.cfg.Ledger, referral.ID)
+	if err != nil {
+		return answer, err
+	}
+	if !r.Names(referral) || r.Home != p.cfg.Ledger.Operator() {
+		return answer, reason.New(reason.DisclosureMismatch, "")
+	}
+	if err := disclosure.Confirm(ctx, p.cfg.Ledger, r, p.cfg.Now()); err != nil {
+		return answer, err
+	}
+	who, err := p.cfg.Persons.Get(ctx, referral.DID)
+	if is(err, reason.UnknownPerson) {
+		err = reason.New(reason.UnknownSubject, "")
+	}
+	if err != nil {
+		return answer, err
+	}
+	consented, err := p.cfg.Persons.EverConsented(ctx, who.DID, r.App)
+	if err != nil {
+		return answer, err
+	}
+	return disclosure.Disclose(ctx, p.cfg.Ledger, r, disclosure.Result{DID: who.DID, Operator: r.Home, Status: who.Status,
+		Phone: who.Phone, Claims: who.Claims, Consented: consented})
+}

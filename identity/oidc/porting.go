@@ -1,0 +1,63 @@
+package oidc
+
+// This file carries the messages of number porting, which package person implements.
+
+import (
+	"context"
+
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/reason"
+)
+
+const portingPath = "/federation/porting"
+
+// Types of the JWTs of a porting.
+const (
+	typePorting  = "quorate-porting+jwt"
+	typeHandover = "quorate-handover+jwt"
+)
+
+// A handover is the old operator's answer to a porting request.
+type handover struct {
+	Record []byte `json:"record"`
+}
+
+// identify tells a phone what it needs to write a porting request.
+func (p *Provider) identify(ctx context.Context, q phone.Query) (*phone.Identity, error) {
+	who, err := p.cardholder(ctx, q, q.IdentityMessage(p.cfg.Issuer))
+	if err != nil {
+		return nil, err
+	}
+	return &phone.Identity{DID: who.DID, Version: who.Version, Phone: who.Phone, Operator: p.cfg.Ledger.Operator()}, nil
+}
+
+// PortIn takes over another operator's subscriber, who has signed the request. See person.Service.PortIn. It returns
+// the old operator's refusal as it is, and reason.HomeUnavailable if that operator does not answer.
+func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Person, error) {
+	return p.cfg.Persons.PortIn(ctx, r, func(operator string) ([]byte, error) {
+		var answer handover
+		err := p.askHome(ctx, operator, question{portingPath, typePorting, typeHandover}, r, &answer,
+			reason.PortingNotSigned, reason.PortingOutdated, reason.UnknownPerson, reason.PersonSuspended,
+			reason.KeyCoolingOff, reason.BadPersonSignature, reason.BadPersonData, reason.RecordMismatch)
+		return answer.Record, err
+	})
+}
+
+// portOut answers the new operator's porting request.
+func (p *Provider) portOut(ctx context.Context, in envelope) (out envelope, err error) {
+	var r person.Porting
+	from, err := p.open(typePorting, in.JWT, &r)
+	if err != nil {
+		return out, err
+	}
+	if r.To != from.Name {
+		return out, reason.New(reason.PortingElsewhere, "")
+	}
+	record, err := p.cfg.Persons.PortOut(ctx, &r)
+	if err != nil {
+		return out, err
+	}
+	out.JWT, err = p.seal(typeHandover, from.Name, handover{record})
+	return out, err
+}

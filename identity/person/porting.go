@@ -1,0 +1,267 @@
+package person
+
+// This file implements number porting. The new operator presents the person's signed request to the old operator, which
+// releases the person on the ledger and hands over their record. The new operator checks the record against the ledger
+// and the signature against the record, and then takes over. The DID does not change.
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// PortingLifetime is how long a porting request stays valid.
+const PortingLifetime = 24 * time.Hour
+
+// portingWork is the work limit of the commands port_out and port_in, which write two keys at most.
+const portingWork = 10_000
+
+// A Porting is a person's signed request to move to another operator. Only the two operators see it.
+type Porting struct {
+	DID     string `json:"did"`
+	Version uint64 `json:"version"` // of the person's record, so that the request works only once
+	Phone   string `json:"phone"`
+	To      string `json:"to"`     // the short name of the new operator
+	Expiry  int64  `json:"expiry"` // Unix seconds
+	// NewCard replaces the card that signs. If it is nil, the person keeps that card.
+	NewCard *Possession `json:"new_card,omitempty"`
+
+	Key       login.Key       `json:"key"`
+	Signature login.Signature `json:"signature"`
+	// Endorsement is the key's signature over login.EndorsementMessage for NewCard. Apps that pin keys need it.
+	Endorsement login.Signature `json:"endorsement,omitzero"`
+}
+
+// message returns the bytes that the person signs.
+func (r *Porting) message() []byte {
+	newKey := []byte{}
+	if r.NewCard != nil {
+		newKey = append(newKey, r.NewCard.SPKI...)
+	}
+	return append([]byte("quorate/person/porting/1\n"), ledger.Encode([]any{r.DID, r.Version, r.Phone, r.To, r.Expiry, newKey})...)
+}
+
+// Sign sets Key, Signature and Endorsement with one of the person's current cards.
+func (r *Porting) Sign(card crypto.Signer) (err error) {
+	if r.Key, err = login.CardKey(card); err != nil {
+		return err
+	}
+	if r.Signature, err = login.Sign(card, r.message()); err != nil || r.NewCard == nil {
+		return err
+	}
+	r.Endorsement, err = login.Sign(card, login.EndorsementMessage(r.DID, r.Version, r.NewCard.Key()))
+	return err
+}
+
+// checkPorting checks a request against the person's current record, and returns the only key that they will have at
+// the new operator. The signature comes first, so that a forged request reveals nothing about the record.
+func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
+	by, err := p.match(r.Key)
+	switch {
+	case err != nil || by.Kind != login.Card || by.Verify(r.message(), r.Signature) != nil:
+		return Key{}, reason.New(reason.PortingNotSigned, "")
+	case r.Version != p.Version || r.Phone != p.Phone || s.now().Unix() >= r.Expiry:
+		return Key{}, reason.New(reason.PortingOutdated, "")
+	case p.Status != login.Active:
+		return Key{}, reason.New(reason.PersonSuspended, "")
+	case by.CoolingOff(s.now()):
+		return Key{}, reason.New(reason.KeyCoolingOff, "the card can sign a porting request from %s",
+			time.Unix(by.CoolingOffUntil, 0).UTC().Format(time.RFC3339))
+	case r.NewCard == nil:
+		return *by, nil
+	}
+	if err := r.NewCard.verify(p.Phone); err != nil {
+		return Key{}, err
+	}
+	key := Key{Key: r.NewCard.Key(), AddedAt: s.now()}
+	key.Endorsements, err = s.endorse(p, key.Key, login.Endorsement{By: r.Key, Version: r.Version, Signature: r.Endorsement})
+	return key, err
+}
+
+// PortOut releases a subscriber to the operator r.To, and returns their stored record for that operator's PortIn. The
+// caller must have authenticated r.To. The person stays a subscriber until the other operator takes over, and Run then
+// deletes their data. Repeating the call is safe.
+func (s *Service) PortOut(ctx context.Context, r *Porting) (record []byte, err error) {
+	p, err := s.Get(ctx, r.DID)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.checkPorting(p, r); err != nil {
+		return nil, err
+	}
+	_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO person_departures (did, version) VALUES ($1, $2)
+		ON CONFLICT (did) DO UPDATE SET version = excluded.version WHERE excluded.version > person_departures.version`,
+		p.DID, int64(p.Version))
+	if err != nil {
+		return nil, fmt.Errorf("storing the departure: %w", err)
+	}
+	call := personCall("port_out", idOf(p.DID))
+	call.Work, call.Arguments["version"], call.Arguments["to"], call.Arguments["expiry"] = portingWork, p.Version, r.To, r.Expiry
+	if err := registry.One(s.cfg.Ledger.Call(ctx, call)); err != nil {
+		return nil, portingError(err)
+	}
+	return p.encoded, nil
+}
+
+func portingError(err error) error {
+	if registry.Refused(err, refusedChanged) || registry.Refused(err, refusedNotReleased) {
+		return reason.New(reason.PortingOutdated, "")
+	}
+	return fmt.Errorf("publishing the porting: %w", err)
+}
+
+// PortIn makes another operator's subscriber one of this operator's, and returns them. It calls fetch to get the result
+// of PortOut from the operator with the given name. Repeating the call is safe.
+//
+// The person keeps their DID, number and claims. They have one key afterwards, and no pseudonyms or consents.
+func (s *Service) PortIn(ctx context.Context, r *Porting, fetch func(operator string) ([]byte, error)) (*Person, error) {
+	if r.To != s.cfg.Ledger.Operator() {
+		return nil, reason.New(reason.PortingElsewhere, "it is for %.64q, and this is %s", r.To, s.cfg.Ledger.Operator())
+	}
+	if err := s.cfg.Ledger.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.settleDepartures(ctx); err != nil { // The person may have left this operator a moment ago.
+		return nil, err
+	}
+	entry, err := s.Entry(r.DID)
+	if err != nil {
+		return nil, err
+	}
+	if entry.Operator != r.To {
+		if err := s.takeOver(ctx, r, entry, fetch); err != nil {
+			return nil, err
+		}
+	}
+	p, err := s.Get(ctx, r.DID)
+	if err != nil {
+		return nil, err
+	}
+	if p.Porting == nil || !bytes.Equal(p.Porting.message(), r.message()) {
+		return nil, reason.New(reason.PortingOutdated, "the person is a subscriber of %s already", r.To)
+	}
+	// If the person has used this operator's apps as a visitor, erasure must now cover their pairwise secret.
+	_, err = s.cfg.DB.ExecContext(ctx, `UPDATE oidc_subjects SET person = did WHERE did = $1`, r.DID)
+	return p, err
+}
+
+// takeOver fetches and checks a person's record, stores its successor, and publishes that.
+func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonEntry, fetch func(string) ([]byte, error)) error {
+	if holder, err := s.DID(ctx, r.Phone); err == nil && holder != r.DID {
+		return reason.New(reason.PhoneTaken, "")
+	}
+	encoded, err := fetch(entry.Operator)
+	if err != nil {
+		return err
+	}
+	p, err := unseal(r.DID, encoded, entry)
+	if err != nil {
+		return err
+	}
+	key, err := s.checkPorting(p, r)
+	if err != nil {
+		return err
+	}
+	next := Record{Version: p.Version + 1, Phone: p.Phone, Claims: p.Claims, Keys: []Key{key},
+		KeyChangedAt: s.now(), SIMChangedAt: s.now(), Porting: r}
+	commitment, err := s.stageArrival(ctx, r.DID, next)
+	if err != nil {
+		return fmt.Errorf("storing the record: %w", err)
+	}
+	call := personCall("port_in", idOf(r.DID))
+	call.Work, call.Arguments["version"], call.Arguments["commitment"] = portingWork, next.Version, commitment
+	refusals, err := s.cfg.Ledger.Call(ctx, call)
+	if err != nil { // The call may still succeed, so the record stays.
+		return portingError(err)
+	}
+	if refusals[0] != nil {
+		return errors.Join(portingError(refusals[0]), s.unstageArrival(ctx, r.DID, commitment))
+	}
+	return nil
+}
+
+// stageArrival stores the first record of a ported person, and returns its commitment.
+func (s *Service) stageArrival(ctx context.Context, did string, r Record) (commitment []byte, err error) {
+	err = s.transact(ctx, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `INSERT INTO persons (did, phone) VALUES ($1, $2) ON CONFLICT (did) DO NOTHING`, did, r.Phone)
+		if err != nil {
+			return err
+		}
+		if err := indexKey(ctx, tx, did, r.Keys[0].ID(), nil); err != nil {
+			return err
+		}
+		commitment, err = storeRecord(ctx, tx, did, r)
+		return err
+	})
+	return commitment, err
+}
+
+// unstageArrival deletes a record that the ledger has refused. The person stays if a concurrent request has stored
+// another record.
+func (s *Service) unstageArrival(ctx context.Context, did string, commitment []byte) error {
+	return s.transact(ctx, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `DELETE FROM person_records WHERE did = $1 AND commitment = $2`, did, commitment)
+		if err == nil {
+			_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1 AND did NOT IN (SELECT did FROM person_records WHERE did = $1)`, did)
+		}
+		return err
+	})
+}
+
+// A departure is a row of person_departures.
+type departure struct {
+	did     string
+	version int64
+}
+
+// settleDepartures deletes the data of the released subscribers whom another operator has taken over, and queues the
+// withdrawal of their consents and pseudonyms. It does nothing while the local copy of the ledger is too old.
+func (s *Service) settleDepartures(ctx context.Context) error {
+	list, err := collect(ctx, s.cfg.DB, func(d *departure) []any { return []any{&d.did, &d.version} },
+		`SELECT did, version FROM person_departures`)
+	if err != nil {
+		return err
+	}
+	for _, d := range list {
+		entry, err := s.Entry(d.did)
+		if err != nil || entry.Version <= uint64(d.version) {
+			continue
+		}
+		gone := entry.Operator != s.cfg.Ledger.Operator()
+		err = s.queue(ctx, func(tx *sql.Tx) ([]withdrawal, error) { return settle(ctx, tx, d, gone) })
+		if err == nil && gone {
+			err = store.Scrub(ctx, s.cfg.DB)
+		}
+		if err != nil {
+			return fmt.Errorf("deleting a ported subscriber: %w", err)
+		}
+	}
+	return nil
+}
+
+// settle ends a departure. If the person is not gone, a change of their record has cancelled the release.
+func settle(ctx context.Context, tx *sql.Tx, d departure, gone bool) ([]withdrawal, error) {
+	first, err := changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`, d.did, d.version))
+	if err != nil || !first || !gone {
+		return nil, err
+	}
+	// The person becomes a visitor. Their pairwise secret must survive, or this operator's apps would see another sub.
+	if _, err := tx.ExecContext(ctx, `UPDATE oidc_subjects SET person = NULL WHERE did = $1`, d.did); err != nil {
+		return nil, err
+	}
+	list, err := remove(ctx, tx, d.did)
+	if err != nil {
+		return nil, err
+	}
+	return list[1:], nil // The DID stays active.
+}

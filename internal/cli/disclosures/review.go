@@ -1,0 +1,208 @@
+package disclosures
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/identity/disclosure"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// A view is a request as the commands print it.
+type view struct {
+	*disclosure.Request
+	Status  string `json:"status"`
+	Subject string `json:"sub,omitempty"` // known only from a request file
+}
+
+// load returns the verified request that an argument names, which is an id or a request file.
+func load(ctx context.Context, c *client.Client, name string) (*view, error) {
+	opening := disclosure.Opening{ID: name}
+	isFile := !login.ValidID(name)
+	if isFile {
+		if err := input.ReadJSON(name, &opening); err != nil {
+			return nil, err
+		}
+	}
+	r, err := disclosure.Get(ctx, c, opening.ID)
+	if err != nil {
+		return nil, err
+	}
+	if isFile && !r.Opens(opening) {
+		return nil, reason.New(reason.DisclosureMismatch, "the sub or the salt in %s differs", name)
+	}
+	return &view{Request: r, Subject: opening.Subject}, nil
+}
+
+// printField prints a line, unless the value is empty.
+func printField(w io.Writer, label, value string) {
+	if value != "" {
+		cli.PrintLine(w, "%-15s %s", label, value)
+	}
+}
+
+func expiryOf(r *disclosure.Request) string { return time.Unix(r.Expiry, 0).UTC().Format(time.RFC3339) }
+
+func (v *view) print(w io.Writer) {
+	printField(w, "request", v.ID)
+	printField(w, "regulator", v.Regulator)
+	printField(w, "reference", v.Reference)
+	printField(w, "encrypted to", v.Recipient)
+	printField(w, "app", v.App)
+	printField(w, "sub", v.Subject)
+	printField(w, "app's operator", v.Operator)
+	printField(w, "home operator", cmp.Or(v.Home, "not known yet"))
+	printField(w, "approved by", strings.Join(v.Approvals, ", "))
+	printField(w, "expires", expiryOf(v.Request))
+	printField(w, "status", v.Status)
+}
+
+func newShow() *cobra.Command {
+	var remote cli.Remote
+	cmd := &cobra.Command{
+		Use:   "show ID|FILE [--json]",
+		Short: "Show a request before you approve it",
+		Long: `Show a request, and verify it against the log. With a request file, also verify and show the sub. The approvals are
+reported by the node and are not verified.`,
+		Example: "  quorate disclosure show case-17.request",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	remote.Flags(cmd)
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := remote.Client()
+		if err != nil {
+			return err
+		}
+		v, err := load(cmd.Context(), c, args[0])
+		if err != nil {
+			return err
+		}
+		reported, err := disclosure.List(cmd.Context(), c, v.ID)
+		if err != nil {
+			return err
+		}
+		if len(reported) == 1 {
+			v.Approvals = reported[0].Approvals
+		}
+		if v.Status = v.Request.Status(time.Now()); *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), v)
+		}
+		v.print(cmd.OutOrStdout())
+		return nil
+	}
+	return cmd
+}
+
+func newList() *cobra.Command {
+	var remote cli.Remote
+	cmd := &cobra.Command{
+		Use:     "list [--json]",
+		Short:   "List all requests and their next steps",
+		Long:    "List all requests in order of expiry. The list is reported by the node and is not verified.",
+		Example: "  quorate disclosure list",
+		Args:    cli.Args(cobra.NoArgs),
+	}
+	remote.Flags(cmd)
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := remote.Client()
+		if err != nil {
+			return err
+		}
+		requests, err := disclosure.List(cmd.Context(), c, "")
+		if err != nil {
+			return err
+		}
+		slices.SortStableFunc(requests, func(a, b *disclosure.Request) int { return cmp.Compare(a.Expiry, b.Expiry) })
+		views, table := []view{}, cli.NewTable("ID", "REGULATOR", "REFERENCE", "EXPIRES", "STATUS")
+		for _, r := range requests {
+			status := r.Status(time.Now())
+			views = append(views, view{Request: r, Status: status})
+			table.Add(r.ID, r.Regulator, r.Reference, expiryOf(r), status)
+		}
+		if *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), views)
+		}
+		return table.Print(cmd.OutOrStdout())
+	}
+	return cmd
+}
+
+func newApprove() *cobra.Command {
+	var f signing.Flags
+	cmd := &cobra.Command{
+		Use:   "approve ID|FILE --signer ADMIN... [--offer FILE] [--json]",
+		Short: "Approve a request, as an operator's admins",
+		Long: `Approve a request for the app's operator or for the home operator. As many admins must sign as the operator requires,
+and a service key cannot approve. Read the request with "quorate disclosure show" first.
+
+With --offer, the other admins sign on their own machines with "quorate sign". They see the approval as the role
+"disclose", with the request's id as its scope.`,
+		Example: `  quorate disclosure approve case-17.request --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key
+  quorate disclosure approve "$ID" --signer q/orgs/op-two/admin-1.key --offer approval.offer`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+	}
+	f.Add(cmd)
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		s, err := f.Open(cmd)
+		if err != nil {
+			return err
+		}
+		v, err := load(cmd.Context(), s.Client, args[0])
+		if err != nil {
+			return err
+		}
+		operator, index, err := approve(s, v.Request)
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), map[string]any{"id": v.ID, "operator": operator, "leaf": index})
+		}
+		cli.PrintLine(cmd.OutOrStdout(), "%s approved request %s in log entry %d.", operator, v.ID, index)
+		return nil
+	}
+	return cmd
+}
+
+// approve submits the approval of the signers' organisation, and returns that organisation's name and the log index.
+func approve(s *signing.Session, r *disclosure.Request) (operator string, index uint64, err error) {
+	if time.Now().Unix() >= r.Expiry {
+		return "", 0, reason.New(reason.DisclosureExpired, "")
+	}
+	key, err := s.FirstKey()
+	if err != nil {
+		return "", 0, err
+	}
+	id, operator, err := s.Client.KeyOwner(s.Ctx, key)
+	if err != nil {
+		return "", 0, err
+	}
+	bodies, err := disclosure.Approval(s.Ctx, s.Client, r, operator, id)
+	if err != nil {
+		return "", 0, err
+	}
+	verdicts, err := s.Transact(bodies, ledger.EachAlone, id)
+	if err != nil {
+		return "", 0, err
+	}
+	last := verdicts[len(verdicts)-1]
+	if !last.Code.OK() {
+		return "", 0, s.Refuse(last.Code, s.Explain(last.Code, id))
+	}
+	return operator, last.Leaf, nil
+}
