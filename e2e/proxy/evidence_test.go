@@ -52,7 +52,7 @@ func (w *world) found(path, _ string) bool {
 func (w *world) finding() string {
 	w.t.Helper()
 	out := w.must("evidence submit", w.contradicted())
-	return strings.Trim(strings.Fields(out)[2], ",")
+	return strings.Trim(strings.Fields(out)[3], ",")
 }
 
 // anyFinding is the leaf of one finding: a member's node reports only so many at once.
@@ -106,7 +106,7 @@ func TestProxyLiesAboutFindings(t *testing.T) {
 			}
 			return body
 		}, func() {
-			if code, out := w.run(w.proxy, "evidence submit", file); code == cli.ExitYes || strings.Contains(out, "finding   leaf") || strings.Contains(out, "refused") {
+			if code, out := w.run(w.proxy, "evidence submit", file); code == cli.ExitYes || strings.Contains(out, "report    log index") || strings.Contains(out, "refused") {
 				t.Errorf("%s: exit %d\n%s", name, code, out)
 			}
 		})

@@ -29,5 +29,5 @@ func (w *world) copies(_, out string) bool {
 	if err := json.Unmarshal(w.get("/v1/main/"), &h); err != nil {
 		w.t.Fatal(err)
 	}
-	return strings.Contains(out, "No alarm stands.") && strings.Contains(out, fmt.Sprintf("The log followed  %d leaves, root %s\n", h.Size, h.Root))
+	return strings.Contains(out, "No alarm is open.") && strings.Contains(out, fmt.Sprintf("Audited log       %d entries, root %s\n", h.Size, h.Root))
 }

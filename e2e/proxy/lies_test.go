@@ -524,7 +524,7 @@ func TestProxyBehind(t *testing.T) {
 		}
 		return raw
 	}, []int{cli.ExitYes}, "explain", "--node", w.node, cert)
-	if !strings.Contains(out, "\npublished    leaf ") {
+	if !strings.Contains(out, "\npublished    log index ") {
 		t.Errorf("no story:\n%s", out)
 	}
 }

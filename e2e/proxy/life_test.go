@@ -16,7 +16,7 @@ func lifeVerbs() []verb {
 		{"accept", "device accept", (*world).offered, (*world).accepting, append(step, "devices"), true, lives("held by op-one")},
 		{"claim", "device claim", (*world).delivered, func(w *world, c string) []string {
 			return append(w.operator(), "--device-key", keyBeside(c), c)
-		}, step, true, lives("held by op-one; in use since leaf")},
+		}, step, true, lives("held by op-one; activated at log index")},
 		{"return", "device return", (*world).delivered, func(w *world, c string) []string { return append(w.operator(), c) }, step, true,
 			lives("held by acme-cells, its owner")},
 		{"retire", "device retire", (*world).published, (*world).admins, step, true, lives("held by acme-cells, its owner; retired")},

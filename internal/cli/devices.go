@@ -13,7 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// DeviceName is what people call a device: its serial or instance id, as its newest certificate has it.
+// DeviceName returns the serial or instance id in a device's newest certificate.
 func DeviceName(l *client.Lived) string {
 	certs := l.History.Certificates
 	cert, err := certificateOf(certs[len(certs)-1].Publication.Entry)
@@ -29,64 +29,65 @@ func DeviceName(l *client.Lived) string {
 func certificateOf(entry []byte) (*profile.Certificate, error) {
 	e, err := ledger.ParseEntry(entry)
 	if err != nil || e.Op == nil {
-		return nil, errors.New("no publication")
+		return nil, errors.New("the log entry is not a publication")
 	}
 	_, args, err := ledger.ParseBody(e.Op.Body)
 	pub := ledger.PublicationOf(args)
 	if err != nil || pub == nil {
-		return nil, errors.New("no publication")
+		return nil, errors.New("the log entry is not a publication")
 	}
 	return profile.Read(pub.Certificate)
 }
 
-// GoesOn says, in text for a terminal, that the device of a revoked key has another one by now, "" when it has none:
-// whoever stole the key may have led on from it before its revocation was ordered. It is asked in a tree that holds the
-// leaf at.
+// GoesOn reports whether the device of a revoked key now has another key, as a phrase that follows "the device". It
+// returns "" if the device has none. A thief may have rekeyed the device before the revocation was ordered. The answer
+// must come from a log that includes index at.
 func GoesOn(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
 	life, err := LifeOf(ctx, c, key, at)
 	if err != nil {
-		return Printable(fmt.Sprintf("may go on with another key, which nobody could say: %v", err))
+		return Printable(fmt.Sprintf("may have another key; its history is unavailable: %v", err))
 	}
 	if next := life.Keys[len(life.Keys)-1]; next != hex.EncodeToString(key[:]) {
-		return fmt.Sprintf("goes on with key %s, which this does not revoke", next)
+		return fmt.Sprintf("now has key %s, which this does not revoke", next)
 	}
 	return ""
 }
 
-// LifeOf is the life, proved, of the device that a key is or was of, in a tree that holds the leaf at.
+// LifeOf returns the verified history of the device that has or had a key. The answer must come from a log that
+// includes index at.
 func LifeOf(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) (*client.Lived, error) {
 	life, err := c.HistoryOf(ctx, key, at)
 	if errors.Is(err, ledger.ErrNotFound) {
-		return nil, reason.New(reason.UnknownCertificate, "nothing is published over key %x", key)
+		return nil, reason.New(reason.UnknownCertificate, "the node reports no published certificate for key %x", key)
 	}
 	return life, err
 }
 
-// OrgID reads an organisation's id.
+// OrgID parses an organisation's id from hexadecimal.
 func OrgID(s string) (id ledger.OrgID, err error) {
 	raw, err := hex.DecodeString(s)
 	if err != nil || len(raw) != len(id) {
-		return id, fmt.Errorf("%q is no organisation id", s)
+		return id, fmt.Errorf("%q is not an organisation id", s)
 	}
 	return ledger.OrgID(raw), nil
 }
 
-// useInForce is the standing of the claim by which the holder uses a device, nil when nobody does.
-func useInForce(l *client.Lived) *verify.Standing {
+// currentActivation returns the status of the device's activation, or nil if it has none that is not revoked.
+func currentActivation(l *client.Lived) *verify.Standing {
 	if n := len(l.Claims); n > 0 && l.Claims[n-1].Status != ledger.Revoked {
 		return l.Claims[n-1]
 	}
 	return nil
 }
 
-// Whereabouts says in a line who holds a device and who uses it.
+// Whereabouts describes in one line which organisation holds a device, and whether the device is activated or retired.
 func Whereabouts(l *client.Lived) string {
 	out := "held by " + l.Names[l.Holder]
 	if l.Holder == l.Owner {
 		out += ", its owner"
 	}
-	if claim := useInForce(l); claim != nil {
-		out += fmt.Sprintf("; in use since leaf %d: %s", claim.Leaf, claim.Status)
+	if claim := currentActivation(l); claim != nil {
+		out += fmt.Sprintf("; activated at log index %d: %s", claim.Leaf, claim.Status)
 	}
 	if l.Retired {
 		out += "; retired"

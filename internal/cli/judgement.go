@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -17,10 +18,10 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Judgement is what is said of one certificate, as a line of JSON or as the text that is made of it (docs/guides/gateway/status.md).
-// Published and Standing are proved.
+// A Judgement is the result for one certificate. Commands print it as a line of JSON or as text (see
+// docs/guides/gateway/status.md). Published and Standing are verified; Told is not.
 type Judgement struct {
-	Name        string            `json:"name"`        // its file, or its place in a stream
+	Name        string            `json:"name"`        // the file, the device name, or the position in a stream
 	Certificate string            `json:"certificate"` // SHA-256 of the DER, hex
 	Channel     string            `json:"channel"`
 	Verdict     api.Verdict       `json:"verdict"`
@@ -28,26 +29,28 @@ type Judgement struct {
 	Published   *shownPublication `json:"published,omitempty"`
 	Standing    *shownStanding    `json:"standing,omitempty"`
 	Told        *shownAbsence     `json:"told,omitempty"`
-	Receipt     string            `json:"receipt,omitempty"` // file that submit wrote, or that snapshot check misses
-	DryRun      bool              `json:"dry_run,omitempty"` // of submit: the verdict is a node's forecast
+	Receipt     string            `json:"receipt,omitempty"` // the file that submit wrote, or that snapshot check needs
+	DryRun      bool              `json:"dry_run,omitempty"` // the result is a node's unverified forecast
 }
 
-// shownPublication is what a receipt proves.
+// shownPublication holds the facts that a receipt proves.
 type shownPublication struct {
 	Leaf     uint64    `json:"leaf"`
-	Size     uint64    `json:"size"`          // of the tree that the proof is in
-	Log      uint64    `json:"log,omitempty"` // of the checkpoint that the proof is under
+	Size     uint64    `json:"size"`          // the size of the tree that the proof refers to
+	Log      uint64    `json:"log,omitempty"` // the log number of the proof's checkpoint
 	Time     time.Time `json:"time"`          // block time
 	Owner    string    `json:"owner,omitempty"`
-	Voucher  string    `json:"voucher,omitempty"`  // key id of the line key, or of the CA's key
-	Evidence string    `json:"evidence,omitempty"` // which of them: line-key, chain
+	Voucher  string    `json:"voucher,omitempty"`  // the id of the endorsing line key or CA key
+	Evidence string    `json:"evidence,omitempty"` // "line-key", or "chain" for a CA
+
+	OwnerName string `json:"-"` // replaces Owner in text; empty if the command works offline
 }
 
-// shownStanding is what a status proof, or a snapshot, proves.
+// shownStanding holds the facts that a status proof or snapshot proves.
 type shownStanding struct {
 	Status  string       `json:"status"` // good, suspended, revoked
 	AsOf    time.Time    `json:"as_of"`
-	Changed *shownChange `json:"changed,omitempty"` // absent: never, or by a snapshot, which does not say
+	Changed *shownChange `json:"changed,omitempty"` // nil if the status never changed or comes from a snapshot
 	CutOff  *shownCutOff `json:"cut_off,omitempty"`
 }
 
@@ -56,33 +59,34 @@ type shownChange struct {
 	Time   time.Time `json:"time"` // block time
 	By     string    `json:"by"`
 	Reason string    `json:"reason"` // RFC 5280 section 5.3.1
-	Leaf   uint64    `json:"leaf"`   // that proves it
+	Leaf   uint64    `json:"leaf"`   // the log index of the change
 }
 
-// shownCutOff is the cut-off that revoked a certificate, with others.
+// shownCutOff is the bulk revocation that covers a certificate.
 type shownCutOff struct {
 	Scope  string `json:"scope"`
 	Target string `json:"target"`
-	From   uint64 `json:"from"` // first leaf that it covers
+	From   uint64 `json:"from"` // the first log index that it covers
 }
 
-// shownAbsence is the word of members that a certificate is not published, which nobody can prove.
+// shownAbsence lists the members that report a certificate as not published. Absence cannot be proved.
 type shownAbsence struct {
-	Absent []string `json:"absent"` // names of the members that say so
-	Needed int      `json:"needed"` // how many it takes
+	Absent []string `json:"absent"` // the members' names
+	Needed int      `json:"needed"` // how many members must agree
 }
 
-// JudgementOf begins the judgement of a certificate, on the channel that is trusted.
+// JudgementOf returns an empty result for a certificate on the trusted channel.
 func JudgementOf(it client.Item, on *verify.Trust) *Judgement {
 	sum := sha256.Sum256(it.DER)
 	return &Judgement{Name: it.Name, Certificate: hex.EncodeToString(sum[:]), Channel: ChannelOf(on.Policy().Origin)}
 }
 
+// Rule sets the reason code and the detail of the result.
 func (j *Judgement) Rule(c reason.Code, detail string) {
 	j.Verdict, j.Detail = api.Verdict{Code: c, Reason: c.String()}, detail
 }
 
-// Unknown takes what members say where a certificate was not found.
+// Unknown sets the result for a certificate that was not found, from what the members report.
 func (j *Judgement) Unknown(p client.Place) {
 	j.Told = &shownAbsence{Absent: append([]string{}, p.Absent...), Needed: p.Needed}
 	code := reason.NoEvidence
@@ -92,7 +96,7 @@ func (j *Judgement) Unknown(p client.Place) {
 	j.Rule(code, Absent(p))
 }
 
-// TextOut is where a command prints text: nowhere when it prints JSON.
+// TextOut returns the writer for a command's text output, which discards it if the command prints JSON.
 func TextOut(out io.Writer, asJSON bool) io.Writer {
 	if asJSON {
 		return io.Discard
@@ -100,10 +104,11 @@ func TextOut(out io.Writer, asJSON bool) io.Writer {
 	return out
 }
 
-// Print writes it as a line of JSON, at once, so that a crash leaves whole lines.
+// Print writes the result as a line of JSON. It uses a single write, so that a crash leaves only whole lines.
 func (j *Judgement) Print(w io.Writer) error { return json.NewEncoder(w).Encode(j) }
 
-// Conclude prints the verdict, as JSON with all that led to it, and turns it into an exit code.
+// Conclude prints the verdict line, or the whole result as JSON, and returns the exit code as an error. no is the
+// reason why the certificate is not good, or nil.
 func (j *Judgement) Conclude(out io.Writer, asJSON bool, no error, publishedOnly bool) error {
 	if !asJSON {
 		return Conclude(out, no, publishedOnly)
@@ -123,11 +128,12 @@ func (j *Judgement) Conclude(out io.Writer, asJSON bool, no error, publishedOnly
 	return Conclude(io.Discard, no, publishedOnly)
 }
 
-// Line is it in a line of a list. word is how it begins: one that is a reason has its code at the end.
+// Line formats the result as one line of a list that starts with word. If word is the reason's slug, the line includes
+// the reason code.
 func (j *Judgement) Line(word string) string {
 	fields := []string{word}
 	if j.Published != nil {
-		fields = append(fields, fmt.Sprintf("leaf %d", j.Published.Leaf))
+		fields = append(fields, fmt.Sprintf("log index %d", j.Published.Leaf))
 	}
 	fields = append(fields, j.Name)
 	detail := j.Detail
@@ -142,6 +148,7 @@ func (j *Judgement) Line(word string) string {
 	return Printable(strings.Join(fields, "  "))
 }
 
+// ShowPublished converts a verified receipt for printing.
 func ShowPublished(p *verify.Published) *shownPublication {
 	e := p.Effects
 	out := &shownPublication{Leaf: p.Leaf, Size: p.Size, Log: p.Log, Time: e.Time.Time()}
@@ -154,26 +161,27 @@ func ShowPublished(p *verify.Published) *shownPublication {
 	return out
 }
 
+// Tell prints the publication, one fact per line.
 func (p *shownPublication) Tell(w io.Writer) {
-	fmt.Fprintf(w, "leaf       %d of %d\n", p.Leaf, p.Size)
+	fmt.Fprintf(w, "log index  %d of %d\n", p.Leaf, p.Size)
 	if p.Log > 0 {
 		fmt.Fprintf(w, "log        %d\n", p.Log)
 	}
 	fmt.Fprintf(w, "published  %s\n", p.Time.Format(time.RFC3339))
 	if p.Owner != "" {
-		fmt.Fprintf(w, "owner      %s\n", p.Owner)
+		fmt.Fprintf(w, "owner      %s\n", cmp.Or(p.OwnerName, p.Owner))
 	}
 	if p.Voucher != "" {
-		voucher := "line key"
+		endorser := "line key"
 		if p.Evidence == ledger.EvidenceName(ledger.EvidenceChain) {
-			voucher = "CA key"
+			endorser = "CA key"
 		}
-		fmt.Fprintf(w, "voucher    %s %s\n", voucher, p.Voucher)
+		fmt.Fprintf(w, "endorser   %s %s\n", endorser, p.Voucher)
 	}
 }
 
-// ShowStanding leaves out the cause where it is not proved to be this publication's. p is nil where the change is the
-// command's own.
+// ShowStanding converts a verified status for printing. It omits a cause that is not proved to apply to the publication
+// p. p is nil if the command made the change itself.
 func ShowStanding(p *verify.Published, s *verify.Standing) *shownStanding {
 	out := &shownStanding{Status: s.Status.String(), AsOf: s.AsOf}
 	if p != nil && s.Vouched(&p.Effects) != nil {
@@ -188,26 +196,31 @@ func ShowStanding(p *verify.Published, s *verify.Standing) *shownStanding {
 	return out
 }
 
+// Tell prints the status and its cause, one fact per line.
 func (s *shownStanding) Tell(w io.Writer) {
-	fmt.Fprintf(w, "status     %s as of %s\n", s.Status, s.AsOf.Format(time.RFC3339))
+	fmt.Fprintf(w, "status     %s as of %s\n", Status(w, s.Status), s.AsOf.Format(time.RFC3339))
 	if c := s.Changed; c != nil {
-		fmt.Fprintf(w, "changed    %s by %s, reason %s, proved by leaf %d\n", c.Time.Format(time.RFC3339), c.By, c.Reason, c.Leaf)
+		fmt.Fprintf(w, "changed    %s by %s, reason %s, at log index %d\n", c.Time.Format(time.RFC3339), c.By, c.Reason, c.Leaf)
 	}
 	if c := s.CutOff; c != nil {
-		fmt.Fprintf(w, "cut off    %s %s, from leaf %d on\n", c.Scope, c.Target, c.From)
+		fmt.Fprintf(w, "cause      bulk revocation of %s %s, from log index %d\n", c.Scope, c.Target, c.From)
 	}
 }
 
-// Absent says who says that a certificate is not published, and whether they are enough.
+// Absent says which members report that a certificate is not published, and what to do if they are too few.
 func Absent(p client.Place) string {
-	who := strings.Join(p.Absent, ", ")
+	who := strings.Join(p.Absent, ", ") + " report"
+	switch len(p.Absent) {
+	case 0:
+		who = "no member reports"
+	case 1:
+		who += "s"
+	}
+	text := who + " that this certificate is not published"
 	if p.Unknown() {
-		return fmt.Sprintf("%s say that no such certificate is published (told, not proved)", who)
+		return text + " (unverified)"
 	}
-	if who == "" {
-		who = "nobody"
-	}
-	text := fmt.Sprintf("%s of the %d members that it takes say that no such certificate is published; ask more nodes", who, p.Needed)
+	text += fmt.Sprintf(". %s must confirm this; add another --node", Count(p.Needed, "member"))
 	if p.Doubt != nil {
 		text += " (" + p.Doubt.Error() + ")"
 	}

@@ -25,6 +25,9 @@ type Explainer struct {
 
 	once     sync.Once
 	ca, line *client.Vouching // nil if the publisher has none, or no node answered
+
+	usageOnce           sync.Once
+	lineUsage, orgUsage *ledger.Usage // nil if no node answered
 }
 
 // NewExplainer returns an Explainer. It reads the registrations of the publisher's CA and line key once, when it first
@@ -52,14 +55,7 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 		}
 		return ""
 	}
-	x.once.Do(func() { // without the registrations there are fewer details, so errors are dropped
-		if p.CA != nil {
-			x.ca, _ = p.Client.VouchingCA(ctx, *p.CA)
-		}
-		if p.Signer != nil {
-			x.line, _ = p.Client.Vouching(ctx, p.Signer.KeyID())
-		}
-	})
+	x.load(ctx)
 	for _, v := range []*client.Vouching{x.ca, x.line} {
 		if v == nil {
 			continue
@@ -77,22 +73,41 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 	return x.conflict(cert, code)
 }
 
+// load reads the registrations once. It drops errors, because without the registrations there are only fewer details.
+func (x *Explainer) load(ctx context.Context) {
+	x.once.Do(func() {
+		p := x.publisher
+		if p.CA != nil {
+			x.ca, _ = p.Client.VouchingCA(ctx, *p.CA)
+		}
+		if p.Signer != nil {
+			x.line, _ = p.Client.Vouching(ctx, p.Signer.KeyID())
+		}
+	})
+}
+
 // scope lists the namespaces of a CA or line key, if a name was refused for being outside them.
 func scope(v *client.Vouching, code reason.Code) string {
 	if code != reason.NameNotOwned && code != reason.SerialNotOwned && code != reason.HardwareTypeNotOwned {
 		return ""
 	}
-	who, names := "the line key", []string{}
+	who, names := "the line key", namespaces(v)
 	if v.CA {
 		who = "the CA"
 	}
+	if names == "" {
+		return "; " + who + " has no namespace"
+	}
+	return "; " + who + " is limited to " + names
+}
+
+// namespaces lists the namespaces of a CA or line key as type:value.
+func namespaces(v *client.Vouching) string {
+	var names []string
 	for _, id := range v.Line.Namespaces {
 		names = append(names, ledger.NamespaceTypeName(v.Namespaces[id].Type)+":"+v.Namespaces[id].Value)
 	}
-	if len(names) == 0 {
-		return "; " + who + " has no namespace"
-	}
-	return "; " + who + " is limited to " + strings.Join(names, ", ")
+	return strings.Join(names, ", ")
 }
 
 // conflict returns the detail of a refusal that depends on what else is on the ledger.

@@ -25,10 +25,10 @@ import (
 func newAudit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "audit",
-		Short: "Follow the log as an auditor: an own copy, every entry judged again, all nodes compared, alarms, a report",
-		Long: `An auditor trusts no member. It keeps a copy of the log of its own, judges every entry again by the rules in
-force then, compares what all nodes show, and asks responders about certificates whose status it knows.
-docs/guides/auditor/README.md says what it finds, what it cannot, and what to do.`,
+		Short: "Audit the log independently, and report on it",
+		Long: `An auditor trusts no member. It keeps its own copy of the log, and validates every entry again by the rules that applied
+at the time. It compares what the nodes show, and checks the answers of their OCSP responders. See
+docs/guides/auditor/README.md for what an audit finds and how to respond.`,
 		Example: "  quorate audit follow --dir copy --policy q/policy --node http://127.0.0.1:8440 --once",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -37,53 +37,61 @@ docs/guides/auditor/README.md says what it finds, what it cannot, and what to do
 	return cmd
 }
 
-// auditing is one run of `quorate audit follow`.
-type auditing struct {
+// auditRun is one run of "quorate audit follow".
+type auditRun struct {
 	cli.Remote
 	cfg      audit.Config
 	interval time.Duration
 	once     bool
 	report   string
+	json     bool
 }
 
 func newAuditFollow() *cobra.Command {
-	a := &auditing{}
+	a := &auditRun{}
 	cmd := &cobra.Command{
-		Use:   "follow --dir COPY --policy FILE --node URL... [--interval 30s | --once] [--report FILE]",
-		Short: "Keep a copy, and check everything that the members do",
-		Long: `Keep a copy of the log in a directory and check, round after round: the newest checkpoint of every node named
-(name them all), each by the policy and the member sets that follow it, each consistent with the others and
-with the copy; every new entry, judged again by the rules in force at its height; certificates drawn at
-random, and those whose status changed last, asked of every responder.
+		Use:   "follow --dir COPY --policy FILE --node URL... [--interval 30s | --once [--json]] [--report FILE]",
+		Short: "Keep a copy of the log, and check everything that the members do",
+		Long: `Keep a copy of the log in a directory, and check it in rounds. Pass the URL of every member's node. In each round the
+auditor:
 
-The first run begins at the founding; the next go on where the copy is, whatever happened in between. An alarm
-is told once, on standard error and as a line of COPY/alarms.jsonl, with evidence in COPY/evidence. Conditions
-such as a silent node end by themselves; what members did stands until quorate audit clear. With --once there
-is one round, then the report: exit 0 when no alarm stands, else 1.`,
+  - verifies each node's newest checkpoint, and checks that it is consistent with the others and with the copy;
+  - validates every new entry by the rules that applied at its height;
+  - asks every OCSP responder about random certificates, and about those whose status changed most recently.
+
+The first run starts at the beginning of the log, and later runs continue from the copy. Each alarm is reported once, on
+standard error and in COPY/alarms.jsonl. Its evidence goes to COPY/evidence. An alarm about a condition, such as an
+unreachable node, ends with the condition. An alarm about misbehaviour stays open until you run quorate audit clear.
+
+With --once the command runs one round and prints the report. The exit code is 0 if no alarm is open, and 1 otherwise.`,
 		Example: `  quorate audit follow --dir copy --policy q/policy --node http://127.0.0.1:8440 --node http://127.0.0.1:8450 --report report.txt
   quorate audit follow --dir copy --policy q/policy --node http://127.0.0.1:8440 --once`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if a.once && cmd.Flags().Changed("interval") {
-				return input.Usage(errors.New("--once and --interval exclude each other"))
+				return input.Usage(errors.New("--once cannot be combined with --interval"))
+			}
+			if a.json && !a.once {
+				return input.Usage(errors.New("--json needs --once; for a continuous audit, use --report FILE.json"))
 			}
 			return a.follow(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&a.cfg.Dir, "dir", "", "directory of the copy; made when it is not there")
-	f.StringSliceVar(&a.Nodes, "node", nil, "URL of a node, repeated for every member's; none is trusted")
-	f.StringVar(&a.Policy, "policy", "", "policy file (C2SP tlog-policy): the one thing trusted")
-	f.DurationVar(&a.interval, "interval", 30*time.Second, "from the end of a round to the next")
-	f.BoolVar(&a.once, "once", false, "make one round, print the report and end")
-	f.StringVar(&a.report, "report", "", "file that the report is written to after each round; JSON when its name ends in .json")
-	f.IntVar(&a.cfg.Samples, "samples", 16, "certificates that every responder is asked about in a round; 0: responders are not asked")
-	f.DurationVar(&a.cfg.MaxAge, "max-age", 10*time.Minute, "how old cosignatures and OCSP answers may be")
-	f.DurationVar(&a.cfg.MaxLag, "max-lag", time.Minute, "how long after a block a node may show none that has it")
+	f.StringVar(&a.cfg.Dir, "dir", "", "directory for the copy of the log; created if it does not exist")
+	f.StringSliceVar(&a.Nodes, "node", nil, "URL of a node, which is not trusted; repeat it for every member")
+	f.StringVar(&a.Policy, "policy", "", "trust policy file (C2SP tlog-policy)")
+	f.DurationVar(&a.interval, "interval", 30*time.Second, "pause between rounds")
+	f.BoolVar(&a.once, "once", false, "run one round, print the report and exit")
+	f.BoolVar(&a.json, "json", false, "with --once: print the report as JSON")
+	f.StringVar(&a.report, "report", "", "write the report to this file after each round, as JSON if the name ends in .json")
+	f.IntVar(&a.cfg.Samples, "samples", 16, "number of certificates to check with each OCSP responder per round; 0 turns this off")
+	f.DurationVar(&a.cfg.MaxAge, "max-age", 10*time.Minute, "maximum age of cosignatures and OCSP responses")
+	f.DurationVar(&a.cfg.MaxLag, "max-lag", time.Minute, "how long a node may take to serve a new block")
 	return cmd
 }
 
-func (a *auditing) follow(ctx context.Context, out, warn io.Writer) error {
+func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 	first := ""
 	if len(a.Nodes) > 0 {
 		first = a.Nodes[0]
@@ -91,8 +99,11 @@ func (a *auditing) follow(ctx context.Context, out, warn io.Writer) error {
 	if err := cli.Needs(map[string]string{"dir": a.cfg.Dir, "node": first, "policy": a.Policy}); err != nil {
 		return err
 	}
-	if a.cfg.Samples < 0 || a.cfg.Samples > maxSamples || a.cfg.MaxAge <= 0 || a.cfg.MaxLag <= 0 || a.interval <= 0 {
-		return input.Usage(fmt.Errorf("0 to %d samples; durations are more than nothing", maxSamples))
+	if a.cfg.Samples < 0 || a.cfg.Samples > maxSamples {
+		return input.Usage(fmt.Errorf("--samples is %d; it must be between 0 and %d", a.cfg.Samples, maxSamples))
+	}
+	if a.cfg.MaxAge <= 0 || a.cfg.MaxLag <= 0 || a.interval <= 0 {
+		return input.Usage(errors.New("--max-age, --max-lag and --interval must be greater than zero"))
 	}
 	p, err := input.ReadPolicy(a.Policy)
 	if err != nil {
@@ -111,20 +122,21 @@ func (a *auditing) follow(ctx context.Context, out, warn io.Writer) error {
 		err = auditor.Round(ctx)
 	} else {
 		err = auditor.Run(ctx, a.interval, func() error {
-			a.renew(auditor)
-			return a.written(auditor)
+			a.reloadPolicy(auditor)
+			return a.writeReport(auditor)
 		})
 	}
 	if err == nil && a.once {
-		err = a.told(auditor, out)
+		err = a.finishRound(auditor, out)
 	}
 	return errors.Join(err, auditor.Close())
 }
 
-// maxSamples bounds what one round asks of a responder.
+// maxSamples limits the number of requests to one OCSP responder in a round.
 const maxSamples = 1000
 
-// usageUnlessCoded makes what the user named the user's to put right.
+// usageUnlessCoded turns an error without a reason code into a usage error. Such errors concern the user's files or
+// flags.
 func usageUnlessCoded(err error) error {
 	if _, ok := reason.CodeOf(err); ok {
 		return err
@@ -132,9 +144,9 @@ func usageUnlessCoded(err error) error {
 	return input.Usage(err)
 }
 
-// renew takes the policy file as it is now, which may have been brought up to date. One that is good for nothing may be
-// on its way: then the old one stays, and says when it ends.
-func (a *auditing) renew(auditor *audit.Auditor) {
+// reloadPolicy reads the trust policy again, because it may have been updated. If the file is invalid, for example
+// while it is being written, the auditor keeps the old policy and raises an alarm when that expires.
+func (a *auditRun) reloadPolicy(auditor *audit.Auditor) {
 	p, err := input.ReadPolicy(a.Policy)
 	if err != nil || bytes.Equal(p.Format(), a.cfg.Policy.Format()) {
 		return
@@ -144,8 +156,8 @@ func (a *auditing) renew(auditor *audit.Auditor) {
 	}
 }
 
-// written writes the report file, if one is wanted.
-func (a *auditing) written(auditor *audit.Auditor) error {
+// writeReport writes the report to the --report file, if there is one.
+func (a *auditRun) writeReport(auditor *audit.Auditor) error {
 	if a.report == "" {
 		return nil
 	}
@@ -163,17 +175,20 @@ func (a *auditing) written(auditor *audit.Auditor) error {
 	return input.WriteNamed(a.report, text)
 }
 
-// told prints the report of one round; the exit code says whether alarms stand.
-func (a *auditing) told(auditor *audit.Auditor, out io.Writer) error {
-	if err := a.written(auditor); err != nil {
+// finishRound writes and prints the report after a single round. It returns cli.ExitNo if an alarm is open.
+func (a *auditRun) finishRound(auditor *audit.Auditor, out io.Writer) error {
+	if err := a.writeReport(auditor); err != nil {
 		return err
 	}
 	r, err := auditor.Report()
+	var text []byte
 	if err == nil {
-		printReport(out, r)
-	} else if !errors.Is(err, audit.ErrEmpty) {
+		text, err = reportBytes(r, a.json)
+	}
+	if err != nil && !errors.Is(err, audit.ErrEmpty) {
 		return err
 	}
+	_, _ = out.Write(text) // The exit code reports the alarms even if the reader has closed the pipe.
 	if len(auditor.Standing()) > 0 {
 		return cli.Exit(cli.ExitNo)
 	}
@@ -193,11 +208,13 @@ func newAuditReport() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "report --dir COPY [--from DATE] [--to DATE] [--json]",
-		Short: "Say what was checked, who did what, and what was found",
-		Long: `Report on a copy that quorate audit follow keeps, and that is not followed at this moment: what was checked
-and how much of it, who published and revoked how much, what members decided, what was found, with which
-evidence, and what could not be checked, and why. --from and --to (that day not included) are days in UTC;
-what was checked is since the copy was begun. The exit code says nothing about what was found.`,
+		Short: "Report what an audit checked and found",
+		Long: `Print a report from the copy that quorate audit follow keeps. Stop that command first. The report shows what was checked,
+how many certificates each organisation published and revoked, what the members decided, the alarms with their evidence,
+and what could not be checked.
+
+--from and --to are dates in UTC, and the --to date is excluded. The counts of checks always cover the whole audit. Alarms
+do not affect the exit code.`,
 		Example: "  quorate audit report --dir copy --from 2026-01-01 --to 2027-01-01",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -226,9 +243,9 @@ what was checked is since the copy was begun. The exit code says nothing about w
 	}
 	f := cmd.Flags()
 	f.StringVar(&dir, "dir", "", "directory of the copy")
-	f.StringVar(&from, "from", "", "first day, YYYY-MM-DD; default: the first")
-	f.StringVar(&to, "to", "", "the day after the last, YYYY-MM-DD; default: everything")
-	f.BoolVar(&asJSON, "json", false, "print JSON")
+	f.StringVar(&from, "from", "", "first day, as YYYY-MM-DD (default: the start of the log)")
+	f.StringVar(&to, "to", "", "day after the last day, as YYYY-MM-DD (default: no limit)")
+	f.BoolVar(&asJSON, "json", false, "print the report as JSON")
 	return cmd
 }
 
@@ -238,7 +255,7 @@ func day(flag, text string) (time.Time, error) {
 	}
 	t, err := time.Parse(time.DateOnly, text)
 	if err != nil {
-		return t, input.Usage(fmt.Errorf("--%s %q is not a day such as 2026-11-28", flag, text))
+		return t, input.Usage(fmt.Errorf("--%s %q is not a date such as 2026-11-28", flag, text))
 	}
 	return t, nil
 }
@@ -247,10 +264,9 @@ func newAuditClear() *cobra.Command {
 	var dir, why string
 	cmd := &cobra.Command{
 		Use:   "clear --dir COPY --why TEXT NUMBER",
-		Short: "Say that an alarm was looked into, and is settled",
-		Long: `Clear an alarm by its number. What members did, such as two histories or an entry that the rules refuse,
-stands as an alarm until a person has looked into it. The alarm, its evidence and the reason given stay in the
-report.`,
+		Short: "Clear an alarm that you have investigated",
+		Long: `Clear an alarm by its number. An alarm about misbehaviour, such as conflicting histories or an invalid entry, stays open
+until a person has investigated it. The report keeps the alarm, its evidence and your explanation.`,
 		Example: `  quorate audit clear --dir copy --why "member ca-b was restored from a backup, see its letter of 3 May" 4`,
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, words []string) error {
@@ -268,6 +284,6 @@ report.`,
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the copy")
-	cmd.Flags().StringVar(&why, "why", "", "what settled it, for whoever reads the report")
+	cmd.Flags().StringVar(&why, "why", "", "why the alarm is settled, for readers of the report")
 	return cmd
 }

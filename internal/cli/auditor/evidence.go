@@ -1,14 +1,16 @@
 package auditor
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/govern"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
@@ -18,11 +20,10 @@ import (
 func newEvidence() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "evidence",
-		Short: "Contradicting signatures of members: bring them, list them, look",
-		Long: `Two statements by one key of a member that no honest member makes both of are evidence that proves itself,
-whoever brings it: two block headers for one height and view, two cosigned checkpoints that no one log has,
-two votes in one place. On the log it is a finding, and a proposal to suspend the member, on which the others
-vote. docs/guides/member/governance.md says what can be proved and what a suspension does.`,
+		Short: "Report and inspect misbehaviour by members",
+		Long: `Evidence of misbehaviour is a pair of conflicting statements that one member signed: two block headers for the same height
+and view, two inconsistent checkpoints, or two votes in the same round. Anyone can verify and submit it. The log records
+it as a misbehaviour report, with a proposal to suspend the member. See docs/guides/member/governance.md.`,
 		Example: "  quorate evidence list --node http://127.0.0.1:8440 --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -32,13 +33,15 @@ vote. docs/guides/member/governance.md says what can be proved and what a suspen
 }
 
 func newEvidenceSubmit() *cobra.Command {
+	var asJSON *bool
 	var r cli.Remote
 	cmd := &cobra.Command{
-		Use:   "submit --node URL --policy FILE FILE",
-		Short: "Have evidence recorded; no key is needed",
-		Long: `Check a file of evidence, give it to a node, and prove the finding that it becomes. Anybody may: the node's
-own member signs the transaction. A node reports the evidence in its own directory by itself; what another has
-kept may be brought to any. What is known already is refused, and the earlier finding named, proved.`,
+		Use:   "submit --node URL --policy FILE [--json] FILE",
+		Short: "Submit evidence of misbehaviour",
+		Long: `Check an evidence file, submit it, and verify the misbehaviour report that the log records. You need no key, because the
+node's member signs the transaction. Each node submits the evidence in its own directory automatically.
+
+If the evidence is already on the log, the command prints the earlier report and exits with 1.`,
 		Example: "  quorate evidence submit --node http://127.0.0.1:8440 --policy q/policy q/nodes/ca-a/evidence/two-headers-4-2f0c9d1e77aa3b04",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
@@ -52,18 +55,17 @@ kept may be brought to any. What is known already is refused, and the earlier fi
 			}
 			f, err := c.Accuse(cmd.Context(), data)
 			if code, _ := reason.CodeOf(err); code == reason.EvidenceKnown && f != nil {
-				_ = cli.Refused(cmd, code)
-				showFinding(cmd.OutOrStdout(), f)
-				return cli.Exit(cli.ExitNo)
-			}
-			if err != nil {
+				if err = cli.Exit(cli.ExitNo); !*asJSON {
+					err = cli.Refused(cmd, code)
+				}
+			} else if err != nil {
 				return err
 			}
-			showFinding(cmd.OutOrStdout(), f)
-			return nil
+			return cmp.Or(printFinding(cmd.OutOrStdout(), f, *asJSON), err)
 		},
 	}
 	r.Flags(cmd)
+	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
 
@@ -71,9 +73,10 @@ func newEvidenceList() *cobra.Command {
 	var r cli.Remote
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:     "list --node URL --policy FILE [--json]",
-		Short:   "List the findings on the log",
-		Long:    "List the findings on the log, in order of their leaves, each proved as by evidence show. That there is no other is told by a node.",
+		Use:   "list --node URL --policy FILE [--json]",
+		Short: "List the misbehaviour reports on the log",
+		Long: `List the misbehaviour reports in log order. The command verifies each report as quorate evidence show does. It cannot
+verify that the node's list is complete. With --json it prints one object per line.`,
 		Example: "  quorate evidence list --node http://127.0.0.1:8440 --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -85,26 +88,15 @@ func newEvidenceList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for _, f := range found {
-				x := f.Event.Finding
-				if asJSON {
-					err = cli.PrintJSON(cmd.OutOrStdout(), findingLine{f.Leaf, x.Member, x.Kind, f.Fact.String(), x.Time, x.Suspends})
-				} else {
-					_, err = fmt.Fprintf(cmd.OutOrStdout(), "leaf %-8d %s  %s: %v%s\n", f.Leaf, x.Time.Format(time.RFC3339), f.Member, &f.Fact, proposes(x.Suspends))
-				}
-				if err != nil {
-					return err
-				}
-			}
-			return nil
+			return listFindings(cmd.OutOrStdout(), found, asJSON)
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print them as JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each report")
 	return cmd
 }
 
-// findingLine is a finding in the list.
+// findingLine is the JSON form of a misbehaviour report in a list.
 type findingLine struct {
 	Leaf     uint64    `json:"leaf"`
 	Member   uint64    `json:"member"`
@@ -114,11 +106,20 @@ type findingLine struct {
 	Suspends bool      `json:"suspends"`
 }
 
-func proposes(yes bool) string {
-	if yes {
-		return "; the leaf proposes to suspend it"
+func listFindings(w io.Writer, found []*client.Finding, asJSON bool) error {
+	t := cli.NewTable("LOG INDEX", "TIME", "MEMBER", "PROPOSAL", "EVIDENCE")
+	for _, f := range found {
+		x, proposal := f.Event.Finding, ""
+		if x.Suspends {
+			proposal = "suspend"
+		}
+		if !asJSON {
+			t.Add(f.Leaf, x.Time.Format(time.RFC3339), f.Member, proposal, &f.Fact)
+		} else if err := json.NewEncoder(w).Encode(findingLine{f.Leaf, x.Member, x.Kind, f.Fact.String(), x.Time, x.Suspends}); err != nil {
+			return err
+		}
 	}
-	return ""
+	return t.Print(cli.TextOut(w, asJSON))
 }
 
 func newEvidenceShow() *cobra.Command {
@@ -126,17 +127,16 @@ func newEvidenceShow() *cobra.Command {
 	var asJSON bool
 	var evidence, receipt string
 	cmd := &cobra.Command{
-		Use:   "show --node URL --policy FILE [--evidence FILE] [--receipt FILE] [--json] LEAF",
-		Short: "Show a finding, with proof",
-		Long: `Show a finding. Its receipt proves that the quorum recorded it; its evidence is checked here once more, by the
-keys that the member set gives or gave the member. --evidence and --receipt write both to files: they prove
-themselves to anybody.`,
+		Use:   "show --node URL --policy FILE [--evidence FILE] [--receipt FILE] [--json] INDEX",
+		Short: "Show and verify a misbehaviour report",
+		Long: `Show the misbehaviour report at a log index. The command verifies its receipt, and verifies the evidence again with the
+member's keys. --evidence and --receipt save both to files that anyone can verify.`,
 		Example: "  quorate evidence show --node http://127.0.0.1:8440 --policy q/policy --evidence two-headers.cbor 14",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
-			leaf, err := govern.ProposalLeaf(a[0])
+			leaf, err := strconv.ParseUint(a[0], 10, 64)
 			if err != nil {
-				return err
+				return input.Usage(fmt.Errorf("%q is not a log index; see quorate evidence list", a[0]))
 			}
 			c, err := r.Client()
 			if err != nil {
@@ -154,25 +154,25 @@ themselves to anybody.`,
 					return err
 				}
 			}
-			if asJSON {
-				return cli.PrintJSON(cmd.OutOrStdout(), f)
-			}
-			showFinding(cmd.OutOrStdout(), f)
-			return nil
+			return printFinding(cmd.OutOrStdout(), f, asJSON)
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print it as JSON, proofs included")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the report as JSON, with its proofs")
 	cmd.Flags().StringVar(&evidence, "evidence", "", "file to write the evidence to")
-	cmd.Flags().StringVar(&receipt, "receipt", "", "file to write the receipt of the finding to (C2SP tlog-proof)")
+	cmd.Flags().StringVar(&receipt, "receipt", "", "file to write the report's receipt to (C2SP tlog-proof)")
 	return cmd
 }
 
-func showFinding(w io.Writer, f *client.Finding) {
+func printFinding(w io.Writer, f *client.Finding, asJSON bool) error {
+	if asJSON {
+		return cli.PrintJSON(w, f)
+	}
 	x := f.Event.Finding
-	fmt.Fprintf(w, "finding   leaf %d, %s: %s, member %d\n", f.Leaf, x.Time.Format(time.RFC3339), f.Member, f.Fact.Member)
+	fmt.Fprintf(w, "report    log index %d, %s: %s, member %d\n", f.Leaf, x.Time.Format(time.RFC3339), f.Member, f.Fact.Member)
 	fmt.Fprintf(w, "evidence  %s: %v; both signed by key %x\n", x.Kind, &f.Fact, f.Fact.Key)
 	if x.Suspends {
-		fmt.Fprintf(w, "proposal  leaf %d proposes to suspend it: quorate gov show %d\n", f.Leaf, f.Leaf)
+		fmt.Fprintf(w, "proposal  %d proposes to suspend the member; see quorate gov show %d\n", f.Leaf, f.Leaf)
 	}
+	return nil
 }

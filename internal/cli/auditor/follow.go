@@ -22,49 +22,48 @@ import (
 )
 
 const (
-	followWait  = 30 * time.Second // how long a node is asked to wait for news
-	followPause = time.Second      // after a node did not answer
+	followWait  = 30 * time.Second // how long a node may wait for new entries before it answers
+	followPause = time.Second      // the pause before a retry
 )
 
-// following is one run of `quorate follow`.
-type following struct {
+// followRun is one run of "quorate follow".
+type followRun struct {
 	out    io.Writer
 	warn   io.Writer
 	client *client.Client
-	state  string // file; empty: nothing is kept
+	state  string // the file that stores the position; may be empty
 	once   bool
 	json   bool
 	maxAge time.Duration
 
 	at    *client.Follower
-	fresh time.Time // of the newest checkpoint
+	fresh time.Time // the time of the newest checkpoint
 }
 
 func newFollow() *cobra.Command {
 	var r cli.Remote
 	var from uint64
-	s := &following{}
+	s := &followRun{}
 	cmd := &cobra.Command{
-		Use:   "follow --node URL --policy FILE [--from LEAF | --state FILE] [--once] [--json] [--max-age 10m]",
-		Short: "Follow the log as it grows, proved",
-		Long: `Follow the log: one line for each leaf, from --from on, as soon as a quorum of members has cosigned it.
-Nothing is printed that is not proved: every leaf is hashed into a tree, and the tree is held against the
-cosigned checkpoint, so that no node can alter, leave out or reorder anything.
+		Use:   "follow --node URL --policy FILE [--from INDEX | --state FILE] [--once] [--json] [--max-age 10m]",
+		Short: "Print verified log entries as they are added",
+		Long: `Print one line for each log entry, starting at --from, as soon as a quorum of members has cosigned it. The command hashes
+the entries into a tree and compares it with the cosigned checkpoint, so a node cannot alter, omit or reorder them.
 
-With --state, where it stands is kept in a file, and the next run goes on behind it; a node that shows another
-history than the one followed before is refused, whatever the number of its log: after a dishonest leader a
-channel goes on under the next number, with the same tree. A leaf may be printed twice when a run was cut off,
-and is never left out. With --json a line is the JSON of docs/reference/api.md, the leaf's bytes included. --once ends
-at the end of the log.
+With --state, the command stores its position in a file, and the next run continues from there. It refuses a node whose
+log does not extend the stored one, even if the log number has changed. After an interruption an entry may be printed
+twice, but none is skipped.
 
-Members renew their signatures every 30 seconds. When there is no checkpoint younger than --max-age, something
-is held back: exit 3, or 4 when no node answered.`,
+With --json each line is an event as described in docs/reference/api.md, including the entry's bytes.
+
+Members renew their cosignatures every 30 seconds. If the newest checkpoint is older than --max-age, the command exits
+with 3. If no node answers, it exits with 4.`,
 		Example: `  quorate follow --node http://127.0.0.1:8440 --policy q/policy --state followed
   quorate follow --node http://127.0.0.1:8440 --policy q/policy --once --json --from 10`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if s.state != "" && cmd.Flags().Changed("from") {
-				return input.Usage(errors.New("--from and --state exclude each other"))
+				return input.Usage(errors.New("--from cannot be combined with --state"))
 			}
 			c, err := r.Client()
 			if err != nil {
@@ -75,23 +74,23 @@ is held back: exit 3, or 4 when no node answered.`,
 				err = s.run(cmd.Context())
 			}
 			if cmd.Context().Err() != nil && errors.Is(err, context.Canceled) {
-				return nil // Ctrl-C is how it ends
+				return nil // Ctrl-C is the normal way to stop.
 			}
 			return err
 		},
 	}
 	r.Flags(cmd)
 	f := cmd.Flags()
-	f.Uint64Var(&from, "from", 0, "first leaf")
-	f.StringVar(&s.state, "state", "", "file that keeps where it stands; made when it is not there")
-	f.BoolVar(&s.once, "once", false, "end at the end of the log")
-	f.BoolVar(&s.json, "json", false, "print a JSON object for each leaf")
-	f.DurationVar(&s.maxAge, "max-age", 10*time.Minute, "how old the newest checkpoint may be")
+	f.Uint64Var(&from, "from", 0, "log index to start at")
+	f.StringVar(&s.state, "state", "", "file that stores the position between runs; created if it does not exist")
+	f.BoolVar(&s.once, "once", false, "exit at the end of the log")
+	f.BoolVar(&s.json, "json", false, "print a JSON object for each entry")
+	f.DurationVar(&s.maxAge, "max-age", 10*time.Minute, "maximum age of the newest checkpoint")
 	return cmd
 }
 
-// begin opens the follower where the state file says, or at a leaf.
-func (s *following) begin(ctx context.Context, from uint64) (err error) {
+// begin starts the follower at the position in the state file, or at the log index from if there is none.
+func (s *followRun) begin(ctx context.Context, from uint64) (err error) {
 	var root *ledger.Hash
 	if s.state != "" {
 		raw, err := input.ReadSmall(s.state, tlog.MaxNote)
@@ -101,9 +100,9 @@ func (s *following) begin(ctx context.Context, from uint64) (err error) {
 			return err
 		default:
 			known, err := tlog.ParseBody(raw)
-			p := s.client.Trust().Policy() // of the channel that is followed
+			p := s.client.Trust().Policy()
 			if err != nil || !p.Covers(known.Origin) {
-				return input.Usage(fmt.Errorf("%s is not what following %s left (%v)", s.state, p.Origin, err))
+				return input.Usage(fmt.Errorf("%s is not a state file for the log %s (%v)", s.state, p.Origin, err))
 			}
 			from, root = known.Size, &known.Root
 		}
@@ -113,16 +112,16 @@ func (s *following) begin(ctx context.Context, from uint64) (err error) {
 		if root == nil || !errors.Is(err, ledger.ErrNotFound) || ctx.Err() != nil {
 			return err
 		}
-		if again := s.again(ctx, err); ctx.Err() != nil {
+		if again := s.shouldRetry(ctx, err); ctx.Err() != nil {
 			return ctx.Err()
 		} else if !again || time.Since(s.fresh) > s.maxAge {
-			return reason.New(reason.Stale, "nobody has the %d leaves that were followed before", from)
+			return reason.New(reason.Stale, "no node has the %d log entries that an earlier run verified", from)
 		}
 	}
 }
 
-// run prints what is proved, then remembers it: what a crash between the two prints again.
-func (s *following) run(ctx context.Context) error {
+// run prints verified entries and then stores the position. A crash in between makes the next run print them again.
+func (s *followRun) run(ctx context.Context) error {
 	wait := followWait
 	if s.once {
 		wait = 0
@@ -130,7 +129,8 @@ func (s *following) run(ctx context.Context) error {
 	for {
 		asked := time.Now()
 		got, err := s.at.Next(ctx, wait)
-		if err == nil && !s.once && len(got.Events) == 0 { // who answers at once that there is nothing is not asked again at once
+		// Pause if the node returned an empty answer without waiting.
+		if err == nil && !s.once && len(got.Events) == 0 {
 			select {
 			case <-ctx.Done():
 			case <-time.After(followPause - time.Since(asked)):
@@ -141,32 +141,32 @@ func (s *following) run(ctx context.Context) error {
 			if err := s.show(got); err != nil {
 				return err
 			}
-		} else if !s.again(ctx, err) {
+		} else if !s.shouldRetry(ctx, err) {
 			return err
 		}
 		if age := time.Since(s.fresh); age > s.maxAge {
 			if err != nil {
 				return err
 			}
-			return reason.New(reason.Stale, "the newest checkpoint is of %s", s.fresh.Format(time.RFC3339))
+			return reason.New(reason.Stale, "the newest checkpoint is from %s", s.fresh.Format(time.RFC3339))
 		}
 		if err == nil && s.once && s.at.Known().Size == got.Size {
 			if !s.json {
-				fmt.Fprintf(s.out, "proved up to leaf %d as of %s\n", got.Size-1, got.AsOf.Format(time.RFC3339))
+				fmt.Fprintf(s.out, "verified up to log index %d as of %s\n", got.Size-1, got.AsOf.Format(time.RFC3339))
 			}
 			return nil
 		}
 	}
 }
 
-// again says whether an error may pass by itself, and waits a little.
-func (s *following) again(ctx context.Context, err error) bool {
+// shouldRetry reports whether an error is temporary. If it is, shouldRetry prints it and pauses.
+func (s *followRun) shouldRetry(ctx context.Context, err error) bool {
 	if s.once || !errors.Is(err, client.ErrNoNode) && !errors.Is(err, ledger.ErrBusy) && !errors.Is(err, ledger.ErrStopping) &&
-		!errors.Is(err, ledger.ErrNotFound) { // a node that is behind those followed before
+		!errors.Is(err, ledger.ErrNotFound) { // the node lags behind the stored position
 		return false
 	}
 	if ctx.Err() != nil {
-		return false // it was told to end: that is no trouble of a node's
+		return false // The command was interrupted, so the node is not at fault.
 	}
 	fmt.Fprintln(s.warn, "quorate: "+cli.Message(err))
 	select {
@@ -177,7 +177,7 @@ func (s *following) again(ctx context.Context, err error) bool {
 	}
 }
 
-func (s *following) show(got *client.Followed) error {
+func (s *followRun) show(got *client.Followed) error {
 	for _, e := range got.Events {
 		line := eventLine(e)
 		if s.json {
@@ -197,9 +197,9 @@ func (s *following) show(got *client.Followed) error {
 	return input.WriteNamed(s.state, []byte(s.at.Known().Body()))
 }
 
-// eventLine is a leaf in a line: its number, its kind, what it says.
+// eventLine formats a log entry as one line: its index, its kind and a summary.
 func eventLine(e api.Event) string {
-	head := fmt.Sprintf("leaf %-8d %-12s", e.Leaf, e.Kind)
+	head := fmt.Sprintf("log index %-8d %-12s", e.Leaf, e.Kind)
 	switch {
 	case e.Transaction != nil:
 		counts := map[reason.Code]int{}
@@ -225,7 +225,7 @@ func eventLine(e api.Event) string {
 		return fmt.Sprintf("%s %s  line key %s", head, e.Batch.ID, e.Batch.LineKey)
 	case e.Publication != nil:
 		p := e.Publication
-		return fmt.Sprintf("%s %s  owner %s  voucher %s", head, p.Certificate, p.Owner, p.Voucher)
+		return fmt.Sprintf("%s %s  owner %s  endorser %s", head, p.Certificate, p.Owner, p.Voucher)
 	case e.Change != nil:
 		c := e.Change
 		var leaves []string
@@ -234,13 +234,13 @@ func eventLine(e api.Event) string {
 				leaves = append(leaves, fmt.Sprint(r.First+i))
 			}
 		}
-		return fmt.Sprintf("%s %s leaf %s  by %s, reason %s", head, c.Action, strings.Join(leaves, ","), c.By, c.Reason)
+		return fmt.Sprintf("%s %s log index %s  by %s, reason %s", head, c.Action, strings.Join(leaves, ","), c.By, c.Reason)
 	case len(e.CutOffs) > 0:
 		var cuts []string
 		for _, c := range e.CutOffs {
-			cuts = append(cuts, fmt.Sprintf("%s %s from leaf %d on, %d leaves, by %s, reason %s", c.Scope, c.Target, c.From, c.Leaves, c.By, c.Reason))
+			cuts = append(cuts, fmt.Sprintf("%s %s from log index %d, %d entries, by %s, reason %s", c.Scope, c.Target, c.From, c.Leaves, c.By, c.Reason))
 		}
-		return fmt.Sprintf("%s cut off %s", head, strings.Join(cuts, "; "))
+		return fmt.Sprintf("%s bulk-revoked %s", head, strings.Join(cuts, "; "))
 	case e.Call != nil:
 		return fmt.Sprintf("%s %s %s  by %s", head, e.Call.Contract, cli.Printable(e.Call.Command), e.Call.Submitter)
 	case e.Write != nil:
@@ -257,7 +257,7 @@ func eventLine(e api.Event) string {
 	case e.Proposal != nil, e.Vote != nil, e.Withdrawal != nil:
 		return fmt.Sprintf("%s %s", head, decision(e, nil))
 	case e.Opening != nil:
-		return fmt.Sprintf("%s log %d  goes on from height %d of log %d, sealed by %d keys", head, e.Opening.Log, e.Opening.Height, e.Opening.From, len(e.Opening.Sealed))
+		return fmt.Sprintf("%s log %d  continues from height %d of log %d, sealed by %d keys", head, e.Opening.Log, e.Opening.Height, e.Opening.From, len(e.Opening.Sealed))
 	case e.Epoch != nil:
 		return fmt.Sprintf("%s height %d  %s", head, e.Epoch.Height, e.Epoch.Time.Format(time.RFC3339Nano))
 	}

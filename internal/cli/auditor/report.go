@@ -17,9 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/audit"
 )
 
-func printReport(w io.Writer, r *audit.Report) { _, _ = w.Write(reportText(r)) } // whoever closed the pipe has read enough
-
-// reportText is a report in plain language.
+// reportText formats an audit report for people.
 func reportText(r *audit.Report) []byte {
 	var b bytes.Buffer
 	date := func(t time.Time) string { return t.UTC().Format("2 January 2006 15:04:05 UTC") }
@@ -28,39 +26,39 @@ func reportText(r *audit.Report) []byte {
 	title := fmt.Sprintf("Audit report: channel %s of consortium %s", r.Channel, r.Consortium)
 	fmt.Fprintf(&b, "%s\n%s\n", title, strings.Repeat("=", len(title)))
 	fmt.Fprintf(&b, "Period            %s to %s\n", date(r.Period.From), date(r.Period.To))
-	fmt.Fprintf(&b, "Blocks            height %d to %d, leaves %d to %d\n", r.Period.FirstHeight, r.Period.LastHeight, r.Period.FirstLeaf, r.Period.LastLeaf)
+	fmt.Fprintf(&b, "Blocks            height %d to %d, log index %d to %d\n", r.Period.FirstHeight, r.Period.LastHeight, r.Period.FirstLeaf, r.Period.LastLeaf)
 	fmt.Fprintf(&b, "Channel id        %s\n", r.ChannelID)
-	fmt.Fprintf(&b, "The log followed  %d leaves, root %s\n", r.Log.Leaves, r.Log.Root)
+	fmt.Fprintf(&b, "Audited log       %d entries, root %s\n", r.Log.Leaves, r.Log.Root)
 	if r.Log.CheckpointHash != "" {
 		fmt.Fprintf(&b, "Last checkpoint   SHA-256 %s\n", r.Log.CheckpointHash)
 	} else {
-		fmt.Fprintln(&b, "Last checkpoint   none of exactly this size yet: the log is being caught up with")
+		fmt.Fprintln(&b, "Last checkpoint   none of this size yet; the copy is still catching up")
 	}
-	fmt.Fprintf(&b, "This audit        begun %s, last round %s, made %s\n", date(r.Period.Begun), date(r.Period.Last), date(r.Made))
+	fmt.Fprintf(&b, "This audit        started %s, last round %s, report generated %s\n", date(r.Period.Begun), date(r.Period.Last), date(r.Made))
 
 	section("Result")
 	switch n := len(r.Standing); n {
 	case 0:
-		fmt.Fprintln(&b, "No alarm stands.")
+		fmt.Fprintln(&b, "No alarm is open.")
 	case 1:
-		fmt.Fprintln(&b, "ONE ALARM STANDS.")
+		fmt.Fprintln(&b, "ONE ALARM IS OPEN.")
 	default:
-		fmt.Fprintf(&b, "%d ALARMS STAND.\n", n)
+		fmt.Fprintf(&b, "%d ALARMS ARE OPEN.\n", n)
 	}
 	for _, a := range r.Standing {
 		printAlarm(&b, a)
 	}
 
-	section("What was checked, since this audit was begun")
+	section("Checks since the audit started")
 	c := r.Checked
 	for _, row := range []struct {
 		n    uint64
 		what string
 	}{
-		{c.Blocks, "blocks folded into an own copy of the state, each with its status root, payload hash and proposer's signature"},
-		{c.Transactions, "transactions judged again: form, expiry, replay, signers and signatures"},
-		{c.Operations, "accepted operations judged again by the rules in force at their height, their effects compared byte by byte"},
-		{c.Refusals, "refusals judged again"},
+		{c.Blocks, "blocks applied to the auditor's copy of the state, with status root, payload hash and proposer's signature verified"},
+		{c.Transactions, "transactions revalidated: format, expiry, replay, signers and signatures"},
+		{c.Operations, "accepted operations revalidated by the rules at their height, with their effects compared byte by byte"},
+		{c.Refusals, "refusals revalidated"},
 		{c.Checkpoints, "checkpoints of nodes verified and compared with one another"},
 		{c.Answers, "OCSP answers compared with the log"},
 		{c.Proofs, "status proofs verified and compared with the log"},
@@ -74,11 +72,11 @@ func reportText(r *audit.Report) []byte {
 	}
 
 	section("Members")
-	fmt.Fprintf(&b, "%d of %d must cosign. Protocol version %d is in force.\n", r.Quorum, len(r.Members), r.Rules)
+	fmt.Fprintf(&b, "%d of %d must cosign. Protocol version %d is active.\n", r.Quorum, len(r.Members), r.Rules)
 	for _, m := range r.Members {
 		seen := "no cosignature was seen"
 		if m.Seen != nil {
-			seen = "last seen to cosign " + date(*m.Seen)
+			seen = "last cosignature seen " + date(*m.Seen)
 		}
 		if m.Suspended {
 			seen = "suspended; " + seen
@@ -86,7 +84,7 @@ func reportText(r *audit.Report) []byte {
 		fmt.Fprintf(&b, "- %s (number %d): %s\n", m.Name, m.Number, seen)
 	}
 
-	section("Organisations, in the period")
+	section("Organisations in this period")
 	for _, o := range r.Organisations {
 		printOrganisation(&b, o)
 	}
@@ -95,21 +93,21 @@ func reportText(r *audit.Report) []byte {
 		for _, x := range r.Refused {
 			words = append(words, fmt.Sprintf("%d %s", x.Count, x.Code))
 		}
-		fmt.Fprintf(&b, "Asked for in vain: %s.\n", strings.Join(words, ", "))
+		fmt.Fprintf(&b, "Refused operations: %s.\n", strings.Join(words, ", "))
 	}
 
 	if len(r.Proposals) > 0 {
-		section("Proposals, in the period")
+		section("Proposals in this period")
 	}
 	for _, p := range r.Proposals {
 		became := p.Standing.State
 		if p.Standing.Reason != "" {
 			became += ", " + p.Standing.Reason
 		}
-		fmt.Fprintf(&b, "leaf %-8d %s: %s\n", p.Leaf, cli.Printable(p.Title), became)
+		fmt.Fprintf(&b, "log index %-8d %s: %s\n", p.Leaf, cli.Printable(p.Title), became)
 	}
 
-	section("Decisions, in the period")
+	section("Decisions in this period")
 	if len(r.Decisions) == 0 {
 		fmt.Fprintln(&b, "None.")
 	}
@@ -117,7 +115,7 @@ func reportText(r *audit.Report) []byte {
 	for _, m := range slices.Concat(r.Members, r.Former) {
 		names[m.Number] = m.Name
 	}
-	var named []string // organisations and namespaces are told by their names; the ids are in the JSON form
+	var named []string // The text shows names. The JSON form has the ids.
 	for _, o := range r.Organisations {
 		named = append(named, "organisation "+o.ID, "organisation "+o.Name)
 		for _, n := range o.Namespaces {
@@ -126,7 +124,7 @@ func reportText(r *audit.Report) []byte {
 	}
 	by := strings.NewReplacer(named...)
 	for _, e := range r.Decisions {
-		fmt.Fprintf(&b, "leaf %-8d %s\n", e.Leaf, cli.Printable(by.Replace(decision(e, names))))
+		fmt.Fprintf(&b, "log index %-8d %s\n", e.Leaf, cli.Printable(by.Replace(decision(e, names))))
 	}
 
 	if len(r.Cleared) > 0 {
@@ -152,7 +150,7 @@ func printAlarm(w io.Writer, a audit.Alarm) {
 func printOrganisation(w io.Writer, o audit.OrganisationRow) {
 	fmt.Fprintf(w, "- %s (%s; %s; %s)\n", cli.Printable(o.Name), cli.Printable(o.LegalName), strings.Join(o.Roles, ", "), o.State)
 	if o.Published+o.Revoked+o.CutOff+o.Suspended+o.Resumed+o.Life > 0 {
-		fmt.Fprintf(w, "  published %d, revoked %d, revoked by cut-offs %d, suspended %d, resumed %d, steps of devices' lives %d\n", o.Published, o.Revoked, o.CutOff, o.Suspended, o.Resumed, o.Life)
+		fmt.Fprintf(w, "  published %d, revoked %d, bulk-revoked %d, suspended %d, resumed %d, lifecycle events %d\n", o.Published, o.Revoked, o.CutOff, o.Suspended, o.Resumed, o.Life)
 	}
 	for _, n := range o.Namespaces {
 		ended := ""
@@ -163,7 +161,8 @@ func printOrganisation(w io.Writer, o audit.OrganisationRow) {
 	}
 }
 
-// decision says in a line what members, or an organisation's admins, decided in a leaf.
+// decision describes in one line what the members, or an organisation's admins, decided in a log entry. names maps
+// member numbers to names, and may be nil.
 func decision(e api.Event, names map[uint64]string) string {
 	member := func(n uint64) string {
 		if names[n] != "" {
@@ -173,15 +172,15 @@ func decision(e api.Event, names map[uint64]string) string {
 	}
 	switch {
 	case e.Kind == "consortium":
-		return "the consortium was founded"
+		return "the consortium was bootstrapped"
 	case e.Deployment != nil:
 		return "contract " + e.Deployment.Name + " was deployed in genesis"
 	case e.Opening != nil:
-		return fmt.Sprintf("log %d was sealed by %d members, and log %d goes on from height %d", e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
+		return fmt.Sprintf("log %d was sealed by %d members, and log %d continues from height %d", e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
 	case e.Finding != nil:
 		line := fmt.Sprintf("%s  evidence against %s: %s", e.Finding.Time.Format(time.RFC3339), member(e.Finding.Member), e.Finding.What)
 		if e.Finding.Suspends {
-			line += "; the leaf proposes to suspend it"
+			line += "; the entry proposes to suspend the member"
 		}
 		return line
 	case e.Proposal != nil:
@@ -195,21 +194,21 @@ func decision(e api.Event, names map[uint64]string) string {
 		for _, n := range e.Vote.Members {
 			who = append(who, member(n))
 		}
-		line := fmt.Sprintf("%s voted %s on the proposal of leaf %d", strings.Join(who, ", "), e.Vote.Choice, e.Vote.Proposal)
+		line := fmt.Sprintf("%s voted %s on proposal %d", strings.Join(who, ", "), e.Vote.Choice, e.Vote.Proposal)
 		if e.Vote.Decision != "" {
-			line += ", which is " + e.Vote.Decision + " by that"
+			line += ", which is now " + e.Vote.Decision
 		}
 		for _, c := range e.CutOffs {
-			line += fmt.Sprintf("; %s %s cut off from leaf %d on, reason %s: certificates revoked %d", c.Scope, c.Target, c.From, c.Reason, c.Leaves)
+			line += fmt.Sprintf("; %s %s bulk-revoked from log index %d, reason %s: certificates revoked %d", c.Scope, c.Target, c.From, c.Reason, c.Leaves)
 		}
 		return line
 	case e.Withdrawal != nil:
-		return fmt.Sprintf("the proposal of leaf %d was withdrawn", e.Withdrawal.Proposal)
+		return fmt.Sprintf("proposal %d was withdrawn", e.Withdrawal.Proposal)
 	case e.CA != nil:
 		return fmt.Sprintf("organisation %s registered CA certificate %s until %s", e.CA.Owner, e.CA.Certificate, e.CA.Until.Format(time.RFC3339))
 	case e.LineKey != nil:
 		x := e.LineKey
-		line := fmt.Sprintf("organisation %s registered line key %s: namespaces %s; profiles %s; %d publications a day, %d in all", x.Owner, x.ID,
+		line := fmt.Sprintf("organisation %s registered line key %s: namespaces %s; profiles %s; %d publications a day, %d in total", x.Owner, x.ID,
 			strings.Join(x.Namespaces, ", "), input.ProfileNames(x.Profiles), x.QuotaDay, x.QuotaTotal)
 		if only := org.LineLimits(x); only != "" {
 			line += "; only " + only
@@ -218,7 +217,7 @@ func decision(e api.Event, names map[uint64]string) string {
 	case len(e.CutOffs) > 0:
 		var what []string
 		for _, c := range e.CutOffs {
-			what = append(what, fmt.Sprintf("%s %s cut off by %s from leaf %d on, reason %s: certificates revoked %d", c.Scope, c.Target, c.By, c.From, c.Reason, c.Leaves))
+			what = append(what, fmt.Sprintf("%s %s bulk-revoked by %s from log index %d, reason %s: certificates revoked %d", c.Scope, c.Target, c.By, c.From, c.Reason, c.Leaves))
 		}
 		return strings.Join(what, "; ")
 	case e.Registered != (api.Registered{}):

@@ -17,9 +17,10 @@ func newAccept() *cobra.Command {
 	var r cli.Remote
 	var signers []string
 	var show bool
+	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "accept --node URL --policy FILE (--signer KEY... | --show) OFFER",
-		Short: "Sign an offer of another organisation, and submit it when all have signed",
+		Short: "Sign a lifecycle offer, and submit it once all have signed",
 		Long: `Review an offer to transfer, return, retire, activate or rekey devices, and sign it with --signer. If no signature is
 missing then, the offer is submitted. Otherwise the signatures are added to the file, for you to pass on. The offer is
 refused if one of its devices has had another lifecycle step since it was written.
@@ -29,7 +30,7 @@ This is a shortcut for "quorate sign", which also asks for confirmation and work
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
 			if show == (len(signers) > 0) {
-				return input.Usage(errors.New("either --signer or --show; see quorate device accept --help"))
+				return input.Usage(errors.New("give either --signer or --show; see quorate device accept --help"))
 			}
 			c, err := r.Client()
 			if err != nil {
@@ -39,17 +40,18 @@ This is a shortcut for "quorate sign", which also asks for confirmation and work
 			if err != nil {
 				return err
 			}
-			return accept(cmd, c, a[0], keys)
+			return accept(cmd, c, a[0], keys, *asJSON)
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().StringArrayVar(&signers, "signer", nil, "key file, may be repeated")
-	cmd.Flags().BoolVar(&show, "show", false, "only say what the offer is")
+	cmd.Flags().StringArrayVar(&signers, "signer", nil, "a key that signs, as a file or a KMS URI; may be repeated")
+	cmd.Flags().BoolVar(&show, "show", false, "show the offer without signing it")
+	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
 
 // accept shows an offer of lifecycle steps, signs it with the keys, and submits it if no signature is missing then.
-func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Signer) error {
+func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Signer, asJSON bool) error {
 	r, err := signing.OpenReview(cmd, c, path)
 	if err != nil {
 		return err
@@ -77,8 +79,15 @@ func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Sig
 		return r.Finish()
 	}
 	verdicts, err := r.Submit()
-	if err != nil {
+	if err != nil || asJSON {
 		return err
 	}
-	return printHolders(cmd.Context(), cmd.OutOrStdout(), c, devices, verdicts)
+	for i, d := range devices {
+		history, err := d.historyAfter(cmd.Context(), c, verdicts[i].Leaf)
+		if err != nil {
+			return err
+		}
+		printHolder(cmd.OutOrStdout(), d, history)
+	}
+	return nil
 }

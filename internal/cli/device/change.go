@@ -12,7 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// reasonNames are the reasons of RFC 5280 section 5.3.1 that a device's certificate can be revoked for.
+// reasonNames are the revocation reasons of RFC 5280 section 5.3.1 that apply to a device's certificate.
 var reasonNames = map[string]uint64{"unspecified": ledger.Unspecified, "keyCompromise": ledger.KeyCompromise,
 	"affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded, "cessationOfOperation": ledger.Cessation,
 	"privilegeWithdrawn": ledger.PrivilegeWithdrawn}
@@ -22,32 +22,49 @@ var scopeNames = map[string]ledger.Scope{"certificate": ledger.ScopeCertificate,
 
 func newChanges() []*cobra.Command {
 	return []*cobra.Command{
-		newChange("revoke", ledger.Revoke, "Revoke a certificate, or a key, for ever"),
-		newChange("suspend", ledger.Suspend, "Suspend a certificate until it is resumed or revoked"),
-		newChange("resume", ledger.Resume, "Resume a suspended certificate"),
+		newChange("revoke", ledger.Revoke, "Permanently revoke a device, a certificate or a key"),
+		newChange("suspend", ledger.Suspend, "Suspend a device or a certificate until it is resumed or revoked"),
+		newChange("resume", ledger.Resume, "Resume a suspended device or certificate"),
 	}
 }
+
+const changeHelp = `.
+
+The signers must be the owner's admins, a quorum of members' governance keys, or the certificate's own key. The holder's
+admins may suspend and resume. The line key that published a certificate may suspend it within 7 days. With --scope
+custody, the change applies to the device's activation, and the operator's admins or a quorum sign.
+
+The command verifies the new status before it reports success. A certificate that already has the status counts as
+done, so you can run an interrupted command again.
+
+With several certificates, a directory, or "-" for a PEM stream, the command prints one line per certificate and then
+the totals. With --json it prints one object per line (see docs/guides/gateway/status.md). The exit code is 1 if a change
+is refused, and otherwise 3 if a certificate is not published.
+
+` + cli.DeviceNameHelp
+
+const suspendDeviceHelp = `
+For a device, the change applies to each of its certificates that is not revoked, and its operator certificates follow.
+The node reports which certificates the device has. With --scope key, the ledger finds them itself.`
+
+const revokeDeviceHelp = `
+For a device, --scope defaults to key. That revokes all its certificates, its activation and its operator certificates,
+and blocklists its key. With --scope certificate, each certificate is revoked and the key can be certified again.`
 
 func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 	var r signing.Flags
 	var why, scope string
 	var asJSON bool
-	use, long, example, arguments := " --node URL --policy FILE --signer KEY... [--scope certificate|key|custody] [--json] CERT... | DIR... | -", "", "", cobra.MinimumNArgs(1)
+	use, long, example, arguments := " --node URL --policy FILE --signer KEY... [--scope certificate|key|custody] [--json] CERT... | DIR... | -", suspendDeviceHelp, "", cobra.MinimumNArgs(1)
 	if action == ledger.Revoke {
 		use = " --node URL --policy FILE --signer KEY... [--reason REASON] [--scope certificate|key|custody] [--json] CERT... | DIR... | - | --node URL... [--policy FILE] --signer KEY"
-		long, example, arguments = revokeKeyHelp, "\n  quorate revoke --node http://127.0.0.1:8440 --signer found.pem", cobra.ArbitraryArgs
+		long, example, arguments = revokeDeviceHelp+revokeKeyHelp, "\n  quorate revoke --node http://127.0.0.1:8440 --signer found.pem", cobra.ArbitraryArgs
 	}
 	cmd := &cobra.Command{
-		Use:   verb + use,
-		Short: short,
-		Long: short + `. Authority: the certificate's own key; the line key that published it (to suspend, within 7 days); the
-owner's admin keys (as many as its registration asks for); a quorum of members' governance keys. With --scope custody it is
-an operator's use of the device: the admins of the operator that claimed it, or a quorum. The new status is proved before
-the command says yes. What stands so already counts as done, so that a run that was interrupted is run again as it was.
-
-For several certificates (files, directories, "-" for a PEM stream) it is a line each, and the counts at the end; exit 1 when one is refused, else 3 when
-one is not published. With --json it is an object of docs/guides/gateway/status.md for each certificate.` + long,
-		Example: "  quorate " + verb + " --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem" + example,
+		Use:     verb + use,
+		Short:   short,
+		Long:    short + changeHelp + long,
+		Example: "  quorate " + verb + " --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key acme-cells/ACME-000001" + example,
 		Args:    cli.Args(arguments),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if err := r.Check(); err != nil {
@@ -55,27 +72,34 @@ one is not published. With --json it is an object of docs/guides/gateway/status.
 			}
 			if len(names) == 0 {
 				f := cmd.Flags()
-				if len(r.Signers) != 1 || r.Offer != "" || asJSON || f.Changed("reason") && why != "keyCompromise" || f.Changed("scope") && scope != "key" {
-					return input.Usage(errors.New("a certificate is missing; without one, a key revokes itself as compromised: one --signer, no --json or --offer, and no other --reason or --scope"))
+				if len(r.Signers) != 1 || r.Offer != "" || f.Changed("reason") && why != "keyCompromise" || f.Changed("scope") && scope != "key" {
+					return input.Usage(errors.New("a certificate is missing; to revoke a compromised key without one, give one --signer, and no --offer, --reason or --scope"))
 				}
 				if f.Changed("node") && !f.Changed("policy") {
 					// The key may belong to another consortium or channel than the policy in the environment.
 					r.Policy = ""
 				}
-				return revokeKey(cmd, &r.Remote, r.Signers[0])
+				return revokeKey(cmd, &r.Remote, r.Signers[0], asJSON)
 			}
 			s, err := r.Open(cmd)
 			if err != nil {
 				return err
 			}
 			x := &changing{out: cmd.OutOrStdout(), json: asJSON, c: s.Client, s: s, keys: s.Keys}
-			if x.change, err = describe(action, why, scope); err != nil {
+			if x.change, err = parseChange(action, why, scope); err != nil {
+				return err
+			}
+			// Revoking the key also covers a certificate that a node has left out of the device's history.
+			if x.deviceScope = x.change.Scope; action == ledger.Revoke && !cmd.Flags().Changed("scope") {
+				x.deviceScope = ledger.ScopeKey
+			}
+			if err := x.resolveDevices(cmd.Context(), names, cmd.ErrOrStderr()); err != nil {
 				return err
 			}
 			if s.Offering() {
 				return x.offer(cmd, names)
 			}
-			if rely.One(names) && !asJSON {
+			if rely.One(names) && len(x.devices[names[0]]) <= 1 && (!asJSON || x.change.Scope == ledger.ScopeCustody) {
 				return x.one(cmd.Context(), names[0])
 			}
 			return x.list(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr())
@@ -83,7 +107,7 @@ one is not published. With --json it is an object of docs/guides/gateway/status.
 	}
 	r.Add(cmd)
 	f := cmd.Flags()
-	f.StringVar(&scope, "scope", "certificate", "what it covers: certificate, key (all certificates of the key, and the key is barred), or custody (the use of the device by the operator that claimed it)")
+	f.StringVar(&scope, "scope", "certificate", "what to change: certificate, key (all its certificates), or custody (the device's activation)")
 	f.BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
 	if action == ledger.Revoke {
 		f.StringVar(&why, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
@@ -91,7 +115,8 @@ one is not published. With --json it is an object of docs/guides/gateway/status.
 	return cmd
 }
 
-func describe(action ledger.Action, why, scope string) (c ledger.StatusChange, err error) {
+// parseChange returns the status change for an action and the values of --reason and --scope.
+func parseChange(action ledger.Action, why, scope string) (c ledger.StatusChange, err error) {
 	c.Action = action
 	switch action {
 	case ledger.Suspend:

@@ -1,6 +1,7 @@
 package device
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,27 +19,31 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// changing is one run of `quorate revoke`, `suspend` or `resume`.
+// changing is one run of "quorate revoke", "suspend" or "resume".
 type changing struct {
 	out    io.Writer
 	json   bool
 	c      *client.Client
-	change ledger.StatusChange // what is asked for each certificate
+	change ledger.StatusChange // the change for each certificate, without its target
 	keys   []ledger.Signer
 	s      *signing.Session
 
-	shortfall string // caches the message about missing admin signatures
+	devices     map[string][]client.Item // the certificates of each argument that names a device
+	deviceScope ledger.Scope             // replaces change.Scope for those arguments
+
+	unfinished error  // the named devices that still have a key after the run
+	shortfall  string // caches the message about missing admin signatures
 }
 
-// of is the change of one certificate that is published in a leaf.
-func (x *changing) of(it client.Item, leaf uint64) (client.StatusChange, error) {
-	out := client.StatusChange{StatusChange: x.change, Of: leaf}
+// changeOf returns the status change for the certificate at a log index.
+func (x *changing) changeOf(it client.Item, leaf uint64) (client.StatusChange, error) {
+	out := client.StatusChange{StatusChange: x.changeFor(it.Name), Of: leaf}
 	cert, err := profile.Read(it.DER)
 	if err != nil {
 		return out, fmt.Errorf("%s: %w", it.Name, err)
 	}
 	out.Target = ledger.Sum(cert.SPKI)
-	if x.change.Scope == ledger.ScopeCertificate {
+	if out.Scope == ledger.ScopeCertificate {
 		out.Leaf = &leaf
 	}
 	if x.s.Signs(out.Target) {
@@ -47,9 +52,9 @@ func (x *changing) of(it client.Item, leaf uint64) (client.StatusChange, error) 
 	return out, nil
 }
 
-// one changes one certificate, or the use of its device, and tells all that is proved afterwards.
+// one changes a single certificate, or the activation of its device, and prints the verified status.
 func (x *changing) one(ctx context.Context, name string) error {
-	der, err := input.ReadCertificate(name)
+	der, err := x.onlyCertificate(name)
 	if err != nil {
 		return err
 	}
@@ -65,12 +70,12 @@ func (x *changing) one(ctx context.Context, name string) error {
 			parties = append(parties, *owner)
 		}
 	}
-	change, err := x.of(it, leaf)
+	change, err := x.changeOf(it, leaf)
 	if err != nil {
 		return err
 	}
 	if x.change.Scope == ledger.ScopeCustody {
-		if err := x.claimed(ctx, &change); err != nil {
+		if err := x.targetActivation(ctx, &change); err != nil {
 			return err
 		}
 	}
@@ -80,6 +85,10 @@ func (x *changing) one(ctx context.Context, name string) error {
 	}
 	if done[0].Err != nil {
 		return done[0].Err
+	}
+	if x.json {
+		t := cli.NewTally(x.out, true)
+		return cmp.Or(x.report(ctx, t, cli.JudgementOf(it, x.c.Trust()), ledger.Hash{}, done[0]), t.End())
 	}
 	already := x.already(done[0])
 	if done[0].Code != reason.Accepted && !already {
@@ -91,23 +100,41 @@ func (x *changing) one(ctx context.Context, name string) error {
 		fmt.Fprintf(x.out, "already %s\n", standing.Status)
 	}
 	standing.Tell(x.out)
-	if x.bars() && !operator {
-		if more := cli.GoesOn(ctx, x.c, change.Target, done[0].Standing.Size-1); more != "" {
-			fmt.Fprintln(x.out, "device    ", more)
-		}
+	if !blocklists(change.StatusChange) || operator {
+		return nil
 	}
-	return nil
+	more := cli.GoesOn(ctx, x.c, change.Target, done[0].Standing.Size-1)
+	if more != "" {
+		fmt.Fprintln(x.out, "device    ", more)
+	}
+	return x.incomplete(name, more)
 }
 
-// bars says whether the change puts a whole key out for ever.
-func (x *changing) bars() bool {
-	c := x.change
+// onlyCertificate returns the certificate of an argument that has exactly one.
+func (x *changing) onlyCertificate(name string) ([]byte, error) {
+	if items := x.devices[name]; items != nil {
+		return items[0].DER, nil
+	}
+	return input.ReadCertificate(name)
+}
+
+// incomplete returns an error if name is a device and that device may have been rekeyed while its key was being revoked.
+// more is the result of cli.GoesOn.
+func (x *changing) incomplete(name, more string) error {
+	if more == "" || x.devices[name] == nil {
+		return nil
+	}
+	return fmt.Errorf("%s %s; run the command again", name, more)
+}
+
+// blocklists reports whether a change blocklists the certificate's key permanently.
+func blocklists(c ledger.StatusChange) bool {
 	return c.Action == ledger.Revoke && (c.Scope == ledger.ScopeKey || c.Scope == ledger.ScopeCertificate && c.Reason == ledger.KeyCompromise)
 }
 
-// claimed has a change be of the claim by which the device is used. Its key is the device's of today, whichever of its
-// certificates was given.
-func (x *changing) claimed(ctx context.Context, change *client.StatusChange) error {
+// targetActivation points a change at the device's newest activation. It uses the device's current key, whichever of
+// its certificates was given.
+func (x *changing) targetActivation(ctx context.Context, change *client.StatusChange) error {
 	life, err := cli.LifeOf(ctx, x.c, change.Target, 0)
 	if err != nil {
 		return err
@@ -122,12 +149,12 @@ func (x *changing) claimed(ctx context.Context, change *client.StatusChange) err
 	return nil
 }
 
-// list changes certificates as they come, some in one transaction, so that a list of any length takes bounded memory.
+// list changes certificates in batches as it reads them, so that a list of any length takes bounded memory.
 func (x *changing) list(ctx context.Context, names []string, in io.Reader, skipped io.Writer) error {
 	if x.change.Scope == ledger.ScopeCustody {
-		return input.Usage(errors.New("--scope custody is for one certificate, without --json"))
+		return input.Usage(errors.New("--scope custody takes only one certificate"))
 	}
-	items, err := cli.Readable(names, in, skipped)
+	items, err := x.certificates(names, in, skipped)
 	if err != nil {
 		return err
 	}
@@ -135,7 +162,7 @@ func (x *changing) list(ctx context.Context, names []string, in io.Reader, skipp
 	if err := cli.Batched(items, func(items []client.Item) error { return x.batch(ctx, t, items) }); err != nil {
 		return err
 	}
-	return t.End()
+	return cmp.Or(x.unfinished, t.End())
 }
 
 func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item) error {
@@ -145,12 +172,12 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		return err
 	}
 	var changes []client.StatusChange
-	done, keys := map[uint64]client.Changed{}, map[uint64]ledger.Hash{} // keys has only those of identities
+	done, keys := map[uint64]client.Changed{}, map[uint64]ledger.Hash{} // keys omits operator certificates
 	for i, p := range places {
 		if p.Found == nil {
 			continue
 		}
-		change, err := x.of(client.Item{Name: items[slices.Index(at, i)].Name, DER: ders[i]}, p.Found.Leaf)
+		change, err := x.changeOf(client.Item{Name: items[slices.Index(at, i)].Name, DER: ders[i]}, p.Found.Leaf)
 		if err != nil {
 			return err
 		}
@@ -160,7 +187,7 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		}
 	}
 	if len(changes) > 1 && slices.ContainsFunc(changes, func(c client.StatusChange) bool { return c.SPKI != nil }) {
-		return input.Usage(errors.New("a --signer is the own key of one of the certificates: that speaks for its own alone, which is changed alone"))
+		return input.Usage(errors.New("a --signer is the key of one of the certificates, and can sign only for that one; change it in a separate command"))
 	}
 	if len(changes) > 0 {
 		all, err := x.c.Change(ctx, changes, time.Now(), x.keys...)
@@ -177,7 +204,7 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 			err = t.Missing(j, p)
 		} else {
 			j.Published = cli.ShowPublished(p.Found.Published)
-			err = x.tell(ctx, t, j, keys[p.Found.Leaf], done[p.Found.Leaf])
+			err = x.report(ctx, t, j, keys[p.Found.Leaf], done[p.Found.Leaf])
 		}
 		if err != nil {
 			return err
@@ -186,24 +213,26 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 	return nil
 }
 
-// already reports whether what was refused stands as was asked for: whoever runs an interrupted run again is not told
-// no for what he did.
+// already reports whether a change was refused only because the certificate has the requested status. That counts as
+// success, so that an interrupted command can be run again.
 func (x *changing) already(done client.Changed) bool {
 	return done.Standing != nil && done.Standing.Status == x.change.Action.Status() &&
 		slices.Contains([]reason.Code{reason.AlreadyRevoked, reason.AlreadySuspended, reason.NotSuspended}, done.Code)
 }
 
-// tell tells what became of one certificate of a list, over a key.
-func (x *changing) tell(ctx context.Context, t *cli.Tally, j *cli.Judgement, key ledger.Hash, done client.Changed) error {
+// report prints the result for one certificate of a list. key is the id of its key, or zero if the device's history
+// need not be checked.
+func (x *changing) report(ctx context.Context, t *cli.Tally, j *cli.Judgement, key ledger.Hash, done client.Changed) error {
 	if done.Err != nil {
 		return t.Verdict(j, done.Err)
 	}
 	j.Rule(done.Code, "")
 	if done.Standing != nil {
 		j.Standing = cli.ShowStanding(nil, done.Standing.Standing)
-		if x.bars() && key != (ledger.Hash{}) && done.Standing.Status == ledger.Revoked {
+		if blocklists(x.changeFor(j.Name)) && key != (ledger.Hash{}) && done.Standing.Status == ledger.Revoked {
 			if more := cli.GoesOn(ctx, x.c, key, done.Standing.Size-1); more != "" {
 				j.Detail = "its device " + more
+				x.unfinished = errors.Join(x.unfinished, x.incomplete(j.Name, more))
 			}
 		}
 	}

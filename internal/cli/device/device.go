@@ -19,7 +19,7 @@ import (
 )
 
 func newDevice() *cobra.Command {
-	cmd := &cobra.Command{Use: "device", Short: "A device: its key and certificate, and its life", Args: cli.Args(cobra.NoArgs),
+	cmd := &cobra.Command{Use: "device", Short: "Generate devices and manage their lifecycle", Args: cli.Args(cobra.NoArgs),
 		Example: "  quorate device new --org acme-cells --serial ACME-000001 --out dev1",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return input.Usage(fmt.Errorf("a command is missing; see %s --help", cmd.CommandPath()))
@@ -28,10 +28,11 @@ func newDevice() *cobra.Command {
 	return cmd
 }
 
-// deviceNew is what `device new` is asked for.
+// deviceNew holds the flags of "device new".
 type deviceNew struct {
 	profile, org, serial, out, kind string
 	dns                             []string
+	json                            *bool
 	hardware                        string   // profile iot
 	instance, country, home         string   // profile nf
 	nfTypes                         []string // profile nf
@@ -41,27 +42,28 @@ func newDeviceNew() *cobra.Command {
 	var n deviceNew
 	cmd := &cobra.Command{
 		Use:   "new --org ORG --serial SERIAL --out DIR [--profile small-cell] [--dns NAME]... [--key p256]",
-		Short: "Make a key and a self-issued certificate",
-		Long: "Make a key and a self-issued certificate: DIR/key.pem (mode 0600) and DIR/cert.pem. Needs no network.\n" +
-			"A network function (--profile nf) has no serial but an instance id, a home domain and types.",
+		Short: "Generate a key and a self-issued certificate",
+		Long: `Generate a key and a self-issued certificate, and write them to DIR/key.pem (mode 0600) and DIR/cert.pem. This needs no
+network. A network function (--profile nf) has an instance id, a home domain and types instead of a serial.`,
 		Example: "  quorate device new --profile small-cell --org acme-cells --serial ACME-000001 --out dev1\n" +
 			"  quorate device new --profile nf --org op-one --country XX --home-domain 5gc.op-one.example \\\n" +
 			"    --nf-type AMF --dns amf1.op-one.example --out amf1",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error { return n.run(cmd.OutOrStdout()) },
 	}
+	n.json = cli.JSONFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&n.profile, "profile", "small-cell", input.ProfileHelp())
-	f.StringVar(&n.org, "org", "", "organisation that answers for the device")
-	f.StringVar(&n.serial, "serial", "", "device serial; none with profile nf")
-	f.StringSliceVar(&n.dns, "dns", nil, "DNS name, may be repeated; default <serial or instance id>.<org>.example in lower case, with profile iot none")
+	f.StringVar(&n.org, "org", "", "short name of the organisation that is responsible for the device")
+	f.StringVar(&n.serial, "serial", "", "the device's serial; not used with profile nf")
+	f.StringSliceVar(&n.dns, "dns", nil, "DNS name; may be repeated (default <serial or instance id>.<org>.example in lower case, or none with profile iot)")
 	f.StringVar(&n.out, "out", "", "directory for key.pem and cert.pem; existing files are never overwritten")
-	f.StringVar(&n.kind, "key", "p256", "kind of key: p256, p384, ed25519, rsa3072")
+	f.StringVar(&n.kind, "key", "p256", "key type: p256, p384, ed25519, rsa3072")
 	f.StringVar(&n.hardware, "hardware-type", "", "with profile iot: the hardware type (hwType of RFC 4108), a dotted OID")
-	f.StringVar(&n.instance, "instance", "", "with profile nf: the instance id, a UUID of version 4; default a new one")
-	f.StringSliceVar(&n.nfTypes, "nf-type", nil, "with profile nf: type of network function, as AMF; may be repeated")
-	f.StringVar(&n.country, "country", "", "with profile nf: country of two letters")
-	f.StringVar(&n.home, "home-domain", "", "with profile nf: home domain name, as 5gc.mnc015.mcc234.3gppnetwork.org")
+	f.StringVar(&n.instance, "instance", "", "with profile nf: the instance id, a version 4 UUID (default: a random one)")
+	f.StringSliceVar(&n.nfTypes, "nf-type", nil, "with profile nf: a type of network function, such as AMF; may be repeated")
+	f.StringVar(&n.country, "country", "", "with profile nf: the two-letter country code")
+	f.StringVar(&n.home, "home-domain", "", "with profile nf: the home domain name, such as 5gc.mnc015.mcc234.3gppnetwork.org")
 	return cmd
 }
 
@@ -93,24 +95,27 @@ func (n *deviceNew) run(stdout io.Writer) error {
 		return input.Usage(err)
 	}
 	if err := ca.WriteCertificate(certFile, der); err != nil {
-		return input.Usage(errors.Join(err, os.Remove(keyFile))) // the key is new and belongs to no certificate
+		return input.Usage(errors.Join(err, os.Remove(keyFile))) // The new key is useless without its certificate.
+	}
+	if *n.json {
+		return cli.PrintJSON(stdout, map[string]string{"key_file": keyFile, "certificate_file": certFile})
 	}
 	fmt.Fprintf(stdout, "%s\n%s\n", keyFile, certFile)
 	return nil
 }
 
-// config is everything but the key.
+// config returns the certificate's configuration, except for its key.
 func (n *deviceNew) config(p *profile.Profile) (*ca.SelfIssueConfig, error) {
 	need := map[string]string{"org": n.org, "out": n.out}
 	cfg := &ca.SelfIssueConfig{Profile: p, Serial: n.serial, Organisation: n.org, DNSNames: n.dns, HardwareType: n.hardware,
 		Instance: n.instance, Country: n.country, NFTypes: n.nfTypes, NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader}
-	known := n.serial // what the default name is made of
+	label := n.serial // the first label of the default DNS name
 	if p.Instance {
 		need["country"], need["home-domain"], need["nf-type"] = n.country, n.home, strings.Join(n.nfTypes, ",")
 		if cfg.Organisation = n.home; cfg.Instance == "" {
 			cfg.Instance = newInstance().String()
 		}
-		known = cfg.Instance
+		label = cfg.Instance
 	} else {
 		need["serial"] = n.serial
 	}
@@ -118,7 +123,7 @@ func (n *deviceNew) config(p *profile.Profile) (*ca.SelfIssueConfig, error) {
 		return nil, err
 	}
 	if len(n.dns) == 0 && p.SANRequired {
-		name, err := ca.DefaultName(known, n.org+".example")
+		name, err := ca.DefaultName(label, n.org+".example")
 		if err != nil {
 			return nil, input.Usage(err)
 		}
@@ -127,7 +132,7 @@ func (n *deviceNew) config(p *profile.Profile) (*ca.SelfIssueConfig, error) {
 	return cfg, nil
 }
 
-// newInstance is a random UUID of version 4 (RFC 9562 section 5.4).
+// newInstance returns a random version 4 UUID (RFC 9562 section 5.4).
 func newInstance() (id profile.Instance) {
 	rand.Read(id[:])
 	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80

@@ -1,7 +1,9 @@
 package device
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,34 +17,39 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// lifeStep is one run of a verb that takes a device a step on in its life: who holds it, who uses it, by which key it
-// is known.
+// lifeStep is one run of a lifecycle command: transfer, claim, return, retire or rekey.
 type lifeStep struct {
 	signing.Flags
 	evidence string
+	json     *bool
+	out      io.Writer
+	c        *client.Client
+	s        *signing.Session
+	channel  ledger.Hash
+}
 
-	out     io.Writer
-	c       *client.Client
-	s       *signing.Session
-	channel ledger.Hash
+func (v *lifeStep) addFlags(cmd *cobra.Command) {
+	v.Add(cmd)
+	v.json = cli.JSONFlag(cmd)
 }
 
 func (v *lifeStep) evidenceFlag(cmd *cobra.Command, what string) {
-	cmd.Flags().StringVar(&v.evidence, "evidence", "", "file whose SHA-256 goes on the log: "+what)
+	cmd.Flags().StringVar(&v.evidence, "evidence", "", "file whose SHA-256 is recorded on the log, such as "+what)
 }
 
-// device is one that a step is about: a certificate of it as a file, and its life until now, proved.
+// A device is the subject of a lifecycle step, with its verified history.
 type device struct {
 	name string
 	life *client.Lived
-	key  ledger.Hash // the device's, by now
-	spki []byte      // of the certificate in the file, when it is over that key
+	key  ledger.Hash // the id of the device's current key
+	spki []byte      // that key, or nil if the given certificate is for an older one
 }
 
-// open reads the keys and finds the channel.
+// open connects to the nodes, reads the keys and looks up the channel's id.
 func (v *lifeStep) open(cmd *cobra.Command) (err error) {
 	if v.s, err = v.Open(cmd); err != nil {
 		return err
@@ -52,9 +59,15 @@ func (v *lifeStep) open(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// device finds the device of a certificate.
-func (v *lifeStep) device(ctx context.Context, path string) (*device, error) {
-	der, err := input.ReadCertificate(path)
+// device looks up the device that a certificate file or a device name refers to.
+func (v *lifeStep) device(ctx context.Context, arg string) (d *device, err error) {
+	var life *client.Lived
+	var der []byte
+	if !cli.IsDeviceName(arg) {
+		der, err = input.ReadCertificate(arg)
+	} else if life, err = (&cli.Resolver{Client: v.c}).Device(ctx, arg); err == nil {
+		der = cli.CertificateAt(life, len(life.Certificates)-1) // The newest certificate is for the current key.
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +75,12 @@ func (v *lifeStep) device(ctx context.Context, path string) (*device, error) {
 	if err != nil {
 		return nil, err
 	}
-	life, err := cli.LifeOf(ctx, v.c, ledger.Sum(cert.SPKI), 0)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+	if life == nil {
+		if life, err = cli.LifeOf(ctx, v.c, ledger.Sum(cert.SPKI), 0); err != nil {
+			return nil, fmt.Errorf("%s: %w", arg, err)
+		}
 	}
-	d := &device{name: path, life: life}
+	d = &device{name: arg, life: life}
 	if d.key, err = ledger.ParseHash(life.Keys[len(life.Keys)-1]); err != nil {
 		return nil, err
 	}
@@ -76,7 +90,7 @@ func (v *lifeStep) device(ctx context.Context, path string) (*device, error) {
 	return d, nil
 }
 
-// document is the digest of the evidence, nil without.
+// document returns the SHA-256 of the --evidence file, or nil if there is none.
 func (v *lifeStep) document() (*ledger.Hash, error) {
 	if v.evidence == "" {
 		return nil, nil
@@ -89,9 +103,15 @@ func (v *lifeStep) document() (*ledger.Hash, error) {
 	return &sum, nil
 }
 
-// do submits the steps, which succeed or fail together, or writes them to an offer file. parties are the ids of the
-// organisations whose admins must sign.
+// do submits the steps and prints the results.
 func (v *lifeStep) do(ctx context.Context, steps []ledger.LifeStep, devices []*device, parties ...string) error {
+	results, err := v.submit(ctx, steps, devices, parties...)
+	return cmp.Or(v.printJSON(results), err)
+}
+
+// submit submits the steps, which succeed or fail together, or writes them to an offer file. parties are the ids of the
+// organisations whose admins must sign. It prints the results as text, and returns them for printJSON even if it fails.
+func (v *lifeStep) submit(ctx context.Context, steps []ledger.LifeStep, devices []*device, parties ...string) ([]stepResult, error) {
 	var bodies [][]byte
 	for _, s := range steps {
 		bodies = append(bodies, ledger.EncodeBody(s.Op(), s))
@@ -100,41 +120,81 @@ func (v *lifeStep) do(ctx context.Context, steps []ledger.LifeStep, devices []*d
 	for _, party := range parties {
 		id, err := cli.OrgID(party)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		orgs = append(orgs, id)
 	}
 	verdicts, err := v.s.Transact(bodies, ledger.AllOrNothing, orgs...)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	text := cli.TextOut(v.out, *v.json)
+	var results []stepResult
 	explained := map[reason.Code]string{}
 	for i, x := range verdicts {
+		r := stepResult{Name: devices[i].name, Step: steps[i].Op().String(), Verdict: api.Verdict{Code: x.Code, Reason: x.Code.String()}}
 		if x.Code == reason.Accepted {
-			fmt.Fprintf(v.out, "%s  leaf %d  %s\n", steps[i].Op(), x.Leaf, devices[i].name)
-			continue
+			r.Leaf = x.Leaf
+			cli.PrintLine(text, "%s  log index %d  %s", r.Step, r.Leaf, r.Name)
+		} else {
+			if explained[x.Code] == "" {
+				explained[x.Code] = v.s.Explain(x.Code, orgs...)
+			}
+			r.Detail = explained[x.Code]
+			cli.PrintLine(text, "refused  %s  %s (%d): %s", r.Name, x.Code, x.Code, r.Detail)
 		}
-		if explained[x.Code] == "" {
-			explained[x.Code] = v.s.Explain(x.Code, orgs...)
-		}
-		cli.PrintLine(v.out, "refused  %s  %s (%d): %s", devices[i].name, x.Code, x.Code, explained[x.Code])
+		results = append(results, r)
 	}
 	if len(explained) > 0 {
-		return cli.Exit(cli.ExitNo)
+		return results, cli.Exit(cli.ExitNo)
 	}
-	return printHolders(ctx, v.out, v.c, devices, verdicts)
+	for i, d := range devices {
+		history, err := d.historyAfter(ctx, v.c, verdicts[i].Leaf)
+		if err != nil {
+			return results, err
+		}
+		results[i].Holder, results[i].Retired = history.Names[history.Holder], history.Retired
+		printHolder(text, d, history)
+	}
+	return results, nil
 }
 
-// printHolders prints the verified holder and activation of each device after its step was accepted.
-func printHolders(ctx context.Context, w io.Writer, c *client.Client, devices []*device, verdicts []ledger.Verdict) error {
-	for i, d := range devices {
-		life, err := cli.LifeOf(ctx, c, d.key, verdicts[i].Leaf)
-		if err != nil {
-			return fmt.Errorf("%s: accepted at log index %d, but its new state could not be verified: %w", d.name, verdicts[i].Leaf, err)
+// stepResult is the JSON form of the result of one lifecycle step.
+type stepResult struct {
+	Name    string      `json:"name"` // the argument that identified the device
+	Step    string      `json:"step"`
+	Verdict api.Verdict `json:"verdict"`
+	Detail  string      `json:"detail,omitempty"`
+	Leaf    uint64      `json:"leaf,omitempty"`   // the log index of an accepted step
+	Holder  string      `json:"holder,omitempty"` // the short name of the holder after the step
+	Retired bool        `json:"retired,omitempty"`
+	Receipt string      `json:"receipt,omitempty"` // the file that rekey wrote
+}
+
+// printJSON prints one line for each result if --json is set.
+func (v *lifeStep) printJSON(results []stepResult) error {
+	if !*v.json {
+		return nil
+	}
+	for _, r := range results {
+		if err := json.NewEncoder(v.out).Encode(r); err != nil {
+			return err
 		}
-		cli.PrintLine(w, "now  %s  %s", d.name, cli.Whereabouts(life))
 	}
 	return nil
+}
+
+// historyAfter returns the device's verified history, including the step that was accepted at a log index.
+func (d *device) historyAfter(ctx context.Context, c *client.Client, index uint64) (*client.Lived, error) {
+	history, err := cli.LifeOf(ctx, c, d.key, index)
+	if err != nil {
+		return nil, fmt.Errorf("%s: accepted at log index %d, but its new state could not be verified: %w", d.name, index, err)
+	}
+	return history, nil
+}
+
+func printHolder(w io.Writer, d *device, history *client.Lived) {
+	cli.PrintLine(w, "now  %s  %s", d.name, cli.Whereabouts(history))
 }
 
 func newTransfer() *cobra.Command {
@@ -143,14 +203,17 @@ func newTransfer() *cobra.Command {
 	var service bool
 	cmd := &cobra.Command{
 		Use:   "transfer --node URL --policy FILE --to ORG --signer KEY... [--offer FILE] CERT...",
-		Short: "Hand devices on to another organisation",
-		Long: `Hand devices on: from the organisation that holds them to another, the admins of both of which sign. With the
-keys of both sides the transaction is submitted; else --offer writes it to a file for the other side to sign
-with quorate device accept. Of several certificates, at most 1,024, all or none change hands. The former
-holder's use of a device ends. docs/guides/factory/lifecycle.md
+		Short: "Transfer devices to another organisation",
+		Long: `Transfer up to 1,024 devices from the organisation that holds them to another. The admins of both must sign. Either all
+devices are transferred or none, and their activations end. See docs/guides/factory/lifecycle.md.
 
-The receiving side may sign with a service key that has the right to accept. An offer fixes its signers, so
-pass --service-key, or name the key with --cosigner, if a service key is to accept it.`,
+If you have the keys of both sides, the command submits the transfer. Otherwise --offer writes it to a file, which the
+other side signs with quorate device accept or quorate sign.
+
+The recipient may sign with a service key that has the right to accept. An offer fixes its signers, so pass
+--service-key, or name that key with --cosigner.
+
+` + cli.DeviceNameHelp,
 		Example: `  quorate device transfer --node http://127.0.0.1:8440 --policy q/policy --to op-one --offer delivery.offer \
     --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem`,
 		Args: cli.Args(cobra.RangeArgs(1, ledger.MaxOperations)),
@@ -161,19 +224,19 @@ pass --service-key, or name the key with --cosigner, if a service key is to acce
 			if err := v.open(cmd); err != nil {
 				return err
 			}
-			taker, err := v.c.Organisation(cmd.Context(), to)
+			recipient, err := v.c.Organisation(cmd.Context(), to)
 			if errors.Is(err, ledger.ErrNotFound) {
 				return reason.New(reason.UnknownOrganisation, "%s", to)
 			}
 			if err != nil {
 				return err
 			}
-			id, err := cli.OrgID(taker.ID)
+			id, err := cli.OrgID(recipient.ID)
 			if err != nil {
 				return err
 			}
 			if service && v.Offer == "" {
-				return input.Usage(errors.New("--service-key goes with --offer"))
+				return input.Usage(errors.New("--service-key requires --offer"))
 			}
 			if service {
 				if err := v.s.AddServiceKey(id, to); err != nil {
@@ -181,18 +244,19 @@ pass --service-key, or name the key with --cosigner, if a service key is to acce
 				}
 			}
 			return v.each(cmd.Context(), files, func(d *device, doc *ledger.Hash) (ledger.LifeStep, []string) {
-				return &ledger.Transfer{Target: d.key, Previous: d.life.Next, To: id, Evidence: doc}, []string{d.life.Holder, taker.ID}
+				return &ledger.Transfer{Target: d.key, Previous: d.life.Next, To: id, Evidence: doc}, []string{d.life.Holder, recipient.ID}
 			})
 		},
 	}
-	v.Add(cmd)
+	v.addFlags(cmd)
 	v.evidenceFlag(cmd, "a contract or delivery note")
-	cmd.Flags().StringVar(&to, "to", "", "short name of the organisation that the devices are handed to")
+	cmd.Flags().StringVar(&to, "to", "", "short name of the organisation that receives the devices")
 	cmd.Flags().BoolVar(&service, "service-key", false, "with --offer: the newest service key of --to accepts, instead of its admins")
 	return cmd
 }
 
-// each makes a step of each certificate and does them together.
+// each builds one step for every argument, and submits them in one transaction. step also returns the ids of the
+// organisations that must sign.
 func (v *lifeStep) each(ctx context.Context, files []string, step func(*device, *ledger.Hash) (ledger.LifeStep, []string)) error {
 	doc, err := v.document()
 	if err != nil {
@@ -207,7 +271,7 @@ func (v *lifeStep) each(ctx context.Context, files []string, step func(*device, 
 			return err
 		}
 		if slices.ContainsFunc(devices, func(o *device) bool { return o.life.Device == d.life.Device }) {
-			return input.Usage(fmt.Errorf("%s: this device is there twice", path))
+			return input.Usage(fmt.Errorf("%s: this device is listed twice", path))
 		}
 		s, who := step(d, doc)
 		steps, devices = append(steps, s), append(devices, d)
@@ -224,9 +288,11 @@ func newReturn() *cobra.Command {
 	var v lifeStep
 	cmd := &cobra.Command{
 		Use:   "return --node URL --policy FILE --signer KEY... [--offer FILE] CERT...",
-		Short: "Give devices back to their owner",
-		Long: `Give devices back to the organisation that answers for them. Signed by the admins of who holds them, or by a
-quorum of members' governance keys. The use of a device ends.`,
+		Short: "Return devices to their owner",
+		Long: `Return devices to the organisation that is responsible for them, and end their activations. The holder's admins must
+sign, or a quorum of members' governance keys.
+
+` + cli.DeviceNameHelp,
 		Example: "  quorate device return --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key dev1/cert.pem",
 		Args:    cli.Args(cobra.RangeArgs(1, ledger.MaxOperations)),
 		RunE: func(cmd *cobra.Command, files []string) error {
@@ -238,7 +304,7 @@ quorum of members' governance keys. The use of a device ends.`,
 			})
 		},
 	}
-	v.Add(cmd)
+	v.addFlags(cmd)
 	v.evidenceFlag(cmd, "a delivery note")
 	return cmd
 }
@@ -247,9 +313,12 @@ func newRetire() *cobra.Command {
 	var v lifeStep
 	cmd := &cobra.Command{
 		Use:   "retire --node URL --policy FILE --signer KEY... [--offer FILE] CERT...",
-		Short: "End devices for ever",
-		Long: `End devices for ever: their certificates are revoked for cessationOfOperation, their use ends, and nothing
-follows. Signed by the owner's admins and those of who holds them, or by a quorum of members' governance keys.`,
+		Short: "Retire devices permanently",
+		Long: `Retire devices permanently. Their certificates are revoked with the reason cessationOfOperation, their activations end,
+and no further lifecycle step is possible. The admins of both the owner and the holder must sign, or a quorum of members'
+governance keys.
+
+` + cli.DeviceNameHelp,
 		Example: "  quorate device retire --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem",
 		Args:    cli.Args(cobra.RangeArgs(1, ledger.MaxOperations)),
 		RunE: func(cmd *cobra.Command, files []string) error {
@@ -261,7 +330,7 @@ follows. Signed by the owner's admins and those of who holds them, or by a quoru
 			})
 		},
 	}
-	v.Add(cmd)
+	v.addFlags(cmd)
 	v.evidenceFlag(cmd, "a record of the destruction")
 	return cmd
 }

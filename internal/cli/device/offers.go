@@ -16,7 +16,7 @@ import (
 
 // offer writes the status changes of the named certificates to the --offer file.
 func (x *changing) offer(cmd *cobra.Command, names []string) error {
-	items, err := cli.Readable(names, cmd.InOrStdin(), cmd.ErrOrStderr())
+	items, err := x.certificates(names, cmd.InOrStdin(), cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
@@ -46,11 +46,11 @@ func (x *changing) offered(ctx context.Context, it client.Item) (change ledger.S
 	if found.Effects.Owner != nil {
 		party = *found.Effects.Owner
 	}
-	c, err := x.of(it, found.Leaf)
+	c, err := x.changeOf(it, found.Leaf)
 	if err != nil || c.Scope != ledger.ScopeCustody {
 		return c.StatusChange, party, err
 	}
-	if err := x.claimed(ctx, &c); err != nil {
+	if err := x.targetActivation(ctx, &c); err != nil {
 		return change, party, err
 	}
 	life, err := cli.LifeOf(ctx, x.c, c.Target, 0)

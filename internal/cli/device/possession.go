@@ -17,21 +17,21 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// possession is how a step gets the signature of a device's key: by the key's file, or from where the key is, by a
-// challenge that is written here, signed there, and brought back.
+// possession holds the flags that supply a proof of possession. The command signs with a key file, or it writes a
+// challenge for the device to sign and reads the signature in a later run.
 type possession struct {
 	key, challenge, proof string
 }
 
 func (p *possession) flags(cmd *cobra.Command, flag, whose string) {
 	f := cmd.Flags()
-	f.StringVar(&p.key, flag, "", "file of "+whose+" key, where it can be read")
-	f.StringVar(&p.challenge, "challenge", "", "write what "+whose+" key must sign to this file, and do no more")
-	f.StringVar(&p.proof, "proof", "", "file with the signature by "+whose+" key over the challenge: of quorate device prove, or any other (ECDSA as DER or r||s)")
+	f.StringVar(&p.key, flag, "", "file with "+whose+" private key")
+	f.StringVar(&p.challenge, "challenge", "", "write a challenge for "+whose+" key to this file, and submit nothing")
+	f.StringVar(&p.proof, "proof", "", "file with "+whose+" key's signature of the challenge, from quorate device prove or another tool (ECDSA as DER or r||s)")
 }
 
-// ways counts what was given, of which exactly one must be.
-func (p *possession) ways() (n int) {
+// given returns how many of the three flags are set. Exactly one must be.
+func (p *possession) given() (n int) {
 	for _, s := range []string{p.key, p.challenge, p.proof} {
 		if s != "" {
 			n++
@@ -42,11 +42,11 @@ func (p *possession) ways() (n int) {
 
 var coseAlgs = map[profile.KeyKind]struct {
 	alg  int64
-	size int // of r and of s
+	size int // the size of each of r and s in bytes
 }{profile.P256: {ledger.AlgES256, 32}, profile.P384: {ledger.AlgES384, 48}, profile.Ed25519: {ledger.AlgEdDSA, 0}, profile.RSA: {ledger.AlgPS256, 0}}
 
-// sign returns the proof of possession for a step of an organisation, by the key with this SPKI. Not done: the
-// challenge was written.
+// sign returns the signature of message by the key spki. With --challenge it writes message to that file instead, and
+// done is false.
 func (p *possession) sign(message, spki []byte) (alg int64, sig []byte, done bool, err error) {
 	if p.challenge != "" {
 		return 0, nil, false, input.WriteNamed(p.challenge, message)
@@ -70,7 +70,7 @@ func (p *possession) sign(message, spki []byte) (alg int64, sig []byte, done boo
 		return 0, nil, false, err
 	}
 	if !bytes.Equal(own, spki) {
-		return 0, nil, false, input.Usage(fmt.Errorf("%s: another key than the certificate's", keystore.Redact(p.key)))
+		return 0, nil, false, input.Usage(fmt.Errorf("%s is not the certificate's key", keystore.Redact(p.key)))
 	}
 	sig, err = s.SignCOSE(message)
 	return s.Alg(), sig, true, err
@@ -81,22 +81,25 @@ func newClaim() *cobra.Command {
 	var p possession
 	cmd := &cobra.Command{
 		Use:   "claim --node URL --policy FILE --signer KEY... (--device-key KEY | --challenge FILE | --proof FILE) CERT",
-		Short: "Take a device into use",
-		Long: `Take a device into use: the operator that holds it signs, and the device shows that it has its key, by a
-signature that counts once and for nobody else. Where the key cannot be read, --challenge writes what it must
-sign; quorate device prove, or any tool, signs it on the device; --proof brings the signature back. The claim
-has a status of its own, which quorate revoke --scope custody ends.`,
+		Short: "Activate a device",
+		Long: `Activate a device. The operator that holds the device signs, and the device proves possession of its key. The proof is
+valid only once, and only for that operator.
+
+If you cannot read the device's key, write a challenge with --challenge. Sign it on the device with quorate device prove
+or another tool, and pass the signature with --proof. To end an activation, run quorate revoke --scope custody.
+
+` + cli.DeviceNameHelp,
 		Example: `  quorate device claim --node http://127.0.0.1:8440 --policy q/policy --device-key dev1/key.pem \
     --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key dev1/cert.pem`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, files []string) error {
-			if p.ways() != 1 {
-				return input.Usage(errors.New("exactly one of --device-key, --challenge and --proof; see quorate device claim --help"))
+			if p.given() != 1 {
+				return input.Usage(errors.New("give exactly one of --device-key, --challenge and --proof; see quorate device claim --help"))
 			}
 			return v.claim(cmd, files[0], &p)
 		},
 	}
-	v.Add(cmd)
+	v.addFlags(cmd)
 	p.flags(cmd, "device-key", "the device's")
 	return cmd
 }
@@ -119,12 +122,12 @@ func (v *lifeStep) claim(cmd *cobra.Command, file string, p *possession) error {
 	}
 	done := false
 	if step.Alg, step.Proof, done, err = p.sign(message, d.spki); err != nil || !done {
-		return v.challenged(p, err)
+		return v.reportChallenge(p, err)
 	}
 	return v.do(cmd.Context(), []ledger.LifeStep{step}, []*device{d}, d.life.Holder)
 }
 
-// openFor is open, without keys when only a challenge is written.
+// openFor is like open, but it needs no keys if the command only writes a challenge.
 func (v *lifeStep) openFor(cmd *cobra.Command, p *possession) (err error) {
 	if p.challenge == "" {
 		return v.open(cmd)
@@ -137,7 +140,7 @@ func (v *lifeStep) openFor(cmd *cobra.Command, p *possession) (err error) {
 	return err
 }
 
-// message is what a key signs to show that it is there, for an organisation by its id.
+// message returns the bytes that a key signs to prove possession to the organisation with the id org.
 func (v *lifeStep) message(step ledger.LifeStep, org string) ([]byte, error) {
 	id, err := cli.OrgID(org)
 	if err != nil {
@@ -146,9 +149,13 @@ func (v *lifeStep) message(step ledger.LifeStep, org string) ([]byte, error) {
 	return ledger.ProofMessage(v.channel, id, step), nil
 }
 
-func (v *lifeStep) challenged(p *possession, err error) error {
+// reportChallenge prints the name of the challenge file, unless err is not nil.
+func (v *lifeStep) reportChallenge(p *possession, err error) error {
 	if err != nil {
 		return err
+	}
+	if *v.json {
+		return cli.PrintJSON(v.out, map[string]string{"challenge": p.challenge})
 	}
 	fmt.Fprintf(v.out, "challenge  %s\n", p.challenge)
 	return nil
@@ -156,11 +163,12 @@ func (v *lifeStep) challenged(p *possession, err error) error {
 
 func newProve() *cobra.Command {
 	var key, out string
+	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "prove --key KEY --out FILE CHALLENGE",
-		Short: "Sign a challenge, to show that this key is here",
-		Long: `Sign a challenge that quorate device claim or rekey wrote, where the device's key is. Needs no network. Only
-such a challenge is signed, and what it is good for is said.`,
+		Short: "Sign a challenge to prove possession of a device's key",
+		Long: `Sign a challenge from quorate device claim or quorate device rekey. Run it where the device's key is; it needs no network.
+The command signs nothing but such a challenge, and prints what the signature authorises.`,
 		Example: "  quorate device prove --key dev1/key.pem --out dev1.proof dev1.challenge",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
@@ -171,7 +179,7 @@ such a challenge is signed, and what it is good for is said.`,
 			if err != nil {
 				return err
 			}
-			said, err := readChallenge(message)
+			purpose, err := readChallenge(message)
 			if err != nil {
 				return input.Usage(fmt.Errorf("%s: %w", a[0], err))
 			}
@@ -186,17 +194,21 @@ such a challenge is signed, and what it is good for is said.`,
 			if err := input.WriteNamed(out, sig); err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "proof  %s  %s\n", out, said)
+			if *asJSON {
+				return cli.PrintJSON(cmd.OutOrStdout(), map[string]string{"proof": out, "detail": purpose})
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "proof  %s  %s\n", out, purpose)
 			return nil
 		},
 	}
 	cmd.Flags().StringVar(&key, "key", "", "the device's key file")
-	cmd.Flags().StringVar(&out, "out", "", "where the signature goes")
+	cmd.Flags().StringVar(&out, "out", "", "file to write the signature to")
+	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
 
-// readChallenge says what a challenge is good for, and refuses any other bytes: a key signs nothing that somebody could
-// use elsewhere.
+// readChallenge describes what a challenge authorises. It refuses any other input, so that the key never signs bytes
+// that could be used elsewhere.
 func readChallenge(message []byte) (string, error) {
 	rest, ok := bytes.CutPrefix(message, []byte(ledger.ProofContext))
 	if !ok || len(rest) != 32+1+16+32+8 {
@@ -206,6 +218,6 @@ func readChallenge(message []byte) (string, error) {
 	if op != ledger.OpClaim && op != ledger.OpRekey {
 		return "", errors.New("not a challenge")
 	}
-	return fmt.Sprintf("for a %s by organisation %s, of key %s, after leaf %d, in channel %s", op, hex.EncodeToString(org),
+	return fmt.Sprintf("for a %s by organisation %s, of key %s, after log index %d, in channel %s", op, hex.EncodeToString(org),
 		hex.EncodeToString(target), previous, hex.EncodeToString(channel)), nil
 }

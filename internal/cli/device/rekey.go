@@ -1,6 +1,8 @@
 package device
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 
@@ -19,14 +21,17 @@ func newRekey() *cobra.Command {
 	var next, prof, issuer string
 	cmd := &cobra.Command{
 		Use:   "rekey --node URL --policy FILE --new CERT --signer KEY... (--new-key KEY | --challenge FILE | --proof FILE) [--evidence FILE] [--ca CACERT] CERT",
-		Short: "Give a device another key",
-		Long: `Give a device another key: the certificate of --new, over the new key, is published, and those over the old
-one are revoked as superseded. Signed by the old key and a line key of the owner, or by the owner's admins;
-these alone need --evidence, and end the use of the device until its operator claims it by the new key. From a
-compromised key only the owner's admins lead on. The receipt is written to NEW.tlog-proof.
+		Short: "Replace a device's key",
+		Long: `Replace a device's key. The command publishes the certificate in --new, revokes the certificates of the old key as
+superseded, and writes the receipt to NEW.tlog-proof.
 
-With --ca, the new certificate is one that a registered CA of the owner issued, which vouches for its names:
-the old key then signs alone.`,
+The old key signs together with a line key of the owner, or the owner's admins sign. If the admins sign without the old
+key, they must give --evidence, and the operator must activate the device again. Only the admins can replace a
+compromised key.
+
+With --ca, a registered CA of the owner issued the new certificate and endorses its names. The old key then signs alone.
+
+` + cli.DeviceNameHelp,
 		Example: `  quorate device rekey --node http://127.0.0.1:8440 --policy q/policy --new dev1b/cert.pem --new-key dev1b/key.pem \
     --signer dev1/key.pem --signer q/orgs/acme-cells/line.key dev1/cert.pem
   quorate device rekey --node http://127.0.0.1:8440 --policy q/policy --new new.pem --new-key new.key --ca ca.pem --signer old.key old.pem`,
@@ -35,8 +40,8 @@ the old key then signs alone.`,
 			if err := cli.Needs(map[string]string{"new": next}); err != nil {
 				return err
 			}
-			if p.ways() != 1 {
-				return input.Usage(errors.New("exactly one of --new-key, --challenge and --proof; see quorate device rekey --help"))
+			if p.given() != 1 {
+				return input.Usage(errors.New("give exactly one of --new-key, --challenge and --proof; see quorate device rekey --help"))
 			}
 			as, err := input.ProfileNamed(prof)
 			if err != nil {
@@ -45,11 +50,11 @@ the old key then signs alone.`,
 			return v.rekey(cmd, files[0], next, issuer, uint64(as.ID), &p)
 		},
 	}
-	v.Add(cmd)
-	v.evidenceFlag(cmd, "what the owner has on file when the old key does not sign")
+	v.addFlags(cmd)
+	v.evidenceFlag(cmd, "a repair report; required if the old key does not sign")
 	p.flags(cmd, "new-key", "the new")
-	cmd.Flags().StringVar(&next, "new", "", "file of the certificate over the new key")
-	cmd.Flags().StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the new certificate, and vouches for it")
+	cmd.Flags().StringVar(&next, "new", "", "file with the certificate for the new key")
+	cmd.Flags().StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the new certificate")
 	cmd.Flags().StringVar(&prof, "profile", "small-cell", input.ProfileHelp())
 	return cmd
 }
@@ -84,24 +89,32 @@ func (v *lifeStep) rekey(cmd *cobra.Command, old, next, issuer string, as uint64
 	}
 	done := false
 	if step.Alg, step.Proof, done, err = p.sign(message, cert.SPKI); err != nil || !done {
-		return v.challenged(p, err)
+		return v.reportChallenge(p, err)
 	}
-	// Whoever offers it names a line key, or leaves it to the owner's admins.
-	if err := v.do(ctx, []ledger.LifeStep{step}, []*device{d}, d.life.Owner); err != nil {
-		return err
+	// An offer is for the owner's admins, unless it names a line key.
+	results, err := v.submit(ctx, []ledger.LifeStep{step}, []*device{d}, d.life.Owner)
+	if err == nil {
+		results[0].Receipt, err = v.saveReceipt(ctx, next, der)
 	}
-	f, err := v.c.Find(ctx, der)
-	if err != nil {
-		return err
-	}
-	if err := writeReceipt(next+".tlog-proof", v.c.Trust().Portable(f.Receipt)); err != nil {
-		return input.Usage(err)
-	}
-	fmt.Fprintf(v.out, "published  leaf %d  %s  %s.tlog-proof\n", f.Leaf, next, next)
-	return nil
+	return cmp.Or(v.printJSON(results), err)
 }
 
-// readNext reads the certificate over a device's new key: self-issued, or with its CA's id when one issued it.
+// saveReceipt writes the receipt of a published certificate next to its file, and returns the receipt's path.
+func (v *lifeStep) saveReceipt(ctx context.Context, file string, der []byte) (string, error) {
+	f, err := v.c.Find(ctx, der)
+	if err != nil {
+		return "", err
+	}
+	path := file + ".tlog-proof"
+	if err := writeReceipt(path, v.c.Trust().Portable(f.Receipt)); err != nil {
+		return "", input.Usage(err)
+	}
+	fmt.Fprintf(cli.TextOut(v.out, *v.json), "published  log index %d  %s  %s\n", f.Leaf, file, path)
+	return path, nil
+}
+
+// readNext reads the certificate for a device's new key. If issuer names a CA's certificate, it also returns that CA's
+// id.
 func readNext(path, issuer string) (*profile.Certificate, *ledger.Hash, error) {
 	if issuer != "" {
 		return readIssued(issuer, path)
@@ -112,7 +125,7 @@ func readNext(path, issuer string) (*profile.Certificate, *ledger.Hash, error) {
 	}
 	cert, err := profile.Read(der)
 	if err == nil && cert.Issued() {
-		err = reason.New(reason.IssuerNotSubject, "a CA issued it: name that by --ca")
+		err = reason.New(reason.IssuerNotSubject, "a CA issued it; name that CA's certificate with --ca")
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)

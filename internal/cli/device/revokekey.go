@@ -2,9 +2,9 @@ package device
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,20 +13,34 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 const revokeKeyHelp = `
 
-Without CERT a device's key revokes itself, as compromised, with every certificate over it, for ever: a script whose list of files may be empty looks first.
-Whoever has the key can do that, in whatever file it was found, and needs nothing else than the address of a node: it is revoked on every channel served there that knows it, or on that
-of --channel. All nodes given are told at once, and none is waited for longer than 5 seconds once another took it. Without --policy a node's word that it
-is revoked is told, not proved: exit 3, with a line "revoked" for each that says so; a refusal is exit 1. The same with --policy proves it, afterwards
-too, on one channel: exit 0.`
+Without CERT, the --signer key revokes itself as compromised, together with all its certificates. This cannot be undone,
+so a script must check that its list of certificates is not empty. Anyone who has the key can do this, and needs only a
+node's URL. The key is revoked on every channel of that node, or only on --channel. The command contacts all nodes at
+once, and waits at most 5 seconds for the others after one has accepted.
 
-// revokeKey has a key say that it is compromised, to all nodes at once: any of them may be silent, or keep it to
-// itself.
-func revokeKey(cmd *cobra.Command, r *cli.Remote, path string) error {
+With --policy the command verifies the revocation on one channel, and exits with 0. Without it, the nodes' answers are
+unverified, and the exit code is 3 even if the key was revoked. A refusal has exit code 1.`
+
+// keyResult is the JSON form of one node's answer to a key that revokes itself.
+type keyResult struct {
+	Name     string      `json:"name"` // the key's file
+	Key      string      `json:"key"`  // the key's id
+	Node     string      `json:"node"`
+	Channel  string      `json:"channel,omitempty"`
+	Verdict  api.Verdict `json:"verdict"`
+	Verified bool        `json:"verified"`
+	Detail   string      `json:"detail,omitempty"`
+}
+
+// revokeKey revokes a key as compromised, signed by that key. It sends the request to all nodes at once, because any of
+// them may be down or may withhold it.
+func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) error {
 	key, spki, err := input.SignerOf(ca.ReadFoundSigner(path))
 	if err != nil {
 		return err
@@ -35,59 +49,59 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string) error {
 	if err != nil {
 		return err
 	}
-	out, told, worst := cmd.OutOrStdout(), false, cli.ExitNoNode
-	var strangers []cli.KeyWord // of a node's channels those that do not know the key: that is none of the user's concern when another does
+	out, reported, worst := cli.TextOut(cmd.OutOrStdout(), asJSON), false, cli.ExitNoNode
+	var unaware []cli.KeyWord // These channels do not know the key. They are reported only if no channel does.
 	complain := func(w cli.KeyWord) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cli.Printable(w.From()), cli.Message(w.Err))
 		code, _ := cli.ExitCode(w.Err)
-		worst = min(worst, code) // who answers says more than who is silent
+		worst = min(worst, code) // A node's answer outranks another node's silence.
 	}
 	for w := range cli.AtOnce(cmd.Context(), tell) {
+		if asJSON && w.Err == nil {
+			result := keyResult{Name: path, Key: fmt.Sprintf("%x", key.KeyID()), Node: w.Node, Channel: w.Channel,
+				Verdict: api.Verdict{Code: w.Code, Reason: w.Code.String()}, Verified: w.Took() && r.Policy != "", Detail: w.Device}
+			if err := json.NewEncoder(cmd.OutOrStdout()).Encode(result); err != nil {
+				return err
+			}
+		}
 		code, _ := reason.CodeOf(w.Err)
 		switch already := w.Code == reason.AlreadyRevoked; {
 		case w.Took() && r.Policy != "":
-			proved := fmt.Sprintf("proved by leaf %d", w.Leaf)
+			proved := fmt.Sprintf("verified at log index %d", w.Leaf)
 			if already {
-				proved = "already, as is proved"
+				proved = "already revoked (verified)"
 			}
 			if w.Device != "" {
 				proved += "; its device " + w.Device
 			}
-			_, err := fmt.Fprintf(out, "revoked  %s  key %x and every certificate over it, %s\n", path, key.KeyID(), proved)
-			return err // it is on the log: nobody else has to be told
+			_, err := fmt.Fprintf(out, "revoked  %s  key %x and all its certificates, %s\n", path, key.KeyID(), proved)
+			return err // The revocation is on the log, so the other nodes do not matter.
 		case w.Took() && already:
-			cli.PrintLine(out, "revoked  %s  key %x, already, as %s tells", path, key.KeyID(), w.From())
-			told = true
+			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)", path, key.KeyID(), w.From())
+			reported = true
 		case w.Took():
-			cli.PrintLine(out, "revoked  %s  key %x and every certificate over it, as %s tells", path, key.KeyID(), w.From())
-			told = true
+			cli.PrintLine(out, "revoked  %s  key %x and all its certificates, reported by %s (unverified)", path, key.KeyID(), w.From())
+			reported = true
 		case w.Err == nil:
-			_ = refusedFile(out, path, w.Code)
+			fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", path, w.Code, w.Code, reason.Of(w.Code).Sentence)
 			worst = cli.ExitNo
-		case told && errors.Is(w.Err, context.Canceled):
-			cli.PrintLine(cmd.ErrOrStderr(), "%s: has not answered, %s after another took it", w.From(), cli.OthersWait)
+		case reported && errors.Is(w.Err, context.Canceled):
+			cli.PrintLine(cmd.ErrOrStderr(), "%s: no answer within %s after another node accepted", w.From(), cli.OthersWait)
 		case w.Channel != "" && code == reason.NotAuthenticated:
-			strangers = append(strangers, w)
+			unaware = append(unaware, w)
 		default:
 			complain(w)
 		}
 	}
-	if told {
-		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: the key is revoked, by a node's word. Exit code 3 says that this is not proved, not that it failed; the same with --policy FILE proves it")
+	if reported {
+		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it")
 		return cli.Exit(cli.ExitUnknown)
 	}
 	if err := cmd.Context().Err(); err != nil {
 		return err
 	}
-	for _, w := range strangers {
+	for _, w := range unaware {
 		complain(w)
 	}
 	return cli.Exit(worst)
-}
-
-// refusedFile tells why the ledger refuses what is asked about a file.
-func refusedFile(out io.Writer, name string, code reason.Code) error {
-	row := reason.Of(code)
-	fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", name, row.Slug, code, row.Sentence)
-	return cli.Exit(cli.ExitNo)
 }

@@ -70,7 +70,7 @@ func TestKeyIsToldToAllAtOnce(t *testing.T) {
 		t.Errorf("exit %d", code)
 	}
 	for _, n := range nodes {
-		if !strings.Contains(out, "and every certificate over it, as "+n+" tells\n") {
+		if !strings.Contains(out, "and all its certificates, reported by "+n+" (unverified)\n") {
 			t.Errorf("%s was not told:\n%s", n, out)
 		}
 	}

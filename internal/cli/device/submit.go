@@ -25,23 +25,24 @@ import (
 	"github.com/quorate-pki/quorate/ledger/refusal"
 )
 
-// submission is one run of `quorate submit`.
+// submission is one run of "quorate submit".
 type submission struct {
 	out      io.Writer
 	warn     io.Writer
 	p        *client.Publisher
 	why      *refusal.Explainer
+	signer   string // the value of --signer
 	channel  ledger.Hash
-	receipts func(client.Item) string // where an item's receipt goes
+	receipts func(client.Item) string // returns the path of an item's receipt
 	dryRun   bool
-	tried    int  // transactions of a dry run
+	tried    int  // the number of transactions in a dry run
 	stream   bool // the certificates come on standard input
 	json     bool
 	worst    int
 
-	underway []<-chan fate   // transactions, oldest first
-	errs     []error         // why the run ends
-	written  map[string]bool // directories that take receipts
+	underway []<-chan txResult // the transactions in progress, oldest first
+	errs     []error           // the errors that end the run
+	written  map[string]bool   // the receipt directories that are known to be writable
 }
 
 func newSubmit() *cobra.Command {
@@ -84,7 +85,8 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 			if dryRun && later.Offer != "" {
 				return input.Usage(errors.New("--dry-run cannot be combined with --offer"))
 			}
-			r.MaxAge = rely.DefaultMaxAge // of how something stands that was published before
+			// This limits the age of the status of a certificate that is already published.
+			r.MaxAge = rely.DefaultMaxAge
 			c, err := r.Client()
 			if err != nil {
 				return err
@@ -101,7 +103,7 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 			if err != nil {
 				return err
 			}
-			s := &submission{out: cmd.OutOrStdout(), warn: cmd.ErrOrStderr(), dryRun: dryRun, json: asJSON, receipts: cli.ReceiptBeside, written: map[string]bool{},
+			s := &submission{out: cmd.OutOrStdout(), warn: cmd.ErrOrStderr(), dryRun: dryRun, json: asJSON, signer: signer, receipts: cli.ReceiptBeside, written: map[string]bool{},
 				p: &client.Publisher{Client: c, Signer: key, Countersigners: admins, Profile: uint64(p.ID), Whole: whole, Now: time.Now}}
 			if issuer != "" {
 				if s.p.CA, err = issuedBy(cmd.Context(), c, issuer, signer, key, files); err != nil {
@@ -114,7 +116,7 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 			s.why = refusal.NewExplainer(s.p)
 			if s.stream = slices.Contains(files, "-"); s.stream {
 				if len(files) != 1 {
-					return input.Usage(errors.New("- goes alone: it is sent as it comes, and files are looked at before"))
+					return input.Usage(errors.New("- cannot be combined with files, because a stream is sent without checking all of it first"))
 				}
 				if err := cli.Needs(map[string]string{"out": outDir}); err != nil && !dryRun {
 					return err
@@ -136,12 +138,12 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 	r.Flags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&signer, "signer", "", "line key, a file or a KMS URI; with --ca it may be the certificate's own key")
-	f.StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the certificate, and vouches for it")
-	f.StringArrayVar(&countersigners, "countersigner", nil, "admin key file, may be repeated: only for a line key, or CA, that is cut off")
+	f.StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the certificates")
+	f.StringArrayVar(&countersigners, "countersigner", nil, "admin key, needed only if the line key or CA was revoked; may be repeated")
 	f.StringVar(&prof, "profile", "small-cell", input.ProfileHelp())
 	f.StringVar(&outDir, "out", "", "directory for the receipts; required with -")
-	f.BoolVar(&dryRun, "dry-run", false, "say what the verdicts would be; write nothing")
-	f.BoolVar(&whole, "all-or-nothing", false, "one refusal undoes the whole transaction it is in")
+	f.BoolVar(&dryRun, "dry-run", false, "only show what would be published or refused")
+	f.BoolVar(&whole, "all-or-nothing", false, "if one certificate is refused, publish no other certificate of its transaction")
 	f.BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
 	later.AddOffer(cmd)
 	return cmd
@@ -163,7 +165,7 @@ func issuedBy(ctx context.Context, c *client.Client, issuer, signer string, key 
 		return nil, err
 	}
 	if info, err := os.Stat(files[0]); len(files) != 1 || files[0] == "-" || err == nil && info.IsDir() {
-		return nil, input.Usage(fmt.Errorf("%s is not a registered line key, so --ca goes with one certificate file", keystore.Redact(signer)))
+		return nil, input.Usage(fmt.Errorf("%s is not a registered line key, so --ca takes only one certificate file", keystore.Redact(signer)))
 	}
 	cert, id, err := readIssued(issuer, files[0])
 	if err != nil {
@@ -175,8 +177,8 @@ func issuedBy(ctx context.Context, c *client.Client, issuer, signer string, key 
 	return id, nil
 }
 
-// readIssued reads a certificate and that of the CA which is said to have issued it, and holds one against the other.
-// The id is the CA certificate's.
+// readIssued reads a certificate and the certificate of its CA, and checks that the CA issued it. It also returns the
+// id of the CA's certificate.
 func readIssued(issuer, path string) (*profile.Certificate, *ledger.Hash, error) {
 	raw, err := input.ReadCertificate(issuer)
 	if err != nil {
@@ -204,26 +206,26 @@ func readIssued(issuer, path string) (*profile.Certificate, *ledger.Hash, error)
 	return cert, &id, nil
 }
 
-// secondOpinion warns when the standard library reads a certificate otherwise than the strict profile, which alone
-// decides: a disagreement is worth a look, and may be a bug of either.
+// secondOpinion warns if crypto/x509 disagrees with the strict parser about a certificate. Only the strict parser
+// decides, but a disagreement may be a bug in either.
 func (s *submission) secondOpinion(it client.Item) {
 	if s.p.CA != nil {
-		return // stock software reads a CA's certificates every day
+		return // Ordinary software already reads CA-issued certificates.
 	}
 	cert, err := profile.Parse(it.DER)
 	if err == nil {
 		err = cert.CheckSelfSignature()
 	}
 	if err != nil {
-		return // it will be refused with its code
+		return // The ledger will refuse it with a reason code.
 	}
 	if err := ca.SecondOpinion(it.DER); err != nil {
-		fmt.Fprintf(s.warn, "quorate: %s: the strict profile accepts it, and %v\n", it.Name, err)
+		fmt.Fprintf(s.warn, "quorate: %s: the strict profile accepts it, but %v\n", it.Name, err)
 	}
 }
 
-// outcomes tells what became of each, and writes the receipts. What was published before counts only while it still
-// stands, in a tree that holds all that is known: an old proof would hide what happened since.
+// outcomes prints the result for each certificate and writes the receipts. For a certificate that was already
+// published, it fetches the status from the newest known tree, because an older proof could hide a revocation.
 func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 	var leaves []uint64
 	var newest uint64
@@ -240,7 +242,7 @@ func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 			return err
 		})
 	}
-	var errs []error // the others were published all the same, and have their receipts
+	var errs []error // One error must not keep the other certificates from getting their receipts.
 	for _, o := range out {
 		if err := s.outcome(ctx, o, standings, lost); err != nil {
 			errs = append(errs, err)
@@ -249,8 +251,8 @@ func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 	return errors.Join(errs...)
 }
 
-// writeReceipt writes a receipt so that readers see the old or the new. It does not wait for the disk, a million
-// times over: a receipt that a power cut takes is given again to whoever submits the same certificate again.
+// writeReceipt replaces a receipt atomically. It does not sync, which would be slow for a million files. If a power cut
+// loses a receipt, submitting the certificate again restores it.
 func writeReceipt(path string, data []byte) error {
 	tmp := path + ".tmp"
 	err := os.WriteFile(tmp, data, 0o644)
@@ -258,13 +260,14 @@ func writeReceipt(path string, data []byte) error {
 		err = os.Rename(tmp, path)
 	}
 	if err != nil {
-		_ = os.Remove(tmp) // half a receipt on a full disk; it may not be there
+		_ = os.Remove(tmp) // A full disk may have left a partial file.
 	}
 	return err
 }
 
-// takes demands that an item's receipt can be written, before it is submitted: what is published cannot be taken back.
-func (s *submission) takes(it client.Item) error {
+// checkWritable checks that an item's receipt can be written. It runs before submitting, because a publication cannot
+// be undone.
+func (s *submission) checkWritable(it client.Item) error {
 	dir := filepath.Dir(s.receipts(it))
 	if s.dryRun || s.written[dir] {
 		return nil
@@ -277,8 +280,8 @@ func (s *submission) takes(it client.Item) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// judged is the verdict on what was submitted.
-func (s *submission) judged(ctx context.Context, it client.Item, c reason.Code) *cli.Judgement {
+// result returns the result for a submitted item, and updates the exit code.
+func (s *submission) result(ctx context.Context, it client.Item, c reason.Code) *cli.Judgement {
 	if !c.OK() {
 		s.worst = max(s.worst, cli.ExitNo)
 	}
@@ -288,20 +291,15 @@ func (s *submission) judged(ctx context.Context, it client.Item, c reason.Code) 
 	return j
 }
 
-func (s *submission) say(j *cli.Judgement) error {
+func (s *submission) print(ctx context.Context, j *cli.Judgement, der []byte) error {
 	if s.json {
 		return j.Print(s.out)
 	}
 	switch c := j.Verdict.Code; {
 	case !c.OK():
-		row := reason.Of(c)
-		line := fmt.Sprintf("refused  %s  %s (%d): %s", j.Name, row.Slug, c, row.Sentence)
-		if j.Detail != "" {
-			line += " Detail: " + cli.Printable(j.Detail)
-		}
-		fmt.Fprintln(s.out, line)
+		cli.PrintLine(s.out, "refused  %s  %s (%d): %s", j.Name, c, c, s.why.Message(ctx, der, c))
 	case c == reason.AlreadyPublished:
-		line := fmt.Sprintf("already published  leaf %d  %s  %s", j.Published.Leaf, j.Standing.Status, j.Name)
+		line := fmt.Sprintf("already published  log index %d  %s  %s", j.Published.Leaf, j.Standing.Status, j.Name)
 		if j.Receipt != "" {
 			line += "  " + j.Receipt
 		}
@@ -314,21 +312,22 @@ func (s *submission) say(j *cli.Judgement) error {
 	return nil
 }
 
-// outcome tells one. lost is why it is not known how those stand that were published before.
+// outcome prints one result and writes its receipt. lost is the error of the status request for certificates that were
+// already published.
 func (s *submission) outcome(ctx context.Context, o client.Outcome, standings map[uint64]*client.Standing, lost error) error {
-	j := s.judged(ctx, o.Item, o.Code)
+	j := s.result(ctx, o.Item, o.Code)
 	if !o.Code.OK() || s.dryRun && o.Code == reason.Accepted {
-		return s.say(j)
+		return s.print(ctx, j, o.DER)
 	}
 	if o.Err != nil {
 		return fmt.Errorf("%s: %w", o.Name, o.Err)
 	}
 	j.Published = cli.ShowPublished(o.Found.Published)
-	var unwritten error // it is published all the same, and told
+	var unwritten error // The certificate is reported as published even if this is set.
 	if !s.dryRun {
 		j.Receipt = s.receipts(o.Item)
 		if err := writeReceipt(j.Receipt, s.p.Client.Trust().Portable(o.Found.Receipt)); err != nil {
-			j.Receipt, unwritten = "", input.Usage(fmt.Errorf("%s is published, and its receipt cannot be written: %w", o.Name, err))
+			j.Receipt, unwritten = "", input.Usage(fmt.Errorf("%s is published, but its receipt cannot be written: %w", o.Name, err))
 		}
 	}
 	if o.Code == reason.AlreadyPublished {
@@ -344,5 +343,5 @@ func (s *submission) outcome(ctx context.Context, o client.Outcome, standings ma
 		}
 		j.Standing = cli.ShowStanding(o.Found.Published, st.Standing)
 	}
-	return errors.Join(unwritten, s.say(j))
+	return errors.Join(unwritten, s.print(ctx, j, o.DER))
 }

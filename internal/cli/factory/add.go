@@ -69,8 +69,8 @@ func (o *writing) add(cmd *cobra.Command, cfg batch.ImporterConfig, sources []st
 		}
 	}
 	im := new(batch.Importer)
-	err := o.write(cmd, cfg.Known, "added", 0, func(w *batch.Writer, sink batch.Sink) ([]*output, error) {
-		started, err := batch.NewImporter(w, cfg, sink)
+	err := o.write(cmd, cfg.Known, "added", 0, func(w *batch.Writer, r *report) ([]*output, error) {
+		started, err := batch.NewImporter(w, cfg, r.add)
 		if err != nil {
 			return nil, err
 		}
@@ -85,13 +85,14 @@ func (o *writing) add(cmd *cobra.Command, cfg batch.ImporterConfig, sources []st
 				return nil, err
 			}
 		}
+		r.summary.Repeated, r.summary.Ignored = im.Repeated, im.Ignored
 		return nil, cmd.Context().Err()
 	})
 	if im.Repeated > 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "skipped %s that the batch already had\n", cli.Count(im.Repeated, "certificate"))
+		fmt.Fprintf(textOut(cmd), "skipped %s that the batch already had\n", cli.Count(im.Repeated, "certificate"))
 	}
 	if im.Ignored > 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "skipped %s of other kinds, such as keys and notes\n", cli.Count(im.Ignored, "file"))
+		fmt.Fprintf(textOut(cmd), "skipped %s of other kinds, such as keys and notes\n", cli.Count(im.Ignored, "file"))
 	}
 	return err
 }
@@ -110,12 +111,13 @@ and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --
 				return err
 			}
 			return withBatch(args[0], func(f *batch.File) error {
-				cli.PrintLine(cmd.OutOrStdout(), "batch %s  of %s  signed by line key %x", f.ID(), f.Organisation(), f.LineKey())
+				cli.PrintLine(textOut(cmd), "batch %s  of %s  signed by line key %x", f.ID(), f.Organisation(), f.LineKey())
 				r, err := newReport(cmd, reportPath, "valid", f.Len())
 				if err != nil {
 					return err
 				}
 				defer r.close()
+				r.summary = summary{Batch: f.ID().String(), Organisation: f.Organisation(), LineKey: fmt.Sprintf("%x", f.LineKey())}
 				if err := f.Check(cmd.Context(), time.Now(), r.add); err != nil {
 					return err
 				}
@@ -123,6 +125,6 @@ and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --
 			})
 		},
 	}
-	reportFlag(cmd, &reportPath)
+	reportFlags(cmd, &reportPath)
 	return cmd
 }

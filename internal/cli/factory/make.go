@@ -27,11 +27,11 @@ func (o *writing) flags(cmd *cobra.Command) {
 	f.StringVar(&o.signer, "signer", "", "the line key: a file or a KMS URI")
 	f.StringVar(&o.out, "out", "", "the batch file")
 	f.StringVar(&o.profile, "profile", "small-cell", input.ProfileHelp())
-	reportFlag(cmd, &o.report)
+	reportFlags(cmd, &o.report)
 }
 
 // write creates the batch file. fill adds the items, and returns any file that must be complete before the batch is.
-func (o *writing) write(cmd *cobra.Command, extend *batch.File, success string, total int, fill func(*batch.Writer, batch.Sink) ([]*output, error)) error {
+func (o *writing) write(cmd *cobra.Command, extend *batch.File, success string, total int, fill func(*batch.Writer, *report) ([]*output, error)) error {
 	signer, spki, err := input.ReadSigner(o.signer)
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (o *writing) write(cmd *cobra.Command, extend *batch.File, success string, 
 		return err
 	}
 	defer r.close()
-	first, err := fill(w, r.add)
+	first, err := fill(w, r)
 	if err != nil {
 		return err
 	}
@@ -64,8 +64,9 @@ func (o *writing) write(cmd *cobra.Command, extend *batch.File, success string, 
 	if err := commit(append(first, file)...); err != nil {
 		return err
 	}
+	r.summary.Batch, r.summary.File = w.ID().String(), o.out
 	err = r.finish()
-	fmt.Fprintf(cmd.OutOrStdout(), "batch %s  %s  %s\n", w.ID(), o.out, cli.Count(w.Len(), "certificate"))
+	fmt.Fprintf(r.out, "batch %s  %s  %s\n", w.ID(), o.out, cli.Count(w.Len(), "certificate"))
 	return err
 }
 
@@ -104,7 +105,7 @@ exit code is then 1. No existing batch or archive is overwritten.`,
 	f.StringVar(&m.keys, "keys", "", "the tar archive for the private keys")
 	f.StringArrayVar(&m.recipients, "encrypt-to", nil, "encrypt the archive to this age public key (age1...); may be repeated")
 	f.StringVar(&m.passphraseFile, "passphrase-file", "", "encrypt the archive with the first line of this file")
-	f.StringVar(&m.kind, "key", "p256", "kind of key: p256, p384, ed25519, rsa3072")
+	f.StringVar(&m.kind, "key", "p256", "key type: p256, p384, ed25519, rsa3072")
 	f.StringVar(&m.suffix, "dns-suffix", "", "a device without a DNS name gets <serial>.<suffix> if its profile needs one (default <org>.example)")
 	f.StringVar(&m.notBefore, "not-before", "", "start of the validity: a date or an RFC 3339 time (default now)")
 	f.StringVar(&m.notAfter, "not-after", "", "end of the validity: a date or an RFC 3339 time (default the latest that the profile allows)")
@@ -149,16 +150,16 @@ func (m *making) run(cmd *cobra.Command) error {
 		return err
 	}
 	defer keys.discard()
-	return m.write(cmd, nil, "made", rows.Len, func(w *batch.Writer, sink batch.Sink) ([]*output, error) {
+	return m.write(cmd, nil, "made", rows.Len, func(w *batch.Writer, r *report) ([]*output, error) {
 		if cfg.Keys = keys; len(recipients) == 0 {
-			return []*output{keys}, batch.Make(cmd.Context(), w, rows, cfg, sink)
+			return []*output{keys}, batch.Make(cmd.Context(), w, rows, cfg, r.add)
 		}
 		encrypted, err := age.Encrypt(keys, recipients...)
 		if err != nil {
 			return nil, err
 		}
 		cfg.Keys = encrypted
-		return []*output{keys}, cmp.Or(batch.Make(cmd.Context(), w, rows, cfg, sink), encrypted.Close())
+		return []*output{keys}, cmp.Or(batch.Make(cmd.Context(), w, rows, cfg, r.add), encrypted.Close())
 	})
 }
 
@@ -205,7 +206,7 @@ func setTime(t *time.Time, flag, text string) error {
 	return err
 }
 
-// encryption returns who can decrypt the keys. It returns nobody if they are not to be encrypted.
+// encryption returns the age recipients of the key archive, or none if it is not to be encrypted.
 func (m *making) encryption() ([]age.Recipient, error) {
 	switch {
 	case m.passphraseFile != "" && len(m.recipients) > 0:

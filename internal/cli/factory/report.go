@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/api"
 )
 
 // maxShown is the number of refusals that are printed when a report file has them all.
@@ -21,7 +22,9 @@ const maxShown = 20
 
 // A report shows the progress of a command, prints refusals and totals, and writes every result to a CSV file.
 type report struct {
-	out      io.Writer
+	out      io.Writer // receives text, and discards it with --json
+	json     io.Writer // receives the summary; nil without --json
+	summary  summary
 	success  string // the result of an item that is not refused, such as "published"
 	file     *output
 	rows     *csv.Writer // nil without a file
@@ -30,14 +33,56 @@ type report struct {
 	refused  int
 }
 
-func reportFlag(cmd *cobra.Command, path *string) {
+// A summary is the JSON output of a command that has a report. The command sets the fields that describe its files before
+// it calls finish.
+type summary struct {
+	Batch        string    `json:"batch,omitempty"` // the batch's id
+	Organisation string    `json:"organisation,omitempty"`
+	LineKey      string    `json:"line_key,omitempty"`
+	File         string    `json:"file,omitempty"` // the batch, receipts or offer file that was written
+	To           string    `json:"to,omitempty"`   // the recipient of an offer
+	Expires      time.Time `json:"expires,omitzero"`
+	Missing      []string  `json:"missing,omitempty"`    // the ids of the keys that have yet to sign an offer
+	Shortfalls   []string  `json:"shortfalls,omitempty"` // the quotas that are too small
+	Repeated     int       `json:"repeated,omitempty"`   // certificates that the batch already had
+	Ignored      int       `json:"ignored,omitempty"`    // files that are not certificates
+
+	Result           string        `json:"result"` // what happened to the items that succeeded, such as "published"
+	Items            int           `json:"items"`
+	Succeeded        int           `json:"succeeded"`
+	AlreadyPublished int           `json:"already_published,omitempty"`
+	Refused          int           `json:"refused"`
+	Refusals         []itemRefusal `json:"refusals,omitempty"` // at most maxShown if there is a report file
+}
+
+type itemRefusal struct {
+	Serial  string      `json:"serial"`
+	Verdict api.Verdict `json:"verdict"`
+	Detail  string      `json:"detail,omitempty"`
+}
+
+// wantsJSON reports whether --json is set.
+func wantsJSON(cmd *cobra.Command) bool {
+	set, _ := cmd.Flags().GetBool("json") // Every batch command has the flag.
+	return set
+}
+
+// textOut returns the writer for a command's text output, which discards it if --json is set.
+func textOut(cmd *cobra.Command) io.Writer { return cli.TextOut(cmd.OutOrStdout(), wantsJSON(cmd)) }
+
+// reportFlags adds --report and --json.
+func reportFlags(cmd *cobra.Command, path *string) {
+	cli.JSONFlag(cmd)
 	cmd.Flags().StringVar(path, "report", "", "write the result of each item to this CSV file")
 }
 
 // newReport starts a report on total items, or on an unknown number if total is 0. path may be empty. The caller must call
 // close.
 func newReport(cmd *cobra.Command, path, success string, total int) (*report, error) {
-	r := &report{out: cmd.OutOrStdout(), success: success, counts: map[reason.Code]int{}}
+	r := &report{out: textOut(cmd), success: success, counts: map[reason.Code]int{}}
+	if wantsJSON(cmd) {
+		r.json = cmd.OutOrStdout()
+	}
 	if path != "" {
 		var err error
 		if r.file, err = create(path, 0o644); err != nil {
@@ -65,6 +110,9 @@ func (r *report) add(res batch.Result) error {
 		result = "refused"
 		if r.refused++; r.rows == nil || r.refused <= maxShown {
 			r.progress.interrupt(func() { cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message) })
+			if r.json != nil {
+				r.summary.Refusals = append(r.summary.Refusals, itemRefusal{res.Serial, api.Verdict{Code: res.Code, Reason: slug}, res.Detail})
+			}
 		}
 	}
 	r.progress.step()
@@ -96,6 +144,14 @@ func (r *report) finish() error {
 	for _, code := range slices.Sorted(maps.Keys(r.counts)) {
 		if !code.OK() {
 			fmt.Fprintf(r.out, "%8d  %s (%d)\n", r.counts[code], code, code)
+		}
+	}
+	if r.json != nil {
+		s := r.summary
+		s.Result, s.Items, s.Refused = r.success, r.progress.done, r.refused
+		s.Succeeded, s.AlreadyPublished = r.counts[reason.Accepted], r.counts[reason.AlreadyPublished]
+		if err := cli.PrintJSON(r.json, s); err != nil {
+			return err
 		}
 	}
 	if r.refused > 0 {

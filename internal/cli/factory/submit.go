@@ -2,6 +2,7 @@ package factory
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -55,11 +56,11 @@ run it again: it continues from the receipts file, and tries the refused items a
 		},
 	}
 	s.Flags(cmd)
-	reportFlag(cmd, &s.report)
+	reportFlags(cmd, &s.report)
 	f := cmd.Flags()
 	f.StringArrayVar(&s.signers, "signer", nil, "the upload key or the line key; repeat it with admin keys if the line key is revoked")
 	f.StringVar(&s.receipts, "receipts", "", "the receipts file (default the batch's name with .receipts)")
-	f.BoolVar(&s.dryRun, "dry-run", false, "only say what would happen")
+	f.BoolVar(&s.dryRun, "dry-run", false, "only show what would be published or refused")
 	return cmd
 }
 
@@ -76,7 +77,7 @@ func (s *submitting) run(cmd *cobra.Command, f *batch.File) error {
 	if s.dryRun {
 		success = "publishable"
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "batch %s  %s\n", f.ID(), cli.Count(f.Len(), "certificate"))
+	fmt.Fprintf(textOut(cmd), "batch %s  %s\n", f.ID(), cli.Count(f.Len(), "certificate"))
 	r, err := newReport(cmd, s.report, success, f.Len())
 	if err != nil {
 		return err
@@ -91,16 +92,22 @@ func (s *submitting) run(cmd *cobra.Command, f *batch.File) error {
 	}
 	if err != nil {
 		if r.progress.stop(); !s.dryRun && r.progress.done > 0 {
-			fmt.Fprintf(cmd.OutOrStdout(), "stopped after %d of %d items; run the same command again to continue\n", r.progress.done, f.Len())
+			fmt.Fprintf(textOut(cmd), "stopped after %d of %d items; run the same command again to continue\n", r.progress.done, f.Len())
 		}
 		return err
 	}
+	if r.summary.Batch = f.ID().String(); !s.dryRun {
+		r.summary.File = s.receipts
+	}
+	for _, q := range short {
+		r.summary.Shortfalls = append(r.summary.Shortfalls, q.String())
+	}
 	err = r.finish()
 	for _, q := range short {
-		cli.PrintLine(cmd.OutOrStdout(), "%s", q)
+		cli.PrintLine(textOut(cmd), "%s", q)
 	}
 	if !s.dryRun {
-		fmt.Fprintf(cmd.OutOrStdout(), "receipts  %s\n", s.receipts)
+		fmt.Fprintf(textOut(cmd), "receipts  %s\n", s.receipts)
 	}
 	return err
 }
@@ -122,11 +129,15 @@ each serial, as "quorate verify" expects them. This needs no network.`,
 			if dir == "" && len(serials) > 1 {
 				return input.Usage(errors.New("several serials need --out"))
 			}
+			if dir == "" && wantsJSON(cmd) {
+				return input.Usage(errors.New("--json needs --out, because without it the command prints the receipt itself"))
+			}
 			return extract(cmd, path, dir, serials)
 		},
 	}
 	cmd.Flags().StringVar(&path, "receipts", "", `the file that "quorate batch submit" wrote`)
 	cmd.Flags().StringVar(&dir, "out", "", "directory for the certificates and their receipts")
+	cmd.Flags().Bool("json", false, "with --out: print a JSON object for each serial")
 	return cmd
 }
 
@@ -146,8 +157,12 @@ func extract(cmd *cobra.Command, path, dir string, serials []string) error {
 			return input.Usage(err)
 		}
 		name := filepath.Join(dir, url.PathEscape(serial)+".pem")
-		cli.PrintLine(cmd.OutOrStdout(), "%s  %[1]s.tlog-proof", name)
-		return cmp.Or(input.WriteNamed(name, ca.EncodeCertificate(r.Certificate)), input.WriteNamed(name+".tlog-proof", r.Proof))
+		cli.PrintLine(textOut(cmd), "%s  %[1]s.tlog-proof", name)
+		err := cmp.Or(input.WriteNamed(name, ca.EncodeCertificate(r.Certificate)), input.WriteNamed(name+".tlog-proof", r.Proof))
+		if err != nil || !wantsJSON(cmd) {
+			return err
+		}
+		return json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]string{"serial": serial, "certificate_file": name, "receipt": name + ".tlog-proof"})
 	})
 	if err != nil {
 		return err
@@ -196,6 +211,7 @@ Name the batch by its file or its id. "quorate explain" shows the batch id of an
 		},
 	}
 	a.Add(cmd)
+	cli.JSONFlag(cmd)
 	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn", "RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	return cmd
 }

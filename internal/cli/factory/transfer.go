@@ -38,7 +38,7 @@ else is left out, and the exit code is then 1.
 
 An offer fixes its signers. By default the first admin keys of both sides must sign. Each admin can sign separately with
 "quorate sign".`,
-		Example: "  quorate batch transfer --to op-one --service-key --signer admin-1.key --signer admin-2.key --offer lot.Offer lot.batch",
+		Example: "  quorate batch transfer --to op-one --service-key --signer admin-1.key --signer admin-2.key --offer lot.offer lot.batch",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if t.to == "" || t.Offer == "" {
@@ -51,7 +51,7 @@ An offer fixes its signers. By default the first admin keys of both sides must s
 		},
 	}
 	t.Add(cmd)
-	reportFlag(cmd, &t.report)
+	reportFlags(cmd, &t.report)
 	f := cmd.Flags()
 	f.StringVar(&t.to, "to", "", "short name of the recipient")
 	f.BoolVar(&t.service, "service-key", false, "the recipient's newest service key accepts, instead of its admins")
@@ -93,6 +93,11 @@ func (t *transferring) run(cmd *cobra.Command, f *batch.File) error {
 	if err := commit(file); err != nil {
 		return err
 	}
+	if wantsJSON(cmd) {
+		r.summary.Batch, r.summary.File, r.summary.To = f.ID().String(), t.Offer, t.to
+		r.summary.Expires, r.summary.Missing = terms.Expiry.UTC(), hexIDs(without(terms.Signers, s.Keys))
+		return r.finish()
+	}
 	return cmp.Or(r.finish(), s.PrintOffer(terms))
 }
 
@@ -131,9 +136,16 @@ func without(ids []ledger.Hash, keys []ledger.Signer) []ledger.Hash {
 	})
 }
 
+func hexIDs(ids []ledger.Hash) (out []string) {
+	for _, id := range ids {
+		out = append(out, fmt.Sprintf("%x", id))
+	}
+	return out
+}
+
 func listKeys(cmd *cobra.Command, d *offer.Directory, label string, ids []ledger.Hash) {
 	for _, id := range ids {
-		fmt.Fprintf(cmd.OutOrStdout(), "%-8s %s  %x\n", label, d.KeyName(id), id)
+		fmt.Fprintf(textOut(cmd), "%-8s %s  %x\n", label, d.KeyName(id), id)
 	}
 }
 
@@ -155,8 +167,8 @@ its own. Otherwise the signatures are added to the file, for you to pass on. You
 run it again until the offer expires.
 
 --show changes nothing. With --report it lists the serials that are on offer.`,
-		Example: `  quorate batch accept --show --report delivery.csv lot.Offer
-  quorate batch accept --signer service.key lot.Offer`,
+		Example: `  quorate batch accept --show --report delivery.csv lot.offer
+  quorate batch accept --signer service.key lot.offer`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if a.show == (len(a.signers) > 0) {
@@ -174,9 +186,9 @@ run it again until the offer expires.
 		},
 	}
 	a.Flags(cmd)
-	reportFlag(cmd, &a.report)
+	reportFlags(cmd, &a.report)
 	cmd.Flags().StringArrayVar(&a.signers, "signer", nil, "an admin key or service key; may be repeated")
-	cmd.Flags().BoolVar(&a.show, "show", false, "only say what the offer is")
+	cmd.Flags().BoolVar(&a.show, "show", false, "show the offer without signing it")
 	return cmd
 }
 
@@ -202,7 +214,7 @@ func (a *accepting) run(cmd *cobra.Command, f *os.File) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "offer    %s to %s, until %s\n", cli.Count(offers.Devices, "device"), to.Name, offers.Expiry.Format(time.RFC3339))
+	fmt.Fprintf(textOut(cmd), "offer    %s to %s, until %s\n", cli.Count(offers.Devices, "device"), to.Name, offers.Expiry.Format(time.RFC3339))
 	listKeys(cmd, names, "signed", offers.Signed)
 	missing := without(offers.Missing, keys)
 	listKeys(cmd, names, "missing", missing)
@@ -211,11 +223,12 @@ func (a *accepting) run(cmd *cobra.Command, f *os.File) error {
 			return input.Usage(fmt.Errorf("the offer does not name key %x; ask for one made with --service-key or --cosigner", k.KeyID()))
 		}
 	}
+	about := summary{To: to.Name, Expires: offers.Expiry, Missing: hexIDs(missing)}
 	success, work := "transferred", func(sink batch.Sink) error { return offers.Accept(ctx, keys, sink) }
 	if a.show {
 		success, work = "offered", func(sink batch.Sink) error { return offers.List(ctx, sink) }
 	} else if len(missing) > 0 {
-		return countersign(cmd, f.Name(), offers, keys)
+		return countersign(cmd, f.Name(), offers, keys, about)
 	} else if err := offer.CheckWindow(offers.Expiry, time.Now()); err != nil {
 		return err
 	}
@@ -224,6 +237,7 @@ func (a *accepting) run(cmd *cobra.Command, f *os.File) error {
 		return err
 	}
 	defer r.close()
+	r.summary = about
 	if err := work(r.add); err != nil {
 		return err
 	}
@@ -231,10 +245,14 @@ func (a *accepting) run(cmd *cobra.Command, f *os.File) error {
 }
 
 // countersign replaces an offer file by one with further signatures.
-func countersign(cmd *cobra.Command, path string, offers *batch.Offers, keys []ledger.Signer) error {
+func countersign(cmd *cobra.Command, path string, offers *batch.Offers, keys []ledger.Signer, about summary) error {
 	err := input.WriteThrough(path, func(w io.Writer) error { return offers.Sign(cmd.Context(), w, keys) })
+	if err == nil && wantsJSON(cmd) {
+		about.File, about.Result, about.Items, about.Succeeded = path, "signed", offers.Devices, offers.Devices
+		return cli.PrintJSON(cmd.OutOrStdout(), about)
+	}
 	if err == nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s now has your signature; pass it on\n", path)
+		fmt.Fprintf(textOut(cmd), "%s now has your signature; pass it on\n", path)
 	}
 	return err
 }

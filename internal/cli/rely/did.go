@@ -56,7 +56,7 @@ knows the DID, or the answer is too old.`,
 	}
 	r.Flags(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the whole resolution result, with metadata and proofs")
-	cmd.Flags().DurationVar(&maxAge, "max-age", did.DefaultMaxAge, "how old the status proofs may be")
+	cmd.Flags().DurationVar(&maxAge, "max-age", did.DefaultMaxAge, "maximum age of the status proofs")
 	return cmd
 }
 

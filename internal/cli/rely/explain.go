@@ -28,17 +28,19 @@ func newExplain() *cobra.Command {
 	var maxAge time.Duration
 	cmd := &cobra.Command{
 		Use:   "explain --node URL --policy FILE [--channel NAME | --all-channels] [--json] [--max-age 10m] CERT",
-		Short: "Everything the log says of a certificate, with proof",
-		Long: `Everything the log says of a certificate: who vouched for it, in which namespace, with what evidence; every
-change of its status; every submission of it that was refused, and why, a device's rekey to it or from it too;
-what a relying party should see.
+		Short: "Show everything that the log records about a certificate",
+		Long: `Show which key endorsed a certificate, in which namespace and with what evidence. List every change of its status and
+every refused submission or rekey that involves it, and say which status a relying party should see.
 
-What is printed is proved: each leaf by its receipt, the status by its proof. That there is nothing else, the
-node tells. What was refused before the log (a signature, the form, the expiry) left no trace: the submitter
-alone was told. With --json it is the page of GET /v1/<channel>/explain/<leaf>, once it was checked, with
-the changes of all its earlier pages.
+` + cli.DeviceNameHelp + `
+For a device, it explains the same certificate that quorate status checks.
 
-The exit code is that of quorate status.`,
+The command verifies each log entry by its receipt, and the status by its proof. It cannot verify that the node has
+left nothing out. A submission with a bad signature, format or expiry time is rejected before it reaches the log, so it
+does not appear here.
+
+With --json the command prints the verified response of GET /v1/<channel>/explain/<leaf>, with the changes from all its
+pages. The exit codes are those of quorate status.`,
 		Example: "  quorate explain --node http://127.0.0.1:8440 --policy q/policy dev1/cert.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
@@ -46,14 +48,14 @@ The exit code is that of quorate status.`,
 			if err != nil {
 				return err
 			}
-			der, err := input.ReadCertificate(a[0])
+			der, err := (&cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}).Certificate(cmd.Context(), a[0])
 			if err != nil {
 				return err
 			}
 			one := func(c *client.Client) error { return explainOne(cmd, c, der, asJSON, maxAge) }
 			if all {
 				if asJSON || r.Channel != "" || r.Proof != "" {
-					return input.Usage(errors.New("--all-channels goes without --json and --channel"))
+					return input.Usage(errors.New("--all-channels cannot be combined with --json or --channel"))
 				}
 				x := &cli.Across{Out: cmd.OutOrStdout(), Main: c}
 				return x.Each(cmd.Context(), c.Name(), one)
@@ -62,9 +64,9 @@ The exit code is that of quorate status.`,
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().BoolVar(&all, "all-channels", false, "ask on every channel that the nodes serve")
+	cmd.Flags().BoolVar(&all, "all-channels", false, "look on every channel that the nodes serve")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the explanation as JSON, proofs included")
-	cmd.Flags().DurationVar(&maxAge, "max-age", DefaultMaxAge, "how old the state may be; nodes renew it every 30 seconds")
+	cmd.Flags().DurationVar(&maxAge, "max-age", DefaultMaxAge, maxAgeHelp)
 	return cmd
 }
 
@@ -76,20 +78,20 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON bool, m
 	}
 	var p client.Place
 	if e.Published == nil {
-		if p, err = elsewhere(cmd.Context(), c, der); err != nil {
+		if p, err = askAllNodes(cmd.Context(), c, der); err != nil {
 			return err
 		}
-		if p.Found != nil { // whoever said otherwise lies, or is late; who proved it is asked first from now on
+		if p.Found != nil { // The first node lied or lags. The client now prefers the node that had the proof.
 			if e, err = c.Explain(cmd.Context(), der); err != nil {
 				return err
 			}
 			if e.Published == nil {
-				return reason.New(reason.AnswerNotTrusted, "a node says that it is not published, and it is, in leaf %d; ask again", p.Found.Leaf)
+				return reason.New(reason.AnswerNotTrusted, "a node reports that the certificate is not published, but it is at log index %d; try again", p.Found.Leaf)
 			}
 		}
 	}
-	// What this command concludes is what the node lets one expect, unless time went on, or there is no such
-	// certificate.
+	// The command's own result replaces the node's expectation. They differ if time has passed, or if the certificate
+	// does not parse.
 	var concluded error
 	switch {
 	case e.Published != nil:
@@ -108,7 +110,7 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON bool, m
 		}
 		out = io.Discard
 	}
-	explain(out, e, nowhere(der, p))
+	explain(out, e, describeAbsence(der, p))
 	if e.Published == nil && unread == nil {
 		return cli.NotThere(p)
 	}
@@ -131,9 +133,9 @@ func addDetails(ctx context.Context, c *client.Client, der []byte, refusals []ap
 	}
 }
 
-// elsewhere asks all nodes where a certificate is published, after one has said that it is not.
-func elsewhere(ctx context.Context, c *client.Client, der []byte) (client.Place, error) {
-	q := &question{c: c, maxAge: DefaultMaxAge, now: time.Now}
+// askAllNodes looks for a certificate on all nodes, after one has reported that it is not published.
+func askAllNodes(ctx context.Context, c *client.Client, der []byte) (client.Place, error) {
+	q := &statusQuery{c: c, maxAge: DefaultMaxAge, now: time.Now}
 	places, err := c.Lookup(ctx, [][]byte{der}, q.fresh)
 	if err != nil {
 		return client.Place{}, err
@@ -141,45 +143,45 @@ func elsewhere(ctx context.Context, c *client.Client, der []byte) (client.Place,
 	return places[0], nil
 }
 
-// nowhere says who says that a certificate is not published.
-func nowhere(der []byte, p client.Place) string {
+// describeAbsence says why a certificate counts as not published.
+func describeAbsence(der []byte, p client.Place) string {
 	if _, err := profile.Read(der); err != nil {
-		return "no: it does not parse, so it can be on no log"
+		return "no: the certificate does not parse, so it cannot be on any log"
 	}
 	if p.Unknown() {
 		return "no: " + cli.Absent(p)
 	}
-	return "not established: " + cli.Absent(p)
+	return "indeterminate: " + cli.Absent(p)
 }
 
-// explain prints an explanation; none is what is told in place of a publication.
-func explain(w io.Writer, e *client.Explained, none string) {
+// explain prints an explanation. If the certificate is not published, it prints absence instead of the publication.
+func explain(w io.Writer, e *client.Explained, absence string) {
 	fmt.Fprintf(w, "certificate  SHA-256 %s\n", e.Certificate)
 	if e.Key != "" {
 		fmt.Fprintf(w, "key          %s\n", e.Key)
 	}
 	if e.Publication == nil {
-		fmt.Fprintf(w, "published    %s\n", cli.Printable(none))
+		fmt.Fprintf(w, "published    %s\n", cli.Printable(absence))
 	} else {
 		explainPublication(w, e)
 	}
 	for _, r := range e.Refusals {
-		fmt.Fprintf(w, "refused      leaf %d, operation %d, %s: %s (%d): %s\n", r.Leaf, r.Position, asked(e.Certificate, r), r.Reason, r.Code, r.Sentence)
+		fmt.Fprintf(w, "refused      log index %d, operation %d, %s: %s (%d): %s\n", r.Leaf, r.Position, refusedRequest(e.Certificate, r), r.Reason, r.Code, r.Sentence)
 	}
 	if e.MoreRefusals {
-		fmt.Fprintln(w, "refused      more often; quorate follow shows all")
+		fmt.Fprintln(w, "refused      there are more refusals; quorate follow shows all of them")
 	}
 	if e.Held != nil {
-		fmt.Fprintf(w, "held         %s: a revocation that is not final yet, the node says\n", e.Held.UTC().Format(time.RFC3339))
+		fmt.Fprintf(w, "pending      %s: the node reports a revocation that is not final yet (unverified)\n", e.Held.UTC().Format(time.RFC3339))
 	}
 	fmt.Fprintf(w, "expect       OCSP: %s; quorate status: %s\n", cli.Printable(e.Expect.OCSP), expected(e.Expect))
 	if e.Expect.ByCA {
-		fmt.Fprintln(w, "             a member to which its CA gave no responder certificate answers OCSP with unauthorized")
+		fmt.Fprintln(w, "             a member that has no responder certificate from the CA answers OCSP with unauthorized")
 	}
 }
 
-// asked says what was refused of a certificate.
-func asked(certificate string, r api.Refused) string {
+// refusedRequest describes the request that was refused.
+func refusedRequest(certificate string, r api.Refused) string {
 	switch {
 	case r.Rekey == nil:
 		return "as " + input.ProfileName(r.Profile)
@@ -198,7 +200,7 @@ func expected(x api.Expectation) string {
 
 func explainPublication(w io.Writer, e *client.Explained) {
 	p := e.Publication.Publication
-	fmt.Fprintf(w, "published    leaf %d, %s, as %s, by protocol version %d\n", e.Publication.Leaf, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile), p.Rules)
+	fmt.Fprintf(w, "published    log index %d, %s, as %s, by protocol version %d\n", e.Publication.Leaf, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile), p.Rules)
 	names := map[string]string{}
 	for _, g := range grants(e) {
 		if g.Organisation != nil {
@@ -209,9 +211,9 @@ func explainPublication(w io.Writer, e *client.Explained) {
 	if p.Batch != "" {
 		fmt.Fprintf(w, "batch        %s\n", p.Batch)
 	}
-	fmt.Fprintf(w, "evidence     of the names: %s; of the key: %s; its protection: %s\n", p.Evidence, p.Possession, p.Protection)
+	fmt.Fprintf(w, "evidence     names: %s; key possession: %s; key protection: %s\n", p.Evidence, p.Possession, p.Protection)
 	if e.MoreChanges {
-		fmt.Fprintln(w, "changed      more often; these are the newest")
+		fmt.Fprintln(w, "changed      there are earlier changes; these are the newest")
 	}
 	for _, c := range e.Changes {
 		for _, line := range changeLines(c.Event, func(x api.CutOffEffect) bool { return x.Covers(c.Leaf, e.Publication.Leaf, p) }) {
@@ -219,30 +221,30 @@ func explainPublication(w io.Writer, e *client.Explained) {
 		}
 	}
 	if e.MoreLife {
-		fmt.Fprintln(w, "life         there is more before; quorate history tells it")
+		fmt.Fprintln(w, "lifecycle    there are earlier events; quorate history shows them")
 	}
 	for _, x := range e.Life {
-		fmt.Fprintf(w, "life         leaf %d, %s: %s of the device %s\n", x.Leaf, x.Life.Time.Format(time.RFC3339), x.Life.Step, lifeText(names, x.Life))
+		fmt.Fprintf(w, "lifecycle    log index %d, %s: %s of the device %s\n", x.Leaf, x.Life.Time.Format(time.RFC3339), x.Life.Step, describeStep(names, x.Life))
 	}
 	if e.Barred {
-		fmt.Fprintln(w, "key          barred for ever (told)")
+		fmt.Fprintln(w, "key          permanently blocklisted (unverified)")
 	}
 	for _, leaf := range e.Siblings {
-		fmt.Fprintf(w, "key          also certified in leaf %d (told)\n", leaf)
+		fmt.Fprintf(w, "key          also certified at log index %d (unverified)\n", leaf)
 	}
-	fmt.Fprintf(w, "status       %s as of %s\n", e.Standing.Status, e.Standing.AsOf.Format(time.RFC3339))
+	fmt.Fprintf(w, "status       %s as of %s\n", cli.Status(w, e.Standing.Status.String()), e.Standing.AsOf.Format(time.RFC3339))
 }
 
-// grant is what entitled a publication, and where it was given.
+// A grant is a registration that authorised a publication, with a description of its place in the log.
 type grant struct {
 	api.Registered
 	where string
 }
 
-// grants are those of a publication: each has a leaf of its own, or was proposed, among others perhaps, and decided by
-// vote.
+// grants returns the registrations that authorised a publication. Each has its own log entry, or is part of a proposal
+// that a vote approved.
 func grants(e *client.Explained) (out []grant) {
-	decided := map[uint64]uint64{} // by proposal
+	decided := map[uint64]uint64{} // the log index of the deciding vote, by proposal
 	for _, g := range e.Grants {
 		if g.Vote != nil {
 			decided[g.Vote.Proposal] = g.Leaf
@@ -253,11 +255,11 @@ func grants(e *client.Explained) (out []grant) {
 		switch {
 		case g.Vote != nil:
 		case g.Proposal == nil:
-			out = append(out, grant{g.Registered, fmt.Sprintf("leaf %d", g.Leaf)})
+			out = append(out, grant{g.Registered, fmt.Sprintf("log index %d", g.Leaf)})
 		default:
 			for _, o := range g.Proposal.Operations {
 				if o.Organisation != nil && o.Organisation.ID == p.Owner || o.Namespace != nil && slices.Contains(p.Namespaces, o.Namespace.ID) {
-					out = append(out, grant{o.Registered, fmt.Sprintf("leaf %d, decided in leaf %d", g.Leaf, decided[g.Leaf])})
+					out = append(out, grant{o.Registered, fmt.Sprintf("log index %d, decided at log index %d", g.Leaf, decided[g.Leaf])})
 				}
 			}
 		}
@@ -268,18 +270,18 @@ func grants(e *client.Explained) (out []grant) {
 func explainGrant(w io.Writer, g grant) {
 	switch {
 	case g.Organisation != nil:
-		cli.PrintLine(w, "owner        %s (%s), %s, registered in %s", g.Organisation.Name, g.Organisation.LegalName, g.Organisation.ID, g.where)
+		cli.PrintLine(w, "owner        %s (%s), %s, registered at %s", g.Organisation.Name, g.Organisation.LegalName, g.Organisation.ID, g.where)
 	case g.LineKey != nil && slices.Contains(g.LineKey.Rights, "issue"):
-		cli.PrintLine(w, "issuer       service key %s, registered in %s", g.LineKey.ID, g.where)
+		cli.PrintLine(w, "issuer       service key %s, registered at %s", g.LineKey.ID, g.where)
 	case g.LineKey != nil:
-		cli.PrintLine(w, "voucher      line key %s, registered in %s", g.LineKey.ID, g.where)
+		cli.PrintLine(w, "endorser     line key %s, registered at %s", g.LineKey.ID, g.where)
 	case g.CA != nil:
-		cli.PrintLine(w, "voucher      CA key %s, certificate %s, registered in %s", g.CA.Key, g.CA.Certificate, g.where)
+		cli.PrintLine(w, "endorser     CA key %s, certificate %s, registered at %s", g.CA.Key, g.CA.Certificate, g.where)
 	case g.Namespace != nil:
 		control := ""
 		if g.Namespace.Evidence != nil {
 			control = ", control: " + cli.DescribeControl(g.Namespace.Evidence)
 		}
-		cli.PrintLine(w, "namespace    %s %s, granted in %s%s", g.Namespace.Type, g.Namespace.Value, g.where, control)
+		cli.PrintLine(w, "namespace    %s %s, granted at %s%s", g.Namespace.Type, g.Namespace.Value, g.where, control)
 	}
 }

@@ -2,8 +2,6 @@ package rely
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -17,7 +15,6 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -30,19 +27,20 @@ func newHistory() *cobra.Command {
 	var asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use:   "history --node URL --policy FILE [--org ORG] [--json] [--max-age 10m] CERT|SERIAL",
-		Short: "The life of a device, with proof",
-		Long: `The life of a device, by one of its certificates, or by its serial (or instance id) and the organisation that
-answers for it: every certificate over every key it had and what became of it, who held it, who used it, when
-it got another key, whether it is retired.
+		Use:   "history --node URL --policy FILE [--org ORG] [--json] [--max-age 10m] CERT",
+		Short: "Show the verified history of a device",
+		Long: `Show every certificate of a device and its status, and every transfer, activation, rekey, return and retirement.
 
-What is printed is proved, each leaf by its receipt and each status by its proof. Each step in the life of a
-device names the one before, so none between two can be left out; that nothing came after the last, the node
-tells. With --json it is the page of GET /v1/<channel>/history/<device>, once it was checked.
+` + cli.DeviceNameHelp + `
+With --org, the argument is only the serial or instance id.
 
-Exit code 0: the device has a good certificate; 1: it has none; 3: unknown, or the answer is too old.`,
+The command verifies each log entry by its receipt and each status by its proof. Each lifecycle event refers to the
+previous one, so a node cannot omit an event in between. The command cannot verify that there is no later event. With
+--json it prints the verified response of GET /v1/<channel>/history/<device>.
+
+Exit code 0: the device has a good certificate; 1: it has none; 3: the device is unknown, or the answer is too old.`,
 		Example: `  quorate history --node http://127.0.0.1:8440 --policy q/policy dev1/cert.pem
-  quorate history --node http://127.0.0.1:8440 --policy q/policy --org acme-cells ACME-000001`,
+  quorate history --node http://127.0.0.1:8440 --policy q/policy acme-cells/ACME-000001`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
 			c, err := r.Client()
@@ -55,13 +53,11 @@ Exit code 0: the device has a good certificate; 1: it has none; 3: unknown, or t
 			}
 			out := cmd.OutOrStdout()
 			if asJSON {
-				enc := json.NewEncoder(out)
-				enc.SetIndent("", "  ")
-				if err := enc.Encode(life.History); err != nil {
+				if err := cli.PrintJSON(out, life.History); err != nil {
 					return err
 				}
 			} else {
-				tellHistory(out, life)
+				printHistory(out, life)
 			}
 			if err := life.Fresh(time.Now(), maxAge); err != nil {
 				return err
@@ -76,88 +72,75 @@ Exit code 0: the device has a good certificate; 1: it has none; 3: unknown, or t
 	}
 	r.Flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&org, "org", "", "with a serial: short name of the organisation that answers for the device")
+	f.StringVar(&org, "org", "", "short name of the device's owner; the argument is then a serial")
 	f.BoolVar(&asJSON, "json", false, "print the history as JSON, proofs included")
-	f.DurationVar(&maxAge, "max-age", 10*time.Minute, "how old the state may be; nodes renew it every 30 seconds")
+	f.DurationVar(&maxAge, "max-age", DefaultMaxAge, maxAgeHelp)
 	return cmd
 }
 
-// historyOf finds a device by a file with a certificate of it, or by its name within an organisation.
-func historyOf(ctx context.Context, c *client.Client, what, org string) (*client.Lived, error) {
-	if org == "" {
-		if _, err := os.Stat(what); err != nil {
-			return nil, input.Usage(fmt.Errorf("%w; a serial goes with --org", err))
-		}
-		der, err := input.ReadCertificate(what)
-		if err != nil {
-			return nil, err
-		}
-		cert, err := profile.Read(der)
-		if err != nil {
-			return nil, err
-		}
-		if cert.Issued() { // an operator certificate may have another key than its device
-			f, err := c.Find(ctx, der)
-			if err == nil && f.Profile == ledger.OperatorProfile {
-				if f.Effects.Device == nil {
-					return nil, input.Usage(fmt.Errorf("%s is not for a device; use quorate explain", what))
-				}
-				return c.History(ctx, *f.Effects.Device, f.Leaf)
+// historyOf returns the history of the device that arg names. If org is not empty, arg is a serial.
+func historyOf(ctx context.Context, c *client.Client, arg, org string) (*client.Lived, error) {
+	switch names := (&cli.Resolver{Client: c}); {
+	case org != "":
+		return names.BySerial(ctx, org, arg)
+	case cli.IsDeviceName(arg):
+		return names.Device(ctx, arg)
+	}
+	if _, err := os.Stat(arg); err != nil {
+		return nil, input.Usage(fmt.Errorf("%w; name a device as ORG/SERIAL", err))
+	}
+	der, err := input.ReadCertificate(arg)
+	if err != nil {
+		return nil, err
+	}
+	cert, err := profile.Read(der)
+	if err != nil {
+		return nil, err
+	}
+	if cert.Issued() { // An operator certificate may have a different key from its device.
+		f, err := c.Find(ctx, der)
+		if err == nil && f.Profile == ledger.OperatorProfile {
+			if f.Effects.Device == nil {
+				return nil, input.Usage(fmt.Errorf("%s is not for a device; use quorate explain", arg))
 			}
+			return c.History(ctx, *f.Effects.Device, f.Leaf)
 		}
-		life, err := cli.LifeOf(ctx, c, ledger.Sum(cert.SPKI), 0)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", what, err)
-		}
-		return life, nil
 	}
-	owner, err := c.Organisation(ctx, org)
-	if errors.Is(err, ledger.ErrNotFound) {
-		return nil, reason.New(reason.UnknownOrganisation, "%s", org)
-	}
+	history, err := cli.LifeOf(ctx, c, ledger.Sum(cert.SPKI), 0)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", arg, err)
 	}
-	id, err := cli.OrgID(owner.ID)
-	if err != nil {
-		return nil, err
-	}
-	var life *client.Lived
-	for _, kind := range []uint8{ledger.DeviceSerial, ledger.DeviceInstance} {
-		if life, err = c.History(ctx, ledger.Device(id, kind, what), 0); !errors.Is(err, ledger.ErrNotFound) {
-			return life, err
-		}
-	}
-	return nil, reason.New(reason.UnknownCertificate, "%s has published nothing for %s", org, what)
+	return history, nil
 }
 
-func tellHistory(w io.Writer, l *client.Lived) {
+func printHistory(w io.Writer, l *client.Lived) {
 	fmt.Fprintf(w, "device       %s of %s  %s\n", cli.DeviceName(l), l.Names[l.Owner], l.Device)
 	if l.MoreLife || l.MoreCertificates || l.MoreClaims {
-		fmt.Fprintln(w, "             there is more before; this is the newest")
+		fmt.Fprintln(w, "             there are earlier events; these are the newest")
 	}
 	for _, e := range merged(l) {
 		fmt.Fprintln(w, historyEvent(l, e))
 	}
 	for i, c := range l.History.Certificates {
-		line := fmt.Sprintf("certificate  leaf %d: %s as of %s", c.Publication.Leaf, l.Certificates[i].Status, l.Certificates[i].AsOf.Format(time.RFC3339))
+		line := fmt.Sprintf("certificate  log index %d: %s as of %s", c.Publication.Leaf, l.Certificates[i].Status, l.Certificates[i].AsOf.Format(time.RFC3339))
 		if err := valid(l, i); err != nil {
 			line += "; " + err.Error()
 		}
 		fmt.Fprintln(w, line)
 	}
 	for _, s := range l.OperatorCertificates {
-		fmt.Fprintf(w, "operator     certificate in leaf %d: %s as of %s\n", s.Leaf, s.Status, s.AsOf.Format(time.RFC3339))
+		fmt.Fprintf(w, "operator     certificate at log index %d: %s as of %s\n", s.Leaf, s.Status, s.AsOf.Format(time.RFC3339))
 	}
 	fmt.Fprintf(w, "now          %s\n", cli.Whereabouts(l))
 }
 
-// valid says whether today is within a certificate's own dates: its status outlives them.
+// valid returns an error if certificate i is outside its validity period. An expired certificate still has the status
+// good.
 func valid(l *client.Lived, i int) error {
-	return verify.Validity(ledger.PublishedIn(l.History.Certificates[i].Publication.Entry), time.Now())
+	return verify.Validity(cli.CertificateAt(l, i), time.Now())
 }
 
-// merged are all leaves of a history in the order of the log.
+// merged returns all entries of a history in log order.
 func merged(l *client.Lived) []api.Event {
 	byLeaf := map[uint64]api.Event{}
 	add := func(events []api.Proved) {
@@ -184,30 +167,32 @@ func historyEvent(l *client.Lived, e api.Event) string {
 	switch {
 	case e.Life != nil:
 		at := e.Life.Time.Format(time.RFC3339)
-		return fmt.Sprintf("%-12s leaf %d, %s: %s", e.Life.Step, e.Leaf, at, lifeText(l.Names, e.Life))
+		return fmt.Sprintf("%-12s log index %d, %s: %s", e.Life.Step, e.Leaf, at, describeStep(l.Names, e.Life))
 	case e.Publication != nil:
 		p := e.Publication
-		return fmt.Sprintf("published    leaf %d, %s, as %s", e.Leaf, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile))
+		return fmt.Sprintf("published    log index %d, %s, as %s", e.Leaf, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile))
 	default:
 		return strings.Join(changeLines(e, func(api.CutOffEffect) bool { return true }), "\n")
 	}
 }
 
-// changeLines say how a leaf changed a status: by itself, or by the cut-offs in it that are wanted.
+// changeLines describes how a log entry changed a status, either directly or by those of its bulk revocations that
+// wanted selects.
 func changeLines(e api.Event, wanted func(api.CutOffEffect) bool) (out []string) {
 	for _, x := range e.CutOffs {
 		if wanted(x) {
-			out = append(out, fmt.Sprintf("changed      leaf %d, %s: %s cut off by %s, from leaf %d on, reason %s", e.Leaf, x.Time.Format(time.RFC3339), x.Scope, x.By, x.From, x.Reason))
+			out = append(out, fmt.Sprintf("changed      log index %d, %s: %s bulk-revoked by %s, from log index %d, reason %s", e.Leaf, x.Time.Format(time.RFC3339), x.Scope, x.By, x.From, x.Reason))
 		}
 	}
 	if c := e.Change; c != nil {
-		out = append(out, fmt.Sprintf("changed      leaf %d, %s: %s by %s, scope %s, reason %s", e.Leaf, c.Time.Format(time.RFC3339), c.Action, c.By, c.Scope, c.Reason))
+		out = append(out, fmt.Sprintf("changed      log index %d, %s: %s by %s, scope %s, reason %s", e.Leaf, c.Time.Format(time.RFC3339), c.Action, c.By, c.Scope, c.Reason))
 	}
 	return out
 }
 
-// lifeText says what a step did. Names of organisations are by id; one that is not there is told by its id.
-func lifeText(names map[string]string, x *api.LifeEvent) string {
+// describeStep describes a lifecycle event. names maps organisation ids to names. An organisation that is not in it is
+// shown by its id.
+func describeStep(names map[string]string, x *api.LifeEvent) string {
 	name := func(id string) string {
 		if n := names[id]; n != "" {
 			return n

@@ -25,11 +25,12 @@ import (
 func newPolicy() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "policy",
-		Short: "The policy file, the one thing trusted: get the first, keep it up, look at it",
-		Long: `A policy file says whose word counts: the members' cosigning keys and the quorum, which member set they are
-of, and until when it may be used. Members come and go; quorate policy update follows them, by what the old
-members signed. A first policy, or one after the old has expired, is made by quorate policy fetch, from a
-fingerprint that members told you themselves.`,
+		Short: "Create, update and show the trust policy",
+		Long: `The trust policy is the only file that a client trusts. It lists the members' cosigning keys, the quorum, the member set
+that they belong to, and an expiry time.
+
+Run quorate policy update to follow changes of membership. To create a first policy, or to replace an expired one, run
+quorate policy fetch with a fingerprint that you got directly from members.`,
 		Example: "  quorate policy show --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -43,18 +44,17 @@ func newPolicyUpdate() *cobra.Command {
 	var members string
 	var valid, maxAge time.Duration
 	cmd := &cobra.Command{
-		Use:   "update --policy FILE --node URL [--valid 8784h] [--members FILE]",
-		Short: "Bring a policy to the member set in force, and put its expiry off",
-		Long: `Bring a policy to the member set in force: every set in between is signed by a quorum of the one before, and
-that the last is in force is proved by an epoch that its members cosigned not longer ago than --max-age. The
-file is replaced at once or not at all.
+		Use:   "update --policy FILE --node URL [--valid 8784h] [--members FILE] [--json]",
+		Short: "Update a trust policy to the current member set, and extend its expiry",
+		Long: `Update a trust policy to the current member set. The command verifies that a quorum of each member set signed the next
+one, and that the last set cosigned the log within --max-age. It replaces the file atomically.
 
-It also brings the policy to the newest log. After a dishonest leader a channel's log is sealed, and the same
-tree goes on under the next number. quorate takes a policy of any number; other readers of C2SP policies know
-only the one in the file, and need the new file to go on.
+The policy also moves to the channel's newest log. After a leader misbehaves, the members seal the log and continue the
+same tree under the next log number. quorate accepts a policy with any log number, but other C2SP tools need the updated
+file.
 
-A policy past its expiry is refused: who has the keys of members that left could lead it anywhere. Make a new
-one with quorate policy fetch.`,
+An expired policy is refused, because the keys of former members could be used to forge an update. Create a new one with
+quorate policy fetch.`,
 		Example: "  quorate policy update --policy q/policy --node http://127.0.0.1:8440",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -62,7 +62,7 @@ one with quorate policy fetch.`,
 			if err != nil {
 				return err
 			}
-			old, err := input.ReadPolicy(r.Policy) // not of another channel that it proved
+			old, err := input.ReadPolicy(r.Policy) // the file itself, even if the client is for another channel
 			if err != nil {
 				return err
 			}
@@ -70,44 +70,51 @@ one with quorate policy fetch.`,
 			if err != nil {
 				return err
 			}
-			return now.write(cmd.OutOrStdout(), r.Policy, members, old, valid)
+			return now.write(cmd, r.Policy, members, old, valid)
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().DurationVar(&valid, "valid", bootstrap.PolicyLife, "how long the new file may be used")
-	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "how old the proof may be that the member set is in force")
-	cmd.Flags().StringVar(&members, "members", "", "also write the member sets from the old policy's on to this file, for those who have no network")
+	cli.JSONFlag(cmd)
+	cmd.Flags().DurationVar(&valid, "valid", bootstrap.PolicyLife, "how long the new file is valid")
+	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
+	cmd.Flags().StringVar(&members, "members", "", "also write the member sets since the old policy to this file, for offline verifiers")
 	return cmd
 }
 
-// proven is what a quorum cosigned of a channel: the member set in force, how it came about, and the log that the
-// members sign now.
-type proven struct {
+// membership is the verified state of a channel: its current member set, the chain of member sets that leads to it, and
+// the number of its current log.
+type membership struct {
 	Set *ledger.MemberSet
 	way *ledger.ProvenChain
 	log uint64
 }
 
-// InForce proves it, from the client's policy on.
-func InForce(cmd *cobra.Command, c *client.Client, maxAge time.Duration) (*proven, error) {
+// InForce verifies the current member set, starting from the client's trust policy. It returns an error if the proof is
+// older than maxAge.
+func InForce(cmd *cobra.Command, c *client.Client, maxAge time.Duration) (*membership, error) {
 	set, epoch, err := c.MembersInForce(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
-	return &proven{set, c.Trust().Way(), epoch.Tree().Log()}, epoch.Fresh(time.Now(), maxAge)
+	return &membership{set, c.Trust().Way(), epoch.Tree().Log()}, epoch.Fresh(time.Now(), maxAge)
 }
 
-// write replaces a policy file by that of the set in force and the newest log, and says what changed.
-func (now *proven) write(out io.Writer, path, members string, old *tlog.Policy, valid time.Duration) error {
-	set := now.Set
+// write replaces a policy file with one for the current member set and log, and prints what changed. cmd must have the
+// --json flag.
+func (now *membership) write(cmd *cobra.Command, path, members string, old *tlog.Policy, valid time.Duration) error {
+	asJSON, err := cmd.Flags().GetBool("json")
+	if err != nil {
+		return err
+	}
+	set, out := now.Set, cli.TextOut(cmd.OutOrStdout(), asJSON)
 	if valid < time.Second {
-		return input.Usage(fmt.Errorf("--valid %s: a policy past its expiry is good for nothing, and cannot be updated", valid))
+		return input.Usage(fmt.Errorf("--valid %s: the policy would expire at once, and an expired policy cannot be updated", valid))
 	}
 	switch before, ok := set.LogOf(old.Origin); {
 	case !ok:
-		return input.Usage(fmt.Errorf("the policy is of %s, the member set of %s/%s", old.Origin, set.Consortium, set.Channel))
+		return input.Usage(fmt.Errorf("the policy is for %s, but the member set is for %s/%s", old.Origin, set.Consortium, set.Channel))
 	case before > now.log:
-		return reason.New(reason.Stale, "the policy is of log %d, and what the node shows of log %d, which was sealed before", before, now.log)
+		return reason.New(reason.Stale, "the policy is for log %d, but the node shows the older, sealed log %d", before, now.log)
 	case before < now.log:
 		fmt.Fprintf(out, "log %d -> %d\n", before, now.log)
 	}
@@ -123,18 +130,59 @@ func (now *proven) write(out io.Writer, path, members string, old *tlog.Policy, 
 	if err := input.WriteNamed(path, next.Format()); err != nil {
 		return err
 	}
-	for _, w := range old.Witnesses {
-		if !slices.ContainsFunc(next.Witnesses, func(x tlog.PolicyWitness) bool { return x.Key.String() == w.Key.String() }) {
-			fmt.Fprintf(out, "- %s %s\n", w.Name, w.Key)
-		}
+	removed, added := witnessesOnlyIn(old, next), witnessesOnlyIn(next, old)
+	if asJSON {
+		shown := showPolicy(next)
+		shown.Removed, shown.Added = removed, added
+		return cli.PrintJSON(cmd.OutOrStdout(), shown)
 	}
-	for _, w := range next.Witnesses {
-		if !slices.ContainsFunc(old.Witnesses, func(x tlog.PolicyWitness) bool { return x.Key.String() == w.Key.String() }) {
-			fmt.Fprintf(out, "+ %s %s\n", w.Name, w.Key)
-		}
+	for _, m := range removed {
+		fmt.Fprintf(out, "- %s %s\n", m.Name, m.Key)
+	}
+	for _, m := range added {
+		fmt.Fprintf(out, "+ %s %s\n", m.Name, m.Key)
 	}
 	describePolicy(out, next)
 	return nil
+}
+
+// shownPolicy is the JSON form of a trust policy.
+type shownPolicy struct {
+	Origin      string        `json:"origin"`
+	MemberSet   *uint64       `json:"member_set,omitempty"`
+	Fingerprint string        `json:"fingerprint,omitempty"`
+	Quorum      int           `json:"quorum"`
+	Members     []shownMember `json:"members"`
+	Expires     time.Time     `json:"expires,omitzero"`
+	Removed     []shownMember `json:"removed,omitempty"` // keys that an update removed
+	Added       []shownMember `json:"added,omitempty"`   // keys that an update added
+}
+
+// shownMember is a member's name and cosigning key.
+type shownMember struct {
+	Name string `json:"name"`
+	Key  string `json:"key"`
+}
+
+func showPolicy(p *tlog.Policy) shownPolicy {
+	shown := shownPolicy{Origin: p.Origin, Quorum: p.Quorum}
+	for _, w := range p.Witnesses {
+		shown.Members = append(shown.Members, shownMember{w.Name, w.Key.String()})
+	}
+	if p.Set != nil {
+		shown.MemberSet, shown.Fingerprint = &p.Set.Number, hex.EncodeToString(p.Set.Hash[:])
+	}
+	if p.Expires != 0 {
+		shown.Expires = time.Unix(p.Expires, 0).UTC()
+	}
+	return shown
+}
+
+// witnessesOnlyIn returns the members whose cosigning keys are in p and not in other.
+func witnessesOnlyIn(p, other *tlog.Policy) []shownMember {
+	return slices.DeleteFunc(showPolicy(p).Members, func(m shownMember) bool {
+		return slices.ContainsFunc(other.Witnesses, func(w tlog.PolicyWitness) bool { return w.Key.String() == m.Key })
+	})
 }
 
 func describePolicy(out io.Writer, p *tlog.Policy) {
@@ -142,7 +190,7 @@ func describePolicy(out io.Writer, p *tlog.Policy) {
 	if p.Set != nil {
 		fmt.Fprintf(out, "member set   %d\nfingerprint  %x\n", p.Set.Number, p.Set.Hash)
 	} else {
-		fmt.Fprintln(out, "member set   not named: nothing leads from this policy to a newer one")
+		fmt.Fprintln(out, "member set   not named, so this policy cannot be updated")
 	}
 	fmt.Fprintf(out, "quorum       %d of %d\n", p.Quorum, p.N())
 	for _, w := range p.Witnesses {
@@ -157,11 +205,12 @@ func describePolicy(out io.Writer, p *tlog.Policy) {
 
 func newPolicyShow() *cobra.Command {
 	var policy string
+	var asJSON *bool
 	cmd := &cobra.Command{
-		Use:   "show --policy FILE",
-		Short: "Say which member set a policy is of, its fingerprint, and until when it may be used",
-		Long: `Say which member set a policy is of, its fingerprint, and until when it may be used. A member tells this
-fingerprint to whoever makes a first policy, by a way of its own: on paper, by telephone, on its web site.`,
+		Use:   "show --policy FILE [--json]",
+		Short: "Show a trust policy's members, fingerprint and expiry",
+		Long: `Show a trust policy's member set, its fingerprint and its expiry time. A member gives this fingerprint to anyone who
+creates a first policy. It uses a channel that does not depend on a node, such as a letter, a call or its web site.`,
 		Example: "  quorate policy show --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -176,12 +225,17 @@ fingerprint to whoever makes a first policy, by a way of its own: on paper, by t
 			if err != nil {
 				return input.Usage(fmt.Errorf("policy %s: %w", policy, err))
 			}
-			describePolicy(cmd.OutOrStdout(), p)
+			if !*asJSON {
+				describePolicy(cmd.OutOrStdout(), p)
+			} else if err := cli.PrintJSON(cmd.OutOrStdout(), showPolicy(p)); err != nil {
+				return err
+			}
 			_, err = verify.NewTrust(p, time.Now())
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&policy, "policy", "", "policy file")
+	cmd.Flags().StringVar(&policy, "policy", "", "trust policy file")
+	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
 
@@ -192,13 +246,13 @@ func newPolicyFetch() *cobra.Command {
 	var valid time.Duration
 	cmd := &cobra.Command{
 		Use:   "fetch --node URL --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out FILE",
-		Short: "Make a first policy from a fingerprint that two members told you themselves",
-		Long: `Make a first policy. Nothing that a node says is believed: ask two members or more, each by a way of its own
-(in person, by telephone, on its web site, never through a node), for the fingerprint of the member set, and
-give what each told you. All must say the same, each must be a member of the set that has this fingerprint,
-and the log must be cosigned by that set's quorum. Members read it off quorate policy show.
+		Short: "Create a first trust policy from a fingerprint that two members confirmed",
+		Long: `Create a first trust policy without trusting any node. Ask at least two members for the fingerprint of the member set,
+in person, by telephone or on their web sites, and pass each answer with --confirmed. Members find the fingerprint with
+quorate policy show.
 
---out must not exist.`,
+The command checks that the fingerprints are equal, that the members belong to the set with that fingerprint, and that a
+quorum of the set has cosigned the log. It does not overwrite an existing file.`,
 		Example: "  quorate policy fetch --node http://127.0.0.1:8440 --confirmed ca-a=8d3c...e2 --confirmed ca-c=8d3c...e2 --out policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -214,20 +268,21 @@ and the log must be cosigned by that set's quorum. Members read it off quorate p
 				return input.Usage(err)
 			}
 			if _, err := os.Lstat(out); !errors.Is(err, os.ErrNotExist) {
-				return input.Usage(fmt.Errorf("%s exists; quorate policy update brings a policy up to date", out))
+				return input.Usage(fmt.Errorf("%s exists; to update it, run quorate policy update", out))
 			}
 			return fetchPolicy(cmd, &r, fingerprint, by, out, valid)
 		},
 	}
-	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, may be repeated; none is trusted")
-	cmd.Flags().StringVar(&r.Channel, "channel", "main", "channel")
-	cmd.Flags().StringArrayVar(&confirmed, "confirmed", nil, "MEMBER=FINGERPRINT, as that member told you; at least twice, of different members")
-	cmd.Flags().StringVar(&out, "out", "", "policy file to write")
-	cmd.Flags().DurationVar(&valid, "valid", bootstrap.PolicyLife, "how long the file may be used")
+	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, which is not trusted; may be repeated")
+	cmd.Flags().StringVar(&r.Channel, "channel", "main", "name of the channel")
+	cmd.Flags().StringArrayVar(&confirmed, "confirmed", nil, "MEMBER=FINGERPRINT, as you got it from that member; give it for at least two members")
+	cmd.Flags().StringVar(&out, "out", "", "trust policy file to write")
+	cli.JSONFlag(cmd)
+	cmd.Flags().DurationVar(&valid, "valid", bootstrap.PolicyLife, "how long the new file is valid")
 	return cmd
 }
 
-// confirmations reads who confirmed which fingerprint: two members at least, and one fingerprint.
+// confirmations parses the --confirmed flags. At least two members must confirm the same fingerprint.
 func confirmations(given []string) (fingerprint ledger.Hash, by []string, err error) {
 	for _, text := range given {
 		member, hash, ok := strings.Cut(text, "=")
@@ -236,28 +291,29 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 			return fingerprint, nil, fmt.Errorf("--confirmed %q: want MEMBER=FINGERPRINT, 64 hex digits", text)
 		}
 		if slices.Contains(by, member) {
-			return fingerprint, nil, fmt.Errorf("%s confirms twice: ask another member", member)
+			return fingerprint, nil, fmt.Errorf("%s confirms twice; ask another member", member)
 		}
 		if len(by) > 0 && fingerprint != ledger.Hash(raw) {
-			return fingerprint, nil, fmt.Errorf("%s and %s told you different fingerprints: do not go on before you know why", by[0], member)
+			return fingerprint, nil, fmt.Errorf("%s and %s gave different fingerprints; find out why before you continue", by[0], member)
 		}
 		fingerprint, by = ledger.Hash(raw), append(by, member)
 	}
 	if len(by) < 2 {
-		return fingerprint, nil, errors.New("two members at least must have confirmed the fingerprint: --confirmed MEMBER=FINGERPRINT, twice")
+		return fingerprint, nil, errors.New("at least two members must confirm the fingerprint; pass --confirmed MEMBER=FINGERPRINT for each")
 	}
 	return fingerprint, by, nil
 }
 
-// fetchPolicy finds the document with a fingerprint, and tries it on the log before it is written.
+// fetchPolicy downloads the member set with a fingerprint, checks that the set has cosigned the log, and writes the
+// policy.
 func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by []string, out string, valid time.Duration) error {
-	told, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel})
+	unverified, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel})
 	if err != nil {
 		return input.Usage(err)
 	}
-	set, err := told.MembersOf(cmd.Context(), fingerprint, func(document []byte) (*ledger.MemberSet, error) {
+	set, err := unverified.MembersOf(cmd.Context(), fingerprint, func(document []byte) (*ledger.MemberSet, error) {
 		if ledger.Sum(document) != fingerprint {
-			return nil, reason.New(reason.MemberSetUnknown, "no member set of channel %s that a node tells has the fingerprint %x", r.Channel, fingerprint)
+			return nil, reason.New(reason.MemberSetUnknown, "the nodes report no member set of channel %s with the fingerprint %x", r.Channel, fingerprint)
 		}
 		set, no := ledger.ParseMemberSetStrict(document)
 		if no != nil {
@@ -270,7 +326,7 @@ func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by 
 	}
 	for _, name := range by {
 		if set.ByName(name) == nil {
-			return input.Usage(fmt.Errorf("%s is no member of set %d: its word does not count", name, set.Number))
+			return input.Usage(fmt.Errorf("%s is not a member of set %d, so its confirmation does not count", name, set.Number))
 		}
 	}
 	base := set.PolicyUntil(0, time.Now().Add(valid).Unix())
@@ -280,7 +336,7 @@ func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by 
 	}
 	now, err := InForce(cmd, c, time.Hour)
 	if err != nil {
-		return fmt.Errorf("the log is not that of the members you asked: %w", err)
+		return fmt.Errorf("the confirmed member set has not cosigned this log: %w", err)
 	}
-	return now.write(cmd.OutOrStdout(), out, "", base, valid)
+	return now.write(cmd, out, "", base, valid)
 }

@@ -23,16 +23,17 @@ import (
 func newPolicyResponders() *cobra.Command {
 	var r cli.Remote
 	var out string
+	var asJSON *bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
 		Use:   "responders --policy FILE --node URL [--node URL] --out FILE",
-		Short: "Write the nodes' OCSP responder certificates to a file, for stock software to trust",
-		Long: `Write the OCSP responder certificates of the nodes named to a file: what "openssl ocsp -VAfile" and "ocsptool
---load-signer" take. Each is over the responder key of a member in force, by the policy; so none is believed
-for where it came from. The file is written when all of them answered, or not at all.
+		Short: "Write the nodes' OCSP responder certificates to a file",
+		Long: `Write the OCSP responder certificate of each --node to a file, for "openssl ocsp -VAfile" or "ocsptool --load-signer".
+The command verifies that each certificate is for the responder key of a current member. It writes the file only if all
+nodes answer.
 
-A certificate lives for a week, and a new one is over the same key, so openssl takes an old file for as long
-as the member has the key. GnuTLS needs the new one.`,
+A responder certificate is valid for a week, and is renewed with the same key. OpenSSL accepts an old file for as long as
+the member keeps that key. GnuTLS needs the current certificate.`,
 		Example: "  quorate policy responders --policy q/policy --node http://127.0.0.1:8440 --out responder.pem",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -47,7 +48,8 @@ as the member has the key. GnuTLS needs the new one.`,
 			if err != nil {
 				return err
 			}
-			var file, said bytes.Buffer
+			var file bytes.Buffer
+			var responders []shownResponder
 			for _, node := range r.Nodes {
 				cert, err := responderOf(cmd.Context(), node)
 				if err != nil {
@@ -55,25 +57,39 @@ as the member has the key. GnuTLS needs the new one.`,
 				}
 				member := respondsFor(now.Set, cert)
 				if member == "" {
-					return fmt.Errorf("%s gives a certificate that no member's responder key made", node)
+					return fmt.Errorf("%s returned a certificate that is not signed by any member's responder key", node)
 				}
 				file.Write(ca.EncodeCertificate(cert.Raw))
-				fmt.Fprintf(&said, "%s  %x  until %s\n", member, sha256.Sum256(cert.Raw), cert.NotAfter.UTC().Format(time.RFC3339))
+				responders = append(responders, shownResponder{member, fmt.Sprintf("%x", sha256.Sum256(cert.Raw)), cert.NotAfter.UTC()})
 			}
 			if err := input.WriteNamed(out, file.Bytes()); err != nil {
 				return err
 			}
-			_, err = said.WriteTo(cmd.OutOrStdout())
-			return err
+			if *asJSON {
+				return cli.PrintJSON(cmd.OutOrStdout(), responders)
+			}
+			t := cli.NewTable("MEMBER", "SHA-256", "EXPIRES")
+			for _, r := range responders {
+				t.Add(r.Member, r.Certificate, r.Expires.Format(time.RFC3339))
+			}
+			return t.Print(cmd.OutOrStdout())
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().StringVar(&out, "out", "", "file to write")
-	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "how old the proof may be that the member set is in force")
+	asJSON = cli.JSONFlag(cmd)
+	cmd.Flags().StringVar(&out, "out", "", "PEM file to write")
+	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
 	return cmd
 }
 
-// responderOf asks a node for its responder certificate. It is worth nothing yet.
+// shownResponder is the JSON form of a member's responder certificate.
+type shownResponder struct {
+	Member      string    `json:"member"`
+	Certificate string    `json:"certificate"` // SHA-256 of the DER, in hex
+	Expires     time.Time `json:"expires"`
+}
+
+// responderOf downloads a node's responder certificate. The caller must verify it.
 func responderOf(ctx context.Context, node string) (*x509.Certificate, error) {
 	data, status, err := cli.ToldPage(ctx, node, server.OCSPPrefix+"/"+bootstrap.ResponderName, 2*ledger.MaxCertificate)
 	if err != nil {
@@ -81,12 +97,12 @@ func responderOf(ctx context.Context, node string) (*x509.Certificate, error) {
 	}
 	block, _ := pem.Decode(data)
 	if status != http.StatusOK || block == nil {
-		return nil, fmt.Errorf("it answers with HTTP status %d, and no certificate", status)
+		return nil, fmt.Errorf("the node returned HTTP status %d and no certificate", status)
 	}
 	return x509.ParseCertificate(block.Bytes)
 }
 
-// respondsFor is the member whose responder key made a certificate over itself; "" for none.
+// respondsFor returns the member whose responder key self-signed cert, or "" if there is none.
 func respondsFor(set *ledger.MemberSet, cert *x509.Certificate) string {
 	for _, m := range set.Members {
 		if bytes.Equal(m.Keys[ledger.KeyResponder], cert.RawSubjectPublicKeyInfo) && cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {

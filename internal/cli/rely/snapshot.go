@@ -21,15 +21,15 @@ import (
 )
 
 func newSnapshot() *cobra.Command {
-	cmd := &cobra.Command{Use: "snapshot", Short: "All statuses in one file, for sites without a network",
-		Long: `A snapshot is one file with the status of every leaf and the epoch that a quorum of members cosigned: a
-quarter of a megabyte for a million certificates. Pull it where there is a network, carry it, and check
-certificates by it, with their receipts, where there is none.`,
+	cmd := &cobra.Command{Use: "snapshot", Short: "Check certificates offline with a file of all statuses",
+		Long: `A snapshot is one file with the status of every certificate, cosigned by a quorum of members. It takes 250 kB for a
+million certificates. Pull it where there is a network, and carry it to the offline site. There, check certificates
+against it with their receipts.`,
 		Args: func(cmd *cobra.Command, a []string) error {
 			if len(a) > 0 {
 				return cli.NoCommand(cmd, a[0])
 			}
-			return input.Usage(fmt.Errorf("pull or check; see %s --help", cmd.CommandPath()))
+			return input.Usage(fmt.Errorf("a command is missing; see %s --help", cmd.CommandPath()))
 		},
 		RunE: func(*cobra.Command, []string) error { return nil }, Example: "  quorate snapshot pull --node http://127.0.0.1:8440 --policy q/policy --out all.status"}
 	cmd.AddCommand(newSnapshotPull(), newSnapshotCheck())
@@ -39,13 +39,13 @@ certificates by it, with their receipts, where there is none.`,
 func newSnapshotPull() *cobra.Command {
 	var r cli.Remote
 	var out string
+	var asJSON *bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use:   "pull --node URL --policy FILE --out FILE [--max-age 10m]",
-		Short: "Fetch a snapshot and verify it",
-		Long: `Fetch the status snapshot of a node and verify it while it comes. The file is replaced when all of it is
-verified, and fresh, and of a tree that continues the one of the snapshot that is there, be it of an earlier
-log of the channel; else it stays as it is, and the next node is asked.`,
+		Use:   "pull --node URL --policy FILE --out FILE [--max-age 10m] [--json]",
+		Short: "Download and verify a snapshot",
+		Long: `Download a status snapshot and verify it. The command replaces the file only with a snapshot that is valid, fresh, and
+consistent with the snapshot that the file already holds. Otherwise it keeps the file and tries the next node.`,
 		Example: "  quorate snapshot pull --node http://127.0.0.1:8440 --policy q/policy --out all.status",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -56,13 +56,13 @@ log of the channel; else it stays as it is, and the next node is asked.`,
 			if err != nil {
 				return err
 			}
-			before, err := snapshotBefore(c.Trust(), out)
+			before, err := existingSnapshot(c.Trust(), out)
 			if err != nil {
 				return err
 			}
 			var s *verify.Snapshot
 			err = c.Snapshot(cmd.Context(), func(p tlog.NoteVerifier, body io.Reader) (err error) {
-				s, err = takeSnapshot(p, body, out, func(s *verify.Snapshot) error {
+				s, err = saveSnapshot(p, body, out, func(s *verify.Snapshot) error {
 					if err := continues(cmd.Context(), c, before, s); err != nil {
 						return err
 					}
@@ -73,22 +73,26 @@ log of the channel; else it stays as it is, and the next node is asked.`,
 			if err != nil {
 				return err
 			}
-			showSnapshot(c.Trust(), s).tell(cmd.OutOrStdout())
+			if *asJSON {
+				return json.NewEncoder(cmd.OutOrStdout()).Encode(showSnapshot(c.Trust(), s))
+			}
+			showSnapshot(c.Trust(), s).print(cmd.OutOrStdout())
 			fmt.Fprintln(cmd.OutOrStdout(), out)
 			return nil
 		},
 	}
 	r.Flags(cmd)
+	asJSON = cli.JSONFlag(cmd)
 	cmd.Flags().StringVar(&out, "out", "", "the snapshot file to write or replace")
-	cmd.Flags().DurationVar(&maxAge, "max-age", 10*time.Minute, "how old the state may be; nodes renew it every 30 seconds")
+	cmd.Flags().DurationVar(&maxAge, "max-age", DefaultMaxAge, maxAgeHelp)
 	return cmd
 }
 
-// snapshotBefore is the snapshot that is there: only one that continues its tree may replace it. It is nil when there
-// is none, or one that does not verify any more; a file that is something else is not replaced.
-func snapshotBefore(p *verify.Trust, path string) (*verify.Snapshot, error) {
+// existingSnapshot reads the snapshot that a new one must be consistent with. It returns nil if there is none, or if it
+// no longer verifies. It returns an error if the file is not a snapshot, so that the file is not overwritten.
+func existingSnapshot(p *verify.Trust, path string) (*verify.Snapshot, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
-		return nil, input.Usage(fmt.Errorf("%s is no regular file: what is not verified yet would be written there", path))
+		return nil, input.Usage(fmt.Errorf("%s is not a regular file, so it would receive unverified data; choose another --out", path))
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -100,10 +104,10 @@ func snapshotBefore(p *verify.Trust, path string) (*verify.Snapshot, error) {
 	defer f.Close()
 	head := make([]byte, len(ledger.SnapshotLine))
 	if n, err := io.ReadFull(f, head); n > 0 && !verify.IsSnapshot(head) {
-		return nil, input.Usage(fmt.Errorf("%s is there and is no snapshot", path))
+		return nil, input.Usage(fmt.Errorf("%s exists and is not a snapshot; choose another --out", path))
 	} else if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, nil
-	} else if err != nil { // a directory, among others
+	} else if err != nil { // for example, path is a directory
 		return nil, input.Usage(err)
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -116,12 +120,12 @@ func snapshotBefore(p *verify.Trust, path string) (*verify.Snapshot, error) {
 	return s, nil
 }
 
-// takeSnapshot writes a snapshot to a file while it verifies it; the file stays as it was unless all of it is in order.
-// What goes wrong with the file itself is a Halt: the next node cannot help.
-func takeSnapshot(p tlog.NoteVerifier, body io.Reader, path string, check func(*verify.Snapshot) error) (s *verify.Snapshot, err error) {
-	var sent error // what is wrong with what the node sent
+// saveSnapshot verifies a snapshot while it writes it to a file. The file is replaced only if the snapshot is valid and
+// passes check. A write error is returned as a client.Halt, because another node cannot help.
+func saveSnapshot(p tlog.NoteVerifier, body io.Reader, path string, check func(*verify.Snapshot) error) (s *verify.Snapshot, err error) {
+	var sent error // the error in the data that the node sent
 	err = input.WriteThrough(path, func(w io.Writer) error {
-		disk := &failing{w: w}
+		disk := &errorWriter{w: w}
 		if s, sent = verify.ReadSnapshot(p, io.TeeReader(body, disk)); sent == nil {
 			sent = check(s)
 		}
@@ -137,13 +141,13 @@ func takeSnapshot(p tlog.NoteVerifier, body io.Reader, path string, check func(*
 	return s, sent
 }
 
-// failing remembers that writing failed, where a reader in between tells it in its own words.
-type failing struct {
+// errorWriter records a write error, which the snapshot parser would otherwise report as a read error.
+type errorWriter struct {
 	w   io.Writer
 	err error
 }
 
-func (f *failing) Write(p []byte) (int, error) {
+func (f *errorWriter) Write(p []byte) (int, error) {
 	n, err := f.w.Write(p)
 	if err != nil {
 		f.err = err
@@ -151,21 +155,21 @@ func (f *failing) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// continues refuses a snapshot of another history than the one before it, or of less of it.
+// continues returns an error unless the tree of s extends the tree of the snapshot before it, which may be nil.
 func continues(ctx context.Context, c *client.Client, before, s *verify.Snapshot) error {
 	switch {
 	case before == nil:
 		return nil
 	case s.Size < before.Size:
-		return reason.New(reason.Stale, "of a tree of %d leaves, and the snapshot that is there is of %d", s.Size, before.Size)
+		return reason.New(reason.Stale, "the node's snapshot covers %d log entries, but the existing one covers %d", s.Size, before.Size)
 	}
 	return c.Continues(ctx, before.Tree(), s.Tree())
 }
 
-// shownSnapshot is what a snapshot proves of all leaves, as JSON.
+// shownSnapshot is the JSON form of a snapshot's totals.
 type shownSnapshot struct {
 	Channel   string    `json:"channel"`
-	Size      uint64    `json:"size"` // leaves of the log
+	Size      uint64    `json:"size"` // the number of log entries
 	AsOf      time.Time `json:"as_of"`
 	Good      uint64    `json:"good"`
 	Suspended uint64    `json:"suspended"`
@@ -177,8 +181,8 @@ func showSnapshot(p *verify.Trust, s *verify.Snapshot) *shownSnapshot {
 		Good: s.Counts[ledger.Good], Suspended: s.Counts[ledger.Suspended], Revoked: s.Counts[ledger.Revoked]}
 }
 
-func (s *shownSnapshot) tell(w io.Writer) {
-	fmt.Fprintf(w, "snapshot   %d leaves as of %s: %d good, %d suspended, %d revoked\n", s.Size, s.AsOf.Format(time.RFC3339), s.Good, s.Suspended, s.Revoked)
+func (s *shownSnapshot) print(w io.Writer) {
+	fmt.Fprintf(w, "snapshot   %d log entries as of %s: %d good, %d suspended, %d revoked\n", s.Size, s.AsOf.Format(time.RFC3339), s.Good, s.Suspended, s.Revoked)
 }
 
 func newSnapshotCheck() *cobra.Command {
@@ -188,14 +192,13 @@ func newSnapshotCheck() *cobra.Command {
 	var maxAge time.Duration
 	cmd := &cobra.Command{
 		Use:   "check --policy FILE [--members FILE] [--channel-proof FILE [--channel-members FILE]] SNAPSHOT [CERT... | DIR... | -] [--receipts DIR] [--max-age 24h] [--json]",
-		Short: "Verify a snapshot offline, and certificates by it",
-		Long: `Verify a snapshot offline, and say how certificates stand by it: a line for each, then the counts. A
-certificate is found in it by its receipt, which is expected at CERT.tlog-proof; with --receipts at
-DIR/<SHA-256 of the certificate>.tlog-proof, where submit --out writes it. A snapshot says who is revoked and
-not why; quorate status does.
+		Short: "Verify a snapshot offline, and check certificates against it",
+		Long: `Verify a snapshot offline, and print the status of each certificate and then the totals. Each certificate needs its
+receipt, which is read from CERT.tlog-proof. With --receipts it is read from DIR/<SHA-256 of the certificate>.tlog-proof,
+where quorate submit --out writes it. A snapshot has no revocation reasons; quorate status shows them.
 
-With --json it is an object of docs/guides/gateway/status.md for each certificate, one a line, and no counts; without
-certificates one about the snapshot.`,
+With --json the command prints one object per certificate and no totals (see docs/guides/gateway/status.md). Without
+certificates, it prints one object that describes the snapshot.`,
 		Example: `  quorate snapshot check --policy q/policy all.status dev1/cert.pem
   cat batch.pem | quorate snapshot check --policy q/policy --receipts receipts all.status -`,
 		Args: cli.Args(cobra.MinimumNArgs(1)),
@@ -212,10 +215,10 @@ certificates one about the snapshot.`,
 			defer f.Close()
 			s, err := verify.ReadSnapshot(p, f)
 			if err != nil {
-				return otherMembers(err)
+				return withMemberSetHint(err)
 			}
 			all := showSnapshot(p, s)
-			all.tell(out)
+			all.print(out)
 			if len(a) == 1 {
 				if asJSON {
 					if err := json.NewEncoder(cmd.OutOrStdout()).Encode(all); err != nil {
@@ -229,7 +232,7 @@ certificates one about the snapshot.`,
 				at = cli.ReceiptIn(receipts)
 			}
 			t := cli.NewTally(cmd.OutOrStdout(), asJSON)
-			by := &bySnapshot{trust: p, known: tlog.Remember(p), snapshot: s, file: f, maxAge: maxAge}
+			by := &snapshotChecker{trust: p, known: tlog.Remember(p), snapshot: s, file: f, maxAge: maxAge}
 			for it, err := range cli.Certificates(a[1:], cmd.InOrStdin(), cmd.ErrOrStderr()) {
 				if err != nil {
 					return err
@@ -242,22 +245,22 @@ certificates one about the snapshot.`,
 		},
 	}
 	trusted.Flags(cmd)
-	cmd.Flags().StringVar(&receipts, "receipts", "", "directory with the receipts; default: beside each certificate")
-	cmd.Flags().DurationVar(&maxAge, "max-age", 24*time.Hour, "how old the snapshot may be")
+	cmd.Flags().StringVar(&receipts, "receipts", "", "directory with the receipts (default: next to each certificate)")
+	cmd.Flags().DurationVar(&maxAge, "max-age", 24*time.Hour, "maximum age of the snapshot")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
 	return cmd
 }
 
-// bySnapshot checks certificates by a snapshot and their receipts.
-type bySnapshot struct {
+// snapshotChecker checks certificates against a snapshot, using their receipts.
+type snapshotChecker struct {
 	trust    *verify.Trust
-	known    tlog.NoteVerifier // trust, for many receipts under one checkpoint, as those of one submission are
+	known    tlog.NoteVerifier // trust with a cache, because receipts often share a checkpoint
 	snapshot *verify.Snapshot
 	file     io.ReaderAt
 	maxAge   time.Duration
 }
 
-func (b *bySnapshot) check(t *cli.Tally, it client.Item, receipt string, now time.Time) error {
+func (b *snapshotChecker) check(t *cli.Tally, it client.Item, receipt string, now time.Time) error {
 	j := cli.JudgementOf(it, b.trust)
 	raw, err := input.ReadSmall(receipt, input.MaxProofFile)
 	if errors.Is(err, os.ErrNotExist) {
@@ -270,7 +273,7 @@ func (b *bySnapshot) check(t *cli.Tally, it client.Item, receipt string, now tim
 	}
 	pub, err := verify.Receipt(b.known, raw, it.DER)
 	if err != nil {
-		pub, err = verify.Receipt(b.trust, raw, it.DER) // which looks at the member sets that it brings, too
+		pub, err = verify.Receipt(b.trust, raw, it.DER) // This also follows the member sets in the receipt.
 	}
 	if err != nil {
 		return t.Verdict(j, err)

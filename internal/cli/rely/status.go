@@ -21,25 +21,30 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// DefaultMaxAge is how old a state may be where nobody says otherwise; nodes renew it every 30 seconds.
+// DefaultMaxAge is the default limit on the age of a status proof. Nodes renew their proofs every 30 seconds.
 const DefaultMaxAge = api.MaxAge
 
-// question is one run of `quorate status`.
-type question struct {
+// maxAgeHelp describes the --max-age flag of commands that query nodes.
+const maxAgeHelp = "maximum age of the status; nodes renew it every 30 seconds"
+
+// statusQuery is one run of "quorate status".
+type statusQuery struct {
 	out    io.Writer
 	c      *client.Client
+	names  *cli.Resolver
 	maxAge time.Duration
 	now    func() time.Time
-	good   io.Writer // takes the certificates of a list that are good; nil: nobody does
-	newest bool      // say nothing older than now
-	json   bool      // an object for each certificate
-	waited bool      // for busy nodes, as long as --wait says: from now on they are asked once
+	good   io.Writer // receives the good certificates of a list; may be nil
+	newest bool      // include every change that was final before the command started
+	json   bool      // print a JSON object for each certificate
+	waited bool      // --wait has run out once, so later requests to busy nodes are not retried
 }
 
-// begin is called before anything is asked.
-func (q *question) begin(ctx context.Context) (err error) {
+// begin prepares the client for --newest. It must be called before the first request.
+func (q *statusQuery) begin(ctx context.Context) (err error) {
 	if q.newest {
 		q.c, err = q.c.Newest(ctx)
+		q.names = &cli.Resolver{Client: q.c, Notes: q.names.Notes}
 	}
 	return err
 }
@@ -52,27 +57,31 @@ func newStatus() *cobra.Command {
 	var maxAge time.Duration
 	cmd := &cobra.Command{
 		Use:   "status --node URL --policy FILE [--channel NAME | --all-channels] [--save FILE] [--save-receipt FILE] [--good FILE] [--max-age 10m] [--newest] [--json] CERT | CERT... | DIR... | -",
-		Short: "Ask how certificates stand, with proof",
-		Long: `Ask nodes how a certificate stands, and check the proof: good, suspended or revoked, since when and why. For
-several certificates (files, directories, "-" for a PEM stream) it is a line each, and the counts at the end;
-exit 1 when one is refused, else 3 when one is not established. With --good those that are good are written to
-a file.
+		Short: "Check whether certificates are good, suspended or revoked",
+		Long: `Ask the nodes for the status of a certificate, and verify the proof. The result is good, suspended or revoked, with
+the time and reason of the last change.
 
-That a certificate is unknown nobody can prove. "unknown" is what f+1 members say, each under its signature,
-so that one honest member is among them: give the URLs of that many. It is exit 3, as is a certificate of
-which fewer say so.
+` + cli.DeviceNameHelp + `
+For a device, it checks the newest certificate that is valid now, or else the newest that is left, and says which.
 
-With --all-channels one certificate is asked for on the channel of the policy, the main one, and on every
-further channel that it created and one of the nodes serves: each is proved first. The exit code is that of
-the worst answer; that a channel knows no such certificate is none.
+With several arguments, a directory, or "-" for a PEM stream, the command prints one line per certificate and then the
+totals. With --json it prints one object per line and no totals (see docs/guides/gateway/status.md).
 
-A node may be behind the others by a moment, and while it is cut off by up to --max-age. With --newest nothing
-is left out that was final before, at whichever member: give the URLs of a quorum of members (three of four).
-It is exit 3 when fewer say what is newest. OCSP tells of a revocation earlier: as on hold, from when a member
-took it.
+There is no cryptographic proof that a certificate is absent from the log. The command reports a certificate as not
+published only when enough members sign that answer (two in a four-member consortium), so pass at least that many
+--node URLs.
 
-With --json it is an object of docs/guides/gateway/status.md for each certificate, one a line, and no counts.`,
+A node's answer can be as old as --max-age. With --newest, the answer includes every change that was final before the
+command started. Pass the URLs of a quorum of members (three of four). Only OCSP shows pending revocations.
+
+--all-channels checks one certificate on the main channel and on every other channel that the nodes serve. The exit
+code is that of the worst result. Channels that do not have the certificate do not count. A device name is resolved on
+the main channel.
+
+Exit code 0: all certificates are good; 1: at least one is revoked, suspended or invalid; 3: at least one is unknown,
+or its status is indeterminate.`,
 		Example: `  quorate status --node http://127.0.0.1:8440 --policy q/policy --save dev1.status dev1/cert.pem
+  quorate status --node http://127.0.0.1:8440 --policy q/policy acme-cells/ACME-000001
   cat batch.pem | quorate status --node http://127.0.0.1:8440 --node http://127.0.0.1:8441 --policy q/policy -
   quorate status --newest --node http://127.0.0.1:8440,http://127.0.0.1:8441,http://127.0.0.1:8442 --policy q/policy dev1/cert.pem`,
 		Args: cli.Args(cobra.MinimumNArgs(1)),
@@ -81,16 +90,17 @@ With --json it is an object of docs/guides/gateway/status.md for each certificat
 			if err != nil {
 				return err
 			}
-			q := &question{out: cmd.OutOrStdout(), c: c, maxAge: maxAge, now: time.Now, newest: newest, json: asJSON}
+			q := &statusQuery{out: cmd.OutOrStdout(), c: c, maxAge: maxAge, now: time.Now, newest: newest, json: asJSON}
+			q.names = &cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}
 			if good != "" {
 				if all || save.any() {
-					return input.Usage(errors.New("--good goes with none of --all-channels, --save and --save-receipt"))
+					return input.Usage(errors.New("--good cannot be combined with --all-channels, --save or --save-receipt"))
 				}
-				return q.keep(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr(), good)
+				return q.listAndSaveGood(cmd.Context(), names, cmd.InOrStdin(), good)
 			}
 			if all {
 				if !One(names) || save.any() || r.Channel != "" || r.Proof != "" || asJSON {
-					return input.Usage(errors.New("--all-channels is for one certificate, without --save, --save-receipt, --channel and --json"))
+					return input.Usage(errors.New("--all-channels takes one certificate, and cannot be combined with --save, --save-receipt, --channel or --json"))
 				}
 				x := &cli.Across{Out: q.out, Main: c}
 				return x.Each(cmd.Context(), c.Name(), func(c *client.Client) error {
@@ -103,23 +113,23 @@ With --json it is an object of docs/guides/gateway/status.md for each certificat
 				return q.one(cmd.Context(), names[0], save)
 			}
 			if save.any() {
-				return input.Usage(errors.New("--save and --save-receipt are for one certificate"))
+				return input.Usage(errors.New("--save and --save-receipt take only one certificate"))
 			}
-			return q.list(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr())
+			return q.list(cmd.Context(), names, cmd.InOrStdin())
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().BoolVar(&all, "all-channels", false, "ask on every channel that the nodes serve")
+	cmd.Flags().BoolVar(&all, "all-channels", false, "check on every channel that the nodes serve")
 	cmd.Flags().StringVar(&save.status, "save", "", "write the status proof to this file")
-	cmd.Flags().StringVar(&save.receipt, "save-receipt", "", "write a receipt of today to this file: one of before the members changed is renewed by it")
-	cmd.Flags().StringVar(&good, "good", "", "write the certificates that are good to this file, as a PEM stream: what quorate submit takes to publish them elsewhere")
-	cmd.Flags().DurationVar(&maxAge, "max-age", DefaultMaxAge, "how old the state may be; nodes renew it every 30 seconds")
-	cmd.Flags().BoolVar(&newest, "newest", false, "leave out nothing that was final before; --node for a quorum of members")
+	cmd.Flags().StringVar(&save.receipt, "save-receipt", "", "write a new receipt to this file, cosigned by the current members")
+	cmd.Flags().StringVar(&good, "good", "", "write the good certificates to this file, as a PEM stream that quorate submit accepts")
+	cmd.Flags().DurationVar(&maxAge, "max-age", DefaultMaxAge, maxAgeHelp)
+	cmd.Flags().BoolVar(&newest, "newest", false, "include every change that is final; needs a --node for each member of a quorum")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
 	return cmd
 }
 
-// One reports whether a command line names one certificate, and not a list that may have one.
+// One reports whether the arguments name a single certificate, as opposed to a list, a directory or a stream.
 func One(names []string) bool {
 	if len(names) != 1 || names[0] == "-" {
 		return false
@@ -128,16 +138,16 @@ func One(names []string) bool {
 	return err != nil || !info.IsDir()
 }
 
-func (q *question) fresh(e *verify.Epoch) error { return e.Fresh(q.now(), q.maxAge) }
+func (q *statusQuery) fresh(e *verify.Epoch) error { return e.Fresh(q.now(), q.maxAge) }
 
-// saved are the files that proofs are written to, "" for none.
+// saved holds the paths that proofs are written to. An empty path means that the proof is not saved.
 type saved struct{ status, receipt string }
 
 func (s saved) any() bool { return s != saved{} }
 
-// lookup asks where certificates are published, and waits while the nodes have no room for such a request: once as long
-// as --wait says, however many certificates there are.
-func (q *question) lookup(ctx context.Context, ders [][]byte) (places []client.Place, err error) {
+// lookup finds the log entries of certificates. It retries while the nodes are busy, but the whole run waits for --wait
+// only once.
+func (q *statusQuery) lookup(ctx context.Context, ders [][]byte) (places []client.Place, err error) {
 	ask := q.c.LookupAgain
 	if q.waited {
 		ask = q.c.Lookup
@@ -151,8 +161,8 @@ func (q *question) lookup(ctx context.Context, ders [][]byte) (places []client.P
 	return places, err
 }
 
-// insist asks for proofs of what was found, in the same way.
-func (q *question) insist(ctx context.Context, ask func() error) error {
+// retryWhileBusy runs a request, and retries it in the same way as lookup.
+func (q *statusQuery) retryWhileBusy(ctx context.Context, ask func() error) error {
 	if q.waited {
 		return ask()
 	}
@@ -161,13 +171,13 @@ func (q *question) insist(ctx context.Context, ask func() error) error {
 	return err
 }
 
-// one asks about one certificate, and tells all that is proved of it.
-func (q *question) one(ctx context.Context, name string, save saved) error {
-	der, err := input.ReadCertificate(name)
-	if err != nil {
+// one checks a single certificate, and prints everything that its proofs show.
+func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
+	if err := q.begin(ctx); err != nil {
 		return err
 	}
-	if err := q.begin(ctx); err != nil {
+	der, err := q.names.Certificate(ctx, name)
+	if err != nil {
 		return err
 	}
 	places, err := q.lookup(ctx, [][]byte{der})
@@ -188,8 +198,8 @@ func (q *question) one(ctx context.Context, name string, save saved) error {
 		return cli.NotThere(p)
 	}
 	var st *client.Standing
-	if err := q.insist(ctx, func() error {
-		st, err = q.c.StandingAfter(ctx, p.Found.Leaf, p.Found.Size-1) // not older than the receipt
+	if err := q.retryWhileBusy(ctx, func() error {
+		st, err = q.c.StandingAfter(ctx, p.Found.Leaf, p.Found.Size-1) // at least as new as the receipt
 		return err
 	}); err != nil {
 		return err
@@ -197,6 +207,11 @@ func (q *question) one(ctx context.Context, name string, save saved) error {
 	no := verify.Verdict(p.Found.Published, st.Standing, der, q.now(), q.maxAge)
 	j.Published, j.Standing = cli.ShowPublished(p.Found.Published), cli.ShowStanding(p.Found.Published, st.Standing)
 	out := cli.TextOut(q.out, q.json)
+	if owner := p.Found.Effects.Owner; owner != nil && !q.json {
+		if org, err := q.c.OrganisationOf(ctx, *owner); err == nil { // If the lookup fails, the id is printed.
+			j.Published.OwnerName = org.Name
+		}
+	}
 	j.Published.Tell(out)
 	j.Standing.Tell(out)
 	for path, proof := range map[string][]byte{save.status: st.Proof, save.receipt: q.c.Trust().Portable(p.Found.Receipt, st.Proof)} {
@@ -210,11 +225,11 @@ func (q *question) one(ctx context.Context, name string, save saved) error {
 	return j.Conclude(q.out, q.json, no, false)
 }
 
-// Lately demands that what members say is of the last minutes.
+// Lately returns an error if an epoch is older than DefaultMaxAge.
 func Lately(e *verify.Epoch) error { return e.Fresh(time.Now(), DefaultMaxAge) }
 
-// Find finds where a certificate is published. That it is not takes the word of f+1 members, of a state of the last
-// minutes; where fewer say so that is not established (reason.NoEvidence).
+// Find returns the verified log entry of a certificate. The error has the code reason.UnknownCertificate if f+1 members
+// have recently reported that it is not published, and reason.NoEvidence if fewer have.
 func Find(ctx context.Context, c *client.Client, name string, der []byte) (*client.Found, error) {
 	f, err := c.Find(ctx, der)
 	if !errors.Is(err, ledger.ErrNotFound) {
@@ -236,49 +251,49 @@ func Find(ctx context.Context, c *client.Client, name string, der []byte) (*clie
 	}
 }
 
-// keep is list, and writes the certificates that are good to a file, all of them or no file.
-func (q *question) keep(ctx context.Context, names []string, in io.Reader, skipped io.Writer, path string) error {
+// listAndSaveGood is like list, and also writes the good certificates to a file. If the run fails, it writes no file.
+func (q *statusQuery) listAndSaveGood(ctx context.Context, names []string, in io.Reader, path string) error {
 	if err := input.SparesKeys(path); err != nil {
 		return err
 	}
 	var answer error
 	err := input.WriteThrough(path, func(w io.Writer) error {
 		q.good = w
-		answer = q.list(ctx, names, in, skipped)
-		if _, told := errors.AsType[cli.Exit](answer); told {
-			return nil // of some certificates, which are not in the file
+		answer = q.list(ctx, names, in)
+		if _, printed := errors.AsType[cli.Exit](answer); printed {
+			return nil // Some certificates are not good. The file has the others.
 		}
 		return answer
 	})
-	if _, told := errors.AsType[cli.Exit](answer); err != nil && (answer == nil || told) {
-		return input.Usage(err) // of the file, whatever was said of the certificates
+	if _, printed := errors.AsType[cli.Exit](answer); err != nil && (answer == nil || printed) {
+		return input.Usage(err) // A failure to write the file outranks the results.
 	}
 	return answer
 }
 
-// list asks about certificates as they come, so that a list of any length takes bounded memory.
-func (q *question) list(ctx context.Context, names []string, in io.Reader, skipped io.Writer) error {
+// list checks certificates in batches as it reads them, so that a list of any length takes bounded memory.
+func (q *statusQuery) list(ctx context.Context, names []string, in io.Reader) error {
 	if err := q.begin(ctx); err != nil {
 		return err
 	}
 	t := cli.NewTally(q.out, q.json)
-	if err := cli.Batched(cli.Certificates(names, in, skipped), func(items []client.Item) error { return q.batch(ctx, t, items) }); err != nil {
+	if err := cli.Batched(q.names.Certificates(ctx, names, in), func(items []client.Item) error { return q.batch(ctx, t, items) }); err != nil {
 		return err
 	}
 	return t.End()
 }
 
-func (q *question) batch(ctx context.Context, t *cli.Tally, items []client.Item) error {
+func (q *statusQuery) batch(ctx context.Context, t *cli.Tally, items []client.Item) error {
 	ders, at := cli.Distinct(items)
 	places, err := q.lookup(ctx, ders)
-	if errors.Is(err, ledger.ErrBusy) { // which says nothing of them
+	if errors.Is(err, ledger.ErrBusy) { // A busy node says nothing about the certificates.
 		places, err = slices.Repeat([]client.Place{{Err: err, Needed: 1}}, len(ders)), nil
 	}
 	if err != nil {
 		return err
 	}
 	var leaves []uint64
-	newest := uint64(0) // size of a tree that is known to exist
+	newest := uint64(0) // the largest tree size that is known to exist
 	for _, p := range places {
 		if p.Found != nil {
 			leaves, newest = append(leaves, p.Found.Leaf), max(newest, p.Found.Size)
@@ -286,7 +301,7 @@ func (q *question) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 	}
 	standings := map[uint64]*client.Standing{}
 	if len(leaves) > 0 {
-		err = q.insist(ctx, func() (err error) {
+		err = q.retryWhileBusy(ctx, func() (err error) {
 			standings, err = q.c.Standings(ctx, leaves, newest-1)
 			return err
 		})
@@ -295,15 +310,15 @@ func (q *question) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		}
 	}
 	for i, it := range items {
-		if err := q.tell(t, it, places[at[i]], standings, err); err != nil {
+		if err := q.report(t, it, places[at[i]], standings, err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// tell tells of one certificate. unanswered is why no node says how those that are published stand, nil when they do.
-func (q *question) tell(t *cli.Tally, it client.Item, p client.Place, standings map[uint64]*client.Standing, unanswered error) error {
+// report prints the result for one certificate. unanswered is the error of the status request, or nil if it succeeded.
+func (q *statusQuery) report(t *cli.Tally, it client.Item, p client.Place, standings map[uint64]*client.Standing, unanswered error) error {
 	j := cli.JudgementOf(it, q.c.Trust())
 	if p.Found != nil {
 		j.Published = cli.ShowPublished(p.Found.Published)

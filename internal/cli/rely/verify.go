@@ -3,6 +3,7 @@ package rely
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,57 +18,57 @@ import (
 func newVerify() *cobra.Command {
 	var trusted cli.Offline
 	var receipt, status string
+	var nodes []string
 	var publishedOnly, asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use:   "verify --policy FILE [--channel-proof FILE [--channel-members FILE]] --receipt FILE [--status FILE | --published-only] [--members FILE] [--max-age 24h] [--json] CERT",
-		Short: "Check a receipt, and a status, offline",
-		Long: `Check offline that a certificate was published, and with --status that it still stood. Without a status the
-verdict is "published, status not checked", exit 3; --published-only makes that 0.
+		Use:   "verify --policy FILE [--channel-proof FILE [--channel-members FILE]] [--receipt FILE] [--status FILE | --published-only] [--members FILE] [--max-age 24h] [--json] CERT",
+		Short: "Verify a certificate's receipt and status proof offline",
+		Long: `Verify offline that a certificate was published. The receipt is read from CERT.tlog-proof, where quorate submit writes
+it, unless --receipt names another file. With --status, also verify that the certificate was neither revoked nor
+suspended. Without it, the result is "published, status not checked" and the exit code is 3, or 0 with --published-only.
 
-A policy past its expiry is refused, exit 3. What a newer member set signed than the policy's own is good when
-the receipt, or --members, brings the member sets in between: each is signed by a quorum of the one before,
-and the last is proved to have come into force. A receipt that only earlier members signed is renewed by
+` + cli.DeviceNameHelp + `
+Only a device name needs a network: the command then fetches the current certificate and its receipt from --node.
+
+An expired trust policy is refused with exit code 3. A proof from a newer member set than the policy's is accepted if
+the receipt or --members contains the member sets in between. To renew a receipt that only former members cosigned, run
 quorate status --save-receipt.
 
-With --json it is an object of docs/guides/gateway/status.md, on one line.`,
-		Example: "  quorate verify --policy q/policy --receipt dev1/cert.pem.tlog-proof --status dev1.status dev1/cert.pem",
+With --json the command prints one object on one line (see docs/guides/gateway/status.md).`,
+		Example: "  quorate verify --policy q/policy --status dev1.status dev1/cert.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
-			if err := cli.Needs(map[string]string{"policy": trusted.Policy, "receipt": receipt}); err != nil {
+			if err := cli.Needs(map[string]string{"policy": trusted.Policy}); err != nil {
 				return err
 			}
 			if status != "" && publishedOnly {
-				return input.Usage(errors.New("--status and --published-only exclude each other"))
+				return input.Usage(errors.New("--status cannot be combined with --published-only"))
 			}
 			out := cli.TextOut(cmd.OutOrStdout(), asJSON)
 			p, err := trusted.Trust(out)
 			if err != nil {
 				return err
 			}
-			der, err := input.ReadCertificate(a[0])
+			der, proof, err := certificateAndReceipt(cmd, p, nodes, a[0], receipt)
 			if err != nil {
 				return err
 			}
-			raw, err := input.ReadSmall(receipt, input.MaxProofFile)
-			if err != nil {
-				return err
-			}
-			proof := raw
 			pub, err := verify.Receipt(p, proof, der)
 			if err != nil {
-				return otherMembers(err)
+				return withMemberSetHint(err)
 			}
 			j := cli.JudgementOf(client.Item{Name: a[0], DER: der}, p)
 			j.Published = cli.ShowPublished(pub)
 			j.Published.Tell(out)
 			var standing *verify.Standing
 			if status != "" {
-				if raw, err = input.ReadSmall(status, input.MaxProofFile); err != nil {
+				raw, err := input.ReadSmall(status, input.MaxProofFile)
+				if err != nil {
 					return err
 				}
 				if standing, err = verify.Status(p.Carried(proof), raw, pub.Leaf); err != nil {
-					return otherMembers(err)
+					return withMemberSetHint(err)
 				}
 			}
 			no := verify.Verdict(pub, standing, der, time.Now(), maxAge)
@@ -80,19 +81,61 @@ With --json it is an object of docs/guides/gateway/status.md, on one line.`,
 	}
 	trusted.Flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&receipt, "receipt", "", "receipt of the certificate (.tlog-proof)")
-	f.StringVar(&status, "status", "", "status proof, as quorate status --save writes it")
-	f.BoolVar(&publishedOnly, "published-only", false, "do not ask whether it still stands")
-	f.DurationVar(&maxAge, "max-age", 24*time.Hour, "how old a status may be")
-	f.BoolVar(&asJSON, "json", false, "print it as JSON")
+	f.StringVar(&receipt, "receipt", "", "the certificate's receipt (default CERT.tlog-proof)")
+	f.StringSliceVar(&nodes, "node", nil, "URL of a node, used only to look up a device name; may be repeated")
+	f.StringVar(&status, "status", "", "status proof from quorate status --save")
+	f.BoolVar(&publishedOnly, "published-only", false, "exit with 0 if the certificate is published, without checking its status")
+	f.DurationVar(&maxAge, "max-age", 24*time.Hour, "maximum age of the status proof")
+	f.BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
-// otherMembers adds what to do where it may be that the policy and a proof are of different members: offline nobody can
-// tell.
-func otherMembers(err error) error {
+// certificateAndReceipt returns the certificate that arg names, and its receipt. If receipt is empty, the receipt of a
+// file is read from the file next to it, and the receipt of a named device is fetched from the nodes.
+func certificateAndReceipt(cmd *cobra.Command, trust *verify.Trust, nodes []string, arg, receipt string) (der, proof []byte, err error) {
+	if cli.IsDeviceName(arg) {
+		der, proof, err = fetchDevice(cmd, trust, nodes, arg)
+	} else {
+		der, err = input.ReadCertificate(arg)
+	}
+	switch {
+	case err != nil:
+	case receipt != "":
+		proof, err = input.ReadSmall(receipt, input.MaxProofFile)
+	case proof == nil:
+		receipt = cli.ReceiptBeside(client.Item{Name: arg})
+		if proof, err = input.ReadSmall(receipt, input.MaxProofFile); errors.Is(err, fs.ErrNotExist) {
+			err = input.Usage(fmt.Errorf("there is no receipt at %s; pass --receipt, or get one with quorate status --save-receipt", receipt))
+		}
+	}
+	return der, proof, err
+}
+
+// fetchDevice fetches a named device's current certificate and its receipt.
+func fetchDevice(cmd *cobra.Command, trust *verify.Trust, nodes []string, name string) (der, receipt []byte, err error) {
+	if len(nodes) == 0 {
+		return nil, nil, input.Usage(fmt.Errorf("%s: no such file; to look up a device, pass --node", name))
+	}
+	policy := trust.Policy()
+	c, err := client.New(client.Config{Nodes: nodes, Channel: cli.ChannelOf(policy.Origin), Policy: policy})
+	if err != nil {
+		return nil, nil, input.Usage(err)
+	}
+	if der, err = (&cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}).Certificate(cmd.Context(), name); err != nil {
+		return nil, nil, err
+	}
+	found, err := c.Find(cmd.Context(), der)
+	if err != nil {
+		return nil, nil, err
+	}
+	return der, c.Trust().Portable(found.Receipt), nil
+}
+
+// withMemberSetHint adds advice to an error that occurs when the trust policy and a proof belong to different member
+// sets. An offline command cannot find out which of the two is newer.
+func withMemberSetHint(err error) error {
 	if c, _ := reason.CodeOf(err); c != reason.QuorumNotReached && c != reason.NoLogSignature {
 		return err
 	}
-	return fmt.Errorf("%w. If the proof is newer than the policy: quorate policy update, or --members; if it is older: quorate status --save-receipt", err)
+	return fmt.Errorf("%w. If the proof is newer than the trust policy, run quorate policy update or pass --members. If it is older, run quorate status --save-receipt", err)
 }
