@@ -73,8 +73,8 @@ func TestCommands(t *testing.T) {
 	run(0, "service-key register $O --org op-one --right accept,issue second.key", "registered  service key")
 	write("service.pub", run(0, "key public q/orgs/op-one/service.key", "PUBLIC KEY"))
 	run(0, "service-key revoke $O service.pub", "")
-	run(0, "service-key list --org op-one", `op-one  upload,accept,activate,issue,call,appoint .*; revoked\n`)
-	run(0, "service-key list --org op-one", `op-one  accept,issue .* in all\n`)
+	run(0, "service-key list --org op-one", `op-one +revoked +upload,accept,activate,issue,call,appoint .*bulk-revoked`)
+	run(0, "service-key list --org op-one", `op-one +active +accept,issue +0/1000000 +0/100000000 +-\n`)
 	run(1, "status b.pem", "status +revoked")
 	run(0, "audit follow --dir copy --once", "")
 }

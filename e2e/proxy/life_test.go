@@ -13,7 +13,7 @@ func lifeVerbs() []verb {
 	step := []string{"channel", "records", "receipts", "history", "transactions"}
 	return []verb{
 		{"transfer", "device transfer", (*world).published, (*world).handedOn, step, true, lives("held by op-one")},
-		{"accept", "device accept", (*world).offered, (*world).accepting, append(step, "devices"), true, lives("held by op-one")},
+		{"accept", "device accept", (*world).offered, (*world).accepting, append(step, "devices", "many receipts"), true, lives("held by op-one")},
 		{"claim", "device claim", (*world).delivered, func(w *world, c string) []string {
 			return append(w.operator(), "--device-key", keyBeside(c), c)
 		}, step, true, lives("held by op-one; activated at log index")},

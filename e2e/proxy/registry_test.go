@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/quorate-pki/quorate/internal/cli"
@@ -69,14 +70,17 @@ func registryVerbs() []verb {
 	}
 }
 
-// byLines is a verb's holds: each line is one of the honest node's, or says that it is told.
+// byLines reports whether each row of a list is also one of the honest node's, or is marked as unverified. It ignores the
+// width of the columns, and the used quota, which is never verified.
 func byLines(w *world, about, out string) bool {
+	used, spaces := regexp.MustCompile(` \d+/`), regexp.MustCompile(` +`)
+	plain := func(s string) string { return spaces.ReplaceAllString(used.ReplaceAllString(s, " /"), " ") }
 	honest := ""
 	for _, list := range []string{"org list", "namespace list", "line list", "ca list"} {
-		honest += w.must(list)
+		honest += plain(w.must(list))
 	}
 	for line := range strings.Lines(out) {
-		if !strings.Contains(line, "  as told: ") && !strings.Contains(honest, line) {
+		if !strings.Contains(line, "  unverified: ") && !strings.Contains(honest, plain(line)) {
 			return false
 		}
 	}

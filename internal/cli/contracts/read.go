@@ -1,6 +1,7 @@
 package contracts
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -19,19 +20,22 @@ func newList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the deployed contracts", Example: "  quorate contract list", Args: cli.Args(cobra.NoArgs)}
 	return online(cmd, func(s *session, _ []string) error {
 		list, err := s.client.Contracts(cmd.Context())
-		for _, c := range list {
-			err = errors.Join(err, s.print(c, "%-32s %s", c.Name, summary(&c)))
+		if err != nil {
+			return err
 		}
-		return err
+		s.table = cli.NewTable("NAME", "VERSION", "STATUS", "LOG INDEX")
+		for _, c := range list {
+			err = errors.Join(err, s.row(c, c.Name, c.Version, status(&c), c.Leaf))
+		}
+		return cmp.Or(err, s.printTable())
 	})
 }
 
-func summary(c *api.Contract) string {
-	state := "active"
+func status(c *api.Contract) string {
 	if c.Paused {
-		state = "paused"
+		return "paused"
 	}
-	return fmt.Sprintf("version %d, %s, deployed by entry %d", c.Version, state, c.Leaf)
+	return "active"
 }
 
 func newShow() *cobra.Command {
@@ -52,7 +56,7 @@ func newShow() *cobra.Command {
 			cli.PrintSource(s.out, "", c.Source)
 			return nil
 		}
-		if err := s.print(c, "%s: %s", c.Name, summary(c)); err != nil || s.asJSON {
+		if err := s.print(c, "%s: version %d, %s, deployed at log index %d", c.Name, c.Version, status(c), c.Leaf); err != nil || s.asJSON {
 			return err
 		}
 		cli.PrintSource(s.out, "", c.Declaration.Doc)
@@ -162,22 +166,24 @@ func newHistory() *cobra.Command {
 			return input.Usage(errors.New("give either a key or --business"))
 		}
 		history := s.client.BusinessHistory(cmd.Context(), args[0], business)
+		s.table = cli.NewTable("LOG INDEX", "TIME", "SUBMITTER", "COMMAND", "ARGUMENTS")
 		if len(args) == 2 {
+			s.table = cli.NewTable("LOG INDEX", "TIME", "VALUE")
 			history = s.client.KeyHistory(cmd.Context(), args[0], args[1])
 		}
 		for e, err := range history {
 			switch {
 			case err != nil:
 			case e.Write != nil:
-				err = s.print(e, "entry %-8d %s  %s", e.Leaf, e.Write.Time.Format(time.RFC3339), e.Write.Value)
+				err = s.row(e, e.Leaf, e.Write.Time.Format(time.RFC3339), string(e.Write.Value))
 			default:
-				err = s.print(e, "entry %-8d %s  %s: %s %s", e.Leaf, e.Call.Time.Format(time.RFC3339), e.Call.Submitter, e.Call.Command, e.Call.Arguments)
+				err = s.row(e, e.Leaf, e.Call.Time.Format(time.RFC3339), e.Call.Submitter, e.Call.Command, string(e.Call.Arguments))
 			}
 			if err != nil {
 				return err
 			}
 		}
-		return nil
+		return s.printTable()
 	})
 }
 

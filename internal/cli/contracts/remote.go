@@ -18,6 +18,7 @@ type session struct {
 	client *client.Client
 	out    io.Writer
 	asJSON bool
+	table  *cli.Table // set by the commands that print a list
 }
 
 // online gives a command the flags for reaching nodes and --json, and makes run its action.
@@ -43,6 +44,23 @@ func (s *session) print(v any, format string, args ...any) error {
 	}
 	cli.PrintLine(s.out, format, args...)
 	return nil
+}
+
+// row writes v as one line of JSON if --json is set, and otherwise adds the cells to the table.
+func (s *session) row(v any, cells ...any) error {
+	if s.asJSON {
+		return json.NewEncoder(s.out).Encode(v)
+	}
+	s.table.Add(cells...)
+	return nil
+}
+
+// printTable prints the table unless --json is set.
+func (s *session) printTable() error {
+	if s.asJSON {
+		return nil
+	}
+	return s.table.Print(s.out)
 }
 
 // function returns a command or query of a contract. find is Declaration.Command or Declaration.Query.

@@ -60,10 +60,11 @@ See docs/guides/operator/acme.md.`,
 
 func newRevokeCredential() *cobra.Command {
 	var svc cli.Service
+	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "revoke KID",
 		Short: "Revoke a credential and deactivate its ACME account",
-		Long: `Revoke a credential for ever, and deactivate the account that it has created. The account's certificates stay
+		Long: `Revoke a credential permanently, and deactivate the account that it has created. The account's certificates stay
 valid until you revoke them too. See docs/guides/operator/acme.md.`,
 		Example: "  quorate acme revoke \"$KID\"",
 		Args:    cli.Args(cobra.ExactArgs(1)),
@@ -76,11 +77,15 @@ valid until you revoke them too. See docs/guides/operator/acme.md.`,
 			if err != nil {
 				return err
 			}
+			if asJSON {
+				return cli.PrintJSON(cmd.OutOrStdout(), map[string]string{"kid": args[0], "status": "revoked"})
+			}
 			fmt.Fprintf(cmd.OutOrStdout(), "revoked  %s\n", args[0])
 			return nil
 		},
 	}
 	svc.Flags(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -118,12 +117,11 @@ func newAppList() *cobra.Command {
 			if asJSON {
 				return cli.PrintJSON(cmd.OutOrStdout(), list)
 			}
-			table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-			fmt.Fprintln(table, "CLIENT ID\tNAME\tORIGIN\tCIBA\tSIM SWAP\tREDIRECT URIS")
+			table := cli.NewTable("CLIENT ID", "NAME", "ORIGIN", "CIBA", "SIM SWAP", "REDIRECT URIS")
 			for _, app := range list {
-				fmt.Fprintf(table, "%s\t%s\t%s\t%t\t%t\t%s\n", app.ID, app.Name, app.Origin, app.CIBA, app.SIMSwap, strings.Join(app.RedirectURIs, " "))
+				table.Add(app.ID, app.Name, app.Origin, app.CIBA, app.SIMSwap, strings.Join(app.RedirectURIs, " "))
 			}
-			return table.Flush()
+			return table.Print(cmd.OutOrStdout())
 		},
 	}
 	svc.Flags(cmd)

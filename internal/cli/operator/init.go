@@ -59,6 +59,7 @@ again with --chain. A key is a file or a KMS URI, and is generated if it does no
 	f.StringVar(&ic.Dir, "dir", "", "directory for the service's files")
 	f.StringVar(&ic.Organisation, "org", "", "short name of the operator")
 	admins.AddSigning(cmd)
+	cli.JSONFlag(cmd)
 	f.StringSliceVar(&ic.Nodes, "node", nil, "URL of a node; name the node of every member")
 	f.StringVar(&ic.Policy, "policy", "", "trust policy file")
 	f.StringVar(&ic.HTTPS.URL, "url", "", "HTTPS URL at which clients reach ACME, EST and the admin API")
@@ -79,6 +80,9 @@ again with --chain. A key is a file or a KMS URI, and is generated if it does no
 func writeCSR(cmd *cobra.Command, ic service.InitConfig) error {
 	if err := service.WriteCSR(cmd.Context(), ic); err != nil {
 		return err
+	}
+	if asJSON, _ := cmd.Flags().GetBool("json"); asJSON {
+		return cli.PrintJSON(cmd.OutOrStdout(), map[string]string{"csr": filepath.Join(ic.Dir, service.CSRName)})
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s. Have your CA sign it with the requested extensions. Then run this command again with\n"+
 		"--chain FILE instead of --csr.\n", filepath.Join(ic.Dir, service.CSRName))
@@ -103,6 +107,10 @@ func initService(cmd *cobra.Command, ic service.InitConfig, admins *signing.Flag
 		return err
 	}
 	out, config := cmd.OutOrStdout(), filepath.Join(ic.Dir, service.ConfigName)
+	if asJSON, _ := cmd.Flags().GetBool("json"); asJSON {
+		return cli.PrintJSON(out, map[string]string{"organisation": cfg.Organisation.Name, "config": config, "device_domain": cfg.CA.DeviceDomain,
+			"admin_file": filepath.Join(ic.Dir, service.AdminName), "root_certificate": filepath.Join(ic.Dir, service.RootName)})
+	}
 	fmt.Fprintf(out, "Registered the issuing CA and the service key of %s.\n\n", cfg.Organisation.Name)
 	fmt.Fprintf(out, "  configuration     %s\n", config)
 	fmt.Fprintf(out, "  admin file        %s (secret)\n", filepath.Join(ic.Dir, service.AdminName))

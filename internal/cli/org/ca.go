@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,117 +21,156 @@ import (
 )
 
 func newCA() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:     "ca",
-		Short:   "CAs of organisations",
-		Example: "  quorate ca register --node http://127.0.0.1:8440 --policy q/policy --key ca.key --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key ca.pem",
-		Args: func(cmd *cobra.Command, args []string) error {
-			return input.Usage(errors.New("a verb is missing; see quorate ca --help"))
-		},
-		RunE: func(*cobra.Command, []string) error { return nil },
-	}
-	cmd.AddCommand(newCARegister(), newCARetire(), newCACutOff(), newCAResponders(), newCAList())
+		Short:   "Register and manage an organisation's own CAs",
+		Example: "  quorate ca register --key ca.key --signer admin-1.key --signer admin-2.key ca.pem",
+	}, newCARegister(), newCARetire(), newCACutOff(), newCAResponders(), newCAList())
+}
+
+// caForm holds the flags of "ca register" and "ca retire".
+type caForm struct {
+	signing.Flags
+	key        caPossession
+	namespaces []string
+}
+
+// command completes a command that registers the CA certificate in its argument.
+func (f *caForm) command(cmd *cobra.Command) *cobra.Command {
+	cmd.Args = cli.Args(cobra.ExactArgs(1))
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) }
+	f.Add(cmd)
+	f.key.flags(cmd)
+	cli.JSONFlag(cmd)
 	return cmd
 }
 
 func newCARegister() *cobra.Command {
-	var f signing.Flags
-	var key caPossession
-	var namespaces []string
-	cmd := &cobra.Command{
-		Use:   "register --node URL --policy FILE (--key CAKEY | --challenge FILE | --proof FILE) --signer KEY... [--namespace NAMESPACE]... CACERT",
+	var f caForm
+	cmd := f.command(&cobra.Command{
+		Use:   "register (--key CAKEY | --challenge FILE | --proof FILE) [--namespace NAMESPACE]... (--signer ADMIN... | --offer FILE) CACERT",
 		Short: "Register an organisation's own CA",
-		Long: `Register a CA certificate on the ledger. The organisation is the one whose admin keys sign, as many as its
-registration asks for; no vote is needed. The CA's own key signs, too, so that nobody registers somebody
-else's CA. What a CA certificate must be is in docs/reference/profiles.md.
+		Long: `Register a CA certificate for the organisation whose admins sign. No vote is needed. The CA's key signs too, so that
+nobody can register somebody else's CA. docs/reference/profiles.md lists the requirements for the certificate.
 
-From then on every node answers "unauthorized" by OCSP about this CA's certificates until the CA gave it a
-responder certificate (docs/guides/gateway/ocsp.md), where it answered "unknown" before. With --namespace the CA vouches in
-those namespaces of its organisation, named by value, type:value or id: what it issues there is published with
-quorate submit --ca. Without, it vouches in none. Registering the
-same certificate again with other namespaces puts these in the place of the old ones.
+With --namespace, the CA endorses the certificates that it issues in those namespaces, and "quorate submit --ca" can
+publish them. Registering the same certificate again replaces its namespaces.
 
-If the command cannot open the CA's key, run it with --challenge, sign that file where the key is, and run it
-again with --proof. See docs/guides/factory/existing-devices.md.`,
-		Example: "  quorate ca register --node http://127.0.0.1:8440 --policy q/policy --key ca.key --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key ca.pem",
-		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, a []string) error {
-			return registerCA(cmd, &f, a[0], key, namespaces)
-		},
-	}
-	f.Add(cmd)
-	key.flags(cmd)
-	cmd.Flags().StringArrayVar(&namespaces, "namespace", nil, "namespace of the organisation that the CA vouches in: value, type:value or id; may be repeated")
+After the registration, nodes answer OCSP requests about the CA's certificates with "unauthorized" instead of
+"unknown", until you run "quorate ca responders". See docs/guides/gateway/ocsp.md.
+
+If the command cannot open the CA's key, run it with --challenge, sign that file where the key is, and run it again with
+--proof. See docs/guides/factory/existing-devices.md.`,
+		Example: "  quorate ca register --key ca.key --namespace dns:op-one.example --signer admin-1.key --signer admin-2.key ca.pem",
+	})
+	cmd.Flags().StringArrayVar(&f.namespaces, "namespace", nil,
+		"a namespace in which the CA endorses certificates, as VALUE, TYPE:VALUE or an id; may be repeated")
 	return cmd
 }
 
-// registerCA registers the CA certificate in the file name for the given namespaces.
-func registerCA(cmd *cobra.Command, f *signing.Flags, name string, key caPossession, namespaces []string) error {
-	if err := cmp.Or(f.Check(), key.check()); err != nil {
+func newCARetire() *cobra.Command {
+	return new(caForm).command(&cobra.Command{
+		Use:   "retire (--key CAKEY | --challenge FILE | --proof FILE) (--signer ADMIN... | --offer FILE) CACERT",
+		Short: "Stop a CA from endorsing new certificates, and keep its existing ones valid",
+		Long: `Remove all namespaces from a CA's registration, so that it endorses no new certificates. Its published certificates stay
+valid, and nodes still answer OCSP requests about them. To undo this, register the CA again with namespaces.
+
+If the CA's key is lost or stolen, use "quorate ca cutoff" instead. That command does not need the key.`,
+		Example: "  quorate ca retire --key ca.key --signer admin-1.key --signer admin-2.key ca.pem",
+	})
+}
+
+func newCACutOff() *cobra.Command {
+	return newCutOff(&cobra.Command{
+		Use:   "cutoff [--from INDEX] [--reason REASON] (--signer ADMIN... | --offer FILE) CA",
+		Short: "Disable a CA and revoke the certificates that it endorsed",
+		Long: `Disable a CA's key, and revoke every certificate that it endorsed at log index --from or later. CA is a certificate file
+or the id of the key. All registered certificates of that key are affected. This cannot be undone, and the key can never
+be registered again. The organisation's admins sign, or the governance keys of a quorum of members.
+
+Certificates that the CA issued but nobody published now need the admins' signatures; see
+"quorate submit --countersigner".
+
+Keep running "quorate ca responders" with the CA's key until its last certificate has expired. Otherwise nodes answer
+OCSP requests with "unauthorized", and some clients then accept a revoked certificate.`,
+		Example: "  quorate ca cutoff --from 120 --signer admin-1.key --signer admin-2.key ca.pem",
+	}, ledger.ScopeCA, registeredTarget(cli.CANamed))
+}
+
+func (f *caForm) run(cmd *cobra.Command, file string) error {
+	if err := cmp.Or(f.Check(), f.key.check()); err != nil {
 		return err
 	}
 	s, err := f.Open(cmd)
 	if err != nil {
 		return err
 	}
-	der, err := input.ReadCertificate(name)
+	der, err := input.ReadCertificate(file)
 	if err != nil {
 		return err
 	}
-	out := cmd.OutOrStdout()
 	cert, err := profile.ParseAuthority(der)
 	if err != nil {
-		return fmt.Errorf("%s: %w", name, err)
+		return fmt.Errorf("%s: %w", file, err)
 	}
-	owner, err := s.Owner()
+	op, err := f.registration(s, der)
 	if err != nil {
 		return err
 	}
-	a := ledger.CA{Owner: owner, Certificate: der}
-	if len(namespaces) > 0 {
-		all, err := s.Client.Namespaces(s.Ctx)
-		if err != nil {
+	message := ledger.CAMessage(op.Owner, der)
+	if path := f.key.challenge; path != "" {
+		if err := input.WriteNamed(path, message); err != nil {
 			return err
 		}
-		if a.Namespaces, err = namespacesOf(all, owner, namespaces); err != nil {
-			return err
-		}
+		return report(cmd, map[string]string{"challenge": path}, "challenge  %s", path)
 	}
-	message := ledger.CAMessage(owner, der)
-	if key.challenge != "" {
-		if err := input.WriteNamed(key.challenge, message); err != nil {
-			return err
-		}
-		fmt.Fprintf(out, "challenge  %s\n", key.challenge)
-		return nil
-	}
-	if a.Alg, a.Possession, err = key.sign(cert, name, message); err != nil {
+	if op.Alg, op.Possession, err = f.key.sign(cert, file, message); err != nil {
 		return err
 	}
-	verdicts, err := s.Transact([][]byte{ledger.EncodeBody(ledger.OpCA, a)}, ledger.EachAlone, owner)
+	verdicts, err := s.Transact([][]byte{ledger.EncodeBody(ledger.OpCA, op)}, ledger.EachAlone, op.Owner)
 	if err != nil {
 		return err
 	}
-	v := verdicts[0]
-	if v.Code != reason.Accepted {
-		fmt.Fprintf(out, "refused  %s  %s (%d): %s%s\n", name, v.Code, v.Code, s.Explain(v.Code, owner), caRefusal(cert, v.Code))
-		return cli.Exit(cli.ExitNo)
+	if code := verdicts[0].Code; code != reason.Accepted {
+		return s.Refuse(code, s.Explain(code, op.Owner)+caRefusal(cert, code))
 	}
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "registered\tleaf %d\t%s\n", v.Leaf, name)
-	fmt.Fprintf(w, "owner\t%s\n", owner)
-	fmt.Fprintf(w, "key\t%x\n", cert.Key.ID())
-	fmt.Fprintf(w, "until\t%s\n", time.Unix(cert.NotAfter, 0).UTC().Format(time.RFC3339))
+	return f.print(cmd, file, cert, op.Owner, verdicts[0].Leaf)
+}
+
+// registration returns the operation that registers a certificate, without the CA's signature.
+func (f *caForm) registration(s *signing.Session, der []byte) (op ledger.CA, err error) {
+	op.Certificate = der
+	if op.Owner, err = s.Owner(); err != nil || len(f.namespaces) == 0 {
+		return op, err
+	}
+	all, err := s.Client.Namespaces(s.Ctx)
+	if err != nil {
+		return op, err
+	}
+	op.Namespaces, err = namespacesOf(all, op.Owner, f.namespaces)
+	return op, err
+}
+
+func (f *caForm) print(cmd *cobra.Command, file string, cert *profile.Authority, owner ledger.OrgID, index uint64) error {
+	key, until := fmt.Sprintf("%x", cert.Key.ID()), time.Unix(cert.NotAfter, 0).UTC().Format(time.RFC3339)
+	if asJSON(cmd) {
+		return cli.PrintJSON(cmd.OutOrStdout(), map[string]any{"leaf": index, "owner": owner.String(), "key": key, "until": until,
+			"certificate": fmt.Sprintf("%x", ledger.Sum(cert.Raw)), "namespace_names": append([]string{}, f.namespaces...)})
+	}
+	line := func(label string, value any) { cli.PrintLine(cmd.OutOrStdout(), "%-12s %v", label, value) }
+	line("registered", fmt.Sprintf("%s at log index %d", file, index))
+	line("key", key)
+	line("until", until)
 	if cert.PathLen >= 0 {
-		fmt.Fprintf(w, "path length\t%d\n", cert.PathLen)
+		line("path length", cert.PathLen)
 	}
 	if cert.Constrained {
-		fmt.Fprintf(w, "constraints\tthe certificate has name constraints; relying parties apply them\n")
+		line("constraints", "the certificate has name constraints; relying parties apply them")
 	}
-	if len(namespaces) > 0 {
-		fmt.Fprintf(w, "namespaces\t%s\n", strings.Join(namespaces, ", "))
+	if len(f.namespaces) > 0 {
+		line("namespaces", strings.Join(f.namespaces, ", "))
 	}
-	return w.Flush()
+	return nil
 }
 
 // caRefusal returns the offending value of a refused CA certificate, to follow the sentence of the code.
@@ -148,8 +186,8 @@ func caRefusal(cert *profile.Authority, code reason.Code) string {
 	return ""
 }
 
-// namespacesOf finds namespaces in force of an organisation, each by its value, by type:value or by its id. They come
-// in the order of their ids: who names the same ones again registers the same.
+// namespacesOf finds active namespaces of an organisation, each by its value, TYPE:VALUE or id. It sorts the ids, so that
+// the order of the names does not change a registration.
 func namespacesOf(all []client.Namespace, owner ledger.OrgID, names []string) (out []ledger.OrgID, err error) {
 	for _, name := range names {
 		var found []ledger.OrgID
@@ -164,7 +202,7 @@ func namespacesOf(all []client.Namespace, owner ledger.OrgID, names []string) (o
 		case 1:
 			out = append(out, found[0])
 		default:
-			return nil, input.Usage(fmt.Errorf("%q are %d namespaces: name its type, as in dns:example.org, or its id", name, len(found)))
+			return nil, input.Usage(fmt.Errorf("%q matches %d namespaces; add the type, as in dns:example.org, or give the id", name, len(found)))
 		}
 	}
 	slices.SortFunc(out, func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) })

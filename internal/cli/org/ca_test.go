@@ -8,8 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// TestNamespacesOfCA: a CA is registered for namespaces that are in force and of its organisation, however they are
-// named.
+// TestNamespacesOfCA checks that a CA can be registered only for the active namespaces of its own organisation.
 func TestNamespacesOfCA(t *testing.T) {
 	t.Parallel()
 	acme, other := ledger.OrgID{1}, ledger.OrgID{2}

@@ -23,7 +23,7 @@ type caPossession struct {
 
 func (p *caPossession) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&p.key, "key", "", "the CA's key, a file or a KMS URI; it signs the registration and goes nowhere")
+	f.StringVar(&p.key, "key", "", "the CA's key, as a file or a KMS URI; it is only used to sign the registration")
 	f.StringVar(&p.challenge, "challenge", "", "write the bytes that the CA's key must sign to this file, and stop")
 	f.StringVar(&p.proof, "proof", "", "file with the CA's signature over the challenge, as openssl dgst -sign writes it")
 }

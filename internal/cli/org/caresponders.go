@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -24,8 +25,8 @@ import (
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
-// delegating issues responder certificates to the members.
-type delegating struct {
+// responderIssuer issues responder certificates to the members.
+type responderIssuer struct {
 	cli.Remote
 	key      string
 	export   string // directory for the members' public keys
@@ -36,48 +37,51 @@ type delegating struct {
 	issuer   *x509.Certificate
 	signer   crypto.Signer
 	out, err io.Writer
+	json     bool
 }
 
 func newCAResponders() *cobra.Command {
-	var d delegating
+	var d responderIssuer
 	cmd := &cobra.Command{
-		Use:   "responders --node URL... --policy FILE (--key CAKEY | --export DIR | --install DIR) [--lasts 168h] [--every 24h] CACERT",
+		Use:   "responders (--key CAKEY | --export DIR | --install DIR) [--lasts 168h] [--every 24h] CACERT",
 		Short: "Let the members' nodes answer OCSP for a registered CA",
-		Long: `Issue a responder certificate to every member, and give it to the member's node: from then on that answers
-about this CA's certificates with the CA's authority, and stock clients need to trust the CA alone. The CA
-must be registered (quorate ca register). Name the nodes of all members. The responder keys are those of the
-member set in force, proved by the policy; the CA's key goes nowhere.
+		Long: `Issue an OCSP responder certificate to every member, and install it on the member's node. The nodes then answer for the
+CA, so ordinary OCSP clients only need to trust the CA. Register the CA first, and name the nodes of all members with
+--node. The responder keys come from the verified member set. The CA's key never leaves this machine.
 
-Nobody can revoke such a certificate, so it is short-lived. With --every the command goes on, and issues the
-next ones so often; without, run it by a timer, well before they end. Each round reads CACERT and the policy
-again, so replace the files when they are renewed. Each node is then asked by OCSP, and its answer says that
-it has the certificate. Exit code 1: one that was named does not.
+Responder certificates cannot be revoked, so they are short-lived. Renew them with --every, or run the command from a
+timer. Each round reads CACERT and the trust policy again, so you can replace these files while the command runs.
 
-If the command cannot open the CA's key, --export writes each member's public key to DIR/MEMBER.pub. Have the
-CA issue a certificate for each key, and give them to the nodes with --install. See docs/guides/factory/existing-devices.md.`,
-		Example: "  quorate ca responders --node http://127.0.0.1:8440 --node http://127.0.0.1:8441 --node http://127.0.0.1:8442 --node http://127.0.0.1:8443 --policy q/policy --key ca.key --every 24h ca.pem",
+The command checks each installation with an OCSP request. The exit code is 1 if a node fails the check. With --json it
+prints one line for each round.
+
+If the command cannot open the CA's key, --export writes each member's public key to DIR/MEMBER.pub. Have the CA issue a
+certificate for each key, and send these to the nodes with --install. See docs/guides/factory/existing-devices.md.`,
+		Example: "  quorate ca responders --key ca.key --every 24h ca.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
-			d.out, d.err = cmd.OutOrStdout(), cmd.ErrOrStderr()
+			d.out, d.err, d.json = cmd.OutOrStdout(), cmd.ErrOrStderr(), asJSON(cmd)
 			return d.run(cmd.Context(), a[0])
 		},
 	}
 	d.Flags(cmd)
-	cmd.Flags().StringVar(&d.key, "key", "", "the CA's key, a file or a KMS URI; it signs the certificates and goes nowhere")
+	cli.JSONFlag(cmd)
+	cmd.Flags().StringVar(&d.key, "key", "", "the CA's key, as a file or a KMS URI")
 	cmd.Flags().StringVar(&d.export, "export", "", "write the members' responder keys to this directory, and stop")
 	cmd.Flags().StringVar(&d.install, "install", "", "directory of responder certificates that the CA issued for the exported keys")
-	cmd.Flags().DurationVar(&d.lasts, "lasts", responders.DefaultValidity, "how long a responder certificate is valid; at most 336h, 14 days")
-	cmd.Flags().DurationVar(&d.every, "every", 0, "go on, and issue new ones so often; at most half of --lasts. Default: once")
-	cmd.Flags().DurationVar(&d.maxAge, "max-age", time.Hour, "how old the proof may be that the member set is in force")
+	cmd.Flags().DurationVar(&d.lasts, "lasts", responders.DefaultValidity, "how long a responder certificate is valid; at most 336h (14 days)")
+	cmd.Flags().DurationVar(&d.every, "every", 0, "keep running and renew at this interval, at most half of --lasts (default: run once)")
+	cmd.Flags().DurationVar(&d.maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
 	return cmd
 }
 
-func (d *delegating) run(ctx context.Context, file string) error {
+func (d *responderIssuer) run(ctx context.Context, file string) error {
 	if err := exactlyOne("--key, --export and --install", d.key, d.export, d.install); err != nil {
 		return err
 	}
 	if d.lasts <= 2*responders.Backdate || d.lasts > ocsp.MaxDelegation || d.every < 0 || d.every > d.lasts/2 {
-		return input.Usage(fmt.Errorf("--lasts is more than %v and at most %v, --every at most half of it", 2*responders.Backdate, ocsp.MaxDelegation))
+		return input.Usage(fmt.Errorf("--lasts %v --every %v is invalid; --lasts must be more than %v and at most %v, and --every at most half of it",
+			d.lasts, d.every, 2*responders.Backdate, ocsp.MaxDelegation))
 	}
 	var err error
 	if d.key != "" {
@@ -101,8 +105,8 @@ func (d *delegating) run(ctx context.Context, file string) error {
 		if err == nil {
 			err = d.round(ctx, c)
 		}
-		if _, told := errors.AsType[cli.Exit](err); err != nil && !told && ctx.Err() == nil {
-			fmt.Fprintln(d.err, "quorate:", err) // the next round may do better: what the nodes have lasts for two
+		if _, printed := errors.AsType[cli.Exit](err); err != nil && !printed && ctx.Err() == nil {
+			fmt.Fprintln(d.err, "quorate:", err) // The installed certificates last until the next round.
 		}
 		select {
 		case <-next.C:
@@ -113,9 +117,9 @@ func (d *delegating) run(ctx context.Context, file string) error {
 	}
 }
 
-// read reads the CA's certificate and the policy. Both end, and whoever renews them replaces the files while the
-// command runs.
-func (d *delegating) read(file string) (*client.Client, error) {
+// read reads the CA's certificate and the trust policy. It runs before each round, because the files may have been
+// renewed.
+func (d *responderIssuer) read(file string) (*client.Client, error) {
 	der, err := input.ReadCertificate(file)
 	if err != nil {
 		return nil, err
@@ -134,7 +138,7 @@ func (d *delegating) read(file string) (*client.Client, error) {
 }
 
 // exportKeys writes the public responder key of each member to a file.
-func (d *delegating) exportKeys(ctx context.Context, c *client.Client) error {
+func (d *responderIssuer) exportKeys(ctx context.Context, c *client.Client) error {
 	set, err := responders.Members(ctx, responders.Config{Client: c, MaxAge: d.maxAge})
 	if err != nil {
 		return err
@@ -142,18 +146,24 @@ func (d *delegating) exportKeys(ctx context.Context, c *client.Client) error {
 	if err := os.MkdirAll(d.export, 0o755); err != nil {
 		return input.Usage(err)
 	}
+	files := map[string]string{}
 	for _, m := range set.Members {
 		path := filepath.Join(d.export, filepath.Base(m.Name)+".pub")
 		if err := os.WriteFile(path, input.EncodePublic(m.Keys[ledger.KeyResponder]), 0o644); err != nil {
 			return input.Usage(err)
 		}
-		fmt.Fprintf(d.out, "exported  %s  %s\n", m.Name, path)
+		if files[m.Name] = path; !d.json {
+			fmt.Fprintf(d.out, "exported  %s  %s\n", m.Name, path)
+		}
+	}
+	if d.json {
+		return cli.PrintJSON(d.out, map[string]any{"exported": files})
 	}
 	return nil
 }
 
 // round renews the responder certificates and prints what each node did.
-func (d *delegating) round(ctx context.Context, c *client.Client) error {
+func (d *responderIssuer) round(ctx context.Context, c *client.Client) error {
 	cfg := responders.Config{Client: c, Nodes: d.Nodes, CA: d.issuer, Key: d.signer, Validity: d.lasts, MaxAge: d.maxAge}
 	if d.install != "" {
 		for it, err := range cli.Certificates([]string{d.install}, strings.NewReader(""), d.err) {
@@ -167,18 +177,34 @@ func (d *delegating) round(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	for _, f := range report.Failures {
-		fmt.Fprintf(d.out, "failed   %s  %s\n", f.Node, cli.Printable(f.Err.Error()))
+	if err := d.print(report); err != nil || len(report.Failures) == 0 {
+		return err
 	}
-	for _, x := range report.Certificates {
+	return cli.Exit(cli.ExitNo)
+}
+
+func (d *responderIssuer) print(r *responders.Report) error {
+	until := r.NotAfter.UTC().Format(time.RFC3339)
+	if d.json {
+		installed, failures := map[string]bool{}, map[string]string{}
+		for _, x := range r.Certificates {
+			installed[x.Member] = x.Installed
+		}
+		for _, f := range r.Failures {
+			failures[f.Node] = f.Err.Error()
+		}
+		return json.NewEncoder(d.out).Encode(map[string]any{"until": until, "installed": installed, "failures": failures})
+	}
+	table := cli.NewTable("STATUS", "MEMBER OR NODE", "DETAIL")
+	for _, f := range r.Failures {
+		table.Add("failed", f.Node, f.Err)
+	}
+	for _, x := range r.Certificates {
 		if x.Installed {
-			fmt.Fprintf(d.out, "given    %s  until %s\n", x.Member, report.NotAfter.UTC().Format(time.RFC3339))
+			table.Add("installed", x.Member, "until "+until)
 		} else {
-			fmt.Fprintf(d.out, "missing  %s  no node that was named answers by its certificate\n", x.Member)
+			table.Add("missing", x.Member, "no --node answers with this member's new certificate")
 		}
 	}
-	if len(report.Failures) > 0 {
-		return cli.Exit(cli.ExitNo)
-	}
-	return nil
+	return table.Print(d.out)
 }

@@ -3,6 +3,7 @@ package org
 import (
 	"context"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -29,14 +30,14 @@ type crlCommand struct {
 	cli.Remote
 	key, out, state  string
 	layout           crl.Layout
-	der              bool
+	der, json        bool
 	lifetime, maxAge time.Duration
 }
 
 func newCRL() *cobra.Command {
 	var c crlCommand
 	cmd := &cobra.Command{
-		Use:   "crl --node URL --policy FILE --key CAKEY --out FILE CACERT",
+		Use:   "crl --key CAKEY --out FILE CACERT",
 		Short: "Write the certificate revocation list of a registered CA",
 		Long: `Read the log, verify the status of the certificates that the CA has published, and sign a CRL of those that
 are revoked or suspended. Run the command from a timer, well within --lifetime. With --state it reads only
@@ -44,7 +45,7 @@ the log entries that are new since the last run.
 
 The CRL covers all of the CA's published certificates. With --base-url, --out is a directory, and the command
 writes one DER file for each shard, 0.crl and so on, each limited to the certificates that name its URL.`,
-		Example: "  quorate crl --node http://127.0.0.1:8440 --policy q/policy --key ca.key --out ca.crl ca.pem",
+		Example: "  quorate crl --key ca.key --out ca.crl ca.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE:    func(cmd *cobra.Command, a []string) error { return c.run(cmd.Context(), cmd.OutOrStdout(), a[0]) },
 	}
@@ -53,6 +54,7 @@ writes one DER file for each shard, 0.crl and so on, each limited to the certifi
 	f.StringVar(&c.key, "key", "", "the CA's key, a file or a KMS URI")
 	f.StringVar(&c.out, "out", "", "file to write or replace; a directory with --base-url")
 	f.BoolVar(&c.der, "der", false, "write DER, the format of a distribution point, instead of PEM")
+	f.BoolVar(&c.json, "json", false, "print a JSON object for each file that is written")
 	f.StringVar(&c.state, "state", "", "file that remembers the position in the log between runs")
 	f.StringVar(&c.layout.BaseURL, "base-url", "", "HTTP URL of the directory that serves the shards")
 	f.IntVar(&c.layout.Shards, "shards", 1, "number of shards; a certificate is in shard (serial number mod shards)")
@@ -144,8 +146,19 @@ func (c *crlCommand) write(out io.Writer, signer *crl.Signer, state *crl.State) 
 		if err := input.WriteNamed(path, data); err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "written  %s  %d listed  as of %s  next update %s\n", path, len(list.RevokedCertificateEntries),
-			list.ThisUpdate.Format(time.RFC3339), list.NextUpdate.Format(time.RFC3339))
+		if err := c.print(out, path, list); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+func (c *crlCommand) print(out io.Writer, path string, list *x509.RevocationList) error {
+	listed := len(list.RevokedCertificateEntries)
+	if c.json {
+		return json.NewEncoder(out).Encode(map[string]any{"file": path, "listed": listed, "as_of": list.ThisUpdate, "next_update": list.NextUpdate})
+	}
+	_, err := fmt.Fprintf(out, "written  %s  %d listed  as of %s  next update %s\n", path, listed,
+		list.ThisUpdate.Format(time.RFC3339), list.NextUpdate.Format(time.RFC3339))
+	return err
 }

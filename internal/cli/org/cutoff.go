@@ -33,7 +33,7 @@ func registeredTarget(parse func(name string) (ledger.Hash, error)) cutOffTarget
 	}
 }
 
-// newCutOff completes a command that cuts something off; target is what its argument names.
+// newCutOff completes a command that bulk-revokes the key or organisation in its argument.
 func newCutOff(cmd *cobra.Command, scope ledger.Scope, target cutOffTarget) *cobra.Command {
 	var a signing.Flags
 	var from uint64
@@ -55,7 +55,8 @@ func newCutOff(cmd *cobra.Command, scope ledger.Scope, target cutOffTarget) *cob
 		return h.CutOff(ledger.CutOff{Scope: scope, Target: id, From: from, Reason: code}, owners...)
 	}
 	a.Add(cmd)
-	cmd.Flags().Uint64Var(&from, "from", 0, "first leaf: what was published before it stays; 0 cuts off all")
+	cli.JSONFlag(cmd)
+	cmd.Flags().Uint64Var(&from, "from", 0, "revoke the certificates at this log index or later (default: all)")
 	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn", "RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	return cmd
 }

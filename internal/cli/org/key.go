@@ -10,38 +10,44 @@ import (
 )
 
 func newKey() *cobra.Command {
-	cmd := &cobra.Command{Use: "key", Short: "Keys of people and lines: make one, show its public part", Example: "  quorate key new new-cells/admin-1", Args: cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(newKeyNew(), newKeyPublic())
-	return cmd
+	return parent(&cobra.Command{
+		Use:     "key",
+		Short:   "Generate keys and print public keys",
+		Example: "  quorate key new new-cells/admin-1",
+	}, newKeyNew(), newKeyPublic())
 }
 
 func newKeyNew() *cobra.Command {
 	var kind string
 	cmd := &cobra.Command{
 		Use:   "new [--type p256|p384|ed25519|rsa3072] NAME",
-		Short: "Make a key: NAME.key, which stays here, and NAME.pub, which others may see",
-		Long: `Make a key: NAME.key (PKCS#8 PEM, mode 0600) and NAME.pub (SubjectPublicKeyInfo, PEM). No file is overwritten;
-directories are made. Admins of an organisation and its lines make their own keys; proposals and registrations
-carry the public part.`,
+		Short: "Generate a key pair",
+		Long: `Generate a key, and write it to NAME.key (PKCS #8 PEM, mode 0600) and NAME.pub (SubjectPublicKeyInfo PEM). Keep NAME.key
+secret. Proposals and registrations contain only the public key. The command creates missing directories and never
+overwrites a file.`,
 		Example: "  quorate key new new-cells/admin-1",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
-			k, err := input.Named("kind of key", kind, input.KeyKinds)
+			k, err := input.Named("key type", kind, input.KeyKinds)
 			if err != nil {
 				return err
 			}
-			return cli.MakeKeys(cmd.OutOrStdout(), cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), Kind: k}) // which many give as they give it to other commands
+			keys, err := cli.GenerateKeys(cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), Kind: k})
+			if err != nil {
+				return err
+			}
+			return report(cmd, keys[0], "%s  %s  key id %s", keys[0].Private, keys[0].Public, keys[0].ID)
 		},
 	}
-	cmd.Flags().StringVar(&kind, "type", "p256", "p256, p384, ed25519 or rsa3072; a line key is not RSA")
+	cmd.Flags().StringVar(&kind, "type", "p256", "p256, p384, ed25519 or rsa3072; a line key cannot be RSA")
+	cli.JSONFlag(cmd)
 	return cmd
 }
 
 func newKeyPublic() *cobra.Command {
 	return &cobra.Command{
 		Use:     "public FILE",
-		Short:   "Print the public part of a key file",
+		Short:   "Print the public key of a private key, as PEM",
 		Example: "  quorate key public admin-1.key",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {

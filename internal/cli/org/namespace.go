@@ -2,7 +2,8 @@ package org
 
 import (
 	"errors"
-	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,63 +12,62 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 func newNamespace() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:   "namespace",
-		Short: "Namespaces: list, delegate a part, take it back",
-		Long: `Who owns which names is decided by vote of the members (quorate gov propose). The owner of a namespace that is
-delegable gives parts of it to other organisations without one, and takes them back. The most specific
-namespace decides about a name.`,
-		Example: "  quorate namespace list --node http://127.0.0.1:8440 --policy q/policy",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newNamespaceList(), newNamespaceDelegate(), newNamespaceTakeBack())
-	return cmd
+		Short: "List, delegate and take back namespaces",
+		Long: `A namespace is a set of serials, DNS names or other names that belongs to one organisation. The members assign namespaces
+by vote; see "quorate gov propose". The owner of a delegable namespace can give parts of it to other organisations
+without a vote, and take them back. A name belongs to the most specific namespace that contains it.`,
+		Example: "  quorate namespace list",
+	}, newNamespaceList(), newNamespaceDelegate(), newNamespaceTakeBack())
 }
 
 func newNamespaceList() *cobra.Command {
-	var r cli.Remote
-	cmd := &cobra.Command{
-		Use:   "list --node URL --policy FILE",
-		Short: "List namespaces in force and their owners",
-		Long: `List namespaces, each proved by the leaf that registered it. Whose one is by now, when it was handed on, a
-node tells, and the line says so; that there is no other, and that none has ended, is told, too.`,
-		Example: "  quorate namespace list --node http://127.0.0.1:8440 --policy q/policy",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := r.Client()
-			if err != nil {
-				return err
-			}
-			h := &cli.Holdings{Ctx: cmd.Context(), Client: c}
-			if _, err := h.Organisations(); err != nil {
-				return err
-			}
-			all, err := c.Namespaces(cmd.Context())
-			if err != nil {
-				return err
-			}
-			for _, n := range all {
-				if n.Ended != 0 {
-					continue
-				}
-				more := ""
-				if n.Parent != nil {
-					more = "  delegated from " + n.Parent.String()
-				}
-				if n.Delegable {
-					more += "  delegable"
-				}
-				fmt.Fprintf(cmd.OutOrStdout(), "%s  %s:%s  %s%s%s\n", n.ID, ledger.NamespaceTypeName(n.Type), cli.Printable(n.Value), h.Name(n.Owner), more, cli.AsTold(n.Changed))
-			}
-			return nil
-		},
+	return listCommand(&cobra.Command{
+		Use:   "list [--org NAME]",
+		Short: "List the active namespaces and their owners",
+		Long: `List the active namespaces. Registrations are verified against the log. A later change of owner, whether a namespace is
+still active, and the completeness of the list are reported by the node and are not verified. --json includes the ids.`,
+		Example: "  quorate namespace list",
+	}, []string{"NAMESPACE", "OWNER", "DELEGABLE", "DELEGATED FROM", "NOTES"}, listNamespaces)
+}
+
+// A listedNamespace is an active namespace.
+type listedNamespace struct {
+	api.Namespace
+	OwnerName string `json:"owner_name"`
+	Changed   bool   `json:"changed,omitempty"` // since its registration, as reported by the node
+}
+
+func listNamespaces(l *listing) error {
+	all, err := l.Client.Namespaces(l.Ctx)
+	if err != nil {
+		return err
 	}
-	r.Flags(cmd)
-	return cmd
+	slices.SortStableFunc(all, func(a, b client.Namespace) int {
+		return strings.Compare(namespaceName(&a.Namespace), namespaceName(&b.Namespace))
+	})
+	for _, n := range all {
+		if n.Ended != 0 || !l.includes(n.Owner) {
+			continue
+		}
+		x := listedNamespace{OwnerName: l.Name(n.Owner), Changed: n.Changed, Namespace: api.Namespace{ID: n.ID.String(),
+			Owner: n.Owner.String(), Type: ledger.NamespaceTypeName(n.Type), Value: n.Value, Delegable: n.Delegable}}
+		delegable, from := "no", ""
+		if n.Delegable {
+			delegable = "yes"
+		}
+		if n.Parent != nil {
+			x.Parent, from = n.Parent.String(), namespaceNames([]ledger.OrgID{*n.Parent}, all)[0]
+		}
+		l.add(x, namespaceName(&n.Namespace), x.OwnerName, delegable, from, strings.Join(changedNotes(n.Changed), ""))
+	}
+	return nil
 }
 
 func newNamespaceDelegate() *cobra.Command {
@@ -75,19 +75,18 @@ func newNamespaceDelegate() *cobra.Command {
 	var parent, method, document, checked string
 	var delegable bool
 	cmd := &cobra.Command{
-		Use:   "delegate --node URL --policy FILE --signer ADMIN... --parent TYPE:VALUE [--method METHOD --document FILE --checked DATE] VALUE ORG",
+		Use:   "delegate --parent TYPE:VALUE (--signer ADMIN... | --offer FILE) VALUE ORG",
 		Short: "Give a part of a namespace to another organisation",
-		Long: `Register a namespace below one of an organisation's own, for another organisation: from then on its names are
-the other's alone. Admins of the parent's owner sign. The parent's grant must say that it is delegable. Parts
-of plmn:234015 are DNS names below mnc015.mcc234.3gppnetwork.org.
+		Long: `Give the names under VALUE to the organisation ORG. From then on, only ORG can use them. VALUE must be within the parent
+namespace, which must be delegable. The admins of the parent's owner sign. The parts of a PLMN namespace are DNS names:
+those of plmn:234015 are below mnc015.mcc234.3gppnetwork.org.
 
-How control of the names was checked goes on the log with them: --method, --document and --checked
-go together.`,
-		Example: `  quorate namespace delegate --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key \
-    --parent dns:group.example sub.group.example other-cells`,
+To record on the log how you checked that ORG controls the names, give --method, --document and --checked together.`,
+		Example: `  quorate namespace delegate --parent dns:group.example --signer admin-1.key --signer admin-2.key \
+    sub.group.example other-cells`,
 		Args: cli.Args(cobra.ExactArgs(2)),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			evidence, err := seen(method, document, checked)
+			evidence, err := controlEvidence(method, document, checked)
 			if err != nil {
 				return err
 			}
@@ -104,34 +103,36 @@ go together.`,
 				return err
 			}
 			n := ledger.Namespace{Owner: to.ID, Type: from.Type, Value: names[0], Parent: &from.ID, Delegable: delegable, Evidence: evidence}
-			if n.Type == ledger.NamespacePLMN { // below one are DNS names
+			if n.Type == ledger.NamespacePLMN { // The parts of a PLMN are DNS names.
 				n.Type = ledger.NamespaceDNS
 			}
 			index, err := h.Operate(ledger.OpNamespace, n, from.Owner)
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "delegated  %s:%s to %s in leaf %d\n", ledger.NamespaceTypeName(n.Type), cli.Printable(n.Value), to.Name, index)
-			return err
+			name := namespaceName(&n)
+			return report(cmd, map[string]any{"leaf": index, "namespace": name, "owner_name": to.Name},
+				"delegated  %s to %s at log index %d", name, to.Name, index)
 		},
 	}
 	a.Add(cmd)
+	cli.JSONFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&parent, "parent", "", "namespace that it is a part of, type:value or id")
+	f.StringVar(&parent, "parent", "", "the namespace to delegate from, as TYPE:VALUE or an id")
 	f.StringVar(&method, "method", "", "how control was checked: dns, registry or contract")
-	f.StringVar(&document, "document", "", "file of what was seen then; its SHA-256 goes on the log")
-	f.StringVar(&checked, "checked", "", "when that was, YYYY-MM-DD or a moment")
-	f.BoolVar(&delegable, "delegable", false, "the other organisation may delegate parts of it on")
+	f.StringVar(&document, "document", "", "a file that documents the check; its SHA-256 is recorded on the log")
+	f.StringVar(&checked, "checked", "", "time of the check, as YYYY-MM-DD or RFC 3339")
+	f.BoolVar(&delegable, "delegable", false, "allow ORG to delegate parts of the new namespace")
 	return cmd
 }
 
-// seen is how control was checked, by flags that go together; nil without them.
-func seen(method, document, checked string) (*ledger.Evidence, error) {
+// controlEvidence returns the evidence that the three flags describe, or nil if none of them is set.
+func controlEvidence(method, document, checked string) (*ledger.Evidence, error) {
 	if method == "" && document == "" && checked == "" {
 		return nil, nil
 	}
 	if method == "" || document == "" || checked == "" {
-		return nil, input.Usage(errors.New("--method, --document and --checked go together: how control was checked, what was seen, and when"))
+		return nil, input.Usage(errors.New("--method, --document and --checked go together; give all three or none"))
 	}
 	return new(govern.Former).Evidence(&govern.EvidenceForm{Method: method, Document: document, Checked: checked})
 }
@@ -139,10 +140,11 @@ func seen(method, document, checked string) (*ledger.Evidence, error) {
 func newNamespaceTakeBack() *cobra.Command {
 	var a signing.Flags
 	cmd := &cobra.Command{
-		Use:     "takeback --node URL --policy FILE --signer ADMIN... TYPE:VALUE",
-		Short:   "Take a delegated namespace back",
-		Long:    "End a namespace that was delegated, and all that was delegated from it. Admins of the organisation that delegated it sign; its names are theirs again.",
-		Example: "  quorate namespace takeback --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dns:sub.group.example",
+		Use:   "takeback (--signer ADMIN... | --offer FILE) TYPE:VALUE",
+		Short: "Take a delegated namespace back",
+		Long: `End a delegated namespace and everything that was delegated from it. Its names return to the organisation that delegated
+it, whose admins must sign.`,
+		Example: "  quorate namespace takeback --signer admin-1.key --signer admin-2.key dns:sub.group.example",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			h, err := a.Open(cmd)
@@ -165,10 +167,11 @@ func newNamespaceTakeBack() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "taken back  %s in leaf %d\n", cli.Printable(names[0]), index)
-			return err
+			name := namespaceName(&n.Namespace)
+			return report(cmd, map[string]any{"leaf": index, "namespace": name}, "taken back  %s at log index %d", name, index)
 		},
 	}
 	a.Add(cmd)
+	cli.JSONFlag(cmd)
 	return cmd
 }

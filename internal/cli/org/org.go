@@ -1,8 +1,8 @@
 package org
 
 import (
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,63 +13,69 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 func newOrg() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:   "org",
-		Short: "Organisations: list, admin keys, cut off",
-		Long: `Organisations come and change by vote of the members (quorate gov propose). Their admin keys they change
-themselves, as many admins as they demand signing; when they have lost them, the members put others in their
-place.`,
-		Example: "  quorate org list --node http://127.0.0.1:8440 --policy q/policy",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newOrgApply(), newOrgList(), newOrgAgree(), newOrgAdmins(), newOrgCutOff())
-	return cmd
+		Short: "List organisations and manage your own",
+		Long: `The members admit and change organisations by vote; see "quorate gov propose". An organisation's admins change its admin
+keys without a vote. If the keys are lost, the members can replace them.`,
+		Example: "  quorate org list",
+	}, newOrgApply(), newOrgList(), newOrgAgree(), newOrgAdmins(), newOrgCutOff())
 }
 
 func newOrgList() *cobra.Command {
-	var r cli.Remote
-	cmd := &cobra.Command{
-		Use:   "list --node URL --policy FILE",
-		Short: "List organisations and what they may do",
-		Long: `List organisations, each proved by the leaf that registered it, and each cut-off by its own. What was changed
-since a node tells, and the line says so; that nothing else was, whether one is active, and that there is no
-other, is told, too.`,
-		Example: "  quorate org list --node http://127.0.0.1:8440 --policy q/policy",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := r.Client()
-			if err != nil {
-				return err
-			}
-			all, err := c.Organisations(cmd.Context())
-			if err != nil {
-				return err
-			}
-			for _, o := range all {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s  %s (%s)  %s  %s  %d of %d admins  profiles %s  %d a day, %d in all%s%s\n", o.ID, o.Name, cli.Printable(o.LegalName), o.State,
-					strings.Join(ledger.RoleNames(o.Roles), ", "), o.AdminM, len(o.AdminKeys), input.ProfileNames(o.Profiles), o.QuotaDay, o.QuotaTotal, cli.AsTold(o.Changed), cli.CutNames(o.Cuts))
-			}
-			return nil
-		},
+	return listCommand(&cobra.Command{
+		Use:   "list",
+		Short: "List organisations with their roles and quotas",
+		Long: `List organisations. ADMINS shows how many admins must sign, and how many there are. --json includes the ids of the
+organisations and of their admin keys.
+
+Registrations and bulk revocations are verified against the log. Later changes, the current status and the completeness
+of the list are reported by the node and are not verified.`,
+		Example: "  quorate org list",
+	}, []string{"NAME", "LEGAL NAME", "STATUS", "ROLES", "ADMINS", "PROFILES", "QUOTA/DAY", "QUOTA TOTAL", "NOTES"}, listOrganisations)
+}
+
+// A listedOrganisation is an organisation with its current settings.
+type listedOrganisation struct {
+	api.Organisation
+	Status     string      `json:"status"`
+	Changed    bool        `json:"changed,omitempty"` // since its registration, as reported by the node
+	Revocation *revocation `json:"cut_off,omitempty"`
+}
+
+func listOrganisations(l *listing) error {
+	byName := func(a, b *client.Organisation) int { return strings.Compare(a.Name, b.Name) }
+	for _, o := range slices.SortedFunc(maps.Values(l.Orgs), byName) {
+		if !l.includes(o.ID) {
+			continue
+		}
+		x := listedOrganisation{Status: o.State.String(), Changed: o.Changed, Revocation: revocationOf(o.Cuts), Organisation: api.Organisation{
+			ID: o.ID.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), AdminsNeeded: o.AdminM,
+			Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2}}
+		for _, spki := range o.AdminKeys {
+			x.Admins = append(x.Admins, fmt.Sprintf("%x", ledger.Sum(spki)))
+		}
+		l.add(x, o.Name, o.LegalName, x.Status, strings.Join(x.Roles, ","), fmt.Sprintf("%d of %d", o.AdminM, len(o.AdminKeys)),
+			input.ProfileNames(o.Profiles), o.QuotaDay, o.QuotaTotal, strings.Join(append(changedNotes(o.Changed), x.Revocation.notes()...), "; "))
 	}
-	r.Flags(cmd)
-	return cmd
+	return nil
 }
 
 func newOrgAgree() *cobra.Command {
 	var r cli.Remote
 	var org, out string
 	cmd := &cobra.Command{
-		Use:   "agree --node URL --policy FILE --org NAME --out FILE KEY",
-		Short: "Agree to become an admin: sign with the new key, for those who register it",
-		Long: `Sign with a new admin key that its holder agrees to be an admin of an organisation. The file that is written
-holds the public key and the signature; hand it to who changes the admin keys: the organisation's admins
-(quorate org admins), or the members (gov propose).`,
-		Example: "  quorate org agree --node http://127.0.0.1:8440 --policy q/policy --org acme-cells --out ann.admin ann.key",
+		Use:   "agree --org NAME --out FILE KEY",
+		Short: "Consent to becoming an admin of an organisation",
+		Long: `Sign your consent to becoming an admin, with your new private key KEY. The file that the command writes contains the
+public key and that signature. Send it to the current admins, who add it with "quorate org admins". If they have lost
+their keys, send it to a member, who adds it with "quorate gov propose".`,
+		Example: "  quorate org agree --org acme-cells --out ann.admin ann.key",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			if err := cli.Needs(map[string]string{"org": org, "out": out}); err != nil {
@@ -94,13 +100,15 @@ holds the public key and the signature; hand it to who changes the admin keys: t
 			if err := input.WriteNamed(out, govern.Marshal(govern.AdminFile{Organisation: o.ID.String(), SPKI: spki, Alg: key.Alg(), Possession: sig})); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s  key id %x agrees to be an admin of %s, %s\n", out, ledger.Sum(spki), o.Name, o.ID)
-			return err
+			id := fmt.Sprintf("%x", key.KeyID())
+			return report(cmd, map[string]string{"file": out, "key_id": id, "organisation": o.ID.String()},
+				"Wrote %s. Key %s agrees to be an admin of %s (%s).", out, id, o.Name, o.ID)
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().StringVar(&org, "org", "", "organisation: short name, or id")
-	cmd.Flags().StringVar(&out, "out", "", "file to write")
+	cli.JSONFlag(cmd)
+	cmd.Flags().StringVar(&org, "org", "", "the organisation, by its short name or id")
+	cmd.Flags().StringVar(&out, "out", "", "the file to write")
 	return cmd
 }
 
@@ -110,25 +118,23 @@ func newOrgAdmins() *cobra.Command {
 	var needed, of uint64
 	var add, remove []string
 	cmd := &cobra.Command{
-		Use:   "admins --node URL --policy FILE --signer ADMIN... --org NAME --needed M --of N [--add FILE.admin]... [--remove KEY]...",
+		Use:   "admins --org NAME --needed M --of N [--add FILE]... [--remove KEY]... (--signer ADMIN... | --offer FILE)",
 		Short: "Change an organisation's admin keys",
-		Long: `Change the admin keys of an organisation, and how many of them must sign. Admins of now sign, as many as are
-demanded now. What --add names was written by 'quorate org agree'; --remove names a public key file or a key
-id. A key that is removed signs nothing any more, and never comes back.
+		Long: `Add or remove admin keys, and set how many of them must sign. The current admins sign the change. Each new admin first
+runs "quorate org agree". A removed key can never be added again.
 
---needed and --of say what comes out: how many admins the organisation has then, and how many of them sign. Who they are now a node tells; it could leave one out,
-who would be removed, and the number says so. It can add none: the ledger takes no key whose holder has not
-agreed.`,
-		Example: `  quorate key public q/orgs/acme-cells/admin-1.key > admin-1.pub
-  quorate org admins --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key \
-    --org acme-cells --needed 2 --of 3 --add ann.admin --remove admin-1.pub`,
+--needed and --of state the result that you expect. The node reports the current keys without proof, and a key that it
+left out would be removed. The command therefore stops if the new number of admins differs from --of.`,
+		Example: `  quorate key public admin-3.key > admin-3.pub
+  quorate org admins --org acme-cells --needed 2 --of 3 --add ann.admin --remove admin-3.pub \
+    --signer admin-1.key --signer admin-2.key`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.Needs(map[string]string{"org": org}); err != nil {
 				return err
 			}
 			if needed == 0 || needed > of {
-				return input.Usage(errors.New("--needed M --of N: how many admins must sign then, and how many there are; at least one, and no more than there are"))
+				return input.Usage(fmt.Errorf("--needed %d --of %d is invalid; --needed must be at least 1 and at most --of", needed, of))
 			}
 			h, err := a.Open(cmd)
 			if err != nil {
@@ -143,27 +149,28 @@ agreed.`,
 				return err
 			}
 			if n := len(c.Admins); uint64(n) != of {
-				return input.Usage(fmt.Errorf("%s would have %d admins, by what the node tells of those of now, and not %d", o.Name, n, of))
+				return input.Usage(fmt.Errorf("%s would have %d admins, but --of is %d; check the current keys with quorate org list --json", o.Name, n, of))
 			}
 			index, err := h.Operate(ledger.OpOrganisationChange, c, o.ID)
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "changed  %s has %d admins, of whom %d sign, since leaf %d\n", o.Name, len(c.Admins), c.AdminM, index)
-			return err
+			return report(cmd, map[string]any{"leaf": index, "organisation": o.ID.String(), "admins": of, "admins_needed": needed},
+				"changed  %s requires %d of %d admins from log index %d", o.Name, needed, of, index)
 		},
 	}
 	a.Add(cmd)
+	cli.JSONFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&org, "org", "", "organisation: short name, or id")
-	f.Uint64Var(&needed, "needed", 0, "how many admins must sign from then on")
-	f.Uint64Var(&of, "of", 0, "how many admins there are from then on")
-	f.StringArrayVar(&add, "add", nil, "file of a new admin, may be repeated")
-	f.StringArrayVar(&remove, "remove", nil, "key that is no admin any more, may be repeated")
+	f.StringVar(&org, "org", "", "the organisation, by its short name or id")
+	f.Uint64Var(&needed, "needed", 0, "how many admins must sign after the change")
+	f.Uint64Var(&of, "of", 0, "how many admins there are after the change")
+	f.StringArrayVar(&add, "add", nil, `a file that "quorate org agree" wrote; may be repeated`)
+	f.StringArrayVar(&remove, "remove", nil, "an admin key to remove, as a key id or a public key file; may be repeated")
 	return cmd
 }
 
-// nextAdmins are an organisation's admin keys after a change.
+// nextAdmins returns an organisation's admin keys after a change.
 func nextAdmins(id ledger.OrgID, rec *ledger.OrgRecord, add, remove []string) (out []ledger.Admin, err error) {
 	gone := map[ledger.Hash]string{}
 	for _, r := range remove {
@@ -174,14 +181,14 @@ func nextAdmins(id ledger.OrgID, rec *ledger.OrgRecord, add, remove []string) (o
 		gone[key] = r
 	}
 	for _, spki := range rec.AdminKeys {
-		if _, leaves := gone[ledger.Sum(spki)]; leaves {
+		if _, removed := gone[ledger.Sum(spki)]; removed {
 			delete(gone, ledger.Sum(spki))
 			continue
 		}
 		out = append(out, ledger.Admin{SPKI: spki, Possession: []byte{}})
 	}
 	for _, r := range gone {
-		return nil, input.Usage(fmt.Errorf("%s is no admin key of %s", r, rec.Name))
+		return nil, input.Usage(fmt.Errorf("%s is not an admin key of %s", r, rec.Name))
 	}
 	for _, path := range add {
 		a, err := govern.ReadAdmin(id, path)
@@ -195,12 +202,12 @@ func nextAdmins(id ledger.OrgID, rec *ledger.OrgRecord, add, remove []string) (o
 
 func newOrgCutOff() *cobra.Command {
 	return newCutOff(&cobra.Command{
-		Use:   "cutoff --node URL --policy FILE --signer ADMIN... [--from LEAF] [--reason REASON] NAME",
-		Short: "Cut an organisation off: what its line keys published from a leaf on is revoked",
-		Long: `Cut an organisation off: all that its line keys vouched for in leaf --from or later is revoked at once, and
-the organisation is suspended until the members let it publish again. Its own admins sign, or governance keys
-of a quorum of members.`,
-		Example: "  quorate org cutoff --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/other-cells/admin-1.key --from 120 other-cells",
+		Use:   "cutoff [--from INDEX] [--reason REASON] (--signer ADMIN... | --offer FILE) NAME",
+		Short: "Suspend an organisation and revoke the certificates that it published",
+		Long: `Revoke every certificate that an organisation published at log index --from or later, and suspend the organisation until
+the members reactivate it. The revocations cannot be undone. The organisation's admins sign, or the governance keys of a
+quorum of members.`,
+		Example: "  quorate org cutoff --from 120 --signer admin-1.key --signer admin-2.key acme-cells",
 	}, ledger.ScopeOrganisation, func(h *signing.Session, name string) ([]byte, []ledger.OrgID, error) {
 		o, err := h.Organisation(name)
 		if err != nil {

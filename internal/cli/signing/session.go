@@ -329,9 +329,17 @@ func (s *Session) CutOff(c ledger.CutOff, parties ...ledger.OrgID) error {
 	if wantsJSON(s.cmd) {
 		return cli.PrintJSON(s.cmd.OutOrStdout(), map[string]any{"leaf": index, "cut_off": x})
 	}
-	_, err = fmt.Fprintf(s.cmd.OutOrStdout(), "cut off  %s %s from leaf %d on, in leaf %d: %d certificates of %d transactions are revoked\n",
-		x.Scope, x.Target, x.From, index, x.Leaves, x.Runs)
+	_, err = fmt.Fprintf(s.cmd.OutOrStdout(), "revoked  %s of %s %s from log index %d on (recorded at log index %d)\n",
+		cli.Count(int(x.Leaves), "certificate"), x.Scope, cmp.Or(s.orgName(c), x.Target), x.From, index)
 	return err
+}
+
+// orgName returns the name of the organisation that c revokes, or "" if it revokes something else.
+func (s *Session) orgName(c ledger.CutOff) string {
+	if c.Scope != ledger.ScopeOrganisation {
+		return ""
+	}
+	return s.Name(ledger.OrgID(c.Target))
 }
 
 // wantsJSON reports whether cmd has a --json flag that is set.

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,20 +47,23 @@ command keeps a copy of the ledger in --dir. It shows the slices only of those l
 }
 
 func printReport(out io.Writer, r slicing.Report) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "ANCHOR\tPLMN\tORGANISATION\tUNTIL\tSUBJECT")
+	anchors := cli.NewTable("ANCHOR", "PLMN", "ORGANISATION", "UNTIL", "SUBJECT")
 	for _, a := range r.Anchors {
-		fmt.Fprintf(w, "%.12s\t%s\t%s\t%s\t%s\n", a.SHA256, a.PLMN, a.Organisation, a.NotAfter.Format(time.DateOnly), cli.Printable(a.Subject))
+		anchors.Add(fmt.Sprintf("%.12s", a.SHA256), a.PLMN, a.Organisation, a.NotAfter.Format(time.DateOnly), a.Subject)
 	}
-	fmt.Fprintln(w, "\nLINK\tVISITED\tHOME\tSTATE\tSLICES")
+	if err := anchors.Print(out); err != nil {
+		return err
+	}
+	fmt.Fprintln(out)
+	links := cli.NewTable("LINK", "VISITED", "HOME", "STATUS", "SLICES")
 	for _, l := range r.Links {
 		state := string(l.State)
 		if l.State == slicing.Suspended {
 			state += " by " + strings.Join(l.SuspendedBy, ", ")
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", l.ID.Short(), l.Visited.PLMN, l.Home.PLMN, state, sliceList(l.Terms))
+		links.Add(l.ID.Short(), l.Visited.PLMN, l.Home.PLMN, state, sliceList(l.Terms))
 	}
-	return w.Flush()
+	return links.Print(out)
 }
 
 func sliceList(t *slicing.Terms) string {

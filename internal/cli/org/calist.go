@@ -1,0 +1,64 @@
+package org
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+func newCAList() *cobra.Command {
+	return listCommand(&cobra.Command{
+		Use:   "list [--org NAME]",
+		Short: "List registered CAs and the namespaces in which they endorse certificates",
+		Long: `List the registered CA certificates. KEY is the id that "quorate ca cutoff" takes. A CA without namespaces, an expired CA
+and a revoked CA endorse no new certificates on their own.
+
+Registrations and revocations are verified against the log. The completeness of the list is reported by the node and is
+not verified.`,
+		Example: "  quorate ca list --org op-one",
+	}, []string{"KEY", "ORGANISATION", "STATUS", "NAMESPACES", "EXPIRES", "LOG INDEX", "NOTES"}, listCAs)
+}
+
+// A listedCA is a registered CA certificate.
+type listedCA struct {
+	Certificate    string      `json:"certificate"` // SHA-256
+	Key            string      `json:"key"`
+	Owner          string      `json:"owner"`
+	OwnerName      string      `json:"owner_name"`
+	Status         string      `json:"status"` // active, expired or revoked
+	NamespaceNames []string    `json:"namespace_names"`
+	Until          time.Time   `json:"until"`
+	Leaf           uint64      `json:"leaf"`
+	Revocation     *revocation `json:"cut_off,omitempty"`
+}
+
+func listCAs(l *listing) error {
+	namespaces, err := l.Client.Namespaces(l.Ctx)
+	if err != nil {
+		return err
+	}
+	all, err := l.Client.Authorities(l.Ctx)
+	if err != nil {
+		return err
+	}
+	for _, ca := range all {
+		if !l.includes(ca.Owner) {
+			continue
+		}
+		x := listedCA{Certificate: fmt.Sprintf("%x", ca.ID), Key: fmt.Sprintf("%x", ca.Key), Owner: ca.Owner.String(), OwnerName: l.Name(ca.Owner),
+			Status: "active", NamespaceNames: namespaceNames(ca.Namespaces, namespaces), Until: time.Unix(ca.NotAfter, 0).UTC(), Leaf: ca.Leaf,
+			Revocation: l.keyRevocation(&ca.Registered)}
+		slices.Sort(x.NamespaceNames)
+		var notes []string
+		if x.Revocation != nil {
+			x.Status, notes = "revoked", append(x.Revocation.notes(), countersignNote)
+		} else if l.now.After(x.Until) {
+			x.Status = "expired"
+		}
+		l.add(x, x.Key, x.OwnerName, x.Status, strings.Join(x.NamespaceNames, ","), x.Until.Format(time.RFC3339), x.Leaf, strings.Join(notes, "; "))
+	}
+	return nil
+}

@@ -1,0 +1,158 @@
+package org
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+func newLineList() *cobra.Command {
+	return listCommand(&cobra.Command{
+		Use:   "list [--org NAME]",
+		Short: "List line keys with their limits and the quota that they have used",
+		Long: `List line keys. TODAY and TOTAL show the certificates that a key has published and its quota, as USED/QUOTA. The daily
+count restarts at 00:00 UTC. NOTES shows further limits, and the organisation's quota where that is lower.
+
+A key is "revoked" if it or its organisation was bulk-revoked. It then publishes only what the admins countersign.
+
+Registrations and revocations are verified against the log. The used quota and the completeness of the list are
+reported by the node and are not verified.`,
+		Example: "  quorate line list --org acme-cells",
+	}, []string{"KEY", "ORGANISATION", "STATUS", "NAMESPACES", "PROFILES", "TODAY", "TOTAL", "NOTES"}, listLineKeys)
+}
+
+func newServiceKeyList() *cobra.Command {
+	return listCommand(&cobra.Command{
+		Use:   "list [--org NAME]",
+		Short: "List service keys with their rights, quotas and dates",
+		Long: `List service keys. TODAY and TOTAL show the certificates that a key has issued and its quota, as USED/QUOTA.
+
+Registrations and revocations are verified against the log. The used quota and the completeness of the list are
+reported by the node and are not verified.`,
+		Example: "  quorate service-key list --org op-one",
+	}, []string{"KEY", "ORGANISATION", "STATUS", "RIGHTS", "TODAY", "TOTAL", "NOTES"}, listServiceKeys)
+}
+
+// A listedKey is a line key or a service key.
+type listedKey struct {
+	*api.LineKey
+	OwnerName      string      `json:"owner_name"`
+	NamespaceNames []string    `json:"namespace_names,omitempty"`
+	Status         string      `json:"status"` // active, pending, expired or revoked
+	UsedDay        uint64      `json:"used_day"`
+	UsedTotal      uint64      `json:"used_total"`
+	Revocation     *revocation `json:"cut_off,omitempty"`
+}
+
+func (k *listedKey) today() string { return fmt.Sprintf("%d/%d", k.UsedDay, k.QuotaDay) }
+func (k *listedKey) total() string { return fmt.Sprintf("%d/%d", k.UsedTotal, k.QuotaTotal) }
+
+func (l *listing) describeKey(k *client.LineKey) (*listedKey, error) {
+	var used ledger.Usage
+	if _, err := ledger.RecordsOf(l.Ctx, l.Client).Into(ledger.RecordUsage, k.ID[:], &used); err != nil {
+		return nil, fmt.Errorf("reading the quota of key %x: %w", k.ID, err)
+	}
+	x := &listedKey{LineKey: api.DescribeLineKey(k.Line), OwnerName: l.Name(k.Owner), Status: "active", UsedTotal: used.Total,
+		Revocation: l.keyRevocation(&k.RegisteredKey)}
+	now := ledger.MillisOf(l.now)
+	if used.Day == now.Day() {
+		x.UsedDay = used.Published
+	}
+	switch {
+	case x.Revocation != nil:
+		x.Status = "revoked"
+	case now < k.Line.Begins:
+		x.Status = "pending"
+	case !k.Line.InForce(now):
+		x.Status = "expired"
+	}
+	return x, nil
+}
+
+func listLineKeys(l *listing) error {
+	namespaces, err := l.Client.Namespaces(l.Ctx)
+	if err != nil {
+		return err
+	}
+	keys, err := l.Client.LineKeys(l.Ctx)
+	if err != nil {
+		return err
+	}
+	for _, k := range keys {
+		if k.Line.IsService() && k.Line.Rights&ledger.RightPublish == 0 || !l.includes(k.Owner) {
+			continue
+		}
+		x, err := l.describeKey(&k)
+		if err != nil {
+			return err
+		}
+		x.NamespaceNames = namespaceNames(k.Line.Namespaces, namespaces)
+		var notes []string
+		if limits := LineLimits(x.LineKey); limits != "" {
+			notes = append(notes, "only "+limits)
+		}
+		if o := l.Orgs[k.Owner]; o != nil && (o.QuotaDay < x.QuotaDay || o.QuotaTotal < x.QuotaTotal) {
+			notes = append(notes, fmt.Sprintf("organisation limit: %d per day, %d in total", o.QuotaDay, o.QuotaTotal))
+		}
+		if x.Revocation != nil {
+			notes = append(append(notes, x.Revocation.notes()...), countersignNote)
+		}
+		l.add(x, x.ID, x.OwnerName, x.Status, strings.Join(x.NamespaceNames, ","), input.ProfileNames(x.Profiles), x.today(), x.total(),
+			strings.Join(notes, "; "))
+	}
+	return nil
+}
+
+func listServiceKeys(l *listing) error {
+	keys, err := l.Client.LineKeys(l.Ctx)
+	if err != nil {
+		return err
+	}
+	for _, k := range keys {
+		if !k.Line.IsService() || !l.includes(k.Owner) {
+			continue
+		}
+		x, err := l.describeKey(&k)
+		if err != nil {
+			return err
+		}
+		notes := append(validity(x.LineKey), x.Revocation.notes()...)
+		l.add(x, x.ID, x.OwnerName, x.Status, strings.Join(x.Rights, ","), x.today(), x.total(), strings.Join(notes, "; "))
+	}
+	return nil
+}
+
+// LineLimits describes the optional limits of a line key: ranges of serials, reduced rights and dates. It returns "" if
+// the key has none.
+func LineLimits(x *api.LineKey) string {
+	var out, serials []string
+	for _, g := range x.Ranges {
+		serials = append(serials, fmt.Sprintf("%s:%d-%d", g.Prefix, g.Low, g.High))
+	}
+	if len(serials) > 0 {
+		out = append(out, "serials "+strings.Join(serials, ", "))
+	}
+	if !slices.Equal(x.Rights, ledger.RightNames(ledger.RightPublish|ledger.RightSuspend)) {
+		out = append(out, "the right to "+strings.Join(x.Rights, ", "))
+	}
+	return strings.Join(append(out, validity(x)...), "; ")
+}
+
+// validity describes the dates that limit a key.
+func validity(x *api.LineKey) (out []string) {
+	if x.Begins != nil {
+		out = append(out, "from "+x.Begins.Format(time.RFC3339)+" on")
+	}
+	if x.Ends != nil {
+		out = append(out, "before "+x.Ends.Format(time.RFC3339))
+	}
+	return out
+}
