@@ -236,7 +236,7 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		case from.main != nil:
 			i := slices.Index(MemberNames(from.main), o.Name)
 			if i < 0 {
-				return nil, nil, nil, fmt.Errorf("organisation %q is no member of the main channel; there are %v", o.Name, MemberNames(from.main))
+				return nil, nil, nil, fmt.Errorf("organisation %q is not a member of the main channel; its members are %v", o.Name, MemberNames(from.main))
 			}
 			row := from.main.Members[i]
 			f.Members = append(f.Members, ledger.FoundingMember{Name: row.Name, Number: row.Number, Keys: row.Keys})
@@ -265,7 +265,7 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		}
 	}
 	if len(f.Members) == 0 {
-		return nil, nil, nil, errors.New("no organisation is a member")
+		return nil, nil, nil, errors.New("no organisation has the role member; give it to at least one")
 	}
 	f.Quorum = uint64(2*len(f.Members)/3 + 1)
 	slices.SortStableFunc(f.Members, func(a, b ledger.FoundingMember) int { return int(a.Number) - int(b.Number) })
@@ -481,7 +481,7 @@ func ReadResponders(path string) (ders [][]byte, err error) {
 		again = append(again, ca.EncodeCertificate(block.Bytes)...)
 	}
 	if len(ders) == 0 || !bytes.Equal(again, data) {
-		return nil, errors.New("it is not in the form it was written in")
+		return nil, errors.New("the file must contain only PEM certificates")
 	}
 	return ders, nil
 }

@@ -28,7 +28,7 @@ func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now ti
 		g.Consortium = set.Consortium
 	}
 	if g.Consortium != set.Consortium || g.Channel == set.Channel {
-		return nil, fmt.Errorf("%s is of %s/%s: a further channel of %s has another name than %s", genesis, g.Consortium, g.Channel, set.Consortium, set.Channel)
+		return nil, fmt.Errorf("%s describes %s/%s; a further channel must belong to %s and must not be named %s", genesis, g.Consortium, g.Channel, set.Consortium, set.Channel)
 	}
 	f, _, _, err := g.Keys(KeySource{Dir: keys, reuse: true, main: set})
 	if err != nil {
@@ -88,7 +88,7 @@ func ParseDraft(path string) (*ledger.ChannelDraft, error) {
 	}
 	d, err := ledger.ParseChannelDraft(raw)
 	if err != nil {
-		return nil, input.Usage(fmt.Errorf("%s is no draft: %w", path, err))
+		return nil, input.Usage(fmt.Errorf("%s is not a draft: %w", path, err))
 	}
 	return d, nil
 }
@@ -103,7 +103,7 @@ func GenesisOf(d *ledger.ChannelDraft, block string, files []string, more ...*le
 	}
 	own, ok := key.(ed25519.PrivateKey)
 	if !ok {
-		return nil, nil, fmt.Errorf("%s is no Ed25519 key", block)
+		return nil, nil, fmt.Errorf("%s is not an Ed25519 key", block)
 	}
 	sigs := slices.Clone(more)
 	for _, f := range files {
@@ -113,7 +113,7 @@ func GenesisOf(d *ledger.ChannelDraft, block string, files []string, more ...*le
 		}
 		s, err := ledger.ParseDraftSignature(raw)
 		if err != nil {
-			return nil, nil, fmt.Errorf("%s is no signature of a draft: %w", f, err)
+			return nil, nil, fmt.Errorf("%s is not a signature of a draft: %w", f, err)
 		}
 		sigs = append(sigs, s)
 	}

@@ -29,7 +29,7 @@ func Prepare(dir, genesis string, members int) error {
 			return input.Usage(err)
 		}
 	} else if genesis != "" {
-		return input.Usage(fmt.Errorf("%s exists: its genesis cannot be changed", dir))
+		return input.Usage(fmt.Errorf("%s already exists, so its genesis cannot be changed; remove --genesis", dir))
 	}
 	raw, err := os.ReadFile(filepath.Join(dir, GenesisName))
 	if err != nil {
@@ -40,7 +40,7 @@ func Prepare(dir, genesis string, members int) error {
 		return err
 	}
 	if members != 0 && len(set.Members) != members {
-		return input.Usage(fmt.Errorf("%s has %d members; --members %d is refused", dir, len(set.Members), members))
+		return input.Usage(fmt.Errorf("%s has %d members, which conflicts with --members %d", dir, len(set.Members), members))
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func ReadGenesisFile(path string, members int) (*genesisFile, error) {
 		return nil, err
 	}
 	if n := g.members(); members != 0 && n != 0 && n != members {
-		return nil, fmt.Errorf("%s has %d members; --members %d is refused", path, n, members)
+		return nil, fmt.Errorf("%s has %d members, which conflicts with --members %d", path, n, members)
 	}
 	return g, nil
 }

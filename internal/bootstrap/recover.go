@@ -15,7 +15,7 @@ import (
 )
 
 // ErrAlone is returned on an attempt to recover the only member of a consortium.
-var ErrAlone = errors.New("a member alone has nobody to take its data from")
+var ErrAlone = errors.New("a sole member has no peers to recover its data from")
 
 const Joining = ".joining" // Joining is the suffix of a recovering member's data directory while it is being created.
 
@@ -37,9 +37,9 @@ func Vacate(place string) error {
 func InitData(place, tmp string, genesis []byte, rejoin bool) error {
 	if err := Vacate(place); err != nil {
 		if _, inUse := fsck.MemberSet(vfs.Default, place); errors.Is(inUse, fsck.ErrInUse) {
-			return fmt.Errorf("%s: %w; it needs nothing, and two nodes of one member contradict each other", place, inUse)
+			return fmt.Errorf("%s: %w; this member is running, and must not get a second node", place, inUse)
 		}
-		return fmt.Errorf("%s is there (%w): move it away first", place, err)
+		return fmt.Errorf("%s already exists (%w); move it away first", place, err)
 	}
 	if err := os.RemoveAll(tmp); err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// completeFlags has shells offer the values of flags that take one of a few, in a command and all below it. They are
-// those that the flag's help lists.
+// completeFlags registers shell completion for the flags that take one of a few values, in cmd and all commands below
+// it. It takes the values from the flag's help text.
 func completeFlags(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		completeFlags(sub)
@@ -18,13 +18,15 @@ func completeFlags(cmd *cobra.Command) {
 		if f == nil {
 			continue
 		}
-		if values := listed(f.Usage); slices.Contains(values, f.DefValue) { // else it is a file, or the like
-			_ = cmd.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)) // it fails only without the flag
+		// Otherwise the flag takes a file name or free text.
+		if values := listed(f.Usage); slices.Contains(values, f.DefValue) {
+			// It fails only if the flag is missing.
+			_ = cmd.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 		}
 	}
 }
 
-// listed are the first words of what a flag's help lists.
+// listed returns the first word of each item that a flag's help text lists.
 func listed(help string) (out []string) {
 	if _, after, ok := strings.Cut(help, ": "); ok {
 		help = after

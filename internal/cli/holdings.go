@@ -14,13 +14,15 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Holdings reads what is registered, proved by the leaves that registered it.
+// Holdings reads the registered organisations and namespaces, and verifies each against the log entry that registered
+// it.
 type Holdings struct {
 	Ctx    context.Context
 	Client *client.Client
-	Orgs   map[ledger.OrgID]*client.Organisation // read once
+	Orgs   map[ledger.OrgID]*client.Organisation // cached by Organisations
 }
 
+// Organisations returns all organisations by id. It fetches them on the first call.
 func (h *Holdings) Organisations() (map[ledger.OrgID]*client.Organisation, error) {
 	if h.Orgs != nil {
 		return h.Orgs, nil
@@ -36,7 +38,7 @@ func (h *Holdings) Organisations() (map[ledger.OrgID]*client.Organisation, error
 	return h.Orgs, nil
 }
 
-// Name is an organisation's short name; its id when the node tells none.
+// Name returns an organisation's short name, or its id if the organisation is not in the cache.
 func (h *Holdings) Name(id ledger.OrgID) string {
 	if o := h.Orgs[id]; o != nil {
 		return o.Name
@@ -44,8 +46,8 @@ func (h *Holdings) Name(id ledger.OrgID) string {
 	return id.String()
 }
 
-// Countersigning says of a line key, or a CA's, that what it vouches for needs its owner's admins, and since when;
-// empty: it does not.
+// Countersigning returns a note if the certificates that a line key or CA key endorses need the countersignature of its
+// owner's admins, which is the case after a bulk revocation. Otherwise it returns "".
 func (h *Holdings) Countersigning(k *ledger.RegisteredKey) string {
 	var o *ledger.OrgRecord
 	if known := h.Orgs[k.Owner]; known != nil {
@@ -58,10 +60,10 @@ func (h *Holdings) Countersigning(k *ledger.RegisteredKey) string {
 	if len(cuts) == 0 {
 		cuts = slices.DeleteFunc(slices.Clone(o.Cuts), func(c ledger.Cut) bool { return k.Leaf >= c.Leaf })
 	}
-	return fmt.Sprintf("  since leaf %d its owner's admins must countersign", cuts[0].Leaf)
+	return fmt.Sprintf("  since log index %d its owner's admins must countersign", cuts[0].Leaf)
 }
 
-// Organisation finds one by short name or id.
+// Organisation finds an organisation by its short name or id.
 func (h *Holdings) Organisation(name string) (*client.Organisation, error) {
 	all, err := h.Organisations()
 	if err != nil {
@@ -75,7 +77,7 @@ func (h *Holdings) Organisation(name string) (*client.Organisation, error) {
 	return nil, input.Usage(fmt.Errorf("there is no organisation %q", name))
 }
 
-// Namespace finds one in force by type:value, or by id.
+// Namespace finds an active namespace by TYPE:VALUE or by id.
 func (h *Holdings) Namespace(name string) (*client.Namespace, error) {
 	all, err := h.Client.Namespaces(h.Ctx)
 	if err != nil {
@@ -86,19 +88,19 @@ func (h *Holdings) Namespace(name string) (*client.Namespace, error) {
 	})
 	switch len(all) {
 	case 0:
-		return nil, input.Usage(fmt.Errorf("there is no namespace %q in force; dns:example.org is the form, or an id", name))
+		return nil, input.Usage(fmt.Errorf("there is no active namespace %q; give TYPE:VALUE, such as dns:example.org, or an id", name))
 	case 1:
 		return &all[0], nil
 	}
-	return nil, input.Usage(fmt.Errorf("%q are %d namespaces, of several organisations: name its id", name, len(all)))
+	return nil, input.Usage(fmt.Errorf("%q matches %d namespaces of different organisations; give the id instead", name, len(all)))
 }
 
-// IsNamespace says whether a namespace is meant by its id or by type:value.
+// IsNamespace reports whether name is the namespace's id or its TYPE:VALUE.
 func IsNamespace(n *client.Namespace, name string) bool {
 	return n.ID.String() == name || ledger.NamespaceTypeName(n.Type)+":"+n.Value == name
 }
 
-// overlaps names the owners of what the namespaces of an operation, or of a proposal's, overlap.
+// overlaps prints the existing namespaces that overlap those of an operation or a proposal, with their owners.
 func (h *Holdings) overlaps(out io.Writer, body []byte) error {
 	wanted, err := wantedBy(body)
 	if err != nil {
@@ -116,7 +118,7 @@ func (h *Holdings) overlaps(out io.Writer, body []byte) error {
 		parents[n.ID] = n.Parent
 	}
 	for _, w := range wanted {
-		from := map[ledger.OrgID]bool{} // what it would be delegated from is around it, and in nobody's way
+		from := map[ledger.OrgID]bool{} // A delegated namespace may overlap its ancestors.
 		for id := w.Parent; id != nil && !from[*id]; id = parents[*id] {
 			from[*id] = true
 		}
@@ -129,7 +131,7 @@ func (h *Holdings) overlaps(out io.Writer, body []byte) error {
 	return nil
 }
 
-// wantedBy are the namespaces that an operation would register: itself, or those that it proposes.
+// wantedBy returns the namespaces that an operation registers or proposes.
 func wantedBy(body []byte) (out []*ledger.Namespace, err error) {
 	_, args, err := ledger.ParseBody(body)
 	if err != nil {
@@ -150,25 +152,27 @@ func wantedBy(body []byte) (out []*ledger.Namespace, err error) {
 	return out, nil
 }
 
-// AsTold marks what a node says of something that has changed since it was registered.
+// AsTold returns a note for a record that has changed since its registration, and "" otherwise. The node reports such a
+// change without proof.
 func AsTold(changed bool) string {
 	if changed {
-		return "  as told: changed since it was registered"
+		return "  unverified: changed since registration"
 	}
 	return ""
 }
 
+// CutNames returns a note that summarises the bulk revocations of a key or an organisation, or "" if there are none.
 func CutNames(cuts []ledger.Cut) string {
 	if len(cuts) == 0 {
 		return ""
 	}
 	last := cuts[len(cuts)-1]
 	from := slices.MinFunc(cuts, func(a, b ledger.Cut) int { return int(a.From) - int(b.From) }).From
-	return fmt.Sprintf("  cut off from leaf %d on in leaf %d by %s, reason %s", from, last.Leaf, last.Authority, ledger.ReasonName(last.Reason))
+	return fmt.Sprintf("  bulk-revoked from log index %d at log index %d by %s, reason %s", from, last.Leaf, last.Authority, ledger.ReasonName(last.Reason))
 }
 
-// DescribeControl says how control of a namespace was checked. The ledger accepts a namespace without evidence, so
-// members are told when there is none.
+// DescribeControl describes how control of a namespace was checked. The ledger accepts a namespace without evidence, so
+// the result says explicitly if there is none.
 func DescribeControl(e *api.Evidence) string {
 	if e == nil {
 		return "not stated"

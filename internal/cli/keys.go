@@ -42,7 +42,7 @@ func GenerateKeys(files ...NewKeyFile) (keys []GeneratedKey, _ error) {
 	for _, f := range files {
 		for _, path := range []string{f.Name + ".key", f.Name + ".pub"} {
 			if _, err := os.Lstat(path); err == nil {
-				return nil, input.Usage(fmt.Errorf("%s is there: no key is overwritten, and none was made", path))
+				return nil, input.Usage(fmt.Errorf("%s already exists; no keys were generated", path))
 			}
 		}
 	}

@@ -19,10 +19,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// ReceiptBeside is where submit writes an item's receipt: beside its file.
+// ReceiptBeside returns the path of the receipt next to a certificate's file.
 func ReceiptBeside(it client.Item) string { return it.Name + ".tlog-proof" }
 
-// ReceiptIn is where submit --out writes it: by the SHA-256 of the certificate.
+// ReceiptIn returns a function that gives the path of a certificate's receipt in dir. The file is named after the
+// SHA-256 of the certificate.
 func ReceiptIn(dir string) func(client.Item) string {
 	return func(it client.Item) string {
 		return filepath.Join(dir, fmt.Sprintf("%x.tlog-proof", sha256.Sum256(it.DER)))
@@ -125,8 +126,8 @@ func Readable(names []string, in io.Reader, skipped io.Writer) (iter.Seq2[client
 	return Certificates(names, in, io.Discard), nil
 }
 
-// Batched hands certificates on as they come, at most ledger.MaxOperations at a time, those before one that cannot be
-// read, too.
+// Batched calls do with batches of at most ledger.MaxOperations certificates. If a certificate cannot be read, Batched
+// first processes those before it and then returns the error.
 func Batched(items iter.Seq2[client.Item, error], do func([]client.Item) error) error {
 	var batch []client.Item
 	for it, err := range items {
@@ -149,7 +150,7 @@ func Batched(items iter.Seq2[client.Item, error], do func([]client.Item) error) 
 	return do(batch)
 }
 
-// Distinct are the certificates without those that come again, and where each item's is among them.
+// Distinct returns the certificates without duplicates. at[i] is the index of items[i] in ders.
 func Distinct(items []client.Item) (ders [][]byte, at []int) {
 	seen := map[string]int{}
 	for _, it := range items {
@@ -165,7 +166,7 @@ func Distinct(items []client.Item) (ders [][]byte, at []int) {
 // certificateFiles lists the files in and below dir that have the extension of a certificate, in lexical order. It
 // follows links to files. It does not follow links to directories, which may form a cycle.
 func certificateFiles(dir string) (files []string, err error) {
-	root := dir + string(filepath.Separator) // else one that is itself a link would not be looked into
+	root := dir + string(filepath.Separator) // The separator makes WalkDir follow a root that is a link.
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !slices.Contains([]string{".pem", ".crt", ".cer", ".der", ".p7b", ".p7c"}, strings.ToLower(filepath.Ext(path))) {
 			return err
@@ -179,28 +180,29 @@ func certificateFiles(dir string) (files []string, err error) {
 	return files, err
 }
 
-// Tally tells how certificates stand, a line each, and counts.
+// A Tally prints one result line for each certificate and counts the results.
 type Tally struct {
 	out    io.Writer
-	json   bool // without the counts
+	json   bool // print JSON lines and no summary
 	all    int
 	counts map[string]int
-	order  []string // of counts, as they came
+	order  []string // the keys of counts, in order of first appearance
 	exit   int
 }
 
+// NewTally returns a Tally that prints to out.
 func NewTally(out io.Writer, asJSON bool) *Tally {
 	return &Tally{out: out, json: asJSON, counts: map[string]int{}}
 }
 
-// Say tells of one certificate. word is what it is counted as.
+// Say prints the result for one certificate and counts it under word. exit is the exit code for that result.
 func (t *Tally) Say(j *Judgement, word string, exit int) error {
 	if t.counts[word] == 0 {
 		t.order = append(t.order, word)
 	}
 	t.all++
 	t.counts[word]++
-	if t.exit != ExitNo && exit != ExitYes { // a certain no is worse than what is not known
+	if t.exit != ExitNo && exit != ExitYes { // A definite no takes precedence over an indeterminate result.
 		t.exit = exit
 	}
 	if t.json {
@@ -210,8 +212,8 @@ func (t *Tally) Say(j *Judgement, word string, exit int) error {
 	return nil
 }
 
-// Verdict tells the verdict on one certificate. That no node answered about it is none, and the list goes on; another
-// error without a reason is returned.
+// Verdict prints the result of verifying one certificate. If no node answered, the result is "unanswered". Verdict
+// returns any other error that has no reason code.
 func (t *Tally) Verdict(j *Judgement, err error) error {
 	if err == nil {
 		j.Rule(reason.Accepted, "")
@@ -226,14 +228,14 @@ func (t *Tally) Verdict(j *Judgement, err error) error {
 		return fmt.Errorf("%s: %w", j.Name, err)
 	}
 	exit := ExitNo
-	if code, _ := ExitCode(err); code == ExitUnknown || code == ExitNoNode { // such as busy
+	if code, _ := ExitCode(err); code == ExitUnknown || code == ExitNoNode { // for example, busy
 		exit = ExitUnknown
 	}
 	j.Rule(r.Code, r.Detail)
 	return t.Say(j, r.Code.String(), exit)
 }
 
-// Missing tells of a certificate that was not found: what members say of it, or why they say nothing.
+// Missing prints the result for a certificate that was not found: the members' statements, or the error from the nodes.
 func (t *Tally) Missing(j *Judgement, p client.Place) error {
 	if p.Err != nil && !p.Unknown() {
 		return t.Verdict(j, p.Err)
@@ -242,7 +244,7 @@ func (t *Tally) Missing(j *Judgement, p client.Place) error {
 	return t.Say(j, "unknown", ExitUnknown)
 }
 
-// End tells the counts, and is the exit code.
+// End prints the counts. It returns the exit code as an error, or nil if all results were good.
 func (t *Tally) End() error {
 	var parts []string
 	for _, word := range t.order {

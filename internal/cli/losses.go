@@ -11,8 +11,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// Losses prints what an operation takes, and from whom: names that are handed on or end, certificates that a cut-off
-// revokes. What cannot be told is said, and stops nobody: the operation itself is proved.
+// Losses prints what an operation takes away, and from which organisation: transferred or ended namespaces, and
+// bulk-revoked certificates. A failed lookup is printed and is not an error, because the operation itself is verified.
 func (h *Holdings) Losses(w io.Writer, o api.Operation) {
 	var err error
 	switch {
@@ -22,7 +22,7 @@ func (h *Holdings) Losses(w io.Writer, o api.Operation) {
 		err = h.lostCertificates(w, o.CutOff)
 	}
 	if err != nil {
-		PrintLine(w, "! from whom it takes what cannot be said: %s", err)
+		PrintLine(w, "! cannot determine what this operation removes: %s", err)
 	}
 }
 
@@ -34,7 +34,7 @@ func (h *Holdings) lostNames(w io.Writer, c *api.NamespaceChange) error {
 	if err != nil {
 		return err
 	}
-	parts := map[string][]client.Namespace{} // in force, by what they are delegated from
+	parts := map[string][]client.Namespace{} // active namespaces, by the id of their parent
 	var lost []client.Namespace
 	for _, n := range all {
 		switch {
@@ -48,9 +48,9 @@ func (h *Holdings) lostNames(w io.Writer, c *api.NamespaceChange) error {
 	for ; len(lost) > 0; lost = lost[1:] {
 		n := lost[0]
 		PrintLine(w, "- namespace %s %s of %s%s", ledger.NamespaceTypeName(n.Type), n.Value, h.Name(n.Owner), AsTold(n.Changed))
-		if id := n.ID.String(); c.Action == ledger.EndNamespace.String() { // with it ends what is delegated from it
+		if id := n.ID.String(); c.Action == ledger.EndNamespace.String() { // Its delegations end too.
 			lost = append(lost, parts[id]...)
-			delete(parts, id) // a node that lies may tell of a circle
+			delete(parts, id) // A dishonest node could report a cycle.
 		}
 	}
 	return nil
@@ -59,7 +59,7 @@ func (h *Holdings) lostNames(w io.Writer, c *api.NamespaceChange) error {
 func (h *Holdings) lostCertificates(w io.Writer, c *api.CutOff) error {
 	target, err := hex.DecodeString(c.Target)
 	if err != nil {
-		return fmt.Errorf("reading whom a cut-off is of: %w", err)
+		return fmt.Errorf("decoding the target of the bulk revocation: %w", err)
 	}
 	if _, err := h.Organisations(); err != nil {
 		return err
@@ -68,7 +68,7 @@ func (h *Holdings) lostCertificates(w io.Writer, c *api.CutOff) error {
 	switch len(target) {
 	case len(ledger.OrgID{}):
 		whose = h.Name(ledger.OrgID(target))
-		keys, err := h.vouchers(ledger.OrgID(target))
+		keys, err := h.endorsers(ledger.OrgID(target))
 		if err != nil {
 			return err
 		}
@@ -82,18 +82,18 @@ func (h *Holdings) lostCertificates(w io.Writer, c *api.CutOff) error {
 	}
 	many, err := h.certificates(vouchers, c.From)
 	if err != nil {
-		PrintLine(w, "! how many certificates it revokes cannot be said: %s", err)
+		PrintLine(w, "! cannot count the certificates that it revokes: %s", err)
 		many = "all"
 	}
-	PrintLine(w, "- %s certificates that %s vouched for from leaf %d on, as told now: revoked at once, and nothing undoes that", many, whose, c.From)
+	PrintLine(w, "- %s certificates that %s endorsed from log index %d on (unverified count): revoked immediately and permanently", many, whose, c.From)
 	return nil
 }
 
-// certificates says how many were published on the word of some from a leaf on.
+// certificates returns, as text, how many certificates the endorsers endorsed at or after a log index.
 func (h *Holdings) certificates(vouchers [][]byte, from uint64) (string, error) {
 	sum, least := uint64(0), ""
 	for _, v := range vouchers {
-		n, all, err := h.vouchedFor(v, from, maxCounted)
+		n, all, err := h.countEndorsed(v, from, maxCounted)
 		if err != nil {
 			return "", err
 		}
@@ -104,8 +104,8 @@ func (h *Holdings) certificates(vouchers [][]byte, from uint64) (string, error) 
 	return fmt.Sprintf("%s%d", least, sum), nil
 }
 
-// vouchers are the line keys and CAs' keys of an organisation, as a node tells them.
-func (h *Holdings) vouchers(org ledger.OrgID) (out [][]byte, err error) {
+// endorsers returns the ids of an organisation's line keys and CA keys, as reported by the node.
+func (h *Holdings) endorsers(org ledger.OrgID) (out [][]byte, err error) {
 	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordRegistry, nil, nil) {
 		var k ledger.RegisteredKey
 		if err == nil {
@@ -121,13 +121,13 @@ func (h *Holdings) vouchers(org ledger.OrgID) (out [][]byte, err error) {
 	return out, nil
 }
 
-// maxCounted is how many runs of leaves are read of each voucher to count its certificates: each transaction that
-// published makes one.
+// maxCounted limits how many runs of log entries are read for each endorser. Each transaction that publishes
+// certificates adds one run.
 const maxCounted = 10_000
 
-// vouchedFor counts the certificates that were published on a voucher's word from a leaf on, as a node tells it, in its
-// newest runs and at most so many before the last. all is false when there may be more.
-func (h *Holdings) vouchedFor(voucher []byte, from, most uint64) (n uint64, all bool, err error) {
+// countEndorsed counts the certificates that an endorser endorsed at or after a log index, as reported by the node. It
+// reads the newest run and at most most runs before it. all is false if there may be more certificates.
+func (h *Holdings) countEndorsed(voucher []byte, from, most uint64) (n uint64, all bool, err error) {
 	var u ledger.Usage
 	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordUsage, voucher, nil) {
 		if err == nil && bytes.Equal(rec.Key, voucher) {

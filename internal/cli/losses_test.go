@@ -21,7 +21,7 @@ func TestCutOffIsCounted(t *testing.T) {
 		count      uint64
 		all        bool
 	}{{0, 10, 3, true}, {0, 1, 2, false}, {second, 1, 2, true}, {second + 1, 10, 1, true}, {1 << 40, 10, 0, true}} {
-		n, all, err := h.vouchedFor(id[:], x.from, x.most)
+		n, all, err := h.countEndorsed(id[:], x.from, x.most)
 		if err != nil || n != x.count || all != x.all {
 			t.Errorf("from leaf %d on, %d runs at most: %d certificates, all %v, %v; want %d, %v", x.from, x.most, n, all, err, x.count, x.all)
 		}

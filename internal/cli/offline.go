@@ -11,23 +11,25 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Offline are the flags of verbs that check proofs without a network.
+// Offline holds the flags of commands that verify proofs without a network.
 type Offline struct {
 	Policy         string
-	members        string // that lead from the policy's to a newer set
-	channel        string // proof of a further channel, by the policy
-	channelMembers string // as members, of that channel
+	members        string // member sets that follow the one in the policy
+	channel        string // proof of a further channel
+	channelMembers string // member sets that follow the first one of that channel
 }
 
+// Flags adds the flags to a command.
 func (o *Offline) Flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.Policy, "policy", "", "policy file: the one thing trusted")
-	f.StringVar(&o.members, "members", "", "member sets that lead from the policy's to a newer one, as quorate policy update --members writes them")
-	f.StringVar(&o.channel, "channel-proof", "", "it is of a further channel, which this file proves by the main channel's policy")
-	f.StringVar(&o.channelMembers, "channel-members", "", "with --channel-proof: member sets of that channel that lead from those it began with to a newer one")
+	f.StringVar(&o.Policy, "policy", "", "trust policy file, against which the proofs are verified")
+	f.StringVar(&o.members, "members", "", "file of the member sets that follow the policy's, from quorate policy update --members")
+	f.StringVar(&o.channel, "channel-proof", "", "proof of the further channel that the proofs belong to, from quorate channel proof")
+	f.StringVar(&o.channelMembers, "channel-members", "", "with --channel-proof: file of the member sets that follow that channel's first one")
 }
 
-// Trust is whom the proofs are checked by. It tells which further channel they are of.
+// Trust returns the members against which proofs are verified. If they belong to a further channel, it prints that
+// channel to out.
 func (o *Offline) Trust(out io.Writer) (*verify.Trust, error) {
 	if err := Needs(map[string]string{"policy": o.Policy}); err != nil {
 		return nil, err
@@ -38,7 +40,7 @@ func (o *Offline) Trust(out io.Writer) (*verify.Trust, error) {
 	}
 	if o.channel == "" {
 		if o.channelMembers != "" {
-			return nil, input.Usage(errors.New("--channel-members goes with --channel-proof"))
+			return nil, input.Usage(errors.New("--channel-members requires --channel-proof"))
 		}
 		return p, nil
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// CANamed is the id of a CA's key: as it stands, or of a certificate file.
+// CANamed returns the id of a CA's key. s is the id in hex or the path of the CA's certificate.
 func CANamed(s string) (ledger.Hash, error) {
 	if id, err := ledger.ParseHash(s); err == nil {
 		return id, nil
@@ -29,7 +29,7 @@ func CANamed(s string) (ledger.Hash, error) {
 	return a.Key.ID(), nil
 }
 
-// Operate submits one operation and tells a refusal.
+// Operate submits one operation. If the ledger refuses it, Operate prints the reason and returns an [Exit].
 func Operate(cmd *cobra.Command, c *client.Client, body []byte, keys ...ledger.Signer) (ledger.Verdict, error) {
 	res, err := c.Operate(cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), keys...)
 	if err != nil {
@@ -42,33 +42,34 @@ func Operate(cmd *cobra.Command, c *client.Client, body []byte, keys ...ledger.S
 	return v, nil
 }
 
-// RefusedOperation tells a refusal, and whose names are in the way, or how long it must be held, when it is for that.
-// This is asked after the verdict, which stands without it.
+// RefusedOperation is like [Refused], but first prints the required delay or the overlapping namespaces if these caused
+// the refusal. If it cannot fetch such details, it still prints the refusal.
 func RefusedOperation(cmd *cobra.Command, c *client.Client, body []byte, code reason.Code) error {
 	switch code {
 	case reason.HoldTooShort:
 		_, now, err := c.Members(cmd.Context())
 		if err != nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "how long it must be held cannot be said: %s\n", Message(err))
+			fmt.Fprintf(cmd.ErrOrStderr(), "cannot fetch the minimum delay: %s\n", Message(err))
 			break
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "! the rules in force demand --hold %s\n", Milliseconds(uint64(now.Hold)))
+		fmt.Fprintf(cmd.OutOrStdout(), "! the consortium requires at least --hold %s\n", Milliseconds(uint64(now.Hold)))
 	case reason.NamespaceOverlap:
 		h := &Holdings{Ctx: cmd.Context(), Client: c}
 		if err := h.overlaps(cmd.OutOrStdout(), body); err != nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "whose names it overlaps cannot be said: %s\n", Message(err))
+			fmt.Fprintf(cmd.ErrOrStderr(), "cannot fetch the overlapping namespaces: %s\n", Message(err))
 		}
 	}
 	return Refused(cmd, code)
 }
 
+// Refused prints that the ledger refused an operation, and returns the exit code as an error.
 func Refused(cmd *cobra.Command, code reason.Code) error {
 	row := reason.Of(code)
 	fmt.Fprintf(cmd.OutOrStdout(), "refused  %s (%d): %s\n", row.Slug, code, row.Sentence)
 	return Exit(ExitNo)
 }
 
-// KeyNamed is a key's id: as it stands, or of a public key file.
+// KeyNamed returns the id of a key. s is the id in hex or the path of a public key file.
 func KeyNamed(s string) (ledger.Hash, error) {
 	if id, err := ledger.ParseHash(s); err == nil {
 		return id, nil
@@ -77,4 +78,5 @@ func KeyNamed(s string) (ledger.Hash, error) {
 	return ledger.Sum(spki), err
 }
 
+// Milliseconds converts a number of milliseconds to a duration.
 func Milliseconds(n uint64) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Count is a number and what it counts.
+// Count returns a number with its noun, such as "1 member" or "4 members".
 func Count(n int, what string) string {
 	if n != 1 {
 		what += "s"
@@ -18,14 +18,15 @@ func Count(n int, what string) string {
 	return fmt.Sprintf("%d %s", n, what)
 }
 
+// PrintJSON prints v as one indented JSON document.
 func PrintJSON(w io.Writer, v any) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
 }
 
-// Printable has no control characters: what a node said, or how a file is called, must not reach the terminal as
-// commands.
+// Printable replaces control characters with spaces, so that text from a node or a file name cannot send commands to
+// the terminal.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -35,12 +36,13 @@ func Printable(s string) string {
 	}, s)
 }
 
-// PrintLine prints a line in which others have a word: it stays one line, and printable.
+// PrintLine formats and prints exactly one line, with [Printable] applied. Use it for untrusted text.
 func PrintLine(w io.Writer, format string, args ...any) {
 	fmt.Fprintln(w, Printable(fmt.Sprintf(format, args...)))
 }
 
-// Conclude prints the verdict line and turns it into an exit code.
+// Conclude prints the verdict line for the result of a verification, and returns its exit code as an error. It returns
+// an error without a reason code unchanged. If publishedOnly is set, an unchecked status counts as success.
 func Conclude(w io.Writer, err error, publishedOnly bool) error {
 	if err == nil {
 		fmt.Fprintln(w, "verdict: good")

@@ -17,17 +17,18 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Remote are the flags of every verb that talks to nodes.
+// Remote holds the flags of commands that talk to nodes.
 type Remote struct {
 	Cmd     *cobra.Command
 	Nodes   []string
 	Policy  string
 	Channel string
-	Proof   string // of the channel, when the policy is the main one's
+	Proof   string // path of a further channel's proof
 	wait    time.Duration
-	MaxAge  time.Duration // of what a command without --max-age believes; 0: any
+	MaxAge  time.Duration // oldest accepted proof if there is no --max-age flag; 0 accepts any
 }
 
+// Flags adds the flags to a command.
 func (r *Remote) Flags(cmd *cobra.Command) {
 	r.Cmd = cmd
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, nodeHelp)
@@ -37,6 +38,8 @@ func (r *Remote) Flags(cmd *cobra.Command) {
 	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long to retry while the nodes are busy; the last attempt can take another 30s per node")
 }
 
+// Client returns a client for the channel that the flags select. If that is not the trust policy's own channel, Client
+// first verifies the channel's proof.
 func (r *Remote) Client() (*client.Client, error) {
 	first := ""
 	if len(r.Nodes) > 0 {
@@ -77,20 +80,21 @@ func (r *Remote) Client() (*client.Client, error) {
 	return c.Of(f)
 }
 
-// ToldHealth is what a node tells at /healthz of its channels, or below it of one.
+// ToldHealth fetches a node's /healthz, which is unverified. below is "" for all channels, or "/NAME" for one.
 func ToldHealth(ctx context.Context, node, below string) (*server.HealthPage, error) {
-	data, _, err := ToldPage(ctx, node, server.HealthPrefix+below, 4<<20) // its status says only how it is
+	// An unhealthy node sends the same page with status 503.
+	data, _, err := ToldPage(ctx, node, server.HealthPrefix+below, 4<<20)
 	if err != nil {
 		return nil, err
 	}
 	var h server.HealthPage
 	if err := json.Unmarshal(data, &h); err != nil {
-		return nil, fmt.Errorf("the health of %s: %w", node, err)
+		return nil, fmt.Errorf("decoding the health report of %s: %w", node, err)
 	}
 	return &h, nil
 }
 
-// ToldPage is a page of a node, of at most so many bytes, and its HTTP status. Nothing of it is proved.
+// ToldPage fetches at most most bytes of a node's page, and returns them with the HTTP status. The page is unverified.
 func ToldPage(ctx context.Context, node, path string, most int64) (data []byte, status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -28,8 +28,8 @@ func NewRoot(groups ...Group) *cobra.Command {
 		Long: `A device generates its own certificate, and its manufacturer submits it to a shared log. Every consortium member
 validates the certificate. It is published once a quorum of members has cosigned the log.
 
-Exit codes: 0 yes; 1 no (refused, invalid, revoked, suspended); 2 usage; 3 not established (status unchecked,
-unknown, stale, interrupted); 4 no node answered, or all were busy.`,
+Exit codes: 0 yes; 1 no (refused, invalid, revoked, suspended); 2 usage; 3 indeterminate (status unchecked,
+unknown or stale, or interrupted); 4 no node answered, or all were busy.`,
 		Example: `  quorate up --dir /tmp/q &
   until [ -f /tmp/q/env ]; do sleep 1; done; . /tmp/q/env
   quorate device new --org acme-cells --serial ACME-000001 --out dev1
@@ -57,7 +57,7 @@ unknown, stale, interrupted); 4 no node answered, or all were busy.`,
 			}
 			return cmd.Help()
 		}})
-	root.Version = build()
+	root.Version = thisBuild().String()
 	root.SetVersionTemplate("{{.Version}}")
 	root.SetFlagErrorFunc(FlagError)
 	for _, g := range groups {
@@ -86,45 +86,68 @@ unknown, stale, interrupted); 4 no node answered, or all were busy.`,
 }
 
 func newVersion() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "version",
-		Short:   "Print the version of this program and the newest protocol version that it knows",
+		Short:   "Print the version of this program and the newest protocol version that it supports",
 		Example: "  quorate version",
 		Args:    Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprint(cmd.OutOrStdout(), build())
-			return err
-		},
 	}
+	asJSON := JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *asJSON {
+			return PrintJSON(cmd.OutOrStdout(), thisBuild())
+		}
+		_, err := fmt.Fprint(cmd.OutOrStdout(), thisBuild())
+		return err
+	}
+	return cmd
 }
 
-// build describes this build and the newest protocol version that it knows.
-func build() string {
+// build describes a build of this program.
+type build struct {
+	Version  string            `json:"version"`
+	Go       string            `json:"go"`
+	VCS      map[string]string `json:"vcs"`      // "revision", "time", and "modified" if it is true
+	Protocol uint64            `json:"protocol"` // the newest protocol version that it supports
+}
+
+func thisBuild() build {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		info = &debug.BuildInfo{}
 	}
-	var out strings.Builder
-	fmt.Fprintf(&out, "quorate %s, %s\n", cmp.Or(info.Main.Version, "of unknown version"), cmp.Or(info.GoVersion, "unknown Go"))
+	b := build{cmp.Or(info.Main.Version, "(unknown version)"), cmp.Or(info.GoVersion, "unknown Go"), map[string]string{}, ledger.NewestRules}
 	for _, s := range info.Settings {
-		if name, ok := strings.CutPrefix(s.Key, "vcs."); ok && name != "modified" || s.Value == "true" && ok {
-			fmt.Fprintf(&out, "%s %s\n", name, s.Value)
+		if name, ok := strings.CutPrefix(s.Key, "vcs."); ok && s.Value != "false" {
+			b.VCS[name] = s.Value
 		}
 	}
-	fmt.Fprintf(&out, "protocol version %d\n", ledger.NewestRules)
+	return b
+}
+
+func (b build) String() string {
+	var out strings.Builder
+	fmt.Fprintf(&out, "quorate %s, %s\n", b.Version, b.Go)
+	for _, name := range []string{"revision", "time", "modified"} {
+		if value, ok := b.VCS[name]; ok {
+			fmt.Fprintf(&out, "%s %s\n", name, value)
+		}
+	}
+	fmt.Fprintf(&out, "protocol version %d\n", b.Protocol)
 	return out.String()
 }
 
-// Durations refuses a duration below zero, which no flag has a use for.
+// Durations returns a usage error if a duration flag is negative.
 func Durations(flags *pflag.FlagSet) (err error) {
 	flags.Visit(func(f *pflag.Flag) {
 		if f.Value.Type() == "duration" && strings.HasPrefix(f.Value.String(), "-") {
-			err = input.Usage(fmt.Errorf("--%s %s: no duration is less than nothing", f.Name, f.Value))
+			err = input.Usage(fmt.Errorf("--%s %s: the duration must not be negative", f.Name, f.Value))
 		}
 	})
 	return err
 }
 
+// NoCommand returns the usage error for an unknown subcommand.
 func NoCommand(of *cobra.Command, word string) error {
 	return input.Usage(fmt.Errorf("there is no command %q; see %s --help", strings.TrimPrefix(of.CommandPath()+" ", "quorate ")+word, of.CommandPath()))
 }
@@ -142,7 +165,8 @@ func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
 	}
 }
 
-// Needs demands the flags that a command cannot do without.
+// Needs returns a usage error if one of the given flags is empty. flags maps the names of flags to their values. Only
+// the names listed in this function are checked, in that order.
 func Needs(flags map[string]string) error {
 	for _, name := range []string{"config", "dir", "member", "node", "policy", "signer", "receipt", "org", "legal-name", "serial", "country", "home-domain", "nf-type", "to", "new", "key", "main", "genesis", "draft", "keys", "block-key", "out", "why"} {
 		if v, ok := flags[name]; ok && v == "" {
@@ -157,7 +181,8 @@ func Needs(flags map[string]string) error {
 
 // FlagError turns a flag parser's error into a usage error.
 func FlagError(cmd *cobra.Command, err error) error {
-	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 { // a command that there is not has no flags either
+	// Report the unknown subcommand rather than its flags.
+	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
 		return NoCommand(cmd, words[0])
 	}
 	return input.Usage(fmt.Errorf("%w; see %s --help", err, cmd.CommandPath()))

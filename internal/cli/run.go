@@ -26,45 +26,44 @@ const (
 	ExitYes     = 0
 	ExitNo      = 1 // refused, invalid, revoked, suspended
 	ExitUsage   = 2
-	ExitUnknown = 3 // not established: status unchecked, unknown, stale, interrupted
+	ExitUnknown = 3 // indeterminate: status unchecked, unknown or stale, or interrupted
 	ExitNoNode  = 4 // no node answered, or all were busy
 )
 
-// garbage is the runtime's GOGC unless the environment sets it: how much may be allocated, in percent of what is in
-// use, before garbage is collected. A member under load lives on short-lived memory, certificates on their way, beside
-// a filter of 9 bytes a certificate; at 100 collecting takes 5 % of its processors' time, at 300 2 %, for twice the
-// memory. GOMEMLIMIT bounds the memory, whatever this says.
-const garbage = 200
+// defaultGOGC is the default of GOGC. Under load, a node mostly allocates short-lived memory. Garbage collection takes 5%
+// of its CPU time at GOGC=100, and 2% at 300 for twice the memory. GOMEMLIMIT still applies.
+const defaultGOGC = 200
 
 // Main runs root with the arguments of the process and returns the exit code. An interrupt cancels the command.
 func Main(root *cobra.Command) int {
 	ctx, stop := signal.NotifyContext(withUserConfigDir(context.Background()), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(garbage)
+		debug.SetGCPercent(defaultGOGC)
 	}
-	out := &outlet{w: os.Stdout}
+	out := &stickyWriter{w: os.Stdout}
 	root.SetOut(out)
-	root.SetIn(&inlet{ctx: ctx, in: os.Stdin})
+	root.SetIn(&interruptibleReader{ctx: ctx, in: os.Stdin})
 	err := root.ExecuteContext(ctx)
 	if out.err != nil && (err == nil || errors.Is(err, out.err)) {
-		err = input.Usage(fmt.Errorf("the output is cut short: %w", out.err))
+		err = input.Usage(fmt.Errorf("cannot write the output: %w", out.err))
 	}
-	code, text := ending(err, ctx.Err() != nil)
+	code, text := exitStatus(err, ctx.Err() != nil)
 	if text != "" {
 		fmt.Fprintln(os.Stderr, root.Name()+": "+text)
 	}
 	return code
 }
 
-// outlet remembers that writing failed: a yes that could not be printed is none. Safe for concurrent use.
-type outlet struct {
+// stickyWriter is a writer that remembers its first error, so that a command whose output was lost does not exit with 0. It
+// is safe for concurrent use.
+type stickyWriter struct {
 	mu  sync.Mutex
 	w   io.Writer
-	err error // the first
+	err error
 }
 
-func (o *outlet) Write(p []byte) (int, error) {
+func (o *stickyWriter) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.err != nil {
@@ -75,16 +74,16 @@ func (o *outlet) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// inlet ends with its context, also while nothing comes: a command that waits for standard input can be interrupted. It
-// reads nothing before it is asked to.
-type inlet struct {
+// interruptibleReader is a reader that fails when its context ends, so that a command that waits for standard input can be
+// interrupted. It reads nothing before the first call of Read.
+type interruptibleReader struct {
 	ctx  context.Context
 	in   io.Reader
 	once sync.Once
 	come *io.PipeReader
 }
 
-func (i *inlet) Read(p []byte) (int, error) {
+func (i *interruptibleReader) Read(p []byte) (int, error) {
 	i.once.Do(func() {
 		r, w := io.Pipe()
 		i.come = r
@@ -97,14 +96,15 @@ func (i *inlet) Read(p []byte) (int, error) {
 	return i.come.Read(p)
 }
 
-// ending is the exit code of a command that ended with an error or without, and what is still to be told: nothing, when
-// it told by itself.
-func ending(err error, interrupted bool) (code int, text string) {
+// exitStatus returns the exit code for a command's result, and the message to print. The message is empty if the command
+// has already printed its result.
+func exitStatus(err error, interrupted bool) (code int, text string) {
 	if err == nil {
 		return ExitYes, ""
 	}
-	if interrupted && errors.Is(err, context.Canceled) { // and no node's silence, which is what the connection says that was given up
-		return ExitUnknown, "interrupted: what was printed holds, the rest may have come about or not; look, or run it again: what is refused then as done already had come about"
+	// This is not the nodes' fault, although the client reports it that way.
+	if interrupted && errors.Is(err, context.Canceled) {
+		return ExitUnknown, "Interrupted. The results above are final. Run the command again to finish; completed items are skipped or refused as duplicates."
 	}
 	code, quiet := ExitCode(err)
 	if quiet {
@@ -118,7 +118,7 @@ type Exit int
 
 func (v Exit) Error() string { return fmt.Sprintf("exit %d", int(v)) }
 
-// ExitCode is the one place where errors become exit codes.
+// ExitCode returns the exit code for an error. quiet reports whether the command has already printed its result.
 func ExitCode(err error) (code int, quiet bool) {
 	if v, ok := errors.AsType[Exit](err); ok {
 		return int(v), true
@@ -146,7 +146,7 @@ func ExitCode(err error) (code int, quiet bool) {
 	return ExitNo, false
 }
 
-// Message adds the sentence of a reason to what went wrong.
+// Message returns an error's text for the terminal, followed by the explanation of its reason code if it has one.
 func Message(err error) string {
 	text := Printable(err.Error())
 	if c, ok := reason.CodeOf(err); ok {
@@ -158,11 +158,11 @@ func Message(err error) string {
 // Execute runs a command in this process. It returns the exit code and everything that the command printed.
 func Execute(ctx context.Context, root *cobra.Command, args ...string) (code int, output string) {
 	var text strings.Builder
-	out := &outlet{w: &text}
+	out := &stickyWriter{w: &text}
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(out)
-	code, last := ending(root.ExecuteContext(ctx), false)
+	code, last := exitStatus(root.ExecuteContext(ctx), false)
 	out.mu.Lock()
 	defer out.mu.Unlock()
 	return code, text.String() + last

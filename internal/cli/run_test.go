@@ -14,8 +14,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// TestEnding: exit code and last words of a command, however it ended.
-func TestEnding(t *testing.T) {
+// TestExitStatus: exit code and last words of a command, however it ended.
+func TestExitStatus(t *testing.T) {
 	cut := fmt.Errorf("%w: Get: %w", client.ErrNoNode, context.Canceled)
 	for _, c := range []struct {
 		name        string
@@ -26,24 +26,24 @@ func TestEnding(t *testing.T) {
 	}{
 		{"well", nil, false, ExitYes, ""},
 		{"well, by Ctrl-C", nil, true, ExitYes, ""},
-		{"Ctrl-C while a node is asked is no silence of the node's", cut, true, ExitUnknown, "interrupted: "},
+		{"Ctrl-C while a node is asked is no silence of the node's", cut, true, ExitUnknown, "Interrupted. "},
 		{"a request that was given up by itself is", cut, false, ExitNoNode, "no node answered"},
 		{"a refusal stands, Ctrl-C or not", reason.New(reason.NotFound, "leaf 9"), true, ExitNo, "not-found"},
 		{"told already", Exit(ExitNo), false, ExitNo, ""},
 		{"usage", input.Usage(errors.New("--node is missing")), false, ExitUsage, "--node is missing"},
 		{"a node that diverged and has nothing to serve: no start helps", server.ExplainOpen(fmt.Errorf("opening: %w", reason.New(reason.Diverged, "why"))), false, ExitUsage, "data: "},
 	} {
-		if code, text := ending(c.err, c.interrupted); code != c.code || !strings.HasPrefix(text, c.text) || (c.text == "") != (text == "") {
+		if code, text := exitStatus(c.err, c.interrupted); code != c.code || !strings.HasPrefix(text, c.text) || (c.text == "") != (text == "") {
 			t.Errorf("%s: %d %q, want %d %q", c.name, code, text, c.code, c.text)
 		}
 	}
 }
 
-// TestOutlet: what comes after a write that failed is not written, and the failure is not forgotten.
-func TestOutlet(t *testing.T) {
+// TestStickyWriter: what comes after a write that failed is not written, and the failure is not forgotten.
+func TestStickyWriter(t *testing.T) {
 	full := errors.New("no space left")
 	var got []string
-	o := &outlet{w: writerFunc(func(p []byte) (int, error) {
+	o := &stickyWriter{w: writerFunc(func(p []byte) (int, error) {
 		got = append(got, string(p))
 		if len(got) == 2 {
 			return 0, full
@@ -81,7 +81,7 @@ func TestWorst(t *testing.T) {
 		{[]error{revoked, silent, stale}, ExitNo},
 		{[]error{silent, nil, revoked}, ExitNo},
 	} {
-		if code, _ := ending(worst(c.answers), false); code != c.code {
+		if code, _ := exitStatus(worst(c.answers), false); code != c.code {
 			t.Errorf("%v: exit %d, want %d", c.answers, code, c.code)
 		}
 	}
@@ -92,7 +92,7 @@ func TestInterruptedInput(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	never, w := io.Pipe()
 	defer w.Close()
-	in := &inlet{ctx: ctx, in: io.MultiReader(strings.NewReader("one"), never)}
+	in := &interruptibleReader{ctx: ctx, in: io.MultiReader(strings.NewReader("one"), never)}
 	b := make([]byte, 8)
 	if n, err := in.Read(b); err != nil || string(b[:n]) != "one" {
 		t.Fatalf("read %q, %v", b[:n], err)
@@ -101,7 +101,7 @@ func TestInterruptedInput(t *testing.T) {
 	if _, err := in.Read(b); !errors.Is(err, context.Canceled) {
 		t.Fatalf("interrupted, it says %v", err)
 	}
-	if got, err := io.ReadAll(&inlet{ctx: t.Context(), in: strings.NewReader("all of it")}); err != nil || string(got) != "all of it" {
+	if got, err := io.ReadAll(&interruptibleReader{ctx: t.Context(), in: strings.NewReader("all of it")}); err != nil || string(got) != "all of it" {
 		t.Fatalf("read %q, %v", got, err)
 	}
 }

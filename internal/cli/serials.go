@@ -7,15 +7,15 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// serials are a prefix of device serials, and whose it is.
+// serials is a prefix of device serials, with its owner.
 type serials struct {
-	id, Owner string // of the namespace, and of the organisation
+	id, Owner string // ids of the namespace and of the organisation
 	Prefix    string
-	Comes     bool // to its owner, by the proposal
-	Changed   bool // since it was registered: the owner is told
+	Comes     bool // the proposal assigns the prefix to Owner
+	Changed   bool // changed since its registration, so Owner is unverified
 }
 
-// Serials are the prefixes in force, with the organisations read.
+// Serials returns the active serial prefixes. It also loads the organisations.
 func (h *Holdings) Serials() (out []serials, err error) {
 	if _, err := h.Organisations(); err != nil {
 		return nil, err
@@ -29,7 +29,7 @@ func (h *Holdings) Serials() (out []serials, err error) {
 	return out, err
 }
 
-// After are the prefixes in force when operations have taken effect.
+// After returns the serial prefixes that will be active once the operations have taken effect. It modifies all.
 func After(all []serials, operations []api.Operation) []serials {
 	for _, o := range operations {
 		if n := o.Namespace; n != nil && n.Type == ledger.NamespaceTypeName(ledger.NamespaceSerial) {
@@ -41,7 +41,7 @@ func After(all []serials, operations []api.Operation) []serials {
 		}
 		i := slices.IndexFunc(all, func(s serials) bool { return s.id == c.Namespace })
 		switch {
-		case i < 0: // of names of another type
+		case i < 0: // not a serial prefix
 		case c.Owner == "":
 			all = slices.Delete(all, i, i+1)
 		default:

@@ -92,7 +92,7 @@ func paint(c text.Color, s string) string { return c.EscapeSeq() + s + text.Esca
 
 // usesColour reports whether w is a terminal and the user has not turned colour off (https://no-color.org).
 func usesColour(w io.Writer) bool {
-	if o, ok := w.(*outlet); ok {
+	if o, ok := w.(*stickyWriter); ok {
 		w = o.w
 	}
 	f, ok := w.(*os.File)

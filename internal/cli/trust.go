@@ -18,11 +18,12 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
+// TellChannel prints a line that describes a verified further channel.
 func TellChannel(w io.Writer, f *verify.Further) {
-	fmt.Fprintf(w, "channel    %s, id %s, of %s: stated by leaf %d of the main channel\n", f.Name, hex.EncodeToString(f.ID[:]), strings.Join(bootstrap.MemberNames(f.Set), ", "), f.Leaf)
+	fmt.Fprintf(w, "channel    %s, id %s, of %s: verified at log index %d of the main channel\n", f.Name, hex.EncodeToString(f.ID[:]), strings.Join(bootstrap.MemberNames(f.Set), ", "), f.Leaf)
 }
 
-// ReadChannelProof reads a file that `channel proof` wrote and verifies it by what is trusted of the main channel.
+// ReadChannelProof reads a file from "quorate channel proof" and verifies it against the main channel's members.
 func ReadChannelProof(path string, main *verify.Trust) (*verify.Further, error) {
 	raw, err := input.ReadSmall(path, ledger.MaxChannelProof)
 	if err != nil {
@@ -31,7 +32,7 @@ func ReadChannelProof(path string, main *verify.Trust) (*verify.Further, error) 
 	return verify.Channel(main, raw)
 }
 
-// ChannelOf is the channel that a policy's log is of.
+// ChannelOf returns the name of the channel in a log's origin, or "" if the origin is malformed.
 func ChannelOf(origin string) string {
 	parts := strings.Split(origin, "/")
 	if len(parts) < 2 {
@@ -40,14 +41,14 @@ func ChannelOf(origin string) string {
 	return parts[len(parts)-2]
 }
 
-// Across asks each channel in turn: the main one, and every further one that it created and one of the nodes serves. It
-// tells those that could not be asked, and returns the worst of the answers about what was found; what no channel knows
-// is unknown.
+// Across runs a query on every channel of a consortium.
 type Across struct {
 	Out  io.Writer
 	Main *client.Client
 }
 
+// Each calls ask for the main channel, and then for each further channel that a node serves. It prints the channels
+// that it had to skip, and returns the worst result.
 func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client) error) error {
 	all, err := x.Main.Channels(ctx)
 	if err != nil {
@@ -56,17 +57,17 @@ func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client)
 	fmt.Fprintf(x.Out, "channel    %s\n", main)
 	answers := []error{ask(x.Main)}
 	for _, f := range all {
-		if !f.Proved { // whatever a node tells of it
-			PrintLine(x.Out, "channel    %s was not asked: %s", f.Name, reason.ChannelNotCreated)
+		if !f.Proved { // The main channel's log does not confirm it.
+			PrintLine(x.Out, "channel    %s was skipped: %s", f.Name, reason.ChannelNotCreated)
 			continue
 		}
 		_, proved, err := x.Main.ChannelProof(ctx, f.Name)
 		if code, _ := reason.CodeOf(err); code == reason.UnknownChannel {
-			fmt.Fprintf(x.Out, "channel    %s was not asked: %s\n", f.Name, code)
+			fmt.Fprintf(x.Out, "channel    %s was skipped: %s\n", f.Name, code)
 			continue
 		}
 		if err != nil {
-			PrintLine(x.Out, "channel    %s could not be asked: %v", f.Name, err)
+			PrintLine(x.Out, "channel    %s could not be queried: %v", f.Name, err)
 			answers = append(answers, Exit(ExitUnknown))
 			continue
 		}
@@ -80,11 +81,11 @@ func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client)
 	return worst(answers)
 }
 
-// errNotThere is the verdict that no such certificate is published on a channel.
+// errNotThere is the result when members report that a certificate is not published on a channel.
 var errNotThere = fmt.Errorf("no such certificate: %w", Exit(ExitUnknown))
 
-// NotThere is the verdict where a certificate was not found: while no member says that there is none, that is not known
-// either.
+// NotThere returns the result for a certificate that was not found. If no member has signed a statement of its absence,
+// the result is merely indeterminate.
 func NotThere(p client.Place) error {
 	if len(p.Absent) == 0 {
 		return Exit(ExitUnknown)
@@ -92,9 +93,8 @@ func NotThere(p client.Place) error {
 	return errNotThere
 }
 
-// worst is the answer that counts when a certificate was asked for on several channels: that it stands nowhere when it
-// does not stand somewhere; that this is not established when one of them that may know it did not say how it stands;
-// that it stands when it does where it is known; that it is unknown when nobody knows it.
+// worst combines the results for one certificate on several channels. From highest to lowest precedence, a result is a
+// definite no, indeterminate, valid, or not published.
 func worst(answers []error) error {
 	rank := func(err error) int {
 		v, told := errors.AsType[Exit](err)
@@ -103,7 +103,7 @@ func worst(answers []error) error {
 			return 0
 		case err == nil:
 			return 1
-		case told && int(v) == ExitNo: // a certain no is worse than what is not known
+		case told && int(v) == ExitNo:
 			return 3
 		}
 		return 2
@@ -111,7 +111,7 @@ func worst(answers []error) error {
 	return slices.MaxFunc(answers, func(a, b error) int { return rank(a) - rank(b) })
 }
 
-// ReadTrust reads a policy, and member sets that follow its own.
+// ReadTrust reads a trust policy and, if members is not empty, a file of the member sets that follow the policy's.
 func ReadTrust(policy, members string) (*verify.Trust, error) {
 	p, err := input.ReadPolicy(policy)
 	if err != nil {
@@ -124,7 +124,7 @@ func ReadTrust(policy, members string) (*verify.Trust, error) {
 	return followFile(t, members)
 }
 
-// followFile follows the member sets in a file, if there is one, whoever it is from.
+// followFile verifies the member sets in a file and applies them to t. It returns t if the path is empty.
 func followFile(t *verify.Trust, members string) (*verify.Trust, error) {
 	if members == "" {
 		return t, nil

@@ -23,33 +23,34 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 )
 
-// ShareProcessors lets members that share this process write side by side: a write that waits for the disk holds one of
-// Go's processors for a while, and with as many as cores everything else would wait too. Measured with four members on
-// two cores: 18 ms for a certificate, 11 ms with this. Whoever set GOMAXPROCS keeps it.
+// ShareProcessors raises GOMAXPROCS for a process that runs several members, unless the environment sets it. A write
+// that waits for the disk briefly occupies one of Go's processors, which would stall the other members. With four
+// members on two cores, this cuts the time to publish a certificate from 18 ms to 11 ms.
 func ShareProcessors(members int) {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(max(runtime.NumCPU(), 4*members))
 	}
 }
 
-// Consortium is a founded directory, and where its members meet.
+// A Consortium is a bootstrapped directory whose members can be started in this process.
 type Consortium struct {
 	Dir          string
 	GenesisBlock []byte
 	Now          func() time.Time // the members' clock; it may be replaced before Start
 	NoConsole    bool             // turns the members' consoles off; it may be set before Start
 	founders     *ledger.MemberSet
-	Set          *ledger.MemberSet       // the newest that a node here has in force
-	here         []ledger.Member         // those of it that run here
-	listen       map[string]net.Listener // for peers; taken by the member that starts
-	addresses    map[string]string       // of the same
+	Set          *ledger.MemberSet       // the newest member set that is active on a local node
+	local        []ledger.Member         // the members of Set that run in this process
+	listen       map[string]net.Listener // peer listeners that no member has taken yet
+	addresses    map[string]string       // peer addresses, by member name
 	log          *slog.Logger
 
-	renewing   sync.Mutex      // the file of responder certificates; guards what follows
-	responders []crypto.Signer // by which those who run here answer OCSP, in the same order
+	renewing   sync.Mutex      // guards responders and the file of responder certificates
+	responders []crypto.Signer // OCSP responder keys, in the order of the local members
 }
 
-// Open reads the directory and takes a free port on the loopback interface for each member's peers.
+// Open reads a consortium's directory and reserves a free loopback port for each member's peer connections. It renews
+// the responder certificates if necessary, and restores a missing trust policy.
 func Open(dir string, log *slog.Logger) (*Consortium, error) {
 	c := &Consortium{Dir: dir, Now: server.Clock, listen: map[string]net.Listener{}, addresses: map[string]string{}, log: log}
 	var err error
@@ -62,17 +63,18 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 	if c.Set, err = newestSet(dir, c.founders, log); err != nil {
 		return nil, err
 	}
-	if c.here, err = Residents(dir, c.founders, c.Set, log); err != nil {
+	if c.local, err = Residents(dir, c.founders, c.Set, log); err != nil {
 		return nil, err
 	}
-	if c.responders, err = bootstrap.ResponderKeys(dir, c.here); err != nil {
+	if c.responders, err = bootstrap.ResponderKeys(dir, c.local); err != nil {
 		return nil, err
 	}
-	if err := bootstrap.RenewResponders(dir, bootstrap.NamesOf(c.here), c.responders, time.Now()); err != nil {
+	if err := bootstrap.RenewResponders(dir, bootstrap.NamesOf(c.local), c.responders, time.Now()); err != nil {
 		return nil, err
 	}
 	policy := filepath.Join(dir, bootstrap.PolicyName)
-	if _, err := os.Stat(policy); errors.Is(err, fs.ErrNotExist) { // as it was founded with: who uses it follows the members from there
+	// Clients can follow later member sets from the initial policy.
+	if _, err := os.Stat(policy); errors.Is(err, fs.ErrNotExist) {
 		if err := bootstrap.ReplaceFile(policy, bootstrap.FirstPolicy(c.founders, time.Now())); err != nil {
 			return nil, err
 		}
@@ -81,9 +83,9 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 		return c, nil
 	}
 	for _, m := range c.founders.Members {
-		c.addresses[m.Name] = "" // of one that left
+		c.addresses[m.Name] = "" // stays empty for a member that has left
 	}
-	for _, m := range c.here {
+	for _, m := range c.local {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return nil, errors.Join(err, c.close())
@@ -93,7 +95,7 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 	return c, nil
 }
 
-// close gives back the ports that no member took.
+// close releases the peer ports that no member has taken.
 func (c *Consortium) close() error {
 	var errs []error
 	for _, l := range c.listen {
@@ -102,7 +104,7 @@ func (c *Consortium) close() error {
 	return errors.Join(errs...)
 }
 
-// peerListener is the port of a member's peers: the one taken for it, or the same again after it was stopped.
+// peerListener returns the listener reserved for a member, or listens on the same address again after a restart.
 func (c *Consortium) peerListener(name string) (net.Listener, error) {
 	if l := c.listen[name]; l != nil {
 		delete(c.listen, name)
@@ -111,7 +113,8 @@ func (c *Consortium) peerListener(name string) (net.Listener, error) {
 	return net.Listen("tcp", c.addresses[name])
 }
 
-// PortsFrom is the address of the first member, and its port, from which the others count; 0 gives each a free one.
+// PortsFrom splits the address of the first member into host and port. The other members use the following ports. Port
+// 0 gives each member a free port.
 func PortsFrom(listen string) (host string, first int, err error) {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
@@ -121,13 +124,12 @@ func PortsFrom(listen string) (host string, first int, err error) {
 		return "", 0, input.Usage(fmt.Errorf("--listen: %w", err))
 	}
 	if first > 65536-ledger.MaxMembers {
-		return "", 0, input.Usage(fmt.Errorf("--listen %s: the members take the ports that follow, up to %d of them", listen, ledger.MaxMembers))
+		return "", 0, input.Usage(fmt.Errorf("--listen %s: the port is too high, because the members use up to %d consecutive ports", listen, ledger.MaxMembers))
 	}
 	return host, first, nil
 }
 
-// portOf is where a member listens for users: member number i on the i-th port from first on; on any free port when
-// that is 0.
+// portOf returns the client port of the member with the given number, or 0 for any free port.
 func portOf(first int, number uint64) int {
 	if first == 0 {
 		return 0
@@ -135,20 +137,21 @@ func portOf(first int, number uint64) int {
 	return first + int(number) - 1
 }
 
-// Start boots the members that run here side by side: one that is behind asks the others.
+// Start starts the local members and returns when all serve clients. They start concurrently, because each waits for a
+// quorum. listen is the address of the first member, as for [PortsFrom].
 func (c *Consortium) Start(ctx context.Context, listen string) ([]*server.Member, error) {
 	host, base, err := PortsFrom(listen)
 	if err != nil {
 		return nil, err
 	}
-	ShareProcessors(len(c.here))
-	members, errs := make([]*server.Member, len(c.here)), make([]error, len(c.here))
+	ShareProcessors(len(c.local))
+	members, errs := make([]*server.Member, len(c.local)), make([]error, len(c.local))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	for i, m := range c.here {
+	for i, m := range c.local {
 		at := portOf(base, m.Number)
-		err := c.settle(m)
+		err := c.initLateMember(m)
 		var l net.Listener
 		if err == nil {
 			l, err = c.network(m.Name)
@@ -161,15 +164,15 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*server.Member
 		wg.Go(func() {
 			members[i], errs[i] = c.startMember(ctx, m, net.JoinHostPort(host, fmt.Sprint(at)), l)
 			if errors.Is(errs[i], node.ErrRemoved) {
-				c.log.Warn("a member that was removed is not started", "member", m.Name)
+				c.log.Warn("not starting a member that was removed", "member", m.Name)
 				errs[i] = nil
 				return
 			}
 			if errors.Is(errs[i], node.ErrNotInitialised) {
-				errs[i] = fmt.Errorf("%w; quorate recover --dir %s --member %s makes it anew", errs[i], c.Dir, m.Name)
+				errs[i] = fmt.Errorf("%w; recreate it with quorate recover --dir %s --member %s", errs[i], c.Dir, m.Name)
 			}
 			if errs[i] != nil {
-				cancel() // the others may wait for it
+				cancel() // The others may be waiting for this member.
 			}
 		})
 	}
@@ -186,7 +189,7 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*server.Member
 	return slices.DeleteFunc(members, func(m *server.Member) bool { return m == nil }), nil
 }
 
-// Rejoin brings a member back whose directory is gone.
+// Rejoin recovers and starts a member whose data directory is gone.
 func (c *Consortium) Rejoin(ctx context.Context, name, listen string) (*server.Member, error) {
 	if err := bootstrap.Recover(c.Dir, name, c.GenesisBlock); err != nil {
 		return nil, err
@@ -198,7 +201,7 @@ func (c *Consortium) Rejoin(ctx context.Context, name, listen string) (*server.M
 	return c.startMember(ctx, *c.Set.ByName(name), listen, l)
 }
 
-// network is a member's port for peers and its connections to them; nothing for a member alone.
+// network returns a member's peer listener, or nil for a sole member.
 func (c *Consortium) network(name string) (net.Listener, error) {
 	if len(c.Set.Members) == 1 {
 		return nil, nil
@@ -217,11 +220,11 @@ func (c *Consortium) startMember(ctx context.Context, m ledger.Member, listen st
 		NoConsole: c.NoConsole})
 }
 
-// certificate is a member's responder certificate over the key that it answers by; all are renewed when one must be.
+// certificate returns a member's responder certificate for key. If one certificate needs renewal, all are renewed.
 func (c *Consortium) certificate(name string, now time.Time, key crypto.Signer) ([]byte, error) {
 	c.renewing.Lock()
 	defer c.renewing.Unlock()
-	names := bootstrap.NamesOf(c.here)
+	names := bootstrap.NamesOf(c.local)
 	i := slices.Index(names, name)
 	c.responders[i] = key
 	if err := bootstrap.RenewResponders(c.Dir, names, c.responders, now); err != nil {

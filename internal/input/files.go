@@ -37,7 +37,7 @@ func ReadSmall(path string, limit int64) ([]byte, error) {
 		return nil, Usage(err)
 	}
 	if info.Size() > limit {
-		return nil, Usage(fmt.Errorf("%s has %d bytes, at most %d", path, info.Size(), limit))
+		return nil, Usage(fmt.Errorf("%s is too large: %d bytes, and the limit is %d", path, info.Size(), limit))
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -58,7 +58,7 @@ func ReadCertificate(path string) ([]byte, error) {
 // ReadSigners opens several keys with [ReadSigner]. It rejects a key that is given twice.
 func ReadSigners(paths []string) (out []ledger.Signer, err error) {
 	if len(paths) > ledger.MaxSigners {
-		return nil, Usage(fmt.Errorf("%d keys sign, at most %d may", len(paths), ledger.MaxSigners))
+		return nil, Usage(fmt.Errorf("%d signing keys were given, and the limit is %d", len(paths), ledger.MaxSigners))
 	}
 	for _, p := range paths {
 		s, _, err := ReadSigner(p)
@@ -66,7 +66,7 @@ func ReadSigners(paths []string) (out []ledger.Signer, err error) {
 			return nil, err
 		}
 		if slices.ContainsFunc(out, func(o ledger.Signer) bool { return o.KeyID() == s.KeyID() }) {
-			return nil, Usage(fmt.Errorf("%s: this key signs already", keystore.Redact(p)))
+			return nil, Usage(fmt.Errorf("%s: the same key was given twice", keystore.Redact(p)))
 		}
 		out = append(out, s)
 	}

@@ -27,7 +27,7 @@ func ReadPublic(path string) ([]byte, error) {
 	}
 	block, rest := pem.Decode(data)
 	if block == nil || block.Type != publicKeyType || len(rest) > 0 {
-		return nil, Usage(fmt.Errorf("%s is no public key in PEM; quorate key public makes one", path))
+		return nil, Usage(fmt.Errorf("%s is not a PEM public key; export one with quorate key public", path))
 	}
 	if _, err := profile.ParseSPKI(block.Bytes); err != nil {
 		return nil, Usage(fmt.Errorf("%s: %w", path, err))

@@ -72,7 +72,7 @@ var CutReasons = map[string]uint64{"unspecified": ledger.Unspecified, "affiliati
 // effect.
 func KnownRules(version uint64) error {
 	if version > ledger.NewestRules {
-		return Usage(fmt.Errorf("this build knows protocol versions up to %d: install one that knows %d at every member first", ledger.NewestRules, version))
+		return Usage(fmt.Errorf("this build supports protocol versions up to %d; first upgrade every member to a build that supports %d", ledger.NewestRules, version))
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func Date(flag, text string) (ledger.Millis, error) {
 		t, err = time.Parse(time.RFC3339, text)
 	}
 	if err != nil || t.UnixMilli() <= 0 {
-		return 0, Usage(fmt.Errorf("--%s %q is neither a day, such as 2027-06-30, nor a moment, such as 2027-06-30T18:00:00Z", flag, text))
+		return 0, Usage(fmt.Errorf("--%s %q is not a date such as 2027-06-30 or a time such as 2027-06-30T18:00:00Z", flag, text))
 	}
 	return ledger.MillisOf(t), nil
 }

@@ -19,7 +19,7 @@ func StrictJSON(data []byte, v any) error {
 		return err
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("something follows the JSON value")
+		return errors.New("unexpected data after the JSON value")
 	}
 	d = json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
@@ -48,7 +48,7 @@ func eachOnce(d *json.Decoder, where string) error {
 			name, _ := key.(string)
 			inside = strings.TrimPrefix(where+"."+name, ".")
 			if seen[strings.ToLower(name)] {
-				return fmt.Errorf("%s is there twice", inside)
+				return fmt.Errorf("field %s appears twice", inside)
 			}
 			seen[strings.ToLower(name)] = true
 		}

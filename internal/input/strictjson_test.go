@@ -16,12 +16,12 @@ func TestStrictJSON(t *testing.T) {
 	}
 	for in, want := range map[string]string{
 		`{"name":"a","peers":{"b":{"port":1},"c":{"port":2}},"list":[{"port":1},{"port":2}]}`: "",
-		`{"name":"a","name":"b"}`:                   "name is there twice",
-		`{"name":"a","Name":"b"}`:                   "Name is there twice",
-		`{"peers":{"b":{"port":1},"b":{"port":2}}}`: "peers.b is there twice",
-		`{"peers":{"b":{"port":1,"port":2}}}`:       "peers.b.port is there twice",
-		`{"list":[{"port":1},{"port":1,"PORT":2}]}`: "list[1].PORT is there twice",
-		`{"name":"a"} {"name":"b"}`:                 "something follows",
+		`{"name":"a","name":"b"}`:                   "name appears twice",
+		`{"name":"a","Name":"b"}`:                   "Name appears twice",
+		`{"peers":{"b":{"port":1},"b":{"port":2}}}`: "peers.b appears twice",
+		`{"peers":{"b":{"port":1,"port":2}}}`:       "peers.b.port appears twice",
+		`{"list":[{"port":1},{"port":1,"PORT":2}]}`: "list[1].PORT appears twice",
+		`{"name":"a"} {"name":"b"}`:                 "unexpected data",
 		`{"nam":"a"}`:                               "unknown field",
 		`{"name":"a"`:                               "unexpected EOF",
 		`{"name":1}`:                                "cannot unmarshal",

@@ -19,7 +19,7 @@ func SparesKeys(path string) error {
 		return nil // Reading a pipe could block.
 	}
 	if there, err := ReadSmall(path, 64<<10); err == nil && bytes.Contains(there, []byte("PRIVATE KEY-----")) {
-		return Usage(fmt.Errorf("%s is a private key: it is not written over", path))
+		return Usage(fmt.Errorf("%s is a private key and will not be overwritten; choose another file", path))
 	}
 	return nil
 }

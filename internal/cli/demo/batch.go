@@ -15,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// sign has the line key sign certificates as a batch, which needs no network.
+// sign signs a batch of certificates with the line key. It needs no network.
 func (d *demo) sign(items []client.Item) (*batch.File, error) {
 	line, spki, err := input.ReadSigner(filepath.Join(d.dir, "orgs", "acme-cells", "line.key"))
 	if err != nil {

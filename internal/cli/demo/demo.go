@@ -6,13 +6,13 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,9 +39,10 @@ import (
 func newDemo() *cobra.Command {
 	var devices, members int
 	var keep string
+	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "demo [--devices 100] [--members 4] [--dir DIR]",
-		Short: "Show the main job from the founding of a consortium to a revocation",
+		Short: "Run through the main features, from bootstrapping a consortium to revoking a device",
 		Long: `Bootstrap a consortium on this machine, publish a factory's devices, and check their receipts offline and by OCSP.
 Enrol one device at an operator's CA, sign a subscriber in to an app, and revoke the device. Then continue without one
 member, wipe and recover that member, and check every directory. The demo needs nothing but this binary.`,
@@ -49,10 +50,10 @@ member, wipe and recover that member, and check every directory. The demo needs 
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if devices < 2 || devices > 1_000_000 {
-				return input.Usage(fmt.Errorf("--devices %d: 2 to 1,000,000", devices))
+				return input.Usage(fmt.Errorf("--devices %d is out of range: use 2 to 1,000,000", devices))
 			}
 			if members < 1 || members > ledger.MaxMembers {
-				return input.Usage(fmt.Errorf("--members %d: 1 to %d", members, ledger.MaxMembers))
+				return input.Usage(fmt.Errorf("--members %d is out of range: use 1 to %d", members, ledger.MaxMembers))
 			}
 			dir := keep
 			if dir == "" {
@@ -63,23 +64,28 @@ member, wipe and recover that member, and check every directory. The demo needs 
 				defer os.RemoveAll(tmp)
 				dir = filepath.Join(tmp, "consortium")
 			} else if bootstrap.Vacate(dir) != nil {
-				return input.Usage(fmt.Errorf("%s exists; the demo founds a new consortium", dir))
+				return input.Usage(fmt.Errorf("%s already exists; the demo needs a new or empty directory", dir))
 			}
 			d := &demo{ctx: cmd.Context(), out: cmd.OutOrStdout(), dir: dir, count: devices, size: members, victim: devices / 4}
+			if *asJSON {
+				d.out, d.json = io.Discard, json.NewEncoder(d.out)
+			}
 			return d.run()
 		},
 	}
-	cmd.Flags().IntVar(&devices, "devices", 100, "devices the factory makes")
-	cmd.Flags().IntVar(&members, "members", bootstrap.DefaultMembers, "members of the consortium")
-	cmd.Flags().StringVar(&keep, "dir", "", "keep the consortium in this directory; default: a temporary one")
+	cmd.Flags().IntVar(&devices, "devices", 100, "number of devices to publish")
+	cmd.Flags().IntVar(&members, "members", bootstrap.DefaultMembers, "number of members")
+	cmd.Flags().StringVar(&keep, "dir", "", "keep the consortium in this directory (default: a temporary one)")
+	asJSON = cli.JSONFlag(cmd)
 	cmd.AddCommand(scenario.Demos()...)
 	cmd.AddCommand(newLogin())
 	cmd.AddCommand(newSlicing())
 	return cmd
 }
 
-// demo is the main job, step by step.
+// demo is the state of a running "quorate demo".
 type demo struct {
+	json  *json.Encoder // with --json, receives one object for each step
 	ctx   context.Context
 	out   io.Writer
 	dir   string
@@ -88,7 +94,7 @@ type demo struct {
 	rows  []demoRow
 
 	consortium *devnet.Consortium
-	members    []*server.Member // nil: stopped
+	members    []*server.Member // nil for a stopped member
 	services   []*operators.Operator
 	client     *client.Client
 	items      []client.Item
@@ -96,6 +102,13 @@ type demo struct {
 	victim     int // index of the device that is enrolled and then revoked
 	victimKey  crypto.Signer
 	enrolled   *x509.Certificate // its operator certificate
+}
+
+// jsonStep is the result of a step with --json.
+type jsonStep struct {
+	Step    string  `json:"step"`
+	Result  string  `json:"result"`
+	Seconds float64 `json:"seconds"`
 }
 
 type demoRow struct {
@@ -109,16 +122,16 @@ func (d *demo) run() error {
 		do   func() (string, error)
 	}
 	steps := []step{
-		{fmt.Sprintf("bootstrap a consortium of %s", cli.Count(d.size, "member")), d.establish},
+		{fmt.Sprintf("bootstrap a consortium of %s", cli.Count(d.size, "member")), d.bootstrap},
 		{"start it", d.start},
-		{fmt.Sprintf("factory: make %d small cells with their own certificates", d.count), d.manufacture},
+		{fmt.Sprintf("factory: generate keys and certificates for %d small cells", d.count), d.manufacture},
 		{"sign half as a batch with the line key; upload it", func() (string, error) { return d.publish(0, d.count/2) }},
-		{"check every receipt offline, against the policy file alone", d.check},
-		{"OCSP: ask every member for one", d.askGood},
+		{"check every receipt offline, using only the trust policy", d.check},
+		{"OCSP: ask every member about one device", d.askGood},
 		{"transfer it to op-one", d.transfer},
 		{"enrol it at op-one's CA by CMP", d.enrol},
 		{"sign a subscriber of op-two in to an app of op-one", d.signIn},
-		{"revoke it by two of three admin keys", d.revoke},
+		{"revoke it with two of three admin keys", d.revoke},
 		{"OCSP: ask every member again", d.askRevoked},
 		{"prove the status of its operator certificate", d.proveEnrolled},
 	}
@@ -126,16 +139,16 @@ func (d *demo) run() error {
 		steps = append(steps,
 			step{"stop one member", d.stopLast},
 			step{"publish the other half without it", func() (string, error) { return d.publish(d.count/2, d.count) }},
-			step{"OCSP: ask those that are left", d.askRevoked},
-			step{"wipe that member; bring it back with its keys alone", d.rejoin},
+			step{"OCSP: ask the remaining members", d.askRevoked},
+			step{"wipe that member; recover it from its keys alone", d.rejoin},
 			step{"OCSP: ask every member again", d.askRevoked})
 	} else {
 		steps = append(steps, step{"publish the other half", func() (string, error) { return d.publish(d.count/2, d.count) }})
 	}
 	steps = append(steps,
 		step{"stop all members, start them again", d.restart},
-		step{"prove the status of both kinds again", d.prove},
-		step{"stop; check every directory from its tiles", d.fsck})
+		step{"prove the status of a good and a revoked certificate", d.prove},
+		step{"stop; check every data directory against the log", d.fsck})
 	var failed error
 	for i, s := range steps {
 		fmt.Fprintf(d.out, "[%2d/%d] %s ... ", i+1, len(steps), s.what)
@@ -148,33 +161,36 @@ func (d *demo) run() error {
 			break
 		}
 		fmt.Fprintf(d.out, "%s (%s)\n", result, took.Round(time.Millisecond))
+		if d.json != nil {
+			if failed = d.json.Encode(jsonStep{s.what, result, took.Seconds()}); failed != nil {
+				break
+			}
+		}
 		d.rows = append(d.rows, demoRow{s.what, result, took})
 	}
 	failed = errors.Join(failed, d.stop())
 	if failed != nil {
 		return failed
 	}
-	d.table()
-	return nil
+	return d.printSummary()
 }
 
-// stop stops whatever still runs.
+// stop stops all services and members that are still running.
 func (d *demo) stop() error { return errors.Join(d.stopServices(), server.StopAll(d.members)) }
 
-func (d *demo) table() {
+func (d *demo) printSummary() error {
 	fmt.Fprintln(d.out)
-	w := tabwriter.NewWriter(d.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "STEP\tRESULT\tTIME")
+	table := cli.NewTable("STEP", "RESULT", "TIME")
 	var sum time.Duration
 	for _, r := range d.rows {
 		sum += r.took
-		fmt.Fprintf(w, "%s\t%s\t%s\n", r.what, r.result, r.took.Round(time.Millisecond))
+		table.Add(r.what, r.result, r.took.Round(time.Millisecond))
 	}
-	fmt.Fprintf(w, "all\tok\t%s\n", sum.Round(time.Millisecond))
-	w.Flush()
+	table.Add("all", "ok", sum.Round(time.Millisecond))
+	return table.Print(d.out)
 }
 
-func (d *demo) establish() (string, error) {
+func (d *demo) bootstrap() (string, error) {
 	g, err := bootstrap.ReadGenesisFile("", d.size)
 	if err != nil {
 		return "", err
@@ -194,7 +210,7 @@ func (d *demo) start() (string, error) {
 	return "ready " + d.members[0].URL, d.connect()
 }
 
-// connect makes a client of whoever runs. It asks the first first, and the others when that does not answer.
+// connect creates a client for the running members.
 func (d *demo) connect() error {
 	p, err := input.ReadPolicy(filepath.Join(d.dir, bootstrap.PolicyName))
 	if err != nil {
@@ -250,7 +266,7 @@ func (d *demo) check() (string, error) {
 	return fmt.Sprintf("%d receipts of %d bytes on average", len(d.found), bytes/len(d.found)), nil
 }
 
-// cosigners is how many members cosigned a receipt's checkpoint.
+// cosigners returns the number of members that cosigned a receipt's checkpoint.
 func (d *demo) cosigners(receipt []byte) (n int, err error) {
 	proof, err := tlog.ParseProof(receipt)
 	if err != nil {
@@ -272,8 +288,7 @@ func (d *demo) cosigners(receipt []byte) (n int, err error) {
 
 func (d *demo) victimDER() []byte { return d.items[d.victim].DER }
 
-// ask sends a member an OCSP request as any client would and checks the answer's signature with the member's responder
-// certificate.
+// ask sends an OCSP request to member i, and verifies the response with that member's responder certificate.
 func (d *demo) ask(i int) (*xocsp.Response, error) {
 	der := d.victimDER()
 	id, err := ocsp.NewCertID(crypto.SHA256, der, der)
@@ -304,7 +319,8 @@ func (d *demo) ask(i int) (*xocsp.Response, error) {
 	return xocsp.ParseResponse(raw, cert)
 }
 
-// askAll asks every member that runs, until each says want: a member that is a block behind says what was before.
+// askAll queries each running member until it returns the OCSP status want. A member that lags by a block still returns
+// the previous status.
 func (d *demo) askAll(want int, word string) (string, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, 30*time.Second)
 	defer cancel()
@@ -332,7 +348,7 @@ func (d *demo) askAll(want int, word string) (string, error) {
 	if n == 1 {
 		return word, nil
 	}
-	return fmt.Sprintf("%s, say all %d", word, n), nil
+	return fmt.Sprintf("%s, according to all %d", word, n), nil
 }
 
 func (d *demo) askGood() (string, error) { return d.askAll(xocsp.Good, "good") }
@@ -344,7 +360,7 @@ func (d *demo) stopLast() (string, error) {
 	last := len(d.members) - 1
 	m := d.members[last]
 	d.members[last] = nil
-	return m.Name + " is gone", errors.Join(m.Stop(), d.connect())
+	return m.Name + " is stopped", errors.Join(m.Stop(), d.connect())
 }
 
 // rejoin wipes the stopped member's directory and starts it again.
@@ -374,7 +390,7 @@ func (d *demo) rejoin() (string, error) {
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
-			return "", fmt.Errorf("it is at height %d, the others at %d", own.Height, head.Height)
+			return "", fmt.Errorf("the member is still at height %d, and the others are at %d", own.Height, head.Height)
 		}
 	}
 }
@@ -400,7 +416,7 @@ func (d *demo) revoke() (string, error) {
 	if done[0].Err != nil {
 		return "", done[0].Err
 	}
-	return fmt.Sprintf("%s, proved by leaf %d", done[0].Standing.Status, done[0].Standing.Cause.Index), nil
+	return fmt.Sprintf("%s, proved by log entry %d", done[0].Standing.Status, done[0].Standing.Cause.Index), nil
 }
 
 func (d *demo) restart() (string, error) {
@@ -419,7 +435,7 @@ func (d *demo) prove() (string, error) {
 			return "", err
 		}
 		if want := []ledger.Status{ledger.Good, ledger.Revoked}[i]; st.Status != want {
-			return "", fmt.Errorf("leaf %d is %s", f.Leaf, st.Status)
+			return "", fmt.Errorf("the certificate at log index %d is %s", f.Leaf, st.Status)
 		}
 	}
 	return "good and revoked, both proved", nil
@@ -440,5 +456,5 @@ func (d *demo) fsck() (string, error) {
 			return "", fmt.Errorf("%s", x)
 		}
 	}
-	return fmt.Sprintf("nothing differs, %d leaves", f.Sums[0].Size), nil
+	return fmt.Sprintf("nothing differs, %d log entries", f.Sums[0].Size), nil
 }

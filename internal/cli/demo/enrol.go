@@ -24,7 +24,7 @@ func (d *demo) admins(org string) ([]ledger.Signer, error) {
 	return input.ReadSigners([]string{filepath.Join(dir, "admin-1.key"), filepath.Join(dir, "admin-3.key")})
 }
 
-// transfer hands the chosen device from its vendor to op-one.
+// transfer transfers the chosen device from its vendor to op-one.
 func (d *demo) transfer() (string, error) {
 	vendor, err := d.admins("acme-cells")
 	if err != nil {
@@ -101,7 +101,7 @@ func (d *demo) proveEnrolled() (string, error) {
 		return "", err
 	}
 	if standing.Status != ledger.Revoked {
-		return "", fmt.Errorf("it is %s", standing.Status)
+		return "", fmt.Errorf("the operator certificate is %s", standing.Status)
 	}
 	return "revoked with the device", nil
 }

@@ -47,7 +47,7 @@ deleted when the command stops. docs/guides/app/README.md shows how to add the s
 // serveShop runs "quorate demo login".
 func (d *demo) serveShop() error {
 	fmt.Fprintln(d.out, "Starting a consortium with two operators ...")
-	if _, err := d.establish(); err != nil {
+	if _, err := d.bootstrap(); err != nil {
 		return err
 	}
 	if _, err := d.start(); err != nil {

@@ -84,7 +84,7 @@ func (d *slicingDemo) run() (err error) {
 		what string
 		do   result
 	}{
-		{"bootstrap a consortium of four members", d.establish},
+		{"bootstrap a consortium of four members", d.bootstrap},
 		{"start it", d.start},
 		{"each operator anchors its own CA and starts a gate", d.startGates},
 		{"op-one asks op-two for a session in the video slice", ask(video, "", 403)},

@@ -79,9 +79,9 @@ removed when the command stops.`,
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; bootstrapped if it does not exist")
-	cmd.Flags().IntVar(&members, "members", 0, "number of members; default: as many as the directory or the genesis file has, or else 4")
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "address of the first member; the others take the ports that follow")
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file to bootstrap from (docs/guides/member/genesis.md); default: built in")
+	cmd.Flags().IntVar(&members, "members", 0, "number of members (default: as in the directory or the genesis file, or 4)")
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "address of the first member; the others use the following ports")
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file, see docs/guides/member/genesis.md (default: built in)")
 	cmd.Flags().BoolVar(&noServices, "no-services", false, "run only the members, without the operators' services")
 	return cmd
 }
@@ -107,13 +107,13 @@ func serve(cmd *cobra.Command, dir string, running []*server.Member) error {
 				continue
 			}
 			failed = errors.Join(failed, e.err)
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s; the others go on\n", cli.Message(e.err))
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s; the other members keep running\n", cli.Message(e.err))
 		}
 	}
 	return failed
 }
 
-// ended is why a member runs no more; nil when it was stopped, or left the consortium.
+// ended is the reason why a member stopped. err is nil if it was shut down or has left the consortium.
 type ended struct{ err error }
 
 func endOf(m *server.Member) ended {

@@ -142,7 +142,7 @@ func TestFsckClean(t *testing.T) {
 	before := allFiles(t, dir)
 	out, code := runFsck(dir, "--deep")
 	if code != cli.ExitYes || strings.Contains(out, "DIFFERS") || strings.Contains(out, "note") || !strings.Contains(out, "nothing differs") ||
-		!strings.Contains(out, "ca-a: height 1, ") || !strings.Contains(out, " leaves, 1 certificates") {
+		!strings.Contains(out, "ca-a: height 1, ") || !strings.Contains(out, " log entries, 1 certificates") {
 		t.Errorf("exit %d: %s", code, out)
 	}
 	after := allFiles(t, dir)
@@ -166,7 +166,7 @@ func TestFsckExit(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, bad := range []string{filepath.Join(dir, "none"), t.TempDir()} {
-		if out, code := runFsck(bad); code != cli.ExitUsage || !strings.Contains(out, "founded") {
+		if out, code := runFsck(bad); code != cli.ExitUsage || !strings.Contains(out, "created") {
 			t.Errorf("exit %d: %s", code, out)
 		}
 	}
@@ -230,7 +230,7 @@ func TestFsckFlippedBit(t *testing.T) {
 			}
 			// The nodes were checked once; what is around them is checked for every bit.
 			f := &FoundedCheck{Dir: dir, Nodes: []string{"ca-a"}, Sums: sums}
-			f.around()
+			f.checkSharedFiles()
 			// When a policy expires may have been changed by its user: that is noted.
 			renewed := rel == bootstrap.PolicyName && len(f.Findings) == 1 && strings.Contains(f.Findings[0].What, "expires at another time")
 			if len(f.Findings) != 1 || f.Findings[0].Path != rel || f.Findings[0].Note && !renewed {
@@ -298,17 +298,17 @@ func TestFsckFiles(t *testing.T) {
 	}
 	for a, b := range map[string]string{"orgs/ca-a/log.key": "orgs/ca-a/block.key", "orgs/acme-cells/admin-1.key": "orgs/acme-cells/line.key",
 		"orgs/ca-a/tls.key": "orgs/ca-a/responder.key", "orgs/op-one/admin-1.key": "orgs/acme-cells/admin-1.key"} {
-		try("swapped", a, "; it is that of "+b, swap(a, b), swap(a, b))
+		try("swapped", a, "; it belongs in "+b, swap(a, b), swap(a, b))
 	}
-	for rel, want := range map[string]string{"x": "no file", "orgs/acme-cells/line-2.key": "no key", "orgs/nobody/admin-1.key": "no key", "nodes/x": "no node",
-		"responder.pem.tmp": "left over", "policy.tmp": "no file"} {
+	for rel, want := range map[string]string{"x": "unexpected file", "orgs/acme-cells/line-2.key": "not a key", "orgs/nobody/admin-1.key": "not a key", "nodes/x": "not a node",
+		"responder.pem.tmp": "left over", "policy.tmp": "unexpected file"} {
 		try(rel, rel, want, func() error {
 			return errors.Join(os.MkdirAll(filepath.Dir(path(rel)), 0o700), os.WriteFile(path(rel), []byte("x"), 0o600))
 		}, func() error { return os.Remove(path(rel)) })
 	}
 	try("no node", "nodes/ca-a", "missing", func() error { return os.Rename(path("nodes/ca-a"), path("away")) },
 		func() error { return os.Rename(path("away"), path("nodes/ca-a")) })
-	try("no genesis anywhere", "genesis.block", "no sound genesis", func() error {
+	try("no genesis anywhere", "genesis.block", "were not checked", func() error {
 		return errors.Join(os.Rename(path("genesis.block"), path("away")), os.Rename(path("nodes/ca-a/genesis.block"), path("away2")))
 	}, func() error {
 		return errors.Join(os.Rename(path("away"), path("genesis.block")), os.Rename(path("away2"), path("nodes/ca-a/genesis.block")))

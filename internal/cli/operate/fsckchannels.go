@@ -14,7 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// channels checks the further channels of all members of a founded directory.
+// channels checks the further channels of all members in the consortium's directory.
 func (f *FoundedCheck) channels() error {
 	members, err := os.ReadDir(filepath.Join(f.Dir, server.ChannelsName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -25,17 +25,17 @@ func (f *FoundedCheck) channels() error {
 	}
 	raw, err := os.ReadFile(filepath.Join(f.Dir, bootstrap.GenesisName))
 	if err != nil {
-		return nil // told already
+		return nil // already reported
 	}
 	first, err := server.NewChannelOf(raw)
 	if err != nil {
-		return nil // told already
+		return nil // already reported
 	}
 	sets := f.sets(first.Set)
 	for _, m := range members {
 		prefix := server.ChannelsName + "/" + m.Name() + "/"
 		if len(rows(sets, m.Name())) == 0 {
-			f.differs(prefix, "is no member's")
+			f.differs(prefix, "does not belong to a member")
 			continue
 		}
 		if err := f.channelsOf(m.Name(), filepath.Join(f.Dir, server.ChannelsName, m.Name()), prefix, first); err != nil {
@@ -44,13 +44,13 @@ func (f *FoundedCheck) channels() error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.further)) {
 		of := f.further[name]
-		of.alike("channel " + name + " of ")
+		of.compareNodes("channel " + name + " of ")
 		f.Findings = append(f.Findings, of.Findings...)
 	}
 	return nil
 }
 
-// channelsOf checks the further channels of one member: each directory in itself, and the node's data in it.
+// channelsOf checks the directory and the node data of each further channel of one member.
 func (f *FoundedCheck) channelsOf(member, dir, prefix string, first *server.Channel) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -62,16 +62,16 @@ func (f *FoundedCheck) channelsOf(member, dir, prefix string, first *server.Chan
 	for _, e := range entries {
 		name := e.Name()
 		if base, ok := strings.CutSuffix(name, bootstrap.Joining); ok && ledger.ValidName(base) {
-			f.note(prefix+name, "is left over from a crash; joining again replaces it")
+			f.note(prefix+name, "is left over from a crash; repeating the interrupted command replaces it")
 			continue
 		}
 		if !e.IsDir() || !ledger.ValidName(name) {
-			f.differs(prefix+name, "is no channel's directory")
+			f.differs(prefix+name, "is not a channel's directory")
 			continue
 		}
 		c, err := server.ReadChannel(filepath.Join(dir, name), name, first, member)
 		if err != nil {
-			f.differs(prefix+name, "is not run: %v", err)
+			f.differs(prefix+name, "cannot be started: %v", err)
 			continue
 		}
 		of := f.further[name]

@@ -14,23 +14,26 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// OthersWait is how long the other nodes are waited for once one says that it took a revocation. It may lie, so they
-// are told too; and one that hangs keeps nobody.
+// OthersWait is how long to wait for the other nodes after one has accepted a key's revocation. The revocation goes to
+// all nodes because that one could be dishonest, but a node that hangs must not block the command.
 const OthersWait = 5 * time.Second
 
-// KeyWord is what a node says when a key revokes itself.
+// KeyWord is one node's answer to a key that revokes itself.
 type KeyWord struct {
 	Node    string
-	Channel string // when the node serves several
+	Channel string // set if the node serves several channels
 	ledger.Verdict
-	Device string // that it goes on with another key, when that is proved
+	Device string // a note if the device is proved to have moved to another key
 	Err    error
 }
 
+// Took reports whether the key is now revoked as compromised, according to the node.
 func (w KeyWord) Took() bool {
-	return w.Err == nil && (w.Code == reason.Accepted || w.Code == reason.AlreadyRevoked) // the key as compromised: nothing less is refused so
+	// AlreadyRevoked implies compromise here.
+	return w.Err == nil && (w.Code == reason.Accepted || w.Code == reason.AlreadyRevoked)
 }
 
+// From returns the node's URL, with the channel if the node serves several.
 func (w KeyWord) From() string {
 	if w.Channel == "" {
 		return w.Node
@@ -38,7 +41,7 @@ func (w KeyWord) From() string {
 	return w.Node + " (channel " + w.Channel + ")"
 }
 
-// KeyTeller tells one node, and says what that says: once for each channel that is told.
+// A KeyTeller sends a key's revocation to one node, and calls say with the answer for each channel.
 type KeyTeller func(ctx context.Context, say func(KeyWord))
 
 // KeyTellers returns one KeyTeller for each node. Without a policy, the answers are not verified.
@@ -64,25 +67,25 @@ func (r *Remote) KeyTellers(of *client.Compromise, key ledger.Hash) (out []KeyTe
 		return nil, Needs(map[string]string{"node": ""})
 	}
 	if r.Proof != "" {
-		return nil, input.Usage(errors.New("--channel-proof goes with --policy"))
+		return nil, input.Usage(errors.New("--channel-proof requires --policy"))
 	}
 	if _, err := client.New(client.Config{Nodes: r.Nodes}); err != nil {
 		return nil, input.Usage(err)
 	}
 	for _, node := range r.Nodes {
-		out = append(out, func(ctx context.Context, say func(KeyWord)) { r.tellChannels(ctx, node, of, say) })
+		out = append(out, func(ctx context.Context, say func(KeyWord)) { r.revokeOnChannels(ctx, node, of, say) })
 	}
 	return out, nil
 }
 
-// tellChannels tells a node on each channel that it serves, or on the one that was named: whoever finds a key does not
-// know where it is published.
-func (r *Remote) tellChannels(ctx context.Context, node string, of *client.Compromise, say func(KeyWord)) {
+// revokeOnChannels sends the revocation to the channel that the flags name, or else to every channel that the node serves.
+// The finder of a leaked key may not know on which channel it is published.
+func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.Compromise, say func(KeyWord)) {
 	names := []string{r.Channel}
 	if r.Channel == "" {
 		if served, err := servedAt(ctx, node); err == nil {
 			names = served
-		} // else the client's default: /healthz may be kept from users
+		} // Otherwise use the client's default channel. A proxy may hide /healthz.
 	}
 	var all sync.WaitGroup
 	for _, name := range names {
@@ -101,7 +104,7 @@ func (r *Remote) tellChannels(ctx context.Context, node string, of *client.Compr
 	all.Wait()
 }
 
-// servedAt are the channels that a node tells it serves.
+// servedAt returns the channels that a node reports that it serves.
 func servedAt(ctx context.Context, node string) ([]string, error) {
 	h, err := ToldHealth(ctx, node, "")
 	if err != nil {
@@ -112,13 +115,13 @@ func servedAt(ctx context.Context, node string) ([]string, error) {
 		names = append(names, name)
 	}
 	if slices.Contains(names, "") || len(names) > 1+ledger.MaxChannels {
-		return nil, errors.New("it does not tell its channels")
+		return nil, errors.New("the node does not report its channels")
 	}
 	return names, nil
 }
 
-// AtOnce tells all nodes at once and yields what they say, as it comes. othersWait after one took it, the others are
-// given up.
+// AtOnce runs all tellers concurrently and yields the answers as they arrive. It cancels the remaining ones
+// [OthersWait] after the first acceptance.
 func AtOnce(ctx context.Context, tell []KeyTeller) iter.Seq[KeyWord] {
 	return func(yield func(KeyWord) bool) {
 		ctx, giveUp := context.WithCancel(ctx)
@@ -131,7 +134,7 @@ func AtOnce(ctx context.Context, tell []KeyTeller) iter.Seq[KeyWord] {
 				t(ctx, func(w KeyWord) {
 					select {
 					case said <- w:
-					case <-gone: // nobody listens any more
+					case <-gone: // The caller has stopped iterating.
 					}
 				})
 			})

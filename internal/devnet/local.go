@@ -15,8 +15,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/fsck"
 )
 
-// newestSet is the newest member set that the stopped nodes of a founded directory have in force; the founders' when
-// none says another. A node that cannot be read is passed over: starting it says what is wrong with it.
+// newestSet returns the newest member set that is active on any of the stopped nodes in dir, or else the initial set.
+// It skips an unreadable node, because starting that node reports the problem.
 func newestSet(dir string, founders *ledger.MemberSet, log *slog.Logger) (*ledger.MemberSet, error) {
 	nodes, err := os.ReadDir(filepath.Join(dir, "nodes"))
 	if err != nil {
@@ -27,7 +27,7 @@ func newestSet(dir string, founders *ledger.MemberSet, log *slog.Logger) (*ledge
 		set, err := fsck.MemberSet(vfs.Default, filepath.Join(dir, "nodes", n.Name()))
 		switch {
 		case err != nil:
-			log.Warn("who the members are is not learnt from this node", "member", n.Name(), "err", err)
+			log.Warn("cannot read the member set from this node", "member", n.Name(), "err", err)
 		case set.Number > newest.Number:
 			newest = set
 		}
@@ -35,13 +35,12 @@ func newestSet(dir string, founders *ledger.MemberSet, log *slog.Logger) (*ledge
 	return newest, nil
 }
 
-// Residents are the members of a set whose nodes run in a founded directory: the founders, and who joined and has its
-// keys there. The others are told of: who joined and runs elsewhere, whom nobody here can reach, and founders that
-// left.
+// Residents returns the members of set whose nodes run in dir: the initial members, and later members whose keys are in
+// dir. It logs a warning for each member that has left or that runs elsewhere.
 func Residents(dir string, founders, set *ledger.MemberSet, log *slog.Logger) (here []ledger.Member, err error) {
 	for _, m := range founders.Members {
 		if set.ByName(m.Name) == nil {
-			log.Warn("a member that was removed is not started", "member", m.Name, "member set", set.Number)
+			log.Warn("not starting a member that was removed", "member", m.Name, "member set", set.Number)
 		}
 	}
 	for _, m := range set.Members {
@@ -51,7 +50,7 @@ func Residents(dir string, founders, set *ledger.MemberSet, log *slog.Logger) (h
 				return nil, err
 			}
 			if !ok {
-				log.Warn("a member that joined is not started: its keys are not in orgs", "member", m.Name, "member set", set.Number)
+				log.Warn("not starting a member whose keys are not in orgs", "member", m.Name, "member set", set.Number)
 				continue
 			}
 		}
@@ -60,7 +59,7 @@ func Residents(dir string, founders, set *ledger.MemberSet, log *slog.Logger) (h
 	return here, nil
 }
 
-// hasKeys reports whether a founded directory has a member's keys: of this purpose, which a node cannot do without.
+// hasKeys reports whether dir has a member's keys. It looks for the cosigning key, which every node needs.
 func hasKeys(dir, name string) (bool, error) {
 	_, err := os.Stat(filepath.Join(dir, "orgs", name, bootstrap.MemberKeys[ledger.KeyCosigning]))
 	if errors.Is(err, os.ErrNotExist) {
@@ -69,15 +68,15 @@ func hasKeys(dir, name string) (bool, error) {
 	return err == nil, err
 }
 
-// CheckResident refuses who cannot have a place in a founded directory: neither a founder, nor with its keys there.
-// Whether the log let it in its node finds out.
+// CheckResident returns an error unless name is an initial member or has its keys in dir. The member's node later
+// checks that the consortium has admitted it.
 func CheckResident(dir, name string, founders *ledger.MemberSet) error {
 	if founders.ByName(name) != nil {
 		return nil
 	}
 	joined, err := hasKeys(dir, name)
 	if err == nil && !joined {
-		err = fmt.Errorf("%q is no member; there are %v", name, bootstrap.MemberNames(founders))
+		err = fmt.Errorf("%q is not a member; the members are %v", name, bootstrap.MemberNames(founders))
 	}
 	if err != nil {
 		return input.Usage(err)
@@ -85,11 +84,11 @@ func CheckResident(dir, name string, founders *ledger.MemberSet) error {
 	return nil
 }
 
-// settle makes the directory of a member that joined and never ran here. Nobody can tell that it ran nowhere else and
-// lost what it signed, so it rejoins: it signs nothing before a quorum has told it what its keys signed.
-func (c *Consortium) settle(m ledger.Member) error {
+// initLateMember creates the data directory of a member that joined later and has never run here. The member may have signed on
+// another machine, so it starts in recovery and first learns its signatures from a quorum.
+func (c *Consortium) initLateMember(m ledger.Member) error {
 	if c.founders.ByName(m.Name) != nil {
-		return nil // founding made it; when it is gone, its operator says what is to be done
+		return nil // If its directory is gone, the operator must run recover.
 	}
 	_, err := os.Stat(filepath.Join(c.Dir, "nodes", m.Name))
 	if !errors.Is(err, os.ErrNotExist) {
