@@ -37,7 +37,7 @@ func TestResidents(t *testing.T) {
 	}{
 		"the founders":         {founders, []string{"ca-a", "ca-b", "ca-c", "ca-d"}, ""},
 		"one joined":           {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-e"), []string{"ca-a", "ca-b", "ca-c", "ca-d", "ca-e"}, ""},
-		"one joined elsewhere": {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-f"), []string{"ca-a", "ca-b", "ca-c", "ca-d"}, `its keys are not in orgs" member=ca-f`},
+		"one joined elsewhere": {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-f"), []string{"ca-a", "ca-b", "ca-c", "ca-d"}, `whose keys are not in orgs" member=ca-f`},
 		"one left":             {set(2, "ca-b", "ca-c", "ca-d"), []string{"ca-b", "ca-c", "ca-d"}, `a member that was removed" member=ca-a`},
 		"one in its place":     {set(2, "ca-b", "ca-c", "ca-d", "ca-e"), []string{"ca-b", "ca-c", "ca-d", "ca-e"}, `a member that was removed" member=ca-a`},
 	} {

@@ -326,8 +326,8 @@ func TestFsckFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	restore := func() error { return os.WriteFile(path(bootstrap.ResponderName), pem, 0o644) }
-	try("a responder over another key", bootstrap.ResponderName, "not over", func() error { return os.WriteFile(path(bootstrap.ResponderName), ca.EncodeCertificate(der), 0o644) }, restore)
-	try("text before the responder", bootstrap.ResponderName, "form", func() error { return os.WriteFile(path(bootstrap.ResponderName), append([]byte("x\n"), pem...), 0o644) }, restore)
+	try("a responder over another key", bootstrap.ResponderName, "does not certify", func() error { return os.WriteFile(path(bootstrap.ResponderName), ca.EncodeCertificate(der), 0o644) }, restore)
+	try("text before the responder", bootstrap.ResponderName, "only PEM", func() error { return os.WriteFile(path(bootstrap.ResponderName), append([]byte("x\n"), pem...), 0o644) }, restore)
 	if out, code := runFsck(dir); code != cli.ExitYes {
 		t.Errorf("at last: %s", out)
 	}
