@@ -15,7 +15,7 @@ import (
 )
 
 // ErrAlone is returned on an attempt to recover the only member of a consortium.
-var ErrAlone = errors.New("a sole member has no peers to recover its data from")
+var ErrAlone = errors.New("the only member of a consortium cannot recover, because it has no peers to fetch its data from")
 
 const Joining = ".joining" // Joining is the suffix of a recovering member's data directory while it is being created.
 

@@ -25,34 +25,34 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
 
-// Channel is one channel that a member takes part in: the consortium's first, or a further one.
+// A Channel is one ledger that a member takes part in: the main channel or a further one.
 type Channel struct {
 	Name         string
 	ID           ledger.Hash
 	GenesisBlock []byte
 	Set          *ledger.MemberSet
-	tag          ledger.Hash // of its peers' protocols; zero: the first channel
-	Data         string      // its node's directory
-	listen       string      // host:port for its users; "": where the first channel's are
+	tag          ledger.Hash // identifies the channel in the peer protocol; zero for the main channel
+	Data         string      // the node's data directory
+	listen       string      // host:port for clients; "" uses the main channel's address
 
-	submissions api.Submissions // since the member started
+	submissions api.Submissions // counts since the member started
 
-	mu       sync.Mutex     // guards what follows
-	node     *node.Node     // nil while it does not run
-	row      *ledger.Member // this member's, in the set in force
-	starting *starting      // nil when it does not
-	trouble  string         // why it does neither
+	mu       sync.Mutex     // guards the next four fields
+	node     *node.Node     // nil while the channel is not running
+	row      *ledger.Member // this member's entry in the current member set
+	starting *starting      // nil unless the node is starting
+	trouble  string         // why the node is neither running nor starting
 
-	asking  chan struct{} // one place: the node is asked how it is; guards what follows
-	told    node.Health
-	askedAt time.Time
+	healthLock   chan struct{} // a lock that a context can interrupt; guards the cached health below
+	lastHealth   node.Health
+	lastHealthAt time.Time
 }
 
-// healthFor is how long an answer about a node's health serves all who ask. Each takes the loop that judges blocks, and
-// two signatures a member to check.
-const healthFor = 100 * time.Millisecond
+// healthCacheTime is how long a health report is cached. Each report needs a turn of the node's main loop and two signature
+// checks per member.
+const healthCacheTime = 100 * time.Millisecond
 
-// NewChannelOf judges a genesis block and returns the channel that it starts.
+// NewChannelOf validates a genesis block and returns its channel.
 func NewChannelOf(genesis []byte) (*Channel, error) {
 	set, err := bootstrap.GenesisMembers(genesis)
 	if err != nil {
@@ -62,10 +62,10 @@ func NewChannelOf(genesis []byte) (*Channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Channel{Name: set.Channel, ID: b.Txs[0].ID, GenesisBlock: genesis, Set: set, asking: make(chan struct{}, 1)}, nil
+	return &Channel{Name: set.Channel, ID: b.Txs[0].ID, GenesisBlock: genesis, Set: set, healthLock: make(chan struct{}, 1)}, nil
 }
 
-// main is the channel that creates this one, by its genesis; false: it is the first.
+// main returns the id of the main channel that the genesis block names. It returns false for the main channel itself.
 func (c *Channel) main() (ledger.Hash, bool) {
 	b, err := ledger.ParseBlock(c.GenesisBlock)
 	if err != nil {
@@ -78,28 +78,28 @@ func (c *Channel) main() (ledger.Hash, bool) {
 	return ledger.Hash{}, false
 }
 
-// running is the channel's node, or nil and why there is none.
+// running returns the channel's node, or nil and the reason why it is not running.
 func (c *Channel) running() (*node.Node, string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.node, c.trouble
 }
 
-func (c *Channel) runs(n *node.Node, row *ledger.Member) {
+func (c *Channel) setRunning(n *node.Node, row *ledger.Member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.node, c.row, c.starting, c.trouble = n, row, nil, ""
 }
 
-// inForce is this member's row in the channel's member set, once the channel runs.
-func (c *Channel) inForce() *ledger.Member {
+// currentRow returns this member's entry in the channel's current member set. It is nil until the channel runs.
+func (c *Channel) currentRow() *ledger.Member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.row
 }
 
-// waits notes why the channel does not run, and reports whether that is news.
-func (c *Channel) waits(why string) bool {
+// setWaiting records why the channel is not running yet, and reports whether the reason has changed.
+func (c *Channel) setWaiting(why string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	news := c.trouble != why
@@ -107,14 +107,14 @@ func (c *Channel) waits(why string) bool {
 	return news
 }
 
-// ends notes why the channel runs no more.
-func (c *Channel) ends(why string) {
+// setStopped records why the channel has stopped.
+func (c *Channel) setStopped(why string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.node, c.starting, c.trouble = nil, nil, why
 }
 
-// health is the node's, or why there is none.
+// health returns the node's health, or a report that says why there is no node.
 func (c *Channel) health(ctx context.Context) (node.Health, error) {
 	c.mu.Lock()
 	n, s, trouble := c.node, c.starting, c.trouble
@@ -130,26 +130,26 @@ func (c *Channel) health(ctx context.Context) (node.Health, error) {
 		return none, nil
 	}
 	select {
-	case c.asking <- struct{}{}:
-		defer func() { <-c.asking }()
+	case c.healthLock <- struct{}{}:
+		defer func() { <-c.healthLock }()
 	case <-ctx.Done():
 		return node.Health{}, ctx.Err()
 	}
-	if time.Since(c.askedAt) < healthFor {
-		return c.told, nil
+	if time.Since(c.lastHealthAt) < healthCacheTime {
+		return c.lastHealth, nil
 	}
 	h, err := n.Health(ctx)
-	if s != nil { // it has no head yet, and tells the rest
+	if s != nil { // A starting node has no checkpoint yet, but the rest of its report is valid.
 		h.Channel, h.Origin = none.Channel, none.Origin
 		h, err = s.health(h), nil
 	}
-	if err == nil && s == nil { // else the first answer of a node that is ready might say that it is not
-		c.told, c.askedAt = h, time.Now()
+	if err == nil && s == nil { // A cached "starting" could outlive the ready line.
+		c.lastHealth, c.lastHealthAt = h, time.Now()
 	}
 	return h, err
 }
 
-// startChannel boots a channel's node (recovery, peers, orderer) and returns once a quorum is there.
+// startChannel opens a channel's node and connects it to its peers. It returns once the node is ready.
 func (m *Member) startChannel(ctx context.Context, c *Channel, log *slog.Logger) (*node.Node, error) {
 	nc := node.Config{FS: vfs.Default, Dir: c.Data, Genesis: c.GenesisBlock, Member: m.Name, Now: m.cfg.Now, Log: log,
 		LogKey: m.cfg.Keys.Log, CosigningKey: m.cfg.Keys.Cosigning, BlockKey: m.cfg.Keys.Block,
@@ -166,36 +166,37 @@ func (m *Member) startChannel(ctx context.Context, c *Channel, log *slog.Logger)
 			return nil, err
 		}
 	}
-	c.starts(starting{member: m.Name, network: nc.Network})
+	c.setStarting(starting{member: m.Name, network: nc.Network})
 	n, err := node.Open(ctx, nc)
 	if err != nil {
 		return nil, err
 	}
-	c.starts(starting{member: m.Name, network: nc.Network, node: n})
+	c.setStarting(starting{member: m.Name, network: nc.Network, node: n})
 	if err := n.Ready(ctx); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 	return n, nil
 }
 
-// further is what a member does about the channels beyond its first: it runs each that an operator gave it the genesis
-// block of, also one that is given while it runs.
+// further runs the member's further channels. It starts each one that appears in the channels directory, including
+// those that are added while the member runs.
 type further struct {
 	m     *Member
-	ready func(url string, c *Channel) // told when one answers
-	ctx   context.Context              // ends with stop
+	ready func(url string, c *Channel) // called when a channel starts to serve clients
+	ctx   context.Context              // cancelled by stop
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 
-	// Of the goroutine that looks; after it, of close.
-	seen map[string]string   // names in the directory -> what was wrong with it
-	of   map[string]*Channel // those that run, or will
+	// The watching goroutine owns these fields. close uses them after that goroutine has ended.
+	seen map[string]string   // the last error of each directory entry, by name
+	of   map[string]*Channel // the channels that are running or starting
 }
 
-// lookAgain is how often the directory of further channels is looked at.
-const lookAgain = time.Second
+// scanInterval is the interval at which the channels directory is scanned.
+const scanInterval = time.Second
 
-// Attend looks after further channels until the member stops.
+// Attend starts the further channels, and watches for new ones until the member stops. It calls ready when a channel
+// starts to serve clients.
 func (m *Member) Attend(ready func(url string, c *Channel)) {
 	f := &further{m: m, ready: ready, seen: map[string]string{}, of: map[string]*Channel{}}
 	f.ctx, f.stop = context.WithCancel(context.Background())
@@ -204,10 +205,10 @@ func (m *Member) Attend(ready func(url string, c *Channel)) {
 		return
 	}
 	f.wg.Go(func() {
-		tick := time.NewTicker(lookAgain)
+		tick := time.NewTicker(scanInterval)
 		defer tick.Stop()
 		for {
-			f.look()
+			f.scan()
 			select {
 			case <-tick.C:
 			case <-f.ctx.Done():
@@ -217,14 +218,14 @@ func (m *Member) Attend(ready func(url string, c *Channel)) {
 	})
 }
 
-// look starts what is new in the directory. What is wrong with it is said once.
-func (f *further) look() {
+// scan scans the channels directory and starts any new channel.
+func (f *further) scan() {
 	entries, err := os.ReadDir(f.m.cfg.Channels)
 	if errors.Is(err, os.ErrNotExist) {
 		return
 	}
 	if err != nil {
-		f.say("", err)
+		f.logOnce("", err)
 		return
 	}
 	for _, e := range entries {
@@ -234,9 +235,9 @@ func (f *further) look() {
 		}
 		c, err := ReadChannel(filepath.Join(f.m.cfg.Channels, name), name, f.m.first, f.m.Name)
 		if err == nil {
-			err = f.m.Faces.expect(c)
+			err = f.m.Faces.addChannel(c)
 		}
-		if f.say(name, err); err != nil {
+		if f.logOnce(name, err); err != nil {
 			continue
 		}
 		f.of[name] = c
@@ -244,75 +245,74 @@ func (f *further) look() {
 	}
 }
 
-// say logs what is wrong with an entry of the directory, when it is news.
-func (f *further) say(name string, err error) {
+// logOnce logs the error of a directory entry, unless it is the same as last time.
+func (f *further) logOnce(name string, err error) {
 	why := ""
 	if err != nil {
 		why = err.Error()
 	}
 	if why != "" && f.seen[name] != why {
-		f.m.cfg.Log.Error("a channel is not run", "channel", name, "err", why)
+		f.m.cfg.Log.Error("cannot start a channel", "channel", name, "err", why)
 	}
 	f.seen[name] = why
 }
 
-// run takes part in a channel until the member stops.
+// run runs a channel until the member stops.
 func (f *further) run(c *Channel) {
 	log := f.m.cfg.Log.With("channel", c.Name)
-	if err := f.created(c, log); err != nil {
-		return // told to stop
+	if err := f.awaitCreation(c, log); err != nil {
+		return // The member is stopping.
 	}
 	n, err := f.m.startChannel(f.ctx, c, log)
 	var row *ledger.Member
 	if err == nil {
-		if row, err = rowInForce(f.ctx, n, f.m.Name); err != nil {
+		if row, err = awaitRow(f.ctx, n, f.m.Name); err != nil {
 			err = errors.Join(err, n.Close())
 		}
 	}
 	if err == nil {
-		c.runs(n, row)
-		err = f.m.Faces.show(c)
+		c.setRunning(n, row)
+		err = f.m.Faces.updateRoutes(c)
 	}
 	if err != nil {
 		if f.ctx.Err() == nil {
-			c.waits(ExplainOpen(err).Error())
-			log.Error("a channel is not run", "err", ExplainOpen(err))
+			c.setWaiting(ExplainOpen(err).Error())
+			log.Error("cannot start a channel", "err", ExplainOpen(err))
 		}
 		return
 	}
 	f.ready(f.m.Faces.url(c), c)
 	ctx, stop := context.WithCancel(f.ctx)
 	defer stop()
-	f.wg.Go(func() { f.m.follow(ctx, c, n) })
+	f.wg.Go(func() { f.m.followResponderKey(ctx, c, n) })
 	switch err := n.Failure(f.ctx); {
 	case errors.Is(err, node.ErrRemoved):
 		f.leave(c, n, err, log)
 	case err != nil:
-		log.Error("a channel stands still until this node is started again", "err", err)
+		log.Error("a channel has failed; restart the node to resume it", "err", err)
 	}
 }
 
-// leave ends a channel that this member is no member of any more: what it has of it stays as it was, and nobody is
-// answered by it.
+// leave stops serving a channel from which this member was removed. The channel's data stays on disk.
 func (f *further) leave(c *Channel, n *node.Node, why error, log *slog.Logger) {
-	c.ends(ExplainOpen(why).Error())
-	log.Error("this member takes no more part in a channel", "err", why)
-	if err := errors.Join(f.m.Faces.show(c), n.Close()); err != nil {
-		log.Error("ending a channel", "err", err)
+	c.setStopped(ExplainOpen(why).Error())
+	log.Error("this member was removed from a channel", "err", why)
+	if err := errors.Join(f.m.Faces.updateRoutes(c), n.Close()); err != nil {
+		log.Error("cannot close a channel", "err", err)
 	}
 }
 
-// created waits until the first channel has created this one: nothing is signed, nor asked of peers, for a genesis that
-// was not voted for.
-func (f *further) created(c *Channel, log *slog.Logger) error {
+// awaitCreation waits until the main channel has created c. The node must not sign anything or contact peers for a genesis
+// block that the members have not approved.
+func (f *further) awaitCreation(c *Channel, log *slog.Logger) error {
 	for {
 		changed := f.m.Node.Changed()
 		err := createdBy(f.ctx, f.m.Node, c)
 		if err == nil || f.ctx.Err() != nil {
 			return err
 		}
-		if c.waits(err.Error()) {
-			log.Warn("a channel is not run until the first channel has created it", "err", err)
+		if c.setWaiting(err.Error()) {
+			log.Warn("waiting for the main channel to create this channel", "err", err)
 		}
 		select {
 		case <-changed:
@@ -322,7 +322,7 @@ func (f *further) created(c *Channel, log *slog.Logger) error {
 	}
 }
 
-// createdBy demands that a channel is in force on the first channel, with this very genesis block and these members.
+// createdBy checks that the main channel has an active record of c, with the same genesis block and members.
 func createdBy(ctx context.Context, first ledger.Reader, c *Channel) error {
 	for rec, err := range first.Records(ctx, ledger.RecordFurther, c.ID[:], nil) {
 		if err != nil {
@@ -334,9 +334,9 @@ func createdBy(ctx context.Context, first ledger.Reader, c *Channel) error {
 		}
 		switch numbers := memberNumbers(c.Set); {
 		case f.Name != c.Name || f.ID != c.ID || !slices.Equal(f.Members, numbers):
-			return reason.New(reason.ChannelNotCreated, "%q of members %v, not %q of %v", f.Name, f.Members, c.Name, numbers)
+			return reason.New(reason.ChannelNotCreated, "the main channel created %q with members %v, but the genesis block has %q with %v", f.Name, f.Members, c.Name, numbers)
 		case f.Genesis != c.tag:
-			return reason.New(reason.ChannelNotCreated, "the genesis block of %q has SHA-256 %x, this one %x", f.Name, f.Genesis, c.tag)
+			return reason.New(reason.ChannelNotCreated, "the approved genesis block of %q has SHA-256 %x, but this one has %x", f.Name, f.Genesis, c.tag)
 		}
 		return nil
 	}
@@ -350,7 +350,7 @@ func memberNumbers(set *ledger.MemberSet) (out []uint64) {
 	return out
 }
 
-// close ends all of them, side by side.
+// close stops all further channels concurrently.
 func (f *further) close() error {
 	f.stop()
 	f.wg.Wait()
@@ -372,23 +372,24 @@ func (f *further) close() error {
 	return errors.Join(errs...)
 }
 
-// ChannelsName is where `quorate up` keeps the members' further channels, a directory for each member.
+// ChannelsName is the directory in which "quorate up" keeps further channels. It has a subdirectory for each member.
 const ChannelsName = "channels"
 
 // Names in the directory of a further channel.
 const (
 	ChannelData   = "data"
 	ChannelConfig = "channel.json"
-	ChannelSets   = "members" // member sets up to one with this member, who is none of those at genesis
+	ChannelSets   = "members" // member sets that lead to one with this member, if it joined later
 )
 
-// ChannelSettings is the file channel.json of a further channel, which may be missing; docs/guides/member/node.md is its manual.
+// ChannelSettings is a further channel's optional channel.json, which docs/guides/member/node.md documents.
 type ChannelSettings struct {
-	// Listen is host:port for the channel's users, and for nothing else. Default: where the node's own are. Danger:
-	// whoever reaches it reads the channel, which members outside must not.
+	// Listen is a host:port that serves only this channel to clients. The default is the node's own address. Anyone who
+	// reaches the address can read the channel, so keep non-participants away from it.
 	Listen string `json:"listen,omitempty"`
 }
 
+// Encode returns the contents of channel.json.
 func (s ChannelSettings) Encode() []byte {
 	data, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
@@ -397,8 +398,8 @@ func (s ChannelSettings) Encode() []byte {
 	return append(data, '\n')
 }
 
-// ReadChannel reads the directory of the further channel of this name and holds its genesis block against the first
-// channel.
+// ReadChannel reads the directory of the named further channel. It checks that the genesis block belongs to the main
+// channel first, and that self is a member of the channel.
 func ReadChannel(dir, name string, first *Channel, self string) (*Channel, error) {
 	genesis, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
 	if err != nil {
@@ -409,15 +410,15 @@ func ReadChannel(dir, name string, first *Channel, self string) (*Channel, error
 		return nil, err
 	}
 	if c.Data = filepath.Join(dir, ChannelData); c.Name != name {
-		return nil, fmt.Errorf("its genesis block is that of channel %q", c.Name)
+		return nil, fmt.Errorf("its genesis block is for channel %q", c.Name)
 	}
 	if err := Within(c.Set, first.Set); err != nil {
 		return nil, err
 	}
 	if main, ok := c.main(); !ok || main != first.ID {
-		return nil, fmt.Errorf("its genesis block names channel %x, not %x, as the one that creates it", main, first.ID)
+		return nil, fmt.Errorf("its genesis block names %x as the main channel, but the main channel is %x", main, first.ID)
 	}
-	if err := c.takes(self, filepath.Join(dir, ChannelSets)); err != nil {
+	if err := c.checkMembership(self, filepath.Join(dir, ChannelSets)); err != nil {
 		return nil, err
 	}
 	c.tag = ledger.Sum(c.GenesisBlock)
@@ -440,15 +441,15 @@ func ReadChannel(dir, name string, first *Channel, self string) (*Channel, error
 	return c, nil
 }
 
-// takes demands that somebody is a member of the channel: one that it began with, or of a set that those in a file lead
-// to. Whether the last of them is in force his node learns from the channel's log, and waits until it is.
-func (c *Channel) takes(self, sets string) error {
+// checkMembership checks that self is an initial member of the channel, or is in one of the verified member sets in the file
+// sets. The node later waits until the channel's log shows that such a set is active.
+func (c *Channel) checkMembership(self, sets string) error {
 	if slices.Contains(bootstrap.MemberNames(c.Set), self) {
 		return nil
 	}
 	raw, err := input.ReadSmall(sets, ledger.MaxMemberChain)
 	if _, missing := os.Stat(sets); errors.Is(missing, os.ErrNotExist) {
-		return fmt.Errorf("%s is none of its members %v; who came later needs their member sets, --members", self, bootstrap.MemberNames(c.Set))
+		return fmt.Errorf("%s is not among its initial members %v; a member that joined later must pass --members", self, bootstrap.MemberNames(c.Set))
 	}
 	if err != nil {
 		return err
@@ -466,16 +467,16 @@ func (c *Channel) takes(self, sets string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s is in none of its member sets 1 to %d", self, known[len(known)-1].Number)
+	return fmt.Errorf("%s is not in any of its member sets 1 to %d", self, known[len(known)-1].Number)
 }
 
-// Within demands that a further channel is of the first one's consortium, under another name.
+// Within checks that a further channel belongs to the same consortium as the main channel, and has a different name.
 func Within(set, first *ledger.MemberSet) error {
 	if set.Consortium != first.Consortium {
-		return fmt.Errorf("it is of consortium %q, not %q", set.Consortium, first.Consortium)
+		return fmt.Errorf("it belongs to consortium %q, not %q", set.Consortium, first.Consortium)
 	}
 	if set.Channel == first.Channel {
-		return fmt.Errorf("%q is the first channel's name", set.Channel)
+		return fmt.Errorf("%q is the name of the main channel", set.Channel)
 	}
 	return nil
 }

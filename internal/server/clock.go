@@ -6,5 +6,5 @@ import (
 	"time"
 )
 
-// Clock is the clock of the members that run here.
+// Clock returns the current time for the members in this process.
 func Clock() time.Time { return time.Now() }

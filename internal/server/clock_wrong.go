@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Clock is that of a machine that is set wrong, by as much as $QUORATE_CLOCK says: "1h" ahead, "-1h" behind. This build
-// is good for tests and nothing else.
+// Clock returns the current time plus the offset in $QUORATE_CLOCK, such as "1h" or "-1h". This build is only for tests
+// of a member with a wrong clock.
 func Clock() time.Time {
 	off, err := time.ParseDuration(os.Getenv("QUORATE_CLOCK"))
 	if err != nil {

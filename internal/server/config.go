@@ -24,65 +24,60 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// Config is the configuration file of one member's node; docs/guides/member/node.md is its manual. Paths are relative to the
-// file's directory. Unknown fields are refused, and all is required that is not said to have a default.
+// Config is the configuration file of one member's node, which docs/guides/member/node.md documents. Paths are relative
+// to the file's directory. Unknown fields are rejected. A field without a default is required.
 type Config struct {
-	// Member is this member's name, as genesis has it. Danger: only one node may ever run under it at a time.
+	// Member is this member's name. Only one node may run under a name at a time.
 	Member string `json:"member"`
 
-	// Genesis is the file of the signed genesis block. Danger: who gives another one gives another consortium; see
-	// Channel.
+	// Genesis is the path of the signed genesis block. It determines the consortium, so pin it with Channel.
 	Genesis string `json:"genesis"`
 
-	// Channel is the id of the channel, 64 hex digits: what the genesis block must be. Default: whatever block is
-	// there.
+	// Channel is the channel id that the genesis block must have, as 64 hex digits. By default any block is accepted.
 	Channel string `json:"channel,omitempty"`
 
-	// Data is the node's directory, made by init or join and by nothing else; its parent must exist and be on the same
-	// file system. Danger: restored from an older copy it makes the member contradict what it signed; join instead.
+	// Data is the node's data directory, which "quorate init" or "quorate recover" creates. Its parent must exist on
+	// the same file system. Never restore it from a copy, because the member could then contradict what it has signed.
 	Data string `json:"data"`
 
-	// Keys is the directory of log.key, cosigning.key, block.key, tls.key and responder.key, each of mode 0600, and of
-	// the keys that a coming member set gives this member: log.next.key and so on. Danger: who reads them is the
-	// member.
+	// Keys is the directory of log.key, cosigning.key, block.key, tls.key and responder.key, each with mode 0600.
+	// During a rotation it also holds log.next.key and so on. Anyone who can read these files can act as the member.
 	Keys string `json:"keys"`
 
-	// Responder is the PEM file of this member's OCSP responder certificate: made when missing, renewed when half of
-	// its 7 days are over, also while the node runs. Clients pin it, or its key.
+	// Responder is the PEM file of this member's OCSP responder certificate. The node creates it if it is missing, and
+	// renews it halfway through its 7 days. Clients pin the certificate or its key.
 	Responder string `json:"responder"`
 
-	// OCSP is how OCSP is answered.
+	// OCSP holds the settings of the OCSP responder.
 	OCSP OCSPConfig `json:"ocsp,omitzero"`
 
-	// Listen is host:port for users: plain HTTP, open to whoever reaches it. Port 0 is any free one. Danger: none of
-	// what is read there is secret, but whoever reaches it can load the node.
+	// Listen is the host:port for clients. It serves plain HTTP without authentication. Port 0 picks a free port.
 	Listen string `json:"listen"`
 
-	// ListenPeers is host:port for the other members: mutual TLS 1.3 by the TLS keys of the member set in force. Not
-	// for a member alone.
+	// ListenPeers is the host:port for the other members, which connect by mutual TLS 1.3 with the keys of the current
+	// member set. A sole member omits it.
 	ListenPeers string `json:"listen_peers,omitempty"`
 
-	// Peers is where every other member listens for peers: name -> host:port. This member's own row is allowed, so that
-	// all may share the table, and not used. Not for a member alone.
+	// Peers maps the name of each other member to its peer address. The member's own entry is ignored, so all members
+	// can share one table. A sole member omits it.
 	Peers map[string]string `json:"peers,omitempty"`
 
-	// Channels is the directory of the further channels that this member takes part in, a directory for each; quorate
-	// channel join makes them. Default: none is run. Danger: as Data, for each of them.
+	// Channels is the directory in which "quorate channel join" creates a subdirectory for each further channel. By
+	// default the node runs no further channels. As with Data, never restore it from a copy.
 	Channels string `json:"channels,omitempty"`
 
-	// FollowersPerAddress is how many followers of the change feed one address may be at a time, at most 512, which a
-	// node has in all. Default 64. Danger: behind a proxy all clients have one address.
+	// FollowersPerAddress limits the concurrent change feed followers from one address. The default is 64, and the node
+	// allows 512 in total. Clients behind a proxy share one address.
 	FollowersPerAddress int `json:"followers_per_address,omitempty"`
 
-	// Proxied says that users come by a proxy alone, which bounds what each of them does: no address is held to a share
-	// of the connections and of the requests at a time. Default false. Danger: without such a proxy one client can keep
-	// all others away.
+	// Proxied turns off the per-address limits on connections and concurrent requests. The default is false. Set it
+	// only behind a proxy that limits each client, or one client can lock out all others.
 	Proxied bool `json:"proxied,omitempty"`
 
 	// NoConsole turns off the web console, its index and "quorate device list" on this node. The default is false.
 	NoConsole bool `json:"no_console,omitempty"`
 
-	// Log is the least level that is logged, to standard error: debug, info, warn, error. Default warn.
+	// Log is the lowest level that is logged to standard error: debug, info, warn or error. The default is warn.
 	Log string `json:"log,omitempty"`
 
 	// ReadConfig derives the remaining fields from the files named above.
@@ -95,7 +90,7 @@ type Config struct {
 
 const maxNodeConfig = 64 << 10 // bytes
 
-// ReadConfig reads a configuration, and what it names, and judges it. It writes nothing.
+// ReadConfig reads and validates a configuration file and the files that it names. It writes nothing.
 func ReadConfig(path string) (*Config, error) {
 	data, err := input.ReadSmall(path, maxNodeConfig)
 	if err != nil {
@@ -143,7 +138,7 @@ func parseConfig(data []byte, dir string) (*Config, error) {
 
 func (c *Config) checkFollowers() error {
 	if c.FollowersPerAddress < 0 || c.FollowersPerAddress > api.MaxFollowers {
-		return fmt.Errorf("%d: 1 to %d", c.FollowersPerAddress, api.MaxFollowers)
+		return fmt.Errorf("%d is out of range: use 1 to %d", c.FollowersPerAddress, api.MaxFollowers)
 	}
 	return nil
 }
@@ -152,7 +147,7 @@ func (c *Config) checkLog() error {
 	levels := map[string]slog.Level{"": slog.LevelWarn, "debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}
 	level, ok := levels[c.Log]
 	if !ok {
-		return fmt.Errorf("%q is none of debug, info, warn, error", c.Log)
+		return fmt.Errorf("unknown level %q: use debug, info, warn or error", c.Log)
 	}
 	c.level = level
 	return nil
@@ -175,18 +170,18 @@ func (c *Config) checkGenesis() (err error) {
 
 func (c *Config) checkChannel() error {
 	if c.Channel != "" && c.Channel != hex.EncodeToString(c.ChannelID[:]) {
-		return fmt.Errorf("the genesis block is that of %x", c.ChannelID)
+		return fmt.Errorf("the genesis block has a different channel id, %x", c.ChannelID)
 	}
 	return nil
 }
 
 func (c *Config) checkMember() error {
-	// Who is none of the founders came later, or is still to come.
+	// The member need not be in the genesis block, because it may have joined later.
 	if !ledger.ValidName(c.Member) {
-		return fmt.Errorf("%q is no member's name", c.Member)
+		return fmt.Errorf("%q is not a valid member name", c.Member)
 	}
 	if c.Alone() && c.Set.Members[0].Name != c.Member {
-		return fmt.Errorf("%q is none of %v", c.Member, bootstrap.MemberNames(c.Set))
+		return fmt.Errorf("%q is not among the members %v", c.Member, bootstrap.MemberNames(c.Set))
 	}
 	return nil
 }
@@ -195,7 +190,7 @@ func (c *Config) checkData() error {
 	parent := filepath.Dir(c.Data)
 	info, err := os.Stat(parent)
 	if err == nil && !info.IsDir() {
-		err = fmt.Errorf("%s is no directory", parent)
+		err = fmt.Errorf("%s is not a directory", parent)
 	}
 	return err
 }
@@ -212,7 +207,7 @@ func (c *Config) checkKeys() (err error) {
 				return err
 			}
 			if mode := info.Mode(); !mode.IsRegular() || mode.Perm() != 0o600 {
-				return fmt.Errorf("%s is %v, want a file of mode 0600", filepath.Base(path), mode)
+				return fmt.Errorf("%s has mode %v; it must be a regular file with mode 0600", filepath.Base(path), mode)
 			}
 		}
 	}
@@ -220,8 +215,8 @@ func (c *Config) checkKeys() (err error) {
 	return err
 }
 
-// CheckFounder refuses another's keys for a founder that never ran: no start would help the directory that they are
-// for.
+// CheckFounder checks that an initial member's keys match the genesis block, so that init does not create a data
+// directory that can never start. It accepts any member that is not in the genesis block.
 func (c *Config) CheckFounder() error {
 	row := c.Set.ByName(c.Member)
 	if row == nil {
@@ -230,12 +225,13 @@ func (c *Config) CheckFounder() error {
 	keys := map[uint64]ed25519.PrivateKey{ledger.KeyLog: c.keys.Log, ledger.KeyCosigning: c.keys.Cosigning, ledger.KeyBlock: c.keys.Block}
 	for _, purpose := range nodePurposes {
 		if key := keys[purpose]; key != nil && !bytes.Equal(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)), row.Keys[purpose]) {
-			return fmt.Errorf("keys: %s in %s is not that of %s in the genesis block", bootstrap.MemberKeys[purpose], c.Keys, c.Member)
+			return fmt.Errorf("keys: %s in %s is not the key that the genesis block gives %s", bootstrap.MemberKeys[purpose], c.Keys, c.Member)
 		}
 	}
 	return nil
 }
 
+// Alone reports whether the consortium was created with only one member.
 func (c *Config) Alone() bool { return len(c.Set.Members) == 1 }
 
 func (c *Config) checkListenPeers() error {
@@ -243,7 +239,7 @@ func (c *Config) checkListenPeers() error {
 		return checkAddress(c.ListenPeers, 1)
 	}
 	if c.ListenPeers != "" {
-		return errors.New("the consortium has one member")
+		return errors.New("remove it, because the consortium has one member")
 	}
 	return nil
 }
@@ -252,10 +248,10 @@ func (c *Config) checkPeers() error {
 	names := bootstrap.MemberNames(c.Set)
 	for name, addr := range c.Peers {
 		if !ledger.ValidName(name) {
-			return fmt.Errorf("%q is no member's name", name)
+			return fmt.Errorf("%q is not a valid member name", name)
 		}
 		if addr == "" && slices.Contains(names, name) {
-			continue // a founder that left
+			continue // an initial member that has left
 		}
 		if err := checkAddress(addr, 1); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
@@ -266,13 +262,13 @@ func (c *Config) checkPeers() error {
 	}
 	for _, name := range names {
 		if _, ok := c.Peers[name]; !ok && name != c.Member {
-			return fmt.Errorf("the address of %s is missing; \"\" for one that left", name)
+			return fmt.Errorf("the address of %s is missing; use \"\" for a member that has left", name)
 		}
 	}
 	return nil
 }
 
-// checkAddress checks the form of host:port.
+// checkAddress checks that addr has the form host:port, with a port of at least least.
 func checkAddress(addr string, least uint64) error {
 	if addr == "" {
 		return errors.New("host:port is missing")
@@ -282,13 +278,13 @@ func checkAddress(addr string, least uint64) error {
 		return err
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n < least {
-		return fmt.Errorf("address %s: port %q is none", addr, port)
+		return fmt.Errorf("address %s: invalid port %q", addr, port)
 	}
 	return nil
 }
 
-// certificate is the responder certificate over a key of this member's, renewed when it must be. What is not this
-// member's is never replaced: the path may be somebody else's file.
+// certificate returns this member's responder certificate for key, and renews it if necessary. It never replaces a
+// certificate for a foreign key, because the configured path may be someone else's file.
 func (c *Config) certificate(now time.Time, key crypto.Signer) ([]byte, error) {
 	cert, err := c.readResponder()
 	if err != nil {
@@ -311,7 +307,8 @@ func (c *Config) certificate(now time.Time, key crypto.Signer) ([]byte, error) {
 	return der, nil
 }
 
-// readResponder reads the responder certificate, which is over a key of this member's; nil when there is none.
+// readResponder reads the responder certificate and checks that it has one of this member's keys. It returns nil if the
+// file does not exist.
 func (c *Config) readResponder() (*x509.Certificate, error) {
 	ders, err := bootstrap.ReadResponders(c.Responder)
 	switch {
@@ -320,7 +317,7 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 	case err != nil:
 		return nil, fmt.Errorf("responder: %s: %w", c.Responder, err)
 	case len(ders) != 1:
-		return nil, fmt.Errorf("responder: %s holds %d certificates, not this member's alone", c.Responder, len(ders))
+		return nil, fmt.Errorf("responder: %s holds %d certificates; it must hold only this member's", c.Responder, len(ders))
 	}
 	cert, err := x509.ParseCertificate(ders[0])
 	if err != nil {
@@ -334,17 +331,18 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 			return cert, nil
 		}
 	}
-	return nil, fmt.Errorf("responder: the certificate in %s is not over responder.key: if the key is the right one, move the file away, and another is made", c.Responder)
+	return nil, fmt.Errorf("responder: the certificate in %s does not match responder.key; if the key is correct, move the file away and the node will create a new one", c.Responder)
 }
 
-// MemberConfig takes the port for peers and makes what the node is started with.
+// MemberConfig returns the settings for [Start]. It opens the peer listener, and creates the responder certificate if
+// it is missing.
 func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 	cert, err := c.readResponder()
 	if err == nil && cert == nil {
 		_, err = c.certificate(Clock(), c.keys.Responder)
 	}
 	if errors.Is(err, syscall.ENOSPC) {
-		return cfg, err // no mistake of the configuration's: a later start may find room
+		return cfg, err // A full disk is not a usage error, because a later start may succeed.
 	}
 	if err != nil {
 		return cfg, input.Usage(err)

@@ -20,8 +20,8 @@ const ConsoleDir = "console"
 const maxConsolePages = 32
 
 // console returns the handler of a channel's console. The first call starts the channel's index, which runs until the
-// address stops or the channel's node is closed. The caller holds the lock of faces.
-func (f *face) console(c *Channel, n *node.Node) http.Handler {
+// address stops or the channel's node is closed. The caller holds the lock of listeners.
+func (f *listener) console(c *Channel, n *node.Node) http.Handler {
 	if f.m.cfg.NoConsole {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { problem.Write(w, reason.New(reason.ConsoleOff, "")) })
 	}
@@ -37,7 +37,7 @@ func (f *face) console(c *Channel, n *node.Node) http.Handler {
 }
 
 // runningChannels returns the names of the channels that are served at this address.
-func (f *face) runningChannels() (names []string) {
+func (f *listener) runningChannels() (names []string) {
 	for _, c := range *f.channels.Load() {
 		if n, _ := c.running(); n != nil {
 			names = append(names, c.Name)

@@ -26,19 +26,19 @@ import (
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
-// delegations takes responder certificates from the CAs of a channel, for the responder at the address where it is
-// served.
+// delegations accepts the responder certificates that a channel's CAs upload, for the responder at the channel's
+// address.
 type delegations struct {
-	face   *face
-	dir    string // of the channel's node
-	reader ledger.Reader
+	listener *listener
+	dir      string // the channel's data directory
+	reader   ledger.Reader
 }
 
 // Delegate implements api.Delegations.
 func (d *delegations) Delegate(ctx context.Context, der []byte) (*api.Delegated, error) {
-	d.face.delegating.Lock() // a responder that is made meanwhile would not know of it
-	defer d.face.delegating.Unlock()
-	r := d.face.answers
+	d.listener.delegating.Lock() // A responder that was rebuilt meanwhile would miss the certificate.
+	defer d.listener.delegating.Unlock()
+	r := d.listener.answers
 	cert, err := ocsp.ParseDelegated(der, r.cfg.Keys.Responder.Public(), r.now())
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (d *delegations) Delegate(ctx context.Context, der []byte) (*api.Delegated,
 	if err != nil {
 		return nil, err
 	}
-	if err := r.take(d.dir, issuer, cert); err != nil {
+	if err := r.store(d.dir, issuer, cert); err != nil {
 		return nil, err
 	}
 	id := ledger.Sum(cert.Raw)
@@ -73,7 +73,7 @@ func issuerOf(ctx context.Context, reader ledger.Reader, cert *x509.Certificate)
 		}
 		done, ok := ledger.DoneIn(entry).(*ledger.CA)
 		if !ok {
-			return nil, fmt.Errorf("leaf %d registers no CA", registered.Leaf)
+			return nil, fmt.Errorf("log entry %d does not register a CA", registered.Leaf)
 		}
 		if issuer, err := ca.ParseIssuer(done.Certificate); err == nil && cert.CheckSignatureFrom(issuer) == nil {
 			return issuer, nil
@@ -82,22 +82,20 @@ func issuerOf(ctx context.Context, reader ledger.Reader, cert *x509.Certificate)
 	return nil, reason.New(reason.DelegationIssuer, "its issuer is %s", cert.Issuer)
 }
 
-// take keeps what a CA gave, and then answers by it.
-//
-//	X before the rename   the CA was told nothing, and gives it again
-//	X after it            in use at the next start
-func (r *responder) take(dir string, issuer, cert *x509.Certificate) error {
+// store stores a responder certificate from a CA, and then starts to use it. After a crash before the file is renamed,
+// the CA has received no answer and retries. After a later crash, the next start uses the file.
+func (r *responder) store(dir string, issuer, cert *x509.Certificate) error {
 	r.renewing.Lock()
 	defer r.renewing.Unlock()
 	current, now, name := r.current.Load(), r.now(), layout.DelegationOf(issuer)
 	if i := issuerNamed(current.issuers, name); i >= 0 {
 		held, err := x509.ParseCertificate(current.issuers[i].Responder)
 		switch {
-		case err != nil: // none
+		case err != nil: // There is no certificate yet.
 		case held.Equal(cert):
 			return nil
 		case held.NotAfter.After(cert.NotAfter):
-			return reason.New(reason.DelegationEndsSooner, "that one ends at %s", held.NotAfter.Format(time.RFC3339))
+			return reason.New(reason.DelegationEndsSooner, "the current certificate expires at %s", held.NotAfter.Format(time.RFC3339))
 		}
 	}
 	if err := durable.MkdirAll(vfs.Default, dir, filepath.Join(dir, layout.Delegations)); err != nil {
@@ -111,14 +109,14 @@ func (r *responder) take(dir string, issuer, cert *x509.Certificate) error {
 			return err
 		}
 	}
-	r.cfg.Log.Info("a CA gave a responder certificate", "ca", issuer.Subject.String(), "notAfter", cert.NotAfter)
+	r.cfg.Log.Info("received a responder certificate from a CA", "ca", issuer.Subject.String(), "notAfter", cert.NotAfter)
 	next := *current
 	next.issuers = r.delegated(current.issuers, now)
 	r.current.Store(&next)
 	return nil
 }
 
-// issuerNamed is the place of a CA, by the name of its delegation's file; -1: none.
+// issuerNamed returns the index of the CA whose delegation file has the given name, or -1.
 func issuerNamed(issuers []ocsp.Issuer, name string) int {
 	return slices.IndexFunc(issuers, func(x ocsp.Issuer) bool {
 		c, err := ca.ParseIssuer(x.Certificate)
@@ -126,19 +124,19 @@ func issuerNamed(issuers []ocsp.Issuer, name string) int {
 	})
 }
 
-// delegated adds what CAs gave over the network. Of one that the configuration names too, that counts which ends later.
-// What is over a key that this member had before is passed over. What has ended is not, for as long as one may last: it
-// gives no right to answer, and is warned of.
+// delegated returns issuers together with the certificates that CAs have uploaded. If a CA has both kinds, the one that
+// expires later wins. Certificates for a previous responder key are skipped. An expired certificate is kept for
+// ocsp.MaxDelegation, so that the node keeps warning about it.
 func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issuer {
 	issuers = slices.Clone(issuers)
 	spki, err := ca.SPKI(r.cfg.Keys.Responder.Public())
 	if err != nil {
-		return issuers // no key that answers
+		return issuers // No certificate can match an unsupported key.
 	}
 	for _, x := range r.from {
 		files, err := os.ReadDir(filepath.Join(x.dir, layout.Delegations))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			r.cfg.Log.Warn("a responder certificate that a CA gave cannot be read", "err", err)
+			r.cfg.Log.Warn("cannot read a CA's responder certificate", "err", err)
 		}
 		for _, f := range files {
 			name := path.Join(layout.Delegations, f.Name())
@@ -147,7 +145,7 @@ func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issue
 			}
 			d, cert, err := readDelegation(x.dir, name)
 			if err != nil {
-				r.cfg.Log.Warn("a responder certificate that a CA gave cannot be read", "file", filepath.Join(x.dir, name), "err", err)
+				r.cfg.Log.Warn("cannot read a CA's responder certificate", "file", filepath.Join(x.dir, name), "err", err)
 				continue
 			}
 			if now.After(cert.NotAfter.Add(ocsp.MaxDelegation)) || !bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {

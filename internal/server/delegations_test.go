@@ -16,7 +16,7 @@ import (
 
 // hand gives the node a responder certificate over the network.
 func (c *operatorCA) hand(serial int64, life time.Duration) error {
-	return c.take(c.dir, c.own, c.parse(c.issue(serial, c.cfg.Keys.Responder.Public(), life, "OCSP")))
+	return c.store(c.dir, c.own, c.parse(c.issue(serial, c.cfg.Keys.Responder.Public(), life, "OCSP")))
 }
 
 // TestDelegationsLast: what a CA gave over the network is in use at once, after each hourly look and after a restart,

@@ -28,17 +28,18 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
 
-// nodeKeys are the keys that a member's node uses. The sixth, for governance, is its people's.
+// nodeKeys holds the five private keys that a node uses. The node never has the member's governance key.
 type nodeKeys struct {
 	Log, Cosigning, Block ed25519.PrivateKey
 	tls, Responder        crypto.Signer
-	more                  *nodeKeys // of the next member set, or of the one before: NAME.next.key; any may be missing
+	more                  *nodeKeys // the NAME.next.key files; any of them may be missing
 }
 
-// nodePurposes are the purposes of nodeKeys.
+// nodePurposes lists the purposes of the keys in nodeKeys.
 var nodePurposes = []uint64{ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS, ledger.KeyResponder}
 
-// ReadKeys reads a member's keys, and those of the next member set that are there. Which are in force the log says.
+// ReadKeys reads a node's keys from dir, with any next keys for a rotation. The log determines which of them are
+// active.
 func ReadKeys(dir string) (*nodeKeys, error) {
 	k := nodeKeys{more: &nodeKeys{}}
 	for _, purpose := range nodePurposes {
@@ -58,7 +59,7 @@ func (k *nodeKeys) read(path string, purpose uint64) error {
 	if err != nil {
 		return err
 	}
-	switch purpose { // a member set's keys of these purposes are Ed25519
+	switch purpose { // All other purposes require Ed25519.
 	case ledger.KeyTLS:
 		k.tls = key
 		return nil
@@ -68,7 +69,7 @@ func (k *nodeKeys) read(path string, purpose uint64) error {
 	}
 	own, ok := key.(ed25519.PrivateKey)
 	if !ok {
-		return fmt.Errorf("%s is no Ed25519 key", filepath.Base(path))
+		return fmt.Errorf("%s is not an Ed25519 key", filepath.Base(path))
 	}
 	switch purpose {
 	case ledger.KeyLog:
@@ -81,7 +82,7 @@ func (k *nodeKeys) read(path string, purpose uint64) error {
 	return nil
 }
 
-// ResponderIn is the responder key that a member set gives a member.
+// ResponderIn returns the current or next responder key, whichever matches the member's entry in a member set.
 func (k *nodeKeys) ResponderIn(m *ledger.Member) (crypto.Signer, error) {
 	for _, key := range []crypto.Signer{k.Responder, k.more.Responder} {
 		if key == nil {
@@ -94,43 +95,43 @@ func (k *nodeKeys) ResponderIn(m *ledger.Member) (crypto.Signer, error) {
 	return nil, fmt.Errorf("%w: the responder key of %s", node.ErrKeys, m.Name)
 }
 
-// MemberConfig is what a member is started with, whoever starts it.
+// MemberConfig holds the settings for [Start].
 type MemberConfig struct {
 	Name         string
-	Data         string // the node's directory
+	Data         string // the main channel's data directory
 	GenesisBlock []byte
 	Keys         *nodeKeys
-	// Certificate is the DER of the OCSP responder's certificate over a key, renewed when it must be. It is asked for
-	// again while the member runs.
+	// Certificate returns the OCSP responder certificate for key in DER, and renews it if necessary. The member calls
+	// it periodically.
 	Certificate func(now time.Time, key crypto.Signer) ([]byte, error)
 	ocsp        OCSPConfig
-	Listen      string            // host:port for users; port 0: any free one
-	Channels    string            // directory of further channels; "": none are run
-	Peers       net.Listener      // for peers; nil for a member alone
-	Addresses   map[string]string // member name -> host:port for peers
-	followers   int               // of the change feed, for each address; 0: the default
-	proxied     bool              // no address is held to a share
+	Listen      string            // host:port for clients; port 0 picks a free one
+	Channels    string            // directory of further channels; "" runs none
+	Peers       net.Listener      // accepts peer connections; nil for a sole member
+	Addresses   map[string]string // peer addresses, by member name
+	followers   int               // change feed followers per address; 0 means the default
+	proxied     bool              // turns off the per-address limits
 	logWaiting  bool              // log the members that the node is waiting for
 	NoConsole   bool              // turns the web console and its index off
-	Now         func() time.Time  // the member's only clock; deadlines apart, which are measured
+	Now         func() time.Time  // the member's clock, for everything except timeouts
 	Log         *slog.Logger
 }
 
-// Member is one running member: a node for each of its channels, and the servers that answer users.
+// A Member is a running member, with a node for each of its channels and the HTTP servers for clients.
 type Member struct {
 	cfg     MemberConfig
 	Name    string
-	port    *peer.Port // of its peers, on all channels; nil for a member alone
-	first   *Channel   // the consortium's first channel, which decides about the others
-	Node    *node.Node // of that
-	Faces   *faces
-	further *further   // nil: not attended to
-	URL     string     // where the first channel's users are answered
-	Done    chan error // why the member cannot go on: a server's end, the port's, or the first channel's node's
+	port    *peer.Port // shared by the peers of all channels; nil for a sole member
+	first   *Channel   // the main channel, which creates the others
+	Node    *node.Node // the main channel's node
+	Faces   *listeners
+	further *further   // nil until Attend is called
+	URL     string     // base URL of the main channel for clients
+	Done    chan error // receives the first fatal error of a server, the peer port or the main node
 }
 
-// Start boots a member: the listener for users, the first channel's node (recovery, peers, orderer), responder.
-// Before a quorum is there users are told no more than what the node waits for. Further channels come by attend.
+// Start starts a member's main channel and returns once it serves clients. While the node waits for a quorum, the
+// client address answers only health checks and metrics. Call [Member.Attend] to start the further channels.
 func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	cfg.Log = cfg.Log.With("member", cfg.Name)
 	first, err := NewChannelOf(cfg.GenesisBlock)
@@ -139,18 +140,18 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	}
 	first.Data = cfg.Data
 	m := &Member{cfg: cfg, Name: cfg.Name, Done: make(chan error, 1), first: first}
-	m.Faces = &faces{m: m, capacity: api.NewCapacity(cfg.followers, cfg.proxied), pages: share.Parted(maxConsolePages, 4, cfg.proxied)}
+	m.Faces = &listeners{m: m, capacity: api.NewCapacity(cfg.followers, cfg.proxied), pages: share.Parted(maxConsolePages, 4, cfg.proxied)}
 	if cfg.Peers != nil {
 		m.port = peer.NewPort(cfg.Now, cfg.Log)
-		go func() { m.ends(m.port.Serve(cfg.Peers)) }()
+		go func() { m.fail(m.port.Serve(cfg.Peers)) }()
 	}
-	m.first.starts(starting{member: m.Name})
+	m.first.setStarting(starting{member: m.Name})
 	own, err := m.Faces.open(cfg.Listen)
 	if err != nil {
 		return nil, errors.Join(err, m.closePort())
 	}
 	m.URL = own.url
-	if err := m.Faces.expect(m.first); err != nil {
+	if err := m.Faces.addChannel(m.first); err != nil {
 		return nil, errors.Join(err, m.Faces.stop(), m.closePort())
 	}
 	if cfg.logWaiting {
@@ -172,41 +173,40 @@ func (m *Member) closePort() error {
 	return m.port.Close()
 }
 
-// serve answers users of the first channel at the member's own address.
-func (m *Member) serve(ctx context.Context, own *face) error {
-	row, err := rowInForce(ctx, m.Node, m.Name)
+// serve starts to serve the main channel at the member's own address.
+func (m *Member) serve(ctx context.Context, own *listener) error {
+	row, err := awaitRow(ctx, m.Node, m.Name)
 	if err != nil {
 		return err
 	}
-	m.first.runs(m.Node, row)
-	if err := m.Faces.show(m.first); err != nil {
+	m.first.setRunning(m.Node, row)
+	if err := m.Faces.updateRoutes(m.first); err != nil {
 		return err
 	}
-	go m.follow(own.stopping, m.first, m.Node)
+	go m.followResponderKey(own.stopping, m.first, m.Node)
 	go func() {
 		if err := m.Node.Failure(own.stopping); err != nil {
-			m.ends(err)
+			m.fail(err)
 		}
 	}()
 	return nil
 }
 
-// follow has a channel answer by the responder key that the set in force gives this member, whichever that was when the
-// channel began to run, until ctx ends.
-func (m *Member) follow(ctx context.Context, c *Channel, n *node.Node) {
+// followResponderKey switches a channel to the new responder key whenever a member set changes that key. It runs until ctx ends.
+func (m *Member) followResponderKey(ctx context.Context, c *Channel, n *node.Node) {
 	for {
 		changed := n.Changed()
 		row, err := rowNow(ctx, n, m.Name)
-		if before := c.inForce(); err == nil && row != nil && !bytes.Equal(row.Keys[ledger.KeyResponder], before.Keys[ledger.KeyResponder]) {
-			c.runs(n, row)
-			if err = m.Faces.again(c); err == nil {
-				m.cfg.Log.Warn("answers are signed by the responder key of a new member set", "channel", c.Name)
+		if before := c.currentRow(); err == nil && row != nil && !bytes.Equal(row.Keys[ledger.KeyResponder], before.Keys[ledger.KeyResponder]) {
+			c.setRunning(n, row)
+			if err = m.Faces.reloadKeys(c); err == nil {
+				m.cfg.Log.Warn("switched to the responder key of the new member set", "channel", c.Name)
 			} else {
-				c.runs(n, before) // so that it is tried again at the next change
+				c.setRunning(n, before) // Retry at the next change.
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			m.cfg.Log.Error("following the member set: what is asked is answered as before", "channel", c.Name, "err", err)
+			m.cfg.Log.Error("cannot switch to the new responder key; still using the previous one", "channel", c.Name, "err", err)
 		}
 		select {
 		case <-changed:
@@ -216,22 +216,22 @@ func (m *Member) follow(ctx context.Context, c *Channel, n *node.Node) {
 	}
 }
 
-// rowInForce is this member's row in the member set in force, once there is one.
-func rowInForce(ctx context.Context, n *node.Node, name string) (*ledger.Member, error) {
+// awaitRow waits until the current member set contains the named member, and returns its entry.
+func awaitRow(ctx context.Context, n *node.Node, name string) (*ledger.Member, error) {
 	for {
 		changed := n.Changed()
 		if m, err := rowNow(ctx, n, name); err != nil || m != nil {
 			return m, err
 		}
 		select {
-		case <-changed: // it catches up
+		case <-changed: // The node is catching up.
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// rowNow is a member's row in the member set in force; nil when it has none.
+// rowNow returns a member's entry in the current member set, or nil if it has none.
 func rowNow(ctx context.Context, n *node.Node, name string) (*ledger.Member, error) {
 	for rec, err := range n.Records(ctx, ledger.RecordChannel, nil, nil) {
 		var ch ledger.ChannelRecord
@@ -250,15 +250,15 @@ func rowNow(ctx context.Context, n *node.Node, name string) (*ledger.Member, err
 	return nil, nil
 }
 
-// ends tells whoever runs the member why it cannot go on. The first reason is enough.
-func (m *Member) ends(err error) {
+// fail reports a fatal error on m.Done. Only the first error is kept.
+func (m *Member) fail(err error) {
 	select {
 	case m.Done <- err:
 	default:
 	}
 }
 
-// Stop takes no new requests, lets the ones at hand end, then closes the nodes.
+// Stop stops accepting requests, waits for those in progress, and then closes the nodes.
 func (m *Member) Stop() error {
 	err := m.Faces.stop()
 	if m.further != nil {
@@ -267,7 +267,7 @@ func (m *Member) Stop() error {
 	return errors.Join(err, m.Node.Close(), m.closePort())
 }
 
-// StopAll stops members side by side.
+// StopAll stops members concurrently. It skips nil entries.
 func StopAll(members []*Member) error {
 	errs := make([]error, len(members))
 	var wg sync.WaitGroup
@@ -280,20 +280,21 @@ func StopAll(members []*Member) error {
 	return errors.Join(errs...)
 }
 
-// ExplainOpen says what to do about a directory that no start can help.
+// ExplainOpen turns an error that a restart cannot fix into a usage error with the next step. It returns other errors
+// unchanged.
 func ExplainOpen(err error) error {
 	switch {
 	case errors.Is(err, node.ErrNotInitialised):
-		return input.Usage(fmt.Errorf("data: %w; quorate init makes it for a member that never ran, quorate recover for one that lost it", err))
+		return input.Usage(fmt.Errorf("data: %w; run quorate init if this member has never run, or quorate recover if it lost its data", err))
 	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved):
 		return input.Usage(err)
 	case errors.Is(err, layout.ErrDamaged):
-		return input.Usage(fmt.Errorf("data: %w; quorate fsck says what else is, and docs/guides/member/operations.md how the member comes back", err))
+		return input.Usage(fmt.Errorf("data: %w; run quorate fsck for details, and see docs/guides/member/operations.md to recover", err))
 	case errors.Is(err, node.ErrRolledBack):
-		return input.Usage(fmt.Errorf("data: %w; unless a copy of this member runs, move it away and quorate recover", err))
+		return input.Usage(fmt.Errorf("data: %w; make sure that no copy of this member is running, move the directory away and run quorate recover", err))
 	}
 	if code, _ := reason.CodeOf(err); code == reason.Diverged {
-		return input.Usage(fmt.Errorf("data: %w; docs/guides/member/operations.md says how a member that diverged comes back", err))
+		return input.Usage(fmt.Errorf("data: %w; see docs/guides/member/operations.md to recover a member that diverged", err))
 	}
 	return err
 }

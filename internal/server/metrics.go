@@ -16,8 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 )
 
-// healthMetrics says in numbers what /healthz says, of each channel. It asks the nodes at every scrape and keeps
-// nothing.
+// healthMetrics exports the health of each channel as Prometheus metrics. It queries the nodes at every scrape.
 type healthMetrics struct {
 	channels func() []*Channel
 	now      func() time.Time
@@ -39,36 +38,36 @@ func newHealthMetrics(channels func() []*Channel, now func() time.Time) *healthM
 		return prometheus.NewDesc("quorate_"+name, help, append([]string{"channel"}, labels...), nil)
 	}
 	m := &healthMetrics{channels: channels, now: now,
-		ok:       desc("ok", "1 while the node can do its work."),
-		starting: desc("starting", "1 while the node is starting, and answers no users yet."),
-		info:     desc("info", "Always 1; who this is and which engine orders.", "member", "origin", "engine", "tolerates"),
-		age:      desc("cosignature_age_seconds", "Age of a member's newest cosignature; of one that was not heard of since this node started, how long ago that was.", "member"),
-		submits:  desc("submissions_total", "Transactions that were submitted here, by what their senders were told.", "outcome"),
+		ok:       desc("ok", "1 while the node is healthy."),
+		starting: desc("starting", "1 while the node is starting and does not serve clients yet."),
+		info:     desc("info", "Always 1. The labels identify the member and its ordering engine.", "member", "origin", "engine", "tolerates"),
+		age:      desc("cosignature_age_seconds", "Age of a member's newest cosignature, or this node's uptime if it has received none.", "member"),
+		submits:  desc("submissions_total", "Transactions submitted to this node, by outcome.", "outcome"),
 	}
 	add := func(name, help string, value func(node.Health) float64) {
 		m.gauges = append(m.gauges, healthGauge{desc(name, help), value})
 	}
 	add("height", "Height of the newest executed block.", func(h node.Health) float64 { return float64(h.Height) })
 	add("final_height", "Height up to which a quorum has cosigned.", func(h node.Health) float64 { return float64(h.Final) })
-	add("lag_blocks", "Ordered blocks that are not final here.", func(h node.Health) float64 { return float64(h.Lag) })
-	add("log_size", "Leaves of the final log.", func(h node.Health) float64 { return float64(h.Size) })
+	add("lag_blocks", "Ordered blocks that are not yet final on this node.", func(h node.Health) float64 { return float64(h.Lag) })
+	add("log_size", "Number of entries in the final log.", func(h node.Health) float64 { return float64(h.Size) })
 	add("log_number", "Number of the log that is open.", func(h node.Health) float64 { return float64(h.Recovery.Log) })
-	add("log_sealed", "1 while this member has sealed the log and the next has not opened.", func(h node.Health) float64 { return truth(h.Recovery.Sealed) })
-	add("log_contested", "1 while two blocks of one height above the final one have votes.", func(h node.Health) float64 { return truth(h.Recovery.Contested) })
-	add("log_wants", "Members that want the log sealed, as far as this one has heard.", func(h node.Health) float64 { return float64(len(h.Recovery.Wants)) })
+	add("log_sealed", "1 while this member has sealed the log and the next has not opened.", func(h node.Health) float64 { return boolGauge(h.Recovery.Sealed) })
+	add("log_contested", "1 while two blocks of one height above the final one have votes.", func(h node.Health) float64 { return boolGauge(h.Recovery.Contested) })
+	add("log_wants", "Members that are known to have asked for the log to be sealed.", func(h node.Health) float64 { return float64(len(h.Recovery.Wants)) })
 	add("voted_blocks", "Blocks above the final one that this member voted for.", func(h node.Health) float64 { return float64(h.Recovery.Voted) })
-	add("dishonest_leaders", "Members that were proved to have signed two blocks for one place, and do not lead.", func(h node.Health) float64 { return float64(len(h.Recovery.Dishonest)) })
+	add("dishonest_leaders", "Members that were proved to have signed two blocks at one height, and may not lead.", func(h node.Health) float64 { return float64(len(h.Recovery.Dishonest)) })
 	add("orderer_view", "The orderer's term.", func(h node.Health) float64 { return float64(h.Orderer.View) })
 	add("orderer_leads", "1 while this member leads.", func(h node.Health) float64 {
-		return truth(h.Orderer.Leader == h.Member || h.Orderer.Leader == "self")
+		return boolGauge(h.Orderer.Leader == h.Member || h.Orderer.Leader == "self")
 	})
-	add("orderer_pool_bytes", "Bytes of transactions that wait for a block here.", func(h node.Health) float64 { return float64(h.Orderer.PoolBytes) })
-	add("held_revocations", "Revocations that are held here and that no final block has decided.", func(h node.Health) float64 { return float64(h.Held.Revocations) })
-	add("held_oldest_seconds", "Age of the oldest revocation that is held and undecided; 0 when there is none.", func(h node.Health) float64 { return h.Held.Oldest })
-	add("diverged", "1 once this node computed another log than it or a quorum signed.", func(h node.Health) float64 { return truth(h.Diverged != "") })
-	add("rules", "Protocol version that the next block is judged by.", func(h node.Health) float64 { return float64(h.Rules) })
+	add("orderer_pool_bytes", "Bytes of transactions in this node's pool.", func(h node.Health) float64 { return float64(h.Orderer.PoolBytes) })
+	add("held_revocations", "Pending revocations on this node that are not yet in a final block.", func(h node.Health) float64 { return float64(h.Held.Revocations) })
+	add("held_oldest_seconds", "Age of the oldest pending revocation, or 0 if there is none.", func(h node.Health) float64 { return h.Held.Oldest })
+	add("diverged", "1 once this node's log differs from one that it or a quorum signed.", func(h node.Health) float64 { return boolGauge(h.Diverged != "") })
+	add("rules", "Protocol version that applies to the next block.", func(h node.Health) float64 { return float64(h.Rules) })
 	add("newest_rules", "Newest protocol version that this build knows.", func(h node.Health) float64 { return float64(h.Newest) })
-	add("newer_build", "A newer build is needed: 1 when members vote on a protocol version that this one does not know, 2 when it is decided, 3 when it is in force.", newerBuild)
+	add("newer_build", "A newer build is needed: 1 when members vote on a protocol version that this build does not support, 2 when it is approved, 3 when it is active.", newerBuild)
 	return m
 }
 
@@ -79,7 +78,7 @@ func newerBuild(h node.Health) float64 {
 	return map[string]float64{"proposed": 1, "decided": 2, "in-force": 3}[h.Upgrade.Stage]
 }
 
-func truth(b bool) float64 {
+func boolGauge(b bool) float64 {
 	if b {
 		return 1
 	}
@@ -112,8 +111,8 @@ func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prome
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, append([]string{c.Name}, labels...)...)
 	}
 	h, err := c.health(ctx)
-	gauge(m.ok, truth(err == nil && h.OK))
-	gauge(m.starting, truth(h.Starting))
+	gauge(m.ok, boolGauge(err == nil && h.OK))
+	gauge(m.starting, boolGauge(h.Starting))
 	if n, _ := c.running(); err != nil || n == nil {
 		return
 	}
@@ -128,10 +127,9 @@ func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prome
 	counted(ch, m.submits, map[string]*atomic.Uint64{"accepted": &s.Accepted, "refused": &s.Refused, "busy": &s.Busy, "late": &s.Late}, c.Name)
 }
 
-// responderMetrics says what is answered by OCSP at an address, and how long with the right certificates. That is about
-// all channels there.
+// responderMetrics exports the OCSP counters of an address and the remaining lifetime of its responder certificates.
 type responderMetrics struct {
-	answers  *responder // nil while no channel runs there
+	answers  *responder // nil while no channel is running at the address
 	now      func() time.Time
 	ends     *prometheus.Desc
 	answered *prometheus.Desc
@@ -139,8 +137,8 @@ type responderMetrics struct {
 
 func newResponderMetrics(answers *responder, now func() time.Time) *responderMetrics {
 	return &responderMetrics{answers, now,
-		prometheus.NewDesc("quorate_responder_certificate_seconds", "Seconds until the responder certificate ends that goes with OCSP answers about a CA's certificates.", []string{"ca"}, nil),
-		prometheus.NewDesc("quorate_ocsp_answers_total", "OCSP answers, by what they say.", []string{"outcome"}, nil)}
+		prometheus.NewDesc("quorate_responder_certificate_seconds", "Seconds until the OCSP responder certificate for a CA expires.", []string{"ca"}, nil),
+		prometheus.NewDesc("quorate_ocsp_answers_total", "OCSP answers, by outcome.", []string{"outcome"}, nil)}
 }
 
 // Describe implements prometheus.Collector.
@@ -154,7 +152,7 @@ func (m *responderMetrics) Collect(ch chan<- prometheus.Metric) {
 	if m.answers == nil {
 		return
 	}
-	for ca, end := range m.answers.ends() {
+	for ca, end := range m.answers.expiries() {
 		ch <- prometheus.MustNewConstMetric(m.ends, prometheus.GaugeValue, end.Sub(m.now()).Seconds(), ca)
 	}
 	a := m.answers.answered
@@ -162,18 +160,17 @@ func (m *responderMetrics) Collect(ch chan<- prometheus.Metric) {
 		"unauthorized": &a.Unauthorized, "malformed": &a.Malformed, "failed": &a.Failed})
 }
 
-// counted tells counts by outcome, the last label.
+// counted sends one counter for each outcome. The outcome is the last label.
 func counted(ch chan<- prometheus.Metric, d *prometheus.Desc, by map[string]*atomic.Uint64, labels ...string) {
 	for outcome, n := range by {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), append(labels[:len(labels):len(labels)], outcome)...)
 	}
 }
 
-// maxScrapes are answered at a time, a quarter of them to one client: every one asks all the nodes.
+// maxScrapes limits concurrent scrapes, each of which queries all nodes. One client may have a quarter of them.
 const maxScrapes = 16
 
-// collectors are all that is told of an address: of its channels, and of its answers by OCSP, nil while no channel runs
-// there.
+// collectors returns the metrics of an address. answers is nil while no channel is running there.
 func collectors(channels func() []*Channel, answers *responder, now func() time.Time) []prometheus.Collector {
 	return []prometheus.Collector{newHealthMetrics(channels, now), newResponderMetrics(answers, now)}
 }
@@ -182,11 +179,11 @@ func collectors(channels func() []*Channel, answers *responder, now func() time.
 func metrics(channels func() []*Channel, answers *responder, now func() time.Time, proxied bool) http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors(channels, answers, now)...)
-	return admitted(maxScrapes, proxied, promhttp.HandlerFor(r, promhttp.HandlerOpts{}))
+	return limitConcurrency(maxScrapes, proxied, promhttp.HandlerFor(r, promhttp.HandlerOpts{}))
 }
 
-// admitted answers so many requests for a page at a time, a quarter of them to one client.
-func admitted(total int, proxied bool, page http.Handler) http.Handler {
+// limitConcurrency limits a handler to total concurrent requests. Unless proxied is set, one client may have a quarter of them.
+func limitConcurrency(total int, proxied bool, page http.Handler) http.Handler {
 	places := share.Parted(total, 4, proxied)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		leave, err := problem.Admit(places, w, req)

@@ -21,46 +21,47 @@ import (
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
+// OCSPPrefix is the path of the OCSP responder.
 const OCSPPrefix = "/ocsp"
 
-// OCSPConfig is the object "ocsp" of a node's configuration; docs/guides/gateway/ocsp.md is its manual. All of it has a default.
+// OCSPConfig is the "ocsp" object of a node's configuration, which docs/guides/gateway/ocsp.md documents. All fields
+// are optional.
 type OCSPConfig struct {
-	// Staleness is how old the state may be that is answered from, as 90s or 15m; at least 1m. Default 15m. See
-	// ocsp.Config for the danger.
+	// Staleness is the maximum age of the state that the responder answers from, such as 90s. The minimum is 1m and the
+	// default is 15m. See ocsp.Config for the risk of a high value.
 	Staleness string `json:"staleness,omitempty"`
 
-	// NonIssued is what is answered about a certificate of a registered CA that is not published: unknown, or revoked
-	// (the extended definition of RFC 6960). Default unknown.
+	// NonIssued is the status of a registered CA's certificate that is not published: "unknown" (the default), or
+	// "revoked" as RFC 6960 section 2.2 allows.
 	NonIssued string `json:"non_issued,omitempty"`
 
-	// UnknownRate is how many certificates a second are answered unknown. Default 200.
+	// UnknownRate limits the "unknown" answers per second. The default is 200.
 	UnknownRate int `json:"unknown_rate,omitempty"`
 
-	// Answers is how many signed answers are kept, of some 220 bytes each. Default 1,048,576.
+	// Answers is the number of signed answers to cache, at about 220 bytes each. The default is 1,048,576.
 	Answers int `json:"answers,omitempty"`
 
 	// Paths are paths below /ocsp/ that certificates name as their responder, such as /ocsp/issuing-ca. A POST to any
 	// other path there names a channel. Paths outside /ocsp/ need no entry.
 	Paths []string `json:"paths,omitempty"`
 
-	// Issuers are the registered CAs.
+	// Issuers lists the registered CAs that the responder answers for.
 	Issuers []ocspIssuer `json:"issuers,omitempty"`
 
 	staleness time.Duration
 }
 
-// ocspIssuer is a registered CA, in PEM files of one certificate each.
+// ocspIssuer names the files of a registered CA. Each is a PEM file with one certificate.
 type ocspIssuer struct {
 	// Certificate is the CA's own certificate.
 	Certificate string `json:"certificate"`
 
-	// Responder is the certificate that the CA issued for responder.key. Looked at every hour: the CA, or a script of
-	// its, replaces the file before the certificate in it ends. While there was no such file yet, or none is named, the
-	// answer about the CA's certificates is unauthorized.
+	// Responder is the certificate that the CA issued for responder.key. The node reads it every hour, and the CA must
+	// replace it before it expires. Without it, the responder answers "unauthorized" for the CA's certificates.
 	Responder string `json:"responder,omitempty"`
 }
 
-// check judges what does not need the files, and makes their names absolute.
+// check validates the settings and resolves their paths against dir. It does not read the files.
 func (c *OCSPConfig) check(dir string) (err error) {
 	if c.Staleness != "" {
 		if c.staleness, err = time.ParseDuration(c.Staleness); err != nil {
@@ -71,10 +72,10 @@ func (c *OCSPConfig) check(dir string) (err error) {
 		}
 	}
 	if c.NonIssued != "" && c.NonIssued != "unknown" && c.NonIssued != "revoked" {
-		return fmt.Errorf("non_issued: %q is none of unknown, revoked", c.NonIssued)
+		return fmt.Errorf("non_issued: %q must be unknown or revoked", c.NonIssued)
 	}
 	if c.UnknownRate < 0 || c.Answers < 0 {
-		return errors.New("unknown_rate and answers: below 0")
+		return errors.New("unknown_rate and answers must not be negative")
 	}
 	for i, path := range c.Paths {
 		if c.Paths[i] = strings.TrimRight(path, "/"); !strings.HasPrefix(path, "/") {
@@ -95,30 +96,29 @@ func (c *OCSPConfig) check(dir string) (err error) {
 	return nil
 }
 
-// responder answers OCSP, from all channels at once, and below its address from each alone: proofs are of one log, and
-// who has asked for them trusts that. A node may run longer than a responder certificate lasts, so it looks at them
-// every hour.
+// responder serves OCSP for all channels at an address. /ocsp/CHANNEL answers from one channel only, for clients that
+// verify proofs against that channel's log. The responder reloads its certificates every hour.
 type responder struct {
 	cfg     MemberConfig
-	from    []answeredFrom // the oldest first; at least one
+	from    []ocspChannel // at least one channel, oldest first
 	now     func() time.Time
 	founded time.Time
 
-	answered *ocsp.Answered // since the member began to answer: counts go on when certificates are renewed, and when another responder takes over
+	answered *ocsp.Answered // counters that survive renewals and replacements of the responder
 
-	renewing sync.Mutex // held by the one request that looks
-	current  atomic.Pointer[answering]
+	renewing sync.Mutex // held while the certificates are reloaded
+	current  atomic.Pointer[loadedResponder]
 }
 
-// answeredFrom is a channel that answers are read from.
-type answeredFrom struct {
+// ocspChannel is a channel that the responder answers from.
+type ocspChannel struct {
 	channel string
 	reader  ledger.Reader
-	dir     string // of its node: what CAs gave over the network is there
+	dir     string // the node's data directory, which holds the CAs' uploads
 }
 
-// answering is a responder with the certificates it was made with, until when they need not be looked at.
-type answering struct {
+// loadedResponder is an OCSP responder with the certificates that it was built from, and the time of their next reload.
+type loadedResponder struct {
 	*ocsp.Responder
 	apart   map[string]*ocsp.Responder // by channel
 	own     []byte
@@ -126,13 +126,13 @@ type answering struct {
 	until   time.Time
 }
 
-func newResponder(cfg MemberConfig, from []answeredFrom, now func() time.Time, answered *ocsp.Answered) (*responder, error) {
+func newResponder(cfg MemberConfig, from []ocspChannel, now func() time.Time, answered *ocsp.Answered) (*responder, error) {
 	r := &responder{cfg: cfg, from: from, now: now, answered: answered}
 	var err error
 	if r.founded, err = ocsp.Founded(context.Background(), from[0].reader); err != nil {
 		return nil, err
 	}
-	first, err := r.renew(&answering{}, now())
+	first, err := r.renew(&loadedResponder{}, now())
 	if err != nil {
 		return nil, input.Usage(fmt.Errorf("ocsp: %w", err))
 	}
@@ -141,9 +141,10 @@ func newResponder(cfg MemberConfig, from []answeredFrom, now func() time.Time, a
 	return r, nil
 }
 
-// ServeHTTP answers POST to /ocsp/<channel> from that channel. No request by GET has such a path: they begin with an M.
+// ServeHTTP serves an OCSP request. A POST to /ocsp/CHANNEL is answered from that channel alone. The base64 in a GET
+// request cannot be mistaken for a channel name, because it starts with a capital M.
 func (r *responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	current := r.looked()
+	current := r.refreshed()
 	if channel, below := strings.CutPrefix(req.URL.Path, OCSPPrefix+"/"); below && req.Method == http.MethodPost && current.apart[channel] != nil {
 		current.apart[channel].ServeHTTP(w, req)
 		return
@@ -158,11 +159,11 @@ func (r *responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	current.ServeHTTP(w, req)
 }
 
-// looked is what answers, with certificates that were looked at within the hour.
-func (r *responder) looked() *answering {
+// refreshed returns the current responder. It first reloads the certificates if that is due.
+func (r *responder) refreshed() *loadedResponder {
 	current := r.current.Load()
 	if now := r.now(); now.After(current.until) && r.renewing.TryLock() {
-		// What is there goes on answering others meanwhile, and when nothing better is to be had.
+		// The old responder serves other requests meanwhile, and stays if the reload fails.
 		next, err := r.renew(current, now)
 		if err != nil {
 			r.cfg.Log.Warn("renewing the OCSP responder certificates", "err", err)
@@ -175,10 +176,9 @@ func (r *responder) looked() *answering {
 	return current
 }
 
-// ends is when the responder certificates end that answers carry, by the name of who issued each; of several by one
-// name, the first to end.
-func (r *responder) ends() map[string]time.Time {
-	current, out := r.looked(), map[string]time.Time{}
+// expiries returns the earliest expiry of the responder certificates in use, by the name of their issuer.
+func (r *responder) expiries() map[string]time.Time {
+	current, out := r.refreshed(), map[string]time.Time{}
 	ders := [][]byte{current.own}
 	for _, x := range current.issuers {
 		ders = append(ders, x.Responder)
@@ -186,7 +186,7 @@ func (r *responder) ends() map[string]time.Time {
 	for _, der := range ders {
 		c, err := x509.ParseCertificate(der)
 		if err != nil {
-			continue // the CA gave none
+			continue // The CA has not issued one.
 		}
 		name := c.Issuer.String()
 		if end, ok := out[name]; !ok || c.NotAfter.Before(end) {
@@ -196,23 +196,23 @@ func (r *responder) ends() map[string]time.Time {
 	return out
 }
 
-// warn tells which CAs' responder certificates are outside their validity, or in the last quarter of it: without a
-// valid one every answer about the CA's certificates is unauthorized, and only the CA can give another.
+// warn logs each CA whose responder certificate is not valid or is in the last quarter of its validity. Without a valid
+// one, the responder answers "unauthorized" for that CA, and only the CA can issue another.
 func (r *responder) warn(issuers []ocsp.Issuer, now time.Time) {
 	for _, x := range issuers {
 		c, err := x509.ParseCertificate(x.Responder)
 		if err != nil {
-			continue // the CA gave none: what does not parse is never in use
+			continue // The CA has not issued one.
 		}
 		if now.Before(c.NotBefore) || c.NotAfter.Sub(now) < c.NotAfter.Sub(c.NotBefore)/4 {
-			r.cfg.Log.Warn("the responder certificate that a CA gave ends soon", "ca", c.Issuer.String(), "notBefore", c.NotBefore, "notAfter", c.NotAfter)
+			r.cfg.Log.Warn("a CA's responder certificate expires soon or is not valid", "ca", c.Issuer.String(), "notBefore", c.NotBefore, "notAfter", c.NotAfter)
 		}
 	}
 }
 
-// renew looks at the certificates, and answers by them. When what a CA gave is of no use the node's own is renewed all
-// the same, beside what the CAs had given before.
-func (r *responder) renew(old *answering, now time.Time) (*answering, error) {
+// renew reloads the certificates and returns the responder to use, even if it also returns an error. If a CA's
+// certificate is unusable, it still renews the node's own and keeps the CAs' previous ones.
+func (r *responder) renew(old *loadedResponder, now time.Time) (*loadedResponder, error) {
 	next := *old
 	next.until = now.Add(time.Hour)
 	own, err := r.cfg.Certificate(now, r.cfg.Keys.Responder)
@@ -221,16 +221,16 @@ func (r *responder) renew(old *answering, now time.Time) (*answering, error) {
 	}
 	issuers, err := r.issuers(old.issuers)
 	if err == nil {
-		err = r.answer(&next, own, r.delegated(issuers, now))
+		err = r.rebuild(&next, own, r.delegated(issuers, now))
 	}
 	if err != nil && old.Responder != nil {
-		err = errors.Join(err, r.answer(&next, own, old.issuers))
+		err = errors.Join(err, r.rebuild(&next, own, old.issuers))
 	}
 	return &next, err
 }
 
-// answer makes a new responder, if there are other certificates than before.
-func (r *responder) answer(x *answering, own []byte, issuers []ocsp.Issuer) error {
+// rebuild builds a new responder in x if the certificates have changed.
+func (r *responder) rebuild(x *loadedResponder, own []byte, issuers []ocsp.Issuer) error {
 	same := slices.EqualFunc(issuers, x.issuers, func(a, b ocsp.Issuer) bool {
 		return bytes.Equal(a.Certificate, b.Certificate) && bytes.Equal(a.Responder, b.Responder)
 	})
@@ -254,11 +254,11 @@ func (r *responder) answer(x *answering, own []byte, issuers []ocsp.Issuer) erro
 	return nil
 }
 
-// issuers reads the files of the registered CAs. Where one is of no use, which is told, what the CA had given before
-// stays: another CA's may be right.
+// issuers reads the files of the configured CAs. If a CA's files are unusable, it logs that and keeps the CA's entry
+// from old, so that other CAs can still be updated.
 func (r *responder) issuers(old []ocsp.Issuer) (out []ocsp.Issuer, err error) {
 	for i, x := range r.cfg.ocsp.Issuers {
-		var before *ocsp.Issuer // none when the node starts: then what is wrong is refused
+		var before *ocsp.Issuer // nil at startup, when any error is fatal
 		if i < len(old) {
 			before = &old[i]
 		}
@@ -267,7 +267,7 @@ func (r *responder) issuers(old []ocsp.Issuer) (out []ocsp.Issuer, err error) {
 			if before == nil {
 				return nil, fmt.Errorf("issuers: %d: %w", i, err)
 			}
-			r.cfg.Log.Warn("a responder certificate that a CA gave cannot be read", "file", x.Responder, "err", err)
+			r.cfg.Log.Warn("cannot read a CA's responder certificate", "file", x.Responder, "err", err)
 			issuer = *before
 		}
 		out = append(out, issuer)
@@ -275,9 +275,8 @@ func (r *responder) issuers(old []ocsp.Issuer) (out []ocsp.Issuer, err error) {
 	return out, nil
 }
 
-// issuer reads the files of one. Where a responder certificate's file is gone, the one that it had stays: whoever
-// replaces a file may remove it first. So it does where the new one is over another key: that of the next member set,
-// or of the one before.
+// issuer reads the files of one CA. It keeps the previous responder certificate if the file is missing, which can
+// happen while it is replaced. It also does so if the new certificate is for another key, as during a rotation.
 func (r *responder) issuer(x ocspIssuer, before *ocsp.Issuer) (issuer ocsp.Issuer, err error) {
 	if issuer.Certificate, err = ca.ReadCertificate(x.Certificate); err != nil {
 		return issuer, err
@@ -288,7 +287,7 @@ func (r *responder) issuer(x ocspIssuer, before *ocsp.Issuer) (issuer ocsp.Issue
 			return issuer, err
 		}
 		if err == nil && r.ofAnotherKey(issuer.Responder) {
-			r.cfg.Log.Warn("a responder certificate that a CA gave is over another key", "file", x.Responder)
+			r.cfg.Log.Warn("a CA's responder certificate is for another key", "file", x.Responder)
 			issuer.Responder = nil
 		}
 		if issuer.Responder == nil && before != nil && bytes.Equal(before.Certificate, issuer.Certificate) {
@@ -298,11 +297,11 @@ func (r *responder) issuer(x ocspIssuer, before *ocsp.Issuer) (issuer ocsp.Issue
 	return issuer, issuer.Check(r.cfg.Keys.Responder)
 }
 
-// ofAnotherKey reports whether a certificate is over another key than answers are signed with.
+// ofAnotherKey reports whether a certificate has a different key than the one that signs the answers.
 func (r *responder) ofAnotherKey(der []byte) bool {
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return false // what is wrong with it is told when it is to be used
+		return false // The caller's later check reports the error.
 	}
 	spki, err := ca.SPKI(r.cfg.Keys.Responder.Public())
 	return err == nil && !bytes.Equal(cert.RawSubjectPublicKeyInfo, spki)

@@ -66,7 +66,7 @@ func newRenewal(t *testing.T, ocsp OCSPConfig) *renewal {
 	}
 	c := &Config{Member: "ca-a", Responder: filepath.Join(x.dir, "responder.pem"), keys: &nodeKeys{Responder: key, more: &nodeKeys{}}}
 	now := func() time.Time { return x.time }
-	x.responder = &responder{cfg: MemberConfig{Keys: c.keys, Certificate: c.certificate, ocsp: ocsp, Log: bootstrap.QuietLog()}, from: []answeredFrom{{"main", emptyLedger{now: now}, x.dir}}, now: now}
+	x.responder = &responder{cfg: MemberConfig{Keys: c.keys, Certificate: c.certificate, ocsp: ocsp, Log: bootstrap.QuietLog()}, from: []ocspChannel{{"main", emptyLedger{now: now}, x.dir}}, now: now}
 	return x
 }
 
@@ -262,7 +262,7 @@ func TestAnswersCounted(t *testing.T) {
 func TestResponderOfAChannel(t *testing.T) {
 	x := newRenewal(t, OCSPConfig{})
 	behind := func() time.Time { return x.time.Add(-5 * time.Minute) }
-	x.from = append(x.from, answeredFrom{"b2b", emptyLedger{now: behind}, x.dir})
+	x.from = append(x.from, ocspChannel{"b2b", emptyLedger{now: behind}, x.dir})
 	x.start()
 	cert := x.certificate()
 	id, err := ocsp.NewCertID(crypto.SHA256, cert.Raw, cert.Raw)
@@ -321,7 +321,7 @@ func TestResponderOfACAEnds(t *testing.T) {
 		t.Helper()
 		var got []string
 		for line := range strings.Lines(said.String()) {
-			if strings.Contains(line, "level=WARN") && strings.Contains(line, `"the responder certificate that a CA gave ends soon" ca="CN=Operator CA"`) {
+			if strings.Contains(line, "level=WARN") && strings.Contains(line, `"a CA's responder certificate expires soon or is not valid" ca="CN=Operator CA"`) {
 				got = append(got, line[strings.Index(line, "notAfter="):])
 			}
 		}

@@ -10,21 +10,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 )
 
-// route is a row of the table of what is served at an address: everything under Prefix goes to Handler. None of it
-// needs authentication: transactions carry their signatures, and what is read is public among those who reach the port.
-// So a channel that some of those must not read has an address of its own.
+// A route sends every request at or below Prefix to Handler. No route needs authentication: transactions are signed,
+// and anyone who reaches the port may read. A confidential channel therefore needs an address of its own.
 type route struct {
 	Prefix  string
 	Handler http.Handler
 }
 
-// routes dispatches by the path as it came. No path is cleaned: OCSP requests by GET carry base64, which may hold
-// "//".
+// routes dispatches a request to the first matching route. It does not clean the path, because an OCSP GET request
+// carries base64, which may contain "//".
 type routes []route
 
 func (rs routes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p := r.URL.RawPath
-	if p == "" { // it is what anybody would escape Path to
+	if p == "" { // RawPath is empty if it equals the default encoding of Path.
 		p = r.URL.Path
 	}
 	for _, x := range rs {
@@ -36,23 +35,23 @@ func (rs routes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	problem.Write(w, reason.New(reason.NotFound, ""))
 }
 
+// HealthPrefix is the path of the health check.
 const HealthPrefix = "/healthz"
 
-// maxProbes are answered at a time, a quarter of them to one client. Each asks all the nodes, as a scrape does; but a
-// load balancer that is refused takes the member for broken, and there may be many behind one address: so there is room
-// for all that probe, and not for all that somebody can send.
+// maxProbes limits concurrent health checks. One client may have a quarter of them. The limit is generous, because a
+// load balancer treats a refusal as a failure, and many load balancers may share one address.
 const maxProbes = 256
 
-// HealthPage is the first channel's health, and that of the others beside it.
+// HealthPage is the response to a health check. Its top level describes the first channel at the address.
 type HealthPage struct {
 	node.Health
-	Channels map[string]node.Health `json:"channels,omitempty"` // of further channels, by name
+	Channels map[string]node.Health `json:"channels,omitempty"` // the other channels, by name
 }
 
-// health answers 200 while the first of the channels can do its work, else 503; the body says why, and how the others
-// are. Below its own address it answers so for any of them: /healthz/<channel>.
+// health serves /healthz. It answers 200 if the first channel is healthy and 503 otherwise, with a [HealthPage] as the
+// body. /healthz/CHANNEL does the same for one channel.
 func health(channels func() []*Channel, proxied bool) http.Handler {
-	return admitted(maxProbes, proxied, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return limitConcurrency(maxProbes, proxied, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var page HealthPage
 		name, one := strings.CutPrefix(r.URL.Path, HealthPrefix+"/")
 		found := false
@@ -88,6 +87,6 @@ func health(channels func() []*Channel, proxied bool) http.Handler {
 		}
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
-		_ = e.Encode(page) // the client may be gone
+		_ = e.Encode(page) // The client may have disconnected.
 	}))
 }

@@ -21,8 +21,8 @@ type starting struct {
 	node    *node.Node    // nil until the node is open; it then waits for its first quorum
 }
 
-// starts records how far the channel's node has got in starting.
-func (c *Channel) starts(s starting) {
+// setStarting records how far the channel's node has got in starting.
+func (c *Channel) setStarting(s starting) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.starting, c.trouble = &s, ""

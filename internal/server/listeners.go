@@ -22,20 +22,20 @@ import (
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
-// faces are the addresses where a member answers users: its own, and one more for each channel that has an address of
-// its own. What is not served at an address is not told there either, by no page of it.
-type faces struct {
+// listeners holds the addresses at which a member serves clients: its own, and one for each channel that has a separate
+// address. No page at an address reveals a channel that is served elsewhere.
+type listeners struct {
 	m        *Member
-	capacity *api.Capacity  // of all channels, wherever they are served
+	capacity *api.Capacity  // shared by all channels and addresses
 	pages    *share.Places  // of the consoles
 	indexing sync.WaitGroup // the consoles' indexes
 
 	mu  sync.Mutex
-	All []*face // the first is the member's own
+	All []*listener // the member's own address comes first
 }
 
-// face is one address and the channels that are served there.
-type face struct {
+// A listener is one client address with the channels that it serves.
+type listener struct {
 	m        *Member
 	address  string // as configured
 	url      string
@@ -43,22 +43,22 @@ type face struct {
 	stopping context.Context
 	routes   atomic.Pointer[routes]
 	channels atomic.Pointer[[]*Channel]
-	apis     map[*Channel]http.Handler // of those that run
+	apis     map[*Channel]http.Handler // the API of each running channel
 	consoles map[*Channel]http.Handler
-	answered ocsp.Answered // by one responder after the other
+	answered ocsp.Answered // OCSP counters, which outlive each responder
 
-	delegating sync.Mutex // guards answers, and is held while a CA gives it a certificate
-	answers    *responder // nil while no channel runs here
+	delegating sync.Mutex // guards answers; held while a CA uploads a responder certificate
+	answers    *responder // nil while no channel is running at this address
 }
 
-// open listens at an address and serves what its routes are by then.
-func (fs *faces) open(address string) (*face, error) {
+// open starts an HTTP server at an address, without any routes.
+func (fs *listeners) open(address string) (*listener, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("listen: %w", err)
 	}
 	l = share.Listener(l, share.Parted(MaxConnections, 8, fs.m.cfg.proxied))
-	f := &face{m: fs.m, address: address, url: "http://" + l.Addr().String(), apis: map[*Channel]http.Handler{},
+	f := &listener{m: fs.m, address: address, url: "http://" + l.Addr().String(), apis: map[*Channel]http.Handler{},
 		consoles: map[*Channel]http.Handler{}}
 	f.routes.Store(&routes{})
 	f.channels.Store(&[]*Channel{})
@@ -68,23 +68,23 @@ func (fs *faces) open(address string) (*face, error) {
 		WriteTimeout: 120 * time.Second, IdleTimeout: 120 * time.Second, MaxHeaderBytes: 64 << 10,
 		ErrorLog: slog.NewLogLogger(fs.m.cfg.Log.Handler(), slog.LevelWarn)}
 	f.Server.RegisterOnShutdown(stop)
-	go func() { fs.m.ends(f.Server.Serve(l)) }()
+	go func() { fs.m.fail(f.Server.Serve(l)) }()
 	fs.All = append(fs.All, f)
 	return f, nil
 }
 
-// MaxConnections are open at an address at a time. Each costs some 10 KiB while it says nothing; a file descriptor each
-// is left for what else the node has open. An eighth of them is one client's.
+// MaxConnections limits the open connections at each address. One client may have an eighth of them. An idle connection
+// costs about 10 KiB and a file descriptor, which the node also needs for its own files.
 const MaxConnections = 4096
 
 // maxResolutions limits the DID resolutions in progress at an address. One client may have a quarter of them.
 const maxResolutions = 1024
 
-// ServeHTTP answers by the routes as they are now.
-func (f *face) ServeHTTP(w http.ResponseWriter, r *http.Request) { f.routes.Load().ServeHTTP(w, r) }
+// ServeHTTP dispatches a request by the current routes.
+func (f *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) { f.routes.Load().ServeHTTP(w, r) }
 
-// of is where a channel is served; nil: nowhere yet.
-func (fs *faces) of(c *Channel) *face {
+// forChannel returns the listener for a channel's address, or nil if that address is not open yet.
+func (fs *listeners) forChannel(c *Channel) *listener {
 	for _, f := range fs.All {
 		if c.listen == "" || c.listen == f.address {
 			return f
@@ -93,18 +93,18 @@ func (fs *faces) of(c *Channel) *face {
 	return nil
 }
 
-// url is where a channel's users are answered.
-func (fs *faces) url(c *Channel) string {
+// url returns the base URL at which a channel is served.
+func (fs *listeners) url(c *Channel) string {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	return fs.of(c).url
+	return fs.forChannel(c).url
 }
 
-// expect makes room for a channel that does not run yet: its health is told where it will be served.
-func (fs *faces) expect(c *Channel) error {
+// addChannel opens the address of a channel that is not running yet, and adds the channel to the health checks there.
+func (fs *listeners) addChannel(c *Channel) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	f := fs.of(c)
+	f := fs.forChannel(c)
 	if f == nil {
 		var err error
 		if f, err = fs.open(c.listen); err != nil {
@@ -113,7 +113,7 @@ func (fs *faces) expect(c *Channel) error {
 	}
 	known := append(slices.Clone(*f.channels.Load()), c)
 	f.channels.Store(&known)
-	if err := f.lay(); err != nil {
+	if err := f.rebuildRoutes(); err != nil {
 		known = known[:len(known)-1]
 		f.channels.Store(&known)
 		return err
@@ -121,33 +121,33 @@ func (fs *faces) expect(c *Channel) error {
 	return nil
 }
 
-// show serves a channel that runs from now on.
-func (fs *faces) show(c *Channel) error {
+// updateRoutes updates the routes after a channel has started or stopped.
+func (fs *listeners) updateRoutes(c *Channel) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	return fs.of(c).lay()
+	return fs.forChannel(c).rebuildRoutes()
 }
 
-// again serves a channel by the keys that this member has now.
-func (fs *faces) again(c *Channel) error {
+// reloadKeys rebuilds a channel's API with the member's current keys.
+func (fs *listeners) reloadKeys(c *Channel) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	f := fs.of(c)
+	f := fs.forChannel(c)
 	before := f.apis[c]
 	delete(f.apis, c)
-	err := f.lay()
+	err := f.rebuildRoutes()
 	if err != nil {
 		f.apis[c] = before
 	}
 	return err
 }
 
-// lay makes the table of routes anew: a row for each channel that runs, and what is of all of them.
-func (f *face) lay() error {
+// rebuildRoutes rebuilds the routing table, with routes for each running channel and those that all channels share.
+func (f *listener) rebuildRoutes() error {
 	var out routes
-	var from []answeredFrom
+	var from []ocspChannel
 	var first, home http.Handler
-	var row *ledger.Member // of the first channel here that runs: whose responder key answers
+	var row *ledger.Member // from the first running channel; selects the responder key
 	for _, c := range *f.channels.Load() {
 		n, _ := c.running()
 		if n == nil {
@@ -162,18 +162,18 @@ func (f *face) lay() error {
 			f.apis[c] = h
 		}
 		if first == nil {
-			first, home, row = h, f.console(c, n), c.inForce()
+			first, home, row = h, f.console(c, n), c.currentRow()
 		}
-		from = append(from, answeredFrom{c.Name, n, c.Data})
+		from = append(from, ocspChannel{c.Name, n, c.Data})
 		out = append(out, route{"/v1/" + c.Name, h}, route{"/log/" + c.Name, h}, route{console.Prefix + "/" + c.Name, f.console(c, n)})
 		if c == f.m.first {
 			resolver := did.NewHandler(did.Config{Ledger: n, Now: f.m.cfg.Now, Logger: f.m.cfg.Log})
-			out = append(out, route{did.Prefix, admitted(maxResolutions, f.m.cfg.proxied, resolver)})
+			out = append(out, route{did.Prefix, limitConcurrency(maxResolutions, f.m.cfg.proxied, resolver)})
 		}
 	}
 	var answers *responder
 	if first != nil {
-		cfg, err := f.m.cfg.answering(row)
+		cfg, err := f.m.cfg.withResponderKey(row)
 		if err != nil {
 			return err
 		}
@@ -183,7 +183,7 @@ func (f *face) lay() error {
 			return err
 		}
 		f.answers = answers
-		// What is no channel here is refused by the first: it knows how.
+		// The first channel's API rejects requests for unknown channels.
 		out = append(out, route{"/v1", first}, route{"/log", first}, route{OCSPPrefix, answers})
 	}
 	all := func() []*Channel { return *f.channels.Load() }
@@ -197,27 +197,27 @@ func (f *face) lay() error {
 	return nil
 }
 
-// api is the HTTP face of one channel.
-func (f *face) api(c *Channel, n *node.Node) (http.Handler, error) {
-	teller, err := teller(f.m.cfg, c.inForce())
+// api returns the HTTP API of one channel.
+func (f *listener) api(c *Channel, n *node.Node) (http.Handler, error) {
+	teller, err := absenceSigner(f.m.cfg, c.currentRow())
 	if err != nil {
 		return nil, err
 	}
 	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, Teller: teller, Settler: n,
 		Delegations: &delegations{f, c.Data, n}, Submissions: &c.submissions, Logger: f.m.cfg.Log, Changed: n.Changed,
-		Stopping: f.stopping.Done(), Capacity: f.m.Faces.capacity, Now: f.m.cfg.Now, OCSP: f.says}), nil
+		Stopping: f.stopping.Done(), Capacity: f.m.Faces.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}), nil
 }
 
-// says is what OCSP answers about a certificate at this address.
-func (f *face) says(ctx context.Context, certificate []byte) (string, error) {
+// ocspStatus returns the OCSP status that this address gives for a certificate.
+func (f *listener) ocspStatus(ctx context.Context, certificate []byte) (string, error) {
 	f.delegating.Lock()
 	answers := f.answers
 	f.delegating.Unlock()
-	return answers.looked().Says(ctx, certificate)
+	return answers.refreshed().Says(ctx, certificate)
 }
 
-// stop takes no new requests and lets the ones at hand end.
-func (fs *faces) stop() error {
+// stop stops accepting requests, and waits up to 10 seconds for those in progress.
+func (fs *listeners) stop() error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	errs := make([]error, len(fs.All))
@@ -227,7 +227,7 @@ func (fs *faces) stop() error {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
 			if errs[i] = f.Server.Shutdown(ctx); errs[i] != nil {
-				// Whoever still talks is cut off: the node waits for its readers, and they for their clients.
+				// Close the remaining connections. Otherwise a slow client would keep the node from closing.
 				errs[i] = f.Server.Close()
 			}
 		})
@@ -237,8 +237,8 @@ func (fs *faces) stop() error {
 	return errors.Join(errs...)
 }
 
-// answering is cfg with the responder key that a member set gives the member.
-func (cfg MemberConfig) answering(row *ledger.Member) (MemberConfig, error) {
+// withResponderKey returns a copy of cfg whose responder key matches the member's entry in a member set.
+func (cfg MemberConfig) withResponderKey(row *ledger.Member) (MemberConfig, error) {
 	key, err := cfg.Keys.ResponderIn(row)
 	if err != nil {
 		return cfg, input.Usage(fmt.Errorf("keys: %w", err))
@@ -248,9 +248,9 @@ func (cfg MemberConfig) answering(row *ledger.Member) (MemberConfig, error) {
 	return cfg, nil
 }
 
-// teller is who signs that certificates are unknown: the member, by the key it signs OCSP answers with.
-func teller(cfg MemberConfig, row *ledger.Member) (api.Teller, error) {
-	cfg, err := cfg.answering(row)
+// absenceSigner returns the signer of statements that a certificate is not published. It uses the member's responder key.
+func absenceSigner(cfg MemberConfig, row *ledger.Member) (api.Teller, error) {
+	cfg, err := cfg.withResponderKey(row)
 	if err != nil {
 		return api.Teller{}, err
 	}
