@@ -46,23 +46,6 @@ func (h *Holdings) Name(id ledger.OrgID) string {
 	return id.String()
 }
 
-// Countersigning returns a note if the certificates that a line key or CA key endorses need the countersignature of its
-// owner's admins, which is the case after a bulk revocation. Otherwise it returns "".
-func (h *Holdings) Countersigning(k *ledger.RegisteredKey) string {
-	var o *ledger.OrgRecord
-	if known := h.Orgs[k.Owner]; known != nil {
-		o = &known.OrgRecord
-	}
-	if !k.Countersigned(o) {
-		return ""
-	}
-	cuts := k.Cuts // oldest first
-	if len(cuts) == 0 {
-		cuts = slices.DeleteFunc(slices.Clone(o.Cuts), func(c ledger.Cut) bool { return k.Leaf >= c.Leaf })
-	}
-	return fmt.Sprintf("  since log index %d its owner's admins must countersign", cuts[0].Leaf)
-}
-
 // Organisation finds an organisation by its short name or id.
 func (h *Holdings) Organisation(name string) (*client.Organisation, error) {
 	all, err := h.Organisations()
@@ -159,16 +142,6 @@ func AsTold(changed bool) string {
 		return "  unverified: changed since registration"
 	}
 	return ""
-}
-
-// CutNames returns a note that summarises the bulk revocations of a key or an organisation, or "" if there are none.
-func CutNames(cuts []ledger.Cut) string {
-	if len(cuts) == 0 {
-		return ""
-	}
-	last := cuts[len(cuts)-1]
-	from := slices.MinFunc(cuts, func(a, b ledger.Cut) int { return int(a.From) - int(b.From) }).From
-	return fmt.Sprintf("  bulk-revoked from log index %d at log index %d by %s, reason %s", from, last.Leaf, last.Authority, ledger.ReasonName(last.Reason))
 }
 
 // DescribeControl describes how control of a namespace was checked. The ledger accepts a namespace without evidence, so

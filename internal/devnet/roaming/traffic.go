@@ -83,7 +83,7 @@ func StartCore() (*http.Server, error) {
 		}
 		_, _ = io.WriteString(w, "{}")
 	})}
-	go server.Serve(listener) // it ends with Close
+	go server.Serve(listener) // It returns when the caller closes the server.
 	return server, nil
 }
 
