@@ -152,6 +152,23 @@ func (f *File) Items() iter.Seq2[Item, error] {
 	}
 }
 
+// Transactions returns the encoded operations of each transaction that publishes the batch. Unlike a Submitter, it holds
+// the whole batch in memory.
+func (f *File) Transactions() (transactions [][][]byte, err error) {
+	for _, p := range f.places {
+		s, err := f.slice(p)
+		if err != nil {
+			return nil, err
+		}
+		bodies := [][]byte{ledger.EncodeBody(ledger.OpBatch, f.manifest(s))}
+		for _, it := range s.Items {
+			bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: s.caID()}))
+		}
+		transactions = append(transactions, bodies)
+	}
+	return transactions, nil
+}
+
 func (f *File) manifest(s *slice) *ledger.Manifest {
 	return &ledger.Manifest{LineKey: f.LineKey(), Nonce: f.header.Nonce, Alg: s.Alg, Signature: s.Signature}
 }

@@ -66,6 +66,10 @@ func (d *Directory) describe(op any) (*Description, error) {
 	case *ledger.Publish:
 		x := summary("publish a certificate")
 		return x, x.publication(op.Certificate, op.Profile, op.CA)
+	case *ledger.Manifest:
+		x := summary("upload the following certificates as part of batch %s", op.Batch())
+		x.add("signed by", "%s %x", d.KeyName(op.LineKey), op.LineKey)
+		return x, nil
 	case *ledger.LineKey:
 		return d.lineKey(op), nil
 	case *ledger.CA:

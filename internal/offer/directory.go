@@ -80,6 +80,10 @@ func (f *File) references() (keys, devices []ledger.Hash) {
 			devices = append(devices, op.Target)
 		case *ledger.Appoint:
 			keys, devices = append(keys, op.Key), append(devices, op.Key)
+		case *ledger.Manifest:
+			if !slices.Contains(keys, op.LineKey) {
+				keys = append(keys, op.LineKey)
+			}
 		case *ledger.CutOff:
 			if len(op.Target) == len(ledger.Hash{}) {
 				keys = append(keys, ledger.Hash(op.Target))

@@ -44,21 +44,28 @@ type File struct {
 	parts []*ledger.Offer
 }
 
-// New returns an unsigned offer of the encoded operations. In mode EachAlone it splits them into as many transactions
-// as the ledger's limits require. It returns the errors of Parse.
-func New(t Terms, bodies [][]byte) (*File, error) {
+// New returns an unsigned offer with one transaction for each list of encoded operations. It returns the errors of Parse.
+func New(t Terms, transactions ...[][]byte) (*File, error) {
 	var data []byte
-	for len(bodies) > 0 {
-		n := len(bodies)
-		if t.Mode == ledger.EachAlone {
-			n = fitting(bodies)
-		}
+	for _, bodies := range transactions {
 		tx := ledger.Tx{Channel: t.Channel, Mode: t.Mode, Expiry: ledger.MillisOf(t.Expiry)}
 		rand.Read(tx.Nonce[:])
-		data = append(data, ledger.NewOffer(tx, bodies[:n], t.Signers).Format()...)
-		bodies = bodies[n:]
+		data = append(data, ledger.NewOffer(tx, bodies, t.Signers).Format()...)
 	}
 	return Parse(data)
+}
+
+// Split divides encoded operations into as many transactions as the ledger's limits require. Operations that must succeed
+// or fail together are never divided.
+func Split(bodies [][]byte, mode ledger.Mode) (transactions [][][]byte) {
+	for len(bodies) > 0 {
+		n := len(bodies)
+		if mode == ledger.EachAlone {
+			n = fitting(bodies)
+		}
+		transactions, bodies = append(transactions, bodies[:n]), bodies[n:]
+	}
+	return transactions
 }
 
 // fitting returns how many of the bodies fit in one transaction, and at least one.

@@ -23,8 +23,7 @@ import (
 
 // submitting holds the flags of "batch submit".
 type submitting struct {
-	cli.Remote
-	signers          []string
+	signing.Flags
 	report, receipts string
 	dryRun           bool
 }
@@ -40,13 +39,19 @@ batch's line key, or a service key of the same organisation with the upload righ
 A refused item does not stop the others, and the exit code is then 1. You can interrupt the command in any way and
 run it again: it continues from the receipts file, and tries the refused items again.
 
---dry-run publishes nothing. It counts the whole batch against the quotas, and says which of them is too small.`,
+--dry-run publishes nothing. It counts the whole batch against the quotas, and says which of them is too small.
+
+If the line key was revoked, the admins must sign too. Pass their keys with --signer, or use --offer and "quorate sign".
+After the offer is submitted, run this command without --offer to get the receipts.`,
 		Example: `  quorate batch submit --signer upload.key --dry-run lot.batch
   quorate batch submit --signer upload.key --report report.csv --receipts lot.receipts lot.batch`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(s.signers) == 0 {
+			if len(s.Signers) == 0 {
 				return cli.Needs(map[string]string{"signer": ""})
+			}
+			if s.Offer != "" {
+				return withBatch(args[0], func(f *batch.File) error { return s.writeOffer(cmd, f) })
 			}
 			s.receipts = cmp.Or(s.receipts, strings.TrimSuffix(args[0], ".batch")+".receipts")
 			if err := distinct(args[0], s.report, s.receipts); err != nil {
@@ -55,13 +60,34 @@ run it again: it continues from the receipts file, and tries the refused items a
 			return withBatch(args[0], func(f *batch.File) error { return s.run(cmd, f) })
 		},
 	}
-	s.Flags(cmd)
+	s.Remote.Flags(cmd)
+	s.AddOffer(cmd)
 	reportFlags(cmd, &s.report)
 	f := cmd.Flags()
-	f.StringArrayVar(&s.signers, "signer", nil, "the upload key or the line key; repeat it with admin keys if the line key is revoked")
+	f.StringArrayVar(&s.Signers, "signer", nil, "the upload key or the line key; repeat it with admin keys if the line key is revoked")
 	f.StringVar(&s.receipts, "receipts", "", "the receipts file (default the batch's name with .receipts)")
 	f.BoolVar(&s.dryRun, "dry-run", false, "only show what would be published or refused")
 	return cmd
+}
+
+// writeOffer writes the batch's transactions to the --offer file, for the admins of its organisation to countersign.
+func (s *submitting) writeOffer(cmd *cobra.Command, f *batch.File) error {
+	if s.dryRun {
+		return input.Usage(errors.New("--dry-run cannot be combined with --offer"))
+	}
+	session, err := s.Open(cmd)
+	if err != nil {
+		return err
+	}
+	owner, err := session.Organisation(f.Organisation())
+	if err != nil {
+		return err
+	}
+	transactions, err := f.Transactions()
+	if err != nil {
+		return err
+	}
+	return session.WriteTransactions(transactions, ledger.EachAlone, owner.ID)
 }
 
 func (s *submitting) run(cmd *cobra.Command, f *batch.File) error {
@@ -69,7 +95,7 @@ func (s *submitting) run(cmd *cobra.Command, f *batch.File) error {
 	if err != nil {
 		return err
 	}
-	keys, err := input.ReadSigners(s.signers)
+	keys, err := input.ReadSigners(s.Signers)
 	if err != nil {
 		return err
 	}

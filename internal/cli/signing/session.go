@@ -279,11 +279,16 @@ func (s *Session) Terms(mode ledger.Mode, parties ...ledger.OrgID) (t offer.Term
 // WriteOffer writes the operations to the --offer file with the signatures of the session's keys, and prints who else
 // must sign. It returns Offered if it succeeds.
 func (s *Session) WriteOffer(bodies [][]byte, mode ledger.Mode, parties ...ledger.OrgID) error {
+	return s.WriteTransactions(offer.Split(bodies, mode), mode, parties...)
+}
+
+// WriteTransactions is like WriteOffer for operations that are already divided into transactions.
+func (s *Session) WriteTransactions(transactions [][][]byte, mode ledger.Mode, parties ...ledger.OrgID) error {
 	terms, err := s.Terms(mode, parties...)
 	if err != nil {
 		return err
 	}
-	f, err := offer.New(terms, bodies)
+	f, err := offer.New(terms, transactions...)
 	if err != nil {
 		return input.Usage(err)
 	}
