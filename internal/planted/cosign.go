@@ -2,13 +2,13 @@ package main
 
 // cosignBugs are the bugs planted in ledger/cosign.
 var cosignBugs = []bug{
-	{"sign-before-remember", "the signer memory is written before the signature is given", "ledger/cosign/memory.go",
+	{"sign-before-remember", "the signer memory is written before a signature is returned", "ledger/cosign/memory.go",
 		[]edit{{"s.store(next.record(s.cfg.Channel)); err", "error(nil); err"}}, "ledger/cosign", "TestSignRemembers"},
-	{"promise-without-fsync", "a vote or a seal is durable before anybody sees it", "ledger/cosign/slots.go",
+	{"promise-without-fsync", "a vote or seal is durable before it is sent", "ledger/cosign/slots.go",
 		[]edit{{"	return s.file.SyncData()\n", "	return nil\n"}}, "ledger/cosign", "TestCrashInPromise"},
-	{"promise-in-place", "a torn write leaves the memory of before", "ledger/cosign/slots.go",
+	{"promise-in-place", "a torn write leaves the previous record intact", "ledger/cosign/slots.go",
 		[]edit{{"int64(sequence%2) * slotSize", "0 * int64(sequence)"}}, "ledger/cosign", "TestTornSlot"},
-	{"unseal", "what was promised is kept by what is promised next", "ledger/cosign/contradiction.go",
+	{"unseal", "new promises preserve the earlier ones", "ledger/cosign/contradiction.go",
 		[]edit{{"	case next.Sealed < old.Sealed, next.Log < old.Log:\n", "	case next.Log < old.Log:\n"}}, "ledger/cosign", "TestNeverBreaksPromises"},
 	{"sign-smaller", "a key never signs a smaller tree than before", "ledger/cosign/contradiction.go",
 		[]edit{{"(st.Size < l.Size || st.Height < l.Height):", "st.Height < l.Height:"}}, "ledger/cosign", "TestNeverContradicts"},

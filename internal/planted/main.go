@@ -23,25 +23,25 @@ import (
 	"time"
 )
 
-// bug is a change of one file that breaks a promise.
+// A bug is a change to one file that breaks a guarantee.
 type bug struct {
 	name    string
-	promise string // what it breaks
-	file    string // from the module's root
+	promise string // the guarantee that it breaks
+	file    string // relative to the module root
 	edits   []edit
-	pkg     string // package of the test, from the root
-	run     string // pattern of the test that must turn red
+	pkg     string // directory of the test, relative to the module root
+	run     string // -run pattern of the test that must fail
 }
 
-// edit replaces a text that occurs once.
+// An edit replaces text that must occur exactly once.
 type edit struct{ from, to string }
 
 func main() {
-	only := flag.String("only", "", "plant the bug of this name alone")
-	in := flag.String("in", "", "plant the bugs of these files alone, from the root, with commas between: what a change may have made a test miss")
-	list := flag.Bool("list", false, "list the bugs and plant none")
-	part := flag.Uint("part", 0, "with -parts: which part, from 0")
-	parts := flag.Uint("parts", 1, "plant one of so many parts, every so many-th bug")
+	only := flag.String("only", "", "plant only the bug with this name")
+	in := flag.String("in", "", "plant only the bugs in these files (comma-separated, relative to the module root)")
+	list := flag.Bool("list", false, "list the bugs without planting them")
+	part := flag.Uint("part", 0, "with -parts, the part to run, counting from 0")
+	parts := flag.Uint("parts", 1, "split the bugs into this many parts")
 	flag.Parse()
 	var chosen []bug
 	for i, b := range bugs {
@@ -57,11 +57,11 @@ func main() {
 		return
 	}
 	if len(chosen) == 0 {
-		fmt.Fprintf(os.Stderr, "there is no bug %q; see -list\n", *only)
+		fmt.Fprintf(os.Stderr, "no bug matches %q; see -list\n", *only)
 		os.Exit(2)
 	}
 	missed := 0
-	for o := range tried(chosen) {
+	for o := range tryAll(chosen) {
 		if o.err != nil {
 			missed++
 			o.verdict = "MISSED: " + o.err.Error()
@@ -69,12 +69,12 @@ func main() {
 		fmt.Printf("%-24s %5.1f s  %s\n", o.name, o.took.Seconds(), o.verdict)
 	}
 	if missed > 0 {
-		fmt.Printf("%d not found\n", missed)
+		fmt.Printf("%d bugs were not caught\n", missed)
 		os.Exit(1)
 	}
 }
 
-// outcome is what became of a planted bug.
+// An outcome is the result of planting one bug.
 type outcome struct {
 	name    string
 	took    time.Duration
@@ -82,9 +82,9 @@ type outcome struct {
 	err     error
 }
 
-// tried plants bugs, one more at a time than there are processors, since some tests wait for what never comes, and
-// gives the outcomes in the order of the bugs. They do not meet: each is an overlay of its own.
-func tried(chosen []bug) iter.Seq[outcome] {
+// tryAll plants the bugs concurrently, each in its own overlay, and yields the outcomes in order. It runs one more test
+// than there are processors, because some tests only wait for a timeout.
+func tryAll(chosen []bug) iter.Seq[outcome] {
 	return func(yield func(outcome) bool) {
 		free := make(chan struct{}, runtime.NumCPU()+1)
 		outcomes := make([]chan outcome, len(chosen))
@@ -110,7 +110,7 @@ func tried(chosen []bug) iter.Seq[outcome] {
 	}
 }
 
-// try plants a bug and runs its test; it says which test turned red.
+// try plants a bug, runs its test, and returns a description of the failure that caught it.
 func (b *bug) try(root string) (string, error) {
 	dir, err := os.MkdirTemp("", "planted-")
 	if err != nil {
@@ -122,12 +122,12 @@ func (b *bug) try(root string) (string, error) {
 		return "", err
 	}
 	cmd := exec.Command("go", "test", "-vet=off", "-short", "-count=1", "-timeout", "3m", "-json", "-run", b.run, "./"+b.pkg)
-	// GOFLAGS for whatever the test builds, too; QUORATE_LONG because -short alone leaves tests out.
+	// GOFLAGS also applies the overlay to binaries that the test builds. QUORATE_LONG enables the soak-only tests.
 	cmd.Env = append(os.Environ(), "QUORATE_LONG=1", "GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -overlay="+overlay))
-	return red(cmd)
+	return firstFailure(cmd)
 }
 
-// overlay writes the changed file, and the compiler's map to it.
+// overlay writes the changed file and a compiler overlay for it to dir, and returns the overlay's path.
 func (b *bug) overlay(root, dir string) (string, error) {
 	changed, err := b.changed(root)
 	if err != nil {
@@ -148,7 +148,7 @@ func (b *bug) overlay(root, dir string) (string, error) {
 	return overlay, os.WriteFile(overlay, data, 0o600)
 }
 
-// changed is the file with the bug in it.
+// changed returns the content of the file with the bug applied.
 func (b *bug) changed(root string) ([]byte, error) {
 	data, err := os.ReadFile(filepath.Join(root, b.file))
 	if err != nil {
@@ -157,15 +157,15 @@ func (b *bug) changed(root string) ([]byte, error) {
 	text := string(data)
 	for _, e := range b.edits {
 		if n := strings.Count(text, e.from); n != 1 {
-			return nil, fmt.Errorf("%s has %d times, not once: %s", b.file, n, e.from)
+			return nil, fmt.Errorf("%s must contain this text once, but contains it %d times: %s", b.file, n, e.from)
 		}
 		text = strings.Replace(text, e.from, e.to, 1)
 	}
 	return []byte(text), nil
 }
 
-// red runs a test and names the first that failed. A run that fails otherwise, or tests nothing, is an error.
-func red(cmd *exec.Cmd) (string, error) {
+// firstFailure runs go test and names the first test that failed. It returns an error if no test failed.
+func firstFailure(cmd *exec.Cmd) (string, error) {
 	out, err := cmd.Output()
 	ran, built := 0, ""
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
@@ -180,17 +180,17 @@ func red(cmd *exec.Cmd) (string, error) {
 			return "", fmt.Errorf("it does not compile: %s", strings.TrimSpace(built))
 		case e.Test == "":
 		case e.Action == "fail":
-			return "red: " + e.Test, nil
+			return "caught by " + e.Test, nil
 		case e.Action == "pass":
 			ran++
 		}
 	}
 	if err != nil {
-		// A panic or a deadlock ends the process before the test's own event.
-		return "", fmt.Errorf("the run failed, and no test: %w", err)
+		// A panic or a deadlock ends the process before it reports which test failed.
+		return "", fmt.Errorf("go test failed without reporting a failed test: %w", err)
 	}
 	if ran == 0 {
 		return "", errors.New("no test has this name")
 	}
-	return "", fmt.Errorf("%d tests are green", ran)
+	return "", fmt.Errorf("all %d tests passed", ran)
 }

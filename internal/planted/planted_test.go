@@ -27,7 +27,7 @@ func TestBugsFit(t *testing.T) {
 	names := map[string]bool{}
 	for _, b := range bugs {
 		if names[b.name] || len(b.edits) == 0 {
-			t.Errorf("%s is there twice, or changes nothing", b.name)
+			t.Errorf("%s is a duplicate or has no edits", b.name)
 		}
 		names[b.name] = true
 		if _, err := b.changed("../.."); err != nil {
@@ -51,13 +51,13 @@ func TestBugsCanBePlanted(t *testing.T) {
 	}
 }
 
-// module is our own packages, parsed, by their directories.
+// module holds this module's parsed packages, by directory.
 type module struct {
 	root    string
 	fset    *token.FileSet
 	files   map[string][]*ast.File // without tests
 	tests   map[string][]string
-	imports types.Importer // of what the compiler made
+	imports types.Importer // reads the compiler's export data
 }
 
 func loadModule(t *testing.T) *module {
@@ -103,7 +103,7 @@ func (m *module) parse(t *testing.T, dir string, names []string) (files []*ast.F
 	return files
 }
 
-// testsOf names what go test -run chooses from.
+// testsOf returns the names that go test -run can select.
 func testsOf(files []*ast.File) (names []string) {
 	isTest := regexp.MustCompile("^(Test|Fuzz|Example)").MatchString
 	for _, f := range files {
@@ -116,7 +116,7 @@ func testsOf(files []*ast.File) (names []string) {
 	return names
 }
 
-// compiles checks the types of a package with a bug in it.
+// compiles type-checks a package with a bug applied.
 func (m *module) compiles(b bug) error {
 	text, err := b.changed(m.root)
 	if err != nil {
@@ -126,7 +126,7 @@ func (m *module) compiles(b bug) error {
 	files := slices.Clone(m.files[filepath.Dir(name)])
 	at := slices.IndexFunc(files, func(f *ast.File) bool { return m.fset.File(f.Pos()).Name() == name })
 	if at < 0 {
-		return fmt.Errorf("%s is no part of this build", b.file)
+		return fmt.Errorf("%s is not part of this build", b.file)
 	}
 	if files[at], err = parser.ParseFile(m.fset, b.file, text, parser.SkipObjectResolution); err != nil {
 		return err

@@ -10,16 +10,17 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// A member that a dishonest leader gave another block than a quorum voted for follows the quorum: it asks peers for the
-// blocks that it lacks by their hashes, from the certificate's down to what it has, and executes those instead of its
-// own.
+// This file executes blocks and switches branches. If a dishonest leader gave this member a different block from the
+// one that a quorum voted for, the member follows the quorum. It fetches the missing blocks from peers by hash, from
+// the certified block down to one that it has, and executes them in place of its own.
 
-// aim is the header that this member must have: a certificate's, or the start of an opening.
-func (m *Machine) aim() (ledger.Position, bool) {
-	if m.heading != nil {
-		return *m.heading, true
+// targetPosition returns the block that this member must obtain, if there is one. It is either the block of a quorum
+// certificate or the start of an opening.
+func (m *Machine) targetPosition() (ledger.Position, bool) {
+	if m.startTarget != nil {
+		return *m.startTarget, true
 	}
-	if c := m.hint; c != nil && (c.Log != m.log || c.Height <= m.final.Channel().Height || m.stateOf(c.Height, c.Header) >= 0) {
+	if c := m.hint; c != nil && (c.Log != m.log || c.Height <= m.final.Channel().Height || m.stateIndex(c.Height, c.Header) >= 0) {
 		m.hint = nil
 	}
 	if m.hint != nil {
@@ -31,50 +32,50 @@ func (m *Machine) aim() (ledger.Position, bool) {
 	return ledger.Position{}, false
 }
 
-// fetched keeps a block that was asked for.
-func (m *Machine) fetched(b *ledger.Block) {
+// onFetched keeps a block if the machine requested it and a member signed it.
+func (m *Machine) onFetched(b *ledger.Block) {
 	if !m.missing[b.Hash] {
 		return
 	}
 	if pub, ok := m.signer(b.Header.Proposer); !ok || !b.Signed.VerifiedBy(pub) {
 		return
 	}
-	if len(m.bag) >= maxAhead {
-		clear(m.bag)
+	if len(m.fetchedBlocks) >= maxAhead {
+		clear(m.fetchedBlocks)
 	}
-	m.bag[b.Hash] = b
+	m.fetchedBlocks[b.Hash] = b
 }
 
-// follow goes to what this member must have, if it has the blocks, or asks for the next one that it lacks: again, if
-// that is to be done now. What its certificate is above may be on its way from the orderer; then it waits for a while
-// before it asks.
-func (m *Machine) follow(again bool) ([]Output, error) {
-	to, ok := m.aim()
+// followQuorum switches to the target block if all blocks that lead to it are here. Otherwise it requests the next
+// missing block. It repeats a request only if again is set. It also waits for again before it requests a block that is
+// merely ahead, because the orderer may be about to deliver that block.
+func (m *Machine) followQuorum(again bool) ([]Output, error) {
+	to, ok := m.targetPosition()
 	if !ok {
-		clear(m.bag)
+		clear(m.fetchedBlocks)
 		clear(m.missing)
 		return nil, nil
 	}
 	var path []*ledger.Block
 	height, hash := to.Height, to.Header
 	for {
-		if at := m.stateOf(height, hash); at >= 0 {
+		if at := m.stateIndex(height, hash); at >= 0 {
 			if len(path) == 0 {
-				return nil, nil // it is here
+				return nil, nil // the target is already executed
 			}
-			if m.heading == nil && at < m.covered() {
-				m.hint = nil // beside what a quorum is known to have voted for: it was no certificate
+			if m.startTarget == nil && at < m.covered() {
+				m.hint = nil // it conflicts with a certified block, so it was not a real certificate
 				return nil, nil
 			}
 			slices.Reverse(path)
-			return m.replace(at, path)
+			return m.replacePending(at, path)
 		}
 		if height <= m.final.Channel().Height {
-			return nil, nil // not on this node's log: nothing to follow
+			return nil, nil // the target does not extend the final state
 		}
-		b := m.have(hash)
+		b := m.knownBlock(hash)
 		if b == nil || b.Header.Height != height {
-			if !again && (m.missing[hash] || m.heading == nil && height > m.reach()) {
+			if !again && (m.missing[hash] || m.startTarget == nil && height > m.highestHeight()) {
 				return nil, nil
 			}
 			m.missing[hash] = true
@@ -85,8 +86,9 @@ func (m *Machine) follow(again bool) ([]Output, error) {
 	}
 }
 
-// stateOf is how many pending blocks end with this header: 0 is the final state; -1 none.
-func (m *Machine) stateOf(height uint64, hash ledger.Hash) int {
+// stateIndex returns the index in m.states() of the state that ends with the given header, or -1. Index 0 is the final
+// state.
+func (m *Machine) stateIndex(height uint64, hash ledger.Hash) int {
 	for i, s := range m.states() {
 		if c := s.Channel(); s.Size() > 0 && c.Height == height && c.Header == hash {
 			return i
@@ -95,32 +97,32 @@ func (m *Machine) stateOf(height uint64, hash ledger.Hash) int {
 	return -1
 }
 
-// replace drops the pending blocks from one on, and executes others instead.
-func (m *Machine) replace(from int, path []*ledger.Block) ([]Output, error) {
-	out, execute := m.drop(from), m.execute
-	if m.heading != nil {
-		execute = m.executed // the log that starts there may have left out the one that is open here
+// replacePending drops the pending blocks from index from on, and executes the blocks of path instead.
+func (m *Machine) replacePending(from int, path []*ledger.Block) ([]Output, error) {
+	out, execute := m.dropPending(from), m.execute
+	if m.startTarget != nil {
+		execute = m.executeAnyLog // the new log may have skipped the log that is open here
 	}
 	for _, b := range path {
 		if m.Outdated() != nil {
-			return out, nil // a newer build goes on
+			return out, nil // only a newer build can continue
 		}
 		more, err := execute(b, 0)
 		if err != nil || m.diverged != nil {
 			return append(out, more...), err
 		}
 		out = append(out, more...)
-		delete(m.bag, b.Hash)
+		delete(m.fetchedBlocks, b.Hash)
 		if m.Head().Channel().Header != b.Hash {
-			return out, nil // it had no effect
+			return out, nil // the block was invalid
 		}
 	}
 	return out, nil
 }
 
-// drop takes back the execution of the pending blocks from one on. What others cosigned above is judged again when
-// something is there.
-func (m *Machine) drop(from int) (out []Output) {
+// dropPending undoes the execution of the pending blocks from index from on. Other members' cosignatures on those
+// blocks are checked again when the tree has grown to their size.
+func (m *Machine) dropPending(from int) (out []Output) {
 	if from >= len(m.pending) {
 		return nil
 	}
@@ -129,20 +131,20 @@ func (m *Machine) drop(from int) (out []Output) {
 		txs = append(txs, p.Block.Txs...)
 	}
 	m.pending = slices.Clip(m.pending[:from])
-	m.votes.rejudge(m.Head().Size(), m.cfg.Self)
+	m.cosignatures.requeue(m.Head().Size(), m.cfg.Self)
 	return []Output{Repool{Txs: txs, Why: errors.New("a quorum voted for another block")}}
 }
 
-// execute executes a block of the log that is open on the overlay (step 5 of the commit path).
+// execute executes a block of the open log on top of the head state. It returns a Repool for any other block.
 func (m *Machine) execute(b *ledger.Block, index uint64) ([]Output, error) {
-	if err := m.inLog(m.Head(), b); err != nil {
+	if err := m.checkLog(m.Head(), b); err != nil {
 		return []Output{Repool{Header: b.Hash, Txs: b.Txs, Why: err}}, nil
 	}
-	return m.executed(b, index)
+	return m.executeAnyLog(b, index)
 }
 
-// executed is execute, of whatever log.
-func (m *Machine) executed(b *ledger.Block, index uint64) ([]Output, error) {
+// executeAnyLog is like execute, but does not check which log the block belongs to.
+func (m *Machine) executeAnyLog(b *ledger.Block, index uint64) ([]Output, error) {
 	head := m.Head()
 	x, err := state.Execute(head, b, m.cfg.Facts)
 	if errors.Is(err, state.ErrInvalidBlock) {
@@ -153,16 +155,17 @@ func (m *Machine) executed(b *ledger.Block, index uint64) ([]Output, error) {
 	}
 	m.pending = append(m.pending, &Pending{Executed: x, Block: b, Index: index})
 	var out []Output
-	if mem := m.remembers(); mem != nil && mem.Size <= x.State.Size() && mem.Size > head.Size() {
-		// The signer memory was ahead of what was executed; now it can be compared.
+	if mem := m.lastSigned(); mem != nil && mem.Size <= x.State.Size() && mem.Size > head.Size() {
+		// The signer memory was ahead of the executed blocks. Execution has now reached it, so compare the two.
 		switch same := mem.Size == x.State.Size() && mem.Root == x.State.Root(); {
 		case same:
 			m.countOwn(*mem)
 			out = append(out, Release{Signed: *mem})
-		case m.leaving(): // the next log may start below what a member signed without a quorum
-		case m.votable(head) && b.Hash != mem.Header: // the orderer gives it once more what it left for the block of a certificate
+		case m.leaving(): // the next log may start below a block that this member signed without a quorum
+		// The orderer has redelivered a block that this member abandoned for a certified one.
+		case m.votable(head) && b.Hash != mem.Header:
 		default:
-			m.Diverge(fmt.Errorf("re-execution to size %d gives another root than this member signed", mem.Size))
+			m.Diverge(fmt.Errorf("re-executing the log to size %d gives a different root from the one that this member signed", mem.Size))
 			return nil, nil
 		}
 	}
@@ -170,17 +173,17 @@ func (m *Machine) executed(b *ledger.Block, index uint64) ([]Output, error) {
 		more, _ := m.headerSeen(&b.Signed)
 		out = append(out, more...)
 	}
-	for _, v := range m.votes.arrived(x.State.Size(), m.voters()) {
-		out = append(out, m.judge(v)...)
+	for _, v := range m.cosignatures.takeEarly(x.State.Size(), m.voters()) {
+		out = append(out, m.checkCosignature(v)...)
 	}
 	if m.votable(head) {
-		m.certify() // the votes may have been here before it
+		m.certify() // the votes may have arrived before the block
 	}
 	return out, nil
 }
 
-// inLog demands that a block is of the log that is open, or leads to its start.
-func (m *Machine) inLog(head *state.State, b *ledger.Block) error {
+// checkLog checks that a block belongs to the open log or leads to the start of that log.
+func (m *Machine) checkLog(head *state.State, b *ledger.Block) error {
 	h := b.Header
 	switch {
 	case head.Channel().Log == m.log && h.Log == m.log:
@@ -191,12 +194,13 @@ func (m *Machine) inLog(head *state.State, b *ledger.Block) error {
 	case h.Log == m.log && b.Opening != nil && b.Opening.Signed.Hash() == m.opened.Opening.Hash():
 		return nil
 	}
-	return fmt.Errorf("%w: not of log %d, which is open", state.ErrInvalidBlock, m.log)
+	return fmt.Errorf("%w: it does not belong to the open log %d", state.ErrInvalidBlock, m.log)
 }
 
-// bound reports whether this member's own cosignature, or a certificate, speaks for its pending state of a size: then
-// another root there is a contradiction. Else it may have been given another block than the others.
-func (m *Machine) bound(size uint64) bool {
+// committedTo reports whether this member is committed to its state at the given tree size, because that state is
+// final, cosigned by this member or certified. If so, a different root at that size is a conflict. If not, the leader
+// may simply have given this member a different block.
+func (m *Machine) committedTo(size uint64) bool {
 	if size <= m.final.Size() {
 		return true
 	}
@@ -204,25 +208,25 @@ func (m *Machine) bound(size uint64) bool {
 	if i < 0 || !m.votable(m.parent(i)) {
 		return true
 	}
-	mem := m.remembers()
-	return mem != nil && !m.leaving() && i < m.stateOf(mem.Height, mem.Header) || i < m.covered()
+	mem := m.lastSigned()
+	return mem != nil && !m.leaving() && i < m.stateIndex(mem.Height, mem.Header) || i < m.covered()
 }
 
-// finalityOf is the quorum's cosignatures that make the final state final.
+// finality is a quorum's cosignatures on the final state, with the log in which they were made.
 type finality struct {
 	log       uint64
 	cosigners []tlog.Signature
 }
 
-// place is the position of the final state.
-func (m *Machine) place() ledger.Position {
+// finalPosition returns the position of the final state.
+func (m *Machine) finalPosition() ledger.Position {
 	c := m.final.Channel()
 	return ledger.Position{Log: m.finality.log, Height: c.Height, Header: c.Header}
 }
 
-// position is the highest that this member has certified or final.
-func (m *Machine) position() ledger.Position {
-	p := m.place()
+// highestPosition returns the highest position that is certified or final at this member.
+func (m *Machine) highestPosition() ledger.Position {
+	p := m.finalPosition()
 	if m.cert != nil && m.cert.Position().Compare(p) > 0 {
 		return m.cert.Position()
 	}

@@ -1,10 +1,27 @@
-// Package commit is the commit path of one member as a pure machine: Step(input, now) -> outputs. It decides when
-// a block takes effect, when this member may sign, and when a quorum has made a height final. It has no
-// goroutine, file or clock; ledger/node performs the outputs, in order, and feeds back what became durable.
+// Package commit decides when a member executes a block, when it may sign, and when a block is final.
 //
-// It promises that a signature is requested only when it cannot contradict an earlier one of this member, that nothing
-// is final without a quorum of distinct members on this node's own root, and that no height is final before all below
-// it. With more than one member, nothing is executed or cosigned that no quorum voted for, and nothing in a log that
-// this member sealed. See DESIGN.md for how a log that a dishonest leader halted is sealed, and the next one opened. It
-// must never release or count this member's own signature before the driver said that it is remembered.
+// The logic is a pure state machine: [Machine.Step] takes one input and the time, and returns outputs. It uses no
+// goroutines, files or clocks. The driver, ledger/node, performs the outputs in order and reports what has become
+// durable.
+//
+// The machine guarantees the following:
+//
+//   - It never requests a signature that contradicts an earlier signature of this member.
+//   - It neither sends nor counts this member's signature until the driver reports that the signature is durable.
+//   - A block is final only when a quorum of distinct members has cosigned the root that this node computed, and all
+//     lower blocks are final too.
+//   - If there is more than one member, a block is executed and cosigned only after a quorum has voted for it.
+//   - It signs nothing in a log that this member has sealed.
+//
+// # Terms
+//
+//   - A vote is a signature on a block's header. A certificate is a quorum's votes for one header. It is unrelated to
+//     X.509.
+//   - A cosignature is a signature on the checkpoint that results from executing a block.
+//   - The signer memory is the durable record of what this member has signed. See package ledger/cosign.
+//   - A seal is a member's promise to sign nothing more in a log. An opening combines a quorum's seals and starts the
+//     next log.
+//   - A handover is a block that changes the member set.
+//
+// DESIGN.md explains how the members recover from a dishonest leader.
 package commit

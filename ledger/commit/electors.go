@@ -8,57 +8,58 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Every height has its own electors. A block that changes the member set is made final by the set before it, every
-// later one by the set that it brought: a handover. Three rules keep that safe and alive without a message of its own:
+// The electors of a block are the members whose quorum makes it final. A block that changes the member set is a
+// handover. The old set makes the handover final, and the new set makes all later blocks final. Three rules keep this
+// safe and live without extra messages:
 //
-//   - Nobody signs above a handover that is not final for him. So a quorum of the new set on a later block has an honest member in it that
-//     saw the handover final by the old quorum, and whoever missed that quorum's cosignatures need not look for them.
-//   - Once the handover is final, the new set's members cosign it as well, each by its key in the new set. So whoever knows the new set alone
-//     can check the newest checkpoint, although no block may follow for days.
-//   - Nobody signs anything else before he has signed the handover as an elector, though it be final for him without that; and until
-//     everybody is known to be past it, he sends that cosignature again and again, also when something above is final for him. A dishonest
-//     member may have given its own to him alone: then the others need his to follow, and his newest signature is another by then, or he
-//     has left and signs nothing any more.
+//   - A member signs nothing above a handover until the handover is final at that member. A quorum of the new set on a
+//     later block therefore includes an honest member that saw the old quorum's cosignatures, and a member that missed
+//     them does not need them.
+//   - Once the handover is final, the members of the new set also cosign it with their keys in that set. A client that
+//     knows only the new set can then verify the newest checkpoint, even if no block follows for days.
+//   - A member of the old set cosigns the handover before it signs anything else, even if the handover is already
+//     final. It resends that cosignature until all members are known to be past the handover. A dishonest member may
+//     have sent its own cosignature to this member only, in which case the others need this one to make progress.
 
-// body is a member set as a machine uses it: its quorum, and its members' cosigning keys in its order.
-type body struct {
+// A committee is a member set with its quorum and its members' cosigning keys, in the order of the set.
+type committee struct {
 	set     *ledger.MemberSet
 	quorum  int
 	members []member
 }
 
-// spares reports whether it has a quorum without one of its members, whichever.
-func (b *body) spares() bool { return len(b.members) > b.quorum }
+// toleratesFault reports whether the committee still has a quorum when any one member is missing.
+func (b *committee) toleratesFault() bool { return len(b.members) > b.quorum }
 
 type member struct {
 	voter
 	vkey tlog.VKey
 }
 
-func newBody(set *ledger.MemberSet, p *tlog.Policy) *body {
-	b := &body{set: set, quorum: p.Quorum}
+func newCommittee(set *ledger.MemberSet, p *tlog.Policy) *committee {
+	b := &committee{set: set, quorum: p.Quorum}
 	for _, w := range p.Witnesses {
 		b.members = append(b.members, member{voterOf(w.Key), w.Key})
 	}
 	return b
 }
 
-// electors are who may speak of a state.
+// electors are the committees whose cosignatures count for a state.
 type electors struct {
-	now  *body // whose quorum makes it final
-	next *body // in force after it; the same but at a handover
+	now  *committee // its quorum makes the state final
+	next *committee // active after the state; differs from now only at a handover
 }
 
 func (e electors) handover() bool { return e.now != e.next }
 
-// all are both, each key once: those whose quorum it is first.
-func (e electors) all() []member { return joined(e.now.members, e.next) }
+// all returns the members of both committees, each key once. The members of e.now come first.
+func (e electors) all() []member { return union(e.now.members, e.next) }
 
-// joined adds the members of bodies whose keys are not there yet.
-func joined(to []member, bodies ...*body) []member {
+// union returns to, extended by those members of the committees whose keys it does not contain yet.
+func union(to []member, bodies ...*committee) []member {
 	for _, b := range bodies {
 		if len(to) > 0 && len(b.members) > 0 && &to[0] == &b.members[0] {
-			continue // the same, as nearly always
+			continue // the same committee, which is the usual case
 		}
 		for _, x := range b.members {
 			if !slices.ContainsFunc(to, func(o member) bool { return o.voter == x.voter }) {
@@ -69,70 +70,71 @@ func joined(to []member, bodies ...*body) []member {
 	return to
 }
 
-// electors are those of a state.
+// electors returns the electors of a state.
 func (m *Machine) electors(s *state.State) electors {
 	now, err := s.Electors()
 	if err != nil {
-		return electors{&body{quorum: 1}, &body{quorum: 1}} // before genesis: nobody
+		return electors{&committee{quorum: 1}, &committee{quorum: 1}} // there are no members before genesis
 	}
 	after, err := s.Members()
 	if err != nil {
-		return electors{&body{quorum: 1}, &body{quorum: 1}}
+		return electors{&committee{quorum: 1}, &committee{quorum: 1}}
 	}
-	return electors{m.body(now), m.body(after)}
+	return electors{m.committeeOf(now), m.committeeOf(after)}
 }
 
-// body makes what a member set is here, once.
-func (m *Machine) body(set *ledger.MemberSet) *body {
-	if m.bodies[set] == nil {
-		m.bodies[set] = newBody(set, set.Policy(m.log))
+// committeeOf returns the committee for a member set, and caches it.
+func (m *Machine) committeeOf(set *ledger.MemberSet) *committee {
+	if m.committees[set] == nil {
+		m.committees[set] = newCommittee(set, set.Policy(m.log))
 	}
-	return m.bodies[set]
+	return m.committees[set]
 }
 
-// voters are all whose cosignatures may matter now, the oldest set first.
+// voters returns the members of the final state and of all pending states, the oldest set first.
 func (m *Machine) voters() []member {
 	all := m.electors(m.final).all()
 	for _, p := range m.pending {
-		all = joined(all, m.electors(p.State).next)
+		all = union(all, m.electors(p.State).next)
 	}
 	return all
 }
 
-// verify checks that a key that may matter cosigned a checkpoint of this log.
-func (m *Machine) verify(cp tlog.Checkpoint, sig tlog.Signature) (vote, bool) {
+// verify checks that sig is a cosignature by one of m.voters() on a checkpoint of the open log.
+func (m *Machine) verify(cp tlog.Checkpoint, sig tlog.Signature) (cosignature, bool) {
 	if cp.Origin != m.origin {
-		return vote{}, false
+		return cosignature{}, false
 	}
 	for _, x := range m.voters() {
 		if x.name != sig.Name {
 			continue
 		}
 		if t, ok := tlog.VerifyCosignature(cp, x.vkey, sig); ok {
-			return vote{cp, x.voter, t, sig}, true
+			return cosignature{cp, x.voter, t, sig}, true
 		}
 	}
-	return vote{}, false
+	return cosignature{}, false
 }
 
-// entitled reports whether a vote on a state counts: of its electors, or of those in force after it.
-func (m *Machine) entitled(v vote, s *state.State) bool {
+// countsFor reports whether a cosignature counts for a state, that is, whether its key belongs to the state's electors.
+func (m *Machine) countsFor(v cosignature, s *state.State) bool {
 	return slices.ContainsFunc(m.electors(s).all(), func(x member) bool { return x.voter == v.voter })
 }
 
-// key is the key by which this member signs a state: the one it has among the state's electors; of a final state, the
-// one it has in the set after it, if it is there. False: it has none, or the driver has not.
-func (m *Machine) key(s *state.State) (tlog.VKey, bool) {
+// signingKey returns the key with which this member cosigns a state. That is its key in the set that makes the state
+// final. Once the state is final, its key in the next set takes precedence. The result is false if the member has no
+// such key or the driver cannot sign with it.
+func (m *Machine) signingKey(s *state.State) (tlog.VKey, bool) {
 	e := m.electors(s)
 	if s == m.final {
-		if k, ok := m.own(e.next); ok {
+		if k, ok := m.ownKey(e.next); ok {
 			return k, true
 		}
 	}
-	return m.own(e.now)
+	return m.ownKey(e.now)
 }
 
-func (m *Machine) own(b *body) (tlog.VKey, bool) {
+func (m *Machine) ownKey(b *committee) (tlog.VKey, bool) {
 	for _, x := range b.members {
 		if x.name == m.cfg.Self {
 			return x.vkey, slices.ContainsFunc(m.cfg.Keys, func(k tlog.VKey) bool { return voterOf(k) == x.voter })
@@ -141,52 +143,53 @@ func (m *Machine) own(b *body) (tlog.VKey, bool) {
 	return tlog.VKey{}, false
 }
 
-// speaks reports whether a checkpoint of a size can be verified as this member publishes it: a quorum of a set that it
-// is in cosigned it. Of the height that lets it in that is the quorum of the set to come.
-func (m *Machine) speaks(size uint64, e electors) bool {
-	for _, b := range []*body{e.now, e.next} {
-		if m.in(b) && m.votes.number(size, b) >= b.quorum {
+// publishable reports whether this member can publish the checkpoint of the given size. That requires cosignatures from
+// a quorum of a set that includes this member. For the block that admits the member, this is the new set.
+func (m *Machine) publishable(size uint64, e electors) bool {
+	for _, b := range []*committee{e.now, e.next} {
+		if m.memberOf(b) && m.cosignatures.tally(size, b) >= b.quorum {
 			return true
 		}
 	}
 	return false
 }
 
-// comes reports whether this member is none yet, as of what is final: it publishes nothing, and the driver has it catch
-// up with what is final elsewhere. One that was removed with the final height is told of what follows, and stops.
-func (m *Machine) comes() bool {
+// joining reports whether this node is not a member as of the final state. Such a node publishes nothing, and the
+// driver catches it up from other nodes. A member that the final block removes is not joining.
+func (m *Machine) joining() bool {
 	e := m.electors(m.final)
-	return !m.in(e.now) && !m.in(e.next)
+	return !m.memberOf(e.now) && !m.memberOf(e.next)
 }
 
-func (m *Machine) in(b *body) bool {
+func (m *Machine) memberOf(b *committee) bool {
 	return slices.ContainsFunc(b.members, func(x member) bool { return x.name == m.cfg.Self })
 }
 
-// voted reports whether this member's own cosignature by a key is on the final state.
-func (m *Machine) voted(key tlog.VKey) bool {
-	_, ok := m.votes.on[m.final.Size()][voterOf(key)]
+// cosignedFinal reports whether the final state has this member's cosignature by the given key.
+func (m *Machine) cosignedFinal(key tlog.VKey) bool {
+	_, ok := m.cosignatures.on[m.final.Size()][voterOf(key)]
 	return ok
 }
 
-// owed is the key by which this member has still to sign a final handover as an elector.
-func (m *Machine) owed() (tlog.VKey, bool) {
+// unsignedHandover reports whether the final block is a handover that this member must still cosign as a member of the
+// old set, and returns the key to use.
+func (m *Machine) unsignedHandover() (tlog.VKey, bool) {
 	e := m.electors(m.final)
-	if !e.handover() || m.remembers() != nil && m.memory.Size > m.final.Size() {
+	if !e.handover() || m.lastSigned() != nil && m.memory.Size > m.final.Size() {
 		return tlog.VKey{}, false
 	}
-	key, ok := m.own(e.now)
-	return key, ok && !m.voted(key)
+	key, ok := m.ownKey(e.now)
+	return key, ok && !m.cosignedFinal(key)
 }
 
-// signable are the states that this member may sign, oldest first: none above a handover that is not final, and none
-// that a certificate is missing for.
+// signable returns the states that this member may cosign, oldest first. It omits states that no certificate covers,
+// and states above a handover that is not final.
 func (m *Machine) signable() []*state.State {
 	out := []*state.State{m.final}
 	covered := m.covered()
 	for i, p := range m.pending {
 		if m.votable(m.parent(i)) && i >= covered {
-			break // no quorum has voted for it yet, nor for one above it
+			break // no quorum has voted for this block or a later one
 		}
 		out = append(out, p.State)
 		if m.electors(p.State).handover() {
@@ -196,7 +199,7 @@ func (m *Machine) signable() []*state.State {
 	return out
 }
 
-// electorsOf are the electors of whatever block a size is in.
+// electorsOf returns the electors of the block that contains the given tree size.
 func (m *Machine) electorsOf(size uint64) electors {
 	for _, s := range m.states() {
 		if size <= s.Size() {
@@ -206,51 +209,51 @@ func (m *Machine) electorsOf(size uint64) electors {
 	return m.electors(m.Head())
 }
 
-// bridge is a cosignature that this member gave to a handover as one of its electors.
-type bridge struct {
+// A handoverSignature is this member's cosignature on a handover, made as a member of the old set.
+type handoverSignature struct {
 	Signed
 	electors electors
 }
 
-// keepBridge remembers this member's cosignature on a state, if that is a handover and it was an elector.
-func (m *Machine) keepBridge(v vote, s *state.State) {
+// keepHandover keeps a cosignature for resending if it is this member's, s is a handover and the key is in the old set.
+func (m *Machine) keepHandover(v cosignature, s *state.State) {
 	e := m.electors(s)
 	if v.name != m.cfg.Self || !e.handover() || !slices.ContainsFunc(e.now.members, func(x member) bool { return x.voter == v.voter }) {
 		return
 	}
 	c := s.Channel()
-	b := bridge{Signed{Statement{Log: c.Log, Height: c.Height, Size: v.Size, Root: v.Root, Header: c.Header, Time: v.time}, v.sig}, e}
-	m.bridges = append(slices.DeleteFunc(m.bridges, func(o bridge) bool { return o.Size == v.Size }), b)
-	m.bridges = m.bridges[max(0, len(m.bridges)-ledger.MaxPending):]
+	b := handoverSignature{Signed{Statement{Log: c.Log, Height: c.Height, Size: v.Size, Root: v.Root, Header: c.Header, Time: v.time}, v.sig}, e}
+	m.handovers = append(slices.DeleteFunc(m.handovers, func(o handoverSignature) bool { return o.Size == v.Size }), b)
+	m.handovers = m.handovers[max(0, len(m.handovers)-ledger.MaxPending):]
 }
 
-// bridged sends this member's cosignatures on handovers again, until nobody can need them: a member that missed one may
-// lack it to follow, and it is this member's newest no more, or can never be renewed because this member left.
-func (m *Machine) bridged(now ledger.Millis) (out []Output) {
-	m.bridges = slices.DeleteFunc(m.bridges, m.crossed)
-	if len(m.bridges) == 0 || m.bridgedAt != 0 && now >= m.bridgedAt && now < m.bridgedAt+m.cfg.Resign {
+// resendHandovers periodically resends this member's cosignatures on handovers until no member can need them. Normal
+// renewal does not cover them, because this member may have signed a later block or left the consortium.
+func (m *Machine) resendHandovers(now ledger.Millis) (out []Output) {
+	m.handovers = slices.DeleteFunc(m.handovers, m.allPastHandover)
+	if len(m.handovers) == 0 || m.handoversSentAt != 0 && now >= m.handoversSentAt && now < m.handoversSentAt+m.cfg.Resign {
 		return nil
 	}
-	for _, b := range m.bridges {
-		if m.remembers() != nil && m.memory.Size == b.Size && b.Size == m.final.Size() && m.memory.Signature.ID == b.Signature.ID {
-			continue // renewed as the newest
+	for _, b := range m.handovers {
+		if m.lastSigned() != nil && m.memory.Size == b.Size && b.Size == m.final.Size() && m.memory.Signature.ID == b.Signature.ID {
+			continue // it is the newest signature, so renewal resends it
 		}
-		m.bridgedAt = now
+		m.handoversSentAt = now
 		out = append(out, Release{b.Signed})
 	}
 	return out
 }
 
-// crossed reports whether everybody whom a handover concerns is known to be past it: has signed something above it, or,
-// when he leaves with it, the handover itself. A member that is silent for ever costs a message each time, and no more
-// than MaxPending.
-func (m *Machine) crossed(b bridge) bool {
+// allPastHandover reports whether all members of both sets are known to be past a handover. A member that stays must
+// have cosigned a later block. A member that leaves must have cosigned the handover itself. If a member stays silent
+// forever, the cost is at most MaxPending messages per interval.
+func (m *Machine) allPastHandover(b handoverSignature) bool {
 	for _, x := range b.electors.all() {
 		if x.name == m.cfg.Self {
 			continue
 		}
 		signed, stays := uint64(0), slices.ContainsFunc(b.electors.next.members, func(o member) bool { return o.name == x.name })
-		for key, v := range m.votes.newest {
+		for key, v := range m.cosignatures.newest {
 			if key.name == x.name {
 				signed = max(signed, v.Size)
 			}

@@ -10,67 +10,67 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Pending is a committed block that is not final yet.
+// Pending is a block that is executed but not yet final.
 type Pending struct {
 	*state.Executed
 	Block *ledger.Block
-	Index uint64 // the orderer's
+	Index uint64 // position in the orderer's sequence
 }
 
-// Config of a Machine.
+// Config configures a Machine.
 type Config struct {
-	Final     *state.State     // as persisted
-	Cosigners []tlog.Signature // of the final checkpoint
+	Final     *state.State     // the final state on disk
+	Cosigners []tlog.Signature // cosignatures on the final checkpoint
 	Self      string           // this member's cosigner name
-	Keys      []tlog.VKey      // its cosigning keys that the driver signs by: its key in the set in force, and what it has for the next
-	Memory    *Signed          // newest signature this member ever gave; nil only before its first
-	Least     uint64           // signs no smaller tree: for a member that does not know all it signed
-	Seen      Traces           // of the machine before, when a node goes on with a new one
-	Resign    ledger.Millis    // how often the last signature is renewed with a new time; default 30 s
+	Keys      []tlog.VKey      // cosigning keys that the driver can sign with, current and upcoming
+	Memory    *Signed          // this member's newest cosignature; nil if it has never signed
+	Least     uint64           // smallest tree size to sign; see [Machine.SignFrom]
+	Seen      Traces           // from the previous machine, if this one replaces it
+	Resign    ledger.Millis    // interval at which the last cosignature is renewed; default 30 s
 	Facts     state.Facts
 
-	// Settings of recovery.
-	FinalLog       uint64                 // in the origin of Cosigners; the final state's own log when that is later
-	Opened         *ledger.OpeningMessage // of the newest log, with its certificate, as Opened made it durable; nil in log 0
-	Promises       *Promises              // of the signer memory; nil: none yet
-	BlockKeys      []ledger.Hash          // key ids of the block keys that the driver signs by
-	ContestedAfter ledger.Millis          // how long a height with two headers stays as it is before this member wants the log sealed; default 10 s
-	StuckAfter     ledger.Millis          // the same of one that is not contested; default 10 min
-	OpenAfter      ledger.Millis          // how long an opening may take, the first; each next in a row twice as long; default 5 s
-	Again          ledger.Millis          // how often votes, seals and openings that matter are sent again; default 2 s
+	// The remaining fields concern recovery from a dishonest leader.
+	FinalLog       uint64                 // log in which Cosigners signed; the final state's log is used if it is later
+	Opened         *ledger.OpeningMessage // the newest log's stored opening with its certificate; nil in log 0
+	Promises       *Promises              // from the signer memory; nil if there are none
+	BlockKeys      []ledger.Hash          // ids of the block keys that the driver can sign with
+	ContestedAfter ledger.Millis          // wait before asking for a seal if two headers compete; default 10 s
+	StuckAfter     ledger.Millis          // wait before asking for a seal on any other stall; default 10 min
+	OpenAfter      ledger.Millis          // time allowed for an opening, doubled after each failure; default 5 s
+	Again          ledger.Millis          // interval for resending votes, seals and openings; default 2 s
 }
 
-// maxSettled is how many blocks below the final one a false statement is still known by.
+// maxSettled is the number of earlier final checkpoints that are kept to detect conflicting cosignatures.
 const maxSettled = 256
 
-// Machine is the commit path. Not safe for concurrent use.
+// Machine is the commit state machine of one member. It is not safe for concurrent use.
 type Machine struct {
-	cfg        Config
-	origin     string
-	log        uint64
-	bodies     map[*ledger.MemberSet]*body // not by number: another branch may have another set of the same one
-	final      *state.State
-	pending    []*Pending
-	ordered    []Deliver // not executed yet, oldest first
-	fitting    fitting   // the block that fits found to follow last
-	votes      votes
-	heard      map[string]uint64 // by cosigner name: newest time that a member swore to, in whichever log; never forgotten
-	settled    []tlog.Checkpoint // that were final before the final state, the newest maxSettled, oldest first
-	memory     *Signed
-	signing    bool // a Sign is out, Remembered not in
-	persisting bool // a Finalise is out, Persisted not in
-	diverged   error
-	told       bool // Diverged is out
-	signedAt   ledger.Millis
-	bridges    []bridge // oldest first
-	bridgedAt  ledger.Millis
-	stale      bool // LetStale
-	inherited  bool // the rules were too new for this build already when the machine was made: it signs nothing
+	cfg                Config
+	origin             string
+	log                uint64
+	committees         map[*ledger.MemberSet]*committee // keyed by pointer, because two branches may reuse a set number
+	final              *state.State
+	pending            []*Pending
+	ordered            []Deliver    // delivered but not yet executed, oldest first
+	lastChecked        checkedBlock // the last block that checkNext accepted
+	cosignatures       cosignatures
+	cosignedAt         map[string]uint64 // time of each member's newest cosignature in any log, by cosigner name
+	settled            []tlog.Checkpoint // the last maxSettled checkpoints before the final one, oldest first
+	memory             *Signed
+	signing            bool // a Sign awaits its Remembered
+	persisting         bool // a Finalise awaits its Persisted
+	diverged           error
+	divergenceReported bool // the Diverged output has been emitted
+	signedAt           ledger.Millis
+	handovers          []handoverSignature // oldest first
+	handoversSentAt    ledger.Millis
+	stale              bool // set by LetStale
+	startedOutdated    bool // the protocol version was already too new in New, so the machine signs nothing
 
 	recovery
 }
 
-// New starts a machine at the final state.
+// New returns a machine that starts at cfg.Final.
 func New(cfg Config) (*Machine, error) {
 	if cfg.Resign == 0 {
 		cfg.Resign = 30_000
@@ -88,27 +88,27 @@ func New(cfg Config) (*Machine, error) {
 		return nil, err
 	}
 	log := max(cfg.Final.Channel().Log, cfg.FinalLog)
-	m := &Machine{cfg: cfg, origin: members.Origin(log), log: log, bodies: map[*ledger.MemberSet]*body{}, final: cfg.Final, memory: cfg.Memory, votes: newVotes(), heard: map[string]uint64{}, recovery: newRecovery()}
-	maps.Copy(m.heard, cfg.Seen.heard)
-	m.inherited = cfg.Final.KnownRules() != nil
+	m := &Machine{cfg: cfg, origin: members.Origin(log), log: log, committees: map[*ledger.MemberSet]*committee{}, final: cfg.Final, memory: cfg.Memory, cosignatures: newCosignatures(), cosignedAt: map[string]uint64{}, recovery: newRecovery()}
+	maps.Copy(m.cosignedAt, cfg.Seen.cosignedAt)
+	m.startedOutdated = cfg.Final.KnownRules() != nil
 	cp := m.checkpoint(cfg.Final)
 	var cosigners []tlog.Signature
 	for _, s := range cfg.Cosigners {
 		v, ok := m.verify(cp, s)
 		if !ok {
-			continue // a note may have lines by others
+			continue // a note may carry signatures of non-members
 		}
 		cosigners = append(cosigners, s)
-		m.hear(v)
-		m.votes.count(v)
-		m.keepBridge(v, cfg.Final)
+		m.noteCosignature(v)
+		m.cosignatures.count(v)
+		m.keepHandover(v, cfg.Final)
 	}
 	m.finality = finality{log, cosigners}
 	if o := cfg.Opened; o != nil && o.Decoded.Log > log {
-		// What is final was cosigned in an earlier log. This one begins at it, or above.
+		// The final state was cosigned in an earlier log. The open log starts at that state or above it.
 		m.log, m.origin = o.Decoded.Log, members.Origin(o.Decoded.Log)
-		m.votes, m.bridges = newVotes(), nil
-		clear(m.bodies)
+		m.cosignatures, m.handovers = newCosignatures(), nil
+		clear(m.committees)
 		cp = m.checkpoint(cfg.Final)
 	}
 	m.resume(&m.cfg, m.log)
@@ -116,21 +116,21 @@ func New(cfg Config) (*Machine, error) {
 		if key.name == cfg.Self || v.Origin != m.origin {
 			continue
 		}
-		m.votes.see(v)
+		m.cosignatures.noteNewest(v)
 		if v.Size > cp.Size {
-			m.votes.keepEarly(v) // it counts when this machine is there
+			m.cosignatures.keepEarly(v) // it is counted when this machine reaches that size
 		}
 	}
 	if mem := cfg.Memory; mem != nil && mem.Log == m.log && mem.Size == cp.Size {
 		if mem.Root != cp.Root {
-			m.diverged = fmt.Errorf("this member signed another root at size %d", mem.Size)
+			m.diverged = fmt.Errorf("this member signed a different root at size %d", mem.Size)
 		}
 		m.countOwn(*mem)
 	}
 	return m, nil
 }
 
-// Head is the state after the newest committed block.
+// Head returns the state after the newest executed block.
 func (m *Machine) Head() *state.State {
 	if n := len(m.pending); n > 0 {
 		return m.pending[n-1].State
@@ -138,17 +138,17 @@ func (m *Machine) Head() *state.State {
 	return m.final
 }
 
-// Log is the number of the log that is open here.
+// Log returns the number of the log that is open at this member.
 func (m *Machine) Log() uint64 { return m.log }
 
-// Final is the state that is durable.
+// Final returns the newest final state, which is durable.
 func (m *Machine) Final() *state.State { return m.final }
 
-// Pending is the number of blocks that wait for a quorum: for its votes, or its cosignatures.
+// Pending returns the number of blocks that are waiting for a quorum's votes or cosignatures.
 func (m *Machine) Pending() int { return len(m.pending) + len(m.ordered) }
 
-// Above are the blocks above a height that are not final: a machine that follows this one needs them delivered, and
-// the orderer does that once.
+// Above returns the blocks above a height that are not final. The driver passes them to a machine that replaces this
+// one, because the orderer delivers each block only once.
 func (m *Machine) Above(height uint64) (out []Deliver) {
 	for _, p := range m.pending {
 		out = append(out, Deliver{p.Block, p.Index})
@@ -156,20 +156,21 @@ func (m *Machine) Above(height uint64) (out []Deliver) {
 	return slices.DeleteFunc(append(out, m.ordered...), func(d Deliver) bool { return d.Block.Header.Height <= height })
 }
 
-// Divergence is why this node stopped signing, or nil.
+// Divergence returns the reason why this node has stopped signing, or nil.
 func (m *Machine) Divergence() error { return m.diverged }
 
-// Outdated is why this build judges nothing that follows: the channel's rules are newer. Nil when it does.
+// Outdated returns an error if the channel's protocol version is too new for this build to execute the next block.
 func (m *Machine) Outdated() error { return m.Head().KnownRules() }
 
-// Memory is the newest signature that this member is known to have given, or nil.
+// Memory returns this member's newest known cosignature, or nil.
 func (m *Machine) Memory() *Signed { return m.memory }
 
-// Trace is the largest tree that a member is known here to have cosigned, for a member that lost its memory.
+// Trace returns the largest checkpoint that a member is known to have cosigned, with the cosignature. A member that has
+// lost its signer memory requests this from its peers.
 func (m *Machine) Trace(cosigner string) (tlog.Checkpoint, tlog.Signature, bool) {
-	var newest vote
+	var newest cosignature
 	known := false
-	for key, v := range m.votes.newest { // of its old key, too
+	for key, v := range m.cosignatures.newest { // includes the member's old keys
 		if key.name == cosigner && (!known || v.Size > newest.Size || v.Size == newest.Size && v.time > newest.time) {
 			newest, known = v, true
 		}
@@ -177,36 +178,37 @@ func (m *Machine) Trace(cosigner string) (tlog.Checkpoint, tlog.Signature, bool)
 	return newest.Checkpoint, newest.sig, known
 }
 
-// Traces are what Trace and Cosigned tell of every member.
+// Traces holds the data behind [Machine.Trace] and [Machine.Cosigned] for all members.
 type Traces struct {
-	newest map[voter]vote
-	heard  map[string]uint64
+	newest     map[voter]cosignature
+	cosignedAt map[string]uint64
 }
 
-// Traces are for the machine that follows this one.
-func (m *Machine) Traces() Traces { return Traces{m.votes.newest, m.heard} }
+// Traces returns the value of Config.Seen for a machine that replaces this one.
+func (m *Machine) Traces() Traces { return Traces{m.cosignatures.newest, m.cosignedAt} }
 
-// SignFrom has the machine sign no tree smaller than size: others have shown a log of that size, and this member does
-// not know what it signed on the way there.
+// SignFrom stops the machine from signing any tree smaller than size. The driver calls it when peers have shown a log
+// of that size and this member does not know which parts of it it has signed.
 func (m *Machine) SignFrom(size uint64) { m.cfg.Least = max(m.cfg.Least, size) }
 
-// LetStale has the machine renew its last signature no more, or again: relying parties are to see that something is
-// withheld. Whatever is new it signs.
+// LetStale pauses or resumes the renewal of the last cosignature. While renewal is paused the checkpoint ages, which
+// shows relying parties that something is being withheld. The machine still signs new blocks.
 func (m *Machine) LetStale(stale bool) { m.stale = stale }
 
-// Step takes one input. An error is the store's: the node must stop, and start again from disk.
+// Step processes one input and returns the outputs that the driver must perform, in order. An error means that the
+// store failed. The node must then stop and restart from disk.
 func (m *Machine) Step(in Input, now ledger.Millis) (out []Output, err error) {
 	switch in := in.(type) {
 	case Deliver:
 		out = m.deliver(in)
 	case Remembered:
-		out = m.remembered(in)
+		out = m.onRemembered(in)
 	case Cosigned:
-		out = m.cosigned(in)
+		out = m.onCosigned(in)
 	case Persisted:
-		m.persisted(in.Height)
+		m.onPersisted(in.Height)
 	case Tick:
-		m.time(in, now)
+		m.onTick(in, now)
 	case Vote:
 		out = m.voteArrived(in.Message)
 	case Sealed:
@@ -214,11 +216,11 @@ func (m *Machine) Step(in Input, now ledger.Millis) (out []Output, err error) {
 	case Opening:
 		out = m.openingArrived(in.Message)
 	case Wanted:
-		m.wanted(in)
+		m.onWanted(in)
 	case Fetched:
-		m.fetched(in.Block)
+		m.onFetched(in.Block)
 	case Begun:
-		m.begun(in.Log)
+		m.onBegun(in.Log)
 	}
 	for _, next := range []func() ([]Output, error){m.advance, func() ([]Output, error) { return m.recover(in, now) }, m.advance} {
 		if m.diverged != nil {
@@ -231,39 +233,39 @@ func (m *Machine) Step(in Input, now ledger.Millis) (out []Output, err error) {
 		out = append(out, more...)
 	}
 	if m.diverged != nil {
-		if !m.told {
-			m.told = true
+		if !m.divergenceReported {
+			m.divergenceReported = true
 			out = append(out, Diverged{Why: m.diverged})
 		}
 		return out, nil
 	}
 	out = append(out, m.sign(now)...)
-	out = append(out, m.bridged(now)...)
+	out = append(out, m.resendHandovers(now)...)
 	return append(out, m.finalise()...), nil
 }
 
-// deliver takes a block that is to be executed (step 4 of the commit path).
+// deliver queues a block from the orderer for execution.
 func (m *Machine) deliver(in Deliver) []Output {
 	if m.diverged != nil {
-		return nil // a diverged node serves what is final and computes nothing more
+		return nil // a diverged node only serves the final state
 	}
 	if m.final.Size() > 0 && in.Block.Header.Height <= m.final.Channel().Height {
-		return nil // redelivered, and final for long
+		return nil // redelivery of a final block
 	}
 	for _, p := range m.pending {
 		if p.Block.Hash == in.Block.Hash {
 			p.Index = max(p.Index, in.Index)
-			return nil // redelivered
+			return nil // redelivery of a pending block
 		}
 	}
 	if m.Outdated() != nil {
-		return nil // the driver knows, and keeps the block for a newer build
+		return nil // the driver keeps the block for a newer build
 	}
 	return m.order(in)
 }
 
-// Diverge has this member sign nothing any more, for good; the next Step tells the driver, who may have found the
-// reason himself, now or before a restart.
+// Diverge permanently stops this member from signing. The next Step emits a Diverged output. The driver may also call
+// Diverge, for a reason that it found itself or stored before a restart.
 func (m *Machine) Diverge(why error) {
 	if m.diverged == nil {
 		m.diverged = why
@@ -274,8 +276,8 @@ func (m *Machine) checkpoint(s *state.State) tlog.Checkpoint {
 	return tlog.Checkpoint{Origin: m.origin, Size: s.Size(), Root: s.Root()}
 }
 
-// sign asks for a signature on the newest block, or for a renewal of the last (steps 6 and 12), and for votes and a
-// seal: whatever this member has to give now, in one durable write.
+// sign requests everything that this member must sign now, so that one durable write covers it all. That may be votes,
+// a seal, and a cosignature on the newest block or a renewal of the last one.
 func (m *Machine) sign(now ledger.Millis) []Output {
 	if m.signing || m.opening {
 		return nil
@@ -288,7 +290,7 @@ func (m *Machine) sign(now ledger.Millis) []Output {
 		}
 		next.Sealed = max(next.Sealed, out.Seal.Log+1)
 	} else {
-		m.ballot(&out, &next, now)
+		m.addVotes(&out, &next, now)
 	}
 	if next.Sealed <= m.log && !m.leaving() {
 		m.cosign(&out, now)
@@ -299,14 +301,14 @@ func (m *Machine) sign(now ledger.Millis) []Output {
 	if m.cert != nil {
 		next.Certificate = m.cert
 	}
-	if m.votable(m.final) || m.votable(m.Head()) || m.cfg.Promises != nil || m.promises.binds() {
+	if m.votable(m.final) || m.votable(m.Head()) || m.cfg.Promises != nil || m.promises.nonEmpty() {
 		out.Promises = &next
 	}
 	m.signing, m.asked = true, out.Promises
 	return []Output{out}
 }
 
-// cosign adds the cosignature that is due.
+// cosign adds a cosignature request to out, if one is due.
 func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 	s, key := m.toSign(now)
 	if s == nil {
@@ -316,61 +318,62 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 	if s.Size() < m.cfg.Least {
 		return
 	}
-	mem := m.remembers()
-	fresh := mem == nil || s.Size() > mem.Size || s.Size() == mem.Size && s == m.final && !m.voted(key)
-	if m.Outdated() != nil && (!fresh || m.inherited) {
-		return // the last height that this build judged is signed once; its signature must not grow old with it
+	mem := m.lastSigned()
+	fresh := mem == nil || s.Size() > mem.Size || s.Size() == mem.Size && s == m.final && !m.cosignedFinal(key)
+	if m.Outdated() != nil && (!fresh || m.startedOutdated) {
+		return // an outdated build signs its last block once and never renews that signature
 	}
-	if !fresh && (s.Size() < mem.Size || m.stale || !m.due(now)) {
-		return // memory larger than this tree: do not sign, go on
+	if !fresh && (s.Size() < mem.Size || m.stale || !m.renewalDue(now)) {
+		return // already signed a larger tree, or no renewal is due
 	}
-	// A renewal says that this is still the newest. Of any quorum that made something newer an honest member is in
-	// every quorum that is heard, and tells of it. Who hears fewer would vouch, with as few as f dishonest members,
-	// that a certificate revoked since is good.
+	// A renewal asserts that this state is still the newest. Any reachable quorum includes an honest member that would
+	// know of a newer final state. With fewer members reachable, this member and f dishonest ones could attest that a
+	// certificate is good after it has been revoked.
 	if !fresh && m.Apart() {
 		return
 	}
 	t := uint64(now / 1000)
 	if m.memory != nil {
-		t = max(t, m.memory.Time) // a clock set back must not make a newer signature look older
+		t = max(t, m.memory.Time) // the time must not decrease if the clock is set back
 	}
 	m.signedAt = now
 	out.Statement, out.Key = Statement{Log: m.log, Height: c.Height, Size: s.Size(), Root: s.Root(), Header: c.Header, Time: t}, key
 }
 
-// remembers is the newest signature of this member in the log that is open. One of an earlier log binds it in that log.
-func (m *Machine) remembers() *Signed {
+// lastSigned returns this member's newest cosignature in the open log, or nil. A cosignature in an earlier log
+// restricts the member only in that log.
+func (m *Machine) lastSigned() *Signed {
 	if m.memory == nil || m.memory.Log < m.log {
 		return nil
 	}
 	return m.memory
 }
 
-// due says that the last signature is to be renewed. A clock that was set back since then says nothing about how old
-// that is.
-func (m *Machine) due(now ledger.Millis) bool {
+// renewalDue reports whether the last cosignature should be renewed. If the clock has been set back, the signature's
+// age is unknown and renewal is due.
+func (m *Machine) renewalDue(now ledger.Millis) bool {
 	return m.signedAt == 0 || now < m.signedAt || now >= m.signedAt+m.cfg.Resign
 }
 
-// toSign is the state that this member signs next, and by which key: the newest that it may sign, whose block time is
-// not too far ahead of this node's clock; nil when there is none. What is final is no exception: the others' clocks
-// agreed to it, this node would date it before its block.
+// toSign returns the state that this member cosigns next and the key to use, or nil. It picks the newest signable state
+// whose block time is not too far ahead of the local clock. That limit also applies to the final state, because the
+// cosignature would otherwise be dated before its block.
 func (m *Machine) toSign(now ledger.Millis) (*state.State, tlog.VKey) {
-	if key, ok := m.owed(); ok && m.final.Channel().Time <= now+ledger.MaxTimeAhead {
+	if key, ok := m.unsignedHandover(); ok && m.final.Channel().Time <= now+ledger.MaxTimeAhead {
 		return m.final, key
 	}
 	for _, s := range slices.Backward(m.signable()) {
 		if s.Size() == 0 || s.Channel().Time > now+ledger.MaxTimeAhead {
 			continue
 		}
-		if key, ok := m.key(s); ok {
+		if key, ok := m.signingKey(s); ok {
 			return s, key
 		}
 	}
 	return nil, tlog.VKey{}
 }
 
-func (m *Machine) remembered(in Remembered) (out []Output) {
+func (m *Machine) onRemembered(in Remembered) (out []Output) {
 	m.signing = false
 	if m.asked != nil {
 		m.promises, m.asked = *m.asked, nil
@@ -380,112 +383,113 @@ func (m *Machine) remembered(in Remembered) (out []Output) {
 		m.memory = &s
 	}
 	if m.diverged != nil {
-		return nil // it is on disk, and nobody will ever see it
+		return nil // the signature is on disk, but is never sent
 	}
 	out = m.rememberedVotes(in.Votes)
 	if in.Seal != nil {
 		out = append(out, m.rememberedSeal(in.Seal)...)
 	}
 	if s.Size == 0 || s.Log != m.log {
-		return out // nothing, or of a log that has ended since
+		return out // no cosignature, or its log has since ended
 	}
 	m.countOwn(s)
 	out = append(out, Release{Signed: s})
 	return append(out, m.refresh(s.Size)...)
 }
 
-// countOwn counts this member's own signature. It is remembered.
+// countOwn counts this member's own cosignature, which must already be durable.
 func (m *Machine) countOwn(s Signed) {
 	if v, ok := m.verify(tlog.Checkpoint{Origin: m.origin, Size: s.Size, Root: s.Root}, s.Signature); ok {
-		m.votes.count(v)
+		m.cosignatures.count(v)
 		for _, own := range m.states() {
 			if own.Size() == v.Size && own.Root() == v.Root {
-				m.keepBridge(v, own)
+				m.keepHandover(v, own)
 			}
 		}
 	}
 }
 
-// refresh republishes the final checkpoint when it has newer cosignatures. Not while a newer one is on its way to the
-// disk: the older must not replace it.
+// refresh republishes the final checkpoint with its newest cosignatures. It does nothing while a later checkpoint is
+// being persisted, because the older checkpoint must not overwrite it.
 func (m *Machine) refresh(size uint64) []Output {
 	e := m.electors(m.final)
-	if size != m.final.Size() || m.persisting || !m.speaks(size, e) {
+	if size != m.final.Size() || m.persisting || !m.publishable(size, e) {
 		return nil
 	}
-	r := Refresh{Checkpoint: m.checkpoint(m.final), Cosigners: m.votes.cosigners(size, e.all())}
+	r := Refresh{Checkpoint: m.checkpoint(m.final), Cosigners: m.cosignatures.cosigners(size, e.all())}
 	m.finality = finality{m.log, r.Cosigners}
 	return []Output{r}
 }
 
-// cosigned takes a peer's cosignature (step 7).
-func (m *Machine) cosigned(in Cosigned) []Output {
+// onCosigned verifies and processes a cosignature from a peer.
+func (m *Machine) onCosigned(in Cosigned) []Output {
 	v, ok := m.verify(in.Checkpoint, in.Signature)
 	if !ok {
 		return nil
 	}
-	m.hear(v)
+	m.noteCosignature(v)
 	if m.diverged != nil {
 		return nil
 	}
 	if v.name == m.cfg.Self {
-		return m.echoed(v)
+		return m.checkOwnCosignature(v)
 	}
 	if v.Size > m.Head().Size() {
-		m.votes.keepEarly(v)
+		m.cosignatures.keepEarly(v)
 		return nil
 	}
-	return m.judge(v)
+	return m.checkCosignature(v)
 }
 
-// echoed is this member's own signature, come back. It was counted when it was remembered and is not counted here; one
-// newer than the memory means that the memory was rolled back, or that a second copy of this member runs.
-func (m *Machine) echoed(v vote) []Output {
-	if mem := m.remembers(); mem == nil || v.Size > mem.Size || (v.Size == mem.Size && (v.time > mem.Time || v.Root != mem.Root)) {
-		m.Diverge(fmt.Errorf("this member's key signed size %d elsewhere, beyond its signer memory", v.Size))
+// checkOwnCosignature handles this member's own cosignature when a peer sends it back. It is not counted again. If it
+// is newer than the signer memory, then the memory was rolled back or a second copy of this member is running, and the
+// machine diverges.
+func (m *Machine) checkOwnCosignature(v cosignature) []Output {
+	if mem := m.lastSigned(); mem == nil || v.Size > mem.Size || (v.Size == mem.Size && (v.time > mem.Time || v.Root != mem.Root)) {
+		m.Diverge(fmt.Errorf("a peer has this member's cosignature on size %d, which its signer memory does not record", v.Size))
 		return []Output{Conflict{Checkpoint: v.Checkpoint, Signature: v.sig}}
 	}
 	return nil
 }
 
-// judge holds a peer's verified statement against this node's own history, which reaches that far.
-func (m *Machine) judge(v vote) []Output {
+// checkCosignature compares a peer's verified cosignature with this node's history, which must reach its size.
+func (m *Machine) checkCosignature(v cosignature) []Output {
 	if v.Size < m.final.Size() {
-		return m.late(v)
+		return m.checkOldCosignature(v)
 	}
 	for _, s := range m.states() {
 		if s.Size() == v.Size && s.Root() == v.Root {
-			if !m.entitled(v, s) || !m.votes.count(v) {
+			if !m.countsFor(v, s) || !m.cosignatures.count(v) {
 				return nil
 			}
 			return m.refresh(v.Size)
 		}
 	}
-	// Another root, or the end of a block where this node's history has none.
-	if !m.bound(v.Size) {
-		m.votes.keepEarly(v) // this member may have been given another block than the others: it counts when it has theirs
+	// The root differs, or none of this node's blocks ends at that size.
+	if !m.committedTo(v.Size) {
+		m.cosignatures.keepEarly(v) // this member may be on the wrong branch, so keep it for later
 		return nil
 	}
-	if !m.votes.contradict(v) {
+	if !m.cosignatures.contradict(v) {
 		return nil
 	}
-	if b := m.electorsOf(v.Size).now; m.votes.against(v, b) >= b.quorum {
-		m.Diverge(fmt.Errorf("a quorum cosigned another log at size %d", v.Size))
+	if b := m.electorsOf(v.Size).now; m.cosignatures.against(v, b) >= b.quorum {
+		m.Diverge(fmt.Errorf("a quorum cosigned a different log at size %d", v.Size))
 	}
 	return []Output{Conflict{Checkpoint: v.Checkpoint, Signature: v.sig}}
 }
 
-// late holds a statement about what was final before against the blocks that ended there: it comes of a peer that lags,
-// or is evidence.
-func (m *Machine) late(v vote) []Output {
+// checkOldCosignature compares a cosignature below the final size with the earlier final checkpoints. A matching root
+// only means that the peer is behind. A different root is evidence of a conflict.
+func (m *Machine) checkOldCosignature(v cosignature) []Output {
 	i := slices.IndexFunc(m.settled, func(cp tlog.Checkpoint) bool { return cp.Size == v.Size })
-	if i < 0 || m.settled[i].Root == v.Root || !m.votes.contradict(v) {
+	if i < 0 || m.settled[i].Root == v.Root || !m.cosignatures.contradict(v) {
 		return nil
 	}
 	return []Output{Conflict{Checkpoint: v.Checkpoint, Signature: v.sig}}
 }
 
-// states are the final state and those above it.
+// states returns the final state followed by the pending states.
 func (m *Machine) states() []*state.State {
 	out := []*state.State{m.final}
 	for _, p := range m.pending {
@@ -494,8 +498,8 @@ func (m *Machine) states() []*state.State {
 	return out
 }
 
-// finalise finds the highest block with a quorum of its electors (step 8): a quorum on it covers all below, a handover
-// too.
+// finalise emits a Finalise for the highest block that a quorum of its electors has cosigned. That quorum also makes
+// all lower blocks final, including handovers.
 func (m *Machine) finalise() []Output {
 	if m.persisting {
 		return nil
@@ -503,22 +507,22 @@ func (m *Machine) finalise() []Output {
 	for i, p := range slices.Backward(m.pending) {
 		size := p.State.Size()
 		e := m.electors(p.State)
-		if m.votes.number(size, e.now) < e.now.quorum || m.comes() && !m.speaks(size, e) {
+		if m.cosignatures.tally(size, e.now) < e.now.quorum || m.joining() && !m.publishable(size, e) {
 			continue
 		}
-		f := Finalise{Blocks: m.pending[: i+1 : i+1], Checkpoint: m.checkpoint(p.State), Cosigners: m.votes.cosigners(size, e.all())}
+		f := Finalise{Blocks: m.pending[: i+1 : i+1], Checkpoint: m.checkpoint(p.State), Cosigners: m.cosignatures.cosigners(size, e.all())}
 		m.persisting, m.persists = true, finality{m.log, f.Cosigners}
 		return []Output{f}
 	}
 	return nil
 }
 
-// persisted moves what is final.
-func (m *Machine) persisted(height uint64) {
+// onPersisted advances the final state to the given height.
+func (m *Machine) onPersisted(height uint64) {
 	m.persisting = false
 	if len(m.pending) > 0 && m.pending[0].Block.Header.Height <= height {
 		m.finality = m.persists
-		m.stuck.still, m.stuck.contested = 0, 0
+		m.stuck.stalled, m.stuck.contested = 0, 0
 	}
 	for len(m.pending) > 0 && m.pending[0].Block.Header.Height <= height {
 		if m.settled = append(m.settled, m.checkpoint(m.final)); len(m.settled) > maxSettled {
@@ -529,11 +533,11 @@ func (m *Machine) persisted(height uint64) {
 		m.pending = m.pending[1:]
 	}
 	if len(m.pending) > 0 {
-		// The final state's own writes are in the store; whoever builds on it reads them there.
+		// The final state's writes are now in the store, so its child reads them from there.
 		m.pending[0].State.Detach()
 	}
-	m.votes.forget(m.final.Size())
+	m.cosignatures.forget(m.final.Size())
 	m.forgetVotes()
-	clear(m.weighed)
+	clear(m.verified)
 	m.certify()
 }

@@ -5,90 +5,91 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Statement is what a member says by a cosignature: these leaves follow from the rules in force, and are
-// consistent with everything I signed before.
+// Statement is the content of a cosignature. By signing it, a member asserts that the log entries follow the channel's
+// rules and are consistent with everything that it signed before.
 type Statement struct {
-	Log    uint64 // in the checkpoint's origin: the log that is open, which may be later than the header's
+	Log    uint64 // the open log, named in the checkpoint's origin; may be later than the header's log
 	Height uint64
 	Size   uint64
 	Root   ledger.Hash
 	Header ledger.Hash // hash of the header at Height
-	Time   uint64      // seconds since 1970, as cosignatures have it
+	Time   uint64      // Unix time in seconds
 }
 
-// Signed is a statement with this member's cosignature. The newest is the signer memory.
+// Signed is a statement with this member's cosignature. The signer memory stores the newest one.
 type Signed struct {
 	Statement
 	Signature tlog.Signature
 }
 
-// Promises are what binds a member beside its newest cosignature. They are in the signer memory, and replace what is
-// there as a whole. They are nil until the member has promised something.
+// Promises are a member's commitments other than its newest cosignature. The signer memory stores them and replaces
+// them as a whole. A member that has promised nothing has nil Promises.
 type Promises struct {
-	Sealed      uint64                    `cbor:"1,keyasint"`           // in logs below this number it votes and cosigns never again
-	Log         uint64                    `cbor:"2,keyasint"`           // that Votes and Opening are of
+	Sealed      uint64                    `cbor:"1,keyasint"`           // the member never again signs in a log below this number
+	Log         uint64                    `cbor:"2,keyasint"`           // the log that Votes and Opening belong to
 	Votes       []Voted                   `cbor:"3,keyasint"`           // above the final height, ascending; at most MaxVotes
-	Opening     *ledger.Hash              `cbor:"4,keyasint,omitempty"` // hash of the opening of Log that it voted for
-	Certificate *ledger.QuorumCertificate `cbor:"5,keyasint,omitempty"` // the newest that it has relied on
-	Position    *ledger.Position          `cbor:"6,keyasint,omitempty"` // in the seal of log Sealed-1: it seals a log once
+	Opening     *ledger.Hash              `cbor:"4,keyasint,omitempty"` // hash of the opening that the member voted for
+	Certificate *ledger.QuorumCertificate `cbor:"5,keyasint,omitempty"` // the newest certificate that the member relied on
+	Position    *ledger.Position          `cbor:"6,keyasint,omitempty"` // the position in its only seal of log Sealed-1
 }
 
-// Voted is a vote for a block.
+// Voted records a vote for a block.
 type Voted struct {
 	_      struct{} `cbor:",toarray"`
 	Height uint64
 	Header ledger.Hash
 }
 
-// MaxVotes bounds Promises.Votes.
+// MaxVotes is the maximum length of Promises.Votes.
 const MaxVotes = 4 * ledger.MaxPending
 
-// Input is something that happened.
+// Input is an event that the driver passes to [Machine.Step].
 type Input interface{ input() }
 
 type (
-	// Deliver is the next block of the orderer's sequence, of the log that is open.
+	// Deliver carries the next block from the orderer of the open log.
 	Deliver struct {
 		Block *ledger.Block
-		Index uint64 // the orderer's
+		Index uint64 // position in the orderer's sequence
 	}
-	// Remembered says that what a Sign asked for is made and durable in the signer memory. What was not asked for is
-	// empty.
+	// Remembered reports that the signatures requested by a Sign are durable in the signer memory. Fields that were not
+	// requested are empty.
 	Remembered struct {
-		Signed Signed // Size 0: no cosignature
+		Signed Signed // Size is 0 if there is no cosignature
 		Votes  []ledger.SignedLogVote
 		Seal   *ledger.SignedSeal
 	}
-	// Cosigned brings a peer's cosignature, not yet verified.
+	// Cosigned carries a peer's cosignature, not yet verified.
 	Cosigned struct {
 		Checkpoint tlog.Checkpoint
 		Signature  tlog.Signature
 	}
-	// Persisted says that everything up to a height is durable and published.
+	// Persisted reports that all blocks up to a height are durable and published.
 	Persisted struct{ Height uint64 }
-	// Tick says that time passed. At least once a second, and after every change of Heard.
+	// Tick reports that time has passed. The driver sends it at least once a second, and whenever Heard changes.
 	Tick struct {
-		Heard   int  // members of the set in force that this one heard within the last seconds, itself included
-		Waiting bool // transactions were taken here that a leader has put into no block for long, though they are valid
+		Heard   int  // number of current members heard from in the last few seconds, including this one
+		Waiting bool // valid transactions submitted here have waited a long time for a block
 	}
 
-	// Vote brings a peer's vote, parsed (ledger.ParseVoteMessage) and not yet verified.
+	// Vote carries a peer's vote, parsed by ledger.ParseVoteMessage but not yet verified.
 	Vote struct{ Message *ledger.VoteMessage }
-	// Sealed brings a peer's seal, parsed and not yet verified.
+	// Sealed carries a peer's seal, parsed but not yet verified.
 	Sealed struct{ Message *ledger.SealMessage }
-	// Opening brings an opening, parsed and not yet verified: a peer's, with or without certificate, or the own one
-	// that Propose asked for.
+	// Opening carries an opening, parsed but not yet verified. It is either a peer's, with or without a certificate, or
+	// the one that a Propose output requested.
 	Opening struct{ Message *ledger.OpeningMessage }
-	// Wanted says which log a member wants sealed, as it said itself on its authenticated connection; last word only.
-	// None: it wants none.
+	// Wanted reports which log a member wants sealed, as received on that member's authenticated connection. It
+	// replaces the member's previous request. If None is set, the member wants no log sealed.
 	Wanted struct {
 		Member string // cosigner name
 		Log    uint64
 		None   bool
 	}
-	// Fetched brings a block that Stray asked for, by its hash. Anybody may have sent it.
+	// Fetched carries a block that the machine requested by hash. The sender need not be trusted.
 	Fetched struct{ Block *ledger.Block }
-	// Begun says that an Opened is durable and the old orderer is stopped: from here on no Deliver is of an older log.
+	// Begun reports that an Opened output is durable and the old orderer has stopped. No later Deliver belongs to an
+	// older log.
 	Begun struct{ Log uint64 }
 )
 
@@ -104,85 +105,88 @@ func (Wanted) input()     {}
 func (Fetched) input()    {}
 func (Begun) input()      {}
 
-// Output is something the driver must do, in order.
+// Output is an action that the driver must perform. The driver performs outputs in order.
 type Output interface{ output() }
 
 type (
-	// Sign: in ONE durable write of the signer memory, take over Promises, and make what else is asked for; then feed
-	// Remembered with all of it. If that fails, stop. Nothing of it may leave before it is durable. There is at most
-	// one Sign without its Remembered.
+	// Sign asks the driver to make the requested signatures and to store them with Promises in a single durable write
+	// of the signer memory. The driver then passes them back in a Remembered, or stops if the write fails. No signature
+	// may leave the node before it is durable. At most one Sign is outstanding.
 	Sign struct {
-		Statement Statement // to cosign by Key; Size 0: no cosignature, and the memory keeps the one it has
+		Statement Statement // to cosign with Key; if Size is 0, the stored cosignature is kept
 		Key       tlog.VKey
-		Votes     []*ledger.LogVote // to sign by the block key that each names
-		Seal      *ledger.Seal      // to sign by the block key that it names
-		Promises  *Promises         // nil: those in the memory stay
+		Votes     []*ledger.LogVote // each is signed with the block key that it names
+		Seal      *ledger.Seal      // signed with the block key that it names
+		Promises  *Promises         // if nil, the stored promises are kept
 	}
-	// Release: send this member's signature to all peers. It is remembered.
+	// Release asks the driver to send this member's cosignature, which is durable, to all peers.
 	Release struct{ Signed Signed }
-	// Finalise: make the blocks, then the note, durable and public; then feed Persisted. The checkpoint's origin says
-	// in which log. An Index of 0 is of a block that no orderer delivered here: the driver keeps the index that it has.
+	// Finalise asks the driver to persist and publish the blocks and then the signed checkpoint, and to reply with
+	// Persisted. The checkpoint's origin names the log. A block with Index 0 did not come from this node's orderer, so
+	// the driver keeps its current index.
 	Finalise struct {
 		Blocks     []*Pending
 		Checkpoint tlog.Checkpoint
 		Cosigners  []tlog.Signature
 	}
-	// Refresh: publish the final checkpoint with newer cosignatures. Where the member set changes, or the origin is
-	// another than that of the stored note (the next log begins where the last one ended), durably: this member signs
-	// other things afterwards, and whoever needs this signature must still find it here after a crash.
+	// Refresh asks the driver to publish the final checkpoint with newer cosignatures. The driver must also persist it
+	// if the block is a handover, or if the origin differs from that of the stored checkpoint. In those cases this
+	// member goes on to sign other things, and peers must still find this cosignature here after a crash.
 	Refresh struct {
 		Checkpoint tlog.Checkpoint
 		Cosigners  []tlog.Signature
 	}
-	// Repool: the block had no effect; its transactions are still to be ordered.
+	// Repool reports that a block had no effect. Its transactions must be ordered again.
 	Repool struct {
-		Header ledger.Hash // zero of several blocks
+		Header ledger.Hash // zero if Txs come from several blocks
 		Txs    []*ledger.Parsed
 		Why    error
 	}
-	// Conflict: a member cosigned a log that contradicts this node's. Keep it: it is evidence of who is at fault, the
-	// member or this node. At most one for each member and height.
+	// Conflict reports that a member cosigned a checkpoint that contradicts this node's log. The driver keeps it as
+	// evidence that either the member or this node is faulty. There is at most one Conflict per member and height.
 	Conflict struct {
 		Checkpoint tlog.Checkpoint
 		Signature  tlog.Signature
 	}
-	// Diverged: this node computed another history than it, or the quorum, signed. It never signs again.
+	// Diverged reports that this node computed a history that differs from what it or a quorum signed. The node never
+	// signs again.
 	Diverged struct{ Why error }
 
-	// SendVote: send this member's vote to all peers. It is remembered. The machine asks again while it matters.
+	// SendVote asks the driver to send a durable vote to all peers. The machine repeats it while it is needed.
 	SendVote struct{ Message *ledger.VoteMessage }
-	// SendSeal: send this member's seal to all peers. It is remembered. The machine asks again while it matters.
+	// SendSeal asks the driver to send this member's durable seal to all peers. The machine repeats it while it is
+	// needed.
 	SendSeal struct{ Message *ledger.SealMessage }
-	// Propose: sign the opening by the block key that it names, feed it back as Opening, and send it to all peers.
-	// Nothing need be durable.
+	// Propose asks the driver to sign the opening with the block key that it names, pass it back as an Opening, and
+	// send it to all peers. The signature need not be durable.
 	Propose struct{ Opening *ledger.Opening }
-	// SendOpening: send an opening to all peers: one proposed, or one with its certificate. The machine asks again
-	// while it matters.
+	// SendOpening asks the driver to send a proposed or certified opening to all peers. The machine repeats it while it
+	// is needed.
 	SendOpening struct{ Message *ledger.OpeningMessage }
-	// Want: on every exchange with a peer say that this member wants this log sealed, until the next Want. None: it
-	// wants none.
+	// Want asks the driver to report, in every exchange with a peer, that this member wants Log sealed. It applies
+	// until the next Want. If None is set, the member wants no log sealed.
 	Want struct {
 		Log  uint64
 		None bool
 	}
-	// Opened: the next log is open. Make the message and the blocks durable (blocks are those above final, up to the
-	// start), stop the orderer, feed Begun, then start the orderer of that log at the start. After a crash
-	// Config.Opened is this message, and the blocks are delivered before anything the orderer has.
+	// Opened reports that the next log is open. Blocks are the blocks above the final one, up to the log's start. The
+	// driver persists Message and Blocks, stops the old orderer, replies with Begun, and starts the new log's orderer.
+	// After a crash, it passes Message as Config.Opened and delivers Blocks before any block from the orderer.
 	Opened struct {
-		Message *ledger.OpeningMessage // with its certificate
+		Message *ledger.OpeningMessage // includes the certificate
 		Blocks  []*Pending
 	}
-	// Stray: a quorum voted for a header that this member lacks, or an opening starts there. Ask peers for the block of
-	// this hash, or catch up by tiles if one has that height final. What a peer sends is fed as Fetched. The machine
-	// asks again while it lacks it.
+	// Stray asks the driver to fetch a missing block that a quorum voted for or that an opening starts at. The driver
+	// requests it from peers by hash and passes it back as Fetched. If the height is final at a peer, the driver may
+	// catch up from tiles instead. The machine repeats the request until it has the block.
 	Stray struct {
 		Height uint64
 		Header ledger.Hash
 	}
-	// Equivocation: one key signed two headers of one log, height and view. Keep it on disk: proof. Its owner must not
-	// lead.
+	// Equivocation reports that one key signed two headers for the same log, height and view. The driver stores the
+	// proof on disk, and must not let that member lead.
 	Equivocation struct{ A, B ledger.SignedHeader }
-	// DoubleVote: one member voted twice where it may vote once. Keep it: proof.
+	// DoubleVote reports that a member cast two contradicting votes. The driver keeps the proof.
 	DoubleVote struct{ A, B ledger.SignedLogVote }
 )
 

@@ -9,17 +9,17 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// propose has this member propose the opening of the log after the one that it sealed, when it is its turn and it has a
-// quorum's seals.
+// propose proposes an opening for the log after the one that this member sealed. It does so only if it is this member's
+// turn and it has a quorum's seals.
 func (m *Machine) propose() []Output {
 	log := m.promises.Sealed
 	if log <= m.log || m.proposed == log || m.opening {
 		return nil
 	}
-	for _, start := range m.starts(log) {
-		at := m.stateOf(start.Height, start.Header)
+	for _, start := range m.candidateStarts(log) {
+		at := m.stateIndex(start.Height, start.Header)
 		if at < 0 {
-			m.head(start, log)
+			m.moveToStart(start, log)
 			continue
 		}
 		s := m.states()[at]
@@ -32,7 +32,7 @@ func (m *Machine) propose() []Output {
 			continue
 		}
 		o := &ledger.Opening{Version: 1, Channel: m.final.Channel().Channel, Log: log, Start: start, Key: key}
-		if start == m.place() && len(m.finality.cosigners) > 0 {
+		if start == m.finalPosition() && len(m.finality.cosigners) > 0 {
 			o.Final = &ledger.Finality{Log: m.finality.log}
 			for _, c := range m.finality.cosigners {
 				o.Final.Cosigners = append(o.Final.Cosigners, ledger.Cosignature{ID: uint64(c.ID), Bytes: c.Bytes})
@@ -40,7 +40,7 @@ func (m *Machine) propose() []Output {
 		} else if o.Certificate = m.certificateOf(start, log); o.Certificate == nil && start != (ledger.Position{Header: start.Header}) {
 			continue
 		}
-		if !m.sealsFor(o, e) {
+		if !m.collectSeals(o, e) {
 			continue
 		}
 		m.proposed = log
@@ -49,12 +49,12 @@ func (m *Machine) propose() []Output {
 	return nil
 }
 
-// starts are the positions in seals from which a log may start, the highest first: those that can be shown to be
-// certain.
-func (m *Machine) starts(log uint64) (out []ledger.Position) {
+// candidateStarts returns the positions in the seals at which a log may start, highest first. A position qualifies if
+// it is the final position or has a valid certificate.
+func (m *Machine) candidateStarts(log uint64) (out []ledger.Position) {
 	for _, key := range sortedKeys(m.seals[log-1]) {
 		p := m.seals[log-1][key].Decoded.Position
-		if !slices.Contains(out, p) && (p == m.place() || m.certificateOf(p, log) != nil) {
+		if !slices.Contains(out, p) && (p == m.finalPosition() || m.certificateOf(p, log) != nil) {
 			out = append(out, p)
 		}
 	}
@@ -62,23 +62,24 @@ func (m *Machine) starts(log uint64) (out []ledger.Position) {
 	return out
 }
 
-// certificateOf is a valid certificate of a position that a seal of the log before brought, or that this member has.
+// certificateOf returns a valid certificate for a position, or nil. It looks at this member's own certificate and at
+// those that came with the seals of the previous log.
 func (m *Machine) certificateOf(p ledger.Position, log uint64) *ledger.QuorumCertificate {
 	if m.cert != nil && m.cert.Position() == p {
 		return m.cert
 	}
 	for _, key := range sortedKeys(m.seals[log-1]) {
-		if c := m.seals[log-1][key].Certificate; c != nil && c.Position() == p && m.checks(c) {
+		if c := m.seals[log-1][key].Certificate; c != nil && c.Position() == p && m.validCertificate(c) {
 			return c
 		}
 	}
 	return nil
 }
 
-// sealsFor fills in the seals that an opening may have, and reports whether they are enough.
-func (m *Machine) sealsFor(o *ledger.Opening, e electors) bool {
-	both := []*body{e.now, e.next}
-	members := map[uint64]bool{} // by number: whose block key changes here signs by either, and counts in both
+// collectSeals adds all eligible seals to an opening, and reports whether they form the required quorums.
+func (m *Machine) collectSeals(o *ledger.Opening, e electors) bool {
+	both := []*committee{e.now, e.next}
+	members := map[uint64]bool{} // by member number, so that a member with a new block key counts in both sets
 	for _, key := range sortedKeys(m.seals[o.Log-1]) {
 		s := m.seals[o.Log-1][key]
 		if above := s.Decoded.Position.Compare(o.Start); above > 0 || above == 0 && s.Decoded.Position != o.Start {
@@ -99,7 +100,7 @@ func (m *Machine) sealsFor(o *ledger.Opening, e electors) bool {
 	if o.ShowsFinal() {
 		needed = both[1:]
 	}
-	return !slices.ContainsFunc(needed, func(b *body) bool {
+	return !slices.ContainsFunc(needed, func(b *committee) bool {
 		n := 0
 		for i := range b.set.Members {
 			if members[b.set.Members[i].Number] {
@@ -110,40 +111,40 @@ func (m *Machine) sealsFor(o *ledger.Opening, e electors) bool {
 	})
 }
 
-// openingArrived takes an opening, proposed or with a quorum's votes.
+// openingArrived keeps an opening, proposed or certified, unless a better one is known for its log.
 func (m *Machine) openingArrived(in *ledger.OpeningMessage) []Output {
 	d := in.Decoded
 	if d == nil || d.Channel != m.final.Channel().Channel {
 		return nil
 	}
-	if d.Log > m.log+maxLogs && m.standing(in) < 2 {
-		return nil // who was away may have missed many logs; but of one that a quorum voted for there is one opening
+	if d.Log > m.log+maxLogs && m.openingRank(in) < 2 {
+		return nil // too far ahead; only a certified opening may skip so many logs
 	}
 	known := m.opened != nil || m.final.Channel().Log == m.log
 	if d.Log < m.log || d.Log == m.log && known {
-		m.laggard = m.laggard || d.Log < m.log || in.Certificate == nil
+		m.peerBehind = m.peerBehind || d.Log < m.log || in.Certificate == nil
 		return nil
 	}
 	old := m.proposals[d.Log]
 	same := old != nil && old.Opening.Hash() == in.Opening.Hash()
 	if same && in.Certificate == nil {
-		return nil // most come several times
+		return nil // a duplicate
 	}
 	pub, ok := m.signer(d.Key)
 	if !ok || !in.Opening.VerifiedBy(pub) {
 		return nil
 	}
-	if old == nil || same && old.Certificate == nil || m.standing(in) > m.standing(old) {
+	if old == nil || same && old.Certificate == nil || m.openingRank(in) > m.openingRank(old) {
 		m.proposals[d.Log] = in
 	}
 	return nil
 }
 
-// standing is what an opening has for it before its start is here: a quorum's votes, or else that it is of whose turn
-// it is. There is room for one of each log, and any member may sign what nobody can judge yet: it keeps no better one
-// out.
-func (m *Machine) standing(p *ledger.OpeningMessage) int {
-	if c := p.Certificate; c != nil && m.check(c, m.stateOf(c.Height, c.Header)) {
+// openingRank ranks an opening whose start block may not be here yet. It returns 2 if a quorum voted for the opening, 1
+// if it is its proposer's turn, and 0 otherwise. The machine keeps one opening per log and any member can sign one, so
+// the rank stops a bad opening from blocking a good one.
+func (m *Machine) openingRank(p *ledger.OpeningMessage) int {
+	if c := p.Certificate; c != nil && m.verifyCertificate(c, m.stateIndex(c.Height, c.Header)) {
 		return 2
 	}
 	if slices.ContainsFunc(m.states(), func(s *state.State) bool {
@@ -155,26 +156,26 @@ func (m *Machine) standing(p *ledger.OpeningMessage) int {
 	return 0
 }
 
-// openings looks at the openings that there are: which to vote for, which a quorum voted for, and whether their start
-// is here.
-func (m *Machine) openings() (out []Output) {
+// processOpenings examines the known openings, the latest log first. It fetches missing start blocks, drops invalid
+// openings, and opens a log once a quorum has voted for its opening.
+func (m *Machine) processOpenings() (out []Output) {
 	for _, log := range slices.Backward(slices.Sorted(maps.Keys(m.proposals))) {
 		p := m.proposals[log]
-		at := m.stateOf(p.Decoded.Start.Height, p.Decoded.Start.Header)
+		at := m.stateIndex(p.Decoded.Start.Height, p.Decoded.Start.Header)
 		if at < 0 {
 			if m.plausible(p) {
-				m.head(p.Decoded.Start, log)
-			} else if c := p.Decoded.Certificate; c != nil && c.Opening == nil && c.Log == m.log && m.checks(c) {
-				m.seen(c)
-			} else if c != nil && c.Opening != nil && c.Log > m.log && m.checks(c) {
-				m.head(c.Position(), c.Log) // a log in between began there
+				m.moveToStart(p.Decoded.Start, log)
+			} else if c := p.Decoded.Certificate; c != nil && c.Opening == nil && c.Log == m.log && m.validCertificate(c) {
+				m.noteHint(c)
+			} else if c != nil && c.Opening != nil && c.Log > m.log && m.validCertificate(c) {
+				m.moveToStart(c.Position(), c.Log) // an intermediate log started there
 			}
 			continue
 		}
 		s := m.states()[at]
 		e := m.electors(s)
-		if e.now.set == nil || !m.follows(s, p) {
-			delete(m.proposals, log) // another may come
+		if e.now.set == nil || !m.validOpening(s, p) {
+			delete(m.proposals, log) // make room for another opening
 			continue
 		}
 		channel := m.final.Channel().Channel
@@ -193,8 +194,7 @@ func (m *Machine) openings() (out []Output) {
 			if err != nil {
 				continue
 			}
-			// A vote by a key that was given up, or by who has left, is no member's there, and spoils none of the
-			// others.
+			// Ignore votes by replaced keys and former members, so that they do not invalidate the certificate.
 			if cert = cert.Among(e.now.set, e.next.set); cert.Check(channel, e.now.set, e.next.set) == nil {
 				return m.open(&ledger.OpeningMessage{Opening: p.Opening, Certificate: cert, Decoded: p.Decoded}, at)
 			}
@@ -203,49 +203,49 @@ func (m *Machine) openings() (out []Output) {
 	return out
 }
 
-// head has this member go to the start of an opening. It gives nothing more in the logs before: what it executed there,
-// and even cosigned, may have to go.
-func (m *Machine) head(start ledger.Position, log uint64) {
-	if m.heading == nil && start.Height > m.final.Channel().Height && start.Height <= m.final.Channel().Height+maxAhead {
-		m.heading, m.closed = &start, max(m.closed, log)
+// moveToStart makes the start of an opening this member's target. The member then signs nothing more in earlier logs,
+// because it may have to abandon blocks that it executed or cosigned there.
+func (m *Machine) moveToStart(start ledger.Position, log uint64) {
+	if m.startTarget == nil && start.Height > m.final.Channel().Height && start.Height <= m.final.Channel().Height+maxAhead {
+		m.startTarget, m.closed = &start, max(m.closed, log)
 	}
 }
 
-// plausible reports whether an opening whose start this member lacks follows from its seals, as far as can be told
-// without the start: no change of the members is at it, and it has a certificate. Else there is no hurry; it comes by
-// tiles.
+// plausible reports whether an opening follows from its seals, as far as that can be checked without its start block.
+// The opening must have a certificate for the start, and the member set must not change there. In other cases the
+// member later receives the start block by catching up from tiles.
 func (m *Machine) plausible(p *ledger.OpeningMessage) bool {
 	set, d := m.electors(m.final).next.set, p.Decoded
 	if set == nil || d.Certificate == nil || d.Log <= m.log {
 		return false
 	}
-	key := weighing{hash: p.Opening.Hash()}
-	if _, known := m.weighed[key]; !known {
-		m.weighed[key] = p.Opening.Check(d, m.final.Channel().Channel, d.Start.Header, d.Start.Height, tlog.Checkpoint{}, set, set) == nil
+	key := verifiedKey{hash: p.Opening.Hash()}
+	if _, known := m.verified[key]; !known {
+		m.verified[key] = p.Opening.Check(d, m.final.Channel().Channel, d.Start.Header, d.Start.Height, tlog.Checkpoint{}, set, set) == nil
 	}
-	return m.weighed[key]
+	return m.verified[key]
 }
 
-// follows reports whether an opening is valid at its start. One that is, is looked at once; another goes, and is not
-// remembered: who signs one after the other would fill the memory.
-func (m *Machine) follows(s *state.State, p *ledger.OpeningMessage) bool {
-	key := weighing{p.Opening.Hash(), true}
-	if !m.weighed[key] && s.CheckOpening(&p.Opening, p.Decoded) == nil {
-		m.weighed[key] = true
+// validOpening reports whether an opening is valid at its start state s. Only successes are cached, because a dishonest
+// member could otherwise fill the cache with invalid openings.
+func (m *Machine) validOpening(s *state.State, p *ledger.OpeningMessage) bool {
+	key := verifiedKey{p.Opening.Hash(), true}
+	if !m.verified[key] && s.CheckOpening(&p.Opening, p.Decoded) == nil {
+		m.verified[key] = true
 	}
-	return m.weighed[key]
+	return m.verified[key]
 }
 
-// newOpeningVote is the vote for an opening that this member gives next; nil when there is none. It votes once in each
-// log, and for none of a log that it sealed.
+// newOpeningVote returns this member's next vote for an opening, or nil. The member votes for at most one opening per
+// log, and never for the opening of a log that it has sealed.
 func (m *Machine) newOpeningVote() *ledger.LogVote {
 	for _, log := range slices.Backward(slices.Sorted(maps.Keys(m.proposals))) {
 		p := m.proposals[log]
 		if log <= m.log || log < m.promises.Sealed {
 			return nil
 		}
-		at := m.stateOf(p.Decoded.Start.Height, p.Decoded.Start.Header)
-		if at < 0 || !m.follows(m.states()[at], p) {
+		at := m.stateIndex(p.Decoded.Start.Height, p.Decoded.Start.Header)
+		if at < 0 || !m.validOpening(m.states()[at], p) {
 			continue
 		}
 		hash := p.Opening.Hash()
@@ -266,26 +266,26 @@ func (m *Machine) newOpeningVote() *ledger.LogVote {
 	return nil
 }
 
-// open goes on in the next log: from its start, which ends the pending block at-1. Nothing is voted for or signed
-// before that is durable.
+// open switches to the log that p opens, which starts at m.states()[at]. The machine signs nothing until the driver
+// reports that the opening is durable.
 func (m *Machine) open(p *ledger.OpeningMessage, at int) []Output {
-	out := m.drop(at)
+	out := m.dropPending(at)
 	m.enter(p)
 	m.opening = true
 	out = append(out, Opened{Message: p, Blocks: slices.Clone(m.pending)}, SendOpening{Message: p})
-	return append(out, m.reckon()...)
+	return append(out, m.updateWant()...)
 }
 
-// enter makes a log the one that is open.
+// enter makes p's log the open log, and discards the data of earlier logs.
 func (m *Machine) enter(p *ledger.OpeningMessage) {
 	m.opened, m.log = p, p.Decoded.Log
 	m.origin = m.electors(m.final).next.set.Origin(m.log)
-	clear(m.bodies)
-	m.votes, m.bridges = newVotes(), nil
-	m.certified(p.Certificate)
+	clear(m.committees)
+	m.cosignatures, m.handovers = newCosignatures(), nil
+	m.keepCertificate(p.Certificate)
 	m.proof, m.provedAt, m.hint = nil, 0, nil
-	m.mine, m.myOpening, m.mySeal, m.heading = map[uint64]*ledger.VoteMessage{}, nil, nil, nil
-	m.stuck = stuckness{ticked: m.stuck.ticked}
+	m.myVotes, m.myOpening, m.mySeal, m.startTarget = map[uint64]*ledger.VoteMessage{}, nil, nil, nil
+	m.stuck = stallTimers{ticked: m.stuck.ticked}
 	for log := range m.seals {
 		if log < m.log {
 			delete(m.seals, log)
@@ -296,12 +296,12 @@ func (m *Machine) enter(p *ledger.OpeningMessage) {
 			delete(m.proposals, log)
 		}
 	}
-	clear(m.weighed)
+	clear(m.verified)
 	m.forgetVotes()
 }
 
-// begun says that the log that opened is durable.
-func (m *Machine) begun(log uint64) {
+// onBegun records that the opening of a log is durable.
+func (m *Machine) onBegun(log uint64) {
 	if log == m.log {
 		m.opening = false
 	}

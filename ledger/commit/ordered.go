@@ -7,25 +7,25 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Where blocks are voted for, nobody executes one before a quorum has. Until then it is ordered and no more: its header
-// was held against the state that it follows, this member has given its vote, and nothing else is known of it.
+// When members vote, no member executes a block until a quorum has voted for it. Until then the block is only ordered:
+// the member has checked its header against the preceding state and voted for it, but does not know its effects.
 
-// order takes the next block of the orderer's sequence. Whether it has an effect is judged when it is its turn: others
-// have executed what is only ordered here, and they judge by that. What can have none is given back at once, and so is
-// what is more than any leader proposes: a dishonest one would fill the memory, and the orderer's snapshot.
+// order queues the next block from the orderer. Most checks wait until the block is next to be executed, because they
+// depend on the blocks before it. order immediately rejects a block that skips a height or exceeds the queue's limit. A
+// dishonest leader could otherwise fill the memory and the orderer's snapshot.
 func (m *Machine) order(in Deliver) []Output {
 	for i := range m.ordered {
 		if m.ordered[i].Block.Hash == in.Block.Hash {
 			m.ordered[i].Index = max(m.ordered[i].Index, in.Index)
-			return nil // redelivered
+			return nil // redelivery of a queued block
 		}
 	}
 	var no error
 	switch height := in.Block.Header.Height; {
-	case m.final.Size() > 0 && height > m.reach()+1:
-		no = fmt.Errorf("%w: height %d after %d", state.ErrInvalidBlock, height, m.reach())
+	case m.final.Size() > 0 && height > m.highestHeight()+1:
+		no = fmt.Errorf("%w: height %d does not follow height %d", state.ErrInvalidBlock, height, m.highestHeight())
 	case m.Pending() >= maxAhead:
-		no = fmt.Errorf("%w: height %d, when %d blocks are not final", state.ErrInvalidBlock, height, m.Pending())
+		no = fmt.Errorf("%w: height %d arrived while %d blocks are not final, which is the limit", state.ErrInvalidBlock, height, m.Pending())
 	default:
 		m.ordered = append(m.ordered, in)
 		return nil
@@ -33,17 +33,17 @@ func (m *Machine) order(in Deliver) []Output {
 	return []Output{Repool{Header: in.Block.Hash, Txs: in.Block.Txs, Why: no}}
 }
 
-// Ordered reports whether a block waits for a quorum's votes.
+// Ordered reports whether a block is waiting for a quorum's votes.
 func (m *Machine) Ordered() bool { return len(m.ordered) > 0 }
 
-// advance executes the ordered blocks that it is time for, and gives back those that cannot have an effect any more.
+// advance executes the queued blocks that are ready, and emits a Repool for those that are invalid.
 func (m *Machine) advance() (out []Output, err error) {
 	for len(m.ordered) > 0 && m.diverged == nil && m.Outdated() == nil {
 		next, head := m.ordered[0], m.Head()
-		if no := m.fits(next.Block); no != nil {
+		if no := m.checkNext(next.Block); no != nil {
 			m.ordered = m.ordered[1:]
-			if m.final.Size() > 0 && next.Block.Header.Height <= m.final.Channel().Height || m.stateOf(next.Block.Header.Height, next.Block.Hash) >= 0 {
-				continue // it came by another way
+			if m.final.Size() > 0 && next.Block.Header.Height <= m.final.Channel().Height || m.stateIndex(next.Block.Header.Height, next.Block.Hash) >= 0 {
+				continue // the block was already fetched and executed
 			}
 			out = append(out, Repool{Header: next.Block.Hash, Txs: next.Block.Txs, Why: no})
 			continue
@@ -51,13 +51,13 @@ func (m *Machine) advance() (out []Output, err error) {
 		if m.votable(head) {
 			seen, _ := m.headerSeen(&next.Block.Signed)
 			out = append(out, seen...)
-			m.certify() // the votes may have been here before it
-			if !m.elected(next.Block) {
+			m.certify() // the votes may have arrived before the block
+			if !m.hasQuorumVotes(next.Block) {
 				return out, nil
 			}
 		}
 		m.ordered = m.ordered[1:]
-		more, err := m.executed(next.Block, next.Index)
+		more, err := m.executeAnyLog(next.Block, next.Index)
 		if err != nil {
 			return nil, err
 		}
@@ -66,14 +66,14 @@ func (m *Machine) advance() (out []Output, err error) {
 	return out, nil
 }
 
-// fits is why a block cannot follow what is executed here; nil when it can. A height is proposed by a member of the set
-// that makes it final: whoever stored the block may not have known that set yet.
-func (m *Machine) fits(b *ledger.Block) error {
+// checkNext checks that a block can follow the head state. It also checks that the proposer is in the set that will
+// make the block final, because the orderer may have stored the block before that set was known.
+func (m *Machine) checkNext(b *ledger.Block) error {
 	head := m.Head()
-	if m.fitting == (fitting{b, head, m.log}) {
-		return nil // asked several times while it waits, and a first block's opening has many signatures
+	if m.lastChecked == (checkedBlock{b, head, m.log}) {
+		return nil // cached, because a waiting block is checked repeatedly and an opening has many signatures
 	}
-	if err := m.inLog(head, b); err != nil {
+	if err := m.checkLog(head, b); err != nil {
 		return err
 	}
 	if err := head.CheckHeader(b.Header, b.Opening); err != nil {
@@ -81,29 +81,29 @@ func (m *Machine) fits(b *ledger.Block) error {
 	}
 	if set := m.electors(head).next.set; set != nil {
 		if _, key := set.ByBlockKey(b.Header.Proposer); key == nil || !b.Signed.VerifiedBy(key) {
-			return fmt.Errorf("%w: height %d is not signed by a member in force there", state.ErrInvalidBlock, b.Header.Height)
+			return fmt.Errorf("%w: block %d is not signed by a current member", state.ErrInvalidBlock, b.Header.Height)
 		}
 	}
-	// What is voted for must be executable, or a quorum's certificate leads where nobody can go, for ever. Of a block
-	// whose header is right this is all that can be wrong.
+	// Every block that a quorum votes for must be executable. Otherwise its certificate would block all future logs.
+	// Once the header is valid, only too many transactions without a log entry can make a block invalid.
 	if len(b.Txs) > ledger.MaxLeafless && m.votable(head) {
-		return fmt.Errorf("%w: height %d has %d transactions, which may all leave no leaf", state.ErrInvalidBlock, b.Header.Height, len(b.Txs))
+		return fmt.Errorf("%w: block %d has too many transactions (%d)", state.ErrInvalidBlock, b.Header.Height, len(b.Txs))
 	}
-	m.fitting = fitting{b, head, m.log}
+	m.lastChecked = checkedBlock{b, head, m.log}
 	return nil
 }
 
-// fitting is a block that can follow a state, in a log.
-type fitting struct {
+// checkedBlock records that a block can follow a state in a log.
+type checkedBlock struct {
 	block *ledger.Block
 	on    *state.State
 	log   uint64
 }
 
-// elected reports whether a quorum has voted for a block, or for one above it. Who lags behind may be told of no vote
-// any more. But then others have cosigned a larger tree: of more than f of them one is honest, and did so with a
-// certificate.
-func (m *Machine) elected(b *ledger.Block) bool {
+// hasQuorumVotes reports whether a quorum has voted for b or for a later block. A member that is behind may no longer
+// receive those votes. It is then enough that more than f members have cosigned a larger tree, because one of them is
+// honest and had a certificate.
+func (m *Machine) hasQuorumVotes(b *ledger.Block) bool {
 	h := b.Header
 	for _, c := range []*ledger.QuorumCertificate{m.cert, m.hint} {
 		if c != nil && c.Log == m.log && (c.Height > h.Height || c.Height == h.Height && c.Header == b.Hash) {
@@ -113,53 +113,53 @@ func (m *Machine) elected(b *ledger.Block) bool {
 	return m.Overtaken()
 }
 
-// Overtaken reports whether so many members have cosigned a larger tree than is executed here that one of them is
-// honest.
+// Overtaken reports whether more than f members, and so at least one honest member, have cosigned a larger tree than
+// this member has executed.
 func (m *Machine) Overtaken() bool {
 	e, ahead := m.electors(m.Head()).next, 0
 	for _, x := range e.members {
-		if m.votes.newest[x.voter].Size > m.Head().Size() {
+		if m.cosignatures.newest[x.voter].Size > m.Head().Size() {
 			ahead++
 		}
 	}
 	return ahead > len(e.members)-e.quorum
 }
 
-// votedOn are the blocks that this member may have voted for: those that it has executed, and the next.
-func (m *Machine) votedOn() (out []*ledger.Block) {
+// votableBlocks returns the blocks that this member may vote for: the pending blocks and the next queued block.
+func (m *Machine) votableBlocks() (out []*ledger.Block) {
 	for _, p := range m.pending {
 		out = append(out, p.Block)
 	}
-	if len(m.ordered) > 0 && m.fits(m.ordered[0].Block) == nil {
+	if len(m.ordered) > 0 && m.checkNext(m.ordered[0].Block) == nil {
 		out = append(out, m.ordered[0].Block)
 	}
 	return out
 }
 
-// electorate is the set whose votes for a header count. False: what the header follows is not executed here, and the
-// set is the one in force if the members do not change in between.
-func (m *Machine) electorate(height uint64, header ledger.Hash) (*body, bool) {
-	if at := m.stateOf(height, header); at >= 0 {
+// electorate returns the committee whose votes count for a header. If the header's parent is not executed here, it
+// returns the current committee and false. That committee is correct only if the member set does not change in between.
+func (m *Machine) electorate(height uint64, header ledger.Hash) (*committee, bool) {
+	if at := m.stateIndex(height, header); at >= 0 {
 		return m.electors(m.states()[at]).now, true
 	}
-	if len(m.ordered) > 0 && m.ordered[0].Block.Hash == header && m.fits(m.ordered[0].Block) == nil {
+	if len(m.ordered) > 0 && m.ordered[0].Block.Hash == header && m.checkNext(m.ordered[0].Block) == nil {
 		return m.electors(m.Head()).next, true
 	}
 	return m.electors(m.final).next, false
 }
 
-// have is a block that was fetched, or ordered; nil when it is neither.
-func (m *Machine) have(hash ledger.Hash) *ledger.Block {
+// knownBlock returns the queued or fetched block with the given hash, or nil.
+func (m *Machine) knownBlock(hash ledger.Hash) *ledger.Block {
 	for _, o := range m.ordered {
 		if o.Block.Hash == hash {
 			return o.Block
 		}
 	}
-	return m.bag[hash]
+	return m.fetchedBlocks[hash]
 }
 
-// reach is the height of the newest block here, executed or not.
-func (m *Machine) reach() uint64 {
+// highestHeight returns the height of the newest executed or queued block.
+func (m *Machine) highestHeight() uint64 {
 	height := m.Head().Channel().Height
 	for _, o := range m.ordered {
 		height = max(height, o.Block.Header.Height)

@@ -7,50 +7,50 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// recovery is what a machine knows of votes, seals and openings. It stays empty in a member that is alone.
+// recovery holds a machine's votes, seals and openings. It stays empty if the channel has only one member.
 type recovery struct {
-	promises Promises // as remembered
+	promises Promises // as stored in the signer memory
 	asked    *Promises
 	finality finality
-	persists finality                  // of the Finalise that is out
-	cert     *ledger.QuorumCertificate // newest, valid
-	hint     *ledger.QuorumCertificate // of a header that is not here: whether it is one, its block will tell
+	persists finality                  // of the outstanding Finalise
+	cert     *ledger.QuorumCertificate // the newest valid certificate
+	hint     *ledger.QuorumCertificate // for a missing block; it cannot be fully verified without that block
 	ballots  ballots
-	proof    []*ledger.VoteMessage // the votes of the newest certificate that was made here of votes
+	proof    []*ledger.VoteMessage // the votes of the newest certificate that this member assembled
 	provedAt ledger.Millis
-	mine     map[uint64]*ledger.VoteMessage // this member's votes for blocks, by height; remembered
+	myVotes  map[uint64]*ledger.VoteMessage // this member's durable votes for blocks, by height
 	headers  map[proposed]ledger.SignedHeader
-	accused  map[ledger.Hash]bool // block keys whose equivocation is told
+	accused  map[ledger.Hash]bool // block keys whose equivocation has been reported
 
-	wants  map[string]uint64 // by cosigner name
-	want   *uint64           // this member's own
-	stuck  stuckness
-	seals  map[uint64]map[ledger.Hash]*ledger.SealMessage // by log, block key
+	wants  map[string]uint64 // the log that each peer wants sealed, by cosigner name
+	want   *uint64           // the log that this member wants sealed
+	stuck  stallTimers
+	seals  map[uint64]map[ledger.Hash]*ledger.SealMessage // by log and block key
 	mySeal *ledger.SealMessage
 
-	proposals map[uint64]*ledger.OpeningMessage // by log: the openings that may come
-	weighed   map[weighing]bool                 // openings and certificates that were verified
-	proposed  uint64                            // log whose opening this member proposed last
-	myOpening *ledger.VoteMessage               // this member's vote for an opening; remembered
-	opened    *ledger.OpeningMessage            // of the log that is open; nil in log 0, or when the final state is in that log
-	opening   bool                              // Opened is out, Begun not in
-	closed    uint64                            // it follows an opening: in logs below it gives nothing more, promised or not
-	laggard   bool                              // a peer was heard that is in an earlier log
-	againAt   ledger.Millis
-	toldAt    ledger.Millis // when the opening was last told unasked
+	proposals     map[uint64]*ledger.OpeningMessage // candidate openings, by log
+	verified      map[verifiedKey]bool              // cached results of verifying openings and certificates
+	proposed      uint64                            // the last log for which this member proposed an opening
+	myOpening     *ledger.VoteMessage               // this member's durable vote for an opening
+	opened        *ledger.OpeningMessage            // opening of the open log; may be nil if the final state is in that log
+	opening       bool                              // an Opened awaits its Begun
+	closed        uint64                            // set by moveToStart; the member signs nothing in lower logs
+	peerBehind    bool                              // a peer was seen in an earlier log
+	resentAt      ledger.Millis
+	openingSentAt ledger.Millis // when the opening was last sent unprompted
 
-	heading *ledger.Position              // start of an opening that this member must have
-	bag     map[ledger.Hash]*ledger.Block // fetched
-	missing map[ledger.Hash]bool          // blocks that were asked for
+	startTarget   *ledger.Position              // the start of an opening that this member must obtain
+	fetchedBlocks map[ledger.Hash]*ledger.Block // by hash
+	missing       map[ledger.Hash]bool          // blocks that have been requested
 }
 
 func newRecovery() recovery {
-	return recovery{ballots: ballots{}, mine: map[uint64]*ledger.VoteMessage{}, headers: map[proposed]ledger.SignedHeader{}, accused: map[ledger.Hash]bool{}, wants: map[string]uint64{},
-		seals: map[uint64]map[ledger.Hash]*ledger.SealMessage{}, proposals: map[uint64]*ledger.OpeningMessage{}, weighed: map[weighing]bool{},
-		bag: map[ledger.Hash]*ledger.Block{}, missing: map[ledger.Hash]bool{}}
+	return recovery{ballots: ballots{}, myVotes: map[uint64]*ledger.VoteMessage{}, headers: map[proposed]ledger.SignedHeader{}, accused: map[ledger.Hash]bool{}, wants: map[string]uint64{},
+		seals: map[uint64]map[ledger.Hash]*ledger.SealMessage{}, proposals: map[uint64]*ledger.OpeningMessage{}, verified: map[verifiedKey]bool{},
+		fetchedBlocks: map[ledger.Hash]*ledger.Block{}, missing: map[ledger.Hash]bool{}}
 }
 
-// resume takes over what the driver has of recovery.
+// resume restores the promises and the opening that the driver stored.
 func (r *recovery) resume(cfg *Config, log uint64) {
 	if p := cfg.Promises; p != nil {
 		r.promises = *p
@@ -64,35 +64,35 @@ func (r *recovery) resume(cfg *Config, log uint64) {
 	}
 }
 
-// recover is what follows from votes, seals and openings, whatever the input was.
+// recover acts on the known votes, seals and openings. It runs after every input.
 func (m *Machine) recover(in Input, now ledger.Millis) (out []Output, err error) {
 	_, tick := in.(Tick)
-	again := tick && (now < m.againAt || now >= m.againAt+m.cfg.Again)
+	again := tick && (now < m.resentAt || now >= m.resentAt+m.cfg.Again)
 	if again {
-		m.againAt = now
-		out = m.again(now)
+		m.resentAt = now
+		out = m.resend(now)
 	}
 	for {
-		m.heading = nil
-		out = append(out, m.openings()...)
+		m.startTarget = nil
+		out = append(out, m.processOpenings()...)
 		out = append(out, m.propose()...)
-		more, err := m.follow(again)
+		more, err := m.followQuorum(again)
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, more...)
-		if m.heading == nil || m.diverged != nil || m.stateOf(m.heading.Height, m.heading.Header) < 0 {
+		if m.startTarget == nil || m.diverged != nil || m.stateIndex(m.startTarget.Height, m.startTarget.Header) < 0 {
 			break
 		}
 	}
-	return append(out, m.reckon()...), nil
+	return append(out, m.updateWant()...), nil
 }
 
-// leaving reports whether this member gives nothing more in the log that is open here.
+// leaving reports whether this member has stopped signing in the open log.
 func (m *Machine) leaving() bool { return max(m.promises.Sealed, m.closed) > m.log }
 
-// Coming are the members that a block above the final one is to bring, while a log has to be left for the next: where
-// others are silent, that one does not open without them. Else nil.
+// Coming returns the member set that a pending block introduces, but only while the members are changing to a new log.
+// Otherwise it returns nil. The new log may need those members to open if current members are silent.
 func (m *Machine) Coming() *ledger.MemberSet {
 	if m.want == nil && !m.leaving() && m.finality.log == m.log {
 		return nil
@@ -104,12 +104,12 @@ func (m *Machine) Coming() *ledger.MemberSet {
 	return coming
 }
 
-// binds reports whether anything is promised.
-func (p *Promises) binds() bool {
+// nonEmpty reports whether anything has been promised.
+func (p *Promises) nonEmpty() bool {
 	return p.Sealed > 0 || p.Log > 0 || len(p.Votes) > 0 || p.Certificate != nil
 }
 
-// promised is what this member has promised so far, as of the log that is open.
+// promised returns this member's promises, updated for the open log and the final height.
 func (m *Machine) promised() Promises {
 	next := m.promises
 	next.Votes = m.ownVotes()
@@ -124,8 +124,8 @@ func (m *Machine) promised() Promises {
 	return next
 }
 
-// ballot adds the votes that are due: for an opening, or else for blocks.
-func (m *Machine) ballot(out *Sign, next *Promises, now ledger.Millis) {
+// addVotes adds the votes that are due to out and next. A vote for an opening takes precedence over votes for blocks.
+func (m *Machine) addVotes(out *Sign, next *Promises, now ledger.Millis) {
 	if v := m.newOpeningVote(); v != nil {
 		out.Votes = []*ledger.LogVote{v}
 		if v.Log > next.Log {
@@ -137,49 +137,48 @@ func (m *Machine) ballot(out *Sign, next *Promises, now ledger.Millis) {
 		}
 		return
 	}
-	if votes, promised := m.newVotes(now); len(votes) > 0 {
+	if votes, promised := m.nextVotes(now); len(votes) > 0 {
 		out.Votes, next.Votes = votes, promised
 	}
 }
 
-// wanted notes which log a member wants sealed.
-func (m *Machine) wanted(in Wanted) {
+// onWanted records which log a member wants sealed.
+func (m *Machine) onWanted(in Wanted) {
 	known := slices.ContainsFunc(m.voters(), func(x member) bool { return x.name == in.Member })
 	switch {
 	case !known || in.Member == m.cfg.Self:
 	case in.None:
 		delete(m.wants, in.Member)
 	default:
-		m.laggard = m.laggard || in.Log < m.log
+		m.peerBehind = m.peerBehind || in.Log < m.log
 		m.wants[in.Member] = in.Log
 	}
 }
 
-// passed reports whether everybody is known to have cosigned what the newest certificate that was made here covers. A
-// dishonest member may have given its vote to this member alone, and to whom this is final votes there no more: then
-// the others need what this member has.
-func (m *Machine) passed() bool {
+// proofDelivered reports whether all members are known to have cosigned the block that m.proof certifies. Until then
+// the others may need those votes, because a dishonest member may have sent its vote to this member only.
+func (m *Machine) proofDelivered() bool {
 	if m.proof[0].Decoded.Height > m.final.Channel().Height {
 		return false
 	}
 	for _, x := range m.electors(m.final).all() {
-		if x.name != m.cfg.Self && m.votes.newest[x.voter].Size < m.final.Size() {
+		if x.name != m.cfg.Self && m.cosignatures.newest[x.voter].Size < m.final.Size() {
 			return false
 		}
 	}
 	return true
 }
 
-// again sends what matters once more: messages get lost.
-func (m *Machine) again(now ledger.Millis) (out []Output) {
+// resend repeats the messages that peers may still need, in case they were lost.
+func (m *Machine) resend(now ledger.Millis) (out []Output) {
 	if m.diverged != nil {
 		return nil
 	}
 	if !m.leaving() {
-		for _, h := range slices.Sorted(maps.Keys(m.mine)) {
-			out = append(out, SendVote{Message: m.mine[h]})
+		for _, h := range slices.Sorted(maps.Keys(m.myVotes)) {
+			out = append(out, SendVote{Message: m.myVotes[h]})
 		}
-		if mem := m.remembers(); mem != nil && m.votable(m.final) && (mem.Size > m.final.Size() || m.finality.log < m.log) {
+		if mem := m.lastSigned(); mem != nil && m.votable(m.final) && (mem.Size > m.final.Size() || m.finality.log < m.log) {
 			out = append(out, Release{Signed: *mem})
 		}
 	}
@@ -188,7 +187,7 @@ func (m *Machine) again(now ledger.Millis) (out []Output) {
 	}
 	if len(m.proof) > 0 && (now < m.provedAt || now >= m.provedAt+m.cfg.Resign) {
 		m.provedAt = now
-		if m.passed() {
+		if m.proofDelivered() {
 			m.proof = nil
 		}
 		for _, v := range m.proof {
@@ -201,13 +200,13 @@ func (m *Machine) again(now ledger.Millis) (out []Output) {
 			out = append(out, SendOpening{Message: p})
 		}
 	}
-	if fresh := m.opened != nil && m.final.Channel().Log < m.log; fresh && (now < m.toldAt || now >= m.toldAt+m.cfg.Resign) {
-		// Until its first block is final, a log's opening is nowhere but with those who opened it.
-		m.toldAt, m.laggard = now, true
+	if fresh := m.opened != nil && m.final.Channel().Log < m.log; fresh && (now < m.openingSentAt || now >= m.openingSentAt+m.cfg.Resign) {
+		// Until a log's first block is final, only the members that opened the log have its opening.
+		m.openingSentAt, m.peerBehind = now, true
 	}
-	if m.laggard && m.opened != nil {
+	if m.peerBehind && m.opened != nil {
 		out = append(out, SendOpening{Message: m.opened})
 	}
-	m.laggard = false
+	m.peerBehind = false
 	return out
 }

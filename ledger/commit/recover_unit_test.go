@@ -670,7 +670,7 @@ func TestManyOpenings(t *testing.T) {
 	for i := range byte(9) {
 		a.feed(t, w.junk(t, 3, ledger.Position{Height: on.Height, Header: on.Header}, i%2 == 0, i))
 	}
-	if n := a.m.Weighed(); n > 2 {
+	if n := a.m.Verified(); n > 2 {
 		t.Errorf("%d openings are remembered", n)
 	}
 }

@@ -6,24 +6,24 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// maxLogs is how many logs above the open one wants, seals and openings are kept of, unless a quorum voted for the
-// opening. Each that does not open may take twice as long as the one before: the last of these would take days.
+// maxLogs is how far above the open log the machine keeps seal requests, seals and uncertified openings. The timeout
+// doubles for each log that fails to open, so the last of these logs would take days.
 const maxLogs = 16
 
-// maxTick is the most time that one Tick stands for: a clock that was set forward is no time in which nothing happened.
+// maxTick is the most time that one Tick can add, so that setting the clock forward does not look like a stall.
 const maxTick ledger.Millis = 60_000
 
-// stuckness is how long nothing has moved, in time in which a quorum was heard.
-type stuckness struct {
-	heard     int // members, this one among them, as the last Tick said
+// stallTimers measure how long the log has made no progress. They run only while a quorum is reachable.
+type stallTimers struct {
+	heard     int // reachable members, including this one, as of the last Tick
 	ticked    ledger.Millis
-	still     ledger.Millis // something waits above final
-	contested ledger.Millis // and two headers of one height have votes
-	opening   ledger.Millis // since this member sealed, or the last log opened
+	stalled   ledger.Millis // time during which something was waiting to become final
+	contested ledger.Millis // the part of that time during which two headers of one height had votes
+	opening   ledger.Millis // time since this member sealed a log
 }
 
-// time counts the time that has passed since the last Tick.
-func (m *Machine) time(in Tick, now ledger.Millis) {
+// onTick adds the time since the last Tick to the stall timers.
+func (m *Machine) onTick(in Tick, now ledger.Millis) {
 	passed := min(now-min(m.stuck.ticked, now), maxTick)
 	if m.stuck.ticked == 0 {
 		passed = 0
@@ -35,30 +35,31 @@ func (m *Machine) time(in Tick, now ledger.Millis) {
 	if m.promises.Sealed > m.log {
 		m.stuck.opening += passed
 	}
-	if !m.waits() && !in.Waiting {
-		m.stuck.still, m.stuck.contested = 0, 0
+	if !m.hasUnfinalised() && !in.Waiting {
+		m.stuck.stalled, m.stuck.contested = 0, 0
 		return
 	}
-	if !m.electors(m.final).next.spares() && m.holdsUp(now) {
-		return // the next log would wait for this member as well
+	if !m.electors(m.final).next.toleratesFault() && m.cannotVote(now) {
+		return // the next log would also have to wait for this member
 	}
-	m.stuck.still += passed
+	m.stuck.stalled += passed
 	if m.contested() {
 		m.stuck.contested += passed
 	}
 }
 
-// holdsUp reports whether this member's own clock, or build, keeps it from voting for what there is.
-func (m *Machine) holdsUp(now ledger.Millis) bool {
-	return m.Outdated() != nil || slices.ContainsFunc(m.votedOn(), func(b *ledger.Block) bool { return b.Header.Time > now+ledger.MaxTimeAhead })
+// cannotVote reports whether this member's own clock or outdated build prevents it from voting.
+func (m *Machine) cannotVote(now ledger.Millis) bool {
+	return m.Outdated() != nil || slices.ContainsFunc(m.votableBlocks(), func(b *ledger.Block) bool { return b.Header.Time > now+ledger.MaxTimeAhead })
 }
 
-// Apart reports whether this member hears too few others to know that there is nothing newer than what it has. Nor
-// could anything become final with those alone.
+// Apart reports whether fewer than a quorum of members are reachable. This member then cannot know that its state is
+// the newest, and no block can become final.
 func (m *Machine) Apart() bool { return m.stuck.heard < m.electors(m.final).next.quorum }
 
-// waits reports whether something above final is known: here, or by votes of so many that one of them is honest.
-func (m *Machine) waits() bool {
+// hasUnfinalised reports whether a block above the final one exists. Either this member has the block, or more than f
+// members have voted at its height.
+func (m *Machine) hasUnfinalised() bool {
 	if len(m.pending) > 0 || len(m.ordered) > 0 {
 		return true
 	}
@@ -71,12 +72,13 @@ func (m *Machine) waits() bool {
 	return false
 }
 
-// openTime is how long the log that is to open now may take.
+// openTime returns the timeout for the log that is due to open.
 func (m *Machine) openTime() ledger.Millis {
 	return m.cfg.OpenAfter << min(m.promises.Sealed-m.log-1, 20)
 }
 
-// wantsOf are which logs the members want sealed, the latest first. Who wants a log sealed wants all before it sealed.
+// wantsOf returns the log that each member wants sealed, highest first. If others is set, it omits this member. A
+// request to seal a log also applies to all earlier logs.
 func (m *Machine) wantsOf(others bool) (logs []uint64) {
 	for _, x := range m.electors(m.final).next.members {
 		switch w, ok := m.wants[x.name]; {
@@ -91,10 +93,13 @@ func (m *Machine) wantsOf(others bool) (logs []uint64) {
 	return logs
 }
 
-// reckon says which log this member wants sealed: what it sealed itself; the next, when that takes too long to open;
-// the one that is stuck; or what so many others want that one of them is honest. Where every member is needed that
-// would be whatever any one wants; there it is what any one has sealed, and signs nothing in any more.
-func (m *Machine) reckon() []Output {
+// updateWant decides which log this member wants sealed, and emits a Want if that has changed. It picks the highest of:
+//
+//   - the log that this member has sealed, or the next log if that takes too long to open;
+//   - the open log, if it has stalled;
+//   - a log that more than f other members want sealed, if f is at least 1;
+//   - a log that any member has sealed, if f is 0, because that log can no longer reach a quorum.
+func (m *Machine) updateWant() []Output {
 	if !m.votable(m.final) {
 		return nil
 	}
@@ -109,15 +114,15 @@ func (m *Machine) reckon() []Output {
 		set(sealed)
 	case sealed > m.log:
 		set(sealed - 1)
-	case m.stuck.contested >= m.cfg.ContestedAfter || m.stuck.still >= m.cfg.StuckAfter:
+	case m.stuck.contested >= m.cfg.ContestedAfter || m.stuck.stalled >= m.cfg.StuckAfter:
 		set(m.log)
 	}
 	b := m.electors(m.final).next
-	if logs, f := m.wantsOf(true), len(b.members)-b.quorum; b.spares() && len(logs) > f && logs[f] >= m.log && logs[f] <= m.log+maxLogs {
+	if logs, f := m.wantsOf(true), len(b.members)-b.quorum; b.toleratesFault() && len(logs) > f && logs[f] >= m.log && logs[f] <= m.log+maxLogs {
 		set(logs[f])
 	}
 	for log, seals := range m.seals {
-		if !b.spares() && log <= m.log+maxLogs && sealedBy(b, seals) {
+		if !b.toleratesFault() && log <= m.log+maxLogs && sealedBy(b, seals) {
 			set(log)
 		}
 	}
@@ -131,8 +136,8 @@ func (m *Machine) reckon() []Output {
 	return []Output{Want{Log: *want}}
 }
 
-// sealedBy reports whether a member of a body gave one of the seals.
-func sealedBy(b *body, seals map[ledger.Hash]*ledger.SealMessage) bool {
+// sealedBy reports whether one of the seals is from a member of b.
+func sealedBy(b *committee, seals map[ledger.Hash]*ledger.SealMessage) bool {
 	for key := range seals {
 		if x, _ := b.set.ByBlockKey(key); x != nil {
 			return true
@@ -141,7 +146,7 @@ func sealedBy(b *body, seals map[ledger.Hash]*ledger.SealMessage) bool {
 	return false
 }
 
-// newSeal is the seal that this member gives next, or gives again because a crash took it; nil when there is none.
+// newSeal returns the seal that this member must sign next, or nil. After a crash, it returns the same seal again.
 func (m *Machine) newSeal() *ledger.Seal {
 	key, ok := m.sealKey()
 	if !ok || !m.votable(m.final) {
@@ -151,7 +156,7 @@ func (m *Machine) newSeal() *ledger.Seal {
 	b := m.electors(m.final).next
 	if logs := m.wantsOf(false); len(logs) >= b.quorum {
 		if log := logs[b.quorum-1]; log >= m.log && log >= m.promises.Sealed {
-			seal.Log, seal.Position = log, m.position()
+			seal.Log, seal.Position = log, m.highestPosition()
 			return seal
 		}
 	}
@@ -162,11 +167,12 @@ func (m *Machine) newSeal() *ledger.Seal {
 	return nil
 }
 
-// sealKey is this member's block key in the set in force, or in one that a pending block brings.
+// sealKey returns the id of this member's block key in the current set, or else in a set that a pending block
+// introduces.
 func (m *Machine) sealKey() (ledger.Hash, bool) {
 	for _, s := range m.states() {
 		e := m.electors(s)
-		for _, b := range []*body{e.next, e.now} {
+		for _, b := range []*committee{e.next, e.now} {
 			if key, ok := m.ownBlockKey(b); ok {
 				return key, true
 			}
@@ -175,7 +181,7 @@ func (m *Machine) sealKey() (ledger.Hash, bool) {
 	return ledger.Hash{}, false
 }
 
-// rememberedSeal keeps this member's own seal, and has it sent.
+// rememberedSeal keeps this member's own seal, which is now durable, and asks the driver to send it.
 func (m *Machine) rememberedSeal(s *ledger.SignedSeal) []Output {
 	d, err := s.Decode()
 	if err != nil {
@@ -199,14 +205,14 @@ func (m *Machine) keepSeal(s *ledger.SealMessage) {
 	}
 }
 
-// sealArrived takes a peer's seal.
+// sealArrived verifies and keeps a peer's seal.
 func (m *Machine) sealArrived(in *ledger.SealMessage) []Output {
 	s := in.Decoded
 	if s == nil || s.Channel != m.final.Channel().Channel {
 		return nil
 	}
 	if s.Log < m.log {
-		m.laggard = true
+		m.peerBehind = true
 		return nil
 	}
 	if s.Log > m.log+maxLogs {
@@ -220,48 +226,48 @@ func (m *Machine) sealArrived(in *ledger.SealMessage) []Output {
 		return nil
 	}
 	m.keepSeal(in)
-	if c := in.Certificate; c != nil && c.Log == m.log && c.Position().Compare(m.position()) > 0 && m.checks(c) {
-		m.learned(c)
+	if c := in.Certificate; c != nil && c.Log == m.log && c.Position().Compare(m.highestPosition()) > 0 && m.validCertificate(c) {
+		m.adoptCertificate(c)
 	}
 	return nil
 }
 
-// learned takes over a certificate that checks.
-func (m *Machine) learned(c *ledger.QuorumCertificate) {
-	if m.stateOf(c.Height, c.Header) >= 0 {
-		m.certified(c)
+// adoptCertificate keeps a verified certificate. If its block is missing, it keeps the certificate only as a hint.
+func (m *Machine) adoptCertificate(c *ledger.QuorumCertificate) {
+	if m.stateIndex(c.Height, c.Header) >= 0 {
+		m.keepCertificate(c)
 	} else if c.Opening == nil {
-		m.seen(c)
+		m.noteHint(c)
 	}
 }
 
-// checks reports whether a certificate is valid, as far as this member can tell: it has the header, or it is above what
-// is final and no change of the members is between.
-func (m *Machine) checks(c *ledger.QuorumCertificate) bool {
-	i := m.stateOf(c.Height, c.Header)
-	key := weighing{ledger.Sum(ledger.Encode(c)), i >= 0}
-	ok, known := m.weighed[key]
+// validCertificate reports whether a certificate is valid, and caches the result. If the certified block is missing, it
+// must be above the final block, and the check assumes that the member set does not change in between.
+func (m *Machine) validCertificate(c *ledger.QuorumCertificate) bool {
+	i := m.stateIndex(c.Height, c.Header)
+	key := verifiedKey{ledger.Sum(ledger.Encode(c)), i >= 0}
+	ok, known := m.verified[key]
 	if !known {
-		ok = m.check(c, i)
-		m.weighed[key] = ok
+		ok = m.verifyCertificate(c, i)
+		m.verified[key] = ok
 	}
 	return ok
 }
 
-// weighing is something that was verified: with what it is about at hand, or without.
-type weighing struct {
+// verifiedKey identifies a verified opening or certificate, and whether its block was available for the check.
+type verifiedKey struct {
 	hash ledger.Hash
 	here bool
 }
 
-func (m *Machine) check(c *ledger.QuorumCertificate, i int) bool {
+func (m *Machine) verifyCertificate(c *ledger.QuorumCertificate, i int) bool {
 	channel := m.final.Channel().Channel
 	if i >= 0 {
 		e := m.electors(m.states()[i])
 		return e.now.set != nil && c.Check(channel, e.now.set, e.next.set) == nil
 	}
-	// Where the members change, some voters are not known here before the header is. The others' votes are enough to go
-	// and get it.
+	// If the member set changes, some voters are unknown until the block arrives. A quorum of the known voters is
+	// reason enough to fetch it.
 	set := m.electors(m.final).next.set
 	return set != nil && c.Height > m.final.Channel().Height && c.Among(set).Check(channel, set, set) == nil
 }

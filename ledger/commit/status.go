@@ -6,21 +6,21 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Recovery is where a machine is with votes, seals and openings, for whoever watches it.
+// Recovery describes a machine's votes and seals, for monitoring.
 type Recovery struct {
-	Sealed    uint64 // in logs below this number this member votes and cosigns never again; above Log, the next one has not opened
-	Votes     bool   // blocks are voted for, by the rules in force
-	Spares    bool   // the members in force have a quorum without any one of them
-	Voted     int    // blocks above final that this member voted for
-	Certified uint64 // height up to which a quorum voted, or which is final
-	Contested bool   // two headers of one height above final have votes
+	Sealed    uint64 // the member never again signs in a log below this number
+	Votes     bool   // members vote on blocks, because there is more than one member
+	Spares    bool   // the current members have a quorum without any one of them
+	Voted     int    // number of blocks above the final one that this member voted for
+	Certified uint64 // highest height that is certified or final
+	Contested bool   // two headers of one height above the final block have votes
 	Want      *uint64
-	Wants     map[string]uint64 // by cosigner name: which log others want sealed
+	Wants     map[string]uint64 // the log that each peer wants sealed, by cosigner name
 }
 
-// Recovery tells it.
+// Recovery returns the current recovery status.
 func (m *Machine) Recovery() Recovery {
-	r := Recovery{Sealed: m.promises.Sealed, Votes: m.votable(m.final), Spares: m.electors(m.final).next.spares(), Voted: len(m.ownVotes()), Certified: m.final.Channel().Height, Contested: m.contested(), Wants: maps.Clone(m.wants)}
+	r := Recovery{Sealed: m.promises.Sealed, Votes: m.votable(m.final), Spares: m.electors(m.final).next.toleratesFault(), Voted: len(m.ownVotes()), Certified: m.final.Channel().Height, Contested: m.contested(), Wants: maps.Clone(m.wants)}
 	if m.cert != nil && m.cert.Log == m.log {
 		r.Certified = max(r.Certified, m.cert.Height)
 	}
@@ -31,8 +31,8 @@ func (m *Machine) Recovery() Recovery {
 	return r
 }
 
-// VotedTo is the greatest height of the open log at which a vote by one of the keys is known here; 0 when there is
-// none. A member that lost its memory asks others for it.
+// VotedTo returns the greatest height in the open log at which one of the keys is known to have voted, or 0. A member
+// that has lost its signer memory requests this from its peers.
 func (m *Machine) VotedTo(keys []ledger.Hash) (height uint64) {
 	for s, by := range m.ballots {
 		for _, key := range keys {
@@ -44,16 +44,16 @@ func (m *Machine) VotedTo(keys []ledger.Hash) (height uint64) {
 	return height
 }
 
-// hear notes when a member cosigned, and what.
-func (m *Machine) hear(v vote) {
-	m.votes.see(v)
-	m.heard[v.name] = max(m.heard[v.name], v.time)
+// noteCosignature records a member's newest cosignature and its time.
+func (m *Machine) noteCosignature(v cosignature) {
+	m.cosignatures.noteNewest(v)
+	m.cosignedAt[v.name] = max(m.cosignedAt[v.name], v.time)
 }
 
-// Cosigned is when each member cosigned last, whatever that was: by cosigner name, in seconds since 1970 by the
-// member's own clock. Who is missing was not heard of by this machine, nor by those that it follows.
+// Cosigned returns the time of each member's latest cosignature, by cosigner name. Times are Unix seconds by the
+// signer's clock. A member is absent if neither this machine nor its predecessors received a cosignature from it.
 func (m *Machine) Cosigned() map[string]uint64 {
-	out := maps.Clone(m.heard)
+	out := maps.Clone(m.cosignedAt)
 	if m.memory != nil {
 		out[m.cfg.Self] = m.memory.Time
 	}

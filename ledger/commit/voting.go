@@ -8,10 +8,10 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// slot is where a member votes: a height of a log, or the opening of one.
+// A slot is something that a member votes on once: a height of a log, or the opening of a log.
 type slot struct {
 	log    uint64
-	height uint64 // 0 of an opening
+	height uint64 // 0 for an opening
 }
 
 func slotOf(v *ledger.LogVote) slot {
@@ -21,18 +21,19 @@ func slotOf(v *ledger.LogVote) slot {
 	return slot{v.Log, v.Height}
 }
 
-// ballots are the verified votes that still matter: of each member, two that differ at most, because two are the proof
-// that it voted twice.
+// ballots holds the verified votes that are still needed, by slot and block key. It keeps at most two different votes
+// per key and slot, which is enough to prove a double vote.
 type ballots map[slot]map[ledger.Hash][]*ledger.VoteMessage
 
-// add keeps a vote; whether it says something new, and the other vote of the same member that it contradicts.
+// add keeps a vote. It reports whether the vote is new, and returns the same member's earlier vote if the two
+// contradict each other.
 func (b ballots) add(m *ledger.VoteMessage) (isNew bool, other *ledger.VoteMessage) {
 	s := slotOf(m.Decoded)
 	if b[s] == nil {
 		b[s] = map[ledger.Hash][]*ledger.VoteMessage{}
 	}
 	had := b[s][m.Decoded.Key]
-	if b.settled(m) {
+	if b.redundant(m) {
 		return false, nil
 	}
 	b[s][m.Decoded.Key] = append(had, m)
@@ -42,14 +43,14 @@ func (b ballots) add(m *ledger.VoteMessage) (isNew bool, other *ledger.VoteMessa
 	return true, nil
 }
 
-// settled reports whether a vote says nothing new: it is kept already, as most come several times, or two others of the
-// same member there are, which prove what it is.
-func (b ballots) settled(m *ledger.VoteMessage) bool {
+// redundant reports whether a vote adds nothing, because it is a duplicate or its key already has two votes in the
+// slot.
+func (b ballots) redundant(m *ledger.VoteMessage) bool {
 	had := b[slotOf(m.Decoded)][m.Decoded.Key]
 	return len(had) >= 2 || slices.ContainsFunc(had, func(x *ledger.VoteMessage) bool { return string(x.Vote.Statement) == string(m.Vote.Statement) })
 }
 
-// of are the votes for a header.
+// of returns the votes for a header in a slot.
 func (b ballots) of(s slot, header ledger.Hash) (out []*ledger.VoteMessage) {
 	for _, key := range sortedKeys(b[s]) {
 		for _, m := range b[s][key] {
@@ -61,7 +62,7 @@ func (b ballots) of(s slot, header ledger.Hash) (out []*ledger.VoteMessage) {
 	return out
 }
 
-// choices are what was voted for in a slot, each with its votes in the order of the members' keys.
+// choices groups the votes in a slot by choice. Each group is sorted by key id.
 func (b ballots) choices(s slot) map[choice][]ledger.SignedLogVote {
 	out := map[choice][]ledger.SignedLogVote{}
 	for _, key := range sortedKeys(b[s]) {
@@ -73,7 +74,7 @@ func (b ballots) choices(s slot) map[choice][]ledger.SignedLogVote {
 	return out
 }
 
-// choice is what a vote is for, without its voter.
+// A choice is the content of a vote without the voter.
 type choice struct {
 	ledger.Position
 	opening ledger.Hash
@@ -97,12 +98,12 @@ func sortedKeys[V any](m map[ledger.Hash]V) []ledger.Hash {
 	return out
 }
 
-// votable reports whether members vote for the blocks on a state. They do unless there is only one member.
+// votable reports whether members vote on the block that follows a state. They do unless there is only one member.
 func (m *Machine) votable(on *state.State) bool {
 	return on.Size() > 0 && len(m.electors(on).next.members) > 1
 }
 
-// parent is the state that a pending one is built on.
+// parent returns the state that pending block i builds on.
 func (m *Machine) parent(i int) *state.State {
 	if i == 0 {
 		return m.final
@@ -110,14 +111,14 @@ func (m *Machine) parent(i int) *state.State {
 	return m.pending[i-1].State
 }
 
-// maxAhead is how many heights above final votes are kept.
+// maxAhead is the number of heights above the final block for which votes and blocks are kept.
 const maxAhead = 4 * ledger.MaxPending
 
-// signer is the member, of those who may matter now, whose block key this is.
+// signer returns the public block key with the given id, if it belongs to an elector of the final or a pending state.
 func (m *Machine) signer(key ledger.Hash) (ed25519.PublicKey, bool) {
 	for _, s := range m.states() {
 		e := m.electors(s)
-		for _, b := range []*body{e.now, e.next} {
+		for _, b := range []*committee{e.now, e.next} {
 			if b.set == nil {
 				continue
 			}
@@ -129,8 +130,9 @@ func (m *Machine) signer(key ledger.Hash) (ed25519.PublicKey, bool) {
 	return nil, false
 }
 
-// ownBlockKey is this member's block key in a set; false when it is not in it, or the driver has not the key.
-func (m *Machine) ownBlockKey(b *body) (ledger.Hash, bool) {
+// ownBlockKey returns the id of this member's block key in b. The result is false if the member is not in b or the
+// driver cannot sign with that key.
+func (m *Machine) ownBlockKey(b *committee) (ledger.Hash, bool) {
 	if b.set == nil {
 		return ledger.Hash{}, false
 	}
@@ -143,7 +145,7 @@ func (m *Machine) ownBlockKey(b *body) (ledger.Hash, bool) {
 	return ledger.Hash{}, false
 }
 
-// voted takes a peer's vote.
+// voteArrived verifies and counts a peer's vote.
 func (m *Machine) voteArrived(in *ledger.VoteMessage) []Output {
 	v := in.Decoded
 	if v == nil || v.Channel != m.final.Channel().Channel {
@@ -154,15 +156,15 @@ func (m *Machine) voteArrived(in *ledger.VoteMessage) []Output {
 		return nil
 	}
 	if v.Log < m.log {
-		m.laggard = true
+		m.peerBehind = true
 		return nil
 	}
 	if v.Opening == nil && (v.Log != m.log || v.Height <= m.final.Channel().Height || v.Height > m.final.Channel().Height+maxAhead) ||
 		v.Opening != nil && (v.Log <= m.log || v.Log > m.log+maxLogs) {
 		return nil
 	}
-	if m.ballots.settled(in) || !in.Vote.VerifiedBy(pub) {
-		return nil // with its header, or who votes for one after the other would fill the memory
+	if m.ballots.redundant(in) || !in.Vote.VerifiedBy(pub) {
+		return nil // drop its header too, or a member could fill the memory with headers
 	}
 	var out []Output
 	if in.Header != nil {
@@ -175,7 +177,7 @@ func (m *Machine) voteArrived(in *ledger.VoteMessage) []Output {
 	return append(out, m.countVote(in)...)
 }
 
-// countVote counts a verified vote, this member's own among them.
+// countVote counts a verified vote, which may be this member's own.
 func (m *Machine) countVote(in *ledger.VoteMessage) (out []Output) {
 	isNew, other := m.ballots.add(in)
 	if other != nil {
@@ -187,8 +189,8 @@ func (m *Machine) countVote(in *ledger.VoteMessage) (out []Output) {
 	return out
 }
 
-// headerSeen keeps what a proposer signed, as evidence of who signs two headers of one view. False: it is nobody's
-// whose header can matter.
+// headerSeen keeps a signed header, and emits an Equivocation if its proposer signed another one for the same log,
+// height and view. It reports false if the header is malformed or not signed by a known member.
 func (m *Machine) headerSeen(s *ledger.SignedHeader) ([]Output, bool) {
 	h, err := s.Decode()
 	if err != nil {
@@ -215,7 +217,7 @@ func (m *Machine) headerSeen(s *ledger.SignedHeader) ([]Output, bool) {
 	return []Output{Equivocation{A: old, B: *s}}, true
 }
 
-// proposed is what a proposer may sign once.
+// proposed identifies the circumstances in which a proposer may sign only one header.
 type proposed struct {
 	by     ledger.Hash
 	log    uint64
@@ -223,7 +225,8 @@ type proposed struct {
 	view   uint64
 }
 
-// certify looks for a quorum's votes for a header above final: the highest certificate covers all below it.
+// certify assembles a certificate for the highest header above the final block that has a quorum's votes. That
+// certificate also covers all lower blocks.
 func (m *Machine) certify() {
 	from := m.final.Channel().Height
 	for h := from + maxAhead; h > from; h-- {
@@ -237,18 +240,18 @@ func (m *Machine) certify() {
 				continue
 			}
 			if !here {
-				m.seen(c)
+				m.noteHint(c)
 				continue
 			}
-			m.certified(c)
+			m.keepCertificate(c)
 			m.proof = m.ballots.of(slot{m.log, h}, c.Header)
-			return // there is one at most: a quorum voted for it
+			return // only one header per height can have a quorum
 		}
 	}
 }
 
-// certifiedBy is the certificate that equal votes are with a set; nil when they are not enough.
-func certifiedBy(b *body, votes []ledger.SignedLogVote) *ledger.QuorumCertificate {
+// certifiedBy combines votes for one choice into a certificate. It returns nil unless they include a quorum of b.
+func certifiedBy(b *committee, votes []ledger.SignedLogVote) *ledger.QuorumCertificate {
 	if b.set == nil || len(votes) < b.quorum {
 		return nil
 	}
@@ -262,23 +265,22 @@ func certifiedBy(b *body, votes []ledger.SignedLogVote) *ledger.QuorumCertificat
 	return c
 }
 
-// seen notes what is a certificate if the members do not change between what is final and its header, which is not
-// here. Whose votes count there the block alone tells: this member gets it, and relies on nothing before.
-func (m *Machine) seen(c *ledger.QuorumCertificate) {
+// noteHint keeps a certificate for a missing block as a hint. The certificate is valid only if the member set does not
+// change before that block, so the machine uses it only to fetch the block.
+func (m *Machine) noteHint(c *ledger.QuorumCertificate) {
 	if c.Log == m.log && (m.hint == nil || c.Position().Compare(m.hint.Position()) > 0) {
 		m.hint = c
 	}
 }
 
-// certified takes over a checked certificate if it is higher than the one there is.
-func (m *Machine) certified(c *ledger.QuorumCertificate) {
+// keepCertificate keeps a verified certificate if it is higher than the current one.
+func (m *Machine) keepCertificate(c *ledger.QuorumCertificate) {
 	if m.cert == nil || c.Position().Compare(m.cert.Position()) > 0 {
 		m.cert = c
 	}
 }
 
-// covered is how many of the pending blocks a certificate of the open log covers: it is on one of them, or at its
-// start.
+// covered returns the number of pending blocks that the open log's newest certificate covers.
 func (m *Machine) covered() int {
 	if m.cert == nil || m.cert.Log != m.log {
 		return 0
@@ -291,10 +293,10 @@ func (m *Machine) covered() int {
 	return 0
 }
 
-// newVotes are the votes that this member gives next, and what it has promised then; nil when there are none. It votes
-// in ascending heights, and only while all its votes above final are on the chain that it votes for.
-func (m *Machine) newVotes(now ledger.Millis) (votes []*ledger.LogVote, promised []Voted) {
-	blocks := m.votedOn()
+// nextVotes returns the votes that this member must sign next, and the resulting value of Promises.Votes. The member
+// votes in ascending order of height, and only while all its votes above the final block are on one chain.
+func (m *Machine) nextVotes(now ledger.Millis) (votes []*ledger.LogVote, promised []Voted) {
+	blocks := m.votableBlocks()
 	if m.leaving() || len(blocks) == 0 {
 		return nil, nil
 	}
@@ -304,14 +306,14 @@ func (m *Machine) newVotes(now ledger.Millis) (votes []*ledger.LogVote, promised
 		highest = max(highest, own[n-1].Height)
 	}
 	key, ok := m.ownBlockKey(m.electors(m.final).next)
-	if !ok || m.electors(m.final).handover() && m.owing() {
+	if !ok || m.electors(m.final).handover() && m.mustSignHandover() {
 		return nil, nil
 	}
 	onChain := 0
 	for i, b := range blocks {
 		h := b.Header
 		if i > 0 && m.electors(m.parent(i)).handover() {
-			break // nobody votes above it before it is final
+			break // no member votes above a handover until it is final
 		}
 		if !m.votable(m.parent(i)) {
 			continue
@@ -322,13 +324,13 @@ func (m *Machine) newVotes(now ledger.Millis) (votes []*ledger.LogVote, promised
 		at := slices.IndexFunc(own, func(v Voted) bool { return v.Height == h.Height })
 		switch {
 		case at >= 0 && own[at].Header != b.Hash:
-			return votes, own // it voted for another chain, and votes no more until that is below final
+			return votes, own // it voted for another branch, and must wait until that height is final
 		case at >= 0:
 			onChain++
-			if m.mine[h.Height] != nil {
+			if m.myVotes[h.Height] != nil {
 				break
 			}
-			votes = append(votes, m.voteFor(b, key)) // the same again: a crash took the signature
+			votes = append(votes, m.voteFor(b, key)) // sign the same vote again after a crash
 		case h.Height > highest && onChain == len(own):
 			votes = append(votes, m.voteFor(b, key))
 			own, onChain = append(slices.Clip(own), Voted{Height: h.Height, Header: b.Hash}), onChain+1
@@ -337,9 +339,9 @@ func (m *Machine) newVotes(now ledger.Millis) (votes []*ledger.LogVote, promised
 	return votes, own
 }
 
-// owing reports whether this member has still to sign a final handover as an elector.
-func (m *Machine) owing() bool {
-	_, owed := m.owed()
+// mustSignHandover reports whether this member must still cosign a final handover as a member of the old set.
+func (m *Machine) mustSignHandover() bool {
+	_, owed := m.unsignedHandover()
 	return owed
 }
 
@@ -347,7 +349,7 @@ func (m *Machine) voteFor(b *ledger.Block, key ledger.Hash) *ledger.LogVote {
 	return &ledger.LogVote{Version: 1, Channel: m.final.Channel().Channel, Log: m.log, Height: b.Header.Height, Header: b.Hash, Key: key}
 }
 
-// ownVotes are this member's votes above final in the log that is open.
+// ownVotes returns this member's votes above the final block in the open log.
 func (m *Machine) ownVotes() []Voted {
 	if m.promises.Log != m.log {
 		return nil
@@ -355,7 +357,7 @@ func (m *Machine) ownVotes() []Voted {
 	return slices.DeleteFunc(slices.Clone(m.promises.Votes), func(v Voted) bool { return v.Height <= m.final.Channel().Height })
 }
 
-// rememberedVotes counts this member's own votes, and has them sent.
+// rememberedVotes counts this member's own votes, which are now durable, and asks the driver to send them.
 func (m *Machine) rememberedVotes(votes []ledger.SignedLogVote) (out []Output) {
 	for _, s := range votes {
 		d, err := s.Decode()
@@ -366,15 +368,15 @@ func (m *Machine) rememberedVotes(votes []ledger.SignedLogVote) (out []Output) {
 		if d.Opening != nil {
 			m.myOpening = msg
 		} else {
-			for _, b := range m.votedOn() {
+			for _, b := range m.votableBlocks() {
 				if b.Hash == d.Header {
 					msg.Header = &b.Signed
 				}
 			}
 			if msg.Header == nil {
-				continue // what it was for is gone; it stays promised
+				continue // the block was dropped, but the promise remains
 			}
-			m.mine[d.Height] = msg
+			m.myVotes[d.Height] = msg
 		}
 		out = append(out, m.countVote(msg)...)
 		out = append(out, SendVote{Message: msg})
@@ -382,9 +384,10 @@ func (m *Machine) rememberedVotes(votes []ledger.SignedLogVote) (out []Output) {
 	return out
 }
 
-// contested reports whether two headers of one height above final have votes, or one that is not this member's own.
+// contested reports whether a height above the final block has votes for two headers, or a vote for a header other than
+// this member's.
 func (m *Machine) contested() bool {
-	own := m.votedOn()
+	own := m.votableBlocks()
 	for s, by := range m.ballots {
 		if s.log != m.log || s.height <= m.final.Channel().Height {
 			continue
@@ -409,7 +412,7 @@ func (m *Machine) contested() bool {
 	return false
 }
 
-// forgetVotes drops what is at or below final, and of logs before the one that is open.
+// forgetVotes drops the votes and headers of final heights and of earlier logs.
 func (m *Machine) forgetVotes() {
 	height := m.final.Channel().Height
 	for s := range m.ballots {
@@ -417,9 +420,9 @@ func (m *Machine) forgetVotes() {
 			delete(m.ballots, s)
 		}
 	}
-	for h := range m.mine {
+	for h := range m.myVotes {
 		if h <= height {
-			delete(m.mine, h)
+			delete(m.myVotes, h)
 		}
 	}
 	for at := range m.headers {

@@ -8,12 +8,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger/commit"
 )
 
-// allowed says why something must not be signed: it contradicts what the memory has, or what is to be remembered with
-// it. The machine asks for nothing of the kind; whoever changes it is stopped here.
+// allowed checks that a request contradicts neither the signer memory nor the promises stored with the request. A
+// correct commit.Machine never makes such a request, so this is a second line of defence against bugs.
 func (s *Signer) allowed(o *commit.Sign) error {
 	p := s.promises
 	if o.Promises != nil {
-		if err := follows(p, o.Promises); err != nil {
+		if err := checkPromisesKept(p, o.Promises); err != nil {
 			return err
 		}
 		p = o.Promises
@@ -30,17 +30,18 @@ func (s *Signer) allowed(o *commit.Sign) error {
 		}
 	}
 	for _, v := range o.Votes {
-		if err := promised(p, v); err != nil {
+		if err := checkPromised(p, v); err != nil {
 			return err
 		}
 	}
 	if seal := o.Seal; seal != nil && (p.Sealed != seal.Log+1 || p.Position == nil || *p.Position != seal.Position) {
-		return fmt.Errorf("a seal of log %d that is not remembered: %w", seal.Log, ErrContradiction)
+		return fmt.Errorf("the seal of log %d is not recorded in the promises: %w", seal.Log, ErrContradiction)
 	}
 	return nil
 }
 
-// consistent holds a statement against the newest one. A later log may begin below it: nothing there was a quorum's.
+// consistent checks a statement against the newest signed one. A later log may start at a smaller size, because it
+// abandons only blocks that no quorum cosigned.
 func (s *Signer) consistent(st commit.Statement) error {
 	l := s.last
 	switch {
@@ -49,29 +50,30 @@ func (s *Signer) consistent(st commit.Statement) error {
 	case st.Time < l.Time, st.Log < l.Log, st.Log == l.Log && (st.Size < l.Size || st.Height < l.Height):
 		return fmt.Errorf("size %d of log %d at time %d: %w", st.Size, st.Log, st.Time, ErrContradiction)
 	case st.Log == l.Log && st.Size == l.Size && (st.Root != l.Root || st.Header != l.Header):
-		return fmt.Errorf("another root at size %d: %w", st.Size, ErrContradiction)
+		return fmt.Errorf("a different root at size %d: %w", st.Size, ErrContradiction)
 	case st.Log == l.Log && (st.Height == l.Height) != (st.Size == l.Size):
 		return fmt.Errorf("size %d at height %d: %w", st.Size, st.Height, ErrContradiction)
 	}
 	return nil
 }
 
-// promised demands that a vote is among what is remembered with it, and of a log that is not sealed.
-func promised(p *commit.Promises, v *ledger.LogVote) error {
+// checkPromised checks that a vote is recorded in the promises and that its log is not sealed.
+func checkPromised(p *commit.Promises, v *ledger.LogVote) error {
 	switch {
 	case v.Log < p.Sealed:
 		return fmt.Errorf("a vote in log %d, which is sealed: %w", v.Log, ErrContradiction)
 	case v.Log != p.Log,
 		v.Opening != nil && (p.Opening == nil || *p.Opening != *v.Opening),
 		v.Opening == nil && !slices.Contains(p.Votes, commit.Voted{Height: v.Height, Header: v.Header}):
-		return fmt.Errorf("a vote at height %d of log %d that is not remembered: %w", v.Height, v.Log, ErrContradiction)
+		return fmt.Errorf("the vote at height %d of log %d is not recorded in the promises: %w", v.Height, v.Log, ErrContradiction)
 	}
 	return nil
 }
 
-// follows demands that promises keep those before them. Votes go only from below: what they were for is final.
-func follows(old, next *commit.Promises) error {
-	if err := form(next); err != nil {
+// checkPromisesKept checks that new promises preserve the old ones. Only the lowest votes may be dropped, which happens
+// when their blocks become final.
+func checkPromisesKept(old, next *commit.Promises) error {
+	if err := checkForm(next); err != nil {
 		return err
 	}
 	if old == nil {
@@ -79,25 +81,25 @@ func follows(old, next *commit.Promises) error {
 	}
 	switch {
 	case next.Sealed < old.Sealed, next.Log < old.Log:
-		return fmt.Errorf("sealed below log %d, votes of log %d, after %d and %d: %w", next.Sealed, next.Log, old.Sealed, old.Log, ErrContradiction)
+		return fmt.Errorf("the promises go back to sealed=%d, log=%d from sealed=%d, log=%d: %w", next.Sealed, next.Log, old.Sealed, old.Log, ErrContradiction)
 	case next.Sealed == old.Sealed && old.Position != nil && (next.Position == nil || *next.Position != *old.Position):
-		return fmt.Errorf("another seal of log %d: %w", old.Sealed-1, ErrContradiction)
+		return fmt.Errorf("a second seal of log %d: %w", old.Sealed-1, ErrContradiction)
 	case old.Certificate != nil && (next.Certificate == nil || next.Certificate.Position().Compare(old.Certificate.Position()) < 0):
-		return fmt.Errorf("an older certificate than it relied on: %w", ErrContradiction)
+		return fmt.Errorf("the quorum certificate is older than the stored one: %w", ErrContradiction)
 	case next.Log > old.Log:
 		return nil
 	case old.Opening != nil && (next.Opening == nil || *next.Opening != *old.Opening):
-		return fmt.Errorf("another opening of log %d: %w", old.Log, ErrContradiction)
+		return fmt.Errorf("a vote for a second opening of log %d: %w", old.Log, ErrContradiction)
 	}
-	return votesFollow(old.Votes, next.Votes)
+	return checkVotesKept(old.Votes, next.Votes)
 }
 
-func votesFollow(old, next []commit.Voted) error {
+func checkVotesKept(old, next []commit.Voted) error {
 	for len(old) > 0 && (len(next) == 0 || old[0].Height < next[0].Height) {
 		old = old[1:]
 	}
 	if len(next) < len(old) || !slices.Equal(old, next[:len(old)]) {
-		return fmt.Errorf("other votes than were given: %w", ErrContradiction)
+		return fmt.Errorf("the votes differ from those already cast: %w", ErrContradiction)
 	}
 	return nil
 }

@@ -1,11 +1,12 @@
-// Package cosign keeps a member's keys honest: the signer memory, one durable record of the newest statement that its
-// cosigning key ever signed, and of the promises that bind it beside that: votes, a seal, the certificate it relied on.
-// Specification: C2SP tlog-cosignature; the witness rule "persist before responding, check and persist atomically" of
-// C2SP tlog-witness.
+// Package cosign makes a member's cosignatures, votes and seals, and ensures that they never contradict each other.
 //
-// It must never return a signature whose statement is not durable in the memory, nor sign anything that contradicts it:
-// in one log a smaller tree, another root at the same size, an earlier time; two votes in one place; anything at all in
-// a log that it sealed.
+// It keeps the signer memory, a durable record of the member's newest cosigned statement and of its promises: its
+// votes, its seal and the quorum certificate that it relied on. A signature is returned only after this record is
+// durable. Within one log, the package refuses to sign a smaller tree, a different root at the same size, an earlier
+// time, or a second vote at the same height. It signs nothing in a log that the member has sealed.
+//
+// Cosignatures follow C2SP tlog-cosignature. As C2SP tlog-witness requires, the signer checks and persists each
+// statement atomically before it responds.
 package cosign
 
 import (
@@ -23,68 +24,69 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// What the caller must do.
+// Errors that callers must handle.
 var (
-	// ErrMissing: there is no memory where there must be one. The key may have signed what this machine does not
-	// know; rejoin, or rotate the key.
+	// ErrMissing means that the signer memory file does not exist. The key may have signed statements that this node
+	// does not know about, so the operator must recover the node or rotate the key.
 	ErrMissing = errors.New("the signer memory is missing")
-	// ErrContradiction: signing this would contradict what the key signed before. Never retry.
+	// ErrContradiction means that a request contradicts an earlier signature. The caller must not retry it.
 	ErrContradiction = errors.New("contradicts what this key signed before")
 )
 
-// MaxFile bounds the memory file, in bytes.
+// MaxFile is the maximum size of the signer memory file, in bytes.
 const MaxFile = fileSize
 
-// Config of a Signer.
+// Config configures a Signer.
 type Config struct {
 	FS      vfs.FS
-	Path    string               // of the memory file
-	Keys    []ed25519.PrivateKey // that this member cosigns by: the one in force, and those before and after it that it has
+	Path    string               // path of the signer memory file
+	Keys    []ed25519.PrivateKey // the member's cosigning keys: the current one, and any earlier or upcoming ones
 	Name    string               // cosigner name, <consortium>/<member>
 	Origin  func(log uint64) string
 	Channel ledger.Hash
-	Block   []ed25519.PrivateKey // its block keys: what it votes and seals by
-	// Inception creates the memory of a key that never signed. Danger: with a key that did sign, this forgets
-	// what; only the founding of a channel sets it.
+	Block   []ed25519.PrivateKey // the member's block keys, which sign votes and seals
+	// Inception allows Open to start with an empty memory if the file is missing. This is safe only for a key that has
+	// never signed, so it is set only when a channel is bootstrapped.
 	Inception bool
 }
 
-// Signer is a member's keys with their memory. Not safe for concurrent use.
+// Signer signs with a member's keys and maintains the signer memory. It is not safe for concurrent use.
 type Signer struct {
 	cfg Config
 	Memory
-	slots bool     // the file is of that form
-	file  vfs.File // then, once it was written to
-	err   error    // of the Sign that failed: whether the memory has its statement is not known
+	slots bool     // the file has the two-slot format
+	file  vfs.File // the two-slot file, opened on the first write in place
+	err   error    // set after a failed write, when the file's content is unknown
 }
 
-// Memory is what is remembered.
+// Memory is the content of the signer memory.
 type Memory struct {
 	last     *commit.Signed
 	promises *commit.Promises
-	sequence uint64 // of the record, with promises
+	sequence uint64 // the record's sequence number; 0 if there are no promises
 }
 
-// Last is the newest statement signed, or nil.
+// Last returns the newest cosigned statement, or nil.
 func (m *Memory) Last() *commit.Signed { return m.last }
 
-// Promises are what binds the member beside it; nil while there are none.
+// Promises returns the member's promises, or nil if it has made none.
 func (m *Memory) Promises() *commit.Promises { return m.promises }
 
-// record is the memory: canonical CBOR. Version 1 is the file; version 2 is in its slots.
+// record is the signer memory in canonical CBOR. A version 1 record is the whole file. Version 2 records are stored in
+// the slots of a fixed-size file.
 type record struct {
-	Version   uint64           `cbor:"1,keyasint"` // 1, or 2 with promises
+	Version   uint64           `cbor:"1,keyasint"` // 1, or 2 if there are promises
 	Channel   ledger.Hash      `cbor:"2,keyasint"`
 	Log       uint64           `cbor:"3,keyasint"`
 	Height    uint64           `cbor:"4,keyasint"`
-	Size      uint64           `cbor:"5,keyasint"` // 0: nothing is cosigned yet; version 2 alone
+	Size      uint64           `cbor:"5,keyasint"` // 0 if nothing is cosigned yet (version 2 only)
 	Root      ledger.Hash      `cbor:"6,keyasint"`
 	Header    ledger.Hash      `cbor:"7,keyasint"`
 	Time      uint64           `cbor:"8,keyasint"`
 	Signature []byte           `cbor:"9,keyasint"`
 	Promises  *commit.Promises `cbor:"10,keyasint,omitempty"`
-	Sequence  uint64           `cbor:"11,keyasint,omitempty"` // 1, 2, ... in version 2
-	// Sum is SHA-256 of the record without this key: the signature covers size, root and time, and nothing else here.
+	Sequence  uint64           `cbor:"11,keyasint,omitempty"` // counts from 1 (version 2 only)
+	// Sum is the SHA-256 of the record without this field. It is needed because Signature does not cover all fields.
 	Sum []byte `cbor:"12,keyasint,omitempty"`
 }
 
@@ -94,9 +96,11 @@ func (r record) sum() []byte {
 	return h[:]
 }
 
-// Open reads the memory and checks that it is this key's and this channel's. What it read is durable afterwards: a
-// process that ended before its last write was may find that write all the same, and a power cut would take it back
-// after others have relied on it.
+// Open reads the signer memory and checks that it belongs to this channel and to one of the keys. It returns ErrMissing
+// if the file does not exist and cfg.Inception is not set.
+//
+// Open writes the memory back durably. A crashed process may have left a write that is readable but not synced, and a
+// power cut could undo that write after peers have relied on it.
 func Open(cfg Config) (*Signer, error) {
 	s := &Signer{cfg: cfg}
 	raw, err := durable.Read(cfg.FS, cfg.Path, MaxFile)
@@ -110,12 +114,12 @@ func Open(cfg Config) (*Signer, error) {
 		return nil, fmt.Errorf("opening the signer memory: %w", err)
 	}
 	err = errors.New("this member has no cosigning key")
-	for _, key := range s.VKeys() { // the one that signed last may be one that it gave up since
+	for _, key := range s.VKeys() { // the last signature may be by a key that has since been replaced
 		var m *Memory
 		if m, err = Parse(raw, cfg.Channel, cfg.Origin, key); err == nil {
 			s.Memory, s.slots = *m, isSlots(raw)
 			if err := s.store(s.record(cfg.Channel)); err != nil {
-				return nil, errors.Join(fmt.Errorf("keeping the signer memory: %w", err), s.Close())
+				return nil, errors.Join(fmt.Errorf("syncing the signer memory: %w", err), s.Close())
 			}
 			return s, nil
 		}
@@ -123,7 +127,7 @@ func Open(cfg Config) (*Signer, error) {
 	return nil, fmt.Errorf("opening the signer memory %s: %w", cfg.Path, err)
 }
 
-// VKeys are the keys that this Signer cosigns by.
+// VKeys returns the verifier keys of the cosigning keys.
 func (s *Signer) VKeys() (out []tlog.VKey) {
 	for _, k := range s.cfg.Keys {
 		out = append(out, tlog.VKey{Name: s.cfg.Name, Type: tlog.TypeCosignature, Public: k.Public().(ed25519.PublicKey)})
@@ -131,7 +135,7 @@ func (s *Signer) VKeys() (out []tlog.VKey) {
 	return out
 }
 
-// BlockKeys are the key ids of the keys that this Signer votes and seals by.
+// BlockKeys returns the ids of the keys that sign votes and seals.
 func (s *Signer) BlockKeys() (out []ledger.Hash) {
 	for _, k := range s.cfg.Block {
 		out = append(out, blockKeyID(k))
@@ -143,19 +147,19 @@ func blockKeyID(k ed25519.PrivateKey) ledger.Hash {
 	return ledger.Sum(ledger.Ed25519SPKI(k.Public().(ed25519.PublicKey)))
 }
 
-// Parse decodes a memory file and verifies the cosignature inside. Without promises a memory that names no signature is
-// not a thing: the file appears with what it remembers first.
+// Parse decodes a signer memory file and verifies the cosignature in it. Only a memory with promises may lack a
+// cosignature, because the file is created by the first signature.
 func Parse(raw []byte, channel ledger.Hash, origin func(log uint64) string, key tlog.VKey) (*Memory, error) {
 	r, err := read(raw)
 	if err != nil {
 		return nil, err
 	}
 	if r.Channel != channel {
-		return nil, errors.New("of another channel")
+		return nil, errors.New("it belongs to another channel")
 	}
 	m := &Memory{promises: r.Promises, sequence: r.Sequence}
 	if m.promises != nil {
-		if err := form(m.promises); err != nil {
+		if err := checkForm(m.promises); err != nil {
 			return nil, err
 		}
 		if empty := (record{Version: 2, Channel: channel, Signature: []byte{}, Promises: m.promises, Sequence: r.Sequence}); bytes.Equal(empty.sum(), r.Sum) {
@@ -171,7 +175,7 @@ func Parse(raw []byte, channel ledger.Hash, origin func(log uint64) string, key 
 	return m, nil
 }
 
-// read finds the record in a memory file.
+// read returns the current record of a signer memory file.
 func read(raw []byte) (*record, error) {
 	if isSlots(raw) {
 		return newest(raw)
@@ -181,18 +185,18 @@ func read(raw []byte) (*record, error) {
 		return nil, err
 	}
 	if !bytes.Equal(r.Sum, r.sum()) {
-		return nil, errors.New("its bytes are damaged: the checksum differs")
+		return nil, errors.New("the file is damaged: checksum mismatch")
 	}
 	if r.Version != 1 || r.Promises != nil || r.Sequence != 0 {
-		return nil, errors.New("of another version")
+		return nil, errors.New("the record has an unsupported version")
 	}
 	return &r, nil
 }
 
-// form checks what holds of all promises.
-func form(p *commit.Promises) error {
+// checkForm checks that the votes in p are within the limit and in ascending order.
+func checkForm(p *commit.Promises) error {
 	if len(p.Votes) > commit.MaxVotes {
-		return fmt.Errorf("%d votes, at most %d", len(p.Votes), commit.MaxVotes)
+		return fmt.Errorf("%d votes exceed the limit of %d", len(p.Votes), commit.MaxVotes)
 	}
 	for i, v := range p.Votes {
 		if i > 0 && v.Height <= p.Votes[i-1].Height {
@@ -202,9 +206,11 @@ func form(p *commit.Promises) error {
 	return nil
 }
 
-// Sign does what the machine's Sign asks for: check, sign, remember all of it durably in one write, return. One memory
-// serves all keys: a member contradicts itself by none. When remembering fails the file may be old or new, so this
-// Signer signs nothing any more: start again from the file.
+// Sign checks a request against the memory, makes the signatures, and records them in one durable write before it
+// returns them. All of the member's keys share one memory, so no key can contradict another.
+//
+// Sign returns ErrContradiction if the request conflicts with the memory. If the write fails, the file may be old or
+// new. Every later call then fails, and the caller must open the file again.
 func (s *Signer) Sign(o commit.Sign) (out commit.Remembered, err error) {
 	if s.err != nil {
 		return out, s.err
@@ -222,16 +228,16 @@ func (s *Signer) Sign(o commit.Sign) (out commit.Remembered, err error) {
 		}
 		next.last = &out.Signed
 	}
-	if err := s.promise(&o, &out); err != nil {
+	if err := s.signPromises(&o, &out); err != nil {
 		return commit.Remembered{}, err
 	}
 	if next.promises != nil {
 		next.sequence++
 	}
-	// A crash before it is durable: nobody saw any of it. After: re-execution must give this root, and the votes and
-	// the seal are made again, the same bytes.
+	// If the node crashes before this write is durable, no peer has seen the signatures. If it crashes afterwards,
+	// re-execution must produce this root, and signing the votes and the seal again gives the same bytes.
 	if err := s.store(next.record(s.cfg.Channel)); err != nil {
-		s.err = fmt.Errorf("remembering a signature: %w", err)
+		s.err = fmt.Errorf("writing the signer memory: %w", err)
 		return commit.Remembered{}, s.err
 	}
 	s.Memory = next
@@ -250,23 +256,23 @@ func (m *Memory) record(channel ledger.Hash) record {
 	return r
 }
 
-// cosign makes a cosignature by one of the keys.
+// cosign signs a statement with the given cosigning key.
 func (s *Signer) cosign(st commit.Statement, by tlog.VKey) (commit.Signed, error) {
 	i := slices.IndexFunc(s.VKeys(), func(k tlog.VKey) bool { return k.Equal(by) })
 	if i < 0 {
-		return commit.Signed{}, fmt.Errorf("the cosigning key %08x is not here", by.ID())
+		return commit.Signed{}, fmt.Errorf("this node does not have the cosigning key %08x", by.ID())
 	}
 	cp := tlog.Checkpoint{Origin: s.cfg.Origin(st.Log), Size: st.Size, Root: st.Root}
 	out := commit.Signed{Statement: st, Signature: tlog.Cosign(cp, s.cfg.Name, st.Time, s.cfg.Keys[i])}
 	if _, ok := tlog.VerifyCosignature(cp, by, out.Signature); !ok {
-		// Remembering it would make a memory that does not open.
+		// Open would reject a memory that contains this signature.
 		return commit.Signed{}, fmt.Errorf("a cosignature on size %d at time %d does not verify", st.Size, st.Time)
 	}
 	return out, nil
 }
 
-// promise signs the votes and the seal.
-func (s *Signer) promise(o *commit.Sign, out *commit.Remembered) error {
+// signPromises signs the requested votes and seal.
+func (s *Signer) signPromises(o *commit.Sign, out *commit.Remembered) error {
 	for _, v := range o.Votes {
 		key, err := s.blockKey(v.Key)
 		if err != nil {
@@ -291,5 +297,5 @@ func (s *Signer) blockKey(id ledger.Hash) (ed25519.PrivateKey, error) {
 			return k, nil
 		}
 	}
-	return nil, fmt.Errorf("the block key %x is not here", id[:8])
+	return nil, fmt.Errorf("this node does not have the block key %x", id[:8])
 }

@@ -12,27 +12,28 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// When members vote, the memory is written twice as often, and each time somebody waits. So it is then no file
-// that is replaced (two fsyncs and a rename, 2 to 10 ms) but one of fixed size, written in place (one fsync): two
-// slots, in turn, so that what a crash tears is never the newest that anybody relied on. A slot has its record twice,
-// far apart: a torn write spoils both copies or leaves one whole; a damaged sector spoils one, and does not make the
-// member forget.
+// When members vote, the memory is written twice per block and each write delays the block. Replacing the file costs
+// two fsyncs and a rename (2 to 10 ms), so the memory is then a fixed-size file that is written in place with one
+// fsync.
+//
+// The file has two slots that are written alternately, so a torn write never destroys the newest record that a peer has
+// relied on. Each slot holds two copies of its record, far apart, so one damaged sector does not lose the record.
 const (
-	copySize = 16 << 10 // u32 length, then the record
+	copySize = 16 << 10 // a u32 length followed by the record
 	slotSize = 2 * copySize
 	fileSize = 2 * slotSize
 )
 
-// isSlots reports whether a memory file is of this form. The other begins with a CBOR map.
+// isSlots reports whether a memory file has the two-slot format. A version 1 file starts with a CBOR map instead.
 func isSlots(raw []byte) bool { return len(raw) == fileSize && raw[0] == 0 }
 
-// slotOf is the place of a record.
+// slotOf returns the file offset of the slot for a sequence number.
 func slotOf(sequence uint64) int64 { return int64(sequence%2) * slotSize }
 
-// slot is a record as a slot has it.
+// slot returns the content of a slot for an encoded record.
 func slot(record []byte) ([]byte, error) {
 	if len(record) > copySize-4 {
-		return nil, fmt.Errorf("a memory of %d bytes", len(record))
+		return nil, fmt.Errorf("the signer memory record is too large (%d bytes)", len(record))
 	}
 	one := binary.BigEndian.AppendUint32(make([]byte, 0, copySize), uint32(len(record)))
 	one = append(one, record...)
@@ -40,32 +41,32 @@ func slot(record []byte) ([]byte, error) {
 	return append(one, one...), nil
 }
 
-// newest is the record with the highest sequence number of those that are whole.
+// newest returns the intact record with the highest sequence number.
 func newest(raw []byte) (*record, error) {
 	var best *record
 	var err error
 	for at := 0; at < fileSize; at += copySize {
 		r, no := recordIn(raw[at : at+copySize])
 		if no == nil && slotOf(r.Sequence) != int64(at/slotSize*slotSize) {
-			no = errors.New("a record is in another's slot")
+			no = errors.New("a record is in the wrong slot")
 		}
 		switch {
 		case no != nil:
 			err = errors.Join(err, no)
 		case best != nil && best.Sequence == r.Sequence && !bytes.Equal(best.Sum, r.Sum):
-			return nil, errors.New("two records have one number")
+			return nil, errors.New("two different records have the same sequence number")
 		case best == nil || r.Sequence > best.Sequence:
 			best = r
 		}
 	}
 	if best == nil {
-		return nil, fmt.Errorf("its bytes are damaged: %w", err)
+		return nil, fmt.Errorf("the file is damaged: %w", err)
 	}
 	return best, nil
 }
 
-// Spoiled counts the copies in a memory file that cannot be read beside one that can: a sector is damaged, or a crash
-// tore a write. Nothing is forgotten for that, and the next writes mend it.
+// Spoiled returns the number of slots in a memory file that have one readable and one unreadable copy. The cause is a
+// damaged sector or a torn write. No data is lost, and later writes repair the slots.
 func Spoiled(raw []byte) (n int) {
 	if !isSlots(raw) {
 		return 0
@@ -90,15 +91,15 @@ func recordIn(one []byte) (*record, error) {
 		return nil, err
 	}
 	if !bytes.Equal(r.Sum, r.sum()) {
-		return nil, errors.New("the checksum differs")
+		return nil, errors.New("checksum mismatch")
 	}
 	if r.Version != 2 || r.Sequence == 0 || r.Promises == nil {
-		return nil, errors.New("of another version")
+		return nil, errors.New("the record has an unsupported version")
 	}
 	return &r, nil
 }
 
-// store makes a record durable. The first makes the file, or takes the place of the file of before.
+// store writes a record durably. The first version 2 record creates the two-slot file, replacing any version 1 file.
 func (s *Signer) store(r record) error {
 	if r.Version == 1 {
 		return durable.Replace(s.cfg.FS, s.cfg.Path, ledger.Encode(r))
@@ -124,11 +125,11 @@ func (s *Signer) store(r record) error {
 	if _, err := s.file.WriteAt(data, slotOf(r.Sequence)); err != nil {
 		return err
 	}
-	// A crash before this: the other slot has what was remembered before.
+	// If the node crashes before the sync, the other slot still has the previous record.
 	return s.file.SyncData()
 }
 
-// Close closes the memory file.
+// Close closes the signer memory file.
 func (s *Signer) Close() error {
 	if s.file == nil {
 		return nil

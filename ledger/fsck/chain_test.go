@@ -208,7 +208,7 @@ func TestDeep(t *testing.T) {
 	if got := fsck.FoldBlocks(false, nil, l.genesis, bad); len(got) > 0 {
 		t.Fatalf("the forgery is not good enough: %v", got)
 	}
-	if got := fsck.FoldBlocks(true, nil, l.genesis, bad); len(got) != 1 || !strings.Contains(got[0].What, "accepted, and the rules refuse it: bad-signature") {
+	if got := fsck.FoldBlocks(true, nil, l.genesis, bad); len(got) != 1 || !strings.Contains(got[0].What, "the log accepts it, but the rules refuse it: bad-signature") {
 		t.Errorf("%v", got)
 	}
 	if got := fsck.FoldBlocks(true, nil, l.genesis, l.leaves, forge(l.whole, 0)); len(got) != 1 || !strings.Contains(got[0].What, "judged again") {

@@ -86,11 +86,11 @@ func TestDivergedUnsigned(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.staysDiverged("a quorum cosigned another log")
+	c.staysDiverged("a quorum cosigned a different log")
 	c.Stop("ca-d")
 	findings, _, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Dir("ca-d"), Member: "ca-d"})
 	noted := slices.ContainsFunc(findings, func(f fsck.Finding) bool {
-		return f.Path == layout.Diverged && strings.Contains(f.What, "a quorum cosigned another log")
+		return f.Path == layout.Diverged && strings.Contains(f.What, "a quorum cosigned a different log")
 	})
 	if err != nil || !noted || slices.ContainsFunc(findings, func(f fsck.Finding) bool { return !f.Note }) {
 		t.Errorf("fsck finds %v, %v", findings, err)

@@ -6,26 +6,27 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// right is one cell of the table of who may change a status.
+// A right lists the status changes that one authority may make in one scope.
 type right struct {
-	revoke  []uint64 // RFC 5280 reasons it may revoke for
+	revoke  []uint64 // permitted RFC 5280 revocation reasons
 	suspend bool
-	resume  bool // what was suspended by an authority not higher
+	resume  bool // only if the suspension was by the same or a lower authority
 }
 
-// revocable are the reasons that fit a device's certificate. cACompromise and aACompromise are not about
-// devices, certificateHold is a suspension, removeFromCRL a resumption.
-var revocable = []uint64{ledger.Unspecified, ledger.KeyCompromise, ledger.AffiliationChanged, ledger.Superseded,
+// certificateReasons are the reasons for which a device's certificate can be revoked. cACompromise and aACompromise do
+// not apply to devices. certificateHold means a suspension, and removeFromCRL a resumption.
+var certificateReasons = []uint64{ledger.Unspecified, ledger.KeyCompromise, ledger.AffiliationChanged, ledger.Superseded,
 	ledger.Cessation, ledger.PrivilegeWithdrawn}
 
-// endings are the reasons that fit a use, which is no key: that the device's key is lost is said in scope key.
-var endings = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn}
+// activationReasons are the reasons for which an activation can be revoked. A compromised key is reported in the key
+// scope instead.
+var activationReasons = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn}
 
-// rights is the table authority x scope. A cell that is not here refuses: not-authorised in the scopes that
-// exist, scope-unavailable in those that come later (batch, CA). Line keys and organisations are cut off (cutoff.go).
+// rights defines which authority may change a status in which scope. A combination that is not listed is refused. Line
+// keys, CAs, batches and organisations are revoked in bulk instead; see cutoff.go.
 var rights = map[ledger.Authority]map[ledger.Scope]right{
 	ledger.BySelf: {
-		ledger.ScopeCertificate: {revoke: revocable, suspend: true, resume: true},
+		ledger.ScopeCertificate: {revoke: certificateReasons, suspend: true, resume: true},
 		ledger.ScopeKey:         {revoke: []uint64{ledger.KeyCompromise}},
 	},
 	ledger.ByLineKey: {
@@ -33,25 +34,25 @@ var rights = map[ledger.Authority]map[ledger.Scope]right{
 	},
 	ledger.ByCustodian: {
 		ledger.ScopeCertificate: {suspend: true, resume: true},
-		ledger.ScopeCustody:     {revoke: endings, suspend: true, resume: true},
+		ledger.ScopeCustody:     {revoke: activationReasons, suspend: true, resume: true},
 	},
 	ledger.ByOwner: {
-		ledger.ScopeCertificate: {revoke: revocable, suspend: true, resume: true},
-		ledger.ScopeKey:         {revoke: revocable, suspend: true, resume: true},
+		ledger.ScopeCertificate: {revoke: certificateReasons, suspend: true, resume: true},
+		ledger.ScopeKey:         {revoke: certificateReasons, suspend: true, resume: true},
 	},
 	ledger.ByQuorum: {
-		ledger.ScopeCertificate: {revoke: revocable, suspend: true, resume: true},
-		ledger.ScopeKey:         {revoke: revocable, suspend: true, resume: true},
-		ledger.ScopeCustody:     {revoke: endings, suspend: true, resume: true},
+		ledger.ScopeCertificate: {revoke: certificateReasons, suspend: true, resume: true},
+		ledger.ScopeKey:         {revoke: certificateReasons, suspend: true, resume: true},
+		ledger.ScopeCustody:     {revoke: activationReasons, suspend: true, resume: true},
 	},
 }
 
-// available reports whether a status change may have a scope.
+// available reports whether a status change may use the scope.
 func available(s ledger.Scope) bool {
 	return s == ledger.ScopeCertificate || s == ledger.ScopeKey || s == ledger.ScopeCustody
 }
 
-// allows reports whether an authority may do this at all.
+// allows reports whether an authority may make this kind of change.
 func allows(by ledger.Authority, c *ledger.StatusChange) bool {
 	r, ok := rights[by][c.Scope]
 	if !ok {
@@ -68,9 +69,9 @@ func allows(by ledger.Authority, c *ledger.StatusChange) bool {
 	return false
 }
 
-// authorities are the capacities in which a transaction's signers may speak about a key's certificates, highest first.
-// Line keys are entitled by the publications they vouched for, so the leaf asked about matters. About a use speaks as
-// custodian whose use it is, be it the owner.
+// authorities returns the authorities that the signers have over a key's certificates, highest first. A line key has
+// authority only over certificates that it endorsed, so the result depends on c.Leaf. The organisation that activated a
+// device is the custodian of that activation, even if it is also the owner.
 func (s *State) authorities(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange) []ledger.Authority {
 	var out []ledger.Authority
 	custodian := custodian(k, c)
@@ -83,7 +84,7 @@ func (s *State) authorities(signers []ledger.Hash, k *ledger.KeyRecord, c *ledge
 	if !custodian.IsZero() && s.enoughAdmins(custodian, signers) {
 		out = append(out, ledger.ByCustodian)
 	}
-	if c.Leaf != nil && s.vouched(signers, k, *c.Leaf) {
+	if c.Leaf != nil && s.signedByEndorser(signers, k, *c.Leaf) {
 		out = append(out, ledger.ByLineKey)
 	}
 	if slices.Contains(signers, c.Target) {
@@ -92,7 +93,7 @@ func (s *State) authorities(signers []ledger.Hash, k *ledger.KeyRecord, c *ledge
 	return out
 }
 
-// custodian is who speaks as such about what a change is about; zero: nobody.
+// custodian returns the organisation that acts as custodian for the target of a change, or zero if there is none.
 func custodian(k *ledger.KeyRecord, c *ledger.StatusChange) ledger.OrgID {
 	if c.Scope == ledger.ScopeCustody && k.Use != nil {
 		return k.Use.By
@@ -100,10 +101,10 @@ func custodian(k *ledger.KeyRecord, c *ledger.StatusChange) ledger.OrgID {
 	return k.Custodian
 }
 
-// quorum reports whether governance keys of a quorum of members are among the signers.
+// quorum reports whether the signers include the governance keys of a quorum of members.
 func (s *State) quorum(signers []ledger.Hash) bool {
 	members, err := s.Members()
-	return err == nil && s.registry.governors(signers) >= members.Quorum
+	return err == nil && s.registry.countMembers(signers) >= members.Quorum
 }
 
 func (s *State) enoughAdmins(org ledger.OrgID, signers []ledger.Hash) bool {
@@ -111,16 +112,17 @@ func (s *State) enoughAdmins(org ledger.OrgID, signers []ledger.Hash) bool {
 	return o != nil && s.registry.admins(org, signers) >= o.AdminM
 }
 
-// vouched reports whether one of the signers is the line key behind a publication and has the right to suspend it. A
-// line key that needs a countersignature to publish cannot suspend alone either, because it may have been stolen.
-func (s *State) vouched(signers []ledger.Hash, k *ledger.KeyRecord, leaf uint64) bool {
+// signedByEndorser reports whether the signers include the line key that endorsed a publication, and that key may
+// suspend it. A line key that needs a countersignature to publish cannot suspend either, because it may have been
+// stolen.
+func (s *State) signedByEndorser(signers []ledger.Hash, k *ledger.KeyRecord, leaf uint64) bool {
 	for _, c := range k.Certificates {
 		if c.Leaf != leaf || !slices.Contains(signers, c.Voucher) {
 			continue
 		}
 		line := s.registry.keys[c.Voucher]
 		return line != nil && line.Line != nil && line.Line.Rights&ledger.RightSuspend != 0 && len(line.Cuts) == 0 &&
-			!s.countersigned(line)
+			!s.needsCountersignature(line)
 	}
 	return false
 }

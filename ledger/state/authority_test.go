@@ -28,8 +28,8 @@ type cell struct {
 
 var device = []uint64{0, 1, 3, 4, 5, 9}
 
-// endings are the reasons that a use can end for: keyCompromise is about the key.
-var endings = []uint64{0, 3, 4, 5, 9}
+// activationReasons are the reasons that a use can end for: keyCompromise is about the key.
+var activationReasons = []uint64{0, 3, 4, 5, 9}
 
 func cells() []cell {
 	const no, bad, gone = reason.NotAuthorised, reason.BadReason, reason.ScopeUnavailable
@@ -51,9 +51,9 @@ func cells() []cell {
 		{"the key itself", "device/ACME-1", custody, nil, no, no, no},
 		{"line key", "acme-cells/line", custody, nil, no, no, no},
 		{"owner's admins", owner, custody, nil, no, no, no},
-		{"custodian", "op-one/admin-1", custody, endings, bad, 0, 0},
-		{"quorum", quorum, custody, endings, bad, 0, 0},
-		{"all of them", owner + " " + quorum + " acme-cells/line device/ACME-1 op-one/admin-1", custody, endings, bad, 0, 0},
+		{"custodian", "op-one/admin-1", custody, activationReasons, bad, 0, 0},
+		{"quorum", quorum, custody, activationReasons, bad, 0, 0},
+		{"all of them", owner + " " + quorum + " acme-cells/line device/ACME-1 op-one/admin-1", custody, activationReasons, bad, 0, 0},
 		{"another operator", "op-two/admin-1", custody, nil, no, no, no},
 	}
 	for who, signers := range map[string]string{

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// checkManifest says why a transaction that begins with a manifest leaves no leaf, or returns nil. The refusal covers the
-// whole transaction, so that no certificate of a batch is ever published outside it.
+// checkManifest checks the manifest that a transaction begins with, if any. A refusal covers the whole transaction, so
+// that no certificate of a batch is ever published outside the batch.
 func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts) (*reason.Error, error) {
 	m := ledger.ManifestOf(tx)
 	if m == nil {
@@ -33,24 +33,24 @@ func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts)
 	id := m.Batch()
 	cuts, err := s.cuts(id[:])
 	if len(cuts) > 0 {
-		return reason.New(reason.BatchRevoked, "in leaf %d", cuts[0].Leaf), nil
+		return reason.New(reason.BatchRevoked, "in log entry %d", cuts[0].Leaf), nil
 	}
 	return nil, err
 }
 
 // manifest sets the effects of a manifest, which checkManifest has checked if it is the first operation.
-func (j *judge) manifest(m *ledger.Manifest, position int, e *ledger.Effects) *outcome {
+func (val *validator) manifest(m *ledger.Manifest, position int, e *ledger.Effects) *outcome {
 	if position != 0 {
 		return refuse(reason.New(reason.BadBody, "a manifest must be the first operation"))
 	}
 	id := m.Batch()
-	e.Owner, e.Voucher, e.Batch = &j.fold.st.registry.keys[m.LineKey].Owner, &m.LineKey, &id
+	e.Owner, e.Voucher, e.Batch = &val.fold.st.registry.keys[m.LineKey].Owner, &m.LineKey, &id
 	return nil
 }
 
-// endorsed returns a batch's transaction as if the line key had signed it in place of the uploader, and notes the batch in
-// the effects. It returns any other transaction unchanged.
-func (j *judge) endorsed(tx *ledger.Parsed, e *ledger.Effects) *ledger.Parsed {
+// endorsed returns a batch's transaction as if the line key had signed it instead of the uploader, and records the
+// batch in the effects. It returns any other transaction unchanged.
+func (val *validator) endorsed(tx *ledger.Parsed, e *ledger.Effects) *ledger.Parsed {
 	m := ledger.ManifestOf(tx)
 	if m == nil {
 		return tx
@@ -58,7 +58,7 @@ func (j *judge) endorsed(tx *ledger.Parsed, e *ledger.Effects) *ledger.Parsed {
 	id, env := m.Batch(), *tx.Envelope
 	env.Tx.Signers = []ledger.Hash{m.LineKey}
 	for _, signer := range tx.Tx.Signers {
-		if k := j.fold.st.registry.keys[signer]; k != nil && k.Role == ledger.KeyRoleAdmin {
+		if k := val.fold.st.registry.keys[signer]; k != nil && k.Role == ledger.KeyRoleAdmin {
 			env.Tx.Signers = append(env.Tx.Signers, signer)
 		}
 	}
@@ -75,11 +75,11 @@ func (s *State) batch(id []byte) (*ledger.BatchRecord, error) {
 	return &b, nil
 }
 
-// manifest folds a manifest. The first one of a batch creates the batch's record.
+// manifest applies a manifest. The first manifest of a batch creates the batch's record.
 func (f *folder) manifest(l *ledger.OpLeaf, m *ledger.Manifest, at uint64) error {
 	e, id, line := &l.Effects, m.Batch(), f.st.registry.keys[m.LineKey]
 	if line == nil || !sameOrg(e.Owner, line.Owner) || e.Batch == nil || *e.Batch != id {
-		return fmt.Errorf("%w: a manifest with effects that are not its own", ErrBadLeaves)
+		return fmt.Errorf("%w: the effects do not match the manifest", ErrBadLeaves)
 	}
 	b, err := f.st.batch(id[:])
 	if err == nil && b == nil {
@@ -88,22 +88,22 @@ func (f *folder) manifest(l *ledger.OpLeaf, m *ledger.Manifest, at uint64) error
 	return err
 }
 
-// addToBatch adds the publication at a leaf to the runs of its batch, which is how a bulk revocation finds it.
+// addToBatch adds the publication at a log index to the runs of its batch, so that a bulk revocation can find it.
 func (f *folder) addToBatch(e *ledger.Effects, at uint64) error {
 	b, err := f.st.batch(e.Batch[:])
 	if err != nil {
 		return err
 	}
 	if b == nil || b.Owner != *e.Owner {
-		return fmt.Errorf("%w: a publication in a batch that its owner does not have", ErrBadLeaves)
+		return fmt.Errorf("%w: the publication's batch is unknown or has another owner", ErrBadLeaves)
 	}
 	u, err := f.st.usage(e.Batch[:], e.Time.Day())
 	if err != nil {
 		return err
 	}
 	u.Total++
-	f.vouched(e.Batch[:], &u, at)
-	f.st.count(e.Batch[:], u)
+	f.recordEndorsement(e.Batch[:], &u, at)
+	f.st.setUsage(e.Batch[:], u)
 	return nil
 }
 

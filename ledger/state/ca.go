@@ -9,10 +9,10 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// registerCA judges a CA certificate that an organisation's admins register. It needs no vote: a CA vouches in its
-// owner's namespaces alone.
-func (j *judge) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+// registerCA validates the registration of a CA certificate by an organisation's admins. It needs no vote, because a CA
+// can endorse names only in its owner's namespaces.
+func (val *validator) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	if !s.enoughAdmins(a.Owner, tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
@@ -21,7 +21,7 @@ func (j *judge) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (
 	}
 	ca, err := profile.ParseAuthority(a.Certificate)
 	if err == nil {
-		err = ca.Check(uint64(j.header.Time))
+		err = ca.Check(uint64(val.header.Time))
 	}
 	if err == nil {
 		err = ca.CheckGrant(grantOf(s.registry.orgs[a.Owner]))
@@ -32,7 +32,7 @@ func (j *judge) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (
 	if no := s.registry.newCA(a, ca); no != nil {
 		return refuse(no), nil
 	}
-	if no, err := s.unpublished(ca.SPKI); err != nil {
+	if no, err := s.checkUnpublished(ca.SPKI); err != nil {
 		return nil, err
 	} else if no != nil {
 		return refuse(no), nil
@@ -42,9 +42,8 @@ func (j *judge) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (
 	return nil, nil
 }
 
-// newCA checks the registration of a CA against the existing ones. A CA that gets a new certificate for its key
-// registers it beside the old one. Registering the same certificate again changes the namespaces that the CA vouches
-// in.
+// newCA checks the registration of a CA against the existing ones. A renewed certificate for the same key is registered
+// in addition to the old one. Registering the same certificate again changes the CA's namespaces.
 func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
 	id, old := ca.Key.ID(), r.cas[ledger.Sum(a.Certificate)]
 	owner, known := r.caKeys[id]
@@ -53,14 +52,14 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
 		return reason.New(reason.CARegistered, "")
 	case known && owner != a.Owner:
 		return reason.New(reason.CAOfAnotherOwner, "key %x", id)
-	case !known && r.owned(id):
+	case !known && r.keyInUse(id):
 		return reason.New(reason.KeyTaken, "key %x", id)
 	case len(r.cuts(id[:])) > 0:
 		return reason.New(reason.CACutOff, "")
 	case !ca.Key.VerifyPossession(a.Alg, ledger.CAMessage(a.Owner, a.Certificate), a.Possession):
 		return reason.New(reason.CAPossession, "")
 	}
-	own, since := 0, r.renewed(a.Owner)
+	own, since := 0, r.lastAdminReset(a.Owner)
 	for _, other := range r.cas {
 		if other.Owner == a.Owner && other.Leaf >= since {
 			own++
@@ -71,18 +70,18 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
 	}
 	for i, ns := range a.Namespaces {
 		if n := r.namespaces[ns]; n == nil || n.Owner != a.Owner || n.Ended != 0 {
-			return reason.New(reason.UnknownNamespace, "%x, which a CA vouches in", ns)
+			return reason.New(reason.UnknownNamespace, "%x is not an active namespace of the CA's owner", ns)
 		}
 		for _, before := range a.Namespaces[:i] {
 			if before == ns {
-				return reason.New(reason.RegistrationForm, "namespace %x twice", ns)
+				return reason.New(reason.RegistrationForm, "namespace %x is listed twice", ns)
 			}
 		}
 	}
 	return nil
 }
 
-// addCA writes a CA; the caller has made the registry this layer's own.
+// addCA writes a CA's records. The caller must have called cloneRegistry.
 func (f *folder) addCA(a *ledger.CA, at uint64) error {
 	ca, err := profile.ParseAuthority(a.Certificate)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // checkPayer checks that a transaction with a work limit is signed by a service key that may call contracts, and that
-// its organisation has that much work left today. The error is the store's.
+// its organisation has that much work left today. An error means that the store failed.
 func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, error) {
 	if tx.Work == 0 {
 		return nil, nil
@@ -63,46 +63,46 @@ func (f *folder) chargeWork(tx *ledger.Tx) error {
 		return err
 	}
 	u.Work += tx.TotalWork()
-	f.st.count(k.Owner[:], u)
+	f.st.setUsage(k.Owner[:], u)
 	return nil
 }
 
-// call executes a call, and folds it and its writes if it succeeds. It returns the call's entry, and leaves the write
-// entries in j.writes and the rest of the verdict in j.called.
-func (j *judge) call(tx *ledger.Parsed, x *Examined, leaf *ledger.OpLeaf, at uint64) ([]byte, *outcome, error) {
+// call executes a contract call and, if it succeeds, applies it and its writes. It returns the call's log entry. It
+// leaves the write entries in val.writes and the rest of the result in val.called.
+func (val *validator) call(tx *ledger.Parsed, x *Examined, leaf *ledger.OpLeaf, at uint64) ([]byte, *outcome, error) {
 	c := x.Args.(*ledger.Call)
-	h := &host{st: j.fold.st, limit: tx.Tx.Work,
-		context: contract.Context{Contract: c.Contract, Business: c.Business, Time: j.header.Time.Time()}}
-	effect, no := j.run(h, &tx.Tx, c)
+	h := &host{st: val.fold.st, limit: tx.Tx.Work,
+		context: contract.Context{Contract: c.Contract, Business: c.Business, Time: val.header.Time.Time()}}
+	effect, no := val.run(h, &tx.Tx, c)
 	if h.failure != nil {
 		return nil, nil, h.failure
 	}
 	if no != nil {
-		j.called = &ledger.CallOutcome{Work: h.work, Message: no.Detail}
+		val.called = &ledger.CallOutcome{Work: h.work, Message: no.Detail}
 		return nil, refuse(no), nil
 	}
 	leaf.Effects.Call = effect
-	if err := j.fold.operation(leaf, x, at); err != nil {
+	if err := val.fold.operation(leaf, x, at); err != nil {
 		return nil, nil, err
 	}
 	for i, key := range slices.Sorted(maps.Keys(h.writes)) {
-		w := &ledger.WriteLeaf{Call: at, Contract: c.Contract, Key: []byte(key), Value: h.writes[key], Time: j.header.Time}
-		old, err := j.fold.st.value(c.Contract, key)
+		w := &ledger.WriteLeaf{Call: at, Contract: c.Contract, Key: []byte(key), Value: h.writes[key], Time: val.header.Time}
+		old, err := val.fold.st.value(c.Contract, key)
 		if err != nil {
 			return nil, nil, err
 		}
 		w.Previous = old.Leaf
-		if err := j.fold.write(w, at+1+uint64(i)); err != nil {
+		if err := val.fold.write(w, at+1+uint64(i)); err != nil {
 			return nil, nil, err
 		}
-		j.writes = append(j.writes, w.Encode())
+		val.writes = append(val.writes, w.Encode())
 	}
-	j.called = &ledger.CallOutcome{Work: effect.Work, Writes: effect.Writes, Result: effect.Result}
+	val.called = &ledger.CallOutcome{Work: effect.Work, Writes: effect.Writes, Result: effect.Result}
 	return leaf.Encode(), nil, nil
 }
 
 // run checks a call's signers and runs its command. Its results mean nothing if h.failure is set.
-func (j *judge) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallEffect, *reason.Error) {
+func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallEffect, *reason.Error) {
 	payer := h.st.registry.signer(tx.Signers[0])
 	if tx.Work == 0 || payer == nil {
 		return nil, reason.New(reason.OutOfWork, "the transaction declares no work limit")
@@ -118,11 +118,11 @@ func (j *judge) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallEffect,
 	h.signers = []contract.Signer{{Kind: contract.ServiceKey, KeyID: tx.Signers[0], Organisation: submitter,
 		Roles: h.roles(tx.Signers[0], false)}}
 	if c.Signed != nil {
-		if no := j.detached(h, c, submitter); no != nil {
+		if no := val.detached(h, c, submitter); no != nil {
 			return nil, no
 		}
 	}
-	code, no := h.load(record, j.facts)
+	code, no := h.load(record, val.facts)
 	if no != nil {
 		return nil, no
 	}
@@ -138,11 +138,11 @@ func (j *judge) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallEffect,
 }
 
 // detached checks the terms and the detached signatures of a signed call, and adds the signers to the host.
-func (j *judge) detached(h *host, c *ledger.Call, submitter string) *reason.Error {
+func (val *validator) detached(h *host, c *ledger.Call, submitter string) *reason.Error {
 	switch {
 	case c.Signed.Submitter != submitter:
 		return reason.New(reason.WrongSubmitter, "it was signed for %s", c.Signed.Submitter)
-	case c.Signed.Expiry <= j.header.Time:
+	case c.Signed.Expiry <= val.header.Time:
 		return reason.New(reason.CallExpired, "")
 	}
 	message := c.Message(h.st.channel.Channel)
@@ -159,11 +159,11 @@ func (j *judge) detached(h *host, c *ledger.Call, submitter string) *reason.Erro
 		if slices.ContainsFunc(h.signers, func(s contract.Signer) bool { return s.KeyID == signature.KeyID }) {
 			return reason.New(reason.NotASigner, "key %x has signed twice", signature.KeyID)
 		}
-		signer, ok := h.signer(signature.KeyID, j.header.Time)
+		signer, ok := h.signer(signature.KeyID, val.header.Time)
 		if !ok {
 			return reason.New(reason.NotASigner, "key %x", signature.KeyID)
 		}
-		if !j.facts.Transaction(s.SPKI, signature) {
+		if !val.facts.Transaction(s.SPKI, signature) {
 			return reason.New(reason.BadCallSignature, "by key %x", signature.KeyID)
 		}
 		h.signers = append(h.signers, signer)
@@ -191,7 +191,7 @@ func (h *host) refusal(err error) *reason.Error {
 	return &reason.Error{Code: code, Detail: strings.ToValidUTF8(message[:min(len(message), 2*contract.MaxMessage)], "")}
 }
 
-// call folds the entry of a call. It runs no contract code.
+// call applies the log entry of a call. It runs no contract code.
 func (f *folder) call(l *ledger.OpLeaf, c *ledger.Call, at uint64) error {
 	e := l.Effects.Call
 	if e == nil || e.Work > f.tx.Tx.Work || f.tx.Tx.Work == 0 {
@@ -216,7 +216,7 @@ func (s *State) value(name, key string) (v ledger.ValueRecord, err error) {
 	return v, err
 }
 
-// write folds a write entry: it becomes the key's one good entry, and the entry that it replaces is revoked.
+// write applies a write entry. That entry gets the status good, and the key's previous entry is revoked.
 func (f *folder) write(w *ledger.WriteLeaf, at uint64) error {
 	f.st.put(ledger.RecordValue, ledger.ContractKey(w.Contract, w.Key), ledger.ValueRecord{Leaf: at, Value: w.Value})
 	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
@@ -233,7 +233,7 @@ func (f *folder) write(w *ledger.WriteLeaf, at uint64) error {
 	return nil
 }
 
-// awaitedWrites describes the write entries that the last call still owes.
+// awaitedWrites describes the write entries of the last call that have not been read yet.
 type awaitedWrites struct {
 	count    uint16
 	call     uint64
@@ -255,7 +255,7 @@ func (r *reader) awaitWrites(l *ledger.OpLeaf, x *Examined, at uint64) error {
 	return nil
 }
 
-// written checks and folds a write entry that came from elsewhere.
+// written checks and applies a write entry from an untrusted source.
 func (r *reader) written(w *ledger.WriteLeaf, raw []byte) error {
 	at, want := r.st.Size(), &r.writes
 	old, err := r.st.value(w.Contract, string(w.Key))
@@ -264,7 +264,7 @@ func (r *reader) written(w *ledger.WriteLeaf, raw []byte) error {
 	}
 	if want.count == 0 || w.Call != want.call || w.Contract != want.contract || w.Time != r.head.Time ||
 		bytes.Compare(w.Key, want.after) <= 0 || w.Previous != old.Leaf {
-		return fmt.Errorf("%w: leaf %d: the write is out of place", ErrBadLeaves, at)
+		return fmt.Errorf("%w: entry %d: the write is out of place", ErrBadLeaves, at)
 	}
 	want.count, want.after = want.count-1, w.Key
 	if err := r.write(w, at); err != nil {
@@ -274,7 +274,7 @@ func (r *reader) written(w *ledger.WriteLeaf, raw []byte) error {
 	return nil
 }
 
-// writeCounts returns the value of TxLeaf.Writes for a transaction's verdicts.
+// writeCounts returns the value of TxLeaf.Writes for a transaction's results.
 func writeCounts(verdicts []ledger.Verdict) (counts []uint16) {
 	for i, v := range verdicts {
 		if v.Call != nil && v.Call.Writes > 0 {

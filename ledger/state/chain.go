@@ -9,27 +9,26 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Publication by chain: the registered CA that issued a certificate vouches for its names, within
-// the namespaces of its registration, and the certificate's own key signs the transaction. So two signatures stand
-// behind an entry: the CA's says whose the names are, the device's that the key is there, in this transaction and no
-// other. A CA's key signs certificates and never a transaction.
+// This file validates the publication of CA-issued certificates. The registered CA that issued a certificate endorses
+// its names, within the CA's namespaces. The certificate's own key signs the transaction, which proves possession of
+// that key. A CA's key never signs a transaction.
 //
-// If the device's key is out of reach, a line key of the CA's owner signs the transaction instead. The entry then says
-// that possession was not shown.
+// If the device's key is not available, a line key of the CA's owner signs the transaction instead. The log entry then
+// records that possession was not proved.
 
-// vouching is on whose word a publication is judged.
-type vouching struct {
-	id   ledger.Hash           // of the line key, or of the CA's key; zero: the owner's admins vouch
-	line *ledger.RegisteredKey // the line key; of a CA, what its registration would be as one
-	org  *ledger.OrgRecord     // whose it is
-	ca   *ledger.CARecord      // nil: a line key
-	// submitter is the line key that signed for a CA-issued certificate in place of the device, or nil.
+// An endorser is the line key, CA or group of admins that takes responsibility for a publication.
+type endorser struct {
+	id   ledger.Hash           // id of the line key or the CA's key; zero for the owner's admins
+	line *ledger.RegisteredKey // the line key, or an equivalent record for a CA or the admins
+	org  *ledger.OrgRecord     // the endorser's organisation
+	ca   *ledger.CARecord      // nil unless the endorser is a CA
+	// submitter is the line key that signed for a CA-issued certificate instead of the device, or nil.
 	submitter *ledger.LineKey
 }
 
-// issuer is the CA that an operation names as the one that vouches, and whether it may now: a publication that so many
-// admins of its owner sign with. The order of the checks is part of the rules.
-func (s *State) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.Millis) (*vouching, *reason.Error) {
+// issuer returns the CA that a publication names, and checks that it may endorse the publication now with these
+// signers. The order of the checks is part of the protocol.
+func (s *State) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.Millis) (*endorser, *reason.Error) {
 	r := s.registry
 	ca := r.cas[*p.CA]
 	if ca == nil {
@@ -41,15 +40,15 @@ func (s *State) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.Mill
 		return nil, reason.New(reason.CANotInForce, "")
 	case org == nil || org.State != ledger.OrgActive:
 		return nil, reason.New(reason.OrganisationState, "")
-	case s.countersigned(r.keys[ca.Key]) && r.admins(ca.Owner, signers) < org.AdminM:
+	case s.needsCountersignature(r.keys[ca.Key]) && r.admins(ca.Owner, signers) < org.AdminM:
 		return nil, reason.New(reason.Countersignature, "")
 	}
 	line := &ledger.RegisteredKey{Role: ledger.KeyRoleCA, Owner: ca.Owner, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}}
-	return &vouching{id: ca.Key, line: line, org: org, ca: ca}, nil
+	return &endorser{id: ca.Key, line: line, org: org, ca: ca}, nil
 }
 
-// issued demands that a CA issued a certificate: it is named as the issuer, and its key made the signature.
-func (v *vouching) issued(cert *profile.Certificate, facts Facts) *reason.Error {
+// issued checks that a certificate names the CA as its issuer and is signed by the CA's key.
+func (v *endorser) issued(cert *profile.Certificate, facts Facts) *reason.Error {
 	if no := cert.NamesIssuer(v.ca.Name, v.ca.KeyID); no != nil {
 		return no
 	}
@@ -59,10 +58,10 @@ func (v *vouching) issued(cert *profile.Certificate, facts Facts) *reason.Error 
 	return nil
 }
 
-// newcomer authenticates a key that nobody registered or published: the key of a certificate that the operation
-// publishes, and a registered CA signed. Without the CA's signature anybody could fill the log with transactions by
-// keys of his own.
-func (s *State) newcomer(p *ledger.Publish, x *Examined, signers []ledger.Hash, now ledger.Millis, facts Facts) *reason.Error {
+// authenticateNewKey authenticates a signer whose key is neither registered nor published. The key must belong to the
+// certificate that p publishes, and a registered CA must have signed that certificate. Otherwise anyone could fill the
+// log with transactions signed by new keys.
+func (s *State) authenticateNewKey(p *ledger.Publish, x *Examined, signers []ledger.Hash, now ledger.Millis, facts Facts) *reason.Error {
 	v, no := s.issuer(p, signers, now)
 	if no != nil {
 		return no
@@ -70,9 +69,9 @@ func (s *State) newcomer(p *ledger.Publish, x *Examined, signers []ledger.Hash, 
 	return v.issued(x.Certificate, facts)
 }
 
-// chain finds the CA that a publication, or a rekey, names.
-func (j *judge) chain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vouching, *outcome) {
-	v, no := j.mayVouch(tx, p, x)
+// chain returns the CA that a publication or rekey names, and checks that the certificate names it as its issuer.
+func (val *validator) chain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*endorser, *outcome) {
+	v, no := val.caEndorser(tx, p, x)
 	if no != nil {
 		return nil, no
 	}
@@ -82,9 +81,9 @@ func (j *judge) chain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vouch
 	return v, nil
 }
 
-// mayVouch is chain without a look at whom the certificate names as its issuer.
-func (j *judge) mayVouch(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vouching, *outcome) {
-	v, no := j.fold.st.issuer(p, tx.Tx.Signers, j.header.Time)
+// caEndorser is like chain, but does not check the certificate's issuer name.
+func (val *validator) caEndorser(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*endorser, *outcome) {
+	v, no := val.fold.st.issuer(p, tx.Tx.Signers, val.header.Time)
 	if no != nil {
 		return nil, refuse(no)
 	}
@@ -97,16 +96,17 @@ func (j *judge) mayVouch(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vo
 	return v, nil
 }
 
-// byChain finds the CA that endorses a publication, and checks the transaction's signers: the certificate's key or a line
-// key of the CA's owner, and the owner's admins if the CA or the line key is cut off.
-func (j *judge) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vouching, *outcome) {
-	s := j.fold.st
-	v, refusal := j.mayVouch(tx, p, x)
+// byChain returns the CA that endorses a publication, and checks the transaction's signers. Either the certificate's
+// key or a line key of the CA's owner must sign. The owner's admins must also sign if the CA or the line key is
+// bulk-revoked.
+func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*endorser, *outcome) {
+	s := val.fold.st
+	v, refusal := val.caEndorser(tx, p, x)
 	if refusal != nil {
 		return nil, refusal
 	}
 	signers, admins := tx.Tx.Signers, s.registry.admins(v.ca.Owner, tx.Tx.Signers)
-	cutOff := s.countersigned(s.registry.keys[v.id])
+	cutOff := s.needsCountersignature(s.registry.keys[v.id])
 	if !slices.Contains(signers, x.SPKI) {
 		i := slices.IndexFunc(signers, func(id ledger.Hash) bool {
 			k := s.registry.keys[id]
@@ -115,14 +115,14 @@ func (j *judge) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vou
 		if i < 0 {
 			return nil, refuse(reason.New(reason.WrongSigners, "neither the certificate's key nor a line key of the CA's owner signed"))
 		}
-		line, _, no := j.vouching(signers[i], admins, p)
+		line, _, no := val.lineEndorser(signers[i], admins, p)
 		if no != nil {
 			return nil, no
 		}
-		v.submitter, cutOff = line.Line, cutOff || s.countersigned(line)
+		v.submitter, cutOff = line.Line, cutOff || s.needsCountersignature(line)
 	}
 	if others := uint64(len(signers) - 1); others > 0 && (!cutOff || admins != others) {
-		return nil, refuse(reason.New(reason.WrongSigners, "only a key that is cut off needs further signers"))
+		return nil, refuse(reason.New(reason.WrongSigners, "only a bulk-revoked key needs additional signers"))
 	}
 	if no := x.Certificate.NamesIssuer(v.ca.Name, v.ca.KeyID); no != nil {
 		return nil, refuse(no)
@@ -130,39 +130,40 @@ func (j *judge) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vou
 	return v, nil
 }
 
-// needsPossession refuses to make the key of an operator certificate a device's key unless that key signed. Such keys
-// are on the log for anybody to copy, and a device's owner may blocklist its key, which revokes every operator
-// certificate that has it. known is the key's record, or nil.
-func (j *judge) needsPossession(v *vouching, known *ledger.KeyRecord, key ledger.Hash) (*outcome, error) {
+// needsPossession refuses to make the key of an operator certificate a device's key unless that key signed. Anyone can
+// copy such a key from the log, and a device's owner can blocklist the device's key, which would revoke every operator
+// certificate for it. known is the key's record, or nil.
+func (val *validator) needsPossession(v *endorser, known *ledger.KeyRecord, key ledger.Hash) (*outcome, error) {
 	if v.submitter == nil || known != nil {
 		return nil, nil
 	}
-	attested, err := j.fold.st.attestedKey(key)
+	attested, err := val.fold.st.attestedKey(key)
 	if attested == nil || err != nil {
 		return nil, err
 	}
 	return refuse(reason.New(reason.KeyOfAnotherOwner, "key %x has an operator certificate, so it must sign", key)), nil
 }
 
-// quotaKey is whose own quota counts, beside the organisation's: a line key's. A CA has none.
-func (v *vouching) quotaKey() *ledger.Hash {
+// quotaKey returns the id of the line key whose quota applies in addition to the organisation's, or nil. A CA has no
+// quota of its own.
+func (v *endorser) quotaKey() *ledger.Hash {
 	if v.ca != nil {
 		return nil
 	}
-	return v.voucher()
+	return v.keyID()
 }
 
-// voucher is the key that vouches; nil: the owner's admins do.
-func (v *vouching) voucher() *ledger.Hash {
+// keyID returns the id of the endorsing key, or nil if the owner's admins endorse.
+func (v *endorser) keyID() *ledger.Hash {
 	if v.id == (ledger.Hash{}) {
 		return nil
 	}
 	return &v.id
 }
 
-// entitle writes down what a publication is accepted on.
-func (v *vouching) entitle(e *ledger.Effects, namespaces []ledger.OrgID) {
-	entitle(e, v.line.Owner, v.id, namespaces)
+// recordEvidence records in the effects on what evidence a publication is accepted.
+func (v *endorser) recordEvidence(e *ledger.Effects, namespaces []ledger.OrgID) {
+	recordEvidence(e, v.line.Owner, v.id, namespaces)
 	if v.ca != nil {
 		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionRequest
 	}
@@ -171,8 +172,8 @@ func (v *vouching) entitle(e *ledger.Effects, namespaces []ledger.OrgID) {
 	}
 }
 
-// signed checks the certificate's signature: by the CA's key, or by its own.
-func (v *vouching) signed(x *Examined, facts Facts) *outcome {
+// signed verifies the certificate's signature with the CA's key or, if there is no CA, with the certificate's own key.
+func (v *endorser) signed(x *Examined, facts Facts) *outcome {
 	switch {
 	case v.ca != nil && !facts.Issued(v.ca.SPKI, x.Certificate):
 		return refuse(reason.New(reason.IssuerSignature, ""))
@@ -182,8 +183,8 @@ func (v *vouching) signed(x *Examined, facts Facts) *outcome {
 	return nil
 }
 
-// issuerBits are the key of a certificate's issuer as CertIDs have it: of the CA that a publication names, else its
-// own.
+// issuerBits returns the public key of a certificate's issuer in the form that an OCSP CertID hashes. The issuer is the
+// CA that the publication names, or else the certificate itself.
 func (r *registry) issuerBits(p *ledger.Publish, cert *profile.Certificate) []byte {
 	if p.CA == nil {
 		return cert.KeyBits
@@ -191,21 +192,21 @@ func (r *registry) issuerBits(p *ledger.Publish, cert *profile.Certificate) []by
 	return r.cas[*p.CA].KeyBits
 }
 
-// chained demands of a publication's leaf, or a rekey's, that its evidence is the one its operation has. possession lists
-// what such an operation may show.
-func (f *folder) chained(p *ledger.Publish, e *ledger.Effects, possession ...uint64) error {
+// checkEvidence checks that the evidence in the effects of a publication or rekey matches the operation. possession
+// lists the kinds of proof of possession that the operation may have.
+func (f *folder) checkEvidence(p *ledger.Publish, e *ledger.Effects, possession ...uint64) error {
 	if p.CA == nil {
 		if e.Evidence == ledger.EvidenceChain {
-			return fmt.Errorf("%w: vouched for by a CA that it does not name", ErrBadLeaves)
+			return fmt.Errorf("%w: the effects name a CA as endorser, but the operation does not", ErrBadLeaves)
 		}
 		return nil
 	}
 	ca := f.st.registry.cas[*p.CA]
 	switch {
 	case ca == nil:
-		return fmt.Errorf("%w: vouched for by a CA that is not registered", ErrBadLeaves)
+		return fmt.Errorf("%w: the endorsing CA is not registered", ErrBadLeaves)
 	case e.Evidence != ledger.EvidenceChain || !slices.Contains(possession, e.Possession) || e.Voucher == nil || *e.Voucher != ca.Key || *e.Owner != ca.Owner:
-		return fmt.Errorf("%w: a publication by chain with effects that are not its own", ErrBadLeaves)
+		return fmt.Errorf("%w: the effects do not match the CA-issued publication", ErrBadLeaves)
 	}
 	return nil
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// createChannel makes a further channel: the main channel knows its name, its genesis and its members, and that they
-// agreed.
+// createChannel records an additional channel in the main channel, with its name, its genesis and its members' consent.
 func (e *enactment) createChannel(c *ledger.Channel) *reason.Error {
 	s := e.st
 	if s.channel.Main != nil {
@@ -39,8 +38,8 @@ func (e *enactment) createChannel(c *ledger.Channel) *reason.Error {
 	return nil
 }
 
-// Consented demands that a further channel's members are members of the main channel and that each has consented by its
-// governance key.
+// Consented checks that every member of an additional channel is a member of the main channel and has signed its
+// consent with its governance key.
 func Consented(main ledger.Hash, set *ledger.MemberSet, c *ledger.Channel) *reason.Error {
 	members := make([]*ledger.Member, len(c.Members))
 	for i, n := range c.Members {
@@ -54,28 +53,28 @@ func Consented(main ledger.Hash, set *ledger.MemberSet, c *ledger.Channel) *reas
 	for i, m := range members {
 		key, err := profile.ParseSPKI(m.Keys[ledger.KeyGovernance])
 		if err != nil || !key.VerifyCOSE(c.Consents[i].Alg, msg, c.Consents[i].Signature) {
-			return reason.New(reason.ChannelConsent, "of member %d %s", m.Number, m.Name)
+			return reason.New(reason.ChannelConsent, "member %d (%s)", m.Number, m.Name)
 		}
 	}
 	return nil
 }
 
-// restateChannel judges a member's statement of a channel: it is accepted when it says what is in force, bit for bit,
-// so the leaf's receipt proves that the channel was created by a vote that took effect.
-func (j *judge) restateChannel(tx *ledger.Parsed, c *ledger.Channel, e *ledger.Effects) *outcome {
-	by, _, ok := j.fold.st.voters(tx.Tx.Signers)
+// restateChannel validates an operation in which a member restates a channel's definition. It is accepted only if it
+// matches the recorded definition exactly, so its receipt proves that a vote created the channel.
+func (val *validator) restateChannel(tx *ledger.Parsed, c *ledger.Channel, e *ledger.Effects) *outcome {
+	by, _, ok := val.fold.st.voters(tx.Tx.Signers)
 	if !ok || len(by) != 1 {
 		return refuse(reason.New(reason.NotAMember, ""))
 	}
-	if j.fold.st.inForce(c) == nil {
+	if val.fold.st.findChannel(c) == nil {
 		return refuse(reason.New(reason.ChannelNotCreated, "%q", c.Name))
 	}
 	e.Members = by
 	return nil
 }
 
-// inForce is the channel that c says, in every field; nil when there is none.
-func (s *State) inForce(c *ledger.Channel) *ledger.FurtherChannel {
+// findChannel returns the recorded channel that equals c in every field, or nil.
+func (s *State) findChannel(c *ledger.Channel) *ledger.FurtherChannel {
 	rec := s.registry.channels[c.Name]
 	if rec == nil || !bytes.Equal(ledger.Encode(rec.Channel), ledger.Encode(c)) {
 		return nil
@@ -83,20 +82,20 @@ func (s *State) inForce(c *ledger.Channel) *ledger.FurtherChannel {
 	return rec
 }
 
-// channelRestated folds such a statement.
+// channelRestated applies an operation that restateChannel accepted.
 func (f *folder) channelRestated(c *ledger.Channel, at uint64) error {
-	rec := f.st.inForce(c)
+	rec := f.st.findChannel(c)
 	if rec == nil {
-		return fmt.Errorf("%w: a channel restated that was not created so", ErrBadLeaves)
+		return fmt.Errorf("%w: the restated channel does not match any created channel", ErrBadLeaves)
 	}
-	f.own()
+	f.cloneRegistry()
 	next := *rec
 	next.Restated = at
 	f.keepChannel(&next)
 	return nil
 }
 
-// keepChannel writes a further channel; the caller has made the registry this layer's own.
+// keepChannel writes the record of an additional channel. The caller must have called cloneRegistry.
 func (f *folder) keepChannel(rec *ledger.FurtherChannel) {
 	f.st.registry.channels[rec.Name] = rec
 	f.st.put(ledger.RecordFurther, rec.ID[:], rec)

@@ -10,19 +10,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Cutting off a line key, a CA or an organisation is one operation, however many certificates it revokes. What somebody
-// vouched for is found by runs of leaves, one for each transaction that published: the last is in the voucher's usage
-// record, which every publication writes anyway, and complete ones in records of their own. A cut-off sets the status
-// bits of those leaves and writes itself into the record of the line key, CA's key or organisation. No certificate's
-// record changes: KeyRecord puts the two together.
+// A cut-off is a bulk revocation of a line key, CA, batch or organisation. It is one operation, however many
+// certificates it revokes.
+//
+// The state tracks each endorser's publications as runs of consecutive log indexes. The latest run is in the endorser's
+// usage record, which every publication writes anyway. Each completed run has a record of its own. A cut-off sets the
+// status bits of those entries and is noted in the record of its target. It changes no certificate's record;
+// [State.KeyRecord] combines the two when it reads a key.
 
-// cuttable are the reasons of a cut-off. Compromise is not among them: it is the voucher's key, not the devices', that
-// somebody may have, and to bar the devices' keys is to revoke them as keys.
-var cuttable = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn}
+// cutOffReasons are the permitted reasons for a bulk revocation. keyCompromise is not among them, because the stolen
+// key is the endorser's and not the devices'. Devices' keys are blocklisted one by one.
+var cutOffReasons = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn}
 
-// vouched notes that a leaf was published on somebody's word: a line key's, a CA's, or its owner's when there is none.
-// u is the voucher's usage.
-func (f *folder) vouched(voucher []byte, u *ledger.Usage, at uint64) {
+// recordEndorsement adds the entry at a log index to the runs of its endorser, whose usage record is u.
+func (f *folder) recordEndorsement(voucher []byte, u *ledger.Usage, at uint64) {
 	if u.Count > 0 && u.First+u.Count == at {
 		u.Count++
 		return
@@ -34,9 +35,9 @@ func (f *folder) vouched(voucher []byte, u *ledger.Usage, at uint64) {
 	u.First, u.Count = at, 1
 }
 
-// runs are the leaves that somebody vouched for, from one on.
+// runs returns an endorser's runs from the log index from on, newest first.
 func (s *State) runs(voucher []byte, from uint64) ([]ledger.VouchedRun, error) {
-	u, err := s.vouchedBy(voucher)
+	u, err := s.currentUsage(voucher)
 	if err != nil || u.Count == 0 {
 		return nil, err
 	}
@@ -59,15 +60,15 @@ func (s *State) runs(voucher []byte, from uint64) ([]ledger.VouchedRun, error) {
 	}
 }
 
-// vouchedBy is somebody's usage as of now, which has the last run and the number of those before it.
-func (s *State) vouchedBy(voucher []byte) (ledger.Usage, error) {
-	if u, ok := s.counting(voucher); ok {
+// currentUsage returns an endorser's usage record, including the changes of the current block.
+func (s *State) currentUsage(voucher []byte) (ledger.Usage, error) {
+	if u, ok := s.pendingUsage(voucher); ok {
 		return u, nil
 	}
-	return s.counted(voucher)
+	return s.storedUsage(voucher)
 }
 
-// run is the n-th run of leaves that somebody vouched for.
+// run returns an endorser's run number n.
 func (s *State) run(voucher []byte, u *ledger.Usage, n uint64) (ledger.VouchedRun, error) {
 	r := ledger.VouchedRun{First: u.First, Count: u.Count}
 	if n == u.Runs {
@@ -80,8 +81,8 @@ func (s *State) run(voucher []byte, u *ledger.Usage, n uint64) (ledger.VouchedRu
 	return r, err
 }
 
-// vouchers are those whose certificates a cut-off is about.
-func (s *State) vouchers(c *ledger.CutOff) [][]byte {
+// affectedEndorsers returns the ids of the endorsers whose certificates a bulk revocation covers.
+func (s *State) affectedEndorsers(c *ledger.CutOff) [][]byte {
 	out := [][]byte{c.Target}
 	if c.Scope == ledger.ScopeOrganisation {
 		for id, k := range s.registry.keys {
@@ -93,10 +94,10 @@ func (s *State) vouchers(c *ledger.CutOff) [][]byte {
 	return out
 }
 
-// cutRuns are the leaves that a cut-off is about, in order.
+// cutRuns returns the log entries that a bulk revocation covers, as ascending runs.
 func (s *State) cutRuns(c *ledger.CutOff) ([]ledger.VouchedRun, error) {
 	var out []ledger.VouchedRun
-	for _, v := range s.vouchers(c) {
+	for _, v := range s.affectedEndorsers(c) {
 		runs, err := s.runs(v, c.From)
 		if err != nil {
 			return nil, err
@@ -106,7 +107,7 @@ func (s *State) cutRuns(c *ledger.CutOff) ([]ledger.VouchedRun, error) {
 	slices.SortFunc(out, func(a, b ledger.VouchedRun) int {
 		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(b.Count, a.Count))
 	})
-	// An operator certificate is in the runs of both its service key and its CA. Each leaf counts once.
+	// An operator certificate is in the runs of both its service key and its CA. Count each entry once.
 	distinct, next := out[:0], uint64(0)
 	for _, r := range out {
 		if first, end := max(r.First, next), r.First+r.Count; first < end {
@@ -116,7 +117,7 @@ func (s *State) cutRuns(c *ledger.CutOff) ([]ledger.VouchedRun, error) {
 	return distinct, nil
 }
 
-// cuts are the cut-offs of a line key, CA's key or organisation, by its id.
+// cuts returns the bulk revocations of the line key, CA key or organisation with the given id.
 func (r *registry) cuts(target []byte) []ledger.Cut {
 	switch len(target) {
 	case len(ledger.Hash{}):
@@ -131,9 +132,9 @@ func (r *registry) cuts(target []byte) []ledger.Cut {
 	return nil
 }
 
-// cuttable finds the owner of what a cut-off is about, and says why it cannot be cut off. It does not ask who demands
-// it.
-func (s *State) cuttable(c *ledger.CutOff) (ledger.OrgID, *reason.Error, error) {
+// cutOffOwner checks the target and reason of a bulk revocation, and returns the target's owner. It does not check the
+// signers.
+func (s *State) cutOffOwner(c *ledger.CutOff) (ledger.OrgID, *reason.Error, error) {
 	var owner ledger.OrgID
 	switch c.Scope {
 	case ledger.ScopeLineKey:
@@ -165,16 +166,16 @@ func (s *State) cuttable(c *ledger.CutOff) (ledger.OrgID, *reason.Error, error) 
 	default:
 		return owner, reason.New(reason.ScopeUnavailable, "%s", c.Scope), nil
 	}
-	if !slices.Contains(cuttable, c.Reason) {
+	if !slices.Contains(cutOffReasons, c.Reason) {
 		return owner, reason.New(reason.BadReason, "%d", c.Reason), nil
 	}
 	return owner, nil, nil
 }
 
-// cuttingOff says why a cut-off would change nothing. One that cuts off for the first time always does; a later one
-// must revoke something. An owner may ask this a thousand times in a transaction, so no answer reads all that was ever
-// vouched for. The limit on cut-offs does not apply to a quorum, so that an owner cannot use it up.
-func (s *State) cuttingOff(c *ledger.CutOff, by ledger.Authority) (*reason.Error, error) {
+// checkCutOffEffect refuses a bulk revocation that would change nothing or exceeds the limit. A target's first bulk
+// revocation always has an effect. A later one must revoke at least one entry. The check does not read all runs,
+// because an owner can trigger it many times. The limit does not apply to a quorum, so that an owner cannot use it up.
+func (s *State) checkCutOffEffect(c *ledger.CutOff, by ledger.Authority) (*reason.Error, error) {
 	before, err := s.cuts(c.Target)
 	switch {
 	case err != nil:
@@ -184,35 +185,36 @@ func (s *State) cuttingOff(c *ledger.CutOff, by ledger.Authority) (*reason.Error
 	case len(before) == 0:
 		return nil, nil
 	}
-	for _, v := range s.vouchers(c) {
-		if uncut, err := s.uncut(v, before, c.From); uncut || err != nil {
+	for _, v := range s.affectedEndorsers(c) {
+		if uncut, err := s.hasUnrevoked(v, before, c.From); uncut || err != nil {
 			return nil, err
 		}
 	}
 	return reason.New(reason.AlreadyCutOff, ""), nil
 }
 
-// uncut reports whether somebody vouched for a leaf, from one on, that no cut-off covers. No run goes on over the leaf
-// of a cut-off, so one that covers a run's first leaf covers all of it, and the next to look at is the first run behind
-// that cut-off.
-func (s *State) uncut(voucher []byte, before []ledger.Cut, from uint64) (bool, error) {
-	u, err := s.vouchedBy(voucher)
+// hasUnrevoked reports whether an endorser has an entry at or after from that no earlier bulk revocation covers. A run
+// never spans the entry of a bulk revocation. So a revocation that covers the start of a run covers the whole run, and
+// the search continues after that revocation's entry.
+func (s *State) hasUnrevoked(voucher []byte, before []ledger.Cut, from uint64) (bool, error) {
+	u, err := s.currentUsage(voucher)
 	if err != nil {
 		return false, err
 	}
 	for {
-		leaf, ok, err := s.vouchedSince(voucher, &u, cutTo(before, from))
+		leaf, ok, err := s.firstEndorsedFrom(voucher, &u, firstUncovered(before, from))
 		if !ok || err != nil {
 			return false, err
 		}
-		if from = cutTo(before, leaf); from == leaf {
+		if from = firstUncovered(before, leaf); from == leaf {
 			return true, nil
 		}
 	}
 }
 
-// cutTo is the first leaf, from one on, that no cut-off covers. They are in the order of their own leaves.
-func cutTo(before []ledger.Cut, leaf uint64) uint64 {
+// firstUncovered returns the first log index at or after leaf that none of the bulk revocations covers. They must be in
+// log order.
+func firstUncovered(before []ledger.Cut, leaf uint64) uint64 {
 	for _, c := range before {
 		if c.Covers(leaf) {
 			leaf = c.Leaf
@@ -221,8 +223,8 @@ func cutTo(before []ledger.Cut, leaf uint64) uint64 {
 	return leaf
 }
 
-// vouchedSince finds the first leaf, from one on, that somebody vouched for, by halving.
-func (s *State) vouchedSince(voucher []byte, u *ledger.Usage, from uint64) (leaf uint64, ok bool, err error) {
+// firstEndorsedFrom returns the endorser's first entry at or after from, by binary search.
+func (s *State) firstEndorsedFrom(voucher []byte, u *ledger.Usage, from uint64) (leaf uint64, ok bool, err error) {
 	if u.First+u.Count <= from {
 		return 0, false, nil
 	}
@@ -243,10 +245,10 @@ func (s *State) vouchedSince(voucher []byte, u *ledger.Usage, from uint64) (leaf
 	return max(r.First, from), err == nil, err
 }
 
-// judgeCutOff judges a cut-off that an owner's admins demand, or a quorum of members at once.
-func (j *judge) judgeCutOff(tx *ledger.Parsed, c *ledger.CutOff, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
-	owner, no, err := s.cuttable(c)
+// cutOff validates a bulk revocation that is signed directly by the owner's admins or by a quorum of members.
+func (val *validator) cutOff(tx *ledger.Parsed, c *ledger.CutOff, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
+	owner, no, err := s.cutOffOwner(c)
 	if no != nil || err != nil {
 		return orRefuse(no, err)
 	}
@@ -259,23 +261,23 @@ func (j *judge) judgeCutOff(tx *ledger.Parsed, c *ledger.CutOff, e *ledger.Effec
 	default:
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
-	if no, err := s.cuttingOff(c, e.Authority); no != nil || err != nil {
+	if no, err := s.checkCutOffEffect(c, e.Authority); no != nil || err != nil {
 		return orRefuse(no, err)
 	}
 	return nil, nil
 }
 
-// foldCutOff folds one that stands in an operation of its own.
+// foldCutOff applies a bulk revocation that is not part of a proposal.
 func (f *folder) foldCutOff(l *ledger.OpLeaf, c *ledger.CutOff, at uint64) error {
 	e := &l.Effects
-	owner, no, err := f.st.cuttable(c)
+	owner, no, err := f.st.cutOffOwner(c)
 	if err != nil {
 		return err
 	}
 	if no != nil || e.Owner == nil || *e.Owner != owner || e.Authority != ledger.ByOwner && e.Authority != ledger.ByQuorum {
-		return fmt.Errorf("%w: a cut-off with effects that are not its own", ErrBadLeaves)
+		return fmt.Errorf("%w: the effects do not match the bulk revocation", ErrBadLeaves)
 	}
-	f.own()
+	f.cloneRegistry()
 	if no, err := f.cutOff(c, e.Authority, at); no != nil || err != nil {
 		return orBadLeaves(no, err)
 	}
@@ -289,16 +291,16 @@ func orBadLeaves(no *reason.Error, err error) error {
 	return err
 }
 
-// cutOff carries a cut-off out: status bits, the record of who is cut off, and what its leaf says of it. The caller has
-// made the registry this layer's own.
+// cutOff performs a bulk revocation. It sets the status bits, updates the target's record, and adds the effect to
+// f.cuts. The caller must have called cloneRegistry.
 func (f *folder) cutOff(c *ledger.CutOff, by ledger.Authority, at uint64) (*reason.Error, error) {
-	if _, no, err := f.st.cuttable(c); no != nil || err != nil {
+	if _, no, err := f.st.cutOffOwner(c); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := f.st.cuttingOff(c, by); no != nil || err != nil {
+	if no, err := f.st.checkCutOffEffect(c, by); no != nil || err != nil {
 		return no, err
 	}
-	if f.tried { // nothing that is judged depends on status bits, and to read all runs takes long
+	if f.dryRun { // no result depends on the status bits, and reading all runs is slow
 		return nil, f.noteCut(c, ledger.Cut{From: c.From, Leaf: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
 	}
 	runs, err := f.st.cutRuns(c)
@@ -319,7 +321,7 @@ func (f *folder) cutOff(c *ledger.CutOff, by ledger.Authority, at uint64) (*reas
 	return nil, f.noteCut(c, ledger.Cut{From: c.From, Leaf: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
 }
 
-// noteCut writes a cut-off into the record of whom it is of. An organisation that is cut off is suspended.
+// noteCut adds a bulk revocation to the record of its target. It also suspends a target that is an active organisation.
 func (f *folder) noteCut(c *ledger.CutOff, cut ledger.Cut) error {
 	if c.Scope == ledger.ScopeBatch {
 		return f.noteBatchCut(c.Target, cut)
@@ -340,7 +342,7 @@ func (f *folder) noteCut(c *ledger.CutOff, cut ledger.Cut) error {
 	return nil
 }
 
-// setRun gives consecutive leaves a status.
+// setRun sets the status of consecutive log entries.
 func (f *folder) setRun(first, count uint64, st ledger.Status) error {
 	for leaf := first; leaf < first+count; {
 		n := leaf / ledger.ChunkLeaves
@@ -354,24 +356,24 @@ func (f *folder) setRun(first, count uint64, st ledger.Status) error {
 	return nil
 }
 
-// countersigned reports whether what a line key or a CA vouches for now needs its owner's admins.
-func (s *State) countersigned(k *ledger.RegisteredKey) bool {
+// needsCountersignature reports whether a line key or CA can endorse only together with its owner's admins.
+func (s *State) needsCountersignature(k *ledger.RegisteredKey) bool {
 	return k != nil && k.Countersigned(s.registry.orgs[k.Owner])
 }
 
-// voucher finds the line key that vouches for a publication, and counts the admins of its owner that sign with it. A
-// line key that is cut off can still publish if enough of those admins countersign. Any other publication has exactly
-// one signer.
-func (j *judge) voucher(signers []ledger.Hash) (id ledger.Hash, admins uint64, no *outcome) {
+// signingLineKey returns the line key that endorses a publication, and the number of its owner's admins that also
+// signed. A bulk-revoked line key can still publish if enough of those admins countersign. Any other publication has
+// exactly one signer.
+func (val *validator) signingLineKey(signers []ledger.Hash) (id ledger.Hash, admins uint64, no *outcome) {
 	if len(signers) == 1 {
 		return signers[0], 0, nil
 	}
-	r := j.fold.st.registry
-	line := slices.IndexFunc(signers, func(id ledger.Hash) bool { return j.fold.st.countersigned(r.keys[id]) })
+	r := val.fold.st.registry
+	line := slices.IndexFunc(signers, func(id ledger.Hash) bool { return val.fold.st.needsCountersignature(r.keys[id]) })
 	if line >= 0 {
 		if admins = r.admins(r.keys[signers[line]].Owner, signers); admins+1 == uint64(len(signers)) {
 			return signers[line], admins, nil
 		}
 	}
-	return id, 0, refuse(reason.New(reason.WrongSigners, "a publication is signed by one line key"))
+	return id, 0, refuse(reason.New(reason.WrongSigners, "a publication must be signed by exactly one line key"))
 }

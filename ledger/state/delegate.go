@@ -8,12 +8,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Delegation: the admins of an organisation register a namespace within one of its own for another organisation,
-// without a vote, when the members let theirs be delegated. The most specific namespace decides about a name, so what
-// is delegated is the other's alone until it is taken back. Nobody gets more than the one who delegates had.
+// This file implements the delegation of namespaces. If the members have made a namespace delegable, its owner's admins
+// can assign a part of it to another organisation without a vote. The most specific namespace decides who owns a name,
+// so the delegated part belongs only to the delegate until the delegation ends.
 
-// inForce finds a namespace that has not ended.
-func (r *registry) inForce(id ledger.OrgID) *ledger.NamespaceRecord {
+// activeNamespace returns the namespace with the given id, or nil if it is unknown or has ended.
+func (r *registry) activeNamespace(id ledger.OrgID) *ledger.NamespaceRecord {
 	if n := r.namespaces[id]; n != nil && n.Ended == 0 {
 		return n
 	}
@@ -24,7 +24,7 @@ func (r *registry) inForce(id ledger.OrgID) *ledger.NamespaceRecord {
 // may own the same one. The owner of a PLMN delegates the DNS names of its domain.
 func delegable(kind uint64) bool { return kind != ledger.NamespaceSerial }
 
-// below reports whether a namespace lies below another; none is below itself.
+// below reports whether n lies strictly within parent.
 func below(n, parent *ledger.Namespace) bool {
 	switch {
 	case n.Type == ledger.NamespaceDNS && (parent.Type == ledger.NamespaceDNS || parent.Type == ledger.NamespacePLMN):
@@ -35,36 +35,36 @@ func below(n, parent *ledger.Namespace) bool {
 	return false
 }
 
-// delegation judges what a new namespace says of a parent. Whether the parent's owner demands it is not asked here.
+// delegation checks a new namespace against its parent. It does not check the signers.
 func (r *registry) delegation(n *ledger.Namespace) *reason.Error {
-	parent := r.inForce(*n.Parent)
+	parent := r.activeNamespace(*n.Parent)
 	switch {
 	case parent == nil:
-		return reason.New(reason.UnknownNamespace, "%x, to delegate from", *n.Parent)
+		return reason.New(reason.UnknownNamespace, "parent namespace %x", *n.Parent)
 	case !parent.Delegable || n.Type == ledger.NamespaceSerial || n.Type == ledger.NamespacePLMN:
 		return reason.New(reason.NotDelegable, "%q", parent.Value)
 	case !below(n, &parent.Namespace):
-		return reason.New(reason.NotWithinParent, "%q in %q", n.Value, parent.Value)
+		return reason.New(reason.NotWithinParent, "%q is not within %q", n.Value, parent.Value)
 	case len(r.delegated[*n.Parent]) >= ledger.MaxDelegations:
 		return reason.New(reason.TooManyDelegations, "%q", parent.Value)
 	}
 	return nil
 }
 
-// judgeDelegation judges a namespace that the admins of its parent's owner register.
-func (j *judge) judgeDelegation(tx *ledger.Parsed, n *ledger.Namespace, position uint16, e *ledger.Effects) (*outcome, error) {
-	r := j.fold.st.registry
+// delegate validates a namespace that the admins of its parent's owner register.
+func (val *validator) delegate(tx *ledger.Parsed, n *ledger.Namespace, position uint16, e *ledger.Effects) (*outcome, error) {
+	r := val.fold.st.registry
 	if n.Parent == nil {
-		return refuse(reason.New(reason.NotGenesis, "%T goes into a proposal", n)), nil
+		return refuse(reason.New(reason.NotGenesis, "%T must be part of a proposal", n)), nil
 	}
-	if no := j.ofOwner(tx, *n.Parent); no != nil {
+	if no := val.checkNamespaceOwner(tx, *n.Parent); no != nil {
 		return no, nil
 	}
 	id := ledger.RecordID(tx.ID, position)
 	if no := r.namespace(id, n); no != nil {
 		return refuse(no), nil
 	}
-	if no := j.fold.st.roomToDelegate(r.namespaces[*n.Parent].Owner); no != nil {
+	if no := val.fold.st.checkDelegationLimit(r.namespaces[*n.Parent].Owner); no != nil {
 		return refuse(no), nil
 	}
 	owner := n.Owner
@@ -72,24 +72,24 @@ func (j *judge) judgeDelegation(tx *ledger.Parsed, n *ledger.Namespace, position
 	return nil, nil
 }
 
-// roomToDelegate says why an organisation delegates no more.
-func (s *State) roomToDelegate(org ledger.OrgID) *reason.Error {
-	ever, since := 0, s.registry.renewed(org)
+// checkDelegationLimit checks that an organisation may delegate another namespace.
+func (s *State) checkDelegationLimit(org ledger.OrgID) *reason.Error {
+	ever, since := 0, s.registry.lastAdminReset(org)
 	for _, n := range s.registry.namespaces {
 		if n.Delegator != nil && n.Leaf >= since && *n.Delegator == org {
 			ever++
 		}
 	}
 	if ever >= ledger.MaxDelegated {
-		return reason.New(reason.TooManyDelegations, "%d, those that have ended too", ever)
+		return reason.New(reason.TooManyDelegations, "%d delegations, including those that have ended", ever)
 	}
 	return nil
 }
 
-// ofOwner demands the admins of a namespace's owner, and that it is active.
-func (j *judge) ofOwner(tx *ledger.Parsed, id ledger.OrgID) *outcome {
-	s := j.fold.st
-	n := s.registry.inForce(id)
+// checkNamespaceOwner checks that the admins of a namespace's owner have signed and that the owner is active.
+func (val *validator) checkNamespaceOwner(tx *ledger.Parsed, id ledger.OrgID) *outcome {
+	s := val.fold.st
+	n := s.registry.activeNamespace(id)
 	switch {
 	case n == nil:
 		return refuse(reason.New(reason.UnknownNamespace, "%x", id))
@@ -101,25 +101,25 @@ func (j *judge) ofOwner(tx *ledger.Parsed, id ledger.OrgID) *outcome {
 	return nil
 }
 
-// foldDelegation folds one.
+// foldDelegation applies the registration of a delegated namespace.
 func (f *folder) foldDelegation(l *ledger.OpLeaf, n *ledger.Namespace, at uint64) error {
 	e := &l.Effects
 	id := ledger.RecordID(f.tx.ID, uint16(l.Position))
 	if n.Parent == nil || !slices.Equal(e.Namespaces, []ledger.OrgID{id}) || e.Owner == nil || *e.Owner != n.Owner || e.Authority != ledger.ByOwner {
-		return fmt.Errorf("%w: a delegated namespace with effects that are not its own", ErrBadLeaves)
+		return fmt.Errorf("%w: the effects do not match the delegation", ErrBadLeaves)
 	}
 	if no := f.st.registry.namespace(id, n); no != nil {
 		return orBadLeaves(no, nil)
 	}
-	f.own()
+	f.cloneRegistry()
 	by := f.st.registry.namespaces[*n.Parent].Owner
 	f.putNamespace(id, &ledger.NamespaceRecord{Namespace: *n, Leaf: at, Delegator: &by})
 	return nil
 }
 
-// namespaceChange judges a change of a namespace; who demands it is not asked here.
+// namespaceChange checks the transfer or end of a namespace. It does not check the signers.
 func (r *registry) namespaceChange(c *ledger.NamespaceChange) *reason.Error {
-	n := r.inForce(c.Namespace)
+	n := r.activeNamespace(c.Namespace)
 	if n == nil {
 		return reason.New(reason.UnknownNamespace, "%x", c.Namespace)
 	}
@@ -129,25 +129,25 @@ func (r *registry) namespaceChange(c *ledger.NamespaceChange) *reason.Error {
 	o := r.orgs[*c.Owner]
 	switch {
 	case o == nil:
-		return reason.New(reason.UnknownOrganisation, "%x, to own %q", *c.Owner, n.Value)
+		return reason.New(reason.UnknownOrganisation, "%x, the proposed owner of %q", *c.Owner, n.Value)
 	case o.State == ledger.OrgEnded:
 		return reason.New(reason.OrganisationEnded, "%s", o.Name)
 	case *c.Owner == n.Owner:
-		return reason.New(reason.NothingChanges, "%q of %s", n.Value, o.Name)
+		return reason.New(reason.NothingChanges, "%q already belongs to %s", n.Value, o.Name)
 	}
 	return nil
 }
 
-// judgeTakeBack judges the end of a delegated namespace by the admins of its parent's owner.
-func (j *judge) judgeTakeBack(tx *ledger.Parsed, c *ledger.NamespaceChange, e *ledger.Effects) (*outcome, error) {
-	n := j.fold.st.registry.inForce(c.Namespace)
+// endDelegation validates an operation in which the admins of the parent's owner end a delegated namespace.
+func (val *validator) endDelegation(tx *ledger.Parsed, c *ledger.NamespaceChange, e *ledger.Effects) (*outcome, error) {
+	n := val.fold.st.registry.activeNamespace(c.Namespace)
 	switch {
 	case n == nil:
 		return refuse(reason.New(reason.UnknownNamespace, "%x", c.Namespace)), nil
 	case c.Action != ledger.EndNamespace || n.Parent == nil:
 		return refuse(reason.New(reason.ByVoteOnly, "")), nil
 	}
-	if no := j.ofOwner(tx, *n.Parent); no != nil {
+	if no := val.checkNamespaceOwner(tx, *n.Parent); no != nil {
 		return no, nil
 	}
 	owner := n.Owner
@@ -155,19 +155,19 @@ func (j *judge) judgeTakeBack(tx *ledger.Parsed, c *ledger.NamespaceChange, e *l
 	return nil, nil
 }
 
-// foldTakeBack folds one.
-func (f *folder) foldTakeBack(l *ledger.OpLeaf, c *ledger.NamespaceChange, at uint64) error {
-	e, n := &l.Effects, f.st.registry.inForce(c.Namespace)
+// foldEndDelegation applies the end of a delegated namespace.
+func (f *folder) foldEndDelegation(l *ledger.OpLeaf, c *ledger.NamespaceChange, at uint64) error {
+	e, n := &l.Effects, f.st.registry.activeNamespace(c.Namespace)
 	if n == nil || n.Parent == nil || c.Action != ledger.EndNamespace || e.Owner == nil || *e.Owner != n.Owner ||
 		!slices.Equal(e.Namespaces, []ledger.OrgID{c.Namespace}) || e.Authority != ledger.ByOwner {
-		return fmt.Errorf("%w: a namespace taken back with effects that are not its own", ErrBadLeaves)
+		return fmt.Errorf("%w: the effects do not match the end of the delegation", ErrBadLeaves)
 	}
-	f.own()
+	f.cloneRegistry()
 	f.changeNamespace(c, at)
 	return nil
 }
 
-// changeNamespace writes a change, which the leaf at decided; the caller has made the registry this layer's own.
+// changeNamespace writes a change that the entry at log index at decided. The caller must have called cloneRegistry.
 func (f *folder) changeNamespace(c *ledger.NamespaceChange, at uint64) {
 	r := f.st.registry
 	if c.Action == ledger.TransferNamespace {
@@ -176,7 +176,7 @@ func (f *folder) changeNamespace(c *ledger.NamespaceChange, at uint64) {
 		f.putNamespace(c.Namespace, &rec)
 		return
 	}
-	// With it ends what was delegated from it: nobody has more than the one he has it from.
+	// Ending a namespace also ends all namespaces that were delegated from it.
 	for ending := []ledger.OrgID{c.Namespace}; len(ending) > 0; ending = ending[1:] {
 		id := ending[0]
 		ending = append(ending, r.delegated[id]...)
@@ -186,19 +186,19 @@ func (f *folder) changeNamespace(c *ledger.NamespaceChange, at uint64) {
 	}
 }
 
-// putNamespace writes a namespace, and keeps the list of what is delegated from its parent.
+// putNamespace writes a namespace to the registry and the state.
 func (f *folder) putNamespace(id ledger.OrgID, rec *ledger.NamespaceRecord) {
 	f.st.registry.add(id, rec)
 	f.st.put(ledger.RecordNamespace, id[:], rec)
 }
 
-// add takes a namespace's record into the registry.
+// add adds a namespace to the registry and updates its parent's list of delegations.
 func (r *registry) add(id ledger.OrgID, rec *ledger.NamespaceRecord) {
 	r.namespaces[id] = rec
 	if rec.Parent == nil {
 		return
 	}
-	// Replaced, never changed in place: other states share it. Sorted, so that whoever loads it has the same.
+	// Other states share the list, so copy it. Sort it, so that a state loaded from disk has the same order.
 	list := slices.DeleteFunc(slices.Clone(r.delegated[*rec.Parent]), func(x ledger.OrgID) bool { return x == id })
 	if rec.Ended == 0 {
 		list = append(list, id)
@@ -210,10 +210,10 @@ func (r *registry) add(id ledger.OrgID, rec *ledger.NamespaceRecord) {
 	}
 }
 
-// delegatedAway reports whether a namespace that is delegated from one covers a name, too.
+// delegatedAway reports whether covers is true for a namespace that is delegated from the namespace id.
 func (r *registry) delegatedAway(id ledger.OrgID, covers func(*ledger.Namespace) bool) bool {
 	if len(r.delegated) == 0 {
-		return false // as nearly always, and every name asks
+		return false // fast path, because this runs for every name
 	}
 	return slices.ContainsFunc(r.delegated[id], func(child ledger.OrgID) bool { return covers(&r.namespaces[child].Namespace) })
 }

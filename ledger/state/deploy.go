@@ -9,13 +9,13 @@ import (
 	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
-// source validates the storing of a part of a source text. Only members may store one.
-func (j *judge) source(tx *ledger.Parsed, e *ledger.Effects) *outcome {
-	by, _, ok := j.fold.st.voters(tx.Tx.Signers)
+// source validates an operation that stores part of a contract's source. Only members may store one.
+func (val *validator) source(tx *ledger.Parsed, e *ledger.Effects) *outcome {
+	by, _, ok := val.fold.st.voters(tx.Tx.Signers)
 	if !ok {
 		return refuse(reason.New(reason.NotAMember, ""))
 	}
-	if no := j.fold.st.registry.barred(by); no != nil {
+	if no := val.fold.st.registry.checkNotSuspended(by); no != nil {
 		return refuse(no)
 	}
 	e.Members = by
@@ -27,16 +27,17 @@ func (f *folder) source(a *ledger.Source) {
 	f.st.put(ledger.RecordSource, id[:], a)
 }
 
-// deployKind says how members decide on a deployment. A pause takes effect at once.
+// deployKind returns how members decide on a deployment. A pause takes effect at once.
 func deployKind(d *ledger.Deploy) kind {
 	if d.Paused && len(d.Parts) == 0 {
-		return kind{quorum, narrows}
+		return kind{quorum, removesPrivileges}
 	}
-	return kind{quorum, widens}
+	return kind{quorum, grantsPrivileges}
 }
 
-// deploy checks a deployment against the current state and applies it. It compiles nothing. The error is the store's.
-func (f *folder) deploy(d *ledger.Deploy, by grant) (*reason.Error, error) {
+// deploy checks a deployment against the current state and applies it. It compiles nothing. An error means that the
+// store failed.
+func (f *folder) deploy(d *ledger.Deploy, by provenance) (*reason.Error, error) {
 	record, err := ledger.ReadContract(f.st.raw, d.Name)
 	if err != nil {
 		return nil, err
@@ -66,17 +67,17 @@ func (f *folder) deploy(d *ledger.Deploy, by grant) (*reason.Error, error) {
 	return nil, nil
 }
 
-// deployInGenesis folds a deployment that has an entry of its own.
+// deployInGenesis applies a deployment that has a log entry of its own.
 func (f *folder) deployInGenesis(d *ledger.Deploy, at uint64) error {
-	no, err := f.deploy(d, grant{leaf: at})
+	no, err := f.deploy(d, provenance{leaf: at})
 	if no != nil {
 		return fmt.Errorf("%w: %w", ErrBadLeaves, no)
 	}
 	return err
 }
 
-// compileContracts checks that every contract in a proposal compiles and accepts its parameters. The check is made
-// when the proposal is, because folding a vote has no runtime.
+// compileContracts checks that every contract in a proposal compiles and accepts its parameters. This is checked when
+// the proposal is made, because Fold has no contract runtime when it applies the deciding vote.
 func (s *State) compileContracts(p *ledger.Propose, facts Facts) (*reason.Error, error) {
 	for _, raw := range p.Bodies {
 		_, args, _ := ledger.ParseBody(raw)

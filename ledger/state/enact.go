@@ -7,81 +7,82 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// kind is what a proposal of an operation needs to be decided.
+// A kind describes how the members decide on a proposed operation.
 type kind struct {
-	// threshold is how many members' approvals decide. A quorum wherever trust changes hands; more than half of the
-	// members for what gives nobody anything to trust.
+	// threshold returns the number of approvals required. It is a quorum for anything that changes privileges, and a
+	// simple majority otherwise.
 	threshold func(m *ledger.MemberSet) uint64
 	effect    effect
 }
 
-// effect is what an operation does to trust, which says whether it may wait. One may do both.
+// An effect describes how an operation changes privileges, which determines its activation delay. One operation can
+// both grant and remove privileges.
 type effect uint8
 
 const (
-	widens  effect = 1 // waits for as long as the consortium's rules say, and longer when the proposal says so
-	narrows effect = 2 // never waits
-	neutral effect = 0
+	grantsPrivileges  effect = 1 // is delayed for at least the channel's minimum
+	removesPrivileges effect = 2 // is never delayed
+	neutral           effect = 0
 )
 
 func quorum(m *ledger.MemberSet) uint64   { return m.Quorum }
 func majority(m *ledger.MemberSet) uint64 { return uint64(len(m.Members))/2 + 1 }
 
-// kindOf says how an operation is decided as of now; false when it is not one that members vote on.
+// kindOf returns how an operation is decided in the current state. It reports false if members do not vote on it.
 func (r *registry) kindOf(args any, m *ledger.MemberSet, c *ledger.ChannelRecord) (kind, bool) {
 	switch a := args.(type) {
 	case *ledger.Organisation:
-		// Who only looks on is given nothing that anybody relies on.
-		if a.Roles&^overseers == 0 && len(a.Profiles) == 0 {
+		// An observer receives no privileges that others rely on.
+		if a.Roles&^observerRoles == 0 && len(a.Profiles) == 0 {
 			return kind{majority, neutral}, true
 		}
-		return kind{quorum, widens}, true
+		return kind{quorum, grantsPrivileges}, true
 	case *ledger.Namespace, *ledger.Rules:
-		return kind{quorum, widens}, true
+		return kind{quorum, grantsPrivileges}, true
 	case *ledger.RuleChange:
 		switch {
 		case a.Narrows():
-			return kind{quorum, narrows}, true
+			return kind{quorum, removesPrivileges}, true
 		case r.book.restores(a, c):
 			return kind{quorum, neutral}, true
 		}
-		return kind{quorum, widens}, true
+		return kind{quorum, grantsPrivileges}, true
 	case *ledger.OrganisationChange:
 		if o := r.orgs[a.Organisation]; o != nil {
 			return kind{quorum, organisationEffect(o, a)}, true
 		}
-		return kind{quorum, widens}, true // of one that the same proposal makes
+		return kind{quorum, grantsPrivileges}, true // the same proposal creates the organisation
 	case *ledger.NamespaceChange:
 		if a.Action == ledger.EndNamespace {
-			return kind{quorum, narrows}, true
+			return kind{quorum, removesPrivileges}, true
 		}
-		return kind{quorum, widens}, true
+		return kind{quorum, grantsPrivileges}, true
 	case *ledger.Deploy:
 		return deployKind(a), true
 	case *ledger.CutOff:
-		return kind{quorum, narrows}, true
+		return kind{quorum, removesPrivileges}, true
 	case *ledger.MemberSetChange:
 		return kind{quorum, effectOf(a, m)}, true
 	case *ledger.StandingChange:
 		if a.Action == ledger.SuspendMember {
-			return kind{quorum, narrows}, true
+			return kind{quorum, removesPrivileges}, true
 		}
-		return kind{quorum, widens}, true
+		return kind{quorum, grantsPrivileges}, true
 	case *ledger.Withdraw:
-		return kind{quorum, narrows}, true
-	case *ledger.Channel: // who trusts the main channel may trust what is published there, too
-		return kind{quorum, widens}, true
+		return kind{quorum, removesPrivileges}, true
+	case *ledger.Channel: // clients that trust the main channel may also trust the new one
+		return kind{quorum, grantsPrivileges}, true
 	}
 	return kind{}, false
 }
 
-// ballot is what a proposal as a whole needs: the most that one of its operations does.
+// A ballot combines the strictest requirements of all operations in a proposal.
 type ballot struct {
 	threshold       uint64
-	widens, narrows bool
+	grants, removes bool
 }
 
-// ballotOf reads a proposal's operations.
+// ballotOf returns the requirements of a proposal.
 func (r *registry) ballotOf(p *ledger.Propose, m *ledger.MemberSet, c *ledger.ChannelRecord) (ballot, *reason.Error) {
 	var b ballot
 	for _, raw := range p.Bodies {
@@ -94,7 +95,7 @@ func (r *registry) ballotOf(p *ledger.Propose, m *ledger.MemberSet, c *ledger.Ch
 			return b, reason.New(reason.NotProposable, "%T", args)
 		}
 		b.threshold = max(b.threshold, k.threshold(m))
-		b.widens, b.narrows = b.widens || k.effect&widens != 0, b.narrows || k.effect&narrows != 0
+		b.grants, b.removes = b.grants || k.effect&grantsPrivileges != 0, b.removes || k.effect&removesPrivileges != 0
 	}
 	return b, nil
 }
@@ -107,11 +108,11 @@ func reasonOf(err error) *reason.Error {
 	return reason.New(code, "%v", err)
 }
 
-// enact carries out the operations of a proposal in order, all or none, and says why it could not. The error is the
-// store's.
-func (f *folder) enact(p *ledger.ProposalRecord, by grant) (*reason.Error, error) {
+// enact applies all operations of a proposal in order. If one is refused, it applies none and returns the reason. An
+// error means that the store failed.
+func (f *folder) enact(p *ledger.ProposalRecord, by provenance) (*reason.Error, error) {
 	e := &enactment{folder: f.fork(len(p.Bodies)), seed: ledger.ProposalSeed(p.Nonce, p.Member), by: by, rec: p}
-	e.own()
+	e.cloneRegistry()
 	for i, raw := range p.Bodies {
 		if no, err := e.operation(uint16(i), raw); no != nil || err != nil {
 			return no, err
@@ -121,15 +122,15 @@ func (f *folder) enact(p *ledger.ProposalRecord, by grant) (*reason.Error, error
 	return nil, nil
 }
 
-// enactment is a proposal taking effect, on a fork of its own.
+// An enactment applies a proposal to a fork of the state.
 type enactment struct {
 	*folder
 	seed ledger.Hash
-	by   grant
-	rec  *ledger.ProposalRecord // without a state: only tried, before anybody voted
+	by   provenance
+	rec  *ledger.ProposalRecord // its State is zero in the dry run of a new proposal
 }
 
-// operation checks one operation as of now, and writes what it does.
+// operation checks one operation against the current state and applies it.
 func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error) {
 	_, args, err := ledger.ParseBody(raw)
 	if err != nil {
@@ -141,20 +142,20 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 		if no := r.organisation(id, a); no != nil {
 			return no, nil
 		}
-		if no, err := e.st.unpublished(a.AdminKeys...); no != nil || err != nil {
+		if no, err := e.st.checkUnpublished(a.AdminKeys...); no != nil || err != nil {
 			return no, err
 		}
 		e.addOrganisation(id, a, e.by)
 	case *ledger.Namespace:
 		if a.Parent != nil {
-			return reason.New(reason.RegistrationForm, "%q: its parent's owner delegates, without a vote", a.Value), nil
+			return reason.New(reason.RegistrationForm, "%q has a parent, so the parent's owner must delegate it instead of proposing it", a.Value), nil
 		}
 		if no := r.namespace(id, a); no != nil {
 			return no, nil
 		}
 		e.addNamespace(id, a, e.by)
 	case *ledger.OrganisationChange:
-		if no, err := e.st.changeable(a); no != nil || err != nil {
+		if no, err := e.st.checkOrganisationChange(a); no != nil || err != nil {
 			return no, err
 		}
 		e.changeOrganisation(a, e.by)
@@ -188,25 +189,25 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 	return nil, nil
 }
 
-// stop withdraws another proposal by the members' vote: what was approved and waits would else take effect whatever
-// they learn meanwhile, unless its proposer has the same second thoughts.
+// stop withdraws another proposal by vote. Without it, only the proposer could stop an approved proposal during its
+// activation delay.
 func (e *enactment) stop(a *ledger.Withdraw) (*reason.Error, error) {
 	p := e.st.registry.proposals[a.Proposal]
 	switch {
 	case p == nil:
 		return e.st.notOpen(a.Proposal)
 	case p.Member == 0:
-		return reason.New(reason.NotTheProposer, "a finding made it: it is rejected, or expires"), nil
+		return reason.New(reason.NotTheProposer, "a misbehaviour report opened this proposal; reject it or let it expire"), nil
 	}
 	rec := *p
 	rec.State, rec.Decided, rec.Leaf = ledger.ProposalWithdrawn, e.head.Time, e.by.leaf
-	e.keep(a.Proposal, &rec)
+	e.putProposal(a.Proposal, &rec)
 	return nil, nil
 }
 
-// setRules changes the rules from the next height on: a block is judged by one protocol version. The next one is accepted
-// whether or not this build knows it, because builds that do and builds that do not must agree; the one that does not
-// stops before the next block (ErrNewerRules).
+// setRules changes the consortium parameters. A new protocol version applies from the next height, so that each block
+// has one version. The next version is accepted even if this build does not know it, because all builds must agree on
+// the result. An older build then stops before the next block with ErrNewerRules.
 func (e *enactment) setRules(a *ledger.Rules) *reason.Error {
 	c := &e.st.channel
 	now := c.Rules
@@ -214,17 +215,17 @@ func (e *enactment) setRules(a *ledger.Rules) *reason.Error {
 		now = c.NextRules
 	}
 	if a.Version != now && a.Version != now+1 {
-		return reason.New(reason.RuleVersionStep, "%d after %d", a.Version, now)
+		return reason.New(reason.RuleVersionStep, "version %d cannot follow version %d", a.Version, now)
 	}
 	if a.Hold > ledger.MaxProposalAhead {
-		return reason.New(reason.RegistrationForm, "a hold of %d ms", a.Hold)
+		return reason.New(reason.RegistrationForm, "the activation delay of %d ms is too long", a.Hold)
 	}
 	c.NextRules, c.Hold = a.Version, a.Hold
 	return nil
 }
 
-// unpublished demands that keys are those of no published certificate: one key, one purpose.
-func (s *State) unpublished(spkis ...[]byte) (*reason.Error, error) {
+// checkUnpublished checks that none of the keys belongs to a published certificate. Each key has only one purpose.
+func (s *State) checkUnpublished(spkis ...[]byte) (*reason.Error, error) {
 	for _, spki := range spkis {
 		id := ledger.Sum(spki)
 		k, err := s.KeyRecord(id)
@@ -238,40 +239,39 @@ func (s *State) unpublished(spkis ...[]byte) (*reason.Error, error) {
 	return nil, nil
 }
 
-// enactDue begins a block: what waited for its time takes effect before the block's first transaction, and what nobody
-// decided in time expires. It is a function of the block's time alone, so whoever executes and whoever folds does the
-// same.
+// enactDue runs before a block's first transaction. It enacts the proposals whose activation delay has passed, and
+// expires those that were not decided in time. It depends only on the block's time, so Execute and Fold agree.
 func (f *folder) enactDue() error {
 	for _, leaf := range f.st.registry.live() {
 		p := f.st.registry.proposals[leaf]
 		switch {
-		case p == nil: // one before it withdrew it: on no honest log, where a withdrawal never waits, but a stranger's leaves are folded, too
+		case p == nil: // an earlier proposal withdrew it, which happens only in a dishonest log
 		case p.State == ledger.ProposalWaiting && p.Due() <= f.head.Time:
-			hasty, err := f.hasty(p)
+			hasty, err := f.delayTooShort(p)
 			if err != nil {
 				return err
 			}
 			if hasty {
-				f.own()
-				f.tooHasty(leaf, *p)
+				f.cloneRegistry()
+				f.failShortDelay(leaf, *p)
 				continue
 			}
 			if err := f.takeEffect(leaf, *p); err != nil {
-				return fmt.Errorf("enacting the proposal of leaf %d: %w", leaf, err)
+				return fmt.Errorf("enacting proposal %d: %w", leaf, err)
 			}
 		case p.State == ledger.ProposalOpen && p.Expires <= f.head.Time:
 			rec := *p
 			rec.State, rec.Decided = ledger.ProposalExpired, f.head.Time
-			f.own()
-			f.keep(leaf, &rec)
+			f.cloneRegistry()
+			f.putProposal(leaf, &rec)
 		}
 	}
 	return nil
 }
 
-// hasty reports whether what waited widens trust by now, and waited for less than the rules demand: when it was decided
-// it may have given nobody anything, and what it gives was taken away since.
-func (f *folder) hasty(p *ledger.ProposalRecord) (bool, error) {
+// delayTooShort reports whether a waiting proposal now grants privileges but was delayed for less than the minimum.
+// This happens if it granted nothing new when it was approved, and those privileges have since been removed.
+func (f *folder) delayTooShort(p *ledger.ProposalRecord) (bool, error) {
 	c := &f.st.channel
 	if p.Hold >= c.Hold {
 		return false, nil
@@ -281,19 +281,18 @@ func (f *folder) hasty(p *ledger.ProposalRecord) (bool, error) {
 		return false, err
 	}
 	need, no := f.st.registry.ballotOf(&p.Propose, m, c)
-	return no == nil && need.widens, nil
+	return no == nil && need.grants, nil
 }
 
-// tooHasty ends a proposal that would widen trust sooner than it may; the caller has made the registry this layer's
-// own.
-func (f *folder) tooHasty(leaf uint64, rec ledger.ProposalRecord) {
+// failShortDelay fails a proposal that would grant privileges too early. The caller must have called cloneRegistry.
+func (f *folder) failShortDelay(leaf uint64, rec ledger.ProposalRecord) {
 	rec.State, rec.Height, rec.Code = ledger.ProposalFailed, f.head.Height, reason.HoldTooShort
-	f.keep(leaf, &rec)
+	f.putProposal(leaf, &rec)
 }
 
-// takeEffect enacts an approved proposal, or writes down why it could not be.
+// takeEffect enacts an approved proposal, or records why it failed.
 func (f *folder) takeEffect(leaf uint64, rec ledger.ProposalRecord) error {
-	no, err := f.enact(&rec, grant{leaf, rec.Leaf})
+	no, err := f.enact(&rec, provenance{leaf, rec.Leaf})
 	if err != nil {
 		return err
 	}
@@ -301,7 +300,7 @@ func (f *folder) takeEffect(leaf uint64, rec ledger.ProposalRecord) error {
 	if no != nil {
 		rec.State, rec.Code = ledger.ProposalFailed, no.Code
 	}
-	f.own()
-	f.keep(leaf, &rec)
+	f.cloneRegistry()
+	f.putProposal(leaf, &rec)
 	return nil
 }

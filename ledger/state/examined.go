@@ -10,26 +10,26 @@ import (
 	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
-// Facts are what does not depend on the state: what bytes say, and whether a signature is valid. Its answers must
-// depend on the arguments alone: a cache may remember them, never a verdict.
+// Facts computes the results that do not depend on the state, such as parsing and signature verification. Each result
+// must depend only on the arguments, so an implementation may cache it.
 type Facts interface {
-	// Operation examines an operation's body; digest is the body's SHA-256, which the caller has checked.
+	// Operation parses an operation's body. digest is the body's SHA-256, which the caller has checked.
 	Operation(digest ledger.Hash, body []byte) *Examined
-	// Transaction says whether a signature of an envelope is valid under a key.
+	// Transaction reports whether a transaction's signature is valid under a key.
 	Transaction(spki []byte, s ledger.Signature) bool
-	// Issued says whether a CA's key made the signature of a certificate that was read as one that a CA issued.
+	// Issued reports whether the CA key spki signed a certificate that was parsed as CA-issued.
 	Issued(spki []byte, cert *profile.Certificate) bool
-	// Rule compiles the text of a member's rule; digest is the text's SHA-256. A *reason.Error is why the text is none;
-	// another error means that there is nothing to compile it with, and judgement must stop.
+	// Rule compiles an admission rule. digest is the SHA-256 of its text. A *reason.Error means that the text is
+	// invalid. Any other error means that no rule engine is available, and execution must stop.
 	Rule(digest ledger.Hash, text string) (ledger.Rule, error)
-	// Contract compiles the contract whose source has this SHA-256. An error that wraps contract.ErrCompile is a fact
-	// about the source. After any other error, execution must stop.
+	// Contract compiles the contract whose source has this SHA-256. An error that wraps contract.ErrCompile means that
+	// the source is invalid. After any other error, execution must stop.
 	Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error)
 }
 
-// Direct establishes every fact when asked.
+// Direct implements Facts by computing each result on demand.
 type Direct struct {
-	Rules     ledger.RuleEngine // nil: judges no channel that has rules of its own
+	Rules     ledger.RuleEngine // if nil, validation fails on a channel that has admission rules
 	Contracts *contract.Cache   // if nil, executing a call or a proposed deployment fails
 }
 
@@ -66,24 +66,24 @@ func (d Direct) Contract(hash ledger.Hash, source func() ([]byte, error)) (contr
 	return d.Contracts.Load(hash, source)
 }
 
-var errNoEngine = errors.New("members' rules are in force, and there is nothing to run them with")
+var errNoEngine = errors.New("the channel has admission rules, but no rule engine is configured")
 
-// Examined is what an operation's body says by itself, whoever sent it: decoded, and the certificate of a publication
-// parsed. Nobody changes it. Safe for concurrent use.
+// Examined is a parsed operation body, including the certificate of a publication. It must not be modified. It is safe
+// for concurrent use.
 type Examined struct {
 	Op   ledger.Op
-	Args any   // of ledger.ParseBody
-	Err  error // why the body is no operation
+	Args any   // the result of ledger.ParseBody
+	Err  error // why the body could not be parsed
 
-	Certificate *profile.Certificate // of a publication, or rekey
-	NoParse     error                // why there is none in it
-	SPKI        ledger.Hash          // SHA-256 of the certificate's
+	Certificate *profile.Certificate // set for a publication or rekey
+	NoParse     error                // why the certificate could not be parsed
+	SPKI        ledger.Hash          // SHA-256 of the certificate's SPKI
 
 	once  sync.Once
 	valid atomic.Bool
 }
 
-// Examine reads a body. It checks no signature.
+// Examine parses an operation's body. It verifies no signature.
 func Examine(body []byte) *Examined {
 	x := &Examined{}
 	if x.Op, x.Args, x.Err = ledger.ParseBody(body); x.Err != nil {
@@ -103,14 +103,15 @@ func Examine(body []byte) *Examined {
 	return x
 }
 
-// SelfSigned says whether the certificate's own signature is valid; it is checked once, and who asks meanwhile waits.
+// SelfSigned reports whether the certificate has a valid self-signature. The signature is verified once, and concurrent
+// callers wait for the result.
 func (x *Examined) SelfSigned() bool {
 	x.once.Do(func() { x.valid.Store(x.Certificate != nil && x.Certificate.CheckSelfSignature() == nil) })
 	return x.valid.Load()
 }
 
-// FoundSelfSigned says whether SelfSigned has found so by now. It checks nothing.
+// FoundSelfSigned reports whether the self-signature is already known to be valid. It verifies nothing.
 func (x *Examined) FoundSelfSigned() bool { return x.valid.Load() }
 
-// KnownSelfSigned tells that the signature of these very bytes was checked before, and is valid.
+// KnownSelfSigned marks the self-signature as valid. The caller must have verified it for exactly these bytes.
 func (x *Examined) KnownSelfSigned() { x.once.Do(func() { x.valid.Store(true) }) }

@@ -2,10 +2,12 @@ package state
 
 import "encoding/binary"
 
-// Filter is a blocked Bloom filter over the keys of the records that uniqueness asks for: all bits of a key are in one
-// line of the processor's cache. It may only save reads: "may have" is answered by the store. With 10^6 certificates it
-// is the difference between half and 0.87 of the possible throughput. It grows by adding a filter of twice the size;
-// about 0.01 % false positives a part, and a dozen parts at 10^8 keys; 24 bits a key.
+// Filter is a blocked Bloom filter over the record keys that uniqueness checks look up. All bits of a key lie in one
+// CPU cache line. The filter only saves reads, because the store confirms every positive answer. With a million
+// certificates, it raises throughput from 50% to 87% of the limit set by signature verification.
+//
+// The filter grows by adding a part of twice the previous size, which gives about a dozen parts for 10^8 keys. It uses
+// 24 bits per key, and each part has about 0.01% false positives.
 type Filter struct{ parts []filterPart }
 
 type filterPart struct {
@@ -17,8 +19,8 @@ type filterPart struct {
 type filterBlock [8]uint64
 
 const (
-	filterFirst  = 1 << 16 // keys the first part holds
-	filterBits   = 24      // bits a key
+	filterFirst  = 1 << 16 // capacity of the first part, in keys
+	filterBits   = 24      // bits per key
 	filterProbes = 7
 	blockBits    = 512
 )
@@ -26,14 +28,13 @@ const (
 // NewFilter returns an empty filter.
 func NewFilter() *Filter { return new(Filter) }
 
-// place is a key's block. A key is itself a SHA-256 value, so its bytes serve as hashes; not the first eight of them: a
-// state is loaded in the order of its keys, so the keys of one part all begin alike, and would fill some of its blocks
-// and leave the others empty.
-func (p *filterPart) place(key []byte) *filterBlock {
+// block returns the block for a key. Keys are SHA-256 values, so their bytes serve as hashes. The first eight bytes are
+// not used, because a state is loaded in key order and the keys of one part would crowd into a few blocks.
+func (p *filterPart) block(key []byte) *filterBlock {
 	return &p.blocks[binary.LittleEndian.Uint64(key[8:])%uint64(len(p.blocks))]
 }
 
-// blockBitsOf are a key's in its block: nine of the hash's for each.
+// blockBitsOf returns the bits that a key sets in its block. Each probe consumes nine bits of the key.
 func blockBitsOf(key []byte) (out filterBlock) {
 	h := binary.LittleEndian.Uint64(key[16:])
 	for range filterProbes {
@@ -64,20 +65,21 @@ func (f *Filter) Add(key []byte) {
 	}
 	p := &f.parts[len(f.parts)-1]
 	p.count++
-	b := p.place(key)
+	b := p.block(key)
 	for i, bits := range blockBitsOf(key) {
 		b[i] |= bits
 	}
 }
 
-// MayHave is false only for keys never added. A nil Filter may have every key.
+// MayHave reports whether a key may have been added. It never reports false for an added key. A nil Filter always
+// reports true.
 func (f *Filter) MayHave(key []byte) bool {
 	if f == nil {
 		return true
 	}
 	bits := blockBitsOf(key)
 	for i := range f.parts {
-		if f.parts[i].place(key).has(&bits) {
+		if f.parts[i].block(key).has(&bits) {
 			return true
 		}
 	}

@@ -8,18 +8,18 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Findings and standing. A contradiction proves itself, so a finding is not judged by who brings it, and folding it
-// checks it once more. What follows is for the members to decide: the finding's leaf is a proposal, too, to suspend the
-// member, which nobody made.
+// This file handles findings and the suspension of members. A finding is a misbehaviour report that contains
+// contradicting signatures by one member. The evidence is self-contained, so the identity of the reporter does not
+// matter and Fold verifies it again. A finding also opens a proposal to suspend the member, on which the members then
+// vote.
 //
-// Who is suspended proposes no block, makes no proposal and votes on none. It stays in the member set, and what it
-// cosigns counts: by how many cosignatures something is final is the set's to say, to everybody who verifies offline
-// and knows nothing of standings. At most f = n - q members are suspended at a time, so that those who are left are a
-// quorum.
+// A suspended member cannot propose blocks, make proposals or vote on them. It stays in the member set and its
+// cosignatures still count, because offline verifiers know only the member set. At most f members are suspended at a
+// time, so the remaining members always form a quorum.
 
-// reporter is the SPKI of a member's block key that signed a transaction, if all that it does is to report findings: a
-// node has no other key that it could sign with, evidence needs nobody's word, and so the block key says nothing new to
-// anybody. A body that is missing (nil) may be a finding.
+// reporter returns the SPKI of the member's block key with the given id, if the transaction contains only findings. A
+// node has no other key with which it could sign a transaction, and reporting evidence needs no authority. A missing
+// (nil) body is assumed to be a finding.
 func (s *State) reporter(tx *ledger.Parsed, id ledger.Hash) []byte {
 	m, _ := s.registry.newestSet().ByBlockKey(id)
 	if m == nil || len(tx.Bodies) > maxSelfSigned {
@@ -33,7 +33,7 @@ func (s *State) reporter(tx *ledger.Parsed, id ledger.Hash) []byte {
 	return m.Keys[ledger.KeyBlock]
 }
 
-// Contradicts says what a contradiction proves about a member, now or earlier, of this channel.
+// Contradicts verifies a contradiction and returns what it proves about a current or former member of this channel.
 func (s *State) Contradicts(c *ledger.Contradiction) (*ledger.Fact, *reason.Error) {
 	var sets []*ledger.MemberSet
 	for _, m := range slices.Backward(s.registry.sets) {
@@ -42,7 +42,7 @@ func (s *State) Contradicts(c *ledger.Contradiction) (*ledger.Fact, *reason.Erro
 	return c.Check(s.channel.Channel, sets)
 }
 
-// Found is the finding of a fact, or nil.
+// Found returns the record of the finding that reported a fact, or nil.
 func (s *State) Found(fact *ledger.Fact) (*ledger.FindingRecord, error) {
 	var rec ledger.FindingRecord
 	id := fact.ID()
@@ -53,8 +53,9 @@ func (s *State) Found(fact *ledger.Fact) (*ledger.FindingRecord, error) {
 	return &rec, nil
 }
 
-// findable says what a finding proves, and why it is none that is new.
-func (s *State) findable(a *ledger.Finding) (*ledger.Fact, *reason.Error, error) {
+// checkFinding returns the fact that a finding proves. It refuses evidence that is invalid, already reported or over
+// the limit.
+func (s *State) checkFinding(a *ledger.Finding) (*ledger.Fact, *reason.Error, error) {
 	c, err := ledger.ParseContradiction(a.Evidence)
 	if err != nil {
 		return nil, reasonOf(err), nil
@@ -67,7 +68,7 @@ func (s *State) findable(a *ledger.Finding) (*ledger.Fact, *reason.Error, error)
 	case err != nil:
 		return nil, nil, err
 	case old != nil:
-		return nil, reason.New(reason.EvidenceKnown, "in leaf %d", old.Leaf), nil
+		return nil, reason.New(reason.EvidenceKnown, "in log entry %d", old.Leaf), nil
 	}
 	if no := s.RoomForFindings(fact.Member); no != nil {
 		return nil, no, nil
@@ -75,7 +76,7 @@ func (s *State) findable(a *ledger.Finding) (*ledger.Fact, *reason.Error, error)
 	return fact, nil, nil
 }
 
-// RoomForFindings says why no more is found about a member.
+// RoomForFindings checks that the limit on findings about a member has not been reached.
 func (s *State) RoomForFindings(member uint64) *reason.Error {
 	if st := s.registry.standing[member]; st != nil && st.Findings >= ledger.MaxFindings {
 		return reason.New(reason.TooManyFindings, "%d about member %d", st.Findings, member)
@@ -83,10 +84,10 @@ func (s *State) RoomForFindings(member uint64) *reason.Error {
 	return nil
 }
 
-// finding judges a finding.
-func (j *judge) finding(a *ledger.Finding, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
-	fact, no, err := s.findable(a)
+// finding validates a finding.
+func (val *validator) finding(a *ledger.Finding, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
+	fact, no, err := s.checkFinding(a)
 	if no != nil {
 		return refuse(no), err
 	}
@@ -97,8 +98,8 @@ func (j *judge) finding(a *ledger.Finding, e *ledger.Effects) (*outcome, error) 
 	return nil, nil
 }
 
-// opensSuspension reports whether a finding about a member proposes to suspend it: it could be, and no finding proposes
-// it already.
+// opensSuspension reports whether a finding about a member opens a proposal to suspend it. It does if the member can be
+// suspended and no earlier finding has such a proposal pending.
 func (r *registry) opensSuspension(member uint64) bool {
 	m := r.newestSet()
 	if m.ByNumber(member) == nil || r.suspended(member) || m.Quorum == uint64(len(m.Members)) {
@@ -112,9 +113,9 @@ func (r *registry) opensSuspension(member uint64) bool {
 	return true
 }
 
-// finding folds a finding.
+// finding applies a finding.
 func (f *folder) finding(l *ledger.OpLeaf, a *ledger.Finding, at uint64) error {
-	fact, no, err := f.st.findable(a)
+	fact, no, err := f.st.checkFinding(a)
 	if err != nil {
 		return err
 	}
@@ -123,9 +124,9 @@ func (f *folder) finding(l *ledger.OpLeaf, a *ledger.Finding, at uint64) error {
 	}
 	suspension := f.st.registry.opensSuspension(fact.Member)
 	if !slices.Equal(l.Effects.Members, []uint64{fact.Member}) || l.Effects.Suspension != suspension {
-		return fmt.Errorf("%w: a finding about another member than it names, or of another consequence", ErrBadLeaves)
+		return fmt.Errorf("%w: the effects do not match the misbehaviour report", ErrBadLeaves)
 	}
-	r := f.own()
+	r := f.cloneRegistry()
 	st := ledger.MemberStanding{}
 	if old := r.standing[fact.Member]; old != nil {
 		st = *old
@@ -135,13 +136,13 @@ func (f *folder) finding(l *ledger.OpLeaf, a *ledger.Finding, at uint64) error {
 	id := fact.ID()
 	f.st.put(ledger.RecordFinding, id[:], ledger.FindingRecord{Fact: *fact, Leaf: at, Time: l.Effects.Time, Proposal: suspension})
 	if digest := ledger.Sum(l.Body); suspension {
-		f.keep(at, &ledger.ProposalRecord{Propose: *fact.Suspension(digest, l.Effects.Time), Digest: digest, Proposed: l.Effects.Time, State: ledger.ProposalOpen,
+		f.putProposal(at, &ledger.ProposalRecord{Propose: *fact.Suspension(digest, l.Effects.Time), Digest: digest, Proposed: l.Effects.Time, State: ledger.ProposalOpen,
 			Votes: []ledger.MemberVote{}, Needed: r.newestSet().Quorum})
 	}
 	return nil
 }
 
-// putStanding writes how a member stands; the caller has made the registry this layer's own.
+// putStanding writes a member's status. The caller must have called cloneRegistry.
 func (f *folder) putStanding(member uint64, st *ledger.MemberStanding) {
 	f.st.registry.standing[member] = st
 	f.st.put(ledger.RecordStanding, Uint64Key(member), st)
@@ -153,11 +154,11 @@ func (r *registry) suspended(member uint64) bool {
 	return st != nil && st.Suspended
 }
 
-// Suspended reports whether a member, by number, is suspended from the next height on.
+// Suspended reports whether the member with the given number is suspended as of the next height.
 func (s *State) Suspended(member uint64) bool { return s.registry.suspended(member) }
 
-// barred says why members cannot decide anything now.
-func (r *registry) barred(by []uint64) *reason.Error {
+// checkNotSuspended checks that none of the given members is suspended.
+func (r *registry) checkNotSuspended(by []uint64) *reason.Error {
 	for _, n := range by {
 		if r.suspended(n) {
 			return reason.New(reason.MemberSuspended, "member %d", n)
@@ -166,8 +167,8 @@ func (r *registry) barred(by []uint64) *reason.Error {
 	return nil
 }
 
-// fewSuspended demands that the members of a set that are not suspended, and are not the one more, are a quorum of it.
-func (r *registry) fewSuspended(m *ledger.MemberSet, more uint64) *reason.Error {
+// checkQuorumRemains checks that the unsuspended members of m still form a quorum without the member numbered more.
+func (r *registry) checkQuorumRemains(m *ledger.MemberSet, more uint64) *reason.Error {
 	left := uint64(0)
 	for _, x := range m.Members {
 		if x.Number != more && !r.suspended(x.Number) {
@@ -180,7 +181,7 @@ func (r *registry) fewSuspended(m *ledger.MemberSet, more uint64) *reason.Error 
 	return nil
 }
 
-// setStanding suspends or restores a member of the set in force, from the next height on.
+// setStanding suspends or restores a current member, starting at the next height.
 func (e *enactment) setStanding(a *ledger.StandingChange) *reason.Error {
 	r := e.st.registry
 	switch {
@@ -194,7 +195,7 @@ func (e *enactment) setStanding(a *ledger.StandingChange) *reason.Error {
 			if m == nil {
 				continue
 			}
-			if no := r.fewSuspended(m.MemberSet, a.Member); no != nil {
+			if no := r.checkQuorumRemains(m.MemberSet, a.Member); no != nil {
 				return no
 			}
 		}
@@ -208,7 +209,7 @@ func (e *enactment) setStanding(a *ledger.StandingChange) *reason.Error {
 	return nil
 }
 
-// standings are the changes of members' standing that a proposal has.
+// standings returns the suspensions and restorations of members in a proposal.
 func standings(p *ledger.Propose) (out []*ledger.StandingChange) {
 	for _, raw := range p.Bodies {
 		if _, args, err := ledger.ParseBody(raw); err == nil {
@@ -220,7 +221,7 @@ func standings(p *ledger.Propose) (out []*ledger.StandingChange) {
 	return out
 }
 
-// ownStanding refuses the vote of a member on its own standing.
+// ownStanding refuses a member's vote on its own suspension or restoration.
 func ownStanding(p *ledger.ProposalRecord, by []uint64) *reason.Error {
 	for _, c := range standings(&p.Propose) {
 		if slices.Contains(by, c.Member) {

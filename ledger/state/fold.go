@@ -15,19 +15,21 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// ErrBadLeaves means that leaves cannot have come from an honest execution: what was fetched is not the log.
-var ErrBadLeaves = errors.New("the leaves do not fold")
+// ErrBadLeaves means that an honest execution cannot have produced the log entries, so they are not the real log.
+var ErrBadLeaves = errors.New("the log entries are inconsistent")
 
-// Fold applies the leaves of one block, without judging. It checks what leaves alone can show: that the header follows
-// and its payload hash is over the block's envelopes, that operations are those their transactions accepted, that
-// effects fit their operations, and that the status root is the epoch's. Whether the rules were kept is in the
-// cosignatures.
+// Fold applies the log entries of one block without validating its operations, and returns the new state.
+//
+// It checks what the entries alone can show: the header follows parent, the payload hash covers the block's
+// transactions, the operations are those that the transactions accepted, their effects are consistent, and the status
+// root matches the epoch. It returns ErrBadLeaves if a check fails. For everything else, the caller relies on the
+// quorum's cosignatures.
 func Fold(parent *State, leaves [][]byte) (*State, error) { return fold(parent, leaves, nil) }
 
-// fold is Fold, with somebody who looks on when there is one.
-func fold(parent *State, leaves [][]byte, again *rejudge) (*State, error) {
+// fold is Fold with an optional revalidator, which sees each entry before it is applied.
+func fold(parent *State, leaves [][]byte, again *revalidator) (*State, error) {
 	if len(leaves) == 0 {
-		return nil, fmt.Errorf("%w: a block without leaves", ErrBadLeaves)
+		return nil, fmt.Errorf("%w: the block has no entries", ErrBadLeaves)
 	}
 	last, err := ledger.ParseEntry(leaves[len(leaves)-1])
 	if err != nil || last.Epoch == nil {
@@ -71,19 +73,19 @@ func fold(parent *State, leaves [][]byte, again *rejudge) (*State, error) {
 	return r.st, r.epoch(last.Epoch, leaves[len(leaves)-1])
 }
 
-// folder applies the leaves of one block to one layer.
+// A folder applies the log entries of one block to one layer of the state.
 type folder struct {
 	st       *State
 	first    uint64
 	head     *ledger.Header
 	headHash ledger.Hash
-	tx       *ledger.Envelope // whose operations are folded
+	tx       *ledger.Envelope // the transaction whose operations are being applied
 	dirty    map[uint64]bool  // status chunks written in this block
-	hashes   []ledger.Hash    // of the block's leaves, in order
+	hashes   []ledger.Hash    // Merkle leaf hashes of the block's entries, in order
 
-	cuts []ledger.CutEffect // that the operation folded last brought
+	cuts []ledger.CutEffect // the bulk revocations of the last operation
 
-	tried bool // for its verdicts alone: what it writes is forgotten
+	dryRun bool // only the results matter, and the writes are discarded
 }
 
 func newFolder(st *State) *folder {
@@ -92,7 +94,8 @@ func newFolder(st *State) *folder {
 
 func (f *folder) header(b *ledger.Block) { f.head, f.headHash = b.Header, b.Hash }
 
-// fork starts an attempt at so many operations that adopt keeps and dropping forgets.
+// fork returns a folder on a child layer, sized for the given number of operations. The caller keeps its writes by
+// calling adopt, or discards them by dropping it.
 func (f *folder) fork(operations int) *folder {
 	c := *f
 	c.st = f.st.next(operations)
@@ -102,7 +105,7 @@ func (f *folder) fork(operations int) *folder {
 
 func (f *folder) adopt(c *folder) {
 	if len(f.st.writes) == 0 {
-		f.st.writes = c.st.writes // as in most blocks that are full: one transaction
+		f.st.writes = c.st.writes // avoids a copy, because a full block is usually one transaction
 	} else {
 		maps.Copy(f.st.writes, c.st.writes)
 	}
@@ -115,14 +118,14 @@ func (f *folder) adopt(c *folder) {
 	f.st.registry, f.st.channel, f.cuts = c.st.registry, c.st.channel, c.cuts
 }
 
-// append adds a leaf to the tree.
+// append adds an entry to the Merkle tree.
 func (f *folder) append(raw []byte) {
 	h := tlog.LeafHash(raw)
 	f.hashes = append(f.hashes, h)
 	f.st.frontier.Append(h)
 }
 
-// transaction remembers a transaction, and what it asked for in vain, and adds its leaf.
+// transaction records a transaction and its refused operations, and appends its log entry.
 func (f *folder) transaction(env *ledger.Envelope, codes []reason.Code, raw []byte) {
 	if f.st.Size() == 0 {
 		f.st.channel.Channel = env.ID
@@ -136,10 +139,10 @@ func (f *folder) transaction(env *ledger.Envelope, codes []reason.Code, raw []by
 	f.append(raw)
 }
 
-// operation folds an accepted operation that has, or will have, the leaf index at.
+// operation applies an accepted operation whose log index is, or will be, at.
 func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 	if len(l.Effects.Runs) > 0 && !givesStatus(x.Args) {
-		return fmt.Errorf("%w: leaf %d gives others a status, and its operation gives none", ErrBadLeaves, at)
+		return fmt.Errorf("%w: entry %d changes a status, but its operation cannot", ErrBadLeaves, at)
 	}
 	var err error
 	f.cuts = nil
@@ -165,7 +168,7 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 	case *ledger.OrganisationChange:
 		err = f.foldAdmins(l, a, at)
 	case *ledger.NamespaceChange:
-		err = f.foldTakeBack(l, a, at)
+		err = f.foldEndDelegation(l, a, at)
 	case *ledger.CutOff:
 		err = f.foldCutOff(l, a, at)
 	case *ledger.Channel:
@@ -176,20 +179,20 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 		err = f.register(l, x.Args, at)
 	}
 	if err != nil {
-		return fmt.Errorf("folding leaf %d: %w", at, err)
+		return fmt.Errorf("applying log entry %d: %w", at, err)
 	}
-	// The folds above held the runs to leaves that have a status.
+	// The methods above have checked that the runs name only entries that have a status.
 	for _, r := range l.Effects.Runs {
 		f.dirty[r.First/ledger.ChunkLeaves] = true
 		if err := f.st.setStatus(r.First, r.Status); err != nil {
-			return fmt.Errorf("folding leaf %d: %w", at, err)
+			return fmt.Errorf("applying log entry %d: %w", at, err)
 		}
 	}
 	return nil
 }
 
-// givesStatus reports whether an operation gives leaves a status by its effects; their folds hold the runs to their
-// own. A cut-off has effects of another form.
+// givesStatus reports whether an operation may list status runs in its effects. A bulk revocation uses Effects.Cuts
+// instead.
 func givesStatus(args any) bool {
 	switch args.(type) {
 	case *ledger.Publish, *ledger.StatusChange, ledger.LifeStep:
@@ -204,12 +207,12 @@ func (f *folder) publish(l *ledger.OpLeaf, p *ledger.Publish, x *Examined, at ui
 		return fmt.Errorf("%w: %w", ErrBadLeaves, x.NoParse)
 	}
 	if e.Owner == nil || e.Voucher == nil || e.Device == nil {
-		return fmt.Errorf("%w: a publication without owner, voucher or device", ErrBadLeaves)
+		return fmt.Errorf("%w: the publication has no owner, endorser or device", ErrBadLeaves)
 	}
 	if len(e.Runs) != 1 || e.Runs[0] != (ledger.Run{First: at, Count: 1, Status: ledger.Good}) {
-		return fmt.Errorf("%w: a publication gives its own leaf the status good and no other", ErrBadLeaves)
+		return fmt.Errorf("%w: a publication must set only its own status, to good", ErrBadLeaves)
 	}
-	if err := f.chained(p, e, ledger.PossessionRequest, ledger.PossessionNone); err != nil {
+	if err := f.checkEvidence(p, e, ledger.PossessionRequest, ledger.PossessionNone); err != nil {
 		return err
 	}
 	if err := f.bind(l, p, cert, at); err != nil {
@@ -227,7 +230,7 @@ func (f *folder) publish(l *ledger.OpLeaf, p *ledger.Publish, x *Examined, at ui
 			return err
 		}
 		if taken {
-			return fmt.Errorf("%w: a CertID published twice", ErrBadLeaves)
+			return fmt.Errorf("%w: a CertID is published twice", ErrBadLeaves)
 		}
 	}
 	if k == nil {
@@ -236,17 +239,17 @@ func (f *folder) publish(l *ledger.OpLeaf, p *ledger.Publish, x *Examined, at ui
 	}
 	switch {
 	case k.Owner != *e.Owner || k.Device != *e.Device || len(k.Certificates) >= ledger.MaxCertificatesPerKey:
-		return fmt.Errorf("%w: the key is another owner's or device's, or has all its certificates", ErrBadLeaves)
+		return fmt.Errorf("%w: the key has another owner or device, or too many certificates", ErrBadLeaves)
 	case k.Retired || k.Successor != nil:
-		return fmt.Errorf("%w: a publication for a key that has no device any more", ErrBadLeaves)
+		return fmt.Errorf("%w: the publication's key is retired or superseded", ErrBadLeaves)
 	case !sameOrg(e.Custodian, k.Custodian):
-		return fmt.Errorf("%w: a publication that names another custodian than the device has", ErrBadLeaves)
+		return fmt.Errorf("%w: the publication names the wrong custodian", ErrBadLeaves)
 	}
 	return f.certify(k, e, x, issuer, at)
 }
 
-// certify adds the certificate published at a leaf to its key's record, and indexes and counts it. issuer is the key of
-// who issued it.
+// certify adds the certificate published at a log index to its key's record, indexes it, and counts it against the
+// quotas. issuer is the issuer's public key.
 func (f *folder) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
 	cert := x.Certificate
 	info := ledger.CertificateInfo{Leaf: at, TBS: cert.TBSHash, DER: ledger.Sum(cert.Raw), Published: e.Time,
@@ -276,14 +279,14 @@ func (f *folder) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, is
 		}
 		u.Published, u.Total = u.Published+1, u.Total+1
 		if i == 0 {
-			f.vouched(key, &u, at)
+			f.recordEndorsement(key, &u, at)
 		}
-		f.st.count(key, u)
+		f.st.setUsage(key, u)
 	}
 	return nil
 }
 
-// sameOrg compares an organisation in effects, absent for nobody, with one in a record, zero for nobody.
+// sameOrg reports whether an organisation in effects equals one in a record. A nil e and a zero r both mean none.
 func sameOrg(e *ledger.OrgID, r ledger.OrgID) bool {
 	if e == nil {
 		return r.IsZero()
@@ -291,8 +294,8 @@ func sameOrg(e *ledger.OrgID, r ledger.OrgID) bool {
 	return *e == r && !r.IsZero()
 }
 
-// certIDs indexes the certificate under the CertIDs that OCSP clients name it by (RFC 6960 section 4.1.1); a
-// self-issued certificate is its own issuer.
+// certIDs indexes a certificate under its OCSP CertIDs (RFC 6960 section 4.1.1). A self-issued certificate is its own
+// issuer.
 func (f *folder) certIDs(cert *profile.Certificate, issuer []byte, at uint64) error {
 	rec := ledger.CertIDRecord{Leaf: at}.Encode()
 	first := ledger.SerialKey(cert.Serial)
@@ -316,7 +319,8 @@ func digest(hash crypto.Hash, b []byte) []byte {
 	return h.Sum(nil)
 }
 
-// certIDTaken looks for one form of the CertID; the other forms clash exactly when it does.
+// certIDTaken reports whether a certificate's CertID is in use. It checks one hash algorithm, because the others would
+// give the same answer.
 func (s *State) certIDTaken(cert *profile.Certificate, issuer []byte) (bool, error) {
 	const alg, hash = 2, crypto.SHA256
 	p, err := ledger.FindCertID(s.raw, alg, digest(hash, cert.Issuer), digest(hash, issuer), cert.Serial)
@@ -331,10 +335,10 @@ func (f *folder) statusChange(l *ledger.OpLeaf, c *ledger.StatusChange, at uint6
 	if k == nil {
 		return fmt.Errorf("%w: a status change of an unknown key", ErrBadLeaves)
 	}
-	if err := fits(l.Effects.Runs, k, c); err != nil {
+	if err := checkRuns(l.Effects.Runs, k, c); err != nil {
 		return err
 	}
-	if bars(c) {
+	if blocklists(c) {
 		k.Barred = true
 	}
 	for _, t := range targets(k, c) {
@@ -342,13 +346,13 @@ func (f *folder) statusChange(l *ledger.OpLeaf, c *ledger.StatusChange, at uint6
 			if t.leaf < r.First || t.leaf-r.First >= r.Count {
 				continue
 			}
-			// Revoking a key bars it even when its certificates are revoked already; their first reason stands.
+			// Blocklisting a key also lists certificates that are already revoked. They keep their original reason.
 			if t.Status == ledger.Revoked && c.Reason != ledger.KeyCompromise {
 				continue
 			}
 			if t.Status == ledger.Revoked {
-				// A worse reason for what is revoked already: since when, and by whom, stays. Who has the key could
-				// otherwise move the date of its revocation forward.
+				// The reason becomes keyCompromise, but the time and authority stay. Otherwise a thief of the key could
+				// move the revocation to a later date.
 				t.Cause, t.Reason = at, c.Reason
 				continue
 			}
@@ -373,35 +377,35 @@ func (f *folder) statusChange(l *ledger.OpLeaf, c *ledger.StatusChange, at uint6
 			return err
 		}
 		u.Suspended++
-		f.st.count(l.Effects.Voucher[:], u)
+		f.st.setUsage(l.Effects.Voucher[:], u)
 	}
 	return nil
 }
 
-// keepsQuorum reports whether a use that ends stays a quorum's in its record, whoever ended it: a quorum suspended it,
-// and to bar the key and rekey the device is no way round that.
+// keepsQuorum reports whether the end of an activation is attributed to the quorum, because the quorum had suspended
+// it. This stops an owner from evading the suspension by blocklisting the key and rekeying the device.
 func keepsQuorum(k *ledger.KeyRecord, t target, to ledger.Status) bool {
 	return k.Use != nil && t.Standing == &k.Use.Standing && to == ledger.Revoked &&
 		t.Status == ledger.Suspended && t.Authority == ledger.ByQuorum
 }
 
-// endsWithKey reports whether a use ends only because its key is barred. Nobody decided against the operator then, so
-// it may claim the device again once the device has another key.
+// endsWithKey reports whether an activation ends only because its key is blocklisted. That is no decision against the
+// operator, so the operator may activate the device again once it has a new key.
 func endsWithKey(k *ledger.KeyRecord, t target, c *ledger.StatusChange) bool {
-	return k.Use != nil && t.Standing == &k.Use.Standing && bars(c)
+	return k.Use != nil && t.Standing == &k.Use.Standing && blocklists(c)
 }
 
-// changed remembers that a leaf changed the status of others.
+// changed records that the entry at log index at changed the status of other entries.
 func (f *folder) changed(runs []ledger.Run, at uint64) {
-	for _, r := range runs { // each of one leaf
+	for _, r := range runs { // each run has one entry
 		if r.First != at {
 			f.st.put(ledger.RecordChange, ledger.ChangeKey(r.First, at), ledger.Change{Status: r.Status})
 		}
 	}
 }
 
-// fits demands one run for each certificate changed, of the key, to the status the action gives.
-func fits(runs []ledger.Run, k *ledger.KeyRecord, c *ledger.StatusChange) error {
+// checkRuns checks that each run names one target of the status change, in order, with the status that the action sets.
+func checkRuns(runs []ledger.Run, k *ledger.KeyRecord, c *ledger.StatusChange) error {
 	to := c.Action.Status()
 	changed := targets(k, c)
 	i := 0
@@ -410,7 +414,7 @@ func fits(runs []ledger.Run, k *ledger.KeyRecord, c *ledger.StatusChange) error 
 			i++
 		}
 		if i == len(changed) || r.Count != 1 || r.Status != to {
-			return fmt.Errorf("%w: a status change with effects that are not its own", ErrBadLeaves)
+			return fmt.Errorf("%w: the effects do not match the status change", ErrBadLeaves)
 		}
 		i++
 	}
@@ -420,14 +424,15 @@ func fits(runs []ledger.Run, k *ledger.KeyRecord, c *ledger.StatusChange) error 
 	return nil
 }
 
-// settle ends the block's transactions: what is in force from the next height on is what the epoch names.
-func (f *folder) settle() {
+// activateNextRules runs after a block's last transaction. It switches to the protocol version for the next height,
+// which the epoch names.
+func (f *folder) activateNextRules() {
 	if c := &f.st.channel; c.NextRules != 0 {
 		c.Rules, c.NextRules = c.NextRules, 0
 	}
 }
 
-// statusRoot computes the root over the status of all leaves before the epoch leaf, which comes next.
+// statusRoot computes the Merkle root over the status of all entries before the block's epoch entry.
 func (f *folder) statusRoot() (ledger.Hash, error) {
 	n := ledger.Chunks(f.st.Size())
 	changes := make(map[uint64]ledger.Hash, len(f.dirty)+1)
@@ -445,7 +450,7 @@ func (f *folder) statusRoot() (ledger.Hash, error) {
 	return f.st.chunks.Root(), nil
 }
 
-// epoch ends the block.
+// epoch appends the epoch entry and completes the block's records.
 func (f *folder) epoch(e *ledger.Epoch, raw []byte) error {
 	at := f.st.Size()
 	f.append(raw)

@@ -8,20 +8,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// genesis judges the block that starts a channel: one all-or-nothing transaction, signed by the governance keys
-// of all members of the set it brings. Whatever is wrong makes the whole block invalid.
-func (j *judge) genesis(b *ledger.Block) error {
+// genesis validates the first block of a channel. It must contain one all-or-nothing transaction, signed by the
+// governance keys of all initial members. Any error makes the whole block invalid.
+func (val *validator) genesis(b *ledger.Block) error {
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("%w: %w", ErrInvalidBlock, reason.New(reason.BadGenesis, format, args...))
 	}
 	tx := b.Txs[0]
 	if len(b.Txs) != 1 || tx.Tx.Mode != ledger.AllOrNothing || tx.Tx.Channel != (ledger.Hash{}) {
-		return bad("one all-or-nothing transaction with a zero channel starts a channel")
+		return bad("genesis must be one all-or-nothing transaction with a zero channel id")
 	}
 	if tx.Tx.Expiry <= b.Header.Time || tx.Tx.Expiry > b.Header.Time+ledger.MaxExpiryAhead {
-		return bad("expiry")
+		return bad("the transaction has expired or expires too far in the future")
 	}
-	g := &genesis{fold: j.fold, seed: ledger.GenesisSeed(tx.Tx.Nonce)}
+	g := &genesis{fold: val.fold, seed: ledger.GenesisSeed(tx.Tx.Nonce)}
 	codes := make([]reason.Code, len(tx.Bodies))
 	verdicts := make([]ledger.Verdict, len(tx.Bodies))
 	var leaves [][]byte
@@ -36,7 +36,7 @@ func (j *judge) genesis(b *ledger.Block) error {
 		}
 		leaf.Effects.Rules = g.consortium.RuleVersion
 		at := uint64(i) + 1
-		if err := j.fold.operation(leaf, x, at); err != nil {
+		if err := val.fold.operation(leaf, x, at); err != nil {
 			return err
 		}
 		leaves = append(leaves, leaf.Encode())
@@ -45,20 +45,20 @@ func (j *judge) genesis(b *ledger.Block) error {
 	if err := g.complete(); err != nil {
 		return bad("%v", err)
 	}
-	if err := g.signed(b, j.facts); err != nil {
+	if err := g.signed(b, val.facts); err != nil {
 		return bad("%v", err)
 	}
 	raw := (&ledger.TxLeaf{Envelope: tx.Raw, Codes: codes}).Encode()
-	j.fold.transaction(tx.Envelope, codes, raw)
+	val.fold.transaction(tx.Envelope, codes, raw)
 	for _, l := range leaves {
-		j.fold.append(l)
+		val.fold.append(l)
 	}
-	j.leaves = append([][]byte{raw}, leaves...)
-	j.results = []ledger.Result{{ID: tx.ID, Leaf: 0, Height: 0, Verdicts: verdicts}}
+	val.leaves = append([][]byte{raw}, leaves...)
+	val.results = []ledger.Result{{ID: tx.ID, Leaf: 0, Height: 0, Verdicts: verdicts}}
 	return nil
 }
 
-// genesis is the checking of a genesis transaction in progress.
+// genesis holds the progress of validating a genesis transaction.
 type genesis struct {
 	fold       *folder
 	seed       ledger.Hash
@@ -70,9 +70,9 @@ func (g *genesis) check(position uint16, args any, e *ledger.Effects) error {
 	if position == 0 {
 		c, ok := args.(*ledger.Consortium)
 		if !ok {
-			return fmt.Errorf("the first operation founds the consortium")
+			return fmt.Errorf("the first operation must create the consortium")
 		}
-		return g.found(c)
+		return g.bootstrap(c)
 	}
 	id := ledger.RecordID(g.seed, position)
 	r := g.fold.st.registry
@@ -92,11 +92,11 @@ func (g *genesis) check(position uint16, args any, e *ledger.Effects) error {
 	case *ledger.Source:
 	case *ledger.Deploy:
 		var err error
-		if no, err = g.fold.fork(1).deploy(a, grant{}); err != nil {
+		if no, err = g.fold.fork(1).deploy(a, provenance{}); err != nil {
 			return err
 		}
 	default:
-		return fmt.Errorf("not an operation of genesis")
+		return fmt.Errorf("the operation is not allowed in genesis")
 	}
 	if no != nil {
 		return no
@@ -104,13 +104,13 @@ func (g *genesis) check(position uint16, args any, e *ledger.Effects) error {
 	return nil
 }
 
-func (g *genesis) found(c *ledger.Consortium) error {
+func (g *genesis) bootstrap(c *ledger.Consortium) error {
 	m, err := ledger.ParseMemberSet(c.MemberSet)
 	if err != nil {
 		return err
 	}
 	if m.Number != 1 || m.Consortium != c.Name || m.Channel != c.Channel {
-		return fmt.Errorf("member set 1 of %s/%s is what genesis brings", c.Name, c.Channel)
+		return fmt.Errorf("genesis must contain member set 1 of %s/%s", c.Name, c.Channel)
 	}
 	if c.RuleVersion > ledger.NewestRules {
 		return newerRules(c.RuleVersion)
@@ -119,13 +119,13 @@ func (g *genesis) found(c *ledger.Consortium) error {
 		return fmt.Errorf("protocol versions begin with 1")
 	}
 	if c.Main != nil && *c.Main == (ledger.Hash{}) {
-		return fmt.Errorf("a further channel names the one that creates it")
+		return fmt.Errorf("an additional channel must name its main channel")
 	}
 	g.consortium, g.members = c, m
 	return nil
 }
 
-// complete demands that every member is an organisation with the member's role.
+// complete checks that every member is registered as an organisation with the member role.
 func (g *genesis) complete() error {
 	if g.members == nil {
 		return fmt.Errorf("no consortium")
@@ -139,7 +139,7 @@ func (g *genesis) complete() error {
 	return nil
 }
 
-// signed demands the governance signatures of all members, and a member's block key on the header.
+// signed checks that all members signed the transaction and that a member's block key signed the header.
 func (g *genesis) signed(b *ledger.Block, facts Facts) error {
 	tx := b.Txs[0]
 	if len(tx.Signatures) != len(g.members.Members) {

@@ -21,14 +21,14 @@ type host struct {
 	signers     []contract.Signer
 	work, limit uint64
 	exhausted   bool
-	failure     error // the first error of the store; if it is set, the call has no verdict
+	failure     error // the first store error; if it is set, the call has no result
 	writes      map[string][]byte
 	events      []ledger.CallEvent
 }
 
 var _ contract.CommandHost = (*host)(nil)
 
-// failed keeps an error of the store, and reports whether there was one.
+// failed records the first store error, and reports whether err is non-nil.
 func (h *host) failed(err error) bool {
 	h.failure = cmp.Or(h.failure, err)
 	return err != nil
@@ -59,9 +59,11 @@ func (h *host) load(record *ledger.ContractRecord, facts Facts) (contract.Contra
 	return code, nil
 }
 
+// Context implements contract.Host.
 func (h *host) Context() contract.Context  { return h.context }
 func (h *host) Signers() []contract.Signer { return h.signers }
 
+// Charge implements contract.Host.
 func (h *host) Charge(units uint64) bool {
 	if h.exhausted || h.failure != nil || units > h.limit-h.work {
 		h.work, h.exhausted = h.limit, true
@@ -71,6 +73,7 @@ func (h *host) Charge(units uint64) bool {
 	return true
 }
 
+// Get implements contract.Host. It sees the call's own buffered writes.
 func (h *host) Get(name, key string) []byte {
 	if !h.Charge(contract.ReadWork) || !ledger.ValidName(name) || len(key) > contract.MaxKey {
 		return nil
@@ -167,7 +170,7 @@ func (s *State) device(id ledger.Hash, k *ledger.KeyRecord) *contract.Device {
 		return nil
 	}
 	d := &contract.Device{ID: k.Device, KeyID: id, Vendor: s.organisationName(k.Owner), Holder: s.organisationName(k.Holder()),
-		Good: stands(k) == nil && !k.Retired && !k.Barred && k.Successor == nil}
+		Good: checkIdentityValid(k) == nil && !k.Retired && !k.Barred && k.Successor == nil}
 	if k.Use != nil && k.Use.Status == ledger.Good {
 		d.User = s.organisationName(k.Use.By)
 	}
@@ -214,7 +217,7 @@ func (h *host) Owns(organisation, kind, name string) bool {
 		return false
 	}
 	for id, n := range r.namespaces {
-		if n.Owner == owner && r.inForce(id) != nil && covers(&n.Namespace) && !r.delegatedAway(id, covers) {
+		if n.Owner == owner && r.activeNamespace(id) != nil && covers(&n.Namespace) && !r.delegatedAway(id, covers) {
 			return true
 		}
 	}

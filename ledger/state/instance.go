@@ -9,11 +9,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// A network function's instance id is a random number, of which no part can be owned beforehand. So the first
-// publication binds it, together with a DNS name that its owner owns, and the binding never ends: what was once said of
-// an id cannot become true of somebody else's function.
+// A network function's instance id is random, so it cannot lie in a namespace. Instead, the first publication binds the
+// id to its owner and to one of the owner's DNS names. The binding is permanent, so an id can never come to identify
+// another organisation's function.
 
-// device is what a certificate is published for: the instance where the profile has instances, else the device serial.
+// device returns the device hash of a certificate. It uses the instance id if the profile has one, and otherwise the
+// device serial.
 func device(owner ledger.OrgID, prof *profile.Profile, cert *profile.Certificate) ledger.Hash {
 	if id, ok := cert.Instance(); ok && prof.Instance {
 		return ledger.Device(owner, ledger.DeviceInstance, id.String())
@@ -21,21 +22,20 @@ func device(owner ledger.OrgID, prof *profile.Profile, cert *profile.Certificate
 	return ledger.Device(owner, ledger.DeviceSerial, cert.DeviceSerial)
 }
 
-// instance holds an instance id to who bound it, and to the DNS name it was bound with. Only a profile that has
-// instances costs a read.
-func (j *judge) instance(owner ledger.OrgID, prof *profile.Profile, cert *profile.Certificate) (*outcome, error) {
+// instance checks that a certificate's instance id is unbound, or bound to the same owner and DNS name.
+func (val *validator) instance(owner ledger.OrgID, prof *profile.Profile, cert *profile.Certificate) (*outcome, error) {
 	id, ok := cert.Instance()
 	if !prof.Instance || !ok {
 		return nil, nil
 	}
-	bound, err := j.fold.st.Instance(id)
+	bound, err := val.fold.st.Instance(id)
 	switch {
 	case err != nil || bound == nil:
 		return nil, err
 	case bound.Owner != owner:
 		return refuse(reason.New(reason.InstanceOfAnother, "%s", id)), nil
 	case !keepsName(bound, uint64(prof.ID), cert):
-		return refuse(reason.New(reason.InstanceHasAnotherName, "%s goes with %s", id, bound.Name)), nil
+		return refuse(reason.New(reason.InstanceHasAnotherName, "%s is bound to %s", id, bound.Name)), nil
 	}
 	return nil, nil
 }
@@ -46,7 +46,7 @@ func keepsName(bound *ledger.InstanceRecord, id uint64, cert *profile.Certificat
 	return bound.Name == "" || id == ledger.OperatorProfile || slices.Contains(cert.DNSNames, bound.Name)
 }
 
-// Instance finds what an instance id is bound to, nil when it is free.
+// Instance returns the binding of an instance id, or nil if the id is unbound.
 func (s *State) Instance(id profile.Instance) (*ledger.InstanceRecord, error) {
 	var r ledger.InstanceRecord
 	ok, err := s.get(ledger.RecordInstance, id[:], &r)
@@ -56,10 +56,10 @@ func (s *State) Instance(id profile.Instance) (*ledger.InstanceRecord, error) {
 	return &r, nil
 }
 
-// bind folds what a publication does to an instance id: the first binds it, and no later one changes the binding.
+// bind binds the instance id of a publication if it is unbound, and otherwise checks that the binding matches.
 func (f *folder) bind(l *ledger.OpLeaf, p *ledger.Publish, cert *profile.Certificate, at uint64) error {
 	if l.Effects.Profile != p.Profile {
-		return fmt.Errorf("%w: effects by another profile than the publication's", ErrBadLeaves)
+		return fmt.Errorf("%w: the effects name a different profile from the publication", ErrBadLeaves)
 	}
 	id, ok := cert.Instance()
 	if p.Profile != uint64(profile.NF) && !(ok && p.Profile == ledger.OperatorProfile) {

@@ -10,10 +10,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// issue validates the publication of an operator certificate. The order of the checks is part of the rules. A repeated
-// certificate comes first, so that a service that resubmits after a crash learns that it is published.
-func (j *judge) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *ledger.Effects) (*outcome, error) {
-	s, cert, pub := j.fold.st, x.Certificate, ledger.PublicationOf(a)
+// issue validates the publication of an operator certificate. The order of the checks is part of the protocol. The
+// check for a duplicate comes first, so that a service that resubmits after a crash learns that the certificate is
+// published.
+func (val *validator) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *ledger.Effects) (*outcome, error) {
+	s, cert, pub := val.fold.st, x.Certificate, ledger.PublicationOf(a)
 	if cert == nil {
 		return refuseError(x.NoParse), nil
 	}
@@ -22,18 +23,18 @@ func (j *judge) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *ledger
 	} else if found {
 		return &outcome{code: reason.AlreadyPublished, leaf: leaf}, nil
 	}
-	v, refusal := s.issuer(pub, tx.Tx.Signers, j.header.Time)
+	v, refusal := s.issuer(pub, tx.Tx.Signers, val.header.Time)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
-	service, refusal := s.serviceKey(tx.Tx.Signers, v.ca.Owner, ledger.RightIssue, j.header.Time, reason.NotTheIssuer)
+	service, refusal := s.serviceKey(tx.Tx.Signers, v.ca.Owner, ledger.RightIssue, val.header.Time, reason.NotTheIssuer)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
 	if refusal := cert.NamesIssuer(v.ca.Name, v.ca.KeyID); refusal != nil {
 		return refuse(refusal), nil
 	}
-	prof, err := profile.CheckOperator(cert, uint64(j.header.Time))
+	prof, err := profile.CheckOperator(cert, uint64(val.header.Time))
 	if err != nil {
 		return refuseError(err), nil
 	}
@@ -41,7 +42,7 @@ func (j *judge) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *ledger
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
-	if no, err := j.instance(v.ca.Owner, prof, cert); no != nil || err != nil {
+	if no, err := val.instance(v.ca.Owner, prof, cert); no != nil || err != nil {
 		return no, err
 	}
 	device, refusal, err := s.enrolled(a, cert, v.ca.Owner)
@@ -51,25 +52,26 @@ func (j *judge) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *ledger
 	if refusal, err := s.attestable(a, x.SPKI); refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
-	if no, err := j.nameable(nil, pub, x); no != nil || err != nil {
+	if no, err := val.checkKeyAndCertID(nil, pub, x); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := j.quota(&service, s.registry.keys[service], v.org); no != nil || err != nil {
+	if no, err := val.quota(&service, s.registry.keys[service], v.org); no != nil || err != nil {
 		return no, err
 	}
-	v.entitle(e, namespaces)
+	v.recordEvidence(e, namespaces)
 	e.Possession, e.Profile, e.ServiceKey = ledger.PossessionAttested, ledger.OperatorProfile, &service
 	if device != nil {
 		e.Device = &device.Device
 	}
-	if no, err := j.rules("issue", v.line, v.org, prof, x, e); no != nil || err != nil {
+	if no, err := val.rules("issue", v.line, v.org, prof, x, e); no != nil || err != nil {
 		return no, err
 	}
-	return v.signed(x, j.facts), nil
+	return v.signed(x, val.facts), nil
 }
 
-// operatorNames returns the namespaces that entitle a CA to the names of an operator certificate. A device's serial is
-// its vendor's, so it needs no namespace here. A wildcard must not match a name that was delegated to somebody else.
+// operatorNames returns the namespaces that entitle a CA to the names of an operator certificate. A device's serial
+// belongs to its vendor, so it needs no namespace here. A wildcard must not match a name that was delegated to another
+// organisation.
 func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
 	names := *cert
 	names.DeviceSerial = ""
@@ -91,7 +93,7 @@ func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert
 }
 
 // enrolled returns the device that an operator certificate is for, or nil if it is for the operator's own names. The
-// device's identity must be good, and the operator must hold it and have a good activation of it.
+// device's identity must be valid, and the operator must have custody of the device and a valid activation.
 func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID) (*ledger.KeyRecord, *reason.Error, error) {
 	if a.Device == nil {
 		if cert.DeviceSerial != "" {
@@ -107,7 +109,7 @@ func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator le
 		return nil, reason.New(reason.UnknownTarget, ""), nil
 	}
 	var code reason.Code
-	switch identity := stands(k); {
+	switch identity := checkIdentityValid(k); {
 	case k.Successor != nil:
 		code = reason.KeySuperseded
 	case k.Retired:
@@ -159,8 +161,8 @@ func (s *State) attestedKey(key ledger.Hash) (*ledger.AttestedKey, error) {
 	return k, nil
 }
 
-// attestedBarred refuses a key that has operator certificates and is blocklisted.
-func (s *State) attestedBarred(key ledger.Hash) (*reason.Error, error) {
+// checkBlocklist refuses a key that has operator certificates and is blocklisted.
+func (s *State) checkBlocklist(key ledger.Hash) (*reason.Error, error) {
 	k, err := s.attestedKey(key)
 	if err != nil || k == nil || !k.Barred {
 		return nil, err
@@ -168,28 +170,28 @@ func (s *State) attestedBarred(key ledger.Hash) (*reason.Error, error) {
 	return reason.New(reason.KeyBarred, ""), nil
 }
 
-// OperatorCertificate returns the operator certificate at a leaf with bulk revocations applied, or nil.
+// OperatorCertificate returns the operator certificate at a log index with bulk revocations applied, or nil.
 func (s *State) OperatorCertificate(leaf uint64) (*ledger.OperatorCertificate, error) {
 	return ledger.ReadOperatorCertificate(s.raw, leaf, func(target []byte) ([]ledger.Cut, error) { return s.registry.cuts(target), nil })
 }
 
-// listed returns the operator certificate at a leaf that another record names.
+// listed returns the operator certificate at a log index that another record refers to. It fails if there is none.
 func (s *State) listed(leaf uint64) (*ledger.OperatorCertificate, error) {
 	c, err := s.OperatorCertificate(leaf)
 	if err == nil && c == nil {
-		err = fmt.Errorf("%w: leaf %d is no operator certificate", ledger.ErrBadRecord, leaf)
+		err = fmt.Errorf("%w: log entry %d is not an operator certificate", ledger.ErrBadRecord, leaf)
 	}
 	return c, err
 }
 
-// issue folds the publication of an operator certificate. It returns the runs: its own leaf, then the certificate that
-// it replaces, if any.
+// issue applies the publication of an operator certificate. It returns the status runs: first its own entry, then the
+// certificate that it replaces, if any.
 func (f *folder) issue(l *ledger.OpLeaf, a *ledger.Issue, x *Examined, at uint64) ([]ledger.Run, error) {
 	e, cert, pub := &l.Effects, x.Certificate, ledger.PublicationOf(a)
 	if cert == nil || e.Owner == nil || e.ServiceKey == nil || (e.Device == nil) != (a.Device == nil) {
-		return nil, fmt.Errorf("%w: an operator certificate with effects that are not its own", ErrBadLeaves)
+		return nil, fmt.Errorf("%w: the effects do not match the operator certificate", ErrBadLeaves)
 	}
-	if err := f.chained(pub, e, ledger.PossessionAttested); err != nil {
+	if err := f.checkEvidence(pub, e, ledger.PossessionAttested); err != nil {
 		return nil, err
 	}
 	if err := f.bind(l, pub, cert, at); err != nil {
@@ -220,7 +222,7 @@ func (f *folder) attach(a *ledger.Issue, cert *profile.Certificate, rec *ledger.
 		return nil, orBadLeaves(no, err)
 	}
 	if k.Device != rec.Device {
-		return nil, fmt.Errorf("%w: an operator certificate of another device than its key's", ErrBadLeaves)
+		return nil, fmt.Errorf("%w: the operator certificate names the wrong device", ErrBadLeaves)
 	}
 	if len(k.Issued) >= ledger.MaxOperatorCertificates {
 		var live []*ledger.OperatorCertificate
@@ -248,12 +250,12 @@ func (f *folder) attach(a *ledger.Issue, cert *profile.Certificate, rec *ledger.
 	return runs, nil
 }
 
-// indexOperator writes the records of a new operator certificate. issuer is the content of the CA's key.
+// indexOperator writes the records of a new operator certificate. issuer is the CA's public key.
 func (f *folder) indexOperator(rec *ledger.OperatorCertificate, cert *profile.Certificate, issuer []byte) error {
 	if taken, err := f.st.certIDTaken(cert, issuer); err != nil {
 		return err
 	} else if taken {
-		return fmt.Errorf("%w: a CertID published twice", ErrBadLeaves)
+		return fmt.Errorf("%w: a CertID is published twice", ErrBadLeaves)
 	}
 	key, err := f.st.attestedKey(rec.Key)
 	if err != nil {
@@ -272,8 +274,8 @@ func (f *folder) indexOperator(rec *ledger.OperatorCertificate, cert *profile.Ce
 	return f.certIDs(cert, issuer, rec.Leaf)
 }
 
-// countIssued counts an operator certificate against the quotas. It also records the leaf for both the service key and
-// the CA, so that a bulk revocation of either finds it.
+// countIssued counts an operator certificate against the quotas. It also adds the entry to the runs of both the service
+// key and the CA, so that a bulk revocation of either finds it.
 func (f *folder) countIssued(rec *ledger.OperatorCertificate) error {
 	for i, key := range [][]byte{rec.Owner[:], rec.Issuer[:], rec.CAKey[:]} {
 		u, err := f.st.usage(key, rec.Since.Day())
@@ -282,9 +284,9 @@ func (f *folder) countIssued(rec *ledger.OperatorCertificate) error {
 		}
 		u.Published, u.Total = u.Published+1, u.Total+1
 		if i > 0 {
-			f.vouched(key, &u, rec.Leaf)
+			f.recordEndorsement(key, &u, rec.Leaf)
 		}
-		f.st.count(key, u)
+		f.st.setUsage(key, u)
 	}
 	return nil
 }

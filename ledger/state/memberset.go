@@ -11,14 +11,15 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// A change of the member set. It is decided in some block and in force from the next height on: that block is judged,
-// and made final, by the set before, and its epoch announces the new one.
+// This file handles changes of the member set. A change applies from the height after the block that enacts it. The old
+// set validates that block and makes it final, and the block's epoch announces the new set.
 
-// memberSetFits says why a member set cannot follow the one in force, however many sign it. The error is the store's.
-func (s *State) memberSetFits(c *ledger.MemberSetChange) (*ledger.MemberSet, *reason.Error, error) {
+// checkMemberSet checks that a proposed member set can follow the current one. It does not check that a quorum has
+// signed it. An error means that the store failed.
+func (s *State) checkMemberSet(c *ledger.MemberSetChange) (*ledger.MemberSet, *reason.Error, error) {
 	r := s.registry
 	if r.next != nil {
-		return nil, reason.New(reason.MemberSetNotNext, "set %d comes into force with this block", r.next.Number), nil
+		return nil, reason.New(reason.MemberSetNotNext, "this block already introduces member set %d", r.next.Number), nil
 	}
 	next, no := ledger.ParseMemberSetStrict(c.Document)
 	if no != nil {
@@ -35,7 +36,7 @@ func (s *State) memberSetFits(c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 	if no != nil {
 		return nil, no, nil
 	}
-	if no := r.fewSuspended(next, 0); no != nil {
+	if no := r.checkQuorumRemains(next, 0); no != nil {
 		return nil, no, nil
 	}
 	for i := range next.Members {
@@ -46,14 +47,15 @@ func (s *State) memberSetFits(c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 		if no, err := s.newMemberKeys(&next.Members[i], old); no != nil || err != nil {
 			return nil, no, err
 		}
-		if old != nil && !tellsApart(next, old, &next.Members[i]) {
-			return nil, reason.New(reason.BadMemberSet, "%q would have another cosigning key of the same id", old.Name), nil
+		if old != nil && !distinctKeyIDs(next, old, &next.Members[i]) {
+			return nil, reason.New(reason.BadMemberSet, "the new cosigning key of %q has the same key id as the old one", old.Name), nil
 		}
 	}
 	return next, nil, nil
 }
 
-// registered demands that a member is an organisation of its name that may be one; and active, when it is new.
+// registered checks that a member is registered as an organisation with the same name and the member role. If active is
+// set, the organisation must also be active.
 func (r *registry) registered(m *ledger.Member, active bool) *reason.Error {
 	if o := r.orgs[m.Org]; o == nil || o.Roles&ledger.RoleMember == 0 || o.Name != m.Name || active && o.State != ledger.OrgActive {
 		return reason.New(reason.MemberUnregistered, "%q", m.Name)
@@ -61,8 +63,7 @@ func (r *registry) registered(m *ledger.Member, active bool) *reason.Error {
 	return nil
 }
 
-// newMemberKeys demands that the keys a member did not have before parse, and that nobody has them: one key, one
-// purpose.
+// newMemberKeys checks that a member's new keys parse and are not used for any other purpose.
 func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
 	for p := ledger.KeyLog; p <= ledger.KeyGovernance; p++ {
 		if old != nil && bytes.Equal(old.Keys[p], m.Keys[p]) {
@@ -87,10 +88,10 @@ func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
 	return nil, nil
 }
 
-// tellsApart reports whether notes tell a member's new cosigning key from the old. Both sign the checkpoint at which
-// the members change, under one name, and a line has 32 bits of the key: a member can search for two that are alike,
-// and then nobody, the others' nodes included, could verify that checkpoint.
-func tellsApart(m *ledger.MemberSet, old, now *ledger.Member) bool {
+// distinctKeyIDs reports whether a member's cosigning key is unchanged or has a new key id. Both keys sign the handover
+// checkpoint under one name, and a note identifies a key by only 32 bits. A member could search for two keys with the
+// same id, and then no one could verify that checkpoint.
+func distinctKeyIDs(m *ledger.MemberSet, old, now *ledger.Member) bool {
 	id := func(x *ledger.Member) uint32 {
 		key, _ := ledger.Ed25519FromSPKI(x.Keys[ledger.KeyCosigning])
 		return tlog.VKey{Name: m.CosignerName(x.Name), Type: tlog.TypeCosignature, Public: key}.ID()
@@ -99,10 +100,10 @@ func tellsApart(m *ledger.MemberSet, old, now *ledger.Member) bool {
 	return same || id(old) != id(now)
 }
 
-// changeMembers puts a member set in force from the next height on, if it is signed as it must be: by its own
-// signatures and those of votes. Of a proposal that is only tried, nobody has voted yet. The error is the store's.
+// changeMembers schedules a member set for the next height. The signatures in the change and in the votes must together
+// be sufficient, except in the dry run of a new proposal. An error means that the store failed.
 func (e *enactment) changeMembers(c *ledger.MemberSetChange) (*reason.Error, error) {
-	next, no, err := e.st.memberSetFits(c)
+	next, no, err := e.st.checkMemberSet(c)
 	if no != nil || err != nil {
 		return no, err
 	}
@@ -119,8 +120,7 @@ func (e *enactment) changeMembers(c *ledger.MemberSetChange) (*reason.Error, err
 	return nil, err
 }
 
-// changeIn is the change of the member set that a proposal has; nil when it has none. There is one at most: a second
-// does not follow.
+// changeIn returns the change of the member set in a proposal, or nil. A valid proposal has at most one.
 func changeIn(p *ledger.Propose) *ledger.MemberSetChange {
 	for _, raw := range p.Bodies {
 		if _, args, err := ledger.ParseBody(raw); err == nil {
@@ -132,43 +132,44 @@ func changeIn(p *ledger.Propose) *ledger.MemberSetChange {
 	return nil
 }
 
-// effectOf says what a change of the member set does to trust. A member that leaves narrows it, and new keys of the
-// same member are neutral. A new member widens it, and so does a quorum from which more members may be missing.
+// effectOf returns how a change of the member set affects privileges. Removing a member removes privileges. Adding a
+// member grants privileges, and so does raising the number of members that a quorum may lack. Replacing keys is
+// neutral.
 func effectOf(c *ledger.MemberSetChange, m *ledger.MemberSet) effect {
 	next, err := ledger.ParseMemberSet(c.Document)
 	if err != nil {
-		return widens // it is refused
+		return grantsPrivileges // the proposal is refused later
 	}
 	for _, x := range next.Members {
 		if m.ByNumber(x.Number) == nil {
-			return widens
+			return grantsPrivileges
 		}
 	}
 	e := neutral
 	if len(next.Members) < len(m.Members) {
-		e |= narrows
+		e |= removesPrivileges
 	}
 	if uint64(len(next.Members))-next.Quorum > uint64(len(m.Members))-m.Quorum {
-		e |= widens
+		e |= grantsPrivileges
 	}
 	return e
 }
 
-// signedVote checks what a vote says of the member set in its proposal: who approves signs it, and nobody else signs
-// anything.
+// signedVote checks the member set signatures in a vote. If the vote approves a change of the member set, each voter
+// must sign the new set. Any other vote must carry no signatures.
 func signedVote(p *ledger.ProposalRecord, v *ledger.Vote, signers []ledger.Hash, m *ledger.MemberSet) *reason.Error {
 	c := changeIn(&p.Propose)
 	if c == nil || v.Choice != ledger.Approve {
 		if len(v.Signatures) > 0 {
-			return reason.New(reason.MemberSetSignatures, "nothing is to be signed")
+			return reason.New(reason.MemberSetSignatures, "only a vote that approves a member set may carry signatures")
 		}
 		return nil
 	}
 	if len(v.Signatures) != len(signers) {
-		return reason.New(reason.MemberSetSignatures, "%d signatures of %d voters", len(v.Signatures), len(signers))
+		return reason.New(reason.MemberSetSignatures, "%d signatures for %d voters", len(v.Signatures), len(signers))
 	}
 	link := ledger.MemberSetLink{Document: c.Document, Signatures: v.Signatures}
-	signed, no := m.Signers(m, link, profile.VerifySPKI) // of members in force
+	signed, no := m.Signers(m, link, profile.VerifySPKI) // only current members count
 	for _, id := range signers {
 		if no == nil && !signed[id] {
 			no = reason.New(reason.MemberSetSignatures, "key %x signed the vote and not the member set", id[:8])
@@ -177,7 +178,7 @@ func signedVote(p *ledger.ProposalRecord, v *ledger.Vote, signers []ledger.Hash,
 	return no
 }
 
-// signVotes replaces what members have signed of the member set in a proposal by what they sign now.
+// signVotes replaces the voters' earlier signatures on a proposal's member set with those in the new vote.
 func signVotes(rec *ledger.ProposalRecord, v *ledger.Vote, by []uint64, m *ledger.MemberSet) {
 	kept := slices.DeleteFunc(slices.Clone(rec.Signatures), func(s ledger.MemberSignature) bool {
 		return slices.ContainsFunc(by, func(n uint64) bool { return ledger.Sum(m.ByNumber(n).Keys[ledger.KeyGovernance]) == s.Key })
@@ -187,8 +188,8 @@ func signVotes(rec *ledger.ProposalRecord, v *ledger.Vote, by []uint64, m *ledge
 	}
 }
 
-// signedEnough reports whether a proposal's member set, if it has one, has the signatures of a quorum of both sets: the
-// votes of a quorum in force may lack some, when one of them leaves.
+// signedEnough reports whether a proposal's member set, if it has one, is signed by a quorum of both the old and the
+// new set. A quorum of votes may not be enough if one of the voters is leaving.
 func signedEnough(rec *ledger.ProposalRecord, m *ledger.MemberSet) bool {
 	c := changeIn(&rec.Propose)
 	if c == nil {
@@ -198,7 +199,7 @@ func signedEnough(rec *ledger.ProposalRecord, m *ledger.MemberSet) bool {
 	return err == nil && m.SignedNext(next, ledger.MemberSetLink{Document: c.Document, Signatures: ledger.JoinSignatures(c.Signatures, rec.Signatures)}, nil) == nil
 }
 
-// announced is the document that is in force after the block at hand.
+// announced returns the member set document that applies after the current block.
 func (s *State) announced() []byte {
 	if n := s.registry.next; n != nil {
 		return n.Document
@@ -206,7 +207,7 @@ func (s *State) announced() []byte {
 	return s.channel.MemberSet
 }
 
-// beginMembers ends a block that changed the members.
+// beginMembers makes the scheduled member set current, if there is one. It runs at the end of a block.
 func (f *folder) beginMembers() {
 	next := f.st.registry.next
 	if next == nil {
@@ -220,12 +221,12 @@ func (f *folder) beginMembers() {
 	f.st.put(ledger.RecordMemberSet, Uint64Key(next.Number), next.MemberSetRecord)
 	f.addGovernance(next)
 	r.next, r.announced = nil, nil
-	r.enrol(next)
+	r.addMemberSet(next)
 	f.st.channel.MemberSet = next.Document
 }
 
-// addGovernance registers the governance keys that are new with a set. Those of members that left stay registered, so
-// that nobody takes them for another purpose, and are good for nothing.
+// addGovernance registers the new governance keys of a member set. The keys of former members stay registered without
+// any authority, so that they cannot be reused for another purpose.
 func (f *folder) addGovernance(m *memberSet) {
 	for _, x := range m.Members {
 		if spki := x.Keys[ledger.KeyGovernance]; f.st.registry.keys[ledger.Sum(spki)] == nil {
@@ -234,7 +235,8 @@ func (f *folder) addGovernance(m *memberSet) {
 	}
 }
 
-// loadMemberSets reads the sets that were in force; before the first change there is the channel's alone.
+// loadMemberSets reads all past and current member sets. Until the first change, the only set is in the channel's
+// record.
 func (s *State) loadMemberSets(store Loader) error {
 	records := []ledger.MemberSetRecord{}
 	err := load(store, ledger.RecordMemberSet, 8, func(_ []byte, v *ledger.MemberSetRecord) { records = append(records, *v) })
@@ -249,10 +251,10 @@ func (s *State) loadMemberSets(store Loader) error {
 		if err != nil {
 			return err
 		}
-		s.registry.enrol(m)
+		s.registry.addMemberSet(m)
 	}
 	if last := s.registry.newestSet(); !bytes.Equal(last.Document, s.channel.MemberSet) {
-		return fmt.Errorf("the newest record is of set %d, which is not the channel's", last.Number)
+		return fmt.Errorf("the newest stored member set (%d) does not match the channel record", last.Number)
 	}
 	return nil
 }

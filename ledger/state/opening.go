@@ -8,10 +8,10 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// The first block of a log says why the log before it ended: it carries the log's opening. That must follow from this
-// state, which is where the log starts. It changes the log's number, and nothing else.
+// The first block of each log after log 0 carries the log's opening, which proves that the previous log was sealed. The
+// opening must start at the current state. It changes only the log number.
 
-// CheckOpening demands that an opening starts at this state and follows from its seals.
+// CheckOpening checks that an opening starts at this state and follows from its seals.
 func (s *State) CheckOpening(o *ledger.SignedOpening, d *ledger.Opening) error {
 	electors, err := s.Electors()
 	if err != nil {
@@ -24,22 +24,22 @@ func (s *State) CheckOpening(o *ledger.SignedOpening, d *ledger.Opening) error {
 	c := &s.channel
 	switch {
 	case d.Log <= c.Log:
-		return reason.New(reason.BadOpening, "of log %d, and this is log %d", d.Log, c.Log)
+		return reason.New(reason.BadOpening, "it opens log %d, but the channel is already in log %d", d.Log, c.Log)
 	case d.Start.Log < c.Log:
-		return reason.New(reason.BadOpening, "its start is in log %d, and this is log %d", d.Start.Log, c.Log)
+		return reason.New(reason.BadOpening, "its start is in log %d, but the channel is already in log %d", d.Start.Log, c.Log)
 	}
 	return o.Check(d, c.Channel, c.Header, c.Height, tlog.Checkpoint{Size: s.Size(), Root: s.Root()}, electors, after)
 }
 
-// checkLog demands that a header is of this state's log, or begins a later one by an opening that follows.
+// checkLog checks that a header belongs to this state's log, or starts a later log with a valid opening.
 func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 	switch {
 	case o == nil && h.Log != s.channel.Log:
-		return fmt.Errorf("%w: of another log", ErrInvalidBlock)
+		return fmt.Errorf("%w: it belongs to another log", ErrInvalidBlock)
 	case o == nil:
 		return nil
 	case o.Decoded.Log != h.Log:
-		return fmt.Errorf("%w: %w", ErrInvalidBlock, reason.New(reason.BadOpening, "of log %d in a block of log %d", o.Decoded.Log, h.Log))
+		return fmt.Errorf("%w: %w", ErrInvalidBlock, reason.New(reason.BadOpening, "it opens log %d, but its block belongs to log %d", o.Decoded.Log, h.Log))
 	}
 	if err := s.CheckOpening(o.Signed, o.Decoded); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalidBlock, err)
@@ -47,13 +47,13 @@ func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 	return nil
 }
 
-// opening adds the leaf of a log's opening, which CheckHeader has accepted.
+// opening appends the log entry for an opening that CheckHeader has accepted.
 func (f *folder) opening(o *ledger.BlockOpening, raw []byte) {
 	f.st.put(ledger.RecordOpening, Uint64Key(o.Decoded.Log), ledger.OpeningRecord{Leaf: f.st.Size(), Height: f.head.Height, From: f.st.channel.Log})
 	f.append(raw)
 }
 
-// openingIn is the opening that a block's leaves begin with, or nil.
+// openingIn returns the opening that a block's entries begin with, or nil.
 func openingIn(leaves [][]byte) (*ledger.BlockOpening, error) {
 	if len(leaves) == 0 || !ledger.IsOpening(leaves[0]) {
 		return nil, nil

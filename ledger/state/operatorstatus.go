@@ -8,19 +8,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// The runs of operator certificates are the last ones in an entry's effects, and only the folder computes them. The
-// judge appends what the folder returns, and the reader compares it with the entry. So there is one implementation.
+// The status runs of operator certificates come last in an entry's effects, and only the folder computes them. The
+// validator appends the folder's result to the entry, and the reader compares it with the entry.
 
-// maxBarred bounds the operator certificates that one blocklisting of a key visits. Repeating it visits the next ones.
-const maxBarred = 512
+// maxBlocklisted is the maximum number of operator certificates that one blocklisting of a key visits. Repeating the
+// operation visits the next ones.
+const maxBlocklisted = 512
 
-// withOperators folds an operation whose effects have no runs of operator certificates yet, and returns those runs.
+// withOperators applies an operation whose effects have no runs of operator certificates yet, and returns those runs.
 func (f *folder) withOperators(l *ledger.OpLeaf, x *Examined, at uint64) (runs []ledger.Run, err error) {
 	change, _ := x.Args.(*ledger.StatusChange)
 	issue, _ := x.Args.(*ledger.Issue)
 	switch direct := change != nil && l.Effects.Profile == ledger.OperatorProfile; {
 	case (direct || issue != nil) && len(l.Effects.Runs) > 0:
-		err = fmt.Errorf("%w: leaf %d changes more than operator certificates", ErrBadLeaves, at)
+		err = fmt.Errorf("%w: entry %d changes more than operator certificates", ErrBadLeaves, at)
 	case issue != nil:
 		f.cuts = nil
 		runs, err = f.issue(l, issue, x, at)
@@ -44,7 +45,7 @@ func (f *folder) withOperators(l *ledger.OpLeaf, x *Examined, at uint64) (runs [
 	return runs, nil
 }
 
-// logged folds an operation from the log, and checks that it changes the operator certificates that its effects list.
+// logged applies an operation from the log, and checks that it changes the operator certificates that its effects list.
 func (f *folder) logged(l *ledger.OpLeaf, x *Examined, at uint64) error {
 	all := l.Effects.Runs
 	own := len(all)
@@ -65,7 +66,7 @@ func (f *folder) logged(l *ledger.OpLeaf, x *Examined, at uint64) error {
 	rest.Effects.Runs = all[:own]
 	runs, err := f.withOperators(&rest, x, at)
 	if err == nil && !slices.Equal(runs, all[own:]) {
-		err = fmt.Errorf("%w: leaf %d lists other operator certificates than it changes", ErrBadLeaves, at)
+		err = fmt.Errorf("%w: entry %d lists the wrong operator certificates", ErrBadLeaves, at)
 	}
 	return err
 }
@@ -80,12 +81,12 @@ func (f *folder) setOperator(c *ledger.OperatorCertificate, to ledger.Standing) 
 	return ledger.Run{First: c.Leaf, Count: 1, Status: to.Status}
 }
 
-// standingBy is the standing that a change at a leaf gives.
+// standingBy returns the status record that results from a change at log index at.
 func standingBy(status ledger.Status, c *ledger.StatusChange, e *ledger.Effects, at uint64) ledger.Standing {
 	return ledger.Standing{Status: status, Cause: at, Since: e.Time, Reason: c.Reason, Authority: e.Authority}
 }
 
-// followDevice brings operator certificates in line with the device that an operation has just changed.
+// followDevice updates the status of a device's operator certificates after an operation has changed the device.
 func (f *folder) followDevice(args any, e *ledger.Effects, at uint64) (runs []ledger.Run, err error) {
 	c := ledger.ChangeOf(args)
 	if c == nil {
@@ -117,17 +118,17 @@ func (f *folder) followDevice(args any, e *ledger.Effects, at uint64) (runs []le
 			f.st.put(ledger.RecordOperator, ledger.PublicationKey(leaf), cert)
 		}
 	}
-	if _, direct := args.(*ledger.StatusChange); !direct || !bars(c) {
+	if _, direct := args.(*ledger.StatusChange); !direct || !blocklists(c) {
 		return runs, nil
 	}
-	barred, err := f.barAttested(c, e, at)
+	barred, err := f.blocklistAttested(c, e, at)
 	return append(runs, barred...), err
 }
 
 // deviceStatus is the status that a device allows its operator certificates. Every change of holder ends the
 // activation, so the holder needs no check of its own.
 func deviceStatus(k *ledger.KeyRecord) ledger.Status {
-	switch identity := stands(k); {
+	switch identity := checkIdentityValid(k); {
 	case k.Use == nil || k.Use.Status == ledger.Revoked || identity != nil && identity.Code == reason.NoCertificateStands:
 		return ledger.Revoked
 	case k.Use.Status == ledger.Suspended || identity != nil:
@@ -136,8 +137,9 @@ func deviceStatus(k *ledger.KeyRecord) ledger.Status {
 	return ledger.Good
 }
 
-// follow records a device's status in one of its operator certificates, and returns the certificate's new status. Only a
-// revocation revokes. Another action meets a revoked device only after a bulk revocation, and then it suspends at most.
+// follow records a device's status in one of its operator certificates, and returns the certificate's new status. Only
+// a revocation revokes the certificate. Other actions can find the device revoked after a bulk revocation, and then
+// suspend the certificate at most.
 func follow(c *ledger.OperatorCertificate, device ledger.Status, action ledger.Action) ledger.Status {
 	switch {
 	case c.Status == ledger.Revoked || device == ledger.Revoked && action == ledger.Revoke:
@@ -152,13 +154,13 @@ func follow(c *ledger.OperatorCertificate, device ledger.Status, action ledger.A
 	return ledger.Good
 }
 
-// barAttested blocklists a key that has operator certificates, and revokes them, newest first.
-func (f *folder) barAttested(c *ledger.StatusChange, e *ledger.Effects, at uint64) (runs []ledger.Run, err error) {
+// blocklistAttested blocklists a key that has operator certificates, and revokes them, newest first.
+func (f *folder) blocklistAttested(c *ledger.StatusChange, e *ledger.Effects, at uint64) (runs []ledger.Run, err error) {
 	key, err := f.st.attestedKey(c.Target)
 	if err != nil || key == nil {
 		return nil, err
 	}
-	for n := 0; key.Newest != 0 && n < maxBarred; n++ {
+	for n := 0; key.Newest != 0 && n < maxBlocklisted; n++ {
 		cert, err := f.st.listed(key.Newest)
 		if err != nil {
 			return nil, err
@@ -175,13 +177,13 @@ func (f *folder) barAttested(c *ledger.StatusChange, e *ledger.Effects, at uint6
 
 // operatorChange validates a status change that names an operator certificate, or a key that has only such
 // certificates. cert is nil in the second case.
-func (j *judge) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, cert *ledger.OperatorCertificate, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, cert *ledger.OperatorCertificate, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	e.Profile = ledger.OperatorProfile
 	if cert != nil && cert.Key != c.Target {
 		return refuse(reason.New(reason.TargetMismatch, "")), nil
 	}
-	if bars(c) && slices.Contains(signers, c.Target) {
+	if blocklists(c) && slices.Contains(signers, c.Target) {
 		key, err := s.attestedKey(c.Target)
 		switch {
 		case err != nil:
@@ -197,7 +199,7 @@ func (j *judge) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, ce
 	if cert == nil {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
-	by, no := s.operatorAuthority(signers, c, cert, j.header.Time)
+	by, no := s.operatorAuthority(signers, c, cert, val.header.Time)
 	if no == nil {
 		no = operatorStep(cert, c, by)
 	}
@@ -208,9 +210,9 @@ func (j *judge) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, ce
 	return nil, nil
 }
 
-// operatorAuthority returns the highest authority in which the signers may change an operator certificate. A quorum and
-// the operator's admins may do anything. The certificate's key and the service key that issued it may revoke it. Once
-// that service key has expired or is revoked, the operator's other service keys may too.
+// operatorAuthority returns the highest authority with which the signers may change an operator certificate. A quorum
+// and the operator's admins may do anything. The certificate's key and the service key that issued it may revoke it.
+// Once that service key has expired or is revoked, the operator's other service keys may too.
 func (s *State) operatorAuthority(signers []ledger.Hash, c *ledger.StatusChange, cert *ledger.OperatorCertificate, now ledger.Millis) (ledger.Authority, *reason.Error) {
 	switch {
 	case s.quorum(signers):
@@ -239,7 +241,7 @@ func (s *State) operatorAuthority(signers []ledger.Hash, c *ledger.StatusChange,
 func operatorStep(cert *ledger.OperatorCertificate, c *ledger.StatusChange, by ledger.Authority) *reason.Error {
 	var code reason.Code
 	switch resume := c.Action == ledger.Resume; {
-	case c.Action == ledger.Revoke && !slices.Contains(revocable, c.Reason):
+	case c.Action == ledger.Revoke && !slices.Contains(certificateReasons, c.Reason):
 		code = reason.BadReason
 	case c.Previous != nil && *c.Previous != cert.Cause:
 		code = reason.StateChanged
@@ -259,10 +261,10 @@ func operatorStep(cert *ledger.OperatorCertificate, c *ledger.StatusChange, by l
 	return reason.New(code, "")
 }
 
-// operatorChange folds what judge.operatorChange accepts, and returns its runs.
+// operatorChange applies a change that validator.operatorChange accepted, and returns its runs.
 func (f *folder) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at uint64) ([]ledger.Run, error) {
-	if bars(c) && e.Authority == ledger.BySelf {
-		return f.barAttested(c, e, at)
+	if blocklists(c) && e.Authority == ledger.BySelf {
+		return f.blocklistAttested(c, e, at)
 	}
 	var cert *ledger.OperatorCertificate
 	if c.Leaf != nil {
@@ -272,7 +274,7 @@ func (f *folder) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at ui
 		}
 	}
 	if cert == nil || cert.Key != c.Target {
-		return nil, fmt.Errorf("%w: leaf %d names no operator certificate", ErrBadLeaves, at)
+		return nil, fmt.Errorf("%w: entry %d names no operator certificate", ErrBadLeaves, at)
 	}
 	if no := operatorStep(cert, c, e.Authority); no != nil {
 		return nil, orBadLeaves(no, nil)

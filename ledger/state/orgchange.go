@@ -10,21 +10,21 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// overseers are the roles that nobody relies on.
-const overseers = ledger.RoleRegulator | ledger.RoleRelyingParty
+// observerRoles are the roles that carry no privileges that others rely on.
+const observerRoles = ledger.RoleRegulator | ledger.RoleRelyingParty
 
-// organisationEffect reads a change against the record as of now: what it gives widens trust, what it takes narrows it.
+// organisationEffect returns whether a change grants or removes privileges, compared with the current record.
 func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e effect) {
 	side := func(more, less bool) {
 		if more {
-			e |= widens
+			e |= grantsPrivileges
 		}
 		if less {
-			e |= narrows
+			e |= removesPrivileges
 		}
 	}
 	if c.Roles != nil {
-		side(*c.Roles&^o.Roles&^overseers != 0, o.Roles&^*c.Roles&^overseers != 0)
+		side(*c.Roles&^o.Roles&^observerRoles != 0, o.Roles&^*c.Roles&^observerRoles != 0)
 	}
 	if c.Profiles != nil {
 		lacks := func(list []uint64) func(uint64) bool {
@@ -47,12 +47,12 @@ func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e ef
 	if c.State != nil {
 		side(*c.State < o.State, *c.State > o.State)
 	}
-	// Who has the admin keys is the organisation. Its own admins need no vote; a vote is for when it has lost them.
+	// New admin keys give full control of the organisation. A vote on them is needed only if the old keys are lost.
 	side(c.Admins != nil, false)
 	return e
 }
 
-// organisationChange judges a change of an organisation; who demands it is not asked here.
+// organisationChange checks a change of an organisation. It does not check the signers.
 func (r *registry) organisationChange(c *ledger.OrganisationChange, member func(ledger.OrgID) bool) *reason.Error {
 	o := r.orgs[c.Organisation]
 	if o == nil {
@@ -63,7 +63,7 @@ func (r *registry) organisationChange(c *ledger.OrganisationChange, member func(
 	case o.State == ledger.OrgEnded:
 		return reason.New(reason.OrganisationEnded, "%s", o.Name)
 	case len(next.LegalName) > 128 || next.Roles == 0 || next.Roles > 31 || len(next.Profiles) > 32:
-		return reason.New(reason.RegistrationForm, "organisation %q: legal name, roles or profiles", o.Name)
+		return reason.New(reason.RegistrationForm, "organisation %q has an invalid legal name, roles or profiles", o.Name)
 	case member(c.Organisation) && (next.Roles&ledger.RoleMember == 0 || next.State == ledger.OrgEnded):
 		return reason.New(reason.MemberRole, "%s", o.Name)
 	}
@@ -81,7 +81,7 @@ func (r *registry) organisationChange(c *ledger.OrganisationChange, member func(
 	return nil
 }
 
-// changed is an organisation's record after a change.
+// changed returns a copy of an organisation's record with a change applied.
 func changed(o *ledger.OrgRecord, c *ledger.OrganisationChange) *ledger.OrgRecord {
 	next := *o
 	set(&next.LegalName, c.LegalName)
@@ -107,19 +107,19 @@ func set[T any](field, to *T) {
 	}
 }
 
-// newAdmins judges the admin keys that an organisation would have: those that stay, and new ones whose holders agreed.
+// newAdmins checks an organisation's new list of admin keys. Each added key needs a proof of possession.
 func (r *registry) newAdmins(c *ledger.OrganisationChange, o *ledger.OrgRecord) *reason.Error {
 	if c.AdminM > uint64(len(c.Admins)) {
-		return reason.New(reason.RegistrationForm, "organisation %q: %d of %d admin keys", o.Name, c.AdminM, len(c.Admins))
+		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d of %d admin keys", o.Name, c.AdminM, len(c.Admins))
 	}
 	for i, a := range c.Admins {
-		// Signers are counted by key: twice the same would make an m that nobody can reach.
+		// Each key counts once, so a duplicate could make the threshold unreachable.
 		if slices.ContainsFunc(c.Admins[:i], func(x ledger.Admin) bool { return bytes.Equal(x.SPKI, a.SPKI) }) {
-			return reason.New(reason.KeyTaken, "organisation %q: the same admin key twice", o.Name)
+			return reason.New(reason.KeyTaken, "organisation %q lists the same admin key twice", o.Name)
 		}
 		if slices.ContainsFunc(o.AdminKeys, func(spki []byte) bool { return bytes.Equal(spki, a.SPKI) }) {
 			if a.Alg != 0 || len(a.Possession) > 0 {
-				return reason.New(reason.RegistrationForm, "organisation %q: an admin key that stays needs no signature", o.Name)
+				return reason.New(reason.RegistrationForm, "organisation %q: an existing admin key must not have a proof of possession", o.Name)
 			}
 			continue
 		}
@@ -134,7 +134,7 @@ func (r *registry) newAdmins(c *ledger.OrganisationChange, o *ledger.OrgRecord) 
 	return nil
 }
 
-// addedAdmins are the keys that a change would register.
+// addedAdmins returns the admin keys that a change would add.
 func addedAdmins(o *ledger.OrgRecord, c *ledger.OrganisationChange) (out [][]byte) {
 	for _, a := range c.Admins {
 		if !slices.ContainsFunc(o.AdminKeys, func(spki []byte) bool { return bytes.Equal(spki, a.SPKI) }) {
@@ -144,12 +144,12 @@ func addedAdmins(o *ledger.OrgRecord, c *ledger.OrganisationChange) (out [][]byt
 	return out
 }
 
-// changeable says why an organisation cannot be changed so, as of now.
-func (s *State) changeable(c *ledger.OrganisationChange) (*reason.Error, error) {
+// checkOrganisationChange checks a change of an organisation against the current state.
+func (s *State) checkOrganisationChange(c *ledger.OrganisationChange) (*reason.Error, error) {
 	if no := s.registry.organisationChange(c, s.isMember); no != nil {
 		return no, nil
 	}
-	return s.unpublished(addedAdmins(s.registry.orgs[c.Organisation], c)...)
+	return s.checkUnpublished(addedAdmins(s.registry.orgs[c.Organisation], c)...)
 }
 
 // isMember reports whether an organisation is a member, or will be from the next height on.
@@ -161,9 +161,9 @@ func (s *State) isMember(org ledger.OrgID) bool {
 		next != nil && slices.ContainsFunc(next.Members, of)
 }
 
-// judgeAdmins judges a change of an organisation's admin keys by its admins.
-func (j *judge) judgeAdmins(tx *ledger.Parsed, c *ledger.OrganisationChange, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+// changeAdmins validates an operation in which an organisation's admins change its admin keys.
+func (val *validator) changeAdmins(tx *ledger.Parsed, c *ledger.OrganisationChange, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	o := s.registry.orgs[c.Organisation]
 	switch {
 	case c.Granted():
@@ -172,12 +172,12 @@ func (j *judge) judgeAdmins(tx *ledger.Parsed, c *ledger.OrganisationChange, e *
 		return refuse(reason.New(reason.UnknownOrganisation, "")), nil
 	case !s.enoughAdmins(c.Organisation, tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
-	case o.State == ledger.OrgSuspended: // whose admin keys may be why
+	case o.State == ledger.OrgSuspended: // its admin keys may have been stolen
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
-	no, err := s.changeable(c)
+	no, err := s.checkOrganisationChange(c)
 	if no == nil && err == nil {
-		no = s.roomForKeys(c.Organisation, len(addedAdmins(o, c)))
+		no = s.checkKeyLimit(c.Organisation, len(addedAdmins(o, c)))
 	}
 	if no != nil || err != nil {
 		return orRefuse(no, err)
@@ -187,12 +187,12 @@ func (j *judge) judgeAdmins(tx *ledger.Parsed, c *ledger.OrganisationChange, e *
 	return nil, nil
 }
 
-// roomForKeys says why an organisation's admins register so many keys no more.
-func (s *State) roomForKeys(org ledger.OrgID, more int) *reason.Error {
+// checkKeyLimit checks that an organisation may register the given number of additional keys.
+func (s *State) checkKeyLimit(org ledger.OrgID, more int) *reason.Error {
 	if more == 0 {
 		return nil
 	}
-	since := s.registry.renewed(org)
+	since := s.registry.lastAdminReset(org)
 	for _, k := range s.registry.keys {
 		if k.Owner == org && k.Role != ledger.KeyRoleGovernance && max(k.Leaf, k.Decision) >= since {
 			more++
@@ -204,10 +204,10 @@ func (s *State) roomForKeys(org ledger.OrgID, more int) *reason.Error {
 	return nil
 }
 
-// renewed returns the leaf of the last vote by which the members gave an organisation an admin key, or 0. A thief of
-// the earlier admin keys may have used up the limits on keys, CAs and delegations, so what was registered before that
-// leaf does not count against them.
-func (r *registry) renewed(org ledger.OrgID) (leaf uint64) {
+// lastAdminReset returns the log index of the last vote by which the members gave an organisation an admin key, or 0. A
+// thief of the earlier admin keys may have used up the limits on keys, CAs and delegations, so registrations before
+// that index do not count against them.
+func (r *registry) lastAdminReset(org ledger.OrgID) (leaf uint64) {
 	for _, k := range r.keys {
 		if k.Owner == org && (k.Role == ledger.KeyRoleAdmin || k.Role == ledger.KeyRoleRetired) {
 			leaf = max(leaf, k.Decision)
@@ -223,23 +223,23 @@ func orRefuse(no *reason.Error, err error) (*outcome, error) {
 	return refuse(no), nil
 }
 
-// foldAdmins folds one that stands in an operation of its own.
+// foldAdmins applies a change of admin keys that is not part of a proposal.
 func (f *folder) foldAdmins(l *ledger.OpLeaf, c *ledger.OrganisationChange, at uint64) error {
 	e := &l.Effects
 	if c.Granted() || e.Owner == nil || *e.Owner != c.Organisation || e.Authority != ledger.ByOwner {
-		return fmt.Errorf("%w: a change of admin keys with effects that are not its own", ErrBadLeaves)
+		return fmt.Errorf("%w: the effects do not match the change of admin keys", ErrBadLeaves)
 	}
-	if no, err := f.st.changeable(c); no != nil || err != nil {
+	if no, err := f.st.checkOrganisationChange(c); no != nil || err != nil {
 		return orBadLeaves(no, err)
 	}
-	f.own()
-	f.changeOrganisation(c, grant{leaf: at})
+	f.cloneRegistry()
+	f.changeOrganisation(c, provenance{leaf: at})
 	return nil
 }
 
-// changeOrganisation writes a change; the caller has made the registry this layer's own. Keys that are taken away stay
-// known, so that nobody registers them again.
-func (f *folder) changeOrganisation(c *ledger.OrganisationChange, by grant) {
+// changeOrganisation writes a change of an organisation. Removed admin keys stay in the registry, so that they cannot
+// be registered again. The caller must have called cloneRegistry.
+func (f *folder) changeOrganisation(c *ledger.OrganisationChange, by provenance) {
 	old := f.st.registry.orgs[c.Organisation]
 	next := changed(old, c)
 	if c.Admins != nil {

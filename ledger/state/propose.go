@@ -10,16 +10,16 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// live are the leaves of the proposals that may still take effect, in order.
+// live returns the log indexes of the open and waiting proposals, in ascending order.
 func (r *registry) live() []uint64 {
 	if len(r.proposals) == 0 {
-		return nil // as nearly always, and every block asks
+		return nil // fast path, because this runs for every block
 	}
 	return slices.Sorted(maps.Keys(r.proposals))
 }
 
-// voters are the members in force whose governance keys signed, by number and in order; false when somebody else
-// signed, too.
+// voters returns the sorted numbers of the current members whose governance keys signed, and the member set. It reports
+// false if there is no signer or any other key signed.
 func (s *State) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, bool) {
 	m, err := s.Members()
 	if err != nil {
@@ -37,17 +37,17 @@ func (s *State) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, bool
 	return out, m, len(out) > 0
 }
 
-// propose judges a proposal. Its operations must be possible now, as they must be when they take effect.
-func (j *judge) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+// propose validates a proposal. Its operations must be valid now, and are checked again when they take effect.
+func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	by, m, ok := s.voters(tx.Tx.Signers)
 	if !ok || len(by) != 1 {
 		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
-	if no := s.registry.barred(by); no != nil {
+	if no := s.registry.checkNotSuspended(by); no != nil {
 		return refuse(no), nil
 	}
-	if p.Expires <= j.header.Time || p.Expires > j.header.Time+ledger.MaxProposalAhead {
+	if p.Expires <= val.header.Time || p.Expires > val.header.Time+ledger.MaxProposalAhead {
 		return refuse(reason.New(reason.ProposalTooFar, "")), nil
 	}
 	own, all := 0, 0
@@ -58,7 +58,7 @@ func (j *judge) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledg
 			fallthrough
 		default:
 			all++
-		case 0: // of a finding: nobody made it, and there is one for each member at most
+		case 0: // opened by a finding; there is at most one per member
 		}
 	}
 	if own >= ledger.MaxOwnProposals || all >= ledger.MaxLiveProposals && own > 0 {
@@ -68,19 +68,19 @@ func (j *judge) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledg
 	switch {
 	case no != nil:
 		return refuse(no), nil
-	case need.narrows && p.Hold > 0:
+	case need.removes && p.Hold > 0:
 		return refuse(reason.New(reason.HoldNotAllowed, "")), nil
-	case need.widens && p.Hold < s.channel.Hold:
+	case need.grants && p.Hold < s.channel.Hold:
 		return refuse(reason.New(reason.HoldTooShort, "%d ms", s.channel.Hold)), nil
 	}
-	attempt := j.fold.fork(len(p.Bodies)) // and forgotten
-	attempt.tried = true
-	no, err := attempt.enact(&ledger.ProposalRecord{Propose: *p, Member: by[0]}, grant{leaf: at, decision: at})
+	attempt := val.fold.fork(len(p.Bodies)) // a dry run
+	attempt.dryRun = true
+	no, err := attempt.enact(&ledger.ProposalRecord{Propose: *p, Member: by[0]}, provenance{leaf: at, decision: at})
 	if no == nil && err == nil {
-		no, err = compile(p, j.facts)
+		no, err = compile(p, val.facts)
 	}
 	if no == nil && err == nil {
-		no, err = s.compileContracts(p, j.facts)
+		no, err = s.compileContracts(p, val.facts)
 	}
 	if no != nil {
 		return refuse(no), err
@@ -89,14 +89,14 @@ func (j *judge) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledg
 	return nil, err
 }
 
-// vote judges a vote.
-func (j *judge) vote(tx *ledger.Parsed, v *ledger.Vote, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+// vote validates a vote.
+func (val *validator) vote(tx *ledger.Parsed, v *ledger.Vote, at uint64, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	by, m, ok := s.voters(tx.Tx.Signers)
 	if !ok {
 		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
-	if no := s.registry.barred(by); no != nil {
+	if no := s.registry.checkNotSuspended(by); no != nil {
 		return refuse(no), nil
 	}
 	p, no, err := s.openProposal(v.Proposal)
@@ -114,14 +114,14 @@ func (j *judge) vote(tx *ledger.Parsed, v *ledger.Vote, at uint64, e *ledger.Eff
 	}
 	counted := s.registry.count(p, v, by, m, &s.channel, at)
 	again := !slices.ContainsFunc(by, func(n uint64) bool { return choiceOf(p, n) != v.Choice })
-	if again && counted.decision == 0 { // it may decide now that others have left
+	if again && counted.decision == 0 { // a repeated vote can still decide after other members have left
 		return refuse(reason.New(reason.VoteUnchanged, "")), nil
 	}
 	e.Members, e.Decision = by, counted.decision
 	return nil, nil
 }
 
-// choiceOf is a member's last vote; Abstain when it has none.
+// choiceOf returns a member's latest vote, or Abstain if it has not voted.
 func choiceOf(p *ledger.ProposalRecord, member uint64) ledger.Choice {
 	for _, v := range p.Votes {
 		if v.Member == member {
@@ -131,7 +131,7 @@ func choiceOf(p *ledger.ProposalRecord, member uint64) ledger.Choice {
 	return ledger.Abstain
 }
 
-// openProposal finds a proposal that can be voted on, or why there is none.
+// openProposal returns the open proposal at a log index, or the reason why there is none.
 func (s *State) openProposal(leaf uint64) (*ledger.ProposalRecord, *outcome, error) {
 	if p := s.registry.proposals[leaf]; p != nil && p.State == ledger.ProposalOpen {
 		return p, nil, nil
@@ -143,7 +143,7 @@ func (s *State) openProposal(leaf uint64) (*ledger.ProposalRecord, *outcome, err
 	return nil, refuse(no), nil
 }
 
-// notOpen says why no proposal in a leaf can be voted on.
+// notOpen returns the reason why there is no open proposal at a log index.
 func (s *State) notOpen(leaf uint64) (*reason.Error, error) {
 	var p ledger.ProposalRecord
 	ok, err := s.get(ledger.RecordProposal, Uint64Key(leaf), &p)
@@ -151,16 +151,16 @@ func (s *State) notOpen(leaf uint64) (*reason.Error, error) {
 	case err != nil:
 		return nil, err
 	case !ok:
-		return reason.New(reason.UnknownProposal, "leaf %d", leaf), nil
+		return reason.New(reason.UnknownProposal, "log entry %d", leaf), nil
 	case p.State == ledger.ProposalExpired:
 		return reason.New(reason.ProposalExpired, ""), nil
 	}
 	return reason.New(reason.ProposalDecided, "%s", p.State), nil
 }
 
-// withdraw judges the withdrawal of a proposal, which may be open or wait for its time.
-func (j *judge) withdraw(tx *ledger.Parsed, w *ledger.Withdraw, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+// withdraw validates the withdrawal of an open or waiting proposal by its proposer.
+func (val *validator) withdraw(tx *ledger.Parsed, w *ledger.Withdraw, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	by, _, ok := s.voters(tx.Tx.Signers)
 	if !ok {
 		return refuse(reason.New(reason.NotAMember, "")), nil
@@ -177,20 +177,20 @@ func (j *judge) withdraw(tx *ledger.Parsed, w *ledger.Withdraw, e *ledger.Effect
 	return nil, nil
 }
 
-// registerLine judges a line key that an organisation's admins register: within what the organisation has, so no vote
-// is needed.
-func (j *judge) registerLine(tx *ledger.Parsed, l *ledger.LineKey, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+// registerLine validates the registration of a line key by an organisation's admins. It needs no vote, because the key
+// cannot exceed the organisation's own privileges.
+func (val *validator) registerLine(tx *ledger.Parsed, l *ledger.LineKey, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	if !s.enoughAdmins(l.Owner, tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
 	if no := s.registry.lineKey(l); no != nil {
 		return refuse(no), nil
 	}
-	if no := s.roomForKeys(l.Owner, 1); no != nil {
+	if no := s.checkKeyLimit(l.Owner, 1); no != nil {
 		return refuse(no), nil
 	}
-	if no, err := s.unpublished(l.SPKI); err != nil {
+	if no, err := s.checkUnpublished(l.SPKI); err != nil {
 		return nil, err
 	} else if no != nil {
 		return refuse(no), nil
@@ -200,60 +200,60 @@ func (j *judge) registerLine(tx *ledger.Parsed, l *ledger.LineKey, e *ledger.Eff
 	return nil, nil
 }
 
-// governed folds proposals, votes and withdrawals.
+// governed applies a proposal, vote or withdrawal.
 func (f *folder) governed(l *ledger.OpLeaf, args any, at uint64) error {
 	by, m, ok := f.st.voters(f.tx.Tx.Signers)
 	if !ok || !slices.Equal(by, l.Effects.Members) {
-		return fmt.Errorf("%w: signed by others than the members it names", ErrBadLeaves)
+		return fmt.Errorf("%w: the signers are not the members that the effects name", ErrBadLeaves)
 	}
-	if _, ends := args.(*ledger.Withdraw); !ends && f.st.registry.barred(by) != nil {
+	if _, ends := args.(*ledger.Withdraw); !ends && f.st.registry.checkNotSuspended(by) != nil {
 		return fmt.Errorf("%w: signed by a member that is suspended", ErrBadLeaves)
 	}
-	f.own()
+	f.cloneRegistry()
 	switch a := args.(type) {
 	case *ledger.Propose:
 		need, no := f.st.registry.ballotOf(a, m, &f.st.channel)
 		if no != nil {
 			return fmt.Errorf("%w: %w", ErrBadLeaves, no)
 		}
-		f.keep(at, &ledger.ProposalRecord{Propose: *a, Member: by[0], Digest: ledger.Sum(l.Body), Proposed: l.Effects.Time,
+		f.putProposal(at, &ledger.ProposalRecord{Propose: *a, Member: by[0], Digest: ledger.Sum(l.Body), Proposed: l.Effects.Time,
 			State: ledger.ProposalOpen, Votes: []ledger.MemberVote{}, Needed: need.threshold})
 		return nil
 	case *ledger.Withdraw:
 		p := f.st.registry.proposals[a.Proposal]
 		if p == nil {
-			return fmt.Errorf("%w: a withdrawal of no live proposal", ErrBadLeaves)
+			return fmt.Errorf("%w: the withdrawn proposal is not pending", ErrBadLeaves)
 		}
 		rec := *p
 		rec.State, rec.Decided, rec.Leaf = ledger.ProposalWithdrawn, l.Effects.Time, at
-		f.keep(a.Proposal, &rec)
+		f.putProposal(a.Proposal, &rec)
 		return nil
 	case *ledger.Vote:
 		p := f.st.registry.proposals[a.Proposal]
 		if p == nil || p.State != ledger.ProposalOpen || p.Digest != a.Digest {
-			return fmt.Errorf("%w: a vote on no open proposal", ErrBadLeaves)
+			return fmt.Errorf("%w: the vote is not on an open proposal", ErrBadLeaves)
 		}
 		if no := ownStanding(p, by); no != nil {
 			return fmt.Errorf("%w: %w", ErrBadLeaves, no)
 		}
 		c := f.st.registry.count(p, a, by, m, &f.st.channel, at)
 		if c.decision != l.Effects.Decision {
-			return fmt.Errorf("%w: another decision than the votes'", ErrBadLeaves)
+			return fmt.Errorf("%w: the decision does not match the votes", ErrBadLeaves)
 		}
 		return f.voted(a.Proposal, c, at)
 	}
-	return fmt.Errorf("%w: no fold for %T", ErrBadLeaves, args)
+	return fmt.Errorf("%w: cannot apply an operation of type %T", ErrBadLeaves, args)
 }
 
-// counted is a proposal after a vote.
-type counted struct {
-	rec      ledger.ProposalRecord
-	decision ledger.Decision
-	hasty    bool // it widens trust now, and waits for less than the rules in force demand
+// A tally is the state of a proposal after a vote.
+type tally struct {
+	rec           ledger.ProposalRecord
+	decision      ledger.Decision
+	delayTooShort bool // the proposal now grants privileges, and its delay is below the minimum
 }
 
-// count adds the vote of members to a proposal.
-func (r *registry) count(p *ledger.ProposalRecord, v *ledger.Vote, by []uint64, m *ledger.MemberSet, c *ledger.ChannelRecord, at uint64) counted {
+// count returns the tally of a proposal after the members in by have cast the vote v.
+func (r *registry) count(p *ledger.ProposalRecord, v *ledger.Vote, by []uint64, m *ledger.MemberSet, c *ledger.ChannelRecord, at uint64) tally {
 	rec := *p
 	rec.Votes = slices.DeleteFunc(slices.Clone(rec.Votes), func(x ledger.MemberVote) bool { return slices.Contains(by, x.Member) })
 	for _, n := range by {
@@ -262,12 +262,12 @@ func (r *registry) count(p *ledger.ProposalRecord, v *ledger.Vote, by []uint64, 
 	slices.SortFunc(rec.Votes, func(a, b ledger.MemberVote) int { return cmp.Compare(a.Member, b.Member) })
 	signVotes(&rec, v, by, m)
 	need, no := r.ballotOf(&rec.Propose, m, c)
-	if no != nil { // it was one that can be voted on when it was made
-		return counted{rec: rec}
+	if no != nil { // cannot happen, because this was checked when the proposal was made
+		return tally{rec: rec}
 	}
 	rec.Needed = need.threshold
 	var voting, approved, rejected uint64
-	for _, x := range m.Members { // of those in force: who left, is suspended, or whom it is about does not decide
+	for _, x := range m.Members { // former and suspended members do not count, nor does the proposal's subject
 		if r.suspended(x.Number) || ownStanding(p, []uint64{x.Number}) != nil {
 			continue
 		}
@@ -279,18 +279,19 @@ func (r *registry) count(p *ledger.ProposalRecord, v *ledger.Vote, by []uint64, 
 			rejected++
 		}
 	}
-	// Members come and go between votes, and with them what is needed: no vote decides the contrary of what it says.
+	// The member set and the threshold can change between votes. Even so, an approval never rejects a proposal and a
+	// rejection never approves one.
 	switch {
 	case v.Choice == ledger.Approve && approved >= need.threshold && signedEnough(&rec, m):
-		return counted{rec, ledger.Approved, need.widens && rec.Hold < c.Hold}
+		return tally{rec, ledger.Approved, need.grants && rec.Hold < c.Hold}
 	case v.Choice == ledger.Reject && voting-rejected < need.threshold:
-		return counted{rec: rec, decision: ledger.Rejected}
+		return tally{rec: rec, decision: ledger.Rejected}
 	}
-	return counted{rec: rec}
+	return tally{rec: rec}
 }
 
-// voted writes a proposal after a vote, and has it take effect when that was decided and nothing holds it.
-func (f *folder) voted(leaf uint64, c counted, at uint64) error {
+// voted writes a proposal after a vote. It enacts the proposal if the vote approved it and it has no activation delay.
+func (f *folder) voted(leaf uint64, c tally, at uint64) error {
 	rec := c.rec
 	if c.decision != 0 {
 		rec.Decided, rec.Leaf = f.head.Time, at
@@ -299,20 +300,20 @@ func (f *folder) voted(leaf uint64, c counted, at uint64) error {
 	case c.decision == 0:
 	case c.decision == ledger.Rejected:
 		rec.State = ledger.ProposalRejected
-	case c.hasty: // when it was made it did not widen, or the rules asked for less
-		f.tooHasty(leaf, rec)
+	case c.delayTooShort: // when it was proposed, it granted nothing or the minimum delay was shorter
+		f.failShortDelay(leaf, rec)
 		return nil
 	case rec.Hold > 0:
 		rec.State = ledger.ProposalWaiting
 	default:
 		return f.takeEffect(leaf, rec)
 	}
-	f.keep(leaf, &rec)
+	f.putProposal(leaf, &rec)
 	return nil
 }
 
-// keep writes a proposal; the caller has made the registry this layer's own.
-func (f *folder) keep(leaf uint64, rec *ledger.ProposalRecord) {
+// putProposal writes a proposal's record. The caller must have called cloneRegistry.
+func (f *folder) putProposal(leaf uint64, rec *ledger.ProposalRecord) {
 	delete(f.st.registry.proposals, leaf)
 	if rec.State.Live() {
 		f.st.registry.proposals[leaf] = rec

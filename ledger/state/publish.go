@@ -8,14 +8,14 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// publish judges a publication. The order of the checks is part of the rules: the first that fails names the
-// verdict.
-func (j *judge) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+// publish validates a publication. The order of the checks is part of the protocol, because the first failure
+// determines the result.
+func (val *validator) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at uint64, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	if p.Commitment != nil {
 		return refuse(reason.New(reason.Reserved, "commitment form")), nil
 	}
-	v, no := j.vouched(tx, p, x)
+	v, no := val.findEndorser(tx, p, x)
 	if no != nil {
 		return no, nil
 	}
@@ -27,11 +27,11 @@ func (j *judge) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at ui
 	if err != nil {
 		return nil, err
 	}
-	// Before the profile, whose answer depends on the time: what was published stays published.
+	// This comes before the time-dependent profile check, so that a resubmission always gets the same answer.
 	if no := alreadyPublished(known, cert, owner); no != nil {
 		return no, nil
 	}
-	prof, no := j.profile(p, cert, v.org)
+	prof, no := val.profile(p, cert, v.org)
 	if no != nil {
 		return no, nil
 	}
@@ -44,31 +44,31 @@ func (j *judge) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at ui
 			return refuse(refusal), nil
 		}
 	}
-	if known == nil && v.ca == nil && s.anybodys(owner, cert) {
-		return refuse(reason.New(reason.SerialNotOwned, "%q is another organisation's, too", cert.DeviceSerial)), nil
+	if known == nil && v.ca == nil && s.ambiguousOwner(owner, cert) {
+		return refuse(reason.New(reason.SerialNotOwned, "%q also lies in another organisation's serial namespace", cert.DeviceSerial)), nil
 	}
-	if no, err := j.instance(owner, prof, cert); no != nil || err != nil {
+	if no, err := val.instance(owner, prof, cert); no != nil || err != nil {
 		return no, err
 	}
 	device := device(owner, prof, cert)
-	if no, err := j.unique(known, device); no != nil || err != nil {
+	if no, err := val.unique(known, device); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := j.nameable(known, p, x); no != nil || err != nil {
+	if no, err := val.checkKeyAndCertID(known, p, x); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := j.needsPossession(v, known, x.SPKI); no != nil || err != nil {
+	if no, err := val.needsPossession(v, known, x.SPKI); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := j.quota(v.quotaKey(), v.line, v.org); no != nil || err != nil {
+	if no, err := val.quota(v.quotaKey(), v.line, v.org); no != nil || err != nil {
 		return no, err
 	}
-	v.entitle(e, namespaces)
-	if no, err := j.rules("publish", v.line, v.org, prof, x, e); no != nil || err != nil {
+	v.recordEvidence(e, namespaces)
+	if no, err := val.rules("publish", v.line, v.org, prof, x, e); no != nil || err != nil {
 		return no, err
 	}
-	// The signature comes last because it costs the most; nothing above depends on it.
-	if no := v.signed(x, j.facts); no != nil {
+	// The signature is checked last because it is the most expensive check, and nothing above depends on it.
+	if no := v.signed(x, val.facts); no != nil {
 		return no, nil
 	}
 	e.Runs = []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
@@ -79,33 +79,34 @@ func (j *judge) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at ui
 	return nil, nil
 }
 
-// vouched finds who vouches for a publication: the line key that signs it, or the CA that it names.
-func (j *judge) vouched(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*vouching, *outcome) {
+// findEndorser returns the endorser of a publication: the CA that it names, or else the line key that signs it.
+func (val *validator) findEndorser(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*endorser, *outcome) {
 	if p.CA != nil {
-		return j.byChain(tx, p, x)
+		return val.byChain(tx, p, x)
 	}
-	id, admins, no := j.voucher(tx.Tx.Signers)
+	id, admins, no := val.signingLineKey(tx.Tx.Signers)
 	if no != nil {
 		return nil, no
 	}
-	line, org, no := j.vouching(id, admins, p)
-	return &vouching{id: id, line: line, org: org}, no
+	line, org, no := val.lineEndorser(id, admins, p)
+	return &endorser{id: id, line: line, org: org}, no
 }
 
-// vouching says whether a key vouches for a publication, so many admins of its owner signing with it.
-func (j *judge) vouching(id ledger.Hash, admins uint64, p *ledger.Publish) (line *ledger.RegisteredKey, org *ledger.OrgRecord, no *outcome) {
-	r := j.fold.st.registry
+// lineEndorser checks that a line key may endorse a publication. admins is the number of its owner's admins that also
+// signed.
+func (val *validator) lineEndorser(id ledger.Hash, admins uint64, p *ledger.Publish) (line *ledger.RegisteredKey, org *ledger.OrgRecord, no *outcome) {
+	r := val.fold.st.registry
 	line = r.keys[id]
 	if line == nil || line.Role != ledger.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0 {
 		return nil, nil, refuse(reason.New(reason.NotAPublisher, ""))
 	}
 	org = r.orgs[line.Owner]
 	switch {
-	case !line.Line.InForce(j.header.Time):
+	case !line.Line.InForce(val.header.Time):
 		no = refuse(reason.New(reason.LineKeyNotInForce, ""))
 	case org == nil || org.State != ledger.OrgActive:
 		no = refuse(reason.New(reason.OrganisationState, ""))
-	case j.fold.st.countersigned(line) && admins < org.AdminM:
+	case val.fold.st.needsCountersignature(line) && admins < org.AdminM:
 		no = refuse(reason.New(reason.Countersignature, ""))
 	case !slices.Contains(line.Line.Profiles, p.Profile) || !slices.Contains(org.Profiles, p.Profile):
 		no = refuse(reason.New(reason.ProfileNotGranted, "%d", p.Profile))
@@ -113,19 +114,19 @@ func (j *judge) vouching(id ledger.Hash, admins uint64, p *ledger.Publish) (line
 	return line, org, no
 }
 
-// profile checks the certificate against the profile it is submitted under.
-func (j *judge) profile(p *ledger.Publish, cert *profile.Certificate, org *ledger.OrgRecord) (*profile.Profile, *outcome) {
-	if j.prof == nil || uint64(j.prof.ID) != p.Profile {
+// profile checks a certificate against the profile under which it is submitted.
+func (val *validator) profile(p *ledger.Publish, cert *profile.Certificate, org *ledger.OrgRecord) (*profile.Profile, *outcome) {
+	if val.prof == nil || uint64(val.prof.ID) != p.Profile {
 		prof, ok := knownProfile(p.Profile)
 		if !ok {
 			return nil, refuse(reason.New(reason.ProfileNotGranted, "%d is not known", p.Profile))
 		}
-		j.prof = prof
+		val.prof = prof
 	}
-	if err := j.prof.Check(cert, uint64(j.header.Time), grantOf(org)); err != nil {
+	if err := val.prof.Check(cert, uint64(val.header.Time), grantOf(org)); err != nil {
 		return nil, refuseError(err)
 	}
-	return j.prof, nil
+	return val.prof, nil
 }
 
 // grantOf returns what an organisation's registration adds to every profile.
@@ -133,7 +134,7 @@ func grantOf(org *ledger.OrgRecord) profile.Grant {
 	return profile.Grant{LegacyRSA2048: org.LegacyRSA, SM2: org.SM2}
 }
 
-// knownProfile finds a profile by the number that operations give it.
+// knownProfile returns the profile with the given number.
 func knownProfile(id uint64) (*profile.Profile, bool) {
 	if id > 0xffff {
 		return nil, false
@@ -141,8 +142,9 @@ func knownProfile(id uint64) (*profile.Profile, bool) {
 	return profile.ByID(uint16(id))
 }
 
-// alreadyPublished finds the old publication of the same bytes, or refuses the same content under other
-// signature bytes: ECDSA is malleable, and the old receipt would not rebuild the new leaf.
+// alreadyPublished returns the outcome for a key that has another owner or a certificate that is already published, and
+// otherwise nil. It refuses the same content with different signature bytes. ECDSA signatures are malleable, and the
+// existing receipt would not match the new bytes.
 func alreadyPublished(k *ledger.KeyRecord, cert *profile.Certificate, owner ledger.OrgID) *outcome {
 	if k == nil {
 		return nil
@@ -162,15 +164,16 @@ func alreadyPublished(k *ledger.KeyRecord, cert *profile.Certificate, owner ledg
 	return nil
 }
 
-// unique holds a key to one device and a device to one key.
-func (j *judge) unique(k *ledger.KeyRecord, device ledger.Hash) (*outcome, error) {
+// unique checks that a key has only one device and a device only one key, and that a known key may have another
+// certificate.
+func (val *validator) unique(k *ledger.KeyRecord, device ledger.Hash) (*outcome, error) {
 	if k == nil {
 		var d ledger.DeviceRecord
-		taken, err := j.fold.st.get(ledger.RecordDevice, device[:], &d)
+		taken, err := val.fold.st.get(ledger.RecordDevice, device[:], &d)
 		if err != nil || !taken {
 			return nil, err
 		}
-		return j.otherKey(d.Leaf)
+		return val.otherKey(d.Leaf)
 	}
 	if k.Successor != nil {
 		return refuse(reason.New(reason.KeySuperseded, "")), nil
@@ -195,13 +198,13 @@ func (j *judge) unique(k *ledger.KeyRecord, device ledger.Hash) (*outcome, error
 	return nil, nil
 }
 
-// otherKey says why a device that has a key takes no other one by a publication.
-func (j *judge) otherKey(published uint64) (*outcome, error) {
-	p, err := ledger.ReadPublication(j.fold.st.raw, published)
+// otherKey returns the refusal for publishing a new key for a device that already has one.
+func (val *validator) otherKey(published uint64) (*outcome, error) {
+	p, err := ledger.ReadPublication(val.fold.st.raw, published)
 	if err != nil {
 		return nil, err
 	}
-	old, err := j.fold.st.KeyRecord(p.Key)
+	old, err := val.fold.st.KeyRecord(p.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -211,31 +214,32 @@ func (j *judge) otherKey(published uint64) (*outcome, error) {
 	return refuse(reason.New(reason.DeviceHasAnotherKey, "")), nil
 }
 
-// nameable holds every certificate to an OCSP CertID of its own (RFC 6960 section 4.1.1): issuer name, issuer key and
-// serial. Two certificates under one would share an answer, and publishing the second would undo a revocation of the
-// first. Among self-issued ones a clash implies the same key, so a key never seen costs no read. nameable also
-// refuses a key of the consortium, and the blocklisted key of an operator certificate.
-func (j *judge) nameable(known *ledger.KeyRecord, p *ledger.Publish, x *Examined) (*outcome, error) {
-	if j.fold.st.registry.owned(x.SPKI) {
+// checkKeyAndCertID checks that a certificate's OCSP CertID is unique (RFC 6960 section 4.1.1). Two certificates with
+// one CertID would share an OCSP response, so publishing the second would undo a revocation of the first. Self-issued
+// certificates can collide only if they have the same key, so a new key needs no lookup.
+//
+// It also refuses a key that is registered in the consortium, and the blocklisted key of an operator certificate.
+func (val *validator) checkKeyAndCertID(known *ledger.KeyRecord, p *ledger.Publish, x *Examined) (*outcome, error) {
+	if val.fold.st.registry.keyInUse(x.SPKI) {
 		return refuse(reason.New(reason.KeyOfTheConsortium, "")), nil
 	}
-	if no, err := j.fold.st.attestedBarred(x.SPKI); no != nil || err != nil {
+	if no, err := val.fold.st.checkBlocklist(x.SPKI); no != nil || err != nil {
 		return orRefuse(no, err)
 	}
 	if known == nil && p.CA == nil {
 		return nil, nil
 	}
-	taken, err := j.fold.st.certIDTaken(x.Certificate, j.fold.st.registry.issuerBits(p, x.Certificate))
+	taken, err := val.fold.st.certIDTaken(x.Certificate, val.fold.st.registry.issuerBits(p, x.Certificate))
 	if err != nil || !taken {
 		return nil, err
 	}
 	return refuse(reason.New(reason.CertIDTaken, "")), nil
 }
 
-// quota holds the line key, if one vouches, and its organisation to their daily and total numbers.
-func (j *judge) quota(id *ledger.Hash, line *ledger.RegisteredKey, org *ledger.OrgRecord) (*outcome, error) {
+// quota checks the daily and total quotas of the line key, if id is not nil, and then those of its organisation.
+func (val *validator) quota(id *ledger.Hash, line *ledger.RegisteredKey, org *ledger.OrgRecord) (*outcome, error) {
 	check := func(key []byte, day, total uint64) (*outcome, error) {
-		u, err := j.fold.st.usage(key, j.header.Time.Day())
+		u, err := val.fold.st.usage(key, val.header.Time.Day())
 		switch {
 		case err != nil:
 			return nil, err
@@ -254,12 +258,12 @@ func (j *judge) quota(id *ledger.Hash, line *ledger.RegisteredKey, org *ledger.O
 	return check(line.Owner[:], org.QuotaDay, org.QuotaTotal)
 }
 
-// usage reads a usage record with its daily counts reset when the day is another.
+// usage returns a usage record, with its daily counts reset if it is from another day.
 func (s *State) usage(key []byte, day uint32) (ledger.Usage, error) {
-	u, ok := s.counting(key)
+	u, ok := s.pendingUsage(key)
 	if !ok {
 		var err error
-		if u, err = s.counted(key); err != nil {
+		if u, err = s.storedUsage(key); err != nil {
 			return u, err
 		}
 	}
@@ -269,14 +273,14 @@ func (s *State) usage(key []byte, day uint32) (ledger.Usage, error) {
 	return u, nil
 }
 
-// counted reads a count as of before this block.
-func (s *State) counted(key []byte) (u ledger.Usage, err error) {
+// storedUsage returns a usage record as it was before the current block.
+func (s *State) storedUsage(key []byte) (u ledger.Usage, err error) {
 	_, err = s.get(ledger.RecordUsage, key, &u)
 	return u, err
 }
 
-// counting finds a count that this block, or the attempt within it, has changed already.
-func (s *State) counting(key []byte) (ledger.Usage, bool) {
+// pendingUsage returns a usage record if the current block, or a fork within it, has changed it.
+func (s *State) pendingUsage(key []byte) (ledger.Usage, bool) {
 	for l := s; l != nil && l.counts != nil; l = l.parent {
 		if u := l.counts[string(key)]; u != nil {
 			return *u, true
@@ -285,8 +289,9 @@ func (s *State) counting(key []byte) (ledger.Usage, bool) {
 	return ledger.Usage{}, false
 }
 
-// count keeps a count until the block ends: every publication changes two, and they are written once.
-func (s *State) count(key []byte, u ledger.Usage) {
+// setUsage buffers a usage record until the block ends. Every publication changes two of them, so each is encoded only
+// once per block.
+func (s *State) setUsage(key []byte, u ledger.Usage) {
 	own := s.counts[string(key)]
 	if own == nil {
 		own = new(ledger.Usage)
@@ -295,7 +300,7 @@ func (s *State) count(key []byte, u ledger.Usage) {
 	*own = u
 }
 
-// writeCounts ends the counting of a block.
+// writeCounts writes the buffered usage records at the end of a block.
 func (s *State) writeCounts() {
 	for key, u := range s.counts {
 		s.put(ledger.RecordUsage, []byte(key), *u)

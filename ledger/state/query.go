@@ -21,7 +21,7 @@ func (s *State) On(snapshot Store) *State {
 }
 
 // Query runs a query of a contract on a snapshot of the final state s. It is safe to call from any goroutine. A
-// *reason.Error is the contract's outcome, and any other error is the store's.
+// *reason.Error is the contract's outcome. Any other error means that the store failed.
 func Query(s *State, snapshot Scanner, q contract.Query, now ledger.Millis, facts Facts) (result []byte, next string, err error) {
 	h := &queryHost{snapshot: snapshot, host: host{st: s.On(snapshot), limit: contract.MaxQueryWork,
 		context: contract.Context{Contract: q.Contract, Time: now.Time()}}}

@@ -10,21 +10,21 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// reader folds leaves that came from elsewhere: nothing about them is known but their bytes.
+// A reader checks and applies log entries from an untrusted source.
 type reader struct {
 	*folder
-	txAt      uint64 // leaf of the transaction whose operations follow
+	txAt      uint64 // log index of the current transaction
 	txLeaf    *ledger.TxLeaf
 	writes    awaitedWrites
-	accepted  []uint64      // positions of its operations that are still to come
-	envelopes []ledger.Hash // leaf hashes of the block's effective envelopes, in order
+	accepted  []uint64      // positions of its accepted operations that have not been read yet
+	envelopes []ledger.Hash // Merkle leaf hashes of the block's logged transactions, in order
 	opened    []byte        // the opening that the block carries, or nil
 }
 
-// leaf folds a leaf that is no epoch, at the end of the log.
+// leaf checks and applies the next entry, which must not be an epoch or an opening.
 func (r *reader) leaf(raw []byte) error {
 	at := r.st.Size()
-	bad := func(err error) error { return fmt.Errorf("%w: leaf %d: %w", ErrBadLeaves, at, err) }
+	bad := func(err error) error { return fmt.Errorf("%w: entry %d: %w", ErrBadLeaves, at, err) }
 	e, err := ledger.ParseEntry(raw)
 	if err != nil {
 		return bad(err)
@@ -33,7 +33,7 @@ func (r *reader) leaf(raw []byte) error {
 	case e.Write != nil:
 		return r.written(e.Write, raw)
 	case r.writes.count > 0:
-		return bad(fmt.Errorf("writes of leaf %d are missing", r.writes.call))
+		return bad(fmt.Errorf("writes of entry %d are missing", r.writes.call))
 	case e.Tx != nil:
 		env, err := ledger.ParseEnvelope(e.Tx.Envelope, ledger.ForLedger)
 		if err != nil {
@@ -41,10 +41,10 @@ func (r *reader) leaf(raw []byte) error {
 		}
 		done, err := r.st.Applied(env.ID)
 		if err != nil {
-			return err // the store's
+			return err // the store failed
 		}
 		if done != nil {
-			return bad(fmt.Errorf("the transaction of leaf %d again", done.Leaf))
+			return bad(fmt.Errorf("it repeats the transaction of entry %d", done.Leaf))
 		}
 		if err := r.begin(env, e.Tx.Codes); err != nil {
 			return bad(err)
@@ -67,7 +67,7 @@ func (r *reader) leaf(raw []byte) error {
 			return bad(err)
 		}
 		if e.Op.Effects.Rules != r.st.channel.Rules {
-			return bad(fmt.Errorf("judged by protocol version %d", e.Op.Effects.Rules))
+			return bad(fmt.Errorf("it names the wrong protocol version %d", e.Op.Effects.Rules))
 		}
 		r.append(raw)
 		return nil
@@ -75,7 +75,7 @@ func (r *reader) leaf(raw []byte) error {
 	return bad(fmt.Errorf("an epoch entry or an opening inside a block"))
 }
 
-// begin notes what operation leaves a transaction leaf promises.
+// begin checks a transaction's entry and notes which operation entries must follow it.
 func (r *reader) begin(env *ledger.Envelope, codes []reason.Code) error {
 	var channel ledger.Hash // zero in genesis
 	if r.head.Height > 0 {
@@ -83,13 +83,13 @@ func (r *reader) begin(env *ledger.Envelope, codes []reason.Code) error {
 	}
 	switch {
 	case r.head.Height == 0 && r.st.Size() > 0:
-		return fmt.Errorf("genesis is one transaction")
+		return fmt.Errorf("genesis must have exactly one transaction")
 	case len(r.accepted) > 0:
-		return fmt.Errorf("%d operations of leaf %d are missing", len(r.accepted), r.txAt)
+		return fmt.Errorf("%d operations of entry %d are missing", len(r.accepted), r.txAt)
 	case env.Tx.Channel != channel:
 		return fmt.Errorf("a transaction of another channel")
 	case len(codes) != len(env.Tx.Bodies):
-		return fmt.Errorf("%d verdicts on %d operations", len(codes), len(env.Tx.Bodies))
+		return fmt.Errorf("%d results for %d operations", len(codes), len(env.Tx.Bodies))
 	}
 	for i, c := range codes {
 		if c == reason.Accepted {
@@ -98,24 +98,24 @@ func (r *reader) begin(env *ledger.Envelope, codes []reason.Code) error {
 	}
 	undone := slices.ContainsFunc(codes, func(c reason.Code) bool { return !c.OK() })
 	if env.Tx.Mode == ledger.AllOrNothing && undone && slices.ContainsFunc(codes, reason.Code.OK) {
-		return fmt.Errorf("part of an all-or-nothing transaction")
+		return fmt.Errorf("an all-or-nothing transaction is only partly applied")
 	}
 	r.tx, r.txAt = env, r.st.Size()
 	r.envelopes = append(r.envelopes, tlog.LeafHash(env.Raw))
 	return nil
 }
 
-// expected demands the next operation that the last transaction leaf promised.
+// expected checks that l is the next accepted operation of the current transaction, and parses it.
 func (r *reader) expected(l *ledger.OpLeaf) (*Examined, error) {
 	if len(r.accepted) == 0 || l.Tx != r.txAt || l.Position != r.accepted[0] {
-		return nil, fmt.Errorf("operation %d of leaf %d is out of place", l.Position, l.Tx)
+		return nil, fmt.Errorf("operation %d of entry %d is out of place", l.Position, l.Tx)
 	}
 	r.accepted = r.accepted[1:]
 	if ledger.Sum(l.Body) != r.tx.Tx.Bodies[l.Position] {
 		return nil, fmt.Errorf("not the operation that was signed")
 	}
 	if l.Effects.Time != r.head.Time {
-		return nil, fmt.Errorf("judged at another time than the block's")
+		return nil, fmt.Errorf("its time differs from the block's")
 	}
 	x := Examine(l.Body)
 	if x.Err != nil {
@@ -124,31 +124,31 @@ func (r *reader) expected(l *ledger.OpLeaf) (*Examined, error) {
 	if l.Effects.Batch != nil && x.Op != ledger.OpPublish && x.Op != ledger.OpBatch {
 		return nil, fmt.Errorf("an operation that cannot be part of a batch")
 	}
-	return x, r.placed(x, l.Position)
+	return x, r.checkPosition(x, l.Position)
 }
 
-// cutOffs holds what a leaf says of cut-offs to what folding it did.
+// cutOffs checks that the bulk revocations in an entry's effects are those that applying it produced.
 func (r *reader) cutOffs(l *ledger.OpLeaf, x *Examined) error {
 	same := func(a, b ledger.CutEffect) bool {
 		return a.Scope == b.Scope && bytes.Equal(a.Target, b.Target) && a.From == b.From && a.Reason == b.Reason && a.Runs == b.Runs && a.Leaves == b.Leaves && a.Hash == b.Hash
 	}
 	if !slices.EqualFunc(l.Effects.Cuts, r.cuts, same) {
-		return fmt.Errorf("other cut-offs than it has")
+		return fmt.Errorf("the effects list the wrong bulk revocations")
 	}
 	if _, vote := x.Args.(*ledger.Vote); vote && (l.Effects.Authority == ledger.ByQuorum) != (len(r.cuts) > 0) {
-		return fmt.Errorf("a vote in another capacity than it cuts off in")
+		return fmt.Errorf("the vote's authority does not match its bulk revocations")
 	}
 	return nil
 }
 
-// placed checks that an operation may stand where it does: in genesis, or after it.
-func (r *reader) placed(x *Examined, position uint64) error {
+// checkPosition checks that an operation is allowed at its position, in the genesis block or after it.
+func (r *reader) checkPosition(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
 	switch x.Args.(type) {
 	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
 		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, ledger.LifeStep:
 		if genesis {
-			return fmt.Errorf("not an operation of genesis")
+			return fmt.Errorf("the operation is not allowed in genesis")
 		}
 	case *ledger.Call, *ledger.Appoint:
 		if genesis {
@@ -156,18 +156,18 @@ func (r *reader) placed(x *Examined, position uint64) error {
 		}
 	case *ledger.LineKey, *ledger.Namespace, *ledger.Source:
 		if genesis && position == 0 {
-			return fmt.Errorf("an operation of genesis out of place")
+			return fmt.Errorf("a genesis operation is out of place")
 		}
 	default:
 		_, founds := x.Args.(*ledger.Consortium)
 		if !genesis || founds != (position == 0) {
-			return fmt.Errorf("an operation of genesis out of place")
+			return fmt.Errorf("a genesis operation is out of place")
 		}
 	}
 	return nil
 }
 
-// end holds the epoch against the leaves before it.
+// end checks the epoch against the entries of its block.
 func (r *reader) end(e *ledger.Epoch) error {
 	bad := func(what string) error {
 		return fmt.Errorf("%w: epoch of height %d: %s", ErrBadLeaves, r.head.Height, what)
@@ -177,9 +177,9 @@ func (r *reader) end(e *ledger.Epoch) error {
 	}
 	envelopes := r.envelopes
 	for i, l := range e.Leafless {
-		// Ascending, and none beyond the end: each stands between those before it.
+		// The positions must be ascending and within the block.
 		if l.Position > uint64(len(envelopes)) || (i > 0 && l.Position <= e.Leafless[i-1].Position) {
-			return bad("transactions without a leaf are out of place")
+			return bad("transactions without a log entry are out of place")
 		}
 		envelopes = slices.Insert(envelopes, int(l.Position), l.Leaf)
 	}
@@ -188,24 +188,24 @@ func (r *reader) end(e *ledger.Epoch) error {
 		payload = slices.Insert(slices.Clip(payload), 0, tlog.LeafHash(r.opened))
 	}
 	if len(envelopes) == 0 || tlog.Root(payload) != r.head.Payload {
-		return bad("another payload hash than its transactions'")
+		return bad("the payload hash does not match the transactions")
 	}
-	r.settle()
+	r.activateNextRules()
 	root, err := r.statusRoot()
 	if err != nil {
 		return err
 	}
 	switch {
 	case root != e.StatusRoot:
-		return bad("another status root")
+		return bad("the status root does not match")
 	case e.First != r.first:
-		return bad("another first leaf")
+		return bad("the index of the first entry does not match")
 	case e.Rules != r.st.channel.Rules || e.MemberSet != ledger.Sum(r.st.announced()):
-		return bad("another protocol version or member set")
+		return bad("the protocol version or member set does not match")
 	case len(r.st.channel.MemberSet) == 0:
-		return bad("nobody founded the channel")
+		return bad("the channel has no genesis block")
 	case e.Keys != nil:
-		return bad("a reserved form")
+		return bad("it uses a reserved field")
 	}
 	return nil
 }

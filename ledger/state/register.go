@@ -9,69 +9,70 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// own makes the registry this layer's own, so that states that share it are not disturbed.
-func (f *folder) own() *registry {
+// cloneRegistry gives this layer its own copy of the registry, so that changes do not affect other states.
+func (f *folder) cloneRegistry() *registry {
 	f.st.registry = f.st.registry.clone()
 	return f.st.registry
 }
 
-// register folds the registrations of genesis and of organisations' admins.
+// register applies a registration made in genesis or by an organisation's admins.
 func (f *folder) register(l *ledger.OpLeaf, args any, at uint64) error {
 	e := &l.Effects
 	if n, ok := args.(*ledger.Namespace); ok && f.head.Height > 0 {
 		return f.foldDelegation(l, n, at)
 	}
-	f.own()
+	f.cloneRegistry()
 	switch a := args.(type) {
 	case *ledger.Consortium:
-		return f.found(a, at)
+		return f.bootstrap(a, at)
 	case *ledger.Organisation:
 		if e.Owner == nil {
 			return fmt.Errorf("%w: an organisation without an id", ErrBadLeaves)
 		}
-		f.addOrganisation(*e.Owner, a, grant{leaf: at})
+		f.addOrganisation(*e.Owner, a, provenance{leaf: at})
 	case *ledger.Namespace:
 		if len(e.Namespaces) != 1 {
 			return fmt.Errorf("%w: a namespace without an id", ErrBadLeaves)
 		}
-		f.addNamespace(e.Namespaces[0], a, grant{leaf: at})
+		f.addNamespace(e.Namespaces[0], a, provenance{leaf: at})
 	case *ledger.CA:
 		return f.addCA(a, at)
 	case *ledger.LineKey:
 		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleLine, Owner: a.Owner, SPKI: a.SPKI, Line: a, Leaf: at})
 	default:
-		return fmt.Errorf("%w: no fold for %T", ErrBadLeaves, args)
+		return fmt.Errorf("%w: cannot apply an operation of type %T", ErrBadLeaves, args)
 	}
 	return nil
 }
 
-func (f *folder) found(c *ledger.Consortium, at uint64) error {
+func (f *folder) bootstrap(c *ledger.Consortium, at uint64) error {
 	m, err := newMemberSet(ledger.MemberSetRecord{Document: c.MemberSet, Signatures: []ledger.MemberSignature{}, Leaf: at})
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadLeaves, err)
 	}
 	ch := &f.st.channel
 	ch.Consortium, ch.Name, ch.Rules, ch.MemberSet, ch.Main = c.Name, c.Channel, c.RuleVersion, c.MemberSet, c.Main
-	f.st.registry.enrol(m)
+	f.st.registry.addMemberSet(m)
 	f.addGovernance(m)
 	return nil
 }
 
-// grant is where a registration comes from.
-type grant struct {
-	leaf     uint64 // its own, or the proposal's
-	decision uint64 // of a proposal: the vote that decided
+// A provenance identifies the log entries that caused a registration.
+type provenance struct {
+	leaf     uint64 // log index of the operation, or of its proposal
+	decision uint64 // log index of the deciding vote, if there was a proposal
 }
 
-// addOrganisation, addNamespace and addKey write; the caller has made the registry this layer's own.
-func (f *folder) addOrganisation(id ledger.OrgID, o *ledger.Organisation, by grant) {
+// addOrganisation writes an organisation and its admin keys. Like addNamespace and addKey, it requires that the caller
+// has called cloneRegistry.
+func (f *folder) addOrganisation(id ledger.OrgID, o *ledger.Organisation, by provenance) {
 	f.putOrganisation(id, &ledger.OrgRecord{Organisation: *o, Leaf: by.leaf, Decision: by.decision})
 	for _, spki := range o.AdminKeys {
 		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleAdmin, Owner: id, SPKI: spki, Leaf: by.leaf, Decision: by.decision})
 	}
 }
 
-func (f *folder) addNamespace(id ledger.OrgID, n *ledger.Namespace, by grant) {
+func (f *folder) addNamespace(id ledger.OrgID, n *ledger.Namespace, by provenance) {
 	f.putNamespace(id, &ledger.NamespaceRecord{Namespace: *n, Leaf: by.leaf, Decision: by.decision})
 }
 
@@ -81,14 +82,14 @@ func (f *folder) addKey(k *ledger.RegisteredKey) {
 	f.st.put(ledger.RecordRegistry, id[:], k)
 }
 
-// Loader is a Store whose records can be walked in key order.
+// Loader is a Store that can iterate over its records in key order.
 type Loader interface {
 	Store
 	Records(kind ledger.RecordKind, prefix []byte) iter.Seq2[ledger.Record, error]
 }
 
-// Load reads the final state: the small records into memory, the filter and the status tree from their records.
-// frontier is the right edge of the tree at the store's size.
+// Load reads the final state from a store. It loads the registry into memory, and rebuilds the filter and the status
+// tree. frontier is the right edge of the Merkle tree at the store's size.
 func Load(store Loader, frontier tlog.Frontier) (*State, error) {
 	s := Empty(store)
 	s.frontier = frontier
@@ -96,7 +97,7 @@ func Load(store Loader, frontier tlog.Frontier) (*State, error) {
 		return nil, fmt.Errorf("loading the state: no channel record (%v)", err)
 	}
 	if s.channel.Size != frontier.Size() {
-		return nil, fmt.Errorf("loading the state: records of %d leaves, tiles of %d", s.channel.Size, frontier.Size())
+		return nil, fmt.Errorf("loading the state: the records cover %d log entries, but the tiles cover %d", s.channel.Size, frontier.Size())
 	}
 	if err := s.loadMemberSets(store); err != nil {
 		return nil, fmt.Errorf("loading the state: the member sets: %w", err)
@@ -164,9 +165,9 @@ func (s *State) loadFilter(store Loader) error {
 	return nil
 }
 
-// loadChunks rebuilds the status tree. Chunks never written are zero.
+// loadChunks rebuilds the status tree. Chunks that were never written are all zeros.
 func (s *State) loadChunks(store Loader) error {
-	// The last epoch covered all leaves before itself.
+	// The last epoch covers all entries before itself.
 	n := ledger.Chunks(s.channel.Size - 1)
 	var zero ledger.Chunk
 	hashes := make([]ledger.Hash, n)
@@ -178,7 +179,7 @@ func (s *State) loadChunks(store Loader) error {
 			return err
 		}
 		if len(rec.Key) != 8 || len(rec.Value) != ledger.ChunkSize || binary.BigEndian.Uint64(rec.Key) >= n {
-			return fmt.Errorf("status chunk %x does not belong to a log of %d leaves", rec.Key, s.channel.Size)
+			return fmt.Errorf("status chunk %x does not belong to a log of %d entries", rec.Key, s.channel.Size)
 		}
 		hashes[binary.BigEndian.Uint64(rec.Key)] = tlog.LeafHash(rec.Value)
 	}

@@ -11,30 +11,30 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// registry holds the few records that every judgement needs in memory: organisations, namespaces, keys. It is
-// shared between states and copied before a change.
+// A registry holds in memory the small records that validation needs all the time, such as organisations, namespaces
+// and keys. States share a registry, and copy it before they change it.
 type registry struct {
 	orgs       map[ledger.OrgID]*ledger.OrgRecord
 	namespaces map[ledger.OrgID]*ledger.NamespaceRecord
 	keys       map[ledger.Hash]*ledger.RegisteredKey
-	proposals  map[uint64]*ledger.ProposalRecord // by leaf: those that are open or waiting
+	proposals  map[uint64]*ledger.ProposalRecord // open and waiting proposals, by log index
 	cas        map[ledger.Hash]*ledger.CARecord  // by SHA-256 of the certificate
-	caKeys     map[ledger.Hash]ledger.OrgID      // owner by key id of a CA
-	delegated  map[ledger.OrgID][]ledger.OrgID   // by namespace: those in force that are delegated from it
-	sets       []*memberSet                      // those that were in force, oldest first; replaced, never changed
-	next       *memberSet                        // in force from the next height on, while a block that changes the set is judged
-	past       *ledger.MemberHistory             // of sets
-	announced  *ledger.MemberHistory             // of next; nil as next is
-	book       ruleBook                          // members' own rules
+	caKeys     map[ledger.Hash]ledger.OrgID      // the owner of each CA key, by key id
+	delegated  map[ledger.OrgID][]ledger.OrgID   // the active delegations of each namespace
+	sets       []*memberSet                      // past and current sets, oldest first; copied on write
+	next       *memberSet                        // the set that the current block introduces, or nil
+	past       *ledger.MemberHistory             // history of sets
+	announced  *ledger.MemberHistory             // history of next; nil if next is nil
+	book       ruleBook                          // admission rules
 	channels   map[string]*ledger.FurtherChannel // by name
-	standing   map[uint64]*ledger.MemberStanding // by number of a member
+	standing   map[uint64]*ledger.MemberStanding // by member number
 }
 
-// memberSet is a member set as it came into force.
+// A memberSet is a parsed member set with its record.
 type memberSet struct {
 	*ledger.MemberSet
 	ledger.MemberSetRecord
-	governance map[ledger.Hash]uint64 // by id of its governance key: the member's number
+	governance map[ledger.Hash]uint64 // member numbers by governance key id
 }
 
 func newMemberSet(r ledger.MemberSetRecord) (*memberSet, error) {
@@ -60,8 +60,8 @@ func (r *registry) clone() *registry {
 		maps.Clone(r.channels), maps.Clone(r.standing)}
 }
 
-// enrol puts a set in force after those that are there.
-func (r *registry) enrol(m *memberSet) {
+// addMemberSet makes m the current member set.
+func (r *registry) addMemberSet(m *memberSet) {
 	r.sets = append(slices.Clip(r.sets), m)
 	var all []*ledger.MemberSet
 	for _, s := range r.sets {
@@ -70,21 +70,21 @@ func (r *registry) enrol(m *memberSet) {
 	r.past = ledger.NewMemberHistory(all...)
 }
 
-// newestSet is the member set in force.
+// newestSet returns the current member set.
 func (r *registry) newestSet() *memberSet { return r.sets[len(r.sets)-1] }
 
-// owned reports whether a key has a purpose in the consortium already: one key, one purpose.
-func (r *registry) owned(id ledger.Hash) bool {
+// keyInUse reports whether a key already has a purpose in the consortium. Each key may have only one.
+func (r *registry) keyInUse(id ledger.Hash) bool {
 	_, ca := r.caKeys[id]
 	return ca || r.keys[id] != nil || r.memberKey(id)
 }
 
-// memberKey reports whether a key is, was, or is about to be a member's.
+// memberKey reports whether a key belongs to a past, current or announced member.
 func (r *registry) memberKey(id ledger.Hash) bool {
 	return r.past.Has(id) || r.announced != nil && r.announced.Has(id)
 }
 
-// signer finds a key that may sign transactions.
+// signer returns the registered key with the given id if it may sign transactions, and otherwise nil.
 func (r *registry) signer(id ledger.Hash) *ledger.RegisteredKey {
 	if k := r.keys[id]; k != nil && k.Role != ledger.KeyRoleRetired && k.Role != ledger.KeyRoleCA {
 		return k
@@ -102,9 +102,9 @@ func (r *registry) admins(org ledger.OrgID, signers []ledger.Hash) (n uint64) {
 	return n
 }
 
-// governors counts the members in force, and not suspended, whose governance keys signed. A member has one such key,
-// and signers are distinct.
-func (r *registry) governors(signers []ledger.Hash) (n uint64) {
+// countMembers returns the number of current, unsuspended members whose governance keys signed. Each member has one
+// such key, and the signers are distinct.
+func (r *registry) countMembers(signers []ledger.Hash) (n uint64) {
 	for _, id := range signers {
 		if m, ok := r.newestSet().governance[id]; ok && !r.suspended(m) {
 			n++
@@ -113,13 +113,13 @@ func (r *registry) governors(signers []ledger.Hash) (n uint64) {
 	return n
 }
 
-// ownNames finds the namespaces that entitle a line key to what a certificate claims: device serial, DNS names, home
-// domain, hardware type. What was delegated from a namespace is not its owner's any more.
+// ownNames returns the namespaces that entitle a line key to a certificate's device serial, DNS names, home domain and
+// hardware type. A namespace does not cover names that were delegated from it.
 func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
 	var used []ledger.OrgID
 	claim := func(kind uint64, covers func(*ledger.Namespace) bool) bool {
 		for _, id := range line.Namespaces {
-			ns := r.inForce(id)
+			ns := r.activeNamespace(id)
 			if ns == nil || ns.Owner != line.Owner || ns.Type != kind || !covers(&ns.Namespace) || r.delegatedAway(id, covers) {
 				continue
 			}
@@ -161,12 +161,12 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 		}
 	}
 	if len(used) > ledger.MaxNamespaces {
-		return nil, reason.New(reason.NameNotOwned, "names of %d namespaces, at most %d", len(used), ledger.MaxNamespaces)
+		return nil, reason.New(reason.NameNotOwned, "the names lie in %d namespaces, but the limit is %d", len(used), ledger.MaxNamespaces)
 	}
 	return used, nil
 }
 
-// matchesForeign reports whether name is a wildcard that matches a domain of another organisation than owner.
+// matchesForeign reports whether name is a wildcard that matches a domain of an organisation other than owner.
 func (r *registry) matchesForeign(name string, owner ledger.OrgID) bool {
 	base, wildcard := strings.CutPrefix(name, "*.")
 	if !wildcard {
@@ -180,10 +180,10 @@ func (r *registry) matchesForeign(name string, owner ledger.OrgID) bool {
 	return false
 }
 
-// anybodys reports whether a self-issued certificate is another organisation's to publish as well: DNS names and
-// hardware types have one owner each, and a prefix of serials may have several. Whoever of them sees it first, as the
-// leader does, would have its key for ever.
-func (s *State) anybodys(owner ledger.OrgID, cert *profile.Certificate) bool {
+// ambiguousOwner reports whether another organisation could also publish a self-issued certificate. DNS names and
+// hardware types have one owner each, but several organisations may own a serial prefix. The first of them to see the
+// certificate, such as the leader, could take its key permanently.
+func (s *State) ambiguousOwner(owner ledger.OrgID, cert *profile.Certificate) bool {
 	if _, typed := cert.HardwareType(); typed || len(cert.DNSNames) > 0 {
 		return false
 	}
@@ -195,9 +195,10 @@ func (s *State) anybodys(owner ledger.OrgID, cert *profile.Certificate) bool {
 	return false
 }
 
-// domains are where a namespace has its names in the DNS. That of a PLMN is of six digits, MCC and padded MNC (3GPP TS
-// 23.003 clause 28.2): the names below them are the operator's, though it owns no part of the DNS there. Those below
-// pub, by which phones find its gateways from the Internet (clauses 19.4.2.9 and 28.3.2.2), are its own too.
+// domains returns the DNS domains of a namespace. The value of a PLMN namespace is six digits, the MCC and the padded
+// MNC. Its operator owns the names in the corresponding domain of 3gppnetwork.org (3GPP TS 23.003 clause 28.2). It also
+// owns those in pub.3gppnetwork.org, which phones use to find its gateways from the Internet (clauses 19.4.2.9 and
+// 28.3.2.2).
 func domains(n *ledger.Namespace) []string {
 	if n.Type != ledger.NamespacePLMN {
 		return []string{n.Value}
@@ -206,13 +207,13 @@ func domains(n *ledger.Namespace) []string {
 	return []string{own + ".3gppnetwork.org", own + ".pub.3gppnetwork.org"}
 }
 
-// inDomain reports whether a DNS name is one of a namespace.
+// inDomain reports whether a DNS name lies in one of a namespace's domains.
 func inDomain(name string, n *ledger.Namespace) bool {
 	return slices.ContainsFunc(domains(n), func(domain string) bool { return withinDNS(name, domain) })
 }
 
-// inRange reports whether a serial is the prefix followed by a decimal number within the range. Leading zeros
-// are fine: they are part of how a vendor writes its numbers.
+// inRange reports whether a serial is the range's prefix followed by a decimal number within the range. Leading zeros
+// are allowed.
 func inRange(serial string, g ledger.Range) bool {
 	digits, ok := strings.CutPrefix(serial, g.Prefix)
 	if !ok || digits == "" || len(digits) > 18 || strings.Trim(digits, "0123456789") != "" {

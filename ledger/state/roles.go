@@ -57,11 +57,11 @@ func (h *host) signer(id ledger.Hash, now ledger.Millis) (contract.Signer, bool)
 }
 
 // appoint validates an appointment or a withdrawal.
-func (j *judge) appoint(tx *ledger.Parsed, a *ledger.Appoint, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+func (val *validator) appoint(tx *ledger.Parsed, a *ledger.Appoint, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	e.Authority = ledger.ByOwner
 	if !s.enoughAdmins(a.Organisation, tx.Tx.Signers) {
-		if _, no := s.serviceKey(tx.Tx.Signers, a.Organisation, ledger.RightAppoint, j.header.Time, reason.NotAuthorised); no != nil {
+		if _, no := s.serviceKey(tx.Tx.Signers, a.Organisation, ledger.RightAppoint, val.header.Time, reason.NotAuthorised); no != nil {
 			return refuse(no), nil
 		}
 		e.Authority = ledger.ByLineKey
@@ -73,7 +73,7 @@ func (j *judge) appoint(tx *ledger.Parsed, a *ledger.Appoint, e *ledger.Effects)
 	return nil, err
 }
 
-// appoint folds an appointment or a withdrawal.
+// appoint applies an appointment or a withdrawal.
 func (f *folder) appoint(l *ledger.OpLeaf, a *ledger.Appoint) error {
 	list, no, err := f.st.appointed(a, l.Effects.Authority)
 	if no != nil {

@@ -10,23 +10,24 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Members' own rules. A text is judged by from the height after the one at which it was enacted, so a block is judged
-// by one set of rules. Fold keeps texts and never runs one; judge runs them through Facts.
+// This file handles admission rules, which members define by vote. A rule applies from the height after the one that
+// enacted it, so each block has one set of rules. Fold stores the texts but never runs them. The validator runs them
+// through Facts.
 
-// ruleFrom is a text and the height from which it is its scope's.
+// A ruleFrom is a rule's text with the height from which it applies.
 type ruleFrom struct {
 	from   uint64
-	text   string // empty: none
+	text   string // empty if the scope has no rule
 	digest ledger.Hash
 	since  ledger.Millis // time of the block that enacted it
-	before ledger.Hash   // of the text that it took the place of; zero: none
+	before ledger.Hash   // digest of the text that it replaced; zero if there was none
 }
 
-// ruleBook is what is in force, and what will be at the next height: the newest of each scope first. Shared between
-// states; its slices are replaced, never changed.
+// A ruleBook holds the last two texts of each scope, newest first. The newest may not apply until the next height.
+// States share the slices, so they are never modified.
 type ruleBook map[ledger.RuleScope][]ruleFrom
 
-// set adds the text of a scope. One that was set for the same height is forgotten: it was never in force.
+// set adds a text to a scope. It replaces a text that was set for the same height, which never applied.
 func (b ruleBook) set(s ledger.RuleScope, r ruleFrom) {
 	old := b[s]
 	if len(old) > 0 && old[0].from == r.from {
@@ -35,7 +36,7 @@ func (b ruleBook) set(s ledger.RuleScope, r ruleFrom) {
 	b[s] = append([]ruleFrom{r}, old[:min(1, len(old))]...)
 }
 
-// at is the text of a scope at a height.
+// at returns the rule that applies to a scope at a height.
 func (b ruleBook) at(s ledger.RuleScope, height uint64) (ruleFrom, bool) {
 	for _, r := range b[s] {
 		if r.from <= height {
@@ -45,7 +46,7 @@ func (b ruleBook) at(s ledger.RuleScope, height uint64) (ruleFrom, bool) {
 	return ruleFrom{}, false
 }
 
-// newest is the text of a scope, whether or not it is in force yet.
+// newest returns the newest rule of a scope, whether or not it applies yet.
 func (b ruleBook) newest(s ledger.RuleScope) (ruleFrom, bool) {
 	if list := b[s]; len(list) > 0 && list[0].text != "" {
 		return list[0], true
@@ -53,9 +54,9 @@ func (b ruleBook) newest(s ledger.RuleScope) (ruleFrom, bool) {
 	return ruleFrom{}, false
 }
 
-// restores reports whether a change only brings back what a scope had until lately: it was replaced within the time
-// that whatever widens trust is held for. Else a rule that refuses too much, which takes effect at once, could not be
-// taken back for as long.
+// restores reports whether a change restores a scope's previous rule, and that rule was replaced less than the minimum
+// activation delay ago. Such a change needs no delay. Otherwise a rule that is too strict would take effect at once,
+// but could be reverted only after the delay.
 func (b ruleBook) restores(a *ledger.RuleChange, c *ledger.ChannelRecord) bool {
 	now, before := b[a.Scope()], ledger.Hash{}
 	if a.Text != "" {
@@ -64,7 +65,7 @@ func (b ruleBook) restores(a *ledger.RuleChange, c *ledger.ChannelRecord) bool {
 	return len(now) > 0 && c.Time < now[0].since+c.Hold && now[0].before == before
 }
 
-// count is the number of scopes that have a rule, or will.
+// count returns the number of scopes whose newest rule is not empty.
 func (b ruleBook) count() (n int) {
 	for s := range b {
 		if _, ok := b.newest(s); ok {
@@ -76,8 +77,8 @@ func (b ruleBook) count() (n int) {
 
 func (b ruleBook) clone() ruleBook { return maps.Clone(b) }
 
-// rule says why a change of the members' rules cannot be made. Whether the text compiles is told apart, by compile: it
-// does not depend on the state, and fold has nothing to compile with.
+// rule checks a change of an admission rule against the state. The function compile checks the text separately, because
+// Fold has no rule engine.
 func (r *registry) rule(a *ledger.RuleChange) *reason.Error {
 	if a.Profile != 0 {
 		if _, ok := knownProfile(a.Profile); !ok {
@@ -94,14 +95,14 @@ func (r *registry) rule(a *ledger.RuleChange) *reason.Error {
 	case ruled != (a.Replaces != nil) || ruled && now.digest != *a.Replaces:
 		return reason.New(reason.RuleDiffers, "")
 	case ruled && now.text == a.Text:
-		return reason.New(reason.RuleDiffers, "the same text")
+		return reason.New(reason.RuleDiffers, "the text is unchanged")
 	case !ruled && book.count() >= ledger.MaxRules:
 		return reason.New(reason.TooManyRules, "%d", ledger.MaxRules)
 	}
 	return nil
 }
 
-// compile says why a text that is proposed is no rule. What is proposed compiled once, so it does when it takes effect.
+// compile checks that all admission rules in a proposal compile. They need no second check when they take effect.
 func compile(p *ledger.Propose, facts Facts) (*reason.Error, error) {
 	for _, raw := range p.Bodies {
 		_, args, err := ledger.ParseBody(raw)
@@ -120,8 +121,8 @@ func compile(p *ledger.Propose, facts Facts) (*reason.Error, error) {
 	return nil, nil
 }
 
-// setRule enacts a change that was checked; the caller has made the registry this layer's own.
-func (f *folder) setRule(a *ledger.RuleChange, by grant) {
+// setRule applies a checked change of an admission rule. The caller must have called cloneRegistry.
+func (f *folder) setRule(a *ledger.RuleChange, by provenance) {
 	book, from := f.st.registry.book, f.head.Height+1
 	rec := ledger.RuleRecord{Text: a.Text, Leaf: by.leaf, Decision: by.decision, Since: f.head.Time}
 	if old, ok := book.at(a.Scope(), f.head.Height); ok {
@@ -131,7 +132,7 @@ func (f *folder) setRule(a *ledger.RuleChange, by grant) {
 	f.st.put(ledger.RecordRule, ledger.RuleKey(a.Scope(), from), rec)
 }
 
-// ruleOf is a record in memory.
+// ruleOf converts a stored rule to its in-memory form.
 func ruleOf(v *ledger.RuleRecord, from uint64) ruleFrom {
 	r := ruleFrom{from: from, text: v.Text, digest: ledger.TextHash(v.Text), since: v.Since}
 	if v.Before != nil {
@@ -140,8 +141,8 @@ func ruleOf(v *ledger.RuleRecord, from uint64) ruleFrom {
 	return r
 }
 
-// loadRules reads the newest text of each scope, which is found first. What a block that is not final replaced is not
-// in the store, so the newest is in force at the next height.
+// loadRules reads the newest rule of each scope, which sorts first in the store. The store has only final blocks, so
+// that rule applies at the next height.
 func (s *State) loadRules(store Loader) error {
 	return load(store, ledger.RecordRule, ledger.RuleKeySize, func(k []byte, v *ledger.RuleRecord) {
 		scope, from, err := ledger.ParseRuleKey(k)
@@ -151,22 +152,22 @@ func (s *State) loadRules(store Loader) error {
 	})
 }
 
-// rules judges a publication, or a rekey, by the members' rules whose scope it is in; all must accept it.
-func (j *judge) rules(kind string, line *ledger.RegisteredKey, org *ledger.OrgRecord, prof *profile.Profile, x *Examined, e *ledger.Effects) (*outcome, error) {
-	r := j.fold.st.registry
+// rules runs the admission rules whose scopes include a publication. All of them must accept it.
+func (val *validator) rules(kind string, line *ledger.RegisteredKey, org *ledger.OrgRecord, prof *profile.Profile, x *Examined, e *ledger.Effects) (*outcome, error) {
+	r := val.fold.st.registry
 	if len(r.book) == 0 {
-		return nil, nil // nobody made any, as in most channels
+		return nil, nil // most channels have no admission rules
 	}
 	var c *ledger.Candidate
 	for _, scope := range ledger.Scopes(uint64(prof.ID), line.Owner) {
-		text, ok := r.book.at(scope, j.header.Height)
+		text, ok := r.book.at(scope, val.header.Height)
 		if !ok {
 			continue
 		}
 		if c == nil {
 			c = candidate(kind, r, org, prof, x.Certificate, e)
 		}
-		v, err := judgeBy(text, c, j.facts)
+		v, err := evaluateRule(text, c, val.facts)
 		if err != nil {
 			return nil, err
 		}
@@ -177,9 +178,9 @@ func (j *judge) rules(kind string, line *ledger.RegisteredKey, org *ledger.OrgRe
 	return nil, nil
 }
 
-// judgeBy asks one rule. A text in force that does not compile refuses: this build's engine then is not the one it was
-// accepted with.
-func judgeBy(r ruleFrom, c *ledger.Candidate, facts Facts) (ledger.RuleVerdict, error) {
+// evaluateRule runs one admission rule. A rule that no longer compiles refuses the candidate. That happens only if this
+// build's engine differs from the one that accepted the rule.
+func evaluateRule(r ruleFrom, c *ledger.Candidate, facts Facts) (ledger.RuleVerdict, error) {
 	rule, err := facts.Rule(r.digest, r.text)
 	if no, ok := errors.AsType[*reason.Error](err); ok {
 		rule = ledger.BrokenRule{Why: ledger.RuleVerdict{Code: no.Code, Text: no.Detail}}
@@ -189,7 +190,7 @@ func judgeBy(r ruleFrom, c *ledger.Candidate, facts Facts) (ledger.RuleVerdict, 
 	return rule.Judge(c), nil
 }
 
-// candidate is what rules may know of a publication whose effects are e.
+// candidate returns the input to the admission rules for a publication with the effects e.
 func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Profile, cert *profile.Certificate, e *ledger.Effects) *ledger.Candidate {
 	c := &ledger.Candidate{
 		Kind: kind, Time: e.Time, Profile: prof.Name, Organisation: org.Name, OrganisationID: e.Owner.String(), Roles: ledger.RoleNames(org.Roles),
@@ -198,7 +199,7 @@ func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Pr
 		NFTypes: cert.NFTypes(), KeyKind: cert.Key.Kind.String(), KeyBits: cert.Key.Bits, Signature: cert.SigAlg.String(),
 		NotBefore: 1000 * cert.NotBefore, NotAfter: 1000 * cert.NotAfter, NeverExpires: cert.NotAfter == profile.Latest, KeyUsage: cert.KeyUsage.Names(),
 	}
-	if e.Voucher != nil { // else the owner's admins vouch
+	if e.Voucher != nil { // nil if the owner's admins endorse
 		c.Voucher = hex.EncodeToString(e.Voucher[:])
 	}
 	for _, id := range e.Namespaces {
@@ -224,19 +225,19 @@ func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Pr
 	return c
 }
 
-// Vouching is what entitles a publication, for whoever finds again what a rule was asked.
+// Vouching describes the endorser of a publication, for callers of [Candidate].
 type Vouching struct {
-	Key          ledger.Hash     // of the line, or of the CA; zero: the owner's admins vouch, of a rekey
-	CA           bool            // Key is a CA's
-	NoPossession bool            // with CA: a line key signed the transaction, not the certificate's key
-	Line         *ledger.LineKey // of a CA, and of admins, what they would be as one: whose, and for which namespaces
+	Key          ledger.Hash     // id of the line key or CA key; zero if the owner's admins endorse a rekey
+	CA           bool            // Key belongs to a CA
+	NoPossession bool            // with CA: a line key signed the transaction instead of the certificate's key
+	Line         *ledger.LineKey // the line key; for a CA or admins, only the owner and namespaces are set
 	Organisation *ledger.OrgRecord
-	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord // of the line
+	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord // the records of Line's namespaces
 }
 
-// entitle writes down what a publication, or a rekey, would be accepted on.
-func (v *Vouching) entitle(e *ledger.Effects, rekey bool, namespaces []ledger.OrgID) {
-	entitle(e, v.Line.Owner, v.Key, namespaces)
+// recordEvidence records in the effects on what evidence a publication or rekey would be accepted.
+func (v *Vouching) recordEvidence(e *ledger.Effects, rekey bool, namespaces []ledger.OrgID) {
+	recordEvidence(e, v.Line.Owner, v.Key, namespaces)
 	switch {
 	case v.CA && v.NoPossession:
 		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionNone
@@ -250,16 +251,16 @@ func (v *Vouching) entitle(e *ledger.Effects, rekey bool, namespaces []ledger.Or
 	}
 }
 
-// Candidate is what rules were, or would be, asked of a certificate that is submitted to be published as a profile at a
-// block time, by itself or as what a rekey gives a device. It says why when the checks before the rules refuse it for
-// what it is, whatever else is published; whether those after them would, it does not say.
+// Candidate returns the input that admission rules receive for a certificate, when it is published or used in a rekey
+// under the profile id at block time now. It returns a refusal if the certificate fails the profile or name checks. It
+// runs no checks that depend on other publications, and none that come after the admission rules.
 func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now ledger.Millis) (*ledger.Candidate, *reason.Error) {
 	prof, ok := knownProfile(id)
 	if !ok {
 		return nil, reason.New(reason.ProfileNotGranted, "%d is not known", id)
 	}
 	if err := prof.Check(cert, uint64(now), grantOf(v.Organisation)); err != nil {
-		no, _ := errors.AsType[*reason.Error](err) // every error of Check is one
+		no, _ := errors.AsType[*reason.Error](err) // Check returns only *reason.Error
 		return nil, no
 	}
 	r := newRegistry()
@@ -269,7 +270,7 @@ func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now
 		return nil, no
 	}
 	e := &ledger.Effects{Time: now}
-	v.entitle(e, rekey, namespaces)
+	v.recordEvidence(e, rekey, namespaces)
 	kind := "publish"
 	if rekey {
 		kind = "rekey"
@@ -277,8 +278,8 @@ func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now
 	return candidate(kind, r, v.Organisation, prof, cert, e), nil
 }
 
-// entitle writes down what a publication is accepted on.
-func entitle(e *ledger.Effects, owner ledger.OrgID, voucher ledger.Hash, namespaces []ledger.OrgID) {
+// recordEvidence sets the effects of a self-signed publication that a line key endorses.
+func recordEvidence(e *ledger.Effects, owner ledger.OrgID, voucher ledger.Hash, namespaces []ledger.OrgID) {
 	protection := uint64(0)
 	e.Owner, e.Evidence, e.Protection, e.Possession = &owner, ledger.EvidenceLine, &protection, ledger.PossessionSelf
 	e.Voucher, e.Namespaces = &voucher, namespaces

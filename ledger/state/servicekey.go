@@ -7,9 +7,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// serviceKey returns the first signer that is a usable service key of an organisation and has a right. If there is none,
-// it returns why the last of the organisation's keys does not count, or absent if no such key signed. It does not check
-// that the organisation is active.
+// serviceKey returns the first signer that is a usable service key of an organisation and has a right. If there is
+// none, it returns why the last of the organisation's keys does not count, or absent if no such key signed. It does not
+// check that the organisation is active.
 func (s *State) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) (ledger.Hash, *reason.Error) {
 	why := absent
 	for _, id := range signers {
@@ -17,7 +17,7 @@ func (s *State) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uint64
 		case k == nil || k.Role != ledger.KeyRoleLine || k.Owner != org || !k.Line.IsService():
 		case k.Line.Rights&right == 0:
 			why = reason.RightMissing
-		case s.countersigned(k):
+		case s.needsCountersignature(k):
 			why = reason.ServiceKeyRevoked
 		case !k.Line.InForce(now):
 			why = reason.LineKeyNotInForce

@@ -1,10 +1,16 @@
-// Package state is the ledger's rules: judge decides what a block's transactions do, fold applies leaves. State
-// is a fold over leaves: nothing else changes it, and a node that executed a block and a node that folded its
-// leaves from tiles hold the same bytes.
+// Package state implements the ledger's rules and the state that they operate on.
 //
-// It is pure: no clock (time inside rules is the block's time), no randomness, no map order, no floats, no I/O
-// but reads through Store, whose failure is an error and never a verdict. It must never import crypto/x509 or
-// encoding/asn1: what those accept changes between Go releases, and verdicts may not.
+// [Execute] validates a block's transactions and produces log entries. [Fold] applies existing log entries without
+// validating them. The state is a function of the log alone, so a node that executed a block and a node that applied
+// its entries from tiles store the same bytes. Package ledger defines the terms used here.
+//
+// The package is deterministic. It uses the block's time instead of a clock, and does not depend on randomness, map
+// order or floating point. Its only I/O is reading from a [Store], and a store failure is always an error, never a
+// refusal. It must not import crypto/x509 or encoding/asn1, because the input that they accept changes between Go
+// releases.
+//
+// Many functions return both a *reason.Error and an error. The first is a refusal, on which all members agree. The
+// second is a local failure, after which execution must stop.
 package state
 
 import (
@@ -17,20 +23,21 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Store is final state as it stands on disk. Get returns nil for a record that does not exist; an error means
-// that the store failed and judgement must stop. Safe for use by one goroutine; not written while used.
+// Store gives read access to the final state on disk. Get returns nil for a record that does not exist. An error means
+// that the store failed and execution must stop. A Store is used by one goroutine, and must not be written during a
+// call into this package.
 type Store interface {
 	Get(key []byte) ([]byte, error)
 }
 
-// State is the ledger after some block: final records in a Store, under the writes of blocks not yet final. A
-// State is never changed once Execute or Fold returned it, Detach apart. Not safe for concurrent use, because
-// all States over one Store share its Filter.
+// State is the ledger's state after a block. It consists of the final records in a Store, overlaid with the writes of
+// blocks that are not yet final. Once Execute or Fold has returned a State, only Detach changes it. It is not safe for
+// concurrent use, because all States on one Store share a Filter.
 type State struct {
 	parent   *State
 	store    Store
 	writes   map[string][]byte
-	counts   map[string]*ledger.Usage // by the key of their records; of a block that is being judged or folded, else nil
+	counts   map[string]*ledger.Usage // usage records changed by the block in progress; nil once it ends
 	registry *registry
 	filter   *Filter
 	chunks   *tlog.ChunkTree
@@ -38,59 +45,60 @@ type State struct {
 	channel  ledger.ChannelRecord
 }
 
-// Empty is the state before genesis.
+// Empty returns the state before genesis.
 func Empty(store Store) *State {
 	return &State{store: store, registry: newRegistry(), filter: NewFilter(), chunks: tlog.NewChunkTree(nil)}
 }
 
-// next is a child layer to write to, with room for about what so many operations write.
+// next returns a writable child layer, sized for the given number of operations.
 func (s *State) next(operations int) *State {
-	const each = 4 // of a publication: its own record, its key's, device's and CertID's
+	const each = 4 // a publication writes its own record and those of its key, device and CertID
 	return &State{parent: s, store: s.store, writes: make(map[string][]byte, each*operations+8), counts: map[string]*ledger.Usage{}, registry: s.registry, filter: s.filter,
 		chunks: s.chunks, frontier: s.frontier.Clone(), channel: s.channel}
 }
 
-// Detach tells a state that its parent's writes are in the store now.
+// Detach drops the link to the parent state. The caller must first have written the parent's writes to the store.
 func (s *State) Detach() { s.parent = nil }
 
-// Writes are the records that this block wrote, by key; the caller must not change them.
+// Writes returns the records that this state's block wrote, by store key. The caller must not modify them.
 func (s *State) Writes() map[string][]byte { return s.writes }
 
-// Channel is what the state knows of its channel.
+// Channel returns the channel's record.
 func (s *State) Channel() ledger.ChannelRecord { return s.channel }
 
-// Size is the number of leaves.
+// Size returns the number of log entries.
 func (s *State) Size() uint64 { return s.frontier.Size() }
 
-// Root is the tree hash over all leaves.
+// Root returns the Merkle root of the log.
 func (s *State) Root() ledger.Hash { return s.frontier.Root() }
 
-// Chunks is the tree over the status chunks as of the last epoch.
+// Chunks returns the Merkle tree over the status chunks as of the last epoch.
 func (s *State) Chunks() *tlog.ChunkTree { return s.chunks }
 
-// Members is the member set in force from the next height on. Nobody changes it.
+// Members returns the member set for the next height. The caller must not modify it.
 func (s *State) Members() (*ledger.MemberSet, error) {
 	if len(s.registry.sets) == 0 {
-		return nil, errors.New("nobody founded the channel")
+		return nil, errors.New("the channel has no genesis block")
 	}
 	return s.registry.newestSet().MemberSet, nil
 }
 
-// Electors is the member set whose quorum makes this state final: the one in force at its height. After a change of the
-// set it is the one before Members, until the next block.
+// Electors returns the member set whose quorum makes this state final. It differs from Members only if this state's
+// block changed the member set.
 func (s *State) Electors() (*ledger.MemberSet, error) { return s.MembersAt(s.channel.Height) }
 
-// MembersAt is the member set in force at a height, up to the next one.
+// MembersAt returns the member set for a height, which may be at most the next height.
 func (s *State) MembersAt(height uint64) (*ledger.MemberSet, error) {
 	for _, m := range slices.Backward(s.registry.sets) {
 		if m.From <= height {
 			return m.MemberSet, nil
 		}
 	}
-	return nil, errors.New("nobody founded the channel")
+	return nil, errors.New("the channel has no genesis block")
 }
 
-// MemberLinks are the documents from a number on, and what makes each follow the one before.
+// MemberLinks returns the member set documents from number from on, each with the signatures that link it to its
+// predecessor.
 func (s *State) MemberLinks(from uint64) (out []ledger.MemberSetLink) {
 	for _, m := range s.registry.sets {
 		if m.Number >= from {
@@ -100,27 +108,27 @@ func (s *State) MemberLinks(from uint64) (out []ledger.MemberSetLink) {
 	return out
 }
 
-// Key is the store key of a record.
+// Key returns the store key of a record.
 func Key(kind ledger.RecordKind, key []byte) []byte {
 	b := make([]byte, 0, 1+len(key))
 	return append(append(b, byte(kind)), key...)
 }
 
-// Uint64Key is the key of records numbered by height or chunk; big-endian, so that they sort.
+// Uint64Key returns the key of a numbered record. It is big-endian, so that keys sort numerically.
 func Uint64Key(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// filtered kinds are those that every publication asks for and nearly never finds.
+// filtered reports whether the Filter covers a record. It covers those that publications look up and rarely find.
 func filtered(kind ledger.RecordKind, key []byte) bool {
 	switch kind {
 	case ledger.RecordKey, ledger.RecordDevice, ledger.RecordAttestedKey, ledger.RecordOperatorDER:
 		return true
 	case ledger.RecordCertID:
-		return len(key) == len(ledger.Hash{}) // of SerialKey
+		return len(key) == len(ledger.Hash{}) // only the keys from ledger.SerialKey
 	}
 	return false
 }
 
-// get reads a record into v; false when there is none.
+// get decodes a record into v, and reports whether the record exists.
 func (s *State) get(kind ledger.RecordKind, key []byte, v any) (bool, error) {
 	return ledger.GetRecord(s.raw).Into(kind, key, v)
 }
@@ -142,21 +150,21 @@ func (s *State) raw(kind ledger.RecordKind, key []byte) ([]byte, error) {
 	return v, nil
 }
 
-// put writes a record to this layer.
+// put encodes a record and writes it to this layer.
 func (s *State) put(kind ledger.RecordKind, key []byte, v any) {
 	s.write(kind, key, ledger.Encode(v))
 }
 
-// write writes a record that is encoded to this layer.
+// write writes an encoded record to this layer.
 func (s *State) write(kind ledger.RecordKind, key, v []byte) {
 	if filtered(kind, key) {
 		s.filter.Add(key)
 	}
-	var k [1 + 2*len(ledger.Hash{})]byte // of nearly every record, without an allocation of its own
+	var k [1 + 2*len(ledger.Hash{})]byte // large enough for most keys, which avoids an allocation
 	s.writes[string(append(append(k[:0], byte(kind)), key...))] = v
 }
 
-// Chunk is the status chunk of a number; one that nothing was written to is all zeros.
+// Chunk returns status chunk n. A chunk that was never written is all zeros.
 func (s *State) Chunk(n uint64) (c ledger.Chunk, err error) {
 	raw, err := s.raw(ledger.RecordChunk, Uint64Key(n))
 	if err != nil {
@@ -173,11 +181,11 @@ func (s *State) setStatus(leaf uint64, st ledger.Status) error {
 	return s.setStatuses(leaf, leaf+1, st)
 }
 
-// setStatuses gives the leaves from first to before end, all of one chunk, a status.
+// setStatuses sets the status of the entries in [first, end), which must lie in one chunk.
 func (s *State) setStatuses(first, end uint64, st ledger.Status) error {
 	n := first / ledger.ChunkLeaves
 	key := Key(ledger.RecordChunk, Uint64Key(n))
-	own := s.writes[string(key)] // nobody has seen this layer's yet
+	own := s.writes[string(key)] // this layer's copy is not shared yet, so it can be modified
 	if own == nil {
 		c, err := s.Chunk(n)
 		if err != nil {
@@ -192,10 +200,10 @@ func (s *State) setStatuses(first, end uint64, st ledger.Status) error {
 	return nil
 }
 
-// KeyRecord returns what was published over a key, and where it stands: cut-offs of who vouched are in it.
+// KeyRecord returns the record of a published key with bulk revocations applied, or nil if the key is unknown.
 func (s *State) KeyRecord(spki ledger.Hash) (*ledger.KeyRecord, error) {
 	if !s.filter.MayHave(spki[:]) {
-		return nil, nil // as nearly always: what follows allocates before it looks
+		return nil, nil // fast path that avoids the allocations below
 	}
 	k, err := ledger.ReadKey(s.raw, spki)
 	if err == nil && k != nil {
@@ -204,7 +212,7 @@ func (s *State) KeyRecord(spki ledger.Hash) (*ledger.KeyRecord, error) {
 	return k, err
 }
 
-// Applied reports whether a transaction id is on the log.
+// Applied returns the record of a transaction, or nil if the transaction is not in the log.
 func (s *State) Applied(id ledger.Hash) (*ledger.TxRecord, error) {
 	var r ledger.TxRecord
 	ok, err := s.get(ledger.RecordTx, id[:], &r)
@@ -214,14 +222,14 @@ func (s *State) Applied(id ledger.Hash) (*ledger.TxRecord, error) {
 	return &r, nil
 }
 
-// CA is a registered CA, by the SHA-256 of its certificate; nil when there is none. Nobody changes it.
+// CA returns the registered CA whose certificate has the given SHA-256, or nil. The caller must not modify it.
 func (s *State) CA(id ledger.Hash) *ledger.CARecord { return s.registry.cas[id] }
 
-// Registered reports whether a key id is a registered key: a line, admin or governance key.
+// Registered reports whether a key id belongs to a registered line, service, admin or governance key.
 func (s *State) Registered(id ledger.Hash) bool { return s.registry.signer(id) != nil }
 
-// Answerable is the organisation that answers for a key: the owner of a registered one, or of the device whose key it
-// is; zero when there is none.
+// Answerable returns the organisation that is responsible for a key: the owner of a registered key, or the owner of the
+// device that has the key. It returns zero if there is none.
 func (s *State) Answerable(id ledger.Hash) (ledger.OrgID, error) {
 	if k := s.registry.signer(id); k != nil {
 		return k.Owner, nil
@@ -233,9 +241,9 @@ func (s *State) Answerable(id ledger.Hash) (ledger.OrgID, error) {
 	return k.Owner, nil
 }
 
-// Entitled reports whether a key is registered, and whose it is may have something published or decided by it in the
-// next block. Not so a line key that is cut off or out of force, nor any key of an organisation that is not active, or
-// of a member that is suspended: nearly all that they ask for is refused, which no quota counts.
+// Entitled reports whether a key is registered and can be used in the next block. It is false for a line key that is
+// bulk-revoked or outside its validity period, and for any key of an inactive organisation or a suspended member.
+// Almost all operations of such keys are refused, and no quota limits refusals.
 func (s *State) Entitled(id ledger.Hash) bool {
 	k := s.registry.signer(id)
 	if k == nil {
@@ -247,6 +255,6 @@ func (s *State) Entitled(id ledger.Hash) bool {
 	if o := s.registry.orgs[k.Owner]; o == nil || o.State != ledger.OrgActive {
 		return false
 	}
-	// The next block's time is not known: later than the last one's.
-	return k.Line == nil || !s.countersigned(k) && k.Line.InForce(s.channel.Time+1)
+	// The next block's time is unknown, but it is later than the last block's.
+	return k.Line == nil || !s.needsCountersignature(k) && k.Line.InForce(s.channel.Time+1)
 }

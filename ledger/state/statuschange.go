@@ -7,12 +7,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// recent is how long after publishing a line key may suspend what it published.
-const recent ledger.Millis = 7 * 24 * 60 * 60 * 1000
+// suspendWindow is how long after a publication its line key may suspend it.
+const suspendWindow ledger.Millis = 7 * 24 * 60 * 60 * 1000
 
-// statusChange judges a revocation, suspension or resumption.
-func (j *judge) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
+// statusChange validates a revocation, suspension or resumption.
+func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
 	if !available(c.Scope) {
 		return refuse(reason.New(reason.ScopeUnavailable, "%d", c.Scope)), nil
 	}
@@ -29,9 +29,9 @@ func (j *judge) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledge
 		return nil, err
 	}
 	// An identity key that reports its own compromise is blocklisted as an identity, whichever certificate it names.
-	compromised := k != nil && cert != nil && cert.Key == c.Target && bars(c) && slices.Contains(tx.Tx.Signers, c.Target)
+	compromised := k != nil && cert != nil && cert.Key == c.Target && blocklists(c) && slices.Contains(tx.Tx.Signers, c.Target)
 	if operator && !compromised {
-		return j.operatorChange(tx.Tx.Signers, c, cert, e)
+		return val.operatorChange(tx.Tx.Signers, c, cert, e)
 	}
 	if k == nil {
 		return refuse(reason.New(reason.UnknownTarget, "")), nil
@@ -54,7 +54,7 @@ func (j *judge) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledge
 		return refuse(reason.New(reason.StateChanged, "")), nil
 	}
 	if by == ledger.ByLineKey {
-		if no, err := j.lineMaySuspend(certificateAt(k, *c.Leaf)); no != nil || err != nil {
+		if no, err := val.lineMaySuspend(certificateAt(k, *c.Leaf)); no != nil || err != nil {
 			return no, err
 		}
 	}
@@ -90,39 +90,40 @@ func (s *State) mayResume(by ledger.Authority, k *ledger.KeyRecord, c *ledger.St
 	return nil
 }
 
-// target is a leaf that a change is about, a publication's or a claim's, and its standing in the record.
+// A target is a publication or activation that a status change applies to, with a pointer to its status in the key's
+// record.
 type target struct {
 	leaf uint64
 	*ledger.Standing
 }
 
-// targets are the leaves a change is about. A compromised key is compromised in all its certificates, whichever of them
-// the request names; and a use was proved by the key, so it does not outlive it.
+// targets returns the entries that a status change applies to. Blocklisting a key affects all its certificates,
+// whichever one the request names. It also ends the activation, which that key proved.
 func targets(k *ledger.KeyRecord, c *ledger.StatusChange) []target {
 	var out []target
 	for i := range k.Certificates {
 		t := &k.Certificates[i]
-		if c.Scope == ledger.ScopeKey || bars(c) || c.Scope == ledger.ScopeCertificate && t.Leaf == *c.Leaf {
+		if c.Scope == ledger.ScopeKey || blocklists(c) || c.Scope == ledger.ScopeCertificate && t.Leaf == *c.Leaf {
 			out = append(out, target{t.Leaf, &t.Standing})
 		}
 	}
-	if k.Use != nil && (c.Scope == ledger.ScopeCustody || bars(c)) {
+	if k.Use != nil && (c.Scope == ledger.ScopeCustody || blocklists(c)) {
 		out = append(out, target{k.Use.Leaf, &k.Use.Standing})
 	}
 	return out
 }
 
-// bars says whether a change bars the key for ever.
-func bars(c *ledger.StatusChange) bool {
+// blocklists reports whether a status change permanently blocklists the key.
+func blocklists(c *ledger.StatusChange) bool {
 	return c.Action == ledger.Revoke && (c.Scope == ledger.ScopeKey || c.Scope != ledger.ScopeCustody && c.Reason == ledger.KeyCompromise)
 }
 
-// certificateAt is the publication of a key at a leaf, which there is.
+// certificateAt returns the key's certificate at a log index. The certificate must exist.
 func certificateAt(k *ledger.KeyRecord, leaf uint64) *ledger.CertificateInfo {
 	return &k.Certificates[slices.IndexFunc(k.Certificates, func(t ledger.CertificateInfo) bool { return t.Leaf == leaf })]
 }
 
-// authorise picks the highest authority of the signers that may do this.
+// authorise returns the signers' highest authority that may make the change.
 func (s *State) authorise(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange) (ledger.Authority, *outcome) {
 	held := s.authorities(signers, k, c)
 	for _, by := range held {
@@ -132,7 +133,7 @@ func (s *State) authorise(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.
 	}
 	if c.Action == ledger.Revoke && len(held) > 0 {
 		other := *c
-		for _, other.Reason = range revocable {
+		for _, other.Reason = range certificateReasons {
 			if slices.ContainsFunc(held, func(by ledger.Authority) bool { return allows(by, &other) }) {
 				return 0, refuse(reason.New(reason.BadReason, "%d", c.Reason))
 			}
@@ -141,16 +142,17 @@ func (s *State) authorise(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.
 	return 0, refuse(reason.New(reason.NotAuthorised, ""))
 }
 
-// lineMaySuspend holds a line key to recent items and to its daily number.
-func (j *judge) lineMaySuspend(t *ledger.CertificateInfo) (*outcome, error) {
-	line := j.fold.st.registry.keys[t.Voucher].Line
-	if !line.InForce(j.header.Time) {
+// lineMaySuspend checks that a line key is valid, that the publication is recent, and that the key's daily limit on
+// suspensions is not reached.
+func (val *validator) lineMaySuspend(t *ledger.CertificateInfo) (*outcome, error) {
+	line := val.fold.st.registry.keys[t.Voucher].Line
+	if !line.InForce(val.header.Time) {
 		return refuse(reason.New(reason.LineKeyNotInForce, "")), nil
 	}
-	if j.header.Time > t.Published+recent {
+	if val.header.Time > t.Published+suspendWindow {
 		return refuse(reason.New(reason.NotRecent, "")), nil
 	}
-	u, err := j.fold.st.usage(t.Voucher[:], j.header.Time.Day())
+	u, err := val.fold.st.usage(t.Voucher[:], val.header.Time.Day())
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +162,7 @@ func (j *judge) lineMaySuspend(t *ledger.CertificateInfo) (*outcome, error) {
 	return nil, nil
 }
 
-// transition finds the status runs of a change, or why nothing changes.
+// transition returns the status runs of a change, or the refusal if nothing would change.
 func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, by ledger.Authority) ([]ledger.Run, *outcome) {
 	var runs []ledger.Run
 	var no *outcome
@@ -168,7 +170,7 @@ func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, b
 		status, refusal := step(t.Standing, c, by)
 		if refusal != nil {
 			no = refusal
-			// A higher authority's suspension is not lifted in part: the caller must see it.
+			// Refuse the whole change, so that the client learns of the higher authority's suspension.
 			if refusal.code == reason.HigherAuthority {
 				return nil, no
 			}
@@ -176,7 +178,7 @@ func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, b
 		}
 		runs = append(runs, ledger.Run{First: t.leaf, Count: 1, Status: status})
 	}
-	// Revoking the key bars it, which is a change even when every certificate is revoked already.
+	// Blocklisting the key is a change even if all its certificates are already revoked.
 	if len(runs) == 0 && c.Action == ledger.Revoke && c.Scope == ledger.ScopeKey && !k.Barred {
 		for _, t := range targets {
 			runs = append(runs, ledger.Run{First: t.leaf, Count: 1, Status: ledger.Revoked})
@@ -188,15 +190,16 @@ func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, b
 	return runs, nil
 }
 
-// step is the status machine of one publication, or use.
+// step returns the new status of one publication or activation, or the refusal.
 func step(t *ledger.Standing, c *ledger.StatusChange, by ledger.Authority) (ledger.Status, *outcome) {
 	switch c.Action {
 	case ledger.Revoke:
 		if t.Status == ledger.Revoked && (c.Reason != ledger.KeyCompromise || t.Reason == ledger.KeyCompromise) {
 			return 0, refuse(reason.New(reason.AlreadyRevoked, ""))
 		}
-		// Else whom it suspended could end what is suspended, and begin anew over the same key.
-		if t.Status == ledger.Suspended && t.Authority > by && !bars(c) {
+		// Otherwise a lower authority could evade a suspension by revoking the entry and starting again with the same
+		// key.
+		if t.Status == ledger.Suspended && t.Authority > by && !blocklists(c) {
 			return 0, refuse(reason.New(reason.HigherAuthority, ""))
 		}
 		return ledger.Revoked, nil

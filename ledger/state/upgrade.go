@@ -2,28 +2,28 @@ package state
 
 import "github.com/quorate-pki/quorate/ledger"
 
-// Upgrade is the newest protocol version that a channel has, or may get by a proposal.
+// Upgrade describes the newest protocol version that a channel uses or that a pending proposal would introduce.
 type Upgrade struct {
 	Version uint64
 	Stage   Stage
-	Leaf    uint64        // of the proposal, until it has taken effect
-	At      ledger.Millis // StageOpen: when it expires; StageDecided: from which block time on it takes effect
+	Leaf    uint64        // log index of the proposal; 0 once the version is active
+	At      ledger.Millis // expiry for StageOpen; activation time for StageDecided
 }
 
-// Stage is how far an upgrade is.
+// Stage is the progress of an upgrade.
 type Stage uint8
 
 const (
-	StageInForce Stage = iota // the next block is judged by it
-	StageOpen                 // members vote on it
-	StageDecided              // it waits for its time
+	StageInForce Stage = iota // the version applies to the next block
+	StageOpen                 // members are voting on it
+	StageDecided              // it is approved and waits for its activation delay
 )
 
-// String names a stage as /healthz does.
+// String returns the name that /healthz uses for the stage.
 func (s Stage) String() string { return [...]string{"in-force", "proposed", "decided"}[s] }
 
-// Upgrade finds the newest protocol version that is in force at the next height, decided, or voted on. Builds that do not
-// know it have until it is in force to be replaced.
+// Upgrade returns the newest protocol version that is active, approved or proposed. Nodes whose build does not know
+// that version must be upgraded before it becomes active.
 func (s *State) Upgrade() Upgrade {
 	u := Upgrade{Version: s.channel.Rules}
 	for _, leaf := range s.registry.live() {
@@ -43,7 +43,7 @@ func (s *State) Upgrade() Upgrade {
 	return u
 }
 
-// KnownRules says whether this build can judge what follows the state; ErrNewerRules.
+// KnownRules returns ErrNewerRules if this build does not know the protocol version of the next block.
 func (s *State) KnownRules() error {
 	if s.channel.Rules > ledger.NewestRules {
 		return newerRules(s.channel.Rules)

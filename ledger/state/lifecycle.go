@@ -9,12 +9,13 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// The life of a device: who holds it, who uses it, by which key it is known. DESIGN.md has the machine as a picture and
-// a table. All of it is in the record of the device's key; a rekey moves it to the record of the new one.
+// This file applies the steps of a device's lifecycle: transfer, activation, return, retirement and rekey. The record
+// of the device's current key holds its custodian and its activation. A rekey moves them to the record of the new key.
+// DESIGN.md has a diagram and a table of the steps.
 
-// living finds the record of the key that a life step names: a key that is its device's, of a device that is not
-// retired, and nothing happened to it since the leaf that the step follows.
-func (s *State) living(step ledger.LifeStep) (*ledger.KeyRecord, *reason.Error, error) {
+// currentDevice returns the record of the key that a lifecycle step names. The key must be the device's current key,
+// the device must not be retired, and the step must name the device's latest lifecycle event.
+func (s *State) currentDevice(step ledger.LifeStep) (*ledger.KeyRecord, *reason.Error, error) {
 	target, previous := step.Follows()
 	k, err := s.KeyRecord(target)
 	switch {
@@ -27,13 +28,13 @@ func (s *State) living(step ledger.LifeStep) (*ledger.KeyRecord, *reason.Error, 
 	case k.Retired:
 		return nil, reason.New(reason.DeviceRetired, ""), nil
 	case k.LastEvent() != previous:
-		return nil, reason.New(reason.LifeChanged, "by leaf %d", k.LastEvent()), nil
+		return nil, reason.New(reason.LifeChanged, "by log entry %d", k.LastEvent()), nil
 	}
 	return k, nil, nil
 }
 
-// entitled says in which capacity the signers may ask for a life step, or whose signatures are missing.
-func (s *State) entitled(signers []ledger.Hash, step ledger.LifeStep, k *ledger.KeyRecord, now ledger.Millis) (ledger.Authority, *reason.Error) {
+// stepAuthority returns the authority with which the signers may take a lifecycle step, or the reason why they may not.
+func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifeStep, k *ledger.KeyRecord, now ledger.Millis) (ledger.Authority, *reason.Error) {
 	holder, by := s.enoughAdmins(k.Holder(), signers), ledger.ByCustodian
 	if k.Custodian.IsZero() {
 		by = ledger.ByOwner
@@ -47,7 +48,7 @@ func (s *State) entitled(signers []ledger.Hash, step ledger.LifeStep, k *ledger.
 			return 0, reason.New(reason.NotTheHolder, "")
 		case taker != nil:
 			return 0, taker
-		case s.registry.orgs[a.To].State != ledger.OrgActive || !s.disposes(k.Holder()):
+		case s.registry.orgs[a.To].State != ledger.OrgActive || !s.mayDispose(k.Holder()):
 			return 0, reason.New(reason.OrganisationState, "")
 		}
 		return by, nil
@@ -66,15 +67,16 @@ func (s *State) entitled(signers []ledger.Hash, step ledger.LifeStep, k *ledger.
 		if holder && !s.enoughAdmins(k.Owner, signers) {
 			return 0, reason.New(reason.OwnerNotSigned, "")
 		}
-		if holder && !(s.disposes(k.Owner) && s.disposes(k.Holder())) {
+		if holder && !(s.mayDispose(k.Owner) && s.mayDispose(k.Holder())) {
 			return 0, reason.New(reason.OrganisationState, "")
 		}
 		by = ledger.ByOwner
 	case *ledger.Rekey:
-		// The old key signs exactly when the operation carries it, so that leaves alone show which of the two it was.
+		// The operation carries the old key exactly when that key signs, so the log entry shows which kind of rekey it
+		// is.
 		switch target := a.Target; {
 		case slices.Contains(signers, target) != (len(a.SPKI) > 0):
-			return 0, reason.New(reason.WrongSigners, "the old key signs what carries it, and only that")
+			return 0, reason.New(reason.WrongSigners, "the old key must sign if and only if the rekey includes it")
 		case s.enoughAdmins(k.Owner, signers):
 			return ledger.ByOwner, nil
 		case len(a.SPKI) > 0:
@@ -88,21 +90,21 @@ func (s *State) entitled(signers []ledger.Hash, step ledger.LifeStep, k *ledger.
 	return by, nil
 }
 
-// disposes reports whether an organisation may transfer and retire devices. A suspended one may not, because its admin
-// keys may have been stolen.
-func (s *State) disposes(org ledger.OrgID) bool {
+// mayDispose reports whether an organisation may transfer and retire devices. A suspended one may not, because its
+// admin keys may have been stolen.
+func (s *State) mayDispose(org ledger.OrgID) bool {
 	return s.registry.orgs[org].State == ledger.OrgActive
 }
 
-// passage is what a life step makes of a device.
-type passage struct {
-	key  *ledger.KeyRecord // of the key that the step names, afterwards
-	next *ledger.KeyRecord // of the new key, when the step is a rekey; without its certificate
+// A stepResult is the state of a device after a lifecycle step.
+type stepResult struct {
+	key  *ledger.KeyRecord // the updated record of the key that the step names
+	next *ledger.KeyRecord // for a rekey, the new key's record without its certificate
 	runs []ledger.Run
 }
 
-// holder is who holds the device afterwards, nil for its owner.
-func (p *passage) holder() *ledger.OrgID {
+// holder returns the device's custodian after the step, or nil if the owner has the device.
+func (p *stepResult) holder() *ledger.OrgID {
 	k := p.key
 	if p.next != nil {
 		k = p.next
@@ -113,16 +115,16 @@ func (p *passage) holder() *ledger.OrgID {
 	return &k.Custodian
 }
 
-// passage finds what a life step, asked for in a capacity and put at a leaf, makes of a living device, or why it cannot
-// be. Judgement and fold both go by it; who signed is judgement's business, and what the new certificate of a rekey
-// says. k becomes part of it.
-func (s *State) passage(step ledger.LifeStep, k *ledger.KeyRecord, by ledger.Authority, at uint64, now ledger.Millis) (*passage, *reason.Error) {
-	if held(k, step, by) {
-		return nil, reason.New(reason.HigherAuthority, "a quorum suspended its use")
+// applyStep computes the result of a lifecycle step at log index at, or returns why the step is refused. It modifies k,
+// which becomes part of the result. Both validation and Fold use it. It checks neither the signers nor the new
+// certificate of a rekey.
+func (s *State) applyStep(step ledger.LifeStep, k *ledger.KeyRecord, by ledger.Authority, at uint64, now ledger.Millis) (*stepResult, *reason.Error) {
+	if blockedByQuorum(k, step, by) {
+		return nil, reason.New(reason.HigherAuthority, "a quorum suspended the device's activation")
 	}
-	p := &passage{key: k}
+	p := &stepResult{key: k}
 	k.Life = at
-	deny(k, step)
+	recordDenial(k, step)
 	ended := ledger.Standing{Status: ledger.Revoked, Cause: at, Since: now, Authority: by}
 	if c := ledger.ChangeOf(step); c != nil {
 		ended.Reason = c.Reason
@@ -135,7 +137,7 @@ func (s *State) passage(step ledger.LifeStep, k *ledger.KeyRecord, by ledger.Aut
 		case a.To == k.Owner:
 			return nil, reason.New(reason.TransferToOwner, "")
 		}
-		if no := stands(k); no != nil {
+		if no := checkIdentityValid(k); no != nil {
 			return nil, no
 		}
 		p.endUse(k, ended)
@@ -158,9 +160,9 @@ func (s *State) passage(step ledger.LifeStep, k *ledger.KeyRecord, by ledger.Aut
 	return p, nil
 }
 
-// held reports whether a step would end a use that a quorum suspended, so that the next could begin as if nothing were.
-// The quorum must resume or end the use first.
-func held(k *ledger.KeyRecord, step ledger.LifeStep, by ledger.Authority) bool {
+// blockedByQuorum reports whether a step would end an activation that a quorum suspended, which would allow a new
+// activation to evade the suspension. The quorum must first resume or revoke the activation.
+func blockedByQuorum(k *ledger.KeyRecord, step ledger.LifeStep, by ledger.Authority) bool {
 	u := k.Use
 	if u == nil || u.Status != ledger.Suspended || u.Authority <= ledger.ByCustodian || by == ledger.ByQuorum {
 		return false
@@ -169,19 +171,21 @@ func held(k *ledger.KeyRecord, step ledger.LifeStep, by ledger.Authority) bool {
 	case *ledger.Transfer, *ledger.Return:
 		return true
 	case *ledger.Rekey:
-		return len(a.SPKI) == 0 // else the old key hands its use to the new one, suspended as it is
+		return len(a.SPKI) == 0 // if the old key signs, the new key inherits the suspended activation
 	}
 	return false
 }
 
-// denies reports whether a quorum revoked a use. The operator that had it may not claim the device again.
-func denies(u *ledger.Use) bool { return u.Status == ledger.Revoked && u.Authority == ledger.ByQuorum }
+// revokedByQuorum reports whether a quorum revoked an activation. Its operator may not activate the device again.
+func revokedByQuorum(u *ledger.Use) bool {
+	return u.Status == ledger.Revoked && u.Authority == ledger.ByQuorum
+}
 
-// deny remembers whose use a quorum revoked, before a step forgets the use: who had it does not claim the device again,
-// whoever held it meanwhile.
-func deny(k *ledger.KeyRecord, step ledger.LifeStep) {
+// recordDenial adds the operator of an activation that a quorum revoked to k.Denied, before a step discards the
+// activation. That operator cannot activate the device again, even after reacquiring it from a third party.
+func recordDenial(k *ledger.KeyRecord, step ledger.LifeStep) {
 	u := k.Use
-	if u == nil || !denies(u) || slices.Contains(k.Denied, u.By) {
+	if u == nil || !revokedByQuorum(u) || slices.Contains(k.Denied, u.By) {
 		return
 	}
 	switch step.(type) {
@@ -190,8 +194,9 @@ func deny(k *ledger.KeyRecord, step ledger.LifeStep) {
 	}
 }
 
-// claim begins the holder's use. Its leaf has a status of its own, which scope custody changes.
-func (s *State) claim(p *passage, at uint64, now ledger.Millis) *reason.Error {
+// claim activates a device for its holder. The activation's log entry has its own status, which is changed in the
+// custody scope.
+func (s *State) claim(p *stepResult, at uint64, now ledger.Millis) *reason.Error {
 	k := p.key
 	holder := k.Holder()
 	switch org := s.registry.orgs[holder]; {
@@ -200,18 +205,18 @@ func (s *State) claim(p *passage, at uint64, now ledger.Millis) *reason.Error {
 	case org.State != ledger.OrgActive:
 		return reason.New(reason.OrganisationState, "")
 	}
-	if no := stands(k); no != nil {
+	if no := checkIdentityValid(k); no != nil {
 		return no
 	}
 	if slices.Contains(k.Denied, holder) {
-		return reason.New(reason.HigherAuthority, "a quorum revoked its use, before the device was handed on")
+		return reason.New(reason.HigherAuthority, "a quorum revoked this operator's earlier activation of the device")
 	}
 	if use := k.Use; use != nil {
 		switch {
 		case use.Status != ledger.Revoked:
-			return reason.New(reason.AlreadyClaimed, "in leaf %d", use.Leaf)
-		case denies(use) && use.By == holder:
-			return reason.New(reason.HigherAuthority, "revoked by leaf %d", use.Cause)
+			return reason.New(reason.AlreadyClaimed, "in log entry %d", use.Leaf)
+		case revokedByQuorum(use) && use.By == holder:
+			return reason.New(reason.HigherAuthority, "revoked by log entry %d", use.Cause)
 		}
 	}
 	k.Use = &ledger.Use{Leaf: at, By: holder, Standing: ledger.Standing{Status: ledger.Good, Cause: at, Since: now}}
@@ -219,8 +224,8 @@ func (s *State) claim(p *passage, at uint64, now ledger.Millis) *reason.Error {
 	return nil
 }
 
-// rekey moves a device's life from the record of its old key to that of the new one.
-func (p *passage) rekey(a *ledger.Rekey, ended ledger.Standing) *reason.Error {
+// rekey moves a device's lifecycle data from the record of its old key to that of the new key.
+func (p *stepResult) rekey(a *ledger.Rekey, ended ledger.Standing) *reason.Error {
 	k, self := p.key, len(a.SPKI) > 0
 	switch {
 	case k.Barred && ended.Authority != ledger.ByOwner:
@@ -241,9 +246,9 @@ func (p *passage) rekey(a *ledger.Rekey, ended ledger.Standing) *reason.Error {
 	use := k.Use
 	switch {
 	case use == nil:
-	case self && !k.Barred: // the old key hands its use to the new one
+	case self && !k.Barred: // the new key inherits the activation
 		k.Use = nil
-	case use.Status == ledger.Revoked: // and by whom stays known
+	case use.Status == ledger.Revoked: // the new record keeps who revoked the activation
 		k.Use = nil
 	default:
 		p.endUse(k, ended)
@@ -257,7 +262,7 @@ func (p *passage) rekey(a *ledger.Rekey, ended ledger.Standing) *reason.Error {
 }
 
 // revoke revokes every certificate of a key that is not revoked yet.
-func (p *passage) revoke(k *ledger.KeyRecord, ended ledger.Standing) {
+func (p *stepResult) revoke(k *ledger.KeyRecord, ended ledger.Standing) {
 	for i := range k.Certificates {
 		if c := &k.Certificates[i]; c.Status != ledger.Revoked {
 			p.runs = append(p.runs, ledger.Run{First: c.Leaf, Count: 1, Status: ledger.Revoked})
@@ -266,22 +271,22 @@ func (p *passage) revoke(k *ledger.KeyRecord, ended ledger.Standing) {
 	}
 }
 
-// endUse ends the use of a device, if there is one: it has no operator that claimed it.
-func (p *passage) endUse(k *ledger.KeyRecord, ended ledger.Standing) {
+// endUse ends a device's activation, if it has one.
+func (p *stepResult) endUse(k *ledger.KeyRecord, ended ledger.Standing) {
 	if k.Use != nil && k.Use.Status != ledger.Revoked {
 		p.runs = append(p.runs, ledger.Run{First: k.Use.Leaf, Count: 1, Status: ended.Status})
 	}
 	k.Use = nil
 }
 
-// stands demands a certificate that is good, and none that is suspended: what is handed on or taken into use is sound
-// when the block is made, whatever it was when the sides signed.
-func stands(k *ledger.KeyRecord) *reason.Error {
+// checkIdentityValid checks that a key has at least one good certificate and no suspended one. A device must pass this
+// check when a transfer or activation is executed, whatever its status was when the parties signed.
+func checkIdentityValid(k *ledger.KeyRecord) *reason.Error {
 	good := false
 	for _, c := range k.Certificates {
 		switch c.Status {
 		case ledger.Suspended:
-			return reason.New(reason.KeySuspended, "leaf %d", c.Leaf)
+			return reason.New(reason.KeySuspended, "log entry %d", c.Leaf)
 		case ledger.Good:
 			good = true
 		}
@@ -292,29 +297,28 @@ func stands(k *ledger.KeyRecord) *reason.Error {
 	return nil
 }
 
-// lifeStep folds a life step: what judgement said is what the record and the step give, or these leaves are not the
-// log.
+// lifeStep applies a lifecycle step. It recomputes the step's effects and checks that they match the log entry.
 func (f *folder) lifeStep(l *ledger.OpLeaf, step ledger.LifeStep, x *Examined, at uint64) error {
 	e := &l.Effects
 	bad := func(err error) error { return fmt.Errorf("%w: a %s: %w", ErrBadLeaves, step.Op(), err) }
-	k, no, err := f.st.living(step)
+	k, no, err := f.st.currentDevice(step)
 	if err != nil {
 		return err
 	}
 	if no != nil {
 		return bad(no)
 	}
-	p, no := f.st.passage(step, k, e.Authority, at, e.Time)
+	p, no := f.st.applyStep(step, k, e.Authority, at, e.Time)
 	switch {
 	case no != nil:
 		return bad(no)
 	case e.Owner == nil || *e.Owner != k.Owner || e.Device == nil || *e.Device != k.Device:
-		return bad(fmt.Errorf("another owner or device than the key's"))
+		return bad(fmt.Errorf("the effects name the wrong owner or device"))
 	case !slices.Equal(e.Runs, p.runs):
-		return bad(fmt.Errorf("effects that are not its own"))
+		return bad(fmt.Errorf("the effects do not match the operation"))
 	}
 	if holder := p.holder(); (holder == nil) != (e.Custodian == nil) || holder != nil && *holder != *e.Custodian {
-		return bad(fmt.Errorf("another holder afterwards than it makes"))
+		return bad(fmt.Errorf("the effects name the wrong custodian"))
 	}
 	target, _ := step.Follows()
 	if a, ok := step.(*ledger.Rekey); ok {
@@ -328,8 +332,8 @@ func (f *folder) lifeStep(l *ledger.OpLeaf, step ledger.LifeStep, x *Examined, a
 	return nil
 }
 
-// rekey folds the publication within a rekey.
-func (f *folder) rekey(l *ledger.OpLeaf, a *ledger.Rekey, p *passage, x *Examined, at uint64) error {
+// rekey applies the publication that is part of a rekey.
+func (f *folder) rekey(l *ledger.OpLeaf, a *ledger.Rekey, p *stepResult, x *Examined, at uint64) error {
 	if x.Certificate == nil {
 		return fmt.Errorf("%w: %w", ErrBadLeaves, x.NoParse)
 	}
@@ -341,7 +345,7 @@ func (f *folder) rekey(l *ledger.OpLeaf, a *ledger.Rekey, p *passage, x *Examine
 		return fmt.Errorf("%w: a rekey to a key that was published before", ErrBadLeaves)
 	}
 	pub := ledger.PublicationOf(a)
-	if err := f.chained(pub, &l.Effects, ledger.PossessionProof); err != nil {
+	if err := f.checkEvidence(pub, &l.Effects, ledger.PossessionProof); err != nil {
 		return err
 	}
 	if err := f.bind(l, pub, x.Certificate, at); err != nil {
@@ -350,7 +354,7 @@ func (f *folder) rekey(l *ledger.OpLeaf, a *ledger.Rekey, p *passage, x *Examine
 	issuer := f.st.registry.issuerBits(pub, x.Certificate)
 	if a.CA != nil {
 		if taken, err := f.st.certIDTaken(x.Certificate, issuer); taken || err != nil {
-			return errors.Join(fmt.Errorf("%w: a CertID published twice", ErrBadLeaves), err)
+			return errors.Join(fmt.Errorf("%w: a CertID is published twice", ErrBadLeaves), err)
 		}
 	}
 	next := x.SPKI

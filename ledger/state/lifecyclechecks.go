@@ -10,22 +10,23 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// lifeStep judges a step of a device's life. The order of the checks is part of the rules: the device, who signed, what
-// the step makes of it, the new certificate of a rekey, and last the proof of possession, which costs the most.
-func (j *judge) lifeStep(tx *ledger.Parsed, step ledger.LifeStep, x *Examined, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := j.fold.st
-	k, no, err := s.living(step)
+// lifeStep validates a step in a device's lifecycle. The order of the checks is part of the protocol: the device, the
+// signers, the step itself, the new certificate of a rekey, and last the proof of possession, which is the most
+// expensive.
+func (val *validator) lifeStep(tx *ledger.Parsed, step ledger.LifeStep, x *Examined, at uint64, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
+	k, no, err := s.currentDevice(step)
 	if err != nil {
 		return nil, err
 	}
 	if no != nil {
 		return refuse(no), nil
 	}
-	by, no := s.entitled(tx.Tx.Signers, step, k, j.header.Time)
+	by, no := s.stepAuthority(tx.Tx.Signers, step, k, val.header.Time)
 	if no != nil {
 		return refuse(no), nil
 	}
-	p, no := s.passage(step, k, by, at, j.header.Time)
+	p, no := s.applyStep(step, k, by, at, val.header.Time)
 	if no != nil {
 		return refuse(no), nil
 	}
@@ -38,30 +39,30 @@ func (j *judge) lifeStep(tx *ledger.Parsed, step ledger.LifeStep, x *Examined, a
 			return nil, nil
 		}
 		e.Possession = ledger.PossessionProof
-		if !j.possession(a, k.Holder(), a.SPKI, a.Alg, a.Proof) {
+		if !val.possession(a, k.Holder(), a.SPKI, a.Alg, a.Proof) {
 			return refuse(reason.New(reason.PossessionProof, "")), nil
 		}
 	case *ledger.Rekey:
-		return j.rekey(tx, a, x, e)
+		return val.rekey(tx, a, x, e)
 	}
 	return nil, nil
 }
 
-// possession verifies that a key signed for a step, in this channel and for this organisation.
-func (j *judge) possession(step ledger.LifeStep, org ledger.OrgID, spki []byte, alg int64, sig []byte) bool {
+// possession verifies a device's proof of possession for a step, in this channel and for this organisation.
+func (val *validator) possession(step ledger.LifeStep, org ledger.OrgID, spki []byte, alg int64, sig []byte) bool {
 	key, err := profile.ParseCertifiedKey(spki)
-	return err == nil && key.VerifyCOSE(alg, ledger.ProofMessage(j.fold.st.channel.Channel, org, step), sig)
+	return err == nil && key.VerifyCOSE(alg, ledger.ProofMessage(val.fold.st.channel.Channel, org, step), sig)
 }
 
-// rekey judges what a rekey publishes: by the checks of a publication, but for the device, which is the old key's, and
-// the key, which nobody has published.
-func (j *judge) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *ledger.Effects) (*outcome, error) {
-	s, pub := j.fold.st, ledger.PublicationOf(a)
-	v, no := j.rekeyer(tx, pub, x, *e.Owner)
+// rekey validates the new certificate of a rekey. It applies the checks of a publication, except that the device must
+// be that of the old key and the new key must never have been published.
+func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *ledger.Effects) (*outcome, error) {
+	s, pub := val.fold.st, ledger.PublicationOf(a)
+	v, no := val.rekeyEndorser(tx, pub, x, *e.Owner)
 	if no != nil {
 		return no, nil
 	}
-	voucher, line, org := v.voucher(), v.line, v.org
+	voucher, line, org := v.keyID(), v.line, v.org
 	cert := x.Certificate
 	if cert == nil {
 		return refuseError(x.NoParse), nil
@@ -75,7 +76,7 @@ func (j *judge) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *ledger
 	case known != nil:
 		return refuse(reason.New(reason.KeyPublishedBefore, "")), nil
 	}
-	prof, no := j.profile(pub, cert, org)
+	prof, no := val.profile(pub, cert, org)
 	if no != nil {
 		return no, nil
 	}
@@ -86,13 +87,13 @@ func (j *judge) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *ledger
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
-	if no, err := j.instance(*e.Owner, prof, cert); no != nil || err != nil {
+	if no, err := val.instance(*e.Owner, prof, cert); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := j.nameable(nil, pub, x); no != nil || err != nil {
+	if no, err := val.checkKeyAndCertID(nil, pub, x); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := j.quota(v.quotaKey(), line, org); no != nil || err != nil {
+	if no, err := val.quota(v.quotaKey(), line, org); no != nil || err != nil {
 		return no, err
 	}
 	protection := uint64(0)
@@ -104,24 +105,24 @@ func (j *judge) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *ledger
 		e.Evidence = ledger.EvidenceOwner
 	}
 	e.Voucher, e.Namespaces, e.Profile = voucher, namespaces, a.Profile
-	if no, err := j.rules("rekey", line, org, prof, x, e); no != nil || err != nil {
+	if no, err := val.rules("rekey", line, org, prof, x, e); no != nil || err != nil {
 		return no, err
 	}
-	if no := v.signed(x, j.facts); no != nil {
+	if no := v.signed(x, val.facts); no != nil {
 		return no, nil
 	}
-	if !j.possession(a, *e.Owner, cert.SPKI, a.Alg, a.Proof) {
+	if !val.possession(a, *e.Owner, cert.SPKI, a.Alg, a.Proof) {
 		return refuse(reason.New(reason.PossessionProof, "")), nil
 	}
 	return nil, nil
 }
 
-// rekeyer finds who vouches for the names of a rekey: the owner's CA that it names, which issued the new certificate;
-// one of the owner's line keys, within its rights; or else the owner's admins, for everything that is the owner's.
-func (j *judge) rekeyer(tx *ledger.Parsed, pub *ledger.Publish, x *Examined, owner ledger.OrgID) (*vouching, *outcome) {
-	r := j.fold.st.registry
+// rekeyEndorser returns the endorser of a rekey. It is the owner's CA if the rekey names one, or else the owner's line
+// key if one signed. Otherwise it is the owner's admins, who may endorse names in all of the owner's namespaces.
+func (val *validator) rekeyEndorser(tx *ledger.Parsed, pub *ledger.Publish, x *Examined, owner ledger.OrgID) (*endorser, *outcome) {
+	r := val.fold.st.registry
 	if pub.CA != nil {
-		v, no := j.chain(tx, pub, x)
+		v, no := val.chain(tx, pub, x)
 		if no == nil && v.ca.Owner != owner {
 			no = refuse(reason.New(reason.CAOfAnotherOwner, ""))
 		}
@@ -129,12 +130,12 @@ func (j *judge) rekeyer(tx *ledger.Parsed, pub *ledger.Publish, x *Examined, own
 	}
 	for _, id := range tx.Tx.Signers {
 		if k := r.keys[id]; k != nil && k.Role == ledger.KeyRoleLine && k.Owner == owner {
-			line, org, no := j.vouching(id, r.admins(owner, tx.Tx.Signers), pub)
-			return &vouching{id: id, line: line, org: org}, no
+			line, org, no := val.lineEndorser(id, r.admins(owner, tx.Tx.Signers), pub)
+			return &endorser{id: id, line: line, org: org}, no
 		}
 	}
 	org := r.orgs[owner]
-	if org == nil || !j.fold.st.enoughAdmins(owner, tx.Tx.Signers) {
+	if org == nil || !val.fold.st.enoughAdmins(owner, tx.Tx.Signers) {
 		return nil, refuse(reason.New(reason.NotAPublisher, ""))
 	}
 	if org.State != ledger.OrgActive {
@@ -149,5 +150,5 @@ func (j *judge) rekeyer(tx *ledger.Parsed, pub *ledger.Publish, x *Examined, own
 			all.Namespaces = append(all.Namespaces, id)
 		}
 	}
-	return &vouching{line: &ledger.RegisteredKey{Owner: owner, Line: all}, org: org}, nil
+	return &endorser{line: &ledger.RegisteredKey{Owner: owner, Line: all}, org: org}, nil
 }

@@ -9,22 +9,22 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Bodies finds an operation's body by its SHA-256, for operations that were refused: their bodies are not on the log.
-// Nil when it is not known. The caller has checked the digest.
+// Bodies returns the body of a refused operation by its SHA-256, or nil if it is unknown. The log does not contain the
+// bodies of refused operations. The function must return only a body that matches the digest.
 type Bodies func(digest ledger.Hash) []byte
 
-// Judgement is what judging a block's leaves again came to.
+// Judgement is the result of revalidating a block's log entries.
 type Judgement struct {
-	Transactions uint64                 // judged: channel, expiry, replay, signers, signatures
-	Operations   uint64                 // accepted ones, each judged as a member judges it, its effects compared byte by byte
-	Refusals     uint64                 // refused ones whose bodies are known, judged too
-	Taken        map[reason.Code]uint64 // refused ones whose bodies are not known: taken as the log has them
-	Signers      uint64                 // signatures that only a body that is not known can authenticate: not verified
-	Leafless     uint64                 // transactions without a leaf: without effect, and nothing of them is on the log but a hash
+	Transactions uint64                 // transactions checked for channel, expiry, replay, signers and signatures
+	Operations   uint64                 // accepted operations revalidated, with their effects compared byte by byte
+	Refusals     uint64                 // refused operations revalidated, because their bodies are known
+	Taken        map[reason.Code]uint64 // refused operations with unknown bodies, which were not checked
+	Signers      uint64                 // signatures not verified, because their keys may be in an unknown body
+	Leafless     uint64                 // transactions without effect, of which the log has only a hash
 	Differs      []Difference
 }
 
-// Add adds the numbers of another block, and its differences.
+// Add adds the counts and differences of another block to j.
 func (j *Judgement) Add(o *Judgement) {
 	j.Transactions, j.Operations, j.Refusals = j.Transactions+o.Transactions, j.Operations+o.Operations, j.Refusals+o.Refusals
 	j.Signers, j.Leafless = j.Signers+o.Signers, j.Leafless+o.Leafless
@@ -37,27 +37,27 @@ func (j *Judgement) Add(o *Judgement) {
 	j.Differs = append(j.Differs, o.Differs...)
 }
 
-// Difference is where the log is not what the rules make of it.
+// Difference describes a point at which the log differs from what the rules produce.
 type Difference struct {
 	Code      reason.Code // AgainstRules, RefusedAgainstRules, OtherEffects or HeaderUnsigned
-	Leaf      uint64      // of the operation; of the transaction when that is meant, or nothing is on the log but that; of the epoch
-	Operation *uint64     // position in its transaction; nil when the transaction or the header is meant
-	Op        ledger.Op   // of the operation, when its body is known
-	Logged    reason.Code // verdict on the log
-	Ruled     reason.Code // verdict of the rules
+	Leaf      uint64      // log index of the operation, or else of its transaction or the epoch
+	Operation *uint64     // position in the transaction; nil for a whole transaction or a header
+	Op        ledger.Op   // the operation's type, if its body is known
+	Logged    reason.Code // the result in the log
+	Ruled     reason.Code // the result that the rules produce
 	Detail    string
 }
 
 func (d Difference) String() string {
-	where := fmt.Sprintf("leaf %d", d.Leaf)
+	where := fmt.Sprintf("log entry %d", d.Leaf)
 	if d.Operation != nil {
 		where += fmt.Sprintf(", operation %d of its transaction", *d.Operation)
 	}
 	switch d.Code {
 	case reason.AgainstRules:
-		where += fmt.Sprintf(": accepted, and the rules refuse it: %s", d.Ruled)
+		where += fmt.Sprintf(": the log accepts it, but the rules refuse it: %s", d.Ruled)
 	case reason.RefusedAgainstRules:
-		where += fmt.Sprintf(": the log says %s, the rules %s", d.Logged, d.Ruled)
+		where += fmt.Sprintf(": the log says %s, but the rules say %s", d.Logged, d.Ruled)
 	default:
 		where += ": " + d.Code.String()
 	}
@@ -67,20 +67,20 @@ func (d Difference) String() string {
 	return where
 }
 
-// Rejudge folds the leaves of one block, as Fold does, and judges the block again by the rules in force at its height:
-// by the code that a member judges with, operation by operation, each on what the log made of those before it. Where
-// the rules say otherwise than the log, it says so and goes on with the log. It verifies what Fold takes on trust:
-// signatures, authority, quotas, members' rules, votes, the header's.
+// Rejudge applies the log entries of one block like Fold, and also revalidates the block with the code that Execute
+// uses. It verifies what Fold assumes: signatures, authority, quotas, admission rules, votes and the header's
+// signature. It validates each operation against the state that the log has produced so far. Where the rules and the
+// log disagree, it records a Difference and continues with the log.
 //
-// Bodies of refused operations are not on the log. What bodies finds of them, which may be nil, is judged; the others
-// are counted.
+// The log does not contain the bodies of refused operations. Rejudge revalidates those that bodies returns, and only
+// counts the others. bodies may be nil.
 //
-// An error is Fold's: then nothing was judged that could be relied on.
+// Its errors are those of Fold. After an error, there is no usable result.
 func Rejudge(parent *State, leaves [][]byte, facts Facts, bodies Bodies) (*State, *Judgement, error) {
 	if bodies == nil {
 		bodies = func(ledger.Hash) []byte { return nil }
 	}
-	again := &rejudge{facts: facts, bodies: bodies, out: Judgement{Taken: map[reason.Code]uint64{}}}
+	again := &revalidator{facts: facts, bodies: bodies, out: Judgement{Taken: map[reason.Code]uint64{}}}
 	next, err := fold(parent, leaves, again)
 	if err == nil && parent.Size() == 0 {
 		err = again.genesis(parent, leaves)
@@ -91,21 +91,21 @@ func Rejudge(parent *State, leaves [][]byte, facts Facts, bodies Bodies) (*State
 	return next, &again.out, nil
 }
 
-// rejudge looks on while a block is folded, and judges every leaf before it is. Nil looks at nothing.
-type rejudge struct {
+// A revalidator validates each entry of a block just before fold applies it. A nil revalidator does nothing.
+type revalidator struct {
 	facts  Facts
 	bodies Bodies
 	out    Judgement
 
-	tx    *ledger.Parsed // whose operations follow; bodies that are not known are nil
+	tx    *ledger.Parsed // the current transaction; unknown bodies are nil
 	codes []reason.Code
-	at    uint64 // leaf of tx
-	next  int    // position of the operation that was not judged yet
+	at    uint64 // log index of tx
+	next  int    // position of the next operation to validate
 }
 
-// before is called before a leaf is folded; rest begins with it and ends before the epoch. What does not parse is left
-// for the reader to refuse.
-func (a *rejudge) before(r *reader, rest [][]byte) error {
+// before is called before an entry is applied. rest starts with that entry and ends before the epoch. Entries that do
+// not parse are left for the reader to refuse.
+func (a *revalidator) before(r *reader, rest [][]byte) error {
 	if a == nil || r.head.Height == 0 {
 		return nil
 	}
@@ -128,8 +128,8 @@ func (a *rejudge) before(r *reader, rest [][]byte) error {
 	return nil
 }
 
-// end is called before the epoch is held against its block.
-func (a *rejudge) end(r *reader, e *ledger.Epoch) error {
+// end is called before the reader checks the epoch.
+func (a *revalidator) end(r *reader, e *ledger.Epoch) error {
 	if a == nil || r.head.Height == 0 {
 		return nil
 	}
@@ -147,14 +147,14 @@ func (a *rejudge) end(r *reader, e *ledger.Epoch) error {
 	return nil
 }
 
-func (a *rejudge) differs(d Difference) { a.out.Differs = append(a.out.Differs, d) }
+func (a *revalidator) differs(d Difference) { a.out.Differs = append(a.out.Differs, d) }
 
-// transaction puts a transaction together from its leaf and those that follow, and judges it as a whole.
-func (a *rejudge) transaction(r *reader, l *ledger.TxLeaf, rest [][]byte) error {
+// transaction reassembles a transaction from its entry and the following entries, and validates it as a whole.
+func (a *revalidator) transaction(r *reader, l *ledger.TxLeaf, rest [][]byte) error {
 	a.tx, a.codes, a.at, a.next = nil, nil, r.st.Size(), 0
 	env, err := ledger.ParseEnvelope(l.Envelope, ledger.ForLedger)
 	if err != nil || len(l.Codes) != len(env.Tx.Bodies) {
-		return nil // the reader says so
+		return nil // the reader reports the error
 	}
 	tx := &ledger.Parsed{Envelope: env, Bodies: make([][]byte, len(l.Codes))}
 	for i, code := range l.Codes {
@@ -191,26 +191,26 @@ func (a *rejudge) transaction(r *reader, l *ledger.TxLeaf, rest [][]byte) error 
 	return nil
 }
 
-// impossible finds verdicts that no rule gives, whatever the operation was.
-func (a *rejudge) impossible(tx *ledger.Parsed, codes []reason.Code) {
+// impossible reports result codes that the rules cannot produce for any operation.
+func (a *revalidator) impossible(tx *ledger.Parsed, codes []reason.Code) {
 	refused := slices.ContainsFunc(codes, func(c reason.Code) bool { return !c.OK() && c != reason.NotApplied })
 	for i, c := range codes {
 		if c.Verdict() && (c != reason.NotApplied || refused && tx.Tx.Mode == ledger.AllOrNothing) {
 			continue
 		}
 		position := uint64(i)
-		a.differs(Difference{Code: reason.RefusedAgainstRules, Leaf: a.at, Operation: &position, Logged: c, Ruled: c, Detail: "no rule gives this"})
+		a.differs(Difference{Code: reason.RefusedAgainstRules, Leaf: a.at, Operation: &position, Logged: c, Ruled: c, Detail: "no rule produces this result"})
 	}
 }
 
-// undone reports whether all of a transaction was undone: then each operation was judged on what others did that the
-// log does not have.
+// undone reports whether an all-or-nothing transaction was rolled back. Its operations were then validated against
+// intermediate states that the log does not contain.
 func undone(tx *ledger.Parsed, codes []reason.Code) bool {
 	return tx.Tx.Mode == ledger.AllOrNothing && slices.ContainsFunc(codes, func(c reason.Code) bool { return !c.OK() })
 }
 
-// undone judges an all-or-nothing transaction that was undone, if every body of it is known.
-func (a *rejudge) undone(r *reader) error {
+// undone revalidates a transaction that was rolled back, if all its bodies are known.
+func (a *revalidator) undone(r *reader) error {
 	a.next = len(a.codes)
 	if slices.ContainsFunc(a.tx.Bodies, func(b []byte) bool { return b == nil }) {
 		for _, c := range a.codes {
@@ -218,8 +218,8 @@ func (a *rejudge) undone(r *reader) error {
 		}
 		return nil
 	}
-	j := a.judge(r, len(a.codes))
-	verdicts, _, err := j.operations(a.tx)
+	val := a.newValidator(r, len(a.codes))
+	verdicts, _, err := val.operations(a.tx)
 	if err != nil {
 		return err
 	}
@@ -229,31 +229,30 @@ func (a *rejudge) undone(r *reader) error {
 	return nil
 }
 
-// judge is a member's judge on what the log made so far; what it does is forgotten.
-func (a *rejudge) judge(r *reader, operations int) *judge {
+// newValidator returns a validator on a fork of the current state. Its writes are discarded.
+func (a *revalidator) newValidator(r *reader, operations int) *validator {
 	attempt := r.folder.fork(operations)
 	attempt.tx = a.tx.Envelope
-	return &judge{facts: a.facts, header: r.head, fold: attempt}
+	return &validator{facts: a.facts, header: r.head, fold: attempt}
 }
 
-// accepted judges an operation that the log has accepted, and compares the leaves that it would leave with the first
-// of rest.
-func (a *rejudge) accepted(r *reader, l *ledger.OpLeaf, rest [][]byte) error {
+// accepted revalidates an operation that the log accepted, and compares the resulting entries with the start of rest.
+func (a *revalidator) accepted(r *reader, l *ledger.OpLeaf, rest [][]byte) error {
 	position, at := l.Position, r.st.Size()
 	if a.tx.Bodies[position] == nil {
-		return nil // not what was signed, as the reader will say
+		return nil // the body is not the signed one, which the reader reports
 	}
 	a.out.Operations++
-	j := a.judge(r, 1)
-	leaf, no, err := j.operation(a.tx, int(position), l.Body, a.at, at)
+	val := a.newValidator(r, 1)
+	leaf, no, err := val.operation(a.tx, int(position), l.Body, a.at, at)
 	if err != nil {
 		return err
 	}
-	d := Difference{Leaf: at, Operation: &position, Op: opOf(l.Body), Detail: "other effects than the rules give it"}
+	d := Difference{Leaf: at, Operation: &position, Op: opOf(l.Body), Detail: "its effects differ from those that the rules produce"}
 	switch {
 	case no != nil:
 		d.Code, d.Ruled, d.Detail = reason.AgainstRules, no.code, ""
-	case !bytes.Equal(leaf, rest[0]), !slices.EqualFunc(j.writes, rest[1:min(len(rest), 1+len(j.writes))], bytes.Equal):
+	case !bytes.Equal(leaf, rest[0]), !slices.EqualFunc(val.writes, rest[1:min(len(rest), 1+len(val.writes))], bytes.Equal):
 		d.Code = reason.OtherEffects
 	default:
 		return nil
@@ -262,16 +261,16 @@ func (a *rejudge) accepted(r *reader, l *ledger.OpLeaf, rest [][]byte) error {
 	return nil
 }
 
-// refusedBefore judges the operations before a position that were not yet: the log has no leaf of them.
-func (a *rejudge) refusedBefore(r *reader, position int) error {
+// refusedBefore revalidates the remaining operations before a position. They have no log entry, so they were refused.
+func (a *revalidator) refusedBefore(r *reader, position int) error {
 	for ; a.next < position; a.next++ {
 		body := a.tx.Bodies[a.next]
 		if body == nil {
 			a.out.Taken[a.codes[a.next]]++
 			continue
 		}
-		// An operation that was accepted has the leaf that comes next; what the log has here is not that one.
-		_, no, err := a.judge(r, 1).operation(a.tx, a.next, body, a.at, r.st.Size())
+		// Validate the operation at the log index that it would have had if it had been accepted.
+		_, no, err := a.newValidator(r, 1).operation(a.tx, a.next, body, a.at, r.st.Size())
 		if err != nil {
 			return err
 		}
@@ -284,8 +283,8 @@ func (a *rejudge) refusedBefore(r *reader, position int) error {
 	return nil
 }
 
-// refusal compares the verdict on an operation that left no leaf.
-func (a *rejudge) refusal(i int, ruled reason.Code) {
+// refusal compares the logged result of a refused operation with the result that the rules produce.
+func (a *revalidator) refusal(i int, ruled reason.Code) {
 	a.out.Refusals++
 	if ruled == a.codes[i] {
 		return
@@ -299,8 +298,8 @@ func opOf(body []byte) ledger.Op {
 	return op
 }
 
-// genesis judges the block that starts the channel: all of it is on the log.
-func (a *rejudge) genesis(empty *State, leaves [][]byte) error {
+// genesis revalidates the first block of the channel, all of which is in the log.
+func (a *revalidator) genesis(empty *State, leaves [][]byte) error {
 	var tx *ledger.Parsed
 	var epoch *ledger.Epoch
 	for _, raw := range leaves {
@@ -320,7 +319,7 @@ func (a *rejudge) genesis(empty *State, leaves [][]byte) error {
 			epoch = e.Epoch
 		}
 	}
-	h, err := epoch.Header.Decode() // there is one, and it decodes: the block was folded
+	h, err := epoch.Header.Decode() // fold has checked that the epoch exists
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadLeaves, err)
 	}
@@ -329,7 +328,7 @@ func (a *rejudge) genesis(empty *State, leaves [][]byte) error {
 		return err
 	}
 	if !slices.EqualFunc(x.Leaves, leaves, bytes.Equal) {
-		return fmt.Errorf("%w: the block that starts the channel leaves other leaves", ErrBadLeaves)
+		return fmt.Errorf("%w: executing the genesis block produces different entries", ErrBadLeaves)
 	}
 	a.out.Transactions, a.out.Operations = 1, uint64(len(tx.Bodies))
 	return nil
