@@ -77,7 +77,7 @@ func stands(want int) func(w *world, cert, out string) bool {
 // logged is a verb's holds: the leaf that it names last says, at the honest node, what was meant.
 func logged(meant func(w *world, about string) []string) func(w *world, about, out string) bool {
 	return func(w *world, about, out string) bool {
-		leaves := regexp.MustCompile(`leaf ([0-9]+)`).FindAllStringSubmatch(out, -1)
+		leaves := regexp.MustCompile(`(?:leaf|log index) ([0-9]+)`).FindAllStringSubmatch(out, -1)
 		if len(leaves) == 0 {
 			return false
 		}
