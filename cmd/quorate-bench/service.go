@@ -60,7 +60,7 @@ type serviceBench struct {
 	turns       int
 }
 
-// A serviceProcess is the running service of op-one.
+// A serviceProcess is the running service of an operator.
 type serviceProcess struct {
 	*process
 	id        ledger.OrgID
@@ -71,9 +71,18 @@ type serviceProcess struct {
 	web       *http.Client
 }
 
-// startService creates the services as "quorate up" does, and then runs op-one's as a child process.
+// startService runs op-one's service as a child process.
 func (b *serviceBench) startService() (*serviceProcess, error) {
-	b.say("starting the service")
+	services, err := b.startServices(1)
+	if err != nil {
+		return nil, err
+	}
+	return services[0], nil
+}
+
+// startServices creates the services as "quorate up" does, and then runs the first n as child processes.
+func (b *serviceBench) startServices(n int) (services []*serviceProcess, _ error) {
+	b.say("starting %s", cli.Count(n, "service"))
 	var nodes []string
 	for _, m := range b.running {
 		nodes = append(nodes, m.URL)
@@ -82,15 +91,29 @@ func (b *serviceBench) startService() (*serviceProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := created[0]
+	if err := operators.Stop(created); err != nil {
+		return nil, err
+	}
+	for _, o := range created[:n] {
+		s, err := b.restartAsChild(o)
+		if err != nil {
+			for _, started := range services {
+				started.stop()
+			}
+			return nil, err
+		}
+		services = append(services, s)
+	}
+	return services, nil
+}
+
+// restartAsChild runs an operator's stopped service as a child process.
+func (b *serviceBench) restartAsChild(o *operators.Operator) (*serviceProcess, error) {
 	s := &serviceProcess{id: o.Env.Organisation.ID, url: o.Config.HTTPS.URL, issuer: o.Issuer(), adminFile: o.AdminFile(),
 		roots: x509.NewCertPool()}
 	chain := o.Env.Issuer.Chain()
 	s.roots.AddCert(chain[len(chain)-1])
 	s.web = newWebClient(s.roots, b.concurrency)
-	if err := operators.Stop(created); err != nil {
-		return nil, err
-	}
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/endpoints"
+	"github.com/quorate-pki/quorate/identity/match"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
@@ -36,6 +37,7 @@ func standardContracts() []standardContract {
 		{disclosure.Contract, disclosure.Source, nil},
 		{consent.Contract, consent.Source, nil},
 		{credential.Contract, credential.Source, nil},
+		{match.Contract, match.Source, nil},
 	}
 }
 

@@ -44,6 +44,7 @@ var ranges = []Range{
 	{1420, 1439, "Offer files", "Errors from `quorate sign`. See docs/guides/member/governance.md.", offers},
 	{1500, 1549, "Number porting and lawful disclosure", "See docs/guides/operator/identity-services.md.", disclosures},
 	{1550, 1579, "Credentials", "See docs/guides/operator/identity-services.md.", credentials},
+	{1580, 1599, "Fraud warnings", "See docs/guides/operator/identity-services.md.", matching},
 }
 
 // Ranges returns a copy of the table, in order of code.

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/service/credentials"
+	"github.com/quorate-pki/quorate/internal/service/matching"
 	"github.com/quorate-pki/quorate/internal/service/persons"
 	"github.com/quorate-pki/quorate/internal/service/signin"
 )
@@ -35,6 +36,7 @@ func components(ca *issuingCA) []namedComponent {
 		{"est", mountEST},
 		{"persons", subscribers.Mount},
 		{"credentials", credentials.Mount(subscribers)},
+		{"match", matching.Mount(subscribers)},
 		{signin.Name, signin.Mount(subscribers)},
 	}
 }

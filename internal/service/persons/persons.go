@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/endpoints"
+	"github.com/quorate-pki/quorate/identity/match"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/input"
@@ -46,7 +47,7 @@ func (c *Component) Mount(_ context.Context, env *component.Env) error {
 	ledger, err := registry.Open(registry.Config{Client: env.Ledger, Signer: env.ServiceKey,
 		Operator: env.Organisation.Name, OperatorID: env.Organisation.ID,
 		Contracts: []string{login.PersonsContract, login.ConsentContract, apps.Contract, endpoints.Name,
-			credential.Contract, disclosure.Contract},
+			credential.Contract, disclosure.Contract, match.Contract},
 		Path: env.Path("registry.state"), MaxAge: maxAge, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err

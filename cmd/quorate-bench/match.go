@@ -1,0 +1,233 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"text/tabwriter"
+	"time"
+
+	"github.com/cloudflare/circl/oprf"
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/identity/match"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/matching"
+)
+
+// matchBench measures checks of op-one against the blocklist of op-two. Its perTurn counts requests of batch numbers.
+type matchBench struct {
+	serviceBench
+	numbers, batch int
+	next           atomic.Int64 // counts the numbers that were checked
+}
+
+func newBenchMatch() *cobra.Command {
+	b := &matchBench{}
+	b.members, b.concurrency = 1, 2*runtime.NumCPU()
+	cmd := &cobra.Command{
+		Use:   "match [--numbers 1000000] [--json]",
+		Short: "Numbers checked per second against another operator's blocklist, beside the bare OPRF",
+		Long: `Run two operators' services, each in a process of its own. Fill the blocklist of one, and have the other check numbers
+against it. In turns, measure the bare OPRF library, which blinds, evaluates and finalises as many numbers in one process.
+Each rate is the median of its turns. A million numbers take a few minutes to set up on two cores.`,
+		Example: "  quorate-bench match\n  quorate-bench match --numbers 10000 --turns 1 --json",
+		Args:    cli.Args(cobra.NoArgs),
+	}
+	cmd.Flags().IntVar(&b.numbers, "numbers", 1_000_000, "numbers on the blocklist")
+	cmd.Flags().IntVar(&b.batch, "batch", match.MaxQueries, "numbers in each request")
+	cmd.Flags().IntVar(&b.perTurn, "requests", 24, "requests in each turn")
+	cmd.Flags().IntVar(&b.turns, "turns", 5, "turns of each measurement")
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		switch {
+		case b.numbers < 1 || b.numbers > 10_000_000:
+			return input.Usage(errors.New("--numbers must be between 1 and 10,000,000"))
+		case b.batch < 1 || b.batch > match.MaxQueries:
+			return input.Usage(fmt.Errorf("--batch must be between 1 and %d", match.MaxQueries))
+		case b.perTurn < 1 || b.perTurn > 100_000:
+			return input.Usage(errors.New("--requests must be between 1 and 100,000"))
+		case b.turns < 1 || b.turns > 20:
+			return input.Usage(errors.New("--turns must be between 1 and 20"))
+		}
+		return measured(cmd, *asJSON, func(dir string) (figures, error) {
+			b.ctx, b.dir, b.log = cmd.Context(), dir, cmd.ErrOrStderr()
+			return b.run()
+		})
+	}
+	return cmd
+}
+
+// matchFigures is what "quorate-bench match --json" prints. Memory figures are 0 where the system has no /proc.
+type matchFigures struct {
+	Cores         int       `json:"cores"`
+	Numbers       int       `json:"numbers"` // on the blocklist
+	Batch         int       `json:"batch"`
+	ImportSeconds float64   `json:"import_seconds"`
+	BuildSeconds  float64   `json:"build_seconds"` // of the tag list
+	PerSecond     float64   `json:"per_second"`    // numbers checked
+	BarePerSecond float64   `json:"bare_per_second"`
+	Ratio         float64   `json:"ratio"` // the median of Ratios
+	Ratios        []float64 `json:"ratios"`
+	OwnerPeakMiB  float64   `json:"owner_peak_mib"` // including the import and the build
+	AskerPeakMiB  float64   `json:"asker_peak_mib"`
+}
+
+func (r *matchFigures) table(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	defer w.Flush()
+	row := func(what, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", what, fmt.Sprintf(format, args...)) }
+	row("cores, numbers on the list, batch", "%d, %d, %d", r.Cores, r.Numbers, r.Batch)
+	row("importing the list, building its tags", "%.1f s, %.1f s", r.ImportSeconds, r.BuildSeconds)
+	row("numbers checked", "%.0f/s", r.PerSecond)
+	row("bare OPRF", "%.0f/s", r.BarePerSecond)
+	row("ratio", "%.2f (turns %.2f)", r.Ratio, r.Ratios)
+	row("peak memory of the list's owner", "%.0f MiB", r.OwnerPeakMiB)
+	row("peak memory of the operator that asks", "%.0f MiB", r.AskerPeakMiB)
+}
+
+func (b *matchBench) run() (_ *matchFigures, err error) {
+	if err := b.establish(); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, server.StopAll(b.running)) }()
+	services, err := b.startServices(2)
+	if err != nil {
+		return nil, fmt.Errorf("starting the services: %w", err)
+	}
+	defer services[0].stop()
+	defer services[1].stop()
+	asker, err1 := admin.Open(services[0].adminFile)
+	owner, err2 := admin.Open(services[1].adminFile)
+	if err := errors.Join(err1, err2); err != nil {
+		return nil, err
+	}
+	r := &matchFigures{Cores: runtime.NumCPU(), Numbers: b.numbers, Batch: b.batch}
+	if err := b.prepare(asker, owner, r); err != nil {
+		return nil, err
+	}
+	if err := b.compare(asker, r); err != nil {
+		return nil, err
+	}
+	r.AskerPeakMiB, r.OwnerPeakMiB = services[0].peakMiB(), services[1].peakMiB()
+	return r, nil
+}
+
+// prepare puts the even ones among the first 2 * b.numbers phone numbers on the owner's blocklist, and has both join.
+func (b *matchBench) prepare(asker, owner *admin.Client, r *matchFigures) error {
+	b.say("importing %s", cli.Count(b.numbers, "number"))
+	begin := time.Now()
+	for first := 0; first < b.numbers; first += match.MaxChanges {
+		var change matching.Change
+		for i := first; i < min(first+match.MaxChanges, b.numbers); i++ {
+			change.Entries = append(change.Entries, match.Block{Phone: phoneNumber(2 * i), Reason: "fraud", Expiry: begin.AddDate(0, 0, 1)})
+		}
+		if _, err := matching.Call[matching.Changed](b.ctx, owner, "add", change); err != nil {
+			return err
+		}
+	}
+	r.ImportSeconds = time.Since(begin).Seconds()
+
+	b.say("building the tag list")
+	begin = time.Now()
+	status, err := matching.Build(b.ctx, owner, "join")
+	if err != nil {
+		return err
+	}
+	if r.BuildSeconds = time.Since(begin).Seconds(); status.Entries != int64(b.numbers) {
+		return fmt.Errorf("the tag list has %d entries, not %d", status.Entries, b.numbers)
+	}
+	if _, err := matching.Call[match.Quota](b.ctx, owner, "quota", match.Quota{Elements: 1 << 40}); err != nil {
+		return err
+	}
+	_, err = matching.Build(b.ctx, asker, "join")
+	return err
+}
+
+// compare measures the services and the bare library in turns, after one request of each client that is not counted.
+func (b *matchBench) compare(asker *admin.Client, r *matchFigures) error {
+	key, err := oprf.GenerateKey(oprf.SuiteRistretto255, rand.Reader)
+	if err != nil {
+		return err
+	}
+	workloads := []workload{
+		{name: "check", request: func(ctx context.Context, _ int) error { return b.check(ctx, asker) }},
+		{name: "bare OPRF", request: func(context.Context, int) error { return b.bare(key) }}}
+	var rates [2][]float64
+	for _, w := range workloads {
+		if err := b.issue(w, b.concurrency); err != nil {
+			return err
+		}
+	}
+	for turn := range b.turns {
+		for i, w := range workloads {
+			begin := time.Now()
+			if err := b.issue(w, b.perTurn); err != nil {
+				return err
+			}
+			rates[i] = append(rates[i], float64(b.perTurn*b.batch)/time.Since(begin).Seconds())
+			b.say("turn %d: %s: %.0f/s", turn+1, w.name, rates[i][turn])
+		}
+		r.Ratios = append(r.Ratios, rates[0][turn]/rates[1][turn])
+	}
+	r.PerSecond, r.BarePerSecond, r.Ratio = median(rates[0]), median(rates[1]), median(slices.Clone(r.Ratios))
+	return nil
+}
+
+// nextBatch returns the indexes of the next numbers to check. They are spread over the list, and every other one is on it.
+func (b *matchBench) nextBatch() []int {
+	const stride = 7919 // a prime
+	indexes := make([]int, b.batch)
+	for i := range indexes {
+		indexes[i] = int(b.next.Add(1) * stride % int64(2*b.numbers))
+	}
+	return indexes
+}
+
+// check sends one batch through both services, and fails unless every result is right.
+func (b *matchBench) check(ctx context.Context, asker *admin.Client) error {
+	indexes := b.nextBatch()
+	var request match.Request
+	for _, i := range indexes {
+		request.Queries = append(request.Queries, match.Query{Phone: phoneNumber(i)})
+	}
+	report, err := matching.Call[match.Report](ctx, asker, "check", request)
+	if err != nil {
+		return err
+	}
+	if len(report.Failures) > 0 || len(report.Results) != len(indexes) {
+		return fmt.Errorf("got %d results and the failures %v", len(report.Results), report.Failures)
+	}
+	for n, result := range report.Results {
+		if blocked := indexes[n]%2 == 0; blocked != (len(result.Warnings) == 1) {
+			return fmt.Errorf("%s has the warnings %v", result.Phone, result.Warnings)
+		}
+	}
+	return nil
+}
+
+// bare runs the three steps of the OPRF for one batch, without encoding, network, quota or lookup.
+func (b *matchBench) bare(key *oprf.PrivateKey) error {
+	var inputs [][]byte
+	for _, i := range b.nextBatch() {
+		inputs = append(inputs, []byte(phoneNumber(i)))
+	}
+	client := oprf.NewClient(oprf.SuiteRistretto255)
+	secrets, request, err := client.Blind(inputs)
+	if err != nil {
+		return err
+	}
+	evaluation, err := oprf.NewServer(oprf.SuiteRistretto255, key).Evaluate(request)
+	if err == nil {
+		_, err = client.Finalize(secrets, evaluation)
+	}
+	return err
+}

@@ -1,0 +1,97 @@
+// Package matching is the part of an operator's service that exchanges fraud warnings, and both ends of its admin API.
+package matching
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/match"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/persons"
+)
+
+// Path starts the routes of the admin API. All take POST, so that no phone number appears in a URL.
+const Path = "/admin/match/"
+
+// A Change is the body of the routes add, remove and list.
+type Change struct {
+	Entries []match.Block `json:"entries,omitempty"` // for add
+	Phones  []string      `json:"phones,omitempty"`  // for remove
+	After   string        `json:"after,omitempty"`   // for list: the last number of the previous page
+}
+
+// Changed is the answer of the routes add and remove.
+type Changed struct {
+	Count int64 `json:"count"`
+}
+
+// Mount returns the component. It must be mounted after subscribers, and does nothing if that is disabled.
+func Mount(subscribers *persons.Component) component.Mount {
+	return func(_ context.Context, env *component.Env) error {
+		if err := env.Decode(&struct{}{}); err != nil || subscribers.Service == nil {
+			return err
+		}
+		chain := env.Issuer.Chain()
+		s := match.New(match.Config{DB: env.DB, Ledger: subscribers.Ledger, Persons: subscribers.Service,
+			Operators: func(ctx context.Context) ([]string, error) { return registry.ActiveOperators(ctx, env.Ledger) },
+			URL:       env.URL, Root: chain[len(chain)-1], Logger: env.Logger, Now: env.Now})
+		env.Go(s.Run)
+		env.HTTPS.Handle(match.Path, s.Handler())
+		mountAdmin(env, s)
+		return nil
+	}
+}
+
+func mountAdmin(env *component.Env, s *match.Service) {
+	for route, change := range map[string]func(context.Context) error{
+		"join": s.Join, "leave": s.Leave, "publish": s.Publish, "rotate": s.Rotate, "status": func(context.Context) error { return nil },
+	} {
+		handle(env, route, func(ctx context.Context, _ struct{}) (match.Status, error) {
+			if err := change(ctx); err != nil {
+				return match.Status{}, err
+			}
+			return s.Status(ctx)
+		})
+	}
+	handle(env, "check", s.Check)
+	handle(env, "quota", func(ctx context.Context, q match.Quota) (match.Quota, error) { return q, s.SetQuota(ctx, q) })
+	handle(env, "list", func(ctx context.Context, c Change) ([]match.Block, error) { return s.Blocklist(ctx, c.After) })
+	handle(env, "add", func(ctx context.Context, c Change) (Changed, error) {
+		return Changed{int64(len(c.Entries))}, s.Block(ctx, c.Entries)
+	})
+	handle(env, "remove", func(ctx context.Context, c Change) (Changed, error) {
+		n, err := s.Unblock(ctx, c.Phones)
+		return Changed{n}, err
+	})
+}
+
+func handle[In, Out any](env *component.Env, route string, do func(context.Context, In) (Out, error)) {
+	env.Admin.Handle("POST "+Path+route, admin.Handle(env.Logger, do))
+}
+
+// Call calls a route of the admin API, such as "check".
+func Call[Out any](ctx context.Context, api *admin.Client, route string, in any) (out Out, err error) {
+	err = api.Call(ctx, http.MethodPost, Path+route, in, &out)
+	return out, err
+}
+
+// Build calls the route join, publish or rotate, and waits until the service has built its tag list.
+func Build(ctx context.Context, api *admin.Client, route string) (match.Status, error) {
+	status, err := Call[match.Status](ctx, api, route, nil)
+	for pause := 20 * time.Millisecond; err == nil && status.Pending; pause = min(2*pause, time.Second) {
+		if status.Failure != "" {
+			return status, fmt.Errorf("the service cannot publish its tag list, and keeps trying: %s", status.Failure)
+		}
+		select {
+		case <-ctx.Done():
+			return status, ctx.Err()
+		case <-time.After(pause):
+		}
+		status, err = Call[match.Status](ctx, api, "status", nil)
+	}
+	return status, err
+}
