@@ -54,7 +54,7 @@ type Action func(s *Session, args []string) error
 // Offline gives a command the flag --json and makes run its action. Errors of cmd.Args become usage errors.
 func (CLI) Offline(cmd *cobra.Command, run Action) *cobra.Command {
 	s := &Session{Cmd: cmd}
-	cmd.Flags().BoolVar(&s.JSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&s.JSON, "json", false, "print the result as JSON")
 	check := cmd.Args
 	if check == nil {
 		check = cobra.NoArgs

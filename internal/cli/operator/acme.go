@@ -54,7 +54,7 @@ See docs/guides/operator/acme.md.`,
 	svc.Flags(cmd)
 	cmd.Flags().StringSliceVar(&req.Names, "name", nil, "DNS name that needs no challenge; may be repeated")
 	cmd.Flags().StringVar(&req.Template, "template", "", "server, gateway, nf or sepp; default: server, or nf for a network function")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
@@ -85,7 +85,7 @@ valid until you revoke them too. See docs/guides/operator/acme.md.`,
 		},
 	}
 	svc.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
@@ -124,6 +124,6 @@ NF instance and one ACME account key. See docs/guides/operator/acme.md.`,
 	cmd.Flags().StringVar(&req.NFInstanceID, "nf-instance-id", "", "UUID of the network function")
 	cmd.Flags().StringSliceVar(&req.NFTypes, "nf-type", nil, "type of the network function, such as AMF; may be repeated")
 	cmd.Flags().StringVar(&req.Fingerprint, "fingerprint", "", "SHA-256 thumbprint (RFC 7638) of the ACME account key")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }

@@ -73,7 +73,7 @@ once. An app with --jwks authenticates with private_key_jwt and gets no secret.`
 	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
 	cmd.Flags().StringVar(&jwks, "jwks", "", "a JWK set with the app's public keys")
 	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "RS256", "the signature algorithm of ID tokens: RS256 or ES256")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
@@ -125,6 +125,6 @@ func newAppList() *cobra.Command {
 		},
 	}
 	svc.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }

@@ -77,7 +77,7 @@ func personCommand(cmd *cobra.Command, run func(personAPI) (*persons.View, error
 		return nil
 	}
 	svc.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
@@ -206,7 +206,7 @@ starts a cooling-off period.`,
 		},
 	}
 	svc.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
