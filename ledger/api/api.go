@@ -1,8 +1,12 @@
-// Package api is the HTTP face of a ledger.Reader and ledger.Submitter: /v1/<channel>/... for clients and
-// /log/<channel>/<n>/... for anyone who reads the log (C2SP tlog-tiles). ledger/client is its other end.
+// Package api serves a [ledger.Reader] and a [ledger.Submitter] over HTTP, and defines the JSON requests and responses.
+// Clients use /v1/<channel>/. The log itself is at /log/<channel>/<n>/, as C2SP tlog-tiles. Package ledger/client is
+// the Go client.
 //
-// Every refusal is an RFC 9457 problem with a reason code. It must never answer from anything but the two
-// interfaces, and must bound every body before reading it.
+// Every error response is an RFC 9457 problem with a reason code. Handlers read only through the interfaces in
+// [Config], and limit the size of every request body.
+//
+// Package ledger defines the terms. A field named Leaf is a log index, and so is a numeric field named Transaction. A
+// field named By names the authority under which an operation was accepted.
 package api
 
 import (
@@ -25,34 +29,35 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Config of a handler for one channel.
+// Config configures the handler of one channel.
 type Config struct {
 	Channel   string // the channel's name in paths
 	Reader    ledger.Reader
 	Submit    ledger.Submitter
-	Accuser   Accuser   // required: takes evidence of contradicting signatures
+	Accuser   Accuser   // required; records evidence of contradicting signatures
 	Epochs    Epochs    // required
 	Contracts Contracts // required
 
-	Delegations Delegations      // required: takes what CAs issue for this node's responder
-	Teller      Teller           // required: who says that a certificate is unknown
-	Settler     Settler          // required: who waits for what the member has cosigned
-	Sealed      Sealed           // of the channel's earlier logs; nil: there are none
+	Delegations Delegations      // required; stores OCSP responder certificates
+	Teller      Teller           // required; signs statements that a certificate is not published
+	Settler     Settler          // required; waits for blocks to become final
+	Sealed      Sealed           // checkpoints of earlier logs; nil if there are none
 	Wait        time.Duration    // how long a submission waits for finality; default 30 s
-	Submissions *Submissions     // counts what is submitted, as another handler of the channel may have before; default: a new one
+	Submissions *Submissions     // counters, which may outlive the handler; default: new ones
 	Logger      *slog.Logger     // required
 	Now         func() time.Time // default time.Now
 
-	// OCSP says in words what this node answers by OCSP about a certificate, in DER; nil: what this channel says of it.
+	// OCSP describes this node's OCSP response for a DER certificate, in the form of Expectation.OCSP. If it is nil,
+	// the description considers only this channel.
 	OCSP func(ctx context.Context, certificate []byte) (string, error)
 
-	// Changed returns a channel that is closed once Head is another than now; the change feed waits on it. Nil:
-	// followers learn what is new when they ask again.
+	// Changed returns a channel that is closed when the head next changes. The change feed waits on it. If Changed is
+	// nil, followers see new entries only in their next request.
 	Changed func() <-chan struct{}
-	// Stopping is closed when the server takes no new requests: followers, who would stay, are sent away.
+	// Stopping is closed when the server shuts down. The handler then ends long polls and streams.
 	Stopping <-chan struct{}
-	Capacity *Capacity     // what is at hand at a time, in all handlers of a node together; nil: in this one alone
-	Slow     time.Duration // how long a follower may take for a page before it is cut off; default 20 s
+	Capacity *Capacity     // concurrency limits, shared by a node's handlers; default: new ones
+	Slow     time.Duration // write timeout for one page of the change feed; default 20 s
 }
 
 // New returns a handler for /v1/<channel>/ and /log/<channel>/<n>/ of one channel.
@@ -72,7 +77,7 @@ func New(cfg Config) http.Handler {
 	if cfg.Slow == 0 {
 		cfg.Slow = 20 * time.Second
 	}
-	a := &api{cfg: cfg, places: cfg.Capacity}
+	a := &api{cfg: cfg, slots: cfg.Capacity}
 	r := chi.NewRouter()
 	r.NotFound(func(w http.ResponseWriter, _ *http.Request) { problem.Write(w, reason.New(reason.NotFound, "")) })
 	r.MethodNotAllowed(func(w http.ResponseWriter, req *http.Request) {
@@ -82,11 +87,11 @@ func New(cfg Config) http.Handler {
 	r.Get("/v1/openapi.json", openAPI)
 	r.Head("/v1/openapi.json", openAPI)
 	r.Route("/v1/{channel}", func(r chi.Router) {
-		r.Use(a.ours, middleware.GetHead)
+		r.Use(a.checkChannel, middleware.GetHead)
 		a.v1(routes{r, a})
 	})
 	r.Route("/log/{channel}/{log}", func(r chi.Router) {
-		r.Use(a.ours, middleware.GetHead)
+		r.Use(a.checkChannel, middleware.GetHead)
 		log := routes{r, a}
 		log.get("/checkpoint", a.logCheckpoint, reason.NotFound)
 		log.get("/tile/*", a.logTile, reason.NotFound, reason.Busy, reason.RateLimited)
@@ -94,10 +99,10 @@ func New(cfg Config) http.Handler {
 	return r
 }
 
-// allowed is the Allow header of an address (RFC 9110 section 15.5.6).
+// allowed returns the Allow header for a path (RFC 9110 section 15.5.6).
 func allowed(r chi.Routes, path string) string {
 	if strings.Count(strings.TrimSuffix(path, "/"), "/") == 2 {
-		return "GET, HEAD" // a channel's own address, where chi says yes to every method
+		return "GET, HEAD" // chi matches every method at a channel's root path
 	}
 	var methods []string
 	if r.Match(chi.NewRouteContext(), http.MethodGet, path) {
@@ -110,12 +115,12 @@ func allowed(r chi.Routes, path string) string {
 }
 
 type api struct {
-	cfg    Config
-	places *Capacity
+	cfg   Config
+	slots *Capacity
 }
 
-// ours refuses other channels.
-func (a *api) ours(next http.Handler) http.Handler {
+// checkChannel rejects requests for other channels.
+func (a *api) checkChannel(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c := chi.URLParam(r, "channel"); c != a.cfg.Channel {
 			problem.Write(w, reason.New(reason.UnknownChannel, "%q", c))
@@ -125,7 +130,7 @@ func (a *api) ours(next http.Handler) http.Handler {
 	})
 }
 
-// Head is the JSON form of the newest checkpoint's facts.
+// Head describes the newest final checkpoint.
 type Head struct {
 	Channel string    `json:"channel"` // id, hex
 	Origin  string    `json:"origin"`
@@ -148,7 +153,7 @@ func (a *api) checkpoint(w http.ResponseWriter, r *http.Request) error {
 	return writeProof(w, h.Note, err)
 }
 
-// Verdict is one operation's outcome as JSON.
+// Verdict is the result of one operation.
 type Verdict struct {
 	Code   reason.Code  `json:"code"`
 	Reason string       `json:"reason"`
@@ -156,12 +161,12 @@ type Verdict struct {
 	Call   *CallOutcome `json:"call,omitempty"`
 }
 
-// Verdicts are the outcomes of a dry run as JSON.
+// Verdicts is the response to a dry run.
 type Verdicts struct {
 	Verdicts []Verdict `json:"verdicts"`
 }
 
-// Result is a transaction's outcome as JSON.
+// Result is the outcome of a final transaction.
 type Result struct {
 	ID       string    `json:"id"` // hex
 	Leaf     uint64    `json:"leaf"`
@@ -203,15 +208,15 @@ func (a *api) submitted(w http.ResponseWriter, r *http.Request) (ledger.Result, 
 	return a.cfg.Submit.Submit(ctx, raw)
 }
 
-// maxUrgentBody is how large a revocation may be that has a place beside all that is submitted: of some hundred
-// certificates, or one cut-off of millions.
+// maxUrgentBody is the largest revocation, in bytes, that may use the slots reserved for revocations. It is enough for
+// about a hundred certificates, or for one bulk revocation of any number.
 const maxUrgentBody = 16 << 10
 
-// submission reads what is submitted, and gives it a place until leave is called. Small revocations have places of their
-// own: others may be taken, by what is published and waits for a ledger that stands still for one.
+// submission reads a submitted transaction and takes a concurrency slot, which leave releases. Small revocations have
+// reserved slots, because waiting publications can fill all the others while the ledger is stalled.
 func (a *api) submission(w http.ResponseWriter, r *http.Request) (raw []byte, leave func(), err error) {
 	if r.ContentLength < 0 || r.ContentLength > maxUrgentBody {
-		if leave, err = problem.Admit(a.places.bodies, w, r); err != nil {
+		if leave, err = problem.Admit(a.slots.bodies, w, r); err != nil {
 			return nil, nil, err
 		}
 		if raw, err = body(w, r, ledger.MaxSubmission); err != nil {
@@ -219,15 +224,15 @@ func (a *api) submission(w http.ResponseWriter, r *http.Request) (raw []byte, le
 		}
 		return raw, leave, err
 	}
-	if raw, err = body(w, r, maxUrgentBody); err != nil { // before it has a place: who sends slowly takes nobody's
+	if raw, err = body(w, r, maxUrgentBody); err != nil { // read first, so that a slow sender occupies no slot
 		return nil, nil, err
 	}
 	if tx, wrong := ledger.ParseSubmission(raw, ledger.ForLedger); wrong == nil && ledger.Revokes(tx) {
-		if leave, err = problem.Admit(a.places.urgent, w, r); err == nil {
+		if leave, err = problem.Admit(a.slots.urgent, w, r); err == nil {
 			return raw, leave, nil
 		}
 	}
-	leave, err = problem.Admit(a.places.bodies, w, r)
+	leave, err = problem.Admit(a.slots.bodies, w, r)
 	return raw, leave, err
 }
 
@@ -248,7 +253,7 @@ func (a *api) result(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *api) judge(w http.ResponseWriter, r *http.Request) error {
-	leave, err := problem.Admit(a.places.judged, w, r)
+	leave, err := problem.Admit(a.slots.dryRuns, w, r)
 	if err != nil {
 		return err
 	}
@@ -268,15 +273,15 @@ func index(r *http.Request) (uint64, error) {
 	s := chi.URLParam(r, "index")
 	n, err := strconv.ParseUint(s, 10, 63)
 	if err != nil || strconv.FormatUint(n, 10) != s {
-		return 0, reason.New(reason.BadRequest, "%q is no leaf index", s)
+		return 0, reason.New(reason.BadRequest, "%q is not a valid log index", s)
 	}
 	return n, nil
 }
 
-// logEnd is an index that all leaves are before.
+// logEnd is greater than every log index.
 const logEnd = 1 << 63
 
-// leafBefore is the leaf that a page ends before: ?before=, or logEnd.
+// leafBefore returns the query parameter "before", or logEnd if it is absent.
 func leafBefore(r *http.Request) (uint64, error) {
 	s := r.URL.Query().Get("before")
 	if s == "" {
@@ -284,7 +289,7 @@ func leafBefore(r *http.Request) (uint64, error) {
 	}
 	n, ok := decimal(s)
 	if !ok {
-		return 0, reason.New(reason.BadRequest, "before is a leaf index")
+		return 0, reason.New(reason.BadRequest, "before must be a log index")
 	}
 	return n, nil
 }
@@ -331,14 +336,15 @@ func writeProof(w http.ResponseWriter, p []byte, err error) error {
 	return nil
 }
 
-// One answer of records ends after so many, or so many bytes; the next page starts after the last key.
+// Limits of a page of records. The next page starts after the last key.
 const (
 	maxRecords     = 1000
 	maxRecordBytes = 2 << 20
-	largePage      = 64 << 10 // bytes from which on a page has a place: as JSON it takes four times as much, until the client has read it
+	// A larger page needs a slot, because its JSON takes four times as much memory until it is sent.
+	largePage = 64 << 10
 )
 
-// Record is a record as JSON.
+// Record is one key and value of the ledger's state.
 type Record struct {
 	Key   string `json:"key"`   // hex
 	Value string `json:"value"` // hex of the record's canonical CBOR
@@ -347,7 +353,7 @@ type Record struct {
 // Records is a page of records.
 type Records struct {
 	Records []Record `json:"records"`
-	More    bool     `json:"more"` // the same prefix has more: ask again with ?after=<last key>
+	More    bool     `json:"more"` // request the next page with ?after=<last key>
 }
 
 func (a *api) records(w http.ResponseWriter, r *http.Request) error {
@@ -355,10 +361,10 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 	prefix, err1 := hex.DecodeString(r.URL.Query().Get("prefix"))
 	after, err2 := hex.DecodeString(r.URL.Query().Get("after"))
 	if err1 != nil || err2 != nil || len(kind) != 1 || !ledger.RecordKind(kind[0]).Known() {
-		return reason.New(reason.BadRequest, "kind is the letter of a kind of records; prefix and after are hexadecimal")
+		return reason.New(reason.BadRequest, "kind must be the letter of a record kind; prefix and after must be hexadecimal")
 	}
 	if len(after) == 0 {
-		after = nil // from the first, which may have an empty key
+		after = nil // start at the first record, whose key may be empty
 	}
 	out, size, placed := Records{Records: []Record{}}, 0, false
 	for rec, err := range a.cfg.Reader.Records(r.Context(), ledger.RecordKind(kind[0]), prefix, after) {
@@ -373,7 +379,7 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 			break
 		}
 		if size += len(rec.Key) + len(rec.Value); size > largePage && !placed {
-			leave, err := problem.Admit(a.places.batches, w, r)
+			leave, err := problem.Admit(a.slots.batches, w, r)
 			if err != nil {
 				return err
 			}
@@ -391,7 +397,7 @@ func body(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
 		return nil, reason.New(reason.TooLarge, "at most %d bytes", limit)
 	}
 	if err != nil && problem.MadeRoom(r) {
-		return nil, reason.New(reason.Busy, "the body was slow to come, and others wait")
+		return nil, reason.New(reason.Busy, "the request body arrived too slowly while other requests were waiting")
 	}
 	if err != nil {
 		return nil, reason.New(reason.BadRequest, "reading the body")
@@ -405,7 +411,7 @@ func writeJSON(w http.ResponseWriter, v any) error {
 	return json.NewEncoder(toClient{w}).Encode(v)
 }
 
-// toClient writes to a client, who may be gone: that is no error, and there is nobody to tell.
+// toClient is a writer that ignores errors, because a disconnected client cannot receive an error response.
 type toClient struct{ w io.Writer }
 
 func (c toClient) Write(p []byte) (int, error) {

@@ -12,54 +12,52 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Leaves asks for the receipts, or the statuses, of several leaves at once. No leaf may come twice.
+// Leaves is a request for the receipts or status proofs of several log entries. It must not contain duplicates.
 type Leaves struct {
 	Leaves []uint64 `json:"leaves"`          // at most 1,024 for receipts, MaxStatuses for statuses
-	Least  uint64   `json:"least,omitempty"` // the node answers only when its tree has so many leaves
+	Least  uint64   `json:"least,omitempty"` // the node waits until its tree has at least this size
 }
 
-// Receipts are in the order of the leaves asked for.
+// Receipts is the response to a request for receipts, in the order of the request.
 type Receipts struct {
 	Receipts []string `json:"receipts"`
 }
 
-// Statuses are status proofs, and which of them is that of each leaf asked for. One proof is that of all neighbours
-// (1,024 leaves) whose status needs no cause.
+// Statuses is the response to a request for status proofs. The good entries in one chunk of 1,024 share a proof.
 type Statuses struct {
 	Proofs []string `json:"proofs"`
-	Of     []int    `json:"of"` // Proofs[Of[i]] is that of Leaves[i]
+	Of     []int    `json:"of"` // Proofs[Of[i]] is the proof for Leaves[i]
 }
 
 const (
-	// MaxStatuses bounds the leaves of one request for statuses.
+	// MaxStatuses is the maximum number of entries in one request for status proofs.
 	MaxStatuses = 4096
 
-	// maxAnswers bounds one answer of receipts or status proofs, in bytes: 1,024 receipts of certificates of the usual
-	// size, twice.
-	maxAnswers = 8 << 20
+	// maxProofBytes limits the proofs in one response, in bytes. It is twice the size of 1,024 typical receipts.
+	maxProofBytes = 8 << 20
 )
 
-// readJSON reads one JSON value of at most limit bytes and most commas, with no key but those of v. So many are decoded at
-// a time as there are processors: a value may take ten times the memory of its text. Text that has more commas than any
-// value that is taken is refused before that costs anything.
+// readJSON decodes a request body of at most limit bytes into v, and rejects unknown fields. A decoded value can take
+// ten times the memory of its text. So readJSON first rejects a body with more commas than most, and decodes only one
+// body per processor at a time.
 func (a *api) readJSON(w http.ResponseWriter, r *http.Request, limit int64, most int, v any) error {
 	raw, err := body(w, r, limit)
 	if err != nil {
 		return err
 	}
 	if n := bytes.Count(raw, []byte{','}); n > most {
-		return reason.New(reason.BadRequest, "more than is taken at a time")
+		return reason.New(reason.BadRequest, "the request has too many items; send fewer")
 	}
 	select {
-	case a.places.decoding <- struct{}{}:
+	case a.slots.decoding <- struct{}{}:
 	case <-r.Context().Done():
 		return r.Context().Err()
 	}
-	defer func() { <-a.places.decoding }()
+	defer func() { <-a.slots.decoding }()
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
-		return reason.New(reason.BadRequest, "the body is not the JSON that this address takes")
+		return reason.New(reason.BadRequest, "the body is not a valid JSON request for this endpoint")
 	}
 	if _, err := d.Token(); err != io.EOF {
 		return reason.New(reason.BadRequest, "more than one JSON value")
@@ -67,30 +65,30 @@ func (a *api) readJSON(w http.ResponseWriter, r *http.Request, limit int64, most
 	return nil
 }
 
-// leaves reads a request for several leaves.
+// leaves reads a request for at most limit log entries.
 func (a *api) leaves(w http.ResponseWriter, r *http.Request, limit int) (q Leaves, err error) {
 	if err := a.readJSON(w, r, 24*int64(limit)+(1<<10), limit+8, &q); err != nil {
 		return q, err
 	}
 	if len(q.Leaves) > limit {
-		return q, reason.New(reason.BadRequest, "%d leaves, at most %d", len(q.Leaves), limit)
+		return q, reason.New(reason.BadRequest, "the request has %d log indexes; the limit is %d", len(q.Leaves), limit)
 	}
 	seen := make(map[uint64]bool, len(q.Leaves))
 	for _, i := range q.Leaves {
 		if seen[i] {
-			return q, reason.New(reason.BadRequest, "leaf %d twice", i)
+			return q, reason.New(reason.BadRequest, "log index %d appears twice", i)
 		}
 		seen[i] = true
 	}
 	return q, nil
 }
 
-// answers bounds what a request for many things is answered with.
-type answers struct{ size int }
+// responseSize tracks the size of a batch response and enforces maxProofBytes.
+type responseSize struct{ size int }
 
-func (s *answers) add(p []byte) (string, error) {
-	if s.size += len(p); s.size > maxAnswers {
-		return "", reason.New(reason.TooLarge, "more than %d bytes of proofs; ask for fewer leaves", maxAnswers)
+func (s *responseSize) add(p []byte) (string, error) {
+	if s.size += len(p); s.size > maxProofBytes {
+		return "", reason.New(reason.TooLarge, "the proofs exceed %d bytes; request fewer entries", maxProofBytes)
 	}
 	return string(p), nil
 }
@@ -100,15 +98,15 @@ func (a *api) receipts(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := a.reach(w, r, q.Least); err != nil {
+	if err := a.awaitSize(w, r, q.Least); err != nil {
 		return err
 	}
-	leave, err := problem.Admit(a.places.batches, w, r)
+	leave, err := problem.Admit(a.slots.batches, w, r)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	var size answers
+	var size responseSize
 	out := Receipts{Receipts: []string{}}
 	for _, i := range q.Leaves {
 		p, err := a.cfg.Reader.Receipt(r.Context(), i)
@@ -129,17 +127,17 @@ func (a *api) statuses(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := a.reach(w, r, q.Least); err != nil {
+	if err := a.awaitSize(w, r, q.Least); err != nil {
 		return err
 	}
-	leave, err := problem.Admit(a.places.batches, w, r)
+	leave, err := problem.Admit(a.slots.batches, w, r)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	var size answers
+	var size responseSize
 	out := Statuses{Proofs: []string{}, Of: []int{}}
-	shared := map[uint64]neighbours{}
+	shared := map[uint64]sharedProof{}
 	for _, leaf := range q.Leaves {
 		if n, ok := shared[leaf/ledger.ChunkLeaves]; ok && leaf < n.epoch && n.chunk.Get(leaf) == ledger.Good {
 			out.Of = append(out.Of, n.proof)
@@ -158,28 +156,28 @@ func (a *api) statuses(w http.ResponseWriter, r *http.Request) error {
 		}
 		at := len(out.Proofs)
 		out.Proofs, out.Of = append(out.Proofs, text), append(out.Of, at)
-		if n, ok := serves(s, at); ok {
+		if n, ok := parseSharedProof(s, at); ok {
 			shared[leaf/ledger.ChunkLeaves] = n
 		}
 	}
 	return writeJSON(w, out)
 }
 
-// neighbours is a status proof without a cause, which is that of every good leaf in its chunk.
-type neighbours struct {
-	proof int    // its place in the answer
-	epoch uint64 // it covers the leaves before this one
+// sharedProof is a status proof without a cause, which is valid for every good entry in its chunk.
+type sharedProof struct {
+	proof int    // index in Statuses.Proofs
+	epoch uint64 // the proof covers the entries before this log index
 	chunk ledger.Chunk
 }
 
-func serves(s ledger.StatusAnswer, at int) (neighbours, bool) {
+func parseSharedProof(s ledger.StatusAnswer, at int) (sharedProof, bool) {
 	p, err := tlog.ParseProof(s.Proof)
 	if err != nil {
-		return neighbours{}, false
+		return sharedProof{}, false
 	}
 	x, err := ledger.ParseStatusExtra(p.Extra)
 	if err != nil || x.Cause != nil || len(x.Chunk) != ledger.ChunkSize {
-		return neighbours{}, false
+		return sharedProof{}, false
 	}
-	return neighbours{proof: at, epoch: p.Index, chunk: ledger.Chunk(x.Chunk)}, true
+	return sharedProof{proof: at, epoch: p.Index, chunk: ledger.Chunk(x.Chunk)}, true
 }

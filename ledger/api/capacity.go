@@ -7,47 +7,49 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 )
 
-// MaxFollowers bounds those who follow the feeds of a node's channels at a time.
+// MaxFollowers limits the concurrent change feed requests across all channels of a node.
 const MaxFollowers = 512
 
-// The most requests of a kind that are at hand at a time. One client has a quarter of them at most, so that nobody, by
-// asking much or by sending slowly, takes all; what is refused is told before it costs anything.
+// These constants limit the concurrent requests of each kind. One client may use at most a quarter of the slots, so
+// that it cannot take them all with many or slow requests. The node rejects excess requests before it does their work.
 const (
-	maxBodies    = 256 // submissions that are read, judged or waited for: with their copies, about half a gigabyte
-	maxUrgent    = 512 // revocations of maxUrgentBody at most that are waited for; what is beyond is among those
-	maxBatches   = 16  // for many things at once
-	maxJudged    = 16  // dry runs: a line key may sign as many as it likes, and nothing of them is on the log
-	maxQueries   = 64  // of contracts, running or waiting for a processor
-	maxSnapshots = 4   // each keeps the index from forgetting old records
-	maxEvidence  = 16  // pieces of evidence that are checked or waited for
-	maxGiven     = 16  // responder certificates that are checked or written
-	maxPages     = 16  // explanations and histories: each has 3 MiB at the very most
-	maxBundles   = 32  // bundles of entries: 16 MiB each at the very most, until they are read. Who follows the log reads one at a time, or a few
+	maxBodies      = 256 // submissions in progress; with their copies, about half a gigabyte
+	maxUrgent      = 512 // small revocations; any more count against maxBodies
+	maxBatches     = 16  // batch requests
+	maxDryRuns     = 16  // dry runs, which no quota limits
+	maxQueries     = 64  // contract queries, running or waiting for a processor
+	maxSnapshots   = 4   // each stops the index from discarding old records
+	maxEvidence    = 16  // misbehaviour reports
+	maxDelegations = 16  // uploads of responder certificates
+	maxPages       = 16  // explanations and histories, of at most 3 MiB each
+	maxBundles     = 32  // entry bundles, of at most 16 MiB each; a log reader needs only a few at a time
 )
 
-// Capacity has the places that requests are given, by their kind. A node has one: its channels share its memory and its
-// processors.
+// Capacity has the concurrency slots for each kind of request. A node has one Capacity, because its channels share its
+// memory and processors.
 type Capacity struct {
-	bodies, urgent, judged, batches, snapshots, pages, evidence, delegations, bundles, followers, queries *share.Places
+	bodies, urgent, dryRuns, batches, snapshots, pages, evidence, delegations, bundles, followers, queries *share.Places
 
-	decoding chan struct{} // takes who decodes JSON
+	decoding chan struct{} // semaphore for JSON decoding
 }
 
-// While all places are taken, who has fewer than others waits for one for so long, and who has held one for longer than
-// patience makes room: largePatience for bundles.
+// When all slots are taken, a client that has fewer slots than others waits up to slotWait for one. A request that has
+// had its slot for longer than evictAfter is evicted. For entry bundles, that limit is evictBundleAfter.
 const (
-	patience      = 3 * time.Second
-	largePatience = 30 * time.Second
-	placeWait     = patience + time.Second
+	evictAfter       = 3 * time.Second
+	evictBundleAfter = 30 * time.Second
+	slotWait         = evictAfter + time.Second
 )
 
-// snapshotWait is how long a place for a snapshot is waited for, in line: one of ten million leaves is sent or cut off by
-// then. Nobody makes room, since each has one only, and sites behind slow lines would drive each other out.
+// snapshotWait is how long a snapshot request queues for a slot. A snapshot of ten million entries finishes or times
+// out within that time. Snapshots are never evicted, because clients on slow links would keep evicting each other.
 const snapshotWait = time.Minute
 
-// NewCapacity returns one with all places free. One address may have so many followers at a time, 64 by default.
-// Danger: behind a proxy all clients have one address. Proxied says that all come by a proxy that sees to it that none
-// of them takes all: no address is held to a share. Danger: without such a proxy one client can keep all others away.
+// NewCapacity returns a Capacity with all slots free. The followers argument limits the concurrent change feed requests
+// per client address, and 0 means 64.
+//
+// Behind a proxy, all clients share one address. Setting proxied turns the per-address limits off. Set it only if the
+// proxy enforces its own limits, because otherwise one client can take every slot.
 func NewCapacity(followers int, proxied bool) *Capacity {
 	if followers == 0 {
 		followers = 64
@@ -57,11 +59,11 @@ func NewCapacity(followers int, proxied bool) *Capacity {
 	}
 	of := func(total int) *share.Places { return share.Parted(total, 4, proxied) }
 	return &Capacity{
-		bodies: of(maxBodies).Shared(patience, placeWait), urgent: of(maxUrgent), judged: of(maxJudged).Shared(patience, placeWait),
-		batches: of(maxBatches).Shared(patience, placeWait), pages: of(maxPages).Shared(patience, placeWait),
-		evidence: of(maxEvidence).Shared(patience, placeWait), delegations: of(maxGiven).Shared(patience, placeWait),
-		snapshots: of(maxSnapshots).Shared(0, snapshotWait), bundles: of(maxBundles).Shared(largePatience, placeWait),
-		queries:   of(maxQueries).Shared(patience, placeWait),
+		bodies: of(maxBodies).Shared(evictAfter, slotWait), urgent: of(maxUrgent), dryRuns: of(maxDryRuns).Shared(evictAfter, slotWait),
+		batches: of(maxBatches).Shared(evictAfter, slotWait), pages: of(maxPages).Shared(evictAfter, slotWait),
+		evidence: of(maxEvidence).Shared(evictAfter, slotWait), delegations: of(maxDelegations).Shared(evictAfter, slotWait),
+		snapshots: of(maxSnapshots).Shared(0, snapshotWait), bundles: of(maxBundles).Shared(evictBundleAfter, slotWait),
+		queries:   of(maxQueries).Shared(evictAfter, slotWait),
 		followers: share.NewPlaces(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }

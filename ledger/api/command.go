@@ -18,8 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
-// Command is a call in JSON, for clients without a CBOR library. A client posts it to the command's prepare route, signs
-// ToBeSigned of the answer with its service key, and posts the answer with Signature to the command's route.
+// Command is a call in JSON, for clients without a CBOR library. A client posts it to the command's prepare route,
+// signs ToBeSigned of the answer with its service key, and posts the answer with Signature to the command's route.
 type Command struct {
 	Arguments json.RawMessage `json:"arguments,omitempty"`
 	Business  string          `json:"business,omitempty"`
@@ -72,7 +72,7 @@ func (a *api) prepareCommand(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *api) command(w http.ResponseWriter, r *http.Request) error {
-	leave, err := problem.Admit(a.places.bodies, w, r)
+	leave, err := problem.Admit(a.slots.bodies, w, r)
 	if err != nil {
 		return err
 	}

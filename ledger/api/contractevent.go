@@ -78,7 +78,7 @@ func valueJSON(encoded []byte) json.RawMessage {
 
 func describeCall(c *ledger.Call, op *ledger.OpLeaf) *Call {
 	out := &Call{Contract: c.Contract, Command: c.Command, Business: c.Business, Arguments: valueJSON(c.Arguments),
-		Time: moment(op.Effects.Time), Transaction: op.Tx}
+		Time: jsonTime(op.Effects.Time), Transaction: op.Tx}
 	if c.Signed != nil {
 		for _, s := range c.Signed.Signatures {
 			out.Signers = append(out.Signers, keyID(s.SPKI))
@@ -94,7 +94,7 @@ func describeCall(c *ledger.Call, op *ledger.OpLeaf) *Call {
 }
 
 func describeWrite(w *ledger.WriteLeaf) *Write {
-	return &Write{w.Contract, string(w.Key), valueJSON(w.Value), w.Call, w.Previous, moment(w.Time)}
+	return &Write{w.Contract, string(w.Key), valueJSON(w.Value), w.Call, w.Previous, jsonTime(w.Time)}
 }
 
 func describeDeployment(d *ledger.Deploy) *Deployment {
@@ -117,13 +117,13 @@ func describeAppointment(a *ledger.Appoint) *Appointment {
 	return &Appointment{a.Contract, a.Organisation.String(), hex.EncodeToString(a.Key[:]), a.Role, a.Scope, a.Withdraw}
 }
 
-// CallOutcome is the part of a verdict that only contract calls have. It is the node's word.
+// CallOutcome is the part of a verdict that only contract calls have. The node reports it without a proof.
 type CallOutcome struct {
 	Work    uint64          `json:"work"`
 	Writes  uint16          `json:"writes,omitempty"`
 	Result  json.RawMessage `json:"result,omitempty"`
 	Encoded []byte          `json:"result_cbor,omitempty"` // the result with its exact types
-	Message string          `json:"message,omitempty"`     // of a refusal
+	Message string          `json:"message,omitempty"`     // explains a refusal
 }
 
 func describeOutcome(c *ledger.CallOutcome) *CallOutcome {

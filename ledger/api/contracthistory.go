@@ -36,7 +36,7 @@ func (a *api) contractHistory(w http.ResponseWriter, r *http.Request) error {
 	if values.Has("key") == values.Has("business") || values.Has("from") && !ok {
 		return reason.New(reason.BadRequest, "give either key or business; from is the index of an entry")
 	}
-	leave, err := problem.Admit(a.places.pages, w, r)
+	leave, err := problem.Admit(a.slots.pages, w, r)
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (a *api) indexedCalls(ctx context.Context, prefix []byte, from uint64, limi
 	return leaves, nil
 }
 
-// ContractEvents is a page of the calls of a contract that emitted events. It is one node's word.
+// ContractEvents is a page of the calls of a contract that emitted events. It carries no proof.
 type ContractEvents struct {
 	Calls []Event `json:"calls"`
 	Next  uint64  `json:"next"` // the parameter from of the next request
@@ -120,14 +120,14 @@ func (a *api) contractEvents(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	q, err := ask(r)
+	q, err := parseFeedRequest(r)
 	if err != nil {
 		return err
 	}
 	if r.Method == http.MethodHead {
 		q.stream, q.wait = false, 0
 	}
-	leave, err := problem.Admit(a.places.followers, w, r)
+	leave, err := problem.Admit(a.slots.followers, w, r)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (a *api) contractEvents(w http.ResponseWriter, r *http.Request) error {
 	}
 	page, err := a.awaitEvents(r.Context(), f, c.Name, q.from, q.wait)
 	if err == nil {
-		err = f.patience(w)
+		err = f.extendDeadline(w)
 	}
 	if err != nil {
 		return err
@@ -151,7 +151,7 @@ func (a *api) contractEvents(w http.ResponseWriter, r *http.Request) error {
 func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, f *feed, name string, from uint64) {
 	w.Header().Set("Content-Type", mediaStream)
 	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold events back
+	w.Header().Set("X-Accel-Buffering", "no") // stop nginx from buffering events
 	for wait := time.Duration(0); ; wait = keepAlive {
 		page, err := a.awaitEvents(r.Context(), f, name, from, wait)
 		if err != nil {

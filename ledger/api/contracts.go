@@ -124,7 +124,7 @@ const (
 	mediaCBOR    = "application/cbor"
 )
 
-// QueryResult is the answer to a query. It is one node's word, and carries no proof.
+// QueryResult is the response to a query. It comes from one node and carries no proof.
 type QueryResult struct {
 	Result json.RawMessage `json:"result"`
 	Next   string          `json:"next,omitempty"` // page.after of the next page; absent on the last
@@ -138,7 +138,7 @@ type EncodedQueryResult struct {
 }
 
 func (a *api) query(w http.ResponseWriter, r *http.Request) error {
-	leave, err := problem.Admit(a.places.queries, w, r)
+	leave, err := problem.Admit(a.slots.queries, w, r)
 	if err != nil {
 		return err
 	}

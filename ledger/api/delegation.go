@@ -10,21 +10,22 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Delegations takes the responder certificates that registered CAs issue for this node: by them it answers OCSP about
-// what those CAs issued. It returns once the certificate is kept and in use. Refusals are *reason.Error.
+// Delegations stores the OCSP responder certificates that registered CAs issue for this node. The node uses them in
+// OCSP responses about those CAs' certificates. Delegate returns once the certificate is stored and in use. A rejection
+// is a *reason.Error.
 type Delegations interface {
 	Delegate(ctx context.Context, certificate []byte) (*Delegated, error)
 }
 
-// Delegated is what a node answers by from now on.
+// Delegated describes the responder certificate that the node now uses.
 type Delegated struct {
 	Certificate string    `json:"certificate"` // SHA-256 of the responder certificate, hex
-	Until       time.Time `json:"until"`       // when it ends
+	Until       time.Time `json:"until"`       // its expiry
 }
 
-// delegate takes a certificate from anybody: the CA's signature says whose it is.
+// delegate accepts a responder certificate from any client, because the CA's signature authenticates it.
 func (a *api) delegate(w http.ResponseWriter, r *http.Request) error {
-	leave, err := problem.Admit(a.places.delegations, w, r)
+	leave, err := problem.Admit(a.slots.delegations, w, r)
 	if err != nil {
 		return err
 	}
@@ -40,6 +41,6 @@ func (a *api) delegate(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, out)
 }
 
-// delegating are the reasons for which a responder certificate is refused.
+// delegating lists the reasons for which a responder certificate can be rejected.
 var delegating = []reason.Code{reason.TooLarge, reason.BadRequest, reason.DelegationForm, reason.DelegationKey, reason.DelegationIssuer, reason.DelegationNotNow,
 	reason.DelegationTooLong, reason.DelegationEndsSooner, reason.Busy, reason.RateLimited}

@@ -46,7 +46,7 @@ func (a *api) devices(w http.ResponseWriter, r *http.Request) error {
 	if len(q.IDs) == 0 || len(q.IDs) > MaxDevices {
 		return reason.New(reason.BadRequest, "%d ids; send 1 to %d", len(q.IDs), MaxDevices)
 	}
-	leave, err := problem.Admit(a.places.batches, w, r)
+	leave, err := problem.Admit(a.slots.batches, w, r)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (a *api) devices(w http.ResponseWriter, r *http.Request) error {
 type deviceProver struct {
 	ctx    context.Context
 	reader ledger.Reader
-	size   answers
+	size   responseSize
 }
 
 func (x *deviceProver) device(id ledger.Hash) (DeviceState, error) {
@@ -134,7 +134,8 @@ func (x *deviceProver) entry(leaf uint64, withStatus bool) (*ProvedEntry, error)
 	return out, err
 }
 
-// operatorCertificates proves the operator certificates that a device's record lists, and what became of them.
+// operatorCertificates returns the operator certificates in a device's record, with their receipts and status
+// histories.
 func (x explainer) operatorCertificates(key ledger.Hash) ([]CertificateHistory, error) {
 	k, err := ledger.ReadKey(ledger.RecordsOf(x.ctx, x.reader), key)
 	if err != nil || k == nil {
@@ -146,7 +147,7 @@ func (x explainer) operatorCertificates(key ledger.Hash) ([]CertificateHistory, 
 		if c.Publication, err = x.prove(leaf); err != nil {
 			return nil, err
 		}
-		if c.Course, err = x.course(leaf, logEnd, maxCourse, c.Publication.Publication); err != nil {
+		if c.Course, err = x.statusHistory(leaf, logEnd, maxHistoryChanges, c.Publication.Publication); err != nil {
 			return nil, err
 		}
 		out = append(out, c)
@@ -171,6 +172,6 @@ func (x explainer) findOperator(out *Explanation, der ledger.Hash) (*ledger.Cert
 		return nil, err
 	}
 	out.Barred = key.Barred
-	out.Life, out.MoreLife, err = x.life(c.Device)
+	out.Life, out.MoreLife, err = x.lifecycle(c.Device)
 	return &ledger.CertificateInfo{Leaf: leaf, DER: der, Standing: c.Standing}, err
 }

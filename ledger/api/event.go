@@ -11,26 +11,26 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Event is a leaf of the log as JSON: its bytes, and what they say. Everything but the bytes follows from them:
-// Describe makes it, for the node that tells and for the client that believes only the bytes.
+// Event is a log entry in JSON. [Describe] derives all fields except Leaf from the bytes in Entry. A verifying client
+// checks those bytes and calls Describe itself.
 type Event struct {
 	Leaf        uint64        `json:"leaf"`
 	Kind        string        `json:"kind"`  // transaction, epoch, opening, write, or the operation's name
-	Entry       []byte        `json:"entry"` // the leaf's bytes, base64
+	Entry       []byte        `json:"entry"` // the encoded log entry, base64
 	Transaction *Transaction  `json:"transaction,omitempty"`
 	Publication *Publication  `json:"publication,omitempty"`
-	Change      *StatusChange `json:"change,omitempty"` // of a life step: what it amounts to for leaves other than its own
+	Change      *StatusChange `json:"change,omitempty"` // for a lifecycle event, its effect on other entries
 	Life        *LifeEvent    `json:"life,omitempty"`
 	Epoch       *Epoch        `json:"epoch,omitempty"`
 	Opening     *Opening      `json:"opening,omitempty"`
 	Proposal    *Proposal     `json:"proposal,omitempty"`
 	Vote        *Vote         `json:"vote,omitempty"`
-	Finding     *Finding      `json:"finding,omitempty"` // with Proposal, when it proposes to suspend the member
+	Finding     *Finding      `json:"finding,omitempty"` // Proposal is also set if it proposes a suspension
 	Call        *Call         `json:"call,omitempty"`
 	Write       *Write        `json:"write,omitempty"`
 	Batch       *BatchSlice   `json:"batch,omitempty"`
 	Registered
-	CutOffs []CutOffEffect `json:"cut_offs,omitempty"` // that took effect: of a cut-off, or of the vote that decided on some
+	CutOffs []CutOffEffect `json:"cut_offs,omitempty"` // bulk revocations that took effect, directly or by this vote
 }
 
 // BatchSlice is the manifest that precedes some publications of a batch.
@@ -39,93 +39,95 @@ type BatchSlice struct {
 	LineKey string `json:"line_key"` // key id, hex
 }
 
-// Transaction is what a transaction leaf says.
+// Transaction describes the log entry of a transaction.
 type Transaction struct {
 	ID       string    `json:"id"`      // hex
 	Signers  []string  `json:"signers"` // key ids, hex
 	Verdicts []Verdict `json:"verdicts"`
 }
 
-// Publication is what the leaf of a published certificate says: who vouched, in which namespace, with what evidence.
+// Publication describes the log entry of a published certificate, including its endorser, namespaces and evidence.
 type Publication struct {
 	Certificate string    `json:"certificate"` // SHA-256 of the DER, hex
 	Profile     uint64    `json:"profile"`
 	Owner       string    `json:"owner"`                 // organisation id
-	Voucher     string    `json:"voucher"`               // key id of the line key, or of the CA's key
-	CA          string    `json:"ca,omitempty"`          // SHA-256 of the CA certificate that vouches, hex
-	ServiceKey  string    `json:"service_key,omitempty"` // of an operator certificate: id of the service key that published it
-	Attestation string    `json:"attestation,omitempty"` // of an operator certificate: SHA-256 of the enrolment message, hex
+	Voucher     string    `json:"voucher"`               // key id of the endorsing line key or CA
+	CA          string    `json:"ca,omitempty"`          // SHA-256 of the endorsing CA certificate, hex
+	ServiceKey  string    `json:"service_key,omitempty"` // id of the service key that published an operator certificate
+	Attestation string    `json:"attestation,omitempty"` // SHA-256 of an operator certificate's enrolment message, hex
 	Batch       string    `json:"batch,omitempty"`       // id of the batch that it was published in
 	Namespaces  []string  `json:"namespaces"`            // namespace ids
 	Evidence    string    `json:"evidence"`              // line-key, chain, token
 	Possession  string    `json:"possession"`            // self-signature, challenge, signed-request, attested, not-shown
 	Protection  string    `json:"protection"`            // unknown, secure-element, attested
 	Device      string    `json:"device"`                // device hash
-	Rules       uint64    `json:"rules"`                 // protocol version it was judged by
+	Rules       uint64    `json:"rules"`                 // protocol version under which it was validated
 	Time        time.Time `json:"time"`                  // block time
 	Transaction uint64    `json:"transaction"`
 }
 
-// StatusChange is what the leaf of a revocation, suspension or resumption says.
+// StatusChange describes the log entry of a revocation, suspension or resumption.
 type StatusChange struct {
-	Action      string      `json:"action"` // revoke, suspend, resume
-	Scope       string      `json:"scope"`
-	Key         string      `json:"key"`    // key id of the certificates' key
-	Reason      string      `json:"reason"` // RFC 5280 section 5.3.1
-	By          string      `json:"by"`
-	Leaves      []StatusRun `json:"leaves"`
-	Time        time.Time   `json:"time"`                 // block time
-	Invalidity  *time.Time  `json:"invalidity,omitempty"` // since when the key is thought lost: a claim
-	Transaction uint64      `json:"transaction"`
+	Action string      `json:"action"` // revoke, suspend, resume
+	Scope  string      `json:"scope"`
+	Key    string      `json:"key"`    // key id of the certificates' key
+	Reason string      `json:"reason"` // RFC 5280 section 5.3.1
+	By     string      `json:"by"`
+	Leaves []StatusRun `json:"leaves"`
+	Time   time.Time   `json:"time"` // block time
+	// When the signer believes that the key was compromised; unverified.
+	Invalidity  *time.Time `json:"invalidity,omitempty"`
+	Transaction uint64     `json:"transaction"`
 }
 
-// LifeEvent is what the leaf of a life step says: of which device, what happened, who holds it since.
+// LifeEvent describes the log entry of a step in a device's lifecycle.
 type LifeEvent struct {
 	Step        string    `json:"step"`              // rekey, transfer, claim, retire, return
 	Device      string    `json:"device"`            // device hash
-	Key         string    `json:"key"`               // key id of the device's key until then
-	Previous    uint64    `json:"previous"`          // leaf of the life event, or first publication, before it
+	Key         string    `json:"key"`               // id of the device's key before the event
+	Previous    uint64    `json:"previous"`          // log index of the previous event, or of the first publication
 	Owner       string    `json:"owner"`             // organisation id
-	Holder      string    `json:"holder"`            // organisation id of who holds the device since
-	NewKey      string    `json:"new_key,omitempty"` // of a rekey
+	Holder      string    `json:"holder"`            // id of the organisation that has custody after the event
+	NewKey      string    `json:"new_key,omitempty"` // key id after a rekey
 	OldKey      bool      `json:"old_key,omitempty"` // the old key signed the rekey
 	By          string    `json:"by"`
-	Possession  string    `json:"possession,omitempty"` // of a claim, or of the new key: challenge
-	Evidence    string    `json:"evidence,omitempty"`   // SHA-256 of a document that somebody has on file, hex
+	Possession  string    `json:"possession,omitempty"` // proof of possession in an activation or rekey
+	Evidence    string    `json:"evidence,omitempty"`   // SHA-256 of a document kept off the ledger, hex
 	Time        time.Time `json:"time"`                 // block time
 	Transaction uint64    `json:"transaction"`
 }
 
-// StatusRun is a run of leaves that got a status.
+// StatusRun is a range of consecutive log entries that received the same status.
 type StatusRun struct {
 	First  uint64 `json:"first"`
 	Count  uint64 `json:"count"`
 	Status string `json:"status"`
 }
 
-// Epoch is what the last leaf of a block says.
+// Epoch describes the last log entry of a block.
 type Epoch struct {
 	Height uint64    `json:"height"`
 	Time   time.Time `json:"time"`
-	First  uint64    `json:"first"` // first leaf of the block
+	First  uint64    `json:"first"` // log index of the block's first entry
 }
 
-// Opening is what the first leaf of a log above 0 says: where the log before it was left, and by whom.
+// Opening describes the first entry of a log that follows a sealed log.
 type Opening struct {
-	Log      uint64   `json:"log"`      // the log that begins here
-	From     uint64   `json:"from"`     // log of the header that it starts from
-	Height   uint64   `json:"height"`   // of that header: the log's first block is the next one
-	Header   string   `json:"header"`   // its hash, hex
-	Sealed   []string `json:"sealed"`   // key ids of the block keys that sealed the log before, hex, in the leaf's order
+	Log      uint64   `json:"log"`      // number of the new log
+	From     uint64   `json:"from"`     // number of the log that contains the starting header
+	Height   uint64   `json:"height"`   // height of that header; the new log's first block follows it
+	Header   string   `json:"header"`   // hash of that header, hex
+	Sealed   []string `json:"sealed"`   // ids of the block keys that sealed the previous log, hex, in entry order
 	Proposer string   `json:"proposer"` // key id of the block key that proposed the opening, hex
 }
 
-// Describe says what a leaf says. It refuses bytes that are no leaf.
+// Describe decodes the log entry with the index leaf. It returns an error if the entry is malformed. It does not verify
+// that the entry is in the log.
 func Describe(leaf uint64, entry []byte) (Event, error) {
 	out := Event{Leaf: leaf, Entry: entry}
 	e, err := ledger.ParseEntry(entry)
 	if err != nil {
-		return out, fmt.Errorf("leaf %d: %w", leaf, err)
+		return out, fmt.Errorf("entry %d: %w", leaf, err)
 	}
 	switch {
 	case e.Tx != nil:
@@ -135,7 +137,7 @@ func Describe(leaf uint64, entry []byte) (Event, error) {
 		out.Kind = "epoch"
 		var h *ledger.Header
 		if h, err = e.Epoch.Header.Decode(); err == nil {
-			out.Epoch = &Epoch{h.Height, moment(h.Time), e.Epoch.First}
+			out.Epoch = &Epoch{h.Height, jsonTime(h.Time), e.Epoch.First}
 		}
 	case e.Write != nil:
 		out.Kind, out.Write = "write", describeWrite(e.Write)
@@ -146,7 +148,7 @@ func Describe(leaf uint64, entry []byte) (Event, error) {
 		err = out.describeOp(e.Op)
 	}
 	if err != nil {
-		return out, fmt.Errorf("leaf %d: %w", leaf, err)
+		return out, fmt.Errorf("entry %d: %w", leaf, err)
 	}
 	return out, nil
 }
@@ -221,7 +223,7 @@ func (out *Event) describeLife(step ledger.LifeStep, op *ledger.OpLeaf) error {
 	e := &op.Effects
 	target, previous := step.Follows()
 	life := &LifeEvent{Step: step.Op().String(), Key: hex.EncodeToString(target[:]), Previous: previous, By: e.Authority.String(),
-		Time: moment(e.Time), Transaction: op.Tx}
+		Time: jsonTime(e.Time), Transaction: op.Tx}
 	out.Kind, out.Life = life.Step, life
 	if e.Device != nil {
 		life.Device = hex.EncodeToString(e.Device[:])
@@ -271,7 +273,7 @@ func (out *Event) describeIssue(a *ledger.Issue, op *ledger.OpLeaf) {
 	out.describeOthers(a, op)
 }
 
-// describeOthers sets Change if an operation changed the status of other leaves than its own.
+// describeOthers sets Change if an operation changed the status of entries other than its own.
 func (out *Event) describeOthers(args any, op *ledger.OpLeaf) {
 	others := *op
 	others.Effects.Runs = slices.DeleteFunc(slices.Clone(op.Effects.Runs), func(r ledger.Run) bool { return r.First == out.Leaf })
@@ -285,7 +287,7 @@ func describePublication(p *ledger.Publish, op *ledger.OpLeaf) *Publication {
 	sum := sha256.Sum256(p.Certificate)
 	out := &Publication{Certificate: hex.EncodeToString(sum[:]), Profile: p.Profile, Namespaces: []string{},
 		Evidence: ledger.EvidenceName(e.Evidence), Possession: ledger.PossessionName(e.Possession), Protection: ledger.ProtectionName(0),
-		Rules: e.Rules, Time: moment(e.Time), Transaction: op.Tx}
+		Rules: e.Rules, Time: jsonTime(e.Time), Transaction: op.Tx}
 	if e.Owner != nil {
 		out.Owner = e.Owner.String()
 	}
@@ -313,20 +315,20 @@ func describePublication(p *ledger.Publish, op *ledger.OpLeaf) *Publication {
 func describeChange(c *ledger.StatusChange, op *ledger.OpLeaf) *StatusChange {
 	e := &op.Effects
 	out := &StatusChange{Action: c.Action.String(), Scope: c.Scope.String(), Key: hex.EncodeToString(c.Target[:]), Reason: ledger.ReasonName(c.Reason),
-		By: e.Authority.String(), Leaves: []StatusRun{}, Time: moment(e.Time), Transaction: op.Tx}
+		By: e.Authority.String(), Leaves: []StatusRun{}, Time: jsonTime(e.Time), Transaction: op.Tx}
 	for _, r := range e.Runs {
 		out.Leaves = append(out.Leaves, StatusRun{r.First, r.Count, r.Status.String()})
 	}
 	if c.Invalidity != nil {
-		t := moment(*c.Invalidity)
+		t := jsonTime(*c.Invalidity)
 		out.Invalidity = &t
 	}
 	return out
 }
 
-// lastMoment is the last second that JSON's times have (RFC 3339): the end of the year 9999.
-const lastMoment ledger.Millis = 253402300799_000
+// maxJSONTime is the last second that RFC 3339 can represent, at the end of the year 9999.
+const maxJSONTime ledger.Millis = 253402300799_000
 
-// moment is a time as JSON has it. Whoever signs a status change claims any time he likes, and it must not keep the
-// leaf from being told: what is beyond the year 9999 is told as its end, and the leaf's bytes have what was claimed.
-func moment(m ledger.Millis) time.Time { return min(m, lastMoment).Time() }
+// jsonTime converts a time for JSON, and caps it at maxJSONTime. The signer of a status change can state any time, and
+// that must not make the entry impossible to serve. The entry's bytes keep the original value.
+func jsonTime(m ledger.Millis) time.Time { return min(m, maxJSONTime).Time() }

@@ -15,56 +15,57 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-const maxChanges = 100 // status changes of a publication on one page, the newest
+const maxChanges = 100 // status changes or lifecycle events per page
 
-// Explanation is all that the log says of a certificate. What is Proved carries its receipt; that nothing else is on
-// the log, the node tells.
+// Explanation collects everything that the log records about a certificate. Each [Proved] entry carries its receipt.
+// The node does not prove that the lists are complete.
 type Explanation struct {
 	Certificate string    `json:"certificate"` // SHA-256 of the DER, hex
 	Key         string    `json:"key"`         // key id, hex; empty when the certificate does not parse
-	AsOf        time.Time `json:"as_of"`       // freshness of the state this was read from
-	Size        uint64    `json:"size"`        // leaves of the log then
+	AsOf        time.Time `json:"as_of"`       // time of the state that was read
+	Size        uint64    `json:"size"`        // tree size of that state
 
-	Publication *Proved  `json:"publication,omitempty"` // absent: not published
-	Grants      []Proved `json:"grants"`                // what entitled it: the owner, the line key, the namespaces
+	Publication *Proved  `json:"publication,omitempty"` // nil if the certificate is not published
+	Grants      []Proved `json:"grants"`                // registrations of the owner, the endorser and the namespaces
 	Course
-	Barred   bool     `json:"barred"`   // the key was revoked as a key
-	Siblings []uint64 `json:"siblings"` // leaves of the key's other certificates
-	Life     []Proved `json:"life"`     // of its device: rekey, transfer, claim, retire, return; oldest first
+	Barred   bool     `json:"barred"`   // the key is blocklisted
+	Siblings []uint64 `json:"siblings"` // log indexes of the key's other certificates
+	Life     []Proved `json:"life"`     // the device's lifecycle events, oldest first
 	MoreLife bool     `json:"more_life"`
 
-	Refusals     []Refused `json:"refusals"` // transactions on the log that asked for its publication in vain, oldest first
+	Refusals     []Refused `json:"refusals"` // rejected attempts to publish it, oldest first
 	MoreRefusals bool      `json:"more_refusals"`
 
-	Held   *time.Time  `json:"held,omitempty"` // since when this node holds a revocation of it that is not final
+	Held   *time.Time  `json:"held,omitempty"` // when this node accepted a revocation that is still pending
 	Expect Expectation `json:"expect"`
 }
 
-// holder is a Reader that shows accepted revocations before they are final.
-type holder interface {
+// pendingReader is implemented by a Reader that reports pending revocations.
+type pendingReader interface {
 	Held(ctx context.Context, leaf uint64) (since time.Time, held bool, err error)
 }
 
-// Course is what became of a leaf that has a status: a publication, or a claim.
+// Course is the status history of a publication or an activation.
 type Course struct {
 	Changes     []Proved `json:"changes"`                // oldest first
-	MoreChanges bool     `json:"more_changes"`           // older ones are left out: /explain has them by ?before=
+	MoreChanges bool     `json:"more_changes"`           // older changes are omitted; request them from /explain with ?before=
 	Status      string   `json:"status"`                 // good, suspended, revoked; "no status" when not published
-	StatusProof string   `json:"status_proof,omitempty"` // as /status has it
+	StatusProof string   `json:"status_proof,omitempty"` // in the format of /status
 }
 
-// Proved is a leaf with its receipt.
+// Proved is a log entry with its receipt.
 type Proved struct {
 	Event
 	Receipt string `json:"receipt"` // a C2SP tlog-proof
 }
 
-// Expectation is what a relying party should see.
+// Expectation describes the results that a relying party should see for a certificate.
 type Expectation struct {
-	Verdict  Verdict `json:"verdict"`  // accepted when it is good, as `quorate status` concludes
-	Sentence string  `json:"sentence"` // what that means
-	OCSP     string  `json:"ocsp"`     // good, unknown, or revoked and the reason; else the error, as tryLater (RFC 6960)
-	ByCA     bool    `json:"by_ca"`    // a CA issued it: members to which that gave no responder certificate say unauthorized
+	Verdict  Verdict `json:"verdict"`  // the result of `quorate status`; accepted means good
+	Sentence string  `json:"sentence"` // explains the verdict
+	OCSP     string  `json:"ocsp"`     // "good", "unknown", "revoked, REASON", or an RFC 6960 error such as "tryLater"
+	// A CA issued it, so members without that CA's responder certificate answer "unauthorized".
+	ByCA bool `json:"by_ca"`
 }
 
 func (a *api) explainLeaf(w http.ResponseWriter, r *http.Request) error {
@@ -89,7 +90,7 @@ func (a *api) explainLeaf(w http.ResponseWriter, r *http.Request) error {
 			return a.explain(w, r, p.Certificate)
 		}
 	}
-	return reason.New(reason.NotAPublication, "leaf %d", i)
+	return reason.New(reason.NotAPublication, "entry %d", i)
 }
 
 func (a *api) explainCertificate(w http.ResponseWriter, r *http.Request) error {
@@ -98,10 +99,10 @@ func (a *api) explainCertificate(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if len(der) == 0 {
-		return reason.New(reason.BadRequest, "the body is a certificate in DER")
+		return reason.New(reason.BadRequest, "the body is empty; send a DER certificate")
 	}
-	if block, _ := pem.Decode(der); block != nil && der[0] != 0x30 { // else one that is published would be called unknown
-		return reason.New(reason.BadRequest, "the body is PEM, and has to be DER: openssl x509 -outform der")
+	if block, _ := pem.Decode(der); block != nil && der[0] != 0x30 { // PEM would otherwise be reported as not published
+		return reason.New(reason.BadRequest, "the body is PEM; convert it to DER with openssl x509 -outform der")
 	}
 	return a.explain(w, r, der)
 }
@@ -111,7 +112,7 @@ func (a *api) explain(w http.ResponseWriter, r *http.Request, der []byte) error 
 	if err != nil {
 		return err
 	}
-	leave, err := problem.Admit(a.places.pages, w, r)
+	leave, err := problem.Admit(a.slots.pages, w, r)
 	if err != nil {
 		return err
 	}
@@ -129,7 +130,7 @@ func (a *api) explain(w http.ResponseWriter, r *http.Request, der []byte) error 
 	return writeJSON(w, out)
 }
 
-// explainer reads what the log says of a certificate.
+// explainer reads log entries and their proofs for one request.
 type explainer struct {
 	ctx    context.Context
 	reader ledger.Reader
@@ -145,7 +146,7 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*Explanati
 		Refusals: []Refused{}, Course: Course{Changes: []Proved{}, Status: ledger.NoStatus.String()}}
 	var info *ledger.CertificateInfo
 	cert, parseErr := profile.Read(der)
-	if parseErr == nil { // what does not parse was never published, and may have been refused
+	if parseErr == nil { // an unparsable certificate is never published, but may have rejections
 		if info, err = x.find(out, cert, sum); err != nil {
 			return nil, err
 		}
@@ -154,7 +155,7 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*Explanati
 		if err := x.published(out, info, before); err != nil {
 			return nil, err
 		}
-		if r, ok := x.reader.(holder); ok {
+		if r, ok := x.reader.(pendingReader); ok {
 			since, held, err := r.Held(x.ctx, info.Leaf)
 			if err != nil {
 				return nil, err
@@ -167,14 +168,16 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*Explanati
 	if err := x.refusals(out, der, cert); err != nil {
 		return nil, err
 	}
-	if code, _ := reason.CodeOf(parseErr); code == reason.DERTrailing && len(out.Refusals) == 0 { // else one that is published, and came with a byte too many, would be called unknown
-		return nil, reason.New(reason.BadRequest, "something follows the certificate")
+	// Trailing bytes would make a published certificate look unknown.
+	if code, _ := reason.CodeOf(parseErr); code == reason.DERTrailing && len(out.Refusals) == 0 {
+		return nil, reason.New(reason.BadRequest, "the body has extra bytes after the certificate")
 	}
 	out.Expect = Expect(info, cert, out.Held != nil, h.Time, now)
 	return out, nil
 }
 
-// find looks the certificate up among those of its key.
+// find looks a certificate up, and adds the details of its key and device to out. It returns nil if the certificate is
+// not published.
 func (x explainer) find(out *Explanation, cert *profile.Certificate, sum ledger.Hash) (info *ledger.CertificateInfo, err error) {
 	key := ledger.Sum(cert.SPKI)
 	out.Key = hex.EncodeToString(key[:])
@@ -189,7 +192,7 @@ func (x explainer) find(out *Explanation, cert *profile.Certificate, sum ledger.
 		return nil, err
 	}
 	out.Barred = k.Barred
-	if out.Life, out.MoreLife, err = x.life(k.Device); err != nil {
+	if out.Life, out.MoreLife, err = x.lifecycle(k.Device); err != nil {
 		return nil, err
 	}
 	for i, c := range k.Certificates {
@@ -202,12 +205,12 @@ func (x explainer) find(out *Explanation, cert *profile.Certificate, sum ledger.
 	return info, nil
 }
 
-// cuts are the cut-offs of a line key or organisation, by its id.
+// cuts returns the bulk revocations of the target with the given id.
 func (x explainer) cuts(target []byte) ([]ledger.Cut, error) {
 	return ledger.CutsOf(target, ledger.RecordsOf(x.ctx, x.reader).Into)
 }
 
-// cutBy are the leaves whose cut-offs cover a publication.
+// cutBy returns the log indexes of the bulk revocations that cover a publication.
 func (x explainer) cutBy(p *Publication, leaf uint64) (out []uint64, err error) {
 	for _, id := range []string{p.Voucher, p.Owner, p.ServiceKey, p.Batch} {
 		if id == "" {
@@ -230,26 +233,26 @@ func (x explainer) cutBy(p *Publication, leaf uint64) (out []uint64, err error) 
 	return out, nil
 }
 
-// published tells what entitled a publication, and what became of it.
+// published adds a publication, its registrations and its status history to out.
 func (x explainer) published(out *Explanation, info *ledger.CertificateInfo, before uint64) error {
 	p, err := x.prove(info.Leaf)
 	if err != nil {
 		return err
 	}
 	if p.Publication == nil {
-		return fmt.Errorf("leaf %d is indexed as a publication and is none", info.Leaf)
+		return fmt.Errorf("entry %d is indexed as a publication but is not one", info.Leaf)
 	}
 	out.Publication = &p
 	if err := x.grants(out, p.Publication); err != nil {
 		return err
 	}
-	out.Course, err = x.course(info.Leaf, before, maxChanges, p.Publication)
+	out.Course, err = x.statusHistory(info.Leaf, before, maxChanges, p.Publication)
 	return err
 }
 
-// course tells what became of a leaf's status: at most so many changes, the newest before another leaf. Of a
-// publication, the cut-offs of who vouched are among them.
-func (x explainer) course(leaf, before uint64, most int, pub *Publication) (out Course, err error) {
+// statusHistory returns an entry's status and its newest changes below the log index before, limited to most. For a
+// publication, the changes include the bulk revocations that cover it.
+func (x explainer) statusHistory(leaf, before uint64, most int, pub *Publication) (out Course, err error) {
 	after := ledger.ChangeKey(leaf, before)
 	leaves, more, err := x.newest(ledger.RecordChange, after[:8], after, most, func(key []byte) (uint64, error) {
 		_, change, err := ledger.ParseChangeKey(key)
@@ -278,8 +281,8 @@ func (x explainer) course(leaf, before uint64, most int, pub *Publication) (out 
 	return out, err
 }
 
-// life tells what happened to a device.
-func (x explainer) life(device ledger.Hash) ([]Proved, bool, error) {
+// lifecycle returns a device's newest lifecycle events, oldest first, and reports whether there are older ones.
+func (x explainer) lifecycle(device ledger.Hash) ([]Proved, bool, error) {
 	leaves, more, err := x.newest(ledger.RecordLife, device[:], nil, maxChanges, func(key []byte) (uint64, error) {
 		_, leaf, err := ledger.ParseLifeKey(key)
 		return leaf, err
@@ -291,8 +294,8 @@ func (x explainer) life(device ledger.Hash) ([]Proved, bool, error) {
 	return out, more, err
 }
 
-// newest finds the leaves that records name which find the newest first: at most so many, the oldest of them first, and
-// says whether there are more.
+// newest reads up to most log indexes from records that sort newest first. It returns them oldest first, and reports
+// whether there are more.
 func (x explainer) newest(kind ledger.RecordKind, prefix, after []byte, most int, parse func(key []byte) (uint64, error)) (leaves []uint64, more bool, err error) {
 	for rec, err := range x.reader.Records(x.ctx, kind, prefix, after) {
 		if err != nil {
@@ -324,7 +327,7 @@ func (x explainer) proveAll(leaves []uint64) ([]Proved, error) {
 	return out, nil
 }
 
-// grants proves the leaves that registered owner, line key or CA, and namespaces.
+// grants adds the entries that registered a publication's owner, line key or CA, and namespaces to out.
 func (x explainer) grants(out *Explanation, p *Publication) error {
 	var org ledger.OrgRecord
 	var key ledger.RegisteredKey
@@ -333,13 +336,13 @@ func (x explainer) grants(out *Explanation, p *Publication) error {
 		kind           ledger.RecordKind
 		id             string
 		into           any
-		leaf, decision *uint64 // its own leaf, or the proposal's and the vote's that decided
+		leaf, decision *uint64 // the registration or proposal, and the deciding vote
 	}
 	all := []grant{{ledger.RecordOrg, p.Owner, &org, &org.Leaf, &org.Decision}}
 	switch {
 	case p.CA != "":
 		all = append(all, grant{ledger.RecordCA, p.CA, &ca, &ca.Leaf, new(uint64)})
-	case p.Voucher != "": // else the owner's admins vouched themselves
+	case p.Voucher != "": // otherwise the owner's admins endorsed it
 		all = append(all, grant{ledger.RecordRegistry, p.Voucher, &key, &key.Leaf, &key.Decision})
 	}
 	if p.ServiceKey != "" {
@@ -360,7 +363,7 @@ func (x explainer) grants(out *Explanation, p *Publication) error {
 			return err
 		}
 		if !found {
-			return fmt.Errorf("leaf %d names %s, which is not registered", out.Publication.Leaf, g.id)
+			return fmt.Errorf("entry %d names %s, which is not registered", out.Publication.Leaf, g.id)
 		}
 		for _, leaf := range []uint64{*g.leaf, *g.decision} {
 			if leaf == 0 || told[leaf] {
@@ -389,16 +392,16 @@ func (x explainer) prove(leaf uint64) (Proved, error) {
 	return Proved{event, string(receipt)}, err
 }
 
-// MaxAge is how old a state may be that a relying party goes by, where it does not say otherwise.
+// MaxAge is the default for the oldest state that a relying party accepts.
 const MaxAge = 10 * time.Minute
 
-// Expect says what a relying party should see of a certificate now, by the state of a time: what package verify
-// concludes, and OCSP, as far as this channel knows. info is nil when it is not published, cert when it does not parse.
-// Of a revocation that is held and not final OCSP alone tells.
+// Expect returns the results that package verify and OCSP give for a certificate at the time now, based on this
+// channel's state at asOf. The info is nil if the certificate is not published, and cert is nil if it does not parse.
+// If held is true, a revocation is pending, which affects only the OCSP result.
 func Expect(info *ledger.CertificateInfo, cert *profile.Certificate, held bool, asOf, now time.Time) Expectation {
 	const onHold = "revoked, certificateHold"
 	if now.Before(asOf) {
-		now = asOf // this clock is a little slow
+		now = asOf // the local clock is behind
 	}
 	code, ocsp := reason.UnknownCertificate, "unknown"
 	if info != nil && cert != nil {
@@ -420,7 +423,7 @@ func Expect(info *ledger.CertificateInfo, cert *profile.Certificate, held bool, 
 	}
 	out := Expectation{Verdict{Code: code, Reason: code.String()}, reason.Of(code).Sentence, ocsp, cert != nil && cert.Issued()}
 	if code == reason.Accepted {
-		out.Sentence = "The certificate is published and stands."
+		out.Sentence = "The certificate is published and valid."
 	}
 	if held && ocsp == "good" {
 		out.OCSP = onHold

@@ -18,37 +18,37 @@ import (
 )
 
 const (
-	maxWait     = 50 * time.Second // a long poll's; below what clients and proxies wait for an answer
-	usualWait   = 30 * time.Second // a long poll's that names none
-	keepAlive   = 15 * time.Second // a stream is never silent for longer
+	maxWait     = 50 * time.Second // longest long poll; below the usual client and proxy timeouts
+	defaultWait = 30 * time.Second // default for a long poll
+	keepAlive   = 15 * time.Second // longest silence on a stream
 	mediaStream = "text/event-stream"
 )
 
-// feed is the change feed: every leaf of the log, in order, as soon as it is final. It keeps nothing of a follower but
-// a place: where somebody stands is in his request, so a follower survives any restart of either side. A follower holds
-// one page at a time, which those at the same place share, no lock and no view of the node's; one that takes nothing is
-// cut off.
+// feed serves the change feed, which delivers every log entry in order as soon as it is final. Each request carries the
+// follower's position, so a follower survives a restart of either side. A follower uses one slot and one page at a
+// time, and followers at the same position share the page. It holds no lock or state view of the node. A follower that
+// stops reading is disconnected.
 type feed struct {
-	cfg    Config
-	pages  *pages
-	places *share.Places
+	cfg   Config
+	pages *pages
+	slots *share.Places
 }
 
 func newFeed(cfg Config, p *share.Places) *feed {
-	return &feed{cfg: cfg, pages: newPages(cfg.Reader), places: p}
+	return &feed{cfg: cfg, pages: newPages(cfg.Reader), slots: p}
 }
 
-// question is what a follower asks for.
-type question struct {
+// feedRequest has the parameters of a change feed request.
+type feedRequest struct {
 	from   uint64
 	wait   time.Duration
 	stream bool
 }
 
-// ask reads a follower's question. Last-Event-ID, which a browser's EventSource sends when it comes back, says what it
-// has already and wins over from.
-func ask(r *http.Request) (question, error) {
-	q := question{wait: usualWait, stream: accepts(r.Header, mediaStream)}
+// parseFeedRequest parses a change feed request. The Last-Event-ID header, which a browser's EventSource sends when it
+// reconnects, overrides the parameter "from".
+func parseFeedRequest(r *http.Request) (feedRequest, error) {
+	q := feedRequest{wait: defaultWait, stream: accepts(r.Header, mediaStream)}
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return q, reason.New(reason.BadRequest, "the query does not parse")
@@ -56,14 +56,14 @@ func ask(r *http.Request) (question, error) {
 	for name, v := range values {
 		n, ok := decimal(v[0])
 		if !ok || len(v) > 1 {
-			return q, reason.New(reason.BadRequest, "%.40q is one decimal number", name)
+			return q, reason.New(reason.BadRequest, "%.40q must be a single decimal number", name)
 		}
 		switch name {
 		case "from":
 			q.from = n
 		case "wait":
 			if n > uint64(maxWait/time.Second) || q.stream {
-				return q, reason.New(reason.BadRequest, "wait is at most %d seconds, and for a page only", maxWait/time.Second)
+				return q, reason.New(reason.BadRequest, "wait must be at most %d seconds, and is not allowed for a stream", maxWait/time.Second)
 			}
 			q.wait = time.Duration(n) * time.Second
 		default:
@@ -73,20 +73,21 @@ func ask(r *http.Request) (question, error) {
 	if ids := r.Header.Values("Last-Event-ID"); len(ids) > 0 {
 		n, ok := decimal(ids[0])
 		if !ok || len(ids) > 1 {
-			return q, reason.New(reason.BadRequest, "Last-Event-ID is the index of a leaf")
+			return q, reason.New(reason.BadRequest, "Last-Event-ID must be a log index")
 		}
 		q.from = n + 1
 	}
 	return q, nil
 }
 
-// decimal reads a number of at most 63 bits in its one form.
+// decimal parses a decimal number of at most 63 bits, without a sign or leading zeros.
 func decimal(s string) (uint64, bool) {
 	n, err := strconv.ParseUint(s, 10, 63)
 	return n, err == nil && strconv.FormatUint(n, 10) == s
 }
 
-// accepts reports whether a media type is named in Accept. Ranges are not: a stream is given to who asks for one.
+// accepts reports whether the Accept header names a media type. It ignores wildcards, so a client must request a stream
+// explicitly.
 func accepts(h http.Header, media string) bool {
 	for _, line := range h.Values("Accept") {
 		for part := range strings.SplitSeq(line, ",") {
@@ -100,14 +101,14 @@ func accepts(h http.Header, media string) bool {
 }
 
 func (f *feed) serve(w http.ResponseWriter, r *http.Request) error {
-	q, err := ask(r)
+	q, err := parseFeedRequest(r)
 	if err != nil {
 		return err
 	}
 	if r.Method == http.MethodHead {
 		q.stream, q.wait = false, 0
 	}
-	leave, err := problem.Admit(f.places, w, r)
+	leave, err := problem.Admit(f.slots, w, r)
 	if err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (f *feed) serve(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if q.from > h.Size {
-		return reason.New(reason.NotFound, "the log has %d leaves here", h.Size)
+		return reason.New(reason.NotFound, "this node's log has only %d entries", h.Size)
 	}
 	if q.stream {
 		return f.stream(w, r, q.from, h, changed)
@@ -125,7 +126,7 @@ func (f *feed) serve(w http.ResponseWriter, r *http.Request) error {
 	return f.poll(w, r, q, h, changed)
 }
 
-// head returns the newest head, and a channel that tells of a newer one.
+// head returns the newest head, and a channel that is closed when the head changes.
 func (f *feed) head(ctx context.Context) (ledger.Head, <-chan struct{}, error) {
 	var changed <-chan struct{}
 	if f.cfg.Changed != nil {
@@ -135,9 +136,9 @@ func (f *feed) head(ctx context.Context) (ledger.Head, <-chan struct{}, error) {
 	return h, changed, err
 }
 
-// poll answers with a page, once there is something to tell or the time is up. A page without events says how fresh
-// that is.
-func (f *feed) poll(w http.ResponseWriter, r *http.Request, q question, h ledger.Head, changed <-chan struct{}) error {
+// poll responds with a page when there are new entries or the wait has expired. An empty page still has the newest
+// checkpoint.
+func (f *feed) poll(w http.ResponseWriter, r *http.Request, q feedRequest, h ledger.Head, changed <-chan struct{}) error {
 	enough := time.NewTimer(q.wait)
 	defer enough.Stop()
 	for waiting := q.wait > 0; waiting && h.Size == q.from; {
@@ -159,16 +160,16 @@ func (f *feed) poll(w http.ResponseWriter, r *http.Request, q question, h ledger
 	if err != nil {
 		return err
 	}
-	if err := f.patience(w); err != nil {
+	if err := f.extendDeadline(w); err != nil {
 		return err
 	}
-	_ = writeJSON(w, events) // the follower may be gone; it asks again
+	_ = writeJSON(w, events) // a disconnected follower will retry
 	return nil
 }
 
-// patience gives the follower its time for what is written next. The server's own is counted from the request, and
-// would be over.
-func (f *feed) patience(w http.ResponseWriter) error {
+// extendDeadline extends the write deadline for the next write. The server's own deadline counts from the start of the
+// request and may have passed.
+func (f *feed) extendDeadline(w http.ResponseWriter) error {
 	err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(f.cfg.Slow))
 	if errors.Is(err, http.ErrNotSupported) {
 		return nil
@@ -176,12 +177,12 @@ func (f *feed) patience(w http.ResponseWriter) error {
 	return err
 }
 
-// stream writes server-sent events until somebody ends it. From the first byte on there is no status code left to
-// refuse with: the stream ends, and the follower comes back with Last-Event-ID.
+// stream writes server-sent events until the client disconnects or the server stops. It cannot send an error status
+// after the first byte, so an error ends the stream. The follower then reconnects with Last-Event-ID.
 func (f *feed) stream(w http.ResponseWriter, r *http.Request, next uint64, h ledger.Head, changed <-chan struct{}) error {
 	w.Header().Set("Content-Type", mediaStream)
 	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would keep events back
+	w.Header().Set("X-Accel-Buffering", "no") // stop nginx from buffering events
 	quiet := time.NewTicker(keepAlive)
 	defer quiet.Stop()
 	var told ledger.Head
@@ -204,19 +205,19 @@ func (f *feed) stream(w http.ResponseWriter, r *http.Request, next uint64, h led
 			}
 		}
 		if err != nil {
-			return nil // the follower is gone, or comes back
+			return nil // the follower has disconnected or will reconnect
 		}
 	}
 }
 
-// write sends a page as server-sent events: an entry each, and what proves them.
+// write sends a page as server-sent events: one for each entry, then one with the checkpoint that proves them.
 func (f *feed) write(w http.ResponseWriter, r *http.Request, from uint64, h ledger.Head) (next uint64, err error) {
 	events, err := f.pages.get(r.Context(), from, h)
 	if err != nil {
 		f.cfg.Logger.Error("answering a request", "path", r.URL.Path, "from", from, "err", err)
 		return from, err
 	}
-	if err := f.patience(w); err != nil {
+	if err := f.extendDeadline(w); err != nil {
 		return from, err
 	}
 	for i, e := range events.Events {
@@ -232,7 +233,7 @@ func (f *feed) write(w http.ResponseWriter, r *http.Request, from uint64, h ledg
 }
 
 func (f *feed) send(w http.ResponseWriter, data []byte) error {
-	if err := f.patience(w); err != nil {
+	if err := f.extendDeadline(w); err != nil {
 		return err
 	}
 	if _, err := w.Write(data); err != nil {

@@ -26,7 +26,7 @@ func FuzzAsk(f *testing.F) {
 		if last != "" {
 			r.Header.Set("Last-Event-ID", last)
 		}
-		q, err := ask(r)
+		q, err := parseFeedRequest(r)
 		if err != nil {
 			return
 		}
@@ -74,7 +74,7 @@ func FuzzBodies(f *testing.F) {
 	for _, s := range []string{`{"leaves":[1,2]}`, `{"leaves":[1,1]}`, `{"leaves":[-1]} x`, `{"certificates":[{` + name + `}]}`, `{"certificates":[{` + name + `},{` + name + `}]}`, `[]`} {
 		f.Add([]byte(s))
 	}
-	a := &api{places: NewCapacity(0, false)}
+	a := &api{slots: NewCapacity(0, false)}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		refused := func(err error) bool {
 			code, ok := reason.CodeOf(err)

@@ -16,38 +16,40 @@ import (
 )
 
 const (
-	maxHistories = 16 // certificates, and claims, told of one device, the newest of each
-	maxCourse    = 20 // status changes told of each, the newest
+	maxHistories      = 16 // a history has this many of the newest certificates, and of the newest activations
+	maxHistoryChanges = 20 // and this many of the newest status changes of each
 )
 
-// History is the life of a device: its certificates over all its keys, who held it, who used it. What is Proved carries
-// its receipt, and each life event names the one before, so that none can be left out between two that are told; that
-// nothing came after the last, the node tells.
+// History is a device's lifecycle: its certificates across all its keys, its holders and its activations. Each [Proved]
+// entry carries its receipt. Each lifecycle event names the previous one, so a node cannot omit an event between two
+// others. The node does not prove that the last event is the newest.
 type History struct {
 	Device string    `json:"device"` // device hash, hex
-	AsOf   time.Time `json:"as_of"`  // freshness of the state this was read from
-	Size   uint64    `json:"size"`   // leaves of the log then
+	AsOf   time.Time `json:"as_of"`  // time of the state that was read
+	Size   uint64    `json:"size"`   // tree size of that state
 
-	Organisations []Proved `json:"organisations"` // registrations of the owner and of everyone who held the device: a leaf, or a proposal and its deciding vote
-	Life          []Proved `json:"life"`          // rekey, transfer, claim, retire, return; oldest first
-	MoreLife      bool     `json:"more_life"`     // older ones are left out
+	// Organisations has the registrations of the owner and of every holder. Each is one entry, or a proposal followed
+	// by its deciding vote.
+	Organisations []Proved `json:"organisations"`
+	Life          []Proved `json:"life"`      // rekey, transfer, claim, retire, return; oldest first
+	MoreLife      bool     `json:"more_life"` // older events are omitted
 
-	Certificates     []CertificateHistory `json:"certificates"` // of all its keys, oldest first
+	Certificates     []CertificateHistory `json:"certificates"` // across all its keys, oldest first
 	MoreCertificates bool                 `json:"more_certificates"`
-	Claims           []ClaimHistory       `json:"claims"` // of those in life, oldest first
+	Claims           []ClaimHistory       `json:"claims"` // the activations in Life, oldest first
 	MoreClaims       bool                 `json:"more_claims"`
 
 	// OperatorCertificates are the newest operator certificates, oldest first. All that are live are among them.
 	OperatorCertificates []CertificateHistory `json:"operator_certificates,omitempty"`
 }
 
-// CertificateHistory is a certificate of a device and what became of it.
+// CertificateHistory is a device's certificate with its status history.
 type CertificateHistory struct {
 	Publication Proved `json:"publication"`
 	Course
 }
 
-// ClaimHistory is a use of a device and what became of it. Its claim is told among the life events.
+// ClaimHistory is the status history of an activation. The activation's own entry is in History.Life.
 type ClaimHistory struct {
 	Leaf uint64 `json:"leaf"`
 	Course
@@ -58,19 +60,19 @@ func (a *api) history(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return reason.New(reason.BadRequest, "%v", err)
 	}
-	leave, err := problem.Admit(a.places.pages, w, r)
+	leave, err := problem.Admit(a.slots.pages, w, r)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	out, err := tellHistory(r.Context(), a.cfg.Reader, device)
+	out, err := readHistory(r.Context(), a.cfg.Reader, device)
 	if err != nil {
 		return err
 	}
 	return writeJSON(w, out)
 }
 
-func tellHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) (*History, error) {
+func readHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) (*History, error) {
 	x := explainer{ctx, reader}
 	h, err := reader.Head(ctx)
 	if err != nil {
@@ -90,10 +92,10 @@ func tellHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) 
 	if err != nil {
 		return nil, err
 	}
-	if out.Life, out.MoreLife, err = x.life(device); err != nil {
+	if out.Life, out.MoreLife, err = x.lifecycle(device); err != nil {
 		return nil, err
 	}
-	out.MoreCertificates = out.MoreLife // those of keys before
+	out.MoreCertificates = out.MoreLife // the omitted events may include rekeys
 	leaves, owner, err := x.certificates(out, newest.Key)
 	if err != nil {
 		return nil, err
@@ -101,7 +103,7 @@ func tellHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) 
 	for _, leaf := range leaves {
 		c := CertificateHistory{}
 		if c.Publication, err = x.prove(leaf); err == nil {
-			c.Course, err = x.course(leaf, logEnd, maxCourse, c.Publication.Publication)
+			c.Course, err = x.statusHistory(leaf, logEnd, maxHistoryChanges, c.Publication.Publication)
 		}
 		if err != nil {
 			return nil, err
@@ -117,7 +119,7 @@ func tellHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) 
 			break
 		}
 		c := ClaimHistory{Leaf: e.Leaf}
-		if c.Course, err = x.course(e.Leaf, logEnd, maxCourse, nil); err != nil {
+		if c.Course, err = x.statusHistory(e.Leaf, logEnd, maxHistoryChanges, nil); err != nil {
 			return nil, err
 		}
 		out.Claims = append(out.Claims, c)
@@ -129,8 +131,8 @@ func tellHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) 
 	return out, x.organisations(out, owner)
 }
 
-// certificates finds the newest certificates of a device, oldest first: those of the key that it has, and of the keys
-// before it.
+// certificates returns the log indexes of a device's newest certificates, across its current and earlier keys, oldest
+// first.
 func (x explainer) certificates(out *History, key ledger.Hash) (leaves []uint64, owner ledger.OrgID, err error) {
 	keys := []ledger.Hash{key}
 	for _, e := range slices.Backward(out.Life) {
@@ -148,7 +150,7 @@ func (x explainer) certificates(out *History, key ledger.Hash) (leaves []uint64,
 			return nil, owner, err
 		}
 		if k == nil {
-			return nil, owner, fmt.Errorf("device %s had key %x, of which nothing is published", out.Device, id)
+			return nil, owner, fmt.Errorf("device %s had key %x, which has no published certificate", out.Device, id)
 		}
 		owner = k.Owner
 		for _, c := range slices.Backward(k.Certificates) {
@@ -163,7 +165,7 @@ func (x explainer) certificates(out *History, key ledger.Hash) (leaves []uint64,
 	return leaves, owner, nil
 }
 
-// organisations proves who is behind the ids that a history names.
+// organisations adds the registrations of the organisations that a history names.
 func (x explainer) organisations(out *History, owner ledger.OrgID) error {
 	ids := []string{owner.String()}
 	for _, e := range out.Life {
@@ -185,7 +187,7 @@ func (x explainer) organisations(out *History, owner ledger.OrgID) error {
 		if !found {
 			return fmt.Errorf("device %s was held by %s, which is not registered", out.Device, s)
 		}
-		for _, leaf := range []uint64{org.Leaf, org.Decision} { // a proposal of the members, and the vote that approved it
+		for _, leaf := range []uint64{org.Leaf, org.Decision} { // the registration or proposal, and the deciding vote
 			if leaf == 0 || slices.ContainsFunc(out.Organisations, func(p Proved) bool { return p.Leaf == leaf }) {
 				continue
 			}

@@ -13,17 +13,17 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// A channel's logs are one tree. After a dishonest leader a log is sealed, and the members go on under the next number:
-// so the tiles are the same for every number up to the newest, and each log has a last checkpoint of its own. What is
-// under a sealed log's checkpoint never changes again.
+// A channel's logs form one tree. To recover from a dishonest leader, the members seal the log and continue under the
+// next number. So all log numbers serve the same tiles, but each log has its own last checkpoint. The entries under a
+// sealed log's checkpoint never change.
 
-// Sealed gives the last checkpoint of a log before the newest, as far as the node has one: else ledger.ErrNotFound. It
-// was not there, it may be, or that log was sealed before anything was final in it.
+// Sealed returns the last checkpoint of a sealed log. It returns [ledger.ErrNotFound] if the node has none, because the
+// node was absent at the time or because no block became final in that log.
 type Sealed interface {
 	Sealed(ctx context.Context, log uint64) ([]byte, error)
 }
 
-// log reads the number of the log that is asked for, and says whether it is the newest; there is none above.
+// log parses the requested log number and reports whether it is the newest. A higher number is not found.
 func (a *api) log(r *http.Request) (number uint64, h ledger.Head, newest bool, err error) {
 	s := chi.URLParam(r, "log")
 	number, err = strconv.ParseUint(s, 10, 64)
@@ -63,8 +63,8 @@ func (a *api) logTile(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return reason.New(reason.NotFound, "%v", err)
 	}
-	if t.Level == tlog.EntriesLevel { // a tile of hashes has 8 KiB, and proofs need many
-		leave, err := problem.Admit(a.places.bundles, w, r)
+	if t.Level == tlog.EntriesLevel { // hash tiles need no slot: they have 8 KiB, and proofs need many
+		leave, err := problem.Admit(a.slots.bundles, w, r)
 		if err != nil {
 			return err
 		}

@@ -13,12 +13,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Certificates asks where certificates are published.
+// Certificates is a request for the log indexes of certificates.
 type Certificates struct {
-	Certificates []CertificateName `json:"certificates"` // 1 to 1,024, none twice
-	// Settled has the node answer only when everything that its member has cosigned so far is final there.
+	Certificates []CertificateName `json:"certificates"` // 1 to 1,024, without duplicates
+	// Settled makes the node wait until everything that its member has cosigned so far is final on the node.
 	Settled bool `json:"settled,omitempty"`
-	// Least has it answer only when its tree has so many leaves.
+	// Least makes the node wait until its tree has at least this size.
 	Least uint64 `json:"least,omitempty"`
 }
 
@@ -28,22 +28,23 @@ type CertificateName struct {
 	Certificate string `json:"certificate"` // hex
 }
 
-// Places says where they are: told, for a receipt to prove. What the node does not know it signs for.
+// Places is the response to [Certificates]. The client verifies each log index by fetching its receipt. The node signs
+// a statement for the certificates that it does not know.
 type Places struct {
-	Leaves  []*uint64 `json:"leaves"`            // in the order asked for; null: not published
-	Absence []byte    `json:"absence,omitempty"` // a ledger.Absence of all that are null
-	Epoch   string    `json:"epoch,omitempty"`   // the receipt of the epoch it is about
+	Leaves  []*uint64 `json:"leaves"`            // in request order; null if not published
+	Absence []byte    `json:"absence,omitempty"` // a ledger.Absence that covers all null results
+	Epoch   string    `json:"epoch,omitempty"`   // receipt of the epoch that Absence refers to
 }
 
-// Settler waits for what is not final here yet.
+// Settler waits for blocks to become final on this node.
 type Settler interface {
 	// Settled returns once everything that the member has cosigned so far is final.
 	Settled(context.Context) error
-	// Reached returns once the final tree has so many leaves.
+	// Reached returns once the final tree has at least the given size.
 	Reached(ctx context.Context, leaves uint64) error
 }
 
-// Teller is whose word an absence is.
+// Teller identifies the member that signs absence statements.
 type Teller struct {
 	Member uint64        // its number in the member set
 	Key    ledger.Signer // its responder key
@@ -51,7 +52,7 @@ type Teller struct {
 
 func parseNames(in []CertificateName) (out []ledger.CertificateName, err error) {
 	if len(in) == 0 || len(in) > ledger.MaxOperations {
-		return nil, reason.New(reason.BadRequest, "%d certificates, 1 to %d", len(in), ledger.MaxOperations)
+		return nil, reason.New(reason.BadRequest, "the request has %d certificates; send 1 to %d", len(in), ledger.MaxOperations)
 	}
 	seen := make(map[ledger.CertificateName]bool, len(in))
 	for _, x := range in {
@@ -63,7 +64,7 @@ func parseNames(in []CertificateName) (out []ledger.CertificateName, err error) 
 			return nil, reason.New(reason.BadRequest, "%v", err)
 		}
 		if seen[n] {
-			return nil, reason.New(reason.BadRequest, "certificate %s twice", x.Certificate)
+			return nil, reason.New(reason.BadRequest, "certificate %s appears twice", x.Certificate)
 		}
 		seen[n] = true
 		out = append(out, n)
@@ -85,15 +86,15 @@ func (a *api) certificates(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	if err := a.reach(w, r, q.Least); err != nil {
+	if err := a.awaitSize(w, r, q.Least); err != nil {
 		return err
 	}
-	leave, err := problem.Admit(a.places.batches, w, r)
+	leave, err := problem.Admit(a.slots.batches, w, r)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	// The epoch comes first: what is not found after it was not there then.
+	// Read the epoch first. A certificate that is missing afterwards was also missing at that epoch.
 	epoch, err := a.cfg.Epochs.Epoch(r.Context())
 	if err != nil {
 		return err
@@ -101,7 +102,7 @@ func (a *api) certificates(w http.ResponseWriter, r *http.Request) error {
 	out := Places{Leaves: make([]*uint64, len(names))}
 	var absent []ledger.CertificateName
 	for i, n := range names {
-		if out.Leaves[i], err = a.place(r.Context(), n); err != nil {
+		if out.Leaves[i], err = a.findLeaf(r.Context(), n); err != nil {
 			return err
 		}
 		if out.Leaves[i] == nil {
@@ -110,24 +111,24 @@ func (a *api) certificates(w http.ResponseWriter, r *http.Request) error {
 	}
 	if len(absent) > 0 {
 		out.Epoch = string(epoch)
-		if out.Absence, err = a.tell(epoch, absent); err != nil {
+		if out.Absence, err = a.signAbsence(epoch, absent); err != nil {
 			return err
 		}
 	}
 	return writeJSON(w, out)
 }
 
-// reach waits until the tree has so many leaves.
-func (a *api) reach(w http.ResponseWriter, r *http.Request, leaves uint64) error {
+// awaitSize waits until the tree has at least the given size.
+func (a *api) awaitSize(w http.ResponseWriter, r *http.Request, leaves uint64) error {
 	if leaves == 0 {
 		return nil
 	}
 	return a.wait(w, r, func(ctx context.Context) error { return a.cfg.Settler.Reached(ctx, leaves) })
 }
 
-// wait waits for as long as a submission is waited for, in a follower's place: it costs as little.
+// wait calls until with the timeout Config.Wait. It uses a change feed slot, because waiting is equally cheap.
 func (a *api) wait(w http.ResponseWriter, r *http.Request, until func(context.Context) error) error {
-	leave, err := problem.Admit(a.places.followers, w, r)
+	leave, err := problem.Admit(a.slots.followers, w, r)
 	if err != nil {
 		return err
 	}
@@ -135,13 +136,13 @@ func (a *api) wait(w http.ResponseWriter, r *http.Request, until func(context.Co
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Wait)
 	defer cancel()
 	if err = until(ctx); errors.Is(err, context.DeadlineExceeded) {
-		return reason.New(reason.Busy, "what was asked for is not final here")
+		return reason.New(reason.Busy, "the requested state is not final on this node yet")
 	}
 	return err
 }
 
-// place is the leaf that a certificate is published at, nil for none.
-func (a *api) place(ctx context.Context, n ledger.CertificateName) (*uint64, error) {
+// findLeaf returns the log index of a certificate, or nil if it is not published.
+func (a *api) findLeaf(ctx context.Context, n ledger.CertificateName) (*uint64, error) {
 	get := ledger.RecordsOf(ctx, a.cfg.Reader)
 	k, err := ledger.ReadKey(get, n.Key)
 	if err != nil {
@@ -161,8 +162,8 @@ func (a *api) place(ctx context.Context, n ledger.CertificateName) (*uint64, err
 	return &leaf, nil
 }
 
-// tell signs that certificates are absent from the tree that an epoch ends.
-func (a *api) tell(epoch []byte, absent []ledger.CertificateName) ([]byte, error) {
+// signAbsence signs a statement that certificates are absent from the tree that ends with an epoch.
+func (a *api) signAbsence(epoch []byte, absent []ledger.CertificateName) ([]byte, error) {
 	p, err := tlog.ParseProof(epoch)
 	if err != nil {
 		return nil, err
@@ -176,7 +177,7 @@ func (a *api) tell(epoch []byte, absent []ledger.CertificateName) ([]byte, error
 	return s.Sign(a.cfg.Teller.Key)
 }
 
-// Name is the JSON form of a name.
+// Name converts a certificate name to its JSON form.
 func Name(n ledger.CertificateName) CertificateName {
 	return CertificateName{hex.EncodeToString(n.Key[:]), hex.EncodeToString(n.Certificate[:])}
 }

@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	// pageBytes ends a page of events: one more is added while it has fewer bytes of entries. With the largest entry a
-	// page has less than 200 KiB, 270 KiB as JSON.
+	// pageBytes is the total size of entries at which a page of events ends. With the largest possible last entry, a
+	// page has less than 200 KiB, or 270 KiB as JSON.
 	pageBytes = 128 << 10
-	// keptPages is how many pages are kept for those who ask for the same: followers at the head of the log all do.
+	// keptPages is the number of cached pages. Followers at the head of the log all request the same page.
 	keptPages = 32
-	// maxBuilders is how many pages are made at a time: each reads a bundle of 256 entries, 16 MiB at the very most.
+	// maxBuilders limits the pages that are built concurrently. Each reads a bundle of 256 entries, at most 16 MiB.
 	maxBuilders = 4
 )
 
-// Proven says how many leaves a follower knows now, and proves it.
+// Proven links the entries that a follower has received to a cosigned checkpoint.
 type Proven struct {
-	Next       uint64   `json:"next"`       // leaves known, and the next leaf to ask for
+	Next       uint64   `json:"next"`       // number of entries so far, which is the next index to request
 	Checkpoint string   `json:"checkpoint"` // the newest checkpoint, cosigned by a quorum
-	Path       []string `json:"path"`       // consistency proof (RFC 6962 section 2.1.2) from Next leaves to the checkpoint's; base64
+	Path       []string `json:"path"`       // consistency proof (RFC 6962 section 2.1.2) from size Next to the checkpoint; base64
 }
 
 // Events is a page of the change feed.
@@ -36,34 +36,34 @@ type Events struct {
 	Proven
 }
 
-// pageKey says what a page depends on: all who ask for the same leaves under the same checkpoint get the same bytes.
+// pageKey identifies a page. Requests from the same index under the same checkpoint get the same bytes.
 type pageKey struct {
 	from uint64
 	note string
 }
 
-// page is made once, by the first who asks.
+// page is a cached page. The first request for it builds it.
 type page struct {
 	once   sync.Once
 	events Events
 	err    error
 }
 
-// pages makes pages and keeps the newest few. Safe for concurrent use.
+// pages builds pages and caches the newest ones. It is safe for concurrent use.
 type pages struct {
 	reader   ledger.Reader
 	building chan struct{}
 
 	mu   sync.Mutex
 	kept map[pageKey]*page
-	age  []pageKey // of kept, oldest first
+	age  []pageKey // the keys of kept, oldest first
 }
 
 func newPages(r ledger.Reader) *pages {
 	return &pages{reader: r, building: make(chan struct{}, maxBuilders), kept: map[pageKey]*page{}}
 }
 
-// get returns the page of events from a leaf on, as of a head. It is shared: nobody changes it.
+// get returns the page of events that starts at from, as of the head h. The page is shared and must not be modified.
 func (p *pages) get(ctx context.Context, from uint64, h ledger.Head) (Events, error) {
 	key := pageKey{from, string(h.Note)}
 	p.mu.Lock()
@@ -81,7 +81,7 @@ func (p *pages) get(ctx context.Context, from uint64, h ledger.Head) (Events, er
 	at.once.Do(func() {
 		p.building <- struct{}{}
 		defer func() { <-p.building }()
-		// Others wait for this page too: that the first one left is no reason to fail them.
+		// Other requests wait for this page too, so it must not fail if the first one is cancelled.
 		at.events, at.err = p.build(context.WithoutCancel(ctx), from, h)
 		if at.err != nil {
 			p.forget(key, at)
@@ -90,7 +90,7 @@ func (p *pages) get(ctx context.Context, from uint64, h ledger.Head) (Events, er
 	return at.events, at.err
 }
 
-// forget makes the next who asks try again.
+// forget removes a failed page from the cache, so that the next request builds it again.
 func (p *pages) forget(key pageKey, failed *page) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,7 +100,7 @@ func (p *pages) forget(key pageKey, failed *page) {
 	}
 }
 
-// build reads at most one bundle of entries, and the tiles of the proof.
+// build creates a page from at most one entry bundle and the tiles of the consistency proof.
 func (p *pages) build(ctx context.Context, from uint64, h ledger.Head) (Events, error) {
 	out := Events{From: from, Events: []json.RawMessage{}, Proven: Proven{Next: from, Checkpoint: string(h.Note), Path: []string{}}}
 	if bundle, ok := tlog.TileAt(tlog.EntriesLevel, from/tlog.TileWidth, h.Size); ok && from < h.Size {

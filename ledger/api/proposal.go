@@ -13,71 +13,71 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// maxProposals is how many proposals a page has.
+// maxProposals is the number of proposals per page.
 const maxProposals = 100
 
-// Proposal is what the leaf of a proposal says.
+// Proposal describes the log entry of a proposal.
 type Proposal struct {
 	Title      string      `json:"title"`
-	Member     uint64      `json:"member"`     // that proposed it, by number; 0: a finding did
-	Digest     string      `json:"digest"`     // of its operation body, hex: what votes name
-	Operations []Operation `json:"operations"` // that take effect together
-	Expires    time.Time   `json:"expires"`    // nobody can vote any more
-	Hold       uint64      `json:"hold_ms"`    // between decision and effect
+	Member     uint64      `json:"member"`     // the proposer's number; 0 if a finding created it
+	Digest     string      `json:"digest"`     // hash of the operation body, hex; votes refer to it
+	Operations []Operation `json:"operations"` // they take effect together
+	Expires    time.Time   `json:"expires"`    // end of voting
+	Hold       uint64      `json:"hold_ms"`    // delay between approval and effect, in milliseconds
 	Time       time.Time   `json:"time"`       // block time
 }
 
-// Operation is one of a proposal's.
+// Operation describes one operation of a proposal.
 type Operation struct {
 	Kind string `json:"kind"`
 	Body []byte `json:"body"` // the operation's bytes, base64
 	Registered
 }
 
-// Vote is what the leaf of a vote says.
+// Vote describes the log entry of a vote.
 type Vote struct {
-	Proposal uint64    `json:"proposal"` // leaf of the proposal
+	Proposal uint64    `json:"proposal"` // log index of the proposal
 	Choice   string    `json:"choice"`   // approve, reject, abstain
 	Digest   string    `json:"digest"`
-	Members  []uint64  `json:"members"`            // whose vote it is, by number
-	Decision string    `json:"decision,omitempty"` // approved, rejected: it decided
+	Members  []uint64  `json:"members"`            // numbers of the voting members
+	Decision string    `json:"decision,omitempty"` // approved or rejected, if this vote decided the proposal
 	Time     time.Time `json:"time"`               // block time
 }
 
-// Withdrawal is what the leaf of a withdrawal says, or an operation in a proposal to withdraw another.
+// Withdrawal describes the withdrawal of a proposal, either as a log entry or as an operation in another proposal.
 type Withdrawal struct {
-	Proposal uint64 `json:"proposal"` // leaf of the proposal
+	Proposal uint64 `json:"proposal"` // log index of the proposal
 }
 
-// Standing is where a proposal stands, as the node tells.
+// Standing is the status of a proposal, as the node reports it.
 type Standing struct {
 	State  string      `json:"state"`             // open, waiting, in-force, rejected, withdrawn, expired, failed
-	Needed uint64      `json:"needed"`            // approvals, as of the last vote
-	Due    *time.Time  `json:"due,omitempty"`     // waiting: from when on it takes effect
-	Height uint64      `json:"height,omitempty"`  // at which it took effect, or failed
+	Needed uint64      `json:"needed"`            // approvals required, as of the last vote
+	Due    *time.Time  `json:"due,omitempty"`     // when a waiting proposal takes effect
+	Height uint64      `json:"height,omitempty"`  // block height at which it took effect or failed
 	Code   reason.Code `json:"code,omitempty"`    // why it failed
-	Reason string      `json:"reason,omitempty"`  // the same, as a word
-	Ended  uint64      `json:"decided,omitempty"` // leaf of the deciding vote, or of the withdrawal
+	Reason string      `json:"reason,omitempty"`  // the slug of Code
+	Ended  uint64      `json:"decided,omitempty"` // log index of the deciding vote or the withdrawal
 }
 
-// ProposalPage is a proposal with every member's last vote, each leaf with its receipt, and where it stands.
+// ProposalPage is a proposal with its status and each member's last vote. Every entry carries its receipt.
 type ProposalPage struct {
 	AsOf       time.Time `json:"as_of"`
-	Size       uint64    `json:"size"` // leaves of the log then
+	Size       uint64    `json:"size"` // tree size at AsOf
 	Proposal   Proved    `json:"proposal"`
-	Votes      []Proved  `json:"votes"`                // in order of their leaves
-	Withdrawal *Proved   `json:"withdrawal,omitempty"` // when it was withdrawn: that leaf, or the proposal to do so
+	Votes      []Proved  `json:"votes"`                // in log order
+	Withdrawal *Proved   `json:"withdrawal,omitempty"` // the withdrawal, or the proposal to withdraw this one
 	Standing   Standing  `json:"standing"`
 }
 
-// Proposals is a page of the list, newest first.
+// Proposals is a page of the list of proposals, newest first.
 type Proposals struct {
 	AsOf      time.Time       `json:"as_of"`
 	Proposals []ProposalTitle `json:"proposals"`
-	More      bool            `json:"more"` // older ones: ask with before=, the leaf of the last
+	More      bool            `json:"more"` // request older ones with ?before=<last log index>
 }
 
-// ProposalTitle is a row of the list.
+// ProposalTitle summarises a proposal in a list.
 type ProposalTitle struct {
 	Leaf     uint64    `json:"leaf"`
 	Title    string    `json:"title"`
@@ -89,11 +89,11 @@ type ProposalTitle struct {
 	Standing Standing  `json:"standing"`
 }
 
-// Row is the proposal's row in the list.
+// Row returns the proposal's summary.
 func (p *ProposalPage) Row() ProposalTitle {
 	x := p.Proposal.Proposal
 	out := ProposalTitle{Leaf: p.Proposal.Leaf, Title: x.Title, Member: x.Member, Digest: x.Digest, Approve: []uint64{}, Reject: []uint64{}, Expires: x.Expires, Standing: p.Standing}
-	last := map[uint64]string{} // a member that voted again is named by both its leaves
+	last := map[uint64]string{} // a member that changed its vote can appear in two entries
 	for _, v := range p.Votes {
 		for _, m := range v.Vote.Members {
 			last[m] = v.Vote.Choice
@@ -110,7 +110,7 @@ func (p *ProposalPage) Row() ProposalTitle {
 	return out
 }
 
-// proposer is the member whose leaf a proposal is.
+// proposer returns the number of the member that made a proposal, or 0.
 func proposer(op *ledger.OpLeaf) uint64 {
 	if len(op.Effects.Members) == 1 {
 		return op.Effects.Members[0]
@@ -120,8 +120,8 @@ func proposer(op *ledger.OpLeaf) uint64 {
 
 func describeProposal(p *ledger.Propose, member uint64, op *ledger.OpLeaf) *Proposal {
 	digest := ledger.Sum(op.Body)
-	out := &Proposal{Title: p.Title, Member: member, Digest: hex.EncodeToString(digest[:]), Operations: []Operation{}, Expires: moment(p.Expires), Hold: uint64(p.Hold),
-		Time: moment(op.Effects.Time)}
+	out := &Proposal{Title: p.Title, Member: member, Digest: hex.EncodeToString(digest[:]), Operations: []Operation{}, Expires: jsonTime(p.Expires), Hold: uint64(p.Hold),
+		Time: jsonTime(op.Effects.Time)}
 	seed := ledger.ProposalSeed(p.Nonce, out.Member)
 	for i, body := range p.Bodies {
 		o := Operation{Body: body}
@@ -135,13 +135,13 @@ func describeProposal(p *ledger.Propose, member uint64, op *ledger.OpLeaf) *Prop
 
 func describeVote(v *ledger.Vote, op *ledger.OpLeaf) *Vote {
 	return &Vote{Proposal: v.Proposal, Choice: v.Choice.String(), Digest: hex.EncodeToString(v.Digest[:]), Members: append([]uint64{}, op.Effects.Members...),
-		Decision: op.Effects.Decision.String(), Time: moment(op.Effects.Time)}
+		Decision: op.Effects.Decision.String(), Time: jsonTime(op.Effects.Time)}
 }
 
 func describeStanding(p *ledger.ProposalRecord) Standing {
 	s := Standing{State: p.State.String(), Needed: p.Needed, Height: p.Height, Code: p.Code, Ended: p.Leaf}
 	if p.State == ledger.ProposalWaiting {
-		due := moment(p.Due())
+		due := jsonTime(p.Due())
 		s.Due = &due
 	}
 	if p.Code != 0 {
@@ -155,7 +155,7 @@ func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	leave, err := problem.Admit(a.places.pages, w, r)
+	leave, err := problem.Admit(a.slots.pages, w, r)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	out := Proposals{AsOf: h.Time, Proposals: []ProposalTitle{}}
-	// Members alone make proposals, and few: the list is read from its beginning, which is where the records begin.
+	// Only members make proposals, so there are few and a scan from the start is cheap.
 	for rec, err := range a.cfg.Reader.Records(r.Context(), ledger.RecordProposal, nil, nil) {
 		if err != nil {
 			return err
@@ -187,10 +187,10 @@ func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, out)
 }
 
-// DescribeProposal is a proposal's line in a list: what it is about, who voted how, and what became of it.
+// DescribeProposal returns the summary of the proposal at the log index leaf.
 func DescribeProposal(leaf uint64, p *ledger.ProposalRecord) ProposalTitle {
 	t := ProposalTitle{Leaf: leaf, Title: p.Title, Member: p.Member, Digest: hex.EncodeToString(p.Digest[:]), Approve: []uint64{}, Reject: []uint64{},
-		Expires: moment(p.Expires), Standing: describeStanding(p)}
+		Expires: jsonTime(p.Expires), Standing: describeStanding(p)}
 	for _, v := range p.Votes {
 		switch v.Choice {
 		case ledger.Approve:
@@ -207,7 +207,7 @@ func (a *api) proposal(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	leave, err := problem.Admit(a.places.pages, w, r)
+	leave, err := problem.Admit(a.slots.pages, w, r)
 	if err != nil {
 		return err
 	}
@@ -232,7 +232,7 @@ func (x explainer) proposal(leaf uint64) (*ProposalPage, error) {
 		return nil, err
 	}
 	if !found {
-		return nil, reason.New(reason.NotFound, "no proposal in leaf %d", leaf)
+		return nil, reason.New(reason.NotFound, "log entry %d is not a proposal", leaf)
 	}
 	out := &ProposalPage{AsOf: h.Time, Size: h.Size, Votes: []Proved{}, Standing: describeStanding(&rec)}
 	if out.Proposal, err = x.prove(leaf); err != nil {

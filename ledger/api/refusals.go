@@ -13,30 +13,31 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// maxRefusals is how many refusals are told of one certificate, the newest.
+// maxRefusals is the number of rejections that an explanation lists. It keeps the newest.
 const maxRefusals = 16
 
-// Refused is a refusal: a transaction's leaf, and which of its operations was about the certificate.
+// Refused describes a rejected operation on a certificate. The embedded entry is the transaction that contained it.
 type Refused struct {
 	Proved
-	Position uint64        `json:"position"`         // of the operation in the transaction
-	Profile  uint64        `json:"profile"`          // that it was to be published as
-	Issuer   string        `json:"issuer,omitempty"` // SHA-256 of the CA certificate that was to vouch, hex
-	Rekey    *RefusedRekey `json:"rekey,omitempty"`  // when it was to supersede another, or to be superseded
+	Position uint64        `json:"position"`         // index of the operation in the transaction
+	Profile  uint64        `json:"profile"`          // the requested profile
+	Issuer   string        `json:"issuer,omitempty"` // SHA-256 of the CA certificate named as endorser, hex
+	Rekey    *RefusedRekey `json:"rekey,omitempty"`  // set if the operation was a rekey to or from the certificate
 
 	Code     reason.Code `json:"code"`
 	Reason   string      `json:"reason"`
 	Sentence string      `json:"sentence"` // what happened and what to do
 }
 
-// RefusedRekey is a rekey that was refused. The transaction names the digest of the body, which says the rest.
+// RefusedRekey describes a rejected rekey. The transaction contains the digest of Body, and the other fields derive
+// from Body.
 type RefusedRekey struct {
 	Old  string `json:"old"`  // id of the device's key, hex
 	New  string `json:"new"`  // SHA-256 of the certificate over the new key, hex
-	Body []byte `json:"body"` // of the operation
+	Body []byte `json:"body"` // the encoded operation
 }
 
-// attempt is a refusal as the index has it.
+// attempt is a rejection as the index records it.
 type attempt struct {
 	tx       uint64
 	position uint16
@@ -45,8 +46,8 @@ type attempt struct {
 	rekey    *RefusedRekey
 }
 
-// refusals finds the transactions that asked to publish the certificate, as any profile, or to put another in its
-// place, and were refused. Anybody whose transactions reach the log can add to them, so only the newest are looked at.
+// refusals adds the rejected attempts to publish a certificate, under any profile, or to replace it by a rekey. It
+// reads only the newest, because any authorised submitter can add more.
 func (x explainer) refusals(out *Explanation, der []byte, cert *profile.Certificate) error {
 	issuers, err := x.issuers(cert)
 	if err != nil {
@@ -79,7 +80,7 @@ func (x explainer) refusals(out *Explanation, der []byte, cert *profile.Certific
 			return err
 		}
 		if proved.Transaction == nil || int(f.position) >= len(proved.Transaction.Verdicts) {
-			return fmt.Errorf("leaf %d is indexed as a refusal and is none", f.tx)
+			return fmt.Errorf("entry %d is indexed as a rejection but is not one", f.tx)
 		}
 		v := proved.Transaction.Verdicts[f.position]
 		r := Refused{Proved: proved, Position: uint64(f.position), Profile: f.profile, Rekey: f.rekey, Code: v.Code, Reason: v.Reason, Sentence: reason.Of(v.Code).Sentence}
@@ -91,7 +92,7 @@ func (x explainer) refusals(out *Explanation, der []byte, cert *profile.Certific
 	return nil
 }
 
-// attempts finds refusals of a publication, the newest.
+// attempts returns the newest rejections of a publication.
 func (x explainer) attempts(p ledger.Publish) (found []attempt, err error) {
 	body := ledger.Sum(ledger.EncodeBody(ledger.OpPublish, p))
 	for rec, err := range x.reader.Records(x.ctx, ledger.RecordRefusal, body[:], nil) {
@@ -110,8 +111,7 @@ func (x explainer) attempts(p ledger.Publish) (found []attempt, err error) {
 	return found, nil
 }
 
-// rekeys finds refused rekeys that brought the certificate, or were to supersede it, among those that this node
-// remembers.
+// rekeys returns the rejected rekeys to or from a certificate that this node still has.
 func (x explainer) rekeys(der []byte, cert *profile.Certificate) (found []attempt, err error) {
 	for rec, err := range x.reader.Records(x.ctx, ledger.RecordRekey, nil, nil) {
 		if err != nil {
@@ -128,8 +128,8 @@ func (x explainer) rekeys(der []byte, cert *profile.Certificate) (found []attemp
 	return found, nil
 }
 
-// RekeyOf reads the body of a refused rekey; nil when it neither brought the certificate nor was to supersede it. cert
-// is nil when that does not parse.
+// RekeyOf decodes the body of a rejected rekey. It returns nil unless the rekey's new certificate is der or its old key
+// is the key of cert. The cert is the parsed der, or nil if der does not parse.
 func RekeyOf(body, der []byte, cert *profile.Certificate) (*RefusedRekey, *ledger.Rekey) {
 	_, args, err := ledger.ParseBody(body)
 	step, ok := args.(*ledger.Rekey)
@@ -140,7 +140,8 @@ func RekeyOf(body, der []byte, cert *profile.Certificate) (*RefusedRekey, *ledge
 	return &RefusedRekey{Old: hex.EncodeToString(step.Target[:]), New: hex.EncodeToString(next[:]), Body: body}, step
 }
 
-// issuers are the CAs that a certificate may have been submitted with: none, and those registered of its issuer's name.
+// issuers returns the CAs that a submission of a certificate may have named: nil for no CA, and each registered CA with
+// the certificate's issuer name.
 func (x explainer) issuers(cert *profile.Certificate) ([]*ledger.Hash, error) {
 	out := []*ledger.Hash{nil}
 	if cert == nil || !cert.Issued() {

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Registered is what an operation registers or changes, as JSON: of a leaf of its own, or of one in a proposal. One of
-// its fields is set.
+// Registered describes the object that an operation registers or changes. The operation is a log entry or part of a
+// proposal. At most one field is set.
 type Registered struct {
 	Organisation *Organisation `json:"organisation,omitempty"`
 	Namespace    *Namespace    `json:"namespace,omitempty"`
@@ -40,8 +40,8 @@ type Organisation struct {
 	Admins       []string `json:"admins"` // key ids
 	AdminsNeeded uint64   `json:"admins_needed"`
 	Profiles     []uint64 `json:"profiles"`
-	QuotaDay     uint64   `json:"quota_day"`   // publications a UTC day
-	QuotaTotal   uint64   `json:"quota_total"` // publications in all
+	QuotaDay     uint64   `json:"quota_day"`   // publications per UTC day
+	QuotaTotal   uint64   `json:"quota_total"` // publications in total
 	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`
 	SM2          bool     `json:"sm2,omitempty"`
 }
@@ -58,22 +58,22 @@ type Namespace struct {
 	Evidence  *Evidence `json:"evidence,omitempty"`  // how control was checked
 }
 
-// LineKey is a registered line key, and all that it may do.
+// LineKey describes a registered line key and its permissions.
 type LineKey struct {
 	ID         string   `json:"id"` // key id
 	Owner      string   `json:"owner"`
 	Namespaces []string `json:"namespaces"` // ids
 	Profiles   []uint64 `json:"profiles"`
 	Ranges     []Range  `json:"ranges,omitempty"` // absent: all serials of its namespaces
-	Rights     []string `json:"rights"`           // publish; suspend: what it published lately
-	QuotaDay   uint64   `json:"quota_day"`        // publications a UTC day
-	QuotaTotal uint64   `json:"quota_total"`      // publications in all
+	Rights     []string `json:"rights"`           // such as publish, or suspend (its own recent publications)
+	QuotaDay   uint64   `json:"quota_day"`        // publications per UTC day
+	QuotaTotal uint64   `json:"quota_total"`      // publications in total
 
-	Begins *time.Time `json:"begins,omitempty"` // first block time in force
-	Ends   *time.Time `json:"ends,omitempty"`   // block time from which on it is no more in force; absent: no end
+	Begins *time.Time `json:"begins,omitempty"` // start of validity, in block time
+	Ends   *time.Time `json:"ends,omitempty"`   // end of validity, exclusive; nil if there is none
 }
 
-// Range is a run of device serials: the prefix, then a decimal number from low to high.
+// Range is a range of device serials. Each is Prefix followed by a decimal number from Low to High.
 type Range struct {
 	Prefix string `json:"prefix"`
 	Low    uint64 `json:"low"`
@@ -89,10 +89,10 @@ type CA struct {
 	Until       time.Time `json:"until"`      // notAfter
 }
 
-// Rules are by what a channel is judged.
+// Rules has a channel's consortium parameters: the protocol version and the activation delay.
 type Rules struct {
 	Version uint64        `json:"version"`
-	Hold    ledger.Millis `json:"hold_ms"` // that what widens trust waits at least
+	Hold    ledger.Millis `json:"hold_ms"` // minimum delay for proposals that grant privileges
 }
 
 // MemberSet is a member-set document.
@@ -115,7 +115,7 @@ func describeMemberSet(document []byte) *MemberSet {
 	out := &MemberSet{Hash: hex.EncodeToString(h[:]), Members: []Member{}}
 	m, err := ledger.ParseMemberSet(document)
 	if err != nil {
-		return out // it is refused; the hash says which
+		return out // the ledger rejects this document; the hash identifies it
 	}
 	out.Number, out.Quorum = m.Number, m.Quorum
 	for _, x := range m.Members {
@@ -128,7 +128,7 @@ func describeMemberSet(document []byte) *MemberSet {
 	return out
 }
 
-// Rule is an admission rule of the members' own: docs/guides/member/rules.md.
+// Rule describes a change to an admission rule. See docs/guides/member/rules.md.
 type Rule struct {
 	Profile      uint64 `json:"profile,omitempty"`      // absent: every profile
 	Organisation string `json:"organisation,omitempty"` // id; absent: every organisation
@@ -136,7 +136,7 @@ type Rule struct {
 	Replaces     string `json:"replaces,omitempty"`     // SHA-256 of the text that it replaces; absent: there was none
 }
 
-// Channel is a further channel that is created, or restated: all that the main channel knows of it.
+// Channel describes an additional channel, as its creation or announcement on the main channel records it.
 type Channel struct {
 	Name    string   `json:"name"`
 	ID      string   `json:"id"`      // hex
@@ -144,7 +144,7 @@ type Channel struct {
 	Members []uint64 `json:"members"` // by number
 }
 
-// describeRegistration says what an operation registers under an id, and what the operation is called.
+// describeRegistration returns the name of an operation and the object that it registers under id.
 func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered) {
 	switch a := args.(type) {
 	case *ledger.Consortium:
@@ -205,7 +205,7 @@ func describeOrganisation(o *ledger.Organisation, id ledger.OrgID) *Organisation
 	return out
 }
 
-// DescribeLineKey says what a line key may do.
+// DescribeLineKey converts a line key's registration to its JSON form.
 func DescribeLineKey(l *ledger.LineKey) *LineKey {
 	out := &LineKey{ID: keyID(l.SPKI), Owner: l.Owner.String(), Namespaces: []string{}, Profiles: append([]uint64{}, l.Profiles...), Rights: ledger.RightNames(l.Rights),
 		QuotaDay: l.QuotaDay, QuotaTotal: l.QuotaTotal}
@@ -216,15 +216,15 @@ func DescribeLineKey(l *ledger.LineKey) *LineKey {
 		out.Ranges = append(out.Ranges, Range{g.Prefix, g.Low, g.High})
 	}
 	if l.Begins != 0 {
-		out.Begins = new(moment(l.Begins))
+		out.Begins = new(jsonTime(l.Begins))
 	}
 	if l.Ends != 0 {
-		out.Ends = new(moment(l.Ends))
+		out.Ends = new(jsonTime(l.Ends))
 	}
 	return out
 }
 
-// describeCA says nothing of a certificate that does not parse: none such is registered.
+// describeCA returns nil for a certificate that does not parse. The ledger never registers such a certificate.
 func describeCA(a *ledger.CA) *CA {
 	cert, err := profile.ParseAuthority(a.Certificate)
 	if err != nil {
@@ -244,7 +244,7 @@ func keyID(spki []byte) string {
 	return hex.EncodeToString(id[:])
 }
 
-// OrganisationChange is a change of an organisation; what is absent stays.
+// OrganisationChange describes a change to an organisation. Absent fields are unchanged.
 type OrganisationChange struct {
 	Organisation string    `json:"organisation"` // its id
 	LegalName    *string   `json:"legal_name,omitempty"`
@@ -255,8 +255,8 @@ type OrganisationChange struct {
 	LegacyRSA    *bool     `json:"legacy_rsa,omitempty"`
 	SM2          *bool     `json:"sm2,omitempty"`
 	State        string    `json:"state,omitempty"`         // active, suspended, ended
-	Admins       []string  `json:"admins,omitempty"`        // key ids of all admin keys from then on
-	AdminsNeeded uint64    `json:"admins_needed,omitempty"` // with them
+	Admins       []string  `json:"admins,omitempty"`        // key ids that replace all admin keys
+	AdminsNeeded uint64    `json:"admins_needed,omitempty"` // set together with Admins
 }
 
 // NamespaceChange is a change of a namespace.
@@ -267,32 +267,33 @@ type NamespaceChange struct {
 	Evidence  *Evidence `json:"evidence,omitempty"` // of a transfer
 }
 
-// Evidence is how control of a namespace was checked.
+// Evidence records how control of a namespace was checked.
 type Evidence struct {
 	Method   string    `json:"method"`   // dns, registry, contract
-	Document string    `json:"document"` // SHA-256 of what was seen, hex
+	Document string    `json:"document"` // SHA-256 of the supporting document, hex
 	Checked  time.Time `json:"checked"`
 }
 
-// CutOff is a cut-off as it is demanded.
+// CutOff describes a requested bulk revocation.
 type CutOff struct {
 	Scope  string `json:"scope"`  // line-key, ca, organisation, batch
 	Target string `json:"target"` // id of the line key, of the CA's key, of the organisation or of the batch
-	From   uint64 `json:"from"`   // first leaf
+	From   uint64 `json:"from"`   // first log index to revoke
 	Reason string `json:"reason"` // RFC 5280 section 5.3.1
 }
 
-// CutOffEffect is a cut-off as it took effect.
+// CutOffEffect describes a bulk revocation that took effect.
 type CutOffEffect struct {
 	CutOff
 	By     string    `json:"by"`
-	Runs   uint64    `json:"runs"`   // runs of leaves that it revoked
-	Leaves uint64    `json:"leaves"` // leaves in them
-	Hash   string    `json:"hash"`   // tree hash over the runs, hex
+	Runs   uint64    `json:"runs"`   // number of ranges of entries that it revoked
+	Leaves uint64    `json:"leaves"` // number of entries in those ranges
+	Hash   string    `json:"hash"`   // tree hash over the ranges, hex
 	Time   time.Time `json:"time"`   // block time
 }
 
-// Covers reports whether the cut-off of a leaf revoked a publication.
+// Covers reports whether the bulk revocation, recorded at the log index at, revoked the publication p at the log index
+// leaf.
 func (c *CutOffEffect) Covers(at, leaf uint64, p *Publication) bool {
 	return c.From <= leaf && leaf < at && (c.Scope == ledger.ScopeLineKey.String() && (c.Target == p.Voucher && p.CA == "" || c.Target == p.ServiceKey) ||
 		c.Scope == ledger.ScopeBatch.String() && c.Target == p.Batch ||
@@ -328,18 +329,18 @@ func describeEvidence(e *ledger.Evidence) *Evidence {
 	if e == nil {
 		return nil
 	}
-	return &Evidence{ledger.MethodName(e.Method), hex.EncodeToString(e.Document[:]), moment(e.Checked)}
+	return &Evidence{ledger.MethodName(e.Method), hex.EncodeToString(e.Document[:]), jsonTime(e.Checked)}
 }
 
 func describeCutOff(c *ledger.CutOff) *CutOff {
 	return &CutOff{c.Scope.String(), hex.EncodeToString(c.Target), c.From, ledger.ReasonName(c.Reason)}
 }
 
-// describeCuts says what a leaf's cut-offs revoked.
+// describeCuts describes the bulk revocations among an entry's effects.
 func describeCuts(e *ledger.Effects) (out []CutOffEffect) {
 	for _, c := range e.Cuts {
 		out = append(out, CutOffEffect{CutOff: *describeCutOff(&ledger.CutOff{Scope: c.Scope, Target: c.Target, From: c.From, Reason: c.Reason}),
-			By: e.Authority.String(), Runs: c.Runs, Leaves: c.Leaves, Hash: hex.EncodeToString(c.Hash[:]), Time: moment(e.Time)})
+			By: e.Authority.String(), Runs: c.Runs, Leaves: c.Leaves, Hash: hex.EncodeToString(c.Hash[:]), Time: jsonTime(e.Time)})
 	}
 	return out
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// v1 is the table of what is served under /v1/<channel>: address, handler, and every reason it may refuse with beyond
-// those of everyRoute. openapi.json says the same to clients; a test holds the two together.
+// v1 registers the routes under /v1/<channel>. Each lists the reasons that it can return in addition to everyRoute. A
+// test checks that openapi.json matches.
 func (a *api) v1(r routes) {
 	r.get("/", a.head)
 	r.get("/checkpoint", a.checkpoint)
@@ -42,10 +42,10 @@ func (a *api) v1(r routes) {
 	r.get("/proposals/{index}", a.proposal, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/history/{device}", a.history, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 	a.contractRoutes(r)
-	r.get("/events", newFeed(a.cfg, a.places.followers).serve, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
+	r.get("/events", newFeed(a.cfg, a.slots.followers).serve, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 }
 
-// everyRoute are the reasons that every address of a channel may refuse with.
+// everyRoute lists the reasons that any route of a channel can return.
 var everyRoute = []reason.Code{reason.UnknownChannel, reason.Internal, reason.Stopping, reason.Starting}
 
 // routes registers endpoints at a router.
@@ -64,14 +64,14 @@ func (r routes) post(path string, h handler, refusals ...reason.Code) {
 	r.Method(http.MethodPost, path, endpoint{r.a, h, refusals})
 }
 
-// endpoint is a handler and what it may refuse with.
+// endpoint is a handler with the reasons that it can return.
 type endpoint struct {
 	a        *api
 	handle   handler
 	refusals []reason.Code
 }
 
-// refusal maps errors to reasons: the one switch at this edge.
+// refusal maps an error to a reason code. It logs unexpected errors.
 func (a *api) refusal(r *http.Request, err error) *reason.Error {
 	refusal, ok := errors.AsType[*reason.Error](err)
 	switch {
@@ -92,7 +92,7 @@ func (a *api) refusal(r *http.Request, err error) *reason.Error {
 	return reason.New(reason.Internal, "")
 }
 
-// ServeHTTP answers errors with problems.
+// ServeHTTP runs the handler and writes its error as an RFC 9457 problem.
 func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	err := e.handle(w, r)
 	if err == nil {
@@ -100,11 +100,11 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	refusal := e.a.refusal(r, err)
 	if refusal.Code == reason.Timeout && problem.MadeRoom(r) && !slices.Contains(e.refusals, reason.Timeout) {
-		refusal = reason.New(reason.Busy, "") // a question, of which nothing is under way: another node may answer it
+		refusal = reason.New(reason.Busy, "") // an evicted read leaves nothing pending, so the client can try another node
 	}
 	_, byContract := refusal.Code.Refusal()
 	if !byContract && !slices.Contains(e.refusals, refusal.Code) && !slices.Contains(everyRoute, refusal.Code) && r.Context().Err() == nil {
-		e.a.cfg.Logger.Error("a refusal that openapi.json does not have", "path", r.URL.Path, "reason", refusal.Code.String())
+		e.a.cfg.Logger.Error("returned a reason that openapi.json does not list", "path", r.URL.Path, "reason", refusal.Code.String())
 	}
 	problem.Refuse(w, r, refusal)
 }
@@ -112,7 +112,7 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 //go:embed openapi.json
 var openAPIDocument []byte
 
-// openAPI serves the description of everything under /v1 (OpenAPI 3.1).
+// openAPI serves the OpenAPI 3.1 description of the routes under /v1.
 func openAPI(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "public, max-age=3600")

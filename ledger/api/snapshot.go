@@ -11,17 +11,18 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 )
 
-// Epochs is what a node gives beside ledger.Reader: its newest epoch, and all statuses as of it. A Reader answers about
-// one thing at a time, each as of a height of its own.
+// Epochs provides a node's newest epoch and a consistent snapshot of all statuses at that epoch. Separate calls to a
+// [ledger.Reader] may each see a different height.
 type Epochs interface {
-	// Epoch returns the receipt of the newest epoch entry, under the checkpoint that it ends.
+	// Epoch returns the receipt of the newest epoch entry, under the checkpoint that ends with that entry.
 	Epoch(ctx context.Context) ([]byte, error)
-	// Snapshot writes the status snapshot of the newest epoch to what begin returns, which is told its length before.
+	// Snapshot calls begin with the length in bytes of the newest epoch's status snapshot, and writes the snapshot to
+	// the returned writer.
 	Snapshot(ctx context.Context, begin func(length int64) io.Writer) error
 }
 
-// snapshotTime is how long a client may take for a snapshot of this many bytes: 20 seconds, and one for each 64 KiB. So
-// a slow client does not keep a place for long, and a large snapshot is not cut off by the limit for small answers.
+// snapshotTime returns the write timeout for a snapshot of length bytes: 20 seconds, plus one for each 64 KiB. It lets
+// large snapshots finish, but stops a slow client from occupying a slot for long.
 func snapshotTime(length int64) time.Duration {
 	return 20*time.Second + time.Duration(length/(64<<10))*time.Second
 }
@@ -32,7 +33,7 @@ func (a *api) epoch(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *api) snapshot(w http.ResponseWriter, r *http.Request) error {
-	leave, err := problem.Admit(a.places.snapshots, w, r)
+	leave, err := problem.Admit(a.slots.snapshots, w, r)
 	if err != nil {
 		return err
 	}
@@ -42,7 +43,7 @@ func (a *api) snapshot(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Length", strconv.FormatInt(length, 10))
 		w.Header().Set("Cache-Control", "no-cache")
-		// Where deadlines are not supported, the server's own limit holds.
+		// If deadlines are not supported, the server's own timeout applies.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(snapshotTime(length)))
 		out = bufio.NewWriterSize(w, 64<<10)
 		return out
@@ -54,8 +55,8 @@ func (a *api) snapshot(w http.ResponseWriter, r *http.Request) error {
 		err = out.Flush()
 	}
 	if err != nil {
-		a.cfg.Logger.Info("sending a snapshot", "err", err) // the client is gone, mostly
-		panic(http.ErrAbortHandler)                         // a cut connection, never a short answer that looks whole
+		a.cfg.Logger.Info("sending a snapshot", "err", err) // usually the client has disconnected
+		panic(http.ErrAbortHandler)                         // abort, so that a truncated response cannot look complete
 	}
 	return nil
 }

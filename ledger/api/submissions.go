@@ -10,12 +10,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Submissions counts transactions by what their senders were told. It may be read at any time.
+// Submissions counts submitted transactions by their response. It is safe for concurrent use.
 type Submissions struct {
-	Accepted atomic.Uint64 // final, and every operation of it was accepted
-	Refused  atomic.Uint64 // for what is in it: the same again is refused again
-	Busy     atomic.Uint64 // this member does not take it now
-	Late     atomic.Uint64 // not final in time; it may be yet
+	Accepted atomic.Uint64 // final, with every operation accepted
+	Refused  atomic.Uint64 // rejected because of its content
+	Busy     atomic.Uint64 // the node was busy or unavailable
+	Late     atomic.Uint64 // not final before the timeout, but may still become final
 }
 
 func (s *Submissions) decided(res ledger.Result) {

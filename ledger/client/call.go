@@ -64,11 +64,11 @@ type Caller struct {
 
 // A CallResult is the outcome of a call.
 type CallResult struct {
-	Code    reason.Code // proved by the transaction's entry, except in a dry run
-	Message string      // explains a refusal; it is the node's word and may be empty
+	Code    reason.Code // verified against the transaction's entry, except in a dry run
+	Message string      // explains a refusal; unverified, and may be empty
 	Leaf    uint64      // the index of an accepted call's entry
 	Result  any         // see contract.DecodeValue
-	Work    uint64      // that the call used
+	Work    uint64      // work that the call used
 }
 
 // Err returns nil if the call was accepted, and otherwise a *reason.Error. Code.Refusal gives a contract's own code.
@@ -113,7 +113,7 @@ func (c *Caller) Call(ctx context.Context, call *ledger.Call, cosigners ...crypt
 	}
 	v := verdicts[0]
 	if v.Code == reason.Accepted {
-		event, err := published(ctx, c.Client, func() ([]byte, error) {
+		event, err := awaitPublished(ctx, c.Client, func() ([]byte, error) {
 			event, err := c.Client.Event(ctx, v.Leaf)
 			return event.Entry, err
 		})
@@ -167,7 +167,7 @@ func (c *Caller) cosigned(ctx context.Context, call *ledger.Call, keys []crypto.
 		if err != nil {
 			return nil, err
 		}
-		call.Signed = NewTerms(name, c.Client.cfg.Now().Add(life))
+		call.Signed = NewTerms(name, c.Client.cfg.Now().Add(txLifetime))
 	}
 	for _, key := range keys {
 		if err := SignCall(call, channel, key); err != nil {
@@ -178,8 +178,8 @@ func (c *Caller) cosigned(ctx context.Context, call *ledger.Call, keys []crypto.
 }
 
 // CallMany submits calls in order, in as few transactions as possible, and returns a result for each. A refused call
-// does not stop the others. Codes and indexes are proved, and the other fields are the node's word. After an error, it
-// returns the results so far; the next transaction may or may not have been executed.
+// does not stop the others. Codes and indexes are verified, and the other fields are not. After an error, it returns
+// the results so far; the next transaction may or may not have been executed.
 func (c *Caller) CallMany(ctx context.Context, calls []*ledger.Call) (results []CallResult, err error) {
 	bodies, work := callBodies(calls), cmp.Or(c.Work, firstGuess)
 	for i, body := range bodies {
@@ -257,21 +257,21 @@ func fitting(bodies [][]byte, work uint64) [][]byte {
 	return bodies
 }
 
-// send signs calls as one transaction, and submits it or has it tried.
+// send signs calls as one transaction, and submits it or requests a dry run.
 func (c *Caller) send(ctx context.Context, bodies [][]byte, work uint64, purpose ledger.Purpose) ([]ledger.Verdict, error) {
 	channel, err := c.Client.Channel(ctx)
 	if err != nil {
 		return nil, err
 	}
-	tx := ledger.Tx{Channel: channel, Expiry: ledger.MillisOf(c.Client.cfg.Now().Add(life)), Work: work}
+	tx := ledger.Tx{Channel: channel, Expiry: ledger.MillisOf(c.Client.cfg.Now().Add(txLifetime)), Work: work}
 	rand.Read(tx.Nonce[:])
 	raw, id, err := signed(tx, bodies, purpose, c.Signer)
 	if err != nil {
 		return nil, err
 	}
-	return elsewhere(c.Client, func() (verdicts []ledger.Verdict, err error) {
+	return withFailover(c.Client, func() (verdicts []ledger.Verdict, err error) {
 		if purpose == ledger.ForLedger {
-			res, err := c.Client.decide(ctx, raw, id, len(bodies))
+			res, err := c.Client.submitVerified(ctx, raw, id, len(bodies))
 			return res.Verdicts, err
 		}
 		err = c.Client.Insist(ctx, func() error {

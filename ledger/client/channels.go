@@ -14,8 +14,8 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// further are the channels that this one, the main channel, has created; told, not proved. ChannelProof proves one.
-func (c *Client) further(ctx context.Context) ([]ledger.FurtherChannel, error) {
+// additionalChannels returns the additional channels that the main channel has created. The result is unverified.
+func (c *Client) additionalChannels(ctx context.Context) ([]ledger.FurtherChannel, error) {
 	var out []ledger.FurtherChannel
 	for rec, err := range c.Records(ctx, ledger.RecordFurther, nil, nil) {
 		if err != nil {
@@ -32,15 +32,16 @@ func (c *Client) further(ctx context.Context) ([]ledger.FurtherChannel, error) {
 	return out, nil
 }
 
-// Stated is a further channel, proved by the leaf that states it; told, while there is none.
+// Stated describes an additional channel. Proved reports whether the client verified the log entry that announces it.
+// It is false until a member has announced the channel.
 type Stated struct {
 	ledger.FurtherChannel
 	Proved bool
 }
 
-// Channels are the channels that this one, the main channel, has created, by name: all that any of the nodes tells of,
-// since one alone could keep a channel back. That there is no other is told. Once a node has answered, the others are
-// waited for as long as Config.Patience.
+// Channels returns the additional channels, sorted by name. The client must be for the main channel. It merges the
+// answers of all nodes, because a single node could omit a channel, but it cannot verify that the list is complete.
+// After the first answer, it waits up to Config.Patience for the others.
 func (c *Client) Channels(ctx context.Context) ([]Stated, error) {
 	nodes, err := c.Apart()
 	if err != nil {
@@ -54,7 +55,7 @@ func (c *Client) Channels(ctx context.Context) ([]Stated, error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // who has not answered by then is not waited for
+	defer cancel() // abandon the requests that are still running
 	for _, one := range nodes {
 		wg.Go(func() {
 			all, err := one.channels(ctx)
@@ -70,7 +71,8 @@ func (c *Client) Channels(ctx context.Context) ([]Stated, error) {
 			switch {
 			case a.err == nil && enough == nil:
 				enough = time.After(c.cfg.Patience)
-			case a.err != nil && (first == nil || errors.Is(first, ErrNoNode)): // a refusal says more than silence
+			// A rejection is more informative than no answer.
+			case a.err != nil && (first == nil || errors.Is(first, ErrNoNode)):
 				first = a.err
 			}
 			for _, s := range a.all {
@@ -89,10 +91,10 @@ func (c *Client) Channels(ctx context.Context) ([]Stated, error) {
 	return slices.SortedFunc(maps.Values(known), func(a, b Stated) int { return strings.Compare(a.Name, b.Name) }), nil
 }
 
-// channels are those that the nodes tell of, each with the proof that they have. Who has a wrong one is not believed
-// about the others.
+// channels returns the reported channels and verifies their announcements. One invalid announcement fails the whole
+// list.
 func (c *Client) channels(ctx context.Context) (out []Stated, err error) {
-	all, err := c.further(ctx)
+	all, err := c.additionalChannels(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -106,11 +108,11 @@ func (c *Client) channels(ctx context.Context) (out []Stated, err error) {
 	return out, nil
 }
 
-// Statement fetches and verifies the receipt of the leaf that restates a channel, as a node tells it. Its genesis is
-// not looked at.
+// Statement returns the verified receipt of the log entry that announces the channel f. It does not check the channel's
+// genesis. The error has the code reason.ChannelNotCreated if there is no announcement yet.
 func (c *Client) Statement(ctx context.Context, f *ledger.FurtherChannel) ([]byte, error) {
 	if f.Restated == 0 {
-		return nil, reason.New(reason.ChannelNotCreated, "no member has had %q stated on the log yet: quorate channel announce", f.Name)
+		return nil, reason.New(reason.ChannelNotCreated, "channel %q is not announced on the log yet; a member must run quorate channel announce", f.Name)
 	}
 	receipt, err := c.Receipt(ctx, f.Restated)
 	if err != nil {
@@ -122,19 +124,20 @@ func (c *Client) Statement(ctx context.Context, f *ledger.FurtherChannel) ([]byt
 	}
 	e, err := ledger.ParseEntry(raw)
 	if err != nil || e.Op == nil || proof.Index != f.Restated || string(e.Op.Body) != string(ledger.EncodeBody(ledger.OpChannel, f.Channel)) {
-		return nil, untrusted("leaf %d does not state channel %q as it was told", f.Restated, f.Name)
+		return nil, untrusted("entry %d does not announce channel %q as the node reported it", f.Restated, f.Name)
 	}
 	return receipt, nil
 }
 
-// ChannelProof fetches what proves a further channel by this, the main channel's, policy, and verifies it. Nodes that
-// serve the further channel must be among those asked.
+// ChannelProof fetches the proof of an additional channel and verifies it against the main channel's trust policy. It
+// returns the encoded [ledger.ChannelProof] and the verified channel. Config.Nodes must include a node that serves that
+// channel.
 func (c *Client) ChannelProof(ctx context.Context, name string) ([]byte, *verify.Further, error) {
 	type proved struct {
 		raw []byte
 		*verify.Further
 	}
-	p, err := elsewhere(c, func() (proved, error) {
+	p, err := withFailover(c, func() (proved, error) {
 		raw, f, err := c.channelProof(ctx, name)
 		return proved{raw, f}, err
 	})
@@ -142,7 +145,7 @@ func (c *Client) ChannelProof(ctx context.Context, name string) ([]byte, *verify
 }
 
 func (c *Client) channelProof(ctx context.Context, name string) ([]byte, *verify.Further, error) {
-	all, err := c.further(ctx)
+	all, err := c.additionalChannels(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -167,10 +170,10 @@ func (c *Client) channelProof(ctx context.Context, name string) ([]byte, *verify
 	return raw, f, err
 }
 
-// Name is the channel's name.
+// Name returns the channel's name.
 func (c *Client) Name() string { return c.cfg.Channel }
 
-// Of is a client of a further channel that was proved, by the same nodes.
+// Of returns a client for a channel that [Client.ChannelProof] has verified. It uses the same nodes.
 func (c *Client) Of(f *verify.Further) (*Client, error) { return c.of(f.Name, f) }
 
 func (c *Client) of(name string, f *verify.Further) (*Client, error) {
@@ -181,12 +184,12 @@ func (c *Client) of(name string, f *verify.Further) (*Client, error) {
 	}
 	out, err := New(cfg)
 	if err == nil {
-		out.last.Store(c.last.Load()) // who has lied about this channel is not asked first about that one
+		out.last.Store(c.last.Load()) // start with the same node, to avoid those that failed
 	}
 	return out, err
 }
 
-// genesis is the payload of the channel's genesis transaction, and the body of its first operation; told, not proved.
+// genesis returns the payload of the channel's genesis transaction and the body of its first operation, unverified.
 func (c *Client) genesis(ctx context.Context) (payload, founding []byte, err error) {
 	var entries [2]*ledger.Entry
 	for i := range entries {
@@ -195,7 +198,7 @@ func (c *Client) genesis(ctx context.Context) (payload, founding []byte, err err
 			return nil, nil, err
 		}
 		if entries[i], err = ledger.ParseEntry(raw); err != nil {
-			return nil, nil, untrusted("leaf %d: %v", i, err)
+			return nil, nil, untrusted("entry %d: %v", i, err)
 		}
 	}
 	if entries[0].Tx == nil || entries[1].Op == nil {
@@ -203,7 +206,7 @@ func (c *Client) genesis(ctx context.Context) (payload, founding []byte, err err
 	}
 	env, err := ledger.ParseEnvelope(entries[0].Tx.Envelope, ledger.ForLedger)
 	if err != nil {
-		return nil, nil, untrusted("leaf 0: %v", err)
+		return nil, nil, untrusted("entry 0: %v", err)
 	}
 	return env.Payload, entries[1].Op.Body, nil
 }

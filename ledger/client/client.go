@@ -1,7 +1,21 @@
-// Package client talks to nodes over HTTP and trusts none of them: whatever it returns as verified was checked
-// against the policy by package verify, which relying parties use too. It implements ledger.Reader and
-// ledger.Submitter, so that whatever works with a node works with a remote one; what those methods return is told,
-// not proved, unless a method says otherwise.
+// Package client reads from and submits to a ledger over HTTP, without trusting any node.
+//
+// Create a [Client] with [New], from the nodes' URLs and the consortium's trust policy. Then use [Client.Find] and
+// [Client.Standing] to check a certificate, [Client.Devices] to look devices up, or [Client.Follow] to follow the log.
+// A [Publisher] publishes device certificates, an [Operator] publishes operator certificates, and a [Caller] calls
+// contracts. Package ledger defines the terms. A parameter or field named leaf is a log index.
+//
+// # Verified and unverified results
+//
+// A result is verified if package verify has checked its proof against the trust policy. An unverified result is only
+// reported by a node. Client implements [ledger.Reader] and [ledger.Submitter], and the methods of those interfaces
+// return unverified results. A [ledger.ErrNotFound] is unverified too, unless a method says otherwise.
+//
+// # Failover and errors
+//
+// The client tries the next node if one is unreachable, busy or behind. Verifying methods also do so if a proof is
+// invalid. [ErrNoNode] means that no node answered. Rejections and failed verifications carry a reason code, such as
+// reason.AnswerNotTrusted for a response that is malformed or contradicts its proof.
 package client
 
 import (
@@ -28,47 +42,48 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// ErrNoNode: none of the nodes answered; nothing is known.
+// ErrNoNode reports that no node answered, so the result is unknown.
 var ErrNoNode = errors.New("no node answered")
 
-// Config of a Client.
+// Config configures a [Client].
 type Config struct {
-	Nodes   []string         // base URLs; the one that answered last is asked first, then those behind it; required
+	Nodes   []string         // base URLs, required; tried in order, starting with the last that answered
 	Channel string           // channel name; default "main"
-	Policy  *tlog.Policy     // required for the verifying methods; one past its expiry is refused
-	Now     func() time.Time // default time.Now; for the policy's expiry
+	Policy  *tlog.Policy     // trust policy, required for verifying methods; must not be expired
+	Now     func() time.Time // default time.Now; used for expiry and the age of proofs
 	HTTP    *http.Client     // default: a client with a timeout of 60 s
-	// Patience is how long one of several nodes is waited for, by what only asks, before the next is asked; when none
-	// of them answered within it each is waited for as long as HTTP does. Default 5 s.
+	// Patience is how long a read waits for one node before it tries the next. If no node answers in that time, the
+	// client tries them again with only the HTTP timeout. The default is 5 s.
 	Patience time.Duration
-	Wait     time.Duration // how long a busy or slow ledger is asked again for one transaction; default 5 min
-	// MaxAge is how old the state may be that a node proves a status of, or the end of the log, while another one may
-	// have a newer. What is older is returned when none has: its age is the caller's to judge. Default 0: the first
-	// proof will do.
+	Wait     time.Duration // how long to retry while the ledger is busy or slow; default 5 min
+	// MaxAge is the age from which a status proof or checkpoint makes the client ask the next node for a newer one. If
+	// all are older, the client returns the newest, so the caller must still check its age. The default, 0, accepts the
+	// first valid proof.
 	MaxAge time.Duration
 }
 
-// Client is safe for concurrent use.
+// A Client accesses one channel through one or more nodes. It is safe for concurrent use.
 type Client struct {
 	cfg Config
-	*learned
+	*memberState
 
-	names    sync.Map     // verified short names, by ledger.OrgID
-	last     atomic.Int64 // index of the node that answered last
-	mostTold int          // see mostTold
-	least    uint64       // how certificates stand is believed in trees of so many leaves and more: see Newest
+	names      sync.Map     // verified short names, by ledger.OrgID
+	last       atomic.Int64 // index of the node that answered last
+	maxListing int          // limit on the bytes of a paged listing
+	minSize    uint64       // minimum tree size for status and absence proofs; see Newest
 }
 
-// mostTold is how many bytes of records a walk over them takes, and Config.Wait how long it waits for them in all. What
-// is walked over members and admins registered, so it is far less; without a bound a node could tell records for ever.
-const mostTold = 256 << 20
+// maxListing limits the total bytes of a paged listing, and Config.Wait limits its total time. Real listings are far
+// smaller. Without limits, a dishonest node could send pages forever.
+const maxListing = 256 << 20
 
 var (
 	_ ledger.Reader    = (*Client)(nil)
 	_ ledger.Submitter = (*Client)(nil)
 )
 
-// New checks the configuration.
+// New returns a client. It fails if a node URL is invalid or the trust policy is expired or unusable. It does not
+// contact any node.
 func New(cfg Config) (*Client, error) {
 	if len(cfg.Nodes) == 0 {
 		return nil, errors.New("no node URL")
@@ -95,7 +110,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	c := &Client{cfg: cfg, learned: &learned{}, mostTold: mostTold}
+	c := &Client{cfg: cfg, memberState: &memberState{}, maxListing: maxListing}
 	if cfg.Policy != nil {
 		trust, err := verify.NewTrust(cfg.Policy, cfg.Now())
 		if err != nil {
@@ -106,19 +121,19 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// maxAnswer bounds what is read of an answer: 1,024 receipts with room.
+// maxAnswer limits the size of a response body. It is ample for 1,024 receipts.
 const maxAnswer = 32 << 20
 
-// do asks the nodes in turn. A refusal by a node is an answer; no answer, 5xx and 429 try the next node. So does what
-// one node has not: it may be a block behind. The node that answered is asked first the next time, so that what it has
-// just made final is read where it is.
+// do sends a request to the nodes in turn, until one succeeds or rejects it conclusively. It tries the next node after
+// a network error, a 5xx or 429 status, or "not found", because a node may be a block behind. The next request starts
+// with the node that answered, so that the client reads its own writes.
 func (c *Client) do(ctx context.Context, method, path, contentType string, body []byte) ([]byte, error) {
 	return c.ask(ctx, method, path, contentType, body, func([]byte) error { return nil })
 }
 
-// ask is do, where an answer that does not pass the check is none: the next node is asked.
+// ask is like do, but also tries the next node if a response fails check.
 func (c *Client) ask(ctx context.Context, method, path, contentType string, body []byte, check func([]byte) error) (data []byte, err error) {
-	slow := false // a node was not waited for any longer
+	slow := false // a node exceeded Config.Patience
 	round := func(patience time.Duration) error {
 		return c.each(func(node string) (refused bool, err error) {
 			own := ctx
@@ -141,10 +156,10 @@ func (c *Client) ask(ctx context.Context, method, path, contentType string, body
 			return false, check(data)
 		})
 	}
-	submits := path == c.v1("/transactions") || path == c.v1("/evidence") // which waits until the ledger has decided
+	submits := path == c.v1("/transactions") || path == c.v1("/evidence") // these requests block until the result is final
 	if !submits && len(c.cfg.Nodes) > 1 {
 		err := round(c.cfg.Patience)
-		if _, halted := errors.AsType[Halt](err); err == nil || !slow || halted || decides(err) {
+		if _, halted := errors.AsType[Halt](err); err == nil || !slow || halted || conclusive(err) {
 			return data, err
 		}
 	}
@@ -152,8 +167,8 @@ func (c *Client) ask(ctx context.Context, method, path, contentType string, body
 	return data, err
 }
 
-// each asks the nodes in turn, the one that answered last first. refused says that an error is the node's own word, and
-// not what was thought of its answer.
+// each calls ask for the nodes in turn, starting with the last that answered. The callback sets refused if the request
+// itself failed, and clears it if the client rejected the response.
 func (c *Client) each(ask func(node string) (refused bool, err error)) error {
 	var last error
 	first, n := int(c.last.Load()), len(c.cfg.Nodes)
@@ -167,11 +182,11 @@ func (c *Client) each(ask func(node string) (refused bool, err error)) error {
 		if halt, ok := errors.AsType[Halt](err); ok {
 			return halt
 		}
-		// Another node may serve the channel, or have what this one has not yet.
-		if refused && decides(err) {
+		// Stop only if every node would give the same rejection.
+		if refused && conclusive(err) {
 			return err
 		}
-		if last == nil || tells(err) >= tells(last) {
+		if last == nil || errorRank(err) >= errorRank(last) {
 			last = err
 		}
 	}
@@ -181,10 +196,9 @@ func (c *Client) each(ask func(node string) (refused bool, err error)) error {
 	return fmt.Errorf("%w: %w", ErrNoNode, last)
 }
 
-// tells ranks what nodes say that do not decide. "Not found" is told by whoever answers, and "held" by who has taken
-// it; who is busy may answer later; others have no time for this at all; who is silent may be so for ever; and who
-// serves no such channel has nothing to say of it.
-func tells(err error) int {
+// errorRank ranks inconclusive errors, so that the most informative one is returned. From highest to lowest they are:
+// not found or pending, busy, any other reason code, no response, and an unknown channel.
+func errorRank(err error) int {
 	switch code, ok := reason.CodeOf(err); {
 	case !ok:
 		return 1
@@ -198,8 +212,8 @@ func tells(err error) int {
 	return 2
 }
 
-// decides reports whether a node's word is an answer: another node would say the same.
-func decides(err error) bool {
+// conclusive reports whether an error is a conclusive rejection, which any other node would give too.
+func conclusive(err error) bool {
 	code, ok := reason.CodeOf(err)
 	if !ok || code == reason.NotFound || code == reason.UnknownChannel || code == reason.Held {
 		return false
@@ -224,7 +238,7 @@ func (c *Client) send(req *http.Request) ([]byte, error) {
 	return data, err
 }
 
-// translate turns problems that have a ledger error back into it.
+// translate wraps a node's error with the matching sentinel error, if there is one.
 func translate(err error) error {
 	switch code, _ := reason.CodeOf(err); code {
 	case reason.NotFound:
@@ -235,7 +249,7 @@ func translate(err error) error {
 		return fmt.Errorf("%w: %w", ledger.ErrHeld, err)
 	case reason.Stopping:
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
-	case reason.Starting: // it knows nothing yet
+	case reason.Starting: // the node cannot answer yet
 		return fmt.Errorf("%w: %w", ErrNoNode, err)
 	}
 	return err
@@ -250,7 +264,7 @@ func (c *Client) v1(format string, args ...any) string {
 	return "/v1/" + url.PathEscape(c.cfg.Channel) + fmt.Sprintf(format, args...)
 }
 
-// Head implements ledger.Reader; told, not proved.
+// Head returns the node's newest final checkpoint and its details. The result is unverified; see [Client.Checkpoint].
 func (c *Client) Head(ctx context.Context) (ledger.Head, error) {
 	raw, err := c.get(ctx, c.v1("/"))
 	if err != nil {
@@ -271,23 +285,24 @@ func (c *Client) Head(ctx context.Context) (ledger.Head, error) {
 	return out, err
 }
 
-// Entry implements ledger.Reader; told, not proved.
+// Entry returns the encoded log entry at an index. The result is unverified; see [Client.Event].
 func (c *Client) Entry(ctx context.Context, index uint64) ([]byte, error) {
 	return c.get(ctx, c.v1("/entries/%d", index))
 }
 
-// Receipt implements ledger.Reader; not verified here.
+// Receipt returns the receipt of a log entry, a C2SP tlog-proof. It does not verify it.
 func (c *Client) Receipt(ctx context.Context, index uint64) ([]byte, error) {
 	return c.get(ctx, c.v1("/receipts/%d", index))
 }
 
-// Status implements ledger.Reader. The proof is not verified here and Status is left empty: it is the proof's.
+// Status returns the status proof of a log entry without verifying it, and leaves the Status field empty. Use
+// [Client.Standing] for a verified status.
 func (c *Client) Status(ctx context.Context, leaf uint64) (ledger.StatusAnswer, error) {
 	proof, err := c.get(ctx, c.v1("/status/%d", leaf))
 	return ledger.StatusAnswer{Leaf: leaf, Proof: proof}, err
 }
 
-// Result implements ledger.Reader; told, not proved.
+// Result returns the outcome of the final transaction with the given id. The result is unverified.
 func (c *Client) Result(ctx context.Context, id ledger.Hash) (ledger.Result, error) {
 	raw, err := c.get(ctx, c.v1("/transactions/%x", id))
 	if err != nil {
@@ -296,7 +311,9 @@ func (c *Client) Result(ctx context.Context, id ledger.Hash) (ledger.Result, err
 	return parseResult(raw)
 }
 
-// Records implements ledger.Reader; told, not proved.
+// Records yields the state records of one kind whose keys start with prefix, in key order. If after is not nil, it
+// starts after that key. The records are unverified. It yields an error if the listing goes on beyond 256 MiB or
+// Config.Wait.
 func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
 	return func(yield func(ledger.Record, error) bool) {
 		after, size, waited := after, 0, time.Duration(0)
@@ -310,18 +327,18 @@ func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, af
 				return
 			}
 			if err := json.Unmarshal(raw, &page); err != nil || page.Records == nil {
-				yield(ledger.Record{}, untrusted("the records are none: %v", err))
+				yield(ledger.Record{}, untrusted("malformed list of records: %v", err))
 				return
 			}
-			if page.More && (size > c.mostTold || waited > c.cfg.Wait) {
-				yield(ledger.Record{}, untrusted("%d bytes of records in %v, and no end", size, waited.Round(time.Second)))
+			if page.More && (size > c.maxListing || waited > c.cfg.Wait) {
+				yield(ledger.Record{}, untrusted("the list of records did not end after %d bytes and %v", size, waited.Round(time.Second)))
 				return
 			}
 			for _, r := range page.Records {
 				k, err1 := hex.DecodeString(r.Key)
 				v, err2 := hex.DecodeString(r.Value)
 				if err1 != nil || err2 != nil || !bytes.HasPrefix(k, prefix) || (after != nil && bytes.Compare(k, after) <= 0) {
-					yield(ledger.Record{}, untrusted("the records are not those asked for, in order of key"))
+					yield(ledger.Record{}, untrusted("the records do not match the request or are out of order"))
 					return
 				}
 				if !yield(ledger.Record{Key: k, Value: v}, nil) {
@@ -336,25 +353,25 @@ func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, af
 	}
 }
 
-// Tile implements ledger.Reader and tlog.TileReader's contract; not verified here. The tiles are the same for every log
-// of the channel up to the newest.
+// Tile returns a tile of the channel's Merkle tree, unverified. All logs of a channel share the same tiles.
 func (c *Client) Tile(ctx context.Context, t tlog.Tile) (data []byte, err error) {
 	number := uint64(0)
 	if c.cfg.Policy != nil {
 		_, number, _ = tlog.LogNumber(c.cfg.Policy.Origin)
 	}
-	err = c.patiently(ctx, tileWait, func() error {
+	err = c.retryBusy(ctx, tileWait, func() error {
 		data, err = c.get(ctx, fmt.Sprintf("/log/%s/%d/%s", url.PathEscape(c.cfg.Channel), number, t.Path()))
 		return err
 	})
 	return data, err
 }
 
-// tileWait is how long a node may be too busy for a tile. Others at this address may read the log as well, and a member
-// gives one address few bundles at a time.
+// tileWait is how long Tile retries a busy node. A node serves few entry bundles at a time to one address, which other
+// readers may share.
 const tileWait = 20 * time.Second
 
-// Submit implements ledger.Submitter. The result is told; the receipts prove it.
+// Submit sends an encoded [ledger.Submission] and waits until it is final. The result is unverified; see
+// [Client.Transact].
 func (c *Client) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
 	raw, err := c.do(ctx, http.MethodPost, c.v1("/transactions"), "application/cbor", submission)
 	if err != nil {
@@ -363,7 +380,8 @@ func (c *Client) Submit(ctx context.Context, submission []byte) (ledger.Result, 
 	return parseResult(raw)
 }
 
-// Judge implements ledger.Submitter.
+// Judge returns the verdicts that a submission would get now, without recording it. The submission must be signed with
+// [ledger.ForDryRun]. The verdicts are unverified.
 func (c *Client) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict, error) {
 	raw, err := c.do(ctx, http.MethodPost, c.v1("/judge"), "application/cbor", submission)
 	if err != nil {

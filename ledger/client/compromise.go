@@ -8,8 +8,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Compromise is a key's own word that others have it. It is one transaction for each channel, however many nodes are
-// told of it.
+// A Compromise is a report, signed by a key itself, that the key is compromised. It yields the same transaction for a
+// channel, however many nodes receive it.
 type Compromise struct {
 	key   ledger.Signer
 	spki  []byte
@@ -17,29 +17,30 @@ type Compromise struct {
 	nonce [16]byte
 }
 
-// NewCompromise is for a key, its SubjectPublicKeyInfo and the time.
+// NewCompromise returns a report for a key and its DER SubjectPublicKeyInfo. The transaction's expiry counts from now.
 func NewCompromise(key ledger.Signer, spki []byte, now time.Time) *Compromise {
 	out := &Compromise{key: key, spki: spki, now: now}
 	rand.Read(out.nonce[:])
 	return out
 }
 
-// RevokeKey revokes a key, and every certificate over it, on the key's own word: nothing else is needed. The verdict is
-// proved by the transaction's leaf; of a client without a policy it is told, as is the channel that the transaction is
-// for. A node that names another one gets a revocation that has no effect anywhere else than where the key is
-// published, and says there what is true.
+// RevokeKey revokes a key and all its certificates. It needs only the key's own signature. The verdict is verified
+// against the transaction's log entry.
+//
+// A client without a trust policy verifies neither the verdict nor the channel id. A node that reports a false channel
+// id gains only a truthful revocation of the key on that other channel.
 func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict, error) {
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: of.key.KeyID(), Reason: ledger.KeyCompromise, SPKI: of.spki}
 	channel, send := c.Channel, c.Transact
 	if c.Trust() == nil {
-		channel, send = c.toldChannel, c.told
+		channel, send = c.unverifiedChannel, c.submitUnverified
 	}
 	id, err := channel(ctx)
 	if err != nil {
 		return ledger.Verdict{}, err
 	}
 	bodies := [][]byte{ledger.EncodeBody(ledger.OpStatus, change)}
-	res, err := lasting(of.now, bodies, func(expiry ledger.Millis) (ledger.Result, error) {
+	res, err := withExpiry(of.now, bodies, func(expiry ledger.Millis) (ledger.Result, error) {
 		sub, err := ledger.SignTx(ledger.Tx{Channel: id, Nonce: of.nonce, Expiry: expiry}, bodies, ledger.ForLedger, of.key)
 		if err != nil {
 			return ledger.Result{}, err
@@ -52,13 +53,13 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 	return res.Verdicts[0], nil
 }
 
-func (c *Client) toldChannel(ctx context.Context) (ledger.Hash, error) {
+func (c *Client) unverifiedChannel(ctx context.Context) (ledger.Hash, error) {
 	head, err := c.Head(ctx)
 	return head.Channel, err
 }
 
-// told submits a signed transaction. Its verdicts are told, not proved.
-func (c *Client) told(ctx context.Context, s *ledger.Submission) (ledger.Result, error) {
+// submitUnverified submits a signed transaction and returns its verdicts, unverified.
+func (c *Client) submitUnverified(ctx context.Context, s *ledger.Submission) (ledger.Result, error) {
 	env, err := ledger.ParseEnvelope(s.Envelope, ledger.ForLedger)
 	if err != nil {
 		return ledger.Result{}, err
@@ -70,7 +71,8 @@ func (c *Client) told(ctx context.Context, s *ledger.Submission) (ledger.Result,
 	return res, err
 }
 
-// Apart are clients of one node each, that trust whom this one does: what one node holds back, no other waits for.
+// Apart returns one client for each node, so that a slow node cannot delay requests to the others. The clients share
+// this client's trust policy and known member sets.
 func (c *Client) Apart() (out []*Client, err error) {
 	for _, node := range c.cfg.Nodes {
 		one, err := c.only(node)
@@ -87,7 +89,7 @@ func (c *Client) only(node string) (*Client, error) {
 	cfg.Nodes = []string{node}
 	one, err := New(cfg)
 	if err == nil {
-		one.learned, one.least = c.learned, c.least
+		one.memberState, one.minSize = c.memberState, c.minSize
 	}
 	return one, err
 }

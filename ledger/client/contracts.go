@@ -26,7 +26,7 @@ func (c *Client) contractPath(name, route string, values url.Values) string {
 
 func getJSON[T any](ctx context.Context, c *Client, path string) (*T, error) {
 	var raw []byte
-	err := c.patiently(ctx, c.cfg.Patience, func() (err error) {
+	err := c.retryBusy(ctx, c.cfg.Patience, func() (err error) {
 		raw, err = c.get(ctx, path)
 		return err
 	})
@@ -40,7 +40,7 @@ func getJSON[T any](ctx context.Context, c *Client, path string) (*T, error) {
 	return v, nil
 }
 
-// Contracts lists the deployed contracts. The answer is a node's word.
+// Contracts lists the deployed contracts. The result is unverified.
 func (c *Client) Contracts(ctx context.Context) ([]api.Contract, error) {
 	list, err := getJSON[api.ContractList](ctx, c, c.v1("/contracts"))
 	if err != nil {
@@ -49,9 +49,9 @@ func (c *Client) Contracts(ctx context.Context) ([]api.Contract, error) {
 	return list.Contracts, nil
 }
 
-// Contract returns a contract with its declaration and source, or reason.UnknownContract. The answer is a node's word.
+// Contract returns a contract with its declaration and source, or reason.UnknownContract. The result is unverified.
 func (c *Client) Contract(ctx context.Context, name string) (*api.Contract, error) {
-	return elsewhere(c, func() (*api.Contract, error) {
+	return withFailover(c, func() (*api.Contract, error) {
 		deployed, err := getJSON[api.Contract](ctx, c, c.contractPath(name, "", nil))
 		if err == nil && deployed.Declaration == nil {
 			return nil, untrusted("contract %s has no declaration", name)
@@ -72,7 +72,7 @@ func (c *Client) Query(ctx context.Context, name, query string, arguments map[st
 		values.Set("page.limit", strconv.Itoa(page.Limit))
 	}
 	var raw []byte
-	err = c.patiently(ctx, c.cfg.Patience, func() error {
+	err = c.retryBusy(ctx, c.cfg.Patience, func() error {
 		raw, err = c.do(ctx, http.MethodPost, c.contractPath(name, "/queries/"+url.PathEscape(query), values), "application/cbor", encoded)
 		return translate(err)
 	})
@@ -128,7 +128,7 @@ const defaultValueAge = 5 * time.Minute
 // minutes if that is 0. The error wraps ledger.ErrNotFound if the key is deleted, or if the nodes say that it was never
 // written; the latter cannot be proved.
 func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
-	v, err := elsewhere(c, func() (*Value, error) {
+	v, err := withFailover(c, func() (*Value, error) {
 		told, err := getJSON[api.Value](ctx, c, c.contractPath(name, "/value", url.Values{"key": {key}}))
 		if err != nil {
 			return nil, err
@@ -138,8 +138,8 @@ func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
 		if err != nil {
 			return nil, err
 		}
-		if status.Size < c.least {
-			return nil, reason.New(reason.Stale, "the proof covers %d entries, and the log has %d", status.Size, c.least)
+		if status.Size < c.minSize {
+			return nil, reason.New(reason.Stale, "the proof covers %d entries, and the log has %d", status.Size, c.minSize)
 		}
 		v.Leaf, v.Written, v.AsOf = w.Leaf, w.Time.Time(), status.AsOf
 		v.Value, err = decodeValue(w.Value)
@@ -162,8 +162,8 @@ func (c *Client) KeyHistory(ctx context.Context, name, key string) iter.Seq2[api
 	})
 }
 
-// BusinessHistory yields the accepted calls with a business id, oldest first. Each is verified, but that the list is
-// complete is a node's word.
+// BusinessHistory yields the accepted calls with a business id, oldest first. It verifies each call, but cannot verify
+// that the list is complete.
 func (c *Client) BusinessHistory(ctx context.Context, name, business string) iter.Seq2[api.Event, error] {
 	return c.contractHistory(ctx, name, url.Values{"business": {business}}, func(before, e *api.Event) bool {
 		return e == nil || e.Call != nil && e.Call.Contract == name && e.Call.Business == business && (before == nil || before.Leaf < e.Leaf)

@@ -10,10 +10,10 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// Delegate gives a node a responder certificate that a registered CA issued for it. That the node answers by it from
-// then on is told: an OCSP answer proves it.
+// Delegate uploads a DER OCSP responder certificate that a registered CA issued for a node's member. Only the node's
+// later OCSP responses prove that it uses the certificate.
 func (c *Client) Delegate(ctx context.Context, certificate []byte) error {
-	return c.patiently(ctx, c.cfg.Wait, func() error {
+	return c.retryBusy(ctx, c.cfg.Wait, func() error {
 		raw, err := c.do(ctx, http.MethodPost, c.v1("/delegations"), "application/pkix-cert", certificate)
 		if err != nil {
 			return translate(err)
@@ -23,7 +23,7 @@ func (c *Client) Delegate(ctx context.Context, certificate []byte) error {
 			return untrusted("the answer to a responder certificate: %v", err)
 		}
 		if sum := ledger.Sum(certificate); told.Certificate != hex.EncodeToString(sum[:]) {
-			return untrusted("it says that it took another responder certificate")
+			return untrusted("the node confirmed a different responder certificate")
 		}
 		return nil
 	})

@@ -105,7 +105,7 @@ func (c *Client) ContractSource(ctx context.Context, parts []string) ([]byte, er
 			return nil, err
 		}
 	}
-	return elsewhere(c, func() ([]byte, error) {
+	return withFailover(c, func() ([]byte, error) {
 		source, err := ledger.ReadSource(ledger.RecordsOf(ctx, c), hashes)
 		if err == nil && source == nil {
 			err = reason.New(reason.UnknownSource, "")
@@ -141,8 +141,8 @@ func (c *Client) Appoint(ctx context.Context, appointments []ledger.Appoint, key
 	return err
 }
 
-// KeyOwner returns the id and the short name of the organisation that a registered key belongs to. The answer is a
-// node's word.
+// KeyOwner returns the id and the short name of the organisation that a registered key belongs to. The result is
+// unverified.
 func (c *Client) KeyOwner(ctx context.Context, key ledger.Hash) (ledger.OrgID, string, error) {
 	var registered ledger.RegisteredKey
 	var owner ledger.OrgRecord

@@ -34,8 +34,8 @@ type Device struct {
 	Status       ledger.Status
 	Certificates []DeviceCertificate // the identity certificates over Key, oldest first
 	Activation   ledger.Status       // of the holder's activation; NoStatus if there is none
-	LastEvent    uint64              // the leaf that the device's next lifecycle step follows
-	AsOf         time.Time           // the time of the oldest status proof; the caller judges its age
+	LastEvent    uint64              // log index that the device's next lifecycle step must follow
+	AsOf         time.Time           // the time of the oldest status proof; the caller must check its age
 }
 
 // A DeviceCertificate is a published identity certificate with its verified status.
@@ -77,8 +77,8 @@ func (c *Client) DeviceOf(ctx context.Context, der []byte) (*Device, error) {
 }
 
 // Devices looks devices up and verifies the answers, with one request for up to api.MaxDevices. Each id is the id of an
-// identity key, or a Device.ID, which stands for the device's current key. The result has the order of ids. A nil element
-// means that one node reports no such device, which is not verified.
+// identity key, or a Device.ID, which stands for the device's current key. The result has the order of ids. A nil
+// element means that one node reports no such device, which is not verified.
 func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
 	oldest := func(devices []*Device) time.Time {
 		t := c.cfg.Now()
@@ -91,7 +91,7 @@ func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 	}
 	var out []*Device
 	for part := range slices.Chunk(ids, api.MaxDevices) {
-		some, err := newer(c, oldest, func() ([]*Device, error) { return c.devices(ctx, part) })
+		some, err := withFreshest(c, oldest, func() ([]*Device, error) { return c.devices(ctx, part) })
 		if err != nil {
 			return nil, err
 		}
@@ -179,7 +179,7 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, told *api.DeviceState)
 		return nil, err
 	}
 	if op != ledger.OpClaim || holder != d.Holder {
-		return nil, untrusted("leaf %d is not the holder's activation", leaf)
+		return nil, untrusted("entry %d is not the holder's activation", leaf)
 	}
 	d.Activation, err = d.status(trust, told.Activation, leaf)
 	return d, err
@@ -194,11 +194,11 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, told *api.ProvedEntry) 
 	cert, err := profile.Read(told.Certificate)
 	e := &pub.Effects
 	if err != nil || pub.Profile == ledger.OperatorProfile || e.Device == nil || e.Owner == nil {
-		return untrusted("leaf %d is no identity certificate", pub.Leaf)
+		return untrusted("entry %d is not an identity certificate", pub.Leaf)
 	}
 	key := ledger.Sum(cert.SPKI)
 	if n := len(d.Certificates); n > 0 && (key != d.Key || pub.Leaf <= d.Certificates[n-1].Leaf) {
-		return untrusted("leaf %d is over another key, or out of order", pub.Leaf)
+		return untrusted("entry %d is for a different key or out of order", pub.Leaf)
 	}
 	status, err := d.status(trust, told, pub.Leaf)
 	if err != nil {
@@ -232,12 +232,12 @@ func (d *Device) event(trust tlog.NoteVerifier, told *api.ProvedEntry) (leaf uin
 	}
 	e, err := ledger.ParseEntry(raw)
 	if err != nil || e.Op == nil {
-		return 0, 0, holder, untrusted("leaf %d is no operation", proof.Index)
+		return 0, 0, holder, untrusted("entry %d is not an operation", proof.Index)
 	}
 	op, args, _ := ledger.ParseBody(e.Op.Body)
 	effects := &e.Op.Effects
 	if _, ok := args.(ledger.LifeStep); !ok || effects.Device == nil || *effects.Device != d.ID {
-		return 0, 0, holder, untrusted("leaf %d is no lifecycle event of this device", proof.Index)
+		return 0, 0, holder, untrusted("entry %d is not a lifecycle event of this device", proof.Index)
 	}
 	if holder = d.Owner; effects.Custodian != nil {
 		holder = *effects.Custodian
@@ -246,7 +246,7 @@ func (d *Device) event(trust tlog.NoteVerifier, told *api.ProvedEntry) (leaf uin
 }
 
 // operatorCertificates verifies the operator certificates in a device's history, and their statuses.
-func (h *lived) operatorCertificates(device string) error {
+func (h *historyVerifier) operatorCertificates(device string) error {
 	for i := range h.out.History.OperatorCertificates {
 		c := &h.out.History.OperatorCertificates[i]
 		if err := h.leaf(&c.Publication); err != nil {
@@ -254,9 +254,9 @@ func (h *lived) operatorCertificates(device string) error {
 		}
 		pub := c.Publication.Publication
 		if pub == nil || pub.Device != device || pub.ServiceKey == "" {
-			return untrusted("leaf %d is no operator certificate of this device", c.Publication.Leaf)
+			return untrusted("entry %d is not an operator certificate of this device", c.Publication.Leaf)
 		}
-		s, err := h.statused(c.Publication.Leaf, &c.Course, pub)
+		s, err := h.statusOf(c.Publication.Leaf, &c.Course, pub)
 		if err != nil {
 			return err
 		}

@@ -15,17 +15,17 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Explained is an explanation of which everything that is there is proved: the publication, what entitled it, every
-// change, every refusal, the status. That nothing was left out is told, but for the change that the status proof names.
+// Explained is an explanation whose publication, registrations, status changes, rejections and status are verified. The
+// client cannot verify that the lists are complete, except that they include the change that the status proof names.
 type Explained struct {
 	*api.Explanation
-	Published *verify.Published // nil: not published, which is told
-	Standing  *verify.Standing  // of the publication
+	Published *verify.Published // nil if the node reports that it is not published
+	Standing  *verify.Standing  // the publication's status
 }
 
-// Explain asks for all that the log says of a certificate, and proves it.
+// Explain fetches and verifies everything that the log records about a DER certificate.
 func (c *Client) Explain(ctx context.Context, der []byte) (*Explained, error) {
-	return newer(c, func(e *Explained) time.Time { return e.AsOf }, func() (*Explained, error) { return c.explain(ctx, der) })
+	return withFreshest(c, func(e *Explained) time.Time { return e.AsOf }, func() (*Explained, error) { return c.explain(ctx, der) })
 }
 
 func (c *Client) explain(ctx context.Context, der []byte) (*Explained, error) {
@@ -47,13 +47,13 @@ func (c *Client) explain(ctx context.Context, der []byte) (*Explained, error) {
 	return p.out, nil
 }
 
-// earlierChanges adds the changes that a proved page had no room for. Beyond mostTold, some hundred thousand of them,
-// MoreChanges stays.
+// earlierChanges fetches and verifies the status changes that did not fit on the first page. It stops after maxListing
+// bytes, and then leaves MoreChanges set.
 func (c *Client) earlierChanges(ctx context.Context, p *explanation) error {
 	out := p.out
-	for size := 0; out.MoreChanges && size <= c.mostTold; {
+	for size := 0; out.MoreChanges && size <= c.maxListing; {
 		if len(out.Changes) == 0 {
-			return untrusted("no change is told, and that there are more")
+			return untrusted("the node reports more changes but lists none")
 		}
 		pub, before := out.Publication, out.Changes[0].Leaf
 		raw, err := c.do(ctx, http.MethodGet, c.v1("/explain/%d?before=%d", pub.Leaf, before), "", nil)
@@ -62,14 +62,14 @@ func (c *Client) earlierChanges(ctx context.Context, p *explanation) error {
 		}
 		var page api.Course
 		if err := json.Unmarshal(raw, &page); err != nil {
-			return untrusted("the changes before leaf %d: %v", before, err)
+			return untrusted("the changes before entry %d: %v", before, err)
 		}
 		last, err := p.changes(pub.Leaf, page.Changes, pub.Publication)
 		if err != nil {
 			return err
 		}
 		if len(page.Changes) == 0 || last >= before {
-			return untrusted("the changes before leaf %d are not told", before)
+			return untrusted("the node did not return the changes before entry %d", before)
 		}
 		out.Changes, out.MoreChanges = append(page.Changes, out.Changes...), page.MoreChanges
 		size += len(raw)
@@ -77,12 +77,12 @@ func (c *Client) earlierChanges(ctx context.Context, p *explanation) error {
 	return nil
 }
 
-// explanation is held against its proofs.
+// explanation verifies a node's explanation against its proofs.
 type explanation struct {
 	prover
 	der  []byte
 	out  *Explained
-	cert *profile.Certificate // nil when it does not parse
+	cert *profile.Certificate // nil if der does not parse
 }
 
 func (p *explanation) prove() error {
@@ -93,7 +93,7 @@ func (p *explanation) prove() error {
 		p.cert, key = cert, hex.EncodeToString(id[:])
 	}
 	if out.Certificate != hex.EncodeToString(sum[:]) || out.Key != key {
-		return untrusted("the explanation is of another certificate")
+		return untrusted("the explanation is for a different certificate")
 	}
 	var info *ledger.CertificateInfo
 	switch {
@@ -103,7 +103,7 @@ func (p *explanation) prove() error {
 			return err
 		}
 	case len(out.Grants)+len(out.Changes)+len(out.StatusProof) > 0 || out.Status != ledger.NoStatus.String():
-		return untrusted("what was not published has no status")
+		return untrusted("the node reports a status for an unpublished certificate")
 	}
 	if _, err := p.life(out.Life); err != nil {
 		return err
@@ -115,8 +115,8 @@ func (p *explanation) prove() error {
 	}
 	told := out.Expect.OCSP
 	out.Expect = api.Expect(info, p.cert, out.Held != nil, out.AsOf, out.AsOf)
-	// What a node answers by OCSP it tells: a revocation that it holds, what other channels say. But what is proved to
-	// be revoked it cannot call good.
+	// The OCSP result may depend on pending revocations and other channels, so it comes from the node. But the node
+	// cannot override a verified revocation or suspension.
 	if info == nil || info.Status == ledger.Good {
 		out.Expect.OCSP = told
 	}
@@ -135,12 +135,12 @@ func (p *explanation) published() (*ledger.CertificateInfo, error) {
 	if err := p.grants(out.Publication.Publication); err != nil {
 		return nil, err
 	}
-	s, err := p.course(out.Publication.Leaf, &out.Course, out.Publication.Publication)
+	s, err := p.statusHistory(out.Publication.Leaf, &out.Course, out.Publication.Publication)
 	if err != nil {
 		return nil, err
 	}
 	if s.Size < out.Published.Size {
-		return nil, reason.New(reason.Stale, "the status is of %d leaves, and leaf %d is known to exist", s.Size, out.Published.Size-1)
+		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist", s.Size, out.Published.Size-1)
 	}
 	out.Standing, out.AsOf, out.Size = s, s.AsOf, s.Size
 	info := &ledger.CertificateInfo{Standing: ledger.Standing{Status: s.Status}}
@@ -151,14 +151,14 @@ func (p *explanation) published() (*ledger.CertificateInfo, error) {
 	return info, nil
 }
 
-// grants demands exactly what the publication names: each registered by a leaf of its own, or by a proposal and the
-// vote that approved it.
+// grants checks that the explanation has exactly the registrations that the publication names. Each is one entry, or a
+// proposal with the vote that approved it.
 func (p *explanation) grants(pub *api.Publication) error {
 	missing := map[string]bool{"organisation " + pub.Owner: true}
 	switch {
 	case pub.CA != "":
 		missing["ca "+pub.CA+" of key "+pub.Voucher] = true
-	case pub.Voucher != "": // else the owner's admins vouched themselves
+	case pub.Voucher != "": // otherwise the owner's admins endorsed it
 		missing["line-key "+pub.Voucher] = true
 	}
 	if pub.ServiceKey != "" {
@@ -167,7 +167,7 @@ func (p *explanation) grants(pub *api.Publication) error {
 	for _, id := range pub.Namespaces {
 		missing["namespace "+id] = true
 	}
-	undecided := map[uint64]string{} // proposals, with their digests
+	undecided := map[uint64]string{} // digests of proposals, by log index
 	for i := range p.out.Grants {
 		g := &p.out.Grants[i]
 		if err := p.leaf(g); err != nil {
@@ -187,16 +187,16 @@ func (p *explanation) grants(pub *api.Publication) error {
 			used = take(missing, g.Kind, g.Registered)
 		}
 		if !used {
-			return untrusted("leaf %d is no grant of this publication", g.Leaf)
+			return untrusted("entry %d is not a registration that this publication uses", g.Leaf)
 		}
 	}
 	if len(missing)+len(undecided) > 0 {
-		return untrusted("%d of the publication's grants are not told, %d proposals not decided", len(missing), len(undecided))
+		return untrusted("%d of the publication's registrations are missing, and %d proposals have no deciding vote", len(missing), len(undecided))
 	}
 	return nil
 }
 
-// take finds a registration among those that are missing.
+// take removes a registration from missing and reports whether it was there.
 func take(missing map[string]bool, kind string, r api.Registered) bool {
 	id := ""
 	switch {
@@ -216,39 +216,40 @@ func take(missing map[string]bool, kind string, r api.Registered) bool {
 	return false
 }
 
-// refusal proves that a transaction asked to publish the certificate, or to supersede it, and what it was told.
+// refusal verifies that a transaction tried to publish or replace the certificate, and was rejected with the reported
+// code.
 func (p *explanation) refusal(r *api.Refused) error {
 	if err := p.leaf(&r.Proved); err != nil {
 		return err
 	}
 	e, err := ledger.ParseEntry(r.Entry)
 	if err != nil || e.Tx == nil || r.Position >= uint64(len(e.Tx.Codes)) {
-		return untrusted("leaf %d has no operation %d", r.Leaf, r.Position)
+		return untrusted("entry %d has no operation %d", r.Leaf, r.Position)
 	}
 	env, err := ledger.ParseEnvelope(e.Tx.Envelope, ledger.ForLedger)
 	if err != nil || r.Position >= uint64(len(env.Tx.Bodies)) {
-		return untrusted("leaf %d is no transaction", r.Leaf)
+		return untrusted("entry %d is not a transaction", r.Leaf)
 	}
-	body, err := p.asked(r)
+	body, err := p.refusedBody(r)
 	if err != nil {
 		return err
 	}
 	code := e.Tx.Codes[r.Position]
 	if env.Tx.Bodies[r.Position] != ledger.Sum(body) || code.OK() || code != r.Code {
-		return untrusted("operation %d of leaf %d is no refusal of this certificate, or for another reason", r.Position, r.Leaf)
+		return untrusted("operation %d of entry %d does not match the reported rejection", r.Position, r.Leaf)
 	}
 	r.Reason, r.Sentence = code.String(), reason.Of(code).Sentence
 	return nil
 }
 
-// asked is the body of the operation that was refused: that of a publication follows from the certificate, a rekey's is
-// told.
-func (p *explanation) asked(r *api.Refused) ([]byte, error) {
+// refusedBody returns the body of a rejected operation. It rebuilds a publication's body from the certificate, and
+// takes a rekey's body from the node.
+func (p *explanation) refusedBody(r *api.Refused) ([]byte, error) {
 	var ca *ledger.Hash
 	if r.Issuer != "" {
 		id, err := ledger.ParseHash(r.Issuer)
 		if err != nil {
-			return nil, untrusted("leaf %d: %v", r.Leaf, err)
+			return nil, untrusted("entry %d: %v", r.Leaf, err)
 		}
 		ca = &id
 	}
@@ -257,7 +258,7 @@ func (p *explanation) asked(r *api.Refused) ([]byte, error) {
 	}
 	told, step := api.RekeyOf(r.Rekey.Body, p.der, p.cert)
 	if told == nil || step.Profile != r.Profile || (ca == nil) != (step.CA == nil) || ca != nil && *ca != *step.CA {
-		return nil, untrusted("operation %d of leaf %d is no rekey of this certificate, or another one", r.Position, r.Leaf)
+		return nil, untrusted("operation %d of entry %d does not match the reported rekey", r.Position, r.Leaf)
 	}
 	r.Rekey = told
 	return told.Body, nil

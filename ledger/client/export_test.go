@@ -1,4 +1,4 @@
 package client
 
-// SetMostTold has a walk over records end after fewer bytes.
-func (c *Client) SetMostTold(n int) { c.mostTold = n }
+// SetMaxListing lowers the limit on the bytes of a paged listing.
+func (c *Client) SetMaxListing(n int) { c.maxListing = n }

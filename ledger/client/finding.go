@@ -12,19 +12,19 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// Finding is a finding on the log, proved by its receipt, with evidence that was checked here once more.
+// A Finding is a misbehaviour report on the log. The client has verified both its receipt and its evidence.
 type Finding struct {
 	api.Event
-	Receipt []byte // a C2SP tlog-proof of the finding's leaf
+	Receipt []byte // a C2SP tlog-proof of the finding's entry
 	Fact    ledger.Fact
-	Member  string // name of the member, in the newest set that has it
+	Member  string // the accused member's name, from the newest member set that has it
 }
 
-// Accuse brings evidence to a node, and returns the finding that it became, proved. A fact that is known already is
-// reason.EvidenceKnown, and the earlier finding, proved, is returned with it.
+// Accuse submits evidence of misbehaviour, an encoded [ledger.Contradiction], and returns the verified finding. If the
+// misbehaviour is already recorded, it returns the earlier finding and an error with the code reason.EvidenceKnown.
 func (c *Client) Accuse(ctx context.Context, evidence []byte) (*Finding, error) {
-	given := false // to a node that did not prove what became of it: then it is known by that
-	return elsewhere(c, func() (*Finding, error) {
+	given := false // an earlier attempt may have recorded the evidence, which is not an error
+	return withFailover(c, func() (*Finding, error) {
 		f, err := c.accuse(ctx, evidence)
 		if code, _ := reason.CodeOf(err); given && code == reason.EvidenceKnown && f != nil {
 			return f, nil
@@ -44,7 +44,7 @@ func (c *Client) accuse(ctx context.Context, evidence []byte) (*Finding, error) 
 		return nil, err
 	}
 	var raw []byte
-	err = c.patiently(ctx, c.cfg.Wait, func() error {
+	err = c.retryBusy(ctx, c.cfg.Wait, func() error {
 		raw, err = c.do(ctx, http.MethodPost, c.v1("/evidence"), "application/cbor", evidence)
 		return translate(err)
 	})
@@ -53,7 +53,7 @@ func (c *Client) accuse(ctx context.Context, evidence []byte) (*Finding, error) 
 		if no != nil {
 			return nil, no
 		}
-		return old, reason.New(reason.EvidenceKnown, "in leaf %d", old.Leaf)
+		return old, reason.New(reason.EvidenceKnown, "in entry %d", old.Leaf)
 	}
 	if err != nil {
 		return nil, err
@@ -64,13 +64,13 @@ func (c *Client) accuse(ctx context.Context, evidence []byte) (*Finding, error) 
 	}
 	f, err := c.provedFinding(ctx, judge, told.Leaf)
 	if err == nil && f.Fact != *fact {
-		err = untrusted("leaf %d finds something else", told.Leaf)
+		err = untrusted("entry %d records a different finding", told.Leaf)
 	}
 	return f, err
 }
 
-// findingOf finds what the log says of a fact, and proves it.
-func (c *Client) findingOf(ctx context.Context, judge *accusations, fact *ledger.Fact) (*Finding, error) {
+// findingOf returns the verified finding that records a fact.
+func (c *Client) findingOf(ctx context.Context, judge *evidenceChecker, fact *ledger.Fact) (*Finding, error) {
 	var rec ledger.FindingRecord
 	id := fact.ID()
 	if err := c.record(ctx, ledger.RecordFinding, id[:], &rec); err != nil {
@@ -78,15 +78,15 @@ func (c *Client) findingOf(ctx context.Context, judge *accusations, fact *ledger
 	}
 	f, err := c.provedFinding(ctx, judge, rec.Leaf)
 	if err == nil && f.Fact != *fact {
-		err = untrusted("leaf %d finds something else", rec.Leaf)
+		err = untrusted("entry %d records a different finding", rec.Leaf)
 	}
 	return f, err
 }
 
-// Finding fetches the finding of a leaf, proves it, and checks its evidence. ledger.ErrNotFound is told; that another
-// leaf is no finding, proved.
+// Finding fetches the finding at a log index, and verifies its receipt and evidence. If the verified entry is not a
+// finding, the error has the code reason.NotFound. A [ledger.ErrNotFound] is unverified.
 func (c *Client) Finding(ctx context.Context, leaf uint64) (*Finding, error) {
-	return elsewhere(c, func() (*Finding, error) {
+	return withFailover(c, func() (*Finding, error) {
 		judge, err := c.accusations(ctx)
 		if err != nil {
 			return nil, err
@@ -95,7 +95,7 @@ func (c *Client) Finding(ctx context.Context, leaf uint64) (*Finding, error) {
 	})
 }
 
-func (c *Client) provedFinding(ctx context.Context, judge *accusations, leaf uint64) (*Finding, error) {
+func (c *Client) provedFinding(ctx context.Context, judge *evidenceChecker, leaf uint64) (*Finding, error) {
 	receipt, err := c.Receipt(ctx, leaf)
 	if err != nil {
 		return nil, err
@@ -105,21 +105,22 @@ func (c *Client) provedFinding(ctx context.Context, judge *accusations, leaf uin
 		return nil, err
 	}
 	if event.Finding == nil {
-		return nil, reason.New(reason.NotFound, "leaf %d is no finding, but %s", leaf, event.Kind)
+		return nil, reason.New(reason.NotFound, "entry %d is not a finding; its kind is %s", leaf, event.Kind)
 	}
 	fact, name, err := judge.of(event.Finding.Evidence)
 	if err != nil {
 		return nil, err
 	}
 	if fact.Member != event.Finding.Member {
-		return nil, untrusted("leaf %d accuses member %d, and its evidence member %d", leaf, event.Finding.Member, fact.Member)
+		return nil, untrusted("entry %d accuses member %d, but its evidence is about member %d", leaf, event.Finding.Member, fact.Member)
 	}
 	return &Finding{Event: event, Receipt: receipt, Fact: *fact, Member: name}, nil
 }
 
-// Findings lists what was found, in order of the leaves, each proved as Finding does. That there is no other is told.
+// Findings returns all findings in log order, each verified as in [Client.Finding]. It cannot verify that the list is
+// complete.
 func (c *Client) Findings(ctx context.Context) ([]*Finding, error) {
-	return elsewhere(c, func() (out []*Finding, err error) {
+	return withFailover(c, func() (out []*Finding, err error) {
 		var leaves []uint64
 		if err := walk(ctx, c, ledger.RecordFinding, func(_ ledger.Hash, f ledger.FindingRecord) { leaves = append(leaves, f.Leaf) }); err != nil || len(leaves) == 0 {
 			return nil, err
@@ -139,13 +140,13 @@ func (c *Client) Findings(ctx context.Context) ([]*Finding, error) {
 	})
 }
 
-// accusations are what evidence is checked by: the channel, and every member set that it had.
-type accusations struct {
+// evidenceChecker has the data needed to check evidence: the channel id and all its member sets.
+type evidenceChecker struct {
 	channel ledger.Hash
 	sets    []*ledger.MemberSet // newest first
 }
 
-func (a *accusations) of(evidence []byte) (*ledger.Fact, string, error) {
+func (a *evidenceChecker) of(evidence []byte) (*ledger.Fact, string, error) {
 	c, err := ledger.ParseContradiction(evidence)
 	if err != nil {
 		return nil, "", err
@@ -162,17 +163,17 @@ func (a *accusations) of(evidence []byte) (*ledger.Fact, string, error) {
 	return fact, "", nil
 }
 
-func (c *Client) accusations(ctx context.Context) (*accusations, error) {
+func (c *Client) accusations(ctx context.Context) (*evidenceChecker, error) {
 	channel, err := c.channel(ctx)
 	if err != nil {
 		return nil, err
 	}
 	sets, err := c.memberSets(ctx)
-	return &accusations{channel, sets}, err
+	return &evidenceChecker{channel, sets}, err
 }
 
-// memberSets proves which member sets there were, newest first: that one is trusted, and each names the one before it
-// by its hash.
+// memberSets returns all member sets, newest first. The client trusts the newest, and verifies each earlier one by the
+// hash in its successor.
 func (c *Client) memberSets(ctx context.Context) (out []*ledger.MemberSet, err error) {
 	if err := c.FollowMembers(ctx); err != nil {
 		return nil, err
@@ -188,7 +189,7 @@ func (c *Client) memberSets(ctx context.Context) (out []*ledger.MemberSet, err e
 		}
 		if len(out) == 0 {
 			if now := ledger.Encode(c.Trust().Members()); !bytes.Equal(now, links[i].Document) {
-				continue // newer than what is trusted by now
+				continue // newer than the trusted set
 			}
 		} else if ledger.Sum(links[i].Document) != out[len(out)-1].Previous {
 			return nil, untrusted("member set %d is not the one before %d", m.Number, out[len(out)-1].Number)
@@ -196,7 +197,7 @@ func (c *Client) memberSets(ctx context.Context) (out []*ledger.MemberSet, err e
 		out = append(out, m)
 	}
 	if n := len(out); n == 0 || out[n-1].Number != 1 {
-		return nil, untrusted("the member sets told do not reach from the first to the one that is trusted")
+		return nil, untrusted("the reported member sets do not link the first set to the trusted one")
 	}
 	return out, nil
 }

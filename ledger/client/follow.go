@@ -13,47 +13,48 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Follower follows the change feed and believes none of it: it hashes every leaf into a tree of its own, and shows a
-// leaf only when that tree is proved to be a prefix of one that a quorum cosigned. So no leaf can be altered, left out
-// or put elsewhere without an error; a log that does not continue the one before it is another tree. It keeps one page
-// of events and the tree's right edge, whatever the log's size. Not safe for concurrent use.
+// A Follower reads and verifies the change feed. It hashes every entry into its own Merkle tree, and returns an entry
+// only after it has verified that this tree is a prefix of a cosigned one. So any altered, omitted or reordered entry
+// causes an error, and so does a new log that does not continue the previous one.
+//
+// A Follower keeps only one page of events and the tree's right edge in memory. It is not safe for concurrent use.
 type Follower struct {
 	c      *Client
 	edge   tlog.Frontier
-	origin string // of the newest checkpoint; the policy's before there is one
-	begun  bool   // the leaves before the first that was shown are proved
+	origin string // of the newest checkpoint; initially the trust policy's
+	begun  bool   // the tree before the starting index is verified
 }
 
-// Followed is what became known at once.
+// Followed is a verified page of the change feed.
 type Followed struct {
-	Events []api.Event // in order of leaf; none when nothing is new
-	Size   uint64      // of the checkpoint that proves them: of the whole log, as far as the node says
-	Log    uint64      // number of the log that the checkpoint is of
+	Events []api.Event // in log order; empty if there is nothing new
+	Size   uint64      // tree size of the checkpoint, which may extend beyond Events
+	Log    uint64      // number of the checkpoint's log
 	AsOf   time.Time   // freshness of the checkpoint: the (f+1)-th latest cosignature time
 }
 
-// Follow begins at a leaf. root is that of the tree of so many leaves when the caller knows it, from Known: then
-// another history is refused at once. When it is nil, the leaves before are taken from the node and proved together
-// with the first that follow.
+// Follow returns a Follower that starts at the log index from. To resume, pass the Size and Root from [Follower.Known];
+// Follow then rejects a different history immediately. If root is nil, the earlier tree comes from a node and the first
+// call of Next verifies it.
 func (c *Client) Follow(ctx context.Context, from uint64, root *ledger.Hash) (*Follower, error) {
-	return elsewhere(c, func() (*Follower, error) { return c.follow(ctx, from, root) })
+	return withFailover(c, func() (*Follower, error) { return c.follow(ctx, from, root) })
 }
 
 func (c *Client) follow(ctx context.Context, from uint64, root *ledger.Hash) (*Follower, error) {
 	tree, err := tlog.OpenTileTree(tiles{ctx, c}, from)
 	if errors.Is(err, ledger.ErrNotFound) {
-		return nil, fmt.Errorf("leaf %d is beyond the end of the log that the nodes have: %w", from, err)
+		return nil, fmt.Errorf("log index %d is beyond the end of the nodes' log: %w", from, err)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if root != nil && tree.Root() != *root {
-		return nil, untrusted("the log's first %d leaves are others than those followed before", from)
+		return nil, untrusted("the log's first %d entries differ from those followed before", from)
 	}
 	return &Follower{c: c, edge: tree.Frontier(), origin: c.cfg.Policy.Origin, begun: root != nil}, nil
 }
 
-// tiles reads tiles for a tree that is held against a root.
+// tiles reads unverified tiles from the nodes. The caller checks the resulting tree against a root.
 type tiles struct {
 	ctx context.Context
 	c   *Client
@@ -61,12 +62,13 @@ type tiles struct {
 
 func (t tiles) ReadTile(tile tlog.Tile) ([]byte, error) { return t.c.Tile(t.ctx, tile) }
 
-// Next waits for what comes next, in whole seconds of at most 50, and proves it. Nothing new is no error: then it
-// proves what is known as of a newer time. After an error the Follower stands where it stood.
+// Next returns the next verified page. At the end of the log it waits for new entries for up to wait, which is rounded
+// down to seconds and must not exceed 50 s. If there are none, it returns an empty page whose AsOf shows how fresh the
+// log is. After an error, the Follower's position is unchanged.
 func (f *Follower) Next(ctx context.Context, wait time.Duration) (*Followed, error) {
 	again := false
-	s, err := newer(f.c, func(s *stride) time.Time { return s.AsOf }, func() (*stride, error) {
-		if again && !f.begun { // the leaves before were the word of the node that did not prove what follows
+	s, err := withFreshest(f.c, func(s *feedStep) time.Time { return s.AsOf }, func() (*feedStep, error) {
+		if again && !f.begun { // the starting tree came from the node that just failed, so fetch it again
 			other, err := f.c.follow(ctx, f.edge.Size(), nil)
 			if err != nil {
 				return nil, err
@@ -74,7 +76,7 @@ func (f *Follower) Next(ctx context.Context, wait time.Duration) (*Followed, err
 			f.edge = other.edge
 		}
 		again = true
-		s := new(stride)
+		s := new(feedStep)
 		return s, f.next(ctx, wait, s)
 	})
 	if err != nil {
@@ -84,14 +86,14 @@ func (f *Follower) Next(ctx context.Context, wait time.Duration) (*Followed, err
 	return &s.Followed, nil
 }
 
-// stride is what became known, and where the follower stands then.
-type stride struct {
+// feedStep is a verified page with the follower's state after it.
+type feedStep struct {
 	Followed
 	edge   tlog.Frontier
 	origin string
 }
 
-func (f *Follower) next(ctx context.Context, wait time.Duration, out *stride) error {
+func (f *Follower) next(ctx context.Context, wait time.Duration, out *feedStep) error {
 	raw, err := f.c.get(ctx, f.c.v1("/events?from=%d&wait=%d", f.edge.Size(), wait/time.Second))
 	if err != nil {
 		return err
@@ -103,17 +105,17 @@ func (f *Follower) next(ctx context.Context, wait time.Duration, out *stride) er
 	return f.take(ctx, &page, out)
 }
 
-func (f *Follower) take(ctx context.Context, page *api.Events, out *stride) error {
+func (f *Follower) take(ctx context.Context, page *api.Events, out *feedStep) error {
 	edge := f.edge.Clone()
 	if page.From != edge.Size() {
-		return untrusted("asked for events from leaf %d, got some from leaf %d", edge.Size(), page.From)
+		return untrusted("asked for events from entry %d, got some from entry %d", edge.Size(), page.From)
 	}
 	for _, line := range page.Events {
 		var told api.Event
 		if err := json.Unmarshal(line, &told); err != nil {
-			return untrusted("the event of leaf %d: %v", edge.Size(), err)
+			return untrusted("the event of entry %d: %v", edge.Size(), err)
 		}
-		event, err := api.Describe(edge.Size(), told.Entry) // only the bytes are proved
+		event, err := api.Describe(edge.Size(), told.Entry) // only the entry's bytes are verified
 		if err != nil {
 			return untrusted("%v", err)
 		}
@@ -133,30 +135,31 @@ func (f *Follower) take(ctx context.Context, page *api.Events, out *stride) erro
 		path = append(path, tlog.Hash(raw))
 	}
 	if err := tlog.VerifyConsistency(path, edge.Size(), v.Size, edge.Root(), v.Root); err != nil {
-		return untrusted("the events are not those of the cosigned log: %v", err)
+		return untrusted("the events do not match the cosigned log: %v", err)
 	}
 	if len(out.Events) == 0 && v.Size > edge.Size() {
-		return untrusted("the log has %d leaves and the node gives none from leaf %d on", v.Size, edge.Size())
+		return untrusted("the log has %d entries, but the node returned none from index %d", v.Size, edge.Size())
 	}
 	out.edge, out.origin, out.Size, out.Log, out.AsOf = edge, v.Origin, v.Size, v.Log(), time.Unix(int64(v.Time), 0).UTC()
 	return nil
 }
 
-// Known is what was proved so far: the tree of all leaves shown, and those before. What Follow was given without a root
-// counts once Next has returned without an error.
+// Known returns the tree that ends with the last entry that Next returned. If Follow had no root, the tree is verified
+// only after Next has succeeded once.
 func (f *Follower) Known() tlog.Checkpoint {
 	return tlog.Checkpoint{Origin: f.origin, Size: f.edge.Size(), Root: f.edge.Root()}
 }
 
-// Continues proves that a tree known before is a prefix of another, by the nodes' tiles: of one log, or of a later one.
+// Continues verifies that the tree old is a prefix of the tree next, using tiles from the nodes. The tree next may
+// belong to a later log of the channel.
 func (c *Client) Continues(ctx context.Context, old, next tlog.Checkpoint) error {
-	_, err := elsewhere(c, func() (struct{}, error) {
+	_, err := withFailover(c, func() (struct{}, error) {
 		path, err := tlog.ConsistencyProof(tiles{ctx, c}, old.Size, next.Size)
 		if err != nil {
 			return struct{}{}, err
 		}
 		if err := tlog.VerifyConsistency(path, old.Size, next.Size, old.Root, next.Root); err != nil {
-			return struct{}{}, untrusted("the %d leaves of %s do not continue the %d leaves of %s: %v", next.Size, next.Origin, old.Size, old.Origin, err)
+			return struct{}{}, untrusted("the %d entries of %s do not continue the %d entries of %s: %v", next.Size, next.Origin, old.Size, old.Origin, err)
 		}
 		return struct{}{}, nil
 	})

@@ -61,7 +61,7 @@ func FuzzFollow(f *testing.F) {
 		if json.Unmarshal(raw, &page) != nil {
 			return
 		}
-		at, got := &Follower{c: c}, new(stride)
+		at, got := &Follower{c: c}, new(feedStep)
 		if err := at.take(t.Context(), &page, got); err != nil {
 			if at.Known().Size != 0 {
 				t.Error("refused, and taken")
@@ -127,7 +127,7 @@ func FuzzHistory(f *testing.F) {
 		if json.Unmarshal(raw, told) != nil {
 			return
 		}
-		p := lived{prover{trust}, &Lived{History: told, Names: map[string]string{}}}
+		p := historyVerifier{prover{trust}, &Lived{History: told, Names: map[string]string{}}}
 		if p.prove(fmt.Sprintf("%x", device)) != nil {
 			return
 		}

@@ -15,24 +15,26 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Operate submits operations in one transaction and returns their verdicts, proved by the transaction's leaf.
+// Operate signs encoded operations as one transaction, submits it and waits until it is final. It returns the verdicts,
+// verified against the transaction's log entry. A rejected operation is a verdict, not an error. The transaction's
+// expiry counts from now.
 func (c *Client) Operate(ctx context.Context, bodies [][]byte, mode ledger.Mode, now time.Time, signers ...ledger.Signer) (ledger.Result, error) {
-	return lasting(now, bodies, func(expiry ledger.Millis) (ledger.Result, error) {
+	return withExpiry(now, bodies, func(expiry ledger.Millis) (ledger.Result, error) {
 		raw, id, err := c.operation(ctx, bodies, mode, expiry, ledger.ForLedger, signers)
 		if err != nil {
 			return ledger.Result{}, err
 		}
-		return elsewhere(c, func() (ledger.Result, error) { return c.decide(ctx, raw, id, len(bodies)) })
+		return withFailover(c, func() (ledger.Result, error) { return c.submitVerified(ctx, raw, id, len(bodies)) })
 	})
 }
 
-// TryOperations says what the verdicts would be now, told by a node. Nothing is written anywhere.
+// TryOperations is a dry run of [Client.Operate]. It records nothing, and its verdicts are unverified.
 func (c *Client) TryOperations(ctx context.Context, bodies [][]byte, mode ledger.Mode, now time.Time, signers ...ledger.Signer) ([]ledger.Verdict, error) {
-	raw, _, err := c.operation(ctx, bodies, mode, ledger.MillisOf(now.Add(life)), ledger.ForDryRun, signers)
+	raw, _, err := c.operation(ctx, bodies, mode, ledger.MillisOf(now.Add(txLifetime)), ledger.ForDryRun, signers)
 	if err != nil {
 		return nil, err
 	}
-	return elsewhere(c, func() ([]ledger.Verdict, error) {
+	return withFailover(c, func() ([]ledger.Verdict, error) {
 		v, err := c.Judge(ctx, raw)
 		if err == nil && len(v) != len(bodies) {
 			err = untrusted("%d verdicts for %d operations", len(v), len(bodies))
@@ -51,9 +53,10 @@ func (c *Client) operation(ctx context.Context, bodies [][]byte, mode ledger.Mod
 	return signed(tx, bodies, purpose, signers...)
 }
 
-// Proposals lists proposals, newest first, those in leaves before one (0: all). It is told, not proved.
+// Proposals returns a page of the proposals below the log index before, newest first. If before is 0, it starts with
+// the newest. The result is unverified.
 func (c *Client) Proposals(ctx context.Context, before uint64) (*api.Proposals, error) {
-	return elsewhere(c, func() (*api.Proposals, error) { return c.proposals(ctx, before) })
+	return withFailover(c, func() (*api.Proposals, error) { return c.proposals(ctx, before) })
 }
 
 func (c *Client) proposals(ctx context.Context, before uint64) (*api.Proposals, error) {
@@ -67,15 +70,15 @@ func (c *Client) proposals(ctx context.Context, before uint64) (*api.Proposals, 
 	}
 	out := &api.Proposals{}
 	if err := json.Unmarshal(raw, out); err != nil || out.Proposals == nil {
-		return nil, untrusted("the list of proposals is none: %v", err)
+		return nil, untrusted("malformed list of proposals: %v", err)
 	}
 	return out, nil
 }
 
-// Proposal asks for a proposal and proves what it says, every vote told, and the decision. Told are: that nobody voted
-// otherwise since; and of an approved proposal whether it waits, is in force, or could not take effect.
+// Proposal returns the proposal at a log index, and verifies its content, the reported votes and the decision. It
+// cannot verify that there are no later votes, or whether an approved proposal is waiting, in effect or failed.
 func (c *Client) Proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, error) {
-	return elsewhere(c, func() (*api.ProposalPage, error) { return c.proposal(ctx, leaf) })
+	return withFailover(c, func() (*api.ProposalPage, error) { return c.proposal(ctx, leaf) })
 }
 
 func (c *Client) proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, error) {
@@ -85,14 +88,14 @@ func (c *Client) proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, 
 	}
 	told := &api.ProposalPage{}
 	if err := json.Unmarshal(raw, told); err != nil || told.Votes == nil {
-		return nil, untrusted("the proposal and its votes are none: %v", err)
+		return nil, untrusted("malformed proposal or votes: %v", err)
 	}
 	p := prover{tlog.Remember(c.Following(ctx))}
 	if err := p.leaf(&told.Proposal); err != nil {
 		return nil, err
 	}
 	if told.Proposal.Leaf != leaf || told.Proposal.Proposal == nil {
-		return nil, untrusted("leaf %d is not the proposal of leaf %d", told.Proposal.Leaf, leaf)
+		return nil, untrusted("entry %d is not the requested proposal %d", told.Proposal.Leaf, leaf)
 	}
 	decision, err := p.votes(told)
 	if err != nil {
@@ -101,10 +104,11 @@ func (c *Client) proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, 
 	if err := p.standing(told, decision); err != nil {
 		return nil, err
 	}
-	if w := told.Withdrawal; told.Standing.State == ledger.ProposalWithdrawn.String() && w.Proposal != nil { // proved, and of a later leaf: so there is an end to it
+	// The withdrawing proposal has a higher index, so the recursion ends.
+	if w := told.Withdrawal; told.Standing.State == ledger.ProposalWithdrawn.String() && w.Proposal != nil {
 		by, err := c.proposal(ctx, w.Leaf)
 		if err == nil && by.Standing.State != ledger.ProposalInForce.String() {
-			err = untrusted("withdrawn by the proposal of leaf %d, which is %s", w.Leaf, by.Standing.State)
+			err = untrusted("withdrawn by the proposal of entry %d, which is %s", w.Leaf, by.Standing.State)
 		}
 		if err != nil {
 			return nil, err
@@ -113,7 +117,8 @@ func (c *Client) proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, 
 	return told, nil
 }
 
-// votes proves the votes on a proposal, one of each member at most, and finds the decision among them.
+// votes verifies the votes on a proposal and returns the decision, which is empty if there is none. It counts each
+// member once.
 func (p *prover) votes(told *api.ProposalPage) (decision string, err error) {
 	last, voted := told.Proposal.Leaf, map[uint64]bool{}
 	for i := range told.Votes {
@@ -123,12 +128,11 @@ func (p *prover) votes(told *api.ProposalPage) (decision string, err error) {
 		}
 		switch {
 		case v.Leaf <= last || v.Vote == nil || v.Vote.Proposal != told.Proposal.Leaf || v.Vote.Digest != told.Proposal.Proposal.Digest:
-			return "", untrusted("leaf %d is no vote on this proposal, or out of order", v.Leaf)
+			return "", untrusted("entry %d is not a vote on this proposal or is out of order", v.Leaf)
 		case decision != "":
-			return "", untrusted("leaf %d votes on what was decided", v.Leaf)
+			return "", untrusted("entry %d is a vote after the decision", v.Leaf)
 		}
-		// A member that voted again is named by both its leaves, when others voted with it the first time: its last
-		// counts.
+		// A member can appear in two entries if it first voted together with others. Its last vote counts.
 		for _, n := range v.Vote.Members {
 			voted[n] = v.Vote.Choice == ledger.Approve.String()
 		}
@@ -142,13 +146,13 @@ func (p *prover) votes(told *api.ProposalPage) (decision string, err error) {
 			}
 		}
 		if approvals < told.Standing.Needed {
-			return "", untrusted("approved, yet with %d approvals of %d", approvals, told.Standing.Needed)
+			return "", untrusted("the proposal is reported as approved with %d of %d required approvals", approvals, told.Standing.Needed)
 		}
 	}
 	return decision, nil
 }
 
-// standing demands that where a proposal stands is what its proved votes lead to.
+// standing checks that a proposal's reported state agrees with its verified votes.
 func (p *prover) standing(told *api.ProposalPage, decision string) error {
 	states := map[string][]string{
 		ledger.Approved.String(): {ledger.ProposalWaiting.String(), ledger.ProposalInForce.String(), ledger.ProposalFailed.String()},
@@ -158,33 +162,33 @@ func (p *prover) standing(told *api.ProposalPage, decision string) error {
 	s := told.Standing.State
 	if s == ledger.ProposalWithdrawn.String() {
 		if told.Withdrawal == nil {
-			return untrusted("withdrawn, and no leaf says so")
+			return untrusted("the proposal is reported as withdrawn without a log entry")
 		}
 		if err := p.leaf(told.Withdrawal); err != nil {
 			return err
 		}
 		if !withdraws(told.Withdrawal, told.Proposal.Leaf) {
-			return untrusted("leaf %d does not withdraw this proposal", told.Withdrawal.Leaf)
+			return untrusted("entry %d does not withdraw this proposal", told.Withdrawal.Leaf)
 		}
 		return nil
 	}
 	if !slices.Contains(states, s) {
-		return untrusted("the votes decided %q, and the proposal is told to be %s", decision, s)
+		return untrusted("the votes decided %q, but the node reports the proposal as %s", decision, s)
 	}
 	return nil
 }
 
-// withdraws reports whether a leaf withdraws a proposal, or proposes to.
+// withdraws reports whether an entry withdraws a proposal, or proposes to withdraw it.
 func withdraws(leaf *api.Proved, proposal uint64) bool {
 	of := func(w *api.Withdrawal) bool { return w != nil && w.Proposal == proposal }
 	return of(leaf.Withdrawal) || leaf.Proposal != nil && leaf.Leaf > proposal &&
 		slices.ContainsFunc(leaf.Proposal.Operations, func(o api.Operation) bool { return of(o.Withdrawal) })
 }
 
-// Organisation finds an organisation by its short name and proves what the log says of it: the leaf that registered it,
-// or the proposal and the vote that approved it. ledger.ErrNotFound is told.
+// Organisation returns the verified registration of the organisation with a short name, without later changes. It
+// returns [ledger.ErrNotFound], unverified, if there is none.
 func (c *Client) Organisation(ctx context.Context, name string) (*api.Organisation, error) {
-	return elsewhere(c, func() (*api.Organisation, error) { return c.organisation(ctx, name) })
+	return withFailover(c, func() (*api.Organisation, error) { return c.organisation(ctx, name) })
 }
 
 func (c *Client) organisation(ctx context.Context, name string) (*api.Organisation, error) {
@@ -206,7 +210,7 @@ func (c *Client) organisation(ctx context.Context, name string) (*api.Organisati
 func (c *Client) proveOrganisation(ctx context.Context, id, name string, leaf, decision uint64) (*api.Organisation, error) {
 	registered, err := c.granted(ctx, leaf, decision)
 	if errors.Is(err, ledger.ErrNotFound) {
-		err = untrusted("leaf %d, which is said to register organisation %q, is not there", leaf, name)
+		err = untrusted("entry %d, the reported registration of organisation %q, does not exist", leaf, name)
 	}
 	if err != nil {
 		return nil, err
@@ -216,10 +220,11 @@ func (c *Client) proveOrganisation(ctx context.Context, id, name string, leaf, d
 			return o, nil
 		}
 	}
-	return nil, untrusted("leaf %d registers no organisation %q", leaf, name)
+	return nil, untrusted("entry %d registers no organisation %q", leaf, name)
 }
 
-// granted proves what a leaf registers: of its own, or as a proposal that the vote in the leaf decision approved.
+// granted verifies and returns the registrations in the entry at leaf. If that entry is a proposal, the vote at the log
+// index decision must have approved it.
 func (c *Client) granted(ctx context.Context, leaf, decision uint64) ([]api.Registered, error) {
 	event, err := c.event(ctx, leaf)
 	if err != nil {
@@ -233,7 +238,7 @@ func (c *Client) granted(ctx context.Context, leaf, decision uint64) ([]api.Regi
 		return nil, err
 	}
 	if !approves(&v, &event) {
-		return nil, untrusted("leaf %d does not approve the proposal of leaf %d", decision, leaf)
+		return nil, untrusted("entry %d does not approve the proposal of entry %d", decision, leaf)
 	}
 	var out []api.Registered
 	for _, o := range event.Proposal.Operations {
@@ -242,12 +247,12 @@ func (c *Client) granted(ctx context.Context, leaf, decision uint64) ([]api.Regi
 	return out, nil
 }
 
-// Event fetches a leaf, proves it, and says what it says.
+// Event fetches the entry at a log index, verifies its receipt and decodes it.
 func (c *Client) Event(ctx context.Context, leaf uint64) (api.Event, error) {
-	return elsewhere(c, func() (api.Event, error) { return c.event(ctx, leaf) })
+	return withFailover(c, func() (api.Event, error) { return c.event(ctx, leaf) })
 }
 
-// event fetches a leaf, proves it, and says what it says.
+// event is like Event, but does not retry with other nodes if verification fails.
 func (c *Client) event(ctx context.Context, leaf uint64) (api.Event, error) {
 	receipt, err := c.Receipt(ctx, leaf)
 	if err != nil {
@@ -256,10 +261,11 @@ func (c *Client) event(ctx context.Context, leaf uint64) (api.Event, error) {
 	return eventOf(c.Following(ctx), receipt, leaf)
 }
 
-// Members are the members in force, proved to follow the policy's own set, and what is known of the channel. That no
-// newer set followed is told, and so is the rest of the channel's record. MembersInForce proves that none did.
+// Members returns the current member set and the channel's record. It verifies that the set descends from the trust
+// policy's set. It does not verify the rest of the record, or that no newer set exists; [Client.MembersInForce]
+// verifies the latter.
 func (c *Client) Members(ctx context.Context) (*ledger.MemberSet, *ledger.ChannelRecord, error) {
-	ch, err := elsewhere(c, func() (*ledger.ChannelRecord, error) {
+	ch, err := withFailover(c, func() (*ledger.ChannelRecord, error) {
 		ch, err := c.channelRecord(ctx)
 		if err != nil {
 			return nil, err

@@ -20,8 +20,8 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// tells is a node that tells of these member sets, and shows this epoch.
-func tells(t *testing.T, way *ledger.ProvenChain) *httptest.Server {
+// errorRank is a node that tells of these member sets, and shows this epoch.
+func errorRank(t *testing.T, way *ledger.ProvenChain) *httptest.Server {
 	node := httptest.NewServer(telling(way))
 	t.Cleanup(node.Close)
 	return node
@@ -82,7 +82,7 @@ func TestWithdrawnMembersTold(t *testing.T) {
 	inForce := []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, ledgertest.Leaves("ca-a")))}
 	honest := c.Way(inForce, c.Set)
 	liar := &ledger.ProvenChain{Links: []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, c.Joins("ca-e")))}, Epoch: honest.Epoch}
-	k, err := client.New(client.Config{Nodes: []string{tells(t, liar).URL, tells(t, honest).URL}, Policy: c.Set.PolicyUntil(0, 0), Now: func() time.Time { return ledgertest.Start }})
+	k, err := client.New(client.Config{Nodes: []string{errorRank(t, liar).URL, errorRank(t, honest).URL}, Policy: c.Set.PolicyUntil(0, 0), Now: func() time.Time { return ledgertest.Start }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestHandoverEnds(t *testing.T) {
 		return tlog.FormatNote(cp, sigs)
 	}
 	first := ledger.MemberSetLink{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}
-	node := tells(t, c.Way([]ledger.MemberSetLink{first, c.SignedByAll(c.Set, document)}, c.Set))
+	node := errorRank(t, c.Way([]ledger.MemberSetLink{first, c.SignedByAll(c.Set, document)}, c.Set))
 	for name, x := range map[string]struct {
 		after  time.Duration // from when the client learned of the new set
 		signed bool          // it saw the new quorum sign in between

@@ -15,40 +15,40 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Lived is the history of a device of which everything that is there is proved: each certificate, each life event, each
-// change of a status. No life event between two of them is missing, nor before the first when there are not more; that
-// nothing came after the last, is told.
+// Lived is a device's history in which every certificate, lifecycle event and status change is verified. No event is
+// missing between two listed events, or before the first unless the history is truncated. The client cannot verify that
+// the last event is the newest.
 type Lived struct {
 	*api.History
 	Owner        string             // organisation id
-	Holder       string             // organisation id of who holds the device
-	Retired      bool               // nothing more happens to it
-	Keys         []string           // key ids, oldest first; the last is the device's
-	Next         uint64             // leaf that the next life step follows
-	Certificates []*verify.Standing // of History.Certificates, one for one
-	Claims       []*verify.Standing // of History.Claims
-	Names        map[string]string  // of organisations, by id
+	Holder       string             // id of the organisation that has custody
+	Retired      bool               // the device is permanently retired
+	Keys         []string           // key ids, oldest first; the last is the current key
+	Next         uint64             // log index that the next lifecycle step must follow
+	Certificates []*verify.Standing // statuses, parallel to History.Certificates
+	Claims       []*verify.Standing // statuses, parallel to History.Claims
+	Names        map[string]string  // short names by organisation id
 
-	OperatorCertificates []*verify.Standing // of History.OperatorCertificates, one for one
+	OperatorCertificates []*verify.Standing // statuses, parallel to History.OperatorCertificates
 }
 
-// History asks for the life of a device, and proves it, in a tree that holds the leaf at: an older one is refused as
-// stale.
+// History fetches and verifies the history of the device with the given device hash. The proofs must be from a tree
+// that includes the log index at; otherwise the error has the code reason.Stale. Pass 0 to accept any tree.
 func (c *Client) History(ctx context.Context, device ledger.Hash, at uint64) (*Lived, error) {
-	return newer(c, (*Lived).asOfWhen, func() (*Lived, error) { return c.history(ctx, device, at) })
+	return withFreshest(c, (*Lived).asOfWhen, func() (*Lived, error) { return c.history(ctx, device, at) })
 }
 
-// HistoryOf is History of the device that a key is, or was, of; ErrNotFound when nothing is published over it, which is
-// told.
+// HistoryOf is like [Client.History], but finds the device by the id of its current or an earlier key. It returns
+// [ledger.ErrNotFound], unverified, if the key has no published certificate.
 func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*Lived, error) {
-	return newer(c, (*Lived).asOfWhen, func() (*Lived, error) {
+	return withFreshest(c, (*Lived).asOfWhen, func() (*Lived, error) {
 		device, err := c.deviceOf(ctx, key)
 		if err != nil {
 			return nil, err
 		}
 		l, err := c.history(ctx, device, at)
 		if err == nil && !slices.Contains(l.Keys, hex.EncodeToString(key[:])) {
-			return nil, untrusted("the device told never had key %x", key)
+			return nil, untrusted("the reported device never had key %x", key)
 		}
 		return l, err
 	})
@@ -63,26 +63,26 @@ func (c *Client) history(ctx context.Context, device ledger.Hash, at uint64) (*L
 	if err := json.Unmarshal(raw, told); err != nil {
 		return nil, untrusted("the history: %v", err)
 	}
-	h := lived{prover{tlog.Remember(c.Following(ctx))}, &Lived{History: told, Names: map[string]string{}}}
+	h := historyVerifier{prover{tlog.Remember(c.Following(ctx))}, &Lived{History: told, Names: map[string]string{}}}
 	if err := h.prove(hex.EncodeToString(device[:])); err != nil {
 		return nil, err
 	}
 	if h.out.Size <= at {
-		return nil, reason.New(reason.Stale, "the history is of %d leaves, and leaf %d is known to exist", h.out.Size, at)
+		return nil, reason.New(reason.Stale, "the history covers %d entries, but entry %d is known to exist", h.out.Size, at)
 	}
 	return h.out, nil
 }
 
-// lived is a history that is held against its proofs.
-type lived struct {
+// historyVerifier verifies a node's history against its proofs.
+type historyVerifier struct {
 	prover
 	out *Lived
 }
 
-func (h *lived) prove(device string) (err error) {
+func (h *historyVerifier) prove(device string) (err error) {
 	out := h.out
 	if out.Device != device || len(out.History.Certificates) == 0 {
-		return untrusted("the history is of another device, or of no certificate")
+		return untrusted("the history is for a different device or has no certificate")
 	}
 	if out.Keys, err = h.life(out.Life); err != nil {
 		return err
@@ -104,14 +104,14 @@ func (h *lived) prove(device string) (err error) {
 	}
 	for _, e := range out.Life {
 		if e.Life.Device != device || e.Life.Owner != out.Owner {
-			return untrusted("leaf %d is of another device or owner", e.Leaf)
+			return untrusted("entry %d is for a different device or owner", e.Leaf)
 		}
 		out.Holder, out.Next = e.Life.Holder, e.Leaf
 		out.Retired = out.Retired || e.Life.Step == ledger.OpRetire.String()
 	}
 	for _, id := range append([]string{out.Owner, out.Holder}, holders(out.Life)...) {
 		if out.Names[id] == "" {
-			return untrusted("organisation %s is not told", id)
+			return untrusted("the registration of organisation %s is missing", id)
 		}
 	}
 	return nil
@@ -124,9 +124,9 @@ func holders(events []api.Proved) (out []string) {
 	return out
 }
 
-// organisations proves who is behind the ids: each registered by a leaf of its own, or by a proposal and the vote that
-// approved it.
-func (h *lived) organisations() error {
+// organisations verifies the organisations' registrations and collects their names. Each registration is one entry, or
+// a proposal with the vote that approved it.
+func (h *historyVerifier) organisations() error {
 	name := func(r api.Registered) {
 		if o := r.Organisation; o != nil {
 			h.out.Names[o.ID] = o.Name
@@ -144,7 +144,7 @@ func (h *lived) organisations() error {
 		case o.Vote != nil:
 			p := proposed[o.Vote.Proposal]
 			if p == nil || p.Digest != o.Vote.Digest || o.Vote.Decision != ledger.Approved.String() {
-				return untrusted("leaf %d does not approve a proposal told", o.Leaf)
+				return untrusted("entry %d does not approve a listed proposal", o.Leaf)
 			}
 			for _, op := range p.Operations {
 				name(op.Registered)
@@ -152,14 +152,15 @@ func (h *lived) organisations() error {
 		case o.Organisation != nil:
 			name(o.Registered)
 		default:
-			return untrusted("leaf %d registers no organisation", o.Leaf)
+			return untrusted("entry %d registers no organisation", o.Leaf)
 		}
 	}
 	return nil
 }
 
-// certificates proves the certificates and their status, and that the first life event follows the first of them.
-func (h *lived) certificates(device string) error {
+// certificates verifies the certificates and their statuses, and that the first lifecycle event follows the first
+// certificate.
+func (h *historyVerifier) certificates(device string) error {
 	out := h.out
 	for i := range out.History.Certificates {
 		c := &out.History.Certificates[i]
@@ -168,7 +169,7 @@ func (h *lived) certificates(device string) error {
 		}
 		pub := c.Publication.Publication
 		if pub == nil || pub.ServiceKey != "" || pub.Device != device || i > 0 && (pub.Owner != out.Owner || c.Publication.Leaf <= out.History.Certificates[i-1].Publication.Leaf) {
-			return untrusted("leaf %d is no certificate of this device, or out of order", c.Publication.Leaf)
+			return untrusted("entry %d is not a certificate of this device or is out of order", c.Publication.Leaf)
 		}
 		out.Owner = pub.Owner
 		key, err := keyOf(c.Publication.Entry)
@@ -176,17 +177,17 @@ func (h *lived) certificates(device string) error {
 			return err
 		}
 		if len(out.Keys) == 0 {
-			out.Keys = []string{key} // nothing happened to the device, so it has the one
+			out.Keys = []string{key} // without lifecycle events, the device has only one key
 		}
 		if !slices.Contains(out.Keys, key) {
-			return untrusted("leaf %d is over key %s, which the device never had", c.Publication.Leaf, key)
+			return untrusted("entry %d is for key %s, which the device never had", c.Publication.Leaf, key)
 		}
-		s, err := h.statused(c.Publication.Leaf, &c.Course, pub)
+		s, err := h.statusOf(c.Publication.Leaf, &c.Course, pub)
 		if err != nil {
 			return err
 		}
 		if e, err := ledger.ParseEntry(c.Publication.Entry); err != nil || s.Vouched(&e.Op.Effects) != nil {
-			return untrusted("leaf %d was not cut off by leaf %d", c.Publication.Leaf, s.Cause.Index)
+			return untrusted("entry %d is not covered by the bulk revocation in entry %d", c.Publication.Leaf, s.Cause.Index)
 		}
 		out.Certificates = append(out.Certificates, s)
 		out.asOf(s)
@@ -194,14 +195,15 @@ func (h *lived) certificates(device string) error {
 	first := out.History.Certificates[0].Publication.Leaf
 	out.Next = first
 	if len(out.Life) > 0 && !out.MoreLife && !out.MoreCertificates && out.Life[0].Life.Previous != first {
-		return untrusted("life begins after leaf %d, and the first certificate is in leaf %d", out.Life[0].Life.Previous, first)
+		return untrusted("the first lifecycle event follows entry %d, but the first certificate is entry %d", out.Life[0].Life.Previous, first)
 	}
 	return nil
 }
 
-// statused proves what became of a certificate or claim. What a life event did to it is told among the life events.
-func (h *lived) statused(leaf uint64, told *api.Course, pub *api.Publication) (*verify.Standing, error) {
-	s, err := h.course(leaf, told, pub)
+// statusOf verifies the status history of a certificate or activation. A lifecycle event among its changes must also be
+// in the device's list of events.
+func (h *historyVerifier) statusOf(leaf uint64, told *api.Course, pub *api.Publication) (*verify.Standing, error) {
+	s, err := h.statusHistory(leaf, told, pub)
 	if err != nil {
 		return nil, err
 	}
@@ -209,13 +211,13 @@ func (h *lived) statused(leaf uint64, told *api.Course, pub *api.Publication) (*
 		known := func(e api.Proved) bool { return e.Leaf == c.Leaf }
 		before := h.out.MoreLife && len(h.out.Life) > 0 && c.Leaf < h.out.Life[0].Leaf
 		if c.Life != nil && !before && !slices.ContainsFunc(h.out.Life, known) {
-			return nil, untrusted("leaf %d is a life event, and not told as one", c.Leaf)
+			return nil, untrusted("entry %d is missing from the lifecycle events", c.Leaf)
 		}
 	}
 	return s, nil
 }
 
-// asOf keeps the age and size of the oldest of the statuses proved: so much of the answer is known.
+// asOf keeps the time and tree size of the oldest status proof, which bound the freshness of the whole history.
 func (l *Lived) asOf(s *verify.Standing) {
 	if len(l.Certificates)+len(l.Claims) == 1 || s.AsOf.Before(l.AsOf) {
 		l.AsOf, l.Size = s.AsOf, s.Size
@@ -231,8 +233,9 @@ func keyOf(entry []byte) (string, error) {
 	return hex.EncodeToString(id[:]), nil
 }
 
-// claims proves the status of every claim among the life events, or of the newest of them.
-func (h *lived) claims() error {
+// claims verifies the status of each activation among the lifecycle events, or of the newest ones if the list is
+// truncated.
+func (h *historyVerifier) claims() error {
 	out := h.out
 	var leaves []uint64
 	for _, e := range out.Life {
@@ -241,16 +244,16 @@ func (h *lived) claims() error {
 		}
 	}
 	if n := len(leaves) - len(out.History.Claims); n < 0 || n > 0 && !out.MoreClaims {
-		return untrusted("%d claims, and the status of %d", len(leaves), len(out.History.Claims))
+		return untrusted("the history has %d activations but %d statuses", len(leaves), len(out.History.Claims))
 	} else {
 		leaves = leaves[n:]
 	}
 	for i := range out.History.Claims {
 		c := &out.History.Claims[i]
 		if c.Leaf != leaves[i] {
-			return untrusted("leaf %d is no claim of this device", c.Leaf)
+			return untrusted("entry %d is not an activation of this device", c.Leaf)
 		}
-		s, err := h.statused(c.Leaf, &c.Course, nil)
+		s, err := h.statusOf(c.Leaf, &c.Course, nil)
 		if err != nil {
 			return err
 		}
@@ -262,7 +265,7 @@ func (h *lived) claims() error {
 
 func (l *Lived) asOfWhen() time.Time { return l.AsOf }
 
-// Fresh refuses a history that is older than maxAge.
+// Fresh returns an error with the code reason.Stale if the history is older than maxAge.
 func (l *Lived) Fresh(now time.Time, maxAge time.Duration) error {
 	if age := now.Sub(l.AsOf); age > maxAge {
 		return reason.New(reason.Stale, "as of %s, %s ago", l.AsOf.Format(time.RFC3339), age.Round(time.Second))
@@ -270,7 +273,7 @@ func (l *Lived) Fresh(now time.Time, maxAge time.Duration) error {
 	return nil
 }
 
-// deviceOf is the device that a key is, or was, of: told.
+// deviceOf returns the hash of the device that has or had a key, unverified.
 func (c *Client) deviceOf(ctx context.Context, key ledger.Hash) (ledger.Hash, error) {
 	k, err := c.keyRecord(ctx, key)
 	if err != nil {

@@ -18,22 +18,22 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Place is what the nodes say of a certificate: where it is published, proved, or which members know no such
-// certificate, told.
+// Place is the result of looking up one certificate. Found is its verified publication, or nil.
 type Place struct {
 	Found  *Found
-	Absent []string // names of members, when not Found
-	Needed int      // how many members must say so, f+1 of those in force: of the policy's while nobody did
-	Doubt  error    // why the word of the last node that said so and does not count was not believed
-	Err    error    // why the last receipt was not believed, or the certificate can be none; ErrNoNode: whoever was asked for the receipt did not answer
+	Absent []string // names of the members that attest that it is not published
+	Needed int      // attestations required: f+1 of the current members, or of the trust policy's if Absent is empty
+	Doubt  error    // why the last invalid attestation was rejected
+	Err    error    // why the certificate does not parse or its last receipt failed; ErrNoNode if that node did not answer
 }
 
-// Unknown tells whether so many members say that the certificate is not published that one of them at least is honest.
+// Unknown reports whether enough members attest that the certificate is not published, so that at least one of them is
+// honest.
 func (p *Place) Unknown() bool { return p.Found == nil && len(p.Absent) >= p.Needed }
 
-// told notes a member's word, as of an epoch with these members. When they change meanwhile, it takes what it takes
-// among the more.
-func (p *Place) told(member string, of *ledger.MemberSet) {
+// addAbsence records a member's absence statement. If the member set changes during a lookup, the higher threshold
+// applies.
+func (p *Place) addAbsence(member string, of *ledger.MemberSet) {
 	needed := of.Policy(0).F() + 1
 	if len(p.Absent) == 0 {
 		p.Needed = needed
@@ -44,11 +44,15 @@ func (p *Place) told(member string, of *ledger.MemberSet) {
 	}
 }
 
-// Lookup asks where certificates are published. One proof is enough, whoever gives it. That a certificate is not
-// published nobody can prove: nodes are asked until f+1 members have said so, each under its signature, of an epoch
-// that fresh accepts. Where that many do not, the Place is not Unknown. ErrNoNode when nobody answered at all. No
-// certificate may come twice. One of several nodes that hangs is passed over, and waited for only when the others do
-// not say enough.
+// Lookup finds where DER certificates are published, and returns the results in the same order. The list must not
+// contain duplicates.
+//
+// One valid receipt from any node proves a publication. Absence cannot be proved, so Lookup asks nodes until f+1
+// members have signed that the certificate is not published, each at an epoch for which fresh returns nil. With fewer
+// signatures, the [Place] is neither found nor unknown.
+//
+// Lookup skips a node that exceeds Config.Patience, and returns to it only if the other answers are not enough. It
+// returns [ErrNoNode] if no node answered.
 func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) ([]Place, error) {
 	out := make([]Place, len(ders))
 	names := make([]ledger.CertificateName, len(ders))
@@ -72,15 +76,15 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 		patience = 0
 	}
 	for len(turns) > 0 {
-		var slow []int // that were not waited for any longer
+		var slow []int // nodes that exceeded Config.Patience
 		for _, at := range turns {
 			one, err := c.only(c.cfg.Nodes[at])
 			if err != nil {
 				return nil, err
 			}
-			a := asked{c: one, ders: ders, names: names, out: out, fresh: fresh, patience: patience}
+			a := nodeLookup{c: one, ders: ders, names: names, out: out, fresh: fresh, patience: patience}
 			for part := range slices.Chunk(pending, ledger.MaxOperations) {
-				if err := a.places(ctx, part); err == nil {
+				if err := a.lookup(ctx, part); err == nil {
 					answered = true
 				} else {
 					last = err
@@ -109,9 +113,9 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 	return nil, fmt.Errorf("%w: %w", ErrNoNode, last)
 }
 
-// LookupAgain is Lookup, and asks again while nodes are busy, for as long as a submission is sent again.
+// LookupAgain is like [Client.Lookup], but retries for up to Config.Wait while the nodes are busy.
 func (c *Client) LookupAgain(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) (out []Place, err error) {
-	err = c.patiently(ctx, c.cfg.Wait, func() error {
+	err = c.retryBusy(ctx, c.cfg.Wait, func() error {
 		if out, err = c.Lookup(ctx, ders, fresh); err != nil {
 			return err
 		}
@@ -123,12 +127,12 @@ func (c *Client) LookupAgain(ctx context.Context, ders [][]byte, fresh func(*ver
 		return nil
 	})
 	if out != nil {
-		return out, nil // what they were too busy for is said with the certificate
+		return out, nil // Place.Err reports the lookups that were still busy
 	}
 	return nil, err
 }
 
-// inTurn are the nodes by their index, the one that answered last first.
+// inTurn returns the indexes of the nodes, starting with the last that answered.
 func (c *Client) inTurn() (out []int) {
 	first, n := int(c.last.Load()), len(c.cfg.Nodes)
 	for i := range n {
@@ -137,23 +141,23 @@ func (c *Client) inTurn() (out []int) {
 	return out
 }
 
-// asked is one node that is asked where certificates are.
-type asked struct {
-	c     *Client // of this node alone, which leads to its members, too: one that is behind, or lies about them, is in nobody's way
+// nodeLookup is the state of a lookup at one node.
+type nodeLookup struct {
+	c     *Client // uses only this node, also for member sets, so that a stale or dishonest node affects no other
 	ders  [][]byte
 	names []ledger.CertificateName
 	out   []Place
 	fresh func(*verify.Epoch) error
 
-	patience time.Duration // how long each answer is waited for; 0: as long as HTTP does
-	slow     bool          // one was not waited for any longer
+	patience time.Duration // timeout per request; 0 leaves only the HTTP timeout
+	slow     bool          // a request exceeded that timeout
 }
 
-func (a *asked) post(ctx context.Context, path string, q, answer any) error {
-	return a.patiently(ctx, func(ctx context.Context) error { return a.send(ctx, path, q, answer) })
+func (a *nodeLookup) post(ctx context.Context, path string, q, answer any) error {
+	return a.withTimeout(ctx, func(ctx context.Context) error { return a.send(ctx, path, q, answer) })
 }
 
-func (a *asked) patiently(ctx context.Context, ask func(context.Context) error) error {
+func (a *nodeLookup) withTimeout(ctx context.Context, ask func(context.Context) error) error {
 	if a.patience == 0 {
 		return ask(ctx)
 	}
@@ -164,7 +168,7 @@ func (a *asked) patiently(ctx context.Context, ask func(context.Context) error) 
 	return err
 }
 
-func (a *asked) send(ctx context.Context, path string, q, answer any) error {
+func (a *nodeLookup) send(ctx context.Context, path string, q, answer any) error {
 	body, err := json.Marshal(q)
 	if err != nil {
 		return err
@@ -184,10 +188,10 @@ func (a *asked) send(ctx context.Context, path string, q, answer any) error {
 	return nil
 }
 
-// places asks for some certificates, by their index. An error means that the node did not answer; what it answered
-// wrongly is noted with the certificate.
-func (a *asked) places(ctx context.Context, which []int) error {
-	q := api.Certificates{Least: a.c.least} // who is behind waits
+// lookup looks up the certificates with the given indexes. It returns an error if the lookup request fails, and records
+// invalid proofs in each certificate's Place.
+func (a *nodeLookup) lookup(ctx context.Context, which []int) error {
+	q := api.Certificates{Least: a.c.minSize} // a node that is behind waits
 	for _, i := range which {
 		q.Certificates = append(q.Certificates, api.Name(a.names[i]))
 	}
@@ -205,8 +209,8 @@ func (a *asked) places(ctx context.Context, which []int) error {
 		case leaf == nil:
 			absent = append(absent, i)
 		default:
-			at[*leaf] = i // of two at one leaf, one is proved at most
-			a.out[i].Err = untrusted("no proof that it is at leaf %d", *leaf)
+			at[*leaf] = i // if two certificates get the same index, at most one is verified
+			a.out[i].Err = untrusted("no proof that it is at log index %d", *leaf)
 		}
 	}
 	if err := a.prove(ctx, at); err != nil {
@@ -223,9 +227,9 @@ func (a *asked) places(ctx context.Context, which []int) error {
 	return nil
 }
 
-// prove fetches and checks the receipts of certificates by their leaf; halves of them when they are more than a node
-// sends at once.
-func (a *asked) prove(ctx context.Context, at map[uint64]int) error {
+// prove fetches and verifies receipts. The map at gives the certificate for each log index. It splits the request if
+// the response would be too large.
+func (a *nodeLookup) prove(ctx context.Context, at map[uint64]int) error {
 	if len(at) == 0 {
 		return nil
 	}
@@ -254,7 +258,7 @@ func (a *asked) prove(ctx context.Context, at map[uint64]int) error {
 	if len(got.Receipts) != len(leaves) {
 		return untrusted("asked for %d receipts, got %d", len(leaves), len(got.Receipts))
 	}
-	_ = a.patiently(ctx, func(ctx context.Context) (last error) { // which is noted with each certificate
+	_ = a.withTimeout(ctx, func(ctx context.Context) (last error) { // each Place records its own error
 		trust := tlog.Remember(a.c.Following(ctx))
 		for k, leaf := range leaves {
 			i := at[leaf]
@@ -267,10 +271,10 @@ func (a *asked) prove(ctx context.Context, at map[uint64]int) error {
 	return nil
 }
 
-// absent notes who says that certificates are not published.
-func (a *asked) absent(ctx context.Context, which []int, got api.Places) {
-	var said *word
-	err := a.patiently(ctx, func(ctx context.Context) (err error) {
+// absent verifies and records the member's statement that certificates are not published.
+func (a *nodeLookup) absent(ctx context.Context, which []int, got api.Places) {
+	var said *absenceStatement
+	err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 		said, err = a.absence(ctx, got)
 		return err
 	})
@@ -279,27 +283,27 @@ func (a *asked) absent(ctx context.Context, which []int, got api.Places) {
 		case err != nil:
 			a.out[i].Doubt = err
 		case !said.Says(a.names[i]):
-			a.out[i].Doubt = untrusted("%s does not sign that it knows no such certificate", said.Member.Name)
+			a.out[i].Doubt = untrusted("the absence statement of %s does not cover this certificate", said.Member.Name)
 		default:
-			a.out[i].told(said.Member.Name, said.set)
+			a.out[i].addAbsence(said.Member.Name, said.set)
 		}
 	}
 }
 
-// word is a member's, that it knows no such certificates.
-type word struct {
+// absenceStatement is a member's verified absence statement.
+type absenceStatement struct {
 	*verify.Absent
-	epoch *verify.Epoch     // as of which
-	set   *ledger.MemberSet // in force there
+	epoch *verify.Epoch     // the epoch that it refers to
+	set   *ledger.MemberSet // the member set at that epoch
 }
 
-func (a *asked) absence(ctx context.Context, got api.Places) (*word, error) {
+func (a *nodeLookup) absence(ctx context.Context, got api.Places) (*absenceStatement, error) {
 	epoch, err := verify.LastEpoch(a.c.Following(ctx), []byte(got.Epoch))
 	if err != nil {
 		return nil, err
 	}
-	if epoch.Size < a.c.least {
-		return nil, reason.New(reason.Stale, "the epoch ends a tree of %d leaves, and there is one of %d", epoch.Size, a.c.least)
+	if epoch.Size < a.c.minSize {
+		return nil, reason.New(reason.Stale, "the epoch covers %d entries, but the log has at least %d", epoch.Size, a.c.minSize)
 	}
 	if err := a.fresh(epoch); err != nil {
 		return nil, err
@@ -312,5 +316,5 @@ func (a *asked) absence(ctx context.Context, got api.Places) (*word, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &word{said, epoch, set}, nil
+	return &absenceStatement{said, epoch, set}, nil
 }

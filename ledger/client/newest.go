@@ -14,36 +14,36 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Newest returns a client that says nothing older than now of how certificates stand: its Lookup, Standing and
-// Standings see every change that was final before this call, at whichever member, and all that anybody was shown by
-// such a client. It takes the word of a quorum of members, so Config.Nodes must be of as many: else reason.NoEvidence.
+// Newest returns a client whose Lookup, Standing and Standings see every change that was final at any member before
+// this call. That includes everything that another such client has returned. Config.Nodes must reach a quorum of
+// members; otherwise the error has the code reason.NoEvidence.
 //
-// What is acknowledged a quorum has cosigned. Two quorums share an honest member, and that one answers only when what
-// it cosigned is final where it is: so the largest tree that any of them shows has it. A tree is proved: who lies can
-// show an old one, and none larger than there is. And nobody can give a member's word of before for its word of now,
-// for it is about a certificate that nobody has heard of.
+// A quorum has cosigned every final change, and any two quorums share an honest member. That member answers only when
+// everything it has cosigned is final on its node, so the largest tree among the answers includes the change. A
+// dishonest member can show an old tree, but cannot forge a larger one. Old answers cannot be replayed, because each is
+// about a random certificate hash.
 func (c *Client) Newest(ctx context.Context) (*Client, error) {
 	var unheard ledger.CertificateName
 	rand.Read(unheard.Key[:])
 	rand.Read(unheard.Certificate[:])
 	type answer struct {
 		node string
-		said *word
+		said *absenceStatement
 		err  error
 	}
 	answers := make(chan answer, len(c.cfg.Nodes))
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // who has not answered by then is not waited for
+	defer cancel() // abandon the requests that are still running
 	for i, node := range c.cfg.Nodes {
 		wg.Go(func() {
-			said, err := c.now(ctx, i, unheard)
+			said, err := c.settledAbsence(ctx, i, unheard)
 			answers <- answer{node, said, err}
 		})
 	}
-	var said []*word
-	var nodes []string // of each word
+	var said []*absenceStatement
+	var nodes []string // parallel to said
 	var last error
 	for range c.cfg.Nodes {
 		a := <-answers
@@ -52,45 +52,46 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 			continue
 		}
 		said, nodes = append(said, a.said), append(nodes, a.node)
-		if members, top := heard(said); members >= said[top].set.Quorum {
-			return c.since(said[top].epoch.Size, append([]string{nodes[top]}, nodes...))
+		if members, top := countMembers(said); members >= said[top].set.Quorum {
+			return c.withMinSize(said[top].epoch.Size, append([]string{nodes[top]}, nodes...))
 		}
 	}
 	if _, refused := reason.CodeOf(last); len(said) == 0 && !refused {
 		return nil, fmt.Errorf("%w: %w", ErrNoNode, last)
 	}
-	return nil, short(said, last)
+	return nil, noQuorumError(said, last)
 }
 
-// now asks one node for its member's word, once all that the member has cosigned is final there.
-func (c *Client) now(ctx context.Context, i int, unheard ledger.CertificateName) (*word, error) {
+// settledAbsence requests an absence statement from node i. The node signs it once everything that its member has
+// cosigned is final there.
+func (c *Client) settledAbsence(ctx context.Context, i int, unheard ledger.CertificateName) (*absenceStatement, error) {
 	one, err := c.only(c.cfg.Nodes[i])
 	if err != nil {
 		return nil, err
 	}
-	a := asked{c: one, fresh: func(*verify.Epoch) error { return nil }}
+	a := nodeLookup{c: one, fresh: func(*verify.Epoch) error { return nil }}
 	var got api.Places
-	if err := a.post(ctx, "/certificates", api.Certificates{Certificates: []api.CertificateName{api.Name(unheard)}, Settled: true, Least: c.least}, &got); err != nil {
+	if err := a.post(ctx, "/certificates", api.Certificates{Certificates: []api.CertificateName{api.Name(unheard)}, Settled: true, Least: c.minSize}, &got); err != nil {
 		return nil, err
 	}
 	said, err := a.absence(ctx, got)
 	if err == nil && !said.Says(unheard) {
-		err = untrusted("%s signs something else than it was asked for", said.Member.Name)
+		err = untrusted("%s signed a statement about a different certificate", said.Member.Name)
 	}
 	return said, err
 }
 
-// heard is how many members have spoken, of those in force in the largest tree that they show, and who shows it. If
-// others were in force by now, a quorum of these would have cosigned the tree that brought them. A key that was
-// replaced by then speaks for nobody: it may have been stolen, and trees of before are believed.
-func heard(said []*word) (members uint64, top int) {
+// countMembers returns the index of the statement with the largest tree, and how many members of that tree's member set
+// have answered. If the set had changed since, a quorum of these members would have cosigned the change. A statement
+// under a replaced key does not count, because the key may be stolen and old trees still verify.
+func countMembers(said []*absenceStatement) (members uint64, top int) {
 	for i, w := range said {
 		if w.epoch.Size > said[top].epoch.Size {
 			top = i
 		}
 	}
 	for _, m := range said[top].set.Members {
-		if slices.ContainsFunc(said, func(w *word) bool {
+		if slices.ContainsFunc(said, func(w *absenceStatement) bool {
 			return w.Member.Number == m.Number && bytes.Equal(w.Member.Keys[ledger.KeyResponder], m.Keys[ledger.KeyResponder])
 		}) {
 			members++
@@ -99,12 +100,12 @@ func heard(said []*word) (members uint64, top int) {
 	return members, top
 }
 
-// short says that too few members gave their word, and why another did not.
-func short(said []*word, last error) error {
-	text := "no member says what is newest"
+// noQuorumError returns the error for too few answers, including the last node's failure.
+func noQuorumError(said []*absenceStatement, last error) error {
+	text := "no member confirmed the newest state"
 	if len(said) > 0 {
-		members, top := heard(said)
-		text = fmt.Sprintf("%d of the %d members that it takes say what is newest; ask more nodes", members, said[top].set.Quorum)
+		members, top := countMembers(said)
+		text = fmt.Sprintf("%d of the %d required members confirmed the newest state; ask more nodes", members, said[top].set.Quorum)
 	}
 	if last != nil {
 		text += " (" + last.Error() + ")"
@@ -112,8 +113,9 @@ func short(said []*word, last error) error {
 	return reason.New(reason.NoEvidence, "%s", text)
 }
 
-// since is a client that believes nothing of trees of fewer leaves, and asks some nodes before the others.
-func (c *Client) since(least uint64, first []string) (*Client, error) {
+// withMinSize returns a client that requires trees of at least the given size, and tries the nodes in first before the
+// others.
+func (c *Client) withMinSize(least uint64, first []string) (*Client, error) {
 	cfg := c.cfg
 	cfg.Nodes = nil
 	for _, node := range append(first, c.cfg.Nodes...) {
@@ -125,6 +127,6 @@ func (c *Client) since(least uint64, first []string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.learned, out.least = c.learned, least
+	out.memberState, out.minSize = c.memberState, least
 	return out, nil
 }

@@ -14,21 +14,21 @@ func TestHeard(t *testing.T) {
 	set, now := ledgertest.Found(3, 4).Set, ledgertest.Found(3, 4).Set
 	now.Members = now.Members[:3]
 	now.Members[1].Keys[ledger.KeyResponder] = []byte("another key")
-	say := func(s *ledger.MemberSet, size uint64, i int) *word {
-		return &word{&verify.Absent{Member: &s.Members[i]}, &verify.Epoch{Size: size}, s}
+	say := func(s *ledger.MemberSet, size uint64, i int) *absenceStatement {
+		return &absenceStatement{&verify.Absent{Member: &s.Members[i]}, &verify.Epoch{Size: size}, s}
 	}
 	for _, c := range []struct {
 		name string
-		said []*word
+		said []*absenceStatement
 		want uint64
 	}{
-		{"all by what was", []*word{say(set, 5, 0), say(set, 5, 1), say(set, 6, 2), say(set, 5, 3)}, 4},
-		{"one by what is, and the same key before", []*word{say(set, 5, 0), say(now, 7, 2)}, 2},
-		{"who left", []*word{say(now, 7, 2), say(set, 5, 3)}, 1},
-		{"a replaced key", []*word{say(set, 5, 1), say(now, 7, 2)}, 1},
-		{"and the new one, too", []*word{say(set, 5, 1), say(now, 7, 1), say(now, 7, 2)}, 2},
+		{"all by what was", []*absenceStatement{say(set, 5, 0), say(set, 5, 1), say(set, 6, 2), say(set, 5, 3)}, 4},
+		{"one by what is, and the same key before", []*absenceStatement{say(set, 5, 0), say(now, 7, 2)}, 2},
+		{"who left", []*absenceStatement{say(now, 7, 2), say(set, 5, 3)}, 1},
+		{"a replaced key", []*absenceStatement{say(set, 5, 1), say(now, 7, 2)}, 1},
+		{"and the new one, too", []*absenceStatement{say(set, 5, 1), say(now, 7, 1), say(now, 7, 2)}, 2},
 	} {
-		if got, _ := heard(c.said); got != c.want {
+		if got, _ := countMembers(c.said); got != c.want {
 			t.Errorf("%s: %d members have spoken, not %d", c.name, got, c.want)
 		}
 	}

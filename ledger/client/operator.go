@@ -17,7 +17,7 @@ import (
 type Operator struct {
 	Client *Client
 	Signer ledger.Signer // a service key with ledger.RightIssue, and with ledger.RightActivate to activate devices
-	CA     ledger.Hash   // SHA-256 of the DER of the registered CA certificate that issues
+	CA     ledger.Hash   // SHA-256 of the DER of the registered issuing CA certificate
 	Now    func() time.Time
 
 	channel atomic.Pointer[ledger.Hash]
@@ -34,11 +34,11 @@ type Issuance struct {
 }
 
 // Issue publishes operator certificates in as few transactions as possible, and returns their outcomes in the same
-// order. It activates a device that is not activated yet in the same transaction. If an outcome's Code is OK and its Err
-// is nil, Found has the verified receipt.
+// order. It activates a device that is not activated yet in the same transaction. If an outcome's Code is OK and its
+// Err is nil, Found has the verified receipt.
 //
-// After an error, or an outcome with Err, the certificate may or may not be published. Sending it again is safe: one that
-// is published gets reason.AlreadyPublished with its receipt, whatever its status is by now.
+// After an error, or an outcome with Err, the certificate may or may not be published. Sending it again is safe: one
+// that is published gets reason.AlreadyPublished with its receipt, whatever its status is by now.
 func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, error) {
 	out, err := o.issueAll(ctx, items)
 	if err != nil {
@@ -56,7 +56,7 @@ func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 	if len(again) == 0 {
 		return out, nil
 	}
-	devices, err := published(ctx, o.Client, func() ([]*Device, error) { return o.Client.Devices(ctx, ids) })
+	devices, err := awaitPublished(ctx, o.Client, func() ([]*Device, error) { return o.Client.Devices(ctx, ids) })
 	var second []Outcome
 	if err == nil {
 		for k := range again {
@@ -78,7 +78,7 @@ func (it *Issuance) activates() bool {
 	return d != nil && d.Key == it.Device && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked)
 }
 
-// issueAll cuts the items into transactions and submits those one after another.
+// issueAll splits the items into transactions and submits those one after another.
 func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcome, err error) {
 	const perOperation = 192 // an operation's bytes in a submission, without the certificate
 	for len(items) > 0 {
@@ -152,7 +152,7 @@ func (o *Operator) transact(ctx context.Context, bodies [][]byte) (ledger.Result
 	if err != nil {
 		return ledger.Result{}, err
 	}
-	return elsewhere(o.Client, func() (ledger.Result, error) { return o.Client.decide(ctx, raw, id, len(bodies)) })
+	return withFailover(o.Client, func() (ledger.Result, error) { return o.Client.submitVerified(ctx, raw, id, len(bodies)) })
 }
 
 // issueLife is how long after Operator.Issue signed a transaction the ledger may still accept it.
@@ -168,8 +168,8 @@ func (o *Operator) receipts(ctx context.Context, out []Outcome, verdicts []ledge
 		case reason.Accepted:
 			leaves, ders, at = append(leaves, v.Leaf), append(ders, out[i].DER), append(at, i)
 		case reason.AlreadyPublished:
-			out[i].Found, out[i].Err = published(ctx, o.Client, func() (*Found, error) { return o.Client.Find(ctx, out[i].DER) })
-			if away(out[i].Err) {
+			out[i].Found, out[i].Err = awaitPublished(ctx, o.Client, func() (*Found, error) { return o.Client.Find(ctx, out[i].DER) })
+			if unavailable(out[i].Err) {
 				return out[i].Err
 			}
 		}
@@ -177,7 +177,7 @@ func (o *Operator) receipts(ctx context.Context, out []Outcome, verdicts []ledge
 	if len(leaves) == 0 {
 		return nil
 	}
-	found, err := published(ctx, o.Client, func() ([]*Found, error) { return o.Client.Receipts(ctx, leaves, ders) })
+	found, err := awaitPublished(ctx, o.Client, func() ([]*Found, error) { return o.Client.Receipts(ctx, leaves, ders) })
 	if err != nil {
 		return fmt.Errorf("checking the receipts: %w", err)
 	}
@@ -194,9 +194,10 @@ type Revocation struct {
 	Reason uint64      // CRLReason of RFC 5280 section 5.3.1: 0, 1, 3, 4, 5 or 9
 }
 
-// Revoke revokes operator certificates that the service key issued, and returns the results in the same order. A Code of
-// reason.Accepted or reason.AlreadyRevoked means that the certificate is revoked. Even keyCompromise revokes only the
-// named certificate, because only a key's own signature can blocklist it. After an error, calling Revoke again is safe.
+// Revoke revokes operator certificates that the service key issued, and returns the results in the same order. A Code
+// of reason.Accepted or reason.AlreadyRevoked means that the certificate is revoked. Even keyCompromise revokes only
+// the named certificate, because only a key's own signature can blocklist it. After an error, calling Revoke again is
+// safe.
 func (o *Operator) Revoke(ctx context.Context, items []Revocation) (out []Changed, err error) {
 	for part := range slices.Chunk(items, ledger.MaxOperations) {
 		changes := make([]StatusChange, len(part))

@@ -12,10 +12,10 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// prover holds what a node tells against its proofs.
+// prover checks a node's responses against their proofs.
 type prover struct{ trust tlog.NoteVerifier }
 
-// leaf proves a leaf, and that what is told of it is what it says.
+// leaf verifies an entry's receipt, and that the node's JSON description matches the entry.
 func (p *prover) leaf(told *api.Proved) error {
 	proof, _, entry, err := verify.Entry(p.trust, []byte(told.Receipt), ledger.PublishedIn(told.Entry))
 	if err != nil {
@@ -28,14 +28,14 @@ func (p *prover) leaf(told *api.Proved) error {
 	says, err1 := json.Marshal(event)
 	tells, err2 := json.Marshal(told.Event)
 	if err1 != nil || err2 != nil || !bytes.Equal(says, tells) {
-		return untrusted("leaf %d says something else", proof.Index)
+		return untrusted("entry %d does not match the node's description", proof.Index)
 	}
 	return nil
 }
 
-// course proves what became of a leaf that has a status, and the status: the changes told are the leaf's, in order, and
-// lead to it. pub is what the leaf publishes, nil for a claim.
-func (p *prover) course(leaf uint64, told *api.Course, pub *api.Publication) (*verify.Standing, error) {
+// statusHistory verifies an entry's status proof, and that the reported changes apply to the entry, are in order and
+// lead to that status. The pub is the entry's publication, or nil for an activation.
+func (p *prover) statusHistory(leaf uint64, told *api.Course, pub *api.Publication) (*verify.Standing, error) {
 	last, err := p.changes(leaf, told.Changes, pub)
 	if err != nil {
 		return nil, err
@@ -45,16 +45,17 @@ func (p *prover) course(leaf uint64, told *api.Course, pub *api.Publication) (*v
 		return nil, err
 	}
 	if s.Size <= last {
-		return nil, reason.New(reason.Stale, "the status is of %d leaves, and leaf %d is known to exist", s.Size, last)
+		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist", s.Size, last)
 	}
 	caused := func(e api.Proved) bool { return s.Cause != nil && e.Leaf == s.Cause.Index }
 	if s.Status.String() != told.Status || (s.Cause == nil) != (len(told.Changes) == 0) || s.Cause != nil && !slices.ContainsFunc(told.Changes, caused) {
-		return nil, untrusted("the changes told do not lead to the status proved")
+		return nil, untrusted("the reported changes do not lead to the verified status")
 	}
 	return s, nil
 }
 
-// changes proves that those told are a leaf's, in order. It returns the last, or the leaf itself when there is none.
+// changes verifies that the reported changes apply to an entry and are in order. It returns the log index of the last
+// change, or leaf if there is none.
 func (p *prover) changes(leaf uint64, told []api.Proved, pub *api.Publication) (last uint64, err error) {
 	last = leaf
 	for i := range told {
@@ -63,15 +64,14 @@ func (p *prover) changes(leaf uint64, told []api.Proved, pub *api.Publication) (
 			return 0, err
 		}
 		if change.Leaf <= last || !touches(change, leaf, pub) {
-			return 0, untrusted("leaf %d does not change leaf %d, or is out of order", change.Leaf, leaf)
+			return 0, untrusted("entry %d does not change entry %d, or is out of order", change.Leaf, leaf)
 		}
 		last = change.Leaf
 	}
 	return last, nil
 }
 
-// touches reports whether a leaf changed the status of another: by itself, or by cutting off who vouched for what that
-// one publishes.
+// touches reports whether change affected the status of the entry at leaf, directly or by a bulk revocation.
 func touches(change *api.Proved, leaf uint64, pub *api.Publication) bool {
 	if change.Change != nil && covers(change.Change.Leaves, leaf) {
 		return true
@@ -83,8 +83,8 @@ func covers(runs []api.StatusRun, leaf uint64) bool {
 	return slices.ContainsFunc(runs, func(r api.StatusRun) bool { return leaf >= r.First && leaf-r.First < r.Count })
 }
 
-// life proves the life events of one device, oldest first: each follows the one before, by its own word, so that none
-// between two of them is left out. It returns the keys that the device had, oldest first.
+// life verifies a device's lifecycle events, oldest first. Each must name the previous one, so none can be missing
+// between them. It returns the ids of the device's keys, oldest first.
 func (p *prover) life(events []api.Proved) (keys []string, err error) {
 	for i := range events {
 		e := &events[i]
@@ -92,15 +92,15 @@ func (p *prover) life(events []api.Proved) (keys []string, err error) {
 			return nil, err
 		}
 		if e.Life == nil {
-			return nil, untrusted("leaf %d is no life event", e.Leaf)
+			return nil, untrusted("entry %d is not a lifecycle event", e.Leaf)
 		}
 		if i == 0 {
 			keys = append(keys, e.Life.Key)
 		} else if before := events[i-1]; e.Life.Previous != before.Leaf || e.Life.Device != before.Life.Device {
-			return nil, untrusted("leaf %d does not follow leaf %d in the life of a device", e.Leaf, before.Leaf)
+			return nil, untrusted("entry %d does not follow entry %d in the device's lifecycle", e.Leaf, before.Leaf)
 		}
 		if e.Life.Key != keys[len(keys)-1] {
-			return nil, untrusted("leaf %d is of key %s, and the device has another", e.Leaf, e.Life.Key)
+			return nil, untrusted("entry %d is for key %s, but the device has a different key", e.Leaf, e.Life.Key)
 		}
 		if e.Life.NewKey != "" {
 			keys = append(keys, e.Life.NewKey)

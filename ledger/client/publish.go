@@ -20,35 +20,37 @@ type Item struct {
 	DER  []byte
 }
 
-// Outcome is what became of an item.
+// Outcome is the result of publishing one item.
 type Outcome struct {
 	Item
-	Code  reason.Code // proved by the transaction's leaf, but for AlreadyPublished, which Found proves; of Try: told
-	Tx    uint64      // leaf of the transaction, proved; what was asked after it must be proved in a larger tree
+	Code  reason.Code // verified against the transaction's entry, or by Found for AlreadyPublished; unverified in Try
+	Tx    uint64      // verified log index of the transaction; later proofs must come from a tree that includes it
 	Found *Found      // verified receipt, when Code.OK()
-	Err   error       // why nothing is known of this item; Code is meaningless then
+	Err   error       // set if the result is unknown; Code is then meaningless
 }
 
-// Publisher cuts certificates into transactions, submits them and checks the receipts.
+// A Publisher publishes certificates and verifies their receipts. Client, Signer, Profile and Now are required. Use
+// [Batches] to split a long list into transactions.
 type Publisher struct {
 	Client *Client
 	Signer ledger.Signer
-	// Countersigners are admins of the owner of the line key, or CA, when that is cut off; else none.
+	// Countersigners are admins of the organisation that owns the line key or CA. They are needed only after a bulk
+	// revocation of that key or CA.
 	Countersigners []ledger.Signer
 	Profile        uint64
-	// CA is the SHA-256 of the registered CA certificate that issued the certificates. Signer is then a line key of
-	// the CA's owner, or the key of the one certificate that is published. Nil: Signer is a line key.
+	// CA is the SHA-256 of the registered CA certificate that issued the certificates. Signer is then a line key of the
+	// CA's owner, or the key of the single certificate being published. If CA is nil, Signer is a line key.
 	CA *ledger.Hash
 	// Manifest, if not nil, endorses exactly the items of the next call. Signer is then the uploader of that batch.
 	Manifest *ledger.Manifest
-	Whole    bool             // all or nothing, per transaction
-	Now      func() time.Time // required; expiry is an hour ahead
+	Whole    bool             // publish all items of a transaction or none
+	Now      func() time.Time // a transaction expires an hour after this time
 }
 
-// perItem is what an item costs in a submission beyond its DER: body framing and digest.
+// perItem is an item's overhead in a submission, in bytes: the body's framing and digest.
 const perItem = 64
 
-// Batches cuts items into runs that fit a transaction each.
+// Batches splits items, in order, into groups that each fit in one transaction.
 func Batches(items []Item) (out [][]Item) {
 	var run []Item
 	size := 1024 // envelope without digests
@@ -68,7 +70,7 @@ func Batches(items []Item) (out [][]Item) {
 
 // transaction signs one transaction of publications.
 func (p *Publisher) transaction(channel ledger.Hash, items []Item, purpose ledger.Purpose) ([]byte, ledger.Hash, error) {
-	tx := ledger.Tx{Channel: channel, Expiry: ledger.MillisOf(p.Now().Add(life))}
+	tx := ledger.Tx{Channel: channel, Expiry: ledger.MillisOf(p.Now().Add(txLifetime))}
 	if p.Whole {
 		tx.Mode = ledger.AllOrNothing
 	}
@@ -91,7 +93,8 @@ func (p *Publisher) leading() int {
 	return 0
 }
 
-// signed signs and encodes a transaction. It fails if an operation carries something else in the place of a certificate.
+// signed signs and encodes a transaction. It fails if an operation's certificate field contains something other than a
+// certificate.
 func signed(tx ledger.Tx, bodies [][]byte, purpose ledger.Purpose, signers ...ledger.Signer) ([]byte, ledger.Hash, error) {
 	if err := ledger.CheckCertificates(bodies, profile.CheckShape); err != nil {
 		return nil, ledger.Hash{}, err
@@ -107,28 +110,29 @@ func signed(tx ledger.Tx, bodies [][]byte, purpose ledger.Purpose, signers ...le
 	return s.Encode(), env.ID, nil
 }
 
-// retryPause is how long a busy node is left alone.
+// retryPause is the delay before a request to a busy node is retried.
 const retryPause = 500 * time.Millisecond
 
-// submit sends the same bytes until a node took them. The result is told.
+// submit sends a transaction, and resends the same bytes while the nodes are busy. The result is unverified.
 func (c *Client) submit(ctx context.Context, raw []byte, id ledger.Hash) (res ledger.Result, err error) {
-	err = c.patiently(ctx, c.cfg.Wait, func() error {
+	err = c.retryBusy(ctx, c.cfg.Wait, func() error {
 		res, err = c.Submit(ctx, raw)
 		if err == nil && res.ID != id {
-			return untrusted("the result is of transaction %x", res.ID)
+			return untrusted("the result is for a different transaction, %x", res.ID)
 		}
 		return err
 	})
 	return res, err
 }
 
-// waited is what was last said when the wait was over: nobody is asked the same anew.
-type waited struct{ error }
+// retriesExhausted wraps the last error when the retry time has run out. It stops withFailover.
+type retriesExhausted struct{ error }
 
-func (w waited) Unwrap() error { return w.error }
+func (w retriesExhausted) Unwrap() error { return w.error }
 
-// patiently sends until no node is busy, the wait is over, or ctx ends.
-func (c *Client) patiently(ctx context.Context, wait time.Duration, send func() error) error {
+// retryBusy calls send, and retries while the nodes are busy or the result is pending, until wait has passed or ctx
+// ends.
+func (c *Client) retryBusy(ctx context.Context, wait time.Duration, send func() error) error {
 	enough := time.After(wait)
 	for {
 		err := send()
@@ -139,20 +143,22 @@ func (c *Client) patiently(ctx context.Context, wait time.Duration, send func() 
 		case <-ctx.Done():
 			return err
 		case <-enough:
-			return waited{err}
+			return retriesExhausted{err}
 		case <-time.After(retryPause):
-			c.last.Store((c.last.Load() + 1) % int64(len(c.cfg.Nodes))) // one that says for ever that it is not decided yet may lie
+			c.last.Store((c.last.Load() + 1) % int64(len(c.cfg.Nodes))) // a dishonest node could report "pending" forever
 		}
 	}
 }
 
-// Insist asks until the nodes are not too busy to answer, for as long as a submission is sent again.
+// Insist calls ask, and retries for up to Config.Wait while the nodes are busy or the result is pending. Each retry
+// starts with the next node.
 func (c *Client) Insist(ctx context.Context, ask func() error) error {
-	return c.patiently(ctx, c.cfg.Wait, ask)
+	return c.retryBusy(ctx, c.cfg.Wait, ask)
 }
 
-// published is Insist about what is known to be published: who has not heard of it is as good as busy.
-func published[T any](ctx context.Context, c *Client, ask func() (T, error)) (v T, err error) {
+// awaitPublished is like Insist for an entry that is known to exist. It also retries after "not found", which means
+// that the node is behind.
+func awaitPublished[T any](ctx context.Context, c *Client, ask func() (T, error)) (v T, err error) {
 	err = c.Insist(ctx, func() error {
 		if v, err = ask(); errors.Is(err, ledger.ErrNotFound) {
 			err = fmt.Errorf("%w: %w", ledger.ErrBusy, err)
@@ -162,54 +168,56 @@ func published[T any](ctx context.Context, c *Client, ask func() (T, error)) (v 
 	return v, err
 }
 
-// away reports whether an error is that nobody answers, or has room.
-func away(err error) bool { return errors.Is(err, ErrNoNode) || errors.Is(err, ledger.ErrBusy) }
+// unavailable reports whether an error means that the nodes are unreachable or busy.
+func unavailable(err error) bool { return errors.Is(err, ErrNoNode) || errors.Is(err, ledger.ErrBusy) }
 
-// decide submits a transaction of n operations and returns what became of it, proved: the verdicts are those in the
-// transaction's leaf, which holds the very envelope that was sent, and accepted operations follow that leaf in order.
-// A node that tells other verdicts than it can prove is not trusted with either.
-func (c *Client) decide(ctx context.Context, raw []byte, id ledger.Hash, n int) (ledger.Result, error) {
+// submitVerified submits a transaction of n operations and returns its verified result. The verdicts come from the
+// transaction's log entry, which must contain this transaction. The accepted operations follow that entry in order. It
+// fails if the node reported different verdicts.
+func (c *Client) submitVerified(ctx context.Context, raw []byte, id ledger.Hash, n int) (ledger.Result, error) {
 	told, err := c.submit(ctx, raw, id)
 	if err != nil {
 		return ledger.Result{}, err
 	}
 	receipt, err := c.Receipt(ctx, told.Leaf)
 	if err != nil {
-		return ledger.Result{}, fmt.Errorf("proving the verdicts: %w", err)
+		return ledger.Result{}, fmt.Errorf("verifying the results: %w", err)
 	}
 	proof, _, entry, err := verify.Entry(c.Following(ctx), receipt, nil)
 	if err != nil {
-		return ledger.Result{}, fmt.Errorf("proving the verdicts: %w", err)
+		return ledger.Result{}, fmt.Errorf("verifying the results: %w", err)
 	}
 	e, err := ledger.ParseEntry(entry)
 	if err != nil || e.Tx == nil {
-		return ledger.Result{}, untrusted("leaf %d is no transaction", proof.Index)
+		return ledger.Result{}, untrusted("entry %d is not a transaction", proof.Index)
 	}
 	env, err := ledger.ParseEnvelope(e.Tx.Envelope, ledger.ForLedger)
 	if err != nil || env.ID != id {
-		return ledger.Result{}, untrusted("leaf %d is another transaction", proof.Index)
+		return ledger.Result{}, untrusted("entry %d is another transaction", proof.Index)
 	}
 	if len(e.Tx.Codes) != n || len(told.Verdicts) != n || told.Leaf != proof.Index {
-		return ledger.Result{}, untrusted("%d verdicts told and %d proved for %d operations", len(told.Verdicts), len(e.Tx.Codes), n)
+		return ledger.Result{}, untrusted("the node reported %d results and the log has %d, for %d operations", len(told.Verdicts), len(e.Tx.Codes), n)
 	}
 	out := ledger.Result{ID: id, Leaf: proof.Index, Height: told.Height}
 	for i, v := range e.Tx.Verdicts(proof.Index) {
 		v.Call = told.Verdicts[i].Call
 		if t := told.Verdicts[i]; t.Code != v.Code || (v.Code == reason.Accepted && t.Leaf != v.Leaf) {
-			return ledger.Result{}, untrusted("operation %d: told %s in leaf %d, proved %s in leaf %d", i, t.Code, t.Leaf, v.Code, v.Leaf)
+			return ledger.Result{}, untrusted("operation %d: the node reported %s in entry %d, but the log has %s in entry %d", i, t.Code, t.Leaf, v.Code, v.Leaf)
 		}
 		out.Verdicts = append(out.Verdicts, v)
 	}
 	return out, nil
 }
 
-// Publish submits one batch, and verifies the verdicts and every receipt. The error is for the batch as a whole.
+// Publish submits items as one transaction, and verifies the verdicts and every receipt. It returns one outcome per
+// item, in order. The channel is the id from [Client.Channel]. An error applies to the whole transaction. Repeating the
+// call is safe: a published certificate gets reason.AlreadyPublished with its receipt.
 func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []Item) ([]Outcome, error) {
 	raw, id, err := p.transaction(channel, items, ledger.ForLedger)
 	if err != nil {
 		return nil, err
 	}
-	res, err := elsewhere(p.Client, func() (ledger.Result, error) { return p.Client.decide(ctx, raw, id, p.leading()+len(items)) })
+	res, err := withFailover(p.Client, func() (ledger.Result, error) { return p.Client.submitVerified(ctx, raw, id, p.leading()+len(items)) })
 	if err != nil {
 		return p.refused(ctx, items, err)
 	}
@@ -223,7 +231,7 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 			leaves, ders, at = append(leaves, v.Leaf), append(ders, items[i].DER), append(at, i)
 		}
 	}
-	lost, err := p.before(ctx, out)
+	lost, err := p.findEarlier(ctx, out)
 	if err != nil {
 		return nil, err
 	}
@@ -232,18 +240,18 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 		if o.Code != reason.AlreadyPublished || o.Found != nil || o.Err != nil {
 			continue
 		}
-		if o.Err = lost; lost != nil { // no node answers, or has room: the others are not asked about one by one
+		if o.Err = lost; lost != nil { // the nodes are unreachable or busy, so skip the individual lookups
 			continue
 		}
-		// Who was asked has not heard of it yet.
-		if o.Found, o.Err = published(ctx, p.Client, func() (*Found, error) { return p.Client.Find(ctx, o.DER) }); away(o.Err) {
+		// The node that was asked is behind.
+		if o.Found, o.Err = awaitPublished(ctx, p.Client, func() (*Found, error) { return p.Client.Find(ctx, o.DER) }); unavailable(o.Err) {
 			lost = o.Err
 		}
 	}
 	if len(leaves) == 0 {
 		return out, nil
 	}
-	found, err := published(ctx, p.Client, func() ([]*Found, error) { return p.Client.Receipts(ctx, leaves, ders) })
+	found, err := awaitPublished(ctx, p.Client, func() ([]*Found, error) { return p.Client.Receipts(ctx, leaves, ders) })
 	if err != nil {
 		return nil, fmt.Errorf("checking the receipts: %w", err)
 	}
@@ -253,39 +261,39 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 	return out, nil
 }
 
-// before finds what was published before: what the ledger says so of, and what it refuses now because who vouched may
-// do so no more, or because of the others in its transaction. Who runs an interrupted run again is told what he has,
-// and not what he may no more. lost is why the former are not known, err why the latter are not: all of a transaction
-// is refused then.
-func (p *Publisher) before(ctx context.Context, out []Outcome) (lost, err error) {
-	lost = note(ctx, out, p.Client.LookupAgain, func(c reason.Code) bool { return c == reason.AlreadyPublished })
-	// That nobody knows a certificate needs no proof here: the node that answered last is enough.
+// findEarlier finds the receipts of certificates that were published earlier. It checks those with the code
+// AlreadyPublished, and those rejected because of their endorser or of other items in the transaction. So a repeated
+// run reports what is published, even if the endorser has since lost its permission. The result lost is the lookup
+// error for the first group. The result err is the lookup error for the second, and fails the whole transaction.
+func (p *Publisher) findEarlier(ctx context.Context, out []Outcome) (lost, err error) {
+	lost = markPublished(ctx, out, p.Client.LookupAgain, func(c reason.Code) bool { return c == reason.AlreadyPublished })
+	// Absence needs no confirmation here, so the node that answered last is enough.
 	one, err := p.Client.only(p.Client.cfg.Nodes[p.Client.last.Load()])
 	if err == nil {
-		err = note(ctx, out, one.LookupAgain, another)
+		err = markPublished(ctx, out, one.LookupAgain, unrelatedToCertificate)
 	}
 	if err != nil {
-		err = note(ctx, out, p.Client.LookupAgain, another)
+		err = markPublished(ctx, out, p.Client.LookupAgain, unrelatedToCertificate)
 	}
 	return lost, err
 }
 
-// refused is what became of a transaction that left no leaf. One by a device's own key is none of a CA's that ended;
-// but its certificate may be published.
+// refused handles a transaction that was rejected before it reached the log. That happens to one signed by a device's
+// own key once its CA is no longer active, but the certificate may have been published earlier.
 func (p *Publisher) refused(ctx context.Context, items []Item, why error) ([]Outcome, error) {
 	code, _ := reason.CodeOf(why)
-	if p.CA == nil || p.Manifest != nil || len(items) != 1 || !another(code) {
+	if p.CA == nil || p.Manifest != nil || len(items) != 1 || !unrelatedToCertificate(code) {
 		return nil, why
 	}
 	out := []Outcome{{Item: items[0], Code: code}}
-	if _, err := p.before(ctx, out); err != nil || out[0].Found == nil {
+	if _, err := p.findEarlier(ctx, out); err != nil || out[0].Found == nil {
 		return nil, why
 	}
 	return out, nil
 }
 
-// another tells whether a refusal is for another cause than the certificate.
-func another(c reason.Code) bool {
+// unrelatedToCertificate reports whether a rejection has a cause other than the certificate itself.
+func unrelatedToCertificate(c reason.Code) bool {
 	switch c {
 	case reason.LineKeyNotInForce, reason.CANotInForce, reason.Countersignature, reason.OrganisationState, reason.NotApplied:
 		return true
@@ -293,11 +301,11 @@ func another(c reason.Code) bool {
 	return false
 }
 
-// note looks up the certificates with some codes, and notes those that are published. The error is that nobody
-// answered.
-func note(ctx context.Context, out []Outcome, lookup func(context.Context, [][]byte, func(*verify.Epoch) error) ([]Place, error), some func(reason.Code) bool) error {
+// markPublished looks up the certificates whose codes match some, and marks the published ones as AlreadyPublished. It
+// returns an error if the lookup fails.
+func markPublished(ctx context.Context, out []Outcome, lookup func(context.Context, [][]byte, func(*verify.Epoch) error) ([]Place, error), some func(reason.Code) bool) error {
 	var ders [][]byte
-	at := map[ledger.Hash]int{} // one more than the place: none may come twice
+	at := map[ledger.Hash]int{} // position in ders plus one; Lookup rejects duplicates
 	for _, o := range out {
 		if sum := ledger.Sum(o.DER); some(o.Code) && at[sum] == 0 {
 			ders = append(ders, o.DER)
@@ -326,13 +334,13 @@ func note(ctx context.Context, out []Outcome, lookup func(context.Context, [][]b
 	return nil
 }
 
-// Try says what the verdicts would be; nothing is written anywhere.
+// Try is a dry run of [Publisher.Publish]. It records nothing, and its verdicts are unverified.
 func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) ([]Outcome, error) {
 	raw, _, err := p.transaction(channel, items, ledger.ForDryRun)
 	if err != nil {
 		return nil, err
 	}
-	verdicts, err := elsewhere(p.Client, func() ([]ledger.Verdict, error) {
+	verdicts, err := withFailover(p.Client, func() ([]ledger.Verdict, error) {
 		v, err := p.Client.Judge(ctx, raw)
 		if err == nil && len(v) != p.leading()+len(items) {
 			err = untrusted("%d verdicts for %d certificates", len(v), len(items))
@@ -348,7 +356,7 @@ func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) 
 		out[i] = Outcome{Item: items[i], Code: v.Code}
 		would[ledger.Sum(items[i].DER)] = would[ledger.Sum(items[i].DER)] || v.Code == reason.Accepted
 	}
-	lost, err := p.before(ctx, out)
+	lost, err := p.findEarlier(ctx, out)
 	if err != nil {
 		return nil, err
 	}
@@ -356,7 +364,7 @@ func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) 
 		switch o := &out[i]; {
 		case o.Code != reason.AlreadyPublished || o.Found != nil || o.Err != nil:
 		case would[ledger.Sum(o.DER)]:
-			o.Code = reason.Accepted // it is there twice
+			o.Code = reason.Accepted // a duplicate within items
 		default:
 			o.Err = cmp.Or(lost, ledger.ErrNotFound)
 		}
@@ -364,29 +372,32 @@ func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) 
 	return out, nil
 }
 
-// Transact submits a signed transaction. Its verdicts are proved by its leaf.
+// Transact submits a signed transaction and waits until it is final. It returns the verdicts, verified against the
+// transaction's log entry.
 func (c *Client) Transact(ctx context.Context, s *ledger.Submission) (ledger.Result, error) {
 	env, err := ledger.ParseEnvelope(s.Envelope, ledger.ForLedger)
 	if err != nil {
 		return ledger.Result{}, err
 	}
-	return elsewhere(c, func() (ledger.Result, error) { return c.decide(ctx, s.Encode(), env.ID, len(s.Bodies)) })
+	return withFailover(c, func() (ledger.Result, error) { return c.submitVerified(ctx, s.Encode(), env.ID, len(s.Bodies)) })
 }
 
-// StatusChange is a status change, and the leaf whose status it is: a published certificate's, or a claim's.
+// StatusChange is a revocation, suspension or resumption to submit. Of is the log index of the affected certificate or
+// activation.
 type StatusChange struct {
 	ledger.StatusChange
 	Of uint64
 }
 
-// Changed is what became of one.
+// Changed is the result of a [StatusChange].
 type Changed struct {
-	Code     reason.Code // proved by the transaction's leaf
-	Standing *Standing   // afterwards, proved in a tree that holds the change; nil where no node proves it
-	Err      error       // that it was accepted is proved, and that it stands so now is not
+	Code     reason.Code // verified against the transaction's log entry
+	Standing *Standing   // the verified status after the change; nil if no node proved it
+	Err      error       // set if the change was accepted but the current status does not confirm it
 }
 
-// Change submits status changes in one transaction, 1 to ledger.MaxOperations, each for itself.
+// Change submits 1 to [ledger.MaxOperations] status changes in one transaction, and verifies the resulting statuses.
+// Each change succeeds or fails on its own. The results are in the same order.
 func (c *Client) Change(ctx context.Context, changes []StatusChange, now time.Time, signers ...ledger.Signer) ([]Changed, error) {
 	var bodies [][]byte
 	for _, x := range changes {
@@ -402,7 +413,7 @@ func (c *Client) Change(ctx context.Context, changes []StatusChange, now time.Ti
 		leaves, newest = append(leaves, changes[i].Of), max(newest, v.Leaf)
 	}
 	var standings map[uint64]*Standing
-	err = c.patiently(ctx, c.cfg.Wait, func() (err error) {
+	err = c.retryBusy(ctx, c.cfg.Wait, func() (err error) {
 		standings, err = c.Standings(ctx, leaves, newest)
 		return err
 	})
@@ -414,29 +425,29 @@ func (c *Client) Change(ctx context.Context, changes []StatusChange, now time.Ti
 		case err != nil:
 			out[i].Err = err
 		default:
-			out[i].Err = changed(out[i].Standing, changes[i].StatusChange, v.Leaf)
+			out[i].Err = checkChanged(out[i].Standing, changes[i].StatusChange, v.Leaf)
 		}
 	}
 	return out, nil
 }
 
-// changed demands that a standing is what an accepted change, in the leaf at, made of it.
-func changed(s *Standing, change ledger.StatusChange, at uint64) error {
+// checkChanged checks that the status s reflects the change that was accepted at the log index at.
+func checkChanged(s *Standing, change ledger.StatusChange, at uint64) error {
 	want := change.Action.Status()
 	switch {
 	case s.Cause != nil && s.Cause.Index > at:
 		if s.Status == want {
 			return nil
 		}
-		return reason.New(reason.StateChanged, "accepted in leaf %d, and %s since by leaf %d", at, s.Status, s.Cause.Index)
+		return reason.New(reason.StateChanged, "accepted in entry %d, but the status is now %s because of entry %d", at, s.Status, s.Cause.Index)
 	case s.Cause != nil && s.Cause.Index == at:
 	case change.Scope == ledger.ScopeKey && (s.Status == want || s.Status == ledger.Revoked):
-		return nil // another certificate of the key was changed; this one was past that already
+		return nil // the change affected other certificates of the key; this one needed none
 	default:
-		return untrusted("accepted in leaf %d, yet the status proof knows nothing of it", at)
+		return untrusted("accepted in entry %d, but the status proof does not reflect it", at)
 	}
 	if s.Status != want {
-		return untrusted("accepted, yet the status proof says %s", s.Status)
+		return untrusted("accepted, but the status proof says %s", s.Status)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func TestEndlessRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cl.SetMostTold(1 << 20)
+	cl.SetMaxListing(1 << 20)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if found, err := cl.Findings(ctx); len(found) > 0 || err != nil {

@@ -15,19 +15,21 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// What is registered a node tells by its records, and each names the leaf that registered it: so every one of them is
-// proved here, by that leaf, or by the proposal in it and the vote that approved that, and nobody takes one
-// organisation, namespace or key for another. Cut-offs are proved by theirs. What else became of one since is told, and
-// Changed says that something did; told is as well that there is nothing more.
+// The methods in this file list registrations from a node's state records. Each record names the log entry that
+// registered it. The client verifies that entry, or the proposal and its approving vote, so that a node cannot
+// substitute one organisation, namespace or key for another. It verifies bulk revocations in the same way. Other later
+// changes and the completeness of a list are unverified.
 
-// Organisation is a registered organisation.
+// Organisation is a registered organisation. Changed reports that the record differs from its verified registration.
+// The differences are unverified.
 type Organisation struct {
 	ID ledger.OrgID
 	ledger.OrgRecord
 	Changed bool
 }
 
-// Namespace is a registered namespace.
+// Namespace is a registered namespace. Changed reports that the record differs from its verified registration. The
+// differences are unverified.
 type Namespace struct {
 	ID ledger.OrgID
 	ledger.NamespaceRecord
@@ -40,16 +42,17 @@ type LineKey struct {
 	ledger.RegisteredKey
 }
 
-// Authority is a registered CA certificate, and its key, of which the cut-offs are proved.
+// Authority is a registered CA certificate. Registered is the record of its key, whose bulk revocations are verified.
 type Authority struct {
 	ID ledger.Hash // SHA-256 of the certificate
 	ledger.CARecord
 	Registered ledger.RegisteredKey
 }
 
-// Organisations are those that are registered.
+// Organisations lists the registered organisations, and verifies their registrations and bulk revocations. It cannot
+// verify that the list is complete.
 func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
-	return elsewhere(c, func() ([]Organisation, error) {
+	return withFailover(c, func() ([]Organisation, error) {
 		var out []Organisation
 		if err := walk(ctx, c, ledger.RecordOrg, func(id ledger.OrgID, r ledger.OrgRecord) { out = append(out, Organisation{ID: id, OrgRecord: r}) }); err != nil {
 			return nil, err
@@ -65,7 +68,7 @@ func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
 			o := &out[i]
 			was, ok := p.registers(o.Leaf, o.Decision, func(r api.Registered) bool { return r.Organisation != nil && r.Organisation.ID == o.ID.String() }).(*ledger.Organisation)
 			if !ok || was.Name != o.Name {
-				return nil, untrusted("leaf %d registers no organisation %q", o.Leaf, o.Name)
+				return nil, untrusted("entry %d registers no organisation %q", o.Leaf, o.Name)
 			}
 			if err := p.cuts(ledger.ScopeOrganisation, o.ID[:], o.Cuts); err != nil {
 				return nil, err
@@ -76,9 +79,10 @@ func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
 	})
 }
 
-// Namespaces are those that are registered, also those that have ended.
+// Namespaces lists the registered namespaces, including ended ones, and verifies their registrations. It cannot verify
+// that the list is complete.
 func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
-	return elsewhere(c, func() ([]Namespace, error) {
+	return withFailover(c, func() ([]Namespace, error) {
 		var out []Namespace
 		if err := walk(ctx, c, ledger.RecordNamespace, func(id ledger.OrgID, r ledger.NamespaceRecord) {
 			out = append(out, Namespace{ID: id, NamespaceRecord: r})
@@ -96,7 +100,7 @@ func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
 			n := &out[i]
 			was, ok := p.registers(n.Leaf, n.Decision, func(r api.Registered) bool { return r.Namespace != nil && r.Namespace.ID == n.ID.String() }).(*ledger.Namespace)
 			if !ok || was.Type != n.Type || was.Value != n.Value {
-				return nil, untrusted("leaf %d registers no namespace %q", n.Leaf, n.Value)
+				return nil, untrusted("entry %d registers no namespace %q", n.Leaf, n.Value)
 			}
 			n.Changed = !bytes.Equal(ledger.Encode(was), ledger.Encode(n.Namespace))
 		}
@@ -104,9 +108,10 @@ func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
 	})
 }
 
-// LineKeys are those that are registered.
+// LineKeys lists the registered line keys, and verifies their registrations and bulk revocations. It cannot verify that
+// the list is complete.
 func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
-	return elsewhere(c, func() ([]LineKey, error) {
+	return withFailover(c, func() ([]LineKey, error) {
 		var out []LineKey
 		if err := walk(ctx, c, ledger.RecordRegistry, func(id ledger.Hash, r ledger.RegisteredKey) {
 			if r.Role == ledger.KeyRoleLine {
@@ -125,7 +130,7 @@ func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
 		for _, k := range out {
 			was, ok := p.registers(k.Leaf, k.Decision, func(r api.Registered) bool { return r.LineKey != nil && r.LineKey.ID == hex.EncodeToString(k.ID[:]) }).(*ledger.LineKey)
 			if !ok || k.Line == nil || k.Owner != was.Owner || !bytes.Equal(ledger.Encode(was), ledger.Encode(k.Line)) {
-				return nil, untrusted("leaf %d does not register line key %x so", k.Leaf, k.ID)
+				return nil, untrusted("entry %d does not register line key %x as reported", k.Leaf, k.ID)
 			}
 			if err := p.cuts(ledger.ScopeLineKey, k.ID[:], k.Cuts); err != nil {
 				return nil, err
@@ -135,9 +140,10 @@ func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
 	})
 }
 
-// Authorities are the CA certificates that are registered, each as it was the last time.
+// Authorities lists the registered CA certificates, and verifies each one's latest registration and its bulk
+// revocations. It cannot verify that the list is complete.
 func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
-	return elsewhere(c, func() ([]Authority, error) {
+	return withFailover(c, func() ([]Authority, error) {
 		var out []Authority
 		if err := walk(ctx, c, ledger.RecordCA, func(id ledger.Hash, r ledger.CARecord) { out = append(out, Authority{ID: id, CARecord: r}) }); err != nil {
 			return nil, err
@@ -161,7 +167,7 @@ func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
 				return r.CA != nil && r.CA.Certificate == id && r.CA.Key == hex.EncodeToString(a.Key[:]) && r.CA.Until.Unix() == a.NotAfter
 			}).(*ledger.CA)
 			if !ok || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) {
-				return nil, untrusted("leaf %d does not register CA certificate %s so", a.Leaf, id)
+				return nil, untrusted("entry %d does not register CA certificate %s as reported", a.Leaf, id)
 			}
 			if err := p.cuts(ledger.ScopeCA, a.Key[:], a.Registered.Cuts); err != nil {
 				return nil, err
@@ -171,7 +177,7 @@ func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
 	})
 }
 
-// walk hands over the records of a kind whose keys are ids; told.
+// walk calls f for each record of a kind whose keys are ids. The records are unverified.
 func walk[K ledger.OrgID | ledger.Hash, T any](ctx context.Context, c *Client, kind ledger.RecordKind, f func(id K, v T)) error {
 	for rec, err := range c.Records(ctx, kind, nil, nil) {
 		if err != nil {
@@ -187,10 +193,10 @@ func walk[K ledger.OrgID | ledger.Hash, T any](ctx context.Context, c *Client, k
 	return nil
 }
 
-// proofs are proved leaves by their number; nil until they are fetched.
+// proofs maps log indexes to verified entries. A value is nil until fetch has run.
 type proofs map[uint64]*api.Event
 
-// want notes the leaf of a registration, the vote that decided when it was proposed, and the leaves of cut-offs.
+// want adds the log indexes of a registration, of its deciding vote if it has one, and of its bulk revocations.
 func (p proofs) want(leaf, decision uint64, cuts []ledger.Cut) {
 	p[leaf] = nil
 	if decision != 0 {
@@ -207,7 +213,7 @@ func (p proofs) fetch(ctx context.Context, c *Client) error {
 		leaves = append(leaves, leaf)
 	}
 	slices.Sort(leaves)
-	trust := tlog.Remember(c.Following(ctx)) // most of them are under one checkpoint
+	trust := tlog.Remember(c.Following(ctx)) // most receipts share a checkpoint
 	for part := range slices.Chunk(leaves, ledger.MaxOperations) {
 		if err := p.fetchPart(ctx, c, trust, part); err != nil {
 			return err
@@ -216,7 +222,7 @@ func (p proofs) fetch(ctx context.Context, c *Client) error {
 	return nil
 }
 
-// fetchPart fetches some leaves, or halves of them when their receipts are more than a node sends at once.
+// fetchPart fetches and verifies entries. It splits the request if the response would be too large.
 func (p proofs) fetchPart(ctx context.Context, c *Client, trust tlog.NoteVerifier, leaves []uint64) error {
 	q, err := json.Marshal(api.Leaves{Leaves: leaves})
 	if err != nil {
@@ -247,20 +253,20 @@ func (p proofs) fetchPart(ctx context.Context, c *Client, trust tlog.NoteVerifie
 	return nil
 }
 
-// eventOf proves a leaf by its receipt, and says what it says.
+// eventOf verifies the receipt of the entry at leaf, and decodes the entry.
 func eventOf(trust tlog.NoteVerifier, receipt []byte, leaf uint64) (api.Event, error) {
 	proof, _, entry, err := verify.Entry(trust, receipt, nil)
 	if err != nil {
 		return api.Event{}, err
 	}
 	if proof.Index != leaf {
-		return api.Event{}, untrusted("a receipt of leaf %d for leaf %d", proof.Index, leaf)
+		return api.Event{}, untrusted("a receipt of entry %d for entry %d", proof.Index, leaf)
 	}
 	return api.Describe(leaf, entry)
 }
 
-// registers finds the operation that registered something: that of a leaf, or one of the proposal in it that a vote
-// approved. nil: none did.
+// registers returns the arguments of the registration that matches which, or nil. The registration is the entry at
+// leaf, or an operation of the approved proposal at leaf.
 func (p proofs) registers(leaf, decision uint64, which func(api.Registered) bool) any {
 	event := p[leaf]
 	if event.Proposal == nil {
@@ -289,19 +295,19 @@ func argsOf(body []byte) any {
 	return args
 }
 
-// approves reports whether a vote decided for a proposal.
+// approves reports whether a vote decided a proposal in its favour.
 func approves(vote, proposal *api.Event) bool {
 	v := vote.Vote
 	return v != nil && v.Proposal == proposal.Leaf && v.Digest == proposal.Proposal.Digest && v.Decision == ledger.Approved.String()
 }
 
-// cuts proves the cut-offs of something, each by its leaf.
+// cuts checks each bulk revocation of a target against its log entry.
 func (p proofs) cuts(scope ledger.Scope, target []byte, cuts []ledger.Cut) error {
 	for _, cut := range cuts {
 		if !slices.ContainsFunc(p[cut.Leaf].CutOffs, func(x api.CutOffEffect) bool {
 			return x.Scope == scope.String() && x.Target == hex.EncodeToString(target) && x.From == cut.From && x.Reason == ledger.ReasonName(cut.Reason) && x.By == cut.Authority.String()
 		}) {
-			return untrusted("leaf %d does not cut off %s %x so", cut.Leaf, scope, target)
+			return untrusted("entry %d does not bulk-revoke %s %x as reported", cut.Leaf, scope, target)
 		}
 	}
 	return nil

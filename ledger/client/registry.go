@@ -9,9 +9,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// OrganisationOf is Organisation by id.
+// OrganisationOf is like [Client.Organisation], but finds the organisation by its id.
 func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*api.Organisation, error) {
-	return elsewhere(c, func() (*api.Organisation, error) {
+	return withFailover(c, func() (*api.Organisation, error) {
 		for rec, err := range c.Records(ctx, ledger.RecordOrg, id[:], nil) {
 			if err != nil {
 				return nil, err
@@ -26,11 +26,12 @@ func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*api.Orga
 	})
 }
 
-// RegisteredKey finds a registered key by its id, which proves the key itself. Of an admin key and a line key the owner
-// is proved by the leaf that registered it, of a governance key by the members in force; of any other, role and owner
-// are told. ErrNotFound: the node knows none.
+// RegisteredKey returns the record of the key with the given id, and checks that the public key matches the id. It
+// verifies the owner of an admin key or line key against the registration, and the owner of a governance key against
+// the current member set. For other keys, the role and owner are unverified. It returns [ledger.ErrNotFound] if the
+// nodes do not know the key.
 func (c *Client) RegisteredKey(ctx context.Context, id ledger.Hash) (*ledger.RegisteredKey, error) {
-	return elsewhere(c, func() (*ledger.RegisteredKey, error) { return c.registeredKey(ctx, id) })
+	return withFailover(c, func() (*ledger.RegisteredKey, error) { return c.registeredKey(ctx, id) })
 }
 
 func (c *Client) registeredKey(ctx context.Context, id ledger.Hash) (*ledger.RegisteredKey, error) {
@@ -40,7 +41,7 @@ func (c *Client) registeredKey(ctx context.Context, id ledger.Hash) (*ledger.Reg
 		}
 		var k ledger.RegisteredKey
 		if err := ledger.Decode(rec.Value, &k); err != nil || ledger.Sum(k.SPKI) != id {
-			return nil, untrusted("the key told is not %x", id)
+			return nil, untrusted("the reported key does not have the id %x", id)
 		}
 		return &k, c.proveOwner(ctx, id, &k)
 	}
@@ -65,7 +66,7 @@ func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *ledger.Regis
 				return change != nil && change.Organisation == owner && slices.Contains(change.Admins, key)
 			}
 		}) {
-			return untrusted("leaf %d does not register key %s of organisation %s", k.Leaf, key, owner)
+			return untrusted("entry %d does not register key %s of organisation %s", k.Leaf, key, owner)
 		}
 	case ledger.KeyRoleGovernance:
 		members, _, err := c.Members(ctx)
@@ -73,7 +74,7 @@ func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *ledger.Regis
 			return err
 		}
 		if !slices.ContainsFunc(members.Members, func(m ledger.Member) bool { return m.Org == k.Owner && ledger.Sum(m.Keys[ledger.KeyGovernance]) == id }) {
-			return untrusted("key %s is no governance key of organisation %s", key, owner)
+			return untrusted("key %s is not a governance key of organisation %s", key, owner)
 		}
 	}
 	return nil

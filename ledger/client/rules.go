@@ -8,18 +8,18 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// RuleText is the text of a scope from a height on: proved by the proposal that has it and by the vote that approved
-// that. That no other came after it is told.
+// RuleText is one version of the admission rule for a scope. Its text is verified against its proposal and the
+// approving vote. The client cannot verify that no later version exists.
 type RuleText struct {
 	Scope ledger.RuleScope
-	From  uint64 // first height
+	From  uint64 // first block height at which it applies
 	ledger.RuleRecord
 }
 
-// Rules are the texts of every scope, or of those given: all that ever were, of each scope the newest first, those that
-// removed a rule (without a text) too.
+// Rules returns all versions of the admission rules for the given scopes, or for every scope if none is given. The
+// versions of a scope are ordered newest first. A version with an empty text removed the rule.
 func (c *Client) Rules(ctx context.Context, scopes ...ledger.RuleScope) ([]RuleText, error) {
-	return elsewhere(c, func() ([]RuleText, error) { return c.rules(ctx, scopes) })
+	return withFailover(c, func() ([]RuleText, error) { return c.rules(ctx, scopes) })
 }
 
 func (c *Client) rules(ctx context.Context, scopes []ledger.RuleScope) (out []RuleText, err error) {
@@ -45,7 +45,7 @@ func (c *Client) rules(ctx context.Context, scopes []ledger.RuleScope) (out []Ru
 	return out, nil
 }
 
-// approved proves that a text was proposed for a scope, and that the members approved it.
+// approved verifies that the members approved a rule's text for its scope.
 func (c *Client) approved(ctx context.Context, r RuleText) error {
 	registered, err := c.granted(ctx, r.Leaf, r.Decision)
 	if err != nil {
@@ -60,13 +60,13 @@ func (c *Client) approved(ctx context.Context, r RuleText) error {
 			return nil
 		}
 	}
-	return untrusted("leaf %d does not propose this rule", r.Leaf)
+	return untrusted("entry %d does not propose this rule", r.Leaf)
 }
 
-// Vouching is what publications draw on that a line key, a CA or an organisation's admins vouch for, as registered now;
-// told.
+// Vouching has the current registrations that apply to publications endorsed by a line key, a CA or an organisation's
+// admins. They are unverified.
 type Vouching struct {
-	Key          ledger.Hash // of the line, or of the CA; zero: the admins
+	Key          ledger.Hash // id of the line key or the CA's key; zero for admins
 	CA           bool
 	NoPossession bool // set by the caller if a line key submitted what the CA issued
 	Line         *ledger.LineKey
@@ -74,7 +74,8 @@ type Vouching struct {
 	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord
 }
 
-// Vouching asks what a line key's publications draw on. ledger.ErrNotFound: no line key has this id.
+// Vouching returns the registrations that apply to a line key's publications. It returns [ledger.ErrNotFound] if no
+// line key has this id.
 func (c *Client) Vouching(ctx context.Context, key ledger.Hash) (*Vouching, error) {
 	var k ledger.RegisteredKey
 	if err := c.record(ctx, ledger.RecordRegistry, key[:], &k); err != nil {
@@ -83,20 +84,21 @@ func (c *Client) Vouching(ctx context.Context, key ledger.Hash) (*Vouching, erro
 	if k.Line == nil {
 		return nil, fmt.Errorf("line key %x: %w", key, ledger.ErrNotFound)
 	}
-	return c.drawing(ctx, &Vouching{Key: key, Line: k.Line})
+	return c.addRegistrations(ctx, &Vouching{Key: key, Line: k.Line})
 }
 
-// VouchingCA asks what the publications draw on that a CA vouches for, by the SHA-256 of its certificate.
-// ledger.ErrNotFound: it is not registered.
+// VouchingCA returns the registrations that apply to a CA's publications. The id is the SHA-256 of the CA certificate.
+// It returns [ledger.ErrNotFound] if the CA is not registered.
 func (c *Client) VouchingCA(ctx context.Context, id ledger.Hash) (*Vouching, error) {
 	var ca ledger.CARecord
 	if err := c.record(ctx, ledger.RecordCA, id[:], &ca); err != nil {
 		return nil, err
 	}
-	return c.drawing(ctx, &Vouching{Key: ca.Key, CA: true, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}})
+	return c.addRegistrations(ctx, &Vouching{Key: ca.Key, CA: true, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}})
 }
 
-// VouchingAdmins asks what a rekey draws on that an organisation's admins vouch for: all that is the organisation's.
+// VouchingAdmins returns the registrations that apply to a rekey endorsed by an organisation's admins. They include all
+// the organisation's namespaces.
 func (c *Client) VouchingAdmins(ctx context.Context, owner ledger.OrgID) (*Vouching, error) {
 	v := &Vouching{Line: &ledger.LineKey{Owner: owner}}
 	for rec, err := range c.Records(ctx, ledger.RecordNamespace, nil, nil) {
@@ -111,11 +113,11 @@ func (c *Client) VouchingAdmins(ctx context.Context, owner ledger.OrgID) (*Vouch
 			v.Line.Namespaces = append(v.Line.Namespaces, ledger.OrgID(rec.Key))
 		}
 	}
-	return c.drawing(ctx, v)
+	return c.addRegistrations(ctx, v)
 }
 
-// drawing completes what somebody vouches with by its organisation and namespaces.
-func (c *Client) drawing(ctx context.Context, v *Vouching) (*Vouching, error) {
+// addRegistrations adds the records of the endorser's organisation and namespaces to v.
+func (c *Client) addRegistrations(ctx context.Context, v *Vouching) (*Vouching, error) {
 	v.Organisation, v.Namespaces = new(ledger.OrgRecord), map[ledger.OrgID]*ledger.NamespaceRecord{}
 	if err := c.record(ctx, ledger.RecordOrg, v.Line.Owner[:], v.Organisation); err != nil {
 		return nil, err
@@ -130,7 +132,7 @@ func (c *Client) drawing(ctx context.Context, v *Vouching) (*Vouching, error) {
 	return v, nil
 }
 
-// record reads one record; told.
+// record decodes one unverified state record into v.
 func (c *Client) record(ctx context.Context, kind ledger.RecordKind, key []byte, v any) error {
 	for rec, err := range c.Records(ctx, kind, key, nil) {
 		if err != nil {

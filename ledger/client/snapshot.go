@@ -15,28 +15,30 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// snapshotTime is how long one node may take to send a snapshot: it is cut off before by its own limit, if it is
-// honest.
+// snapshotTime limits how long one node may take to send a snapshot. An honest node's own timeout is shorter.
 const snapshotTime = 10 * time.Minute
 
-// Halt is an error of whoever takes what a node sends, and not of the node's: no other node is asked.
+// Halt wraps an error that is the caller's and not the node's, such as a failed write. A callback returns it to stop
+// the client from trying other nodes.
 type Halt struct{ Err error }
 
 func (h Halt) Error() string { return h.Err.Error() }
 func (h Halt) Unwrap() error { return h.Err }
 
-// Snapshot hands the status snapshot of one node after the other to take, until take accepts one, or fails with Halt.
-// What is handed over is not verified: verify.ReadSnapshot does that as it reads, by trust, and stops where the
-// snapshot ends. It is for whoever has the policy file alone: when newer members signed it, it brings the member sets
-// that lead to them. Nodes that are busy are asked again, for Config.Wait.
+// Snapshot streams a status snapshot to take, from one node after another, until take returns nil or a [Halt]. It
+// retries busy nodes for up to Config.Wait.
+//
+// The snapshot is unverified, so take must read it with [verify.ReadSnapshot] and the given trust. If the members have
+// changed, the snapshot includes the chain of member sets, so that it can later be verified with the trust policy
+// alone.
 func (c *Client) Snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {
 	return c.Insist(ctx, func() error { return c.snapshot(ctx, take) })
 }
 
 func (c *Client) snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {
 	patient := *c.cfg.HTTP
-	patient.Timeout = 0 // each node has a time of its own
-	slow := false       // a node was not waited for any longer
+	patient.Timeout = 0 // snapshotTime applies instead
+	slow := false       // a node exceeded Config.Patience
 	round := func(patience time.Duration) error {
 		return c.each(func(node string) (refused bool, err error) {
 			own, cancel := context.WithTimeout(ctx, snapshotTime)
@@ -55,9 +57,9 @@ func (c *Client) snapshot(ctx context.Context, take func(trust tlog.NoteVerifier
 			}
 			defer resp.Body.Close()
 			if resp.StatusCode != http.StatusOK {
-				return false, problem.Read(resp) // whatever it refuses with, the next is asked: a node's word proves nothing
+				return false, problem.Read(resp) // try the next node after any rejection
 			}
-			one, err := c.only(node) // who sends it leads to its members, too: a node that lies about them is in nobody's way but its own
+			one, err := c.only(node) // fetch member sets from the same node, so that a dishonest node affects no other
 			if err != nil {
 				return false, err
 			}
@@ -77,7 +79,7 @@ func (c *Client) snapshot(ctx context.Context, take func(trust tlog.NoteVerifier
 	return translate(round(snapshotTime))
 }
 
-// portable is a snapshot with a receipt that verify.Trust.Portable made. The receipt is verified.
+// portable verifies a snapshot's receipt, and returns the snapshot with the member set chain added to that receipt.
 func (c *Client) portable(ctx context.Context, snapshot io.Reader) (io.Reader, error) {
 	in := bufio.NewReader(snapshot)
 	receipt, err := verify.SnapshotReceipt(in)

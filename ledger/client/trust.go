@@ -14,24 +14,25 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// learned is what is known of the members. Clients that were made of one another share it: what one of them does not
-// believe any more, none does.
-type learned struct {
+// memberState is the client's knowledge of member sets. Derived clients share it, so they all stop trusting an old set
+// together.
+type memberState struct {
 	known    atomic.Pointer[verify.Trust] // nil without a policy
 	handover atomic.Pointer[handover]     // nil until a newer member set than the policy's is known
 }
 
-// following is a client for the time of one call.
+// following is a checkpoint verifier that may fetch newer member sets once.
 type following struct {
 	ctx   context.Context
 	c     *Client
 	asked atomic.Bool
 }
 
-// Following verifies checkpoints by the member sets that the client knows, and asks the nodes for newer ones when none
-// of those will do. Nothing is taken from a node but what leads, signature by signature, from the policy's own member
-// set to the newest. They are asked once: of a thousand receipts that nobody signed, each would wait for a node that
-// does not answer. So a verifier is for one answer of a node's.
+// Following returns a verifier that checks checkpoints against the known member sets, and fetches newer sets if that
+// fails. It accepts a new set only with a chain of signatures from the trust policy's set.
+//
+// Use a new verifier for each response. It fetches at most once, so that a thousand invalid receipts cannot each wait
+// for an unresponsive node.
 func (c *Client) Following(ctx context.Context) tlog.NoteVerifier { return &following{ctx: ctx, c: c} }
 
 // Verify implements tlog.NoteVerifier.
@@ -50,19 +51,21 @@ func (t *following) Verify(note []byte) (*tlog.Verified, error) {
 	return t.c.Verify(note)
 }
 
-// handoverTime is how long a client believes the member set before the newest, from when it learned of the newest.
+// handoverTime is how long a client may accept the previous member set after it has learned of a new one.
 const handoverTime = time.Hour
 
-// handover is what a client knows of how the newest member set took over.
+// handover tracks the transition to the newest member set.
 type handover struct {
 	set     uint64    // number of the newest set
 	learned time.Time // when the client learned of it
-	over    bool      // a quorum of it has cosigned: the set before has nothing more to say
+	over    bool      // a quorum of it has cosigned, so the previous set is no longer accepted
 }
 
-// Verify implements tlog.NoteVerifier, by what is known of the members; no node is asked. Past the policy's end nothing
-// is believed. The set before the newest is, until a quorum of the newest has once been seen to cosign, and for
-// handoverTime at most: its members may have left, and whoever has their keys could date anything as of now.
+// Verify implements [tlog.NoteVerifier] with the known member sets, without contacting a node. It fails once the trust
+// policy has expired.
+//
+// Verify accepts the previous member set until it has seen a quorum of the newest set cosign, and for at most an hour.
+// The limit is needed because anyone with former members' keys could sign checkpoints with the current time.
 func (c *Client) Verify(note []byte) (*tlog.Verified, error) {
 	now, trust := c.cfg.Now(), c.Trust()
 	if err := trust.Usable(now); err != nil {
@@ -71,7 +74,7 @@ func (c *Client) Verify(note []byte) (*tlog.Verified, error) {
 	v, err := trust.Verify(note)
 	m := trust.Members()
 	if m == nil {
-		return v, err // the policy's own set, which follows none
+		return v, err // the trust policy's own set has no predecessor
 	}
 	for {
 		known := c.handover.Load()
@@ -93,18 +96,18 @@ func (c *Client) Verify(note []byte) (*tlog.Verified, error) {
 	return trust.VerifyHandover(note)
 }
 
-// Trust is the policy and the member sets that are known to follow its own.
+// Trust returns the trust policy with the verified member sets that follow it, or nil if the client has no policy.
 func (c *Client) Trust() *verify.Trust { return c.known.Load() }
 
-// FollowMembers asks for the member sets that follow the policy's, and trusts the last from now on if it is proved to
-// be in force.
+// FollowMembers fetches the member sets that follow the trust policy's set. The client trusts the last one from then
+// on, if an epoch proves that it took effect.
 func (c *Client) FollowMembers(ctx context.Context) error {
 	if err := c.Trust().Usable(c.cfg.Now()); err != nil {
 		return err
 	}
-	next, err := c.toldInForce(ctx)
+	next, err := c.fetchTrust(ctx)
 	if code, _ := reason.CodeOf(err); code == reason.MemberSetNotInForce {
-		next, err = c.toldInForce(ctx) // the members may have changed between the two answers, which an honest node has happen once
+		next, err = c.fetchTrust(ctx) // retry once, because the members may have changed between the two requests
 	}
 	if err != nil {
 		return err
@@ -117,8 +120,8 @@ func (c *Client) FollowMembers(ctx context.Context) error {
 	}
 }
 
-// toldInForce asks for the way to the member set in force, and for the epoch that names it.
-func (c *Client) toldInForce(ctx context.Context) (*verify.Trust, error) {
+// fetchTrust fetches and verifies the chain to the current member set, and the epoch that names that set.
+func (c *Client) fetchTrust(ctx context.Context) (*verify.Trust, error) {
 	way := &ledger.ProvenChain{}
 	var err error
 	if way.Links, err = c.MemberLinks(ctx); err != nil {
@@ -132,8 +135,8 @@ func (c *Client) toldInForce(ctx context.Context) (*verify.Trust, error) {
 	return c.Trust().Follow(way)
 }
 
-// MemberLinks are the member sets that were in force, oldest first, from the policy's on when that says which it is;
-// told, not proved: verify.Trust and ledger.Walk prove them.
+// MemberLinks returns the channel's member sets, oldest first. It starts with the trust policy's set if the policy
+// names one. The result is unverified; check it with [verify.Trust] or [ledger.Walk].
 func (c *Client) MemberLinks(ctx context.Context) ([]ledger.MemberSetLink, error) {
 	var after []byte
 	if c.cfg.Policy != nil && c.cfg.Policy.Set != nil {
@@ -142,7 +145,7 @@ func (c *Client) MemberLinks(ctx context.Context) ([]ledger.MemberSetLink, error
 	return c.memberLinks(ctx, after)
 }
 
-// memberLinks are those whose records come after a key.
+// memberLinks returns the member sets whose record keys are greater than after.
 func (c *Client) memberLinks(ctx context.Context, after []byte) ([]ledger.MemberSetLink, error) {
 	var links []ledger.MemberSetLink
 	for rec, err := range c.Records(ctx, ledger.RecordMemberSet, nil, after) {
@@ -165,17 +168,17 @@ func (c *Client) memberLinks(ctx context.Context, after []byte) ([]ledger.Member
 	return []ledger.MemberSetLink{{Document: first, Signatures: []ledger.MemberSignature{}}}, nil
 }
 
-// foundingMembers is the first member-set document, from leaf 1; told.
+// foundingMembers returns the first member-set document from log index 1, unverified.
 func (c *Client) foundingMembers(ctx context.Context) (document []byte, err error) {
 	_, err = c.ask(ctx, http.MethodGet, c.v1("/entries/1"), "", nil, func(raw []byte) error {
 		entry, err := ledger.ParseEntry(raw)
 		if err != nil || entry.Op == nil || len(entry.Op.Body) > ledger.MaxBody {
-			return untrusted("leaf 1 is not the founding of a consortium")
+			return untrusted("entry 1 does not bootstrap a consortium")
 		}
 		_, args, err := ledger.ParseBody(entry.Op.Body)
 		founding, ok := args.(*ledger.Consortium)
 		if err != nil || !ok {
-			return untrusted("leaf 1 is not the founding of a consortium")
+			return untrusted("entry 1 does not bootstrap a consortium")
 		}
 		document = founding.MemberSet
 		return nil
@@ -183,15 +186,15 @@ func (c *Client) foundingMembers(ctx context.Context) (document []byte, err erro
 	return document, err
 }
 
-// members fetches the member-set document in force at an epoch. Whoever sends another is found out by its hash.
+// members fetches the member set of an epoch, and checks it against the epoch's hash.
 func (c *Client) members(ctx context.Context, e *verify.Epoch) (*ledger.MemberSet, error) {
 	return c.MembersOf(ctx, e.MemberSet, e.Members)
 }
 
-// MembersOf finds the member-set document of a hash, for proved to check: Members of the Epoch or Standing that names
-// it.
+// MembersOf fetches the member-set document with the given hash and passes it to proved for verification. Use the
+// Members method of the [verify.Epoch] or [verify.Standing] that names the hash.
 func (c *Client) MembersOf(ctx context.Context, document ledger.Hash, proved func(document []byte) (*ledger.MemberSet, error)) (*ledger.MemberSet, error) {
-	return elsewhere(c, func() (*ledger.MemberSet, error) {
+	return withFailover(c, func() (*ledger.MemberSet, error) {
 		links, err := c.MemberLinks(ctx)
 		if err != nil {
 			return nil, err
@@ -201,19 +204,19 @@ func (c *Client) MembersOf(ctx context.Context, document ledger.Hash, proved fun
 				return proved(l.Document)
 			}
 		}
-		return proved(links[len(links)-1].Document) // which says that it is another
+		return proved(links[len(links)-1].Document) // proved reports the mismatch
 	})
 }
 
-// MembersInForce proves which member set is in force, as of an epoch whose age is the caller's to judge. The way to it
-// from the policy's own is Trust's. A node that keeps the newest sets back is found out by the epoch, which names the
-// one in force.
+// MembersInForce returns the current member set and the epoch that proves it. The caller must check the epoch's age. A
+// node cannot withhold a newer set, because the epoch names the current one. Afterwards, [Client.Trust] has the chain
+// from the trust policy's set.
 func (c *Client) MembersInForce(ctx context.Context) (*ledger.MemberSet, *verify.Epoch, error) {
 	type found struct {
 		set   *ledger.MemberSet
 		epoch *verify.Epoch
 	}
-	f, err := newer(c, func(f found) time.Time { return f.epoch.AsOf }, func() (found, error) {
+	f, err := withFreshest(c, func(f found) time.Time { return f.epoch.AsOf }, func() (found, error) {
 		if err := c.FollowMembers(ctx); err != nil {
 			return found{}, err
 		}
@@ -227,16 +230,16 @@ func (c *Client) MembersInForce(ctx context.Context) (*ledger.MemberSet, *verify
 		}
 		set := c.Trust().Members()
 		if ledger.Sum(ledger.Encode(set)) != epoch.MemberSet {
-			return found{}, untrusted("the epoch at leaf %d has another member set in force than number %d", epoch.Leaf, set.Number)
+			return found{}, untrusted("the epoch at entry %d does not name member set %d", epoch.Leaf, set.Number)
 		}
 		return found{set, epoch}, nil
 	})
 	return f.set, f.epoch, err
 }
 
-// LastMemberNumber is the greatest number that any member ever had, proved.
+// LastMemberNumber returns the highest number that any member has had, from the verified member sets.
 func (c *Client) LastMemberNumber(ctx context.Context) (uint64, error) {
-	return elsewhere(c, func() (last uint64, err error) {
+	return withFailover(c, func() (last uint64, err error) {
 		sets, err := c.memberSets(ctx)
 		for _, m := range sets {
 			for _, x := range m.Members {

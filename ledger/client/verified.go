@@ -29,16 +29,16 @@ func (c *Client) channel(ctx context.Context) (ledger.Hash, error) {
 	}
 	e, err := ledger.ParseEntry(entry)
 	if err != nil || e.Tx == nil || proof.Index != 0 {
-		return ledger.Hash{}, untrusted("leaf 0 is not the founding transaction")
+		return ledger.Hash{}, untrusted("entry 0 is not the genesis transaction")
 	}
 	env, err := ledger.ParseEnvelope(e.Tx.Envelope, ledger.ForLedger)
 	if err != nil {
-		return ledger.Hash{}, untrusted("leaf 0: %v", err)
+		return ledger.Hash{}, untrusted("entry 0: %v", err)
 	}
 	return env.ID, nil
 }
 
-// Found is a certificate's place in the log, proved.
+// Found is a verified publication with its receipt, a C2SP tlog-proof.
 type Found struct {
 	*verify.Published
 	Receipt []byte
@@ -69,7 +69,7 @@ func (c *Client) find(ctx context.Context, der []byte) (*Found, error) {
 	return nil, ledger.ErrNotFound
 }
 
-// keyRecord is what was published over a key: told.
+// keyRecord returns the record of a key's certificates, unverified.
 func (c *Client) keyRecord(ctx context.Context, key ledger.Hash) (*ledger.KeyRecord, error) {
 	k, err := ledger.ReadKey(ledger.RecordsOf(ctx, c), key)
 	switch {
@@ -83,7 +83,7 @@ func (c *Client) keyRecord(ctx context.Context, key ledger.Hash) (*ledger.KeyRec
 	return k, nil
 }
 
-// Published fetches and verifies the receipt of a certificate at a leaf.
+// Published fetches and verifies the receipt of a DER certificate at a known log index.
 func (c *Client) Published(ctx context.Context, leaf uint64, der []byte) (*Found, error) {
 	raw, err := c.Receipt(ctx, leaf)
 	if err != nil {
@@ -98,7 +98,7 @@ func check(trust tlog.NoteVerifier, receipt []byte, leaf uint64, der []byte) (*F
 		return nil, err
 	}
 	if p.Leaf != leaf {
-		return nil, untrusted("asked for leaf %d, got a proof of leaf %d", leaf, p.Leaf)
+		return nil, untrusted("asked for entry %d, got a proof of entry %d", leaf, p.Leaf)
 	}
 	return &Found{Published: p, Receipt: receipt}, nil
 }
@@ -116,7 +116,7 @@ func (c *Client) receipts(ctx context.Context, leaves []uint64, ders [][]byte) (
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Receipts) != len(leaves) {
 		return nil, untrusted("asked for %d receipts, got %d", len(leaves), len(got.Receipts))
 	}
-	trust := tlog.Remember(c.Following(ctx)) // most of them are under one checkpoint
+	trust := tlog.Remember(c.Following(ctx)) // most receipts share a checkpoint
 	out := make([]*Found, len(leaves))
 	for i, r := range got.Receipts {
 		if out[i], err = check(trust, []byte(r), leaves[i], ders[i]); err != nil {
@@ -126,28 +126,29 @@ func (c *Client) receipts(ctx context.Context, leaves []uint64, ders [][]byte) (
 	return out, nil
 }
 
-// Standing is a leaf's verified status and its proof.
+// Standing is a log entry's verified status with its status proof.
 type Standing struct {
 	*verify.Standing
 	Proof []byte
 }
 
-// Standing fetches and verifies a leaf's status. Its age is the caller's to judge.
+// Standing fetches and verifies the status of the entry at a log index. The caller must check the age of the result's
+// AsOf.
 func (c *Client) Standing(ctx context.Context, leaf uint64) (*Standing, error) {
 	return c.StandingAfter(ctx, leaf, 0)
 }
 
-// StandingAfter is Standing in a tree that holds the leaf at: an older proof, true when it was made, is refused as
-// stale.
+// StandingAfter is like [Client.Standing], but requires a proof from a tree that includes the log index at. For an
+// older proof, the error has the code reason.Stale.
 func (c *Client) StandingAfter(ctx context.Context, leaf, at uint64) (*Standing, error) {
-	if c.least > 0 {
+	if c.minSize > 0 {
 		all, err := c.Standings(ctx, []uint64{leaf}, at)
 		return all[leaf], err
 	}
-	return newer(c, c.agesFrom, func() (*Standing, error) { return c.standingAfter(ctx, leaf, at) })
+	return withFreshest(c, c.agesFrom, func() (*Standing, error) { return c.standingAfter(ctx, leaf, at) })
 }
 
-// agesFrom is since when a status gets old. What is revoked stays so.
+// agesFrom returns the time from which a status's age counts. A revocation is permanent, so it never becomes stale.
 func (c *Client) agesFrom(s *Standing) time.Time {
 	if s.Status == ledger.Revoked {
 		return c.cfg.Now()
@@ -169,18 +170,19 @@ func standing(trust tlog.NoteVerifier, proof []byte, leaf, at uint64) (*Standing
 		return nil, err
 	}
 	if s.Size <= at {
-		return nil, reason.New(reason.Stale, "the proof is of %d leaves, and leaf %d is known to exist", s.Size, at)
+		return nil, reason.New(reason.Stale, "the proof covers %d entries, but entry %d is known to exist", s.Size, at)
 	}
 	return &Standing{s, proof}, nil
 }
 
-// Standings is StandingAfter of many leaves, in few requests. A node with one wrong proof among them is passed over.
+// Standings is like [Client.StandingAfter] for many entries, and returns their statuses by log index. It sends one
+// request for up to [api.MaxStatuses] entries. If any proof in a response is invalid, it tries the next node.
 func (c *Client) Standings(ctx context.Context, leaves []uint64, at uint64) (map[uint64]*Standing, error) {
-	sorted := slices.Compact(slices.Sorted(slices.Values(leaves))) // neighbours share proofs
+	sorted := slices.Compact(slices.Sorted(slices.Values(leaves))) // nearby entries share proofs
 	out := make(map[uint64]*Standing, len(sorted))
-	at = max(at, max(c.least, 1)-1) // the last leaf that the client knows of
+	at = max(at, max(c.minSize, 1)-1) // the highest log index known to exist
 	for part := range slices.Chunk(sorted, api.MaxStatuses) {
-		some, err := newer(c, func(all map[uint64]*Standing) time.Time {
+		some, err := withFreshest(c, func(all map[uint64]*Standing) time.Time {
 			oldest := c.cfg.Now()
 			for _, s := range all {
 				if at := c.agesFrom(s); at.Before(oldest) {
@@ -200,10 +202,10 @@ func (c *Client) Standings(ctx context.Context, leaves []uint64, at uint64) (map
 	return out, nil
 }
 
-// standings fetches one part, or halves of it when its proofs are more than a node sends at once: those with causes are
-// large.
+// standings fetches and verifies statuses into out. It splits the request if the response would be too large, which can
+// happen when many proofs include a cause.
 func (c *Client) standings(ctx context.Context, leaves []uint64, at uint64, out map[uint64]*Standing) error {
-	q, err := json.Marshal(api.Leaves{Leaves: leaves, Least: c.least}) // who is behind waits
+	q, err := json.Marshal(api.Leaves{Leaves: leaves, Least: c.minSize}) // a node that is behind waits
 	if err != nil {
 		return err
 	}
@@ -225,7 +227,7 @@ func (c *Client) standings(ctx context.Context, leaves []uint64, at uint64, out 
 	trust := tlog.Remember(c.Following(ctx)) // most of them are under one checkpoint
 	for i, leaf := range leaves {
 		if got.Of[i] < 0 || got.Of[i] >= len(got.Proofs) {
-			return untrusted("leaf %d has proof %d of %d", leaf, got.Of[i], len(got.Proofs))
+			return untrusted("entry %d has proof %d of %d", leaf, got.Of[i], len(got.Proofs))
 		}
 		if out[leaf], err = standing(trust, []byte(got.Proofs[got.Of[i]]), leaf, at); err != nil {
 			return err

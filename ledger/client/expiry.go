@@ -1,0 +1,35 @@
+package client
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// These are the lifetimes of the transactions that the client signs. Members keep a pending revocation only until it
+// expires, and then the certificate is good again. So a status change gets the longest lifetime that the ledger allows,
+// less a minute for clock skew, in order to outlast a lost quorum. Other transactions can simply be sent again.
+const (
+	txLifetime           = time.Hour
+	statusChangeLifetime = time.Duration(ledger.MaxExpiryAhead)*time.Millisecond - time.Minute
+)
+
+// withExpiry calls send with the expiry that suits the operations. If the ledger rejects a status change's long expiry,
+// the local clock is more than a minute ahead. It then retries with the short expiry, because a wrong clock must
+// not prevent a revocation.
+func withExpiry[T any](now time.Time, bodies [][]byte, send func(expiry ledger.Millis) (T, error)) (T, error) {
+	if slices.ContainsFunc(bodies, changesStatus) {
+		v, err := send(ledger.MillisOf(now.Add(statusChangeLifetime)))
+		if code, _ := reason.CodeOf(err); code != reason.ExpiryTooFar {
+			return v, err
+		}
+	}
+	return send(ledger.MillisOf(now.Add(txLifetime)))
+}
+
+func changesStatus(body []byte) bool {
+	op, _, err := ledger.ParseBody(body)
+	return err == nil && (op == ledger.OpStatus || op == ledger.OpCutOff)
+}
