@@ -21,7 +21,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// takesKeys is a node without a ledger: it says yes to every transaction, once answer lets it, and hands over its id.
+// takesKeys starts a node without a ledger. It passes each transaction's id to answer, and accepts the transaction when
+// answer returns.
 func takesKeys(t *testing.T, answer func(id string)) string {
 	zero := fmt.Sprintf("%x", ledger.Hash{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -43,8 +44,8 @@ func takesKeys(t *testing.T, answer func(id string)) string {
 	return s.URL
 }
 
-// TestKeyIsToldToAllAtOnce: no node says anything before all have been told, and of the same transaction.
-func TestKeyIsToldToAllAtOnce(t *testing.T) {
+// TestKeyIsSentToAllAtOnce checks that all nodes receive the same transaction before any of them has answered.
+func TestKeyIsSentToAllAtOnce(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var ids []string
@@ -79,7 +80,7 @@ func TestKeyIsToldToAllAtOnce(t *testing.T) {
 	}
 }
 
-// TestHangingNodeIsGivenUp: once one took it the others have othersWait, whoever it is that hangs.
+// TestHangingNodeIsGivenUp checks that the other nodes get only cli.OthersWait once one node has accepted.
 func TestHangingNodeIsGivenUp(t *testing.T) {
 	t.Parallel()
 	says := func(node string, after time.Duration, code reason.Code) cli.KeyTeller {

@@ -99,10 +99,13 @@ or its status is indeterminate.`,
 				return q.listAndSaveGood(cmd.Context(), names, cmd.InOrStdin(), good)
 			}
 			if all {
-				if !One(names) || save.any() || r.Channel != "" || r.Proof != "" || asJSON {
-					return input.Usage(errors.New("--all-channels takes one certificate, and cannot be combined with --save, --save-receipt, --channel or --json"))
+				if !One(names) || save.any() || r.Channel != "" || r.Proof != "" {
+					return input.Usage(errors.New("--all-channels takes one certificate, and cannot be combined with --save, --save-receipt or --channel"))
 				}
 				x := &cli.Across{Out: q.out, Main: c}
+				if asJSON {
+					x.Out = cmd.ErrOrStderr() // Each object names its channel.
+				}
 				return x.Each(cmd.Context(), c.Name(), func(c *client.Client) error {
 					of := *q
 					of.c = c
