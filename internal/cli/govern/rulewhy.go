@@ -11,7 +11,6 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -39,7 +38,7 @@ Exit 0 when no rule refused it, 1 when one did.`,
 			if err != nil {
 				return err
 			}
-			der, err := input.ReadCertificate(a[0])
+			der, err := (&cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}).Certificate(cmd.Context(), a[0])
 			if err != nil {
 				return err
 			}
