@@ -16,47 +16,46 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-var update = flag.Bool("update", false, "rewrite the examples in docs/reference/formats/README.md")
+var update = flag.Bool("update", false, "rewrite the examples in docs/reference/formats and testdata/vectors")
 
-const page = "../docs/reference/formats/README.md"
+// exampleFiles are the files that hold the generated examples.
+var exampleFiles = []string{"../docs/reference/formats/README.md", "../testdata/vectors/encodings.md"}
 
-// block is a fenced example of the page: ```<language> name=<name>.
+// block matches a fenced example: ```<language> name=<name>.
 var block = regexp.MustCompile("(?ms)^```([a-z-]+) name=([a-z0-9-]+)\n(.*?)^```$")
 
-// TestFormatsExamples holds every named example of docs/reference/formats/README.md to what the code produces.
+// TestFormatsExamples checks that each example appears exactly once, and equals what the code produces.
 func TestFormatsExamples(t *testing.T) {
-	data, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
 	want := theExample(t).blocks
 	seen := map[string]bool{}
-	out := block.ReplaceAllStringFunc(string(data), func(s string) string {
-		m := block.FindStringSubmatch(s)
-		lang, name, have := m[1], m[2], m[3]
-		key := lang + " " + name
-		text, ok := want[key]
-		if !ok {
-			t.Errorf("the page has an example %q that no code produces", key)
-			return s
-		}
-		if seen[key] {
-			t.Errorf("the page has the example %q twice", key)
-		}
-		seen[key] = true
-		if have != text && !*update {
-			t.Errorf("example %q differs; run go test ./ledger -run Formats -update\nhave\n%swant\n%s", key, have, text)
-		}
-		return "```" + key[:len(lang)] + " name=" + name + "\n" + text + "```"
-	})
-	for key := range want {
-		if !seen[key] && !strings.HasPrefix(key, "cbor-diag ") {
-			t.Errorf("the page lacks the example %q", key)
+	for _, file := range exampleFiles {
+		data, err := os.ReadFile(file)
+		must(t, err)
+		out := block.ReplaceAllStringFunc(string(data), func(s string) string {
+			m := block.FindStringSubmatch(s)
+			lang, name, have := m[1], m[2], m[3]
+			key := lang + " " + name
+			text, ok := want[key]
+			if !ok {
+				t.Errorf("%s: no code produces the example %q", file, key)
+				return s
+			}
+			if seen[key] {
+				t.Errorf("%s: the example %q is a duplicate", file, key)
+			}
+			seen[key] = true
+			if have != text && !*update {
+				t.Errorf("%s: example %q differs; run go test ./ledger -run Formats -update\nhave\n%swant\n%s", file, key, have, text)
+			}
+			return "```" + lang + " name=" + name + "\n" + text + "```"
+		})
+		if *update && out != string(data) && !t.Failed() {
+			must(t, os.WriteFile(file, []byte(out), 0o644))
 		}
 	}
-	if *update && out != string(data) && !t.Failed() {
-		if err := os.WriteFile(page, []byte(out), 0o644); err != nil {
-			t.Fatal(err)
+	for key := range want {
+		if !seen[key] && !strings.HasPrefix(key, "cbor-diag ") {
+			t.Errorf("the example %q is in none of %v", key, exampleFiles)
 		}
 	}
 }
@@ -68,7 +67,7 @@ func TestLimitsAgree(t *testing.T) {
 	}
 }
 
-// TestFormatsVerify holds the page's examples to the verifier.
+// TestFormatsVerify checks that the verifier gives the documented results for the examples.
 func TestFormatsVerify(t *testing.T) {
 	e := theExample(t)
 	pub, err := verify.Receipt(e.policy, e.receipt, e.der)

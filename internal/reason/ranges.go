@@ -28,7 +28,7 @@ var ranges = []Range{
 	{390, 399, "Misbehaviour of members", "Evidence of contradicting signatures. See docs/guides/member/governance.md.", findings},
 	{400, 469, "Offline verification", "Errors from verifying receipts and status proofs.", verification},
 	{470, 489, "Audits", "Alarms raised by `quorate audit`. See docs/guides/auditor/README.md.", audit},
-	{490, 499, "Log numbers", "Errors from comparing a log with the one before it. See docs/reference/formats/README.md.", logs},
+	{490, 499, "Log numbers", "Errors from comparing a log with the one before it. See docs/reference/formats/consensus.md.", logs},
 	{500, 599, "HTTP API", "Errors that a node returns to its caller.", edge},
 	{600, 659, "Enrolment", "Refusals by an operator's service. See docs/guides/operator/README.md.", enrolment},
 	{660, 679, "Issuing CA and CRLs", "See docs/guides/operator/crl.md.", issuing},

@@ -27,7 +27,7 @@ func (n *Node) epoch(v *view) ([]byte, error) {
 	return n.prove(v, last, ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}))
 }
 
-// Snapshot writes the status snapshot of the newest epoch (see Snapshots in docs/reference/formats/README.md). It calls
+// Snapshot writes the status snapshot of the newest epoch (see docs/reference/formats/snapshots.md). It calls
 // begin with the length in bytes, and writes to the returned writer. An error after that call leaves the output
 // incomplete. The node retains the state of that epoch until Snapshot returns.
 func (n *Node) Snapshot(ctx context.Context, begin func(length int64) io.Writer) error {
