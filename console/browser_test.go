@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -172,8 +173,11 @@ func (c *chromium) verifiesReceipts(w *world, s story) {
 		{"a changed path", "not-included", func(p *tlog.Proof) { p.Path[0][0]++ }},
 		{"another device's receipt", "not-included", func(p *tlog.Proof) { *p = *must(tlog.ParseProof(w.devices["ACME-0002"].Receipt)) }},
 		{"a changed root", "no-log-signature", resign(func(c *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature { c.Root[0]++; return s })},
-		{"repeated cosignatures", "quorum-not-reached", resign(func(_ *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature {
-			return []tlog.Signature{s[0], s[1], s[2], s[2], s[1]}
+		{"repeated cosignatures", "quorum-not-reached", resign(func(c *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature {
+			byLog := func(s tlog.Signature) bool { return s.Name == c.Origin }
+			log := s[slices.IndexFunc(s, byLog)]
+			s = slices.DeleteFunc(s, byLog)
+			return []tlog.Signature{log, s[0], s[1], s[0], s[1]}
 		})},
 	} {
 		forge.Store(&f.forge)

@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -109,7 +111,7 @@ func TestListsFollowTheLedger(t *testing.T) {
 	acme := w.orgID("acme-cells")
 	w.propose("Revoke all", ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeOrganisation, Target: acme[:], Reason: ledger.PrivilegeWithdrawn}, 1)
 	w.expect(map[string]string{"status=good": "", "status=revoked": "8 7 6 5 3 2 1", "status=retired": "4"})
-	if _, _, body := fetch(http.Get(w.node)); !strings.Contains(textOf(body), "Devices 8 Certificates 11 revoked: 11") {
+	if _, _, body := fetch(http.Get(w.node)); !strings.Contains(textOf(body), "Devices 8 good: 0 Certificates 11 revoked: 11") {
 		t.Errorf("the overview's counters are wrong: %s", textOf(body))
 	}
 }
@@ -118,6 +120,15 @@ func TestPages(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
 	s := w.populate()
+	admin := devnettest.NewKey(t)
+	registration := w.propose("Admit new-cells", ledger.OpOrganisation, ledger.Organisation{Name: "new-cells", LegalName: "New Cells", Roles: ledger.RoleVendor,
+		AdminKeys: [][]byte{must(ca.SPKI(admin.Public()))}, AdminM: 1, Profiles: []uint64{1}, QuotaDay: 5, QuotaTotal: 50}, 0)
+	set, _, err := w.Client.Members(t.Context())
+	next := must(set, err).Follower()
+	next.Members[0].Keys[ledger.KeyTLS] = must(ca.SPKI(admin.Public()))
+	document, governor := ledger.Encode(next), w.Governors(t)[0]
+	consent := ledger.MemberSignature{Key: governor.KeyID(), Signature: must(governor.SignCOSE(ledger.MemberSetMessage(document)))}
+	rotation := w.propose("Rotate a key", ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: []ledger.MemberSignature{consent}}, 0)
 	for _, c := range []struct {
 		path   string
 		status int
@@ -138,6 +149,8 @@ func TestPages(t *testing.T) {
 		{"/proposals", 200, "Rename again in effect"},
 		{fmt.Sprint("/proposals/", s.renamed), 200, `legal_name Bolt [^"I]+ Bolt "'>`}, // Before is the name at that time.
 		{fmt.Sprint("/proposals/", s.upgrade), 200, `version 1 2 .*- +"""Stores a note.""" \+ +"""Saves a note."""`},
+		{fmt.Sprint("/proposals/", registration), 200, fmt.Sprintf("not voted .* Register organisation new-cells .* admins – %x .* profiles – small-cell", devnettest.KeyID(t, admin))},
+		{fmt.Sprint("/proposals/", rotation), 200, fmt.Sprintf("Change the members .* keys of ca-a .*%x.* number 1 2", devnettest.KeyID(t, admin))},
 		{"/contracts", 200, "notes active 2 Keeps short notes"},
 		{"/contracts/notes", 200, "Recent calls .* write op-one .* Source .*def write"},
 		{"/contracts/notes/queries/read?arg.key=greeting&arg.times=1", 200, "Result .*onerror"},

@@ -1,7 +1,9 @@
 package console
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"net/url"
 	"strconv"
 	"strings"
@@ -152,7 +154,14 @@ func (r *request) query() error {
 	if err != nil {
 		return cmp.Or(r.ctx.Err(), err)
 	}
-	value, err := contract.EncodedToJSON(result)
+	encoded, err := contract.EncodedToJSON(result)
+	if err != nil {
+		return err
+	}
+	var value any // Encoding it again shows characters such as < in place of their escapes.
+	decoder := json.NewDecoder(bytes.NewReader(encoded))
+	decoder.UseNumber()
+	err = decoder.Decode(&value)
 	s := r.add("Result", "")
 	s.Note, s.Code = r.T("This node ran the query. The result has no proof."), r.jsonLines(value)
 	if next != "" {

@@ -169,7 +169,9 @@ func (r *request) deviceSummary(d *device) {
 		r.fact(s, "Activation", text(r.T("not activated")))
 	}
 	r.fact(s, "Profile", text(profileName(newest.entry.effects.Profile)))
+	r.fact(s, "Published", date(newest.entry.Publication.Time))
 	r.fact(s, "Expires", date(time.Unix(expires, 0)))
+	r.fact(s, "Key", mono(hexOf(ledger.Sum(newest.SPKI))))
 	if r.channel.Main == nil { // Only the main channel has DIDs.
 		id := did.Device(r.channel.Consortium, r.orgName(d.Owner), serial)
 		if instance {
@@ -203,7 +205,7 @@ func (r *request) certificateSection(title, class string, c *certificate) *secti
 	r.fact(s, "Endorsing key", shortID(p.Voucher))
 	r.fact(s, "Serial number", mono(hex.EncodeToString(c.Serial)))
 	r.fact(s, "SHA-256", mono(p.Certificate))
-	s.Links = []cell{text(r.T("Receipt")).to(r.receiptPath(c.entry.Leaf))}
+	s.Links = []cell{text(r.T("Get the receipt")).to(r.receiptPath(c.entry.Leaf))}
 	return s
 }
 

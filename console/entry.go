@@ -45,7 +45,7 @@ func (r *request) entry() error {
 	if at+1 < r.head.Size {
 		s.Links = append(s.Links, text(r.T("Next entry")).to(r.entryLink(at+1).Link))
 	}
-	s.Links = append(s.Links, text(r.T("Receipt")).to(r.receiptPath(at)))
+	s.Links = append(s.Links, text(r.T("Get the receipt")).to(r.receiptPath(at)))
 	r.add("Content", "").Code = r.jsonLines(struct {
 		api.Event
 		Entry []byte `json:"entry,omitempty"` // hides the raw bytes

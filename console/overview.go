@@ -25,12 +25,12 @@ func (r *request) overview() error {
 	code, _ := reason.CodeOf(err)
 	indexed := code != reason.IndexUnavailable // The members' health is shown even without the index.
 	if indexed && r.ok(err) {
-		r.figure("Devices", r.count(index.Filter{}).to(r.Base+"/devices"))
+		r.figure("Devices", r.count(index.Filter{}).to(r.Base+"/devices").noting(r.T("good: %s", r.count(index.Filter{Status: index.Good}).Text)))
 		r.figure("Certificates", number(totals.Published).noting(r.T("revoked: %s", number(totals.Revoked).Text)))
 		r.charts(since, totals.Published == 0)
 	}
 	r.figure("Log entries", number(r.head.Size).noting(r.T("cosigned %s", r.age(r.now.Sub(r.head.Time)))))
-	r.figure("Block height", number(r.head.Height).noting(r.T("lag: %d", health.Lag)))
+	r.figure("Block height", number(r.head.Height).noting(r.T("lag in blocks: %d", health.Lag)))
 	r.memberTable(health)
 	if indexed {
 		entries, err := r.c.Index.Entries(r.ctx, index.Latest, 0, 5)
@@ -85,7 +85,7 @@ type span struct {
 // charts adds the two charts. By default they show the shortest span that has all publications, and at most a month.
 func (r *request) charts(since time.Time, empty bool) {
 	spans := []span{{"hour", "1 h", time.Minute, 60, "15:04"}, {"day", "24 h", time.Hour, 24, "15:04"},
-		{"month", "30 d", 24 * time.Hour, 30, "01-02"}, {"year", "1 y", 7 * 24 * time.Hour, 52, time.DateOnly}}
+		{"month", "30 d", 24 * time.Hour, 30, "01-02"}, {"year", "1 y", 7 * 24 * time.Hour, 52, "2006-01"}}
 	shown := spans[2]
 	for _, s := range []span{spans[1], spans[0]} {
 		if empty || r.now.Sub(since) < s.width*time.Duration(s.buckets-1) {
@@ -102,8 +102,8 @@ func (r *request) charts(since time.Time, empty bool) {
 		return
 	}
 	published, revoked := r.add("Publications", "half"), r.add("Revocations", "half")
-	published.Chart = r.chart(buckets, shown.layout, "accent", func(b index.Bucket) int64 { return b.Published })
-	revoked.Chart = r.chart(buckets, shown.layout, "bad", func(b index.Bucket) int64 { return b.Revoked })
+	published.Chart = r.chart(buckets, shown, "accent", func(b index.Bucket) int64 { return b.Published })
+	revoked.Chart = r.chart(buckets, shown, "bad", func(b index.Bucket) int64 { return b.Revoked })
 	for _, s := range spans {
 		published.Tabs = append(published.Tabs, text(r.T(s.label)).to(r.with("span", s.name)).currentIf(s == shown))
 	}
@@ -124,7 +124,7 @@ type mark struct{ At, Label string }
 
 func percent(f float64) string { return strconv.FormatFloat(100*f, 'f', 2, 64) + "%" }
 
-func (r *request) chart(buckets []index.Bucket, layout, tone string, value func(index.Bucket) int64) *chart {
+func (r *request) chart(buckets []index.Bucket, shown span, tone string, value func(index.Bucket) int64) *chart {
 	var most, total int64
 	for _, b := range buckets {
 		most, total = max(most, value(b)), total+value(b)
@@ -132,15 +132,15 @@ func (r *request) chart(buckets []index.Bucket, layout, tone string, value func(
 	top := axisTop(most)
 	c := &chart{Tone: tone, Summary: r.T("%s in this period. Times are UTC.", number(total).Text),
 		Grid: []mark{{percent(0), abbreviate(top)}, {percent(0.5), abbreviate(top / 2)}, {percent(1), "0"}}}
-	slot, every := 1/float64(len(buckets)), (len(buckets)+3)/4
+	slot, every := 1/float64(len(buckets)), int64(len(buckets)+3)/4
 	for i, b := range buckets {
 		if n := value(b); n > 0 {
 			height := max(float64(n)/float64(top), 0.01)
 			c.Bars = append(c.Bars, bar{percent((float64(i) + 0.14) * slot), percent(1 - height), percent(0.72 * slot), percent(height),
 				timestamp(b.Start).Text + ": " + number(n).Text})
 		}
-		if i%every == every/2 {
-			c.Ticks = append(c.Ticks, mark{percent((float64(i) + 0.5) * slot), b.Start.Format(layout)})
+		if b.Start.Unix()/int64(shown.width.Seconds())%every == 0 && i > 1 && i < len(buckets)-2 {
+			c.Ticks = append(c.Ticks, mark{percent((float64(i) + 0.5) * slot), b.Start.Format(shown.layout)})
 		}
 	}
 	return c

@@ -39,7 +39,7 @@ func (r *request) approvals(p proposal) cell {
 			n++
 		}
 	}
-	return text(r.T("%d of %d needed", n, p.Needed))
+	return text(r.T("%d (%d needed)", n, p.Needed))
 }
 
 // memberName returns the name of a current or former member.

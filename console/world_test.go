@@ -244,6 +244,11 @@ func (w *world) populate() (s story) {
 	w.change("ACME-0054", ledger.Suspend, ledger.CertificateHold)
 	w.transfer("ACME-0001", "op-one")
 	s.operatorCertificate = w.enrol("ACME-0001")
+	last := must(w.Client.Find(w.t.Context(), s.operatorCertificate)).Leaf
+	eventually(w.t, "the node", func() bool { // The client may have used another node.
+		status, _, _ := fetch(http.Get(fmt.Sprint(w.node, "/v1/main/entries/", last)))
+		return status == http.StatusOK
+	})
 	w.list("")
 	return s
 }

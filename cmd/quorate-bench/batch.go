@@ -270,6 +270,7 @@ func newStep() *cobra.Command {
 			if args[0] == "restart" {
 				var c *devnet.Consortium
 				if c, err = devnet.Open(args[1], bootstrap.QuietLog()); err == nil {
+					c.NoConsole = true
 					members, err = c.Start(cmd.Context(), "127.0.0.1:0")
 				}
 			} else {

@@ -28,6 +28,7 @@ import (
 type bench struct {
 	members, preload int
 	filled           func(ders [][]byte) error // gets the preloaded certificates, a block's at a time; may be nil
+	console          bool                      // runs the consoles, which would index the preloaded log during another measurement
 
 	ctx    context.Context
 	dir    string
@@ -68,6 +69,7 @@ func (b *bench) establish() error {
 	if b.consortium, err = devnet.Open(dir, bootstrap.QuietLog()); err != nil {
 		return err
 	}
+	b.consortium.NoConsole = !b.console
 	genesis, err := ledger.ParseBlock(b.consortium.GenesisBlock)
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ services/ (docs/guides/operator/README.md). A service takes free ports on the fi
 When everything is ready, the command writes DIR/env and prints a line "ready URL ..." for each member. Source DIR/env
 in a shell to set QUORATE_NODE, QUORATE_POLICY and QUORATE_SERVICE, the defaults of --node, --policy and --service. It
 also sets OP_ONE_URL, OP_ONE_HTTP, OP_ONE_CA and OP_ONE_SERVICE, and the same for each other operator. The file is
-removed when the command stops.`,
+removed when the command stops. The last line, "console URL", is the address of the web console.`,
 		Example: "  quorate up --dir /tmp/q\n  quorate up --dir /tmp/q1 --members 1",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
