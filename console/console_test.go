@@ -150,7 +150,7 @@ func TestPages(t *testing.T) {
 		{fmt.Sprint("/proposals/", s.renamed), 200, `legal_name Bolt [^"I]+ Bolt "'>`}, // Before is the name at that time.
 		{fmt.Sprint("/proposals/", s.upgrade), 200, `version 1 2 .*- +"""Stores a note.""" \+ +"""Saves a note."""`},
 		{fmt.Sprint("/proposals/", registration), 200, fmt.Sprintf("not voted .* Register organisation new-cells .* admins – %x .* profiles – small-cell", devnettest.KeyID(t, admin))},
-		{fmt.Sprint("/proposals/", rotation), 200, fmt.Sprintf("Change the members .* keys of ca-a .*%x.* number 1 2", devnettest.KeyID(t, admin))},
+		{fmt.Sprint("/proposals/", rotation), 200, fmt.Sprintf("Change the members Field Before After ca-a tls key [0-9a-f]{64} %x number 1 2 Reported", devnettest.KeyID(t, admin))},
 		{"/contracts", 200, "notes active 2 Keeps short notes"},
 		{"/contracts/notes", 200, "Recent calls .* write op-one .* Source .*def write"},
 		{"/contracts/notes/queries/read?arg.key=greeting&arg.times=1", 200, "Result .*onerror"},

@@ -75,11 +75,12 @@ func (r *request) differences(p proposal) {
 func (r *request) baseline(op api.Registered, position uint64, enacted []change) map[string]string {
 	fields := map[string]string{}
 	if op.MemberSet != nil {
-		var record ledger.MemberSetRecord
-		if r.record(ledger.RecordMemberSet, uint64Key(op.MemberSet.Number-1), &record) {
-			if set, err := ledger.ParseMemberSet(record.Document); r.ok(err) {
-				fields = memberFields(describeMembers(set))
-			}
+		var previous ledger.MemberSetRecord
+		if !r.record(ledger.RecordMemberSet, uint64Key(op.MemberSet.Number-1), &previous) {
+			previous.Document = r.channel.MemberSet // The first set has no record until it is replaced.
+		}
+		if set, err := ledger.ParseMemberSet(previous.Document); r.ok(err) {
+			fields = memberFields(describeMembers(set))
 		}
 	}
 	topic := index.ChangesOf(op)
@@ -114,7 +115,9 @@ func describeMembers(set *ledger.MemberSet) *api.MemberSet {
 func memberFields(set *api.MemberSet) map[string]string {
 	fields := map[string]string{"number": fmt.Sprint(set.Number), "quorum": fmt.Sprint(set.Quorum)}
 	for _, m := range set.Members {
-		fields["keys of "+m.Name] = strings.Join(m.Keys, "\n")
+		for i, purpose := range []string{"log", "cosigning", "block", "tls", "responder", "governance"} {
+			fields[m.Name+" "+purpose+" key"] = m.Keys[i]
+		}
 	}
 	return fields
 }

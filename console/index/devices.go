@@ -218,7 +218,7 @@ func (x *Index) ByName(ctx context.Context, prefix string, now time.Time, limit 
 			return []any{&r.Name.Name, &r.Entry, fixed(r.Owner[:]), &r.Identity.Status, &r.Expires}
 		}, `SELECT name, n.entry, owner, status, expires FROM names n
 			CROSS JOIN certificates c ON c.entry = n.entry CROSS JOIN origins o ON o.id = c.origin
-			WHERE name >= ? AND name < ? ORDER BY name, n.entry DESC LIMIT ?`, prefix, prefix+lastRune, limit)
+			WHERE name >= ? AND name < ? ORDER BY name, n.entry LIMIT ?`, prefix, prefix+lastRune, limit)
 		for _, r := range rows {
 			r.Name.Status = Status(r.Identity.Status.String()).At(now.Unix(), r.Expires)
 			names = append(names, r.Name)
