@@ -24,73 +24,71 @@ func newChannelJoin() *cobra.Command {
 	var config, dir, name, listen, members string
 	var lost bool
 	cmd := &cobra.Command{
-		Use:   "join --config FILE | --dir DIR --member NAME  [--listen HOST:PORT] [--members SETS] [--lost] GENESIS.BLOCK",
-		Short: "Run a further channel",
-		Long: `Give a member the genesis block of a further channel that it is a member of. A node that runs picks it up by
-itself, once the main channel has created the channel; one that does not, when it is started. Its users are
-answered where the node's are, or with
---listen at an address of their own: take one that members outside cannot reach.
+		Use:   "join (--config FILE | --dir DIR --member NAME) [--listen HOST:PORT] [--members SETS] [--lost] [--json] GENESIS.BLOCK",
+		Short: "Add an additional channel to a member's node",
+		Long: `Add an additional channel to the node of one of its members. The node starts the channel once the main channel has
+approved it, without a restart. It serves the channel at its usual address, unless you give --listen. Choose an address
+that members outside the channel cannot reach.
 
-Who came to the channel after it began gives with --members the member sets up to one that it is in, as
-quorate policy update --members writes them for a member of the channel: each signed by a quorum of the one
-before.
+A member that was added to the channel later must give --members. Any member of the channel can write that file with
+quorate policy update --members.
 
-With --lost the member took part in this channel before and has lost its data of it: as quorate recover, for this
-channel alone.`,
+Use --lost if the member has run this channel before and lost its data. It does what quorate recover does, but only for
+this channel.`,
 		Example: "  quorate channel join --config node.json --listen 10.1.2.3:8450 b2b/genesis.block\n  quorate channel join --dir q --member ca-a b2b/genesis.block",
 		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, a []string) error {
-			p, err := placeOf(config, dir, name)
-			if err != nil {
-				return err
-			}
-			raw, err := input.ReadSmall(a[0], ledger.MaxBlock)
-			if err != nil {
-				return err
-			}
-			var sets []byte
-			if members != "" {
-				if sets, err = input.ReadSmall(members, ledger.MaxMemberChain); err != nil {
-					return err
-				}
-			}
-			c, err := p.add(raw, sets, server.ChannelSettings{Listen: listen}, lost)
-			if err != nil {
-				return input.Usage(err)
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "%s will take part in channel %s, id %x\n", p.member, c.Name, c.ID)
-			return nil
-		},
 	}
-	cmd.Flags().StringVar(&config, "config", "", "configuration of the member (docs/guides/member/node.md)")
-	cmd.Flags().StringVar(&dir, "dir", "", "directory of a consortium that quorate up founded")
+	withJSON(cmd, func(cmd *cobra.Command, a []string) (any, error) {
+		p, err := findChannelDirectory(config, dir, name)
+		if err != nil {
+			return nil, err
+		}
+		raw, err := input.ReadSmall(a[0], ledger.MaxBlock)
+		if err != nil {
+			return nil, err
+		}
+		var sets []byte
+		if members != "" {
+			if sets, err = input.ReadSmall(members, ledger.MaxMemberChain); err != nil {
+				return nil, err
+			}
+		}
+		c, err := p.add(raw, sets, server.ChannelSettings{Listen: listen}, lost)
+		if err != nil {
+			return nil, input.Usage(err)
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "%s will take part in channel %s, id %x\n", p.member, c.Name, c.ID)
+		return object{"member": p.member, "name": c.Name, "channel": fmt.Sprintf("%x", c.ID)}, nil
+	})
+	cmd.Flags().StringVar(&config, "config", "", "configuration file of the member's node (docs/guides/member/node.md)")
+	cmd.Flags().StringVar(&dir, "dir", "", "directory of a consortium that quorate up created")
 	cmd.Flags().StringVar(&name, "member", "", "name of the member, with --dir")
-	cmd.Flags().StringVar(&listen, "listen", "", "host:port for the channel's users; default: where the node's own are")
-	cmd.Flags().StringVar(&members, "members", "", "member sets of the channel up to one that has this member, when it is none of those that the channel began with")
-	cmd.Flags().BoolVar(&lost, "lost", false, "the member has lost its data of this channel")
+	cmd.Flags().StringVar(&listen, "listen", "", "host:port on which to serve the channel's API (default: the node's own address)")
+	cmd.Flags().StringVar(&members, "members", "", "file with the channel's member sets, up to one that includes this member; not needed for an initial member")
+	cmd.Flags().BoolVar(&lost, "lost", false, "recover the channel after losing its data")
 	return cmd
 }
 
-// channelPlace is where a member's further channels are.
-type channelPlace struct {
+// channelDirectory is the directory that holds a member's additional channels.
+type channelDirectory struct {
 	dir    string
-	first  *server.Channel
+	first  *server.Channel // the main channel
 	member string
 }
 
-func placeOf(config, dir, name string) (*channelPlace, error) {
+func findChannelDirectory(config, dir, name string) (*channelDirectory, error) {
 	if config != "" {
 		if dir != "" || name != "" {
-			return nil, input.Usage(errors.New("--config says what --dir and --member say"))
+			return nil, input.Usage(errors.New("give either --config, or --dir and --member"))
 		}
 		c, err := server.ReadConfig(config)
 		if err != nil {
 			return nil, err
 		}
 		if c.Channels == "" {
-			return nil, input.Usage(fmt.Errorf("%s: channels is missing: the directory of further channels", config))
+			return nil, input.Usage(fmt.Errorf("%s has no \"channels\" setting; set it to the directory for additional channels", config))
 		}
-		return &channelPlace{c.Channels, &server.Channel{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set}, c.Member}, nil
+		return &channelDirectory{c.Channels, &server.Channel{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set}, c.Member}, nil
 	}
 	if err := cli.Needs(map[string]string{"dir": dir, "member": name}); err != nil {
 		return nil, err
@@ -102,12 +100,12 @@ func placeOf(config, dir, name string) (*channelPlace, error) {
 	if err := devnet.CheckResident(dir, name, first.Set); err != nil {
 		return nil, err
 	}
-	return &channelPlace{filepath.Join(dir, server.ChannelsName, name), first, name}, nil
+	return &channelDirectory{filepath.Join(dir, server.ChannelsName, name), first, name}, nil
 }
 
-// add makes a channel's directory. It is made beside its place and renamed into it, so that a node that runs sees all
-// of it or nothing.
-func (p *channelPlace) add(genesis, sets []byte, s server.ChannelSettings, lost bool) (*server.Channel, error) {
+// add creates a channel's directory. It fills a temporary directory and renames it, so that a running node never sees a
+// partial one.
+func (p *channelDirectory) add(genesis, sets []byte, s server.ChannelSettings, lost bool) (*server.Channel, error) {
 	set, err := bootstrap.GenesisMembers(genesis)
 	if err != nil {
 		return nil, err
@@ -115,10 +113,10 @@ func (p *channelPlace) add(genesis, sets []byte, s server.ChannelSettings, lost 
 	if lost && len(set.Members) == 1 {
 		return nil, bootstrap.ErrAlone
 	}
-	place := filepath.Join(p.dir, set.Channel)
-	tmp := place + bootstrap.Joining
-	if _, err := os.Lstat(place); err == nil {
-		return nil, fmt.Errorf("%s is there: move it away first", place)
+	target := filepath.Join(p.dir, set.Channel)
+	tmp := target + bootstrap.Joining
+	if _, err := os.Lstat(target); err == nil {
+		return nil, fmt.Errorf("%s already exists; move it away first", target)
 	} else if !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
@@ -147,10 +145,10 @@ func (p *channelPlace) add(genesis, sets []byte, s server.ChannelSettings, lost 
 	if err := bootstrap.InitData(filepath.Join(tmp, server.ChannelData), filepath.Join(tmp, server.ChannelData+bootstrap.Joining), genesis, lost); err != nil {
 		return nil, err
 	}
-	if err := os.Rename(tmp, place); err != nil {
+	if err := os.Rename(tmp, target); err != nil {
 		return nil, err
 	}
-	for d := p.dir; ; d = filepath.Dir(d) { // as far up as MkdirAll may have gone
+	for d := p.dir; ; d = filepath.Dir(d) { // Sync the directories that MkdirAll may have created.
 		if err := durable.SyncDir(vfs.Default, d); err != nil {
 			return nil, err
 		}

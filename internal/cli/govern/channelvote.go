@@ -5,13 +5,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// ReadChannelOperation reads what `channel create` made for the main channel.
+// ReadChannelOperation reads the proposal file that `channel create` wrote.
 func ReadChannelOperation(path string) (*ledger.Channel, error) {
 	raw, err := input.ReadSmall(path, ledger.MaxBody)
 	if err != nil {
@@ -23,35 +24,34 @@ func ReadChannelOperation(path string) (*ledger.Channel, error) {
 	}
 	c, ok := args.(*ledger.Channel)
 	if !ok {
-		return nil, input.Usage(fmt.Errorf("%s is no proposal of a channel", path))
+		return nil, input.Usage(fmt.Errorf("%s is not a proposal file from quorate channel create", path))
 	}
 	return c, nil
 }
 
 func newChannelPropose() *cobra.Command {
-	var p proposing
+	var p proposalFlags
 	cmd := &cobra.Command{
-		Use:   "propose --node URL --policy FILE --signer GOVERNANCE.KEY [--title TEXT] [--expires 168h] [--hold 48h] [--dry-run] PROPOSAL",
-		Short: "Ask the members of the main channel to create a channel",
-		Long: `Put a further channel to the vote of the main channel's members; they vote by quorate gov approve. A quorum of
-them creates it. What they and everybody else on the main channel see is its name, its id, the hash of its
-genesis block and who is in it.`,
+		Use:   "propose --node URL --policy FILE --signer GOVERNANCE.KEY [--title TEXT] [--expires 168h] [--hold 48h] [--dry-run] [--json] PROPOSAL",
+		Short: "Propose an additional channel to the main channel's members",
+		Long: `Propose an additional channel. PROPOSAL is the file from quorate channel create. The main channel's members vote with
+quorate gov approve. The main channel's log shows only the new channel's name, id, members and genesis block hash.`,
 		Example: "  quorate channel propose --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key b2b/proposal",
 		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, a []string) error {
-			o, err := ReadChannelOperation(a[0])
-			if err != nil {
-				return err
-			}
-			if p.title == "" {
-				p.title = fmt.Sprintf("channel %s", o.Name)
-			}
-			return p.put(cmd, func(*client.Client, ledger.Hash) ([][]byte, error) {
-				return [][]byte{ledger.EncodeBody(ledger.OpChannel, o)}, nil
-			})
-		},
 	}
-	p.flags(cmd, "default: the channel's name")
+	withJSON(cmd, func(cmd *cobra.Command, a []string) (any, error) {
+		o, err := ReadChannelOperation(a[0])
+		if err != nil {
+			return nil, err
+		}
+		if p.title == "" {
+			p.title = fmt.Sprintf("channel %s", o.Name)
+		}
+		return p.run(func(*client.Client, ledger.Hash) ([][]byte, error) {
+			return [][]byte{ledger.EncodeBody(ledger.OpChannel, o)}, nil
+		})
+	})
+	p.add(cmd, `title of the proposal (default: "channel NAME")`)
 	return cmd
 }
 
@@ -59,32 +59,31 @@ func newChannelAnnounce() *cobra.Command {
 	var r cli.Remote
 	var signer string
 	cmd := &cobra.Command{
-		Use:   "announce --node URL --policy FILE --signer GOVERNANCE.KEY PROPOSAL",
-		Short: "Have the main channel state that a channel was created",
-		Long: `Write a statement of the channel on the main channel's log, signed by any of its members. It is accepted only
-when it is what is in force, word for word: a vote decides, and may have to wait, or may fail when its time
-comes; the statement's receipt proves what came of it. With it anybody who has the main channel's policy can
-verify what is published on the new channel.`,
+		Use:   "announce --node URL --policy FILE --signer GOVERNANCE.KEY [--json] PROPOSAL",
+		Short: "Record on the main channel that an approved channel exists",
+		Long: `Add an entry to the main channel's log that confirms that an approved channel exists. Any member can do this once the
+proposal has taken effect. An approval alone does not prove that, because a proposal can be delayed or can fail.
+
+After the announcement, anyone with the main channel's trust policy can verify what is published on the new channel.`,
 		Example: "  quorate channel announce --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key b2b/proposal",
 		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, a []string) error {
-			o, err := ReadChannelOperation(a[0])
-			if err != nil {
-				return err
-			}
-			c, key, err := governor(&r, signer)
-			if err != nil {
-				return err
-			}
-			g := &governed{cmd: cmd, client: c}
-			v, err := g.operate(ledger.EncodeBody(ledger.OpChannel, o), key)
-			if err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "stated    channel %s in leaf %d\n", o.Name, v.Leaf)
-			return err
-		},
 	}
+	withJSON(cmd, func(cmd *cobra.Command, a []string) (any, error) {
+		o, err := ReadChannelOperation(a[0])
+		if err != nil {
+			return nil, err
+		}
+		s, err := openSigningSession(&r, signer)
+		if err != nil {
+			return nil, err
+		}
+		index, err := s.submit(ledger.EncodeBody(ledger.OpChannel, o))
+		if err != nil {
+			return nil, err
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "announced channel %s at log index %d\n", o.Name, index)
+		return object{"name": o.Name, "channel": fmt.Sprintf("%x", o.ID), "leaf": index}, err
+	})
 	r.Flags(cmd)
 	cmd.Flags().StringVar(&signer, "signer", "", "governance key file of a member of the main channel")
 	return cmd
@@ -93,37 +92,41 @@ verify what is published on the new channel.`,
 func newChannelList() *cobra.Command {
 	var r cli.Remote
 	cmd := &cobra.Command{
-		Use:   "list --node URL --policy FILE",
-		Short: "List the consortium's further channels, with proof",
-		Long: `List the further channels that the main channel has created: name, id, members. Each line says how it is
-known: "proved" by a statement on the log, or "told" by a node while no member has announced the channel. That
-there is no other is told.`,
+		Use:   "list --node URL --policy FILE [--json]",
+		Short: "List the consortium's additional channels",
+		Long: `List the additional channels that the main channel has created. A channel is verified against the log once a member has
+announced it. Until then it is unverified. The node reports, unverified, that the list is complete.`,
 		Example: "  quorate channel list --node http://127.0.0.1:8440 --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := r.Client()
-			if err != nil {
-				return err
-			}
-			all, err := c.Channels(cmd.Context())
-			if err != nil {
-				return err
-			}
-			set, _, err := c.Members(cmd.Context())
-			if err != nil {
-				return err
-			}
-			g := &governed{cmd: cmd, client: c, names: memberByNumber(set)}
-			for _, f := range all {
-				known := "told"
-				if f.Proved {
-					known = fmt.Sprintf("proved by leaf %d", f.Restated)
-				}
-				fmt.Fprintf(cmd.OutOrStdout(), "%s  id %x  members %s  %s\n", f.Name, f.ID, g.members(f.Members), known)
-			}
-			return nil
-		},
 	}
+	withJSON(cmd, func(cmd *cobra.Command, _ []string) (any, error) {
+		s, err := openSession(&r)
+		if err != nil {
+			return nil, err
+		}
+		all, err := s.client.Channels(cmd.Context())
+		if err != nil {
+			return nil, err
+		}
+		if err := s.loadMembers(); err != nil {
+			return nil, err
+		}
+		table, rows := cli.NewTable("NAME", "ID", "MEMBERS", "VERIFIED"), []object{}
+		for _, f := range all {
+			id, verified := fmt.Sprintf("%x", f.ID), "no, not announced"
+			row := object{"name": f.Name, "channel": id, "members": s.members(f.Members), "verified": f.Proved}
+			if f.Proved {
+				verified, row["leaf"] = fmt.Sprintf("at log index %d", f.Restated), f.Restated
+			}
+			table.Add(f.Name, id, s.memberList(f.Members), verified)
+			rows = append(rows, row)
+		}
+		if len(rows) == 0 {
+			fmt.Fprintln(cmd.ErrOrStderr(), "There are no additional channels.")
+			return rows, nil
+		}
+		return rows, table.Print(cmd.OutOrStdout())
+	})
 	r.Flags(cmd)
 	return cmd
 }
@@ -132,33 +135,32 @@ func newChannelProof() *cobra.Command {
 	var r cli.Remote
 	var out string
 	cmd := &cobra.Command{
-		Use:   "proof --node URL --policy FILE --out FILE NAME",
-		Short: "Fetch what proves a channel to whoever has the main channel's policy",
-		Long: `Write a file that, with nothing but the main channel's policy, proves a further channel: the main channel's
-statement of it, and as much of its genesis as says who its members are and by which keys they cosign. quorate
-verify takes it, offline, to check receipts of that channel. The nodes asked must serve both channels, one of
-them each.`,
+		Use:   "proof --node URL --policy FILE --out FILE [--json] NAME",
+		Short: "Save the proof of an additional channel for offline verification",
+		Long: `Write a file that proves an additional channel to anyone who has the main channel's trust policy. It contains the
+channel's announcement and its initial members and keys. quorate verify uses it to check the channel's receipts offline.
+At least one --node must serve the main channel, and at least one the additional channel.`,
 		Example: "  quorate channel proof --node http://127.0.0.1:8440 --policy q/policy --out b2b.channel b2b",
 		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, a []string) error {
-			if err := cli.Needs(map[string]string{"out": out}); err != nil {
-				return err
-			}
-			c, err := r.Client()
-			if err != nil {
-				return err
-			}
-			raw, f, err := c.ChannelProof(cmd.Context(), a[0])
-			if err != nil {
-				return err
-			}
-			if err := input.WriteNamed(out, raw); err != nil {
-				return err
-			}
-			cli.TellChannel(cmd.OutOrStdout(), f)
-			return nil
-		},
 	}
+	withJSON(cmd, func(cmd *cobra.Command, a []string) (any, error) {
+		if err := cli.Needs(map[string]string{"out": out}); err != nil {
+			return nil, err
+		}
+		c, err := r.Client()
+		if err != nil {
+			return nil, err
+		}
+		raw, f, err := c.ChannelProof(cmd.Context(), a[0])
+		if err != nil {
+			return nil, err
+		}
+		if err := input.WriteNamed(out, raw); err != nil {
+			return nil, err
+		}
+		cli.TellChannel(cmd.OutOrStdout(), f)
+		return object{"file": out, "name": f.Name, "channel": fmt.Sprintf("%x", f.ID), "members": bootstrap.MemberNames(f.Set), "leaf": f.Leaf}, nil
+	})
 	r.Flags(cmd)
 	cmd.Flags().StringVar(&out, "out", "", "file to write")
 	return cmd

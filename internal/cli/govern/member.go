@@ -24,47 +24,55 @@ import (
 func newMember() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "member",
-		Short: "Change the members: make keys, the next member set, and sign it",
-		Long: `A member comes, goes, takes another's place or gets new keys, one step at a time: quorate member change makes
-the document that follows the one in force, the member that is new or has new keys signs it by quorate member
-sign, and the members vote on it as on any proposal ({"operations": [{"member-set": {"file": "next"}}]}).
-docs/guides/member/members.md is the manual.`,
-		Example: "  quorate member keys ca-e-keys",
+		Short: "List the members, and add, remove or rekey one",
+		Long: `List the members, or change the member set by one step: add, remove or replace a member, or rotate its keys.
+
+  1. quorate member keys generates the new keys.
+  2. quorate member change writes the next member set to a file, here called "next".
+  3. quorate member sign signs that file. The member that is new or has new keys runs it.
+  4. The members vote on the proposal {"operations": [{"member-set": {"file": "next"}}]}.
+
+See docs/guides/member/members.md.`,
+		Example: "  quorate member list --node http://127.0.0.1:8440 --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newMemberKeys(), newMemberChange(), newMemberSign())
+	cmd.AddCommand(newMemberList(), newMemberKeys(), newMemberChange(), newMemberSign())
 	return cmd
 }
 
 func newMemberKeys() *cobra.Command {
 	var only []string
 	cmd := &cobra.Command{
-		Use:   "keys [--only NAME,...] DIR",
-		Short: "Make a member's six keys, or some of them",
-		Long: `Make a member's keys in DIR: log, cosigning, block, tls, responder and governance, each NAME.key (mode 0600)
-and NAME.pub, which the others may see. Nothing is overwritten. The governance key is its people's: take it
-off the node.`,
+		Use:   "keys [--only NAME,...] [--json] DIR",
+		Short: "Generate a member's keys",
+		Long: `Generate a member's six keys in DIR: log, cosigning, block, tls, responder and governance. Each is written as NAME.key
+(private, mode 0600) and NAME.pub (public). The command never overwrites a file. The node does not need the governance
+key, so keep that key on another machine.`,
 		Example: "  quorate member keys ca-e-keys\n  quorate member keys --only cosigning,tls new-keys",
 		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, a []string) error {
-			purposes := bootstrap.PurposeNames()
-			names := slices.Sorted(maps.Keys(purposes))
-			if len(only) > 0 {
-				names = only
-			}
-			var files []cli.NewKeyFile
-			for _, name := range names {
-				purpose, err := input.Named("key", name, purposes)
-				if err != nil {
-					return err
-				}
-				files = append(files, cli.NewKeyFile{Name: filepath.Join(a[0], name), Kind: bootstrap.MemberKeyKind(purpose)})
-			}
-			return cli.MakeKeys(cmd.OutOrStdout(), files...)
-		},
 	}
-	cmd.Flags().StringSliceVar(&only, "only", nil, "names of the keys to make; default: all six")
+	withJSON(cmd, func(cmd *cobra.Command, a []string) (any, error) {
+		purposes := bootstrap.PurposeNames()
+		names := slices.Sorted(maps.Keys(purposes))
+		if len(only) > 0 {
+			names = only
+		}
+		var files []cli.NewKeyFile
+		for _, name := range names {
+			purpose, err := input.Named("key", name, purposes)
+			if err != nil {
+				return nil, err
+			}
+			files = append(files, cli.NewKeyFile{Name: filepath.Join(a[0], name), Kind: bootstrap.MemberKeyKind(purpose)})
+		}
+		keys, err := cli.GenerateKeys(files...)
+		if err != nil {
+			return nil, err
+		}
+		return object{"keys": keys}, cli.PrintKeys(cmd.OutOrStdout(), keys)
+	})
+	cmd.Flags().StringSliceVar(&only, "only", nil, "names of the keys to generate (default: all six)")
 	return cmd
 }
 
@@ -73,74 +81,81 @@ func newMemberChange() *cobra.Command {
 	var add, remove, rotate, keys, out string
 	var quorum uint64
 	cmd := &cobra.Command{
-		Use:   "change --node URL --policy FILE (--add NAME --keys DIR [--remove NAME] | --remove NAME | --rotate NAME --keys DIR) [--quorum N] --out FILE",
-		Short: "Make the member set that follows the one in force by one step",
-		Long: `Make the member set that follows the one in force by one step, from that one, proved. --add takes six public
-keys NAME.pub from --keys, of an organisation that is registered with the role of a member; --rotate takes
-those that are there; --add with --remove puts one in another's place. The quorum is the least there can be,
-unless --quorum says more. Who joins or has new keys signs the file by quorate member sign.`,
+		Use:   "change --node URL --policy FILE (--add NAME --keys DIR [--remove NAME] | --remove NAME | --rotate NAME --keys DIR) [--quorum N] --out FILE [--json]",
+		Short: "Write the next member set, for a proposal",
+		Long: `Verify the current member set, apply one change to it and write the result to a file.
+
+--add reads all six public keys from --keys. The organisation must already be registered with the member role. Together
+with --remove, it replaces a member. --rotate replaces only the keys that it finds in --keys. The member that is new or
+has new keys must then sign the file with quorate member sign.`,
 		Example: `  quorate member change --node http://127.0.0.1:8440 --policy q/policy --add ca-e --keys ca-e-keys --out next
   quorate member change --node http://127.0.0.1:8440 --policy q/policy --rotate ca-b --keys new-keys --out next`,
 		Args: cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cli.Needs(map[string]string{"out": out}); err != nil {
-				return err
-			}
-			c, err := r.Client()
-			if err != nil {
-				return err
-			}
-			now, _, err := c.MembersInForce(cmd.Context())
-			if err != nil {
-				return err
-			}
-			e := &setEditor{cmd: cmd, client: c, keys: keys, next: now.Follower()}
-			if err := e.edit(add, remove, rotate, quorum); err != nil {
-				return err
-			}
-			document := ledger.Encode(e.next)
-			next, no := ledger.ParseMemberSetStrict(document)
-			if no == nil {
-				no = now.Step(ledger.Sum(ledger.Encode(now)), next, ledger.NewMemberHistory(now))
-			}
-			if no != nil {
-				return no
-			}
-			if err := writeChange(out, ledger.MemberSetLink{Document: document, Signatures: []ledger.MemberSignature{}}); err != nil {
-				return err
-			}
-			printMemberChanges(cmd.OutOrStdout(), now, next)
-			fmt.Fprintf(cmd.OutOrStdout(), "member set %d  %d of %d  fingerprint %x\n", next.Number, next.Quorum, len(next.Members), ledger.Sum(document))
-			if next.Quorum == uint64(len(next.Members)) { // as of three it always is
-				fmt.Fprintln(cmd.OutOrStdout(), "! every member is needed: one that is silent halts the ledger")
-			}
-			return nil
-		},
 	}
+	withJSON(cmd, func(cmd *cobra.Command, _ []string) (any, error) {
+		if err := cli.Needs(map[string]string{"out": out}); err != nil {
+			return nil, err
+		}
+		c, err := r.Client()
+		if err != nil {
+			return nil, err
+		}
+		now, _, err := c.MembersInForce(cmd.Context())
+		if err != nil {
+			return nil, err
+		}
+		e := &setEditor{cmd: cmd, client: c, keys: keys, next: now.Follower()}
+		if err := e.edit(add, remove, rotate, quorum); err != nil {
+			return nil, err
+		}
+		return e.write(now, out)
+	})
 	r.Flags(cmd)
-	cmd.Flags().StringVar(&add, "add", "", "name of the member that comes")
-	cmd.Flags().StringVar(&remove, "remove", "", "name of the member that goes")
+	cmd.Flags().StringVar(&add, "add", "", "name of the member to add")
+	cmd.Flags().StringVar(&remove, "remove", "", "name of the member to remove")
 	cmd.Flags().StringVar(&rotate, "rotate", "", "name of the member that gets new keys")
 	cmd.Flags().StringVar(&keys, "keys", "", "directory of public keys: log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub")
-	cmd.Flags().Uint64Var(&quorum, "quorum", 0, "how many members make a height final; default: the least there can be, more than two thirds")
-	cmd.Flags().StringVar(&out, "out", "", "file to write")
+	cmd.Flags().Uint64Var(&quorum, "quorum", 0, "number of members that must cosign (default: the smallest number above two thirds)")
+	cmd.Flags().StringVar(&out, "out", "", "file to write the member set to")
 	return cmd
 }
 
-// setEditor makes the next member set.
+// A setEditor builds the next member set.
 type setEditor struct {
 	cmd    *cobra.Command
 	client *client.Client
-	keys   string // directory
+	keys   string // directory of public keys
 	next   *ledger.MemberSet
+}
+
+// write checks that the edited set may follow now, writes it to path and prints the differences.
+func (e *setEditor) write(now *ledger.MemberSet, path string) (*shownMemberSet, error) {
+	document := ledger.Encode(e.next)
+	next, no := ledger.ParseMemberSetStrict(document)
+	if no == nil {
+		no = now.Step(ledger.Sum(ledger.Encode(now)), next, ledger.NewMemberHistory(now))
+	}
+	if no != nil {
+		return nil, no
+	}
+	if err := writeChange(path, ledger.MemberSetLink{Document: document, Signatures: []ledger.MemberSignature{}}); err != nil {
+		return nil, err
+	}
+	out, shown := e.cmd.OutOrStdout(), describeMemberSet(next)
+	printMemberChanges(out, now, next)
+	shown.printSummary(out)
+	if next.Quorum == uint64(len(next.Members)) {
+		fmt.Fprintln(out, "! the quorum includes every member: the ledger halts if one is offline")
+	}
+	return shown, nil
 }
 
 func (e *setEditor) edit(add, remove, rotate string, quorum uint64) error {
 	if (add != "" || rotate != "") != (e.keys != "") {
-		return input.Usage(errors.New("--keys goes with --add and --rotate, and with nothing else"))
+		return input.Usage(errors.New("--keys is required with --add or --rotate, and not allowed otherwise"))
 	}
 	if rotate != "" && (add != "" || remove != "") {
-		return input.Usage(errors.New("one step at a time: --rotate goes with neither --add nor --remove"))
+		return input.Usage(errors.New("--rotate cannot be combined with --add or --remove; make one change at a time"))
 	}
 	if add != "" {
 		if err := e.add(add); err != nil {
@@ -149,7 +164,7 @@ func (e *setEditor) edit(add, remove, rotate string, quorum uint64) error {
 	}
 	if remove != "" {
 		if e.next.ByName(remove) == nil {
-			return input.Usage(fmt.Errorf("%q is none of %v", remove, bootstrap.MemberNames(e.next)))
+			return input.Usage(fmt.Errorf("%q is not a member; the members are %s", remove, memberNames(e.next)))
 		}
 		e.next.Members = slices.DeleteFunc(e.next.Members, func(m ledger.Member) bool { return m.Name == remove })
 	}
@@ -164,7 +179,7 @@ func (e *setEditor) edit(add, remove, rotate string, quorum uint64) error {
 	return nil
 }
 
-// add puts a registered organisation behind the members, under the next number that nobody had.
+// add appends a registered organisation to the members, with a number that has never been used.
 func (e *setEditor) add(name string) error {
 	org, err := e.client.Organisation(e.cmd.Context(), name)
 	if errors.Is(err, ledger.ErrNotFound) {
@@ -175,7 +190,7 @@ func (e *setEditor) add(name string) error {
 	}
 	id, err := hex.DecodeString(org.ID)
 	if err != nil || len(id) != len(ledger.OrgID{}) {
-		return fmt.Errorf("organisation %q has the id %q", name, org.ID)
+		return fmt.Errorf("organisation %q has the malformed id %q", name, org.ID)
 	}
 	last, err := e.client.LastMemberNumber(e.cmd.Context())
 	if err != nil {
@@ -194,7 +209,7 @@ func (e *setEditor) add(name string) error {
 func (e *setEditor) rotate(name string) error {
 	m := e.next.ByName(name)
 	if m == nil {
-		return input.Usage(fmt.Errorf("%q is none of %v", name, bootstrap.MemberNames(e.next)))
+		return input.Usage(fmt.Errorf("%q is not a member; the members are %s", name, memberNames(e.next)))
 	}
 	found := 0
 	for file, purpose := range bootstrap.PurposeNames() {
@@ -210,7 +225,7 @@ func (e *setEditor) rotate(name string) error {
 		found++
 	}
 	if found == 0 {
-		return input.Usage(fmt.Errorf("%s has none of log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub", e.keys))
+		return input.Usage(fmt.Errorf("%s contains no public keys; expected at least one of log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub", e.keys))
 	}
 	return nil
 }
@@ -218,46 +233,51 @@ func (e *setEditor) rotate(name string) error {
 func newMemberSign() *cobra.Command {
 	var signer string
 	cmd := &cobra.Command{
-		Use:   "sign --signer GOVERNANCE-KEY FILE",
-		Short: "Sign a member set that is to be proposed, as the member that is new or has new keys",
-		Long: `Sign a member set that is to be proposed, by the governance key that the member has in it: with it the member
-says that these are its keys. What the document says is printed first. The members that vote sign by their
-vote.`,
+		Use:   "sign --signer GOVERNANCE-KEY [--json] FILE",
+		Short: "Confirm your new keys in a member set before it is proposed",
+		Long: `Sign a file from quorate member change, to confirm that the keys listed for you are yours. Only a member that is new or
+has new keys does this, with the governance key that it has in the new set. The other members sign by voting.
+
+The command prints every member and key in the set. Compare your key ids with those that quorate member keys printed
+before you pass the file on.`,
 		Example: "  quorate member sign --signer ca-e-keys/governance.key next",
 		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, a []string) error {
-			if err := cli.Needs(map[string]string{"signer": signer}); err != nil {
-				return err
-			}
-			l, m, err := readChange(a[0])
-			if err != nil {
-				return err
-			}
-			key, _, err := input.ReadSigner(signer)
-			if err != nil {
-				return err
-			}
-			if _, err := MemberOf(m, key); err != nil {
-				return err
-			}
-			s, err := ledger.SignMemberSet(l.Document, key)
-			if err != nil {
-				return err
-			}
-			out := cmd.OutOrStdout()
-			for _, x := range m.Members {
-				fmt.Fprintf(out, "member     %d %s\n", x.Number, x.Name)
-			}
-			fmt.Fprintf(out, "member set %d  %d of %d  fingerprint %x\n", m.Number, m.Quorum, len(m.Members), ledger.Sum(l.Document))
-			l.Signatures = ledger.JoinSignatures(l.Signatures, []ledger.MemberSignature{s})
-			return writeChange(a[0], *l)
-		},
 	}
+	withJSON(cmd, func(cmd *cobra.Command, a []string) (any, error) {
+		if err := cli.Needs(map[string]string{"signer": signer}); err != nil {
+			return nil, err
+		}
+		link, set, err := readChange(a[0])
+		if err != nil {
+			return nil, err
+		}
+		key, _, err := input.ReadSigner(signer)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := MemberOf(set, key); err != nil {
+			return nil, err
+		}
+		signature, err := ledger.SignMemberSet(link.Document, key)
+		if err != nil {
+			return nil, err
+		}
+		out, shown := cmd.OutOrStdout(), describeMemberSet(set)
+		for _, m := range shown.Members {
+			fmt.Fprintf(out, "member     %d %s\n", m.Number, m.Name)
+			printKeys(out, len("member set"), m.Keys)
+		}
+		shown.printSummary(out)
+		link.Signatures = ledger.JoinSignatures(link.Signatures, []ledger.MemberSignature{signature})
+		return shown, writeChange(a[0], *link)
+	})
 	cmd.Flags().StringVar(&signer, "signer", "", "governance key file of the member that is new or has new keys")
 	return cmd
 }
 
-// A member set that is to be proposed is kept as a chain of one.
+func memberNames(set *ledger.MemberSet) string { return strings.Join(bootstrap.MemberNames(set), ", ") }
+
+// writeChange writes a member set that is not yet proposed, as a chain with one link.
 func writeChange(path string, l ledger.MemberSetLink) error {
 	return input.WriteNamed(path, (&ledger.MemberChain{Version: 1, Links: []ledger.MemberSetLink{l}}).Encode())
 }
@@ -269,7 +289,7 @@ func readChange(path string) (*ledger.MemberSetLink, *ledger.MemberSet, error) {
 	}
 	chain, err := ledger.ParseMemberChain(raw)
 	if err != nil || len(chain.Links) != 1 {
-		return nil, nil, input.Usage(fmt.Errorf("%s is no member set that quorate member change wrote (%v)", path, err))
+		return nil, nil, input.Usage(fmt.Errorf("%s is not a file from quorate member change", path))
 	}
 	m, no := ledger.ParseMemberSetStrict(chain.Links[0].Document)
 	if no != nil {
@@ -278,7 +298,7 @@ func readChange(path string) (*ledger.MemberSetLink, *ledger.MemberSet, error) {
 	return &chain.Links[0], m, nil
 }
 
-// printMemberChanges says who comes, who goes, and who has which new keys.
+// printMemberChanges prints which members join, leave or get new keys.
 func printMemberChanges(out io.Writer, now, next *ledger.MemberSet) {
 	for _, m := range now.Members {
 		if next.ByNumber(m.Number) == nil {
@@ -293,11 +313,11 @@ func printMemberChanges(out io.Writer, now, next *ledger.MemberSet) {
 		}
 		for p := ledger.KeyLog; p <= ledger.KeyGovernance; p++ {
 			if string(old.Keys[p]) != string(m.Keys[p]) {
-				fmt.Fprintf(out, "~ member %d %s: new %s key %x\n", m.Number, m.Name, strings.TrimSuffix(bootstrap.MemberKeys[p], ".key"), ledger.Sum(m.Keys[p]))
+				fmt.Fprintf(out, "~ member %d %s: new %s key %x\n", m.Number, m.Name, purposeName(p), ledger.Sum(m.Keys[p]))
 			}
 		}
 	}
 	if now.Quorum != next.Quorum {
-		fmt.Fprintf(out, "~ quorum %d, now %d\n", next.Quorum, now.Quorum)
+		fmt.Fprintf(out, "~ quorum changes from %d to %d\n", now.Quorum, next.Quorum)
 	}
 }

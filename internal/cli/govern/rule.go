@@ -22,9 +22,9 @@ import (
 func newRule() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rule",
-		Short: "Members' own admission rules: check, try, show, compare, explain",
-		Long: `Members add rules of their own to the ledger's: short texts in Starlark that say of a certificate yes, or why
-not. docs/guides/member/rules.md says what they know and may do. A rule is proposed and voted on with quorate gov.`,
+		Short: "Check, test and inspect admission rules",
+		Long: `An admission rule is a short Starlark program that accepts a certificate or gives a reason to refuse it. Members add
+rules by vote, with quorate gov. docs/guides/member/rules.md describes the language.`,
 		Example: "  quorate rule check small-cells.star",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -33,7 +33,7 @@ not. docs/guides/member/rules.md says what they know and may do. A rule is propo
 	return cmd
 }
 
-// ruleFile is a rule's text in a file.
+// A ruleFile is a compiled rule and the file that it was read from.
 type ruleFile struct {
 	path    string
 	text    string
@@ -52,20 +52,20 @@ func readRule(path string) (*ruleFile, error) {
 	return &ruleFile{path: path, text: string(raw), program: p}, nil
 }
 
-// ruleTitle is the title of a text; what it is called by when it has none.
+// ruleTitle returns a rule's title for printing, or "untitled".
 func ruleTitle(p *policies.Program) string {
 	if t := p.Title(); t != "" {
 		return cli.Printable(t)
 	}
-	return "without a title"
+	return "untitled"
 }
 
 func newRuleCheck() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     "check [--json] FILE",
-		Short:   "Read a rule as the nodes will",
-		Long:    "Read a rule as the nodes will: a text that passes may be proposed. Needs no network.",
+		Short:   "Check that a rule compiles",
+		Long:    "Compile a rule in the same way as the nodes do. A rule that passes can be proposed. The command works offline.",
 		Example: "  quorate rule check small-cells.star",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
@@ -87,19 +87,19 @@ func newRuleCheck() *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print it as JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
-// scopeFlags name whose certificates a rule judges.
+// scopeFlags select the certificates that a rule applies to.
 type scopeFlags struct{ profile, org string }
 
 func (s *scopeFlags) flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&s.profile, "profile", "", "of this certificate profile only")
-	cmd.Flags().StringVar(&s.org, "org", "", "of this organisation only: its short name, or its id")
+	cmd.Flags().StringVar(&s.profile, "profile", "", "certificate profile that the rule applies to")
+	cmd.Flags().StringVar(&s.org, "org", "", "organisation that the rule applies to, as a short name or an id")
 }
 
-// scope finds what the flags name.
+// scope resolves the flags to a rule scope.
 func (s *scopeFlags) scope(ctx context.Context, c *client.Client) (out ledger.RuleScope, err error) {
 	if s.profile != "" {
 		p, err := input.ProfileNamed(s.profile)
@@ -114,30 +114,31 @@ func (s *scopeFlags) scope(ctx context.Context, c *client.Client) (out ledger.Ru
 	return out, err
 }
 
-// findOrganisation finds an organisation by id, or on the log by its name, proved.
+// findOrganisation returns the id of an organisation, given that id in hex or a short name. It verifies a name against
+// the log.
 func findOrganisation(ctx context.Context, c *client.Client, name string) (ledger.OrgID, error) {
 	if id, err := hex.DecodeString(name); err == nil && len(id) == len(ledger.OrgID{}) {
 		return ledger.OrgID(id), nil
 	}
 	o, err := c.Organisation(ctx, name)
 	if errors.Is(err, ledger.ErrNotFound) {
-		return ledger.OrgID{}, input.Usage(fmt.Errorf("there is no organisation %q", name))
+		return ledger.OrgID{}, input.Usage(fmt.Errorf("there is no organisation %q; see quorate org list", name))
 	}
 	if err != nil {
 		return ledger.OrgID{}, err
 	}
 	id, err := hex.DecodeString(o.ID)
 	if err != nil || len(id) != len(ledger.OrgID{}) {
-		return ledger.OrgID{}, fmt.Errorf("organisation %q has the id %q", name, o.ID)
+		return ledger.OrgID{}, fmt.Errorf("organisation %q has the malformed id %q", name, o.ID)
 	}
 	return ledger.OrgID(id), nil
 }
 
-// scopeName says in words whose certificates a rule judges.
-func scopeName(s ledger.RuleScope) string {
+// scopeName describes the certificates that a rule applies to.
+func scopeName(s ledger.RuleScope, name nameFunc) string {
 	who, what := "every organisation", "every profile"
 	if !s.Organisation.IsZero() {
-		who = "organisation " + s.Organisation.String()
+		who = "organisation " + name(s.Organisation.String())
 	}
 	if s.Profile != 0 {
 		what = "profile " + input.ProfileName(s.Profile)
@@ -145,7 +146,8 @@ func scopeName(s ledger.RuleScope) string {
 	return what + " of " + who
 }
 
-// newest is the text that a scope has, or will have at the next height.
+// newest returns the latest rule of a scope, which may only take effect at the next height. It reports false if the
+// scope has no rule.
 func newest(history []client.RuleText, s ledger.RuleScope) (client.RuleText, bool) {
 	for _, r := range history {
 		if r.Scope == s {
@@ -155,15 +157,15 @@ func newest(history []client.RuleText, s ledger.RuleScope) (client.RuleText, boo
 	return client.RuleText{}, false
 }
 
-// shownRule is a rule as JSON.
+// A shownRule is the JSON form of a rule.
 type shownRule struct {
 	Profile      uint64 `json:"profile,omitempty"`
 	Organisation string `json:"organisation,omitempty"`
-	From         uint64 `json:"from"` // first height
+	From         uint64 `json:"from"` // first height at which the rule applies
 	Title        string `json:"title,omitempty"`
-	Digest       string `json:"sha256,omitempty"` // absent: the rule was removed
-	Proposal     uint64 `json:"proposal"`         // leaf
-	Decision     uint64 `json:"decision"`         // leaf
+	Digest       string `json:"sha256,omitempty"` // empty if the rule was removed
+	Proposal     uint64 `json:"proposal"`         // log index
+	Decision     uint64 `json:"decision"`         // log index
 	Text         string `json:"text"`
 }
 
@@ -188,10 +190,10 @@ func newRuleShow() *cobra.Command {
 	var asJSON, text, all bool
 	cmd := &cobra.Command{
 		Use:   "show --node URL --policy FILE [--profile P] [--org O] [--text] [--all] [--json]",
-		Short: "Show the rules in force, with proof",
-		Long: `Show the rules in force, or those of the profile and the organisation that are named. Each text is proved by
-the proposal that brought it and the vote that approved it; from which height on it is in force, and that no
-other came after it, is told. --all shows what was in force before, too.`,
+		Short: "Show the current admission rules",
+		Long: `Show the current admission rules, or the rule for one profile and organisation. Each text is verified against its
+proposal and the vote that approved it. The node reports, unverified, the height from which a rule applies and that no
+later rule has replaced it.`,
 		Example: "  quorate rule show --node http://127.0.0.1:8440 --policy q/policy --profile small-cell --text",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -211,51 +213,51 @@ other came after it, is told. --all shows what was in force before, too.`,
 			if err != nil {
 				return err
 			}
-			shown := []shownRule{}
+			shown, names := []shownRule{}, newNamer(cmd.Context(), c)
 			for _, h := range history {
 				if now, ok := newest(history, h.Scope); !all && (!ok || now.From != h.From) {
 					continue
 				}
 				shown = append(shown, showRule(h))
 				if !asJSON {
-					tellRule(cmd.OutOrStdout(), h, shown[len(shown)-1], text)
+					printRule(cmd.OutOrStdout(), scopeName(h.Scope, names.name), shown[len(shown)-1], text)
 				}
 			}
 			if asJSON {
 				return cli.PrintJSON(cmd.OutOrStdout(), shown)
 			}
 			if len(shown) == 0 {
-				fmt.Fprintln(cmd.OutOrStdout(), "no rule is in force")
+				fmt.Fprintln(cmd.OutOrStdout(), "No admission rule is in effect.")
 			}
-			return nil
+			return names.err
 		},
 	}
 	r.Flags(cmd)
 	s.flags(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&text, "text", false, "print the texts, too")
-	f.BoolVar(&all, "all", false, "also those that were replaced or removed")
-	f.BoolVar(&asJSON, "json", false, "print them as JSON")
+	f.BoolVar(&text, "text", false, "also print the source of each rule")
+	f.BoolVar(&all, "all", false, "include rules that were replaced or removed")
+	f.BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
-func tellRule(w io.Writer, r client.RuleText, s shownRule, text bool) {
+func printRule(w io.Writer, scope string, s shownRule, text bool) {
 	title := s.Title
 	switch {
 	case s.Digest == "":
-		title = "none: removed"
+		title = "removed"
 	case title == "":
-		title = "without a title"
+		title = "untitled"
 	}
-	fmt.Fprintf(w, "rule      %s: %s\n", scopeName(r.Scope), cli.Printable(title))
-	fmt.Fprintf(w, "from      height %d on; proposed in leaf %d, approved in leaf %d\n", r.From, r.Leaf, r.Decision)
+	fmt.Fprintf(w, "rule      %s: %s\n", scope, cli.Printable(title))
+	fmt.Fprintf(w, "from      height %d on; proposed at log index %d, approved at log index %d\n", s.From, s.Proposal, s.Decision)
 	if s.Digest == "" {
 		return
 	}
 	fmt.Fprintf(w, "SHA-256   %s\n", s.Digest)
 	if text {
 		fmt.Fprintln(w)
-		fmt.Fprint(w, r.Text)
+		fmt.Fprint(w, s.Text)
 		fmt.Fprintln(w)
 	}
 }
@@ -264,46 +266,47 @@ func newRuleDiff() *cobra.Command {
 	var r cli.Remote
 	var s scopeFlags
 	cmd := &cobra.Command{
-		Use:   "diff --node URL --policy FILE [--profile P] [--org O] RULE",
-		Short: "Compare a rule with the one in force in its place",
-		Long: `Compare a rule with the one in force for the same profile and organisation, which is proved as with rule show.
-Exit 0 when they are the same, 1 when they are not.`,
+		Use:   "diff --node URL --policy FILE [--profile P] [--org O] [--json] RULE",
+		Short: "Compare a rule file with the current rule",
+		Long: `Compare a rule file with the current rule for the same profile and organisation, which is verified as by quorate rule
+show. The exit code is 0 if they are identical and 1 if they differ.`,
 		Example: "  quorate rule diff --node http://127.0.0.1:8440 --policy q/policy --profile small-cell --org acme-cells small-cells.star",
 		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, a []string) error {
-			c, err := r.Client()
-			if err != nil {
-				return err
-			}
-			f, err := readRule(a[0])
-			if err != nil {
-				return err
-			}
-			scope, err := s.scope(cmd.Context(), c)
-			if err != nil {
-				return err
-			}
-			history, err := c.Rules(cmd.Context(), scope)
-			if err != nil {
-				return err
-			}
-			now, _ := newest(history, scope)
-			if now.Text == f.text {
-				fmt.Fprintln(cmd.OutOrStdout(), "the same")
-				return nil
-			}
-			fmt.Fprint(cmd.OutOrStdout(), ruleDiff(now.Text, filepath.Base(f.path), f.text))
-			return cli.Exit(cli.ExitNo)
-		},
 	}
+	withJSON(cmd, func(cmd *cobra.Command, a []string) (any, error) {
+		c, err := r.Client()
+		if err != nil {
+			return nil, err
+		}
+		f, err := readRule(a[0])
+		if err != nil {
+			return nil, err
+		}
+		scope, err := s.scope(cmd.Context(), c)
+		if err != nil {
+			return nil, err
+		}
+		history, err := c.Rules(cmd.Context(), scope)
+		if err != nil {
+			return nil, err
+		}
+		now, _ := newest(history, scope)
+		if now.Text == f.text {
+			fmt.Fprintln(cmd.OutOrStdout(), "The rules are identical.")
+			return object{"identical": true}, nil
+		}
+		changes := ruleDiff(now.Text, filepath.Base(f.path), f.text)
+		fmt.Fprint(cmd.OutOrStdout(), changes)
+		return object{"identical": false, "diff": changes}, cli.Exit(cli.ExitNo)
+	})
 	r.Flags(cmd)
 	s.flags(cmd)
 	return cmd
 }
 
-// ruleDiff is a unified diff from the text in force to another.
+// ruleDiff returns a unified diff from the current text of a rule to another text with the given name.
 func ruleDiff(now, name, text string) string {
-	from := "in force"
+	from := "current"
 	if now == "" {
 		from = os.DevNull
 	}

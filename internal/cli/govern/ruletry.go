@@ -30,22 +30,22 @@ func newRuleTry() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "try --node URL --policy FILE [--profile P] [--org O] [--last 1000] [--certificate CERT]... [--json] RULE",
-		Short: "Judge the last submissions by a proposed rule, and list what would change",
-		Long: `Judge the last submissions of a profile and an organisation, or of all, by a proposed rule in the place of the
-one in force, and list what would have changed: what was published and would be refused, with the rule's
-sentence; what a rule refused and would be published.
+		Short: "Test a rule on recent submissions and list what would change",
+		Long: `Run a rule on the most recent submissions, in place of the current rule for a profile and organisation. The command
+lists published certificates that the rule would refuse, and certificates refused by a rule that it would accept.
 
-Submissions are certificates that a line key published, that a registered CA vouched for, and that a rekey
-gave a device. They are followed on the log and proved. What an organisation and its line keys are registered
-with is told, and is that of today. Of what was refused, the log has a digest and not the certificate: those
-that are given with --certificate are found by it, the others are counted.
+Submissions are certificates from line keys, registered CAs and rekeys. They are verified against the log. The
+registrations of organisations and line keys are today's, as the node reports them. The log has only a digest of a
+refused certificate, so such certificates are only counted unless you give them with --certificate.
 
-Exit 0 when nothing would change, 1 when something would.`,
+` + cli.DeviceNameHelp + `
+
+The exit code is 0 if nothing would change and 1 otherwise.`,
 		Example: "  quorate rule try --node http://127.0.0.1:8440 --policy q/policy --profile small-cell --org acme-cells --last 1000 small-cells.star",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
 			if last < 1 || last > maxTried {
-				return input.Usage(fmt.Errorf("--last is 1 to %d", maxTried))
+				return input.Usage(fmt.Errorf("--last %d is out of range: use 1 to %d", last, maxTried))
 			}
 			c, err := r.Client()
 			if err != nil {
@@ -55,78 +55,83 @@ Exit 0 when nothing would change, 1 when something would.`,
 			if err != nil {
 				return err
 			}
-			j, err := newJudge(cmd.Context(), c)
+			j, err := newReplayer(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
-			t := &trial{judge: j, rule: f.program, last: last, given: map[ledger.Hash]ledger.Publish{}}
+			t := &trial{replayer: j, rule: f.program, last: last, given: map[ledger.Hash]ledger.Publish{}}
 			if t.scope, err = s.scope(cmd.Context(), c); err != nil {
 				return err
 			}
-			if err := t.know(cmd.Context(), certificates); err != nil {
+			if err := t.addCertificates(cmd.Context(), &cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}, certificates); err != nil {
 				return err
 			}
 			if err := t.run(cmd.Context()); err != nil {
 				return err
 			}
-			return t.tell(cmd.OutOrStdout(), asJSON)
+			names := newNamer(cmd.Context(), c)
+			scope := scopeName(t.scope, names.name)
+			if names.err != nil {
+				return names.err
+			}
+			return t.print(cmd.OutOrStdout(), scope, asJSON)
 		},
 	}
 	r.Flags(cmd)
 	s.flags(cmd)
 	f := cmd.Flags()
-	f.IntVar(&last, "last", 1000, fmt.Sprintf("so many submissions, the newest; at most %d", maxTried))
-	f.StringArrayVar(&certificates, "certificate", nil, "a certificate that was refused, may be repeated")
-	f.BoolVar(&asJSON, "json", false, "print it as JSON")
+	f.IntVar(&last, "last", 1000, fmt.Sprintf("number of recent submissions to test, at most %d", maxTried))
+	f.StringArrayVar(&certificates, "certificate", nil, "a certificate that was refused, as a file, ORG/SERIAL or DID; may be repeated")
+	f.BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
-// maxTried is the most submissions that are judged again: they are in memory, with their certificates.
+// maxTried limits the submissions in one run, because they are kept in memory with their certificates.
 const maxTried = 100_000
 
 // attempt is a submission of a certificate on the log.
 type attempt struct {
-	blockOf
-	leaf  uint64 // of the publication; of the transaction, when it was refused
+	blockInfo
+	leaf  uint64 // log index of the publication, or of the transaction if it was refused
 	code  reason.Code
-	by    voucher
-	rekey bool            // it is what a rekey publishes
-	body  *ledger.Publish // nil: refused, and the log does not have it
+	by    endorser
+	rekey bool            // the certificate came from a rekey
+	body  *ledger.Publish // nil if it was refused and the user did not supply it
 }
 
 // trial is one run of `quorate rule try`.
 type trial struct {
-	*judge
+	*replayer
 	rule  *policies.Program
 	scope ledger.RuleScope
 	last  int
-	given map[ledger.Hash]ledger.Publish // by the digest of the body: certificates that may have been refused
+	given map[ledger.Hash]ledger.Publish // certificates from --certificate, by operation digest
 
-	published bool   // only what was published is tried
-	reach     uint64 // leaves at the end of the log that are looked through at most; 0: all
+	published bool   // skip refused submissions
+	reach     uint64 // maximum number of log entries to search, or 0 for all
 
-	out   tried
-	back  uint64 // leaves that were looked through
+	out   trialResult
+	back  uint64 // number of log entries searched
 	spent time.Duration
 }
 
-// tried is the outcome, as JSON.
-type tried struct {
+// trialResult is the JSON form of a trial's result.
+type trialResult struct {
 	Profile      uint64         `json:"profile,omitempty"`
 	Organisation string         `json:"organisation,omitempty"`
 	AsOf         time.Time      `json:"as_of"`
-	Size         uint64         `json:"size"` // leaves of the log then
+	Size         uint64         `json:"size"` // number of log entries at AsOf
 	Submissions  int            `json:"submissions"`
 	Judged       int            `json:"judged"`
 	Changes      []change       `json:"changes"`
-	NotJudged    map[string]int `json:"not_judged"` // refused, and the certificate is not known; by the reason on the log
-	Passed       map[string]int `json:"passed"`     // the same by what other checks say today: the rule would not be asked
+	NotJudged    map[string]int `json:"not_judged"` // refusals whose certificate is unknown, by reason
+	Passed       map[string]int `json:"passed"`     // submissions that fail a check before the rules, by reason
 	MostWork     int            `json:"most_work"`  // units of work, of at most policies.MaxWork
 	MostSize     int            `json:"most_size"`  // bytes, of at most policies.MaxSize
-	Micros       float64        `json:"us_each"`    // mean duration of a judgement here, in microseconds
+	Micros       float64        `json:"us_each"`    // mean local run time of the rule, in microseconds
 }
 
-// change is a submission that the rule would have decided otherwise.
+// A change is a submission for which the rule would have changed the result.
 type change struct {
 	Leaf        uint64    `json:"leaf"`
 	Time        time.Time `json:"time"`
@@ -140,11 +145,11 @@ type change struct {
 	Sentence    string    `json:"sentence,omitempty"`
 }
 
-// know remembers certificates by what the log would call their submission, under every profile, and by every CA that a
-// CA's may be of.
-func (t *trial) know(ctx context.Context, paths []string) error {
-	for _, path := range paths {
-		der, err := input.ReadCertificate(path)
+// addCertificates indexes certificates by the digest that their submission would have on the log. The profile and the
+// CA are not known, so it adds an entry for each possible combination.
+func (t *trial) addCertificates(ctx context.Context, resolver *cli.Resolver, args []string) error {
+	for _, arg := range args {
+		der, err := resolver.Certificate(ctx, arg)
 		if err != nil {
 			return err
 		}
@@ -162,11 +167,11 @@ func (t *trial) know(ctx context.Context, paths []string) error {
 	return nil
 }
 
-// issuers are the CAs that may have vouched for a certificate: none, of one that is self-issued.
+// issuers returns the CAs that may have issued a certificate. For a self-signed certificate it returns a single nil.
 func (t *trial) issuers(ctx context.Context, der []byte) (out []*ledger.Hash, err error) {
 	cert, err := profile.Read(der)
 	if err != nil || !cert.Issued() {
-		return []*ledger.Hash{nil}, nil // what cannot be read was refused for that
+		return []*ledger.Hash{nil}, nil // A malformed certificate was refused before any rule ran.
 	}
 	for rec, err := range t.client.Records(ctx, ledger.RecordCA, nil, nil) {
 		if err != nil {
@@ -174,7 +179,7 @@ func (t *trial) issuers(ctx context.Context, der []byte) (out []*ledger.Hash, er
 		}
 		var ca ledger.CARecord
 		if err := ledger.Decode(rec.Value, &ca); err != nil || len(rec.Key) != len(ledger.Hash{}) {
-			return nil, reason.New(reason.Malformed, "the record of a CA: %v", err)
+			return nil, reason.New(reason.Malformed, "the node returned a malformed CA record: %v", err)
 		}
 		if id := ledger.Hash(rec.Key); bytes.Equal(ca.Name, cert.Issuer) {
 			out = append(out, &id)
@@ -183,7 +188,8 @@ func (t *trial) issuers(ctx context.Context, der []byte) (out []*ledger.Hash, er
 	return out, nil
 }
 
-// run follows the end of the log, a longer one until there are enough submissions in it, or it is as long as may be.
+// run searches ever longer parts of the end of the log until it has enough submissions or reaches its limit. It then
+// runs the rule on them.
 func (t *trial) run(ctx context.Context) error {
 	_, head, err := t.client.Checkpoint(ctx)
 	if err != nil {
@@ -206,17 +212,17 @@ func (t *trial) run(ctx context.Context) error {
 			continue
 		}
 		t.back = t.out.Size - from
-		return t.judgeAll(ctx, all[max(0, len(all)-t.last):])
+		return t.evaluateAll(ctx, all[max(0, len(all)-t.last):])
 	}
 }
 
-// collect follows the log from a leaf on and returns the submissions of the scope.
+// collect follows the log from an index and returns the submissions in the rule's scope.
 func (t *trial) collect(ctx context.Context, from uint64) (out []attempt, err error) {
 	f, err := t.client.Follow(ctx, from, nil)
 	if err != nil {
 		return nil, err
 	}
-	var block []attempt // of the block at hand
+	var block []attempt // submissions in the current block
 	for {
 		got, err := f.Next(ctx, 0)
 		if err != nil {
@@ -232,12 +238,12 @@ func (t *trial) collect(ctx context.Context, from uint64) (out []attempt, err er
 			if e.Epoch == nil {
 				continue
 			}
-			var at blockOf
-			if err := at.ends(e); err != nil {
+			var at blockInfo
+			if err := at.readEpoch(e); err != nil {
 				return nil, err
 			}
 			for _, a := range block {
-				a.blockOf = at
+				a.blockInfo = at
 				in, err := t.within(ctx, a)
 				if err != nil {
 					return nil, err
@@ -254,7 +260,8 @@ func (t *trial) collect(ctx context.Context, from uint64) (out []attempt, err er
 	}
 }
 
-// attempts are the submissions that a leaf tells of: those refused, a transaction's; one published, an operation's.
+// attempts returns the submissions in a log entry. An operation entry has at most one, which was published. A
+// transaction entry has those that were refused.
 func (t *trial) attempts(ctx context.Context, e api.Event) (out []attempt, err error) {
 	entry, err := ledger.ParseEntry(e.Entry)
 	if err != nil {
@@ -265,7 +272,7 @@ func (t *trial) attempts(ctx context.Context, e api.Event) (out []attempt, err e
 		_, args, err := ledger.ParseBody(entry.Op.Body)
 		if p := ledger.PublicationOf(args); err == nil && p != nil && p.Profile != ledger.OperatorProfile {
 			_, rekey := args.(*ledger.Rekey)
-			out = append(out, attempt{leaf: e.Leaf, by: vouchedBy(p, &entry.Op.Effects), rekey: rekey, body: p})
+			out = append(out, attempt{leaf: e.Leaf, by: endorserOf(p, &entry.Op.Effects), rekey: rekey, body: p})
 		}
 	case entry.Tx != nil:
 		env, err := ledger.ParseEnvelope(entry.Tx.Envelope, ledger.ForLedger)
@@ -287,27 +294,28 @@ func (t *trial) attempts(ctx context.Context, e api.Event) (out []attempt, err e
 	return out, nil
 }
 
-// vouchedBy is on whose word something was published.
-func vouchedBy(p *ledger.Publish, e *ledger.Effects) voucher {
+// endorserOf returns the endorser of a published certificate.
+func endorserOf(p *ledger.Publish, e *ledger.Effects) endorser {
 	switch {
 	case p.CA != nil:
-		return voucher{ca: *p.CA, noPossession: e.Possession == ledger.PossessionNone}
+		return endorser{ca: *p.CA, noPossession: e.Possession == ledger.PossessionNone}
 	case e.Voucher != nil:
-		return voucher{line: *e.Voucher}
+		return endorser{line: *e.Voucher}
 	case e.Owner != nil:
-		return voucher{admins: *e.Owner}
+		return endorser{admins: *e.Owner}
 	}
-	return voucher{}
+	return endorser{}
 }
 
-// refused is an operation that was refused. Its body is not on the log: whose word it was on is told by the certificate
-// that is given, else by who signed alone, or signed what a rule refused: a rekey has the old key's signature, too.
+// refused describes a refused operation. Its body is not on the log, so the endorser comes from a certificate that the
+// user supplied, or from the signers. An unknown operation with several signers counts only if a rule refused it, as
+// happens with a rekey.
 func (t *trial) refused(ctx context.Context, signers []ledger.Hash, body ledger.Hash, code reason.Code) (attempt, error) {
 	a := attempt{code: code}
 	if p, ok := t.given[body]; ok {
 		if a.body = &p; p.CA != nil {
 			by, err := t.refusedBy(ctx, signers, code)
-			a.by = voucher{ca: *p.CA, noPossession: by.line != ledger.Hash{}}
+			a.by = endorser{ca: *p.CA, noPossession: by.line != ledger.Hash{}}
 			return a, err
 		}
 	}
@@ -319,17 +327,17 @@ func (t *trial) refused(ctx context.Context, signers []ledger.Hash, body ledger.
 	return a, err
 }
 
-// within says whether a submission is in the rule's scope. A line key's organisation is known, and of a certificate the
-// profile.
+// within reports whether a submission is in the rule's scope. If its certificate is unknown, only the organisation is
+// compared.
 func (t *trial) within(ctx context.Context, a attempt) (bool, error) {
-	v, err := t.voucher(ctx, a.by)
+	v, err := t.endorser(ctx, a.by)
 	switch {
 	case err != nil:
 		return false, err
 	case v == nil && a.code.OK():
-		return false, reason.New(reason.AnswerNotTrusted, "leaf %d was published, and the node knows nobody who vouched for it", a.leaf)
+		return false, reason.New(reason.AnswerNotTrusted, "the node does not know the endorser of the certificate at log index %d", a.leaf)
 	case v == nil:
-		return false, nil // nobody who vouches: no submission of a certificate
+		return false, nil // Without an endorser, the operation was not a certificate submission.
 	}
 	if !t.scope.Organisation.IsZero() && v.Line.Owner != t.scope.Organisation {
 		return false, nil
@@ -337,13 +345,13 @@ func (t *trial) within(ctx context.Context, a attempt) (bool, error) {
 	return t.scope.Profile == 0 || a.body == nil || a.body.Profile == t.scope.Profile, nil
 }
 
-func (t *trial) judgeAll(ctx context.Context, all []attempt) error {
+func (t *trial) evaluateAll(ctx context.Context, all []attempt) error {
 	t.out.Profile, t.out.Submissions, t.out.Changes, t.out.NotJudged, t.out.Passed = t.scope.Profile, len(all), []change{}, map[string]int{}, map[string]int{}
 	if !t.scope.Organisation.IsZero() {
 		t.out.Organisation = t.scope.Organisation.String()
 	}
 	for _, a := range all {
-		if err := t.judgeOne(ctx, a); err != nil {
+		if err := t.evaluate(ctx, a); err != nil {
 			return err
 		}
 	}
@@ -353,18 +361,18 @@ func (t *trial) judgeAll(ctx context.Context, all []attempt) error {
 	return nil
 }
 
-// judgeOne judges a submission again. Those that other checks refused stay refused whatever the rule says: it is asked
-// after them.
-func (t *trial) judgeOne(ctx context.Context, a attempt) error {
+// evaluate runs the rule on one submission. A submission that other checks refused stays refused, because rules run
+// last.
+func (t *trial) evaluate(ctx context.Context, a attempt) error {
 	if a.body == nil {
 		t.out.NotJudged[a.code.String()]++
 		return nil
 	}
-	v, err := t.voucher(ctx, a.by)
+	v, err := t.endorser(ctx, a.by)
 	if v == nil || err != nil {
 		return err
 	}
-	c, no := t.candidate(v, a.rekey, a.body.Profile, a.body.Certificate, a.blockOf)
+	c, no := t.candidate(v, a.rekey, a.body.Profile, a.body.Certificate, a.blockInfo)
 	if no == nil && !a.code.OK() && !byRule(a.code) {
 		no = reason.New(a.code, "")
 	}
@@ -378,7 +386,7 @@ func (t *trial) judgeOne(ctx context.Context, a attempt) error {
 	t.out.Judged++
 	t.out.MostWork, t.out.MostSize = max(t.out.MostWork, cost.Work), max(t.out.MostSize, cost.Size)
 	if !a.code.OK() {
-		// Refused by a rule then: would the rules with this one among them accept it?
+		// A rule refused the submission. Check whether all rules together would accept it now.
 		if _, verdict, err = t.refuses(c, a.body.Profile, v.Line.Owner, a.height, map[ledger.RuleScope]ledger.Rule{t.scope: t.rule}); err != nil {
 			return err
 		}
@@ -396,8 +404,8 @@ func (t *trial) judgeOne(ctx context.Context, a attempt) error {
 	return nil
 }
 
-// tell prints the outcome.
-func (t *trial) tell(w io.Writer, asJSON bool) error {
+// print prints the result and returns the exit code as an error. scope describes the rule's scope.
+func (t *trial) print(w io.Writer, scope string, asJSON bool) error {
 	o := &t.out
 	if asJSON {
 		if err := cli.PrintJSON(w, o); err != nil {
@@ -405,39 +413,44 @@ func (t *trial) tell(w io.Writer, asJSON bool) error {
 		}
 		w = io.Discard
 	}
-	for _, x := range o.Changes {
-		line := fmt.Sprintf("would %s  leaf %d, %s, %s of %s: %s", x.Would, x.Leaf, x.Time.Format(time.RFC3339), input.ProfileName(x.Profile), x.Owner, cli.Printable(x.Device))
-		if x.Would == "refuse" {
-			line += fmt.Sprintf("  %s: %s", x.Reason, cli.Printable(x.Sentence))
-		} else {
-			line += "  was " + x.Was
+	if len(o.Changes) > 0 {
+		table := cli.NewTable("WOULD", "INDEX", "TIME", "PROFILE", "DEVICE", "REASON")
+		for _, x := range o.Changes {
+			why := "was " + x.Was
+			if x.Would == "refuse" {
+				why = x.Reason + ": " + x.Sentence
+			}
+			table.Add(x.Would, x.Leaf, x.Time.Format(time.RFC3339), input.ProfileName(x.Profile), x.Owner+"/"+x.Device, why)
 		}
-		fmt.Fprintln(w, line)
+		if err := table.Print(w); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
 	}
-	fmt.Fprintf(w, "tried     %s, for %s\n", ruleTitle(t.rule), scopeName(t.scope))
-	fmt.Fprintf(w, "judged    %d of the last %d submissions: %d would be refused, %d would be accepted, %d as they were\n", o.Judged, o.Submissions, t.count("refuse"),
+	fmt.Fprintf(w, "rule      %s, for %s\n", ruleTitle(t.rule), scope)
+	fmt.Fprintf(w, "tested    %d of the last %d submissions: %d would be refused, %d would be accepted, %d unchanged\n", o.Judged, o.Submissions, t.count("refuse"),
 		t.count("accept"), o.Judged-len(o.Changes))
 	if len(o.Passed) > 0 {
-		fmt.Fprintf(w, "not asked %s: refused by the checks that come before rules\n", counts(o.Passed))
+		fmt.Fprintf(w, "skipped   %s: refused by checks that run before the rules\n", counts(o.Passed))
 	}
 	if len(o.NotJudged) > 0 {
-		fmt.Fprintf(w, "unknown   %s: refused operations, which are not on the log; give their certificates with --certificate\n", counts(o.NotJudged))
+		fmt.Fprintf(w, "unknown   %s: refused certificates are not on the log; give them with --certificate\n", counts(o.NotJudged))
 	}
 	if o.Judged > 0 {
 		fmt.Fprintf(w, "cost      %.1f us each; at most %d of %d units of work, %d of %d bytes\n", o.Micros, o.MostWork, policies.MaxWork, o.MostSize, policies.MaxSize)
 	}
 	o.warnOfCost(w)
-	fmt.Fprintf(w, "as of     %s, %d leaves\n", o.AsOf.Format(time.RFC3339), o.Size)
+	fmt.Fprintf(w, "as of     %s, %d log entries\n", o.AsOf.Format(time.RFC3339), o.Size)
 	if len(o.Changes) > 0 {
 		return cli.Exit(cli.ExitNo)
 	}
 	return nil
 }
 
-// warnOfCost says so when a rule is much work: every member pays for it at each publication.
-func (o *tried) warnOfCost(w io.Writer) {
+// warnOfCost prints a warning if the rule is expensive, because every member runs it for each publication.
+func (o *trialResult) warnOfCost(w io.Writer) {
 	if o.MostWork > policies.UsualWork {
-		fmt.Fprintf(w, "! the rule is costly: up to %d units of work for a certificate, where at most %d are usual; every member does them for each one published\n",
+		fmt.Fprintf(w, "! the rule is costly: up to %d units of work per certificate, where at most %d are usual; every member runs it for each publication\n",
 			o.MostWork, policies.UsualWork)
 	}
 }
@@ -451,7 +464,7 @@ func (t *trial) count(would string) (n int) {
 	return n
 }
 
-// counts lists reasons and how often each.
+// counts formats the number of occurrences of each reason.
 func counts(m map[string]int) string {
 	var out []string
 	for _, slug := range slices.Sorted(maps.Keys(m)) {

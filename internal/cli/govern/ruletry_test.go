@@ -12,8 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/policies"
 )
 
-// TestRuleIsTriedWithinReach: what a proposed rule is tried on is looked for in so many leaves at the end of the log,
-// and no further.
+// TestRuleIsTriedWithinReach checks that a trial searches only the configured number of entries at the end of the log.
 func TestRuleIsTriedWithinReach(t *testing.T) {
 	t.Parallel()
 	net := devnettest.Start(t, 1)
@@ -37,11 +36,11 @@ func TestRuleIsTriedWithinReach(t *testing.T) {
 		reach  uint64
 		judged int
 	}{{4, 0}, {10_000, 1}, {0, 1}} {
-		j, err := newJudge(t.Context(), c)
+		j, err := newReplayer(t.Context(), c)
 		if err != nil {
 			t.Fatal(err)
 		}
-		tr := &trial{judge: j, rule: rule, last: lastTried, published: true, reach: x.reach}
+		tr := &trial{replayer: j, rule: rule, last: lastTried, published: true, reach: x.reach}
 		if err := tr.run(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -24,13 +24,15 @@ func newRuleWhy() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "why --node URL --policy FILE [--json] CERT",
-		Short: "Which rule refused a certificate, and its sentence",
-		Long: `Which rule refused a certificate, and its sentence. The log holds numbers; a rule is a function of what is
-public, so whoever has the certificate runs it again: as of the block that refused, by the rules then in
-force. The refusals and the texts are proved. What an organisation and its line key are registered with is
-told, and is that of today.
+		Short: "Show which rule refused a certificate, and why",
+		Long: `Show which admission rule refused a certificate, and the rule's message. The log stores only a reason code, so the
+command runs the rules of that time again. The refusals and the rules are verified. The registrations of the organisation
+and its line key are today's, as the node reports them.
 
-Exit 0 when no rule refused it, 1 when one did.`,
+` + cli.DeviceNameHelp + `
+A device name selects a published certificate. To ask about one that was never published, give its file.
+
+The exit code is 0 if no rule refused the certificate and 1 if one did.`,
 		Example: "  quorate rule why --node http://127.0.0.1:8440 --policy q/policy dev1/cert.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
@@ -46,14 +48,14 @@ Exit 0 when no rule refused it, 1 when one did.`,
 			if err != nil {
 				return err
 			}
-			j, err := newJudge(cmd.Context(), c)
+			j, err := newReplayer(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
 			found := []whyRefused{}
 			for _, refused := range e.Refusals {
-				if !byRule(refused.Code) || refused.Rekey != nil && refused.Rekey.New != e.Certificate { // what was to supersede it was refused
-					continue
+				if !byRule(refused.Code) || refused.Rekey != nil && refused.Rekey.New != e.Certificate {
+					continue // The refusal was not by a rule, or it concerned this certificate's replacement.
 				}
 				w, err := j.why(cmd.Context(), der, &refused)
 				if err != nil {
@@ -61,29 +63,29 @@ Exit 0 when no rule refused it, 1 when one did.`,
 				}
 				found = append(found, w)
 			}
-			return tellWhy(cmd.OutOrStdout(), found, asJSON)
+			return printRefusals(cmd.OutOrStdout(), found, asJSON)
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print it as JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
-// byRule says whether a verdict is one that members' rules give.
+// byRule reports whether c is a code that admission rules produce.
 func byRule(c reason.Code) bool { return c >= reason.RuleRefused && c <= reason.RuleFailed }
 
-// whyRefused is a refusal by a rule, as JSON.
+// whyRefused is the JSON form of a refusal by a rule.
 type whyRefused struct {
-	Leaf     uint64    `json:"leaf"` // of the transaction
+	Leaf     uint64    `json:"leaf"` // log index of the transaction
 	Time     time.Time `json:"time"`
 	Height   uint64    `json:"height"`
-	Code     uint16    `json:"code"` // on the log
+	Code     uint16    `json:"code"` // reason code on the log
 	Rule     shownRule `json:"rule"`
 	Sentence string    `json:"sentence"`
-	Untold   string    `json:"untold,omitempty"` // why there is no sentence
+	Unknown  string    `json:"untold,omitempty"` // why Sentence is empty
 }
 
-func tellWhy(w io.Writer, found []whyRefused, asJSON bool) error {
+func printRefusals(w io.Writer, found []whyRefused, asJSON bool) error {
 	if asJSON {
 		if err := cli.PrintJSON(w, found); err != nil {
 			return err
@@ -91,48 +93,48 @@ func tellWhy(w io.Writer, found []whyRefused, asJSON bool) error {
 		w = io.Discard
 	}
 	for _, x := range found {
-		fmt.Fprintf(w, "refused   leaf %d, %s, height %d: %s (%d)\n", x.Leaf, x.Time.Format(time.RFC3339), x.Height, reason.Code(x.Code), x.Code)
+		fmt.Fprintf(w, "refused   log index %d, %s, height %d: %s (%d)\n", x.Leaf, x.Time.Format(time.RFC3339), x.Height, reason.Code(x.Code), x.Code)
 		if x.Sentence == "" {
-			fmt.Fprintf(w, "sentence  none: %s\n", x.Untold)
+			fmt.Fprintf(w, "message   unknown: %s\n", x.Unknown)
 			continue
 		}
-		fmt.Fprintf(w, "rule      SHA-256 %s, proposed in leaf %d: %s\n", x.Rule.Digest, x.Rule.Proposal, cli.Printable(x.Rule.Title))
-		fmt.Fprintf(w, "sentence  %s\n", cli.Printable(x.Sentence))
+		fmt.Fprintf(w, "rule      SHA-256 %s, proposed at log index %d: %s\n", x.Rule.Digest, x.Rule.Proposal, cli.Printable(x.Rule.Title))
+		fmt.Fprintf(w, "message   %s\n", cli.Printable(x.Sentence))
 	}
 	if len(found) == 0 {
-		fmt.Fprintln(w, "no rule refused it")
+		fmt.Fprintln(w, "No rule refused this certificate.")
 		return nil
 	}
 	return cli.Exit(cli.ExitNo)
 }
 
-// judge runs rules again over what the log says.
-type judge struct {
-	client   *client.Client
-	engine   *policies.Engine
-	history  []client.RuleText // of all scopes, newest first
-	vouching map[voucher]*client.Vouching
+// A replayer runs admission rules again on submissions from the log.
+type replayer struct {
+	client    *client.Client
+	engine    *policies.Engine
+	history   []client.RuleText // of all scopes, newest first
+	endorsers map[endorser]*client.Vouching
 }
 
-// voucher is on whose word something was submitted: one of the three.
-type voucher struct {
+// An endorser identifies who endorsed a submission. At most one of line, ca and admins is set.
+type endorser struct {
 	line   ledger.Hash  // key id of a line key
 	ca     ledger.Hash  // SHA-256 of a CA's certificate
-	admins ledger.OrgID // whose admins
+	admins ledger.OrgID // organisation whose admins signed
 
 	noPossession bool // with ca: a line key signed in place of the certificate's key
 }
 
-func newJudge(ctx context.Context, c *client.Client) (*judge, error) {
+func newReplayer(ctx context.Context, c *client.Client) (*replayer, error) {
 	history, err := c.Rules(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &judge{client: c, engine: policies.NewEngine(), history: history, vouching: map[voucher]*client.Vouching{}}, nil
+	return &replayer{client: c, engine: policies.NewEngine(), history: history, endorsers: map[endorser]*client.Vouching{}}, nil
 }
 
-// at is the text of a scope at a height.
-func (j *judge) at(s ledger.RuleScope, height uint64) (client.RuleText, bool) {
+// at returns the rule that applied to a scope at a height.
+func (j *replayer) at(s ledger.RuleScope, height uint64) (client.RuleText, bool) {
 	for _, r := range j.history {
 		if r.Scope == s && r.From <= height {
 			return r, r.Text != ""
@@ -141,9 +143,9 @@ func (j *judge) at(s ledger.RuleScope, height uint64) (client.RuleText, bool) {
 	return client.RuleText{}, false
 }
 
-// voucher finds what somebody draws on; nil when a key is no line key, or a CA not registered.
-func (j *judge) voucher(ctx context.Context, by voucher) (v *client.Vouching, err error) {
-	if v, ok := j.vouching[by]; ok {
+// endorser returns an endorser's registration, or nil if it is not registered.
+func (j *replayer) endorser(ctx context.Context, by endorser) (v *client.Vouching, err error) {
+	if v, ok := j.endorsers[by]; ok {
 		return v, nil
 	}
 	switch {
@@ -160,12 +162,12 @@ func (j *judge) voucher(ctx context.Context, by voucher) (v *client.Vouching, er
 	if err != nil && !errors.Is(err, ledger.ErrNotFound) {
 		return nil, err
 	}
-	j.vouching[by] = v
+	j.endorsers[by] = v
 	return v, nil
 }
 
-// candidate is what rules were asked about a certificate in a block.
-func (j *judge) candidate(v *client.Vouching, rekey bool, prof uint64, der []byte, b blockOf) (*ledger.Candidate, *reason.Error) {
+// candidate rebuilds the input that the rules received for a certificate in a block.
+func (j *replayer) candidate(v *client.Vouching, rekey bool, prof uint64, der []byte, b blockInfo) (*ledger.Candidate, *reason.Error) {
 	parse := profile.Parse
 	if v.CA {
 		parse = profile.ParseIssued
@@ -179,9 +181,9 @@ func (j *judge) candidate(v *client.Vouching, rekey bool, prof uint64, der []byt
 		Namespaces: v.Namespaces}, rekey, prof, cert, b.time)
 }
 
-// refuses finds the first rule in force at a height that refuses a candidate; instead is asked in the place of its own
-// scope's.
-func (j *judge) refuses(c *ledger.Candidate, prof uint64, owner ledger.OrgID, height uint64, instead map[ledger.RuleScope]ledger.Rule) (client.RuleText, ledger.RuleVerdict, error) {
+// refuses returns the first rule that refuses a candidate at a height. A rule in instead replaces the rule of its
+// scope.
+func (j *replayer) refuses(c *ledger.Candidate, prof uint64, owner ledger.OrgID, height uint64, instead map[ledger.RuleScope]ledger.Rule) (client.RuleText, ledger.RuleVerdict, error) {
 	for _, scope := range ledger.Scopes(prof, owner) {
 		r, ok := j.at(scope, height)
 		rule := instead[scope]
@@ -201,50 +203,50 @@ func (j *judge) refuses(c *ledger.Candidate, prof uint64, owner ledger.OrgID, he
 	return client.RuleText{}, ledger.RuleVerdict{Code: reason.Accepted}, nil
 }
 
-// refusedBy is on whose word an operation was that was refused, by who signed it: the first line key; when a rule
-// refused it, else an organisation's admins, who vouch for a rekey. Admins sign much else that has no certificate.
-// Empty: neither signed.
-func (j *judge) refusedBy(ctx context.Context, signers []ledger.Hash, code reason.Code) (voucher, error) {
+// refusedBy finds the endorser of a refused operation among its signers. That is the first line key. If there is none
+// and a rule refused the operation, it is the organisation whose admins signed, because admins endorse rekeys.
+// Otherwise the result is zero.
+func (j *replayer) refusedBy(ctx context.Context, signers []ledger.Hash, code reason.Code) (endorser, error) {
 	for _, id := range signers {
-		if v, err := j.voucher(ctx, voucher{line: id}); v != nil || err != nil {
-			return voucher{line: id}, err
+		if v, err := j.endorser(ctx, endorser{line: id}); v != nil || err != nil {
+			return endorser{line: id}, err
 		}
 	}
 	if !byRule(code) {
-		return voucher{}, nil
+		return endorser{}, nil
 	}
 	for _, id := range signers {
 		k, err := j.client.RegisteredKey(ctx, id)
 		switch {
-		case errors.Is(err, ledger.ErrNotFound): // the device's own
+		case errors.Is(err, ledger.ErrNotFound): // The device's own key is not registered.
 		case err != nil:
-			return voucher{}, err
+			return endorser{}, err
 		case k.Role == ledger.KeyRoleAdmin || k.Role == ledger.KeyRoleRetired:
-			return voucher{admins: k.Owner}, nil
+			return endorser{admins: k.Owner}, nil
 		}
 	}
-	return voucher{}, nil
+	return endorser{}, nil
 }
 
-// why runs the rules of the block that refused.
-func (j *judge) why(ctx context.Context, der []byte, refused *api.Refused) (whyRefused, error) {
+// why runs the rules of the block in which a certificate was refused.
+func (j *replayer) why(ctx context.Context, der []byte, refused *api.Refused) (whyRefused, error) {
 	out := whyRefused{Leaf: refused.Leaf, Code: uint16(refused.Code)}
 	b, err := j.block(ctx, refused.Leaf)
 	if err != nil {
 		return out, err
 	}
 	out.Height, out.Time = b.height, b.time.Time()
-	v, err := j.vouchedFor(ctx, refused)
+	v, err := j.endorserOfRefused(ctx, refused)
 	if err != nil {
 		return out, err
 	}
 	if v == nil {
-		out.Untold = "it is not known who vouched for it"
+		out.Unknown = "the certificate's endorser is not known"
 		return out, nil
 	}
 	c, no := j.candidate(v, refused.Rekey != nil, refused.Profile, der, b)
 	if no != nil {
-		out.Untold = fmt.Sprintf("with what is registered today, %s refuses it before any rule", no.Code)
+		out.Unknown = fmt.Sprintf("with today's registrations, the certificate is refused with %s before any rule runs", no.Code)
 		return out, nil
 	}
 	r, refusal, err := j.refuses(c, refused.Profile, v.Line.Owner, b.height, nil)
@@ -252,20 +254,20 @@ func (j *judge) why(ctx context.Context, der []byte, refused *api.Refused) (whyR
 		return out, err
 	}
 	if refusal.Code == reason.Accepted {
-		out.Untold = "with what is registered today, the rules of then accept it"
+		out.Unknown = "with today's registrations, the rules of that time accept the certificate"
 		return out, nil
 	}
 	out.Rule, out.Sentence = showRule(r), refusal.Text
 	return out, nil
 }
 
-// vouchedFor finds who vouched for a certificate that a rule refused; nil: nobody that is known.
-func (j *judge) vouchedFor(ctx context.Context, refused *api.Refused) (*client.Vouching, error) {
+// endorserOfRefused returns the registration of a refused certificate's endorser, or nil if it is not known.
+func (j *replayer) endorserOfRefused(ctx context.Context, refused *api.Refused) (*client.Vouching, error) {
 	entry, err := ledger.ParseEntry(refused.Entry)
 	if err != nil {
 		return nil, err
 	}
-	env, err := ledger.ParseEnvelope(entry.Tx.Envelope, ledger.ForLedger) // that it is a transaction's leaf is proved with the refusal
+	env, err := ledger.ParseEnvelope(entry.Tx.Envelope, ledger.ForLedger) // The client has verified that the entry is a transaction.
 	if err != nil {
 		return nil, err
 	}
@@ -278,32 +280,32 @@ func (j *judge) vouchedFor(ctx context.Context, refused *api.Refused) (*client.V
 		if err != nil {
 			return nil, err
 		}
-		by = voucher{ca: ca, noPossession: refused.Rekey == nil && by.line != ledger.Hash{}}
+		by = endorser{ca: ca, noPossession: refused.Rekey == nil && by.line != ledger.Hash{}}
 	}
-	return j.voucher(ctx, by)
+	return j.endorser(ctx, by)
 }
 
-// blockOf is where a transaction stands.
-type blockOf struct {
+// blockInfo is the height and time of a block.
+type blockInfo struct {
 	height uint64
 	time   ledger.Millis
 }
 
-// ends reads where a block stands from the event of its last leaf, the epoch.
-func (b *blockOf) ends(e api.Event) error {
+// readEpoch sets b from the epoch entry that ends a block.
+func (b *blockInfo) readEpoch(e api.Event) error {
 	entry, err := ledger.ParseEntry(e.Entry)
 	if err != nil {
 		return err
 	}
 	if entry.Epoch == nil {
-		return reason.New(reason.AnswerNotTrusted, "leaf %d is no epoch", e.Leaf)
+		return reason.New(reason.AnswerNotTrusted, "log entry %d is not an epoch", e.Leaf)
 	}
 	b.height, b.time = e.Epoch.Height, ledger.MillisOf(e.Epoch.Time)
 	return nil
 }
 
-// block follows the log from a transaction's leaf to the end of its block, proved.
-func (j *judge) block(ctx context.Context, leaf uint64) (out blockOf, err error) {
+// block follows and verifies the log from an index to the end of its block, and returns that block's height and time.
+func (j *replayer) block(ctx context.Context, leaf uint64) (out blockInfo, err error) {
 	f, err := j.client.Follow(ctx, leaf, nil)
 	if err != nil {
 		return out, err
@@ -315,11 +317,11 @@ func (j *judge) block(ctx context.Context, leaf uint64) (out blockOf, err error)
 		}
 		for _, e := range got.Events {
 			if e.Epoch != nil {
-				return out, out.ends(e)
+				return out, out.readEpoch(e)
 			}
 		}
 		if f.Known().Size == got.Size {
-			return out, reason.New(reason.NotFound, "the block of leaf %d", leaf)
+			return out, reason.New(reason.NotFound, "the block of log entry %d", leaf)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// describeDeployment says in one line what a deployment does.
+// describeDeployment returns a one-line description of a contract deployment.
 func describeDeployment(d *api.Deployment) string {
 	switch {
 	case len(d.Parts) == 0 && d.Paused:
@@ -28,11 +28,11 @@ func describeDeployment(d *api.Deployment) string {
 }
 
 // showSource prints the source that a deployment names, after checking it against the proposal's hashes.
-func (g *governed) showSource(w io.Writer, d *api.Deployment) error {
+func (s *session) showSource(w io.Writer, d *api.Deployment) error {
 	if d == nil || len(d.Parts) == 0 {
 		return nil
 	}
-	source, err := g.client.ContractSource(g.cmd.Context(), d.Parts)
+	source, err := s.client.ContractSource(s.cmd.Context(), d.Parts)
 	if err != nil {
 		return fmt.Errorf("reading the source of contract %s: %w", d.Name, err)
 	}

@@ -9,9 +9,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 )
 
-// TestSignsNoForkOfMembers: of two changes proposed at one time, the second is not signed once the first is in force.
-// Its votes would count for nothing on the ledger, and to whoever checks member sets without it, it would follow the
-// same one as the first does.
+// TestSignsNoForkOfMembers checks that, of two concurrent member changes, the second is not signed once the first is in
+// effect. Clients that verify member sets without the log would otherwise see a fork.
 func TestSignsNoForkOfMembers(t *testing.T) {
 	c := ledgertest.Found(3, 4)
 	key := c.Signer("ca-b/governance")
@@ -23,9 +22,9 @@ func TestSignsNoForkOfMembers(t *testing.T) {
 	}
 	one, two := c.After(c.Set, ledgertest.Leaves("ca-c")), c.After(c.Set, ledgertest.Leaves("ca-d"))
 	now := c.Set
-	inForce := func() (*ledger.MemberSet, error) { return now, nil }
+	current := func() (*ledger.MemberSet, error) { return now, nil }
 	for _, document := range [][]byte{one, two} {
-		if s, err := signMembers(page(document), key, inForce); err != nil || len(s) != 1 {
+		if s, err := signMembers(page(document), key, current); err != nil || len(s) != 1 {
 			t.Fatalf("%d signatures, %v", len(s), err)
 		}
 	}
@@ -33,7 +32,7 @@ func TestSignsNoForkOfMembers(t *testing.T) {
 	if now, err = ledger.ParseMemberSet(one); err != nil {
 		t.Fatal(err)
 	}
-	s, err := signMembers(page(two), key, inForce)
+	s, err := signMembers(page(two), key, current)
 	if code, _ := reason.CodeOf(err); code != reason.MemberSetNotNext || len(s) > 0 {
 		t.Errorf("%d signatures, %v", len(s), err)
 	}

@@ -14,16 +14,17 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// AdminFile is what the holder of a new admin key gives away: that the key is his, and that he agrees. `quorate org
-// agree` writes it.
+// An AdminFile proves that the holder of a new admin key has that key and agrees to administer an organisation.
+// `quorate org agree` writes it.
 type AdminFile struct {
-	Organisation string `json:"organisation"` // its id
+	Organisation string `json:"organisation"` // hex id
 	SPKI         []byte `json:"spki"`
 	Alg          int64  `json:"alg"`        // COSE algorithm of the signature
-	Possession   []byte `json:"possession"` // over ledger.AdminMessage
+	Possession   []byte `json:"possession"` // signature over ledger.AdminMessage
 }
 
-// ReadAdmin reads an admin key of an organisation: a public key file, of one that stays, or an adminFile, of a new one.
+// ReadAdmin reads an admin key of an organisation. The file is a public key for an existing admin, or an [AdminFile]
+// for a new one.
 func ReadAdmin(org ledger.OrgID, path string) (ledger.Admin, error) {
 	data, err := input.ReadSmall(path, 16<<10)
 	if err != nil {
@@ -38,7 +39,7 @@ func ReadAdmin(org ledger.OrgID, path string) (ledger.Admin, error) {
 		return ledger.Admin{}, input.Usage(fmt.Errorf("%s: %w", path, err))
 	}
 	if f.Organisation != org.String() {
-		return ledger.Admin{}, input.Usage(fmt.Errorf("%s agrees to be an admin of %s, not of %s", path, f.Organisation, org))
+		return ledger.Admin{}, input.Usage(fmt.Errorf("%s is an agreement for organisation %s, not for %s", path, f.Organisation, org))
 	}
 	return ledger.Admin{SPKI: f.SPKI, Alg: f.Alg, Possession: f.Possession}, nil
 }
@@ -56,14 +57,14 @@ func (f *Former) organisationChange(_ uint16, raw []byte) ([]byte, error) {
 		LegacyRSA    *bool     `json:"legacy_rsa,omitempty"`
 		SM2          *bool     `json:"sm2,omitempty"`
 		State        string    `json:"state,omitempty"`
-		Admins       []string  `json:"admins,omitempty"`        // files: public keys that stay, and what new admins agreed to
-		AdminsNeeded uint64    `json:"admins_needed,omitempty"` // with them
+		Admins       []string  `json:"admins,omitempty"`        // files for ReadAdmin
+		AdminsNeeded uint64    `json:"admins_needed,omitempty"` // required with Admins
 	}
 	if err := input.StrictJSON(raw, &form); err != nil {
 		return nil, input.Usage(err)
 	}
 	if (form.AdminsNeeded == 0) != (len(form.Admins) == 0) {
-		return nil, input.Usage(errors.New("organisation-change: admins and admins_needed go together: all admin keys from then on, and how many of them must sign"))
+		return nil, input.Usage(errors.New("give both admins and admins_needed: the complete new list of admin keys, and how many of them must sign"))
 	}
 	org, err := f.owner(form.Organisation)
 	if err != nil {
@@ -76,7 +77,7 @@ func (f *Former) organisationChange(_ uint16, raw []byte) ([]byte, error) {
 		for _, r := range *form.Roles {
 			bit, ok := ledger.RoleByName(r)
 			if !ok {
-				return nil, input.Usage(fmt.Errorf("there is no role %q", r))
+				return nil, input.Usage(fmt.Errorf("unknown role %q", r))
 			}
 			*c.Roles |= bit
 		}
@@ -105,15 +106,16 @@ func (f *Former) organisationChange(_ uint16, raw []byte) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpOrganisationChange, c), nil
 }
 
-// EvidenceForm is how control of a namespace was checked.
+// An EvidenceForm states, in a proposal file, how control of a namespace was checked.
 type EvidenceForm struct {
 	Method   string `json:"method"`   // dns, registry, contract
-	Document string `json:"document"` // file of what was seen; its SHA-256 goes on the log
-	Checked  string `json:"checked"`  // a day, or a moment
+	Document string `json:"document"` // path of the supporting document; only its SHA-256 is logged
+	Checked  string `json:"checked"`  // a date or a time
 }
 
 var methods = map[string]uint64{"dns": ledger.MethodDNS, "registry": ledger.MethodRegistry, "contract": ledger.MethodContract}
 
+// Evidence validates form and hashes its document. It returns nil if form is nil.
 func (f *Former) Evidence(form *EvidenceForm) (*ledger.Evidence, error) {
 	if form == nil {
 		return nil, nil
@@ -170,7 +172,7 @@ func (f *Former) cutOff(_ uint16, raw []byte) ([]byte, error) {
 		LineKey      string  `json:"line_key,omitempty"`     // key id, or public key file
 		CA           string  `json:"ca,omitempty"`           // key id of the CA, or its certificate file
 		Organisation string  `json:"organisation,omitempty"` // short name, or id
-		From         *uint64 `json:"from"`                   // first leaf
+		From         *uint64 `json:"from"`                   // first log index to revoke
 		Reason       string  `json:"reason"`
 	}
 	if err := input.StrictJSON(raw, &form); err != nil {
@@ -178,7 +180,7 @@ func (f *Former) cutOff(_ uint16, raw []byte) ([]byte, error) {
 	}
 	targets := slices.DeleteFunc([]string{form.LineKey, form.CA, form.Organisation}, func(s string) bool { return s == "" })
 	if len(targets) != 1 || form.From == nil {
-		return nil, input.Usage(fmt.Errorf("a cut-off is of a line_key, of a ca or of an organisation, and names the first leaf"))
+		return nil, input.Usage(fmt.Errorf("a cut-off needs exactly one of line_key, ca and organisation, and the first log index to revoke in from"))
 	}
 	why, err := input.Named("reason", form.Reason, input.CutReasons)
 	if err != nil {
@@ -208,25 +210,8 @@ func (f *Former) cutOff(_ uint16, raw []byte) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpCutOff, c), nil
 }
 
-// describeRegistryChange says in a line what a change of what is registered does; false when it is none.
-func describeRegistryChange(r api.Registered) (string, bool) {
-	switch {
-	case r.OrganisationChange != nil:
-		return describeOrgChange(r.OrganisationChange), true
-	case r.NamespaceChange != nil:
-		x := r.NamespaceChange
-		if x.Owner == "" {
-			return fmt.Sprintf("namespace-change %s of namespace %s", x.Action, x.Namespace), true
-		}
-		return fmt.Sprintf("namespace-change %s of namespace %s to organisation %s, control: %s", x.Action, x.Namespace, x.Owner, cli.DescribeControl(x.Evidence)), true
-	case r.CutOff != nil:
-		x := r.CutOff
-		return fmt.Sprintf("cut-off of %s %s from leaf %d on, reason %s", x.Scope, x.Target, x.From, x.Reason), true
-	}
-	return "", false
-}
-
-func describeOrgChange(x *api.OrganisationChange) string {
+// describeOrgChange returns a one-line description of the settings in x.
+func describeOrgChange(x *api.OrganisationChange, name nameFunc) string {
 	var to []string
 	add := func(is bool, format string, args ...any) {
 		if is {
@@ -243,10 +228,10 @@ func describeOrgChange(x *api.OrganisationChange) string {
 		add(true, "profiles %s", input.ProfileNames(*x.Profiles))
 	}
 	if x.QuotaDay != nil {
-		add(true, "%d publications a day", *x.QuotaDay)
+		add(true, "%d certificates per day", *x.QuotaDay)
 	}
 	if x.QuotaTotal != nil {
-		add(true, "%d publications in all", *x.QuotaTotal)
+		add(true, "%d certificates in total", *x.QuotaTotal)
 	}
 	if x.SM2 != nil {
 		add(true, "SM2 %v", *x.SM2)
@@ -256,14 +241,14 @@ func describeOrgChange(x *api.OrganisationChange) string {
 	}
 	add(x.State != "", "state %s", x.State)
 	add(len(x.Admins) > 0, "%d of %d admins: %s", x.AdminsNeeded, len(x.Admins), strings.Join(x.Admins, ", "))
-	return fmt.Sprintf("organisation-change of %s: %s", x.Organisation, strings.Join(to, "; "))
+	return fmt.Sprintf("organisation-change of %s: %s", name(x.Organisation), strings.Join(to, "; "))
 }
 
-// Marshal writes JSON for a file.
+// Marshal returns v as indented JSON with a final newline. It panics if v cannot be encoded.
 func Marshal(v any) []byte {
 	out, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
-		panic(fmt.Errorf("%T is JSON: %w", v, err))
+		panic(fmt.Errorf("encoding %T as JSON: %w", v, err))
 	}
 	return append(out, '\n')
 }

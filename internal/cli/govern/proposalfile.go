@@ -16,23 +16,23 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// proposalFile is the readable form of what is put to the vote. docs/guides/member/governance.md is its manual. Unknown fields are
-// refused.
+// A proposalFile is the JSON form of a proposal, as docs/guides/member/governance.md describes it. Unknown fields are
+// errors.
 type proposalFile struct {
-	Operations []map[string]json.RawMessage `json:"operations"`        // each an object with one field: the operation's name
-	Comment    json.RawMessage              `json:"comment,omitempty"` // for people
+	Operations []map[string]json.RawMessage `json:"operations"`        // each has one field, named after the operation
+	Comment    json.RawMessage              `json:"comment,omitempty"` // ignored
 }
 
-// Former makes operation bodies of their readable form.
+// Former encodes the operations in a proposal file.
 type Former struct {
 	ctx    context.Context
 	client *client.Client
-	dir    string                  // that paths in the file start from
-	seed   ledger.Hash             // of the record ids that the proposal makes
-	made   map[string]ledger.OrgID // organisations that the proposal makes, by name
+	dir    string                  // base of relative paths in the file
+	seed   ledger.Hash             // determines the ids of the records that the proposal registers
+	made   map[string]ledger.OrgID // organisations that the proposal registers, by name
 }
 
-// forms are the operations that members vote on, by their names in a proposal file.
+// forms returns the encoder of each operation, by its name in a proposal file.
 func (f *Former) forms() map[string]func(position uint16, raw []byte) ([]byte, error) {
 	return map[string]func(uint16, []byte) ([]byte, error){
 		"organisation":   f.organisation,
@@ -49,26 +49,25 @@ func (f *Former) forms() map[string]func(position uint16, raw []byte) ([]byte, e
 	}
 }
 
-// bodies reads a proposal file.
+// bodies parses a proposal file and returns its encoded operations.
 func (f *Former) bodies(data []byte) (out [][]byte, err error) {
 	var file proposalFile
 	if err := input.StrictJSON(data, &file); err != nil {
-		return nil, input.Usage(fmt.Errorf("the proposal: %w", err))
+		return nil, input.Usage(fmt.Errorf("invalid proposal file: %w", err))
 	}
 	if n := len(file.Operations); n == 0 || n > ledger.MaxProposalBodies {
-		return nil, input.Usage(fmt.Errorf("the proposal has %d operations, 1 to %d may be", n, ledger.MaxProposalBodies))
+		return nil, input.Usage(fmt.Errorf("the proposal has %d operations, but it must have 1 to %d", n, ledger.MaxProposalBodies))
 	}
 	forms := f.forms()
 	for i, op := range file.Operations {
 		if len(op) != 1 {
-			return nil, input.Usage(fmt.Errorf("operation %d is no object with one field", i+1))
+			return nil, input.Usage(fmt.Errorf("operation %d must be an object with exactly one field", i+1))
 		}
 		for name, raw := range op {
 			form, ok := forms[name]
 			if !ok {
-				return nil, input.Usage(fmt.Errorf("operation %d: there is no operation %q; there are %s", i+1, name,
+				return nil, input.Usage(fmt.Errorf("operation %d: unknown operation %q; use one of %s", i+1, name,
 					strings.Join(slices.Sorted(maps.Keys(forms)), ", ")))
-
 			}
 			body, err := form(uint16(i), raw)
 			if err != nil {
@@ -107,7 +106,7 @@ func (f *Former) public(path string) ([]byte, error) {
 	return input.ReadPublic(f.path(path))
 }
 
-// path is a path of the file.
+// path resolves a path relative to the proposal file.
 func (f *Former) path(path string) string {
 	if filepath.IsAbs(path) {
 		return path
@@ -115,13 +114,12 @@ func (f *Former) path(path string) string {
 	return filepath.Join(f.dir, path)
 }
 
-// namespaceTypes are the types of namespaces by name.
 var namespaceTypes = map[string]uint64{"serial": ledger.NamespaceSerial, "dns": ledger.NamespaceDNS, "plmn": ledger.NamespacePLMN,
 	"hardware": ledger.NamespaceHardware}
 
 func (f *Former) namespace(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
-		Owner string `json:"owner"` // short name, also of an organisation that this proposal makes; or an id
+		Owner string `json:"owner"` // short name or id; may be registered by this proposal
 		Type  string `json:"type"`
 		Value string `json:"value"`
 
@@ -137,7 +135,7 @@ func (f *Former) namespace(_ uint16, raw []byte) ([]byte, error) {
 	}
 	kind, ok := namespaceTypes[form.Type]
 	if !ok {
-		return nil, input.Usage(fmt.Errorf("there is no type %q of namespace", form.Type))
+		return nil, input.Usage(fmt.Errorf("unknown namespace type %q; use serial, dns, plmn or hardware", form.Type))
 	}
 	if kind == ledger.NamespacePLMN {
 		form.Value = bootstrap.PaddedPLMN(form.Value)
@@ -150,7 +148,7 @@ func (f *Former) namespace(_ uint16, raw []byte) ([]byte, error) {
 		Delegable: form.Delegable, Evidence: evidence}), nil
 }
 
-// owner finds an organisation: by id, among those the proposal makes, or on the log, proved.
+// owner returns the id of an organisation that is registered by this proposal or on the log.
 func (f *Former) owner(name string) (ledger.OrgID, error) {
 	if id, ok := f.made[name]; ok {
 		return id, nil
@@ -161,7 +159,7 @@ func (f *Former) owner(name string) (ledger.OrgID, error) {
 func (f *Former) rules(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Version uint64  `json:"version"`
-		Hold    *string `json:"hold,omitempty"` // as 48h; absent: it stays
+		Hold    *string `json:"hold,omitempty"` // such as "48h"; unchanged if absent
 	}
 	if err := input.StrictJSON(raw, &form); err != nil {
 		return nil, input.Usage(err)
@@ -176,9 +174,9 @@ func (f *Former) rules(_ uint16, raw []byte) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpRules, ledger.Rules{Version: form.Version, Hold: hold}), nil
 }
 
-// hold is how long what widens trust is to wait: the operation says both what it changes and what it does not, so that
-// a vote for a protocol version does not end the hold unawares. What is in force a node tells; the proposal says it again,
-// to who proposes and to who votes.
+// hold returns the given minimum activation delay, or the current one if none is given. The operation always sets the
+// delay, so a proposal for a new protocol version must repeat it. The current value is unverified, but the proposer and
+// the voters see it in the proposal.
 func (f *Former) hold(given *string) (ledger.Millis, error) {
 	if given != nil {
 		return duration(*given)
@@ -190,12 +188,12 @@ func (f *Former) hold(given *string) (ledger.Millis, error) {
 	return now.Hold, nil
 }
 
-// rule makes a change of the members' own rules. It replaces what is in force for the same certificates now.
+// rule encodes a change of an admission rule. It replaces the current rule of the same scope.
 func (f *Former) rule(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
-		Profile      string `json:"profile,omitempty"`      // absent: every profile
-		Organisation string `json:"organisation,omitempty"` // short name or id; absent: every organisation
-		File         string `json:"file,omitempty"`         // the rule's text; absent: the rule is removed
+		Profile      string `json:"profile,omitempty"`      // every profile if absent
+		Organisation string `json:"organisation,omitempty"` // short name or id; every organisation if absent
+		File         string `json:"file,omitempty"`         // the rule's source; the rule is removed if absent
 	}
 	if err := input.StrictJSON(raw, &form); err != nil {
 		return nil, input.Usage(err)
@@ -228,12 +226,12 @@ func (f *Former) rule(_ uint16, raw []byte) ([]byte, error) {
 		digest := ledger.TextHash(now.Text)
 		a.Replaces = &digest
 	case a.Text == "":
-		return nil, input.Usage(fmt.Errorf("there is no rule to remove for %s", scopeName(scope)))
+		return nil, input.Usage(fmt.Errorf("there is no rule to remove for %s", scopeName(scope, newNamer(f.ctx, f.client).name)))
 	}
 	return ledger.EncodeBody(ledger.OpRule, a), nil
 }
 
-// memberSet takes a document that quorate member change made and who joins has signed.
+// memberSet encodes a member set that `quorate member change` wrote and `quorate member sign` signed.
 func (f *Former) memberSet(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		File string `json:"file"`
@@ -248,10 +246,10 @@ func (f *Former) memberSet(_ uint16, raw []byte) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: l.Document, Signatures: l.Signatures}), nil
 }
 
-// withdrawal ends another proposal, by its leaf.
+// withdrawal encodes the withdrawal of another proposal.
 func (f *Former) withdrawal(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
-		Proposal uint64 `json:"proposal"` // leaf
+		Proposal uint64 `json:"proposal"` // log index
 	}
 	if err := input.StrictJSON(raw, &form); err != nil {
 		return nil, input.Usage(err)
@@ -259,7 +257,7 @@ func (f *Former) withdrawal(_ uint16, raw []byte) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: form.Proposal}), nil
 }
 
-// standing suspends or restores a member, by its name in the set in force.
+// standing encodes the suspension or restoration of a current member.
 func (f *Former) standing(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Member string `json:"member"` // name
@@ -278,19 +276,19 @@ func (f *Former) standing(_ uint16, raw []byte) ([]byte, error) {
 	}
 	m := set.ByName(form.Member)
 	if m == nil {
-		return nil, input.Usage(fmt.Errorf("no member in force is called %q", form.Member))
+		return nil, input.Usage(fmt.Errorf("%q is not a current member; see quorate member list", form.Member))
 	}
 	return ledger.EncodeBody(ledger.OpStanding, ledger.StandingChange{Member: m.Number, Action: action}), nil
 }
 
-// duration reads a duration; none is zero.
+// duration parses a duration. The empty string means zero.
 func duration(s string) (ledger.Millis, error) {
 	if s == "" {
 		return 0, nil
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil || d < 0 {
-		return 0, input.Usage(fmt.Errorf("%q is no duration; 48h is one", s))
+		return 0, input.Usage(fmt.Errorf("invalid duration %q; use a value such as 48h", s))
 	}
 	return ledger.Millis(d.Milliseconds()), nil
 }

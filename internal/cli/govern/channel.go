@@ -1,0 +1,339 @@
+package govern
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/rely"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/state"
+)
+
+func newChannel() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "channel",
+		Short: "Create and join additional channels",
+		Long: `An additional channel is a separate ledger for some of the consortium's members, with its own organisations, rules and
+log. The members of the main channel vote to create it. Members outside it learn only its name, id and members, and store
+none of its data. See docs/guides/member/channels.md.
+
+To create a channel, run these commands in order:
+
+  draft     one member writes the channel's initial state
+  sign      each member of the channel signs the draft
+  create    one member combines the signatures into a genesis block
+  propose   one member proposes the channel, and the main channel's members vote
+  announce  any member records on the main channel that the channel exists
+  join      each member of the channel adds it to its node`,
+		Example: "  quorate channel list --node http://127.0.0.1:8440 --policy q/policy",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newChannelDraft(), newChannelSign(), newChannelCreate(), newChannelPropose(), newChannelAnnounce(), newChannelJoin(),
+		newChannelList(), newChannelProof())
+	return cmd
+}
+
+// ProposalName is the name of the file in which `channel create` writes the operation that the main channel votes on.
+const ProposalName = "proposal"
+
+// mainChannel holds the flags that identify the main channel. Its id comes from its genesis block. So do its members,
+// unless a node and a trust policy are given to verify the current ones.
+type mainChannel struct {
+	cli.Remote
+	genesis string
+}
+
+func (m *mainChannel) flags(cmd *cobra.Command) {
+	m.Remote.Flags(cmd)
+	cmd.Flags().StringVar(&m.genesis, "main", "", "genesis block of the main channel")
+}
+
+// online reports whether a node is to be asked for the current members. The environment counts only if it has both a
+// node and a policy, because the command also works with neither.
+func (m *mainChannel) online() bool {
+	hasNode, hasPolicy, flags := len(m.Nodes) > 0, m.Policy != "", m.Cmd.Flags()
+	return hasNode && hasPolicy || hasNode && flags.Changed("node") || hasPolicy && flags.Changed("policy")
+}
+
+// read returns the main channel with its initial members, or with its verified current members if m is online.
+func (m *mainChannel) read() (*server.Channel, error) {
+	first, err := readMain(m.genesis)
+	if err != nil || !m.online() {
+		return first, err
+	}
+	c, err := m.Client()
+	if err != nil {
+		return nil, err
+	}
+	id, err := c.Channel(m.Cmd.Context())
+	if err != nil {
+		return nil, err
+	}
+	now, err := rely.InForce(m.Cmd, c, time.Hour)
+	if err != nil {
+		return nil, err
+	}
+	if id != first.ID || now.Set.Consortium != first.Set.Consortium || now.Set.Channel != first.Set.Channel {
+		return nil, input.Usage(fmt.Errorf("%s is the genesis block of %s/%s, id %x; the nodes and the policy are for %s/%s, id %x",
+			m.genesis, first.Set.Consortium, first.Set.Channel, first.ID, now.Set.Consortium, now.Set.Channel, id))
+	}
+	first.Set = now.Set
+	return first, nil
+}
+
+// readMain reads the main channel's genesis block.
+func readMain(path string) (*server.Channel, error) {
+	raw, err := input.ReadSmall(path, ledger.MaxBlock)
+	if err != nil {
+		return nil, err
+	}
+	c, err := server.NewChannelOf(raw)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	return c, nil
+}
+
+func newChannelDraft() *cobra.Command {
+	var main mainChannel
+	var genesis, keys, out string
+	cmd := &cobra.Command{
+		Use:   "draft --main GENESIS.BLOCK [--node URL --policy FILE] --genesis FILE --keys DIR --out FILE [--json]",
+		Short: "Write the draft of an additional channel",
+		Long: `Validate the genesis file of an additional channel, and write a draft for the channel's members to sign. The genesis
+file (docs/guides/member/genesis.md) must have the main channel's consortium name and a new channel name.
+
+The channel's members must be members of the main channel, and they keep the same keys. If the main channel's members
+have changed since its genesis block, give --node and --policy to verify the current ones. The keys of other
+organisations (admin-1.key, line.key and so on) are read from DIR/NAME/, or generated there if they are missing.`,
+		Example: `  quorate channel draft --main q/genesis.block --genesis b2b.json --keys q/orgs --out b2b.draft
+  quorate channel draft --main q/genesis.block --node http://127.0.0.1:8440 --policy q/policy --genesis b2b.json --keys q/orgs --out b2b.draft`,
+		Args: cli.Args(cobra.NoArgs),
+	}
+	withJSON(cmd, func(cmd *cobra.Command, _ []string) (any, error) {
+		if err := cli.Needs(map[string]string{"genesis": genesis, "main": main.genesis, "keys": keys, "out": out}); err != nil {
+			return nil, err
+		}
+		first, err := main.read()
+		if err != nil {
+			return nil, err
+		}
+		d, err := bootstrap.Draft(genesis, keys, first.ID, first.Set, time.Now())
+		if err != nil {
+			return nil, input.Usage(err)
+		}
+		if err := input.WriteNamed(out, d.Encode()); err != nil {
+			return nil, input.Usage(err)
+		}
+		return printDraft(cmd.OutOrStdout(), d, out)
+	})
+	main.flags(cmd)
+	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file of the new channel (docs/guides/member/genesis.md)")
+	cmd.Flags().StringVar(&keys, "keys", "", "directory with a subdirectory of keys for each organisation")
+	cmd.Flags().StringVar(&out, "out", "", "file to write")
+	return cmd
+}
+
+// Summarise prints the contents of a draft, including every key, for the members who are asked to sign it. The draft may
+// come from someone else and need not be valid.
+func Summarise(w io.Writer, d *ledger.ChannelDraft) error {
+	_, err := printDraft(w, d, "")
+	return err
+}
+
+// printDraft is like [Summarise], but also returns the JSON result of a command that wrote the given file.
+func printDraft(w io.Writer, d *ledger.ChannelDraft, file string) (object, error) {
+	const width = len("organisation")
+	var summary strings.Builder
+	w = io.MultiWriter(w, &summary)
+	set := d.Members()
+	cli.PrintLine(w, "channel      %s of %s", set.Channel, set.Consortium)
+	cli.PrintLine(w, "id           %x", d.ID())
+	if d.Main != (ledger.Hash{}) {
+		cli.PrintLine(w, "created by   channel %x", d.Main)
+	} else {
+		cli.PrintLine(w, "fingerprint  %x", ledger.Sum(ledger.Encode(set)))
+	}
+	for _, m := range set.Members {
+		cli.PrintLine(w, "member       %d %s", m.Number, m.Name)
+		printKeys(w, width, memberKeys(m))
+	}
+	cli.PrintLine(w, "quorum       %d of %d", set.Quorum, len(set.Members))
+	seed, names, all := d.Seed(), map[string]string{}, memberKeys(set.Members...)
+	name := func(id string) string { return cmp.Or(names[id], id) }
+	for i, body := range d.Bodies {
+		_, args, err := ledger.ParseBody(body)
+		if err != nil {
+			return nil, input.Usage(err)
+		}
+		switch a := args.(type) {
+		case *ledger.Consortium:
+			cli.PrintLine(w, "protocol     version %d", a.RuleVersion)
+		case *ledger.Organisation:
+			names[ledger.RecordID(seed, uint16(i)).String()] = a.Name
+			cli.PrintLine(w, "organisation %s (%s): %s; %d of %d admins; profiles %s; %d certificates per day, %d in total", a.Name, a.LegalName,
+				strings.Join(ledger.RoleNames(a.Roles), ", "), a.AdminM, len(a.AdminKeys), input.ProfileNames(a.Profiles), a.QuotaDay, a.QuotaTotal)
+		case *ledger.Namespace:
+			cli.PrintLine(w, "namespace    %s:%s of %s", ledger.NamespaceTypeName(a.Type), a.Value, name(a.Owner.String()))
+		}
+		keys, err := operationKeys(body, name)
+		if err != nil {
+			return nil, input.Usage(err)
+		}
+		printKeys(w, width, keys)
+		all = append(all, keys...)
+	}
+	return object{"file": file, "name": set.Channel, "channel": fmt.Sprintf("%x", d.ID()), "members": bootstrap.MemberNames(set),
+		"quorum": set.Quorum, "keys": all, "summary": summary.String()}, nil
+}
+
+// readDraft reads a draft and checks that its members have the same numbers, names and keys on the main channel. It also
+// returns the main channel's member set.
+func readDraft(path string, main *mainChannel) (*ledger.ChannelDraft, *ledger.MemberSet, error) {
+	first, err := main.read()
+	if err != nil {
+		return nil, nil, err
+	}
+	set := first.Set
+	d, err := bootstrap.ParseDraft(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	if d.Main == (ledger.Hash{}) {
+		return nil, nil, input.Usage(fmt.Errorf("%s is the draft of a consortium, not of an additional channel; see quorate bootstrap --help", path))
+	}
+	if d.Main != first.ID {
+		return nil, nil, input.Usage(fmt.Errorf("%s was drafted for main channel %x, but --main is channel %x", path, d.Main, first.ID))
+	}
+	if err := server.Within(d.Members(), set); err != nil {
+		return nil, nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	for _, m := range d.Members().Members {
+		i := slices.IndexFunc(set.Members, func(x ledger.Member) bool { return x.Number == m.Number && x.Name == m.Name })
+		if i < 0 {
+			return nil, nil, input.Usage(fmt.Errorf("%s: the main channel has no member %d %s", path, m.Number, m.Name))
+		}
+		for purpose, spki := range m.Keys {
+			if string(spki) != string(set.Members[i].Keys[purpose]) {
+				return nil, nil, input.Usage(fmt.Errorf("%s: %s of %s differs from its key on the main channel", path, bootstrap.MemberKeys[purpose], m.Name))
+			}
+		}
+	}
+	return d, set, nil
+}
+
+func newChannelSign() *cobra.Command {
+	var main mainChannel
+	var path, signer, out string
+	cmd := &cobra.Command{
+		Use:   "sign --main GENESIS.BLOCK [--node URL --policy FILE] --draft FILE --signer GOVERNANCE.KEY --out FILE [--json]",
+		Short: "Agree to be a member of an additional channel",
+		Long: `Sign a draft with a member's governance key, and print the draft with every key in it. Check the output, and then send
+the signature file to the member that wrote the draft. The file contains a signature on the genesis transaction and the
+member's consent for the main channel.
+
+If the main channel's members have changed since its genesis block, give --node and --policy to verify the current ones.`,
+		Example: "  quorate channel sign --main q/genesis.block --draft b2b.draft --signer q/orgs/ca-a/governance.key --out ca-a.sig",
+		Args:    cli.Args(cobra.NoArgs),
+	}
+	withJSON(cmd, func(cmd *cobra.Command, _ []string) (any, error) {
+		if err := cli.Needs(map[string]string{"draft": path, "main": main.genesis, "signer": signer, "out": out}); err != nil {
+			return nil, err
+		}
+		d, _, err := readDraft(path, &main)
+		if err != nil {
+			return nil, err
+		}
+		key, _, err := input.ReadSigner(signer)
+		if err != nil {
+			return nil, err
+		}
+		sig, err := d.Sign(key)
+		if err != nil {
+			return nil, input.Usage(fmt.Errorf("%s: %w", keystore.Redact(signer), err))
+		}
+		if err := input.WriteNamed(out, ledger.Encode(sig)); err != nil {
+			return nil, err
+		}
+		return printDraft(cmd.OutOrStdout(), d, out)
+	})
+	main.flags(cmd)
+	cmd.Flags().StringVar(&path, "draft", "", "file from quorate channel draft")
+	cmd.Flags().StringVar(&signer, "signer", "", "governance key file of a member of the channel")
+	cmd.Flags().StringVar(&out, "out", "", "file to write")
+	return cmd
+}
+
+func newChannelCreate() *cobra.Command {
+	var main mainChannel
+	var path, block, out string
+	cmd := &cobra.Command{
+		Use:   "create --main GENESIS.BLOCK [--node URL --policy FILE] --draft FILE --block-key BLOCK.KEY --out DIR [--json] SIGNATURE...",
+		Short: "Build a channel's genesis block from its members' signatures",
+		Long: `Build and validate the genesis block of a draft that all of the channel's members have signed. DIR receives:
+
+  genesis.block  for quorate channel join; give it only to the channel's members
+  proposal       for quorate channel propose
+  policy         the channel's trust policy
+
+If the main channel's members have changed since its genesis block, give --node and --policy to verify the current ones.`,
+		Example: "  quorate channel create --main q/genesis.block --draft b2b.draft --block-key q/orgs/ca-a/block.key --out b2b ca-a.sig ca-b.sig",
+		Args:    cli.Args(cobra.MinimumNArgs(1)),
+	}
+	withJSON(cmd, func(cmd *cobra.Command, files []string) (any, error) {
+		if err := cli.Needs(map[string]string{"draft": path, "main": main.genesis, "block-key": block, "out": out}); err != nil {
+			return nil, err
+		}
+		d, set, err := readDraft(path, &main)
+		if err != nil {
+			return nil, err
+		}
+		raw, c, err := buildGenesis(d, set, block, files)
+		if err != nil {
+			return nil, input.Usage(err)
+		}
+		if err := os.MkdirAll(out, 0o700); err != nil {
+			return nil, input.Usage(err)
+		}
+		for name, data := range map[string][]byte{bootstrap.GenesisName: raw, ProposalName: ledger.EncodeBody(ledger.OpChannel, c), bootstrap.PolicyName: bootstrap.FirstPolicy(d.Members(), time.Now())} {
+			if err := input.WriteNamed(filepath.Join(out, name), data); err != nil {
+				return nil, input.Usage(err)
+			}
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "channel %s of %s has id %x; its genesis block has SHA-256 %x\n", c.Name, memberNames(d.Members()), c.ID, c.Genesis)
+		return object{"directory": out, "name": c.Name, "channel": fmt.Sprintf("%x", c.ID), "block": fmt.Sprintf("%x", c.Genesis),
+			"members": bootstrap.MemberNames(d.Members())}, nil
+	})
+	main.flags(cmd)
+	cmd.Flags().StringVar(&path, "draft", "", "file from quorate channel draft")
+	cmd.Flags().StringVar(&block, "block-key", "", "block key file of a member of the channel")
+	cmd.Flags().StringVar(&out, "out", "", "directory to write to; created if it is missing")
+	return cmd
+}
+
+// buildGenesis returns the genesis block and the main channel's operation for a draft, given the path of a block key
+// and the members' signature files.
+func buildGenesis(d *ledger.ChannelDraft, main *ledger.MemberSet, block string, files []string) ([]byte, *ledger.Channel, error) {
+	raw, c, err := bootstrap.GenesisOf(d, block, files)
+	if err != nil {
+		return nil, nil, err
+	}
+	if no := state.Consented(d.Main, main, c); no != nil {
+		return nil, nil, no
+	}
+	return raw, c, nil
+}

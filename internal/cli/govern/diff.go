@@ -1,0 +1,115 @@
+package govern
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+)
+
+// printChanges prints how operations would change the current state, as a node reports it. Lines start with "-" for
+// what is removed, "+" for what is added, "~" for what is changed and "!" for a warning.
+func (s *session) printChanges(w io.Writer, operations []api.Operation) error {
+	ctx := s.cmd.Context()
+	holdings, names := &cli.Holdings{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
+	for _, o := range operations {
+		line := describeOperation(o, names.name)
+		if names.err != nil {
+			return names.err
+		}
+		switch {
+		case o.Rules != nil:
+			fmt.Fprintf(w, "- %s\n", describeParameters(s.channel.Rules, s.channel.Hold))
+		case o.MemberSet != nil:
+			if printMemberSetChange(w, s.set, o.Body) == nil { // Otherwise the ledger refuses the proposal and says why.
+				fmt.Fprintf(w, "- member set %d: %d of %s\n", s.set.Number, s.set.Quorum, memberNames(s.set))
+			}
+		case o.Organisation != nil:
+			// The id depends on the proposal's nonce, so the real proposal will have a different one.
+			line = strings.Replace(line, ", id "+o.Organisation.ID, "", 1)
+		case o.OrganisationChange != nil:
+			if err := s.printReplacedSettings(w, o.OrganisationChange, names.name); err != nil {
+				return err
+			}
+		}
+		holdings.Losses(w, o)
+		fmt.Fprintf(w, "+ %s\n", line)
+		warnUnknownVersion(w, s.channel.Rules, o.Rules)
+		if o.Rule != nil {
+			fmt.Fprint(w, ruleChange(ctx, s.client, o.Rule))
+		}
+	}
+	return nil
+}
+
+// printMemberSetChange prints how the member set in an operation's body differs from the current one.
+func printMemberSetChange(w io.Writer, now *ledger.MemberSet, body []byte) error {
+	_, args, err := ledger.ParseBody(body)
+	change, ok := args.(*ledger.MemberSetChange)
+	if err != nil || !ok {
+		return errors.Join(err, errors.New("the operation does not change the member set"))
+	}
+	next, err := ledger.ParseMemberSet(change.Document)
+	if err != nil {
+		return err
+	}
+	printMemberChanges(w, now, next)
+	return nil
+}
+
+// printReplacedSettings prints the current values of the organisation's settings that next would change.
+func (s *session) printReplacedSettings(w io.Writer, next *api.OrganisationChange, name nameFunc) error {
+	id, err := hex.DecodeString(next.Organisation)
+	if err != nil {
+		return err
+	}
+	for rec, err := range s.client.Records(s.cmd.Context(), ledger.RecordOrg, id, nil) {
+		var now ledger.OrgRecord
+		if err == nil {
+			err = ledger.Decode(rec.Value, &now)
+		}
+		if err != nil {
+			return err
+		}
+		old := *next
+		if old.LegalName != nil {
+			old.LegalName = &now.LegalName
+		}
+		if old.Roles != nil {
+			roles := ledger.RoleNames(now.Roles)
+			old.Roles = &roles
+		}
+		if old.Profiles != nil {
+			old.Profiles = &now.Profiles
+		}
+		if old.QuotaDay != nil {
+			old.QuotaDay = &now.QuotaDay
+		}
+		if old.QuotaTotal != nil {
+			old.QuotaTotal = &now.QuotaTotal
+		}
+		if old.SM2 != nil {
+			old.SM2 = &now.SM2
+		}
+		if old.LegacyRSA != nil {
+			old.LegacyRSA = &now.LegacyRSA
+		}
+		if old.State != "" {
+			old.State = now.State.String()
+		}
+		if len(old.Admins) > 0 {
+			old.Admins, old.AdminsNeeded = nil, now.AdminM
+			for _, spki := range now.AdminKeys {
+				old.Admins = append(old.Admins, fmt.Sprintf("%x", ledger.Sum(spki)))
+			}
+		}
+		fmt.Fprintf(w, "- %s\n", describeOrgChange(&old, name))
+
+	}
+	return nil
+}

@@ -1,0 +1,174 @@
+package govern
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+func newGovPropose() *cobra.Command {
+	var p proposalFlags
+	cmd := &cobra.Command{
+		Use:   "propose --node URL --policy FILE --signer KEY --title TEXT [--approve] [--expires 168h] [--hold 48h] [--dry-run] [--json] FILE",
+		Short: "Submit a proposal for the members to vote on",
+		Long: `Submit the operations in a proposal file for the members to vote on. Proposing does not count as a vote, unless you add
+--approve. With --dry-run, the command writes nothing. It prints what would change and whether the ledger would accept
+the proposal now.
+
+An admission rule is first tested on recently published certificates. If it would refuse all of them, you must confirm
+that with --refuse-all. docs/guides/member/governance.md describes proposal files.`,
+		Example: `  quorate gov propose --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key --title "New Cells joins" new-cells.json`,
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	withJSON(cmd, func(cmd *cobra.Command, a []string) (any, error) {
+		return p.run(func(c *client.Client, seed ledger.Hash) ([][]byte, error) {
+			data, err := input.ReadSmall(a[0], ledger.MaxSubmission)
+			if err != nil {
+				return nil, err
+			}
+			f := &Former{ctx: cmd.Context(), client: c, dir: filepath.Dir(a[0]), seed: seed, made: map[string]ledger.OrgID{}}
+			return f.bodies(data)
+		})
+	})
+	p.add(cmd, "title of the proposal, at most 200 bytes")
+	refuseAllFlag(cmd, &p.refuseAll)
+	cmd.Flags().BoolVar(&p.approve, "approve", false, "also vote for the proposal, as quorate gov approve would")
+	return cmd
+}
+
+// proposalFlags holds the flags of a command that makes a proposal.
+type proposalFlags struct {
+	cli.Remote
+	signer, title string
+	expires, hold time.Duration
+	dryRun        bool
+	refuseAll     bool
+	approve       bool
+}
+
+func (p *proposalFlags) add(cmd *cobra.Command, titleHelp string) {
+	p.Remote.Flags(cmd)
+	cmd.Flags().StringVar(&p.signer, "signer", "", "governance key file of the proposing member")
+	cmd.Flags().StringVar(&p.title, "title", "", titleHelp)
+	cmd.Flags().DurationVar(&p.expires, "expires", 7*24*time.Hour, "how long members can vote, at most 2160h")
+	cmd.Flags().DurationVar(&p.hold, "hold", 0, "activation delay between approval and effect; not allowed for proposals that remove privileges")
+	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "write nothing, and print what would change")
+}
+
+// run proposes the operations that bodies returns. seed determines the ids of the records that they register.
+func (p *proposalFlags) run(bodies func(c *client.Client, seed ledger.Hash) ([][]byte, error)) (object, error) {
+	s, err := openSigningSession(&p.Remote, p.signer)
+	if err != nil {
+		return nil, err
+	}
+	s.refuseAll = p.refuseAll
+	if err := s.loadMembers(); err != nil {
+		return nil, err
+	}
+	member, err := MemberOf(s.set, s.key)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.validate(); err != nil {
+		return nil, input.Usage(err)
+	}
+	op := ledger.Propose{Title: p.title, Expires: ledger.MillisOf(time.Now().Add(p.expires)), Hold: ledger.Millis(p.hold.Milliseconds())}
+	rand.Read(op.Nonce[:])
+	if op.Bodies, err = bodies(s.client, ledger.ProposalSeed(op.Nonce, member)); err != nil {
+		return nil, err
+	}
+	body := ledger.EncodeBody(ledger.OpPropose, op)
+	if len(body) > ledger.MaxBody {
+		return nil, input.Usage(fmt.Errorf("the proposal has %d bytes, but the limit is %d; split it into several proposals", len(body), ledger.MaxBody))
+	}
+	// Decode the proposal in the same way as when it is read from the log.
+	e, err := api.Describe(0, (&ledger.OpLeaf{Body: body, Effects: ledger.Effects{Members: []uint64{member}}}).Encode())
+	if err != nil {
+		return nil, err
+	}
+	if p.dryRun {
+		return s.dryRun(body, e.Proposal.Operations)
+	}
+	return s.propose(body, e.Proposal.Operations, p.approve)
+}
+
+// validate checks the flags for which the ledger would only report a malformed operation.
+func (p *proposalFlags) validate() error {
+	const maxHold = time.Duration(ledger.MaxProposalAhead) * time.Millisecond
+	switch {
+	case p.title == "":
+		return errors.New("--title is missing")
+	case len(p.title) > ledger.MaxTitle:
+		return fmt.Errorf("--title has %d bytes, but the limit is %d", len(p.title), ledger.MaxTitle)
+	case p.hold < 0 || p.hold > maxHold:
+		return fmt.Errorf("--hold %s is out of range: use 0s to %s", p.hold, maxHold)
+	}
+	return nil
+}
+
+// propose submits a proposal, and votes for it if approve is set.
+func (s *session) propose(body []byte, operations []api.Operation, approve bool) (object, error) {
+	out := s.cmd.OutOrStdout()
+	var warnings bytes.Buffer
+	if err := s.checkConsequences(&warnings, operations); err != nil {
+		warnings.WriteTo(out)
+		return nil, err
+	}
+	index, err := s.submit(body)
+	if err != nil {
+		return nil, err
+	}
+	digest := fmt.Sprintf("%x", ledger.Sum(body))
+	fmt.Fprintf(out, "proposed  log index %d  digest %s\n", index, digest)
+	result := object{"proposal": index, "digest": digest}
+	if approve {
+		if result["vote"], err = s.vote(index, ledger.Approve, digest); err != nil {
+			fmt.Fprintf(s.cmd.ErrOrStderr(), "Proposal %d was submitted, but the vote failed. Retry with quorate gov approve %d.\n", index, index)
+		}
+		return result, err
+	}
+	warnings.WriteTo(out)
+	return result, s.printReadiness(out, operations)
+}
+
+// dryRun prints what a proposal would change, and whether the ledger would accept it now.
+func (s *session) dryRun(body []byte, operations []api.Operation) (object, error) {
+	out := s.cmd.OutOrStdout()
+	var changes strings.Builder
+	if err := s.printChanges(io.MultiWriter(out, &changes), operations); err != nil {
+		return nil, err
+	}
+	if err := s.checkConsequences(out, operations); err != nil {
+		return nil, err
+	}
+	if err := s.printReadiness(out, operations); err != nil {
+		return nil, err
+	}
+	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), s.key)
+	if err != nil {
+		return nil, err
+	}
+	if code := results[0].Code; !code.OK() {
+		return nil, s.refused(body, code)
+	}
+	keys, err := s.proposalKeys(operations)
+	if err != nil {
+		return nil, err
+	}
+	printKeys(out, labelWidth, keys)
+	_, err = fmt.Fprintln(out, "dry run: the ledger would accept this proposal; nothing was written")
+	return object{"dry_run": true, "changes": changes.String(), "keys": keys}, err
+}

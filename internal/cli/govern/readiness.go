@@ -1,0 +1,144 @@
+package govern
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+)
+
+// readiness records which members' nodes support a protocol version. Each node reports this about itself, so it is
+// unverified and has no effect on the ledger. It keeps members from approving a version that would halt the consortium.
+type readiness struct {
+	version uint64
+	set     *ledger.MemberSet
+	builds  map[string]uint64 // newest supported version by member name; absent if unknown
+	err     error             // set if no node answered
+}
+
+// ready asks the nodes in turn for the versions that the members support, until one answers.
+func (s *session) ready(version uint64) (*readiness, error) {
+	set, channel, err := s.client.Members(s.cmd.Context())
+	if err != nil {
+		return nil, err
+	}
+	r := &readiness{version: version, set: set, err: errors.New("no node was asked")}
+	for _, at := range s.nodes {
+		if r.builds, r.err = reportedBuilds(s.cmd.Context(), at, channel.Name); r.err == nil {
+			break
+		}
+	}
+	return r, nil
+}
+
+func reportedBuilds(ctx context.Context, at, channel string) (map[string]uint64, error) {
+	h, err := cli.ToldHealth(ctx, at, "/"+url.PathEscape(channel)) // An unhealthy node answers too, and its build may be the cause.
+	if err != nil {
+		return nil, err
+	}
+	if h.Builds == nil {
+		return nil, fmt.Errorf("%s does not report which protocol versions the members support", at)
+	}
+	return h.Builds, nil
+}
+
+// print lists the members that are ready, and warns if they are fewer than a quorum.
+func (r *readiness) print(w io.Writer) {
+	if r.err != nil {
+		fmt.Fprintf(w, "builds    unknown: %s\n", cli.Printable(r.err.Error()))
+		return
+	}
+	var knows, old, unheard []string
+	for _, m := range r.set.Members {
+		switch n, heard := r.builds[m.Name]; {
+		case !heard:
+			unheard = append(unheard, m.Name)
+		case n < r.version:
+			old = append(old, fmt.Sprintf("%s (up to %d)", m.Name, n))
+		default:
+			knows = append(knows, m.Name)
+		}
+	}
+	fmt.Fprintf(w, "builds    version %d is supported by %d of %d members' nodes", r.version, len(knows), len(r.set.Members))
+	if len(knows) > 0 {
+		fmt.Fprintf(w, ": %s", strings.Join(knows, ", "))
+	}
+	if len(old) > 0 {
+		fmt.Fprintf(w, "; too old: %s", strings.Join(old, ", "))
+	}
+	if len(unheard) > 0 {
+		fmt.Fprintf(w, "; unknown: %s", strings.Join(unheard, ", "))
+	}
+	fmt.Fprintln(w)
+	if n := uint64(len(knows)); n < r.set.Quorum {
+		fmt.Fprintf(w, "! version %d would halt the ledger if it took effect now: %d nodes support it, but the quorum is %d; upgrade the nodes first\n", r.version, n, r.set.Quorum)
+	}
+}
+
+// checkMember fails if a member's node is known not to support the version, because that node would stop cosigning.
+func (r *readiness) checkMember(member string) error {
+	if n, heard := r.builds[member]; heard && n < r.version {
+		return input.Usage(fmt.Errorf("the node of %s supports protocol versions up to %d and would stop cosigning under version %d; upgrade it first",
+			member, n, r.version))
+	}
+	return nil
+}
+
+// proposedVersion returns the protocol version that operations would set, or 0 if they set none.
+func proposedVersion(operations []api.Operation) (version uint64) {
+	for _, o := range operations {
+		if o.Rules != nil {
+			version = max(version, o.Rules.Version)
+		}
+	}
+	return version
+}
+
+// warnUnknownVersion prints a warning if r sets a protocol version that this build does not support.
+func warnUnknownVersion(w io.Writer, current uint64, r *api.Rules) {
+	if r != nil && r.Version > max(current, ledger.NewestRules) {
+		fmt.Fprintf(w, "! this build does not support protocol version %d; install one that does\n", r.Version)
+	}
+}
+
+// checkVersionSupported fails if a proposal sets a protocol version that this build, or the voting member's own node,
+// does not support.
+func (s *session) checkVersionSupported(p *api.ProposalPage) error {
+	version := proposedVersion(p.Proposal.Proposal.Operations)
+	if version == 0 {
+		return nil
+	}
+	if err := input.KnownRules(version); err != nil {
+		return err
+	}
+	r, err := s.ready(version)
+	if err != nil {
+		return err
+	}
+	member, err := MemberOf(r.set, s.key)
+	if err != nil {
+		return err
+	}
+	return r.checkMember(r.set.ByNumber(member).Name)
+}
+
+// printReadiness prints which members support the protocol version that operations would set, if they set one.
+func (s *session) printReadiness(w io.Writer, operations []api.Operation) error {
+	version := proposedVersion(operations)
+	if version == 0 {
+		return nil
+	}
+	r, err := s.ready(version)
+	if err != nil {
+		return err
+	}
+	r.print(w)
+	return nil
+}

@@ -1,0 +1,176 @@
+package govern
+
+import (
+	"encoding/hex"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+)
+
+// labelWidth is the width of the first column in the description of a proposal.
+const labelWidth = len("operation")
+
+// pending reports whether a proposal can still take effect.
+func pending(s api.Standing) bool {
+	return s.State == ledger.ProposalOpen.String() || s.State == ledger.ProposalWaiting.String()
+}
+
+// show prints a verified proposal with its operations, keys and votes. It returns the keys.
+func (s *session) show(w io.Writer, p *api.ProposalPage) ([]shownKey, error) {
+	x := p.Proposal.Proposal
+	names := newNamer(s.cmd.Context(), s.client, x.Operations...)
+	lines := make([]string, len(x.Operations))
+	for i, o := range x.Operations {
+		if lines[i] = describeOperation(o, names.name); o.Standing != nil {
+			lines[i] += " (" + s.member(o.Standing.Member) + ")"
+		}
+	}
+	if names.err != nil {
+		return nil, names.err
+	}
+	cli.PrintLine(w, "proposal  log index %d, %s, by %s: %s", p.Proposal.Leaf, x.Time.Format(time.RFC3339), s.member(x.Member), x.Title)
+	fmt.Fprintf(w, "digest    %s\n", x.Digest)
+	if f := p.Proposal.Finding; f != nil {
+		cli.PrintLine(w, "report    %s: %s; verify it with quorate evidence show %d", s.member(f.Member), f.What, p.Proposal.Leaf)
+	}
+	fmt.Fprintf(w, "expires   %s\n", x.Expires.Format(time.RFC3339))
+	if x.Hold > 0 {
+		fmt.Fprintf(w, "delay     %s between approval and effect\n", cli.Milliseconds(x.Hold))
+	}
+	all, holdings := []shownKey{}, &cli.Holdings{Ctx: s.cmd.Context(), Client: s.client}
+	for i, o := range x.Operations {
+		fmt.Fprintf(w, "operation %s\n", lines[i])
+		keys, err := operationKeys(o.Body, names.name)
+		if err != nil {
+			cli.PrintLine(w, "! %s", err)
+		}
+		printKeys(w, labelWidth, keys)
+		all = append(all, keys...)
+		if pending(p.Standing) { // A comparison with the current state is only meaningful before the proposal takes effect.
+			holdings.Losses(w, o)
+			warnUnknownVersion(w, s.channel.Rules, o.Rules)
+			if o.MemberSet != nil {
+				s.printChangedMembers(w, o.Body)
+			}
+		}
+		if o.Rule != nil {
+			fmt.Fprint(w, ruleChange(s.cmd.Context(), s.client, o.Rule))
+		}
+		if err := s.showSource(w, o.Deployment); err != nil {
+			return nil, err
+		}
+	}
+	for _, v := range p.Votes {
+		fmt.Fprintf(w, "vote      %s: %s, log index %d\n", s.memberList(v.Vote.Members), v.Vote.Choice, v.Leaf)
+	}
+	return all, nil
+}
+
+// printChangedMembers prints which members join, leave or get new keys. Only the new keys sign a key change, so a voter
+// must confirm it with the member. Otherwise an impostor could take over that member's vote.
+func (s *session) printChangedMembers(w io.Writer, body []byte) {
+	now, err := s.currentMembers() // The set must be verified, or a node could hide the change.
+	if err == nil {
+		err = printMemberSetChange(w, now, body)
+	}
+	if err != nil {
+		cli.PrintLine(w, "! cannot determine which keys change: %s", err)
+	}
+}
+
+// stateName returns a proposal's state as it appears in text output.
+func stateName(s api.Standing) string {
+	if s.State == ledger.ProposalInForce.String() {
+		return "in effect"
+	}
+	return s.State
+}
+
+// printState prints a line with a proposal's state.
+func printState(w io.Writer, p *api.ProposalPage) {
+	s := p.Standing
+	fmt.Fprintf(w, "state     %s", cli.Status(w, stateName(s)))
+	switch s.State {
+	case ledger.ProposalOpen.String():
+		fmt.Fprintf(w, "; %d approvals needed in total", s.Needed)
+	case ledger.ProposalWaiting.String():
+		if s.Due != nil {
+			fmt.Fprintf(w, "; approved at log index %d, takes effect with the first block at or after %s", s.Ended, s.Due.Format(time.RFC3339))
+		}
+	case ledger.ProposalInForce.String():
+		fmt.Fprintf(w, "; approved at log index %d, took effect at height %d", s.Ended, s.Height)
+	case ledger.ProposalFailed.String():
+		fmt.Fprintf(w, "; approved at log index %d, could not take effect at height %d: %s", s.Ended, s.Height, cli.Printable(s.Reason))
+	case ledger.ProposalRejected.String(), ledger.ProposalWithdrawn.String():
+		fmt.Fprintf(w, " at log index %d", s.Ended)
+		if p.Withdrawal != nil && p.Withdrawal.Proposal != nil {
+			fmt.Fprint(w, ", by the members' vote")
+		}
+	}
+	fmt.Fprintln(w)
+}
+
+// DescribeOperation returns a one-line description of an operation. Organisations and namespaces appear as their ids.
+func DescribeOperation(o api.Operation) string {
+	return describeOperation(o, func(id string) string { return id })
+}
+
+func describeOperation(o api.Operation, name nameFunc) string {
+	switch {
+	case o.Organisation != nil:
+		x := o.Organisation
+		return cli.Printable(fmt.Sprintf("organisation %s (%s), id %s: %s; %d of %d admins; profiles %s; %d certificates per day, %d in total",
+			x.Name, x.LegalName, x.ID, strings.Join(x.Roles, ", "), x.AdminsNeeded, len(x.Admins), input.ProfileNames(x.Profiles), x.QuotaDay, x.QuotaTotal))
+	case o.Namespace != nil:
+		x := o.Namespace
+		line := fmt.Sprintf("namespace %s %s of organisation %s, control: %s", x.Type, cli.Printable(x.Value), name(x.Owner), cli.DescribeControl(x.Evidence))
+		if x.Delegable {
+			line += "; its owner may delegate parts of it"
+		}
+		return line
+	case o.Deployment != nil:
+		return describeDeployment(o.Deployment)
+	case o.Rule != nil:
+		return describeRule(o.Rule, name)
+	case o.Rules != nil:
+		return describeParameters(o.Rules.Version, o.Rules.Hold)
+	case o.MemberSet != nil:
+		x := o.MemberSet
+		var names []string
+		for _, m := range x.Members {
+			names = append(names, m.Name)
+		}
+		return fmt.Sprintf("member set %d, fingerprint %s: %d of %s", x.Number, x.Hash, x.Quorum, strings.Join(names, ", "))
+	case o.OrganisationChange != nil:
+		return describeOrgChange(o.OrganisationChange, name)
+	case o.NamespaceChange != nil:
+		x := o.NamespaceChange
+		line := fmt.Sprintf("namespace-change %s of namespace %s", x.Action, name(x.Namespace))
+		if x.Owner != "" {
+			line += fmt.Sprintf(" to organisation %s, control: %s", name(x.Owner), cli.DescribeControl(x.Evidence))
+		}
+		return line
+	case o.CutOff != nil:
+		x := o.CutOff
+		return fmt.Sprintf("bulk revocation of %s %s from log index %d on, reason %s", x.Scope, name(x.Target), x.From, x.Reason)
+	case o.Standing != nil:
+		return fmt.Sprintf("%s member %d", o.Standing.Action, o.Standing.Member)
+	case o.Withdrawal != nil:
+		return fmt.Sprintf("withdrawal of proposal %d", o.Withdrawal.Proposal)
+	case o.Channel != nil:
+		x := o.Channel
+		return fmt.Sprintf("channel %s of members %v, id %s, genesis block SHA-256 %s", x.Name, x.Members, x.ID, x.Genesis)
+	}
+	return "unknown to this build: " + hex.EncodeToString(o.Body)
+}
+
+// describeParameters describes the consortium parameters that the "rules" operation sets.
+func describeParameters(version uint64, hold ledger.Millis) string {
+	return fmt.Sprintf("protocol version %d; minimum activation delay %s", version, cli.Milliseconds(uint64(hold)))
+}

@@ -1,0 +1,114 @@
+package govern
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/policies"
+)
+
+func ruleScope(r *api.Rule) ledger.RuleScope {
+	scope := ledger.RuleScope{Profile: r.Profile}
+	if id, err := hex.DecodeString(r.Organisation); err == nil && len(id) == len(scope.Organisation) {
+		scope.Organisation = ledger.OrgID(id)
+	}
+	return scope
+}
+
+// describeRule returns a one-line description of a change to an admission rule.
+func describeRule(r *api.Rule, name nameFunc) string {
+	scope, digest := ruleScope(r), ledger.TextHash(r.Text)
+	switch {
+	case r.Text == "":
+		return fmt.Sprintf("admission-rule for %s: removes %s", scopeName(scope, name), r.Replaces)
+	case r.Replaces == "":
+		return fmt.Sprintf("admission-rule for %s: new, SHA-256 %x", scopeName(scope, name), digest)
+	}
+	return fmt.Sprintf("admission-rule for %s: SHA-256 %x replaces %s", scopeName(scope, name), digest, r.Replaces)
+}
+
+// ruleChange returns a diff from the verified text of the replaced rule to the proposed text. For a new rule, the diff
+// contains the whole text.
+func ruleChange(ctx context.Context, c *client.Client, r *api.Rule) string {
+	before := ""
+	if r.Replaces != "" {
+		history, err := c.Rules(ctx)
+		if err != nil {
+			return fmt.Sprintf("! cannot show the rule that it replaces: %s\n%s", cli.Printable(err.Error()), safe(r.Text))
+		}
+		for _, h := range history {
+			if digest := ledger.TextHash(h.Text); hex.EncodeToString(digest[:]) == r.Replaces {
+				before = h.Text
+			}
+		}
+		if before == "" {
+			return "! the rule that it replaces was never in effect\n" + safe(r.Text)
+		}
+	}
+	return ruleDiff(safe(before), "proposed", safe(r.Text))
+}
+
+// A proposed rule is tested automatically on the most recently published certificates. Refused certificates are not on
+// the log and cannot be used. `quorate rule try` tests more certificates and searches the whole log.
+const (
+	lastTried  = 100    // certificates
+	reachTried = 10_000 // log entries to search for them; a whole log can be gigabytes
+)
+
+// tryRules prints what the proposed rules would have done to recently published certificates. If a rule would have
+// refused all of them, it returns the name of that rule's scope.
+func (s *session) tryRules(w io.Writer, operations []api.Operation) (blocked string) {
+	names := newNamer(s.cmd.Context(), s.client, operations...)
+	for _, o := range operations {
+		if o.Rule == nil || o.Rule.Text == "" {
+			continue
+		}
+		t, err := s.tryRule(o.Rule)
+		if err != nil {
+			cli.PrintLine(w, "! cannot test the rule on recent certificates: %s", err)
+			continue
+		}
+		scope := scopeName(t.scope, names.name)
+		if t.out.Judged == 0 {
+			fmt.Fprintf(w, "! the rule is untested: the last %d log entries contain no certificate for %s\n", t.back, scope)
+			continue
+		}
+		refused := t.count("refuse")
+		fmt.Fprintf(w, "tested    on recent certificates for %s, in the last %d log entries: %d of %d would have been refused\n", scope, t.back, refused, t.out.Judged)
+		t.out.warnOfCost(w)
+		if refused == t.out.Judged {
+			fmt.Fprintln(w, "! this rule would have refused every one of them")
+			blocked = scope
+		}
+	}
+	return blocked
+}
+
+func (s *session) tryRule(r *api.Rule) (*trial, error) {
+	program, err := policies.Compile(r.Text)
+	if err != nil {
+		return nil, err
+	}
+	j, err := newReplayer(s.cmd.Context(), s.client)
+	if err != nil {
+		return nil, err
+	}
+	t := &trial{replayer: j, rule: program, last: lastTried, scope: ruleScope(r), published: true, reach: reachTried}
+	return t, t.run(s.cmd.Context())
+}
+
+// safe replaces the control characters in untrusted text, except for newlines.
+func safe(text string) string {
+	lines := strings.Split(text, "\n")
+	for i := range lines {
+		lines[i] = cli.Printable(lines[i])
+	}
+	return strings.Join(lines, "\n")
+}

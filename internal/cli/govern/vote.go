@@ -1,0 +1,167 @@
+package govern
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+)
+
+func newGovVote(verb string, choice ledger.Choice, short string) *cobra.Command {
+	var r cli.Remote
+	var signer, digest string
+	var refuseAll bool
+	cmd := &cobra.Command{
+		Use:   verb + " --node URL --policy FILE --signer KEY [--digest HEX] [--json] INDEX",
+		Short: short,
+		Long: short + `. INDEX is the proposal's log index.
+
+The command verifies the proposal, prints it with every key that it would register, and then votes. To review the
+proposal first, run quorate gov show and pass its digest with --digest. A vote contains the digest, so it cannot count
+for any other proposal. You can change your vote until the proposal is decided.`,
+		Example: "  quorate gov " + verb + " --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-b/governance.key 10",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	withJSON(cmd, func(_ *cobra.Command, a []string) (any, error) {
+		index, err := parseIndex(a[0])
+		if err != nil {
+			return nil, err
+		}
+		s, err := openSigningSession(&r, signer)
+		if err != nil {
+			return nil, err
+		}
+		s.refuseAll = refuseAll
+		return s.vote(index, choice, digest)
+	})
+	r.Flags(cmd)
+	cmd.Flags().StringVar(&signer, "signer", "", "governance key file of the voting member")
+	cmd.Flags().StringVar(&digest, "digest", "", "vote only if the proposal has this SHA-256 digest, as quorate gov show prints it")
+	if choice == ledger.Approve {
+		refuseAllFlag(cmd, &refuseAll)
+	}
+	return cmd
+}
+
+// vote fetches and prints a proposal, and then votes on it. If digest is not empty, the proposal must have it.
+func (s *session) vote(index uint64, choice ledger.Choice, digest string) (object, error) {
+	p, err := s.loadProposal(index)
+	if err != nil {
+		return nil, err
+	}
+	proposal, out, approves := p.Proposal.Proposal, s.cmd.OutOrStdout(), choice == ledger.Approve
+	if digest != "" && digest != proposal.Digest {
+		return nil, reason.New(reason.ProposalDiffers, "proposal %d has the digest %s, not %s", index, proposal.Digest, digest)
+	}
+	if approves {
+		if err := s.checkVersionSupported(p); err != nil {
+			return nil, err
+		}
+	}
+	keys, err := s.show(out, p)
+	if err != nil {
+		return nil, err
+	}
+	vote := ledger.Vote{Proposal: index, Choice: choice}
+	if vote.Digest, err = ledger.ParseHash(proposal.Digest); err != nil {
+		return nil, err
+	}
+	// A vote on a proposal that is no longer open is submitted too, so that the ledger's verified refusal is the answer.
+	if approves && p.Standing.State == ledger.ProposalOpen.String() {
+		if err := s.checkConsequences(out, proposal.Operations); err != nil {
+			return nil, err
+		}
+		if vote.Signatures, err = signMembers(p, s.key, s.currentMembers); err != nil {
+			return nil, err
+		}
+	}
+	at, err := s.submit(ledger.EncodeBody(ledger.OpVote, vote))
+	if err != nil {
+		return nil, err
+	}
+	if p, err = s.client.Proposal(s.cmd.Context(), index); err != nil {
+		return nil, err
+	}
+	fmt.Fprintf(out, "voted     %s at log index %d\n", choice, at)
+	printState(out, p)
+	return object{"proposal": index, "digest": proposal.Digest, "keys": keys, "choice": choice.String(), "leaf": at, "standing": p.Standing}, nil
+}
+
+// currentMembers returns the member set that the latest verified block names.
+func (s *session) currentMembers() (*ledger.MemberSet, error) {
+	set, _, err := s.client.MembersInForce(s.cmd.Context())
+	return set, err
+}
+
+// explainLateVote says what became of the proposal, if body is a vote that was refused because the proposal was already
+// decided. It returns "" otherwise, or if the node cannot say.
+func (s *session) explainLateVote(body []byte, code reason.Code) string {
+	_, args, _ := ledger.ParseBody(body)
+	vote, ok := args.(*ledger.Vote)
+	if !ok || code != reason.ProposalDecided {
+		return ""
+	}
+	p, err := s.client.Proposal(s.cmd.Context(), vote.Proposal)
+	if err != nil {
+		return ""
+	}
+	return lateVoteMessage(vote.Proposal, p.Standing.State, vote.Choice)
+}
+
+// lateVoteMessage returns the message for a vote on a proposal in the given state, or "" if that state is not final.
+func lateVoteMessage(index uint64, state string, choice ledger.Choice) string {
+	var outcome, next string
+	switch state {
+	case ledger.ProposalInForce.String():
+		outcome, next = "is already approved and in effect", "To undo it, make a new proposal."
+	case ledger.ProposalWaiting.String():
+		outcome, next = "is already approved and takes effect after its activation delay", "To stop it, propose its withdrawal."
+	case ledger.ProposalRejected.String():
+		return fmt.Sprintf("Proposal %d was rejected. To vote again, make a new proposal.", index)
+	case ledger.ProposalWithdrawn.String():
+		return fmt.Sprintf("Proposal %d was withdrawn. To vote again, make a new proposal.", index)
+	case ledger.ProposalFailed.String():
+		return fmt.Sprintf("Proposal %d was approved but could not take effect. See quorate gov show %d.", index, index)
+	default:
+		return ""
+	}
+	if choice == ledger.Approve {
+		next = "No vote is needed."
+	}
+	return fmt.Sprintf("Proposal %d %s. %s", index, outcome, next)
+}
+
+// signMembers signs the member set in a proposal, if there is one. Clients use these signatures to follow member changes
+// without the log. A set that does not directly follow the current one is therefore never signed: with a quorum of
+// signatures, it would lead those clients to a member set that never took effect.
+func signMembers(p *api.ProposalPage, key ledger.Signer, current func() (*ledger.MemberSet, error)) (out []ledger.MemberSignature, err error) {
+	for _, o := range p.Proposal.Proposal.Operations {
+		_, args, err := ledger.ParseBody(o.Body)
+		if err != nil {
+			return nil, err
+		}
+		if c, ok := args.(*ledger.MemberSetChange); ok {
+			now, err := current()
+			if err != nil {
+				return nil, err
+			}
+			next, no := ledger.ParseMemberSetStrict(c.Document)
+			if no != nil {
+				return nil, no
+			}
+			if next.Number != now.Number+1 || next.Previous != ledger.Sum(ledger.Encode(now)) {
+				return nil, reason.New(reason.MemberSetNotNext, "member set %d follows set %x, but the current set is number %d; propose the change again", next.Number, next.Previous[:8], now.Number)
+			}
+			s, err := ledger.SignMemberSet(c.Document, key)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, s)
+		}
+	}
+	return out, nil
+}
