@@ -110,7 +110,7 @@ func (w *world) furthered() string {
 		w.local("channel", "join", "--dir", w.dir, "--member", m, filepath.Join(w.further, bootstrap.GenesisName))
 	}
 	signed := []string{"--signer", w.governance("ca-a"), filepath.Join(w.further, govern.ProposalName)}
-	leaf := strings.Fields(w.must("channel propose", signed...))[2]
+	leaf := strings.Fields(w.must("channel propose", signed...))[3]
 	for _, m := range w.quorum() {
 		w.must("gov approve", "--signer", w.governance(m), leaf)
 	}

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -39,14 +38,11 @@ func voted(vote string) func(w *world, leaf, out string) bool {
 	}
 }
 
-// recordNames are what stands behind the ids of organisations and namespaces.
-var recordNames = regexp.MustCompile(`(\b[0-9a-f]{32}) \([^)]*\)`)
-
-// shownWhole is a verb's holds: it says what the honest node makes it say, but that names which are not proved may be
-// left out.
+// shownWhole reports whether gov show printed the same as with an honest node. The organisation may appear as its id,
+// because a node can withhold the proof of its name.
 func (w *world) shownWhole(leaf, out string) bool {
 	code, honest := w.run(w.node, "gov show", leaf)
-	return code == cli.ExitYes && (timeless(out) == timeless(honest) || timeless(out) == timeless(recordNames.ReplaceAllString(honest, "$1")))
+	return code == cli.ExitYes && timeless(strings.ReplaceAll(out, w.org("op-one"), "op-one")) == timeless(honest)
 }
 
 func (w *world) governance(member string) string {
@@ -60,7 +56,7 @@ func (w *world) quorum() []string { return []string{"ca-a", "ca-b", "ca-c", "ca-
 func (w *world) granted(operations string) string {
 	w.t.Helper()
 	file := w.write("granted.json", `{"operations": [`+operations+`]}`)
-	leaf := strings.Fields(w.must("gov propose", "--signer", w.governance("ca-a"), "--title", "granted", file))[2]
+	leaf := strings.Fields(w.must("gov propose", "--signer", w.governance("ca-a"), "--title", "granted", file))[3]
 	for _, m := range w.quorum() {
 		w.must("gov approve", "--signer", w.governance(m), leaf)
 	}
@@ -144,7 +140,7 @@ func TestProxyLiesAboutProposals(t *testing.T) {
 		w.must("gov approve", "--signer", w.governance("ca-b"), leaf)
 	}
 	motion := w.write("stop", fmt.Sprintf(`{"operations": [{"withdrawal": {"proposal": %s}}]}`, open))
-	stop := strings.Fields(w.must("gov propose", "--signer", w.governance("ca-b"), "--title", "stop", motion))[2]
+	stop := strings.Fields(w.must("gov propose", "--signer", w.governance("ca-b"), "--title", "stop", motion))[3]
 	page := func(leaf string) (p api.ProposalPage) {
 		if err := json.Unmarshal(w.get("/v1/main/proposals/%s", leaf), &p); err != nil {
 			t.Fatal(err)

@@ -276,7 +276,7 @@ func (w *world) proposed() string {
 	w.serial++
 	file := w.write("proposal.json", fmt.Sprintf(`{"operations": [{"namespace": {"owner": "op-one", "type": "dns", "value": "n%d.op-one.example"}}]}`, w.serial))
 	out := w.must("gov propose", "--signer", w.governance("ca-a"), "--title", "a name", file)
-	w.leaf0 = strings.Fields(out)[2]
+	w.leaf0 = strings.Fields(out)[3]
 	return w.leaf0
 }
 

@@ -69,15 +69,6 @@ func GenerateKeys(files ...NewKeyFile) (keys []GeneratedKey, _ error) {
 	return keys, nil
 }
 
-// MakeKeys generates keys with [GenerateKeys] and prints a line for each.
-func MakeKeys(out io.Writer, files ...NewKeyFile) error {
-	keys, err := GenerateKeys(files...)
-	for _, k := range keys {
-		fmt.Fprintf(out, "%s  %s  key id %s\n", k.Private, k.Public, k.ID)
-	}
-	return err
-}
-
 // PrintKeys prints a table of generated keys.
 func PrintKeys(out io.Writer, keys []GeneratedKey) error {
 	table := NewTable("PRIVATE KEY", "KEY ID")

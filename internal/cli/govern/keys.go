@@ -15,14 +15,14 @@ import (
 // A shownKey describes a public key, so that a member can compare it with the key that its owner generated.
 type shownKey struct {
 	Owner     string `json:"owner"` // name of the organisation or member
-	Role      string `json:"role"`  // "admin 1", "line", or the purpose of a member's key
+	Role      string `json:"role"`  // "admin 1", "line", "CA", or the purpose of a member's key
 	Algorithm string `json:"algorithm"`
 	ID        string `json:"key_id"` // SHA-256 of the SubjectPublicKeyInfo, in hex
 }
 
 func describeKey(owner, role string, spki []byte) shownKey {
 	algorithm := "invalid key"
-	if key, err := profile.ParseSPKI(spki); err == nil {
+	if key, err := profile.ParseCertifiedKey(spki); err == nil {
 		if algorithm = key.Kind.String(); key.Kind == profile.RSA {
 			algorithm = fmt.Sprintf("RSA-%d", key.Bits)
 		}
@@ -73,6 +73,12 @@ func operationKeys(body []byte, name nameFunc) (keys []shownKey, _ error) {
 		}
 	case *ledger.LineKey:
 		keys = append(keys, describeKey(name(a.Owner.String()), "line", a.SPKI))
+	case *ledger.CA:
+		ca, err := profile.ParseAuthority(a.Certificate)
+		if err != nil {
+			return nil, fmt.Errorf("cannot decode the CA certificate to show its key: %w", err)
+		}
+		keys = append(keys, describeKey(name(a.Owner.String()), "CA", ca.Key.SPKI))
 	case *ledger.MemberSetChange:
 		set, err := ledger.ParseMemberSet(a.Document)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
 )
 
 func newKey() *cobra.Command {
@@ -48,6 +49,7 @@ func newKeyPublic() *cobra.Command {
 	return &cobra.Command{
 		Use:     "public FILE",
 		Short:   "Print the public key of a private key, as PEM",
+		Long:    "Print the public key of a private key, as PEM. The key id, which quorate gov show also prints, goes to standard error.",
 		Example: "  quorate key public admin-1.key",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
@@ -55,6 +57,7 @@ func newKeyPublic() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			cli.PrintLine(cmd.ErrOrStderr(), "key id %x", ledger.Sum(spki))
 			_, err = cmd.OutOrStdout().Write(input.EncodePublic(spki))
 			return err
 		},
