@@ -18,7 +18,7 @@ const DefaultMaxAge = 24 * time.Hour
 // minMaxAge leaves room for an idle ledger, whose members renew their cosignatures every 30 seconds.
 const minMaxAge = time.Minute
 
-// Config is the configuration file of a gateway. docs/guides/gateway/README.md describes each field. A relative path is
+// Config is the configuration file of a gateway. docs/reference/configuration.md describes each field. A relative path is
 // relative to Dir, and commands run in Dir.
 type Config struct {
 	// Dir is the directory of the file.

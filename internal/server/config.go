@@ -24,7 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 )
 
-// Config is the configuration file of one member's node, which docs/guides/member/node.md documents. Paths are relative
+// Config is the configuration file of one member's node, which docs/reference/configuration.md documents. Paths are relative
 // to the file's directory. Unknown fields are rejected. A field without a default is required.
 type Config struct {
 	// Member is this member's name. Only one node may run under a name at a time.

@@ -24,7 +24,7 @@ import (
 // OCSPPrefix is the path of the OCSP responder.
 const OCSPPrefix = "/ocsp"
 
-// OCSPConfig is the "ocsp" object of a node's configuration, which docs/guides/gateway/ocsp.md documents. All fields
+// OCSPConfig is the "ocsp" object of a node's configuration, which docs/reference/configuration.md lists. All fields
 // are optional.
 type OCSPConfig struct {
 	// Staleness is the maximum age of the state that the responder answers from, such as 90s. The minimum is 1m and the

@@ -20,7 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Config is the configuration file of a service. docs/guides/operator/README.md describes each field. A relative path is relative
+// Config is the configuration file of a service. docs/reference/configuration.md describes each field. A relative path is relative
 // to Dir. A key is a path or a KMS URI.
 type Config struct {
 	// Dir is the directory of the file.
