@@ -34,8 +34,8 @@ type otherName struct {
 	Value hardwareModule `asn1:"explicit,tag:0"`
 }
 
-// altNames is the subjectAltName of a configuration that crypto/x509 does not write: critical, or with more than DNS
-// names.
+// altNames returns the subjectAltName extension for the cases that crypto/x509 cannot encode: a critical extension, a
+// hardwareModuleName or an instance id.
 func (cfg *SelfIssueConfig) altNames() (pkix.Extension, error) {
 	var names []asn1.RawValue
 	for _, name := range cfg.DNSNames {
@@ -44,7 +44,7 @@ func (cfg *SelfIssueConfig) altNames() (pkix.Extension, error) {
 	if cfg.HardwareType != "" {
 		oid, ok := profile.ParseOID(cfg.HardwareType)
 		if !ok {
-			return pkix.Extension{}, fmt.Errorf("hardware type %q is no object identifier", cfg.HardwareType)
+			return pkix.Extension{}, fmt.Errorf("hardware type %q is not a dotted object identifier", cfg.HardwareType)
 		}
 		der, err := asn1.MarshalWithParams(otherName{oidHardwareModule, hardwareModule{arcs(oid), []byte(cfg.Serial)}}, "tag:0")
 		if err != nil {
@@ -60,7 +60,7 @@ func (cfg *SelfIssueConfig) altNames() (pkix.Extension, error) {
 	return pkix.Extension{Id: oidSubjectAltName, Critical: cfg.Profile.SANCritical, Value: value}, err
 }
 
-// nfTypes is the extension of RFC 9310, in the ascending order that it demands.
+// nfTypes returns the nfTypes extension. RFC 9310 requires the types in ascending order.
 func (cfg *SelfIssueConfig) nfTypes() (pkix.Extension, error) {
 	var types []asn1.RawValue
 	for _, t := range slices.Compact(slices.Sorted(slices.Values(cfg.NFTypes))) {
@@ -70,7 +70,7 @@ func (cfg *SelfIssueConfig) nfTypes() (pkix.Extension, error) {
 	return pkix.Extension{Id: oidNFTypes, Value: value}, err
 }
 
-// extensions are those that crypto/x509 does not write by itself.
+// extensions returns the extensions that crypto/x509 cannot generate from a template.
 func (cfg *SelfIssueConfig) extensions() (out []pkix.Extension, err error) {
 	for _, x := range []struct {
 		needed bool

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// EncodeCertificate is the PEM of a certificate.
+// EncodeCertificate returns a DER certificate as PEM.
 func EncodeCertificate(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
@@ -26,8 +26,8 @@ func WriteCertificate(path string, der []byte) error {
 	return writeNew(path, EncodeCertificate(der), 0o644)
 }
 
-// maxCertificateFile bounds a file with one certificate, in bytes: PEM of the largest, and a text before it as
-// openssl -text writes.
+// maxCertificateFile is the maximum size in bytes of a file with one certificate. It allows for the largest certificate
+// in PEM, preceded by the output of `openssl x509 -text`.
 const maxCertificateFile = 64 << 10
 
 // ErrNotCertificate is wrapped by the error for a file that holds something other than a certificate, such as a private
@@ -81,7 +81,8 @@ func isDER(data []byte) bool {
 	return len(data) > 1 && data[0] == 0x30 && (data[1] >= 0x80 || !bytes.Contains(data, []byte("-----BEGIN ")))
 }
 
-// checkShape applies profile.CheckShape and tells another structure apart from a damaged certificate.
+// checkShape calls profile.CheckShape. It returns ErrNotCertificate for another kind of structure, and a different
+// error for a damaged certificate.
 func checkShape(der []byte) error {
 	err := profile.CheckShape(der)
 	switch code, _ := reason.CodeOf(err); {
@@ -137,9 +138,9 @@ func certificateInPEM(text []byte) ([]byte, error) {
 	return certificateInDER(all[0])
 }
 
-var errNoChain = errors.New("more than one certificate, and no chain")
+var errNoChain = errors.New("found several certificates that do not form a chain")
 
-// issued reports whether a certificate may have issued another one, by their names.
+// issued reports whether issuer is a CA certificate whose subject is the issuer name in der. It verifies no signature.
 func issued(issuer, der []byte) bool {
 	above, err := ParseIssuer(issuer)
 	return err == nil && above.IsCA && bytes.Equal(issuerName(der), above.RawSubject)
@@ -179,7 +180,7 @@ func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 			inside = false
 			p, _ := pem.Decode(block.Bytes())
 			if p == nil || p.Type != "CERTIFICATE" {
-				yield(nil, reason.New(reason.BadCertificateFile, "a PEM block that is no certificate in the stream"))
+				yield(nil, reason.New(reason.BadCertificateFile, "the stream contains a PEM block that is not a certificate"))
 				return
 			}
 			if err := checkShape(p.Bytes); err != nil {

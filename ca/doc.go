@@ -1,7 +1,7 @@
-// Package ca makes and reads certificates and keys as data: self-issue (IEEE 802.1AR IDevID style), key and
-// certificate files, and crypto/x509 as a second opinion. The strict profile that consensus judges by is in
-// ca/profile; what this package issues passes it.
+// Package ca generates keys and self-issued certificates (in the style of an IEEE 802.1AR IDevID), and reads and writes
+// key and certificate files. Package ca/profile has the rules that the ledger validates certificates against, and every
+// certificate from [SelfIssue] satisfies them.
 //
-// It has no network and knows no ledger. It must never write a private key readable by others, never overwrite
-// one, and never put key material into an error.
+// This package uses neither the network nor the ledger. It never makes a private key file readable by other users,
+// never overwrites one, and never includes key material in an error.
 package ca

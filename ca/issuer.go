@@ -17,7 +17,7 @@ import (
 // refuses or does not take for CAs, such as those of version 1 or with a negative serial number. For these the result has
 // only the fields that are needed to issue and verify certificates and CRLs.
 func ParseIssuer(der []byte) (*x509.Certificate, error) {
-	const unrestricted = x509.KeyUsageCertSign | x509.KeyUsageCRLSign // of a CA without keyUsage
+	const unrestricted = x509.KeyUsageCertSign | x509.KeyUsageCRLSign // applies to a CA without keyUsage
 	cert, stdErr := x509.ParseCertificate(der)
 	if stdErr == nil && cert.IsCA {
 		cert.KeyUsage = cmp.Or(cert.KeyUsage, unrestricted)

@@ -22,7 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 )
 
-// GenerateKey makes a key: P-256, P-384, Ed25519 or RSA (3072 bits).
+// GenerateKey generates a P-256, P-384, Ed25519 or 3072-bit RSA key.
 func GenerateKey(kind profile.KeyKind, rand io.Reader) (crypto.Signer, error) {
 	switch kind {
 	case profile.P256:
@@ -35,10 +35,10 @@ func GenerateKey(kind profile.KeyKind, rand io.Reader) (crypto.Signer, error) {
 	case profile.RSA:
 		return rsa.GenerateKey(rand, 3072)
 	}
-	return nil, fmt.Errorf("no such kind of key: %s", kind)
+	return nil, fmt.Errorf("unsupported key type: %s", kind)
 }
 
-// maxKeyFile bounds a key file, in bytes.
+// maxKeyFile is the maximum size of a key file in bytes.
 const maxKeyFile = 64 << 10
 
 func encodeKey(key crypto.Signer) ([]byte, error) {
@@ -49,7 +49,7 @@ func encodeKey(key crypto.Signer) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// WriteKey writes a new key file: PKCS#8 PEM, mode 0600, durable when it returns. It never overwrites.
+// WriteKey writes key to a new file as PKCS#8 PEM with mode 0600, and syncs it to disk. It fails if the file exists.
 func WriteKey(path string, key crypto.Signer) error {
 	data, err := encodeKey(key)
 	if err != nil {
@@ -58,7 +58,7 @@ func WriteKey(path string, key crypto.Signer) error {
 	return writeNew(path, data, 0o600)
 }
 
-// writeNew writes a file that is not there yet. A crash before it returns leaves no file, or part of one.
+// writeNew creates and syncs a file, and fails if it exists. A crash may leave the file incomplete.
 func writeNew(path string, data []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
@@ -69,7 +69,7 @@ func writeNew(path string, data []byte, mode fs.FileMode) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		// Half a file would block the next attempt, which may not overwrite it.
+		// Remove the partial file, which would make the next attempt fail.
 		return errors.Join(err, os.Remove(path))
 	}
 	dir, err := os.Open(filepath.Dir(path))
@@ -79,15 +79,16 @@ func writeNew(path string, data []byte, mode fs.FileMode) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// readFile reads a regular file of at most limit bytes. check sees the file that is read, not one put there since.
+// readFile reads a regular file of at most limit bytes. It calls check on the opened file, so replacing the file cannot
+// bypass the check.
 func readFile(path string, limit int64, check func(fs.FileInfo) error) ([]byte, error) {
-	// Looked at before it is opened, because opening a pipe waits for its writer.
+	// Check the type before opening, because opening a pipe blocks until it has a writer.
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is no regular file", path)
+		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -129,9 +130,9 @@ func ReadEncryptedSigner(path string, passphrase func() ([]byte, error)) (crypto
 	return findSigner(path, data, passphrase)
 }
 
-// ReadFoundSigner reads a private key as it was found, to say that it is compromised: in a file that anybody may read,
-// or from a pipe, in PEM among certificates and text, or in DER. A file with several keys is refused: one would be
-// forgotten.
+// ReadFoundSigner reads a leaked private key so that it can be reported as compromised. The file may have any
+// permissions and may be a pipe. The key may be DER, or PEM surrounded by certificates and text. A file with several
+// keys is rejected, so that no key goes unreported.
 func ReadFoundSigner(path string) (crypto.Signer, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -174,7 +175,7 @@ func findSigner(path string, data []byte, passphrase func() ([]byte, error)) (cr
 	return nil, fmt.Errorf("key %s: no private key in PEM or DER", path)
 }
 
-// maxFoundFile bounds a file in which a key was found, such as a log, in bytes.
+// maxFoundFile is the maximum size in bytes of a file that contains a leaked key, such as a log file.
 const maxFoundFile = 16 << 20
 
 // parseSigner reads a key from a PEM block, and decrypts it if necessary.
@@ -202,9 +203,9 @@ func parseSigner(path string, block *pem.Block, passphrase func() ([]byte, error
 	return signer, nil
 }
 
-// CanonicalKeyFile reports whether data is exactly what WriteKey would write for the key in it, and returns the key's
-// SPKI. A flipped bit anywhere gives an error or another SPKI, which the caller compares with the one it expects: an
-// Ed25519 key is only a seed, and every seed is a key.
+// CanonicalKeyFile checks that data is exactly what WriteKey would write for the key in it, and returns the key's SPKI.
+// To detect all corruption, the caller must also compare the SPKI with the expected one, because a corrupted Ed25519
+// seed is still a valid key.
 func CanonicalKeyFile(data []byte) (spki []byte, err error) {
 	block, _ := pem.Decode(data)
 	if block == nil || block.Type != "PRIVATE KEY" {
@@ -220,7 +221,7 @@ func CanonicalKeyFile(data []byte) (spki []byte, err error) {
 	}
 	again, err := encodeKey(signer)
 	if err != nil || !bytes.Equal(again, data) {
-		return nil, errors.New("not in the form it was written in")
+		return nil, errors.New("the key file is not in canonical PKCS#8 PEM form")
 	}
 	return SPKI(signer.Public())
 }

@@ -15,28 +15,34 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 )
 
-// SelfIssueConfig says what a device puts into its own certificate.
+// SelfIssueConfig describes a device's self-issued certificate.
 type SelfIssueConfig struct {
-	Profile      *profile.Profile
-	Key          crypto.Signer
-	Serial       string    // device serial; becomes the subject's serialNumber. None with profile nf
-	Organisation string    // optional: the subject's O. With profile nf the home domain name, and required
-	Country      string    // optional: the subject's C, two capital letters. With profile nf required
-	DNSNames     []string  // at least one, where the profile demands an alternative name
-	HardwareType string    // optional, profile iot: the hwType of a hardwareModuleName (RFC 4108), a dotted OID
-	Instance     string    // profile nf: the instance id, a UUID of version 4 in lower case
-	NFTypes      []string  // profile nf: types of network function (RFC 9310), in any order
+	Profile *profile.Profile
+	Key     crypto.Signer
+	// Serial is the device serial, which becomes the subject's serialNumber. It must be empty for the profile nf.
+	Serial string
+	// Organisation is the subject's O. The profile nf requires it to be the home domain name. It is optional otherwise.
+	Organisation string
+	Country      string   // Country is the subject's C, as two capital letters. Only the profile nf requires it.
+	DNSNames     []string // DNSNames must not be empty if the profile requires a subject alternative name.
+	// HardwareType is the hwType of a hardwareModuleName (RFC 4108) as a dotted OID. It is optional, and only for the
+	// profile iot.
+	HardwareType string
+	Instance     string    // Instance is the instance id for the profile nf, as a lower-case version 4 UUID.
+	NFTypes      []string  // NFTypes lists the network function types (RFC 9310) for the profile nf, in any order.
 	NotBefore    time.Time // required
-	NotAfter     time.Time // zero: 99991231235959Z (IEEE 802.1AR) if the profile has it, else a little before its latest: clocks err
-	Rand         io.Reader // required
+	// NotAfter defaults to 99991231235959Z (IEEE 802.1AR) if the profile allows that. Otherwise it defaults to slightly
+	// less than the profile's maximum, to allow for clock skew.
+	NotAfter time.Time
+	Rand     io.Reader // required
 	// Unverified skips the verification of the new signature. Set it only for a key in this process's memory.
 	Unverified bool
 }
 
 var oidSerialNumber = asn1.ObjectIdentifier{2, 5, 4, 5}
 
-// SelfIssue makes the DER of a self-issued certificate and holds it to the profile, at the time notBefore, before it
-// returns it.
+// SelfIssue returns a new self-signed certificate in DER. It fails if the certificate does not satisfy the profile at
+// the time cfg.NotBefore.
 func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 	if cfg.NotAfter.IsZero() {
 		cfg.NotAfter = latest(cfg.Profile, cfg.NotBefore.UTC())
@@ -83,7 +89,7 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)
 	}
-	// Judged as of notBefore: nothing here asks the clock. Whether RSA 2048 is granted is for the ledger to say.
+	// Validate at notBefore, so that no clock is needed. RSA 2048 is allowed here, and the ledger checks the grant.
 	at := max(cfg.NotBefore.UnixMilli(), 0)
 	if err := cfg.Profile.Check(cert, uint64(at), profile.Grant{LegacyRSA2048: true}); err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)
@@ -91,9 +97,8 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 	return der, nil
 }
 
-// latest is the latest notAfter that the ledger accepts also when the maker's clock, which said notBefore, is as far
-// ahead as the profile lets it be. A day more is taken off: of two spans of years that begin so close to each other,
-// one may have a leap day more.
+// latest returns the latest notAfter that the ledger accepts even if the issuer's clock is ahead by the most that the
+// profile allows. It subtracts one more day, because the ledger's span of years may contain one leap day fewer.
 func latest(p *profile.Profile, notBefore time.Time) time.Time {
 	if p.NoEnd {
 		return time.Unix(profile.Latest, 0).UTC()
@@ -101,29 +106,29 @@ func latest(p *profile.Profile, notBefore time.Time) time.Time {
 	return notBefore.AddDate(p.MaxYears, 0, -1).Add(-time.Duration(p.Ahead) * time.Second)
 }
 
-// arcs is an object identifier of a profile's as the standard library has it.
+// arcs converts a profile.OID to an asn1.ObjectIdentifier.
 func arcs(o profile.OID) (out asn1.ObjectIdentifier) {
 	for arc := range strings.SplitSeq(o.String(), ".") {
-		n, _ := strconv.Atoi(arc) // an OID prints as numbers
+		n, _ := strconv.Atoi(arc) // String returns only numbers and dots
 		out = append(out, n)
 	}
 	return out
 }
 
-// DefaultName is the DNS name of a device that was given none: its serial in lower case under the suffix. Serials
-// with characters that no host name has get none.
+// DefaultName returns a device's default DNS name, which is its lower-case serial followed by suffix. It fails if the
+// result is not a valid DNS name.
 func DefaultName(serial, suffix string) (string, error) {
 	name := strings.ToLower(serial) + "." + suffix
 	if !profile.ValidDNSName(name) {
-		return "", fmt.Errorf("%q under %q makes no DNS name; give one", serial, suffix)
+		return "", fmt.Errorf("serial %q and suffix %q do not form a valid DNS name; specify a name", serial, suffix)
 	}
 	return name, nil
 }
 
-// SPKI is the DER of a public key's SubjectPublicKeyInfo.
+// SPKI returns a public key as a DER SubjectPublicKeyInfo.
 func SPKI(pub crypto.PublicKey) ([]byte, error) { return x509.MarshalPKIXPublicKey(pub) }
 
-// KeyID is SHA-256 of the SPKI, the key id everywhere.
+// KeyID returns a key's id, which is the SHA-256 hash of its SPKI.
 func KeyID(pub crypto.PublicKey) ([32]byte, error) {
 	spki, err := SPKI(pub)
 	if err != nil {
@@ -136,8 +141,8 @@ func KeyID(pub crypto.PublicKey) ([32]byte, error) {
 	return k.ID(), nil
 }
 
-// SecondOpinion asks crypto/x509 whether it reads the certificate and its self-signature. It is advice at ingest and
-// in tests, never part of a verdict: what it accepts changes between Go releases.
+// SecondOpinion checks that crypto/x509 can parse a certificate and verify its self-signature. It is an advisory check
+// for submission and for tests. Consensus must not use it, because the result can change between Go releases.
 func SecondOpinion(der []byte) error {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {

@@ -65,10 +65,10 @@ func BenchmarkKept(b *testing.B) {
 
 // BenchmarkAmongAMillion is to find what was kept of one answer. It is mostly a wait for memory.
 func BenchmarkAmongAMillion(b *testing.B) {
-	a, keys, signature := newAnswers(1<<20, 72), make([]certKey, 1<<20), make([]byte, 71)
+	a, keys, signature := newAnswerCache(1<<20, 72), make([]certKey, 1<<20), make([]byte, 71)
 	for i := range keys {
 		keys[i] = sha256.Sum256(binary.BigEndian.AppendUint32(nil, uint32(i)))
-		a.put(a.shard(&keys[i]), &keys[i], keptAnswer{}, signature)
+		a.put(a.shard(&keys[i]), &keys[i], cachedAnswer{}, signature)
 	}
 	for b.Loop() {
 		key := &keys[randv2.IntN(len(keys))]

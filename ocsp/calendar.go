@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// calendar writes times in whole seconds of UTC, cut and not rounded, so that they are never later. It remembers the
-// dates of some days: the times of an answer are of one or two days, and their dates are most of the work. Not for
-// concurrent use.
+// calendar formats times in UTC. It truncates them to whole seconds, so a formatted time is never later than the real
+// one. It caches a few formatted dates, because formatting the date is most of the work and the times in a response
+// fall on one or two days. It is not safe for concurrent use.
 type calendar struct{ dates [8]date }
 
-// date is a day as it is written; the zero date is no day.
+// date is a formatted day. The zero value is an empty cache entry.
 type date struct {
-	known bool // its year is of four digits
+	known bool // the entry is set and its year has four digits
 	day   int64
 	der   [8]byte  // 20261124
 	http  [17]byte // "Tue, 24 Nov 2026 "
@@ -20,7 +20,7 @@ type date struct {
 
 const secondsOfDay = 24 * 60 * 60
 
-// of finds the date of a time, and the second of the day.
+// of returns the date of t and the second within that day.
 func (c *calendar) of(t time.Time) (*date, int) {
 	unix := t.Unix()
 	day, second := unix/secondsOfDay, unix%secondsOfDay
@@ -46,8 +46,8 @@ func (d *date) write(number int64, t time.Time) {
 	_ = append(append(h, b[:4]...), ' ')
 }
 
-// dates keeps the value of a Date header for the second that it is of. Ages are counted from the time of an answer, and
-// so it is the answer's date; net/http would take its own for each. Safe for concurrent use.
+// dates caches the value of the Date header for one second. The responder sets this header itself, because max-age is
+// computed from the same time. It is safe for concurrent use.
 type dates struct{ last atomic.Pointer[dateHeader] }
 
 type dateHeader struct {
@@ -55,7 +55,7 @@ type dateHeader struct {
 	value  []string
 }
 
-// at is the header for a second since 1970.
+// at returns the header value for a Unix time.
 func (d *dates) at(second int64) []string {
 	h := d.last.Load()
 	if h == nil || h.second != second {
@@ -65,7 +65,7 @@ func (d *dates) at(second int64) []string {
 	return h.value
 }
 
-// appendHTTP appends a time as http.TimeFormat has it.
+// appendHTTP appends t in http.TimeFormat.
 func (c *calendar) appendHTTP(b []byte, t time.Time) []byte {
 	d, second := c.of(t)
 	b = append2(append(b, d.http[:]...), second/3600)

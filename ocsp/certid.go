@@ -12,22 +12,22 @@ import (
 	"golang.org/x/crypto/cryptobyte/asn1"
 )
 
-// CertID names the certificate a request is about (RFC 6960 section 4.1.1). For a self-issued certificate the
-// issuer is the certificate itself. Only the whole of (hash, name hash, key hash, serial) names a certificate:
-// serials alone collide between self-issuers.
+// CertID identifies the certificate that a request is about (RFC 6960 section 4.1.1). The issuer of a self-issued
+// certificate is the certificate itself. All four fields are needed to identify a certificate, because different
+// issuers can use the same serial number.
 //
-// Its slices belong to the request and must not be changed.
+// The slices alias the request and must not be modified.
 type CertID struct {
-	Raw            []byte      // the whole DER element as it was asked; the answer repeats it
+	Raw            []byte      // the DER element as received, which the response repeats
 	Hash           crypto.Hash // SHA1, SHA256 or SHA384
-	IssuerNameHash []byte      // of the DER of the certificate's issuer field, Hash.Size() octets
-	IssuerKeyHash  []byte      // of the bits of the issuer's subjectPublicKey, Hash.Size() octets
-	Serial         []byte      // content octets of the INTEGER: signed, minimal, as long as the asker likes
+	IssuerNameHash []byte      // hash of the DER of the certificate's issuer field
+	IssuerKeyHash  []byte      // hash of the bits of the issuer's subjectPublicKey
+	Serial         []byte      // content octets of the INTEGER: signed, minimal, of any length
 }
 
-// NewCertID makes the CertID of a certificate, both given as DER. For a self-issued certificate give it twice.
-// The issuer's name is taken from the certificate and only the key from the issuer, as RFC 6960 says; that the
-// issuer really signed it is for the caller to check.
+// NewCertID returns the CertID for a DER certificate and its DER issuer. For a self-issued certificate, pass the same
+// bytes twice. As RFC 6960 specifies, the issuer name comes from the certificate and only the key comes from the
+// issuer. NewCertID does not verify that the issuer signed the certificate.
 func NewCertID(hash crypto.Hash, certificate, issuer []byte) (CertID, error) {
 	oid := oidOfHash(hash)
 	if oid == "" {
@@ -47,12 +47,12 @@ func NewCertID(hash crypto.Hash, certificate, issuer []byte) (CertID, error) {
 		IssuerKeyHash:  digest(hash, signer.keyBits),
 		Serial:         subject.serial,
 	}
-	// NULL parameters, not absent ones: what deployed clients send and responders index by.
+	// Deployed clients send NULL parameters rather than none, and some responders index by that encoding.
 	id.Raw = id.encode(derNull)
 	return id, nil
 }
 
-// encode writes the CertID from its fields, the algorithm with the given DER parameters ("" for absent).
+// encode returns the DER of the CertID. parameters is the DER of the hash algorithm's parameters, or "" for none.
 func (id CertID) encode(parameters string) []byte {
 	var w writer
 	w.element(tagInteger, id.Serial)
@@ -60,12 +60,12 @@ func (id CertID) encode(parameters string) []byte {
 	w.element(tagOctets, id.IssuerNameHash)
 	w.algorithm(&algorithm{oid: oidOfHash(id.Hash), parameters: parameters})
 	w.wrap(tagSequence, 0)
-	der, _ := w.written() // only times can fail
+	der, _ := w.written() // only encoding a time can fail
 	return der
 }
 
-// readCertID reads one CertID. A hash algorithm we do not have leaves Hash zero, which is the caller's to
-// refuse; its hashes may have any length and its parameters any form.
+// readCertID parses one CertID. For an unsupported hash algorithm it leaves Hash zero and checks neither the hash
+// lengths nor the parameters. The caller must reject such a CertID.
 func readCertID(s *cryptobyte.String) (CertID, error) {
 	var (
 		id         CertID
@@ -107,7 +107,7 @@ func readCertID(s *cryptobyte.String) (CertID, error) {
 	return id, nil
 }
 
-// hashOfOID returns zero for an algorithm we do not have.
+// hashOfOID returns the hash that oid identifies, or zero if it is not supported.
 func hashOfOID(oid string) crypto.Hash {
 	switch oid {
 	case oidSHA1:
@@ -120,7 +120,7 @@ func hashOfOID(oid string) crypto.Hash {
 	return 0
 }
 
-// oidOfHash returns "" for an algorithm we do not have.
+// oidOfHash returns the OID of hash, or "" if it is not supported.
 func oidOfHash(hash crypto.Hash) string {
 	switch hash {
 	case crypto.SHA1:
@@ -133,7 +133,7 @@ func oidOfHash(hash crypto.Hash) string {
 	return ""
 }
 
-// maxHash is the longest hash of a CertID, in octets: SHA-384's.
+// maxHash is the size in bytes of the longest supported hash, SHA-384.
 const maxHash = 48
 
 func digest(hash crypto.Hash, b []byte) []byte {
@@ -142,14 +142,14 @@ func digest(hash crypto.Hash, b []byte) []byte {
 	return h.Sum(nil)
 }
 
-// certificateParts is what a CertID needs of a certificate.
+// certificateParts holds the fields of a certificate that a CertID is built from.
 type certificateParts struct {
 	serial  []byte // content octets
 	issuer  []byte // the DER of the issuer field
-	keyBits []byte // of subjectPublicKey
+	keyBits []byte // the bits of subjectPublicKey
 }
 
-// readCertificate finds the parts and checks nothing else: no judgement on a certificate is made here.
+// readCertificate extracts the fields for a CertID. It does not validate the certificate.
 func readCertificate(der []byte) (certificateParts, error) {
 	var (
 		p                certificateParts

@@ -22,26 +22,25 @@ const (
 	maxCommonName = 64 // characters, ub-common-name of RFC 5280
 )
 
-// SelfSignedResponder makes the certificate of a responder that relying parties trust by configuration
-// (`openssl ocsp -VAfile`, `ocsptool --load-signer`), because no single CA stands behind the certificates it
-// answers about. name becomes its common name, 1 to 64 characters; times are cut to seconds; randomness is for
-// the serial and the signature.
+// SelfSignedResponder creates a self-signed responder certificate. Relying parties must be configured to trust it
+// (`openssl ocsp -VAfile`, `ocsptool --load-signer`), because self-issued certificates have no common CA. name becomes
+// the common name and must have 1 to 64 characters. The times are truncated to seconds. rand is used for the serial
+// number and the signature.
 //
-// It carries OCSPSigning, and id-pkix-ocsp-nocheck (RFC 6960 section 4.2.2.2.1): nobody can ask a responder
-// about itself. Danger: for the same reason it cannot be revoked, so let it be short-lived or be ready to have
-// it taken out of every relying party.
+// The certificate has the OCSPSigning extended key usage and id-pkix-ocsp-nocheck (RFC 6960 section 4.2.2.2.1), so it
+// cannot be revoked. Keep its lifetime short, or be prepared to remove it from every relying party.
 func SelfSignedResponder(key crypto.Signer, name string, notBefore, notAfter time.Time, rand io.Reader) ([]byte, error) {
 	return issueResponder(nil, key, key.Public(), name, notBefore, notAfter, rand)
 }
 
-// DelegatedResponder makes the certificate by which a CA has a responder's key answer about what it issued (RFC 6960
-// section 4.2.2.2). See SelfSignedResponder for its form and its danger. key is the CA's. The rest of its name is the
-// CA's.
+// DelegatedResponder creates a certificate with which a CA authorises a responder key to answer for the certificates
+// that the CA issued (RFC 6960 section 4.2.2.2). key is the CA's key. The subject is the CA's subject with name as the
+// common name. Like the result of SelfSignedResponder, the certificate cannot be revoked.
 func DelegatedResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.PublicKey, name string, notBefore, notAfter time.Time, rand io.Reader) ([]byte, error) {
 	return issueResponder(ca, key, responder, name, notBefore, notAfter, rand)
 }
 
-// issueResponder makes a certificate over a responder's key, signed by a CA's key; by its own when ca is nil.
+// issueResponder creates a certificate for the responder key and signs it with key. It is self-signed if ca is nil.
 func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.PublicKey, name string, notBefore, notAfter time.Time, rand io.Reader) ([]byte, error) {
 	if _, err := algorithmOf(responder); err != nil {
 		return nil, fmt.Errorf("making a responder certificate: %w", err)
@@ -50,7 +49,7 @@ func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.Pu
 		return nil, fmt.Errorf("making a responder certificate: the name must have 1 to %d characters", maxCommonName)
 	}
 	if !notAfter.After(notBefore) {
-		return nil, errors.New("making a responder certificate: it would end before it begins")
+		return nil, errors.New("making a responder certificate: notAfter must be later than notBefore")
 	}
 	keyID, err := keyIdentifier(responder)
 	if err != nil {
@@ -58,7 +57,7 @@ func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.Pu
 	}
 	serial := make([]byte, serialOctets)
 	if _, err := io.ReadFull(rand, serial); err != nil {
-		return nil, fmt.Errorf("making a responder certificate: drawing the serial: %w", err)
+		return nil, fmt.Errorf("making a responder certificate: generating the serial number: %w", err)
 	}
 	serial[0] = serial[0]&0x7f | 0x40 // positive, and always of the same length
 	template := &x509.Certificate{
@@ -68,13 +67,13 @@ func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.Pu
 		NotAfter:              notAfter,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning},
-		BasicConstraintsValid: true, // CA:FALSE, said
+		BasicConstraintsValid: true, // encode CA:FALSE explicitly
 		SubjectKeyId:          keyID,
 		ExtraExtensions:       []pkix.Extension{{Id: noCheck, Value: []byte(derNull)}},
 	}
 	if ca == nil {
 		ca, template.AuthorityKeyId = template, keyID
-	} else if template.RawSubject, err = nameBeside(ca, name); err != nil {
+	} else if template.RawSubject, err = responderSubject(ca, name); err != nil {
 		return nil, fmt.Errorf("making a responder certificate: the name of its CA: %w", err)
 	}
 	der, err := x509.CreateCertificate(rand, template, ca, responder, key)
@@ -84,9 +83,9 @@ func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.Pu
 	return der, nil
 }
 
-// nameBeside is a CA's name with another common name, in DER. Where name constraints hold the CA to names of its
-// organisation, clients hold the responder to them, too.
-func nameBeside(ca *x509.Certificate, name string) ([]byte, error) {
+// responderSubject returns the DER of the CA's subject with its common name replaced by name. The other attributes are
+// kept because clients apply the CA's name constraints to the responder certificate too.
+func responderSubject(ca *x509.Certificate, name string) ([]byte, error) {
 	var all, own []asn1.RawValue // relative distinguished names
 	if _, err := asn1.Unmarshal(ca.RawSubject, &all); err != nil {
 		return nil, err
@@ -108,8 +107,9 @@ func nameBeside(ca *x509.Certificate, name string) ([]byte, error) {
 
 var commonName = asn1.ObjectIdentifier{2, 5, 4, 3}
 
-// keyIdentifier is the SHA-1 of a key's bits, which is ResponderID byKey. As subject key identifier it lets people
-// match an answer with a certificate. It only identifies: nothing rests on SHA-1.
+// keyIdentifier returns the SHA-1 hash of a public key's bits, which is the ResponderID byKey. It is also used as the
+// subject key identifier, so that people can match a response with its certificate. Security does not depend on SHA-1
+// here.
 func keyIdentifier(public crypto.PublicKey) ([]byte, error) {
 	der, err := x509.MarshalPKIXPublicKey(public)
 	if err != nil {
@@ -123,7 +123,7 @@ func keyIdentifier(public crypto.PublicKey) ([]byte, error) {
 	return sum[:], nil
 }
 
-// keyBits are the bits of the key in a SubjectPublicKeyInfo.
+// keyBits returns the bits of the key in a SubjectPublicKeyInfo.
 func keyBits(spki []byte) ([]byte, error) {
 	var bits []byte
 	if s := cryptobyte.String(spki); !readKeyBits(&s, &bits) || !s.Empty() {

@@ -20,75 +20,83 @@ const (
 	defaultAnswers     = 1 << 20
 )
 
-// Config says what a Responder answers and as whom. Source, Key and Certificate must be set.
+// Config configures a Responder. Source, Key and Certificate are required.
 type Config struct {
-	// Source is where statuses come from.
+	// Source provides certificate statuses.
 	Source Source
 
-	// Key signs the answers: ECDSA P-256 or P-384, Ed25519, or RSA of at least 2048 bits. It is used by many
-	// goroutines at once. Danger: who holds it can tell relying parties that a revoked certificate is good.
+	// Key signs the responses. It must be ECDSA P-256 or P-384, Ed25519, or RSA of at least 2048 bits, and safe for
+	// concurrent use. Anyone who obtains it can convince relying parties that a revoked certificate is good.
 	Key crypto.Signer
 
-	// Certificate is the DER of the certificate for Key. It is sent with each answer and must have the
-	// OCSPSigning extended key usage. Relying parties trust it by configuration (see SelfSignedResponder): it goes
-	// with answers about self-issued certificates, and about issuers that nobody registered.
+	// Certificate is the DER certificate for Key. It must have the OCSPSigning extended key usage. It is included in
+	// responses about self-issued certificates and about unregistered issuers. Relying parties must be configured to
+	// trust it (see SelfSignedResponder).
 	Certificate []byte
 
-	// Issuers are CAs with what each gave this node. Their certificates' answers carry it instead, so that stock
-	// clients accept them with no configuration. They need not be on the ledger (Source.Issuers); those that are and
-	// are not here gave nothing. Default: none.
+	// Issuers lists CAs and the responder certificates that they issued to this node. Responses about a CA's
+	// certificates include its responder certificate instead of Certificate, so standard clients accept them without
+	// configuration. These CAs need not be registered on the ledger. A registered CA that is not listed has delegated
+	// nothing to this node.
 	Issuers []Issuer
 
-	// ExtendedRevoke answers revoked (certificateHold since 1970, with the extension of RFC 6960 section 4.4.8) about a
-	// certificate that a registered CA, by its name, did not publish, where the default is unknown. For clients that go
-	// on when they are told unknown. Danger: a certificate that is about to be published is called revoked until then.
+	// ExtendedRevoke makes the responder answer revoked instead of unknown for an unpublished certificate whose issuer
+	// is a registered CA. The response has the reason certificateHold, the time 1970 and the extension of RFC 6960
+	// section 4.4.8. Use it for clients that treat unknown as success. A certificate that is about to be published is
+	// then reported as revoked until it is published.
 	ExtendedRevoke bool
 
-	// ArchiveCutoff is since when statuses are kept, for ever, of certificates that have expired, too: the founding of
-	// the log. It is told with every published certificate (RFC 6960 section 4.4.4). Default: nothing is told.
+	// ArchiveCutoff is the time since which statuses are retained, including those of expired certificates. It is
+	// normally the time of the log's first block. If set, it is included in every response about a published
+	// certificate (RFC 6960 section 4.4.4).
 	ArchiveCutoff time.Time
 
-	// UnknownRate is how many certificates a second are answered unknown; ten seconds' worth at once. What is beyond is
-	// answered tryLater. Such answers are signed one by one, about whatever serial anybody makes up. One client, which
-	// is an IPv4 address or an IPv6 /64, has a quarter of it. Default 200.
+	// UnknownRate limits unknown answers per second, with bursts of ten times that number. Further requests get
+	// tryLater. The limit exists because anyone can invent serial numbers and each such answer needs a new signature.
+	// One client (see share.Client) may use a quarter of the rate. The default is 200.
 	UnknownRate int
 
-	// Proxied says that all clients come by a proxy, which sees to it that none of them takes all: one address may have
-	// all of UnknownRate, and all places of requests that ask for proofs.
+	// Proxied indicates that all clients connect through a proxy that enforces its own per-client limits. One address
+	// may then use all of UnknownRate and all concurrency slots for proof requests.
 	Proxied bool
 
-	// Answers is how many signed answers are kept at least, in some 220 bytes each (P-256). Default 1,048,576. With
-	// fewer than there are certificates asked about, some are signed again and again.
+	// Answers is the number of signed answers that the cache can hold. Each takes about 220 bytes with a P-256 key. If
+	// clients ask about more certificates than this, some answers are signed repeatedly. The default is 1,048,576.
 	Answers int
 
-	// Staleness is the age of the state from which on the answer is tryLater; answers are valid until their
-	// state is that old (nextUpdate = thisUpdate + Staleness). Default 15 minutes, at least 1 minute, as members
-	// vouch anew every 30 seconds. Danger: it bounds how long a client, or a cache, may go on using an answer
-	// from before a revocation; and with a long one a node that is cut off goes on answering. A kept answer is signed
-	// anew, with the newest thisUpdate, when a third of it has passed.
+	// Staleness is the age of the ledger state at which the responder starts to answer tryLater. It is also the
+	// validity of a response: nextUpdate is thisUpdate plus Staleness. A cached answer is signed again after a third of
+	// this time. The default is 15 minutes. The minimum is 1 minute, because members renew their cosignatures every 30
+	// seconds.
+	//
+	// Staleness bounds how long a client or cache can use a response from before a revocation, and how long a
+	// partitioned node keeps answering.
 	Staleness time.Duration
 
-	// MaxRequests is the most certificates that one request may ask about; more is answered malformedRequest.
-	// Default 100. Every one costs a Source.Status.
+	// MaxRequests is the maximum number of certificates in one request. Each costs a call of Source.Status. A larger
+	// request gets malformedRequest. The default is 100.
 	MaxRequests int
 
-	// Prefix is the path that the responder is mounted under, such as "/ocsp": it begins with a slash and does
-	// not end with one. Default "", the root. The responder must see paths as they came: base64 may hold "//",
-	// and a router that cleans paths, such as http.ServeMux, redirects such a request to another one.
+	// Prefix is the path at which the responder is mounted, such as "/ocsp". It must begin with a slash and must not
+	// end with one. The default, "", is the root.
+	//
+	// The responder must receive paths unchanged. Base64 can contain "//", and a router that cleans paths, such as
+	// http.ServeMux, would redirect such a request.
 	Prefix string
 
-	// Now is the node's clock. It decides whether the state is stale and is told as producedAt; it is never told
-	// as thisUpdate. Default time.Now.
+	// Now is the node's clock. It determines producedAt and whether the state is stale, but never thisUpdate. The
+	// default is time.Now.
 	Now func() time.Time
 
-	// Answered counts the answers; it may have been another Responder's before. Default: a new one.
+	// Answered counts the responses. It may be carried over from an earlier Responder. The default is a new set of
+	// counters.
 	Answered *Answered
 
-	// Log gets failures of the source and of signing, and every change between fresh and stale. Default: none.
+	// Log receives source and signing failures, and each change between fresh and stale. By default nothing is logged.
 	Log *slog.Logger
 }
 
-// New checks a Config and returns its Responder.
+// New validates cfg and returns a Responder.
 func New(cfg Config) (*Responder, error) {
 	if cfg.Source == nil || cfg.Key == nil || len(cfg.Certificate) == 0 {
 		return nil, errors.New("an OCSP responder needs a source, a key and a certificate")
@@ -141,11 +149,11 @@ func New(cfg Config) (*Responder, error) {
 		return nil, fmt.Errorf("making an OCSP responder: %w", err)
 	}
 	if now := cfg.Now(); now.Before(own.NotBefore) || now.After(own.NotAfter) {
-		// Not an error: who pins the certificate may not look at its dates, and the node has other work.
+		// This is only a warning. Clients that pin the certificate may ignore its dates, and the node must still start.
 		cfg.Log.Warn("the OCSP responder certificate is outside its validity period: most clients will refuse its answers",
 			"notBefore", own.NotBefore, "notAfter", own.NotAfter)
 	}
-	part := 0.25 // of the rate, for one client
+	part := 0.25 // one client's fraction of the rate
 	if cfg.Proxied {
 		part = 1
 	}
@@ -155,23 +163,23 @@ func New(cfg Config) (*Responder, error) {
 		own:         own,
 		configured:  configured,
 		certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cfg.Certificate}),
-		answers:     newAnswers(cfg.Answers, s.algorithm.size),
-		lately:      newLately(),
-		unknowns:    newLimit(cfg.UnknownRate, part),
+		answers:     newAnswerCache(cfg.Answers, s.algorithm.size),
+		recent:      newResponseCache(),
+		unknowns:    newRateLimiter(cfg.UnknownRate, part),
 		provers:     share.Parted(maxProvers, 4, cfg.Proxied),
-		turns:       newTurns(signingPlaces(cfg.Key)),
+		signQueue:   newSigningQueue(signingSlots(cfg.Key)),
 	}, nil
 }
 
-// keptApart are the answers that are kept from one source: who asks there asks for proofs, which are made anew each
-// time.
-const keptApart = 1 << 10
+// singleSourceCacheSize is the cache size of a responder that Apart returns. It is small because the clients of such a
+// responder request proofs, which are never cached.
+const singleSourceCacheSize = 1 << 10
 
-// Apart is the same responder, by key, limits and counts, and answers from one source alone, below the first one's
-// address.
+// Apart returns a responder that answers only from source and is mounted at r's prefix followed by below. It shares r's
+// key, limits and counters.
 func (r *Responder) Apart(source Source, below string) *Responder {
 	cfg := r.cfg
 	cfg.Source, cfg.Prefix = source, cfg.Prefix+below
 	return &Responder{cfg: cfg, signer: r.signer, own: r.own, configured: r.configured, certificate: r.certificate,
-		answers: newAnswers(keptApart, r.signer.algorithm.size), lately: newLately(), unknowns: r.unknowns, provers: r.provers, turns: r.turns}
+		answers: newAnswerCache(singleSourceCacheSize, r.signer.algorithm.size), recent: newResponseCache(), unknowns: r.unknowns, provers: r.provers, signQueue: r.signQueue}
 }

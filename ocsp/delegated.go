@@ -13,16 +13,17 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// MaxDelegation is the longest validity of a responder certificate that a node takes over the network: nobody can
-// revoke one.
+// MaxDelegation is the longest validity period of a responder certificate that a node accepts over the network. It is
+// short because responder certificates cannot be revoked.
 const MaxDelegation = 14 * 24 * time.Hour
 
 // noCheck is id-pkix-ocsp-nocheck (RFC 6960 section 4.2.2.2.1).
 var noCheck = asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 48, 1, 5}
 
-// ParseDelegated judges a responder certificate that came over the network: stock clients must take answers by it, or
-// whoever sends it could have them refused. key is the responder's. That a registered CA issued it is for the caller to
-// find out. Refusals are *reason.Error.
+// ParseDelegated parses and validates a responder certificate that was received over the network. It rejects any
+// certificate that standard clients would reject, because the sender could otherwise make the node's responses
+// unusable. key is the responder's public key. The caller must check that a registered CA issued the certificate. Every
+// error is a *reason.Error.
 func ParseDelegated(der []byte, key crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -33,7 +34,7 @@ func ParseDelegated(der []byte, key crypto.PublicKey, now time.Time) (*x509.Cert
 	case !ok || !public.Equal(key):
 		return nil, reason.New(reason.DelegationKey, "")
 	case c.IsCA:
-		return nil, reason.New(reason.DelegationForm, "it is a CA's")
+		return nil, reason.New(reason.DelegationForm, "it is a CA certificate")
 	case !slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning):
 		return nil, reason.New(reason.DelegationForm, "it lacks the extended key usage OCSPSigning")
 	case !slices.ContainsFunc(c.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(noCheck) }):
@@ -41,7 +42,7 @@ func ParseDelegated(der []byte, key crypto.PublicKey, now time.Time) (*x509.Cert
 	case c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageDigitalSignature == 0:
 		return nil, reason.New(reason.DelegationForm, "its key usage lacks digitalSignature")
 	case len(c.UnhandledCriticalExtensions) > 0:
-		return nil, reason.New(reason.DelegationForm, "clients may not know its critical extension %v", c.UnhandledCriticalExtensions[0])
+		return nil, reason.New(reason.DelegationForm, "it has the unsupported critical extension %v", c.UnhandledCriticalExtensions[0])
 	case now.Before(c.NotBefore) || now.After(c.NotAfter):
 		return nil, reason.New(reason.DelegationNotNow, "it is valid from %s to %s", c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
 	case c.NotAfter.Sub(c.NotBefore) > MaxDelegation:
@@ -50,12 +51,12 @@ func ParseDelegated(der []byte, key crypto.PublicKey, now time.Time) (*x509.Cert
 	return c, nil
 }
 
-// Delegate has answers about a CA's certificates carry what the CA gave, in the place of what it gave before; those
-// that are kept for a second, after it. What was signed stays: the certificate goes beside it.
+// Delegate installs or replaces the responder certificate for a CA. Cached HTTP responses can include the old one for
+// up to a second. Cached signatures stay valid, because they do not cover the responder certificate.
 func (r *Responder) Delegate(x Issuer) error {
 	given, err := newAuthorities([]Issuer{x}, r.signer)
 	if err != nil {
-		return fmt.Errorf("taking a responder certificate: %w", err)
+		return fmt.Errorf("installing a responder certificate: %w", err)
 	}
 	r.registering.Lock()
 	defer r.registering.Unlock()

@@ -5,15 +5,16 @@ import (
 	"golang.org/x/crypto/cryptobyte/asn1"
 )
 
-// Object identifiers, as the content octets of their DER form. They are compared as octets and not as numbers,
-// because the arcs of an unknown identifier may be larger than any integer type.
+// Object identifiers, as the content octets of their DER encoding. They are compared as bytes, because the arcs of an
+// unknown identifier may overflow any integer type.
 const (
 	oidBasicResponse  = "\x2b\x06\x01\x05\x05\x07\x30\x01\x01" // id-pkix-ocsp-basic, 1.3.6.1.5.5.7.48.1.1
 	oidNonce          = "\x2b\x06\x01\x05\x05\x07\x30\x01\x02" // id-pkix-ocsp-nonce
 	oidArchiveCutoff  = "\x2b\x06\x01\x05\x05\x07\x30\x01\x06" // id-pkix-ocsp-archive-cutoff
 	oidExtendedRevoke = "\x2b\x06\x01\x05\x05\x07\x30\x01\x09" // id-pkix-ocsp-extended-revoke
 
-	// privateArc is for documentation (RFC 5612), until this project has a number of its own: 1.3.6.1.4.1.32473.
+	// privateArc is 1.3.6.1.4.1.32473, which RFC 5612 reserves for documentation. It is used until this project has its
+	// own enterprise number.
 	privateArc = "\x2b\x06\x01\x04\x01\x81\xfd\x59"
 	oidProofs  = privateArc + "\x01\x01"
 
@@ -30,7 +31,7 @@ const (
 // derNull is the DER encoding of NULL.
 const derNull = "\x05\x00"
 
-// explicit is the tag [n] EXPLICIT.
+// explicit returns the tag [n] EXPLICIT.
 func explicit(n uint8) asn1.Tag { return asn1.Tag(n).ContextSpecific().Constructed() }
 
 // extension is one X.509 extension. value is the content of extnValue.
@@ -57,8 +58,8 @@ func readOID(s *cryptobyte.String, out *cryptobyte.String) bool {
 	return arcStarts // the last arc is complete
 }
 
-// readIntegerOctets reads an INTEGER of any size and sign and returns its content octets, which must be the
-// fewest (X.690 8.3.2).
+// readIntegerOctets reads an INTEGER of any size and sign and returns its content octets. The encoding must be minimal
+// (X.690 8.3.2).
 func readIntegerOctets(s *cryptobyte.String, out *[]byte) bool {
 	var content cryptobyte.String
 	if !s.ReadASN1(&content, asn1.INTEGER) || len(content) == 0 {
@@ -74,8 +75,8 @@ func readIntegerOctets(s *cryptobyte.String, out *[]byte) bool {
 	return true
 }
 
-// readExtensions reads the content of Extensions: at least one, none twice, and critical written only when true
-// (FALSE is its DEFAULT, which DER leaves out).
+// readExtensions parses Extensions. It rejects an empty list, a duplicate, and an explicit critical value of FALSE,
+// which DER omits.
 func readExtensions(s *cryptobyte.String, out *[]extension) bool {
 	var list cryptobyte.String
 	if !s.ReadASN1(&list, asn1.SEQUENCE) || list.Empty() {
@@ -112,6 +113,6 @@ func readExtensions(s *cryptobyte.String, out *[]extension) bool {
 func nonceExtension(nonce []byte) extension {
 	var w writer
 	w.element(tagOctets, nonce)
-	value, _ := w.written() // only times can fail
+	value, _ := w.written() // only encoding a time can fail
 	return extension{oid: oidNonce, value: value}
 }

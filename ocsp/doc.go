@@ -1,34 +1,33 @@
-// Package ocsp answers RFC 6960 status requests about published certificates, in the HTTP profile of RFC 5019
-// and with the nonce of RFC 9654.
+// Package ocsp implements an OCSP responder (RFC 6960) for published certificates. It follows the HTTP profile of RFC
+// 5019 and supports the nonce of RFC 9654. It makes no decisions of its own: it reads the ledger's final state through
+// a [Source] and reports it.
 //
-// It promises that an answer is never presented as fresher than the state it was read from: thisUpdate is the
-// time an honest member vouched for the newest final checkpoint, learned before any status was read, and never
-// this node's clock. When that time is too old, or too far in the future for this node's clock to be right, the
-// answer is tryLater. A request for several certificates gets one answer for each, about the CertID bytes that
-// were asked. What is parsed is strict DER: every accepted request re-encodes to its own bytes.
+// A response never claims to be fresher than the state it was read from. Its thisUpdate is the time that at least one
+// honest member attested for the newest final checkpoint, and is never taken from this node's clock. The responder
+// reads that time before it reads any status.
 //
-// What a request is answered with, when it is not answered with statuses:
-//   - malformedRequest: the bytes do not follow the syntax (RFC 6960 section 4.1.1, RFC 9654 for the nonce), or
-//     ask for what is not known here: a hash algorithm other than SHA-1, SHA-256 or SHA-384, an unknown critical
-//     extension, too many certificates at once. A signed "unknown" would be a statement about a certificate we
-//     could not look up;
-//   - unauthorized: the issuer is a registered CA that gave this node no valid responder certificate, so it cannot
-//     answer with authority (RFC 5019 section 2.2.3). Nothing else is answered so;
-//   - tryLater: the state is too old (Config.Staleness), or too many unknown certificates are asked about
-//     (Config.UnknownRate), or too many requests for proofs are under way, of one client or of all, or a status
-//     changed while its proof was made;
-//   - internalError: the source failed or contradicts its contract.
+// A response has one answer for each certificate in the request, and repeats each CertID byte for byte. Requests must
+// be strict DER, with the few exceptions that [ParseRequest] lists. The responder ignores request signatures and
+// requestor names, because status is public. It never returns sigRequired.
 //
-// A signature on a request and the requestor's name are accepted and ignored: status is public, so who asks does
-// not matter, and sigRequired is never used.
+// # Error responses
 //
-// An answer about one certificate that nobody else's differs from is signed once and kept: until the certificate's
-// status changes, or the answer is a third of its life old and there is something fresher to say. Whether the status
-// changed is read again whenever the ledger's state is another one. A nonce, proofs, several certificates in one
-// request, and unknown make an answer that is signed for one asker. Who asks the same again within the second, while
-// the state is the same, is told the same, octet by octet.
+//   - malformedRequest means that the request has invalid syntax (RFC 6960 section 4.1.1, RFC 9654) or is not
+//     supported. Unsupported requests have a hash other than SHA-1, SHA-256 or SHA-384, an unknown critical extension,
+//     or too many certificates. The responder does not sign "unknown" for a certificate that it could not look up.
+//   - unauthorized means that the issuer is a registered CA that has not given this node a valid responder certificate
+//     (RFC 5019 section 2.2.3). It has no other cause.
+//   - tryLater means that the state is too old (Config.Staleness) or too far ahead of this node's clock, that a limit
+//     on unknown certificates (Config.UnknownRate) or on concurrent proof requests was reached, or that a status
+//     changed while its proof was being built.
+//   - internalError means that the source failed or broke its contract.
 //
-// It must never answer good for what the source does not say is good, never give a kept answer without knowing that the
-// state it was read from is still the newest, and never decide anything: it reads the ledger's final state through
-// Source and says what it read.
+// # Caching
+//
+// An answer about one published certificate is signed once and cached. It is signed again when the status changes, or
+// when a third of its validity has passed and a newer thisUpdate is available. Whenever the ledger's state has changed,
+// the responder reads the status again before it serves a cached answer. An identical request within the same second
+// and state gets identical bytes.
+//
+// A response is signed for one request only if it has a nonce, proofs, several certificates or the status unknown.
 package ocsp

@@ -18,30 +18,32 @@ const (
 	responseType = "application/ocsp-response"
 	pemType      = "application/pem-certificate-chain"
 
-	certificateName = "responder.pem" // not base64, so never a request
+	certificateName = "responder.pem" // not valid base64, so it cannot be an OCSP request
 )
 
-// Values of headers, which nobody changes.
+// These header values are shared between responses and must not be modified.
 var (
 	noStore    = []string{"no-store"}
 	isResponse = []string{responseType}
 )
 
-// ServeHTTP answers POST and GET requests under the prefix, and GET <prefix>/responder.pem with the responder's
-// certificate, for operators to look at. That comes over a connection nobody vouches for: a certificate to pin
-// must be compared with what the member published elsewhere. An OCSP error is still HTTP 200, as clients expect.
+// ServeHTTP serves OCSP requests by POST and GET under the prefix. OCSP errors are sent with HTTP status 200, as
+// clients expect.
 //
-// The server in front must bound the time a request may take to arrive.
+// GET <prefix>/responder.pem returns the responder certificate. The download is not authenticated, so compare the
+// certificate with a copy from the member before you pin it.
+//
+// The HTTP server must set a read timeout.
 func (r *Responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	// The decoded path: '/' and %2F, '+' and %2B, '=' and %3D are alike in it, and clients send either. A plus
-	// stays a plus; only queries use it for a space.
+	// Use the decoded path, because clients may or may not escape '/', '+' and '='. In a path, '+' does not mean a
+	// space.
 	rest, ok := strings.CutPrefix(req.URL.Path, r.cfg.Prefix)
 	if !ok || rest != "" && rest[0] != '/' {
 		http.NotFound(w, req)
 		return
 	}
-	// One slash separates, more come from joining a URL that ends with one. No request begins with a slash: it
-	// would begin with an octet above 0xfb, and DER begins with 0x30.
+	// Clients add extra slashes when the configured URL ends with one. They are safe to remove, because a DER request
+	// begins with 0x30 and its base64 therefore never begins with a slash.
 	rest = strings.TrimLeft(rest, "/")
 	switch {
 	case req.Method == http.MethodGet || req.Method == http.MethodHead:
@@ -60,21 +62,21 @@ func (r *Responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 			allow = "GET, HEAD"
 		}
 		w.Header().Set("Allow", allow)
-		http.Error(w, "OCSP is asked by GET or POST", http.StatusMethodNotAllowed)
+		http.Error(w, "OCSP requests must use GET or POST", http.StatusMethodNotAllowed)
 	}
 }
 
 func (r *Responder) serveCertificate(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", pemType)
 	w.Header().Set("Cache-Control", "no-cache")
-	_, _ = w.Write(r.certificate) // an error means that the client went away
+	_, _ = w.Write(r.certificate) // an error means that the client disconnected
 }
 
-// servePost answers the request in the body (RFC 6960 appendix A.1). It cannot be cached. The Content-Type is
-// ignored, because clients that cannot be updated send a wrong one or none.
+// servePost answers the request in the body (RFC 6960 appendix A.1). The response is not cacheable. The request's
+// Content-Type is ignored, because some clients that cannot be updated send a wrong one or none.
 func (r *Responder) servePost(w http.ResponseWriter, req *http.Request) {
 	if req.ContentLength > MaxRequestSize {
-		w.Header().Set("Connection", "close") // rather than read what is too long to be looked at
+		w.Header().Set("Connection", "close") // avoid reading the oversized body
 		r.fail(w, req, malformed("a body of %d octets", req.ContentLength))
 		return
 	}
@@ -85,7 +87,7 @@ func (r *Responder) servePost(w http.ResponseWriter, req *http.Request) {
 		r.fail(w, req, err)
 		return
 	}
-	if g := r.give(w, req, x); g != nil {
+	if g := r.respond(w, req, x); g != nil {
 		h := w.Header()
 		h["Date"], h["Cache-Control"] = r.dates.at(g.second), noStore
 		write(w, g.body)
@@ -104,13 +106,13 @@ func (x *exchange) readBody(w http.ResponseWriter, req *http.Request) error {
 		return nil
 	}
 	x.in = slices.Grow(x.in[:0], n)[:n]
-	if _, err := io.ReadFull(req.Body, x.in); err != nil { // the server ends the body there
+	if _, err := io.ReadFull(req.Body, x.in); err != nil { // net/http limits the body to ContentLength
 		return malformed("reading the body: %v", err)
 	}
 	return nil
 }
 
-// serveGet answers the request in the path, with what lets caches serve it (RFC 5019 section 6).
+// serveGet answers the request in the URL path and sets the HTTP caching headers (RFC 5019 section 6).
 func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded string) {
 	x := exchanges.Get().(*exchange)
 	defer exchanges.Put(x)
@@ -119,7 +121,7 @@ func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded s
 		r.fail(w, req, err)
 		return
 	}
-	g := r.give(w, req, x)
+	g := r.respond(w, req, x)
 	if g == nil {
 		return
 	}
@@ -133,7 +135,7 @@ func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded s
 	for i, name := range cachingHeaders {
 		h[name] = g.caching[i : i+1 : i+1]
 	}
-	// If-Modified-Since is not looked at: two statuses may have one time, since times are whole seconds.
+	// If-Modified-Since is ignored, because a status can change twice within one second.
 	if matches(req.Header["If-None-Match"], g.caching[tag]) {
 		w.WriteHeader(http.StatusNotModified)
 		return
@@ -141,19 +143,19 @@ func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded s
 	write(w, g.body)
 }
 
-// give returns the answer to the request in x.in, as it goes out; nil when an error went out instead. It is valid until
-// x is given back.
-func (r *Responder) give(w http.ResponseWriter, req *http.Request, x *exchange) *given {
-	g, again := &x.given, false
+// respond returns the response to the request in x.in. On failure it writes an error response and returns nil. The
+// result is valid until x is returned to the pool.
+func (r *Responder) respond(w http.ResponseWriter, req *http.Request, x *exchange) *httpResponse {
+	g, again := &x.response, false
 	m, err := r.read(req.Context(), x)
 	if err == nil {
-		var before *given
-		if before, again = r.lately.find(x.in); before != nil && before.stands(m) {
+		var before *httpResponse
+		if before, again = r.recent.find(x.in); before != nil && before.current(m) {
 			before.count.Add(1)
 			return before
 		}
-		*g = given{request: x.in, version: m.version, second: m.now.Unix()}
-		err = r.judge(req.Context(), x, m)
+		*g = httpResponse{request: x.in, version: m.version, second: m.now.Unix()}
+		err = r.buildAnswer(req.Context(), x, m)
 	}
 	if err == nil {
 		x.out.reset()
@@ -169,14 +171,13 @@ func (r *Responder) give(w http.ResponseWriter, req *http.Request, x *exchange) 
 	if x.answer.cacheable() && (again || req.Method != http.MethodPost) {
 		g.caching = x.answer.caching(&x.out.times)
 		if again {
-			r.lately.keep(g)
+			r.recent.keep(g)
 		}
 	}
 	return g
 }
 
-// decodePath decodes base64 from a path that is unescaped already. Padding may be missing, as some clients strip
-// it from URLs.
+// decodePath decodes base64 from an unescaped URL path into x.in. Padding is optional, because some clients strip it.
 func (x *exchange) decodePath(encoded string) error {
 	encoded = strings.TrimRight(encoded, "=")
 	if base64.RawStdEncoding.DecodedLen(len(encoded)) > MaxRequestSize {
@@ -191,8 +192,8 @@ func (x *exchange) decodePath(encoded string) error {
 
 var strictBase64 = base64.RawStdEncoding.Strict()
 
-// cacheable tells whether others may be served the same answer: it has no nonce and no proofs, and says nothing that
-// the next block is likely to change. Clients ask about a certificate while they wait for it to be published.
+// cacheable reports whether the answer may be served to other clients. An answer with a nonce or proofs may not. Nor
+// may an answer about an unpublished certificate, because clients poll while they wait for publication.
 func (a *answer) cacheable() bool {
 	for i := range a.data.responses {
 		if s := &a.data.responses[i]; s.status == statusUnknown || s.status == statusNonIssued || s.proofs != nil {
@@ -202,20 +203,22 @@ func (a *answer) cacheable() bool {
 	return a.data.nonce == nil
 }
 
-// caching are the values of cachingHeaders. Nobody changes them.
+// caching holds the values for cachingHeaders, in the same order. They must not be modified.
 type caching []string
 
 var cachingHeaders = [4]string{"Cache-Control", "Etag", "Last-Modified", "Expires"}
 
-const tag = 1 // the place of the entity tag
+const tag = 1 // index of the ETag in cachingHeaders
 
-// caching makes the headers of RFC 5019 section 6.2. Ages are counted from now, which is not before the state's time
-// even when this node's clock is slow. The tag is of the end of the signature, which is over all that the answer says,
-// and of the ends of the certificates beside it, which are signatures too: another certificate may go with a signature
-// that is kept. All values are parts of one string, since this is a good part of the work for an answer.
+// caching returns the header values of RFC 5019 section 6.2. max-age counts from a.now, which is never before
+// thisUpdate.
+//
+// The ETag combines the last bytes of the response's signature with those of each attached certificate, which are also
+// a signature. The certificates are included because they can change while the cached signature stays the same. All
+// values are slices of one string, to save allocations.
 func (a *answer) caching(times *calendar) caching {
 	thisUpdate, nextUpdate := a.data.responses[0].thisUpdate, a.data.responses[0].nextUpdate
-	for i := range a.data.responses { // those of several channels are as of different times
+	for i := range a.data.responses { // answers from different channels have different times
 		if s := &a.data.responses[i]; s.nextUpdate.Before(nextUpdate) {
 			thisUpdate, nextUpdate = s.thisUpdate, s.nextUpdate
 		}
@@ -244,7 +247,7 @@ func (a *answer) caching(times *calendar) caching {
 	return values
 }
 
-// matches compares weakly, as If-None-Match wants (RFC 9110 section 13.1.2).
+// matches reports whether If-None-Match lists tag, using weak comparison (RFC 9110 section 13.1.2).
 func matches(ifNoneMatch []string, tag string) bool {
 	opaque := strings.TrimPrefix(tag, "W/")
 	for _, line := range ifNoneMatch {
@@ -258,7 +261,7 @@ func matches(ifNoneMatch []string, tag string) bool {
 	return false
 }
 
-// fail writes an error answer, which nobody may cache.
+// fail writes an error response that must not be cached.
 func (r *Responder) fail(w http.ResponseWriter, req *http.Request, err error) {
 	status := statusOf(err)
 	switch {
@@ -266,7 +269,7 @@ func (r *Responder) fail(w http.ResponseWriter, req *http.Request, err error) {
 		r.cfg.Answered.ofError(status).Add(1)
 		r.cfg.Log.DebugContext(req.Context(), "OCSP request not answered", "status", status.String(), "err", err)
 	case errors.Is(err, context.Canceled) && req.Context().Err() != nil:
-		r.cfg.Log.DebugContext(req.Context(), "OCSP client went away", "err", err)
+		r.cfg.Log.DebugContext(req.Context(), "OCSP client disconnected", "err", err)
 	default:
 		r.cfg.Answered.ofError(status).Add(1)
 		r.cfg.Log.ErrorContext(req.Context(), "OCSP request failed", "err", err)
@@ -277,5 +280,5 @@ func (r *Responder) fail(w http.ResponseWriter, req *http.Request, err error) {
 
 func write(w http.ResponseWriter, body []byte) {
 	w.Header()["Content-Type"] = isResponse
-	_, _ = w.Write(body) // an error means that the client went away
+	_, _ = w.Write(body) // an error means that the client disconnected
 }

@@ -14,29 +14,29 @@ import (
 	certs "github.com/quorate-pki/quorate/ca"
 )
 
-// Issuer is a CA that gave this node a responder certificate, or one that is not on the ledger and yet known here.
-// About a certificate of a CA only that CA, or whom it delegated to, answers with authority (RFC 6960 section 4.2.2.2),
-// so it must give this node a responder certificate of its own making.
+// Issuer is a CA that is configured on this node, with the responder certificate that it issued. The CA need not be
+// registered on the ledger. Only a CA or its delegate may answer for the CA's certificates (RFC 6960 section 4.2.2.2),
+// so the node needs a responder certificate from each CA.
 type Issuer struct {
-	// Certificate is the DER of the CA's certificate. CertIDs name the CA by its subject and its key.
+	// Certificate is the CA's DER certificate. CertIDs identify the CA by its subject and key.
 	Certificate []byte
 
-	// Responder is the DER of the certificate that the CA issued for Config.Key, with the OCSPSigning extended key
-	// usage. Let it be short-lived and carry id-pkix-ocsp-nocheck. Nil says that the CA gave none: then, and when it
-	// is outside its validity period, the answer about the CA's certificates is unauthorized.
+	// Responder is the DER certificate that the CA issued for Config.Key. It must have the OCSPSigning extended key
+	// usage, and should be short-lived and have id-pkix-ocsp-nocheck. If it is nil or outside its validity period,
+	// requests about the CA's certificates get unauthorized.
 	Responder []byte
 }
 
-// authorities finds by what right this responder answers: the registered CAs, by every hash of a CertID.
+// authorities maps issuer hashes (see appendIssuer) to CAs. Each CA has one entry per supported hash algorithm.
 type authorities map[string]*authority
 
-// authority is one registered CA.
+// authority is a configured or registered CA.
 type authority struct {
-	responder *x509.Certificate // nil: none was given
+	responder *x509.Certificate // nil if the CA has issued none
 }
 
-// errNoAuthority is answered with unauthorized (RFC 5019 section 2.2.3), and nothing else is.
-var errNoAuthority = errors.New("the issuer is a registered CA that gave this node no valid responder certificate")
+// errNoAuthority is the only cause of an unauthorized response (RFC 5019 section 2.2.3).
+var errNoAuthority = errors.New("this node has no valid responder certificate from the issuing CA")
 
 func newAuthorities(list []Issuer, s *signer) (authorities, error) {
 	all := make(authorities)
@@ -46,13 +46,13 @@ func newAuthorities(list []Issuer, s *signer) (authorities, error) {
 			return nil, fmt.Errorf("issuer %d: %w", i, err)
 		}
 		if !all.add(ca.RawSubject, bits, a) {
-			return nil, fmt.Errorf("issuer %d: %s is there twice", i, ca.Subject)
+			return nil, fmt.Errorf("issuer %d: %s is listed twice", i, ca.Subject)
 		}
 	}
 	return all, nil
 }
 
-// Check says why a responder with this key could do nothing with an Issuer.
+// Check returns an error if a responder with the given key cannot use x.
 func (x Issuer) Check(key crypto.Signer) error {
 	s, err := newSigner(key)
 	if err == nil {
@@ -61,7 +61,7 @@ func (x Issuer) Check(key crypto.Signer) error {
 	return err
 }
 
-// authority reads the CA's certificate, its key's bits and by what right the responder answers about what it issued.
+// authority validates x. It returns the CA's certificate, the bits of its key and its entry for the authorities map.
 func (x Issuer) authority(s *signer) (ca *x509.Certificate, bits []byte, a *authority, err error) {
 	ca, err = certs.ParseIssuer(x.Certificate)
 	if err != nil {
@@ -76,14 +76,14 @@ func (x Issuer) authority(s *signer) (ca *x509.Certificate, bits []byte, a *auth
 			return nil, nil, nil, err
 		}
 		if err := a.responder.CheckSignatureFrom(ca); err != nil {
-			return nil, nil, nil, fmt.Errorf("the responder certificate is not of %s: %w", ca.Subject, err)
+			return nil, nil, nil, fmt.Errorf("the responder certificate was not issued by %s: %w", ca.Subject, err)
 		}
 	}
 	bits, err = keyBits(ca.RawSubjectPublicKeyInfo)
 	return ca, bits, a, err
 }
 
-// add adds a CA by every hash of a CertID; false when it is there already.
+// add adds a CA under every supported hash algorithm. It reports false if the CA is already present.
 func (all authorities) add(name, keyBits []byte, a *authority) bool {
 	for h := range hashNumbers {
 		key := string(appendIssuer(nil, h, digest(h, name), digest(h, keyBits)))
@@ -95,15 +95,15 @@ func (all authorities) add(name, keyBits []byte, a *authority) bool {
 	return true
 }
 
-// registered are the authorities as of a version of the state: those of the configuration, and the CAs on the ledger
-// that gave this node nothing.
+// registered caches the authorities for one state version. They are the configured CAs and the other CAs that are
+// registered on the ledger.
 type registered struct {
 	version uint64
-	on      []RegisteredCA
+	cas     []RegisteredCA
 	all     authorities
 }
 
-// authoritiesAt are the authorities in force. The ledger is read when its state is another one than before.
+// authoritiesAt returns the authorities at a state version. It reads the ledger only if the version has changed.
 func (r *Responder) authoritiesAt(ctx context.Context, version uint64) (authorities, error) {
 	if now := r.registered.Load(); now != nil && now.version == version {
 		return now.all, nil
@@ -118,25 +118,25 @@ func (r *Responder) authoritiesAt(ctx context.Context, version uint64) (authorit
 	if err != nil {
 		return nil, fmt.Errorf("reading the registered CAs: %w", err)
 	}
-	next := &registered{version: version, on: on}
-	if old != nil && slices.EqualFunc(on, old.on, func(a, b RegisteredCA) bool { return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.KeyBits, b.KeyBits) }) {
+	next := &registered{version: version, cas: on}
+	if old != nil && slices.EqualFunc(on, old.cas, func(a, b RegisteredCA) bool { return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.KeyBits, b.KeyBits) }) {
 		next.all = old.all
 	} else {
 		next.all = maps.Clone(r.configured)
 		for _, ca := range on {
-			next.all.add(ca.Name, ca.KeyBits, &authority{}) // unless it gave a certificate, or is there by another of its own
+			next.all.add(ca.Name, ca.KeyBits, &authority{}) // does nothing if the CA is already present
 		}
 	}
 	r.registered.Store(next)
 	return next.all, nil
 }
 
-// appendIssuer appends what finds an issuer.
+// appendIssuer appends an issuer's key for the authorities map.
 func appendIssuer(b []byte, h crypto.Hash, nameHash, keyHash []byte) []byte {
 	return append(append(append(b, byte(h)), nameHash...), keyHash...)
 }
 
-// of returns the registered CA that a CertID names, or nil: nobody registered such an issuer.
+// of returns the CA that id names, or nil if it is neither configured nor registered.
 func (all authorities) of(id *CertID) *authority {
 	if len(all) == 0 {
 		return nil
@@ -145,7 +145,7 @@ func (all authorities) of(id *CertID) *authority {
 	return all[string(appendIssuer(space[:0], id.Hash, id.IssuerNameHash, id.IssuerKeyHash))]
 }
 
-// at returns the certificate that goes with an answer at a time.
+// at returns the CA's responder certificate if it is valid at now, and otherwise errNoAuthority.
 func (a *authority) at(now time.Time) (*x509.Certificate, error) {
 	if a.responder == nil || now.Before(a.responder.NotBefore) || now.After(a.responder.NotAfter) {
 		return nil, errNoAuthority

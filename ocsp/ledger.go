@@ -11,38 +11,38 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// LedgerSource answers from a ledger.Reader. Its Freshness reads the head before any status, so a status is never
-// presented as fresher than what it was read from.
+// LedgerSource is a Source that reads from a ledger.Reader. Freshness reads the head before any status is read, so a
+// status is never reported as fresher than it is.
 type LedgerSource struct {
 	reader ledger.Reader
 
-	mu     sync.RWMutex // guards what follows
-	height uint64       // that the chunks were read at, or after
+	mu     sync.RWMutex // guards the fields below
+	height uint64       // the chunks were read at this height or later
 	chunks map[uint64]ledger.Chunk
 }
 
-// maxChunks bounds the chunks that are kept: 4 MiB, for 16 million leaves.
+// maxChunks limits the cache of status chunks to 4 MiB, which covers 16 million log entries.
 const maxChunks = 1 << 14
 
 var (
-	_ Source = (*LedgerSource)(nil)
-	_ placed = (*LedgerSource)(nil)
+	_ Source        = (*LedgerSource)(nil)
+	_ indexedSource = (*LedgerSource)(nil)
 )
 
-// NewLedgerSource makes a Source of a Reader.
+// NewLedgerSource returns a Source that reads from reader.
 func NewLedgerSource(reader ledger.Reader) *LedgerSource {
 	return &LedgerSource{reader: reader, chunks: make(map[uint64]ledger.Chunk)}
 }
 
-// holder is a Reader that shows accepted revocations before they are final: since when a published leaf is held, and a
-// number that is another one whenever that may have changed.
-type holder interface {
+// pendingReader is a ledger.Reader that reports pending revocations, which are accepted but not yet final. Held returns
+// the time since which an entry has one. HoldsVersion changes whenever a result of Held may have changed.
+type pendingReader interface {
 	Held(ctx context.Context, leaf uint64) (since time.Time, held bool, err error)
 	HoldsVersion() uint64
 }
 
 func (s *LedgerSource) held(ctx context.Context, leaf uint64) (time.Time, bool, error) {
-	if h, ok := s.reader.(holder); ok {
+	if h, ok := s.reader.(pendingReader); ok {
 		return h.Held(ctx, leaf)
 	}
 	return time.Time{}, false, nil
@@ -51,8 +51,8 @@ func (s *LedgerSource) held(ctx context.Context, leaf uint64) (time.Time, bool, 
 // Freshness implements Source.
 func (s *LedgerSource) Freshness(ctx context.Context) (Freshness, error) {
 	var holds uint64
-	if h, ok := s.reader.(holder); ok {
-		holds = h.HoldsVersion() // before the head: a hold that ends is final by then
+	if h, ok := s.reader.(pendingReader); ok {
+		holds = h.HoldsVersion() // Read this before the head. A pending revocation that has ended is then already final.
 	}
 	h, err := s.reader.Head(ctx)
 	return Freshness{Time: h.Time, Version: h.Height<<24 | holds&(1<<24-1)}, err
@@ -62,15 +62,15 @@ func (s *LedgerSource) Freshness(ctx context.Context) (Freshness, error) {
 func (s *LedgerSource) Proofs(ctx context.Context, leaf uint64) (Proofs, error) {
 	receipt, err := s.reader.Receipt(ctx, leaf)
 	if err != nil {
-		return Proofs{}, fmt.Errorf("the receipt of leaf %d: %w", leaf, err)
+		return Proofs{}, fmt.Errorf("reading the receipt of log entry %d: %w", leaf, err)
 	}
 	status, err := s.reader.Status(ctx, leaf)
 	if err != nil {
-		return Proofs{}, fmt.Errorf("the status of leaf %d: %w", leaf, err)
+		return Proofs{}, fmt.Errorf("reading the status of log entry %d: %w", leaf, err)
 	}
 	state, ok := states[status.Status]
 	if !ok {
-		return Proofs{}, fmt.Errorf("leaf %d has %s", leaf, status.Status)
+		return Proofs{}, fmt.Errorf("log entry %d has the unexpected status %s", leaf, status.Status)
 	}
 	return Proofs{Receipt: receipt, Status: status.Proof, State: state}, nil
 }
@@ -90,7 +90,7 @@ func (s *LedgerSource) Issuers(ctx context.Context) (out []RegisteredCA, err err
 	return out, nil
 }
 
-// Founded is the time of a log's first block: since when it keeps statuses. See Config.ArchiveCutoff.
+// Founded returns the time of the log's first block, which is the value for Config.ArchiveCutoff.
 func Founded(ctx context.Context, r ledger.Reader) (time.Time, error) {
 	var first ledger.BlockRecord
 	found, err := ledger.RecordsOf(ctx, r).Into(ledger.RecordHeight, make([]byte, 8), &first)
@@ -103,13 +103,13 @@ func Founded(ctx context.Context, r ledger.Reader) (time.Time, error) {
 	return first.Time.Time(), nil
 }
 
-// states are those of publications.
+// states maps the ledger statuses that a published certificate can have to States.
 var states = map[ledger.Status]State{ledger.Good: Good, ledger.Suspended: Suspended, ledger.Revoked: Revoked}
 
-// hashNumbers are the algorithms of ledger.CertIDKey.
+// hashNumbers maps hashes to the algorithm numbers of ledger.CertIDKey.
 var hashNumbers = map[crypto.Hash]uint8{crypto.SHA1: 1, crypto.SHA256: 2, crypto.SHA384: 3}
 
-// maxSerial is the longest serial number a published certificate has, in content octets.
+// maxSerial is the maximum length of a published certificate's serial number, in content octets.
 const maxSerial = 20
 
 // Status implements Source.
@@ -125,15 +125,15 @@ func (s *LedgerSource) Status(ctx context.Context, id CertID) (Standing, error) 
 	return s.StatusOf(ctx, at.Leaf)
 }
 
-// StatusOf implements placed.
+// StatusOf returns the status of the certificate at a log index.
 func (s *LedgerSource) StatusOf(ctx context.Context, leaf uint64) (Standing, error) {
-	// Before the state: a hold ends when what was decided is public, so whoever sees neither has looked between the
-	// two.
+	// Check for a pending revocation before reading the state. A revocation stops being pending only after its result
+	// is visible in the state, so this order cannot miss it.
 	since, held, err := s.held(ctx, leaf)
 	if err != nil {
 		return Standing{}, err
 	}
-	// Most are good, which the chunk of status bits says: one small record for a thousand certificates.
+	// Most certificates are good. The status chunk shows that with one small record per thousand certificates.
 	chunk, err := s.chunk(ctx, leaf/ledger.ChunkLeaves)
 	if err != nil {
 		return Standing{}, err
@@ -168,10 +168,10 @@ func (s *LedgerSource) StatusOf(ctx context.Context, leaf uint64) (Standing, err
 			}
 		}
 	}
-	return Standing{}, fmt.Errorf("leaf %d is indexed and its key record does not have it", leaf)
+	return Standing{}, fmt.Errorf("log entry %d is in the CertID index but not in its key's record", leaf)
 }
 
-// chunk reads a status chunk of the newest state, or of one that has the same height.
+// chunk returns a status chunk of the newest state. Chunks are cached until the height changes.
 func (s *LedgerSource) chunk(ctx context.Context, number uint64) (chunk ledger.Chunk, err error) {
 	head, err := s.reader.Head(ctx)
 	if err != nil {
@@ -207,7 +207,7 @@ func (s *LedgerSource) chunk(ctx context.Context, number uint64) (chunk ledger.C
 func standing(c ledger.CertificateInfo) (Standing, error) {
 	state, ok := states[c.Status]
 	if !ok {
-		return Standing{}, fmt.Errorf("leaf %d has %s", c.Leaf, c.Status)
+		return Standing{}, fmt.Errorf("log entry %d has the unexpected status %s", c.Leaf, c.Status)
 	}
 	s := Standing{Known: true, State: state, Leaf: c.Leaf}
 	if state != Good {

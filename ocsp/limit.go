@@ -8,33 +8,31 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 )
 
-// limit lets so much through a second for all, and a share of it for each client: who asks without end leaves the
-// others the rest.
-type limit struct {
-	rate, each float64 // a second: of all, and of one client
+// rateLimiter enforces a total rate and a lower rate per client, so that one client cannot exhaust the total.
+type rateLimiter struct {
+	rate, each float64 // events per second, in total and per client
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	all     share.Bucket
-	clients map[string]share.Bucket // of those who took lately; whoever is not here has all that one may have
-	tidy    int                     // how many clients are looked through for those whose bucket is full again
+	clients map[string]share.Bucket // recent clients; an absent client has a full bucket
+	sweepAt int                     // size of clients at which full buckets are deleted
 }
 
 const (
 	bucketSeconds = 10
-	limitClients  = 1024 // below that nobody looks through them
+	limitClients  = 1024 // minimum size of clients at which full buckets are deleted
 )
 
-// newLimit lets rate a second through, of which one client may have the part.
-func newLimit(rate int, part float64) *limit {
-	l := &limit{rate: float64(rate), each: float64(rate) * part, clients: map[string]share.Bucket{}, tidy: limitClients}
+// newRateLimiter allows rate events per second, of which one client may use the fraction part.
+func newRateLimiter(rate int, part float64) *rateLimiter {
+	l := &rateLimiter{rate: float64(rate), each: float64(rate) * part, clients: map[string]share.Bucket{}, sweepAt: limitClients}
 	l.all = share.FullBucket(bucketSeconds*l.rate, time.Time{})
 	return l
 }
 
-// take reports whether a remote address, host:port, may have one more at a time. A client's bucket is full again ten
-// seconds after it took something, so those remembered are about twice as many as took something in ten seconds, at
-// most.
-func (l *limit) take(remote string, now time.Time) bool {
+// take consumes a token for a remote address (host:port) and reports whether one was available. A bucket refills within
+// ten seconds, so the map holds at most about twice the number of clients seen in ten seconds.
+func (l *rateLimiter) take(remote string, now time.Time) bool {
 	client := share.Client(remote)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,12 +46,12 @@ func (l *limit) take(remote string, now time.Time) bool {
 	l.all.Take()
 	own.Take()
 	l.clients[client] = own
-	if len(l.clients) > l.tidy {
+	if len(l.clients) > l.sweepAt {
 		maps.DeleteFunc(l.clients, func(_ string, b share.Bucket) bool {
 			b.Has(bucketSeconds*l.each, l.each, now)
 			return b.Full(bucketSeconds * l.each)
 		})
-		l.tidy = max(limitClients, 2*len(l.clients))
+		l.sweepAt = max(limitClients, 2*len(l.clients))
 	}
 	return true
 }

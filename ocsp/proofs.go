@@ -1,24 +1,25 @@
 package ocsp
 
-// Proofs let a relying party check an answer about a published certificate against the consortium's policy instead of
-// this node's word: package verify reads both. They are given when a request has the extension oidProofs, with the
-// value NULL, among its requestExtensions; each answer about a published certificate then has the extension of the same
-// name among its singleExtensions, not critical, with the value
+// Proofs let a relying party check an answer against the consortium's trust policy instead of trusting this node.
+// Package verify checks both proofs.
+//
+// A client asks for them with the extension oidProofs in requestExtensions, with the value NULL. Each answer about a
+// published certificate then has a non-critical extension with the same OID in singleExtensions. Its value is
 //
 //	Proofs ::= SEQUENCE { receipt OCTET STRING, status OCTET STRING }
 //
-// The checkpoint under them is the one that the answer's thisUpdate is of, or a newer one.
+// The proofs refer to the checkpoint that thisUpdate was taken from, or to a newer one.
 type Proofs struct {
 	Receipt []byte // tlog-proof of the publication (docs/reference/formats/README.md)
 	Status  []byte // tlog-proof of the newest epoch, with the status
-	State   State  // what Status proves
+	State   State  // the state that Status proves
 }
 
-// maxProofs is the most certificates whose proofs one request may ask for: each has some 4 kB.
+// maxProofs is the maximum number of certificates in a request for proofs. The proofs for one take about 4 kB.
 const maxProofs = 16
 
-// maxProvers is the most requests for proofs that are answered at a time, a quarter of them one client's: to make
-// proofs takes many times what a signature takes.
+// maxProvers is the maximum number of concurrent requests for proofs. One client may use a quarter of them. Building
+// proofs costs much more than signing.
 const maxProvers = 128
 
 // proofs writes the extension.

@@ -10,56 +10,56 @@ import (
 )
 
 const (
-	// MaxRequestSize is the longest request that is looked at, in octets. A hundred SHA-384 CertIDs fit.
+	// MaxRequestSize is the maximum size of a request in bytes. It is enough for 100 SHA-384 CertIDs.
 	MaxRequestSize = 16 << 10
-	// DefaultMaxRequests is the most certificates one request may ask about.
+	// DefaultMaxRequests is the default maximum number of certificates in one request.
 	DefaultMaxRequests = 100
-	// maxNonce is the longest nonce, in octets; the shortest is one (RFC 9654 section 2.1).
+	// maxNonce is the maximum length of a nonce in bytes. The minimum is 1 (RFC 9654 section 2.1).
 	maxNonce = 128
 )
 
-// What DER or the syntax leaves out of a tbsRequest (RFC 6960 section 4.1.1), and clients in use write.
+// These elements are not allowed in a DER tbsRequest (RFC 6960 section 4.1.1), but deployed clients send them.
 const (
-	derV1           = "\xa0\x03\x02\x01\x00" // the version, which is the DEFAULT: Apple's
-	derNoExtensions = "\xa2\x02\x30\x00"     // an empty list of extensions: BouncyCastle's revocation checker before 1.77
+	derV1           = "\xa0\x03\x02\x01\x00" // the default version, which Apple's client encodes
+	derNoExtensions = "\xa2\x02\x30\x00"     // an empty extension list, from BouncyCastle before 1.77
 )
 
 var (
-	// ErrMalformed says that the bytes do not follow the request syntax: answer malformedRequest. Sending the
-	// same bytes again is pointless, here and elsewhere.
+	// ErrMalformed means that a request has invalid syntax. The response is malformedRequest, and a retry cannot
+	// succeed.
 	ErrMalformed = errors.New("malformed OCSP request")
-	// ErrUnsupported says that the request is well formed but asks for what this package does not know: answer
-	// malformedRequest, too. RFC 6960 has no status of its own for it. Another responder might know more.
+	// ErrUnsupported means that a request is well formed but uses a feature that this package does not support. The
+	// response is also malformedRequest, because RFC 6960 has no separate status for this case.
 	ErrUnsupported = errors.New("unsupported OCSP request")
 )
 
-// Request is an OCSPRequest. Its slices share memory with Raw; none may be changed.
+// Request is a parsed OCSPRequest. Its slices alias Raw and must not be modified.
 type Request struct {
-	Raw   []byte   // the DER it was read from
-	Certs []CertID // what is asked about, in order, at least one
+	Raw   []byte   // the DER that was parsed
+	Certs []CertID // the requested certificates, in order; at least one
 	Nonce []byte   // 1 to 128 octets; nil when the request has none
 
-	nonce []byte // as the extension has it
+	nonce []byte // the extension's value, as received
 
-	// Proofs asks for the ledger's proofs beside each answer.
+	// Proofs reports whether the client requested ledger proofs with each answer.
 	Proofs bool
 
-	// What is ignored, kept so that encode can repeat a request octet for octet.
+	// The responder ignores these fields. They are kept so that encode can reproduce the request exactly.
 	version          []byte        // the whole [0] element of tbsRequest
 	requestorName    []byte        // the whole [1] element
 	signature        []byte        // the whole [0] element
-	noExtensions     []byte        // the whole [2] element when there is one, and none in it
-	extensions       []extension   // of the request, in order, with the nonce
-	singleExtensions [][]extension // one list for each of the first of Certs; none for the rest
+	noExtensions     []byte        // the whole [2] element, if it is present and empty
+	extensions       []extension   // requestExtensions in order, including the nonce
+	singleExtensions [][]extension // indexed like Certs, but may be shorter
 }
 
-// NewRequest makes an unsigned request. Give a nonce of 32 octets from a secure random source (RFC 9654 section
-// 2.1), or nil for an answer that caches may serve.
+// NewRequest returns an unsigned request. nonce should be 32 bytes from a secure random source (RFC 9654 section 2.1),
+// or nil to allow a cached response.
 func NewRequest(nonce []byte, certs ...CertID) (*Request, error) {
 	return makeRequest(nonce, false, certs)
 }
 
-// NewProofsRequest is NewRequest, and asks for the ledger's proofs as well: see Proofs. At most 16 certificates.
+// NewProofsRequest is like NewRequest, but also requests [Proofs]. It accepts at most 16 certificates.
 func NewProofsRequest(nonce []byte, certs ...CertID) (*Request, error) {
 	return makeRequest(nonce, true, certs)
 }
@@ -79,10 +79,10 @@ func makeRequest(nonce []byte, proofs bool, certs []CertID) (*Request, error) {
 	return parsed, nil
 }
 
-// ParseRequest reads a request of at most MaxRequestSize octets and DefaultMaxRequests certificates. It accepts strict
-// DER only, and nothing that would not re-encode to the same octets; but for what clients in use write otherwise
-// (derV1, derNoExtensions). Every error is an ErrMalformed or an ErrUnsupported; the first wins when both are true. The
-// request keeps der, which must not be changed after.
+// ParseRequest parses a request of at most MaxRequestSize bytes and DefaultMaxRequests certificates. The request must
+// be strict DER, except that it may have an explicit version 1 or an empty extension list, as some deployed clients
+// send. Every error wraps ErrMalformed or ErrUnsupported, and ErrMalformed takes precedence. The result aliases der,
+// which must not be modified afterwards.
 func ParseRequest(der []byte) (*Request, error) {
 	return parseRequest(der, DefaultMaxRequests)
 }
@@ -95,7 +95,7 @@ func parseRequest(der []byte, most int) (*Request, error) {
 	return r, nil
 }
 
-// parse reads a request into r, in the space that its Certs have.
+// parse parses a request into r and reuses the capacity of r.Certs.
 func (r *Request) parse(der []byte, most int) error {
 	*r = Request{Raw: der, Certs: r.Certs[:0]}
 	if len(der) > MaxRequestSize {
@@ -113,7 +113,7 @@ func (r *Request) parse(der []byte, most int) error {
 		return malformed("optionalSignature is not one SEQUENCE")
 	}
 	if !request.Empty() {
-		return malformed("something follows the request")
+		return malformed("trailing data in the request")
 	}
 
 	if tbs.PeekASN1Tag(explicit(0)) {
@@ -129,7 +129,7 @@ func (r *Request) parse(der []byte, most int) error {
 			tag   asn1.Tag
 		)
 		if !tbs.ReadASN1Element(&name, explicit(1)) {
-			return malformed("requestorName is cut short")
+			return malformed("requestorName is truncated")
 		}
 		r.requestorName = name
 		if !name.ReadASN1(&inner, explicit(1)) || !inner.ReadAnyASN1(&name, &tag) || !inner.Empty() {
@@ -152,19 +152,19 @@ func (r *Request) parse(der []byte, most int) error {
 		}
 	}
 	if !tbs.Empty() {
-		return malformed("something follows tbsRequest")
+		return malformed("trailing data in tbsRequest")
 	}
 	if err := r.readExtensions(); err != nil {
 		return err
 	}
-	// Last, so that whatever is malformed is called so.
+	// This check is last, so that ErrMalformed takes precedence over ErrUnsupported.
 	if err := r.supported(); err != nil {
 		return err
 	}
 	return nil
 }
 
-// readRequestList reads each Request of the list. One too many ends it at once: what follows is not looked at.
+// readRequestList parses requestList. It stops with an error as soon as the list exceeds most entries.
 func (r *Request) readRequestList(list cryptobyte.String, most int) error {
 	for !list.Empty() {
 		if len(r.Certs) == most {
@@ -188,7 +188,7 @@ func (r *Request) readRequestList(list cryptobyte.String, most int) error {
 			}
 		}
 		if !item.Empty() {
-			return malformed("Request %d: something follows it", len(r.Certs))
+			return malformed("Request %d: trailing data", len(r.Certs))
 		}
 		r.Certs = append(r.Certs, id)
 		if extensions != nil {
@@ -199,7 +199,7 @@ func (r *Request) readRequestList(list cryptobyte.String, most int) error {
 	return nil
 }
 
-// readExtensions takes what is known out of the request's extensions.
+// readExtensions sets the nonce and Proofs from the request's extensions.
 func (r *Request) readExtensions() error {
 	for _, e := range r.extensions {
 		switch e.oid {
@@ -216,7 +216,7 @@ func (r *Request) readExtensions() error {
 		var nonce cryptobyte.String
 		value := cryptobyte.String(e.value)
 		if !value.ReadASN1(&nonce, asn1.OCTET_STRING) || !value.Empty() {
-			nonce = e.value // RFC 2560 did not say that it is wrapped, and Netty's client does not do it
+			nonce = e.value // RFC 2560 did not specify the wrapper, and Netty's client omits it
 		}
 		if len(nonce) < 1 || len(nonce) > maxNonce {
 			return malformed("a nonce of %d octets: RFC 9654 allows 1 to %d", len(nonce), maxNonce)
@@ -226,7 +226,7 @@ func (r *Request) readExtensions() error {
 	return nil
 }
 
-// supported refuses what is well formed but not known here.
+// supported returns ErrUnsupported if a well-formed request uses a feature that is not supported.
 func (r *Request) supported() error {
 	for i, id := range r.Certs {
 		if id.Hash == 0 {
@@ -251,7 +251,7 @@ func (r *Request) supported() error {
 	return nil
 }
 
-// encode writes the request from its parts: Raw itself is not used, but the Raw of each CertID is.
+// encode returns the DER of the request. It uses the Raw field of each CertID, but not r.Raw.
 func (r *Request) encode() []byte {
 	var w writer
 	w.octets(r.signature)
@@ -272,7 +272,7 @@ func (r *Request) encode() []byte {
 	w.octets(r.version)
 	w.wrap(tagSequence, tbs)
 	w.wrap(tagSequence, 0)
-	der, _ := w.written() // only times can fail
+	der, _ := w.written() // only encoding a time can fail
 	return der
 }
 

@@ -15,83 +15,84 @@ import (
 )
 
 const (
-	// maxAhead is how far in the future the freshness may be. Clients allow about as much (openssl: 300 s).
+	// maxAhead is how far the state's time may be ahead of this node's clock. Clients allow a similar skew (OpenSSL
+	// allows 300 seconds).
 	maxAhead = 5 * time.Minute
-	// unknownValidity bounds nextUpdate of an unknown certificate: it may be published any moment.
+	// unknownValidity limits the validity of an unknown answer, because the certificate may be published at any moment.
 	unknownValidity = time.Minute
 )
 
-// What is answered with tryLater, as the errors of package share are: there is no answer now, but that usually passes.
+// These errors are temporary and result in tryLater, as the errors of package share do.
 var (
-	errStale   = errors.New("the state is not fresh")
-	errFlood   = errors.New("too many unknown certificates are asked about")
-	errBetween = errors.New("the status changed while its proof was made")
+	errStale         = errors.New("the ledger state is stale")
+	errFlood         = errors.New("too many requests about unknown certificates")
+	errStatusChanged = errors.New("the status changed while its proof was being built")
 )
 
-// Responder answers OCSP over HTTP (RFC 6960 appendix A) and is an http.Handler. It may be used by many
-// goroutines at once.
+// Responder is an http.Handler that serves OCSP (RFC 6960 appendix A). It is safe for concurrent use.
 type Responder struct {
-	cfg         Config // with its defaults
+	cfg         Config // with defaults applied
 	signer      *signer
-	own         *x509.Certificate // for what no registered CA issued
+	own         *x509.Certificate // responder certificate for issuers that are not known CAs
 	configured  authorities
-	registering sync.Mutex // held by the one request that reads the registered CAs
+	registering sync.Mutex // guards configured, and serialises reading the registered CAs
 	registered  atomic.Pointer[registered]
 	certificate []byte // own, in PEM
-	answers     *answers
-	lately      *lately
+	answers     *answerCache
+	recent      *responseCache
 	dates       dates
-	unknowns    *limit
-	provers     *share.Places // for requests that ask for proofs
-	turns       *turns        // to sign what is for one asker alone
+	unknowns    *rateLimiter
+	provers     *share.Places // concurrency slots for proof requests
+	signQueue   *signingQueue // schedules the signing of answers that cannot be cached
 
-	stale atomic.Bool // what was logged last; decides nothing
+	stale atomic.Bool // the last logged state; used only for logging
 }
 
 // answer is a signed answer.
 type answer struct {
 	data      responseData
 	signature []byte
-	now       time.Time // when it is given, which may be long after it was signed
+	now       time.Time // when the answer is served, which may be long after it was signed
 }
 
-// exchange is one request and its answer, with the space for both. Nothing of it outlives the request.
+// exchange holds the buffers for one request and its response. It is pooled, so nothing may refer to it after the
+// request ends.
 type exchange struct {
-	in      []byte // the request, in DER
-	remote  string // who asks, host:port
-	request Request
-	answer  answer
-	out     writer // the answer, in DER
-	given   given  // the same, with its headers
+	in       []byte // the request, in DER
+	remote   string // the client's address, as host:port
+	request  Request
+	answer   answer
+	out      writer       // the answer, in DER
+	response httpResponse // the encoded answer with its headers
 
-	single    [1]singleResponse    // of an answer about one certificate
-	cert      [1]*x509.Certificate // the same
-	signature []byte               // the same, when it was kept
+	single    [1]singleResponse    // backing array for an answer about one certificate
+	cert      [1]*x509.Certificate // backing array for that answer's responder certificate
+	signature []byte               // buffer for a cached signature
 }
 
-// exchanges keep the space.
+// exchanges is a pool of *exchange.
 var exchanges = sync.Pool{New: func() any {
 	return &exchange{in: make([]byte, 0, 1<<10), out: writer{space: make([]byte, 2<<10)}}
 }}
 
-// moment is when a request is answered, by the ledger's clock and by the node's.
-type moment struct {
-	fresh   time.Time // thisUpdate of what is signed now, whole seconds
+// snapshot holds the times, state version and CAs that apply to one request.
+type snapshot struct {
+	fresh   time.Time // thisUpdate for new answers, in whole seconds
 	now     time.Time // producedAt; never before fresh
-	version uint64    // of the state
+	version uint64    // state version
 	issuers authorities
 }
 
-// read reads the request in x.in, and then when it is.
-func (r *Responder) read(ctx context.Context, x *exchange) (moment, error) {
+// read parses the request in x.in and takes a snapshot for it.
+func (r *Responder) read(ctx context.Context, x *exchange) (snapshot, error) {
 	if err := x.request.parse(x.in, r.cfg.MaxRequests); err != nil {
-		return moment{}, err
+		return snapshot{}, err
 	}
-	return r.moment(ctx)
+	return r.snapshot(ctx)
 }
 
-// judge makes the answer to a request that was read: signed now, unless what was signed before still stands.
-func (r *Responder) judge(ctx context.Context, x *exchange, m moment) (err error) {
+// buildAnswer sets x.answer for a parsed request. It reuses a cached signature where possible.
+func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (err error) {
 	request := &x.request
 	if len(request.Certs) == 1 && request.Nonce == nil && !request.Proofs {
 		return r.answerOne(ctx, x, m)
@@ -103,19 +104,19 @@ func (r *Responder) judge(ctx context.Context, x *exchange, m moment) (err error
 		}
 		defer leave()
 	} else {
-		// Before anything is looked up: a request of a hundred certificates is worth many signatures. Who asks for
-		// proofs has a place already.
-		r.turns.take(x.remote)
-		defer r.turns.leave()
+		// Wait before the lookups, because looking up a hundred certificates costs as much as many signatures. Proof
+		// requests are limited by their own slots instead.
+		r.signQueue.take(x.remote)
+		defer r.signQueue.leave()
 	}
 	x.answer = answer{now: m.now, data: responseData{keyHash: r.signer.keyHash, producedAt: m.now, nonce: request.nonce}}
 	data := &x.answer.data
 	data.responses = make([]singleResponse, 0, len(request.Certs))
 	for i := range request.Certs {
 		id := &request.Certs[i]
-		cert, err := r.right(id, m)
+		cert, err := r.responderCertificate(id, m)
 		if request.Proofs && errors.Is(err, errNoAuthority) {
-			cert, err = r.own, nil // who reads proofs asks no CA whether this may be said
+			cert, err = r.own, nil // proofs can be verified without the CA's delegation
 		}
 		if err != nil {
 			return err
@@ -123,7 +124,7 @@ func (r *Responder) judge(ctx context.Context, x *exchange, m moment) (err error
 		if !slices.Contains(data.certificates, cert) {
 			data.certificates = append(data.certificates, cert)
 		}
-		standing, m, err := r.found(ctx, id, m)
+		standing, m, err := r.lookup(ctx, id, m)
 		if err != nil {
 			return err
 		}
@@ -139,42 +140,42 @@ func (r *Responder) judge(ctx context.Context, x *exchange, m moment) (err error
 		data.responses = append(data.responses, single)
 	}
 	if request.Proofs {
-		r.turns.take(x.remote)
-		defer r.turns.leave()
+		r.signQueue.take(x.remote)
+		defer r.signQueue.leave()
 	}
 	x.answer.signature, err = r.signer.sign(data)
 	return err
 }
 
-// found is standing, and remembers in which leaf a certificate was found: an answer that is for one asker alone then
-// costs its signature, and no look into the index.
-func (r *Responder) found(ctx context.Context, id *CertID, m moment) (Standing, moment, error) {
+// lookup is like standing, but caches the certificate's log index. Later answers that cannot be cached then skip the
+// CertID lookup.
+func (r *Responder) lookup(ctx context.Context, id *CertID, m snapshot) (Standing, snapshot, error) {
 	key := certKey(sha256.Sum256(id.Raw))
 	shard := r.answers.shard(&key)
 	leaf, known := r.answers.leaf(shard, &key)
 	standing, m, err := r.standing(ctx, id, leaf, m)
 	if err == nil && standing.Known && !known {
-		r.answers.put(shard, &key, keptAnswer{leaf: standing.Leaf}, nil)
+		r.answers.put(shard, &key, cachedAnswer{leaf: standing.Leaf}, nil)
 	}
 	return standing, m, err
 }
 
-// answerOne answers about one certificate what others may be told as well. It is signed once for each CertID, status
-// and a third of the staleness; no status is read again before the ledger's state changes.
-func (r *Responder) answerOne(ctx context.Context, x *exchange, m moment) error {
+// answerOne answers a request about one certificate that has no nonce and asks for no proofs. It uses the answer cache,
+// and reads the status again only if the state version has changed or the cached answer is too old.
+func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) error {
 	id := &x.request.Certs[0]
-	cert, err := r.right(id, m)
+	cert, err := r.responderCertificate(id, m)
 	if err != nil {
 		return err
 	}
 	key := certKey(sha256.Sum256(id.Raw))
 	shard := r.answers.shard(&key)
 	k, signature, ok := r.answers.get(shard, &key, x.signature)
-	if ok && k.version == m.version && k.young(m, r.cfg.Staleness) {
-		r.again(x, cert, &k, signature, m.now)
+	if ok && k.version == m.version && k.reusable(m, r.cfg.Staleness) {
+		r.reuse(x, cert, &k, signature, m.now)
 		return nil
 	}
-	leaf := nowhere
+	leaf := noIndex
 	if ok {
 		leaf = k.leaf
 	}
@@ -185,66 +186,66 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m moment) error 
 	if !standing.Known {
 		return r.sign(x, cert, standing, m)
 	}
-	signs := r.answers.signs(&key)
+	signs := r.answers.signingLock(&key)
 	signs.Lock()
 	defer signs.Unlock()
 	k, signature, ok = r.answers.get(shard, &key, x.signature)
-	if ok && k.standing() == standing && k.young(m, r.cfg.Staleness) {
+	if ok && k.standing() == standing && k.reusable(m, r.cfg.Staleness) {
 		r.answers.confirm(shard, &key, m.version)
-		r.again(x, cert, &k, signature, m.now)
+		r.reuse(x, cert, &k, signature, m.now)
 		return nil
 	}
 	if err := r.sign(x, cert, standing, m); err != nil {
 		return err
 	}
-	r.answers.put(shard, &key, keep(standing, m), x.answer.signature)
+	r.answers.put(shard, &key, newCachedAnswer(standing, m), x.answer.signature)
 	return nil
 }
 
-// sign answers about one certificate.
-func (r *Responder) sign(x *exchange, cert *x509.Certificate, standing Standing, m moment) (err error) {
+// sign builds and signs an answer about one certificate.
+func (r *Responder) sign(x *exchange, cert *x509.Certificate, standing Standing, m snapshot) (err error) {
 	if x.single[0], err = r.singleOf(x.remote, &x.request.Certs[0], standing, m); err != nil {
 		return err
 	}
-	r.one(x, cert, m.now, m.now)
+	r.setSingle(x, cert, m.now, m.now)
 	x.answer.signature, err = r.signer.sign(&x.answer.data)
 	return err
 }
 
-// again answers what was signed before.
-func (r *Responder) again(x *exchange, cert *x509.Certificate, k *keptAnswer, signature []byte, now time.Time) {
+// reuse rebuilds an answer from the cache, with its original signature.
+func (r *Responder) reuse(x *exchange, cert *x509.Certificate, k *cachedAnswer, signature []byte, now time.Time) {
 	standing := k.standing()
-	x.single[0] = r.known(&x.request.Certs[0], &standing, time.Unix(k.thisUpdate, 0))
-	r.one(x, cert, time.Unix(k.producedAt, 0), now)
+	x.single[0] = r.publishedAnswer(&x.request.Certs[0], &standing, time.Unix(k.thisUpdate, 0))
+	r.setSingle(x, cert, time.Unix(k.producedAt, 0), now)
 	x.answer.signature, x.signature = signature, signature
 }
 
-// one makes an answer of x.single, without its signature.
-func (r *Responder) one(x *exchange, cert *x509.Certificate, producedAt, now time.Time) {
+// setSingle sets x.answer to an unsigned answer that contains x.single.
+func (r *Responder) setSingle(x *exchange, cert *x509.Certificate, producedAt, now time.Time) {
 	x.cert[0] = cert
 	x.answer = answer{now: now, data: responseData{keyHash: r.signer.keyHash, producedAt: producedAt, responses: x.single[:], certificates: x.cert[:]}}
 }
 
-// right returns the certificate that shows by what right the answer about id is given.
-func (r *Responder) right(id *CertID, m moment) (*x509.Certificate, error) {
+// responderCertificate returns the certificate that authorises this responder to answer for id.
+func (r *Responder) responderCertificate(id *CertID, m snapshot) (*x509.Certificate, error) {
 	if a := m.issuers.of(id); a != nil {
 		return a.at(m.now)
 	}
 	return r.own, nil
 }
 
-// moment tells when it is, or errStale.
-func (r *Responder) moment(ctx context.Context) (moment, error) {
+// snapshot returns the current snapshot, or errStale. It logs each change between fresh and stale.
+func (r *Responder) snapshot(ctx context.Context) (snapshot, error) {
 	freshness, err := r.cfg.Source.Freshness(ctx)
 	if err != nil {
-		return moment{}, fmt.Errorf("reading the freshness: %w", err)
+		return snapshot{}, fmt.Errorf("reading the freshness: %w", err)
 	}
-	m, err := r.at(freshness.Time, moment{now: r.cfg.Now(), version: freshness.Version})
+	m, err := r.at(freshness.Time, snapshot{now: r.cfg.Now(), version: freshness.Version})
 	if was := r.stale.Load(); was != (err != nil) && r.stale.CompareAndSwap(was, !was) {
 		if err != nil {
-			r.cfg.Log.WarnContext(ctx, "OCSP answers tryLater from now on", "err", err)
+			r.cfg.Log.WarnContext(ctx, "OCSP responder is answering tryLater until the ledger state is fresh", "err", err)
 		} else {
-			r.cfg.Log.InfoContext(ctx, "OCSP answers again: the state is fresh")
+			r.cfg.Log.InfoContext(ctx, "OCSP responder has recovered: the ledger state is fresh")
 		}
 	}
 	if err == nil {
@@ -253,33 +254,33 @@ func (r *Responder) moment(ctx context.Context) (moment, error) {
 	return m, err
 }
 
-// at is m as of a state, or errStale.
-func (r *Responder) at(fresh time.Time, m moment) (moment, error) {
-	// Cut to seconds first: what is compared here must be what the answer says.
+// at returns m with the state time fresh. It returns errStale if that time is too old or too far in the future.
+func (r *Responder) at(fresh time.Time, m snapshot) (snapshot, error) {
+	// Truncate first, so that the checks apply to the time that the response will contain.
 	m.fresh = fresh.Truncate(time.Second)
 	switch {
 	case m.fresh.After(m.now.Add(maxAhead)):
-		// An honest member vouched for a time that has not come: this node's clock is wrong, so it cannot tell
-		// how old the state is, and clients with a right clock would call the answer not yet valid.
-		return m, fmt.Errorf("%w: vouched for at %v, which is %v ahead of this node's clock",
+		// An honest member attested to a time in the future, so this node's clock must be wrong. The node therefore
+		// cannot determine the age of the state.
+		return m, fmt.Errorf("%w: its attested time %v is %v ahead of this node's clock",
 			errStale, m.fresh.UTC().Format(time.RFC3339), m.fresh.Sub(m.now).Round(time.Second))
 	case !m.now.Before(m.fresh.Add(r.cfg.Staleness)):
 		// Never sign an answer that is already past its nextUpdate.
-		return m, fmt.Errorf("%w: vouched for at %v, at least %v ago",
+		return m, fmt.Errorf("%w: its attested time %v is at least %v ago",
 			errStale, m.fresh.UTC().Format(time.RFC3339), r.cfg.Staleness)
 	}
 	if m.now.Before(m.fresh) {
-		m.now = m.fresh // this clock is a little slow: an answer is not produced before what it says was true
+		m.now = m.fresh // the local clock is slightly behind; producedAt must not precede thisUpdate
 	}
 	return m, nil
 }
 
-// standing reads how a certificate stands that was found in a leaf before, or nowhere, and as of when: m, unless the
-// source says it.
-func (r *Responder) standing(ctx context.Context, id *CertID, leaf uint64, m moment) (Standing, moment, error) {
+// standing reads a certificate's status. leaf is its cached log index, or noIndex. The returned snapshot is m, unless
+// the source dates each status separately.
+func (r *Responder) standing(ctx context.Context, id *CertID, leaf uint64, m snapshot) (Standing, snapshot, error) {
 	var s Standing
 	var err error
-	if source, ok := r.cfg.Source.(dated); ok {
+	if source, ok := r.cfg.Source.(datedSource); ok {
 		var fresh time.Time
 		if s, fresh, err = source.DatedStatus(ctx, *id, leaf); err == nil {
 			m, err = r.at(fresh, m)
@@ -288,7 +289,7 @@ func (r *Responder) standing(ctx context.Context, id *CertID, leaf uint64, m mom
 		s, err = statusAt(ctx, r.cfg.Source, *id, leaf)
 	}
 	if err == nil {
-		s, err = r.sound(s)
+		s, err = r.normalize(s)
 	}
 	if err != nil {
 		return Standing{}, m, fmt.Errorf("reading a status: %w", err)
@@ -296,9 +297,9 @@ func (r *Responder) standing(ctx context.Context, id *CertID, leaf uint64, m mom
 	return s, m, nil
 }
 
-// sound is a standing in one form. Where a revocation's details break the contract of Source the details are dropped,
-// not the revocation: a client that gets an error instead may well go on.
-func (r *Responder) sound(s Standing) (Standing, error) {
+// normalize returns s in canonical form. If a revocation has an invalid reason or time, normalize replaces that detail
+// and keeps the revocation. Returning an error would be less safe, because many clients ignore OCSP errors.
+func (r *Responder) normalize(s Standing) (Standing, error) {
 	switch {
 	case !s.Known:
 		return Standing{}, nil
@@ -307,23 +308,24 @@ func (r *Responder) sound(s Standing) (Standing, error) {
 	case s.State == Suspended:
 		s.Reason = reasonCertificateHold
 	case s.State != Revoked:
-		return Standing{}, fmt.Errorf("the source gave a state that is none: %d", s.State)
+		return Standing{}, fmt.Errorf("the source returned an invalid state: %d", s.State)
 	case !revocationReason(s.Reason):
-		r.cfg.Log.Error("a revocation has a reason or a time that none can have", "reason", s.Reason)
+		r.cfg.Log.Error("revocation has an invalid reason; reporting it as unspecified", "reason", s.Reason)
 		s.Reason = reasonUnspecified
 	}
 	if y := s.At.UTC().Year(); y < 1970 || y > 9999 {
-		r.cfg.Log.Error("a revocation has a reason or a time that none can have", "time", s.At)
-		s.At = time.Unix(0, 0) // revoked ever since, to be safe
+		r.cfg.Log.Error("revocation has an invalid time; reporting it as 1970", "time", s.At)
+		s.At = time.Unix(0, 0) // the safest choice is the earliest time
 	}
-	s.At = s.At.UTC().Truncate(time.Second) // in one form, so that standings can be compared
+	s.At = s.At.UTC().Truncate(time.Second) // canonical form, so that == works on Standing values
 	return s, nil
 }
 
-// singleOf is what is said about one certificate to who asks from a remote address.
-func (r *Responder) singleOf(remote string, id *CertID, standing Standing, m moment) (singleResponse, error) {
+// singleOf returns the answer about one certificate. Unknown answers count against the rate limit of the remote
+// address.
+func (r *Responder) singleOf(remote string, id *CertID, standing Standing, m snapshot) (singleResponse, error) {
 	if standing.Known {
-		return r.known(id, &standing, m.fresh), nil
+		return r.publishedAnswer(id, &standing, m.fresh), nil
 	}
 	if !r.unknowns.take(remote, m.now) {
 		return singleResponse{}, errFlood
@@ -338,11 +340,12 @@ func (r *Responder) singleOf(remote string, id *CertID, standing Standing, m mom
 	return s, nil
 }
 
-// known is what is said about a published certificate. No revocation is told to be later than thisUpdate: a hold begins
-// by this node's own clock, mostly after what a quorum vouched for last, and some clients (Java's RevocationChecker)
-// take a certificate as valid while revocationTime is after their own clock. What is kept has the standing's own time
-// and thisUpdate, so an answer given again says what was signed.
-func (r *Responder) known(id *CertID, standing *Standing, thisUpdate time.Time) singleResponse {
+// publishedAnswer returns the answer about a published certificate.
+//
+// It caps revocationTime at thisUpdate. A pending revocation is timed by this node's clock, so it is usually later than
+// thisUpdate. Some clients, such as Java's RevocationChecker, accept a certificate while its revocationTime is in their
+// future. The cache stores both original times, so a rebuilt answer matches its signature.
+func (r *Responder) publishedAnswer(id *CertID, standing *Standing, thisUpdate time.Time) singleResponse {
 	s := singleResponse{certID: id.Raw, status: statusRevoked, revokedAt: standing.At, reason: standing.Reason,
 		thisUpdate: thisUpdate, nextUpdate: thisUpdate.Add(r.cfg.Staleness), cutoff: r.cfg.ArchiveCutoff}
 	if s.revokedAt.After(thisUpdate) {
@@ -354,20 +357,20 @@ func (r *Responder) known(id *CertID, standing *Standing, thisUpdate time.Time) 
 	return s
 }
 
-// proofs reads the proofs of what is answered. A newer state than the standing's may be under them: what it calls worse
-// is not given together with a better answer.
+// proofs reads the proofs for an answer. They may come from a newer state than standing. If they prove a worse status,
+// proofs returns errStatusChanged so that the response does not contradict them.
 func (r *Responder) proofs(ctx context.Context, standing Standing) (*Proofs, error) {
 	p, err := r.cfg.Source.Proofs(ctx, standing.Leaf)
 	if err != nil {
 		return nil, fmt.Errorf("reading proofs: %w", err)
 	}
 	if p.State > standing.State {
-		return nil, errBetween
+		return nil, errStatusChanged
 	}
 	return &p, nil
 }
 
-// statusOf is the one place where errors become protocol.
+// statusOf maps an error to an OCSP response status.
 func statusOf(err error) responseStatus {
 	switch {
 	case err == nil:
@@ -376,7 +379,7 @@ func statusOf(err error) responseStatus {
 		return malformedRequest
 	case errors.Is(err, errNoAuthority):
 		return unauthorized
-	case errors.Is(err, errStale), errors.Is(err, errFlood), errors.Is(err, errBetween), errors.Is(err, share.ErrShare), errors.Is(err, share.ErrFull):
+	case errors.Is(err, errStale), errors.Is(err, errFlood), errors.Is(err, errStatusChanged), errors.Is(err, share.ErrShare), errors.Is(err, share.ErrFull):
 		return tryLater
 	}
 	return internalError

@@ -53,7 +53,7 @@ func (r *Responder) readAndJudge(ctx context.Context, x *exchange) error {
 	if err != nil {
 		return err
 	}
-	return r.judge(ctx, x, m)
+	return r.buildAnswer(ctx, x, m)
 }
 
 // octets are those of an answer.

@@ -45,39 +45,39 @@ func encodeError(s responseStatus) []byte {
 type certStatus uint8
 
 const (
-	statusUnknown certStatus = iota // the zero value claims nothing
+	statusUnknown certStatus = iota // the safe zero value
 	statusGood
 	statusRevoked
-	// statusNonIssued is "revoked" for a certificate that was never issued (RFC 6960 section 2.2): on hold since
-	// 1970, and the response carries the extended-revoke extension. See Config.ExtendedRevoke.
+	// statusNonIssued reports a certificate that was never issued as revoked (RFC 6960 section 2.2). The reason is
+	// certificateHold, the time is 1970, and the response has the extended-revoke extension. See Config.ExtendedRevoke.
 	statusNonIssued
 )
 
 // singleResponse is the answer about one CertID.
 type singleResponse struct {
-	certID     []byte // the DER that was asked
+	certID     []byte // the DER from the request
 	status     certStatus
 	revokedAt  time.Time // statusRevoked only
-	reason     int       // CRLReason; 0 (unspecified) is left out, as RFC 5280 section 5.3.1 wants
+	reason     int       // CRLReason; 0 (unspecified) is omitted (RFC 5280 section 5.3.1)
 	thisUpdate time.Time
 	nextUpdate time.Time
 	cutoff     time.Time // archive cutoff (RFC 6960 section 4.4.4); zero for none
 	proofs     *Proofs   // nil for none
 }
 
-// responseData is what gets signed. Times are cut to seconds.
+// responseData is the signed part of a response. Times are truncated to seconds when they are encoded.
 type responseData struct {
 	keyHash    []byte // ResponderID byKey
 	producedAt time.Time
 	responses  []singleResponse
 	nonce      []byte // value of the request's extension; nil for none
 
-	// certificates go with the answer and are not signed: by what right the key answers, one for each authority, that
-	// of the first certificate asked about first (clients try the first that has the key).
+	// certificates are the responder certificates, one per CA. The signature does not cover them. They are in request
+	// order, because clients use the first one that has the responder's key.
 	certificates []*x509.Certificate
 }
 
-// extendedRevoke tells whether the answer says revoked of a certificate that was never issued.
+// extendedRevoke reports whether any answer has statusNonIssued.
 func (d *responseData) extendedRevoke() bool {
 	for i := range d.responses {
 		if d.responses[i].status == statusNonIssued {
@@ -118,7 +118,7 @@ func (w *writer) algorithm(alg *algorithm) {
 	w.wrap(tagSequence, mark)
 }
 
-// responseData writes what is signed. The version, v1, is the DEFAULT, which DER leaves out.
+// responseData writes the signed part of a response. DER omits the version, because v1 is the default.
 func (w *writer) responseData(d *responseData) {
 	mark := w.mark()
 	var list [2]extension

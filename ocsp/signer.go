@@ -18,20 +18,20 @@ import (
 // minRSABits is the smallest RSA key that may sign answers.
 const minRSABits = 2048
 
-// signer is a responder's key. Several certificates may go with it, one for each CA that delegates to it.
+// signer holds the responder's key. The key can have several certificates, one from each CA that delegates to it.
 type signer struct {
 	key       crypto.Signer
-	random    io.Reader // that it signs with; nil: deterministically
+	random    io.Reader // nil for deterministic signatures
 	algorithm algorithm
 	keyHash   []byte // SHA-1 of the bits of the public key: ResponderID byKey
 }
 
-// algorithm is how a kind of key signs.
+// algorithm describes a signature algorithm.
 type algorithm struct {
 	oid        string
 	parameters string      // DER; "" for absent
-	hash       crypto.Hash // zero: the key signs the message itself
-	size       int         // octets of the longest signature
+	hash       crypto.Hash // zero if the key signs the unhashed message
+	size       int         // maximum signature length in bytes
 }
 
 func newSigner(key crypto.Signer) (*signer, error) {
@@ -45,14 +45,14 @@ func newSigner(key crypto.Signer) (*signer, error) {
 	}
 	s := &signer{key: key, random: rand.Reader, algorithm: alg, keyHash: keyHash}
 	if _, ok := key.(*ecdsa.PrivateKey); ok {
-		// RFC 6979: the nonce follows from key and answer, which takes a fifth less than a random one, and one answer
-		// has one signature. Keys elsewhere, in an HSM, have ways of their own, and may need the reader.
+		// Deterministic ECDSA (RFC 6979) is about 20% faster and gives each answer a single signature. Other signers,
+		// such as an HSM, may need the random source.
 		s.random = nil
 	}
 	return s, nil
 }
 
-// certificate reads a certificate that may go with the key's answers.
+// certificate parses a responder certificate and checks that it is for this key and allows OCSP signing.
 func (s *signer) certificate(der []byte) (*x509.Certificate, error) {
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -68,7 +68,8 @@ func (s *signer) certificate(der []byte) (*x509.Certificate, error) {
 	return cert, nil
 }
 
-// algorithmOf says how a key signs: P-256, P-384, Ed25519 or RSA of at least minRSABits.
+// algorithmOf returns the signature algorithm for a P-256, P-384, Ed25519 or RSA key. An RSA key must have at least
+// minRSABits.
 func algorithmOf(public crypto.PublicKey) (algorithm, error) {
 	switch k := public.(type) {
 	case *ecdsa.PublicKey:
@@ -110,5 +111,5 @@ func (s *signer) sign(d *responseData) ([]byte, error) {
 	return signature, nil
 }
 
-// writers keep the space that answers are written in.
+// writers is a pool of *writer.
 var writers = sync.Pool{New: func() any { return &writer{space: make([]byte, 4<<10)} }}

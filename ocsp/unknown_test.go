@@ -83,7 +83,7 @@ func TestUnknownShares(t *testing.T) {
 
 // TestLimitForgets: clients are remembered for about as long as it matters.
 func TestLimitForgets(t *testing.T) {
-	l := newLimit(1<<20, 0.25)
+	l := newRateLimiter(1<<20, 0.25)
 	for i := range 100_000 {
 		if !l.take(netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 1).String(), time.Unix(0, int64(i)*int64(10*time.Millisecond))) {
 			t.Fatal(i)

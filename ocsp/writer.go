@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// writer writes DER from its end to its beginning: the length of an element is known when its head is written, so
-// nothing is moved or measured first. What stands last in an element is written first.
+// writer encodes DER backwards, from the last byte to the first. The length of an element is then known when its header
+// is written, so nothing has to be measured or moved. Callers write the fields of a structure in reverse order.
 type writer struct {
 	space []byte
-	at    int // space[at:] is written
+	at    int // space[at:] is the output so far
 	err   error
 	times calendar
 }
 
-// The tags of DER that are written here (X.690 section 8).
+// DER tags (X.690 section 8).
 const (
 	tagBitString  = 0x03
 	tagOctets     = 0x04
@@ -25,20 +25,20 @@ const (
 	tagTime       = 0x18 // GeneralizedTime
 	tagSequence   = 0x30
 	tagInteger    = 0x02
-	tagPrimitive  = 0x80 // [n] IMPLICIT over what is not constructed; add n
+	tagPrimitive  = 0x80 // [n] IMPLICIT of a primitive type; add n
 	tagExplicit   = 0xa0 // [n] EXPLICIT; add n
 )
 
-// reset forgets what was written and keeps the space.
+// reset discards the output and keeps the buffer.
 func (w *writer) reset() { w.at, w.err = len(w.space), nil }
 
-// written is valid until something else is written.
+// written returns the output. It is valid until the next write.
 func (w *writer) written() ([]byte, error) { return w.space[w.at:], w.err }
 
-// mark is where an element ends whose content is written next; wrap takes it.
+// mark returns the current position. Pass it to wrap after writing an element's content.
 func (w *writer) mark() int { return len(w.space) - w.at }
 
-// room makes place for n more octets.
+// room grows the buffer so that n more bytes fit.
 func (w *writer) room(n int) {
 	if n <= w.at {
 		return
@@ -67,7 +67,7 @@ func (w *writer) string(s string) {
 	copy(w.space[w.at:], s)
 }
 
-// wrap makes what was written since mark the content of an element.
+// wrap writes the tag and length of an element whose content is everything written since mark.
 func (w *writer) wrap(tag byte, mark int) {
 	n := w.mark() - mark
 	w.room(10)
@@ -95,7 +95,7 @@ func (w *writer) element(tag byte, content []byte) {
 func (w *writer) time(t time.Time) {
 	d, second := w.times.of(t)
 	if !d.known {
-		w.err = fmt.Errorf("the year %d is none of GeneralizedTime", t.UTC().Year())
+		w.err = fmt.Errorf("the year %d cannot be encoded as GeneralizedTime", t.UTC().Year())
 		return
 	}
 	var space [17]byte
@@ -109,7 +109,7 @@ func (w *writer) oid(content string) {
 	w.wrap(tagOID, mark)
 }
 
-// extensions writes Extensions under the tag [n] EXPLICIT, and nothing when there are none.
+// extensions writes Extensions with the tag [n] EXPLICIT. It writes nothing if list is empty.
 func (w *writer) extensions(n byte, list ...extension) {
 	if len(list) == 0 {
 		return

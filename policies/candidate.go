@@ -11,19 +11,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// candidate is what a rule is given: the facts of a certificate, each made a value when it is first asked for.
+// candidate is the argument of a rule's admit function. It converts each fact about the certificate to a Starlark value
+// on demand.
 type candidate struct {
 	facts *ledger.Candidate
-	made  []made // lists, dicts and times, so that asking again costs nothing
+	cache []cachedFact // lists, dicts and numbers that were already converted
 }
 
-// forget makes room for the facts of another certificate.
-func (c *candidate) forget() {
-	clear(c.made)
-	c.facts, c.made = nil, c.made[:0]
+// reset clears c for the next certificate.
+func (c *candidate) reset() {
+	clear(c.cache)
+	c.facts, c.cache = nil, c.cache[:0]
 }
 
-type made struct {
+type cachedFact struct {
 	name  string
 	value starlark.Value
 }
@@ -34,12 +35,12 @@ func (*candidate) String() string        { return "certificate" }
 func (*candidate) Type() string          { return "certificate" }
 func (*candidate) Freeze()               {}
 func (*candidate) Truth() starlark.Bool  { return true }
-func (*candidate) Hash() (uint32, error) { return 0, fmt.Errorf("a certificate is no key") }
+func (*candidate) Hash() (uint32, error) { return 0, fmt.Errorf("a certificate cannot be a dict key") }
 func (*candidate) AttrNames() []string   { return Facts() }
 
 // Attr implements starlark.HasAttrs.
 func (c *candidate) Attr(name string) (starlark.Value, error) {
-	for _, m := range c.made {
+	for _, m := range c.cache {
 		if m.name == name {
 			return m.value, nil
 		}
@@ -47,13 +48,13 @@ func (c *candidate) Attr(name string) (starlark.Value, error) {
 	v := factOf(c.facts, name)
 	switch v.(type) {
 	case *starlark.List, *starlark.Dict, starlark.Int:
-		c.made = append(c.made, made{name, v})
+		c.cache = append(c.cache, cachedFact{name, v})
 	}
 	return v, nil
 }
 
-// Facts returns the names of the facts that rules can read, as docs/guides/member/rules.md lists them. Adding one changes the
-// protocol. None is the name of a Starlark method, so that no method is in reach without a call.
+// Facts returns the names of the facts that rules can read, as docs/guides/member/rules.md lists them. Adding one
+// changes the protocol. No fact has the name of a Starlark method, so attribute access can never yield a method value.
 func Facts() []string {
 	return strings.Fields(`
 		kind time profile organisation organisation_id roles voucher namespaces name_evidence
@@ -63,7 +64,7 @@ func Facts() []string {
 
 func fact(name string) bool { return slices.Contains(Facts(), name) }
 
-// factOf makes a value of a fact; nil when there is none of that name.
+// factOf returns the named fact as a Starlark value, or nil if there is no such fact.
 func factOf(c *ledger.Candidate, name string) starlark.Value {
 	switch name {
 	case "kind":
@@ -139,7 +140,7 @@ func stringList(s []string) starlark.Value {
 func attributes(list []ledger.Attribute) starlark.Value {
 	d := starlark.NewDict(len(list))
 	for _, a := range list {
-		// A string hashes, and the dict is nobody's yet: this does not fail.
+		// SetKey cannot fail, because strings are hashable and the dict is not frozen.
 		if err := d.SetKey(starlark.String(a.Type), starlark.String(a.Value)); err != nil {
 			return starlark.None
 		}

@@ -10,29 +10,29 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// checker holds a syntax tree to what rules may contain, and rewrites it on the way (rewrite.go). What is not on its
-// lists is refused: a construct that a newer version of the library brings, too.
+// checker validates a rule's syntax tree and rewrites it for metering (see rewrite.go). It accepts only the constructs
+// that it knows, so it also rejects any syntax that a newer Starlark version adds.
 type checker struct {
 	title     string
-	bound     map[string]bool // every name that the text binds anywhere
-	functions map[string]int  // functions defined so far, with the number of their parameters
-	later     map[string]bool // and those defined anywhere
-	ours      map[string]function
-	inside    bool // a function
-	nodes     int  // of the tree, so far
+	bound     map[string]bool // every name that the rule binds anywhere
+	functions map[string]int  // parameter counts of the functions defined so far
+	declared  map[string]bool // all functions that the rule defines, including later ones
+	builtins  map[string]function
+	inside    bool // whether a function body is being checked
+	nodes     int  // number of nodes visited so far
 	depth     int
-	lists     int // depth of lists written in one another
+	lists     int // current nesting depth of list literals
 }
 
 func newChecker() *checker {
-	c := &checker{bound: map[string]bool{}, functions: map[string]int{}, later: map[string]bool{}, ours: map[string]function{}}
-	for _, f := range ours() {
-		c.ours[f.name] = f
+	c := &checker{bound: map[string]bool{}, functions: map[string]int{}, declared: map[string]bool{}, builtins: map[string]function{}}
+	for _, f := range builtinFunctions() {
+		c.builtins[f.name] = f
 	}
 	return c
 }
 
-// enter counts a node.
+// enter counts a node and enforces maxNesting.
 func (c *checker) enter(n syntax.Node) error {
 	c.nodes++
 	if c.depth++; c.depth > maxNesting {
@@ -44,7 +44,7 @@ func (c *checker) enter(n syntax.Node) error {
 
 func (c *checker) leave() { c.depth-- }
 
-// file checks the top of a rule: a docstring, constants, functions.
+// file checks the top level of a rule, which may contain a docstring, constants and functions.
 func (c *checker) file(f *syntax.File) error {
 	if err := c.bindings(f.Stmts); err != nil {
 		return err
@@ -54,12 +54,12 @@ func (c *checker) file(f *syntax.File) error {
 		case *syntax.ExprStmt:
 			doc, ok := s.X.(*syntax.Literal)
 			if i != 0 || !ok || doc.Token != syntax.STRING {
-				return at(syntax.Start(s), "at the top of a rule are a docstring, constants and functions")
+				return at(syntax.Start(s), "only a docstring, constants and functions are allowed at the top level")
 			}
 			c.title, _, _ = strings.Cut(strings.TrimSpace(doc.Value.(string)), "\n")
 		case *syntax.AssignStmt:
 			if _, ok := s.LHS.(*syntax.Ident); !ok || s.Op != syntax.EQ {
-				return at(s.OpPos, "a constant is assigned to one name, once")
+				return at(s.OpPos, "a constant must be assigned once, to a single name")
 			}
 			if err := c.expr(&s.RHS); err != nil {
 				return err
@@ -69,17 +69,17 @@ func (c *checker) file(f *syntax.File) error {
 				return err
 			}
 		default:
-			return at(syntax.Start(s), "at the top of a rule are a docstring, constants and functions")
+			return at(syntax.Start(s), "only a docstring, constants and functions are allowed at the top level")
 		}
 	}
 	if n, ok := c.functions[entry]; !ok || n != 1 {
-		return reason.New(reason.RuleNotCompiled, "a rule defines a function %s of one argument, the certificate", entry)
+		return reason.New(reason.RuleNotCompiled, "a rule must define a function %s with one parameter, the certificate", entry)
 	}
 	return nil
 }
 
-// bindings collects the names that a text binds. A name that has a meaning already is not bound again: who reads the
-// text must not have to look for what it means here.
+// bindings collects the names that a rule binds. It rejects shadowing of a built-in name, so that reviewers can rely on
+// its usual meaning.
 func (c *checker) bindings(stmts []syntax.Stmt) (err error) {
 	bind := func(e syntax.Expr) {
 		names := []syntax.Expr{e}
@@ -91,11 +91,11 @@ func (c *checker) bindings(stmts []syntax.Stmt) (err error) {
 			switch {
 			case err != nil:
 			case !ok:
-				err = at(syntax.Start(n), "only names are assigned to: values do not change")
+				err = at(syntax.Start(n), "only names can be assigned to, because values are immutable")
 			case strings.Trim(id.Name, nameCharacters) != "" || len(id.Name) > 64:
-				err = at(id.NamePos, "a name is at most 64 of a-z A-Z 0-9 _")
-			case c.taken(id.Name):
-				err = at(id.NamePos, "%s has a meaning already; take another name", id.Name)
+				err = at(id.NamePos, "a name must have at most 64 characters from a-z A-Z 0-9 _")
+			case c.reserved(id.Name):
+				err = at(id.NamePos, "%s is a built-in name; choose another name", id.Name)
 			default:
 				c.bound[id.Name] = true
 			}
@@ -112,7 +112,7 @@ func (c *checker) bindings(stmts []syntax.Stmt) (err error) {
 				bind(n.Vars)
 			case *syntax.DefStmt:
 				bind(n.Name)
-				c.later[n.Name.Name] = true
+				c.declared[n.Name.Name] = true
 				for _, p := range n.Params {
 					bind(p)
 				}
@@ -122,22 +122,21 @@ func (c *checker) bindings(stmts []syntax.Stmt) (err error) {
 	return err
 }
 
-// taken says whether a name has a meaning in rules, or in Starlark.
-func (c *checker) taken(name string) bool {
-	_, function := c.ours[name]
+// reserved reports whether name is predeclared by this package or by Starlark.
+func (c *checker) reserved(name string) bool {
+	_, function := c.builtins[name]
 	_, constant := constants()[name]
 	return function || constant || slices.Contains(universe, name)
 }
 
-// universe are the names that Starlark itself gives a meaning. None but the constants is in reach of a rule, and none
-// can be bound, so that a name which a text does not bind is never one of these. A test holds the list to the
-// library's.
+// universe lists Starlark's predeclared names. A rule cannot bind any of them, and can reach none of Starlark's own
+// definitions except None, True and False. A test compares the list with the library's.
 var universe = strings.Fields(`None True False abs all any bool bytes chr dict dir enumerate fail float getattr hasattr hash int len
 	list max min ord print range repr reversed set sorted str tuple type zip`)
 
 const nameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 
-// walk visits a tree; the library's own Walk tells of the ends of nodes, too.
+// walk calls visit for each node of a tree. Unlike syntax.Walk, it does not pass nil at the end of a node.
 func walk(n syntax.Node, visit func(syntax.Node)) {
 	syntax.Walk(n, func(n syntax.Node) bool {
 		if n != nil {
@@ -149,7 +148,7 @@ func walk(n syntax.Node, visit func(syntax.Node)) {
 
 func (c *checker) function(d *syntax.DefStmt) error {
 	if c.inside {
-		return at(d.Def, "a function within a function")
+		return at(d.Def, "nested functions are not allowed")
 	}
 	if _, twice := c.functions[d.Name.Name]; twice {
 		return at(d.Def, "%s is defined twice", d.Name.Name)
@@ -161,19 +160,19 @@ func (c *checker) function(d *syntax.DefStmt) error {
 	}
 	d.Body = body
 	c.inside = false
-	c.functions[d.Name.Name] = len(d.Params) // from here on: what is called is defined above, so there is no recursion
+	c.functions[d.Name.Name] = len(d.Params) // Register the function only now, so that it cannot call itself.
 	return nil
 }
 
-// body checks statements that are run as one, again and again perhaps, and has them pay for all nodes in them when they
-// begin.
+// body checks the body of a function or loop. It inserts a first statement that charges for all nodes in the body each
+// time it runs.
 func (c *checker) body(stmts []syntax.Stmt) ([]syntax.Stmt, error) {
 	before := c.nodes
 	if err := c.stmts(stmts); err != nil {
 		return nil, err
 	}
-	toll := &syntax.ExprStmt{X: c.toll(syntax.Start(stmts[0]), c.nodes-before)}
-	return slices.Insert(stmts, 0, syntax.Stmt(toll)), nil
+	charge := &syntax.ExprStmt{X: c.chargeCall(syntax.Start(stmts[0]), c.nodes-before)}
+	return slices.Insert(stmts, 0, syntax.Stmt(charge)), nil
 }
 
 func (c *checker) stmts(stmts []syntax.Stmt) error {
@@ -213,14 +212,14 @@ func (c *checker) stmt(s syntax.Stmt) error {
 		if doc, ok := s.X.(*syntax.Literal); ok && doc.Token == syntax.STRING {
 			return nil // a docstring
 		}
-		return at(syntax.Start(s), "an expression whose value nobody uses")
+		return at(syntax.Start(s), "the value of this expression is not used")
 	case *syntax.DefStmt:
 		return c.function(s)
 	}
-	return at(syntax.Start(s), "rules have no such statement")
+	return at(syntax.Start(s), "this statement is not allowed in rules")
 }
 
-// branches checks an if and its elifs, which the tree nests and the reader does not.
+// branches checks an if statement. The parser nests elif branches, but they do not count towards the nesting limit.
 func (c *checker) branches(s *syntax.IfStmt) error {
 	for {
 		if err := c.expr(&s.Cond); err != nil {
@@ -242,8 +241,8 @@ func (c *checker) branches(s *syntax.IfStmt) error {
 	}
 }
 
-// assign turns x += y into x = x + y. Of lists, Starlark changes x itself, and whatever else has the same list sees it:
-// that is refused when it runs, as a change of a value.
+// assign checks an assignment and rewrites x += y to x = x + y. Starlark's += would modify a list in place, so += on a
+// list fails at run time.
 func (c *checker) assign(s *syntax.AssignStmt) error {
 	if s.Op == syntax.EQ {
 		return c.expr(&s.RHS)
@@ -256,17 +255,18 @@ func (c *checker) assign(s *syntax.AssignStmt) error {
 	op, known := map[syntax.Token]syntax.Token{syntax.MINUS_EQ: syntax.MINUS, syntax.STAR_EQ: syntax.STAR,
 		syntax.SLASHSLASH_EQ: syntax.SLASHSLASH, syntax.PERCENT_EQ: syntax.PERCENT}[s.Op]
 	if !ok || !known {
-		return at(s.OpPos, "rules have no operator %s", s.Op)
+		return at(s.OpPos, "the operator %s is not allowed in rules", s.Op)
 	}
 	s.RHS = &syntax.BinaryExpr{X: &syntax.Ident{NamePos: name.NamePos, Name: name.Name}, OpPos: s.OpPos, Op: op, Y: s.RHS}
 	s.Op = syntax.EQ
 	return c.expr(&s.RHS)
 }
 
-// predeclared is what a text may use that it does not define. Its functions count on the meter.
+// predeclared returns the constants and functions that a rule can use without defining them. The functions charge their
+// cost to m.
 func predeclared(m *meter) starlark.StringDict {
 	out := constants()
-	for _, f := range ours() {
+	for _, f := range builtinFunctions() {
 		out[f.name] = f.builtin(m)
 	}
 	return out

@@ -18,7 +18,7 @@ import (
 // entry is the function that every rule defines.
 const entry = "admit"
 
-// Program is a compiled rule. Nothing that judges by it can change it. Safe for concurrent use.
+// Program is a compiled rule. It is immutable and safe for concurrent use.
 type Program struct {
 	program *starlark.Program
 	title   string
@@ -27,11 +27,11 @@ type Program struct {
 
 var _ ledger.Rule = (*Program)(nil)
 
-// Title is the first line of the rule's docstring, for people; empty when there is none.
+// Title returns the first line of the rule's docstring, or "" if it has none.
 func (p *Program) Title() string { return p.title }
 
-// Compile reads a rule's text. Its error is a *reason.Error with the code of what is wrong (351 to 353, or 355) and the
-// line.
+// Compile compiles a rule. The error is a *reason.Error with code 351, 352, 353 or 355, and includes the line number
+// where one applies.
 func Compile(text string) (*Program, error) {
 	if err := checkText(text); err != nil {
 		return nil, err
@@ -58,12 +58,12 @@ func Compile(text string) (*Program, error) {
 	return p, nil
 }
 
-// checkText demands a text that shows what it says: UTF-8 of limited size without control or formatting characters,
-// with which a text can be made to read otherwise than it runs. The list is written out because the library's tables of
-// characters change between its releases.
+// checkText requires UTF-8 of limited size without control or formatting characters. Such characters could make a rule
+// look different from what it does. The characters are listed explicitly, because Go's Unicode tables change between
+// releases.
 func checkText(text string) error {
 	if len(text) == 0 || len(text) > MaxText {
-		return reason.New(reason.RuleNotCompiled, "a text of %d bytes; 1 to %d", len(text), MaxText)
+		return reason.New(reason.RuleNotCompiled, "the rule has %d bytes; it must have 1 to %d", len(text), MaxText)
 	}
 	if !utf8.ValidString(text) {
 		return reason.New(reason.RuleNotCompiled, "the text is not UTF-8")
@@ -75,7 +75,7 @@ func checkText(text string) error {
 			continue
 		}
 		if hidden(r) {
-			return reason.New(reason.RuleNotCompiled, "line %d: character U+%04X; of control characters only the line feed is accepted", line, r)
+			return reason.New(reason.RuleNotCompiled, "line %d: character U+%04X is not allowed; the only control character allowed is the line feed", line, r)
 		}
 	}
 	return nil
@@ -96,7 +96,7 @@ func hidden(r rune) bool {
 	return false
 }
 
-// notCompiled says where the library stopped reading.
+// notCompiled converts a Starlark syntax or resolver error to a *reason.Error with the line number.
 func notCompiled(err error) error {
 	if e, ok := errors.AsType[syntax.Error](err); ok {
 		return at(e.Pos, "%s", e.Msg)
@@ -111,16 +111,16 @@ func at(pos syntax.Position, format string, args ...any) *reason.Error {
 	return reason.New(reason.RuleNotCompiled, "line %d: %s", pos.Line, fmt.Sprintf(format, args...))
 }
 
-// Judge implements ledger.Rule: a rule that fails refuses.
+// Judge implements ledger.Rule. If the rule fails at run time, the certificate is rejected.
 func (p *Program) Judge(c *ledger.Candidate) ledger.RuleVerdict {
 	v, _ := p.judge(c)
 	return v
 }
 
-// Cost is what a judgement took, in the units of MaxWork and MaxSize.
+// Cost is the cost of one evaluation, in the units of MaxWork and MaxSize.
 type Cost struct{ Work, Size int }
 
-// Measure judges, and says what it took.
+// Measure is like Judge, but also returns the cost.
 func (p *Program) Measure(c *ledger.Candidate) (ledger.RuleVerdict, Cost) {
 	v, m := p.judge(c)
 	return v, Cost{m.work, m.size}
@@ -131,7 +131,7 @@ func (p *Program) judge(c *ledger.Candidate) (ledger.RuleVerdict, meter) {
 	if j == nil {
 		var err error
 		if j, err = newInterpreter(p.program); err != nil {
-			return failed(err), meter{} // not after Compile, which made one
+			return failed(err), meter{} // unreachable: the same call succeeded in Compile
 		}
 	}
 	v, err := j.judge(c)
@@ -142,11 +142,11 @@ func (p *Program) judge(c *ledger.Candidate) (ledger.RuleVerdict, meter) {
 	if err != nil {
 		return failed(err), m
 	}
-	return conclude(v), m
+	return verdictOf(v), m
 }
 
-// conclude reads what a rule returned.
-func conclude(v starlark.Value) ledger.RuleVerdict {
+// verdictOf converts a rule's return value to a verdict.
+func verdictOf(v starlark.Value) ledger.RuleVerdict {
 	switch v := v.(type) {
 	case starlark.Bool:
 		if v {
@@ -156,7 +156,7 @@ func conclude(v starlark.Value) ledger.RuleVerdict {
 		if s := string(v); s != "" && len(s) <= MaxReason && utf8.ValidString(s) && !strings.ContainsFunc(s, hidden) {
 			return ledger.RuleVerdict{Code: reason.RuleRefused, Text: s}
 		}
-		return failed(reason.New(reason.RuleResult, "a string of %d bytes is no sentence; 1 to %d bytes of UTF-8 on one line", len(v), MaxReason))
+		return failed(reason.New(reason.RuleResult, "the rule returned an invalid message of %d bytes; it must be 1 to %d bytes of UTF-8 on one line", len(v), MaxReason))
 	}
 	return failed(reason.New(reason.RuleResult, "%s returned %s; True accepts, a string refuses", entry, v.Type()))
 }

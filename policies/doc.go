@@ -1,13 +1,13 @@
-// Package policies judges certificates by members' own admission rules: Starlark texts that the consortium reads, votes
-// on and puts in force from a height (docs/guides/member/rules.md). A rule is a pure function of what is known of a certificate
-// (ledger.Candidate) to yes, or to a sentence that says why not.
+// Package policies validates certificates against the consortium's admission rules. A rule is a Starlark program that
+// the members review and vote on (see docs/guides/member/rules.md). It is a pure function of the facts about a
+// certificate (ledger.Candidate), and returns either True or the reason for rejection.
 //
-// What a rule can do is bounded by its own text and by two numbers, work and size, that every operation whose cost is
-// not constant is charged for. They are counted over the syntax tree, never over the library's instructions, so that
-// they are the same for every version of go.starlark.net. For that, the tree is checked against a list of what rules
-// may contain, and rewritten: operators, methods, and what enters a list become calls of this package's own functions
-// (rewrite.go). Nothing of the library's own library is in reach.
+// Each evaluation has a limit on work and a limit on allocated size. Every operation whose cost is not constant is
+// charged against them. Costs are computed from the syntax tree, not from interpreter instructions, so they are the
+// same for every version of go.starlark.net. To achieve this, the compiler checks the tree against a list of allowed
+// constructs and rewrites operators, methods and list elements into calls of this package's metered functions (see
+// rewrite.go). Rules cannot reach Starlark's own built-in functions.
 //
-// An upgrade of go.starlark.net must leave every line of testdata/vectors.txt as it is: what compiles, every verdict,
-// and the work and size of each. An upgrade that changes one is a change of the rules and needs a protocol version.
+// An upgrade of go.starlark.net must not change testdata/vectors.txt, which records which rules compile and the result
+// and cost of each. An upgrade that changes it needs a new protocol version.
 package policies

@@ -6,15 +6,14 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Engine is the ledger.RuleEngine of this package: it compiles a text once, and remembers what came of it. Safe for
-// concurrent use.
+// Engine implements ledger.RuleEngine. It caches compiled rules and compilation errors. It is safe for concurrent use.
 type Engine struct {
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	new, old map[ledger.Hash]compiled
 }
 
-// kept is how many texts are remembered at least; twice as many at most. All that can be in force are.
-const kept = ledger.MaxRules
+// cacheSize is the size of each of the cache's two generations. One generation can hold all active rules.
+const cacheSize = ledger.MaxRules
 
 type compiled struct {
 	rule ledger.Rule
@@ -23,7 +22,7 @@ type compiled struct {
 
 var _ ledger.RuleEngine = (*Engine)(nil)
 
-// NewEngine returns an engine that has compiled nothing.
+// NewEngine returns an Engine with an empty cache.
 func NewEngine() *Engine { return new(Engine) }
 
 // Compile implements ledger.RuleEngine.
@@ -41,7 +40,7 @@ func (e *Engine) Compile(digest ledger.Hash, text string) (ledger.Rule, error) {
 	}
 	p, err := Compile(text)
 	if c.err = err; err == nil {
-		c.rule = p // never a nil *Program in an interface
+		c.rule = p // avoid storing a nil *Program in the interface
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -50,7 +49,7 @@ func (e *Engine) Compile(digest ledger.Hash, text string) (ledger.Rule, error) {
 }
 
 func (e *Engine) keep(digest ledger.Hash, c compiled) {
-	if e.new == nil || len(e.new) >= kept {
+	if e.new == nil || len(e.new) >= cacheSize {
 		e.new, e.old = map[ledger.Hash]compiled{}, e.new
 	}
 	e.new[digest] = c

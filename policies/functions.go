@@ -11,10 +11,10 @@ import (
 	"go.starlark.net/syntax"
 )
 
-// function is one of this package's: what texts call by a name, by a method's, or what an operator is rewritten to.
+// function is a metered built-in. It implements a function, a method or a rewritten operator.
 type function struct {
 	name     string
-	min, max int // arguments, the value before the dot included
+	min, max int // number of arguments, including a method's receiver
 	run      func(m *meter, args starlark.Tuple) (starlark.Value, error)
 }
 
@@ -27,19 +27,19 @@ func (f function) builtin(m *meter) *starlark.Builtin {
 	})
 }
 
-// takes checks the number of arguments when the text is read.
+// takes checks the number of arguments at compile time.
 func (f function) takes(pos syntax.Position, n int) error {
 	if n < f.min || n > f.max {
-		return at(pos, "%s with %d arguments", strings.TrimPrefix(f.name, "."), n)
+		return at(pos, "%s cannot be called with %d arguments", strings.TrimPrefix(f.name, "."), n)
 	}
 	return nil
 }
 
-// ours is the table of all functions. A method has a dot before its name.
-func ours() []function {
+// builtinFunctions returns all built-ins. The name of a method begins with a dot.
+func builtinFunctions() []function {
 	return []function{
-		// What texts are rewritten to.
-		{"#", 1, 1, toll},
+		// Targets of the rewriting.
+		{"#", 1, 1, chargeNodes},
 		{"item", 1, 1, item},
 		{"+", 2, 2, add},
 		{"+=", 2, 2, addTo},
@@ -57,7 +57,7 @@ func ours() []function {
 		{"[]", 2, 2, index},
 		{"[:]", 3, 3, slice},
 
-		// What they call.
+		// Functions and methods that rules can call.
 		{"len", 1, 1, length},
 		{"any", 1, 1, quantify(true)},
 		{"all", 1, 1, quantify(false)},
@@ -84,8 +84,8 @@ func ours() []function {
 	}
 }
 
-// toll counts the nodes of a body; as a condition it is true.
-func toll(m *meter, args starlark.Tuple) (starlark.Value, error) {
+// chargeNodes charges for the nodes of a body. It returns True, so that it can be used as a comprehension's condition.
+func chargeNodes(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	n, err := number(args[0])
 	if err != nil {
 		return nil, err
@@ -93,12 +93,12 @@ func toll(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.True, m.charge(int(n))
 }
 
-// item lets scalars into lists.
+// item returns its argument if it is a scalar, and fails otherwise. It guards computed list elements.
 func item(_ *meter, args starlark.Tuple) (starlark.Value, error) {
 	if scalar(args[0]) {
 		return args[0], nil
 	}
-	return nil, fmt.Errorf("a %s in a list; lists are nested only as they are written", args[0].Type())
+	return nil, fmt.Errorf("cannot put a computed %s in a list; only literals can be nested", args[0].Type())
 }
 
 func scalar(v starlark.Value) bool {
@@ -109,7 +109,7 @@ func scalar(v starlark.Value) bool {
 	return false
 }
 
-// number is a whole number of 64 bits: every other one has an unbounded size.
+// number converts v to an int64. Larger integers are rejected, because their size is unbounded.
 func number(v starlark.Value) (int64, error) {
 	if i, ok := v.(starlark.Int); ok {
 		if n, ok := i.Int64(); ok {
@@ -126,7 +126,7 @@ func text(v starlark.Value) (string, error) {
 	return "", fmt.Errorf("a %s where a string is needed", v.Type())
 }
 
-// list is a list or tuple.
+// list returns v if it is a list or tuple.
 func list(v starlark.Value) (starlark.Indexable, error) {
 	switch v := v.(type) {
 	case *starlark.List:
@@ -137,7 +137,7 @@ func list(v starlark.Value) (starlark.Indexable, error) {
 	return nil, fmt.Errorf("a %s where a list is needed", v.Type())
 }
 
-// elements copies a list, after counting it.
+// elements returns a copy of a list's elements and charges for it.
 func elements(m *meter, v starlark.Value) ([]starlark.Value, error) {
 	l, err := list(v)
 	if err != nil {
@@ -153,7 +153,7 @@ func elements(m *meter, v starlark.Value) ([]starlark.Value, error) {
 	return out, nil
 }
 
-// add is + of numbers, strings and lists.
+// add implements + for numbers, strings and lists.
 func add(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	switch x := args[0].(type) {
 	case starlark.Int:
@@ -168,7 +168,7 @@ func add(m *meter, args starlark.Tuple) (starlark.Value, error) {
 		}
 		return x + starlark.String(y), nil
 	}
-	// What is within both is counted, because it will be there once more for all that goes through it.
+	// Charge for nested content too, because every later traversal of the result visits it again.
 	for _, v := range args {
 		if _, err := list(v); err != nil {
 			return nil, err
@@ -191,18 +191,18 @@ func add(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.NewList(append(x, y...)), nil
 }
 
-// addTo is + of what Starlark would not change in place.
+// addTo implements +=. It rejects lists, which Starlark would modify in place.
 func addTo(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	if _, ok := args[0].(*starlark.List); ok {
-		return nil, fmt.Errorf("lists do not change; x = x + y makes a new one")
+		return nil, fmt.Errorf("lists are immutable; use x = x + y to create a new one")
 	}
 	return add(m, args)
 }
 
 func plus(args starlark.Tuple) (starlark.Value, error) { return arithmetic('+')(nil, args) }
 
-// arithmetic is that of whole numbers of 64 bits; what leaves them is an error. Division rounds down, and a remainder
-// has the sign of the divisor, as in Starlark.
+// arithmetic implements an operator on 64-bit integers. Overflow is an error. As in Starlark, division rounds down and
+// a remainder has the sign of the divisor.
 func arithmetic(op byte) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(_ *meter, args starlark.Tuple) (starlark.Value, error) {
 		x, err := number(args[0])
@@ -245,7 +245,7 @@ func arithmetic(op byte) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	}
 }
 
-// times multiplies, and says whether the product has 64 bits.
+// times returns x*y and reports whether it fits in an int64.
 func times(x, y int64) (int64, bool) {
 	magnitude := func(n int64) uint64 {
 		if n < 0 {
@@ -264,7 +264,7 @@ func times(x, y int64) (int64, bool) {
 	return int64(low), true
 }
 
-// compare is the six comparisons. Only numbers, and only strings, have an order.
+// compare implements a comparison operator. Lists, tuples and dicts can only be tested for equality.
 func compare(op syntax.Token) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(m *meter, args starlark.Tuple) (starlark.Value, error) {
 		ok, err := compared(m, op, args[0], args[1])
@@ -285,7 +285,7 @@ func compared(m *meter, op syntax.Token, x, y starlark.Value) (bool, error) {
 	return starlark.Compare(op, x, y)
 }
 
-// contains is in: of a list, of the keys of a dict, of a string.
+// contains implements the in operator for lists, dict keys and strings.
 func contains(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	x := args[0]
 	switch y := args[1].(type) {
@@ -314,10 +314,10 @@ func contains(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.False, nil
 }
 
-// lookup finds a key of a dict.
+// lookup looks up a scalar key in a dict.
 func lookup(m *meter, d *starlark.Dict, key starlark.Value) (starlark.Value, bool, error) {
 	if !scalar(key) {
-		return nil, false, fmt.Errorf("a %s as a key", key.Type())
+		return nil, false, fmt.Errorf("a %s cannot be a dict key", key.Type())
 	}
 	if err := m.deep(key); err != nil {
 		return nil, false, err
@@ -350,7 +350,7 @@ func index(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return l.Index(int(i)), nil
 }
 
-// slice is x[lo:hi], of strings by bytes and of lists.
+// slice implements x[lo:hi] for lists and strings. Strings are indexed by byte.
 func slice(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	s, isString := args[0].(starlark.String)
 	n := len(s)

@@ -9,17 +9,17 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// interpreter judges by one rule, one certificate after the other. It has constants and functions of its own, which
-// count on its meter: they are dear to make, and cheap to call. Not safe for concurrent use.
+// interpreter evaluates one rule for one certificate at a time. It has its own globals and built-ins, which are bound
+// to its meter. These are expensive to create, so interpreters are reused. It is not safe for concurrent use.
 type interpreter struct {
 	thread      starlark.Thread
 	meter       meter
 	admit       *starlark.Function
-	certificate candidate // that is judged now
-	broken      bool      // the library failed: it judges nothing else
+	certificate candidate // the certificate being evaluated
+	broken      bool      // Starlark panicked, so the interpreter must not be reused
 }
 
-// newInterpreter evaluates the constants of a rule.
+// newInterpreter evaluates the top level of a rule, which defines its constants and functions.
 func newInterpreter(p *starlark.Program) (*interpreter, error) {
 	j := &interpreter{thread: starlark.Thread{Name: "rule", Print: func(*starlark.Thread, string) {}}}
 	j.thread.SetMaxExecutionSteps(backstop)
@@ -36,21 +36,21 @@ func newInterpreter(p *starlark.Program) (*interpreter, error) {
 	return j, nil
 }
 
-// judge asks the rule.
+// judge calls the rule's admit function.
 func (j *interpreter) judge(c *ledger.Candidate) (starlark.Value, error) {
 	j.certificate.facts = c
-	defer j.certificate.forget()
+	defer j.certificate.reset()
 	return run(j, func(t *starlark.Thread) (starlark.Value, error) {
 		return starlark.Call(t, j.admit, starlark.Tuple{&j.certificate}, nil)
 	})
 }
 
-// run calls into the library once, and brings whatever goes wrong into the form of an error with a code. It recovers: a
-// defect of the library must not stop a node, and every node has the same.
+// run makes one call into Starlark and converts any failure to an error with a reason code. It recovers from panics,
+// because a bug in the library would otherwise stop every node on the same input.
 func run[T any](j *interpreter, call func(*starlark.Thread) (T, error)) (out T, err error) {
 	t := &j.thread
-	t.Steps, j.meter = 0, meter{} // each call has all that the limits allow, whatever was judged before it
-	t.Uncancel()                  // as the library is when it went beyond its steps
+	t.Steps, j.meter = 0, meter{} // each call starts with the full limits
+	t.Uncancel()                  // Starlark cancels a thread that exceeds its step limit
 	defer func() {
 		j.meter.steps = t.ExecutionSteps()
 		if p := recover(); p != nil {
@@ -64,7 +64,7 @@ func run[T any](j *interpreter, call func(*starlark.Thread) (T, error)) (out T, 
 	return out, located(err)
 }
 
-// located finds the line of an error, and its code.
+// located converts err to a *reason.Error that includes the line number in the rule.
 func located(err error) error {
 	if err == nil {
 		return nil

@@ -2,39 +2,39 @@ package policies
 
 import "github.com/quorate-pki/quorate/ledger"
 
-// Limits of a rule. They are part of the rules: another number is another verdict.
+// These limits are part of the protocol, because changing one changes results.
 const (
-	// MaxText is the most bytes of a rule's text: an operation body's 16 KiB, without what else is in it.
+	// MaxText is the maximum size of a rule in bytes. It is the 16 KiB of an operation body, less the other fields.
 	MaxText = ledger.MaxRule
 
-	// MaxWork is the most units of work of one judgement, and of reading the text once. A unit is about a node of the
-	// syntax tree that is evaluated, and takes 10 to 100 ns; a rule of seven checks takes about 100, a loop over all
-	// names that fit into a certificate about 15,000.
+	// MaxWork is the maximum number of work units for one evaluation, or for evaluating the rule's top level. A unit is
+	// roughly one evaluated syntax node and takes 10 to 100 ns. A rule with seven checks takes 100 to 200 units. A loop
+	// over as many names as fit in a certificate takes about 15,000.
 	MaxWork = 30_000
 
-	// MaxSize is the most bytes that strings and lists made by one judgement have together, those no longer used
-	// included. With it, and with what MaxWork lets the library allocate, a judgement takes less than 16 MiB, for less
-	// than its duration.
+	// MaxSize is the maximum total size in bytes of the strings and lists that one evaluation creates, including
+	// temporary ones. Together with MaxWork, it keeps an evaluation's memory use below 16 MiB.
 	MaxSize = 256 << 10
 
-	// MaxReason is the most bytes of the sentence a rule refuses with.
+	// MaxReason is the maximum length in bytes of a rule's rejection message.
 	MaxReason = 200
 
-	maxNesting = 64 // of expressions and statements in one another
-	maxLists   = 4  // of lists, tuples and dicts written in one another
+	maxNesting = 64 // maximum depth of nested expressions and statements
+	maxLists   = 4  // maximum depth of nested list, tuple and dict literals
 
-	// backstop is a limit on the library's own instructions that MaxWork leaves no way to: one node is a few of them.
+	// backstop limits Starlark's own instruction count as a second line of defence. A node takes only a few
+	// instructions, so MaxWork is always reached first.
 	backstop = 64 * (MaxWork + MaxText)
 )
 
-// UsualWork is the most work, in units, that a rule should be for a certificate: advice, and no limit. BenchmarkJudge
-// takes 5 to 7 us for the 159 units of small-cells.star, up to 45 ns a unit: so many stay within its bound of 10 us.
-// Units are the same on every machine, which microseconds are not.
+// UsualWork is the recommended maximum work per certificate. It is not enforced. BenchmarkJudge measures up to 45 ns
+// per unit, so this much work takes less than 10 µs. The recommendation is in units because they are the same on every
+// machine.
 const UsualWork = 200
 
-// Costs, in units of work.
+// Costs of operations.
 const (
-	costCall  = 1  // of any function of this package
-	costBytes = 16 // so many bytes read or written are a unit
-	sizeItem  = 16 // bytes of an element of a list
+	costCall  = 1  // work units per call of a built-in
+	costBytes = 16 // bytes read or written per work unit
+	sizeItem  = 16 // bytes charged per list element
 )

@@ -6,14 +6,14 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// meter counts what one judgement takes.
+// meter tracks the cost of one evaluation.
 type meter struct {
 	work  int
 	size  int
-	steps uint64 // of the library, for the tests of the backstop
+	steps uint64 // Starlark's instruction count, for tests of backstop
 }
 
-// charge counts work before it is done.
+// charge adds units of work, and fails if that exceeds MaxWork. Call it before doing the work.
 func (m *meter) charge(units int) error {
 	if units < 0 || units > MaxWork-m.work {
 		m.work = MaxWork
@@ -23,10 +23,10 @@ func (m *meter) charge(units int) error {
 	return nil
 }
 
-// bytes counts the reading of so many bytes.
+// bytes charges for reading n bytes.
 func (m *meter) bytes(n int) error { return m.charge(costCall + n/costBytes) }
 
-// grow counts so many bytes before they are allocated, and the work of writing them.
+// grow charges for allocating and writing n bytes. Call it before allocating.
 func (m *meter) grow(n int) error {
 	if n < 0 || n > MaxSize-m.size {
 		m.size = MaxSize
@@ -36,8 +36,8 @@ func (m *meter) grow(n int) error {
 	return m.charge(n / costBytes)
 }
 
-// deep counts the work of comparing or searching through a value, whatever is in it: of what texts write and of
-// scalars, so that this ends.
+// deep charges for traversing a value and everything in it, as a comparison or search does. The recursion is bounded,
+// because values can be nested only as deeply as the rule's literals.
 func (m *meter) deep(v starlark.Value) error {
 	switch v := v.(type) {
 	case starlark.String:

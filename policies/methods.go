@@ -10,7 +10,7 @@ import (
 	"go.starlark.net/syntax"
 )
 
-// length is len: bytes of a string, elements of a list, keys of a dict.
+// length implements len. The length of a string is in bytes.
 func length(_ *meter, args starlark.Tuple) (starlark.Value, error) {
 	switch v := args[0].(type) {
 	case starlark.String:
@@ -25,8 +25,8 @@ func length(_ *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.MakeInt(l.Len()), nil
 }
 
-// quantify is any and all.
-func quantify(looked bool) func(*meter, starlark.Tuple) (starlark.Value, error) {
+// quantify implements any (target is true) and all (target is false).
+func quantify(target bool) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(m *meter, args starlark.Tuple) (starlark.Value, error) {
 		l, err := list(args[0])
 		if err != nil {
@@ -36,15 +36,15 @@ func quantify(looked bool) func(*meter, starlark.Tuple) (starlark.Value, error) 
 			return nil, err
 		}
 		for i := range l.Len() {
-			if bool(l.Index(i).Truth()) == looked {
-				return starlark.Bool(looked), nil
+			if bool(l.Index(i).Truth()) == target {
+				return starlark.Bool(target), nil
 			}
 		}
-		return starlark.Bool(!looked), nil
+		return starlark.Bool(!target), nil
 	}
 }
 
-// extreme is min and max of a list that is not empty.
+// extreme implements min and max. The list must not be empty.
 func extreme(op syntax.Token) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(m *meter, args starlark.Tuple) (starlark.Value, error) {
 		l, err := list(args[0])
@@ -52,7 +52,7 @@ func extreme(op syntax.Token) func(*meter, starlark.Tuple) (starlark.Value, erro
 			return nil, err
 		}
 		if l.Len() == 0 {
-			return nil, fmt.Errorf("an empty list has no least or greatest")
+			return nil, fmt.Errorf("min and max need a list that is not empty")
 		}
 		best := l.Index(0)
 		for i := 1; i < l.Len(); i++ {
@@ -68,7 +68,7 @@ func extreme(op syntax.Token) func(*meter, starlark.Tuple) (starlark.Value, erro
 	}
 }
 
-// sorted is a new list in ascending order.
+// sorted returns a new list in ascending order.
 func sorted(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	all, err := elements(m, args[0])
 	if err != nil {
@@ -93,7 +93,7 @@ func sorted(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.NewList(all), err
 }
 
-// str writes a number in decimal; a string is itself.
+// str formats a number in decimal. It returns a string unchanged.
 func str(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	if s, ok := args[0].(starlark.String); ok {
 		return s, nil
@@ -106,14 +106,14 @@ func str(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.String(s), m.grow(len(s))
 }
 
-// within says whether a DNS name is another or below it, at a label boundary.
+// within reports whether a DNS name equals the suffix or is a subdomain of it.
 func within(m *meter, args starlark.Tuple) (starlark.Value, error) {
-	name, suffix, err := two(m, args)
+	name, suffix, err := twoStrings(m, args)
 	return starlark.Bool(name == suffix || suffix != "" && strings.HasSuffix(name, "."+suffix)), err
 }
 
-// two reads two strings, after counting them.
-func two(m *meter, args starlark.Tuple) (x, y string, err error) {
+// twoStrings returns the first two arguments as strings and charges for reading them.
+func twoStrings(m *meter, args starlark.Tuple) (x, y string, err error) {
 	if x, err = text(args[0]); err != nil {
 		return "", "", err
 	}
@@ -123,7 +123,7 @@ func two(m *meter, args starlark.Tuple) (x, y string, err error) {
 	return x, y, m.bytes(len(x) + len(y))
 }
 
-// affix is startswith and endswith, of a string or of any of a tuple.
+// affix implements startswith and endswith. The argument is a string or a tuple of alternatives.
 func affix(has func(s, affix string) bool) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(m *meter, args starlark.Tuple) (starlark.Value, error) {
 		any, ok := args[1].(starlark.Tuple)
@@ -131,7 +131,7 @@ func affix(has func(s, affix string) bool) func(*meter, starlark.Tuple) (starlar
 			any = args[1:]
 		}
 		for _, v := range any {
-			x, y, err := two(m, starlark.Tuple{args[0], v})
+			x, y, err := twoStrings(m, starlark.Tuple{args[0], v})
 			if err != nil || has(x, y) {
 				return starlark.Bool(err == nil), err
 			}
@@ -142,16 +142,16 @@ func affix(has func(s, affix string) bool) func(*meter, starlark.Tuple) (starlar
 
 func edit(f func(s, affix string) string) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(m *meter, args starlark.Tuple) (starlark.Value, error) {
-		x, y, err := two(m, args)
+		x, y, err := twoStrings(m, args)
 		return starlark.String(f(x, y)), err
 	}
 }
 
 func counted(f func(s, part string) int) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(m *meter, args starlark.Tuple) (starlark.Value, error) {
-		x, y, err := two(m, args)
+		x, y, err := twoStrings(m, args)
 		if err == nil && y == "" {
-			err = fmt.Errorf("an empty string is everywhere")
+			err = fmt.Errorf("the string to search for is empty")
 		}
 		if err != nil {
 			return nil, err
@@ -160,9 +160,9 @@ func counted(f func(s, part string) int) func(*meter, starlark.Tuple) (starlark.
 	}
 }
 
-// split cuts a string at every separator.
+// split splits a string at every separator.
 func split(m *meter, args starlark.Tuple) (starlark.Value, error) {
-	s, sep, err := two(m, args)
+	s, sep, err := twoStrings(m, args)
 	if err == nil && sep == "" {
 		err = fmt.Errorf("an empty separator")
 	}
@@ -179,7 +179,7 @@ func split(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.NewList(out), nil
 }
 
-// join puts strings together.
+// join concatenates a list of strings with a separator.
 func join(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	sep, err := text(args[0])
 	if err != nil {
@@ -206,8 +206,8 @@ func join(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.String(b.String()), nil
 }
 
-// mapped moves the characters of a range; only those of ASCII, because the tables of all others change between
-// releases.
+// mapped implements lower and upper by shifting a range of bytes. It handles only ASCII, because Unicode tables change
+// between Go releases.
 func mapped(from, to byte, by int) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(m *meter, args starlark.Tuple) (starlark.Value, error) {
 		s, err := text(args[0])
@@ -227,7 +227,7 @@ func mapped(from, to byte, by int) func(*meter, starlark.Tuple) (starlark.Value,
 	}
 }
 
-// isDigit says whether a string is one or more of 0 to 9.
+// isDigit reports whether a string consists of one or more ASCII digits.
 func isDigit(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	s, err := text(args[0])
 	if err != nil {
@@ -236,7 +236,7 @@ func isDigit(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.Bool(s != "" && strings.Trim(s, "0123456789") == ""), m.bytes(len(s))
 }
 
-// get finds what a dict has under a key, or else the second argument, or None.
+// get returns a dict's value for a key. If the key is absent, it returns the default argument or None.
 func get(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	d, ok := args[0].(*starlark.Dict)
 	if !ok {
@@ -252,7 +252,7 @@ func get(m *meter, args starlark.Tuple) (starlark.Value, error) {
 	return starlark.None, nil
 }
 
-// entries is keys, values and items of a dict, in the order in which they are written.
+// entries implements a dict's keys, values and items methods, in source order.
 func entries(keys, values bool) func(*meter, starlark.Tuple) (starlark.Value, error) {
 	return func(m *meter, args starlark.Tuple) (starlark.Value, error) {
 		d, ok := args[0].(*starlark.Dict)

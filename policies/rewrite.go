@@ -5,20 +5,19 @@ import (
 	"go.starlark.net/syntax"
 )
 
-// The rewriting: whatever could take more than a constant time, or make a value larger than its parts, becomes a call
-// of a function of this package, which counts before it acts. Its name cannot be written in a text, so no text calls it
-// otherwise or hides it.
+// This file rewrites every operation that can take more than constant time, or create a large value, into a call of a
+// metered built-in. These built-ins have names that a rule cannot use, so it can neither call nor shadow them.
 //
-//	x + y, x - y, x * y, x // y, x % y        "+"(x, y) ...
-//	x == y, x < y, ...                        "=="(x, y) ..., unless one side is written out: then it is as short as that is
-//	x in y, x not in y                        "in"(x, y), unless y is a list of literals
-//	x[y], x[y:z]                              "[]"(x, y), "[:]"(x, y, z)
-//	x.method(y)                               ".method"(x, y)
-//	[x, y], [x for ... ]                      ["item"(x), "item"(y)]: lists hold no lists, unless they are written in one another
-//	the body of a function or loop            begins with "#"(number of nodes in it)
+//	x + y, x - y, x * y, x // y, x % y    "+"(x, y) ...
+//	x == y, x < y, ...                    "=="(x, y) ..., unless one side is a literal, which bounds the cost
+//	x in y, x not in y                    "in"(x, y), unless y is a list of literals
+//	x[y], x[y:z]                          "[]"(x, y), "[:]"(x, y, z)
+//	x.method(y)                           ".method"(x, y)
+//	[x, y], [x for ... ]                  ["item"(x), "item"(y)], so that only literals can nest lists
+//	the body of a function or loop        begins with "#"(number of nodes in it)
 
-// toll is the call that counts the nodes of a body.
-func (c *checker) toll(pos syntax.Position, nodes int) syntax.Expr {
+// chargeCall returns the call that charges for the nodes of a body.
+func (c *checker) chargeCall(pos syntax.Position, nodes int) syntax.Expr {
 	return call("#", pos, &syntax.Literal{Token: syntax.INT, TokenPos: pos, Raw: "", Value: int64(nodes)})
 }
 
@@ -26,7 +25,7 @@ func call(name string, pos syntax.Position, args ...syntax.Expr) syntax.Expr {
 	return &syntax.CallExpr{Fn: &syntax.Ident{NamePos: pos, Name: name}, Lparen: pos, Args: args, Rparen: pos}
 }
 
-// expr checks an expression and puts what it is rewritten to in its place.
+// expr checks an expression and replaces it with its rewritten form.
 func (c *checker) expr(p *syntax.Expr) error {
 	if err := c.enter(*p); err != nil {
 		return err
@@ -49,7 +48,7 @@ func (c *checker) expr(p *syntax.Expr) error {
 		return c.call(p, e)
 	case *syntax.DotExpr:
 		if !fact(e.Name.Name) {
-			return at(e.Name.NamePos, "a certificate has no %s", e.Name.Name)
+			return at(e.Name.NamePos, "a certificate has no field %s", e.Name.Name)
 		}
 		return c.expr(&e.X)
 	case *syntax.IndexExpr:
@@ -66,7 +65,7 @@ func (c *checker) expr(p *syntax.Expr) error {
 	case *syntax.Comprehension:
 		return c.comprehension(e)
 	}
-	return at(syntax.Start(*p), "rules have no such expression")
+	return at(syntax.Start(*p), "this expression is not allowed in rules")
 }
 
 func (c *checker) exprs(list ...*syntax.Expr) error {
@@ -78,7 +77,7 @@ func (c *checker) exprs(list ...*syntax.Expr) error {
 	return nil
 }
 
-// arguments checks those of a call that was made here.
+// arguments checks the arguments of a call expression.
 func (c *checker) arguments(e syntax.Expr) error {
 	args := e.(*syntax.CallExpr).Args
 	for i := range args {
@@ -98,26 +97,26 @@ func literal(e *syntax.Literal) error {
 			return checkString(e.TokenPos, v)
 		}
 	}
-	return at(e.TokenPos, "literals are strings, and whole numbers below 2^63")
+	return at(e.TokenPos, "a literal must be a string or an integer below 2^63")
 }
 
 func checkString(pos syntax.Position, s string) error {
 	for _, r := range s {
 		if r == '\uFFFD' || r != '\n' && hidden(r) {
-			return at(pos, "a string with the character U+%04X", r)
+			return at(pos, "the character U+%04X is not allowed in a string", r)
 		}
 	}
 	return nil
 }
 
-// use checks that a name means something: a variable, or a constant. Functions are only called.
+// use checks that a name refers to a variable or a constant. Functions cannot be used as values.
 func (c *checker) use(e *syntax.Ident) error {
 	_, constant := constants()[e.Name]
 	switch {
 	case e.Name == "True" || e.Name == "False" || e.Name == "None" || constant:
 		return nil
-	case c.later[e.Name]:
-		return at(e.NamePos, "the function %s is not called", e.Name)
+	case c.declared[e.Name]:
+		return at(e.NamePos, "the function %s cannot be used as a value", e.Name)
 	case !c.bound[e.Name]:
 		return at(e.NamePos, "%s is not defined", e.Name)
 	}
@@ -132,7 +131,7 @@ func (c *checker) unary(p *syntax.Expr, e *syntax.UnaryExpr) error {
 		*p = call("-", e.OpPos, &syntax.Literal{Token: syntax.INT, TokenPos: e.OpPos, Value: int64(0)}, e.X)
 		return c.arguments(*p)
 	}
-	return at(e.OpPos, "rules have no operator %s here", e.Op)
+	return at(e.OpPos, "the unary operator %s is not allowed in rules", e.Op)
 }
 
 func (c *checker) binary(p *syntax.Expr, e *syntax.BinaryExpr) error {
@@ -141,11 +140,11 @@ func (c *checker) binary(p *syntax.Expr, e *syntax.BinaryExpr) error {
 		return c.exprs(&e.X, &e.Y)
 	case syntax.PLUS, syntax.MINUS, syntax.STAR, syntax.SLASHSLASH, syntax.PERCENT:
 	case syntax.EQL, syntax.NEQ, syntax.LT, syntax.LE, syntax.GT, syntax.GE:
-		if written(e.X) || written(e.Y) {
+		if isLiteral(e.X) || isLiteral(e.Y) {
 			return c.exprs(&e.X, &e.Y)
 		}
 	case syntax.IN, syntax.NOT_IN:
-		if writtenList(e.Y) {
+		if isLiteralList(e.Y) {
 			return c.exprs(&e.X, &e.Y)
 		}
 		in := call("in", e.OpPos, e.X, e.Y)
@@ -155,14 +154,14 @@ func (c *checker) binary(p *syntax.Expr, e *syntax.BinaryExpr) error {
 		}
 		return c.arguments(in)
 	default:
-		return at(e.OpPos, "rules have no operator %s", e.Op)
+		return at(e.OpPos, "the operator %s is not allowed in rules", e.Op)
 	}
 	*p = call(e.Op.String(), e.OpPos, e.X, e.Y)
 	return c.arguments(*p)
 }
 
-// written says whether an expression is a scalar written out.
-func written(e syntax.Expr) bool {
+// isLiteral reports whether an expression is a scalar literal.
+func isLiteral(e syntax.Expr) bool {
 	switch e := unparen(e).(type) {
 	case *syntax.Literal:
 		return true
@@ -172,8 +171,8 @@ func written(e syntax.Expr) bool {
 	return false
 }
 
-// writtenList says whether an expression is a list of scalars written out.
-func writtenList(e syntax.Expr) bool {
+// isLiteralList reports whether an expression is a list or tuple of scalar literals.
+func isLiteralList(e syntax.Expr) bool {
 	var items []syntax.Expr
 	switch e := unparen(e).(type) {
 	case *syntax.ListExpr:
@@ -184,7 +183,7 @@ func writtenList(e syntax.Expr) bool {
 		return false
 	}
 	for _, x := range items {
-		if !written(x) {
+		if !isLiteral(x) {
 			return false
 		}
 	}
@@ -201,17 +200,17 @@ func unparen(e syntax.Expr) syntax.Expr {
 	}
 }
 
-// call checks a call of a function of the text that is defined above, of a function of this package, or of a method.
+// call checks a call of a built-in function, a method, or a function that the rule has defined earlier.
 func (c *checker) call(p *syntax.Expr, e *syntax.CallExpr) error {
 	for _, a := range e.Args {
 		switch a := a.(type) {
 		case *syntax.UnaryExpr:
 			if a.Op == syntax.STAR || a.Op == syntax.STARSTAR {
-				return at(a.OpPos, "arguments are written one by one")
+				return at(a.OpPos, "* and ** arguments are not allowed")
 			}
 		case *syntax.BinaryExpr:
 			if a.Op == syntax.EQ {
-				return at(a.OpPos, "arguments have no names")
+				return at(a.OpPos, "named arguments are not allowed")
 			}
 		}
 	}
@@ -223,7 +222,7 @@ func (c *checker) call(p *syntax.Expr, e *syntax.CallExpr) error {
 			}
 			return c.arguments(e)
 		}
-		f, ok := c.ours[fn.Name]
+		f, ok := c.builtins[fn.Name]
 		if !ok {
 			return at(fn.NamePos, "there is no function %s, or it is defined below", fn.Name)
 		}
@@ -232,7 +231,7 @@ func (c *checker) call(p *syntax.Expr, e *syntax.CallExpr) error {
 		}
 		return c.arguments(e)
 	case *syntax.DotExpr:
-		f, ok := c.ours["."+fn.Name.Name]
+		f, ok := c.builtins["."+fn.Name.Name]
 		if !ok {
 			return at(fn.Name.NamePos, "there is no method %s", fn.Name.Name)
 		}
@@ -242,12 +241,12 @@ func (c *checker) call(p *syntax.Expr, e *syntax.CallExpr) error {
 		}
 		return c.arguments(*p)
 	}
-	return at(e.Lparen, "only functions and methods are called, by their names")
+	return at(e.Lparen, "only functions and methods can be called, and only by name")
 }
 
 func (c *checker) slice(p *syntax.Expr, e *syntax.SliceExpr) error {
 	if e.Step != nil {
-		return at(e.Lbrack, "a slice has a beginning and an end")
+		return at(e.Lbrack, "a slice cannot have a step")
 	}
 	none := func(x syntax.Expr) syntax.Expr {
 		if x == nil {
@@ -259,7 +258,7 @@ func (c *checker) slice(p *syntax.Expr, e *syntax.SliceExpr) error {
 	return c.arguments(*p)
 }
 
-// list checks what is written in a list or tuple.
+// list checks the elements of a list or tuple literal.
 func (c *checker) list(pos syntax.Position, items []syntax.Expr) error {
 	if c.lists++; c.lists > maxLists {
 		return at(pos, "lists nested more than %d deep", maxLists)
@@ -273,8 +272,8 @@ func (c *checker) list(pos syntax.Position, items []syntax.Expr) error {
 	return nil
 }
 
-// item checks an element: a list that is written out, or a scalar. So values are no deeper than texts write them, and
-// what goes through one ends.
+// item checks a list element, which must be a nested literal or evaluate to a scalar. This bounds the depth of every
+// value by the depth of the source.
 func (c *checker) item(p *syntax.Expr) error {
 	nested := false
 	switch e := unparen(*p).(type) {
@@ -283,13 +282,13 @@ func (c *checker) item(p *syntax.Expr) error {
 	case *syntax.ListExpr, *syntax.TupleExpr, *syntax.DictExpr:
 		nested = true
 	case *syntax.BinaryExpr:
-		nested = e.Op != syntax.AND && e.Op != syntax.OR && comparison(e.Op) // a truth value
+		nested = e.Op != syntax.AND && e.Op != syntax.OR && comparison(e.Op) // a comparison always yields a bool
 	}
 	if nested {
 		return c.expr(p)
 	}
 	lists := c.lists
-	c.lists = 0 // what is written within is within no list
+	c.lists = 0 // the result is a scalar, so lists inside it start at depth zero
 	err := c.expr(p)
 	c.lists = lists
 	*p = call("item", syntax.Start(*p), *p)
@@ -311,8 +310,8 @@ func (c *checker) dict(e *syntax.DictExpr) error {
 	defer func() { c.lists-- }()
 	for _, x := range e.List {
 		entry := x.(*syntax.DictEntry)
-		if !written(entry.Key) {
-			return at(syntax.Start(entry), "the keys of a dict are written out")
+		if !isLiteral(entry.Key) {
+			return at(syntax.Start(entry), "dict keys must be literals")
 		}
 		if err := c.expr(&entry.Key); err != nil {
 			return err
@@ -324,10 +323,10 @@ func (c *checker) dict(e *syntax.DictExpr) error {
 	return nil
 }
 
-// comprehension checks a list comprehension. Every loop in it pays for all nodes of the whole at each turn.
+// comprehension checks a list comprehension. Each iteration of each loop is charged for all nodes of the comprehension.
 func (c *checker) comprehension(e *syntax.Comprehension) error {
 	if e.Curly {
-		return at(e.Lbrack, "dicts are written out")
+		return at(e.Lbrack, "dict comprehensions are not allowed")
 	}
 	if c.lists++; c.lists > maxLists {
 		return at(e.Lbrack, "lists nested more than %d deep", maxLists)
@@ -353,14 +352,14 @@ func (c *checker) comprehension(e *syntax.Comprehension) error {
 	for _, clause := range e.Clauses {
 		clauses = append(clauses, clause)
 		if loop, ok := clause.(*syntax.ForClause); ok {
-			clauses = append(clauses, &syntax.IfClause{If: loop.For, Cond: c.toll(loop.For, c.nodes-before+1)})
+			clauses = append(clauses, &syntax.IfClause{If: loop.For, Cond: c.chargeCall(loop.For, c.nodes-before+1)})
 		}
 	}
 	e.Clauses = clauses
 	return nil
 }
 
-// constants are values with a name.
+// constants returns the predeclared constants.
 func constants() starlark.StringDict {
 	return starlark.StringDict{"DAY": starlark.MakeInt64(24 * 60 * 60 * 1000)}
 }

@@ -2,16 +2,15 @@ package policies
 
 import "strings"
 
-// finder looks for a part in strings, in time linear in both (Knuth, Morris, Pratt). The standard library's search is
-// not, for parts of more than some 60 octets: it compares hashes that anybody can make collide, and then the octets, at
-// every place. A rule's author pays by the length of what is searched, and nobody may have a member at work for longer.
+// finder searches for a substring in linear time, using the Knuth-Morris-Pratt algorithm. Rules are charged by input
+// length, so the search must be linear in the worst case. strings.Index is not: for patterns longer than about 60 bytes
+// it uses a rolling hash that an attacker can make collide.
 type finder struct {
 	part string
-	back []int32 // of each prefix of part: how long the longest proper prefix of it is that it ends with
+	back []int32 // for each prefix of part, the length of its longest proper prefix that is also a suffix
 }
 
-// shortPart is how long a part may be for the standard library's search, which is then bounded by so many comparisons
-// an octet.
+// shortPart is the longest pattern for which strings.Index is used. It bounds the comparisons per input byte.
 const shortPart = 32
 
 func newFinder(part string) finder {
@@ -33,7 +32,7 @@ func newFinder(part string) finder {
 	return f
 }
 
-// in is where the part begins first in a string; -1: nowhere.
+// in returns the index of the first match in s, or -1.
 func (f finder) in(s string) int {
 	if f.back == nil {
 		return strings.Index(s, f.part)
@@ -53,10 +52,10 @@ func (f finder) in(s string) int {
 	return -1
 }
 
-// find is where a part begins first in a string; -1: nowhere.
+// find returns the index of the first instance of part in s, or -1.
 func find(s, part string) int { return newFinder(part).in(s) }
 
-// count is how often a part that is not empty is in a string, without overlapping.
+// count returns the number of non-overlapping instances of part in s. part must not be empty.
 func count(s, part string) (n int) {
 	for f := newFinder(part); ; n++ {
 		i := f.in(s)
@@ -67,7 +66,7 @@ func count(s, part string) (n int) {
 	}
 }
 
-// cut cuts a string at every place of a part that is not empty.
+// cut splits s at every instance of part, which must not be empty.
 func cut(s, part string) (out []string) {
 	for f := newFinder(part); ; {
 		i := f.in(s)

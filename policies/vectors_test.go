@@ -146,7 +146,7 @@ func sameAsStarlark(t *testing.T, text string, c *ledger.Candidate, v ledger.Rul
 		}
 		return starlark.Call(thread, globals[entry], starlark.Tuple{&candidate{facts: c}}, nil)
 	})
-	if err != nil || conclude(answer) != v {
+	if err != nil || verdictOf(answer) != v {
 		t.Fatalf("a rule says %+v, plain Starlark %v %v, of\n%s", v, answer, err, text)
 	}
 }

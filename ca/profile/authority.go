@@ -7,24 +7,23 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// KeyCertSign and CRLSign are what a CA's key is for (RFC 5280 section 4.2.1.3).
+// Key usages of a CA (RFC 5280 section 4.2.1.3).
 const (
 	KeyCertSign KeyUsage = 1 << 5
 	CRLSign     KeyUsage = 1 << 6
 )
 
-// Authority is a CA certificate that ParseAuthority accepted: the certificate of an organisation's own CA,
-// self-signed or issued by another one. Whoever issued it is not looked at: what it may vouch for is its owner's
-// namespaces, not its chain.
+// Authority is an organisation's CA certificate, as parsed by ParseAuthority. It may be a root or an intermediate. The
+// ledger ignores its chain, because the organisation's namespaces determine which certificates the CA may endorse.
 type Authority struct {
 	Certificate // DNSNames, DeviceSerial and EKUs are not read
 
 	SelfIssued  bool
-	PathLen     int  // how many CAs may be below it; -1: nothing said
-	Constrained bool // it has name constraints, which are noted and not read
+	PathLen     int  // maximum number of CAs below this one; -1 if unlimited
+	Constrained bool // it has name constraints, which the ledger does not evaluate
 }
 
-// minAuthorityModulus is the smallest RSA key of a CA whose organisation has no legacy grant, in bits.
+// minAuthorityModulus is the minimum size in bits of a CA's RSA key, unless its organisation has the legacy grant.
 const minAuthorityModulus = 3072
 
 // authorityAhead is how far ahead of the block's time a CA's notBefore may be, in seconds.
@@ -71,7 +70,7 @@ func ParseAuthority(raw []byte) (*Authority, error) {
 	return a, nil
 }
 
-// Check refuses a CA certificate that has ended, or that begins too far ahead of a block's time, in ms.
+// Check rejects a CA certificate that has expired at blockTime (Unix milliseconds), or that starts too far after it.
 func (a *Authority) Check(blockTime uint64) error {
 	now := int64(blockTime / 1000)
 	if now > a.NotAfter || a.NotBefore > now+authorityAhead {
@@ -84,7 +83,7 @@ func (a *Authority) Check(blockTime uint64) error {
 func (a *Authority) CheckGrant(g Grant) error {
 	switch {
 	case a.Key.factored:
-		return reason.New(reason.KeyWeak, "RSA modulus has two primes that are next to each other")
+		return reason.New(reason.KeyWeak, "RSA modulus can be factored because its primes are too close")
 	case a.Key.Kind == RSA && a.Key.Bits < minAuthorityModulus && !g.LegacyRSA2048:
 		return reason.New(reason.CAKeySize, "RSA of %d bits needs the grant legacy_rsa", a.Key.Bits)
 	case a.Key.Kind == SM2 && !g.SM2:

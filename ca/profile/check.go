@@ -8,12 +8,11 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Check judges a parsed certificate by the profile at a block time (ms since 1970 UTC). It checks no signature and
-// no ownership. The order of the checks is part of the rules: the first that fails names the verdict. Every error
-// is a *reason.Error.
+// Check validates a parsed certificate against the profile at blockTime (Unix milliseconds). It checks neither
+// signatures nor name ownership. The first check that fails determines the reason code, so the order of the checks is
+// part of the protocol. Every error is a *reason.Error.
 func (p *Profile) Check(c *Certificate, blockTime uint64, g Grant) error {
-	// Certificates count whole seconds, and every bound below holds for the cut-off time exactly when it holds for
-	// the milliseconds.
+	// Certificate times are whole seconds, so truncating the block time does not change any comparison.
 	now := int64(blockTime / 1000)
 	if c.issued {
 		return p.checkIssued(c, now, g)
@@ -53,7 +52,7 @@ func (p *Profile) key(c *Certificate, g Grant) *reason.Error {
 		return reason.New(reason.LegacyKeyNotGranted, "%s of %d bits needs the grant legacy_rsa", c.Key.Kind, c.Key.Bits)
 	}
 	if c.Key.factored {
-		return reason.New(reason.KeyWeak, "RSA modulus has two primes that are next to each other")
+		return reason.New(reason.KeyWeak, "RSA modulus can be factored because its primes are too close")
 	}
 	if !slices.Contains(p.SigAlgs, c.SigAlg) {
 		return reason.New(reason.AlgorithmNotInProfile, "%s", c.SigAlg)
@@ -109,8 +108,8 @@ func (p *Profile) keyUsage(c *Certificate) *reason.Error {
 	return nil
 }
 
-// usable are the bits, of those that profiles name, that mean something for a kind of key: encipherment is RSA's
-// (RFC 8813 section 3 forbids it for the others' curves, RFC 9295 section 3 for Ed25519), agreement that of ECDH.
+// usable returns the key usages that a kind of key can perform, among those that profiles allow. Only RSA keys can
+// encipher (RFC 8813 section 3, RFC 9295 section 3), and only ECDH-capable keys can do key agreement.
 func usable(k KeyKind) KeyUsage {
 	switch k {
 	case RSA:
@@ -159,8 +158,8 @@ func (p *Profile) names(c *Certificate) *reason.Error {
 	return p.instance(c)
 }
 
-// commonName holds a commonName to what ownership is judged of. Stock software takes it for the host name of a
-// certificate that has no dNSName (RFC 6125 section 6.4.4), and people read it first.
+// commonName requires the commonName to repeat a name whose ownership the ledger checks. Common software uses it as the
+// host name if there is no dNSName (RFC 6125 section 6.4.4), and people read it first.
 func (p *Profile) commonName(c *Certificate) *reason.Error {
 	if !p.CommonName || c.common == nil {
 		return nil
@@ -169,28 +168,28 @@ func (p *Profile) commonName(c *Certificate) *reason.Error {
 	if slices.Contains(c.DNSNames, name) {
 		return nil
 	}
-	// A device serial may look like a host name, and who owns the one need not own the other.
+	// A device serial may look like a host name, and owning the serial does not imply owning that host name.
 	if name == c.DeviceSerial && !mayBeHost(name) {
 		return nil
 	}
 	return reason.New(reason.CommonName, "%q", name)
 }
 
-// email refuses an e-mail address in the subject: clients take it for a name of the holder's (RFC 5280 section
-// 4.1.2.6), and nobody owns one here.
+// email rejects an email address in the subject. Clients treat it as an identity (RFC 5280 section 4.1.2.6), and the
+// ledger cannot check who owns it.
 func (p *Profile) email(c *Certificate) *reason.Error {
 	switch {
 	case c.email != nil:
 		return reason.New(reason.NameForm, "emailAddress %q", c.email)
-	case c.mailbox != nil: // NSS takes it for the same
+	case c.mailbox != nil: // NSS treats it as an email address too
 		return reason.New(reason.NameForm, "mail %q", c.mailbox)
 	}
 	return nil
 }
 
-// mayBeHost reports whether clients may take a device serial for a host. They read more as one than is a valid DNS name:
-// a final dot, underscores, hyphens at the ends of labels, IPv6 addresses (eight groups, or fewer and "::"). A MAC
-// address of six octets has five colons.
+// mayBeHost reports whether a client might interpret a device serial as a host. Clients accept more than valid DNS
+// names, so any serial with a dot counts. So does a possible IPv6 address, which has eight groups or "::". A MAC
+// address has only five colons and does not count.
 func mayBeHost(serial string) bool {
 	return strings.Contains(serial, ".") || strings.Contains(serial, "::") || strings.Count(serial, ":") >= 7
 }

@@ -6,12 +6,12 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// der is a reader of strict DER (X.690 section 10). The first fault sticks, so that callers check once, at the
-// end; after a fault every read returns nothing. It is written by hand, not with cryptobyte, because a refusal
-// names the fault; a test holds the two together.
+// der reads strict DER (X.690 section 10). It keeps the first error and returns zero values from then on, so callers
+// check err once at the end. It does not use cryptobyte, because a rejection must name the exact error. A test compares
+// the two parsers.
 type der struct {
 	rest []byte
-	at   int // offset of rest, for the detail of a fault
+	at   int // offset of rest in the input, for error messages
 	err  *reason.Error
 	// lax also accepts the BER forms that have one meaning: long lengths, FALSE spelled out, any non-zero TRUE, trailing
 	// zero bits and large OID arcs. It is set for CA certificates and for the certificates that CAs issue.
@@ -47,7 +47,7 @@ func (d *der) fail(c reason.Code, format string, args ...any) {
 	d.rest = nil
 }
 
-// element reads the next element whatever its tag: the tag, its content and its whole encoding.
+// element reads the next element, with any tag. It returns the tag, the content and the whole encoding.
 func (d *der) element() (tag byte, content, whole []byte) {
 	if d.err != nil {
 		return 0, nil, nil
@@ -77,12 +77,12 @@ func (d *der) element() (tag byte, content, whole []byte) {
 	return tag, whole[header:], whole
 }
 
-// maxLengthOctets is how many octets a length may take after the first. Three hold every length within the size
-// limit; a longer one in its shortest form promises more bytes than there can be.
+// maxLengthOctets is the maximum number of octets in a long-form length. Three are enough for any length within the
+// size limit.
 const maxLengthOctets = 3
 
-// length reads a definite length in its shortest form (X.690 section 10.1): its value and how many octets it took.
-// in has at least one byte. If lax is set, the length need not be in its shortest form.
+// length reads a definite length and returns its value and the number of octets that it took. in must not be empty. The
+// length must be in its shortest form (X.690 section 10.1) unless lax is set.
 func length(in []byte, lax bool) (n, octets int, code reason.Code) {
 	first := in[0]
 	if first < 0x80 {
@@ -110,7 +110,7 @@ func length(in []byte, lax bool) (n, octets int, code reason.Code) {
 	return n, 1 + k, 0
 }
 
-// take reads an element of one tag.
+// take reads an element that must have the given tag, and returns its content.
 func (d *der) take(tag byte) []byte {
 	content, _ := d.takeWhole(tag)
 	return content
@@ -135,20 +135,20 @@ func (d *der) optional(tag byte) (content []byte, present bool) {
 	return content, d.err == nil
 }
 
-// inside opens the content of an element.
+// inside reads an element and returns a reader for its content.
 func (d *der) inside(tag byte) *der {
 	content := d.take(tag)
 	return &der{rest: content, at: d.at - len(content), err: d.err, lax: d.lax}
 }
 
-// end demands that nothing is left.
+// end records an error if any input is left.
 func (d *der) end() {
 	if d.err == nil && len(d.rest) > 0 {
 		d.fail(reason.DERTrailing, "%d bytes at byte %d", len(d.rest), d.at)
 	}
 }
 
-// close ends a reader and passes its fault on to the outer one.
+// close calls end and propagates any error to the outer reader.
 func (d *der) close(outer *der) {
 	d.end()
 	if d.err != nil && outer.err == nil {
@@ -156,7 +156,7 @@ func (d *der) close(outer *der) {
 	}
 }
 
-// integer reads an INTEGER's content octets in their shortest form (X.690 section 8.3.2).
+// integer reads an INTEGER and returns its content octets, which must be minimal (X.690 section 8.3.2).
 func (d *der) integer() []byte {
 	c := d.take(tagInteger)
 	if d.err != nil {
@@ -169,8 +169,8 @@ func (d *der) integer() []byte {
 	return c
 }
 
-// boolean reads TRUE. FALSE never stands in DER where these structures have BOOLEANs: it is the default, and
-// defaults are left out (X.690 section 11.5). A lax reader accepts both values.
+// boolean reads a BOOLEAN. A strict reader accepts only TRUE, because every BOOLEAN in a certificate defaults to FALSE
+// and DER omits defaults (X.690 section 11.5). A lax reader accepts both values.
 func (d *der) boolean() bool {
 	c := d.take(tagBoolean)
 	if d.lax && len(c) == 1 {
@@ -195,8 +195,8 @@ func (d *der) octets() []byte {
 	return c[1:]
 }
 
-// flags reads a BIT STRING of named bits, without trailing zero bits (X.690 section 11.2.2): bit i as 1<<i. Bits
-// from 16 on are refused: no structure here names them.
+// flags reads a BIT STRING of named bits and returns bit i as 1<<i. A strict reader rejects trailing zero bits (X.690
+// section 11.2.2). Bits 16 and higher are rejected, because no supported structure defines them.
 func (d *der) flags() (f uint16) {
 	c := d.take(tagBitString)
 	if d.err != nil {

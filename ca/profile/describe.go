@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// This file formats values for the details of refusals. No verdict depends on it.
+// This file formats values for error messages. Validation results do not depend on it.
 
 // describe returns an object identifier in dotted form, after its name if that is well known.
 func describe(oid OID) string {
@@ -57,7 +57,7 @@ func (u KeyUsage) list() string {
 	return strings.Join(names, ", ")
 }
 
-// describeConstraints says why the DER of basicConstraints is not an empty sequence.
+// describeConstraints explains how a basicConstraints value differs from the required empty sequence.
 func describeConstraints(whole []byte) string {
 	var c Certificate
 	if c.constraints(&der{rest: whole, lax: true}); c.isCA {

@@ -10,8 +10,8 @@ import (
 // KeyUsage is a set of key usages: bit i of RFC 5280 section 4.2.1.3 as 1<<i.
 type KeyUsage uint16
 
-// Key usages that profiles name. keyCertSign (5) and cRLSign (6) are in none: a self-issued certificate issues
-// nothing.
+// Key usages that profiles allow. No profile allows keyCertSign or cRLSign, because a device certificate must not issue
+// others.
 const (
 	DigitalSignature KeyUsage = 1 << 0
 	KeyEncipherment  KeyUsage = 1 << 2
@@ -21,23 +21,23 @@ const (
 // SANKind is a kind of subject alternative name: the GeneralName's context tag (RFC 5280 section 4.2.1.6).
 type SANKind uint8
 
-// SANDNS is dNSName; the other kinds stand with how they are read.
+// SANDNS is dNSName. The other kinds are declared next to their parsers.
 const SANDNS SANKind = 2
 
 // lastSANKind is registeredID.
 const lastSANKind SANKind = 8
 
-// extensions reads Extensions (RFC 5280 section 4.1). Those that some profile has are read to the bottom; of
-// others only the identifier is kept, for the profile to refuse. Their order is free.
+// extensions parses the extensions of a self-issued certificate, in any order (RFC 5280 section 4.1). It fully parses
+// those that some profile allows. For the others it keeps only the OID, so that the profile check can reject them.
 func (c *Certificate) extensions(list *der) {
 	c.each(list, c.extension)
-	// RFC 5280 section 4.2.1.1: in a self-signed certificate the two identify one key.
+	// In a self-signed certificate, both identifiers refer to the same key (RFC 5280 section 4.2.1.1).
 	if list.err == nil && c.subjectKeyID != nil && c.authorityKeyID != nil && !bytes.Equal(c.subjectKeyID, c.authorityKeyID) {
 		list.fail(reason.ExtensionForm, "authority and subject key identifier differ")
 	}
 }
 
-// each reads a list of extensions, whose values read has to use up.
+// each calls read for each extension in a list. read must consume the whole value.
 func (c *Certificate) each(list *der, read func(oid OID, critical bool, value *der)) {
 	if list.err == nil && len(list.rest) == 0 && !list.lax {
 		list.fail(reason.ExtensionForm, "an empty list of extensions")
@@ -82,16 +82,16 @@ func (c *Certificate) extension(oid OID, critical bool, value *der) {
 		c.sanCritical = critical
 		c.alternativeNames(value)
 	case extNFTypes:
-		// Whether it is well-formed matters to a profile that has it, and to no other.
+		// Only profiles that allow this extension parse it.
 		c.nfTypes, c.nfTypesCritical = value.rest, critical
 		value.rest = nil
 	default:
-		value.rest = nil // not read: no profile has it
+		value.rest = nil // skipped, because no profile allows it
 	}
 }
 
-// keyIdentifier holds for both key identifiers: 1 to 64 octets, never critical (RFC 5280 sections 4.2.1.1, 4.2.1.2).
-// How they were derived is the issuer's business.
+// keyIdentifier checks a subject or authority key identifier. It must have 1 to 64 octets and must not be critical (RFC
+// 5280 sections 4.2.1.1 and 4.2.1.2). The issuer may derive it in any way.
 func keyIdentifier(value *der, id []byte, critical bool) []byte {
 	if value.err == nil && (critical || len(id) == 0 || len(id) > 64) {
 		value.fail(reason.ExtensionForm, "a key identifier must have 1 to 64 octets and not be critical")
@@ -99,8 +99,8 @@ func keyIdentifier(value *der, id []byte, critical bool) []byte {
 	return id
 }
 
-// authorityKeyIdentifier accepts the keyIdentifier form only: the form with issuer and serial number repeats the
-// certificate's own, and stock software disagrees on what to do when it does not.
+// authorityKeyIdentifier accepts only the keyIdentifier form. In a self-issued certificate, the issuer and serial
+// number form would only repeat other fields, and implementations disagree about how to handle a mismatch.
 func (c *Certificate) authorityKeyIdentifier(value *der, critical bool) {
 	s := value.inside(tagSequence)
 	id, present := s.optional(tagContext)
@@ -128,7 +128,7 @@ func (c *Certificate) extendedKeyUsage(value *der) {
 	s.close(value)
 }
 
-// alternativeNames reads GeneralNames. DNS names are read to the bottom; of other kinds only the kind is kept.
+// alternativeNames parses GeneralNames. It validates DNS names, and keeps other kinds unparsed for the profile check.
 func (c *Certificate) alternativeNames(value *der) {
 	s := value.inside(tagSequence)
 	if s.err == nil && len(s.rest) == 0 && !s.lax {

@@ -1,12 +1,13 @@
 package profile
 
-// What a certificate says, in words, for members' own rules (docs/guides/member/rules.md). The words are part of the rules.
+// This file provides certificate fields as strings for admission rules (docs/guides/member/rules.md). The strings are
+// part of the protocol.
 
 // Attribute is an attribute of a subject.
 type Attribute struct{ Type, Value string }
 
-// attributeName is the short name of RFC 4519 and RFC 4514 section 3, and what RFC 5280 appendix A adds. Others go by
-// their OID.
+// attributeName returns an attribute's short name (RFC 4519, RFC 4514 section 3, RFC 5280 appendix A), or its dotted
+// OID if it is not listed here.
 func attributeName(oid OID) string {
 	switch oid {
 	case oidCommonName:
@@ -50,7 +51,7 @@ func (c *Certificate) Attributes() []Attribute {
 	return out
 }
 
-// Names are those that RFC 5280 section 4.2.1.3 gives the bits that are set, in the order of the bits.
+// Names returns the names of the bits that are set, in bit order (RFC 5280 section 4.2.1.3).
 func (u KeyUsage) Names() []string {
 	var out []string
 	for i, name := range []string{"digitalSignature", "nonRepudiation", "keyEncipherment", "dataEncipherment", "keyAgreement", "keyCertSign",
@@ -62,7 +63,7 @@ func (u KeyUsage) Names() []string {
 	return out
 }
 
-// EKUName is the name of an extended key usage; the dotted OID of one that no profile has.
+// EKUName returns the name of an extended key usage, or its dotted OID if no profile allows it.
 func EKUName(oid OID) string {
 	switch oid {
 	case EKUServerAuth:

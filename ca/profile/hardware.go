@@ -4,7 +4,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// SANOther is otherName. Of its forms the profiles have hardwareModuleName alone.
+// SANOther is otherName. The only form that profiles allow is hardwareModuleName.
 const SANOther SANKind = 0
 
 // oidHardwareModule is id-on-hardwareModuleName (RFC 4108 section 5).
@@ -32,9 +32,8 @@ func (n otherName) hardwareModule() (hwType OID, serial []byte, err *reason.Erro
 	return hwType, serial, nil
 }
 
-// HardwareType is the hwType of the certificate's hardwareModuleName; false when it has none. Check has held the name
-// to its form and its serial to the device's. The ledger does not endorse the hwType of a CA-issued certificate, so
-// HardwareType returns false for one.
+// HardwareType returns the hwType of the certificate's hardwareModuleName, or false if it has none. It also returns
+// false for a CA-issued certificate, because the ledger does not validate that name there.
 func (c *Certificate) HardwareType() (OID, bool) {
 	if c.issued {
 		return "", false
@@ -50,8 +49,8 @@ func (c *Certificate) HardwareType() (OID, bool) {
 	return "", false
 }
 
-// hardware holds otherNames to one hardwareModuleName, whose serial is the device's: the device has one number, and its
-// owner is judged by that.
+// hardware allows at most one otherName, which must be a hardwareModuleName with the device serial. Ownership is
+// checked on the device serial, so the certificate must not carry a different one.
 func (p *Profile) hardware(c *Certificate) *reason.Error {
 	seen := false
 	for _, n := range c.otherNames {
@@ -65,7 +64,7 @@ func (p *Profile) hardware(c *Certificate) *reason.Error {
 		case seen:
 			return reason.New(reason.HardwareModule, "two hardwareModuleNames")
 		case string(serial) != c.DeviceSerial:
-			return reason.New(reason.HardwareModule, "the serial %q is not the device's", serial)
+			return reason.New(reason.HardwareModule, "the serial %q differs from the device serial", serial)
 		}
 		seen = true
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// SANURI is uniformResourceIdentifier. Of its forms the profiles have the instance id alone.
+// SANURI is uniformResourceIdentifier. The only form that profiles allow is an instance id.
 const SANURI SANKind = 6
 
 // Instance is the instance id of a network function: a UUID of version 4 (3GPP TS 29.571 clause 5.3.2, NfInstanceId;
@@ -17,8 +17,8 @@ type Instance [16]byte
 // instanceURN precedes a UUID in a URI (RFC 9562 section 4).
 const instanceURN = "urn:uuid:"
 
-// ParseInstance reads a UUID of version 4 in its lower-case form, as TS 29.571 has senders write it: an id has one form
-// here, or it could be bound twice.
+// ParseInstance parses a version 4 UUID in lower case, as TS 29.571 requires of senders. Only one spelling is accepted,
+// so that the same id cannot be registered twice.
 func ParseInstance(s string) (id Instance, ok bool) {
 	if len(s) != 36 || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
 		return Instance{}, false
@@ -31,14 +31,15 @@ func ParseInstance(s string) (id Instance, ok bool) {
 	return id, id.String() == s && id[6]>>4 == 4 && id[8]>>6 == 2
 }
 
-// String is the lower-case form with hyphens.
+// String returns the UUID in lower case with hyphens.
 func (id Instance) String() string {
 	h := hex.EncodeToString(id[:])
 	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
 }
 
-// Instance is the instance id in the certificate's alternative names; false when there is none. Check has held a
-// profile that has instances to exactly one. A UUID in a CA-issued certificate of another profile is not an instance id.
+// Instance returns the instance id in the certificate's alternative names, or false if there is none. Check ensures
+// that a profile with instance ids has exactly one. A UUID in a CA-issued certificate of another profile is not an
+// instance id.
 func (c *Certificate) Instance() (Instance, bool) {
 	if c.issued && !c.isNF() {
 		return Instance{}, false
@@ -59,8 +60,8 @@ func (n otherName) instance() (Instance, bool) {
 	return ParseInstance(uuid)
 }
 
-// instance holds a network function's names to 3GPP TS 33.310 clause 6.1.3c.3: one instance id, and a DNS name, which
-// has an owner as the id has not.
+// instance checks a network function's names against 3GPP TS 33.310 clause 6.1.3c.3. It requires one instance id and a
+// DNS name. The ledger can check who owns the DNS name, but not who owns the id.
 func (p *Profile) instance(c *Certificate) *reason.Error {
 	if p.SANCritical && !c.sanCritical && !c.issued {
 		return reason.New(reason.SANNotCritical, "")
@@ -89,8 +90,8 @@ func (p *Profile) instance(c *Certificate) *reason.Error {
 	return nil
 }
 
-// home holds the subject of a network function to TS 33.310 clause 6.1.3c.3: a country, and the home domain name as
-// organisation. It has no device serial, which is a second identity that nobody would look at.
+// home checks a network function's subject against TS 33.310 clause 6.1.3c.3. It requires a country, and the home
+// domain name as the organisation. It rejects a device serial, which would be a second, unchecked identity.
 func (p *Profile) home(c *Certificate) *reason.Error {
 	switch {
 	case !p.HomeDomain:
@@ -105,5 +106,6 @@ func (p *Profile) home(c *Certificate) *reason.Error {
 	return nil
 }
 
-// HomeDomainName is the organizationName of the subject, which in profiles with HomeDomain is a DNS name to be owned.
+// HomeDomainName returns the subject's organizationName. In a profile with HomeDomain, it is a DNS name that the
+// organisation must own.
 func (c *Certificate) HomeDomainName() string { return string(c.organisation) }

@@ -40,7 +40,7 @@ func Read(raw []byte) (*Certificate, error) {
 // Issued reports whether the certificate was read as one that a CA issued.
 func (c *Certificate) Issued() bool { return c.issued }
 
-// KeyID is the content of a CA's subjectKeyIdentifier; nil when it has none.
+// KeyID returns the CA's subjectKeyIdentifier, or nil if it has none.
 func (a *Authority) KeyID() []byte { return a.subjectKeyID }
 
 // NamesIssuer checks that a certificate names a CA as its issuer. The issuer must be the CA's subject byte for byte,
@@ -60,7 +60,7 @@ func (c *Certificate) NamesIssuer(subject, keyID []byte) *reason.Error {
 	return nil
 }
 
-// IssuedBy reports whether a key made the certificate's signature. An algorithm that the key cannot make is false.
+// IssuedBy reports whether key signed the certificate.
 func (c *Certificate) IssuedBy(key *PublicKey) bool { return key.Verify(c.SigAlg, c.TBS, c.Signature) }
 
 // issuedExtension reads one extension of a certificate that a CA issued.
@@ -110,7 +110,7 @@ func (c *Certificate) strongKeys(g Grant) *reason.Error {
 	case (c.Key.Kind == SM2 || c.SigAlg == SM2WithSM3) && !g.SM2:
 		return errNoSM2()
 	case c.Key.factored:
-		return reason.New(reason.KeyWeak, "RSA modulus has two primes that are next to each other")
+		return reason.New(reason.KeyWeak, "RSA modulus can be factored because its primes are too close")
 	case c.Key.Kind == RSA && c.Key.Bits < minAuthorityModulus && !g.LegacyRSA2048:
 		return reason.New(reason.LegacyKeyNotGranted, "RSA of %d bits needs the grant legacy_rsa", c.Key.Bits)
 	case c.SigAlg.fits(RSA) && caBits >= minModulus && caBits < minAuthorityModulus && !g.LegacyRSA2048:

@@ -15,7 +15,7 @@ import (
 // KeyKind is a kind of public key.
 type KeyKind uint8
 
-// The kinds of key there are.
+// Supported kinds of key.
 const (
 	P256 KeyKind = iota + 1
 	P384
@@ -46,20 +46,20 @@ func (k KeyKind) String() string {
 // PublicKey is a key read from a strict SubjectPublicKeyInfo. Its methods are safe for concurrent use.
 type PublicKey struct {
 	Kind KeyKind
-	Bits int    // of the curve or the modulus
+	Bits int    // size of the curve or the modulus
 	SPKI []byte // DER of SubjectPublicKeyInfo
 	Raw  []byte // content of its BIT STRING, without the octet that counts unused bits
 
 	ecdsa    *ecdsa.PublicKey // P256, P384, P521, SM2
 	rsa      *rsa.PublicKey   // RSA
-	factored bool             // an RSA modulus whose primes are next to each other
+	factored bool             // the RSA modulus can be factored because its primes are close
 }
 
-// ID is the key id: SHA-256 of the SPKI.
+// ID returns the key id, which is the SHA-256 hash of the SPKI.
 func (k *PublicKey) ID() [32]byte { return sha256.Sum256(k.SPKI) }
 
-// AlgorithmIdentifiers of public keys (RFC 5480 section 2.1.1, RFC 8410 section 3, RFC 3279 section 2.3.1): the
-// whole DER, because exactly one form of each is accepted.
+// AlgorithmIdentifiers of public keys (RFC 5480 section 2.1.1, RFC 8410 section 3, RFC 3279 section 2.3.1). They are
+// compared as complete DER, because only one encoding of each is accepted.
 const (
 	keyP256    = "\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07"
 	keyP384    = "\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22"
@@ -73,10 +73,10 @@ const (
 	oidRSAEncryption OID = "\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01"
 )
 
-// maxSPKI bounds a SubjectPublicKeyInfo, in bytes: RSA 8192 and its framing.
+// maxSPKI is the maximum size of a SubjectPublicKeyInfo in bytes. It is enough for RSA 8192.
 const maxSPKI = 1200
 
-// Bounds of an RSA modulus, in bits. Above the upper one a check costs more than a block can afford.
+// Limits on the size of an RSA modulus, in bits. Larger keys would make a block too slow to validate.
 const (
 	minModulus = 2048
 	maxModulus = 8192
@@ -95,12 +95,12 @@ func ParseCertifiedKey(spki []byte) (*PublicKey, error) { return parseSPKI(spki,
 type keySet int
 
 const (
-	ledgerKeys     keySet = iota // keys of members, admins and lines
+	ledgerKeys     keySet = iota // member, admin and line keys
 	selfIssuedKeys               // adds SM2
 	certifiedKeys                // adds P-521 and large RSA exponents
 )
 
-// parseSPKI is ParseSPKI of a part of a certificate that begins at an offset.
+// parseSPKI parses a key of the given set. at is its offset in the certificate, for error messages.
 func parseSPKI(spki []byte, at int, set keySet) (*PublicKey, error) {
 	if len(spki) > maxSPKI {
 		return nil, reason.New(reason.KeyForm, "SubjectPublicKeyInfo of %d bytes", len(spki))
@@ -138,7 +138,8 @@ func parseSPKI(spki []byte, at int, set keySet) (*PublicKey, error) {
 	return k, nil
 }
 
-// unknownKey tells an unknown key type from a known one with parameters that are not accepted.
+// unknownKey returns the error for an unsupported key. It distinguishes an unknown algorithm from unsupported
+// parameters.
 func unknownKey(algorithm []byte) *reason.Error {
 	d := &der{rest: algorithm}
 	oid := d.oid()
@@ -166,14 +167,15 @@ func (k *PublicKey) point(kind KeyKind, curve elliptic.Curve) *reason.Error {
 	return nil
 }
 
-// edwards does not decode the point: a key off the curve verifies nothing.
+// edwards checks an Ed25519 key. It does not decode the point, because no signature verifies under a key that is off
+// the curve.
 func (k *PublicKey) edwards() *reason.Error {
 	k.Kind, k.Bits = Ed25519, 256
 	switch {
 	case len(k.Raw) != ed25519.PublicKeySize:
 		return reason.New(reason.KeyForm, "Ed25519 key of %d octets", len(k.Raw))
 	case !canonicalEdwards(k.Raw):
-		// Otherwise one key would have two SPKIs, and uniqueness is by SPKI.
+		// Otherwise one key could have two SPKIs and bypass the uniqueness check.
 		return reason.New(reason.KeyForm, "Ed25519 key not in canonical form")
 	case smallOrder(k.Raw):
 		return reason.New(reason.KeyWeak, "Ed25519 point of small order")

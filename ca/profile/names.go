@@ -24,11 +24,12 @@ func only(s, set string) bool {
 	return true
 }
 
-// attributes are the values in a Name that profiles look at; nil when there is none. They alias the input.
+// attributes holds the values in a Name that profiles check. They alias the input, and are nil if absent.
 type attributes struct{ serial, common, country, organisation, email, mailbox []byte }
 
-// name reads a Name and returns its DER and attributes. A Name has at least one RDN; every RDN has one attribute, and
-// no type appears twice: multi-valued RDNs and repetitions have no use here and many readings.
+// name parses a Name strictly and returns its DER and attributes. The Name must have at least one RDN, each RDN must
+// have one attribute, and no type may repeat. Other forms are not needed, and implementations interpret them
+// differently.
 func (d *der) name() (whole []byte, found attributes) {
 	at := d.at
 	content, whole := d.takeWhole(tagSequence)
@@ -57,7 +58,7 @@ func (d *der) name() (whole []byte, found attributes) {
 			n.fail(reason.NameForm, "attribute %s is not a valid string of 1 to 256 octets", oid)
 		case oid == oidCommonName:
 			found.common = value
-		case oid == oidCountryName && tag == tagPrintableString: // RFC 5280 appendix A: no other
+		case oid == oidCountryName && tag == tagPrintableString: // the only type that RFC 5280 appendix A allows
 			found.country = value
 		case oid == oidOrganizationName:
 			found.organisation = value
@@ -86,8 +87,8 @@ func (d *der) attribute() (oid OID, tag byte, value []byte) {
 	return oid, tag, value
 }
 
-// validString accepts the string types that RFC 5280 section 4.1.2.4 demands of issuers, and IA5String for e-mail
-// addresses and domain components. Control characters are refused: they only serve to mislead who reads the name.
+// validString accepts the string types that RFC 5280 section 4.1.2.4 requires of issuers, and IA5String for email
+// addresses and domain components. It rejects control characters, which could mislead a reader.
 func validString(tag byte, value []byte) bool {
 	if len(value) == 0 || len(value) > 256 {
 		return false

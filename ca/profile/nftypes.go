@@ -6,10 +6,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// NFTypes are the types of network function that the certificate names (RFC 9310), nil when it has no such extension or
-// a malformed one.
+// NFTypes returns the certificate's network function types (RFC 9310), or nil if the extension is absent or malformed.
 func (c *Certificate) NFTypes() []string {
-	if len(c.nfTypes) == 0 { // as in most: no error is made only to be dropped
+	if len(c.nfTypes) == 0 { // the common case; avoid allocating an error
 		return nil
 	}
 	types, err := c.readNFTypes()
@@ -19,11 +18,12 @@ func (c *Certificate) NFTypes() []string {
 	return types
 }
 
-// maxNFType is the most characters of an NFType.
+// maxNFType is the maximum length of an NFType.
 const maxNFType = 32
 
-// readNFTypes reads NFTypes ::= SEQUENCE SIZE (1..MAX) OF IA5String (SIZE (1..32)), ascending by ASCII (RFC 9310
-// section 3). Of ASCII only what types are made of (TS 29.510 clause 6.1.6.3.3) is accepted, and no type twice.
+// readNFTypes parses NFTypes ::= SEQUENCE SIZE (1..MAX) OF IA5String (SIZE (1..32)). The types must be in ascending
+// ASCII order without duplicates (RFC 9310 section 3). They may contain only capital letters, digits and underscores
+// (TS 29.510 clause 6.1.6.3.3).
 func (c *Certificate) readNFTypes() ([]string, *reason.Error) {
 	d := &der{rest: c.nfTypes}
 	list := d.inside(tagSequence)
@@ -49,7 +49,7 @@ func (c *Certificate) readNFTypes() ([]string, *reason.Error) {
 	return types, nil
 }
 
-// networkFunction holds the nfTypes extension to RFC 9310, where the profile demands it.
+// networkFunction checks the nfTypes extension against RFC 9310 if the profile requires it.
 func (p *Profile) networkFunction(c *Certificate) *reason.Error {
 	switch {
 	case !p.NFTypes:

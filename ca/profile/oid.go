@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// OID is an object identifier as its DER content octets: comparable, and equal exactly when the bytes are.
+// OID is an object identifier, stored as the content octets of its DER encoding. OIDs can be compared with ==.
 type OID string
 
 // Attribute types.
@@ -41,8 +41,8 @@ const (
 	extNetscapeType      OID = "\x60\x86\x48\x01\x86\xf8\x42\x01\x01" // 2.16.840.1.113730.1.1
 )
 
-// Extended key usages (RFC 5280 section 4.2.1.12, RFC 4945 section 5.1.3.12; iKEIntermediate is of a draft that
-// expired, and what much VPN software looks for).
+// Extended key usages (RFC 5280 section 4.2.1.12, RFC 4945 section 5.1.3.12). iKEIntermediate comes from an expired
+// draft, but much VPN software requires it.
 const (
 	EKUServerAuth OID = "\x2b\x06\x01\x05\x05\x07\x03\x01" // 1.3.6.1.5.5.7.3.1
 	EKUClientAuth OID = "\x2b\x06\x01\x05\x05\x07\x03\x02" // 1.3.6.1.5.5.7.3.2
@@ -54,7 +54,7 @@ const (
 	ekuAny         OID = "\x55\x1d\x25\x00"                 // 2.5.29.37.0
 )
 
-// ParseOID reads the dotted form: what String prints, and nothing else.
+// ParseOID parses the dotted form of an OID. It accepts only the exact form that String returns.
 func ParseOID(s string) (OID, bool) {
 	var content []byte
 	first := uint64(0)
@@ -76,7 +76,7 @@ func ParseOID(s string) (OID, bool) {
 	return o, validOID(content) && o.String() == s
 }
 
-// base128 is a subidentifier (X.690 section 8.19.2).
+// base128 encodes a subidentifier (X.690 section 8.19.2).
 func base128(n uint64) (b []byte) {
 	b = []byte{byte(n & 0x7f)}
 	for n >>= 7; n > 0; n >>= 7 {
@@ -85,8 +85,8 @@ func base128(n uint64) (b []byte) {
 	return b
 }
 
-// validOID demands shortest subidentifiers (X.690 section 8.19.2) of at most 31 bits. The bound is what stock
-// software reads; larger arcs (2.25 with a UUID) are refused by much of it.
+// validOID reports whether every subidentifier is minimally encoded (X.690 section 8.19.2) and has at most 31 bits.
+// Much common software rejects larger arcs, such as a UUID below 2.25.
 func validOID(c []byte) bool {
 	if len(c) == 0 || c[len(c)-1] >= 0x80 {
 		return false
@@ -106,12 +106,12 @@ func validOID(c []byte) bool {
 	return true
 }
 
-// String is the dotted form.
+// String returns the dotted form.
 func (o OID) String() string {
 	if !validOID([]byte(o)) {
 		return o.largeString()
 	}
-	text := make([]byte, 0, 32) // of most: members' rules are told those of every certificate
+	text := make([]byte, 0, 32) // enough for most OIDs; admission rules make this a hot path
 	arc := uint64(0)
 	for i := range len(o) {
 		arc = arc<<7 | uint64(o[i]&0x7f)

@@ -7,20 +7,20 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// MaxCertificate bounds a certificate, in bytes of DER.
+// MaxCertificate is the maximum size of a DER certificate in bytes.
 const MaxCertificate = 8192
 
-// Certificate is what the strict reader found. All slices alias the input. It is not changed after Parse returns,
-// so it may be used concurrently.
+// Certificate is a parsed certificate. All slices alias the input. It is not modified after parsing, so it is safe for
+// concurrent use.
 type Certificate struct {
 	Raw     []byte   // the whole DER
 	TBS     []byte   // DER of tbsCertificate
-	TBSHash [32]byte // SHA-256 of TBS: what nearly all signatures are over, and what the ledger remembers
+	TBSHash [32]byte // SHA-256 of TBS, which the ledger stores and most signatures cover
 	SPKI    []byte   // DER of SubjectPublicKeyInfo
-	KeyBits []byte   // content of the SPKI's BIT STRING: of the issuer's, what OCSP's issuerKeyHash hashes (RFC 6960 section 4.1.1)
+	KeyBits []byte   // content of the SPKI's BIT STRING, as hashed for OCSP's issuerKeyHash
 	Issuer  []byte   // DER of the Name
-	Subject []byte   // the same bytes as Issuer, but of a CA and of what a CA issued
-	Serial  []byte   // INTEGER content octets, minimal: 1 to 20 and positive, unless a CA issued it
+	Subject []byte   // DER of the Name; equal to Issuer in a self-issued certificate
+	Serial  []byte   // INTEGER content octets; positive and at most 20 octets if self-issued
 
 	DeviceSerial string   // subject serialNumber (2.5.4.5), or as ParseIssued describes; "" when there is none
 	DNSNames     []string // dNSNames of the SAN, in order, lower case
@@ -38,12 +38,12 @@ type Certificate struct {
 	attributes       // of the subject
 	keyUsageCritical bool
 	sanCritical      bool
-	nfTypes          []byte // value of the extension, unread; nil when absent
+	nfTypes          []byte // unparsed value of the extension; nil if absent
 	nfTypesCritical  bool
 	basicConstraints []byte      // whole DER; nil when absent
-	issued           bool        // read as one that a CA issued
-	authority        bool        // read as a CA's
-	pathLen          int         // of a CA; -1 for none
+	issued           bool        // parsed as a CA-issued certificate
+	authority        bool        // parsed as a CA certificate
+	pathLen          int         // a CA's path length limit; -1 for none
 	version1         bool        // it has no version field and no extensions
 	isCA             bool        // basicConstraints says CA:TRUE; not read in a self-issued certificate
 	netscapeCA       bool        // the Netscape certificate type has a CA bit
@@ -55,15 +55,15 @@ type Certificate struct {
 	authorityKeyID   []byte
 }
 
-// otherName is an alternative name that is no dNSName, unread: a profile that has its kind reads it.
+// otherName is an unparsed alternative name other than a dNSName. Profiles that allow its kind parse it.
 type otherName struct {
 	kind    SANKind
-	tag     byte // as encoded; whether it is primitive or constructed was not looked at
+	tag     byte // as encoded; the constructed bit has not been checked
 	content []byte
 }
 
-// CheckSelfSignature checks the certificate's signature with the key inside it. It proves possession of the key
-// at some time, not who holds it.
+// CheckSelfSignature verifies the certificate's signature with its own key. This proves that the signer had the private
+// key at some time, but not who has it now.
 func (c *Certificate) CheckSelfSignature() error {
 	var valid bool
 	if c.SigAlg == ECDSAWithSHA256 && c.SigAlg.fits(c.Key.Kind) {
@@ -77,8 +77,9 @@ func (c *Certificate) CheckSelfSignature() error {
 	return nil
 }
 
-// Parse reads a self-issued certificate: strict DER, and what holds for every profile. It checks no signature and
-// compares no date with the time. Every error is a *reason.Error. The result aliases raw, which must not change.
+// Parse parses a self-issued certificate. It requires strict DER and applies the rules that all profiles share. It does
+// not verify the signature or compare the validity period with the current time. Every error is a *reason.Error. The
+// result aliases raw, which must not change.
 func Parse(raw []byte) (*Certificate, error) { return parse(raw, false) }
 
 func parse(raw []byte, issued bool) (*Certificate, error) {
@@ -99,7 +100,7 @@ func parse(raw []byte, issued bool) (*Certificate, error) {
 // lax reports whether the certificate is read by the rules for CAs and for the certificates that they issue.
 func (c *Certificate) lax() bool { return c.issued || c.authority }
 
-// outer reads Certificate (RFC 5280 section 4.1) down to its three parts: at is the offset of the first.
+// outer splits a Certificate (RFC 5280 section 4.1) into its three fields. at is the offset of tbsCertificate.
 func (c *Certificate) outer() (at int, algorithm []byte, err error) {
 	d := &der{rest: c.Raw, lax: c.lax()}
 	outer := d.inside(tagSequence)
@@ -119,7 +120,7 @@ func (c *Certificate) outer() (at int, algorithm []byte, err error) {
 	return at, algorithm, nil
 }
 
-// signed reads TBSCertificate (RFC 5280 section 4.1), which begins at an offset.
+// signed parses the TBSCertificate (RFC 5280 section 4.1), which begins at offset at.
 func (c *Certificate) signed(at int, outerAlgorithm []byte) error {
 	d := &der{rest: c.TBS, at: at, lax: c.lax()}
 	t := d.inside(tagSequence)
@@ -137,7 +138,8 @@ func (c *Certificate) signed(at int, outerAlgorithm []byte) error {
 		c.Subject, c.attributes = t.name()
 		c.DeviceSerial = string(c.serial)
 	}
-	// Before the extensions: a certificate that a CA issued is told so, not that its key identifiers differ.
+	// Check the issuer before the extensions. A CA-issued certificate then gets this error, which is clearer than one
+	// about its key identifiers.
 	switch self := bytes.Equal(c.Issuer, c.Subject); {
 	case t.err != nil || c.authority:
 	case c.issued && self:
@@ -196,7 +198,7 @@ func (c *Certificate) keys() keySet {
 	return selfIssuedKeys
 }
 
-// version demands version 3, which is the INTEGER 2. A lax reader also accepts version 1, and reports it.
+// version requires version 3, which is encoded as 2. A lax reader also accepts version 1, and reports it.
 func (d *der) version() (version1 bool) {
 	if len(d.rest) > 0 && d.rest[0] == tagInteger {
 		if !d.lax {

@@ -1,6 +1,6 @@
 package profile
 
-// Ids of the profiles.
+// Profile ids.
 const (
 	SmallCell uint16 = 1
 	NF        uint16 = 2
@@ -9,57 +9,62 @@ const (
 	Server    uint16 = 5
 )
 
-// Profile is a row of the table: what a kind of certificate must and may be. docs/reference/profiles.md says the same in
-// prose. Everything that Check does is driven by these fields; what holds for every profile is in Parse. A
-// profile is a value of its asker's own; nothing in it is changed by Check.
+// Profile lists the requirements for one kind of certificate, as docs/reference/profiles.md describes them. These
+// fields drive Check, and Parse applies the rules that all profiles share. Each lookup returns a new copy, and Check
+// does not modify it.
 type Profile struct {
-	ID   uint16 // in transactions; never reused
+	ID   uint16 // used in transactions; never reused
 	Name string // lower case, stable
 
-	Keys    []KeyRule // kinds of key accepted, each once
-	SigAlgs []SigAlg  // algorithms of the signature accepted, the certificate's own or the CA's
+	Keys    []KeyRule // accepted kinds of key, each listed once
+	SigAlgs []SigAlg  // accepted signature algorithms
 
-	HomeDomain   bool // the subject has no serialNumber, but a countryName, and a DNS name as organizationName, to be owned
-	DeviceSerial bool // the subject must have a serialNumber; other attributes are free in every profile, but emailAddress
-	CommonName   bool // a commonName must repeat the device serial or a dNSName: stock software takes it for a host name
+	// HomeDomain requires a countryName and an owned DNS name as organizationName, and forbids a serialNumber.
+	HomeDomain bool
+	// DeviceSerial requires a serialNumber in the subject. Every profile allows other attributes, except emailAddress.
+	DeviceSerial bool
+	// CommonName requires any commonName to repeat the device serial or a dNSName, because clients may use it as a host
+	// name.
+	CommonName bool
 
-	MaxYears int   // notAfter at most this many calendar years after block time
-	NoEnd    bool  // or Latest
-	Ahead    int64 // notBefore at most this many seconds after block time: clocks err
+	MaxYears int   // notAfter may be at most this many calendar years after the block time
+	NoEnd    bool  // notAfter may also be Latest
+	Ahead    int64 // notBefore may be at most this many seconds after the block time
 
-	Extensions   []OID     // extensions accepted; every other is refused, critical or not
-	KeyUsageMust KeyUsage  // bits that must be set; not 0: the extension must be there, and critical
-	KeyUsageMay  KeyUsage  // bits that may be set beside those
-	KeyUsageFits bool      // of those, only the ones that the kind of key can do: see usable
-	EKUs         []OID     // extended key usages accepted, any of them, if the extension is there
-	EKURequired  bool      // the extension must be there
-	EKUMust      []OID     // usages that must be in it
-	SANs         []SANKind // kinds of alternative name accepted
-	SANRequired  bool      // at least one alternative name
+	Extensions   []OID     // accepted extensions; all others are rejected, critical or not
+	KeyUsageMust KeyUsage  // required bits; if nonzero, the extension must be present and critical
+	KeyUsageMay  KeyUsage  // optional bits
+	KeyUsageFits bool      // allow only the bits that the kind of key can perform; see usable
+	EKUs         []OID     // accepted extended key usages
+	EKURequired  bool      // extKeyUsage must be present
+	EKUMust      []OID     // required extended key usages
+	SANs         []SANKind // accepted kinds of alternative name
+	SANRequired  bool      // at least one alternative name is required
 	Wildcards    bool      // a dNSName may be a wildcard
-	SANCritical  bool      // the extension must be critical
-	Instance     bool      // one URI, an instance id (see Instance), and at least one dNSName; the id is the device
-	NFTypes      bool      // the nfTypes extension must be there, not critical
+	SANCritical  bool      // subjectAltName must be critical
+	Instance     bool      // one instance id, which identifies the device, and a dNSName are required
+	NFTypes      bool      // the nfTypes extension must be present and not critical
 	NotCA        bool      // basicConstraints must be absent or say CA:FALSE
 }
 
-// KeyRule accepts keys of a kind from MinBits on, and from LegacyBits on with a grant that says legacy.
+// KeyRule accepts keys of one kind with at least MinBits, or with at least LegacyBits if the organisation has the
+// legacy grant.
 type KeyRule struct {
 	Kind       KeyKind
 	MinBits    int
-	LegacyBits int // 0: a grant changes nothing
+	LegacyBits int // 0 if the legacy grant does not apply
 }
 
-// Grant is what an organisation's registration adds to a profile.
+// Grant lists the additional algorithms that an organisation's registration allows.
 type Grant struct {
-	LegacyRSA2048 bool // keys from LegacyBits on are accepted
+	LegacyRSA2048 bool // keys with at least LegacyBits are accepted
 	SM2           bool // SM2 keys and SM2 with SM3 signatures are accepted, in every profile
 }
 
-// All returns the profiles in order of id. They are the caller's own.
+// All returns new copies of all profiles, in order of id.
 func All() []*Profile { return []*Profile{smallCell(), nf(), iot(), gateway(), server()} }
 
-// ByID finds a profile, and builds no other: every publication asks.
+// ByID returns the profile with the given id. It builds only that profile, because it is called for every publication.
 func ByID(id uint16) (*Profile, bool) {
 	switch id {
 	case SmallCell:
@@ -76,7 +81,7 @@ func ByID(id uint16) (*Profile, bool) {
 	return nil, false
 }
 
-// ByName finds a profile.
+// ByName returns the profile with the given name.
 func ByName(name string) (*Profile, bool) {
 	for _, p := range All() {
 		if p.Name == name {

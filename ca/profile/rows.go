@@ -1,21 +1,22 @@
 package profile
 
-// The rows of the table, one function each: a row is built anew for each asker, so that nobody can change the table.
+// This file defines the profiles. Each function returns a new value, so that no caller can modify a shared one.
 
-// Lengths of time, in seconds.
+// hour is in seconds.
 const hour = 60 * 60
 
-// allSigAlgs go with some kind of key each; Parse sees to it that they go with the certificate's.
+// allSigAlgs returns the signature algorithms for all kinds of key. Parse checks that the algorithm matches the
+// certificate's key.
 func allSigAlgs() []SigAlg {
 	return []SigAlg{ECDSAWithSHA256, ECDSAWithSHA384, Ed25519Sig, RSAPKCS1SHA256, RSAPKCS1SHA384}
 }
 
-// usualExtensions are those that every profile has.
+// usualExtensions returns the extensions that every profile allows.
 func usualExtensions() []OID {
 	return []OID{extSKI, extAKI, extKeyUsage, extEKU, extSAN, extBasicConstraints}
 }
 
-// smallCell is for base stations of any size and the gateways they talk to.
+// smallCell returns the profile for base stations of any size and their gateways.
 func smallCell() *Profile {
 	return &Profile{
 		ID: SmallCell, Name: "small-cell",
@@ -35,8 +36,8 @@ func smallCell() *Profile {
 	}
 }
 
-// nf is for network functions of a 5G core (3GPP TS 33.310 clause 6.1.3c.3), as far as a self-issued certificate can
-// be.
+// nf returns the profile for 5G core network functions. It follows 3GPP TS 33.310 clause 6.1.3c.3 as far as a
+// self-issued certificate can.
 func nf() *Profile {
 	return &Profile{
 		ID: NF, Name: "nf",
@@ -59,8 +60,8 @@ func nf() *Profile {
 	}
 }
 
-// iot is for things: sensors, meters, vehicles, doors (IEEE 802.1AR IDevID). A thing without a DNS name is the usual
-// one.
+// iot returns the profile for devices such as sensors, meters and vehicles (IEEE 802.1AR IDevID). They usually have no
+// DNS name.
 func iot() *Profile {
 	return &Profile{
 		ID: IoT, Name: "iot",
@@ -81,8 +82,8 @@ func iot() *Profile {
 	}
 }
 
-// gateway is for security gateways: IKEv2, and TLS where they have that too. Its keys are those of TS 33.310 clause
-// 6.1.1.
+// gateway returns the profile for security gateways, which use IKEv2 and optionally TLS. The keys follow TS 33.310
+// clause 6.1.1.
 func gateway() *Profile {
 	return &Profile{
 		ID: Gateway, Name: "gateway",
@@ -105,7 +106,8 @@ func gateway() *Profile {
 	}
 }
 
-// server is for TLS servers of an organisation: brokers, management and charging systems, web services.
+// server returns the profile for an organisation's TLS servers, such as message brokers, management systems and web
+// services.
 func server() *Profile {
 	return &Profile{
 		ID: Server, Name: "server",

@@ -16,7 +16,7 @@ import (
 // SigAlg is a signature algorithm.
 type SigAlg uint8
 
-// The signature algorithms there are.
+// Supported signature algorithms.
 const (
 	ECDSAWithSHA256 SigAlg = iota + 1
 	ECDSAWithSHA384
@@ -62,8 +62,8 @@ func (a SigAlg) String() string {
 	return "unknown algorithm"
 }
 
-// AlgorithmIdentifiers of certificate signatures (RFC 5758 section 3.2, RFC 8410 section 3, RFC 4055 section 5):
-// the whole DER, because exactly one form of each is accepted.
+// AlgorithmIdentifiers of certificate signatures (RFC 5758 section 3.2, RFC 8410 section 3, RFC 4055 section 5). They
+// are compared as complete DER, because only one encoding of each is accepted.
 const (
 	sigECDSA256 = "\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02"
 	sigECDSA384 = "\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x03"
@@ -72,7 +72,8 @@ const (
 	sigRSA384   = "\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0c\x05\x00"
 )
 
-// ParseSigAlg reads the DER of an AlgorithmIdentifier; 0 when it is none of those above.
+// ParseSigAlg returns the algorithm that a DER AlgorithmIdentifier names. It returns 0 unless that is ECDSA or RSA
+// PKCS#1 v1.5 with SHA-256 or SHA-384, or Ed25519.
 func ParseSigAlg(whole []byte) SigAlg {
 	switch string(whole) {
 	case sigECDSA256:
@@ -89,7 +90,7 @@ func ParseSigAlg(whole []byte) SigAlg {
 	return 0
 }
 
-// knownSignatureOID reports whether an algorithm is accepted with the right parameters.
+// knownSignatureOID reports whether ParseSigAlg would accept the algorithm if its parameters were correct.
 func knownSignatureOID(oid OID) bool {
 	for _, whole := range [...]string{sigECDSA256, sigECDSA384, sigEd25519, sigRSA256, sigRSA384} {
 		// SEQUENCE and OID headers take two octets each.
@@ -100,7 +101,7 @@ func knownSignatureOID(oid OID) bool {
 	return false
 }
 
-// fits reports whether a key of this kind makes signatures of this algorithm.
+// fits reports whether the algorithm can be used with a key of kind k.
 func (a SigAlg) fits(k KeyKind) bool {
 	switch a {
 	case ECDSAWithSHA256, ECDSAWithSHA384, ECDSAWithSHA512:
@@ -115,8 +116,8 @@ func (a SigAlg) fits(k KeyKind) bool {
 	return false
 }
 
-// Verify checks a signature over a message. ECDSA signatures are DER (RFC 3279 section 2.2.3). An algorithm that
-// the key cannot make is false.
+// Verify reports whether sig is a valid signature of msg. ECDSA signatures are DER (RFC 3279 section 2.2.3). It returns
+// false if the algorithm does not match the key.
 func (k *PublicKey) Verify(alg SigAlg, msg, sig []byte) bool {
 	if !alg.fits(k.Kind) {
 		return false
@@ -165,8 +166,8 @@ func (k *PublicKey) verifyECDSA(hash, sig []byte) bool {
 	return strictECDSA(sig) && ecdsa.VerifyASN1(k.ecdsa, hash, sig)
 }
 
-// strictECDSA demands one encoding of (r, s), whatever the standard library tolerates in this release. It does
-// not remove malleability: (r, n-s) is as valid, and is told apart by the certificate's hash.
+// strictECDSA reports whether sig is the strict DER encoding of (r, s), so that the result does not depend on the Go
+// release. It does not prevent malleability: (r, n-s) is also valid, and gives the certificate a different hash.
 func strictECDSA(sig []byte) bool {
 	d := &der{rest: sig}
 	seq := d.inside(tagSequence)
@@ -184,9 +185,9 @@ const (
 	cosePS256 = -37
 )
 
-// VerifyCOSE checks a transaction's signature by its COSE algorithm: -7 with P-256, -35 with P-384, -8 with
-// Ed25519, -37 (salt of 32 octets) with RSA; every other pair is false. ECDSA signatures are r||s of fixed size
-// (RFC 9053 section 2.1).
+// VerifyCOSE reports whether sig is a valid transaction signature with the COSE algorithm alg. It accepts only -7 with
+// P-256, -35 with P-384, -8 with Ed25519 and -37 (32-byte salt) with RSA. ECDSA signatures are r||s of fixed size (RFC
+// 9053 section 2.1).
 func (k *PublicKey) VerifyCOSE(alg int64, msg, sig []byte) bool {
 	switch {
 	case alg == coseES256 && k.Kind == P256:
@@ -203,7 +204,7 @@ func (k *PublicKey) VerifyCOSE(alg int64, msg, sig []byte) bool {
 	return false
 }
 
-// COSE is the one COSE algorithm that a key of this kind signs by; 0 for a kind that signs no transactions.
+// COSE returns the COSE algorithm for this kind of key, or 0 if such keys cannot sign transactions.
 func (k *PublicKey) COSE() int64 {
 	switch k.Kind {
 	case P256:
@@ -218,7 +219,7 @@ func (k *PublicKey) COSE() int64 {
 	return 0
 }
 
-// VerifySPKI checks a signature by a key given as SPKI, and the one algorithm of its kind.
+// VerifySPKI parses spki and verifies a signature with that key's COSE algorithm.
 func VerifySPKI(spki, msg, sig []byte) bool {
 	k, err := ParseSPKI(spki)
 	return err == nil && k.VerifyCOSE(k.COSE(), msg, sig)

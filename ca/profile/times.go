@@ -34,7 +34,7 @@ func (d *der) time() int64 {
 		d.fail(reason.DERTag, "%#02x where a time belongs at byte %d", tag, at)
 		return 0
 	}
-	t, ok := civil(s)
+	t, ok := parseTimestamp(s)
 	switch {
 	case !ok:
 		d.fail(reason.TimeForm, "%q", content)
@@ -44,9 +44,9 @@ func (d *der) time() int64 {
 	return t
 }
 
-// civil reads YYYYMMDDHHMMSSZ. time.Parse is not used: what it tolerates is not ours to hold still. Leap seconds
-// are refused, as everywhere in X.509.
-func civil(s string) (int64, bool) {
+// parseTimestamp parses YYYYMMDDHHMMSSZ and rejects leap seconds. It avoids time.Parse, whose tolerance may change
+// between Go releases.
+func parseTimestamp(s string) (int64, bool) {
 	if s[14] != 'Z' || !only(s[:14], digits) {
 		return 0, false
 	}
@@ -77,8 +77,8 @@ func daysIn(year, month int) int {
 	return 31
 }
 
-// addYears adds calendar years to seconds since 1970 UTC; 29 February becomes 1 March where there is none.
+// addYears adds calendar years to a Unix time. 29 February becomes 1 March if the resulting year is not a leap year.
 func addYears(t int64, years int) int64 { return time.Unix(t, 0).UTC().AddDate(years, 0, 0).Unix() }
 
-// date formats seconds since 1970 UTC for the detail of a refusal.
+// date formats a Unix time for an error message.
 func date(t int64) string { return time.Unix(t, 0).UTC().Format(time.RFC3339) }

@@ -2,10 +2,9 @@ package profile
 
 import "math/big"
 
-// flawedModulus looks for flaws of an RSA modulus that cost nearly nothing to see: a factor up to 167, and the
-// fingerprint of the ROCA keys (CVE-2017-15361), whose primes are powers of 65537 modulo many small primes. An
-// honest modulus carries that fingerprint with a probability under 2^-25 (a test computes it). It returns what is
-// wrong, or "".
+// flawedModulus runs cheap checks on an RSA modulus and returns the flaw that it finds, or "". It looks for a factor up
+// to 167 and for the ROCA fingerprint (CVE-2017-15361), in which the modulus is a power of 65537 modulo many small
+// primes. A test shows that a sound modulus has this fingerprint with a probability below 2^-25.
 func flawedModulus(n *big.Int) string {
 	if n.Bit(0) == 0 {
 		return "is even"
@@ -29,11 +28,12 @@ func flawedModulus(n *big.Int) string {
 	return ""
 }
 
-// fermatRounds is how far from the square root of a modulus its primes are looked for. Two that were drawn at random
-// are never so close; some devices took the next prime after the first (CVE-2022-26320).
+// fermatRounds is the number of steps that closePrimes tries. Random primes are never this close, but some devices
+// chose two consecutive primes (CVE-2022-26320).
 const fermatRounds = 100
 
-// closePrimes factors a modulus by Fermat's method, if that goes fast: n = a*a - b*b for an a just above its root.
+// closePrimes reports whether Fermat's method quickly factors n, that is, whether n = a*a - b*b for an a just above the
+// square root of n.
 func closePrimes(n *big.Int) bool {
 	a := new(big.Int).Sqrt(n)
 	rest := new(big.Int).Mul(a, a)
@@ -53,7 +53,8 @@ func closePrimes(n *big.Int) bool {
 	return false
 }
 
-// isSquare takes a root only of what may be a square by its remainder: one in a hundred.
+// isSquare reports whether n is a perfect square. A test of residues rules out about 99% of inputs before it computes a
+// root.
 func isSquare(n *big.Int) bool {
 	var m, r big.Int
 	rest := m.Mod(n, r.SetInt64(64*63*65*11)).Int64()
@@ -95,8 +96,8 @@ func canonicalEdwards(key []byte) bool {
 	return false
 }
 
-// smallOrder reports whether a canonical Ed25519 key is one of the eight points of order 1, 2, 4 or 8, for which
-// anybody can make signatures. Each is known by its y; the sign of x does not matter.
+// smallOrder reports whether a canonical Ed25519 key is one of the eight points of order 1, 2, 4 or 8. Anyone can forge
+// signatures for such a key. The y coordinate identifies these points, so the sign of x is ignored.
 func smallOrder(key []byte) bool {
 	ys := [...]string{
 		"\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00",

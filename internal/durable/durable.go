@@ -1,5 +1,5 @@
-// Package durable writes files so that a crash leaves the old content or the new, never a mixture and never
-// nothing. Everything goes through Pebble's vfs.FS, so tests can crash the file system at any step.
+// Package durable writes files atomically, so that a crash leaves either the old content or the new. All I/O goes
+// through Pebble's vfs.FS, which lets tests simulate a crash at any step.
 package durable
 
 import (
@@ -18,9 +18,9 @@ import (
 // category labels writes in Pebble's disk statistics.
 const category = vfs.WriteCategoryUnspecified
 
-// Replace puts data under name: temporary file, fsync, rename, fsync of the directory. When it returns nil the
-// new content is durable. A crash before leaves the old content, and perhaps a temporary file that the next
-// Replace overwrites.
+// Replace atomically replaces the named file with data. It writes and syncs a temporary file, renames it and syncs the
+// directory. When it returns nil, the new content is durable. An earlier crash may leave a temporary file, which the
+// next Replace overwrites.
 func Replace(fsys vfs.FS, name string, data []byte) error {
 	return replace(fsys, name, name+".tmp", func(w io.Writer) error {
 		_, err := w.Write(data)
@@ -28,13 +28,14 @@ func Replace(fsys vfs.FS, name string, data []byte) error {
 	})
 }
 
-// Write is Replace by what fill writes, of any length, while others may do the same: the last that ends wins, whole.
-// When fill fails, the old content stays. What a crash leaves beside it nobody overwrites.
+// Write is like Replace, but fill streams the content. Concurrent calls for the same name are safe, and the last one to
+// finish wins. If fill fails, the old content remains. The temporary file has a random name, so it is not cleaned up
+// after a crash.
 func Write(fsys vfs.FS, name string, fill func(io.Writer) error) error {
 	tmp := name + "." + rand.Text() + ".tmp"
 	err := replace(fsys, name, tmp, fill)
 	if err != nil {
-		_ = fsys.Remove(tmp) // it may not be there
+		_ = fsys.Remove(tmp) // the file may not exist
 	}
 	return err
 }
@@ -48,7 +49,7 @@ func replace(fsys vfs.FS, name, tmp string, fill func(io.Writer) error) error {
 	if err := fsys.Rename(tmp, name); err != nil {
 		return fmt.Errorf("replacing %s: %w", name, err)
 	}
-	// A crash here leaves either, each complete.
+	// A crash here leaves either the old or the new file, complete.
 	if err := SyncDir(fsys, dir); err != nil {
 		return fmt.Errorf("replacing %s: %w", name, err)
 	}
@@ -59,11 +60,11 @@ func replace(fsys vfs.FS, name, tmp string, fill func(io.Writer) error) error {
 type File struct {
 	Name  string
 	Data  []byte
-	Given bool // nobody reads Data afterwards: it is written without a copy
+	Given bool // the caller does not use Data afterwards, so it need not be copied
 }
 
-// ReplaceAll is Replace of several files. It makes the names in a directory durable once. A crash before it returns
-// leaves the old content of any of them.
+// ReplaceAll is like Replace for several files, but syncs each directory only once. The files are not replaced as a
+// unit: after a crash, any of them may still have its old content.
 func ReplaceAll(fsys vfs.FS, files []File) error {
 	var dirs []string
 	for _, f := range files {
@@ -71,7 +72,7 @@ func ReplaceAll(fsys vfs.FS, files []File) error {
 		err := writeSynced(fsys, tmp, func(file vfs.File) error {
 			data := f.Data
 			if !f.Given {
-				data = bytes.Clone(data) // vfs.File.Write may scribble on its argument
+				data = bytes.Clone(data) // vfs.File.Write may modify its argument
 			}
 			_, err := file.Write(data)
 			return err
@@ -106,12 +107,12 @@ func writeSynced(fsys vfs.FS, name string, fill func(vfs.File) error) error {
 	return errors.Join(err, f.Close())
 }
 
-// cloning keeps what is written as it is: vfs.File.Write may scribble on its argument.
+// cloning is a writer that copies its input, because vfs.File.Write may modify its argument.
 type cloning struct{ f vfs.File }
 
 func (c cloning) Write(p []byte) (int, error) { return c.f.Write(append([]byte(nil), p...)) }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir makes a directory's entries durable.
 func SyncDir(fsys vfs.FS, dir string) error {
 	d, err := fsys.OpenDir(dir)
 	if err != nil {
@@ -120,7 +121,7 @@ func SyncDir(fsys vfs.FS, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// MkdirAll creates a directory and makes its name durable in every parent up to root.
+// MkdirAll creates a directory and its parents, and syncs each parent up to root.
 func MkdirAll(fsys vfs.FS, root, dir string) error {
 	if err := fsys.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("creating %s: %w", dir, err)
@@ -134,10 +135,11 @@ func MkdirAll(fsys vfs.FS, root, dir string) error {
 	return nil
 }
 
-// ErrTooLarge means that a file is larger than it may be.
+// ErrTooLarge means that a file exceeds the limit given to Read.
 var ErrTooLarge = errors.New("file is too large")
 
-// Read returns a file's content, at most limit bytes. A missing file is fs.ErrNotExist.
+// Read returns a file's content. The error wraps ErrTooLarge if the file has more than limit bytes, and fs.ErrNotExist
+// if it is missing.
 func Read(fsys vfs.FS, name string, limit int64) ([]byte, error) {
 	f, err := fsys.Open(name)
 	if err != nil {
@@ -154,7 +156,7 @@ func Read(fsys vfs.FS, name string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
-// Exists reports whether a file is there.
+// Exists reports whether the named file exists.
 func Exists(fsys vfs.FS, name string) (bool, error) {
 	_, err := fsys.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -163,7 +165,7 @@ func Exists(fsys vfs.FS, name string) (bool, error) {
 	return err == nil, err
 }
 
-// OpenAppend opens an existing file for writing at its end.
+// OpenAppend opens an existing file for appending.
 func OpenAppend(fsys vfs.FS, name string) (vfs.File, error) {
 	f, err := fsys.OpenReadWrite(name, category)
 	if err != nil {
@@ -176,7 +178,7 @@ func OpenAppend(fsys vfs.FS, name string) (vfs.File, error) {
 	return &appendFile{File: f, end: info.Size()}, nil
 }
 
-// appendFile turns Write into WriteAt the end: vfs files opened read-write start at offset zero.
+// appendFile implements Write with WriteAt, because a vfs file that is opened read-write starts at offset zero.
 type appendFile struct {
 	vfs.File
 	end int64

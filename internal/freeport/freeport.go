@@ -1,8 +1,7 @@
-// Package freeport finds ports for servers that a test starts and that cannot choose one themselves.
+// Package freeport finds free TCP ports for test servers that cannot listen on port 0.
 //
-// A port that the kernel chose for a listener and that was given up again may, before the server takes it, be the near
-// end of somebody's connection; the server then cannot. So these ports are below those that the kernel gives to
-// connections, where only other servers are.
+// The usual method is to listen on port 0 and close the listener. The kernel can then give that port to an outgoing
+// connection before the server binds it. This package avoids the race by choosing ports below the ephemeral range.
 package freeport
 
 import (
@@ -11,21 +10,21 @@ import (
 	"net"
 )
 
-// Linux gives connections ports from 32768 on (net.ipv4.ip_local_port_range), other systems from 49152.
+// The ephemeral range starts at 32768 on Linux (net.ipv4.ip_local_port_range) and at 49152 on other systems.
 const lowest, end = 10000, 32768
 
-// Find returns n addresses of the loopback interface, "127.0.0.1:PORT", at different ports that nobody listens at now.
+// Find returns n different addresses of the form "127.0.0.1:PORT" that are currently free.
 func Find(n int) (addresses []string, err error) {
 	for tries := 0; len(addresses) < n; tries++ {
 		address := fmt.Sprintf("127.0.0.1:%d", lowest+rand.IntN(end-lowest))
 		l, err := net.Listen("tcp", address)
 		if err != nil && tries < 100*n {
-			continue // somebody has it, perhaps one of these
+			continue // the port is in use, possibly by an earlier iteration
 		}
 		if err != nil {
 			return nil, fmt.Errorf("no free port: %w", err)
 		}
-		defer l.Close() // not before all are found
+		defer l.Close() // keep the port reserved until all are found
 		addresses = append(addresses, address)
 	}
 	return addresses, nil

@@ -10,42 +10,45 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 )
 
-// grace is how long who has to make room may take for his answer.
+// grace is the time that an evicted request has to finish writing its response.
 const grace = time.Second
 
-var errMadeRoom = errors.New("the request had to make room for another client's")
+var errEvicted = errors.New("the request was evicted to free a slot for another client")
 
-// Admit gives a request one of the places until leave is called. Else the error is the *reason.Error to answer with. The
-// context of a request that has to make room for another client ends, and soon after that all reading and writing: what
-// comes of it is answered by Refuse.
+// Admit acquires a concurrency slot for a request, which keeps it until leave is called. If no slot is available, the
+// error is the *reason.Error to send to the client.
+//
+// The request may later be evicted in favour of another client. Its context is then cancelled, and its reads and writes
+// time out shortly afterwards. The handler should report the resulting failure with Refuse.
 func Admit(p *share.Places, w http.ResponseWriter, r *http.Request) (leave func(), err error) {
-	ctx, end := context.WithCancelCause(r.Context()) // which ends it when the request does
+	ctx, end := context.WithCancelCause(r.Context()) // also cancelled when the request ends
 	leave, err = p.Occupy(ctx, share.Client(r.RemoteAddr), func() {
-		end(errMadeRoom)
-		// Reading ends after writing. A read that fails, also net/http's own beside the handler, ends the context of all
-		// later requests by that connection: it must not outlast this one then.
+		end(errEvicted)
+		// The write deadline comes first. A failed read, including net/http's background read, cancels the context of
+		// all later requests on the connection, so the connection must be unusable by then.
 		c, now := http.NewResponseController(w), time.Now()
-		_ = errors.Join(c.SetWriteDeadline(now.Add(grace)), c.SetReadDeadline(now.Add(2*grace))) // no connection of net/http's refuses
+		// Net/http's connections always support deadlines.
+		_ = errors.Join(c.SetWriteDeadline(now.Add(grace)), c.SetReadDeadline(now.Add(2*grace)))
 	})
-	*r = *r.WithContext(ctx) // for all who have the request
+	*r = *r.WithContext(ctx) // update in place, so that every holder of r sees ctx
 	switch {
 	case errors.Is(err, share.ErrShare):
-		return nil, reason.New(reason.RateLimited, "this address has as many such requests under way as one may have")
+		return nil, reason.New(reason.RateLimited, "this address has too many concurrent requests of this kind")
 	case err != nil:
 		return nil, reason.New(reason.Busy, "%v", err)
 	}
 	return leave, nil
 }
 
-// MadeRoom says whether a request lost its place to another client's. What failed since is no fault of the request.
-func MadeRoom(r *http.Request) bool { return errors.Is(context.Cause(r.Context()), errMadeRoom) }
+// MadeRoom reports whether the request was evicted from its slot. Failures after that are not the client's fault.
+func MadeRoom(r *http.Request) bool { return errors.Is(context.Cause(r.Context()), errEvicted) }
 
-// Refuse is Write for a request that may have had a place. One that had to make room is answered however late it is, as
-// the last by its connection.
+// Refuse is like Write, for a request that went through Admit. If the request was evicted, Refuse extends the write
+// deadline so that the response can be sent, and closes the connection afterwards.
 func Refuse(w http.ResponseWriter, r *http.Request, e *reason.Error) {
 	if MadeRoom(r) {
 		w.Header().Set("Connection", "close")
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(grace)) // as in Admit
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(grace)) // cannot fail; see Admit
 	}
 	Write(w, e)
 }

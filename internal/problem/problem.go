@@ -1,5 +1,5 @@
-// Package problem writes errors to HTTP clients as RFC 9457 problem details that carry a stable reason code, and
-// reads them back. It is the one place where reasons meet HTTP status codes.
+// Package problem writes and parses HTTP error responses, which are RFC 9457 problem details with a stable reason code.
+// It also maps reason codes to HTTP status codes.
 package problem
 
 import (
@@ -15,7 +15,7 @@ import (
 // ContentType is the media type of RFC 9457 section 3.
 const ContentType = "application/problem+json"
 
-// maxBody bounds what Read takes from a server.
+// maxBody is the maximum number of bytes that Read reads.
 const maxBody = 64 << 10
 
 // Details is the body of a problem response.
@@ -28,7 +28,7 @@ type Details struct {
 	Reason string      `json:"reason"` // the code's slug
 }
 
-// Status is the HTTP status a reason has.
+// Status returns the HTTP status for a reason code.
 func Status(c reason.Code) int {
 	switch c {
 	case reason.UnknownPerson, reason.UnknownApp, reason.NotFound, reason.UnknownChannel, reason.UnknownContract, reason.ConsoleOff:
@@ -45,7 +45,7 @@ func Status(c reason.Code) int {
 	case reason.MethodNotAllowed:
 		return http.StatusMethodNotAllowed
 	case reason.Timeout, reason.Held:
-		return http.StatusAccepted // the same bytes again are safe; Held alone promises something
+		return http.StatusAccepted // resubmitting is safe; only Held guarantees that the request was stored
 	case reason.AdminTokenRefused:
 		return http.StatusUnauthorized
 	case reason.Internal, reason.ServiceFailed:
@@ -59,7 +59,7 @@ func Status(c reason.Code) int {
 	return http.StatusUnprocessableEntity
 }
 
-// Write answers with a problem; with Retry-After where waiting helps.
+// Write sends e as a problem response. It sets Retry-After for the statuses 429 and 503.
 func Write(w http.ResponseWriter, e *reason.Error) {
 	r, status := reason.Of(e.Code), Status(e.Code)
 	h := w.Header()
@@ -69,19 +69,19 @@ func Write(w http.ResponseWriter, e *reason.Error) {
 		h.Set("Retry-After", strconv.Itoa(1))
 	}
 	w.WriteHeader(status)
-	// The client may be gone; there is nobody else to tell.
+	// An error means that the client disconnected.
 	_ = json.NewEncoder(w).Encode(Details{Type: "urn:quorate:reason:" + r.Slug, Title: r.Sentence, Status: status,
 		Detail: e.Detail, Code: e.Code, Reason: r.Slug})
 }
 
-// Read turns a problem response back into the refusal, a *reason.Error. A response of another form, or one that refuses
-// by the code that says yes, is no node's word but that of something in its place, or before it: an error without a
-// code, that names the address.
+// Read parses a problem response into a *reason.Error. A response in another format, or with the code reason.Accepted,
+// must have come from a proxy or from a server that is not a node. For it, Read returns an error that names the URL and
+// has no reason code.
 func Read(resp *http.Response) error {
 	var d Details
 	err := json.NewDecoder(io.LimitReader(resp.Body, maxBody)).Decode(&d)
 	if err != nil || resp.Header.Get("Content-Type") != ContentType || d.Code == reason.Accepted {
-		return fmt.Errorf("%s answers %s, and not as a node does: is this a node's URL?", resp.Request.URL, resp.Status)
+		return fmt.Errorf("%s returned %s, which is not a response from a Quorate node; check the URL", resp.Request.URL, resp.Status)
 	}
 	return &reason.Error{Code: d.Code, Detail: d.Detail}
 }

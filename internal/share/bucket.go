@@ -2,17 +2,17 @@ package share
 
 import "time"
 
-// Bucket is a token bucket, of a size and a rate (tokens a second) that its owner knows and gives each time: whoever
-// keeps one for each of many clients keeps little. Its owner guards it, too.
+// Bucket is a token bucket. The caller passes the size and the rate (tokens per second) to each call, which keeps
+// per-client buckets small. It is not safe for concurrent use.
 type Bucket struct {
 	left float64
-	at   time.Time // of the newest call; never goes back, so a clock that is set back gives nothing
+	at   time.Time // time of the last refill; never decreases, even if the clock does
 }
 
-// FullBucket is one from which nothing was taken as of a time.
+// FullBucket returns a bucket that is full at now.
 func FullBucket(size float64, now time.Time) Bucket { return Bucket{size, now} }
 
-// Has adds what has come in, and reports whether there is a token.
+// Has refills the bucket up to now and reports whether a token is available.
 func (b *Bucket) Has(size, rate float64, now time.Time) bool {
 	if now.After(b.at) {
 		b.left = min(size, b.left+rate*now.Sub(b.at).Seconds())
@@ -21,8 +21,8 @@ func (b *Bucket) Has(size, rate float64, now time.Time) bool {
 	return b.left >= 1
 }
 
-// Take takes a token that it has.
+// Take removes a token. Has must have returned true.
 func (b *Bucket) Take() { b.left-- }
 
-// Full reports whether nothing is missing, as of the newest call: nobody need remember it.
+// Full reports whether the bucket was full after the last call. A full bucket can be discarded.
 func (b *Bucket) Full(size float64) bool { return b.left == size }

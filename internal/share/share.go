@@ -1,10 +1,10 @@
-// Package share sees to it that nobody gets all of anything: places are bounded in total and for each client, and so
-// are the connections of a listener. A client is an IPv4 address, or an IPv6 network of 56 bits: a subscriber has
-// several of 64 (RFC 6177). Behind a proxy all clients have the proxy's address.
+// Package share limits concurrent requests and connections, in total and per client. A client is an IPv4 address or an
+// IPv6 /56 network, because one subscriber usually has several /64 networks (RFC 6177). Behind a proxy, all clients
+// have the proxy's address.
 //
-// Where all places are taken, those with fewer of them come first: they may wait for one that is left, and whoever has
-// held one for long makes room. Else a few clients who are slow, or ask without pause, would have them all. Who has his
-// share never waits: he is refused, and as welcome as anybody when he asks again.
+// When all slots are in use, clients that hold fewer slots have priority. They can wait for a free slot, and a
+// long-running request can be evicted for them. This prevents a few slow or very busy clients from holding every slot.
+// A client that is at its own limit is rejected immediately, with no penalty for later requests.
 package share
 
 import (
@@ -17,19 +17,19 @@ import (
 	"time"
 )
 
-// Why a place is refused.
+// Errors from Take and Occupy.
 var (
-	// ErrFull: all places are taken, by whomever.
-	ErrFull = errors.New("all places are taken")
-	// ErrShare: this client has as many as one may have.
-	ErrShare = errors.New("this client has its share")
+	// ErrFull means that all slots are in use.
+	ErrFull = errors.New("all concurrency slots are in use")
+	// ErrShare means that the client has reached its own limit.
+	ErrShare = errors.New("this client has too many concurrent requests")
 )
 
-// Client is whom a remote address, host:port, belongs to.
+// Client returns the client identifier for a remote address of the form host:port.
 func Client(remote string) string {
 	a, err := netip.ParseAddrPort(remote)
 	if err != nil {
-		return remote // of no network: one client
+		return remote // not an IP address; treat it as a single client
 	}
 	ip := a.Addr().Unmap().WithZone("")
 	if ip.Is6() {
@@ -38,34 +38,34 @@ func Client(remote string) string {
 	return ip.String()
 }
 
-// Places are bounded in total and for each client. Safe for concurrent use.
+// Places is a pool of concurrency slots with a total limit and a per-client limit. It is safe for concurrent use.
 type Places struct {
 	total, each    int
 	patience, wait time.Duration // see Shared
 
-	mu      sync.Mutex
-	taken   int
-	going   int // whose place was given away, and who have not left yet: no more than total
-	by      map[string][]*place
-	waiting []*place // the first come first
+	mu       sync.Mutex
+	taken    int
+	evicting int // evicted requests that have not finished yet; at most total
+	by       map[string][]*slot
+	waiting  []*slot // in order of arrival
 }
 
-// place is one that is taken, or waited for.
-type place struct {
-	client string
-	end    func()        // has who is there leave soon; nil: nothing can
-	given  chan struct{} // closed when it is taken; nil for who never waited
-	since  time.Time     // when it was taken
-	going  bool
+// slot is a concurrency slot that a request holds or is waiting for.
+type slot struct {
+	client  string
+	end     func()        // evicts the holder; nil if it cannot be evicted
+	given   chan struct{} // closed when the slot is granted; nil if the request did not wait
+	since   time.Time     // when the slot was granted
+	evicted bool
 }
 
-// NewPlaces makes total places, of which one client may have each.
+// NewPlaces returns a pool of total slots, of which one client may hold at most each.
 func NewPlaces(total, each int) *Places {
-	return &Places{total: total, each: each, by: map[string][]*place{}}
+	return &Places{total: total, each: each, by: map[string][]*slot{}}
 }
 
-// Parted makes total places, of which one client may have one of so many equal parts. Where all clients come by a
-// proxy, which sees to it that none of them takes all, one address may have them all.
+// Parted returns a pool of total slots, of which one client may hold total/parts. If proxied is set, one address may
+// hold all of them, and the proxy must enforce per-client limits.
 func Parted(total, parts int, proxied bool) *Places {
 	if proxied {
 		parts = 1
@@ -73,28 +73,29 @@ func Parted(total, parts int, proxied bool) *Places {
 	return NewPlaces(total, total/parts)
 }
 
-// Shared has Occupy wait for a place while all are taken, and those who have held one for longer than patience make room.
-// With patience zero nobody does.
+// Shared configures Occupy and returns p. When all slots are in use, Occupy waits for up to wait, and may evict a
+// request that has held its slot for longer than patience. A patience of zero disables eviction.
 func (p *Places) Shared(patience, wait time.Duration) *Places {
 	p.patience, p.wait = patience, wait
 	return p
 }
 
-// Take gives a client a place until leave is called, once; or ErrShare, or ErrFull. It never waits.
+// Take acquires a slot for a client without waiting, or returns ErrShare or ErrFull. The caller must call leave exactly
+// once to release the slot.
 func (p *Places) Take(client string) (leave func(), err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	x := &place{client: client}
+	x := &slot{client: client}
 	if err := p.take(x); err != nil {
 		return nil, err
 	}
 	return func() { p.leave(x) }, nil
 }
 
-// Occupy is Take of a place that is shared: it is waited for until ctx ends, and may have to give way. end is called
-// then, at most once and never after leave, and has to see to it that leave is called soon. It must not wait.
+// Occupy is like Take, but waits for a slot as configured by Shared, or until ctx is done. To evict the request, the
+// pool calls end, at most once and never after leave. end must not block, and must cause leave to be called soon.
 func (p *Places) Occupy(ctx context.Context, client string, end func()) (leave func(), err error) {
-	x := &place{client: client, end: end}
+	x := &slot{client: client, end: end}
 	leave = func() { p.leave(x) }
 	p.mu.Lock()
 	err = p.take(x)
@@ -117,17 +118,17 @@ func (p *Places) Occupy(ctx context.Context, client string, end func()) (leave f
 	defer p.mu.Unlock()
 	at := slices.Index(p.waiting, x)
 	if at < 0 {
-		return leave, nil // given at the same moment
+		return leave, nil // the slot was granted just as the wait ended
 	}
 	p.waiting = slices.Delete(p.waiting, at, at+1)
 	if ctx.Err() != nil {
 		return nil, ErrFull
 	}
-	return leave, p.take(x) // somebody may have been there for long by now
+	return leave, p.take(x) // another request may have become evictable
 }
 
-// take needs the lock.
-func (p *Places) take(x *place) error {
+// take grants x a slot, and evicts another request if necessary. The caller must hold p.mu.
+func (p *Places) take(x *slot) error {
 	has, now := len(p.by[x.client]), time.Now()
 	waits := 0
 	for _, y := range p.waiting {
@@ -139,30 +140,31 @@ func (p *Places) take(x *place) error {
 		return ErrShare
 	}
 	if p.taken >= p.total {
-		y := p.longest(has, now)
-		if y == nil || p.going >= p.total {
+		y := p.evictionCandidate(has, now)
+		if y == nil || p.evicting >= p.total {
 			return ErrFull
 		}
 		p.remove(y)
-		y.going = true
-		p.going++
+		y.evicted = true
+		p.evicting++
 		y.end()
 	}
 	p.give(x, now)
 	return nil
 }
 
-// give needs the lock.
-func (p *Places) give(x *place, now time.Time) {
+// give records that x holds a slot. The caller must hold p.mu.
+func (p *Places) give(x *slot, now time.Time) {
 	x.since = now
 	p.taken++
 	p.by[x.client] = append(p.by[x.client], x)
 }
 
-// longest is the place that gives way to a client who has so many: of who has most, and keeps as many as that client will
-// have, the one that was taken first. So nobody's only place goes, or slow clients would drive each other out. Nil when
-// there is none. It needs the lock.
-func (p *Places) longest(has int, now time.Time) (out *place) {
+// evictionCandidate returns the slot to evict for a client that holds has slots, or nil. It picks the oldest evictable
+// slot of the client that holds the most. That client must keep at least as many slots as the new one will have. A
+// client's only slot is thus never evicted, which stops slow clients from evicting each other. The caller must hold
+// p.mu.
+func (p *Places) evictionCandidate(has int, now time.Time) (out *slot) {
 	if p.patience == 0 {
 		return nil
 	}
@@ -178,36 +180,36 @@ func (p *Places) longest(has int, now time.Time) (out *place) {
 	return out
 }
 
-// leave hands a place on to who has fewest of those that wait.
-func (p *Places) leave(x *place) {
+// leave releases x and grants the slot to the waiting client that holds the fewest.
+func (p *Places) leave(x *slot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if x.going {
-		p.going--
+	if x.evicted {
+		p.evicting--
 		return
 	}
 	p.remove(x)
 	if len(p.waiting) == 0 {
 		return
 	}
-	next := slices.MinFunc(p.waiting, func(a, b *place) int { return len(p.by[a.client]) - len(p.by[b.client]) })
-	p.waiting = slices.DeleteFunc(p.waiting, func(y *place) bool { return y == next })
+	next := slices.MinFunc(p.waiting, func(a, b *slot) int { return len(p.by[a.client]) - len(p.by[b.client]) })
+	p.waiting = slices.DeleteFunc(p.waiting, func(y *slot) bool { return y == next })
 	p.give(next, time.Now())
 	close(next.given)
 }
 
-// remove needs the lock.
-func (p *Places) remove(x *place) {
+// remove records that x no longer holds a slot. The caller must hold p.mu.
+func (p *Places) remove(x *slot) {
 	p.taken--
 	held := p.by[x.client]
-	if held = slices.DeleteFunc(held, func(y *place) bool { return y == x }); len(held) == 0 {
+	if held = slices.DeleteFunc(held, func(y *slot) bool { return y == x }); len(held) == 0 {
 		delete(p.by, x.client)
 		return
 	}
 	p.by[x.client] = held
 }
 
-// Listener accepts from l while there are places. Connections without one are closed at once.
+// Listener wraps l so that each connection holds a slot of p. It immediately closes connections that get no slot.
 func Listener(l net.Listener, p *Places) net.Listener { return &listener{l, p} }
 
 type listener struct {
@@ -230,7 +232,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// conn gives its place back when it is closed.
+// conn releases its slot when it is closed.
 type conn struct {
 	net.Conn
 	leave func()

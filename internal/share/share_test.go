@@ -107,8 +107,8 @@ func TestShared(t *testing.T) {
 			t.Errorf("%v had to go, want %v", ended, want)
 		}
 		d1() // who had to go leaves once
-		if p.taken != 4 || p.going != 0 || len(p.by) != 4 {
-			t.Errorf("%d places are taken by %d clients, and %d were given away and not left", p.taken, len(p.by), p.going)
+		if p.taken != 4 || p.evicting != 0 || len(p.by) != 4 {
+			t.Errorf("%d places are taken by %d clients, and %d were given away and not left", p.taken, len(p.by), p.evicting)
 		}
 	})
 }

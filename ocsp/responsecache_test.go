@@ -58,8 +58,8 @@ func TestAskedAgain(t *testing.T) {
 
 // TestSamePlace: two requests that have one place are not taken for one another.
 func TestSamePlace(t *testing.T) {
-	l := newLately()
-	l.keep(&given{request: []byte("0"), body: []byte("answer")})
+	l := newResponseCache()
+	l.keep(&httpResponse{request: []byte("0"), body: []byte("answer")})
 	for i := 1; ; i++ {
 		other := fmt.Append(nil, i)
 		l.find([]byte("0"))
@@ -90,7 +90,7 @@ func TestKeptIsACopy(t *testing.T) {
 		return newRequest(t, nil, id)
 	}
 	place := func(serial uint32) uint64 {
-		return maphash.Bytes(s.lately.seed, request(serial)) % lastAsked
+		return maphash.Bytes(s.recent.seed, request(serial)) % responseSlots
 	}
 	const a = 1 << 24 // as long as all the others
 	elsewhere, same := uint32(a+1), uint32(a+1)
@@ -116,8 +116,8 @@ func TestKeptIsACopy(t *testing.T) {
 
 // TestLongNotKept: answers about many certificates, which anybody can ask for, do not fill the memory.
 func TestLongNotKept(t *testing.T) {
-	l := newLately()
-	l.keep(&given{request: []byte("r"), body: make([]byte, maxLately)})
+	l := newResponseCache()
+	l.keep(&httpResponse{request: []byte("r"), body: make([]byte, maxCachedSize)})
 	l.find([]byte("r"))
 	if g, _ := l.find([]byte("r")); g != nil {
 		t.Errorf("%d octets are kept", len(g.body))

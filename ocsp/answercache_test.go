@@ -307,7 +307,7 @@ func TestAnswersBounded(t *testing.T) {
 	for i := range s.answers.shards {
 		kept += s.answers.shards[i].taken
 	}
-	if most := 64 * s.answers.most; kept < 128 || kept > most || most > 800 {
+	if most := 64 * s.answers.maxSlots; kept < 128 || kept > most || most > 800 {
 		t.Errorf("%d answers kept, in %d places", kept, most)
 	}
 }
@@ -316,16 +316,16 @@ func TestAnswersBounded(t *testing.T) {
 // it took another one's place. While there are no more than the limit, none is forgotten.
 func TestAnswersHaveTheirPlaces(t *testing.T) {
 	const most = 64 * 300
-	a := newAnswers(most, 72)
+	a := newAnswerCache(most, 72)
 	signature := func(n int) []byte { return bytes.Repeat([]byte{byte(n), byte(n >> 8)}, 30+n%6) }
 	key := func(n int) *certKey {
 		k := certKey(sha256.Sum256([]byte(strconv.Itoa(n))))
 		return &k
 	}
 	asked := 0
-	for _, c := range []struct{ asked, atLeast, atMost int }{{most, most, most}, {5 * most, most, 64 * a.most}} {
+	for _, c := range []struct{ asked, atLeast, atMost int }{{most, most, most}, {5 * most, most, 64 * a.maxSlots}} {
 		for ; asked < c.asked; asked++ {
-			a.put(a.shard(key(asked)), key(asked), keptAnswer{leaf: uint64(asked)}, signature(asked))
+			a.put(a.shard(key(asked)), key(asked), cachedAnswer{leaf: uint64(asked)}, signature(asked))
 		}
 		found := 0
 		for n := range asked {

@@ -9,34 +9,34 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Says is what an answer about a certificate, in DER, says now: good, unknown, or revoked and the reason; else the name
-// of the error that is answered, such as tryLater. Nothing is signed, and it counts as no request. The issuer of a
-// certificate that is not its own is looked for among the registered CAs.
+// Says describes the answer that the responder would now give for a DER certificate. The result is "good", "unknown",
+// "revoked" with the reason, or the name of an OCSP error such as "tryLater". Says signs nothing and is not counted as
+// a request. It looks for the certificate's issuer among the registered CAs.
 func (r *Responder) Says(ctx context.Context, certificate []byte) (string, error) {
-	said, err := r.says(ctx, certificate)
+	said, err := r.describe(ctx, certificate)
 	if status := statusOf(err); status != successful && status != internalError {
 		return status.String(), nil
 	}
 	return said, err
 }
 
-func (r *Responder) says(ctx context.Context, certificate []byte) (string, error) {
+func (r *Responder) describe(ctx context.Context, certificate []byte) (string, error) {
 	parts, err := readCertificate(certificate)
 	if err != nil {
-		return unknownWord, nil // no request names it
+		return unknownWord, nil // no CertID can identify it
 	}
-	m, err := r.moment(ctx)
+	m, err := r.snapshot(ctx)
 	if err != nil {
 		return "", err
 	}
 	said := unknownWord
 	for _, bits := range r.issuerKeys(certificate, parts) {
 		id := CertID{Hash: crypto.SHA256, IssuerNameHash: digest(crypto.SHA256, parts.issuer), IssuerKeyHash: digest(crypto.SHA256, bits), Serial: parts.serial}
-		standing, m, err := r.standing(ctx, &id, nowhere, m)
+		standing, m, err := r.standing(ctx, &id, noIndex, m)
 		if err != nil {
 			return "", err
 		}
-		_, wrong := r.right(&id, m)
+		_, wrong := r.responderCertificate(&id, m)
 		switch {
 		case standing.Known && wrong != nil:
 			return "", wrong
@@ -44,7 +44,7 @@ func (r *Responder) says(ctx context.Context, certificate []byte) (string, error
 			return "good", nil
 		case standing.Known:
 			return revokedWord(standing.Reason), nil
-		case wrong != nil: // until another CA of the name knows it
+		case wrong != nil: // another CA with the same name may still have published it
 			said = statusOf(wrong).String()
 		case r.cfg.ExtendedRevoke && m.issuers.of(&id) != nil:
 			said = revokedWord(reasonCertificateHold)
@@ -59,12 +59,13 @@ func revokedWord(reason int) string {
 	return fmt.Sprintf("revoked, %s", ledger.ReasonName(uint64(reason)))
 }
 
-// issuerKeys are the keys that a request about a certificate may name: that of the registered CA which signed it, since
-// another of its name may have used the same serial number. Else its own, and those of all CAs of its issuer's name.
+// issuerKeys returns the issuer keys to try for a certificate. If a registered CA signed it, the result is that CA's
+// key alone, because another CA with the same name may have used the same serial number. Otherwise the result is the
+// certificate's own key and the keys of all CAs that have its issuer's name.
 func (r *Responder) issuerKeys(certificate []byte, parts certificateParts) [][]byte {
 	keys := [][]byte{parts.keyBits}
 	if on := r.registered.Load(); on != nil {
-		for _, ca := range on.on {
+		for _, ca := range on.cas {
 			if string(ca.Name) != string(parts.issuer) {
 				continue
 			}
@@ -77,7 +78,8 @@ func (r *Responder) issuerKeys(certificate []byte, parts certificateParts) [][]b
 	return keys
 }
 
-// signed says whether a stock client would take the CA for a certificate's issuer. No verdict depends on it.
+// signed reports whether crypto/x509 accepts the CA's signature on a certificate. Consensus does not depend on the
+// result.
 func (ca RegisteredCA) signed(certificate []byte) bool {
 	c, err := x509.ParseCertificate(certificate)
 	if err != nil {

@@ -28,7 +28,7 @@ func TestSigningInTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sign := make(chan struct{})
 		s := newScene(t, nil)
-		s.signer.key, s.turns = saturated{s.key, sign}, newTurns(1)
+		s.signer.key, s.signQueue = saturated{s.key, sign}, newSigningQueue(1)
 		cert := device(t, "d", 1)
 		s.source.publish(cert, Standing{Known: true, State: Good})
 		request := newRequest(t, []byte("nonce"), certID(t, crypto.SHA1, cert))
@@ -55,8 +55,8 @@ func TestSigningInTurns(t *testing.T) {
 		if want := "aabcababaa"; order != want {
 			t.Errorf("answered are %s, not %s", order, want)
 		}
-		if s.turns.free != 1 || len(s.turns.waiting) != 0 {
-			t.Errorf("%d places are free and %d clients wait when all are answered", s.turns.free, len(s.turns.waiting))
+		if s.signQueue.free != 1 || len(s.signQueue.waiting) != 0 {
+			t.Errorf("%d places are free and %d clients wait when all are answered", s.signQueue.free, len(s.signQueue.waiting))
 		}
 	})
 }
@@ -81,7 +81,7 @@ func TestReadingInTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t, nil)
 		slow := &reading{fakeLedger: s.source, read: make(chan struct{})}
-		s.cfg.Source, s.turns = slow, newTurns(1)
+		s.cfg.Source, s.signQueue = slow, newSigningQueue(1)
 		var ids []CertID
 		for i := range int64(2) {
 			cert := device(t, "d", 1+i)

@@ -2,19 +2,19 @@ package ocsp
 
 import "sync/atomic"
 
-// Answered counts answers by what they say, each once: one about several certificates by the worst that it says. It may
-// be read at any time.
+// Answered counts responses by outcome. A response about several certificates counts once, under its worst status. The
+// counters may be read at any time.
 type Answered struct {
 	Good         atomic.Uint64
-	Revoked      atomic.Uint64 // or on hold
-	Unknown      atomic.Uint64 // not published, in whichever words
+	Revoked      atomic.Uint64 // revoked or suspended
+	Unknown      atomic.Uint64 // not published, even if reported as revoked by Config.ExtendedRevoke
 	TryLater     atomic.Uint64
 	Unauthorized atomic.Uint64
-	Malformed    atomic.Uint64 // requests that are none
-	Failed       atomic.Uint64 // by this node's fault
+	Malformed    atomic.Uint64 // malformed or unsupported requests
+	Failed       atomic.Uint64 // internal errors
 }
 
-// of is where an answer is counted.
+// of returns the counter for a successful response.
 func (a *Answered) of(data *responseData) *atomic.Uint64 {
 	out := &a.Good
 	for i := range data.responses {
@@ -28,7 +28,7 @@ func (a *Answered) of(data *responseData) *atomic.Uint64 {
 	return out
 }
 
-// ofError is where an answer is counted that says nothing about a certificate.
+// ofError returns the counter for an error response.
 func (a *Answered) ofError(status responseStatus) *atomic.Uint64 {
 	switch status {
 	case tryLater:

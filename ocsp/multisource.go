@@ -6,10 +6,9 @@ import (
 	"time"
 )
 
-// Several answers from several channels at once. Of a certificate that more than one of them published the worst
-// standing is told, as of the staler of their states; that a certificate is unknown, as of the stalest of all. A
-// channel that stands still so makes nothing stale but its own certificates, and what is unknown. At least one source,
-// at most 65,536.
+// Several combines the sources of 1 to 65,536 channels. If more than one channel has published a certificate, the
+// result is the worst status, with the oldest state time among those channels. An unknown result has the oldest state
+// time of all channels. A stalled channel therefore affects only its own certificates and unknown ones.
 func Several(sources ...Source) Source {
 	if len(sources) == 1 {
 		return sources[0]
@@ -19,17 +18,17 @@ func Several(sources ...Source) Source {
 
 type several []Source
 
-// placeBits are those of a leaf's number in the log; which log it is stands above them.
-const placeBits = 48
+// indexBits is the number of low bits of Standing.Leaf that hold the log index. The higher bits identify the source.
+const indexBits = 48
 
-// dated is a Source whose statuses are not all of one state: each has a freshness of its own, read before it, and that
-// of Freshness is none of theirs.
-type dated interface {
-	// DatedStatus is Status, of what was found in a leaf before, or nowhere, and as of when.
+// datedSource is a Source in which each status has its own state time, which is read before the status. That time
+// replaces the one from Freshness.
+type datedSource interface {
+	// DatedStatus is like Status, but also returns the state time. leaf is the cached log index, or noIndex.
 	DatedStatus(ctx context.Context, id CertID, leaf uint64) (Standing, time.Time, error)
 }
 
-// Freshness implements Source: that of the freshest, and a version that changes with any.
+// Freshness implements Source. It returns the newest time of any source, and a version that changes with any source.
 func (ss several) Freshness(ctx context.Context) (Freshness, error) {
 	var out Freshness
 	for _, s := range ss {
@@ -47,33 +46,34 @@ func (ss several) Freshness(ctx context.Context) (Freshness, error) {
 
 // Status implements Source.
 func (ss several) Status(ctx context.Context, id CertID) (Standing, error) {
-	s, _, err := ss.DatedStatus(ctx, id, nowhere)
+	s, _, err := ss.DatedStatus(ctx, id, noIndex)
 	return s, err
 }
 
-// DatedStatus implements dated.
+// DatedStatus implements datedSource.
 func (ss several) DatedStatus(ctx context.Context, id CertID, leaf uint64) (Standing, time.Time, error) {
 	var worst Standing
-	var oldest time.Time // of those that say what is told
+	var oldest time.Time // among the sources that determine the result
 	for i, s := range ss {
 		f, err := s.Freshness(ctx)
 		if err != nil {
 			return Standing{}, time.Time{}, err
 		}
-		found := nowhere // another channel may have published it since
-		if leaf != nowhere && leaf>>placeBits == uint64(i) {
-			found = leaf & (1<<placeBits - 1)
+		// The cached index applies to one channel. The others may have published the certificate since then.
+		found := noIndex
+		if leaf != noIndex && leaf>>indexBits == uint64(i) {
+			found = leaf & (1<<indexBits - 1)
 		}
 		st, err := statusAt(ctx, s, id, found)
 		if err != nil {
 			return Standing{}, time.Time{}, err
 		}
-		if st.Leaf>>placeBits != 0 {
-			return Standing{}, time.Time{}, fmt.Errorf("leaf %d is beyond any log", st.Leaf)
+		if st.Leaf>>indexBits != 0 {
+			return Standing{}, time.Time{}, fmt.Errorf("log index %d is out of range", st.Leaf)
 		}
 		if st.Known != worst.Known && i > 0 {
 			if !st.Known {
-				continue // another one knows it
+				continue // an earlier source has published it
 			}
 			oldest = f.Time
 		}
@@ -82,13 +82,13 @@ func (ss several) DatedStatus(ctx context.Context, id CertID, leaf uint64) (Stan
 		}
 		if st.Known && (!worst.Known || st.State > worst.State) {
 			worst = st
-			worst.Leaf |= uint64(i) << placeBits
+			worst.Leaf |= uint64(i) << indexBits
 		}
 	}
 	return worst, oldest, nil
 }
 
-// Issuers implements Source: the CAs of all of them.
+// Issuers implements Source. It returns the CAs of all sources.
 func (ss several) Issuers(ctx context.Context) (out []RegisteredCA, err error) {
 	for _, s := range ss {
 		on, err := s.Issuers(ctx)
@@ -102,9 +102,9 @@ func (ss several) Issuers(ctx context.Context) (out []RegisteredCA, err error) {
 
 // Proofs implements Source.
 func (ss several) Proofs(ctx context.Context, leaf uint64) (Proofs, error) {
-	i := leaf >> placeBits
+	i := leaf >> indexBits
 	if i >= uint64(len(ss)) {
-		return Proofs{}, fmt.Errorf("there is no log %d", i)
+		return Proofs{}, fmt.Errorf("there is no source number %d", i)
 	}
-	return ss[i].Proofs(ctx, leaf&(1<<placeBits-1))
+	return ss[i].Proofs(ctx, leaf&(1<<indexBits-1))
 }

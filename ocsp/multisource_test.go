@@ -163,7 +163,7 @@ func TestSeveralProofs(t *testing.T) {
 			t.Errorf("%s: %q, %v", want, p.Receipt, err)
 		}
 	}
-	if _, err := s.Proofs(t.Context(), 7<<placeBits|5); err == nil {
+	if _, err := s.Proofs(t.Context(), 7<<indexBits|5); err == nil {
 		t.Error("proofs of a channel that is not there")
 	}
 	if one := Several(first); one != Source(first) {
