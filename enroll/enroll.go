@@ -28,14 +28,14 @@ var (
 	ErrNotFound = errors.New("no such request or certificate")
 )
 
-// A Device is a device whose identity is published and good, and which this operator holds.
+// A Device is a device whose identity is published and has the status good, and which is in this operator's custody.
 type Device struct {
 	KeyID   ledger.Hash // SHA-256 of the SubjectPublicKeyInfo of its identity key
 	Vendor  string      // the vendor's short name on the ledger
 	Serial  string
 	DNSName string // the name that its operator certificates get, in the subdomain reserved for devices
 
-	record *client.Device // what the ledger said when the device authenticated
+	record *client.Device // the ledger's record at the time when the device authenticated
 }
 
 // A Client is an authenticated requester.

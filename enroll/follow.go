@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	longPoll       = 10 * time.Second       // how long a node may hold a request for new log entries
+	longPoll       = 10 * time.Second       // how long a node may delay its answer while it waits for new log entries
 	followPause    = 250 * time.Millisecond // between reads, so that a busy log is read in pages
 	unsavedEntries = 10_000                 // the most log entries that a restart reads again
 )
@@ -78,7 +78,8 @@ func (r *logReader) open(ctx context.Context) error {
 	return err
 }
 
-// recheckAll has the status of every live certificate read again, in a state that includes a log entry.
+// recheckAll marks every live certificate, so that its status is read again in a state that includes the given log
+// entry.
 func (r *logReader) recheckAll(t *transaction, index uint64) {
 	t.exec(`UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
 		AND (state <> 'published' OR not_after > $2)`, int64(index), r.cfg.Now().UnixMilli())

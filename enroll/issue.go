@@ -125,7 +125,8 @@ func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, e
 			accepted, seen[o.device] = append(accepted, o.entry), o.seen
 		}
 	}
-	// A certificate reaches the ledger only after the journal has it. Whatever fails from here on, maintain finishes.
+	// A certificate reaches the ledger only after the journal has it. After any failure from here on, maintain finishes
+	// the request.
 	if err = s.journal.advance(ctx, accepted, stateAccepted, s.cfg.Now()); err == nil {
 		err = s.publish(ctx, accepted, seen)
 	}

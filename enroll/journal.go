@@ -113,8 +113,8 @@ func (j journal) accept(ctx context.Context, entries []*entry, now time.Time) ([
 	})
 }
 
-// advance moves entries from one state to their next. If another instance has moved an entry first, advance replaces it
-// by what the database has.
+// advance moves entries from their current state to their next one. If another instance has moved an entry first,
+// advance reloads that entry from the database.
 func (j journal) advance(ctx context.Context, entries []*entry, from state, now time.Time) error {
 	if len(entries) == 0 {
 		return nil

@@ -13,8 +13,8 @@ const (
 	refusedPause     = 10 * time.Minute // before a revocation that the ledger refused is sent again
 )
 
-// maintain does the work that the journal holds, whichever instance wrote it. Every step can be repeated, so instances
-// need no lock.
+// maintain finishes the work that is recorded in the journal, whichever instance wrote it. Every step can be repeated,
+// so instances need no lock.
 func (s *Service) maintain(ctx context.Context) {
 	s.repeat(ctx, "finish the work in the journal", maintenancePause, func(ctx context.Context) error {
 		return errors.Join(s.expireConfirmations(ctx), drain(ctx, s.finishRequests), drain(ctx, s.recheckCertificates),

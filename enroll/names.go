@@ -23,7 +23,7 @@ type zone struct {
 }
 
 type namespaceCache struct {
-	turn   chan struct{} // holds a value while a caller uses the fields below
+	turn   chan struct{} // a lock for the fields below: it contains a value while a caller uses them
 	zones  []zone
 	loaded time.Time
 }
@@ -65,7 +65,7 @@ func (s *Service) checkOwned(ctx context.Context, names ...string) error {
 }
 
 // owns reports whether the most specific zone of a name is the operator's. A wildcard must not match the name of
-// another's zone.
+// another organisation's zone.
 func owns(zones []zone, name string) bool {
 	var best zone
 	for _, z := range zones {

@@ -24,8 +24,8 @@ const (
 	HeaderReason = "X-Quorate-Reason" // the slug of the reason for a refusal
 )
 
-// forwardAuth answers 200 to admit a client, 403 to refuse it, and 503 if the view cannot tell. It ignores the method
-// and the path, because proxies pass on those of the client's request.
+// forwardAuth answers 200 to admit a client, 403 to refuse it, and 503 if the view is stale or unreadable. It ignores
+// the method and the path, because proxies pass on those of the client's request.
 func (g *Gateway) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	hash, ok := certificateHash(r.Header[HeaderCertificate])
 	if !ok {
@@ -87,7 +87,7 @@ func certificateHash(values []string) (hash ledger.Hash, ok bool) {
 			return hash, false
 		}
 	}
-	der, err := base64.StdEncoding.AppendDecode(derBuffer[:0], text) // It skips line breaks.
+	der, err := base64.StdEncoding.AppendDecode(derBuffer[:0], text) // The decoder skips line breaks.
 	if err != nil || len(der) == 0 {
 		return hash, false
 	}

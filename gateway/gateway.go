@@ -59,7 +59,7 @@ type Gateway struct {
 	failed   chan error
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
-	requests sync.RWMutex // read-locked by each request, so that the view is not closed under it
+	requests sync.RWMutex // read-locked by each request, so that the view is not closed during one
 }
 
 // A part is background work that acts on the view.
@@ -136,7 +136,7 @@ func (g *Gateway) openView() error {
 	if err != nil {
 		return err
 	}
-	// An origin is CONSORTIUM/CHANNEL/NUMBER. The client passes over a node whose checkpoint is a minute old.
+	// An origin is CONSORTIUM/CHANNEL/NUMBER. The client skips a node whose checkpoint is a minute old.
 	c, err := client.New(client.Config{Nodes: slices.Clone(g.cfg.Nodes), Channel: path.Base(path.Dir(policy.Origin)),
 		Policy: policy, Now: g.now, MaxAge: time.Minute})
 	if err != nil {
@@ -258,7 +258,7 @@ func (g *Gateway) Stop() (err error) {
 	}
 	g.cancel()
 	g.running.Wait()
-	g.requests.Lock() // for good
+	g.requests.Lock() // never unlocked, so that no later request reads the closed view
 	g.http.CloseIdleConnections()
 	return errors.Join(err, g.view.Close())
 }

@@ -46,7 +46,7 @@ func (g *Gateway) watchHook(ctx context.Context, working func()) error {
 	}
 	saved, err := os.ReadFile(file)
 	var from uint64
-	if errors.Is(err, fs.ErrNotExist) { // A new hook is not told about the past.
+	if errors.Is(err, fs.ErrNotExist) { // A new hook gets no notices of earlier changes.
 		err = g.view.Read(func(s *view.State) error { from = s.Size; return save(from) })
 	} else if err == nil {
 		from, err = strconv.ParseUint(string(saved), 10, 64)

@@ -24,7 +24,8 @@ const (
 	viewLag = 3 * time.Second
 	// revocationLag is how long strongSwan may still accept a revoked certificate, for example because of a CRL.
 	revocationLag = 15 * time.Second
-	// catchUpTime is how long a gateway that starts with a stale view has to update it before that ends all SAs.
+	// catchUpTime is how long a gateway that starts with a stale view has to update it. After that, a stale view ends
+	// all SAs.
 	catchUpTime = 5 * time.Minute
 	// forgetTime is how long the gateway remembers an SA that charon no longer lists. charon does not list a busy SA.
 	forgetTime = 10 * time.Minute

@@ -1,8 +1,9 @@
-// Package scenarios is the frame that the application scenarios share. Each scenario is a package below this one, with
-// a contract, an adapter to a real interface of its field, and a story. Package catalog lists them.
+// Package scenarios is the framework that the application scenarios share. Each scenario is a package below this one,
+// with a contract, an adapter to a real interface of its field, and a story, which is a scripted worked example.
+// Package catalog lists them.
 //
-// An adapter reaches the ledger through a Ledger. A story plays on a Stage, which is backed by real nodes in the demo
-// and by a ledger in memory in package scenariotest. Neither links the node.
+// An adapter reaches the ledger through a Ledger. A story runs on a Stage, which is backed by real nodes in the demo
+// and by a ledger in memory in package scenariotest. Neither imports the node's code.
 package scenarios
 
 import (
@@ -26,8 +27,8 @@ type Scenario struct {
 	Contracts map[string]string
 	// Commands returns the adapter's subcommands of "quorate scenario NAME".
 	Commands func(CLI) []*cobra.Command
-	// Story deploys the contracts and tells the worked example with generated data. It checks every number that it
-	// tells, and ends by showing that a revoked signer is stopped. It is both the demo and the end-to-end test.
+	// Story deploys the contracts and runs the worked example with generated data. It checks every number that it
+	// prints, and ends by showing that a revoked signer is stopped. It is both the demo and the end-to-end test.
 	Story func(*Stage)
 	// Load deploys the contracts and prepares n calls of the busiest command, which op-one then submits. The calls
 	// must be accepted in any order, and none may need much more work than the first.

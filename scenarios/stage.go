@@ -24,7 +24,7 @@ type World interface {
 	Deploy(ctx context.Context, name, source string, parameters Args) error
 	// Appoint has an organisation's admins give or withdraw roles.
 	Appoint(ctx context.Context, org string, appointments []ledger.Appoint) error
-	// NewDevices publishes n devices of acme-cells. An operator takes them over and becomes their holder and user.
+	// NewDevices publishes n devices of acme-cells, and transfers them to an operator that activates them.
 	NewDevices(ctx context.Context, operator string, n int) ([]*Device, error)
 	// Revoke revokes a device's certificate.
 	Revoke(ctx context.Context, d *Device) error
@@ -41,7 +41,7 @@ type Device struct {
 	Leaf        uint64 // the index of its certificate's entry; 0 in memory
 }
 
-// A Stage is a World with shorthands for telling a story. Like testing.T, it ends the story at the first failure, so
+// A Stage is a World with shorthands for writing a story. Like testing.T, it ends the story at the first failure, so
 // its methods must be called from the story's own goroutine.
 type Stage struct {
 	World World // a *Consortium, unless the story runs in memory
@@ -52,7 +52,7 @@ type Stage struct {
 // failure carries the error that ends a story up to Play.
 type failure struct{ err error }
 
-// Play runs a story, writes what it says to out, and returns its first failure.
+// Play runs a story, writes its output to out, and returns its first failure.
 func Play(ctx context.Context, w World, out io.Writer, story func(*Stage)) (err error) {
 	defer func() {
 		switch r := recover().(type) {
@@ -67,7 +67,7 @@ func Play(ctx context.Context, w World, out io.Writer, story func(*Stage)) (err 
 	return nil
 }
 
-// Say tells one line of the story.
+// Say prints one line of the story.
 func (s *Stage) Say(format string, args ...any) { fmt.Fprintf(s.out, format+"\n", args...) }
 
 // Check ends the story if err is not nil.
@@ -123,7 +123,7 @@ func KeyID(key crypto.Signer) (ledger.Hash, error) {
 	return ledger.Sum(spki), err
 }
 
-// Devices returns n new devices that an operator holds and uses.
+// Devices returns n new devices that an operator holds and has activated.
 func (s *Stage) Devices(operator string, n int) []*Device {
 	devices, err := s.World.NewDevices(s.Ctx, operator, n)
 	s.Check(err)
@@ -189,15 +189,15 @@ func (s *Stage) Call(org, contract, command string, arguments Args, cosigners ..
 	return s.Submit(org, Call{Contract: contract, Command: command, Arguments: arguments, Cosigners: cosigners})
 }
 
-// Refusal returns the verdict on a call that a contract refuses with its own code.
+// Refusal returns the reason code of a call that a contract refuses with its own code.
 func Refusal(code uint8) reason.Code { return reason.ContractRefused + reason.Code(code) }
 
-// Refused has an organisation submit one call, which must get the verdict want. It returns the refusal.
+// Refused has an organisation submit one call, which must be refused with the code want. It returns the refusal.
 func (s *Stage) Refused(want reason.Code, org string, call Call) error {
 	results, err := s.Ledger(org).Submit(s.Ctx, call)
 	s.Check(err)
 	if r := results[0]; r.Code != want {
-		s.Check(fmt.Errorf("%s: got the verdict %s (%s), want %s", call.Command, r.Code, r.Message, want))
+		s.Check(fmt.Errorf("%s: got the result %s (%s), want %s", call.Command, r.Code, r.Message, want))
 	}
 	return results[0].Err()
 }

@@ -1,9 +1,10 @@
-// Package slicing manages trust between the 5G network slices of different operators. See docs/guides/operator/slicing.md.
+// Package slicing manages trust between the 5G network slices of different operators. See
+// docs/guides/operator/slicing.md.
 //
-// A contract on the ledger records which CAs speak for a PLMN, and which links exist between two PLMNs. An
-// [Orchestrator] changes these records. A [Follower] combines them with the operator's private terms into a [View], and
-// [Decide] says from a view whether a peer or a request may pass. [Sync] enforces that through CA files for an existing
-// SEPP, and package gate enforces it for every request.
+// A contract on the ledger records which CAs are the trust anchors of a PLMN, and which links exist between two PLMNs.
+// An [Orchestrator] changes these records. A [Follower] combines them with the operator's private terms into a [View],
+// and [Decide] says from a view whether a peer or a request may pass. [Sync] enforces that through CA files for an
+// existing SEPP, and package gate enforces it for every request.
 package slicing
 
 import (
@@ -196,8 +197,8 @@ func (o *Orchestrator) Change(ctx context.Context, action Action, id ID) error {
 	return o.call(ctx, string(action), map[string]any{"id": id[:]}, linkWork)
 }
 
-// Partner returns the short name of the organisation that can accept an offer of these terms. It is a node's word, and
-// a wrong name only makes the offer useless.
+// Partner returns the short name of the organisation that can accept an offer of these terms. The name is reported by a
+// node and is unverified. A wrong name only makes the offer useless.
 func (o *Orchestrator) Partner(ctx context.Context, terms Terms) (string, error) {
 	spki, err := x509.MarshalPKIXPublicKey(o.Key.Public())
 	if err != nil {

@@ -135,8 +135,8 @@ func (v *View) Fresh(now time.Time) error {
 	return (&verify.Epoch{AsOf: v.AsOf}).Fresh(now, v.MaxAge)
 }
 
-// authenticate returns the parties that a peer speaks for. The names in its certificate select the trust anchors, and no
-// other CA counts (3GPP TS 33.501 clause 13.1.2).
+// authenticate returns the parties that a peer represents. The names in its certificate select the trust anchors, and
+// no other CA counts (3GPP TS 33.501 clause 13.1.2).
 func (v *View) authenticate(peer *Peer, now time.Time) (partners []Party, _ Decision) {
 	if !peer.SEPP || len(peer.Networks) == 0 {
 		return nil, refusal(Abort, reason.NotSEPP, "the certificate needs the NF type SEPP and a name below 3gppnetwork.org")
@@ -227,8 +227,9 @@ func (v *View) authorise(partners []Party, own PLMN, r *Request, now time.Time) 
 	return refusal(Refuse, reason.LinkStopped, "there is no active link with %s", partners[0].PLMN)
 }
 
-// named returns those of the PLMNs that a request is from or for. The name of a SEPP does not count, because one SEPP
-// may serve all of them. N32-c has only such names, and so has an authority next to 3gpp-Sbi-Target-apiRoot.
+// named returns those of the PLMNs that a request is from or for. The host name of a SEPP does not count, because one
+// SEPP may serve all of them. All host names in N32-c are those of SEPPs, and so is the authority of a request that
+// also has 3gpp-Sbi-Target-apiRoot.
 func (c Claims) named(plmns []PLMN, kind Kind) (named []PLMN) {
 	for _, p := range plmns {
 		if n := len(c.Networks); slices.Contains(c.PLMNs, p) || n > 0 && !kind.n32c() && c.Networks[n-1] == p.Network() {

@@ -126,7 +126,7 @@ func (f *Follower) refresh() error {
 	}
 	blocked, err := f.cfg.Store.blocked()
 	if err != nil {
-		f.revision = nil // the next refresh must not take the records as shown
+		f.revision = nil // the next refresh must read the records again, because no view has them yet
 		return err
 	}
 	if found := f.readTerms(); !changed && !found && maps.EqualFunc(blocked, f.blocked, time.Time.Equal) {

@@ -18,7 +18,7 @@ import (
 const (
 	keyRevision  = "r" // the index of the last entry that changed one of the other records
 	keyValue     = "v" // a key of the contract: its value
-	keyCut       = "k" // the id of a key that is cut off: the time of that
+	keyCut       = "k" // the id of a bulk-revoked key: the time of the revocation
 	keyCA        = "c" // the SHA-256 of a CA certificate: a caRecord
 	keyNamespace = "n" // the id of a PLMN's namespace: a namespaceRecord
 	keyProposal  = "p" // the index of an undecided proposal: a proposalRecord
@@ -140,7 +140,7 @@ func (r recorder) registerCA(ca *ledger.CA) error {
 	return r.put(key(keyCA, hash[:]), caRecord{ca.Owner, ca.Namespaces})
 }
 
-// disown notes that a namespace ends or changes hands.
+// disown records that a namespace ends or gets a new owner.
 func (r recorder) disown(id ledger.OrgID, due ledger.Millis) error {
 	var n namespaceRecord
 	if found, err := load(r, key(keyNamespace, id[:]), &n); !found || err != nil {
@@ -233,7 +233,8 @@ func validChain(ca []byte, above [][]byte) (chain []*x509.Certificate) {
 	return chain
 }
 
-// supported reports whether the PLMN's owner made an anchor, has registered its CA for the PLMN, and has not cut it off.
+// supported reports whether the PLMN's owner added an anchor and has registered its CA for the PLMN, and whether that
+// CA's key is free of bulk revocations.
 func supported(s *view.State, a *Anchor) (bool, error) {
 	var ca caRecord
 	if found, err := load(s, key(keyCA, a.Hash[:]), &ca); !found || err != nil || s.Organisation(ca.Owner) != a.Organisation {

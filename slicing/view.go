@@ -10,7 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// An Anchor is a CA that speaks for a PLMN.
+// An Anchor is a CA that is trusted to issue the SEPP certificates of a PLMN.
 type Anchor struct {
 	PLMN         PLMN
 	Organisation string
@@ -31,7 +31,7 @@ type Link struct {
 	Home        Party     `json:"home"`
 	Created     time.Time `json:"created"`
 	SuspendedBy []string  `json:"suspended_by,omitempty"`
-	Ended       bool      `json:"-"`                // also if a key that signed it is cut off
+	Ended       bool      `json:"-"`                // also if a key that signed it is bulk-revoked
 	Blocked     bool      `json:"-"`                // locally
 	Stopped     time.Time `json:"stopped,omitzero"` // since when it has been suspended, ended or blocked
 	Terms       *Terms    `json:"terms,omitempty"`  // nil if the store lacks them
@@ -51,7 +51,7 @@ const (
 	Pending   State = "pending" // its start is in the future
 	Suspended State = "suspended"
 	Blocked   State = "blocked"
-	Ended     State = "ended"    // by a party, by a replacement, by its end date, or because a signing key is cut off
+	Ended     State = "ended"    // by a party, by a replacement, by its end date, or by a signing key's bulk revocation
 	NoTerms   State = "no-terms" // the ledger has it as active, but its terms are not here
 )
 

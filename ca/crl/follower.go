@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	longPoll      = 2 * time.Second        // how long a node may hold a request for new entries
+	longPoll      = 2 * time.Second        // how long a node may delay its answer while it waits for new entries
 	pause         = 250 * time.Millisecond // between updates, so that a busy log is read in pages
 	retryPause    = time.Second            // after a failed update
 	pruneInterval = 24 * time.Hour         // between scans for expired certificates
@@ -44,8 +44,8 @@ type FollowerConfig struct {
 	Log *slog.Logger
 }
 
-// A Follower keeps the revoked and suspended certificates of one CA. Log entries tell it which certificates the CA has
-// published and which may have changed. It takes each status from a verified status proof.
+// A Follower keeps the revoked and suspended certificates of one CA. Log entries show which certificates the CA has
+// published and which may have changed. The follower takes each status from a verified status proof.
 //
 // State is safe for concurrent use. The other methods must not overlap.
 type Follower struct {
@@ -54,7 +54,7 @@ type Follower struct {
 	caKey  *profile.PublicKey
 	store  store
 	state  atomic.Pointer[State]
-	at     progress         // never ahead of a change that is not written
+	at     progress         // the current position; never ahead of a change that is not written
 	saved  progress         // as last written
 	feed   *client.Follower // positioned at at.Read, or nil
 	reload bool             // the listed bucket differs from state
@@ -147,7 +147,7 @@ func (f *Follower) update(ctx context.Context, wait time.Duration) error {
 		}
 		next.Pruned, f.reload = next.AsOf, true
 	}
-	// The file is written before the state is shown, so that CRL numbers do not go back after a crash.
+	// The file is written before the state becomes visible, so that CRL numbers do not go back after a crash.
 	if err := f.save(c, next); err != nil {
 		return err
 	}
@@ -232,7 +232,7 @@ func (f *Follower) record(events []api.Event, known tlog.Checkpoint) error {
 			next.Rescan = event.Leaf
 		}
 	}
-	const unsavedEntries = 10_000 // the most that a restart reads again
+	const unsavedEntries = 10_000 // the most log entries that a restart reads again
 	if len(c.issued) == 0 && len(c.pending) == 0 && next.Read-f.saved.Read < unsavedEntries {
 		f.at = next
 		return nil
@@ -240,7 +240,8 @@ func (f *Follower) record(events []api.Event, known tlog.Checkpoint) error {
 	return f.save(c, next)
 }
 
-// markRun marks the CA's certificates in a run as pending, both those in the file and those that c adds.
+// markRun marks the CA's certificates in a range of log indexes as pending, both those in the file and those that c
+// adds.
 func (f *Follower) markRun(c *change, run ledger.Run) error {
 	end := run.First + run.Count
 	err := f.store.eachIssued(run.First, end, func(e Entry) error {

@@ -23,7 +23,7 @@ const (
 	keyProgress   = "progress"
 )
 
-// progress is how far a follower has come.
+// progress is a follower's position in the log.
 type progress struct {
 	Identity ledger.Hash // hash of the CA's name and key
 	Read     uint64      // number of log entries that were read

@@ -169,7 +169,7 @@ func (s *Server) directory(w http.ResponseWriter, _ *http.Request) error {
 		"revokeCert":  s.url("revoke-cert"),
 		"keyChange":   s.url("key-change"),
 		"renewalInfo": s.url("renewal-info"),
-		// A device has no credential, and clients that read "true" here do not even try without one.
+		// A device has no credential, and clients that read "true" here refuse to register without one.
 		"meta": map[string]any{"externalAccountRequired": false},
 	})
 }

@@ -72,7 +72,7 @@ func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) 
 	if err != nil {
 		return err
 	}
-	if !cert.Equal(issued.Certificate) { // Anyone can make a certificate with this serial number and their own key.
+	if !cert.Equal(issued.Certificate) { // Anyone can create a certificate with this serial number and their own key.
 		return notFound("certificate")
 	}
 	client, err := s.authorizeRevocation(ctx, r, cert)

@@ -67,6 +67,7 @@ func (s *Server) validate(ctx context.Context, kind string, a authorization, acc
 // discardUpdates is the database that Challenge.Validate needs. The caller reads the outcome from the challenge.
 type discardUpdates struct{ stepacme.DB }
 
+// UpdateChallenge does nothing.
 func (discardUpdates) UpdateChallenge(context.Context, *stepacme.Challenge) error { return nil }
 
 // validationClient is smallstep's client with the overrides of a Network.
@@ -81,7 +82,7 @@ func (c *validationClient) LookupTxt(name string) ([]string, error) {
 	if lookup == nil {
 		lookup = net.DefaultResolver.LookupTXT
 	}
-	return lookup(c.ctx, name+".") // The dot keeps the resolver's search list out.
+	return lookup(c.ctx, name+".") // The trailing dot stops the resolver from using its search list.
 }
 
 func (c *validationClient) Get(url string) (*http.Response, error) {

@@ -1,11 +1,12 @@
-// Package batch makes, checks, submits and transfers the device certificates of a production lot.
+// Package batch generates, checks, submits and transfers the device certificates of a production lot.
 //
-// A batch is one file that a line key signs offline. A [Writer] creates it, from new keys ([Make]) or from certificates
-// that devices made ([Importer]). [Open] verifies it, [File.Check] validates its certificates without a network, and a
-// [Submitter] publishes them and keeps the receipts. [WriteOffer] and [Offers] hand the devices to another organisation.
+// A batch is one file that a line key (a factory's signing key) signs offline. A [Writer] creates it, from new keys
+// ([Make]) or from certificates that devices generated ([Importer]). [Open] verifies it, [File.Check] validates its
+// certificates without a network, and a [Submitter] publishes them and keeps the receipts. [WriteOffer] and [Offers]
+// transfer the devices to another organisation.
 //
-// Everything works on one slice of the file at a time. A slice is what fits one transaction, about 900 certificates.
-// Only the search for duplicates needs memory for each device, some tens of bytes.
+// Everything works on one slice of the file at a time. A slice is the part that fits into one transaction, about 900
+// certificates. Only the search for duplicates needs memory for each device, some tens of bytes.
 //
 // docs/guides/factory/README.md is the user guide and describes the files.
 package batch

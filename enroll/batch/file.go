@@ -65,7 +65,7 @@ type File struct {
 	count  int
 }
 
-// place is where a slice is in its file.
+// A place is the position of a slice in its file.
 type place struct {
 	offset int64
 	digest ledger.Hash // of the frame
@@ -125,7 +125,7 @@ func (f *File) index() (int64, error) {
 // ID returns the id by which the ledger knows the batch.
 func (f *File) ID() ledger.BatchID { return f.manifest(&slice{}).Batch() }
 
-// Organisation returns the name of the organisation, as the maker of the batch gave it.
+// Organisation returns the name of the organisation, as the creator of the batch gave it.
 func (f *File) Organisation() string { return f.header.Organisation }
 
 // LineKey returns the id of the key that signed the batch.

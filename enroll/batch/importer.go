@@ -75,7 +75,7 @@ func (im *Importer) AddStream(ctx context.Context, name string, r io.Reader) err
 	return im.stream(ctx, name, r, false, 0)
 }
 
-// path adds a file or directory. found means that the user did not name it.
+// path adds a file or directory. found means that it was found in a directory, and that the user did not name it.
 func (im *Importer) path(ctx context.Context, path string, found bool) error {
 	if found {
 		link, err := os.Lstat(path)

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// MakeConfig says what certificates to make.
+// MakeConfig says which certificates to generate.
 type MakeConfig struct {
 	// Template holds what all certificates share. Make sets the key and the names. A row's serial is the instance id if
 	// the profile has one.
@@ -29,7 +29,7 @@ type MakeConfig struct {
 	Keys      io.Writer // receives a tar archive with SERIAL/key.pem and SERIAL/cert.pem
 }
 
-// made is a new device, or why there is none.
+// made is a generated device, or the reason why it could not be generated.
 type made struct {
 	result  Result
 	der     []byte

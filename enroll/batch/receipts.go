@@ -29,7 +29,7 @@ type Receipt struct {
 	Proof       []byte   // a C2SP tlog-proof, as verify.Receipt takes it
 }
 
-// record is what became of one slice.
+// A record holds the results and receipts of one slice.
 type record struct {
 	Slice   ledger.Hash `cbor:"1,keyasint"` // the digest of its frame in the batch file
 	Results []Result    `cbor:"2,keyasint"`

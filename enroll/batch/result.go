@@ -6,7 +6,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// A Result is what became of one item.
+// A Result is the outcome of one item.
 type Result struct {
 	_      struct{} `cbor:",toarray"`
 	Serial string

@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// A Row names one device to make.
+// A Row names one device to generate.
 type Row struct {
 	Serial string
 	DNS    []string // optional

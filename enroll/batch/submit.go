@@ -14,8 +14,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/refusal"
 )
 
-// inFlight is the number of slices that are worked on at once. Some are with the ledger while the receipts of others are
-// fetched and verified.
+// inFlight is the number of slices that are processed at once. Some wait for the ledger while the receipts of others
+// are fetched and verified.
 const inFlight = 6
 
 // A Submitter publishes batches.
@@ -66,7 +66,7 @@ func (s *Submitter) Submit(ctx context.Context, f *File, receiptsPath string, si
 	return q.shortfalls(refused), err
 }
 
-// submitted is what became of a slice in this run.
+// submitted is the outcome of a slice in this run.
 type submitted struct {
 	record
 	changed bool // the receipts file does not have these results
@@ -106,8 +106,9 @@ func (s *Submitter) submitSlice(ctx context.Context, f *File, p place, channel l
 	return done, done.pack(receipts)
 }
 
-// DryRun reports what Submit would do, and changes nothing. A node judges each slice on its own, so DryRun adds what only
-// the whole batch shows: duplicates in different slices, and quotas. It returns the quotas that are too small.
+// DryRun reports what Submit would do, and changes nothing. A node validates each slice on its own, so DryRun adds the
+// checks that need the whole batch: duplicates in different slices, and quotas. It returns the quotas that are too
+// small.
 func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall, error) {
 	channel, err := s.Client.Channel(ctx)
 	if err != nil {
@@ -122,7 +123,7 @@ func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall
 	work := func(ctx context.Context, p place) ([]checked, error) { return s.trySlice(ctx, f, p, channel) }
 	err = pipeline(ctx, inFlight, slices.Values(f.places), work, func(items []checked) error {
 		for _, it := range items {
-			// The ledger takes a second certificate with both the serial and the key of the first.
+			// The ledger accepts a second certificate if it has both the serial and the key of the first.
 			if bySerial, byKey := seen.add(it.cert); bySerial != byKey {
 				it.markDuplicate(bySerial, byKey)
 			} else if it.cert != nil {
@@ -138,7 +139,8 @@ func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall
 	return q.shortfalls(needed), err
 }
 
-// trySlice has a node judge a slice. It parses the certificates that are new and would be published if the quotas allowed.
+// trySlice asks a node for a dry run of a slice. It parses the certificates that are new and would be published if the
+// quotas allowed.
 func (s *Submitter) trySlice(ctx context.Context, f *File, p place, channel ledger.Hash) ([]checked, error) {
 	part, err := f.slice(p)
 	if err != nil {
@@ -173,7 +175,7 @@ func (s *Submitter) publisher(f *File, part *slice) (*client.Publisher, []client
 		CA: part.caID(), Manifest: f.manifest(part), Now: s.Now}, items
 }
 
-// results converts the outcomes of a slice. It fails if the fate of an item is not known.
+// results converts the outcomes of a slice. It fails if the outcome of an item is not known.
 func results(ctx context.Context, f *File, p *client.Publisher, outcomes []client.Outcome) ([]Result, error) {
 	asLine := *p
 	asLine.Signer = lineKey{id: f.LineKey()}
@@ -194,7 +196,7 @@ func results(ctx context.Context, f *File, p *client.Publisher, outcomes []clien
 	return out, nil
 }
 
-// lineKey names the batch's line key to an Explainer, which asks only for its id.
+// lineKey identifies the batch's line key to a refusal.Explainer, which needs only its id.
 type lineKey struct {
 	ledger.Signer
 	id ledger.Hash

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// OfferConfig says who hands a batch to whom.
+// OfferConfig describes the transfer of a batch from one organisation to another.
 type OfferConfig struct {
 	Client   *client.Client
 	From, To ledger.OrgID
@@ -66,7 +66,7 @@ func WriteOffer(ctx context.Context, w io.Writer, f *File, cfg OfferConfig, sink
 	})
 }
 
-// offered is a device's transfer operation, or why it has none.
+// offered is a device's transfer operation, or the reason why the device cannot be transferred.
 type offered struct {
 	Result
 	body []byte
@@ -224,7 +224,8 @@ func verifySignatures(ctx context.Context, c *client.Client, o *ledger.Offer, ke
 	return nil
 }
 
-// offerParts yields the PEM blocks of an offer file. What cannot be read ends with a part that does not parse.
+// offerParts yields the PEM blocks of an offer file. After a read error or an oversized block, it yields the incomplete
+// block and stops, so that the caller fails to parse it.
 func offerParts(r io.ReaderAt) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		lines := bufio.NewReader(io.NewSectionReader(r, 0, math.MaxInt64))

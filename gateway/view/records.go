@@ -28,7 +28,7 @@ const (
 	keyHook        = 'x' // the hook's key -> the hook's value, as it is
 )
 
-// progress says how far the view has come, and holds the few records that every lookup needs.
+// progress is the view's position in the log, with the few records that every lookup needs.
 type progress struct {
 	Hook          string
 	Read          uint64      // number of verified log entries

@@ -146,8 +146,8 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 	return c, nil
 }
 
-// addDevice fills in what the device's record says. It returns the certificate's standing, which for an operator
-// certificate is the worse of its own and its device's.
+// addDevice fills in the fields that come from the device's record. It returns the certificate's status, which for an
+// operator certificate is the worse of its own and its device's.
 func (s *State) addDevice(c *Certificate, device ledger.Hash, own standing) (standing, error) {
 	var d deviceRecord
 	if err := loadNamed(s.snapshot, hashKey(keyDevice, device), &d); err != nil {
@@ -172,7 +172,7 @@ func (s *State) addDevice(c *Certificate, device ledger.Hash, own standing) (sta
 	return own, err
 }
 
-// identity returns a device's standing by the ledger's rule: it is suspended if any of its certificates is, good if any
+// identity returns a device's status by the ledger's rule: it is suspended if any of its certificates is, good if any
 // is good, and otherwise revoked.
 func (s *State) identity(d *deviceRecord) (standing, error) {
 	out := standing{Status: ledger.Revoked}
@@ -188,14 +188,14 @@ func (s *State) identity(d *deviceRecord) (standing, error) {
 	return out, nil
 }
 
-// recorded returns the standing that log entries gave to a publication or an activation by its index.
+// recorded returns the status that log entries gave to a publication or an activation by its index.
 func (s *State) recorded(index uint64) (standing, error) {
 	st := standing{Status: ledger.Good}
 	_, err := load(s.snapshot, indexKey(keyStatus, index), &st)
 	return st, err
 }
 
-// standing returns a publication's standing with bulk revocations applied.
+// standing returns a publication's status with bulk revocations applied.
 func (s *State) standing(p publication) (standing, error) {
 	st, err := s.recorded(p.Index)
 	if err != nil || st.Status == ledger.Revoked || len(s.cuts) == 0 {

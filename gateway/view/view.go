@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	longPoll    = 2 * time.Second        // how long a node may hold a request for new entries
+	longPoll    = 2 * time.Second        // how long a node may delay its answer while it waits for new entries
 	pause       = 20 * time.Millisecond  // between updates, so that a busy log is read in pages
 	retryPause  = 500 * time.Millisecond // after a failed update
 	defaultTurn = 10 * time.Second
@@ -209,7 +209,7 @@ func (v *View) update(ctx context.Context, wait time.Duration) (err error) {
 		if v.feed.Known().Size == page.Size {
 			return nil
 		}
-		// A node could hold back a revocation for ever by sending true entries more slowly than the log grows.
+		// A node could withhold a revocation for ever by sending valid entries more slowly than the log grows.
 		if time.Since(turn) >= cmp.Or(v.cfg.Turn, defaultTurn) {
 			v.cfg.Client.NextNode()
 			turn = time.Now()
@@ -254,7 +254,7 @@ func (v *View) store(ctx context.Context, page *client.Followed) error {
 	return nil
 }
 
-// show makes what is stored visible to readers.
+// show makes the stored state visible to readers.
 func (v *View) show() {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -20,7 +20,7 @@ const Contract = "apps"
 //go:embed apps.star
 var Source string
 
-// work covers the longest id, name and origin.
+// work is the work limit of a call. It is enough for the longest id, name and origin.
 const work = 20_000
 
 // An App is the public registration of an OAuth client.

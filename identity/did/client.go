@@ -29,7 +29,7 @@ type Client struct {
 }
 
 // Resolve returns the first answer that passes [Verify]. If none does, it returns the most informative error. The code
-// reason.DIDNotFound is only the nodes' word, because the log has no proofs of absence.
+// reason.DIDNotFound is reported by the nodes and is unverified, because the log has no proofs of absence.
 func (c *Client) Resolve(ctx context.Context, u URL) (*Result, error) {
 	failure := client.ErrNoNode
 	for _, node := range c.Nodes {

@@ -64,14 +64,14 @@ type Problem struct {
 	Reason string      `json:"reason"`
 }
 
-// A Status is the standing of a subject.
+// A Status says whether a DID's subject is active, or why it is not.
 type Status string
 
 // The values of Status. Revoked and Retired subjects are deactivated.
 const (
 	Active    Status = "active"
 	Suspended Status = "suspended"
-	Expired   Status = "expired" // no certificate in good standing is within its validity period
+	Expired   Status = "expired" // no certificate with the status good is within its validity period
 	Revoked   Status = "revoked"
 	Retired   Status = "retired" // a retired device, an ended organisation or an erased person
 )

@@ -20,7 +20,7 @@ import (
 // Prefix is the path under which a node resolves DIDs. A slash and the DID follow it.
 const Prefix = "/1.0/identifiers"
 
-// DefaultMaxAge is the default limit on the age of a checkpoint. Members make one at least every 30 seconds.
+// DefaultMaxAge is the default limit on the age of a checkpoint. Members cosign one at least every 30 seconds.
 const DefaultMaxAge = 10 * time.Minute
 
 // Config configures a handler.
@@ -73,7 +73,7 @@ func (h *handler) answer(ctx context.Context, method string, req request) (*answ
 	if err != nil {
 		return nil, err
 	}
-	// Most clients do not check proofs, so a node that is cut off must stop serving keys that may have been revoked.
+	// Most clients do not check proofs, so a partitioned node must stop serving keys that may have been revoked.
 	if h.Now().Sub(head.Time) > DefaultMaxAge {
 		return nil, reason.New(reason.Stale, "this node's newest checkpoint is from %s", formatTime(head.Time))
 	}

@@ -14,8 +14,9 @@ type history struct {
 	keys [][][]uint64 // for each key, newest first, and each certificate over it: the publication, then its changes
 }
 
-// deviceVersion finds the entries that prove one version of a device's document: the first, that version's own and the
-// next, and each certificate over the key of that time with its last change. Their number does not grow with the history.
+// deviceVersion finds the entries that prove one version of a device's document. They are the entries that created the
+// first, the requested and the next version, and each certificate over the key of that time with its last change. Their
+// number does not grow with the history.
 func (x *index) deviceVersion(id ledger.Hash, includes func(*entry) bool) ([]uint64, error) {
 	h, err := x.history(id)
 	if err != nil || h == nil {

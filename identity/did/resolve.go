@@ -47,7 +47,7 @@ func proofsOf(entries []*entry) (proofs []Proof) {
 	return proofs
 }
 
-// An index is the evidence on a node, where records lead to log entries.
+// An index implements evidence on a node. It finds log entries through the ledger's records.
 type index struct {
 	ctx    context.Context
 	ledger Ledger

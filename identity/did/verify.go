@@ -55,7 +55,7 @@ func consortiumOf(origin string) string {
 	return name
 }
 
-// A checker is the evidence in a verifier.
+// A checker implements evidence in a verifier. It verifies the proofs that a node has sent.
 type checker struct {
 	trust      tlog.NoteVerifier
 	consortium string

@@ -59,7 +59,7 @@ func (p *Provider) account(r *http.Request) (*account, error) {
 	return &account{s, who, key}, err
 }
 
-// managing passes on a visit that may change the person's keys.
+// managing wraps a handler that changes the person's keys. It admits only a visit that may do so.
 func (p *Provider) managing(h func(http.ResponseWriter, *http.Request, *account) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		a, err := p.account(r)

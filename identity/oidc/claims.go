@@ -89,7 +89,7 @@ func grantLifetime(scopes []string) time.Duration {
 	return onlineLifetime
 }
 
-// A release is what the home operator says about a login at one moment.
+// A release is the data that the home operator releases about a login at one moment.
 type release struct {
 	DID          string         `json:"did"`
 	RequestID    string         `json:"request_id"`

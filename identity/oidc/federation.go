@@ -66,7 +66,7 @@ type referral struct {
 	Nonce     string   `json:"nonce,omitempty"`
 }
 
-// An inquiry asks the home operator for a release.
+// An inquiry asks the home operator for a release, which is the current data about a login.
 type inquiry struct {
 	Ticket    string `json:"ticket"`
 	WithProof bool   `json:"with_proof,omitempty"`

@@ -19,7 +19,7 @@ import (
 // maxUnapproved is how many requests one phone number can receive within pageLifetime without approving them.
 const maxUnapproved = 5
 
-// A flow says who asked for a session.
+// A flow says which party started a session.
 type flow string
 
 const (
@@ -39,7 +39,7 @@ const (
 	stateWaiting  state = "waiting"  // for the person's answer
 	stateDenied   state = "denied"   // by the person, or after a wrong matching code
 	stateApproved state = "approved" // the browser has yet to collect the result
-	stateIssued   state = "issued"   // the secret that collects the result is out
+	stateIssued   state = "issued"   // the secret that collects the result has been sent
 	stateRedeemed state = "redeemed" // the app has its tokens
 )
 
@@ -83,7 +83,7 @@ type session struct {
 	NewKey    *pendingKey `json:"new_key,omitempty"`
 }
 
-// An ask is what an app asked for.
+// An ask holds the parameters of an app's authorization request.
 type ask struct {
 	ClientID string   `json:"client_id"`
 	Scopes   []string `json:"scopes,omitempty"`

@@ -77,7 +77,7 @@ func (p *Provider) script(h handler) http.Handler {
 	})
 }
 
-// inBrowser passes on the session in the path, but only for the browser that began it.
+// inBrowser calls a handler with the session in the path, but only for the browser that began the session.
 func (p *Provider) inBrowser(h func(http.ResponseWriter, *http.Request, *session) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		s, err := p.sessions.get(r.Context(), r.PathValue("id"))
@@ -128,7 +128,7 @@ func (p *Provider) begin(w http.ResponseWriter, r *http.Request, s *session, loc
 	return nil
 }
 
-// frame returns what all pages of a session show.
+// frame returns the data that all pages of a session show.
 func (p *Provider) frame(s *session) (pages.Login, error) {
 	app, err := p.app(s)
 	if err != nil {
@@ -155,7 +155,7 @@ func (p *Provider) showSignIn(w http.ResponseWriter, r *http.Request, s *session
 	return nil
 }
 
-// conclude hands the result of an approved or denied session to whoever asked for it.
+// conclude delivers the result of an approved or denied session to the party that started it.
 func (p *Provider) conclude(w http.ResponseWriter, r *http.Request, s *session) error {
 	switch {
 	case s.State == stateApproved && p.sessions.expired(s):

@@ -30,7 +30,7 @@ func (p Pseudonym) appointment(withdraw bool) registry.Appointment {
 	return a
 }
 
-// withdrawals returns what takes the pseudonym's role away. If that is final, its grants end too.
+// withdrawals returns the withdrawal of the pseudonym's role. If final is set, it also returns that of its grants.
 func (p Pseudonym) withdrawals(final bool) []withdrawal {
 	list := []withdrawal{{kind: withdrawRole, subject: p.Key, contract: p.Contract}}
 	if final && p.Contract == consent.Contract {
@@ -121,7 +121,7 @@ func (s *Service) appoint(ctx context.Context, did string, list ...Pseudonym) ([
 	return refusals, nil
 }
 
-// RemovePseudonym withdraws a person's pseudonym in a contract for good. It may return reason.WithdrawalPending.
+// RemovePseudonym permanently withdraws a person's pseudonym in a contract. It may return reason.WithdrawalPending.
 func (s *Service) RemovePseudonym(ctx context.Context, did, contract string) error {
 	return s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) {
 		p := Pseudonym{Contract: contract}

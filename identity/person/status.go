@@ -22,7 +22,7 @@ func suspend(ctx context.Context, tx *sql.Tx, did string, final bool) ([]withdra
 	if err := setSuspended(ctx, tx, did, 1); err != nil {
 		return nil, err
 	}
-	// A credential without a person is revoked. Package credential publishes that.
+	// A credential whose row names no person counts as revoked. Package credential publishes the revocation.
 	if _, err := tx.ExecContext(ctx, `UPDATE credentials SET did = NULL WHERE did = $1`, did); err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 	if _, err := s.Get(ctx, did); err != nil {
 		return err
 	}
-	if err := s.flush(ctx); err != nil { // The suspension must not arrive after its end.
+	if err := s.flush(ctx); err != nil { // A queued suspension must not reach the ledger after the resumption.
 		return err
 	}
 	if err := registry.One(s.cfg.Ledger.Call(ctx, personCall("resume", idOf(did)))); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
-// Kinds of withdrawals. Each one only takes rights away, so it is safe to send whatever the database holds.
+// Kinds of withdrawals. Each one only removes privileges, so it is safe to send whatever the database holds.
 const (
 	suspendPerson   = "suspend"
 	erasePerson     = "erase"

@@ -19,7 +19,7 @@ import (
 const DefaultMaxAge = 15 * time.Minute
 
 const (
-	longPoll   = 2 * time.Second        // how long a node may hold a request for new entries
+	longPoll   = 2 * time.Second        // how long a node may delay its answer while it waits for new entries
 	pause      = 100 * time.Millisecond // between updates, so that a busy log is read in pages
 	retryPause = time.Second            // after a failed update
 )
@@ -38,7 +38,7 @@ type Config struct {
 	// Path is the file of the local copy, which is created if it is missing. Each process needs its own. It is kept
 	// apart from the SQL database, because it is what that database is checked against.
 	Path string
-	// MaxAge is how long the local copy stays usable without news from a quorum. The default is DefaultMaxAge.
+	// MaxAge is how long the local copy stays usable without a newer cosigned checkpoint. The default is DefaultMaxAge.
 	MaxAge time.Duration
 	Logger *slog.Logger     // may be nil
 	Now    func() time.Time // the default is time.Now

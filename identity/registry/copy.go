@@ -93,7 +93,7 @@ func (c *localCopy) apply(events []api.Event, at position) error {
 			writes[string(ledger.ContractKey(w.Contract, w.Key))] = append(binary.BigEndian.AppendUint64(nil, event.Leaf), w.Value...)
 		}
 	}
-	const unsavedEntries = 10_000 // the most that a restart reads again
+	const unsavedEntries = 10_000 // the most log entries that a restart reads again
 	if len(writes) == 0 && at.Size-c.saved.Size < unsavedEntries && at.AsOf.Sub(c.saved.AsOf) < saveInterval {
 		return nil
 	}

@@ -44,8 +44,9 @@ func (ca *issuingCA) mountOCSP(_ context.Context, env *component.Env) error {
 	return nil
 }
 
-// escapeOCSP makes an OCSP request by GET one path segment. Clients often leave the slashes in its base64 unescaped, and
-// ServeMux would then redirect a request that has two in a row. It also keeps a client from other paths of a node.
+// escapeOCSP turns the OCSP request in a GET URL into one path segment. Clients often leave the slashes in its base64
+// unescaped, and ServeMux would then redirect a request that has two in a row. The escaping also keeps a client from
+// reaching other paths of a node.
 func escapeOCSP(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if encoded, ok := strings.CutPrefix(r.URL.Path, ocspPath+"/"); ok {

@@ -207,7 +207,7 @@ func LedgerClient(nodes []string, policyFile string, via *http.Client, now func(
 		return nil, err
 	}
 	channel := path.Base(path.Dir(policy.Origin)) // An origin is CONSORTIUM/CHANNEL/NUMBER.
-	// The short patience lets a read pass over a node that hangs before the client's request times out.
+	// Patience is short, so that a read moves on from a node that hangs before the client's request times out.
 	return client.New(client.Config{Nodes: slices.Clone(nodes), Channel: channel, Policy: policy,
 		HTTP: via, Now: now, Patience: 1500 * time.Millisecond, MaxAge: time.Minute})
 }

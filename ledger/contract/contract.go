@@ -169,7 +169,7 @@ type Context struct {
 // Kinds of signers.
 const (
 	ServiceKey = "service" // an organisation's service key
-	DeviceKey  = "device"  // the identity key of a device in good standing
+	DeviceKey  = "device"  // the identity key of a device whose status is good
 	BareKey    = "key"     // a public key that is known only by its roles, such as a person's pseudonym
 )
 

@@ -33,7 +33,7 @@ const (
 // A machine is one execution of contract code, with its meter.
 //
 // Built-in functions charge before they act. They end the execution by panicking with an abort, which run recovers.
-// Starlark has no way to catch an error, so nothing else could be done with one.
+// Starlark cannot catch errors, so returning one would have the same effect.
 type machine struct {
 	thread starlark.Thread
 	memory int // bytes left

@@ -349,7 +349,7 @@ func (r *rewriter) call(e *syntax.CallExpr) {
 	}
 }
 
-// comprehension adds a toll after every for clause. A dict comprehension becomes a list of pairs.
+// comprehension adds a call of $toll after every for clause. A dict comprehension becomes a list of pairs.
 func (r *rewriter) comprehension(e *syntax.Comprehension) syntax.Expr {
 	if len(e.Clauses) > maxParameters {
 		rejectf(e.Lbrack, "a comprehension has at most %d clauses", maxParameters)

@@ -1,4 +1,4 @@
-// Package catalog lists the scenarios, and plays stories on a real node.
+// Package catalog lists the scenarios, and runs their stories (scripted worked examples) on a real node.
 package catalog
 
 import (

@@ -82,9 +82,10 @@ type Summary struct {
 	Kept []string `json:"kept"`
 }
 
-// Import adds the sites and assets that the ledger lacks, and updates changed descriptions. It moves an asset only
-// until it is racked: from then on, its manager does. So repeating an import changes nothing, or completes one that was
-// interrupted. The error names the lines that the contract refused; the others take effect.
+// Import adds the sites and assets that the ledger lacks, and updates changed descriptions. It changes an asset's state
+// only until the asset is racked. After that, only the asset's manager changes it. Repeating an import therefore
+// changes nothing, or completes one that was interrupted. The error names the lines that the contract refused; the
+// others take effect.
 func Import(ctx context.Context, l scenarios.Ledger, devices []Device) (Summary, error) {
 	var sites, assets []Asset
 	if err := l.Query(ctx, name, "records", scenarios.Args{"kind": "site"}, &sites); err != nil {

@@ -13,7 +13,7 @@ import (
 // The story and the load take place in one province, whose sites all lie in one box.
 const province = "New York"
 
-// indicators is the part of the query's result that the story tells.
+// indicators is the part of the query's result that the story prints.
 type indicators struct {
 	Due, Coverage, Frequency, Quality int
 	FaultRate                         int `json:"fault_rate"`

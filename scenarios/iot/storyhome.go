@@ -28,7 +28,7 @@ type household struct {
 	camera, screen, gateway *scenarios.Device
 }
 
-// tellHome tells the story of a home. The part with the broker needs mosquitto and real nodes.
+// tellHome runs the story of a home. The part with the broker needs mosquitto and real nodes.
 func tellHome(s *scenarios.Stage) {
 	s.Say("== Home")
 	s.Deploy("home", homeSource, nil)
@@ -70,7 +70,8 @@ func newHousehold(s *scenarios.Stage, devices []*scenarios.Device) *household {
 	return h
 }
 
-// tellOverMQTT takes the certificates of the camera, the screen and the gateway.
+// tellOverMQTT runs the part of the story that uses the broker. It takes the certificates of the camera, the screen and
+// the gateway.
 func (h *household) tellOverMQTT(b *demoBroker, certs []tls.Certificate, channel ledger.Hash) {
 	s := h.s
 	b.admits(2)

@@ -51,7 +51,7 @@ func newTown(s *scenarios.Stage, file []byte) *town {
 
 func (t *town) account(key crypto.Signer) string { return hex.EncodeToString(t.KeyID(key)) }
 
-// persons returns new pseudonyms that op-two vouches for and the administrator has admitted.
+// persons returns new pseudonyms that op-two has appointed and the administrator has admitted.
 func (t *town) persons(n int) (keys []crypto.Signer) {
 	var calls []scenarios.Call
 	for i := range n {

@@ -68,7 +68,7 @@ func story(s *scenarios.Stage) {
 
 	s.Revoke(spare)
 	err = s.Refused(reason.NotASigner, "op-one", report(Side{one.Party, one.Partner, []crypto.Signer{spare}}, m.Theirs))
-	s.Say("One signatory's certificate is revoked. The tariff stands, but that signatory's next call is refused: %v", err)
+	s.Say("One signatory's certificate is revoked. The tariff remains valid, but that signatory's next call is refused: %v", err)
 
 	r, result, settle, err := one.Settle(m)
 	s.Check(err)

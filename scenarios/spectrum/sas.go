@@ -148,7 +148,7 @@ func (s *sas) mayTransmit(ctx context.Context, r *radio, g *grant) (p permission
 func (s *sas) register(ctx context.Context, certificate []byte, req request, out *response) (status, error) {
 	r := &radio{certificate: certificate, grants: map[string]*grant{},
 		latitude: int64(math.Round(*req.Installation.Latitude * 1e6)), longitude: int64(math.Round(*req.Installation.Longitude * 1e6))}
-	p, err := s.mayTransmit(ctx, r, &grant{}) // only the device's standing matters here
+	p, err := s.mayTransmit(ctx, r, &grant{}) // only the device's status matters here
 	if err != nil || p.Verdict == "bad-device" {
 		return badDevice(), err
 	}
@@ -160,7 +160,7 @@ func (s *sas) register(ctx context.Context, certificate []byte, req request, out
 }
 
 func badDevice() status {
-	return status{Code: codeBlacklisted, Message: "the certificate is not published, or not in good standing"}
+	return status{Code: codeBlacklisted, Message: "the certificate is not published, or its status is not good"}
 }
 
 // answer answers a request of a radio that has registered.

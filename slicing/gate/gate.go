@@ -77,9 +77,11 @@ type connection struct {
 	peer    *slicing.Peer
 	address string
 	legacy  bool             // the CAs of Config.Observe authenticate the peer
-	own     *tls.Certificate // that the gate showed
+	own     *tls.Certificate // the certificate that the gate presented
 
-	goAway func(grace time.Duration) // takes no new requests, and closes it after the open ones or the grace; may block
+	// GoAway refuses new requests, and closes the connection when the open ones end or the grace period does. It may
+	// block.
+	goAway func(grace time.Duration)
 	abort  func()
 	// These say that goAway was called because the last link has ended, or because own was renewed. Gate.mu guards them.
 	leaving, retired bool

@@ -1,7 +1,8 @@
 // Package login defines what a person signs when they log in, and lets an app check it without trusting the operator.
 //
 // An app that requests the scope login_proof receives a [Proof] and passes it to [Check]. An app that wants to know
-// whether a consent still holds calls [CheckConsent]. Both work offline. docs/guides/operator/persons.md specifies the formats.
+// whether a consent is still valid calls [CheckConsent]. Both work offline. docs/guides/operator/persons.md specifies
+// the formats.
 //
 // All times are Unix seconds. Errors carry a reason code, which verify.CodeOf returns.
 package login

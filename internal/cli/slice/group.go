@@ -120,7 +120,8 @@ func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error)
 		}
 		cfg.Local = append(cfg.Local, plmn)
 	}
-	// Remote would take --max-age as the lag, and then stay with a node that withholds the end of a link for a day.
+	// By default, Remote would use --max-age as the lag. It could then stay for a day with a node that withholds the
+	// end of a link.
 	ctx, remote := f.Cmd.Context(), f.Remote
 	remote.Cmd, remote.MaxAge = new(cobra.Command), min(lag, f.maxAge/2)
 	remote.Cmd.SetContext(ctx)

@@ -138,8 +138,8 @@ func (l *Ledger) NewServiceKey(organisation string) Key {
 // NewBareKey returns a new key that belongs to no organisation. It can sign once it has a role in the contract.
 func (l *Ledger) NewBareKey() Key { return l.newKey(contract.BareKey, "") }
 
-// NewDevice returns a new device in good standing. The caller may change its holder, user and standing at any time.
-// The device signs with its KeyID.
+// NewDevice returns a new device whose status is good. The caller may change its Holder, User and Good at any time. The
+// device signs with its KeyID.
 func (l *Ledger) NewDevice(vendor, holder string) *contract.Device {
 	return l.AddDevice(l.newKey(contract.DeviceKey, holder), vendor, holder)
 }
