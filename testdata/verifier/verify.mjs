@@ -1,8 +1,13 @@
 #!/usr/bin/env node
-// A verifier of receipts, status proofs and snapshots by docs/reference/formats/README.md, with nothing but Node's own crypto. Its parsers are its own; some rules
-// of the CDDL were carried over from verify.py.
+// An independent verifier of receipts, status proofs and status snapshots. It follows docs/reference/formats/README.md
+// and needs only Node's built-in modules. It has its own parsers, but some CDDL rules were ported from verify.py.
+//
 //   node verify.mjs --policy FILE --receipt FILE [--status FILE] [--max-age SECONDS] [--now SECONDS] [--published-only] CERT
-// prints "good", "published", or the reason why not; exits with 0, 1 (no) or 3 (not established).
+//
+// It prints "good", "published", or the slug (short name) of the first check that fails. The exit code is 0 if it
+// accepts the certificate, 1 if it refuses it, and 3 if the result is indeterminate.
+//
+// The name "leaf" means a log index, except in leafHash.
 import crypto from "node:crypto";
 import fs from "node:fs";
 import process from "node:process";
@@ -17,7 +22,7 @@ const ZERO = Buffer.from([0]), ONE = Buffer.from([1]);
 const leafHash = (entry) => sha256(ZERO, entry), nodeHash = (l, r) => sha256(ONE, l, r);
 const MAX63 = (1n << 63n) - 1n, MAX64 = (1n << 64n) - 1n;
 
-// Text is handled as bytes: one character each (latin1).
+// Text is handled as latin1, so that each character is one byte.
 const bytes = (text) => Buffer.from(text, "latin1"), text = (b) => b.toString("latin1");
 function base64(s) {
   const b = Buffer.from(s, "base64");
@@ -35,14 +40,16 @@ function decimal(s, most) {
 }
 function utf8(s) { return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes(s)); }
 const SPACE = /[\t-\r \x85\xa0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000]/u;
-function noteName(s) { // of a signature line, and, with its length, an origin
+// noteName checks the name in a signature line. It also checks an origin, whose length the caller limits.
+function noteName(s) {
   const name = utf8(s);
   need(name !== "" && !/[\0-\x1f+]/.test(name) && !SPACE.test(name), "name");
   return s;
 }
 function keyName(s) { need(s.length <= 255 && !/[#\x7f]/.test(s), "name"); return noteName(s); }
 
-// CBOR: one item in its one deterministic form. Integers are BigInt, byte strings Buffer, text strings String, maps Map.
+// decodeCBOR decodes exactly one item and accepts only its deterministic encoding. An integer becomes a BigInt, a byte
+// string a Buffer, a text string a String, and a map a Map.
 function decodeCBOR(raw) {
   let at = 0;
   const take = (n) => { need(n <= raw.length - at, "cut"); at += n; return raw.subarray(at - n, at); };
@@ -81,7 +88,7 @@ function decodeCBOR(raw) {
   return v;
 }
 
-// The CDDL, as functions that tell whether a value is of a type.
+// Each type in the specification's CDDL is a function that reports whether a value has that type.
 const uint = (low = 0, high = MAX64) => (v) => typeof v === "bigint" && v >= BigInt(low) && v <= BigInt(high);
 const bstr = (low = 0, high = Infinity) => (v) => Buffer.isBuffer(v) && v.length >= low && v.length <= high;
 const many = (type, low = 0, high = 1025) => (v) => Array.isArray(v) && v.length >= low && v.length <= high && v.every(type);
@@ -97,7 +104,7 @@ const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: b
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) }, { 7: hash }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
 const published = table({ 1: uint() }, { 2: bstr(1, 16384), 3: hash, 4: hash });
-// An operation of these numbers, and one of several.
+// operation matches an operation that has one of these operation numbers. either matches any of several types.
 const operation = (type, ...numbers) => (v) => Array.isArray(v) && v.length === 2 && numbers.some((n) => v[0] === BigInt(n)) && type(v[1]);
 const either = (...types) => (v) => types.some((t) => t(v));
 const rekeyed = table({ 1: uint(), 2: bstr(1, 16384), 3: hash, 4: uint(), 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 1024) }, { 7: bstr(1, 2048), 8: hash });
@@ -132,12 +139,13 @@ function vkey(s, type) {
   return { name, id, key: key.subarray(1) };
 }
 function noteKeyID(name, type, key) { return sha256(bytes(name + "\n"), Buffer.from([type]), key).subarray(0, 4); }
-// numbered gives a log's channel and number. An origin of another form is that of one log.
+// numbered returns the channel and the log number in an origin. An origin of any other form matches only itself.
 function numbered(origin) {
   const m = /^([^/]+\/[^/]+\/)(0|[1-9][0-9]{0,19})$/s.exec(origin);
   return m !== null && BigInt(m[2]) <= MAX64 ? { channel: m[1], number: BigInt(m[2]) } : { channel: origin + "\n", number: 0n };
 }
-// term takes a comment line that is one: which member set the policy is of, and the second from which on it is good for nothing.
+// term parses a "# quorate:" comment line of a trust policy into terms. The line gives either the policy's member set
+// or the time at which the policy expires.
 function term(words, terms) {
   const m = /^# quorate: (?:member-set ([0-9]+) ([0-9a-f]{64})|expires (.*))$/.exec(words.join(" "));
   const name = m[3] === undefined ? "set" : "expires";
@@ -219,13 +227,15 @@ function signedBy(key, message, signature) {
   const k = crypto.createPublicKey({ key: Buffer.concat([ED25519, key]), format: "der", type: "spki" });
   return crypto.verify(null, message, k, signature);
 }
-function trust(policy, note) { // when at least one honest member swore to the note's tree
+// trust verifies a checkpoint's signatures. It returns a time at or after which at least one honest member attested to
+// the checkpoint.
+function trust(policy, note) {
   need(numbered(note.origin).channel === numbered(policy.origin).channel, "wrong-origin");
   const by = (k) => note.signatures.filter((s) => s.name === k.name && s.id.equals(k.id));
   let logged = false;
   const logs = policy.logs.map(({ key }) => ({ name: note.origin, id: noteKeyID(note.origin, 1, key), key }));
   for (const k of logs) {
-    const s = by(k), same = logs.filter((other) => other.id.equals(k.id)); // two keys may have one id here
+    const s = by(k), same = logs.filter((other) => other.id.equals(k.id)); // two log keys may have the same id
     if (s.length === 0) continue;
     need(s.length === 1 && s[0].sig.length === 64 && same.some((other) => signedBy(other.key, note.body, s[0].sig)), "bad-checkpoint");
     logged = true;
@@ -260,7 +270,8 @@ function included(path, index, size, h, root) {
   }
   return last === 0n && h.equals(root);
 }
-// proof parses a tlog-proof, trusts its checkpoint, and demands that the entry made of its extra data is included.
+// proof parses a tlog-proof and verifies its checkpoint. It then checks that the log includes the entry that entryOf
+// builds from the extra data.
 function proof(policy, raw, type, entryOf) {
   const [extra, index, path, rest] = otherwise("bad-proof-file", () => {
     const all = text(raw), cut = all.indexOf("\n\n");
@@ -342,7 +353,8 @@ function snapshot(policy, file, leaf) {
   return { bits, time: p.time, cuts: [] };
 }
 
-// verdict takes the files' bytes, the certificate as DER, and times in seconds; status is null for none.
+// verdict returns "good", "published" or the slug of the first failed check. It takes the contents of the files, the
+// certificate in DER, and times in seconds. statusFile is null if there is no status proof.
 export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publishedOnly) {
   try {
     const policy = parsePolicy(policyFile, now);

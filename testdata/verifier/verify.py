@@ -1,21 +1,29 @@
 #!/usr/bin/python3
-"""A second verifier of receipts, status proofs and snapshots, by docs/reference/formats/README.md; it shares no code with the first. Prints good, published or the slug of
-the first rule broken; exits 0, 1 (no) or 3 (not known). A test deletes each line marked "# check" and must notice."""
+"""An independent verifier of receipts, status proofs and status snapshots.
+
+It follows docs/reference/formats/README.md and shares no code with the Go verifier. It prints "good", "published", or
+the slug (short name) of the first check that fails. The exit code is 0 if it accepts the certificate, 1 if it refuses
+it, and 3 if the result is indeterminate.
+
+A test deletes each line marked "# check" in turn, and expects a test vector to fail.
+"""
 import argparse, base64, calendar, contextlib, hashlib, re, sys, time
 from cryptography import exceptions, x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 sha256 = lambda *parts: hashlib.sha256(b"".join(parts)).digest()
 b64, unb64 = lambda data: base64.b64encode(data).decode(), base64.b64decode
-class Refused(Exception): pass  # its text is the slug
+class Refused(Exception): pass  # The message is the slug of the failed check.
 def need(ok, slug):
     if not ok: raise Refused(slug)
 @contextlib.contextmanager
-def otherwise(slug):  # for input that cannot be read at all
+def otherwise(slug):
+    """Turns any error from malformed input into a refusal with this slug."""
     try: yield
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError, exceptions.InvalidSignature):
         raise Refused(slug)
-# --- CBOR: integers, byte strings, arrays and maps; what a verifier reads has nothing else.
-def item(b, at):  # decodes leniently; gives the value and where it ends
+# --- CBOR. A verifier needs only integers, byte strings, arrays and maps.
+def item(b, at):
+    """Decodes one item leniently. Returns the value and the offset of its end."""
     major, n, at = b[at] >> 5, b[at] & 31, at + 1
     size = {24: 1, 25: 2, 26: 4, 27: 8}[n] if n >= 24 else 0
     n, at = int.from_bytes(b[at:at + size], "big") if size else n, at + size
@@ -32,12 +40,13 @@ def encode(v):
     head = bytes([major << 5 | {0: n, 1: 24, 2: 25, 4: 26, 8: 27}[size]]) + n.to_bytes(8, "big")[8 - size:]
     pairs = sorted(encode(k) + encode(x) for k, x in v.items()) if major == 5 else map(encode, v) if major == 4 else ()
     return head + (v if major == 2 else b"".join(pairs))
-def decode(b, rule, slug):  # the canonical check; sizes are checked by the file's limits and the rules
+def decode(b, rule, slug):
+    """Decodes b, which must be canonical and match the rule. The file size limits and the rules bound all sizes."""
     with otherwise(slug):
         v, _ = item(b, 0)
         need(rule(v) and encode(v) == b, slug)  # check
     return v
-# A rule is a function that tells whether a value is as the CDDL says.
+# A rule is a function that reports whether a value matches a type in the specification's CDDL.
 uint = lambda low=0, high=2**64 - 1: lambda v: type(v) is int and low <= v <= high
 bstr = lambda low=0, high=2**32: lambda v: type(v) is bytes and low <= len(v) <= high
 many = lambda rule, low=0, high=1025: lambda v: type(v) is list and low <= len(v) <= high and all(map(rule, v))
@@ -53,7 +62,8 @@ EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3:
                                            6: many(row(uint(), HASH), 0, 256)}, {7: HASH}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
 either = lambda *rules: lambda v: any(r(v) for r in rules if v[0] in r.ops)
-def body(rule, *ops):  # an operation of these numbers
+def body(rule, *ops):
+    """Returns the rule for an operation that has one of these operation numbers."""
     whole = lambda v: type(v) is list and len(v) == 2 and type(v[0]) is int and v[0] in ops and rule(v[1])
     whole.ops = ops
     return whole
@@ -69,17 +79,19 @@ VOTE = body(table({1: uint(), 2: uint(1, 3), 3: HASH}, {4: many(row(HASH, bstr()
 CUT = body(lambda v: table({1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint()}, {})(v) and len(v[2]) == {4: 20, 7: 16}.get(v[1], 32), 73)
 RECEIPT = table({1: uint(1, 1), 2: bstr(), 3: bstr()}, {4: many(bstr(), 1)})
 STATUS = table({1: uint(1, 1), 2: bstr(), 3: uint(), 4: bstr(), 5: many(HASH)}, {6: row(uint(), bstr(), many(HASH))})
-# --- Text: parsed leniently, then written again, which must give what was there.
+# --- Text formats. Each is parsed leniently and encoded again, and the result must equal the input.
 name_ok = lambda s: s != "" and not re.search(r"[\0-\x1f\s+]", s)
 key_name_ok = lambda s: name_ok(s) and not re.search("[#\x7f]", s) and len(s.encode()) <= 255
-def numbered(origin):  # a log's channel and number; an origin of another form is that of one log
+def numbered(origin):
+    """Returns the channel and the log number in an origin. An origin of any other form matches only itself."""
     m = re.fullmatch("([^/]+/[^/]+/)(0|[1-9][0-9]*)", origin)
     return (m[1], int(m[2])) if m and int(m[2]) < 2**64 else (origin + "\n", 0)
 note_key_id = lambda name, typed: sha256(name.encode(), b"\n", typed)[:4]
 URL = r"(?=.{1,512}$)https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?([/?][!\"$-~]*)?"
 ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) ([0-9a-f]{64})|expires (.{20}))"
 @otherwise("bad-policy")
-def parse_policy(data, now, bad="bad-policy"):  # gives log keys, cosigner keys: (name, note key id, public key); the quorum
+def parse_policy(data, now, bad="bad-policy"):
+    """Returns the log keys, the cosigner keys and the quorum size. A key is (name, note key id, public key)."""
     def vkey(text, kind):
         name, id, key = text.split("+", 2)
         key = unb64(key)
@@ -122,7 +134,8 @@ def parse_policy(data, now, bad="bad-policy"):  # gives log keys, cosigner keys:
     need(now < terms[3], "policy-expired")  # check
     return logs, witnesses, q
 @otherwise("bad-checkpoint")
-def parse_note(data, bad="bad-checkpoint"):  # gives body, origin, size, root, [(name, note key id and signature)]
+def parse_note(data, bad="bad-checkpoint"):
+    """Returns the body, origin, size, root and signatures. A signature is (name, note key id + signature bytes)."""
     text, _, rest = data.decode().partition("\n\n")
     origin, size, root = text.split("\n")
     size, root = int(size), unb64(root)
@@ -133,7 +146,8 @@ def parse_note(data, bad="bad-checkpoint"):  # gives body, origin, size, root, [
     need(name_ok(origin) and len(origin.encode()) <= 255 and all(name_ok(n) and s[4:] for n, s in sigs), bad)  # check
     return body.encode(), origin, size, root, sigs
 @otherwise("bad-proof-file")
-def parse_proof(data, bad="bad-proof-file"):  # gives extra data, index, path, note
+def parse_proof(data, bad="bad-proof-file"):
+    """Returns the extra data, the log index, the inclusion path and the parsed checkpoint of a tlog-proof."""
     text, _, note = data.partition(b"\n\n")
     _, *lines = text.decode("latin-1").split("\n")
     extra = unb64(lines.pop(0)[6:]) if lines[0].startswith("extra ") else b""
@@ -143,7 +157,7 @@ def parse_proof(data, bad="bad-proof-file"):  # gives extra data, index, path, n
     need(len(extra) <= 49000 and 0 <= index < 2**63 - 1 and len(path) <= 63 and {*map(len, path)} <= {32}, bad)  # check
     return extra, index, path, parse_note(note)
 
-# --- Proofs, and the verdict.
+# --- Proofs and the final result. The name "leaf" means a log index, except in the Merkle tree functions.
 def included(index, size, leaf, path, root):
     at, last, h = index, size - 1, leaf
     for p in path:
@@ -152,12 +166,14 @@ def included(index, size, leaf, path, root):
         while at == last and at and not at & 1: at, last = at >> 1, last >> 1
         at, last = at >> 1, last >> 1
     return index < size and last == 0 and h == root  # check
-def signed(keys, sig, data):  # by one of them
+def signed(keys, sig, data):
+    """Refuses the checkpoint unless one of the keys signed data."""
     for key in keys:
         with contextlib.suppress(ValueError, exceptions.InvalidSignature):
             return Ed25519PublicKey.from_public_bytes(key).verify(sig, data)
     raise Refused("bad-checkpoint")
-def proof(policy, file, rule, entry):  # gives the extra data and index; the checkpoint's size, root, log number and time
+def proof(policy, file, rule, entry):
+    """Verifies a tlog-proof. Returns its extra data and index, and the checkpoint's size, root, log number and time."""
     (logs, witnesses, q), (extra, index, path, note), times = policy, parse_proof(file), []
     (body, origin, size, root, sigs), extra = note, decode(extra, rule, "bad-extra")
     of = lambda key: [sig[4:] for name, sig in sigs if (name, sig[:4]) == key[:2]]
@@ -183,7 +199,8 @@ def last_epoch(entry, index, size, number):
     need(epoch[2] <= index, "epoch-mismatch")  # check
     need(decode(epoch[1][0], HEADER, "not-an-epoch")[3] <= number, "epoch-of-later-log")  # check
     return epoch
-def status(policy, file, leaf):  # gives the status, its time, and the cut-offs that may be its cause
+def status(policy, file, leaf):
+    """Verifies a status proof. Returns the status, its time, and the bulk revocations that may have caused it."""
     x, index, size, root, number, when = proof(policy, file, STATUS, lambda x: x[2])
     epoch = last_epoch(x[2], index, size, number)
     need(leaf < index, "leaf-not-covered")  # check
@@ -205,11 +222,13 @@ def status(policy, file, leaf):  # gives the status, its time, and the cut-offs 
         need(given, "bad-cause")  # check
         need(given[0] == bits, "cause-status-mismatch")  # check
     return bits, when, cuts
-def tree(hashes):  # the Merkle root over leaf hashes
+def tree(hashes):
+    """Returns the Merkle root of a list of leaf hashes."""
     if len(hashes) < 2: return hashes[0] if hashes else sha256()
     k = 1 << (len(hashes) - 1).bit_length() - 1
     return sha256(b"\1", tree(hashes[:k]), tree(hashes[k:]))
-def snapshot(policy, file, leaf, bad="bad-snapshot-file"):  # as status, of a file with all chunks
+def snapshot(policy, file, leaf, bad="bad-snapshot-file"):
+    """Is like status, but verifies a snapshot file, which contains all status chunks."""
     with otherwise(bad):
         _, length, rest = file.split(b"\n", 2)
         n = int(length)
@@ -223,7 +242,8 @@ def snapshot(policy, file, leaf, bad="bad-snapshot-file"):  # as status, of a fi
     bits = chunks[leaf // 1024][leaf % 1024 // 4] >> 2 * (leaf % 4) & 3
     need(bits != 0, "no-status")  # check
     return bits, when, []
-def verdict(policy, receipt_file, status_file, cert, now, max_age, published_only):  # times in seconds
+def verdict(policy, receipt_file, status_file, cert, now, max_age, published_only):
+    """Returns "good", "published" or the slug of the first failed check. Times are in seconds."""
     try:
         policy = parse_policy(policy, now)
         need(1 <= len(cert) <= 8192, "bad-certificate-file")  # check
