@@ -1,7 +1,6 @@
-# The alarms of operations.md as rules for Prometheus: name this file in its rule_files, and scrape the member's /metrics once a minute or more often.
-# What can wait for working hours has the label severity: ticket.
-#
-# These compare members, and belong where somebody scrapes all of them: quorate_final_height, quorate_orderer_leads.
+# Prometheus alert rules for a member's node. Add this file to rule_files, and scrape /metrics at least once a minute.
+# Alerts that can wait for working hours have the label "severity: ticket".
+# The descriptions refer to docs/guides/member/operations.md.
 groups:
   - name: quorate
     rules:
@@ -9,95 +8,95 @@ groups:
         expr: absent(quorate_ok)
         for: 1m
         annotations:
-          summary: No member answers at /metrics
-          description: Look whether the node runs, and at the end of its log. Where several members are scraped, watch "up" of each.
+          summary: No member serves /metrics
+          description: Check that the node is running, and read its log. If you scrape several members, also watch "up" for each.
       - alert: QuorateNotOK
         expr: quorate_ok == 0
         for: 1m
         annotations:
-          summary: The node cannot do its work on {{ $labels.channel }}
-          description: Read /healthz, and look which other alarms there are.
+          summary: The node is unhealthy on {{ $labels.channel }}
+          description: Read /healthz, and check the other alerts.
       - alert: QuorateStarting
         expr: quorate_starting == 1
         for: 1m
         annotations:
-          summary: The node answers no users of {{ $labels.channel }} yet
-          description: Start the members that /healthz has as unreached, or look at the way to them.
+          summary: The node is not serving {{ $labels.channel }} yet
+          description: Start the members that /healthz lists as unreached, or check the network.
       - alert: QuorateDiverged
         expr: quorate_diverged == 1
         annotations:
-          summary: This member computed another log of {{ $labels.channel }} than it or a quorum signed
+          summary: This member's log of {{ $labels.channel }} differs from a signed checkpoint
           description: Stop it and keep its data. Then follow "A member diverged" in operations.md.
       - alert: QuorateMemberAway
         expr: quorate_cosignature_age_seconds > 120 or quorate_cosignature_age_seconds < -10
         annotations:
           summary: The newest cosignature of {{ $labels.member }} on {{ $labels.channel }} is {{ $value }} s old
-          description: Ask whoever runs it. It is down, cut off, or has a wrong clock; or a revocation is withheld.
+          description: Contact that member. Its node is down, partitioned or has a wrong clock, or a leader is withholding a revocation.
       - alert: QuorateAnswersGrowStale
         expr: count without (member) (quorate_cosignature_age_seconds > 450) >= count without (member) (quorate_cosignature_age_seconds) / 3
         annotations:
-          summary: Too few members cosign {{ $labels.channel }}; OCSP answers tryLater soon
-          description: Bring members back until a quorum runs.
+          summary: Too few members cosign {{ $labels.channel }}, so OCSP will soon answer tryLater
+          description: Restart members until a quorum is online.
       - alert: QuorateNotFinal
         expr: quorate_lag_blocks > 4
         for: 1m
         annotations:
           summary: "{{ $value }} ordered blocks of {{ $labels.channel }} are not final here"
-          description: Too few members cosign. Look at the ages of their cosignatures.
+          description: Too few members are cosigning. Check the age of their cosignatures.
       - alert: QuorateNotOrdered
         expr: quorate_height == quorate_height offset 1m and quorate_orderer_pool_bytes > 0 and quorate_orderer_pool_bytes offset 1m > 0
         annotations:
-          summary: Transactions of {{ $labels.channel }} wait, and nobody orders them
-          description: Read orderer.trouble in /healthz, and who leads at each member.
+          summary: Transactions on {{ $labels.channel }} are waiting for a block
+          description: Read orderer.trouble in /healthz, and compare the leader that each member reports.
       - alert: QuorateLeadersChange
         expr: quorate_orderer_view - quorate_orderer_view offset 1m > 10
         annotations:
-          summary: Leadership of {{ $labels.channel }} does not settle
-          description: Look at the network between members, at clocks, and for a disk that is too slow.
+          summary: The leader of {{ $labels.channel }} keeps changing
+          description: Check the network between the members, their clocks and the speed of their disks.
       - alert: QuoratePoolFull
         expr: quorate_orderer_pool_bytes > 48 * 1024 * 1024
         annotations:
-          summary: Submitters to {{ $labels.channel }} are told busy soon
-          description: There is too much load, or nobody orders.
+          summary: The transaction pool of {{ $labels.channel }} is nearly full
+          description: The load is too high, or there is no leader. The node will soon reject submissions as busy.
       - alert: QuorateRevocationWithheld
         expr: quorate_held_oldest_seconds > 30
         annotations:
-          summary: A revocation on {{ $labels.channel }} has been undecided for {{ $value }} s
-          description: If blocks become final all the same, a leader withholds it. Ask whoever runs the members that led.
+          summary: A revocation on {{ $labels.channel }} has been pending for {{ $value }} s
+          description: If other blocks are becoming final, a leader is withholding it. Contact the recent leaders.
       - alert: QuorateResponderCertificateEnds
         expr: quorate_responder_certificate_seconds < 172800
         labels:
           severity: ticket
         annotations:
-          summary: The responder certificate of {{ $labels.ca }} ends in {{ $value | humanizeDuration }}
-          description: Have "quorate ca responders" run again where that CA's key is. After the end, OCSP answers about its certificates are unauthorized.
+          summary: The responder certificate of {{ $labels.ca }} expires in {{ $value | humanizeDuration }}
+          description: Ask the CA's owner to run "quorate ca responders". After the expiry, OCSP answers unauthorized for that CA.
       - alert: QuorateOCSPFails
         expr: >-
           sum without (outcome) (rate(quorate_ocsp_answers_total{outcome=~"tryLater|unauthorized|failed"}[5m]))
           > 0.1 * sum without (outcome) (rate(quorate_ocsp_answers_total[5m]))
         for: 5m
         annotations:
-          summary: Over a tenth of all OCSP answers say nothing about a certificate
-          description: Look which outcome of quorate_ocsp_answers_total grows. operations.md says what each means.
+          summary: More than 10% of OCSP requests fail
+          description: Check which outcome of quorate_ocsp_answers_total is growing.
       - alert: QuorateSubmissionsFail
         expr: >-
           sum without (outcome) (rate(quorate_submissions_total{outcome=~"busy|late"}[5m]))
           > 0.5 * sum without (outcome) (rate(quorate_submissions_total[5m]))
         for: 5m
         annotations:
-          summary: Over half of what is submitted to {{ $labels.channel }} is not taken, or not final in time
-          description: Look whether blocks become final, and who sends so much.
+          summary: More than half of the submissions to {{ $labels.channel }} are busy or time out
+          description: Check that blocks are becoming final, and look for an unusually busy client.
       - alert: QuorateLogChanged
         expr: changes(quorate_log_number[10m]) > 0
         annotations:
           summary: A log of {{ $labels.channel }} was sealed, and the next is open
-          description: Look who caused it, as "A log is sealed" in operations.md says.
+          description: Find the cause. See "A log is sealed" in operations.md.
       - alert: QuorateLogSealed
         expr: quorate_log_sealed == 1
         for: 1m
         annotations:
-          summary: The log of {{ $labels.channel }} is sealed, and the next does not open
-          description: Bring members back until a quorum is heard.
+          summary: The log of {{ $labels.channel }} is sealed, and the next has not opened
+          description: Restart members until a quorum is online.
       - alert: QuorateLogContested
         expr: quorate_log_contested == 1
         annotations:
@@ -108,32 +107,32 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $value }} members want the log of {{ $labels.channel }} sealed"
-          description: Read in /healthz which (recovery.wants), and ask them why. A quorum of them seals it.
+          description: Contact the members that /healthz lists under recovery.wants. A quorum of such requests seals the log.
       - alert: QuorateVotesMissing
         expr: quorate_voted_blocks > 4
         for: 1m
         annotations:
           summary: "{{ $value }} blocks of {{ $labels.channel }} have this member's vote and are not final"
-          description: Too few members vote. Look at the ages of their cosignatures.
+          description: Too few members are voting. Check the age of their cosignatures.
       - alert: QuorateDishonestLeader
         expr: quorate_dishonest_leaders > 0
         annotations:
-          summary: A member was proved to have signed two blocks of {{ $labels.channel }} for one place
-          description: The proof is in data/evidence. The members decide what becomes of it.
+          summary: A member signed two conflicting blocks of {{ $labels.channel }}
+          description: The proof is in data/evidence. The members can vote to suspend or remove the signer.
       - alert: QuorateNewerBuildProposed
         expr: quorate_newer_build == 1
         labels:
           severity: ticket
         annotations:
           summary: Members of {{ $labels.channel }} vote on a protocol version that this build does not know
-          description: Install the newer build, as "A newer protocol version" in operations.md says.
+          description: Install a newer build. See "A newer protocol version" in operations.md.
       - alert: QuorateNewerBuildNeeded
         expr: quorate_newer_build >= 2
         annotations:
           summary: Members of {{ $labels.channel }} decided on a protocol version that this build does not know
-          description: Install the newer build now. Without it this member stops where that version begins.
+          description: Install a newer build now. This member will stop when that version takes effect.
       - alert: QuorateBuildTooOld
         expr: quorate_newest_rules < quorate_rules
         annotations:
-          summary: "{{ $labels.channel }} is judged by rules that this build does not know"
-          description: Install the newer build now.
+          summary: "{{ $labels.channel }} uses a protocol version that this build does not know"
+          description: Install a newer build now.

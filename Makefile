@@ -1,0 +1,42 @@
+# Common tasks. deploy/README.md describes the package and the container image.
+
+DIST ?= dist
+BINARY ?= $(DIST)/quorate
+# Nothing has been released, so the version is the date and hash of the last commit.
+VERSION ?= 0.0.0~git$(or $(shell git log -1 --format=%cd.%h --date=format:%Y%m%d 2>/dev/null),unknown)
+NFPM ?= go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
+BENCHMARKS ?= publish ocsp revoke
+
+.PHONY: build test lint soak bench package clean $(DIST)/quorate
+
+build: $(DIST)/quorate
+
+$(DIST)/quorate:
+	CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o $@ ./cmd/quorate
+
+test:
+	go test ./...
+
+lint:
+	@files=$$(git ls-files -z '*.go' | xargs -0 gofmt -l); [ -z "$$files" ] || { echo "gofmt would change: $$files"; exit 1; }
+	go mod tidy -diff
+	go vet ./...
+	go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
+
+soak:
+	.ci/soak
+
+bench:
+	set -e; for benchmark in $(BENCHMARKS); do go run ./cmd/quorate-bench $$benchmark; done
+
+package: STAGE = $(DIST)/stage
+package: $(BINARY)
+	rm -rf $(STAGE) && mkdir -p $(STAGE)/man
+	$(BINARY) gen-man $(STAGE)/man && gzip -9n $(STAGE)/man/*
+	set -e; for shell in bash zsh fish; do $(BINARY) completion $$shell >$(STAGE)/$$shell; done
+	gzip -9n <CHANGELOG.md >$(STAGE)/changelog.gz
+	ARCH=$$(go env GOARCH) VERSION=$(VERSION) BINARY=$(BINARY) STAGE=$(STAGE) \
+		$(NFPM) package --config deploy/debian/nfpm.yaml --packager deb --target $(DIST)
+
+clean:
+	rm -rf dist

@@ -1,0 +1,119 @@
+// Package packaging tests the files in deploy/.
+package packaging
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }
+
+// run runs a program in the repository's root and returns its output.
+func run(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Dir = "../.."
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s %s: %v\n%s", program, strings.Join(args, " "), err, out)
+	}
+	return string(out)
+}
+
+func read(t *testing.T, path string) []byte {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// TestDebianPackage builds the package, unpacks it and runs the demo from it.
+func TestDebianPackage(t *testing.T) {
+	harness.Uses(t)
+	dist, root := t.TempDir(), t.TempDir()
+	args := []string{"package", "DIST=" + dist, "NFPM=" + testtier.Peer(t, "nfpm")}
+	if !testtier.Long() { // a static build would compile every dependency again
+		args = append(args, "BINARY="+testtier.Peer(t, "quorate"))
+	}
+	dpkg := testtier.Peer(t, "dpkg-deb")
+	run(t, testtier.Peer(t, "make"), args...)
+	debs, _ := filepath.Glob(filepath.Join(dist, "quorate_*.deb"))
+	if len(debs) != 1 {
+		t.Fatalf("the packages are %q, want one", debs)
+	}
+	run(t, dpkg, "-x", debs[0], root)
+
+	for _, path := range []string{
+		"usr/share/man/man1/quorate.1.gz",
+		"usr/share/man/man1/quorate-device-new.1.gz",
+		"usr/share/bash-completion/completions/quorate",
+		"usr/share/zsh/vendor-completions/_quorate",
+		"usr/share/fish/vendor_completions.d/quorate.fish",
+		"usr/share/quorate/monitoring/alerts.yaml",
+	} {
+		if len(read(t, filepath.Join(root, path))) == 0 {
+			t.Errorf("%s is empty", path)
+		}
+	}
+	binary := filepath.Join(root, "usr/bin/quorate")
+	if out := run(t, binary, "demo"); !strings.Contains(out, "revoked") {
+		t.Errorf("the demo revoked nothing:\n%s", out)
+	}
+	for _, program := range []string{"node", "serve", "gateway"} {
+		t.Run(program, func(t *testing.T) { checkUnit(t, root, program) })
+	}
+}
+
+// checkUnit checks that systemd accepts a program's unit, and that the package creates the unit's user.
+func checkUnit(t *testing.T, root, program string) {
+	name := "quorate-" + program + ".service"
+	unit := string(read(t, filepath.Join(root, "lib/systemd/system", name)))
+	if !strings.Contains(unit, "\nExecStart=/usr/bin/quorate "+program+" --config ") {
+		t.Errorf("%s does not start quorate %s", name, program)
+	}
+	_, user, _ := strings.Cut(unit, "\nUser=")
+	user, _, _ = strings.Cut(user, "\n")
+	if users := read(t, filepath.Join(root, "usr/lib/sysusers.d/quorate.conf")); !strings.Contains(string(users), "u "+user+" ") {
+		t.Errorf("the package does not create the user %q", user)
+	}
+	moved := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(moved, []byte(strings.Replace(unit, "ExecStart=", "ExecStart="+root, 1)), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	// systemd-analyze warns about an unknown setting, but still succeeds.
+	if out := run(t, testtier.Peer(t, "systemd-analyze"), "verify", "--man=no", "--recursive-errors=no", moved); out != "" {
+		t.Error(out)
+	}
+}
+
+// TestDashboard has Prometheus parse every query of the Grafana dashboard.
+func TestDashboard(t *testing.T) {
+	var dashboard struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	if err := json.Unmarshal(read(t, "../../deploy/monitoring/dashboard.json"), &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	rules := "groups:\n- name: dashboard\n  rules:\n"
+	for _, panel := range dashboard.Panels {
+		for _, target := range panel.Targets {
+			rules += "  - record: query\n    expr: |\n      " + target.Expr + "\n"
+		}
+	}
+	file := filepath.Join(t.TempDir(), "rules.yaml")
+	if err := os.WriteFile(file, []byte(rules), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if out := run(t, testtier.Peer(t, "promtool"), "check", "rules", "--lint=none", file); strings.Contains(out, " 0 rules") {
+		t.Errorf("the dashboard has no queries:\n%s", out)
+	}
+}
