@@ -18,12 +18,22 @@ import (
 // TestReadme runs the README's quick start in one shell, as a new user would. Every command must succeed, and a comment
 // after a command must appear in its output. The Chinese README must have the same commands.
 func TestReadme(t *testing.T) {
+	followPages(t, quickStart(t, "../../README.md", "## Quick start"), quickStart(t, "../../README.zh-CN.md", "## 快速入门"))
+}
+
+// TestGettingStarted does the same for the tutorial.
+func TestGettingStarted(t *testing.T) {
+	const page = "../../docs/getting-started"
+	followPages(t, quickStart(t, page+".md", "# Getting started"), quickStart(t, page+".zh-CN.md", "# 入门"))
+}
+
+// followPages runs a page's script, and checks that the script of its translation is the same.
+func followPages(t *testing.T, script, chinese string) {
 	harness.Uses(t)
 	bash := testtier.Peer(t, "bash")
 	testtier.Peer(t, "openssl")
-	script := quickStart(t, "../../README.md", "Quick start")
-	if chinese := quickStart(t, "../../README.zh-CN.md", "快速入门"); chinese != script {
-		t.Errorf("the quick starts differ.\nREADME.md:\n%s\nREADME.zh-CN.md:\n%s", script, chinese)
+	if chinese != script {
+		t.Errorf("the commands differ.\nEnglish:\n%s\nChinese:\n%s", script, chinese)
 	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -45,8 +55,9 @@ func quickStart(t *testing.T, file, heading string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+	_, section, _ := strings.Cut("\n"+string(text), "\n"+heading+"\n")
+	level, _, _ := strings.Cut(heading, " ")
+	section, _, _ = strings.Cut(section, "\n"+level+" ")
 
 	var script strings.Builder
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
