@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"time"
 
 	"filippo.io/age"
@@ -116,8 +115,8 @@ func Approval(ctx context.Context, c *client.Client, r *Request, operator string
 	return append(bodies, appointment(r.ID, false)), nil
 }
 
-// Fetch asks the app's operator for the result of a request, checks that the home operator has recorded it on the
-// ledger, and decrypts it. While an approval is missing, it fails with reason.DisclosureNotApproved.
+// Fetch asks the app's operator for the result of a request, decrypts it, and checks that the operator that it names
+// has recorded it on the ledger. While an approval is missing, it fails with reason.DisclosureNotApproved.
 func Fetch(ctx context.Context, c *client.Client, web *http.Client, o Opening, key *age.X25519Identity) (*Result, error) {
 	r, err := Get(ctx, c, o.ID)
 	if err != nil {
@@ -137,9 +136,6 @@ func Fetch(ctx context.Context, c *client.Client, web *http.Client, o Opening, k
 	if err != nil {
 		return nil, err
 	}
-	if err := awaitRecord(ctx, c, o.ID, answer); err != nil {
-		return nil, err
-	}
 	result := new(Result)
 	plain, err := age.Decrypt(bytes.NewReader(answer.Encrypted), key)
 	if err == nil {
@@ -147,6 +143,9 @@ func Fetch(ctx context.Context, c *client.Client, web *http.Client, o Opening, k
 	}
 	if err != nil {
 		return nil, fmt.Errorf("decrypting the result: %w", err)
+	}
+	if err := awaitRecord(ctx, c, o.ID, result.Operator, answer); err != nil {
+		return nil, err
 	}
 	return result, nil
 }
@@ -178,13 +177,12 @@ func post(ctx context.Context, web *http.Client, url string, o Opening) (answer 
 	return answer, nil
 }
 
-// awaitRecord checks that the ledger has the hash of an answer. Anyone can encrypt to the regulator, so only this shows
-// that the home operator wrote the result. It tries for a few seconds, because the node may be behind.
-func awaitRecord(ctx context.Context, c *client.Client, id string, a Answer) error {
-	recorded := func(result []byte) bool { return bytes.Equal(result, digest(a.Encrypted)) }
+// awaitRecord checks that an operator has recorded the hash of an answer. Anyone can encrypt to the regulator, so only
+// this shows who wrote the result. It tries for a few seconds, because the node may be behind.
+func awaitRecord(ctx context.Context, c *client.Client, id, operator string, a Answer) error {
 	for delay := 50 * time.Millisecond; ; delay *= 2 {
 		switch r, err := Get(ctx, c, id); {
-		case err != nil || slices.ContainsFunc(r.Results, recorded):
+		case err != nil || r.recorded(operator, a):
 			return err
 		case delay > 2*time.Second:
 			return reason.New(reason.DisclosureMismatch, "the home operator has not recorded this result")

@@ -57,8 +57,22 @@ type Request struct {
 	Home       string `json:"home"`       // the home operator; empty until the app's operator has found the person
 	Person     []byte `json:"person"`     // the commitment to the Referral
 
-	Approvals []string `json:"approvals"` // the operators whose admins have approved
-	Results   [][]byte `json:"results"`   // the SHA-256 of the latest encrypted results
+	Approvals []string  `json:"approvals"` // the operators whose admins have approved
+	Results   []Receipt `json:"results"`   // of the latest encrypted results
+}
+
+// A Receipt is the ledger's record of one Answer.
+type Receipt struct {
+	Operator string `json:"operator"` // the operator that recorded it
+	Digest   []byte `json:"digest"`   // the SHA-256 of the encrypted result
+}
+
+// recorded reports whether an operator has recorded an answer. The name matters, because the app's operator chooses the
+// home operator, and could otherwise record a result itself and attribute it to another.
+func (r *Request) recorded(operator string, a Answer) bool {
+	return slices.ContainsFunc(r.Results, func(receipt Receipt) bool {
+		return receipt.Operator == operator && bytes.Equal(receipt.Digest, digest(a.Encrypted))
+	})
 }
 
 func decodeRequest(value []byte) (*Request, error) {

@@ -73,11 +73,11 @@ def refer(id, home, person):
 command(refer, id = str, home = str, person = bytes)
 
 def disclose(id, digest):
-    """Records the SHA-256 of an encrypted result. The state keeps the last eight."""
+    """Records the SHA-256 of an encrypted result, and the operator that wrote it. The state keeps the last eight."""
     r = current(id, ["home"])
     require(r["home"] in r["approvals"], NOT_APPROVED, "the home operator has not approved the request")
     require(len(digest) == 32, BAD_REQUEST, "a digest has 32 bytes")
-    state.put("request/" + id, dict(r, results = r["results"][-7:] + [digest]))
+    state.put("request/" + id, dict(r, results = r["results"][-7:] + [{"operator": r["home"], "digest": digest}]))
     emit("disclosed", id = id)
 
 command(disclose, id = str, digest = bytes)
@@ -136,5 +136,11 @@ def test_both_operators_must_approve(t):
     t.call("confirm", two, id = ID)
     t.refused(NOT_A_PARTY, "disclose", one, id = ID, digest = sha256("r"))
     t.call("disclose", two, id = ID, digest = sha256("r"))
+
+    # The app's operator can name itself as the home for a moment, but its result stays in its own name.
+    t.call("refer", one, dict(referral, home = "op-one"))
+    t.call("disclose", one, id = ID, digest = sha256("forged"))
+    t.call("refer", one, referral)
+    t.equal([result["operator"] for result in t.get("request/" + ID)["results"]], ["op-two", "op-one"])
     t.advance(DAY)
     t.refused(EXPIRED, "disclose", two, id = ID, digest = sha256("r"))

@@ -31,3 +31,17 @@ func TestCommitmentsAreSalted(t *testing.T) {
 		t.Error("another person matches")
 	}
 }
+
+func TestResultCountsOnlyForItsAuthor(t *testing.T) {
+	answer := Answer{[]byte("result")}
+	r := &Request{Home: "op-two", Results: []Receipt{{"op-one", digest(answer.Encrypted)}}}
+	if !r.recorded("op-one", answer) {
+		t.Error("the result of op-one is refused")
+	}
+	if r.recorded("op-two", answer) {
+		t.Error("op-one can attribute its result to op-two")
+	}
+	if r.recorded("op-one", Answer{[]byte("other")}) {
+		t.Error("a result passes without a receipt")
+	}
+}
