@@ -94,7 +94,24 @@ func (b camaraBackend) access(ctx context.Context, token string) (*camara.Access
 	if access.Line = released.Line; access.Line == nil {
 		access.Line = new(camara.Line)
 	}
-	return access, nil
+	if s.Remote != nil && access.Line.Phone != "" {
+		err = b.checkVisitorNumber(ctx, s.Remote.Operator, access.Line)
+	}
+	return access, err
+}
+
+// checkVisitorNumber removes the number from a visitor's line if it belongs to one of this operator's own subscribers.
+// The ledger does not say who serves a number, so any operator can enrol it, including one that the number has left.
+func (b camaraBackend) checkVisitorNumber(ctx context.Context, home string, line *camara.Line) error {
+	_, err := b.cfg.Persons.ByPhone(ctx, line.Phone)
+	if is(err, reason.UnknownPerson) {
+		return nil
+	}
+	if err == nil {
+		b.cfg.Logger.Warn("another operator claims the number of a subscriber", "home", home)
+		line.Phone, line.BySIM = "", false
+	}
+	return err
 }
 
 // Spend implements camara.Backend. The id is that of a session, which has only one access token.
