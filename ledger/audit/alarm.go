@@ -21,36 +21,38 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Alarm is something that was found, told once until it is cleared.
+// Alarm is a problem that the auditor found. It is not raised a second time while it is open.
 type Alarm struct {
-	Number   uint64      `cbor:"1,keyasint" json:"number"`
-	Code     reason.Code `cbor:"2,keyasint" json:"code"`    // 470-489
-	Subject  string      `cbor:"3,keyasint" json:"subject"` // whom or what it is about: a node's URL, a member's name, a leaf
-	Text     string      `cbor:"4,keyasint" json:"text"`
-	Leaf     *uint64     `cbor:"5,keyasint,omitempty" json:"leaf,omitempty"`
-	Rule     reason.Code `cbor:"6,keyasint,omitempty" json:"rule,omitempty"` // of AgainstRules and RefusedAgainstRules: what the rules say
+	Number  uint64      `cbor:"1,keyasint" json:"number"`
+	Code    reason.Code `cbor:"2,keyasint" json:"code"`    // 470-489
+	Subject string      `cbor:"3,keyasint" json:"subject"` // a node's URL, a member's name or a log entry
+	Text    string      `cbor:"4,keyasint" json:"text"`
+	Leaf    *uint64     `cbor:"5,keyasint,omitempty" json:"leaf,omitempty"`
+	// Rule is the result that the rules give, for AgainstRules and RefusedAgainstRules.
+	Rule     reason.Code `cbor:"6,keyasint,omitempty" json:"rule,omitempty"`
 	Evidence []string    `cbor:"7,keyasint,omitempty" json:"evidence,omitempty"`
-	Raised   int64       `cbor:"8,keyasint" json:"raised"`                      // seconds since 1970
-	Cleared  int64       `cbor:"9,keyasint,omitempty" json:"cleared,omitempty"` // seconds since 1970; absent: it stands
-	Why      string      `cbor:"10,keyasint,omitempty" json:"why,omitempty"`    // of a cleared one
+	Raised   int64       `cbor:"8,keyasint" json:"raised"` // Unix time in seconds
+	// Unix time in seconds; 0 while the alarm is open.
+	Cleared int64  `cbor:"9,keyasint,omitempty" json:"cleared,omitempty"`
+	Why     string `cbor:"10,keyasint,omitempty" json:"why,omitempty"` // why it was cleared
 
-	RaisedAt  uint64 `cbor:"11,keyasint" json:"-"` // line of the alarms file
+	RaisedAt  uint64 `cbor:"11,keyasint" json:"-"` // line number in the alarms file
 	ClearedAt uint64 `cbor:"12,keyasint,omitempty" json:"-"`
 }
 
-// finding is what an alarm is raised from.
+// problem describes an alarm to raise.
 type finding struct {
 	code     reason.Code
 	subject  string
 	text     string
 	leaf     *uint64
 	rule     reason.Code
-	evidence []durable.File // beside the alarm; names are files' own
-	unheard  bool           // for want of an answer, and not of a true one
+	evidence []durable.File // files to store with the alarm, named without a directory
+	unheard  bool           // the node did not respond, as opposed to responding wrongly
 }
 
-// passing are the conditions that may end by themselves: an alarm of one is cleared by a round that does not find it
-// any more. The others are things that were done, and stand until a person clears them.
+// transient reports whether the condition with this code can end by itself. Such an alarm is cleared by the first round
+// that no longer finds the condition. Other alarms record misbehaviour, and stay open until a person clears them.
 func passing(c reason.Code) bool {
 	switch c {
 	case reason.NodeSilent, reason.NodeBehind, reason.CheckpointRefused, reason.LeavesRefused, reason.AnswerRefused, reason.CosignaturesOld, reason.MemberSilent,
@@ -65,18 +67,18 @@ type alarmID struct {
 	subject string
 }
 
-// book keeps the alarms. What is staged is written with the copy's next batch, so that a block and what was found in it
-// become durable together; then flush tells it.
+// alarmStore keeps the alarms. Staged changes are written with the copy's next batch, so that a block and its alarms
+// become durable together. After that, flush reports them.
 type book struct {
 	copy *ledgerCopy
 	now  func() time.Time
 	log  *slog.Logger
 	open map[alarmID]*Alarm
-	kept map[alarmID]int // how many alarms have evidence, cleared ones too
+	kept map[alarmID]int // number of alarms with evidence, including cleared ones
 
 	staged map[string][]byte
-	lines  [][]byte // to be told
-	told   []Alarm  // the same, for the log
+	lines  [][]byte // pending lines for the alarms file
+	told   []Alarm  // the same events, for the logger
 	file   vfs.File
 }
 
@@ -101,7 +103,7 @@ func openBook(c *ledgerCopy, now func() time.Time, log *slog.Logger) (*book, err
 	return b, nil
 }
 
-// alarms are all that were raised, by number.
+// alarms returns every alarm that was ever raised, ordered by number.
 func (c *ledgerCopy) alarms() (out []Alarm, err error) {
 	for rec, err := range c.index.walk([]byte(alarmKey), []byte("\x03"), 0) {
 		var a Alarm
@@ -116,7 +118,7 @@ func (c *ledgerCopy) alarms() (out []Alarm, err error) {
 	return out, nil
 }
 
-// restore makes the alarms file what the records say: a crash may have come between the two.
+// restore rewrites the alarms file if it differs from the records in the index, as it can after a crash.
 func (b *book) restore(all []Alarm) error {
 	lines := make([][]byte, b.copy.Events)
 	put := func(at uint64, event string, a Alarm) {
@@ -140,7 +142,7 @@ func (b *book) restore(all []Alarm) error {
 		if err := durable.Replace(b.copy.fs, name, want); err != nil {
 			return err
 		}
-		for _, a := range b.standing() { // the log may not have them either
+		for _, a := range b.standing() { // The logger may have missed them too.
 			b.tell(a)
 		}
 	}
@@ -148,31 +150,31 @@ func (b *book) restore(all []Alarm) error {
 	return err
 }
 
-// line is a line of the alarms file.
+// line formats one line of the alarms file.
 func line(event string, a Alarm) []byte {
 	at := a.Raised
 	if event == "cleared" {
 		at = a.Cleared
 	}
 	out, _ := json.Marshal(struct {
-		Event  string    `json:"event"` // raised, cleared
+		Event  string    `json:"event"` // "raised" or "cleared"
 		At     time.Time `json:"at"`
 		Reason string    `json:"reason"`
 		Alarm
-	}{event, time.Unix(at, 0).UTC(), a.Code.String(), a}) // it has nothing that does not marshal
+	}{event, time.Unix(at, 0).UTC(), a.Code.String(), a}) // These types always marshal.
 	return append(out, '\n')
 }
 
-// maxStanding bounds the alarms of one code about one node that stand: who has found so many is not helped by more, and
-// members must not be able to fill the disk, nor one to leave no room for what others do.
+// maxOpen limits the open alarms with one code about one node. Without it, members could fill the auditor's disk. The
+// limit is per node, so that one node cannot crowd out the alarms about others.
 const maxStanding = 256
 
-// maxKept bounds how often evidence of one condition is kept: a node can end it and bring it about again in every other
-// round.
+// maxKept limits how often evidence is stored for one condition. A node could otherwise fill the disk by causing the
+// condition in every other round.
 const maxKept = 256
 
-// about is the node, or the member, that an alarm is about: its subject may go on with what of it. All that stands on
-// the log is about one thing.
+// about returns the node or member that a subject names, without any detail after a comma. All subjects that name a log
+// entry count as "the log".
 func about(subject string) string {
 	who, _, _ := strings.Cut(subject, ", ")
 	if strings.HasPrefix(who, "leaf ") {
@@ -181,7 +183,7 @@ func about(subject string) string {
 	return who
 }
 
-// raise stages an alarm, unless it stands already. Its evidence is durable before the alarm is.
+// raise stages an alarm, unless the same one is open already. It makes the evidence durable first.
 func (b *book) raise(f finding) error {
 	id := alarmID{f.code, f.subject}
 	if b.open[id] != nil {
@@ -225,7 +227,7 @@ func (b *book) stage(event string, a *Alarm) {
 	b.lines, b.told = append(b.lines, line(event, *a)), append(b.told, *a)
 }
 
-// clear stages the end of an alarm.
+// clear stages the clearing of an alarm.
 func (b *book) clear(a *Alarm, why string) {
 	b.copy.Events++
 	a.Cleared, a.ClearedAt, a.Why = b.now().Unix(), b.copy.Events, why
@@ -233,7 +235,7 @@ func (b *book) clear(a *Alarm, why string) {
 	b.stage("cleared", a)
 }
 
-// settle clears the alarms whose conditions a round did not find any more.
+// clearEnded clears the transient alarms whose conditions this round did not find.
 func (b *book) settle(found map[alarmID]bool) {
 	for _, a := range b.standing() {
 		if id := (alarmID{a.Code, a.Subject}); passing(a.Code) && !found[id] {
@@ -242,7 +244,7 @@ func (b *book) settle(found map[alarmID]bool) {
 	}
 }
 
-// standing are the alarms that stand, by number.
+// openAlarms returns the open alarms, ordered by number.
 func (b *book) standing() (out []Alarm) {
 	for a := range maps.Values(b.open) {
 		out = append(out, *a)
@@ -251,7 +253,8 @@ func (b *book) standing() (out []Alarm) {
 	return out
 }
 
-// flush tells what is durable: a line each in the alarms file, and the log.
+// flush appends the staged events to the alarms file and logs them. The caller must have made them durable in the
+// index.
 func (b *book) flush() error {
 	clear(b.staged)
 	if len(b.lines) == 0 {

@@ -12,17 +12,17 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// What follows decides, and asks nobody.
+// This file has the comparisons that need no network access.
 
-// shown is what a node shows as its newest checkpoint.
+// nodeCheckpoint is the newest checkpoint that a node returned.
 type shown struct {
 	url  string
-	note []byte         // as it came; nil when nothing did
-	v    *tlog.Verified // nil when it is not trusted
-	err  error          // why there is none
+	note []byte         // as received; nil if the node returned none
+	v    *tlog.Verified // nil if the checkpoint is not trusted
+	err  error          // why v is nil
 }
 
-// limits are what is tolerated.
+// limits are the tolerances from Config.
 type limits struct {
 	maxAge, maxLag, notice time.Duration
 }
@@ -31,8 +31,8 @@ func unix(seconds uint64) time.Time {
 	return time.Unix(int64(min(seconds, 253402300799)), 0).UTC()
 }
 
-// answers says of every node whether it answered with a checkpoint that is trusted, and is not older than what it
-// showed before.
+// checkCheckpoints reports each node whose checkpoint is missing, untrusted, dated in the future, or smaller than one
+// that it returned before.
 func answers(all []shown, before []seenNode, now time.Time) (out []finding) {
 	for _, s := range all {
 		switch {
@@ -60,8 +60,8 @@ func answers(all []shown, before []seenNode, now time.Time) (out []finding) {
 	return out
 }
 
-// ages says which nodes show something older than they should, and whether anything fresh is proved at all. missing is
-// the time of the first block that a tree of so many leaves does not have; false when it has all.
+// checkAges reports nodes that lag behind, and a log whose newest cosignatures are too old. The missing function
+// returns the time of the first block that a tree of the given size lacks, or false if it lacks none.
 func ages(all []shown, missing func(size uint64) (time.Time, bool), l limits, now time.Time) (out []finding) {
 	var newest uint64
 	trusted := false
@@ -71,7 +71,7 @@ func ages(all []shown, missing func(size uint64) (time.Time, bool), l limits, no
 		}
 	}
 	if !trusted {
-		return nil // no node is of use, which is said of each
+		return nil // checkCheckpoints has already reported every node.
 	}
 	old := func(seconds uint64) bool { return now.Sub(unix(seconds)) > l.maxAge }
 	if old(newest) {
@@ -90,8 +90,8 @@ func ages(all []shown, missing func(size uint64) (time.Time, bool), l limits, no
 	return out
 }
 
-// cosigners says which members have not cosigned for too long; seen is when each was seen to, by any node's checkpoint,
-// and begun when the copy was.
+// checkCosigners reports members that have not cosigned for too long. The seen list has each member's latest
+// cosignature in any node's checkpoint, and begun is the time when the copy was created.
 func cosigners(members []string, seen []seenName, begun time.Time, l limits, now time.Time) (out []finding) {
 	for _, name := range members {
 		last := uint64(0)
@@ -110,7 +110,7 @@ func cosigners(members []string, seen []seenName, begun time.Time, l limits, now
 	return out
 }
 
-// expiring says that the policy has to be renewed.
+// checkPolicyExpiry reports a trust policy that expires soon.
 func expiring(p *tlog.Policy, l limits, now time.Time) []finding {
 	if p.Expires == 0 || time.Unix(p.Expires, 0).Sub(now) > l.notice {
 		return nil
@@ -118,11 +118,12 @@ func expiring(p *tlog.Policy, l limits, now time.Time) []finding {
 	return []finding{{code: reason.PolicyExpiring, subject: "policy", text: "on " + time.Unix(p.Expires, 0).UTC().Format(time.RFC3339)}}
 }
 
-// splitView is the checkpoint followed and another one that cannot be of the same log. proof joins that with a root
-// that the log followed does not have at that size; empty when both are in the copy.
+// splitView describes a checkpoint that conflicts with the copy in its first size entries. The proof links that
+// checkpoint to a root that the copy does not have at that size. It is empty if the copy is long enough to compare the
+// roots directly.
 func (r *round) splitView(url string, theirs []byte, v *tlog.Verified, size uint64, proof []byte) finding {
 	ours := r.copy.newestNote()
-	f := finding{code: reason.SplitView, subject: url, // one for each node: its other log grows, too
+	f := finding{code: reason.SplitView, subject: url, // One alarm per node, because its forked log keeps growing.
 		text: fmt.Sprintf("the checkpoint of %d leaves that %s shows is of another log than the one followed, whose first %d leaves are others; cosigned both: %s", v.Size, url, size,
 			strings.Join(r.signedBoth(ours, v), ", ")),
 		evidence: []durable.File{{Name: "checkpoint-followed", Data: ours}, {Name: "checkpoint-shown", Data: theirs}}}
@@ -132,12 +133,12 @@ func (r *round) splitView(url string, theirs []byte, v *tlog.Verified, size uint
 	return f
 }
 
-// signedBoth are the members who cosigned a trusted checkpoint and the one followed: they have signed two histories. A
-// name in a note proves nothing, so their signatures are checked once more.
+// signedBoth returns the members that cosigned both v and the copy's checkpoint, and so signed two histories. It
+// verifies the signatures again, because a name in a note proves nothing.
 func (r *round) signedBoth(ours []byte, v *tlog.Verified) (out []string) {
 	trusts, err := r.trusts()
 	if err != nil {
-		return nil // the copy says so in the same round
+		return nil // compare returns this error in the same round.
 	}
 	for _, t := range slices.Backward(trusts) {
 		if followed, err := t.Verify(ours); err == nil {

@@ -22,10 +22,10 @@ import (
 	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
 
-// Keys of the auditor's own records, which no kind of the state's begins with.
+// Keys of the auditor's own records. Their first bytes differ from every record kind of the state.
 const (
 	progressKey = "\x00audit" // progress
-	bodyKey     = "\x01"      // || SHA-256 of an accepted operation's body -> u64 leaf
+	bodyKey     = "\x01"      // || SHA-256 of an accepted operation's body -> u64 log index
 	alarmKey    = "\x02"      // || u64 number -> Alarm
 )
 
@@ -37,60 +37,62 @@ const (
 	evidenceDir = "evidence"
 )
 
-// progress is how far the copy is, and what the auditor remembers; written with every block, in the same batch.
+// progress records the size of the copy and everything else that the auditor remembers. It is written in the same batch
+// as the blocks.
 type progress struct {
 	Version uint64      `cbor:"1,keyasint"`
-	Origin  string      `cbor:"2,keyasint"` // of the policy that the copy began with
+	Origin  string      `cbor:"2,keyasint"` // origin in the policy that the copy was created with
 	Channel string      `cbor:"3,keyasint"`
 	Size    uint64      `cbor:"4,keyasint"`
 	Root    ledger.Hash `cbor:"5,keyasint"`
-	Note    []byte      `cbor:"6,keyasint"` // the checkpoint of exactly this size; empty while it is being caught up with
+	Note    []byte      `cbor:"6,keyasint"` // the checkpoint of exactly this size; empty while catching up
 	Checked Checked     `cbor:"7,keyasint"`
 	Nodes   []seenNode  `cbor:"8,keyasint"`
 	Members []seenName  `cbor:"9,keyasint"`
-	Recent  []uint64    `cbor:"10,keyasint"` // leaves whose status changed lately, oldest first
-	Alarms  uint64      `cbor:"11,keyasint"` // numbers given
-	Events  uint64      `cbor:"12,keyasint"` // lines of the alarms file
+	Recent  []uint64    `cbor:"10,keyasint"` // log indexes whose status changed recently, oldest first
+	Alarms  uint64      `cbor:"11,keyasint"` // number of alarms raised so far
+	Events  uint64      `cbor:"12,keyasint"` // number of lines in the alarms file
 	Halted  string      `cbor:"13,keyasint,omitempty"`
-	Begun   int64       `cbor:"14,keyasint"` // seconds since 1970
-	Last    int64       `cbor:"15,keyasint"` // of the last round
+	Begun   int64       `cbor:"14,keyasint"` // Unix time when the audit began
+	Last    int64       `cbor:"15,keyasint"` // Unix time of the last round
 	Doubts  []doubt     `cbor:"16,keyasint"`
-	Owed    []owed      `cbor:"17,keyasint,omitempty"` // smallest first
+	Owed    []owed      `cbor:"17,keyasint,omitempty"` // smallest tree first
 }
 
 const progressVersion = 1
 
-// seenNode is what a node showed last.
+// seenNode is the largest checkpoint that a node has returned.
 type seenNode struct {
 	URL  string `cbor:"1,keyasint"`
 	Size uint64 `cbor:"2,keyasint"`
 	Note []byte `cbor:"3,keyasint"`
-	Time uint64 `cbor:"4,keyasint"` // of the checkpoint, seconds since 1970
+	Time uint64 `cbor:"4,keyasint"` // the checkpoint's time, in Unix seconds
 }
 
-// seenName is when a member cosigned last, as far as was seen.
+// seenName is the time of the latest cosignature seen from a member.
 type seenName struct {
 	Name string `cbor:"1,keyasint"`
-	Time uint64 `cbor:"2,keyasint"` // seconds since 1970
+	Time uint64 `cbor:"2,keyasint"` // Unix seconds
 }
 
-// doubt is an answer that may be the truth for a while: a revocation that a node holds before it is final.
+// earlyRevocation records that a node reports "revoked" for a certificate that is good in the copy. That is correct for
+// a while if the node has a pending revocation.
 type doubt struct {
 	URL   string `cbor:"1,keyasint"`
 	Leaf  uint64 `cbor:"2,keyasint"`
-	Since int64  `cbor:"3,keyasint"` // seconds since 1970, when it was first seen
+	Since int64  `cbor:"3,keyasint"` // Unix time when it was first seen
 }
 
-// owed is a tree larger than the copy that a quorum signed, and whose node did not show whether it continues the copy.
+// unprovenTree is a cosigned tree, larger than the copy, that its node did not prove to be consistent with the copy.
 type owed struct {
 	URL     string      `cbor:"1,keyasint"`
 	Size    uint64      `cbor:"2,keyasint"`
 	Root    ledger.Hash `cbor:"3,keyasint"`
 	Note    []byte      `cbor:"4,keyasint"`
-	Members []string    `cbor:"5,keyasint"` // who cosigned it
+	Members []string    `cbor:"5,keyasint"` // the cosigners
 }
 
-// ledgerCopy is a copy of a log and of the state that it folds to.
+// ledgerCopy is the auditor's copy of a log, with the state that results from it.
 type ledgerCopy struct {
 	fs    vfs.FS
 	dir   string
@@ -100,10 +102,11 @@ type ledgerCopy struct {
 	facts state.Facts
 	progress
 
-	fresh map[ledger.Hash][]byte // bodies of operations that are not durable yet
+	fresh map[ledger.Hash][]byte // operation bodies that are not yet durable
 }
 
-// openCopy opens the copy in a directory, or begins an empty one. What a crash left beyond what the index says is cut.
+// openCopy opens the copy in dir, or creates an empty one. It discards entries that a crash left beyond the size
+// recorded in the index.
 func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	bad := func(err error) (*ledgerCopy, error) { return nil, fmt.Errorf("opening the copy in %s: %w", dir, err) }
 	if err := mayBeCopy(fsys, dir); err != nil {
@@ -140,8 +143,8 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	return c, nil
 }
 
-// mayBeCopy refuses a directory that holds something else, before anything in it is opened: a member's, whose log would
-// be cut to what the copy knows of it, or whatever is no copy.
+// mayBeCopy returns an error if dir is neither empty nor a copy. It runs before anything is opened, because opening a
+// member's directory as a copy would truncate that member's log.
 func mayBeCopy(fsys vfs.FS, dir string) error {
 	names, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(names) == 0 {
@@ -161,12 +164,12 @@ func mayBeCopy(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// of holds the copy to the log that it began with.
+// checkChannel returns an error if the copy belongs to another channel. It assigns a new copy to the given one.
 func (c *ledgerCopy) of(origin, channel string) error {
 	if c.Version == 0 {
 		c.Version, c.Origin, c.Channel = progressVersion, origin, channel
 	}
-	if c.Channel != channel || path.Dir(c.Origin) != path.Dir(origin) { // the last part is the log's number
+	if c.Channel != channel || path.Dir(c.Origin) != path.Dir(origin) { // The last path element is the log number.
 		return fmt.Errorf("the copy in %s is of %s, not of %s", c.dir, path.Dir(c.Origin), path.Dir(origin))
 	}
 	return nil
@@ -186,7 +189,7 @@ func (c *ledgerCopy) close() (err error) {
 // ReadTile implements tlog.TileReader.
 func (c *ledgerCopy) ReadTile(t tlog.Tile) ([]byte, error) { return c.tiles.ReadTile(t) }
 
-// rootAt is the root of the copy's first leaves.
+// rootAt returns the Merkle root of the first size entries of the copy.
 func (c *ledgerCopy) rootAt(size uint64) (ledger.Hash, error) {
 	if size == c.Size {
 		return c.Root, nil
@@ -194,8 +197,8 @@ func (c *ledgerCopy) rootAt(size uint64) (ledger.Hash, error) {
 	return tlog.TreeRoot(c, size)
 }
 
-// bodies finds a refused operation's body when the same bytes were accepted before: who publishes again what is
-// published sends those.
+// bodies returns the body with the given digest, or nil if no accepted operation had it. The log has only the digest of
+// a rejected operation, but a repeated publication has the same bytes as an accepted one.
 func (c *ledgerCopy) bodies(digest ledger.Hash) []byte {
 	if body, ok := c.fresh[digest]; ok {
 		return body
@@ -215,19 +218,19 @@ func (c *ledgerCopy) bodies(digest ledger.Hash) []byte {
 	return e.Op.Body
 }
 
-// judged is what a run of blocks came to, before it is kept.
+// validated is the result of validating consecutive blocks that are not yet stored.
 type judged struct {
 	leaves  [][]byte
 	layers  []*state.State
 	out     state.Judgement
-	changed []uint64 // leaves whose status changed
+	changed []uint64 // log indexes whose status changed
 	bodies  map[string][]byte
 	blocks  uint64
 }
 
-// unfoldable is a block, proved to be on the log, that cannot have come from an honest execution.
+// invalidBlock is the error for a block that is proved to be on the log, but that no correct execution produces.
 type unfoldable struct {
-	leaf uint64 // first of the block
+	leaf uint64 // log index of the block's first entry
 	err  error
 }
 
@@ -235,11 +238,12 @@ func (u *unfoldable) Error() string {
 	return fmt.Sprintf("the block that begins at leaf %d: %v", u.leaf, u.err)
 }
 
-// maxLayers bounds the blocks that are judged before they are kept: each is a layer that reads go through.
+// maxLayers limits the blocks that are validated before they are stored. Each adds a state layer that slows reads.
 const maxLayers = 64
 
-// judge judges the blocks that leaves begin with, which were proved to follow the copy. The error is an *unfoldable, of
-// the block after those in what is returned, or the copy's own trouble, or state.ErrNewerRules.
+// validate validates the complete blocks at the start of leaves, which must be proved to extend the copy. If it returns
+// an *invalidBlock or state.ErrNewerRules, the result covers the blocks before the failing one. With any other error
+// the result is nil.
 func (c *ledgerCopy) judge(leaves [][]byte) (*judged, error) {
 	j := &judged{bodies: map[string][]byte{}}
 	st := c.state
@@ -268,8 +272,8 @@ func (c *ledgerCopy) judge(leaves [][]byte) (*judged, error) {
 	return j, nil
 }
 
-// note remembers a block's bodies, and the leaves whose status it changed: whatever operation did it, the status bits
-// show.
+// noteChanges records a block's operation bodies, and the earlier entries whose status it changed. It compares the
+// status bits, so it works for every kind of operation.
 func (c *ledgerCopy) note(j *judged, next, before *state.State, block [][]byte) error {
 	first := before.Size()
 	for i, raw := range block {
@@ -299,8 +303,8 @@ func (c *ledgerCopy) note(j *judged, next, before *state.State, block [][]byte) 
 	return nil
 }
 
-// keep makes judged blocks durable: first the tiles, then one batch with the records, the auditor's own among them. A
-// crash between leaves tiles beyond what the index says, which are cut.
+// store makes validated blocks durable. It writes the tiles first, and then one batch with the state's records and the
+// auditor's. If it crashes in between, openCopy discards the extra tiles.
 func (c *ledgerCopy) keep(j *judged, staged map[string][]byte) error {
 	if err := c.tiles.Append(j.leaves); err != nil {
 		return fmt.Errorf("writing the copy: %w", err)
@@ -327,10 +331,10 @@ func (c *ledgerCopy) keep(j *judged, staged map[string][]byte) error {
 	return nil
 }
 
-// maxRecent bounds the leaves that are remembered as changed lately.
+// maxRecent limits the length of progress.Recent.
 const maxRecent = 64
 
-// write makes records durable with the progress as it is now.
+// write makes the records and the current progress durable in one batch.
 func (c *ledgerCopy) write(records ...map[string][]byte) error {
 	if err := c.index.write(append(records, map[string][]byte{progressKey: ledger.Encode(c.progress)})...); err != nil {
 		return fmt.Errorf("writing the copy's index: %w", err)

@@ -1,10 +1,10 @@
-// Package audit is an independent follower of a channel: it keeps a copy of the log of its own, judges every entry
-// again by the rules in force at its height, with the members' own judge (state.Rejudge), compares what all nodes show
-// with one another and with the copy, and asks responders about certificates whose status it knows. What it finds are
-// alarms with evidence, and a report. See DESIGN.md beside this file.
+// Package audit is an independent auditor for one channel. It keeps its own copy of the log and validates every entry
+// again with state.Rejudge, under the rules that applied at that height. It compares every node's checkpoint with the
+// copy, and checks a sample of OCSP responses and status proofs. It reports problems as alarms with evidence, and can
+// write a report for any period. See DESIGN.md in this directory.
 //
-// It believes what package verify proves against the policy file, and nothing that a node says. It must never write to
-// anything but its own directory, nor link a node.
+// The auditor trusts only what package verify proves against the trust policy. It must write only to its own directory,
+// and must not import ledger/node.
 package audit
 
 import (
@@ -21,22 +21,28 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Config of an Auditor.
+// Config configures an Auditor.
 type Config struct {
-	FS      vfs.FS           // of the copy
-	Dir     string           // of the copy; made when it is not there
-	Policy  *tlog.Policy     // the one thing trusted; one past its expiry is refused
+	FS      vfs.FS           // the file system that stores the copy
+	Dir     string           // the copy's directory; created if it does not exist
+	Policy  *tlog.Policy     // the trust policy; an expired one is rejected
 	Channel string           // channel name; default "main"
-	Nodes   []string         // base URLs of the members' nodes: all of them, or what is not named is not compared
+	Nodes   []string         // base URLs of the members' nodes; only these are compared, so list them all
 	HTTP    *http.Client     // default: one with a timeout of 20 seconds
 	Now     func() time.Time // the clock; required
-	Random  io.Reader        // chooses what is sampled, unforeseeably: crypto/rand's Reader; required
-	Log     *slog.Logger     // alarms, as they are raised and cleared; required
+	Random  io.Reader        // an unpredictable source for sampling, such as crypto/rand.Reader; required
+	Log     *slog.Logger     // receives a line for each alarm that is raised or cleared; required
 
-	Samples int           // certificates asked of every responder in a round, besides what changed lately; default 16; negative: nobody is asked
-	MaxAge  time.Duration // how old cosignatures and answers may be; default 10 minutes. Members renew every 30 seconds
-	MaxLag  time.Duration // how long after a block a node may show none that has it; default 1 minute
-	Notice  time.Duration // how long before its expiry the policy is an alarm; default 30 days
+	// Samples is the number of random certificates to check at each responder in a round, in addition to recently
+	// changed ones. The default is 16. A negative value disables sampling.
+	Samples int
+	// MaxAge is the maximum age of cosignatures and responses. The default is 10 minutes. Members renew their
+	// cosignatures every 30 seconds.
+	MaxAge time.Duration
+	// MaxLag is how long a node's checkpoint may lack a block, counted from the block's time. The default is 1 minute.
+	MaxLag time.Duration
+	// Notice is how long before the trust policy expires the auditor raises an alarm. The default is 30 days.
+	Notice time.Duration
 }
 
 func (cfg *Config) complete() error {
@@ -60,7 +66,7 @@ func (cfg *Config) complete() error {
 	return nil
 }
 
-// Auditor follows one channel. Not safe for concurrent use.
+// Auditor audits one channel. It is not safe for concurrent use.
 type Auditor struct {
 	cfg   Config
 	copy  *ledgerCopy
@@ -68,13 +74,13 @@ type Auditor struct {
 	nodes []*node
 }
 
-// node is a member's node, as one sees it from outside.
+// node is a client for one member's node.
 type node struct {
 	url    string
 	client *client.Client
 }
 
-// Open opens a copy, or begins one.
+// Open opens the copy in cfg.Dir, or creates an empty one.
 func Open(cfg Config) (*Auditor, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
@@ -96,8 +102,8 @@ func Open(cfg Config) (*Auditor, error) {
 	return a, nil
 }
 
-// Renew goes on by another policy of the same channel from the next round on: who audits for longer than a policy lasts
-// brings it up to date. Not during a round.
+// Renew replaces the trust policy with another one for the same channel, so that an audit can outlast its policy. It
+// must not be called during a round.
 func (a *Auditor) Renew(p *tlog.Policy) error {
 	if a.copy != nil {
 		if err := a.copy.of(p.Origin, a.cfg.Channel); err != nil {
@@ -116,5 +122,5 @@ func (a *Auditor) Renew(p *tlog.Policy) error {
 	return nil
 }
 
-// Close ends it.
+// Close closes the copy and the alarms file.
 func (a *Auditor) Close() error { return errors.Join(a.book.close(), a.copy.close()) }

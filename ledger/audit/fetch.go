@@ -14,10 +14,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// pieceBundles is how many entry bundles are fetched before they are proved and judged: 4,096 leaves.
+// pieceBundles is the number of entry bundles (4,096 entries) that are fetched, proved and validated at a time.
 const pieceBundles = 16
 
-// theirs reads a node's tiles, each once. They are not trusted: what is made of them is held against a cosigned root.
+// remoteTiles reads a node's tiles and caches the hash tiles. They are untrusted, so callers must verify anything
+// derived from them against a cosigned root.
 type theirs struct {
 	ctx   context.Context
 	n     *node
@@ -28,7 +29,7 @@ func (n *node) tiles(ctx context.Context) *theirs {
 	return &theirs{ctx, n, map[tlog.Tile][]byte{}}
 }
 
-// maxTiles bounds the hash tiles that are kept: 4 MiB. Proofs read the same few again and again.
+// maxTiles limits the cache of hash tiles to 4 MiB. Proofs read the same few tiles repeatedly.
 const maxTiles = 512
 
 // ReadTile implements tlog.TileReader.
@@ -46,7 +47,8 @@ func (t *theirs) ReadTile(tile tlog.Tile) ([]byte, error) {
 	return data, err
 }
 
-// leaves are the node's leaves of a tree of v.Size, from one up to another, as far as whole bundles or the end go.
+// leaves returns the node's entries in [from, to) of a tree of the given size. It rounds to up to the end of a bundle
+// or of the tree.
 func (t *theirs) leaves(from, to uint64, size uint64) (out [][]byte, err error) {
 	for at := from; at < to; {
 		tile, ok := tlog.TileAt(tlog.EntriesLevel, at/tlog.TileWidth, size)
@@ -67,10 +69,10 @@ func (t *theirs) leaves(from, to uint64, size uint64) (out [][]byte, err error) 
 	return out, nil
 }
 
-// pieceTime is how long a node may take for a piece. One that drips is as good as silent, and another is asked.
+// pieceTime is the time limit for fetching one piece. If a node is slower, the auditor tries another.
 const pieceTime = time.Minute
 
-// piece is leaves, within pieceTime.
+// piece calls leaves with a timeout of pieceTime.
 func (t *theirs) piece(ctx context.Context, from, to, size uint64) ([][]byte, error) {
 	short, cancel := context.WithTimeout(ctx, pieceTime)
 	defer cancel()
@@ -79,8 +81,8 @@ func (t *theirs) piece(ctx context.Context, from, to, size uint64) ([][]byte, er
 	return t.leaves(from, to, size)
 }
 
-// consistency says whether the tree of a trusted checkpoint, as a node's tiles have it, begins with so many leaves
-// under a root.
+// consistency verifies, using the node's tiles, that the first size entries of the checkpoint's tree have the given
+// root.
 func (t *theirs) consistency(v *tlog.Verified, size uint64, root ledger.Hash) error {
 	if size == 0 {
 		return nil
@@ -92,9 +94,9 @@ func (t *theirs) consistency(v *tlog.Verified, size uint64, root ledger.Hash) er
 	return tlog.VerifyConsistency(path, size, v.Size, root, v.Root)
 }
 
-// otherHistory proves, if it can, that the tree of a trusted checkpoint begins with other leaves than the copy's: the
-// root of so many leaves in that tree, and the path that joins it with the checkpoint. Nil: nothing is proved either
-// way.
+// otherHistory tries to prove that the checkpoint's tree does not begin with the copy. The proof is text with that
+// tree's root at the given size, and a consistency proof from it to the checkpoint. It returns nil if it cannot prove a
+// fork.
 func (t *theirs) otherHistory(v *tlog.Verified, size uint64, root ledger.Hash) []byte {
 	if size == 0 || size > v.Size {
 		return nil
@@ -115,20 +117,20 @@ func (t *theirs) otherHistory(v *tlog.Verified, size uint64, root ledger.Hash) [
 	return out
 }
 
-// errLies means that a node's leaves or tiles are not those of the checkpoint that it showed; another node may have
-// them.
+// errWrongEntries means that a node's entries or tiles do not match the checkpoint. Another node may have the right
+// ones.
 var errLies = errors.New("not the leaves of the checkpoint shown")
 
-// errHalted means that the log cannot be followed any further, which was recorded.
+// errHalted means that the log has an invalid block and cannot be followed further. An alarm has been raised.
 var errHalted = errors.New("the log does not fold")
 
-// errForked means that the checkpoint is of another log than the copy.
+// errForked means that the checkpoint conflicts with the copy.
 type errForked struct{ proof []byte }
 
 func (errForked) Error() string { return "the checkpoint is of another log than the copy" }
 
-// follow brings the copy up to a trusted checkpoint by a node's leaves: fetched, proved, judged and kept piece by
-// piece.
+// follow extends the copy to a trusted checkpoint with entries from one node. It fetches, proves, validates and stores
+// them piece by piece.
 func (a *Auditor) follow(ctx context.Context, n *node, note []byte, v *tlog.Verified) error {
 	c, t := a.copy, n.tiles(ctx)
 	if err := t.consistency(v, c.Size, c.Root); err != nil {
@@ -138,7 +140,7 @@ func (a *Auditor) follow(ctx context.Context, n *node, note []byte, v *tlog.Veri
 		return fmt.Errorf("%w: %w", errLies, err)
 	}
 	edge := c.tiles.Frontier()
-	var pending [][]byte // proved, and not kept: the block they are of is not complete
+	var pending [][]byte // proved entries of a block that is not yet complete
 	for edge.Size() < v.Size {
 		end := min(v.Size, (edge.Size()/tlog.TileWidth+pieceBundles)*tlog.TileWidth)
 		leaves, err := t.piece(ctx, edge.Size(), end, v.Size)
@@ -162,7 +164,8 @@ func (a *Auditor) follow(ctx context.Context, n *node, note []byte, v *tlog.Veri
 	return c.write()
 }
 
-// extend judges and keeps the whole blocks that proved leaves begin with, and returns what is left of them.
+// extend validates and stores the complete blocks at the start of the proved entries, and returns the remaining
+// entries.
 func (a *Auditor) extend(t *theirs, note []byte, v *tlog.Verified, leaves [][]byte) (rest [][]byte, err error) {
 	for {
 		j, err := a.copy.judge(leaves)
@@ -192,7 +195,7 @@ func (a *Auditor) extend(t *theirs, note []byte, v *tlog.Verified, leaves [][]by
 	}
 }
 
-// halt records that the log cannot be followed any further.
+// halt records that the log cannot be followed further, and raises an alarm.
 func (a *Auditor) halt(t *theirs, note []byte, v *tlog.Verified, u *unfoldable) error {
 	a.copy.Halted = u.Error()
 	f := finding{code: reason.LogDoesNotFold, subject: fmt.Sprintf("leaf %d", u.leaf), text: u.Error(), leaf: &u.leaf, rule: codeOf(u.err),
@@ -212,7 +215,7 @@ func codeOf(err error) reason.Code {
 	return c
 }
 
-// differs is the alarm of a difference between log and rules, with proofs that the leaves are on the log.
+// differs describes a difference between the log and the rules, with proofs that the entries are on the log.
 func (a *Auditor) differs(t *theirs, note []byte, v *tlog.Verified, d state.Difference, leaves [][]byte) finding {
 	f := finding{code: d.Code, subject: fmt.Sprintf("leaf %d", d.Leaf), text: d.String(), leaf: &d.Leaf, rule: d.Ruled}
 	if d.Operation != nil {
@@ -233,9 +236,8 @@ func (a *Auditor) differs(t *theirs, note []byte, v *tlog.Verified, d state.Diff
 	return f
 }
 
-// proved is a leaf with a proof that it is on the log: a receipt, as relying parties have them (C2SP tlog-proof with
-// ReceiptExtra), with the certificate beside it when the leaf publishes one. Nothing when the node's tiles give no
-// proof.
+// inclusionEvidence returns the receipt of an entry (a C2SP tlog-proof with ReceiptExtra), and the certificate if the
+// entry publishes one. It returns nil if the node's tiles give no valid proof.
 func (t *theirs) proved(note []byte, v *tlog.Verified, leaf uint64) []durable.File {
 	entries, err := t.leaves(leaf, leaf+1, v.Size)
 	if err != nil {

@@ -13,15 +13,14 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// index is the copy's records: those of the state, as a node has them, and the auditor's own under keys that no kind of
-// record begins with.
+// index stores the copy's records. It has the same state records as a node, and the auditor's own records.
 type index struct{ db *pebble.DB }
 
 var _ state.Loader = (*index)(nil)
 
 func openIndex(fsys vfs.FS, dir string) (*index, error) {
 	db, err := pebble.Open(dir, &pebble.Options{FS: fsys, Logger: quiet{}, FormatMajorVersion: pebble.FormatNewest})
-	if errors.Is(err, syscall.EAGAIN) { // its lock is taken
+	if errors.Is(err, syscall.EAGAIN) { // Another process holds the lock.
 		return nil, errors.New("another quorate audit has it open: stop that one first")
 	}
 	if err != nil {
@@ -30,7 +29,7 @@ func openIndex(fsys vfs.FS, dir string) (*index, error) {
 	return &index{db}, nil
 }
 
-// quiet says nothing of Pebble's doings. Fatalf must not return: the index cannot go on.
+// quiet is a Pebble logger that discards messages. Fatalf panics, because Pebble requires that it does not return.
 type quiet struct{}
 
 func (quiet) Infof(string, ...any)      {}
@@ -49,7 +48,7 @@ func (x *index) Get(key []byte) ([]byte, error) {
 	return append([]byte{}, v...), closer.Close()
 }
 
-// record finds a record of the state.
+// record returns a state record, or nil if there is none.
 func (x *index) record(kind ledger.RecordKind, key []byte) ([]byte, error) {
 	return x.Get(state.Key(kind, key))
 }
@@ -59,8 +58,8 @@ func (x *index) Records(kind ledger.RecordKind, prefix []byte) iter.Seq2[ledger.
 	return x.walk(state.Key(kind, prefix), state.Key(kind+1, nil), len(prefix))
 }
 
-// walk gives the records from a key, whose first byte is left out, up to another; matching says how much of the first
-// key they share.
+// walk iterates over the records with keys in [from, to), and strips the first byte of each key. It stops at the first
+// key that differs from the key from in its first 1+matching bytes.
 func (x *index) walk(from, to []byte, matching int) iter.Seq2[ledger.Record, error] {
 	return func(yield func(ledger.Record, error) bool) {
 		it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
@@ -84,7 +83,7 @@ func (x *index) walk(from, to []byte, matching int) iter.Seq2[ledger.Record, err
 	}
 }
 
-// write makes records durable, all or none.
+// write makes records durable atomically.
 func (x *index) write(parts ...map[string][]byte) error {
 	b := x.db.NewBatch()
 	defer b.Close()

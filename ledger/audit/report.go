@@ -19,7 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Report is what an audit can say: made from the copy alone, and the same for people and for programs.
+// Report is the result of an audit. It is computed from the copy alone.
 type Report struct {
 	Consortium string      `json:"consortium"`
 	Channel    string      `json:"channel"`
@@ -27,26 +27,27 @@ type Report struct {
 	Made       time.Time   `json:"made"`
 	Period     Period      `json:"period"`
 	Log        LogReport   `json:"log"`
-	Rules      uint64      `json:"rules"` // version in force at the end
+	Rules      uint64      `json:"rules"` // the current protocol version
 	Members    []MemberRow `json:"members"`
-	Former     []MemberRow `json:"former_members,omitempty"` // whose number decisions may name; a number is never another's
-	Quorum     uint64      `json:"quorum"`
-	Checked    Checked     `json:"checked"` // since the copy was begun, whatever the period
+	// Former lists past members, because decisions may refer to their numbers. Numbers are never reused.
+	Former  []MemberRow `json:"former_members,omitempty"`
+	Quorum  uint64      `json:"quorum"`
+	Checked Checked     `json:"checked"` // totals for the whole audit, not only the period
 
-	Organisations []OrganisationRow   `json:"organisations"` // who published and changed how much in the period
-	Proposals     []api.ProposalTitle `json:"proposals"`     // that were made or decided in the period, and what became of them
-	Decisions     []api.Event         `json:"decisions"`     // of members and organisations' admins in the period, leaf by leaf
-	Refused       []TakenCode         `json:"refused"`       // operations on the log that were asked for in vain in the period, by reason
+	Organisations []OrganisationRow   `json:"organisations"` // activity in the period
+	Proposals     []api.ProposalTitle `json:"proposals"`     // made or decided in the period, with their outcomes
+	Decisions     []api.Event         `json:"decisions"`     // by members and admins in the period, in log order
+	Refused       []TakenCode         `json:"refused"`       // operations rejected in the period, counted by reason
 
-	Standing  []Alarm  `json:"alarms"`         // that stand
-	Cleared   []Alarm  `json:"alarms_cleared"` // raised in the period, and cleared since
-	Unchecked []string `json:"unchecked"`      // what could not be checked, and why, in sentences
+	Standing  []Alarm  `json:"alarms"`         // open alarms
+	Cleared   []Alarm  `json:"alarms_cleared"` // raised since the period began, and now cleared
+	Unchecked []string `json:"unchecked"`      // sentences about what could not be checked, and why
 }
 
-// Period is what part of the log a report is of.
+// Period is the part of the log that a report covers.
 type Period struct {
-	From        time.Time `json:"from"` // block time of its first block
-	To          time.Time `json:"to"`   // of its last
+	From        time.Time `json:"from"` // time of the first block
+	To          time.Time `json:"to"`   // time of the last block
 	FirstHeight uint64    `json:"first_height"`
 	LastHeight  uint64    `json:"last_height"`
 	FirstLeaf   uint64    `json:"first_leaf"`
@@ -55,25 +56,25 @@ type Period struct {
 	Last        time.Time `json:"last_round"`
 }
 
-// LogReport is the log at the end of the copy, whatever the period.
+// LogReport describes the whole copy, regardless of the period.
 type LogReport struct {
 	Leaves         uint64 `json:"leaves"`
 	Root           string `json:"root"`                        // hex
-	Checkpoint     string `json:"checkpoint,omitempty"`        // as cosigned; absent while it is being caught up with
+	Checkpoint     string `json:"checkpoint,omitempty"`        // the cosigned note; absent while catching up
 	CheckpointHash string `json:"checkpoint_hash,omitempty"`   // SHA-256 of its bytes, hex
-	Halted         string `json:"halted_because_of,omitempty"` // why nothing after it was followed
+	Halted         string `json:"halted_because_of,omitempty"` // why the auditor stopped following the log
 }
 
-// MemberRow is a member of the set in force at the end.
+// MemberRow describes a current or former member.
 type MemberRow struct {
 	Number uint64     `json:"number"`
 	Name   string     `json:"name"`
-	Seen   *time.Time `json:"last_cosigned,omitempty"` // as far as was seen
+	Seen   *time.Time `json:"last_cosigned,omitempty"` // time of the latest cosignature seen
 
-	Suspended bool `json:"suspended,omitempty"` // by the members, for what it signed
+	Suspended bool `json:"suspended,omitempty"` // suspended by the members for misbehaviour
 }
 
-// OrganisationRow is what an organisation's certificates went through in the period.
+// OrganisationRow counts the changes to an organisation's certificates in the period.
 type OrganisationRow struct {
 	ID         string         `json:"id"`
 	Name       string         `json:"name"`
@@ -81,15 +82,16 @@ type OrganisationRow struct {
 	Roles      []string       `json:"roles"`
 	State      string         `json:"state"`
 	Published  uint64         `json:"published"`
-	Revoked    uint64         `json:"revoked"` // one by one, by key, or by a step of a device's life
-	CutOff     uint64         `json:"cut_off"` // leaves in runs that cut-offs revoked
+	Revoked    uint64         `json:"revoked"` // individually, by key, or by a lifecycle operation
+	CutOff     uint64         `json:"cut_off"` // log entries covered by bulk revocations
 	Suspended  uint64         `json:"suspended"`
 	Resumed    uint64         `json:"resumed"`
-	Life       uint64         `json:"life_steps"` // rekey, transfer, claim, retire, return of its devices
+	Life       uint64         `json:"life_steps"` // rekeys, transfers, activations, retirements and returns
 	Namespaces []NamespaceRow `json:"namespaces"`
 }
 
-// NamespaceRow is how much was published in a namespace in the period. A certificate may draw its names from several.
+// NamespaceRow counts the certificates published in a namespace in the period. A certificate can count in several
+// namespaces.
 type NamespaceRow struct {
 	ID        string `json:"id"`
 	Type      string `json:"type"`
@@ -98,8 +100,8 @@ type NamespaceRow struct {
 	Published uint64 `json:"published"`
 }
 
-// ReadReport reads a copy that no auditor has open and reports on the blocks whose time is from one moment up to, and
-// not at, another; zero: no limit.
+// ReadReport reports on the blocks whose time is in [from, to). A zero time means no limit. No auditor may have the
+// copy open.
 func ReadReport(fsys vfs.FS, dir string, from, to, now time.Time) (*Report, error) {
 	if _, err := fsys.Stat(dir); err != nil {
 		return nil, fmt.Errorf("reading the copy: %w", err)
@@ -112,12 +114,12 @@ func ReadReport(fsys vfs.FS, dir string, from, to, now time.Time) (*Report, erro
 	return out, errors.Join(err, c.close())
 }
 
-// Report is ReadReport of everything, of a copy that is open.
+// Report reports on the whole copy.
 func (a *Auditor) Report() (*Report, error) {
 	return a.copy.report(time.Time{}, time.Time{}, a.cfg.Now())
 }
 
-// ErrEmpty means that a copy has nothing to report on yet.
+// ErrEmpty means that the copy has no entries yet.
 var ErrEmpty = errors.New("the copy is empty: nothing was followed yet")
 
 func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
@@ -208,7 +210,8 @@ func (c *ledgerCopy) members(out *Report) error {
 	return nil
 }
 
-// proposals lists those of the period. That one was approved is not all: it may have failed when it was to take effect.
+// proposals lists the proposals of the period with their outcomes. An approved proposal can still have failed when it
+// was due to take effect.
 func (c *ledgerCopy) proposals(out *Report) error {
 	within := func(leaf uint64) bool { return leaf >= out.Period.FirstLeaf && leaf <= out.Period.LastLeaf }
 	for rec, err := range c.index.Records(ledger.RecordProposal, nil) {
@@ -226,11 +229,11 @@ func (c *ledgerCopy) proposals(out *Report) error {
 	return nil
 }
 
-// period finds the blocks of a time.
+// period finds the first and last block in [from, to).
 func (c *ledgerCopy) period(out *Report, from, to time.Time) error {
 	last := c.state.Channel().Height
 	var failed error
-	// first is the least height whose block is not before a time.
+	// first returns the lowest height whose block time is t or later.
 	first := func(t time.Time) uint64 {
 		lo, hi := uint64(0), last+1
 		for lo < hi {
@@ -274,14 +277,14 @@ func (c *ledgerCopy) period(out *Report, from, to time.Time) error {
 	return nil
 }
 
-// walker counts what the leaves of a period did.
+// walker counts the effects of the entries in a period.
 type walker struct {
 	c       *ledgerCopy
 	out     *Report
 	rows    map[ledger.OrgID]*OrganisationRow
 	spaces  map[ledger.OrgID]*NamespaceRow
 	refused map[reason.Code]uint64
-	edge    tlog.Frontier // of the leaves that were read: a report of all of them checks the copy, too
+	edge    tlog.Frontier // tree of the entries read so far; verifies the copy if the report covers all of it
 }
 
 func (c *ledgerCopy) walker(out *Report) (*walker, error) {
@@ -300,7 +303,7 @@ func (c *ledgerCopy) walker(out *Report) (*walker, error) {
 	return w, nil
 }
 
-// each walks the copy's leaves, bundle by bundle.
+// each calls do for every entry from first to last, inclusive.
 func (c *ledgerCopy) each(first, last uint64, do func(at uint64, raw []byte) error) error {
 	for at := first; at <= last; {
 		tile, _ := tlog.TileAt(tlog.EntriesLevel, at/tlog.TileWidth, c.Size)
@@ -325,7 +328,7 @@ func (c *ledgerCopy) each(first, last uint64, do func(at uint64, raw []byte) err
 	return nil
 }
 
-// leaf counts what one leaf did.
+// leaf counts the effects of one entry.
 func (w *walker) leaf(at uint64, raw []byte) error {
 	w.edge.Append(tlog.LeafHash(raw))
 	e, err := ledger.ParseEntry(raw)
@@ -343,7 +346,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 	case e.Epoch != nil, e.Write != nil:
 		return nil
 	case e.Op == nil:
-		return w.decided(at, raw) // of the log itself
+		return w.decided(at, raw) // an entry about the log itself, such as an opening
 	}
 	_, args, err := ledger.ParseBody(e.Op.Body)
 	if err != nil {
@@ -360,7 +363,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 	}
 	switch args.(type) {
 	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.StatusChange:
-		return nil // counted; there may be millions
+		return nil // Counted above. There may be millions.
 	case *ledger.Call, *ledger.Appoint, *ledger.Source:
 		return nil // re-executed, but too many to list
 	case ledger.LifeStep:
@@ -372,7 +375,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 	return w.decided(at, raw)
 }
 
-// decided lists a leaf, described as the change feed does: what a later protocol version brings is listed, too.
+// decided adds an entry to the report's decisions, in the format of the change feed.
 func (w *walker) decided(at uint64, raw []byte) error {
 	event, err := api.Describe(at, raw)
 	if err == nil {
@@ -381,15 +384,15 @@ func (w *walker) decided(at uint64, raw []byte) error {
 	return err
 }
 
-// statuses counts what a leaf did to the status of others, by their owners.
+// statuses counts, per owner, the status changes that an entry made to other entries.
 func (w *walker) statuses(at uint64, e *ledger.Effects) error {
 	for _, r := range e.Runs {
 		if r.First == at {
-			continue // its own
+			continue // the entry's own status
 		}
 		p, err := ledger.ReadPublication(w.c.index.record, r.First)
 		if errors.Is(err, ledger.ErrBadRecord) {
-			continue // a claim that ended: no certificate
+			continue // An activation ended. It has no certificate.
 		}
 		if err != nil {
 			return err
@@ -412,7 +415,7 @@ func (w *walker) statuses(at uint64, e *ledger.Effects) error {
 	return nil
 }
 
-// cutOwner is whose certificates a cut-off revokes.
+// cutOwner returns the organisation whose certificates a bulk revocation revokes.
 func (w *walker) cutOwner(cut ledger.CutEffect) (owner ledger.OrgID, ok bool) {
 	switch len(cut.Target) {
 	case len(ledger.OrgID{}):
@@ -431,7 +434,8 @@ func (w *walker) cutOwner(cut ledger.CutEffect) (owner ledger.OrgID, ok bool) {
 
 func (w *walker) row(id ledger.OrgID) *OrganisationRow {
 	if w.rows[id] == nil {
-		w.rows[id] = &OrganisationRow{ID: id.String(), Namespaces: []NamespaceRow{}} // none such is registered: an alarm says so
+		// The organisation is not registered, which an alarm reports.
+		w.rows[id] = &OrganisationRow{ID: id.String(), Namespaces: []NamespaceRow{}}
 	}
 	return w.rows[id]
 }
@@ -443,7 +447,7 @@ func (w *walker) space(id ledger.OrgID) *NamespaceRow {
 	return w.spaces[id]
 }
 
-// end puts the rows in order: namespaces under their owners of now.
+// end sorts the rows, and lists each namespace under its current owner.
 func (w *walker) end() error {
 	for rec, err := range w.c.index.Records(ledger.RecordNamespace, nil) {
 		var n ledger.NamespaceRecord
@@ -471,7 +475,7 @@ func (w *walker) end() error {
 	return nil
 }
 
-// findings lists the alarms that stand, and those raised in the period that were cleared.
+// listAlarms adds the open alarms to the report, and the cleared ones that were raised since the period began.
 func (c *ledgerCopy) findings(out *Report) error {
 	all, err := c.alarms()
 	if err != nil {
@@ -488,7 +492,7 @@ func (c *ledgerCopy) findings(out *Report) error {
 	return nil
 }
 
-// unchecked says what could not be checked, and why.
+// unchecked returns sentences that say what could not be checked, and why.
 func unchecked(r *Report) (out []string) {
 	say := func(n uint64, one, many string) {
 		switch {

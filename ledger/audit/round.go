@@ -18,26 +18,30 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Checked is how much was checked since the copy was begun.
+// Checked counts what the auditor has checked since the copy was created.
 type Checked struct {
 	Blocks       uint64      `cbor:"1,keyasint" json:"blocks"`
 	Transactions uint64      `cbor:"2,keyasint" json:"transactions"`
-	Operations   uint64      `cbor:"3,keyasint" json:"operations"` // accepted, and judged again
-	Refusals     uint64      `cbor:"4,keyasint" json:"refusals"`   // judged again
+	Operations   uint64      `cbor:"3,keyasint" json:"operations"` // accepted operations that were validated again
+	Refusals     uint64      `cbor:"4,keyasint" json:"refusals"`   // rejected operations that were validated again
 	Taken        []TakenCode `cbor:"5,keyasint" json:"refusals_taken"`
 	Signers      uint64      `cbor:"6,keyasint" json:"signatures_not_verified"`
 	Leafless     uint64      `cbor:"7,keyasint" json:"transactions_without_a_leaf"`
 	Rounds       uint64      `cbor:"8,keyasint" json:"rounds"`
-	Checkpoints  uint64      `cbor:"9,keyasint" json:"checkpoints"` // trusted ones, each compared with the copy
+	Checkpoints  uint64      `cbor:"9,keyasint" json:"checkpoints"` // trusted checkpoints compared with the copy
 	Answers      uint64      `cbor:"10,keyasint" json:"ocsp_answers"`
-	Unjudged     uint64      `cbor:"11,keyasint" json:"ocsp_answers_too_early"` // of a status that changed behind what the node showed
-	Proofs       uint64      `cbor:"12,keyasint" json:"status_proofs"`
-	Silent       uint64      `cbor:"13,keyasint" json:"ocsp_not_answered"`
-	Unasked      uint64      `cbor:"14,keyasint" json:"not_asked"`       // claims; certificates of a CA that gave the responder no right to answer
-	Untold       uint64      `cbor:"15,keyasint" json:"alarms_not_kept"` // beyond 256 of one code
+	// Unjudged counts OCSP responses that were not compared, usually because the status changed after the node's
+	// checkpoint.
+	Unjudged uint64 `cbor:"11,keyasint" json:"ocsp_answers_too_early"`
+	Proofs   uint64 `cbor:"12,keyasint" json:"status_proofs"`
+	Silent   uint64 `cbor:"13,keyasint" json:"ocsp_not_answered"`
+	// Unasked counts samples that were activations, or whose CA has not delegated OCSP signing to the responder.
+	Unasked uint64 `cbor:"14,keyasint" json:"not_asked"`
+	Untold  uint64 `cbor:"15,keyasint" json:"alarms_not_kept"` // alarms dropped because of maxOpen
 }
 
-// TakenCode is how many refusals of a code were taken as the log has them.
+// TakenCode counts rejected operations with one reason code. In Checked, these are rejections that the auditor could
+// not validate.
 type TakenCode struct {
 	Code  reason.Code `cbor:"1,keyasint" json:"code"`
 	Count uint64      `cbor:"2,keyasint" json:"count"`
@@ -56,9 +60,11 @@ func (c *Checked) add(j *judged) {
 	}
 }
 
-// Round asks every node once, brings the copy up to date, compares, judges, samples, and raises and clears alarms. An
-// error is why the audit could not be done, never what it found: the copy's own trouble, rules that this build does not
-// know, or ctx.
+// Round performs one round of the audit. It fetches every node's checkpoint, updates and validates the copy, compares
+// the nodes with it, samples responses, and raises and clears alarms.
+//
+// Misbehaviour causes an alarm, never an error. An error means that the audit could not be done: the copy failed, the
+// log uses a protocol version that this build does not know, or ctx is done.
 func (a *Auditor) Round(ctx context.Context) error {
 	r := &round{Auditor: a, now: a.cfg.Now(), found: map[alarmID]bool{}, apart: map[string]bool{}, continues: map[ledger.Hash]bool{}}
 	if a.copy.Begun == 0 {
@@ -82,8 +88,8 @@ func (a *Auditor) Round(ctx context.Context) error {
 	return a.copy.showCheckpoint()
 }
 
-// keep makes the alarms of this round so far durable, and tells them. What a node shows once it may never show again,
-// and the samples that follow take minutes where somebody is slow.
+// saveAlarms makes the round's alarms so far durable, and reports them. It also runs before sampling, which can take
+// minutes: after a crash, a node might not return the same checkpoint again.
 func (r *round) keep(context.Context) error {
 	if err := r.copy.write(r.book.staged); err != nil {
 		return err
@@ -91,15 +97,15 @@ func (r *round) keep(context.Context) error {
 	return r.book.flush()
 }
 
-// round is one under way.
+// round is the state of one call to Round.
 type round struct {
 	*Auditor
 	now   time.Time
 	all   []shown
 	found map[alarmID]bool
-	apart map[string]bool // nodes that show another log: what else they say follows from that
+	apart map[string]bool // nodes that show a forked log; they are not sampled
 
-	continues map[ledger.Hash]bool // roots of trees that statuses were proved by, and that are of the log followed
+	continues map[ledger.Hash]bool // roots from status proofs that are known to be consistent with the copy
 }
 
 func (r *round) raise(fs ...finding) error {
@@ -112,7 +118,7 @@ func (r *round) raise(fs ...finding) error {
 	return nil
 }
 
-// ask asks all nodes for their newest checkpoints, side by side.
+// fetchCheckpoints requests the newest checkpoint from all nodes concurrently.
 func (a *Auditor) ask(ctx context.Context) []shown {
 	out := make([]shown, len(a.nodes))
 	var wait sync.WaitGroup
@@ -120,7 +126,8 @@ func (a *Auditor) ask(ctx context.Context) []shown {
 		wait.Go(func() {
 			out[i] = shown{url: n.url}
 			out[i].note, out[i].v, out[i].err = n.client.Checkpoint(ctx)
-			out[i].note = out[i].note[:min(len(out[i].note), tlog.MaxNote)] // what is longer is none, and may be kept as evidence
+			// Limit the size, because the note may be stored as evidence.
+			out[i].note = out[i].note[:min(len(out[i].note), tlog.MaxNote)]
 		})
 	}
 	wait.Wait()
@@ -129,7 +136,7 @@ func (a *Auditor) ask(ctx context.Context) []shown {
 
 func (r *round) limits() limits { return limits{r.cfg.MaxAge, r.cfg.MaxLag, r.cfg.Notice} }
 
-// answers judges what the nodes showed by itself.
+// checkCheckpoints checks each node's checkpoint without comparing it with the copy, and records it.
 func (r *round) answers(context.Context) error {
 	c := r.copy
 	if err := r.raise(answers(r.all, c.Nodes, r.now)...); err != nil {
@@ -140,7 +147,7 @@ func (r *round) answers(context.Context) error {
 			continue
 		}
 		if unix(s.v.Time).Sub(r.now) > verify.MaxFuture {
-			r.all[i].v = nil // it is no word about now
+			r.all[i].v = nil // A checkpoint from the future says nothing about the present.
 			continue
 		}
 		c.Checked.Checkpoints++
@@ -149,7 +156,7 @@ func (r *round) answers(context.Context) error {
 	return nil
 }
 
-// seen remembers what a node showed, and who cosigned it when.
+// seen records a node's checkpoint and the times of its cosignatures.
 func (c *ledgerCopy) seen(s shown, now time.Time) {
 	i := slices.IndexFunc(c.Nodes, func(n seenNode) bool { return n.URL == s.url })
 	if i < 0 {
@@ -161,12 +168,12 @@ func (c *ledgerCopy) seen(s shown, now time.Time) {
 	c.cosigned(s.v, now)
 }
 
-// cosigned remembers who cosigned a checkpoint when. A time ahead of the clock does not count: its member would never
-// be silent again.
+// cosigned records when each member cosigned a checkpoint. It ignores times in the future, which would stop that member
+// from being reported as silent.
 func (c *ledgerCopy) cosigned(v *tlog.Verified, now time.Time) {
 	ahead := func(seconds uint64) bool { return unix(seconds).Sub(now) > verify.MaxFuture }
 	for i, m := range c.Members {
-		if ahead(m.Time) { // in a copy of an older build, or the clock was set back
+		if ahead(m.Time) { // The clock was set back.
 			c.Members[i].Time = 0
 		}
 	}
@@ -182,8 +189,8 @@ func (c *ledgerCopy) cosigned(v *tlog.Verified, now time.Time) {
 	}
 }
 
-// advance brings the copy up to the newest checkpoint that continues it. A node whose leaves are not those of its
-// checkpoint is named, and the others are asked for them.
+// advance extends the copy to the newest checkpoint that is consistent with it. If a node's entries do not match the
+// checkpoint, it raises an alarm and tries the other nodes.
 func (r *round) advance(ctx context.Context) error {
 	order := slices.Clone(r.all)
 	slices.SortStableFunc(order, func(x, y shown) int { return cmp.Compare(size(y), size(x)) })
@@ -220,7 +227,7 @@ func (r *round) advanceTo(ctx context.Context, s shown) error {
 		case !errors.Is(err, errLies):
 			return err
 		case n.url != s.url && codeOf(err) == reason.NotFound:
-			continue // it has not got so far
+			continue // This node does not have the entries yet.
 		}
 		if err := r.raise(finding{code: reason.LeavesRefused, subject: n.url, text: err.Error(), evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}); err != nil {
 			return err
@@ -229,7 +236,7 @@ func (r *round) advanceTo(ctx context.Context, s shown) error {
 	return nil
 }
 
-// sources are the nodes that may have the leaves of a checkpoint: the one that showed it first.
+// sources returns all nodes, starting with the one that returned the checkpoint.
 func (r *round) sources(s shown) (out []*node) {
 	for _, n := range r.nodes {
 		if n.url == s.url {
@@ -244,7 +251,7 @@ func (r *round) sources(s shown) (out []*node) {
 	return out
 }
 
-// newestNote is the checkpoint under which the copy was proved last.
+// newestNote returns the copy's checkpoint. While the copy is catching up, it returns the largest checkpoint seen.
 func (c *ledgerCopy) newestNote() []byte {
 	if len(c.Note) > 0 {
 		return c.Note
@@ -258,7 +265,7 @@ func (c *ledgerCopy) newestNote() []byte {
 	return best.Note
 }
 
-// compare holds every trusted checkpoint to the copy, and with it to every other.
+// compare checks every trusted checkpoint against the copy, and so indirectly against every other checkpoint.
 func (r *round) compare(ctx context.Context) error {
 	trusts, err := r.trusts()
 	if err != nil {
@@ -280,12 +287,12 @@ func (r *round) compare(ctx context.Context) error {
 		logged := slices.ContainsFunc(newest, func(t *verify.Trust) bool {
 			v, err := t.Verify(s.note)
 			if err == nil {
-				r.copy.cosigned(v, r.now) // whose keys are new is not among those that the policy's set names
+				r.copy.cosigned(v, r.now) // This also records members with keys that the policy does not list.
 			}
 			return err == nil
 		})
 		if f == nil && s.v.Size == r.copy.Size {
-			r.copy.Note = s.note // signed anew, and after a crash the first of this very size
+			r.copy.Note = s.note // The note may have been renewed, or lost in a crash.
 		}
 		if f == nil && s.v.Size <= r.copy.Size && !logged {
 			f = &finding{code: reason.OtherMemberSets, subject: s.url, text: "its checkpoint is cosigned by a member set that was signed and is not on the log",
@@ -301,7 +308,8 @@ func (r *round) compare(ctx context.Context) error {
 	return nil
 }
 
-// compareOne holds a trusted checkpoint to the copy, by its node's tiles where it is larger.
+// compareOne checks a trusted checkpoint against the copy, and returns nil if they are consistent. It uses the node's
+// tiles if the checkpoint is larger than the copy.
 func (r *round) compareOne(t *theirs, s shown) (*finding, error) {
 	c := r.copy
 	if s.v.Size <= c.Size {
@@ -328,11 +336,11 @@ func (r *round) compareOne(t *theirs, s shown) (*finding, error) {
 		evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}, nil
 }
 
-// maxOwed bounds the trees that are remembered of one node until the copy is as long.
+// maxUnproven limits the unproven trees that are remembered per node.
 const maxOwed = 4
 
-// owe remembers a trusted tree that its node did not show to continue the copy. The smallest are kept, for the copy
-// reaches them first: no larger ones, made up, can take their place.
+// rememberUnproven saves a trusted tree that its node did not prove to be consistent with the copy. It keeps the
+// smallest trees, because the copy reaches them first and a node cannot displace them with larger ones.
 func (c *ledgerCopy) owe(s shown) {
 	if slices.ContainsFunc(c.Owed, func(o owed) bool { return o.URL == s.url && o.Root == s.v.Root }) {
 		return
@@ -348,7 +356,7 @@ func (c *ledgerCopy) owe(s shown) {
 	})
 }
 
-// reached compares the trees that were owed with the copy, once it is as long.
+// compareUnproven compares the copy with the saved unproven trees whose size it has reached.
 func (r *round) reached(context.Context) error {
 	c := r.copy
 	for len(c.Owed) > 0 && c.Owed[0].Size <= c.Size {
@@ -368,7 +376,8 @@ func (r *round) reached(context.Context) error {
 	return nil
 }
 
-// trusts are the policy's member set and those that the copy shows to follow it, one each; none when they do not.
+// trusts returns a verifier for the policy's member set, and one for each later set on the log. It returns none if the
+// sets on the log do not follow from the policy's.
 func (r *round) trusts() (out []*verify.Trust, err error) {
 	t, err := verify.NewTrust(r.cfg.Policy, r.now)
 	if err != nil || r.cfg.Policy.Set == nil || r.copy.Size == 0 {
@@ -376,7 +385,7 @@ func (r *round) trusts() (out []*verify.Trust, err error) {
 	}
 	links := r.copy.state.MemberLinks(r.cfg.Policy.Set.Number)
 	if len(links) == 0 {
-		return []*verify.Trust{t}, nil // the copy has not got so far
+		return []*verify.Trust{t}, nil // The copy has not reached the policy's member set yet.
 	}
 	for i := range links {
 		next, err := t.FollowJudged(links[:i+1])
@@ -388,7 +397,7 @@ func (r *round) trusts() (out []*verify.Trust, err error) {
 	return out, nil
 }
 
-// ages judges how old everything is.
+// checkAges raises alarms about old checkpoints, silent members and an expiring policy.
 func (r *round) ages(context.Context) error {
 	c := r.copy
 	found := ages(r.all, c.missing, r.limits(), r.now)
@@ -402,13 +411,13 @@ func (r *round) ages(context.Context) error {
 	return r.raise(append(found, expiring(r.cfg.Policy, r.limits(), r.now)...)...)
 }
 
-// missing is the time of the first block that a tree of so many leaves does not have.
+// missing returns the time of the first block that a tree of the given size lacks, or false if it lacks none.
 func (c *ledgerCopy) missing(size uint64) (time.Time, bool) {
 	if size >= c.Size || c.Size == 0 {
 		return time.Time{}, false
 	}
 	lo, hi := uint64(0), c.state.Channel().Height
-	for lo < hi { // the least height whose block begins at size or behind
+	for lo < hi { // Find the first block that starts at or after size.
 		mid := (lo + hi) / 2
 		if b, err := c.block(mid); err != nil || b.First >= size {
 			hi = mid
@@ -431,7 +440,7 @@ func (c *ledgerCopy) block(height uint64) (b ledger.BlockRecord, err error) {
 	return b, err
 }
 
-// showCheckpoint puts the checkpoint of the copy beside its tiles, as a log's directory has it (C2SP tlog-tiles).
+// writeCheckpoint writes the copy's checkpoint file next to its tiles, as C2SP tlog-tiles specifies.
 func (c *ledgerCopy) showCheckpoint() error {
 	if len(c.Note) == 0 {
 		return nil
@@ -439,7 +448,7 @@ func (c *ledgerCopy) showCheckpoint() error {
 	return durable.Replace(c.fs, c.checkpointFile(), c.Note)
 }
 
-// Standing are the alarms that stand, by number.
+// Standing returns the open alarms, ordered by number.
 func (a *Auditor) Standing() []Alarm { return a.book.standing() }
 
 var _ tlog.TileReader = (*ledgerCopy)(nil)

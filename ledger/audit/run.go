@@ -12,7 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/reason"
 )
 
-// Run makes rounds until ctx ends, so long apart, and calls after behind each. Its error is Round's.
+// Run performs rounds until ctx is done. After each round it calls after, and then waits for the given interval. It
+// returns the first error from Round or after, and nil when ctx is done.
 func (a *Auditor) Run(ctx context.Context, every time.Duration, after func() error) error {
 	for {
 		if err := a.Round(ctx); err != nil {
@@ -32,7 +33,7 @@ func (a *Auditor) Run(ctx context.Context, every time.Duration, after func() err
 	}
 }
 
-// Clear clears an alarm of a copy that no auditor has open: somebody looked into it, and says why it is settled.
+// Clear clears an alarm that a person has investigated, and records their reason. No auditor may have the copy open.
 func Clear(fsys vfs.FS, dir string, number uint64, why string, now func() time.Time, log *slog.Logger) error {
 	if _, err := fsys.Stat(dir); err != nil {
 		return fmt.Errorf("reading the copy: %w", err)
@@ -53,7 +54,8 @@ func (b *book) clearNumber(number uint64, why string) error {
 		if a.Number == number {
 			b.clear(a, why)
 			if a.Code == reason.LogDoesNotFold {
-				b.copy.Halted = "" // the next round tries again from the last sound block, and says so if it is in vain
+				// The next round retries from the last valid block, and raises the alarm again if it fails.
+				b.copy.Halted = ""
 			}
 			if err := b.copy.write(b.staged); err != nil {
 				return err

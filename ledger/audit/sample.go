@@ -17,41 +17,44 @@ import (
 	"github.com/quorate-pki/quorate/verify/online"
 )
 
-// sampled is a published certificate and how it stands in the copy.
+// sampled is a published certificate and its status in the copy.
 type sampled struct {
 	leaf   uint64
 	der    []byte
-	issuer []byte // certificate of the CA that issued it; nil when it is self-issued
+	issuer []byte // the issuing CA's certificate; nil if self-issued
 	status ledger.Status
-	cause  uint64    // leaf that gave it this status
-	since  time.Time // block time of the cause
+	cause  uint64    // log index of the entry that set the status
+	since  time.Time // block time of that entry
 }
 
-// told is a responder's answer about one.
+// ocspResponse is a responder's answer about a sampled certificate.
 type told struct {
 	url    string
 	status verify.OCSPStatus
 	update time.Time // thisUpdate
-	signed error     // why no member's responder key signed it
-	shown  uint64    // leaves of the checkpoint that this node showed in the same round, before it was asked
-	later  bool      // it carries a proof of what it says in a tree that continues the copy: the status changed during the round
-	doubt  time.Time // since when it says revoked of what is good, as far as was seen; zero: never
+	signed error     // not nil unless a member's responder key signed the response
+	shown  uint64    // size of the checkpoint that the node returned earlier in this round
+	later  bool      // the response proves its status in a tree that extends the copy
+	doubt  time.Time // when the node first reported this good certificate as revoked, if ever
 }
 
-// weighed is what an answer is worth.
+// assessment is the result of comparing an OCSP response with the copy.
 type weighed uint8
 
 const (
 	agrees weighed = iota + 1
 	tooEarly
-	doubtful // it may hold a revocation that is not final
+	doubtful // the node may have a pending revocation
 	wrong
 )
 
-// weigh compares an answer with the copy. A status that changed behind what the node itself showed decides nothing: it
-// may not have known, unless it dates its answer by more than is tolerated behind the change. Nor does one that changed
-// behind the copy, as the answer's own proof shows. It may say revoked before a revocation is final, for as long as
-// answers may be old.
+// assess compares an OCSP response with the copy. For a wrong response it also returns the alarm's code and text.
+//
+// A mismatch is tolerated in three cases:
+//
+//   - The status changed after the node's checkpoint, and the response is dated at most maxLag after the change.
+//   - The response proves that the status changed after the end of the copy.
+//   - The response says "revoked", and has done so for at most maxAge. The revocation may be pending.
 func weigh(s *sampled, t *told, l limits, now time.Time) (weighed, reason.Code, string) {
 	switch {
 	case t.signed != nil:
@@ -76,7 +79,7 @@ func weigh(s *sampled, t *told, l limits, now time.Time) (weighed, reason.Code, 
 	return wrong, reason.WrongAnswer, text
 }
 
-// answerOf is what a responder has to say of a certificate's status.
+// answerOf returns the OCSP status that corresponds to a ledger status.
 func answerOf(s ledger.Status) verify.OCSPStatus {
 	if s == ledger.Good {
 		return verify.OCSPGood
@@ -84,12 +87,11 @@ func answerOf(s ledger.Status) verify.OCSPStatus {
 	return verify.OCSPRevoked
 }
 
-// sample asks every responder about certificates that nobody can foresee, and those whose status changed last, and
-// every node for proofs of how they stand.
+// sample requests OCSP responses and status proofs from every node, for random and recently changed certificates.
 func (r *round) sample(ctx context.Context) error {
 	set, err := r.copy.state.Members()
 	if err != nil || r.cfg.Samples < 0 {
-		return nil // nothing was founded yet, or nobody is to be asked
+		return nil // The copy is empty, or sampling is disabled.
 	}
 	chosen, err := r.copy.choose(r.cfg.Random, r.cfg.Samples)
 	if err != nil {
@@ -107,7 +109,7 @@ func (r *round) sample(ctx context.Context) error {
 	return nil
 }
 
-// sampleTime is how long one node may take for all that it is asked: none may hold up the others' round.
+// sampleTime is the time limit for sampling one node, so that a slow node cannot stall the round.
 const sampleTime = time.Minute
 
 func (r *round) sampleNode(ctx context.Context, n *node, s shown, set *ledger.MemberSet, chosen []uint64) error {
@@ -116,7 +118,7 @@ func (r *round) sampleNode(ctx context.Context, n *node, s shown, set *ledger.Me
 	tiles := n.tiles(short)
 	for i, leaf := range chosen {
 		if leaf >= s.v.Size {
-			continue // the node may not have it
+			continue // The node may not have this entry yet.
 		}
 		x, err := r.copy.sampled(leaf)
 		if errors.Is(err, errClaim) {
@@ -142,7 +144,7 @@ func (r *round) sampleNode(ctx context.Context, n *node, s shown, set *ledger.Me
 	return nil
 }
 
-// responder asks one responder about one certificate.
+// checkOCSP requests one certificate's status from one responder, and checks the response.
 func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s shown, set *ledger.MemberSet) error {
 	c, n := r.copy, tiles.n
 	raw, a, err := online.Ask(ctx, r.cfg.HTTP, n.url, online.Question{Certificate: x.der, Issuer: x.issuer, Channel: r.cfg.Channel})
@@ -153,7 +155,7 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 		return []durable.File{{Name: "answer.ocsp", Data: raw}, {Name: "certificate.der", Data: x.der}, {Name: "checkpoint", Data: c.newestNote()}}
 	}
 	if x.issuer != nil && verify.Unauthorized(raw) {
-		c.Checked.Unasked++ // by a build before December 2026: a member need not have a right from every CA
+		c.Checked.Unasked++ // A member need not have a delegation from every CA.
 		return nil
 	}
 	if err != nil {
@@ -173,9 +175,9 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 		if err != nil {
 			return err
 		}
-		same := answerOf(proved.Status) == a.Told // who proves something else than it says is judged by the copy
+		same := answerOf(proved.Status) == a.Told // If the proof contradicts the response, only the copy counts.
 		if other != nil && other.unheard && same {
-			c.Checked.Unjudged++ // a request failed, no more: whether the proof is of this log is seen when the copy is as long
+			c.Checked.Unjudged++ // A request failed. compareUnproven checks the proof's tree later.
 			return nil
 		}
 		t.later = other == nil && proved.Size > c.Size && same
@@ -186,7 +188,7 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 	if open >= 0 {
 		t.doubt = time.Unix(c.Doubts[open].Since, 0)
 	}
-	now := r.cfg.Now() // the round may have begun long before
+	now := r.cfg.Now() // The round may have started long ago.
 	switch w, code, text := weigh(x, t, r.limits(), now); w {
 	case agrees:
 		if open >= 0 {
@@ -208,7 +210,7 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 	return nil
 }
 
-// remembering is a verifier of checkpoints that keeps what it verified last.
+// recordingVerifier is a checkpoint verifier that records the last checkpoint passed to it.
 type remembering struct {
 	tlog.NoteVerifier
 	note []byte
@@ -222,8 +224,8 @@ func (m *remembering) Verify(note []byte) (*tlog.Verified, error) {
 	return v, err
 }
 
-// ofThisLog holds the tree that a node has proved a status by to the copy, whatever its size. Nil: it is of the copy's
-// log; else what is raised.
+// checkProofTree checks the tree of a status proof against the copy. If they are not shown to be consistent, it raises
+// an alarm and returns the problem.
 func (r *round) ofThisLog(ctx context.Context, tiles *theirs, by *remembering, proof []byte) (*finding, error) {
 	if r.continues[by.last.Root] {
 		return nil, nil
@@ -243,9 +245,9 @@ func (r *round) ofThisLog(ctx context.Context, tiles *theirs, by *remembering, p
 	return nil, nil
 }
 
-// statusProof has a node prove how a certificate stands, and holds what it proves that by to the copy: a proof in the
-// copy's own tree cannot prove another status. What the node showed in the same round is the least that it can prove
-// by: who goes behind it hides what changed since.
+// checkStatusProof requests a status proof from a node, verifies it, and checks its tree against the copy. That is
+// enough, because a valid proof in the copy's own tree cannot show a different status. The tree must be at least as new
+// as the node's checkpoint in this round, or the node could hide later changes.
 func (r *round) statusProof(ctx context.Context, tiles *theirs, x *sampled, before shown) error {
 	n := tiles.n
 	answer, err := n.client.Status(ctx, x.leaf)
@@ -258,7 +260,8 @@ func (r *round) statusProof(ctx context.Context, tiles *theirs, x *sampled, befo
 		return r.raise(finding{code: reason.AnswerRefused, subject: n.url + ", status proofs", text: fmt.Sprintf("leaf %d: %v", x.leaf, err)})
 	}
 	r.copy.Checked.Proofs++
-	trust := &remembering{NoteVerifier: n.client.Following(ctx)} // the members may have changed since the node showed its checkpoint
+	// The member set may have changed since the node returned its checkpoint.
+	trust := &remembering{NoteVerifier: n.client.Following(ctx)}
 	s, err := verify.Status(trust, answer.Proof, x.leaf)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -277,11 +280,11 @@ func (r *round) statusProof(ctx context.Context, tiles *theirs, x *sampled, befo
 	return nil
 }
 
-// maxDoubts bounds what is doubted of one node at a time, and is asked of it in every round: further doubts wait until
-// an answer has settled one of these.
+// maxEarly limits the early revocations that are tracked per node. Each is requested again in every round. Further ones
+// are not tracked until one of these is resolved.
 const maxDoubts = 16
 
-// doubted are the leaves that a node says revoked of while the copy says good, oldest doubt first.
+// earlyRevocations returns the log indexes that a node reports as revoked but that are good in the copy, oldest first.
 func (c *ledgerCopy) doubted(url string) (leaves []uint64) {
 	for _, d := range c.Doubts {
 		if d.URL == url {
@@ -291,7 +294,8 @@ func (c *ledgerCopy) doubted(url string) (leaves []uint64) {
 	return leaves
 }
 
-// withDoubts is what to ask a node about: what is doubted of it first, for nobody draws the same leaf again soon.
+// withEarlyRevocations returns the log indexes to request from a node: its early revocations, and then the chosen ones.
+// Random sampling would rarely pick the same entry again.
 func (c *ledgerCopy) withDoubts(url string, chosen []uint64) []uint64 {
 	out := c.doubted(url)
 	for _, leaf := range chosen {
@@ -302,11 +306,12 @@ func (c *ledgerCopy) withDoubts(url string, chosen []uint64) []uint64 {
 	return out
 }
 
-// maxTries is how many leaves are drawn for one publication: most leaves are, and where few are the next one is taken.
+// maxTries is the number of random draws to find a publication. If all miss, choose takes the next publication after
+// the last draw.
 const maxTries = 8
 
-// choose draws published leaves, the same chance for each where most leaves are publications, and adds those whose
-// status changed last.
+// choose returns the sorted log indexes of up to n random publications, plus recently changed ones, at most 2n in
+// total. The random choice is uniform if most entries are publications.
 func (c *ledgerCopy) choose(random io.Reader, n int) ([]uint64, error) {
 	var out []uint64
 	for range n {
@@ -341,7 +346,7 @@ func (c *ledgerCopy) choose(random io.Reader, n int) ([]uint64, error) {
 	return slices.Compact(out), nil
 }
 
-// publishedFrom is the first published leaf from one on, or, when there is none, the first of all.
+// publishedFrom returns the log index of the first publication at or after at. It wraps around at the end of the log.
 func (c *ledgerCopy) publishedFrom(at uint64) (uint64, bool, error) {
 	for _, from := range []uint64{at, 0} {
 		for rec, err := range c.index.walk(append([]byte{byte(ledger.RecordPublication)}, ledger.PublicationKey(from)...), []byte{byte(ledger.RecordPublication) + 1}, 0) {
@@ -354,10 +359,10 @@ func (c *ledgerCopy) publishedFrom(at uint64) (uint64, bool, error) {
 	return 0, false, nil
 }
 
-// errClaim means that a leaf has a status and publishes no certificate.
+// errClaim means that an entry is an activation, which has a status but no certificate.
 var errClaim = errors.New("a claim")
 
-// sampled reads a published certificate and its standing from the copy.
+// sampled reads a published certificate and its status from the copy.
 func (c *ledgerCopy) sampled(leaf uint64) (*sampled, error) {
 	bad := func(err error) (*sampled, error) { return nil, fmt.Errorf("leaf %d of the copy: %w", leaf, err) }
 	raw, err := c.tiles.Entry(leaf)
@@ -397,7 +402,7 @@ func (c *ledgerCopy) sampled(leaf uint64) (*sampled, error) {
 	return bad(errors.New("its key's record does not have it"))
 }
 
-// authority is the certificate that a registered CA was registered with last.
+// authority returns the most recently registered certificate of a CA.
 func (c *ledgerCopy) authority(id ledger.Hash) ([]byte, error) {
 	raw, err := c.index.record(ledger.RecordCA, id[:])
 	if err != nil {

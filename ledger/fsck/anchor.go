@@ -12,11 +12,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// checkpointOf is the file of a log's newest checkpoint.
+// checkpointOf returns the path of a log's checkpoint file.
 func checkpointOf(log uint64) string { return path.Join(layout.Log(log), layout.Checkpoint) }
 
-// anchor finds the size and root that the log must have: what a quorum cosigned, as the index remembers it, else as
-// the checkpoint file has it.
+// anchor sets c.want to the size and root that the log must have. It prefers the cosigned checkpoint in the index, and
+// falls back to the checkpoint file.
 func (c *checker) anchor() {
 	f := c.final
 	var v *tlog.Verified
@@ -62,8 +62,8 @@ func (c *checker) anchor() {
 	}
 }
 
-// cosigned is the size of a checkpoint that does not verify, and that a member known here has cosigned all the same; 0
-// when none has. It may be by a later set of members, which the index does not have while the node catches up.
+// cosigned returns the size of a checkpoint that at least one known member cosigned, or 0. A checkpoint that does not
+// verify may come from a later member set, which the index lacks while the node catches up.
 func (c *checker) cosigned(note []byte) uint64 {
 	cp, sigs, err := tlog.ParseNote(note)
 	if err != nil {
@@ -79,12 +79,13 @@ func (c *checker) cosigned(note []byte) uint64 {
 	return 0
 }
 
-// verify demands what the policy demands, and that nobody else signed: a line by an unknown key is one that a flipped
-// bit made unknown.
+// verify verifies a checkpoint against the known member sets. It also rejects signatures by unknown keys, because a
+// flipped bit in a signature line makes its key unknown.
 func (c *checker) verify(note []byte) (*tlog.Verified, error) {
 	var v *tlog.Verified
 	var err error
-	for _, p := range slices.Backward(c.policies) { // what is the newest set's is most likely; which must have been it, the log shows
+	// The newest set is the most likely. The log shows which one had to sign.
+	for _, p := range slices.Backward(c.policies) {
 		if v, err = p.Verify(note); err == nil {
 			break
 		}
@@ -104,16 +105,16 @@ func (c *checker) verify(note []byte) (*tlog.Verified, error) {
 	return v, nil
 }
 
-// checkCheckpoint verifies the newest log's checkpoint file by itself.
+// checkCheckpoint verifies the newest log's checkpoint file, without comparing it with the log.
 func (c *checker) checkCheckpoint(catching bool) {
 	name := checkpointOf(c.newest)
 	if _, ok := c.files[name]; !ok {
 		switch {
-		case c.final != nil && len(c.final.Checkpoint) == 0: // before the first start
+		case c.final != nil && len(c.final.Checkpoint) == 0: // The node has never started.
 		case c.final != nil && (c.final.Height == 0 || catching || c.unsigned()):
 			c.note(name, "is missing; the next start writes it")
 		case c.newest > 0:
-			c.missing = true // see comparePublished: the log may have just begun
+			c.missing = true // The log may have just begun. compareLogs decides.
 		default:
 			c.differs(name, "is missing")
 		}
@@ -122,14 +123,14 @@ func (c *checker) checkCheckpoint(catching bool) {
 	c.file = c.checkpoint(c.newest)
 }
 
-// unsigned says that who has the directory signed nothing from it: it was made for a member that lost its own, or for
-// one that is let in by a block that the index does not have yet.
+// unsigned reports whether the member has signed nothing from this directory. That is the case while it recovers from
+// data loss, or if the index does not yet have the block that admits it.
 func (c *checker) unsigned() bool {
 	_, rejoins := c.files[layout.Rejoin]
 	return rejoins || len(c.policies) > 0 && !slices.ContainsFunc(c.witnesses(), func(w tlog.PolicyWitness) bool { return w.Name == c.cfg.Member })
 }
 
-// checkLog reads the whole log: trees, chain, state.
+// checkLog reads the whole log, and checks its Merkle tree, header chain and state.
 func (c *checker) checkLog() {
 	c.tree = &tree{c: c, size: c.want.size, roots: map[uint64]ledger.Hash{}}
 	if c.file != nil {
@@ -148,7 +149,7 @@ func (c *checker) checkLog() {
 	c.chain.end()
 	if sound {
 		c.findings = append(c.findings, c.chain.findings...)
-	} // else they follow from what is named already: these leaves are not the log's
+	} // Otherwise these findings only result from a damaged file that has been reported.
 	c.folded = sound && c.want.by != "" && !c.chain.stopped && c.chain.st.Size() == c.want.size
 	ch := c.chain.st.Channel()
 	c.sum.Height, c.sum.Size, c.sum.Certificates = ch.Height, c.chain.st.Size(), c.chain.certificates
@@ -159,7 +160,7 @@ func (c *checker) checkLog() {
 	c.compareLogs()
 }
 
-// comparePublished holds the checkpoint file against the log and the index.
+// comparePublished compares the checkpoint file with the log and the index.
 func (c *checker) comparePublished() {
 	if c.file == nil || c.final == nil {
 		return
@@ -214,7 +215,7 @@ func (c *checker) checkFinal() {
 	}
 }
 
-// checkMemory reads the signer memory and verifies the signature in it.
+// checkMemory reads the signer memory, which records what the member last signed, and verifies its signature.
 func (c *checker) checkMemory() {
 	if _, ok := c.files[layout.Signer]; !ok {
 		if c.unsigned() {
@@ -250,8 +251,8 @@ func (c *checker) checkMemory() {
 	c.differs(layout.Signer, "%q is no member of this channel", c.cfg.Member)
 }
 
-// checkEvidence reads a cosignature that was kept because it contradicts this log. A sound one is a note: it accuses
-// its signer, or this node, and is for people to judge.
+// checkEvidence checks an evidence file, which has a cosignature that contradicts this log or two contradicting
+// statements. Valid evidence is a note, because a person must decide whether the signer or this node is at fault.
 func (c *checker) checkEvidence(name string) {
 	if strings.HasSuffix(name, layout.Temporary) {
 		c.note(name, "is left over from a crash")
@@ -277,7 +278,7 @@ func (c *checker) checkEvidence(name string) {
 	c.differs(name, "is no member's cosignature on this log (%v)", err)
 }
 
-// checkContradiction checks two statements of a member that were kept because they contradict each other.
+// checkContradiction verifies two contradicting statements of one member.
 func (c *checker) checkContradiction(name string, e *ledger.Contradiction) {
 	fact, no := e.Check(c.channel, append([]*ledger.MemberSet{c.members}, c.sets...))
 	if no != nil {
@@ -287,7 +288,8 @@ func (c *checker) checkContradiction(name string, e *ledger.Contradiction) {
 	c.note(name, "is evidence against member %d: %v", fact.Member, fact)
 }
 
-// compareMemory holds what was signed last against the log, or, where it is ahead, against the orderer's blocks.
+// compareMemory compares the member's last signature with the log. If the signature is ahead of the log, it compares it
+// with the orderer's blocks.
 func (c *checker) compareMemory() {
 	m := c.memory
 	if m == nil {

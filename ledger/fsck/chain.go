@@ -14,26 +14,26 @@ import (
 	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
 
-// chain folds the leaves block by block, and checks of every block what fold does not.
+// chain replays the log block by block with state.Fold, and adds the checks that Fold omits.
 type chain struct {
 	c        *checker
 	facts    state.Facts
 	st       *state.State
 	store    records
 	stopped  bool
-	newer    error // why this build cannot read on: state.ErrNewerRules
+	newer    error // state.ErrNewerRules, if this build cannot read further
 	findings []Finding
 
-	block   [][]byte // leaves of the block at hand
+	block   [][]byte // entries of the current block
 	entries []*ledger.Entry
 
-	bySize       map[uint64]blockAt // by the size of the tree it ends
+	bySize       map[uint64]blockAt // keyed by the tree size after the block
 	headers      []ledger.Hash      // by height
 	begins       []beginning        // logs above 0, in order
 	certificates uint64
 }
 
-// beginning is where a log begins: the tree of the log before it.
+// beginning is the start of a numbered log: the height of its first block, and the tree size before that block.
 type beginning struct{ log, height, size uint64 }
 
 type blockAt struct {
@@ -57,7 +57,7 @@ func (ch *chain) differs(leaf uint64, format string, args ...any) {
 	ch.findings = append(ch.findings, Finding{Path: ch.c.tree.leafFile(leaf), What: fmt.Sprintf(format, args...)})
 }
 
-// leaf takes the next leaf.
+// leaf processes the next log entry.
 func (ch *chain) leaf(raw []byte) {
 	if ch.stopped {
 		return
@@ -73,21 +73,21 @@ func (ch *chain) leaf(raw []byte) {
 		return
 	}
 	if ch.newer = ch.st.KnownRules(); ch.newer != nil {
-		ch.stopped = true // nothing is wrong that this build could see
+		ch.stopped = true // This is not a difference: the build is too old to check the rest.
 		return
 	}
 	ch.finish(e.Epoch)
 	ch.block, ch.entries = nil, nil
 }
 
-// end is called after the last leaf.
+// end must be called after the last entry.
 func (ch *chain) end() {
 	if !ch.stopped && len(ch.block) > 0 {
 		ch.stop(ch.st.Size(), "the log ends inside the block that begins at leaf %d", ch.st.Size())
 	}
 }
 
-// finish checks a block and folds it.
+// finish checks a complete block and applies it to the state.
 func (ch *chain) finish(e *ledger.Epoch) {
 	first := ch.st.Size()
 	before := len(ch.findings)
@@ -117,9 +117,8 @@ func (ch *chain) finish(e *ledger.Epoch) {
 	ch.bySize[next.Size()] = blockAt{next.Channel().Height, e.Header.Hash()}
 }
 
-// check holds a block to what it says of itself, without fold's own look at the same: block 0 is what genesis gives,
-// the payload is that of the header, and the operations are those that their transactions sign and were given leave
-// for.
+// check verifies a block's internal consistency, independently of Fold. Block 0 must match the genesis block, and the
+// payload must match the header. The operations must be those that their transactions signed and that were accepted.
 func (ch *chain) check(e *ledger.Epoch, first uint64) error {
 	if first == 0 && ch.c.genesis != nil {
 		if err := sameLeaves(ch.block, ch.c.genesis); err != nil {
@@ -142,8 +141,8 @@ func (ch *chain) check(e *ledger.Epoch, first uint64) error {
 	return nil
 }
 
-// logNumber demands that a block is of the log of the one before it, or opens the next one there. Whether a quorum
-// sealed the log before, and whether the start is certain, fold says.
+// logNumber checks that a block either has the previous block's log number, or opens a later log that starts at the
+// previous block. Fold checks the opening's seals and votes.
 func (ch *chain) logNumber(h *ledger.Header, first uint64) error {
 	before := ch.st.Channel()
 	opening := ch.entries[0].Opening
@@ -160,8 +159,8 @@ func (ch *chain) logNumber(h *ledger.Header, first uint64) error {
 	return nil
 }
 
-// fold folds the block at hand. The deep check judges it again by the way, and says where the rules make something else
-// of it.
+// fold applies the current block. In a deep check it also validates the block again, and reports where the rules give a
+// different result.
 func (ch *chain) fold() (*state.State, error) {
 	if !ch.c.cfg.Deep {
 		return state.Fold(ch.st, ch.block)
@@ -172,14 +171,14 @@ func (ch *chain) fold() (*state.State, error) {
 	}
 	ch.c.sum.Judged++
 	for _, d := range judged.Differs {
-		if d.Code != reason.HeaderUnsigned { // which proposer says
+		if d.Code != reason.HeaderUnsigned { // proposer reports this one.
 			ch.differs(d.Leaf, "height %d, judged again: %v", next.Channel().Height, d)
 		}
 	}
 	return next, nil
 }
 
-// proposer demands that a member's block key signed the header.
+// proposer checks that a member's block key signed the header.
 func (ch *chain) proposer(e *ledger.Epoch, next *state.State) error {
 	h, err := e.Header.Decode()
 	if err != nil {
@@ -207,7 +206,8 @@ func sameLeaves(got, want [][]byte) error {
 	return nil
 }
 
-// payload recomputes the payload hash from the opening, the transaction leaves and the list of those that left none.
+// payload recomputes the payload hash from the opening, the transaction entries, and the epoch's list of transactions
+// that have no entry.
 func (ch *chain) payload(e *ledger.Epoch, h *ledger.Header) error {
 	leafless := map[uint64]ledger.Hash{}
 	last := int64(-1)
@@ -218,7 +218,7 @@ func (ch *chain) payload(e *ledger.Epoch, h *ledger.Header) error {
 		last = int64(l.Position)
 		leafless[l.Position] = l.Leaf
 	}
-	var hashes []tlog.Hash // of transactions
+	var hashes []tlog.Hash // one per transaction
 	fill := func() {
 		for hash, ok := leafless[uint64(len(hashes))]; ok; hash, ok = leafless[uint64(len(hashes))] {
 			hashes = append(hashes, hash)
@@ -243,7 +243,7 @@ func (ch *chain) payload(e *ledger.Epoch, h *ledger.Header) error {
 	return nil
 }
 
-// transactions holds every operation leaf to its transaction.
+// transactions checks every operation entry against its transaction.
 func (ch *chain) transactions(e *ledger.Epoch, h *ledger.Header, first uint64) error {
 	i := 0
 	if ch.entries[0].Opening != nil {
@@ -271,8 +271,8 @@ func (ch *chain) transactions(e *ledger.Epoch, h *ledger.Header, first uint64) e
 	return nil
 }
 
-// rules is the version that the block at hand was judged by: what the epoch before says. Its own says what is in force
-// after it.
+// rules returns the protocol version of the current block, which the previous epoch sets. A block's own epoch has the
+// version for the next block.
 func (ch *chain) rules(e *ledger.Epoch) uint64 {
 	if ch.st.Size() == 0 {
 		return e.Rules
@@ -280,7 +280,8 @@ func (ch *chain) rules(e *ledger.Epoch) uint64 {
 	return ch.st.Channel().Rules
 }
 
-// operations checks the operation and write leaves that follow the transaction leaf at entry i, and returns their number.
+// operations checks the operation and write entries that follow the transaction at index i of the block, and returns
+// their number.
 func (ch *chain) operations(e *ledger.Epoch, h *ledger.Header, env *ledger.Envelope, tx *ledger.TxLeaf, i int, at uint64) (int, error) {
 	if len(tx.Codes) != len(env.Tx.Bodies) {
 		return 0, fmt.Errorf("leaf %d has %d verdicts for %d operations", at, len(tx.Codes), len(env.Tx.Bodies))
@@ -294,7 +295,7 @@ func (ch *chain) operations(e *ledger.Epoch, h *ledger.Header, env *ledger.Envel
 		}
 		n++
 		leaf := at + uint64(n)
-		op := ch.entries[i+n].Op // the epoch comes last, so there is an entry
+		op := ch.entries[i+n].Op // The epoch comes last, so this index is in range.
 		switch {
 		case op == nil:
 			return 0, fmt.Errorf("leaf %d is not the operation that leaf %d says was accepted", leaf, at)

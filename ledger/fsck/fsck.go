@@ -1,8 +1,10 @@
-// Package fsck checks one node's directory without the code that wrote it: from the tiles alone it rebuilds the header
-// chain, the state and its status chunks, and compares them with the index, the cosigned checkpoints, the signer memory
-// and the orderer's segments. It names what differs and repairs nothing. See DESIGN.md beside this file.
+// Package fsck checks the data directory of a stopped node, independently of the code that wrote it. It rebuilds the
+// header chain, the state and the status chunks from the tiles alone. It then compares them with the index, the
+// cosigned checkpoints, the signer memory and the orderer's segments. It reports differences and repairs nothing. See
+// DESIGN.md in this directory.
 //
-// It must never write, nor import ledger/node. It needs the memory of the whole state, about 2 KiB per certificate.
+// The package must never write, and must not import ledger/node. It keeps the whole state in memory, which takes about
+// 2 KiB per certificate.
 package fsck
 
 import (
@@ -25,7 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// ErrInUse: a running node holds the directory. Stop it first.
+// ErrInUse means that a running node has locked the directory.
 var ErrInUse = errors.New("the directory is in use by a running node")
 
 // Config says what to check.
@@ -33,14 +35,15 @@ type Config struct {
 	FS     vfs.FS
 	Dir    string // the node's directory
 	Member string // the member's name
-	// Deep also verifies every transaction's signatures and judges every block again whose bodies are all on the log.
-	// About 0.2 ms per certificate.
+	// Deep also verifies the signatures of every transaction, and validates every block again. It takes about 0.2 ms
+	// per certificate.
 	Deep bool
 }
 
-// Finding is one thing that differs, or, as a note, one that a crash may leave and the next start puts right.
+// Finding is a problem in one file. If Note is set, it is harmless, such as a leftover from a crash that the next start
+// fixes. Otherwise it is a difference.
 type Finding struct {
-	Path string // within the directory
+	Path string // relative to the node's directory
 	What string
 	Note bool
 }
@@ -52,19 +55,21 @@ func (f Finding) String() string {
 	return "DIFFERS " + f.Path + ": " + f.What
 }
 
-// Summary is what was checked.
+// Summary describes what was checked.
 type Summary struct {
-	Height       uint64 // blocks after genesis that fold
-	Size         uint64 // leaves
+	Height       uint64 // valid blocks after genesis
+	Size         uint64 // log entries
 	Root         ledger.Hash
 	Certificates uint64
-	Records      uint64              // of the index, each compared
-	Judged       uint64              // blocks judged again (Deep)
-	Genesis      []byte              // the genesis block, if it is sound
-	Sets         []*ledger.MemberSet // that the index has and that follow from genesis by signatures, oldest first; none if there never was another
+	Records      uint64 // index records that were compared
+	Judged       uint64 // blocks that were validated again (Deep only)
+	Genesis      []byte // the genesis block, if it is valid
+	// Sets lists the member sets in the index, oldest first, if their signatures link them to genesis. It is empty if
+	// the members never changed.
+	Sets []*ledger.MemberSet
 }
 
-// Differs reports whether a finding is more than a note.
+// Differs reports whether any finding is a difference rather than a note.
 func Differs(findings []Finding) bool {
 	return slices.ContainsFunc(findings, func(f Finding) bool { return !f.Note })
 }
@@ -74,39 +79,39 @@ type checker struct {
 	fs       vfs.FS
 	findings []Finding
 	sum      Summary
-	files    map[string]int64 // size of every file, by its path within the directory
+	files    map[string]int64 // size of every file, by relative path
 
-	genesis  [][]byte // leaves that genesis.block gives; nil when it is not sound
+	genesis  [][]byte // the entries that genesis.block produces; nil if it is invalid
 	channel  ledger.Hash
 	members  *ledger.MemberSet
-	policies []*tlog.Policy      // of the member sets, oldest first; the first is genesis'
-	sets     []*ledger.MemberSet // the same; nil while there is one
+	policies []*tlog.Policy      // one per member set, oldest first
+	sets     []*ledger.MemberSet // the member sets, oldest first; nil if there is only one
 
 	index   *index
-	final   *layout.Final    // nil when it cannot be read
+	final   *layout.Final    // nil if it cannot be read
 	newest  uint64           // number of the newest log with a checkpoint
-	begun   uint64           // of the newest that opened here, which may have none yet
+	begun   uint64           // number of the newest log opened here, which may have no checkpoint yet
 	file    *tlog.Verified   // the newest log's checkpoint file, if it verifies
-	missing bool             // there is none, and it is not log 0's
-	sealed  []*tlog.Verified // checkpoint files of the logs before, in order
-	memory  *commit.Signed   // the signer memory, if it is sound
+	missing bool             // the newest log is above 0 and has no checkpoint file
+	sealed  []*tlog.Verified // checkpoint files of the earlier logs, in order
+	memory  *commit.Signed   // the signer memory, if it is valid
 	ordered map[uint64]ledger.Hash
 	want    anchor
 	tree    *tree
 	chain   *chain
-	folded  bool // the leaves are those that were cosigned, and fold up to want.size
+	folded  bool // the entries match the expected root, and replay up to want.size
 }
 
-// anchor is the size and root that the log must have, and who says so.
+// anchor is the size and root that the log must have. The field by names their source.
 type anchor struct {
 	size  uint64
 	root  ledger.Hash
 	by    string
-	known bool // by signatures, or by a sound genesis block
+	known bool // proved by signatures, or by a valid genesis block
 }
 
-// Check checks one node's directory. Findings are in the order they were made. The error is ErrInUse, or why the
-// directory could not be read at all.
+// Check checks one node's directory, and returns the findings in the order of discovery. It returns an error if the
+// directory is in use (ErrInUse) or cannot be read, or if the log needs a newer protocol version.
 func Check(cfg Config) ([]Finding, Summary, error) {
 	c := &checker{cfg: cfg, fs: readOnly{cfg.FS}, files: map[string]int64{}}
 	if _, err := c.fs.Stat(cfg.Dir); err != nil {
@@ -140,7 +145,7 @@ func Check(cfg Config) ([]Finding, Summary, error) {
 	return c.findings, c.sum, nil
 }
 
-// lock keeps nodes away while the check runs.
+// lock prevents a node from starting while the check runs.
 func (c *checker) lock() (unlock func(), err error) {
 	own, err := c.fs.Lock(c.path(layout.Lock))
 	if err != nil {
@@ -164,7 +169,7 @@ func (c *checker) note(name, format string, args ...any) {
 	c.findings = append(c.findings, Finding{Path: name, What: fmt.Sprintf(format, args...), Note: true})
 }
 
-// list notes every file below a directory.
+// list records the size of every file below dir in c.files.
 func (c *checker) list(dir string) error {
 	names, err := c.fs.List(c.path(dir))
 	if err != nil {
@@ -186,7 +191,7 @@ func (c *checker) list(dir string) error {
 	return nil
 }
 
-// read returns a file, and says so when it is missing or cannot be read.
+// read returns a file's contents. It reports a difference if the file is missing or unreadable.
 func (c *checker) read(name string, limit int64) ([]byte, bool) {
 	data, err := durable.Read(c.fs, c.path(name), limit)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -200,8 +205,8 @@ func (c *checker) read(name string, limit int64) ([]byte, bool) {
 	return data, true
 }
 
-// checkGenesis judges the genesis block again. Where it is not sound, the members are those of the log's block 0, so
-// that the rest can still be checked.
+// checkGenesis validates the genesis block. If the block is invalid, it takes the members from block 0 of the log, so
+// that the other checks can still run.
 func (c *checker) checkGenesis() {
 	raw, ok := c.read(layout.Genesis, ledger.MaxBlock)
 	if ok {
@@ -233,7 +238,7 @@ func (c *checker) trust(st *state.State) {
 	c.channel, c.members, c.policies = st.Channel().Channel, members, []*tlog.Policy{members.Policy(0)}
 }
 
-// firstBlock folds the block 0 that the log has.
+// firstBlock replays block 0 of the log and returns the resulting state, or nil if that fails.
 func (c *checker) firstBlock() *state.State {
 	var entries [][]byte
 	bundle := tlog.Tile{Level: tlog.EntriesLevel, Width: tlog.TileWidth}
@@ -254,13 +259,14 @@ func (c *checker) firstBlock() *state.State {
 	return nil
 }
 
-// records is a state's store in memory.
+// records is an in-memory state.Store.
 type records map[string][]byte
 
 // Get implements state.Store.
 func (r records) Get(key []byte) ([]byte, error) { return r[string(key)], nil }
 
-// checkStrays names files that nothing writes. What a crash leaves is a note.
+// checkOtherFiles checks the remaining files, and reports those that a node never writes. Leftovers from a crash are
+// notes.
 func (c *checker) checkStrays() {
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
 		dir := name[:strings.IndexByte(name+"/", '/')]
@@ -289,7 +295,7 @@ func (c *checker) checkStrays() {
 	}
 }
 
-// checkHold reads the file of a revocation that was accepted and is not decided.
+// checkPendingRevocation checks the file of a revocation that was accepted but is not yet final.
 func (c *checker) checkHold(name string) {
 	raw, ok := c.read(name, layout.MaxHold)
 	if !ok {
@@ -300,7 +306,7 @@ func (c *checker) checkHold(name string) {
 	}
 }
 
-// checkDelegation reads the file of a responder certificate that a CA gave.
+// checkDelegation checks the file of a delegated OCSP responder certificate.
 func (c *checker) checkDelegation(name string) {
 	raw, ok := c.read(name, layout.MaxDelegation)
 	if !ok {
@@ -311,7 +317,7 @@ func (c *checker) checkDelegation(name string) {
 	}
 }
 
-// couldBe reports whether durable.Replace ever writes a file of this name.
+// isReplaceable reports whether a node writes the named file with durable.Replace, which can leave a temporary file.
 func (c *checker) couldBe(name string) bool {
 	if name == layout.Genesis || name == layout.Signer || name == layout.Opened || name == layout.Diverged || name == layout.Rejoin {
 		return true

@@ -29,8 +29,8 @@ type index struct {
 	lock   *pebble.Lock
 	db     *pebble.DB
 	newest string   // name of the newest write-ahead log
-	tables []string // tables in force
-	broken bool     // a file of it is named already
+	tables []string // the live SSTables
+	broken bool     // a damaged index file has been reported
 }
 
 func (i *index) close() {
@@ -39,7 +39,7 @@ func (i *index) close() {
 	}
 }
 
-// guard runs f so that a failure inside Pebble is an error and never the end of the process.
+// guard runs f in its own goroutine, and turns a panic or a call of Pebble's Fatalf into an error.
 func guard(f func() error) (err error) {
 	done := make(chan struct{})
 	err = errors.New("the index gave up")
@@ -56,7 +56,7 @@ func guard(f func() error) (err error) {
 	return err
 }
 
-// quiet is Pebble's logger. Fatalf must not return, and must not end the process either: it ends the goroutine.
+// quiet is a Pebble logger that discards messages. Fatalf must not return, so it ends the goroutine that guard started.
 type quiet struct{}
 
 func (quiet) Infof(string, ...any)  {}
@@ -110,7 +110,8 @@ func (c *checker) openIndex() {
 	c.final = f
 }
 
-// nameBroken says which file an error of Pebble's is about: the one it names, else those whose checksums are wrong.
+// reportIndexError finds and reports the file that caused a Pebble error. It looks for damaged files first, and
+// otherwise uses the file that the error names.
 func (c *checker) nameBroken(err error) {
 	if c.index.broken {
 		return
@@ -136,7 +137,7 @@ func (c *checker) nameBroken(err error) {
 	c.index.broken = true
 }
 
-// named finds the file that an error names.
+// fileInError returns the index file that an error names, or else the index directory.
 func (c *checker) named(err error) string {
 	text := err.Error()
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
@@ -150,10 +151,10 @@ func (c *checker) named(err error) string {
 	return layout.Index
 }
 
-// tableNumber is how Pebble names a table that it does not find.
+// tableNumber matches Pebble's message about a missing table.
 var tableNumber = regexp.MustCompile(`file ([0-9]+) \(type sstable\)`)
 
-// checkIndexFiles verifies checksums of what Pebble reads, whether or not a record that it returned is wrong.
+// checkIndexFiles verifies the checksums of Pebble's files, even if every record was correct.
 func (c *checker) checkIndexFiles() {
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
 		if dir, base := path.Split(name); dir == layout.Index+"/" && !pebbleFile(base) {
@@ -164,8 +165,8 @@ func (c *checker) checkIndexFiles() {
 		return
 	}
 	c.checkTables()
-	// A log may end in what a crash cut. Where records are lost with it, comparing has shown that, or the published
-	// checkpoint has; then the log is to blame.
+	// A crash can truncate a write-ahead log, so that is normally a note. It is a difference if an earlier check found
+	// a problem in the index, such as lost records.
 	report := c.note
 	if slices.ContainsFunc(c.findings, func(f Finding) bool { return !f.Note && strings.HasPrefix(f.Path, layout.Index) }) {
 		report = c.differs
@@ -205,7 +206,7 @@ func (c *checker) checkTables() {
 	}
 }
 
-// checkLogs reads the manifests and write-ahead logs to their ends.
+// checkLogs reads the current manifest and the write-ahead logs to the end.
 func (c *checker) checkLogs(report func(name, format string, args ...any)) {
 	manifest := ""
 	if desc, err := pebble.Peek(c.path(layout.Index), c.fs); err == nil && desc.Exists {
@@ -250,12 +251,12 @@ func (c *checker) readRecords(name string, number uint64) error {
 	})
 }
 
-// trailer is how the mark begins that Pebble puts behind the last record of a log when it closes it: no checksum, no
-// length, a full recyclable chunk. The number of the next log follows.
+// trailer is the start of the marker that Pebble appends when it closes a write-ahead log: a zero checksum, a zero
+// length, and the type of a full recyclable chunk. The next log's number follows.
 var trailer = []byte{0, 0, 0, 0, 0, 0, 5}
 
-// checkTrailer compares what Pebble takes for the end of a log, by its log number alone, with what it writes there.
-// Nothing at all is the end of a log that was never closed, and of a manifest.
+// checkTrailer verifies the end marker at the given offset, of which Pebble itself reads only the log number. A
+// manifest and a log that was never closed have no marker.
 func checkTrailer(f io.ReaderAt, at int64) error {
 	got := make([]byte, len(trailer))
 	n, err := f.ReadAt(got, at)
@@ -268,13 +269,13 @@ func checkTrailer(f io.ReaderAt, at int64) error {
 	return nil
 }
 
-// reader makes a record reader; the type of its log number is internal to Pebble.
+// reader creates a record reader. It is generic because the type of the log number is internal to Pebble.
 func reader[N ~uint64](make func(io.Reader, N) *record.Reader, r io.Reader, number uint64) *record.Reader {
 	return make(r, N(number))
 }
 
-// checkOptions reports options that do not read back as what they say. No record depends on them, but Pebble does not
-// open with some that are wrong.
+// checkOptions reports OPTIONS files that change when they are parsed and formatted again. No record depends on them,
+// but some wrong options prevent Pebble from opening.
 func (c *checker) checkOptions(report func(name, format string, args ...any)) {
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
 		if !strings.HasPrefix(name, layout.Index+"/OPTIONS-") {
@@ -301,7 +302,7 @@ func (c *checker) checkOptions(report func(name, format string, args ...any)) {
 	}
 }
 
-// filterPolicy knows the filters that a node's tables may have.
+// filterPolicy returns the named filter policy, if nodes use it.
 func filterPolicy(name string) (pebble.FilterPolicy, error) {
 	for _, known := range []pebble.FilterPolicy{bloom.FilterPolicy(10), pebble.NoFilterPolicy} {
 		if name == known.Name() {
@@ -328,7 +329,7 @@ func pebbleFile(base string) bool {
 	return (tail == "sst" || tail == "blob") && number(head) || strings.HasSuffix(base, ".dbtmp")
 }
 
-// kinds names the records for people.
+// kinds has the display names of the record kinds.
 var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordPublication: "publication", ledger.RecordDevice: "device", ledger.RecordInstance: "instance", ledger.RecordCertID: "CertID",
 	ledger.RecordBatch: "batch", ledger.RecordOperator: "operator certificate", ledger.RecordOperatorDER: "operator certificate hash", ledger.RecordAttestedKey: "attested key",
 	ledger.RecordTx: "transaction", ledger.RecordOrg: "organisation", ledger.RecordNamespace: "namespace", ledger.RecordRegistry: "registered key",
@@ -346,10 +347,11 @@ func recordName(key []byte) string {
 	return fmt.Sprintf("%s record %x", kind, key[1:])
 }
 
-// maxNamed is how many differing records are named before the rest is counted.
+// maxNamed is the number of differing records that are listed. The rest are only counted.
 const maxNamed = 50
 
-// compareRecords compares every record of the index with the state that the leaves fold to, in both directions.
+// compareRecords compares the index with the state rebuilt from the log. It reports extra, different and missing
+// records.
 func (c *checker) compareRecords() {
 	if c.index.db == nil {
 		return
@@ -397,7 +399,7 @@ func (c *checker) compareRecords() {
 	})
 	if err != nil {
 		c.nameBroken(err)
-		return // what is missing was perhaps not read
+		return // Records that seem to be missing may just not have been read.
 	}
 	for _, key := range slices.Sorted(mapKeys(missing)) {
 		differs([]byte(key), "is missing")
@@ -407,7 +409,7 @@ func (c *checker) compareRecords() {
 	}
 }
 
-// refusedRekey reports whether a record is a node's note of a rekey that the log says was refused.
+// refusedRekey reports whether a record is the node's copy of a rekey operation that the log shows as rejected.
 func (c *checker) refusedRekey(key, body []byte) bool {
 	if len(key) == 0 || ledger.RecordKind(key[0]) != ledger.RecordRekey {
 		return false

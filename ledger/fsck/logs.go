@@ -11,11 +11,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// A channel's logs are one tree, whose files are in the directory of log 0. Each log has a checkpoint file of its own,
-// in its own directory. When a log is sealed its file stays as it is, and the next log begins by cosigning a tree
-// again: so no checkpoint of a sealed log is of a larger tree than the one that the next log began with.
+// A channel's numbered logs share one Merkle tree, whose files are in the directory of log 0. Each log has its own
+// directory with a checkpoint file. A sealed log's file no longer changes, and its tree is never larger than the tree
+// that the next log began with.
 
-// logs finds the checkpoint files, and which log is the newest: that of the final record's checkpoint, if it verifies.
+// logs finds the checkpoint files and the number of the newest log. It takes that number from the final record's
+// checkpoint, if that verifies.
 func (c *checker) logs(final *tlog.Verified) {
 	var numbers []uint64
 	for name := range c.files {
@@ -42,14 +43,14 @@ func (c *checker) logs(final *tlog.Verified) {
 	}
 }
 
-// logOf is the number of the log whose checkpoint file has a name.
+// logOf returns the log number in the path of a checkpoint file.
 func logOf(name string) (uint64, bool) {
 	text, ok := strings.CutSuffix(strings.TrimPrefix(name, "log/"), "/"+layout.Checkpoint)
 	n, err := strconv.ParseUint(text, 10, 64)
 	return n, ok && err == nil && checkpointOf(n) == name
 }
 
-// checkpoint reads and verifies a log's checkpoint file; nil if it does not, which is named.
+// checkpoint reads and verifies a log's checkpoint file. On failure it reports a difference and returns nil.
 func (c *checker) checkpoint(log uint64) *tlog.Verified {
 	name := checkpointOf(log)
 	raw, ok := c.read(name, tlog.MaxNote)
@@ -67,7 +68,7 @@ func (c *checker) checkpoint(log uint64) *tlog.Verified {
 	return v
 }
 
-// compareLogs holds the checkpoints against the logs that the leaves open.
+// compareLogs compares the checkpoint files with the openings in the log.
 func (c *checker) compareLogs() {
 	if !c.folded {
 		return
@@ -91,8 +92,8 @@ func (c *checker) compareLogs() {
 	if !c.missing {
 		return
 	}
-	// A crash may come between the record in the index and the file; the file is written when the node has nothing else
-	// to do, at the next start at the latest.
+	// The node writes the file after the index record, when it is idle or at the next start. A crash can come in
+	// between.
 	if n := len(c.chain.begins); n > 0 && c.chain.begins[n-1].log == c.newest && c.chain.st.Channel().Height-c.chain.begins[n-1].height >= ledger.MaxPending {
 		c.differs(checkpointOf(c.newest), "is missing")
 		return

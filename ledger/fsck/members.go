@@ -9,8 +9,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// memberSets finds the member sets that followed genesis' in the index, and takes those that are signed as they must
-// be. Whether each is on the log, and since when it is in force, comparing the index with the fold of the leaves shows.
+// memberSets loads the later member sets from the index, and accepts them if their signatures link them to genesis.
+// compareRecords later checks that each is on the log, and when it took effect.
 func (c *checker) memberSets() {
 	if c.members == nil || c.index.db == nil {
 		return
@@ -24,7 +24,7 @@ func (c *checker) memberSets() {
 		for ok := it.First(); ok; ok = it.Next() {
 			var r ledger.MemberSetRecord
 			if err := ledger.Decode(it.Value(), &r); err != nil {
-				break // comparing names it
+				break // compareRecords reports this record.
 			}
 			links = append(links, r.Link())
 		}
@@ -47,7 +47,7 @@ func (c *checker) memberSets() {
 	c.sets, c.sum.Sets = sets, sets
 }
 
-// witnesses are all that ever were, by their keys.
+// witnesses returns the cosigning keys of all current and former members.
 func (c *checker) witnesses() (out []tlog.PolicyWitness) {
 	for _, p := range c.policies {
 		out = append(out, p.Witnesses...)
@@ -55,8 +55,8 @@ func (c *checker) witnesses() (out []tlog.PolicyWitness) {
 	return out
 }
 
-// proposed reports whether a block key of some set signed a block of the orderer's; which set's it must be the log
-// shows once it is there.
+// proposed reports whether a block key of any member set signed the block. The exact set is checked once the block is
+// on the log.
 func (c *checker) proposed(h *ledger.Header, b *ledger.Block) bool {
 	for _, m := range append([]*ledger.MemberSet{c.members}, c.sets...) {
 		if _, key := m.ByBlockKey(h.Proposer); key != nil && b.Signed.VerifiedBy(key) {

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 )
 
-// The local orderer's segments are read here anew: records {u32 length, u32 CRC-32C of what follows, u64 view, block}
-// in files <view>-<number>.blocks, in hexadecimal.
+// This file has an independent reader for the local orderer's segments. A segment is named <view>-<number>.blocks, with
+// both numbers in hexadecimal. Each record is {u32 length, u32 CRC-32C of what follows, u64 view, block}.
 const (
 	segmentForm   = "%016x-%08x.blocks"
 	segmentHeader = 16
@@ -22,7 +22,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checkOrderer reads every segment, and holds its blocks against the log.
+// checkOrderer reads every segment, and compares its blocks with the log.
 func (c *checker) checkOrderer() {
 	c.ordered = map[uint64]ledger.Hash{}
 	if c.several() {
@@ -47,11 +47,11 @@ func (c *checker) checkOrderer() {
 	}
 }
 
-// several reports whether the consortium has more members than this one; its orderer is raft then.
+// several reports whether the consortium has more than one member, and so uses Raft.
 func (c *checker) several() bool { return c.members != nil && len(c.members.Members) > 1 }
 
-// checkRaft names files that raft does not keep. Its log and snapshots are not read: what is in them and not on the log
-// is final nowhere, and what is on the log is checked there.
+// checkRaft reports unexpected files in the Raft directory. It does not read Raft's log or snapshots: their final
+// blocks are checked in the ledger's log, and the others are not final.
 func (c *checker) checkRaft() {
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
 		base, ok := strings.CutPrefix(name, layout.Orderer+"/")
@@ -68,13 +68,13 @@ func (c *checker) checkRaft() {
 	}
 }
 
-// ofLaterLog reports whether a directory's name is the number of a log above 0: each has an orderer of its own.
+// ofLaterLog reports whether a directory name is a log number above 0. Each log has its own orderer.
 func ofLaterLog(name string) bool {
 	n, err := strconv.ParseUint(name, 10, 64)
 	return err == nil && n > 0 && strconv.FormatUint(n, 10) == name
 }
 
-// segment checks one file. It may end in a record that a crash cut, but not in one that became final.
+// segment checks one segment file. A crash may have truncated its last record, but not if that block became final.
 func (c *checker) segment(base string) {
 	name := path.Join(layout.Orderer, base)
 	data, ok := c.read(name, 1<<32)
@@ -101,7 +101,7 @@ func (c *checker) segment(base string) {
 	}
 }
 
-// wasFinal reports whether the record after the last that can be read was whole once: its block became final.
+// wasFinal reports whether the first unreadable record held a block that became final, and so was once complete.
 func (c *checker) wasFinal(next, view, number uint64) bool {
 	if c.final == nil {
 		return false
@@ -134,7 +134,7 @@ func cutRecord(data []byte) (block []byte, view uint64, err error) {
 	return data[segmentHeader : segmentHeader+n], binary.BigEndian.Uint64(data[8:]), nil
 }
 
-// orderedBlock holds a block of a segment against the log and the other segments.
+// orderedBlock compares a block from a segment with the log and with the other segments.
 func (c *checker) orderedBlock(name string, at int, b *ledger.Block, recordView, segmentView uint64) {
 	h := b.Header
 	if recordView != h.View || h.View > segmentView {

@@ -12,7 +12,7 @@ import (
 
 var errReadOnly = errors.New("fsck does not write")
 
-// readOnly is a file system that refuses every change, so that nothing under fsck, Pebble included, can make one.
+// readOnly is a file system that rejects every change, so that neither fsck nor Pebble can write.
 type readOnly struct{ vfs.FS }
 
 func (readOnly) Create(string, vfs.DiskWriteCategory) (vfs.File, error) { return nil, errReadOnly }
@@ -28,8 +28,8 @@ func (readOnly) OpenReadWrite(string, vfs.DiskWriteCategory, ...vfs.OpenOption) 
 	return nil, errReadOnly
 }
 
-// Lock takes a lock whose file is there and empty: locking creates and cuts the file. Where there is none, no node
-// ever ran.
+// Lock takes a lock only if its file exists and is empty, because locking creates and truncates the file. If the file
+// does not exist, no node has ever run here.
 func (r readOnly) Lock(name string) (io.Closer, error) {
 	info, err := r.Stat(name)
 	if err != nil || info.Size() != 0 {
@@ -38,7 +38,7 @@ func (r readOnly) Lock(name string) (io.Closer, error) {
 	return r.FS.Lock(name)
 }
 
-// Unwrap implements vfs.FS; there is no way around this one.
+// Unwrap implements vfs.FS. It returns nil so that callers cannot reach the writable file system.
 func (r readOnly) Unwrap() vfs.FS { return nil }
 
 type noLock struct{}

@@ -7,8 +7,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 )
 
-// startsElsewhere is about an opening whose start the log does not have. The others may have left its log out: then
-// this member alone was in it, and went on with theirs.
+// startsElsewhere reports an opening whose start block is not on the log. This is only a note if the other members
+// skipped that log number: this member then opened it alone, and later followed them.
 func (c *checker) startsElsewhere(o *ledger.Opening) {
 	if slices.ContainsFunc(c.chain.begins, func(b beginning) bool { return b.log == o.Log }) {
 		c.differs(layout.Opened, "log %d starts at another header of height %d than the log has", o.Log, o.Start.Height)
@@ -17,8 +17,8 @@ func (c *checker) startsElsewhere(o *ledger.Opening) {
 	c.note(layout.Opened, "is of log %d, which the others left out", o.Log)
 }
 
-// checkOpened reads how the newest log began: a sound opening with a certificate, and the blocks on the way to its
-// start.
+// checkOpened checks the file that records how the newest log began. It has an opening with a vote certificate, and the
+// blocks that lead to the opening's start.
 func (c *checker) checkOpened() {
 	if _, ok := c.files[layout.Opened]; !ok {
 		return

@@ -18,25 +18,25 @@ const (
 	maxTile   = 2 * tlog.TileWidth * 32
 )
 
-// tree reads a log's files and rebuilds its hash tiles twice: from the leaves, and from the hash tiles of level 0 as
-// stored. Where the two differ, the cosigned root says which of them is wrong.
+// tree reads a log's files and rebuilds the Merkle tree twice: from the entries, and from the stored level-0 hash
+// tiles. If the two differ, the cosigned root shows which is wrong.
 type tree struct {
 	c      *checker
 	size   uint64
-	leaf   func(raw []byte) // called for every leaf in order, until one cannot be read
-	leaves tlog.TileTree    // by the leaves; by the stored hashes where leaves cannot be read
-	stored tlog.TileTree    // by the stored hashes; by the leaves where there is none
+	leaf   func(raw []byte) // called for each entry in order, until one cannot be read
+	leaves tlog.TileTree    // built from the entries, or from stored hashes where they are unreadable
+	stored tlog.TileTree    // built from the stored hashes, or from the entries where there are none
 	roots  map[uint64]ledger.Hash
 
-	unread   bool // leaves are missing
-	lost     bool // so are their hashes: there is no tree
+	unread   bool // some entries are missing
+	lost     bool // their hashes are missing too, so the tree cannot be built
 	disagree []disagreement
 }
 
-// disagreement is a bundle and the hash tile over it that do not fit.
+// disagreement is an entry bundle that does not match its hash tile.
 type disagreement struct {
 	number uint64
-	leaf   uint64 // the first
+	leaf   uint64 // log index of the first mismatch
 }
 
 func (t *tree) name(tile tlog.Tile) string { return path.Join(layout.Log(0), tile.Path()) }
@@ -45,7 +45,7 @@ func bundleTile(n uint64) tlog.Tile {
 	return tlog.Tile{Level: tlog.EntriesLevel, Index: n, Width: tlog.TileWidth}
 }
 
-// leafFile is the file that holds a leaf.
+// leafFile returns the path of the file that contains an entry.
 func (t *tree) leafFile(leaf uint64) string {
 	if leaf/tlog.TileWidth < t.size/tlog.TileWidth {
 		return t.name(bundleTile(leaf / tlog.TileWidth))
@@ -53,7 +53,7 @@ func (t *tree) leafFile(leaf uint64) string {
 	return path.Join(layout.Log(0), layout.Edge)
 }
 
-// run reads size leaves. roots names the sizes whose roots are wanted.
+// run reads t.size entries. It fills in the root for each size that is a key of t.roots.
 func (t *tree) run() {
 	for n := range t.size / tlog.TileWidth {
 		if t.bundle(n); t.lost {
@@ -95,7 +95,7 @@ func (t *tree) bundle(n uint64) {
 	}
 }
 
-// entries reads a full bundle; nil, and named, if it cannot be.
+// entries reads a full bundle. On failure it reports a difference and returns nil.
 func (t *tree) entries(n uint64) [][]byte {
 	name := t.name(bundleTile(n))
 	data, ok := t.c.read(name, maxBundle)
@@ -127,8 +127,7 @@ func (t *tree) hashes(n uint64) []byte {
 	return data
 }
 
-// add appends a leaf to both trees and compares the tiles above level 0 that it completes: they must fit one of the
-// two.
+// add appends a hash to both trees. Each tile above level 0 that this completes must match one of the trees.
 func (t *tree) add(byLeaf, byTile tlog.Hash) {
 	done := t.leaves.Append(byLeaf)
 	other := t.stored.Append(byTile)
@@ -147,7 +146,7 @@ func (t *tree) add(byLeaf, byTile tlog.Hash) {
 	}
 }
 
-// splitEdge takes an edge file's entries apart, up to the first that a crash cut.
+// splitEdge returns the complete entries of an edge file, and the number of bytes left over.
 func splitEdge(data []byte) (entries [][]byte, rest int) {
 	data = data[layout.EdgeHeader:]
 	for len(data) >= 2 {
@@ -161,8 +160,8 @@ func splitEdge(data []byte) (entries [][]byte, rest int) {
 	return entries, len(data)
 }
 
-// edge reads the leaves of the bundle that the size cuts. They are in the edge file; or, when a crash came after the
-// bundle was full and before the index knew, in the bundle.
+// edge reads the entries of the last, partial bundle. They are normally in the edge file. If the node crashed after it
+// filled the bundle but before it updated the index, they are in the bundle file.
 func (t *tree) edge() {
 	name := path.Join(layout.Log(0), layout.Edge)
 	number, want := t.size/tlog.TileWidth, int(t.size%tlog.TileWidth)
@@ -204,7 +203,7 @@ func (t *tree) edge() {
 	}
 }
 
-// bundlesFrom reports whether there are full bundles from low up to, not including, high.
+// bundlesFrom reports whether all full bundles in [low, high) exist.
 func (c *checker) bundlesFrom(low, high uint64) bool {
 	for n := low; n < high; n++ {
 		if _, ok := c.files[path.Join(layout.Log(0), bundleTile(n).Path())]; !ok {
@@ -214,7 +213,7 @@ func (c *checker) bundlesFrom(low, high uint64) bool {
 	return true
 }
 
-// readable is how many leaves the files have, for when nothing says how many there must be.
+// readable returns the number of entries in the files. It is used when no checkpoint or index gives the size.
 func (c *checker) readable() uint64 {
 	n := uint64(0)
 	for c.bundlesFrom(n, n+1) {
@@ -232,8 +231,8 @@ func (c *checker) readable() uint64 {
 	return n*tlog.TileWidth + min(uint64(len(entries)), tlog.TileWidth-1)
 }
 
-// judge holds the trees against the root that must be, and names what is wrong. It reports whether the leaves are
-// those of that root.
+// compareRoots compares both trees with the expected root, and reports the files that are wrong. It returns true if all
+// entries were read and match that root.
 func (t *tree) judge(want anchor) bool {
 	if t.lost {
 		return false
@@ -258,10 +257,10 @@ func (t *tree) judge(want anchor) bool {
 	return byLeaves && !t.unread
 }
 
-// isLogFile reports whether a file is one that the log has at its size, and notes those beyond it.
+// isLogFile reports whether a file belongs to the log. It adds a note for a tile beyond the log's size.
 func (c *checker) isLogFile(name string) bool {
 	if _, ok := logOf(name); ok {
-		return true // verified, or named
+		return true // It has been verified or reported already.
 	}
 	rest, ok := strings.CutPrefix(name, layout.Log(0)+"/")
 	if !ok {

@@ -10,9 +10,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 )
 
-// MemberSet reads the member set in force after the final height of a stopped node's directory, and checks nothing else
-// there: it is what the node said last, not what the log proves. The error is ErrInUse, or why the directory could not
-// be read.
+// MemberSet reads the current member set from a stopped node's index. It does not verify the set against the log. It
+// returns an error if the directory is in use (ErrInUse) or cannot be read.
 func MemberSet(fsys vfs.FS, dir string) (*ledger.MemberSet, error) {
 	c := &checker{cfg: Config{FS: fsys, Dir: dir}, fs: readOnly{fsys}}
 	if _, err := c.fs.Stat(c.path(layout.Genesis)); err != nil {
