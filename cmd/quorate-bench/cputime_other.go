@@ -4,5 +4,5 @@ package main
 
 import "time"
 
-// processorTime is not told here.
+// processorTime returns 0, because the CPU time is not available on this system.
 func processorTime() time.Duration { return 0 }

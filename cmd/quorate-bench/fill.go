@@ -22,11 +22,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// filledBlock is how many certificates a block of the preloaded log has.
+// filledBlock is the number of certificates in each preloaded block.
 const filledBlock = 800
 
-// fill gives every member a log of preloaded certificates: made once, cosigned by all, and folded by each from its
-// tiles.
+// fill preloads the certificates. It builds the log once, cosigns it with every member's key, and restores each
+// member's directory from the tiles.
 func (b *bench) fill() error {
 	if b.preload == 0 {
 		return nil
@@ -48,7 +48,7 @@ func (b *bench) fill() error {
 		if len(sigs) == 0 {
 			sigs = append(sigs, tlog.SignCheckpoint(cp, cp.Origin, keys.Log))
 		}
-		// The memory comes first, as with everything that a key signs.
+		// Sign through the signer memory, so that the node knows about this signature.
 		s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(b.data(member.Name), layout.Signer), Keys: []ed25519.PrivateKey{keys.Cosigning},
 			Name: b.consortium.Set.CosignerName(member.Name), Origin: b.consortium.Set.Origin, Channel: ch.Channel, Inception: true})
 		if err != nil {
@@ -68,7 +68,7 @@ func (b *bench) data(member string) string {
 	return filepath.Join(b.consortium.Dir, "nodes", member)
 }
 
-// fold restores every member's directory, as many at once as there are cores.
+// fold restores every member's directory from the log, with one member per core at a time.
 func (b *bench) fold(note []byte, m *madeLog) error {
 	errs := make([]error, b.members)
 	places := make(chan struct{}, runtime.NumCPU())
@@ -85,7 +85,7 @@ func (b *bench) fold(note []byte, m *madeLog) error {
 	return errors.Join(errs...)
 }
 
-// makeLog executes blocks of new certificates, without checking signatures, and keeps what they leave.
+// makeLog executes blocks of new certificates without checking signatures, and returns the log and its state.
 func (b *bench) makeLog() (*madeLog, *state.State, error) {
 	first := b.consortium.Set.Members[0]
 	keys, err := server.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", first.Name))
@@ -145,7 +145,7 @@ func (b *bench) extend(on *state.State, n int, key ed25519.PrivateKey) (*state.E
 	return state.Execute(on, block, unchecked{})
 }
 
-// unchecked skips signatures: those of the preloaded certificates are good, and their check is what is measured later.
+// unchecked is a state.Facts that skips signature checks, to make preloading faster.
 type unchecked struct{ state.Direct }
 
 // Operation implements state.Facts.
@@ -158,7 +158,7 @@ func (unchecked) Operation(_ ledger.Hash, body []byte) *state.Examined {
 // Transaction implements state.Facts.
 func (unchecked) Transaction([]byte, ledger.Signature) bool { return true }
 
-// recordsInMemory is the store of the state that is made.
+// recordsInMemory is an in-memory state.Store.
 type recordsInMemory map[string][]byte
 
 // Get implements state.Store.
@@ -167,8 +167,8 @@ func (r recordsInMemory) Get(key []byte) ([]byte, error) { return r[string(key)]
 // madeLog is a log in memory, as tiles.
 type madeLog struct {
 	tree   *tlog.TileTree
-	tiles  map[tlog.Tile][]byte // full ones
-	bundle []byte               // entries of the bundle that is not full
+	tiles  map[tlog.Tile][]byte // the full tiles
+	bundle []byte               // the entries of the last, partial bundle
 }
 
 func (m *madeLog) append(leaves [][]byte) (err error) {
@@ -187,7 +187,7 @@ func (m *madeLog) append(leaves [][]byte) (err error) {
 	return nil
 }
 
-// ReadTile implements tlog.TileReader. Safe for concurrent use once the log is made.
+// ReadTile implements tlog.TileReader. It is safe for concurrent use once the log is complete.
 func (m *madeLog) ReadTile(tile tlog.Tile) ([]byte, error) {
 	if data, ok := m.tiles[tile]; ok {
 		return data, nil

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/server"
 )
 
-// ocspRequest is an OCSP request as an ordinary client sends it.
+// ocspRequest returns an OCSP request for a normal HTTP client.
 func ocspRequest(ctx context.Context, method, host string, der []byte) *http.Request {
 	u := &url.URL{Scheme: "http", Host: host, Path: server.OCSPPrefix}
 	req := (&http.Request{Method: method, URL: u, Host: host, Header: http.Header{}}).WithContext(ctx)
@@ -33,10 +33,10 @@ func ocspRequest(ctx context.Context, method, host string, der []byte) *http.Req
 	return req
 }
 
-// loaded is what a host did in a while.
+// loaded is the result of one period of load.
 type loaded struct {
 	answers   int
-	wall, cpu time.Duration // cpu: of this process, clients and all
+	wall, cpu time.Duration // cpu covers the whole process, including the clients
 }
 
 func (l *loaded) add(m loaded) {
@@ -45,17 +45,17 @@ func (l *loaded) add(m loaded) {
 
 func (l *loaded) perSecond() float64 { return float64(l.answers) / l.wall.Seconds() }
 
-// cpuMicroseconds is what one answer costs.
+// cpuMicroseconds returns the CPU time per response.
 func (l *loaded) cpuMicroseconds() float64 {
 	return float64(l.cpu.Nanoseconds()) / 1000 / float64(l.answers)
 }
 
-// load asks a host for a while.
+// load sends requests to a host for the duration b.slice.
 func (b *ocspBench) load(method, host string) (loaded, error) {
 	return b.loadWith(func(until time.Time) (int, error) { return b.ask(method, host, until) })
 }
 
-// loadWith has several ask for a while at once, over a connection each.
+// loadWith runs ask concurrently, once per connection, for the duration b.slice.
 func (b *ocspBench) loadWith(ask func(until time.Time) (answers int, err error)) (loaded, error) {
 	counts, errs := make([]int, b.connections), make([]error, b.connections)
 	var wg sync.WaitGroup
@@ -72,8 +72,8 @@ func (b *ocspBench) loadWith(ask func(until time.Time) (answers int, err error))
 	return out, errors.Join(append(errs, b.ctx.Err())...)
 }
 
-// ask asks over one connection, again and again, about certificates drawn at random. It costs little: a client of
-// net/http would take more than the server that is measured.
+// ask requests the status of random certificates over one connection until the deadline. It writes HTTP by hand,
+// because a net/http client would use more CPU than the server under test.
 func (b *ocspBench) ask(method, host string, until time.Time) (n int, err error) {
 	conn, err := net.Dial("tcp", host)
 	if err != nil {
@@ -82,7 +82,7 @@ func (b *ocspBench) ask(method, host string, until time.Time) (n int, err error)
 	defer conn.Close()
 	in := bufio.NewReaderSize(conn, 8<<10)
 	var out []byte
-	for ; n == 0 || time.Now().Before(until); n++ { // once at least: a rate of nothing has no ratio
+	for ; n == 0 || time.Now().Before(until); n++ { // At least once, so that the rate is never zero.
 		out = appendRequest(out[:0], method, host, b.requests[rand.IntN(len(b.requests))])
 		if _, err := conn.Write(out); err != nil {
 			return n, err
@@ -94,13 +94,13 @@ func (b *ocspBench) ask(method, host string, until time.Time) (n int, err error)
 	return n, nil
 }
 
-// appendRequest appends an OCSP request as it goes over the wire.
+// appendRequest appends an OCSP request in HTTP/1.1 wire format.
 func appendRequest(out []byte, method, host string, der []byte) []byte {
 	if method == http.MethodGet {
 		out = append(out, "GET "+server.OCSPPrefix+"/"...)
 		at := len(out)
 		out = base64.StdEncoding.AppendEncode(out, der)
-		// As nginx sends it, for one; the equals sign at the end may stay.
+		// Escape as nginx does. A trailing "=" alone needs no escaping.
 		if bytes.ContainsAny(out[at:], "+/") {
 			escaped := url.QueryEscape(string(out[at:]))
 			out = append(out[:at], escaped...)
@@ -122,7 +122,8 @@ func readHeader(in *bufio.Reader) (length int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if first && (len(line) < 13 || !bytes.Equal(line[:7], []byte("HTTP/1.")) || !bytes.Equal(line[8:13], []byte(" 200 "))) { // 1.0 from openssl
+		// OpenSSL uses HTTP/1.0.
+		if first && (len(line) < 13 || !bytes.Equal(line[:7], []byte("HTTP/1.")) || !bytes.Equal(line[8:13], []byte(" 200 "))) {
 			return 0, fmt.Errorf("the request failed: %q", line)
 		}
 		if len(line) == 2 {
@@ -136,7 +137,7 @@ func readHeader(in *bufio.Reader) (length int, err error) {
 	}
 }
 
-// readAnswer reads one OCSP answer over HTTP and demands that it is a successful one.
+// readAnswer reads one OCSP response over HTTP, and fails unless its status is "successful".
 func readAnswer(in *bufio.Reader) error {
 	length, err := readHeader(in)
 	if err != nil {
@@ -146,7 +147,8 @@ func readAnswer(in *bufio.Reader) error {
 	if err != nil || length < 7 {
 		return fmt.Errorf("%w: %d octets, %v", errNoAnswer, length, err)
 	}
-	if !bytes.Equal(head[:2], []byte{0x30, 0x82}) || !bytes.Equal(head[4:], []byte{0x0a, 0x01, 0x00}) { // OCSPResponse of status successful
+	// An OCSPResponse with status "successful".
+	if !bytes.Equal(head[:2], []byte{0x30, 0x82}) || !bytes.Equal(head[4:], []byte{0x0a, 0x01, 0x00}) {
 		return fmt.Errorf("%w: %x", errNoAnswer, head)
 	}
 	_, err = in.Discard(length)

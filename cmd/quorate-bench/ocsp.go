@@ -74,38 +74,38 @@ requests and count the octets of answers, no more. One answer of each turn is ve
 	return cmd
 }
 
-// ocspFigures is what `bench ocsp --json` prints.
+// ocspFigures is the output of "quorate-bench ocsp --json".
 type ocspFigures struct {
 	Certs int `json:"certs"`
 	Cores int `json:"cores"`
 
-	// The method with the lower ratio.
+	// These three are for the HTTP method with the lower ratio.
 	AnswersPerSecond   float64 `json:"answers_per_second"`
 	PlainHTTPPerSecond float64 `json:"plain_http_per_second"`
-	Ratio              float64 `json:"ratio"` // median over turns of answers / plain HTTP
+	Ratio              float64 `json:"ratio"` // median over rounds of answers / plain HTTP
 
 	Get  methodFigures `json:"get"`
 	Post methodFigures `json:"post"`
 
 	signingFigures
 
-	// Of "openssl ocsp" as a responder under the same load by POST, a connection for each request; absent where it is
-	// not installed.
+	// OpenSSLPerSecond is the rate of "openssl ocsp" under the same POST load, with one connection per request. It is
+	// absent if OpenSSL is not installed.
 	OpenSSLPerSecond float64 `json:"openssl_per_second,omitempty"`
 
 	AnswerBytes int     `json:"answer_bytes"` // body
 	ResidentMiB float64 `json:"resident_mib"`
 }
 
-// methodFigures are those of GET or POST.
+// methodFigures are the results for one HTTP method.
 type methodFigures struct {
 	AnswersPerSecond   float64   `json:"answers_per_second"`
 	PlainHTTPPerSecond float64   `json:"plain_http_per_second"`
 	Ratio              float64   `json:"ratio"`
 	Ratios             []float64 `json:"ratios"`
 
-	// Processor time of the whole process for one answer, clients and all; 0 where the system does not tell. It is what
-	// to compare on a machine that does other things meanwhile.
+	// These are the CPU time per response of the whole process, including the clients, or 0 if it is not available.
+	// Compare them instead of the rates on a busy machine.
 	AnswerCPUMicroseconds    float64 `json:"answer_cpu_us"`
 	PlainHTTPCPUMicroseconds float64 `json:"plain_http_cpu_us"`
 }
@@ -132,18 +132,18 @@ func (r *ocspFigures) table(out io.Writer) {
 	w.Flush()
 }
 
-// ocspBench is one run of `bench ocsp`.
+// ocspBench is one run of "quorate-bench ocsp".
 type ocspBench struct {
 	bench
 	turns, connections int
 	slice              time.Duration
 	profileFile        string
 
-	requests [][]byte // DER, one a certificate
+	requests [][]byte // one DER request per certificate
 	plain    *http.Server
 	hosts    [2]string // of the responder and of the bare server
 	bodySize int
-	verified *x509.Certificate // the responder's
+	verified *x509.Certificate // the responder's certificate
 }
 
 func (b *ocspBench) run() (r *ocspFigures, err error) {
@@ -181,7 +181,7 @@ func (b *ocspBench) run() (r *ocspFigures, err error) {
 	return r, nil
 }
 
-// remember makes the request about each certificate, as openssl would: by SHA-1.
+// remember builds an OCSP request for each certificate. It uses SHA-1, as OpenSSL does.
 func (b *ocspBench) remember(ders [][]byte) error {
 	for _, der := range ders {
 		id, err := ocsp.NewCertID(crypto.SHA1, der, der)
@@ -197,7 +197,7 @@ func (b *ocspBench) remember(ders [][]byte) error {
 	return nil
 }
 
-// startPlain starts a server that returns one of the responder's answers, whatever is asked, with the same settings.
+// startPlain starts the baseline: an HTTP server with the responder's settings that always returns the same response.
 func (b *ocspBench) startPlain() error {
 	m := b.running[0]
 	b.hosts[0] = m.URL[len("http://"):]
@@ -221,7 +221,7 @@ func (b *ocspBench) startPlain() error {
 	get, post := http.Header{}, http.Header{}
 	for name, value := range header {
 		switch name {
-		case "Date", "Content-Length": // the server's
+		case "Date", "Content-Length": // net/http sets these.
 			continue
 		case "Content-Type":
 			post[name] = value
@@ -254,7 +254,7 @@ func (b *ocspBench) responderCertificate() ([]byte, error) {
 	return ders[0], nil
 }
 
-// answer asks the responder by an ordinary client, and verifies.
+// answer sends a request with a normal HTTP client, and verifies the response.
 func (b *ocspBench) answer(method string, der []byte) (http.Header, []byte, error) {
 	resp, err := http.DefaultClient.Do(ocspRequest(b.ctx, method, b.hosts[0], der))
 	if err != nil {
@@ -275,8 +275,8 @@ func (b *ocspBench) answer(method string, der []byte) (http.Header, []byte, erro
 	return resp.Header, body, nil
 }
 
-// method takes turns at one method. Each turn is the responder, the bare server twice, the responder again, so that
-// what else the machine does meanwhile falls on both.
+// method measures one HTTP method. Each round runs the responder, the baseline twice, and the responder again, so that
+// background load affects both equally.
 func (b *ocspBench) method(method string) (out methodFigures, err error) {
 	var rates, costs [2][]float64
 	for turn := range b.turns + 1 {
@@ -293,7 +293,7 @@ func (b *ocspBench) method(method string) (out methodFigures, err error) {
 			sides[side].add(one)
 		}
 		if turn == 0 {
-			continue // connections, and the clients' own memory
+			continue // The first round is a warm-up.
 		}
 		for side := range sides {
 			rates[side] = append(rates[side], sides[side].perSecond())
@@ -308,9 +308,9 @@ func (b *ocspBench) method(method string) (out methodFigures, err error) {
 	return out, nil
 }
 
-// measure loads one side, with a profile if asked for.
+// measure loads the responder (side 0) or the baseline (side 1), optionally with a CPU profile.
 func (b *ocspBench) measure(method string, side int, profiled bool) (out loaded, err error) {
-	runtime.GC() // of the other side's garbage
+	runtime.GC() // Do not charge this side for the other side's garbage.
 	if !profiled {
 		return b.load(method, b.hosts[side])
 	}

@@ -26,11 +26,12 @@ import (
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
-// opensslCerts is the most certificates that openssl's responder is given: it looks them up in a table in memory.
+// opensslCerts limits the certificates given to OpenSSL's responder, which keeps them in memory.
 const opensslCerts = 10_000
 
-// openssl measures `openssl ocsp` as a responder under the same load by POST; 0 where it is not installed. It is one
-// process (those of -multi outlive what started them), answers one request a connection and signs each answer.
+// openssl measures "openssl ocsp" under the same POST load. It returns 0 if OpenSSL is not installed. OpenSSL serves
+// one request per connection and signs every response. It runs as one process, because the workers of -multi outlive
+// their parent.
 func (b *ocspBench) openssl() (perSecond float64, err error) {
 	program, err := exec.LookPath("openssl")
 	if err != nil {
@@ -65,7 +66,7 @@ func (b *ocspBench) openssl() (perSecond float64, err error) {
 	}
 	defer func() {
 		stop()
-		_ = cmd.Wait() // killed
+		_ = cmd.Wait() // It was killed, so the error is expected.
 		if err != nil {
 			err = fmt.Errorf("%w; openssl says %q", err, said.String())
 		}
@@ -74,7 +75,7 @@ func (b *ocspBench) openssl() (perSecond float64, err error) {
 	for lines.Scan() && !strings.HasPrefix(lines.Text(), "ACCEPT") {
 		continue
 	}
-	go func() { _, _ = io.Copy(io.Discard, out) }() // until it ends
+	go func() { _, _ = io.Copy(io.Discard, out) }()
 	var rates []float64
 	for range b.turns {
 		one, err := b.loadWith(func(until time.Time) (int, error) { return askOnce(host, requests, until) })
@@ -87,7 +88,7 @@ func (b *ocspBench) openssl() (perSecond float64, err error) {
 	return median(rates), nil
 }
 
-// askOnce asks again and again, over a new connection each time.
+// askOnce sends requests until the deadline, each over a new connection.
 func askOnce(host string, requests [][]byte, until time.Time) (n int, err error) {
 	var out []byte
 	in := bufio.NewReader(nil)
@@ -109,7 +110,7 @@ func askOnce(host string, requests [][]byte, until time.Time) (n int, err error)
 	return n, nil
 }
 
-// opensslFiles makes a CA, its table of good certificates, and a request about each of them.
+// opensslFiles writes a CA and an index of n good certificates to dir, and returns a request for each.
 func opensslFiles(dir string, n int) (requests [][]byte, err error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err

@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	benchCertificates = 24_000 // a turn: what begins and ends it is a small part
-	benchInFlight     = 4      // transactions at once
+	benchCertificates = 24_000 // per round; enough to make ramp-up and ramp-down negligible
+	benchInFlight     = 4      // concurrent transactions
 )
 
-// publishBench is one run of `bench publish`.
+// publishBench is one run of "quorate-bench publish".
 type publishBench struct {
 	bench
 	turns, samples int
@@ -47,8 +47,8 @@ func (b *publishBench) run() (r *publishFigures, err error) {
 	return r, nil
 }
 
-// throughput takes turns, after one that warms caches and connections. Where the time goes is measured in a turn of its
-// own: taking the profile takes time as well.
+// throughput runs a warm-up round and then the measured rounds. It takes the CPU profile in an extra round, because
+// profiling costs time.
 func (b *publishBench) throughput(r *publishFigures) error {
 	if _, err := b.turn(nil); err != nil {
 		return err
@@ -78,14 +78,14 @@ func (b *publishBench) throughput(r *publishFigures) error {
 	return err
 }
 
-// turn is one measurement of the throughput.
+// turn is the result of one throughput round.
 type turn struct {
-	rate, limit float64 // certificates a second
-	share       float64 // of the processors' time that the limit is; 0 where the system does not tell
+	rate, limit float64 // certificates per second
+	share       float64 // share of CPU time needed for parsing and verification; 0 if unknown
 }
 
-// turn measures the limit, a load of transactions, and the limit. The load's CPU profile goes to profile, unless that
-// is nil.
+// turn runs one round. It measures the limit before and after a load of transactions. If profile is not nil, it writes
+// the load's CPU profile there.
 func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
 	ders, err := b.devices(benchCertificates)
 	if err != nil {
@@ -95,7 +95,7 @@ func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
 	if err != nil {
 		return t, err
 	}
-	runtime.GC() // of what was made for the turn; the members' own garbage is theirs
+	runtime.GC() // Collect the garbage from preparing the round.
 	before, verifying, err := verifiedPerSecond(ders)
 	if err != nil {
 		return t, err
@@ -114,20 +114,21 @@ func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
 	worked := processorTime() - begin
 	after, again, err := verifiedPerSecond(ders)
 	if worked > 0 {
-		// The lower one, because members may still be at work while the limit is measured.
+		// Use the lower value, because members may still be working while the limit is measured.
 		t.share = float64(b.members*benchCertificates) * min(verifying, again).Seconds() / worked.Seconds()
 	}
 	t.rate, t.limit = benchCertificates/took.Seconds(), (before+after)/2/float64(b.members)
 	return t, err
 }
 
-// load submits transactions, several at once and to each member in turn, and returns the time until all members have them.
+// load submits transactions concurrently, round-robin over the members. It returns the time until they are final on all
+// members.
 func (b *bench) load(loads [][]byte) (time.Duration, error) {
 	begin := time.Now()
 	next := make(chan int)
 	errs := make([]error, benchInFlight)
 	var top uint64
-	var mu sync.Mutex // of top
+	var mu sync.Mutex // guards top
 	var wg sync.WaitGroup
 	for w := range errs {
 		wg.Go(func() {
@@ -152,8 +153,8 @@ func (b *bench) load(loads [][]byte) (time.Duration, error) {
 	return time.Since(begin), err
 }
 
-// verifiedPerSecond is how many certificates all cores parse and verify in a second, and the processors' time for one.
-// It takes all of a turn's: a processor that is quick for some milliseconds is no limit of what takes seconds.
+// verifiedPerSecond returns how many certificates all cores parse and verify per second, and the CPU time for one. It
+// uses all certificates of a round, because a CPU can be faster in a short burst than under sustained load.
 func verifiedPerSecond(ders [][]byte) (float64, time.Duration, error) {
 	cores := runtime.NumCPU()
 	errs := make([]error, cores)
@@ -177,8 +178,8 @@ func verifiedPerSecond(ders [][]byte) (float64, time.Duration, error) {
 	return float64(n) / time.Since(begin).Seconds(), (processorTime() - worked) / time.Duration(n), errors.Join(errs...)
 }
 
-// latency takes turns: one commit of bare raft, one certificate on the idle consortium. Receipts are verified by the
-// way.
+// latency alternates between one bare Raft commit and one publication on the idle consortium. It also times the
+// verification of each receipt.
 func (b *publishBench) latency(r *publishFigures) error {
 	bare, err := order.NewBaseline(filepath.Join(b.dir, "raft"), b.members)
 	if err != nil {

@@ -69,21 +69,21 @@ Clients and members share this machine's processors and disk, and no network is 
 	return cmd
 }
 
-// revokeFigures is what `bench revoke --json` prints.
+// revokeFigures is the output of "quorate-bench revoke --json".
 type revokeFigures struct {
 	Members int `json:"members"`
 	Cores   int `json:"cores"`
 	Samples int `json:"samples"`
 
-	First distribution `json:"first"` // one member says revoked
-	Held  distribution `json:"held"`  // every member says revoked
-	Final distribution `json:"final"` // every member says revoked, for the reason that the log has
+	First distribution `json:"first"` // until one member reports the revocation
+	Held  distribution `json:"held"`  // until all members report it, pending or final
+	Final distribution `json:"final"` // until all members report it as final
 
 	RaftCommit distribution `json:"raft_commit"`
-	Ratio      float64      `json:"ratio"` // of the medians, final / raft commit
+	Ratio      float64      `json:"ratio"` // median of Final / median of RaftCommit
 }
 
-// distribution is how long something took, over samples; milliseconds.
+// distribution summarises durations, in milliseconds.
 type distribution struct {
 	Min    float64 `json:"min_ms"`
 	Median float64 `json:"median_ms"`
@@ -92,7 +92,7 @@ type distribution struct {
 	Max    float64 `json:"max_ms"`
 }
 
-// distribute sorts the samples, at least one.
+// distribute sorts and summarises the samples. There must be at least one.
 func distribute(took []time.Duration) distribution {
 	slices.Sort(took)
 	at := func(percent int) float64 {
@@ -114,16 +114,16 @@ func (r *revokeFigures) table(out io.Writer) {
 	w.Flush()
 }
 
-// revokeBench is one run of `bench revoke`.
+// revokeBench is one run of "quorate-bench revoke".
 type revokeBench struct {
 	bench
 	samples int
 
 	admins     []ledger.Signer
-	responders []*x509.Certificate // of each member
+	responders []*x509.Certificate // one per member
 }
 
-// revokePoll is the time between a member's answer and the next question to it.
+// revokePoll is the pause between a member's response and the next request to it.
 const revokePoll = time.Millisecond
 
 func (b *revokeBench) run() (r *revokeFigures, err error) {
@@ -159,7 +159,7 @@ func (b *revokeBench) run() (r *revokeFigures, err error) {
 			return nil, fmt.Errorf("revocation %d: %w", i, err)
 		}
 		if i == 0 {
-			continue // caches and connections
+			continue // The first sample is a warm-up.
 		}
 		first, held, final, commits = append(first, t.first), append(held, t.held), append(final, t.final), append(commits, commit)
 	}
@@ -189,7 +189,7 @@ func (b *revokeBench) readKeys() error {
 	return nil
 }
 
-// publish publishes a certificate for each sample, and one more.
+// publish publishes one certificate per sample, plus one for the warm-up.
 func (b *revokeBench) publish() (ders [][]byte, leaves []uint64, err error) {
 	if ders, err = b.devices(b.samples + 1); err != nil {
 		return nil, nil, err
@@ -223,10 +223,10 @@ func (b *revokeBench) revocation(der []byte, leaf uint64) ([]byte, error) {
 		Target: ledger.Sum(cert.SPKI), Leaf: &leaf, Reason: ledger.Superseded})}, b.admins...)
 }
 
-// revocationTimes are when, after its submission, a revocation was told.
+// revocationTimes are the delays from submitting a revocation until members report it.
 type revocationTimes struct{ first, held, final time.Duration }
 
-// revoke revokes a certificate at one member and asks all until each says so finally.
+// revoke submits a revocation to one member, and polls all members until each reports it as final.
 func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err error) {
 	id, err := ocsp.NewCertID(crypto.SHA1, der, der)
 	if err != nil {
@@ -238,7 +238,7 @@ func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err e
 	}
 	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
 	defer cancel()
-	for at := range b.running { // before the clock runs: each has a connection, and says good
+	for at := range b.running { // Open the connections and check the status before timing starts.
 		got, _, err := b.ask(ctx, at, request.Raw)
 		if err != nil {
 			return out, err
@@ -269,7 +269,8 @@ func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err e
 	return out, nil
 }
 
-// watch asks one member until it says revoked for the reason given. Once it said revoked it must not say good again.
+// watch polls one member until it reports the final revocation reason. It fails if the status changes from revoked back
+// to good.
 func (b *revokeBench) watch(ctx context.Context, at int, request []byte, begin time.Time) (t revocationTimes, err error) {
 	for {
 		got, when, err := b.ask(ctx, at, request)
@@ -295,7 +296,7 @@ func (b *revokeBench) watch(ctx context.Context, at int, request []byte, begin t
 	}
 }
 
-// ask asks a member, checks the answer's signature, and tells when the answer was there.
+// ask sends an OCSP request to a member and verifies the response's signature. It also returns the time of arrival.
 func (b *revokeBench) ask(ctx context.Context, at int, request []byte) (*xocsp.Response, time.Time, error) {
 	host := b.running[at].URL[len("http://"):]
 	resp, err := http.DefaultClient.Do(ocspRequest(ctx, http.MethodPost, host, request))

@@ -18,13 +18,13 @@ import (
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
-// signingFigures are those of answers that are signed when they are asked for. The same by the processor time of the
-// whole process is for a machine that does other things meanwhile.
+// signingFigures are the results for responses that are signed on demand. On a busy machine, compare the CPU times
+// instead of the rates.
 type signingFigures struct {
-	SignedPerSecond     float64 `json:"signed_per_second"`     // answers to requests with a nonce, without a network
-	SignaturesPerSecond float64 `json:"signatures_per_second"` // of the same key, and nothing else
+	SignedPerSecond     float64 `json:"signed_per_second"`     // responses to requests with a nonce, without a network
+	SignaturesPerSecond float64 `json:"signatures_per_second"` // bare signatures with the same key
 	SigningRatio        float64 `json:"signing_ratio"`
-	FirstPerSecond      float64 `json:"first_per_second"` // first answers about a certificate: looked for in the index, and signed
+	FirstPerSecond      float64 `json:"first_per_second"` // first responses for a certificate: index lookup and signature
 	FirstRatio          float64 `json:"first_ratio"`
 
 	SignedCPUMicroseconds    float64 `json:"signed_cpu_us"`
@@ -42,22 +42,22 @@ func (f *signingFigures) rows(row func(what, format string, args ...any)) {
 }
 
 const (
-	// signedInTurn is how many answers a turn of signing has at least, where there are so many certificates: fewer take
-	// no time to speak of.
+	// signedInTurn is the minimum number of responses per round, if there are enough certificates. Fewer would be too
+	// quick to time.
 	signedInTurn = 200
-	// signedAtOnce is for how many the requests are made at a time. They are still in the processor's caches when they
-	// are answered then, as one is that was just read from a connection.
+	// signedAtOnce is the number of requests that are built at a time. They are then still in the CPU cache when they
+	// are answered, like a request that was just read from a connection.
 	signedAtOnce = 500
 )
 
-// signing takes turns: bare signatures, first answers about some of the certificates, answers about the same to
-// requests with a nonce. In the end all were asked about.
+// signing measures bare signatures, first responses, and responses to requests with a nonce. Each round uses a
+// different part of the certificates, and together the rounds use all of them.
 func (b *ocspBench) signing() (f signingFigures, err error) {
 	keys, err := server.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", b.running[0].Name))
 	if err != nil {
 		return f, err
 	}
-	var rates, costs, ratios [3][]float64 // of a bare signature, a first answer, one with a nonce
+	var rates, costs, ratios [3][]float64 // bare signature, first response, response with a nonce
 	turns := max(1, min(b.turns, len(b.requests)/signedInTurn))
 	for turn := range turns {
 		runtime.GC()
@@ -84,8 +84,7 @@ func (b *ocspBench) signing() (f signingFigures, err error) {
 		FirstRatio: median(ratios[1]), SigningRatio: median(ratios[2])}, nil
 }
 
-// signed measures as many bare signatures as there are requests, the first answers to them, and answers to the same
-// with a nonce.
+// signed measures one bare signature, one first response and one response with a nonce for each request.
 func (b *ocspBench) signed(requests [][]byte, key crypto.Signer) (sides [3]loaded, err error) {
 	first, fresh, err := b.signable(requests)
 	if err != nil {
@@ -114,8 +113,7 @@ func (b *ocspBench) signed(requests [][]byte, key crypto.Signer) (sides [3]loade
 	return sides, nil
 }
 
-// signable makes the HTTP requests before they are answered, because that is the clients' work: as they are, and each
-// with a nonce.
+// signable builds each HTTP request without and with a nonce. This is the client's work, so it is not timed.
 func (b *ocspBench) signable(requests [][]byte) (plain, fresh []*http.Request, err error) {
 	post := func(der []byte) (*http.Request, error) {
 		r, err := http.NewRequestWithContext(b.ctx, http.MethodPost, server.OCSPPrefix, bytes.NewReader(der))
@@ -145,10 +143,10 @@ func (b *ocspBench) signable(requests [][]byte) (plain, fresh []*http.Request, e
 	return plain, fresh, nil
 }
 
-// sink counts what a handler answers.
+// sink is an http.ResponseWriter that only counts bytes.
 type sink struct {
 	header http.Header
-	status int // 0: the handler did not say
+	status int // 0 if the handler did not call WriteHeader
 	n      int
 }
 
@@ -161,7 +159,7 @@ func (s *sink) WriteHeader(status int) { s.status = status }
 // Write implements http.ResponseWriter.
 func (s *sink) Write(p []byte) (int, error) { s.n += len(p); return len(p), nil }
 
-// onAllCores does something n times and tells what that took.
+// onAllCores calls do n times, spread over all cores, and returns the time taken.
 func onAllCores(n int, do func(i int) error) (loaded, error) {
 	errs := make([]error, runtime.NumCPU())
 	begin, cpu := time.Now(), processorTime()

@@ -8,11 +8,11 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// stages name the parts of the work by the functions that do them. A sample is of the first row that one of its
-// functions is of; rows that others call stand above those.
+// stages assigns CPU profile samples to stages of the work. A sample belongs to the first row that matches a function
+// on its stack, so callees must be listed before their callers.
 var stages = []struct {
 	name  string
-	marks []string // within a function's full name
+	marks []string // substrings of a function's full name
 }{
 	{"garbage collection", []string{"runtime.gcBgMarkWorker", "runtime.gcAssistAlloc", "runtime.bgsweep", "runtime.bgscavenge"}},
 	{"signatures of certificates and transactions", []string{".CheckSelfSignature", "state.Direct.Transaction", ".VerifiedBy"}},
@@ -27,7 +27,7 @@ var stages = []struct {
 	{"runtime: scheduling, system calls", []string{"runtime."}},
 }
 
-// stagesOf are the shares of the processors' time that a CPU profile has, the largest first.
+// stagesOf returns each stage's share of a CPU profile, largest first.
 func stagesOf(raw []byte) (out []stage, err error) {
 	p, err := profile.ParseData(raw)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
+// SelfIssued returns a new self-signed small-cell certificate (DER) for a device of acme-cells.
 func SelfIssued(serial string) ([]byte, error) {
 	p, ok := profile.ByName("small-cell")
 	if !ok {
@@ -30,10 +31,11 @@ func SelfIssued(serial string) ([]byte, error) {
 		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader})
 }
 
-// Patience is how long a page waits for what must come.
+// Patience is how long a test script waits for an expected event.
 const Patience = time.Minute
 
-// Contradiction makes evidence with the keys of a member of a consortium's directory.
+// Contradiction creates evidence of misbehaviour with a member's keys from a consortium directory. The kind is
+// "headers", "checkpoints" or "votes".
 func Contradiction(dir, kind string, height uint64, member string) (*ledger.Contradiction, error) {
 	raw, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
 	if err != nil {

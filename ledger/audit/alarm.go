@@ -111,7 +111,7 @@ func (c *ledgerCopy) alarms() (out []Alarm, err error) {
 			return nil, err
 		}
 		if err := ledger.Decode(rec.Value, &a); err != nil {
-			return nil, fmt.Errorf("an alarm's record: %w", err)
+			return nil, fmt.Errorf("decoding an alarm: %w", err)
 		}
 		out = append(out, a)
 	}
@@ -239,7 +239,7 @@ func (b *book) clear(a *Alarm, why string) {
 func (b *book) settle(found map[alarmID]bool) {
 	for _, a := range b.standing() {
 		if id := (alarmID{a.Code, a.Subject}); passing(a.Code) && !found[id] {
-			b.clear(b.open[id], "it has ended")
+			b.clear(b.open[id], "the condition has ended")
 		}
 	}
 }

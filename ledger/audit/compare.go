@@ -47,12 +47,12 @@ func answers(all []shown, before []seenNode, now time.Time) (out []finding) {
 			out = append(out, finding{code: code, subject: s.url, text: s.err.Error(), evidence: []durable.File{{Name: "checkpoint", Data: s.note}}})
 			continue
 		case unix(s.v.Time).Sub(now) > verify.MaxFuture:
-			out = append(out, finding{code: reason.CheckpointRefused, subject: s.url, text: fmt.Sprintf("a quorum dates it %s, and it is %s", unix(s.v.Time).Format(time.RFC3339), now.UTC().Format(time.RFC3339)),
+			out = append(out, finding{code: reason.CheckpointRefused, subject: s.url, text: fmt.Sprintf("the checkpoint is dated %s, but the auditor's time is %s", unix(s.v.Time).Format(time.RFC3339), now.UTC().Format(time.RFC3339)),
 				evidence: []durable.File{{Name: "checkpoint", Data: s.note}}})
 		}
 		for _, b := range before {
 			if b.URL == s.url && b.Size > s.v.Size {
-				out = append(out, finding{code: reason.WentBack, subject: s.url, text: fmt.Sprintf("%d leaves, after it had shown %d", s.v.Size, b.Size),
+				out = append(out, finding{code: reason.WentBack, subject: s.url, text: fmt.Sprintf("the node's checkpoint has %d entries, but an earlier one had %d", s.v.Size, b.Size),
 					evidence: []durable.File{{Name: "checkpoint-before", Data: b.Note}, {Name: "checkpoint", Data: s.note}}})
 			}
 		}
@@ -75,16 +75,16 @@ func ages(all []shown, missing func(size uint64) (time.Time, bool), l limits, no
 	}
 	old := func(seconds uint64) bool { return now.Sub(unix(seconds)) > l.maxAge }
 	if old(newest) {
-		out = append(out, finding{code: reason.CosignaturesOld, subject: "log", text: fmt.Sprintf("the newest that f+1 members vouch for is of %s", unix(newest).Format(time.RFC3339))})
+		out = append(out, finding{code: reason.CosignaturesOld, subject: "log", text: fmt.Sprintf("the latest time that enough members have attested is %s", unix(newest).Format(time.RFC3339))})
 	}
 	for _, s := range all {
 		if s.v == nil {
 			continue
 		}
 		if t, behind := missing(s.v.Size); behind && now.Sub(t) > l.maxLag {
-			out = append(out, finding{code: reason.NodeBehind, subject: s.url, text: fmt.Sprintf("%d leaves; what follows is of %s", s.v.Size, t.Format(time.RFC3339))})
+			out = append(out, finding{code: reason.NodeBehind, subject: s.url, text: fmt.Sprintf("the node has %d entries and still lacks a block from %s", s.v.Size, t.Format(time.RFC3339))})
 		} else if old(s.v.Time) && !old(newest) {
-			out = append(out, finding{code: reason.NodeBehind, subject: s.url, text: fmt.Sprintf("its checkpoint is of %s, others show newer ones", unix(s.v.Time).Format(time.RFC3339))})
+			out = append(out, finding{code: reason.NodeBehind, subject: s.url, text: fmt.Sprintf("the node's checkpoint is dated %s, but other nodes have newer ones", unix(s.v.Time).Format(time.RFC3339))})
 		}
 	}
 	return out
@@ -102,9 +102,9 @@ func cosigners(members []string, seen []seenName, begun time.Time, l limits, now
 		}
 		switch {
 		case last == 0 && now.Sub(begun) > l.maxAge:
-			out = append(out, finding{code: reason.MemberSilent, subject: name, text: "no cosignature was ever seen"})
+			out = append(out, finding{code: reason.MemberSilent, subject: name, text: "the auditor has never seen a cosignature from this member"})
 		case last != 0 && now.Sub(unix(last)) > l.maxAge:
-			out = append(out, finding{code: reason.MemberSilent, subject: name, text: "the last cosignature is of " + unix(last).Format(time.RFC3339)})
+			out = append(out, finding{code: reason.MemberSilent, subject: name, text: "the member last cosigned at " + unix(last).Format(time.RFC3339)})
 		}
 	}
 	return out
@@ -115,7 +115,7 @@ func expiring(p *tlog.Policy, l limits, now time.Time) []finding {
 	if p.Expires == 0 || time.Unix(p.Expires, 0).Sub(now) > l.notice {
 		return nil
 	}
-	return []finding{{code: reason.PolicyExpiring, subject: "policy", text: "on " + time.Unix(p.Expires, 0).UTC().Format(time.RFC3339)}}
+	return []finding{{code: reason.PolicyExpiring, subject: "policy", text: "the trust policy expires at " + time.Unix(p.Expires, 0).UTC().Format(time.RFC3339)}}
 }
 
 // splitView describes a checkpoint that conflicts with the copy in its first size entries. The proof links that
@@ -124,7 +124,7 @@ func expiring(p *tlog.Policy, l limits, now time.Time) []finding {
 func (r *round) splitView(url string, theirs []byte, v *tlog.Verified, size uint64, proof []byte) finding {
 	ours := r.copy.newestNote()
 	f := finding{code: reason.SplitView, subject: url, // One alarm per node, because its forked log keeps growing.
-		text: fmt.Sprintf("the checkpoint of %d leaves that %s shows is of another log than the one followed, whose first %d leaves are others; cosigned both: %s", v.Size, url, size,
+		text: fmt.Sprintf("the checkpoint of size %d from %s conflicts with the auditor's copy within the first %d entries; cosigned both: %s", v.Size, url, size,
 			strings.Join(r.signedBoth(ours, v), ", ")),
 		evidence: []durable.File{{Name: "checkpoint-followed", Data: ours}, {Name: "checkpoint-shown", Data: theirs}}}
 	if len(proof) > 0 {

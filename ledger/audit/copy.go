@@ -123,7 +123,7 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	raw, err := c.index.Get([]byte(progressKey))
 	if err == nil && raw != nil {
 		if err = ledger.Decode(raw, &c.progress); err == nil && c.Version != progressVersion {
-			err = fmt.Errorf("its version is %d, this build reads %d: begin a new one", c.Version, progressVersion)
+			err = fmt.Errorf("the copy has format version %d, but this build reads version %d; start a new copy in another directory", c.Version, progressVersion)
 		}
 	}
 	if err != nil {
@@ -133,7 +133,7 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 		return bad(errors.Join(reason.New(reason.CopyDamaged, "%v", err), c.close()))
 	}
 	if c.Size > 0 && c.tiles.Root() != c.Root {
-		return bad(errors.Join(reason.New(reason.CopyDamaged, "the tiles have another root than was recorded at %d leaves", c.Size), c.close()))
+		return bad(errors.Join(reason.New(reason.CopyDamaged, "the tiles do not match the root recorded at size %d", c.Size), c.close()))
 	}
 	if c.Size == 0 {
 		c.state = state.Empty(c.index)
@@ -155,11 +155,11 @@ func mayBeCopy(fsys vfs.FS, dir string) error {
 	}
 	for _, name := range []string{layout.Genesis, layout.Signer, layout.Orderer} {
 		if slices.Contains(names, name) {
-			return fmt.Errorf("it holds %s: it is a member's directory, or a consortium's, and no copy; name one of the copy's own", name)
+			return fmt.Errorf("the directory contains %s, so it belongs to a member or a consortium; use a separate directory for the copy", name)
 		}
 	}
 	if !slices.Contains(names, indexDir) {
-		return errors.New("it is not empty and no copy; name one of the copy's own")
+		return errors.New("the directory contains other files; use a separate directory for the copy")
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (c *ledgerCopy) of(origin, channel string) error {
 		c.Version, c.Origin, c.Channel = progressVersion, origin, channel
 	}
 	if c.Channel != channel || path.Dir(c.Origin) != path.Dir(origin) { // The last path element is the log number.
-		return fmt.Errorf("the copy in %s is of %s, not of %s", c.dir, path.Dir(c.Origin), path.Dir(origin))
+		return fmt.Errorf("the copy in %s belongs to %s, not to %s", c.dir, path.Dir(c.Origin), path.Dir(origin))
 	}
 	return nil
 }
@@ -235,7 +235,7 @@ type unfoldable struct {
 }
 
 func (u *unfoldable) Error() string {
-	return fmt.Sprintf("the block that begins at leaf %d: %v", u.leaf, u.err)
+	return fmt.Sprintf("invalid block at entry %d: %v", u.leaf, u.err)
 }
 
 // maxLayers limits the blocks that are validated before they are stored. Each adds a state layer that slows reads.
@@ -316,7 +316,7 @@ func (c *ledgerCopy) keep(j *judged, staged map[string][]byte) error {
 	last := j.layers[len(j.layers)-1]
 	c.Size, c.Root, c.Note = last.Size(), last.Root(), nil
 	if c.tiles.Root() != c.Root {
-		return errors.New("writing the copy: the tiles have another root than the state")
+		return errors.New("writing the copy: the roots of the tiles and the state differ")
 	}
 	c.Checked.add(j)
 	slices.Sort(j.changed)

@@ -201,7 +201,7 @@ func TestReport(t *testing.T) {
 	if r.Checked.Refusals != 1 || len(r.Checked.Taken) != 1 || r.Checked.Taken[0] != (audit.TakenCode{Code: reason.NameNotOwned, Count: 1}) {
 		t.Errorf("what was published before is known, and nothing else: %+v", r.Checked)
 	}
-	if len(r.Refused) != 2 || len(r.Unchecked) != 3 || !strings.HasPrefix(r.Unchecked[0], "One refused operation") {
+	if len(r.Refused) != 2 || len(r.Unchecked) != 3 || !strings.HasPrefix(r.Unchecked[0], "One rejected operation") {
 		t.Errorf("%+v\n%v", r.Refused, r.Unchecked)
 	}
 	sum := ledger.Sum([]byte(r.Log.Checkpoint))

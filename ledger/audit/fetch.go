@@ -47,13 +47,13 @@ func (t *theirs) ReadTile(tile tlog.Tile) ([]byte, error) {
 	return data, err
 }
 
-// leaves returns the node's entries in [from, to) of a tree of the given size. It rounds to up to the end of a bundle
+// leaves returns the node's entries in [from, to) of a tree of the given size. It extends the range to the end of a bundle
 // or of the tree.
 func (t *theirs) leaves(from, to uint64, size uint64) (out [][]byte, err error) {
 	for at := from; at < to; {
 		tile, ok := tlog.TileAt(tlog.EntriesLevel, at/tlog.TileWidth, size)
 		if !ok {
-			return nil, fmt.Errorf("no bundle has leaf %d of %d", at, size)
+			return nil, fmt.Errorf("entry %d is outside the tree of size %d", at, size)
 		}
 		data, err := t.ReadTile(tile)
 		if err != nil {
@@ -109,7 +109,7 @@ func (t *theirs) otherHistory(v *tlog.Verified, size uint64, root ledger.Hash) [
 	if err != nil || tlog.VerifyConsistency(path, size, v.Size, other, v.Root) != nil {
 		return nil
 	}
-	out := fmt.Appendf(nil, "the root of %d leaves in the tree of the checkpoint shown, and the consistency proof (RFC 9162 section 2.1.4) to its %d leaves\n%s\n",
+	out := fmt.Appendf(nil, "Root of the first %d entries of checkpoint-shown, then the consistency proof (RFC 9162 section 2.1.4) to size %d\n%s\n",
 		size, v.Size, base64.StdEncoding.EncodeToString(other[:]))
 	for _, h := range path {
 		out = fmt.Appendf(out, "%s\n", base64.StdEncoding.EncodeToString(h[:]))
@@ -119,15 +119,15 @@ func (t *theirs) otherHistory(v *tlog.Verified, size uint64, root ledger.Hash) [
 
 // errWrongEntries means that a node's entries or tiles do not match the checkpoint. Another node may have the right
 // ones.
-var errLies = errors.New("not the leaves of the checkpoint shown")
+var errLies = errors.New("the node did not return the entries of the checkpoint")
 
 // errHalted means that the log has an invalid block and cannot be followed further. An alarm has been raised.
-var errHalted = errors.New("the log does not fold")
+var errHalted = errors.New("the log contains an invalid block")
 
 // errForked means that the checkpoint conflicts with the copy.
 type errForked struct{ proof []byte }
 
-func (errForked) Error() string { return "the checkpoint is of another log than the copy" }
+func (errForked) Error() string { return "the checkpoint conflicts with the auditor's copy" }
 
 // follow extends the copy to a trusted checkpoint with entries from one node. It fetches, proves, validates and stores
 // them piece by piece.
@@ -158,7 +158,7 @@ func (a *Auditor) follow(ctx context.Context, n *node, note []byte, v *tlog.Veri
 		}
 	}
 	if len(pending) > 0 {
-		return a.halt(t, note, v, &unfoldable{c.Size, errors.New("the checkpoint ends inside it")})
+		return a.halt(t, note, v, &unfoldable{c.Size, errors.New("the checkpoint ends inside the block")})
 	}
 	c.Note = note
 	return c.write()

@@ -21,7 +21,7 @@ var _ state.Loader = (*index)(nil)
 func openIndex(fsys vfs.FS, dir string) (*index, error) {
 	db, err := pebble.Open(dir, &pebble.Options{FS: fsys, Logger: quiet{}, FormatMajorVersion: pebble.FormatNewest})
 	if errors.Is(err, syscall.EAGAIN) { // Another process holds the lock.
-		return nil, errors.New("another quorate audit has it open: stop that one first")
+		return nil, errors.New("another quorate audit process is using the copy; stop it first")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening the copy's index: %w", err)

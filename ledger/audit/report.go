@@ -120,7 +120,7 @@ func (a *Auditor) Report() (*Report, error) {
 }
 
 // ErrEmpty means that the copy has no entries yet.
-var ErrEmpty = errors.New("the copy is empty: nothing was followed yet")
+var ErrEmpty = errors.New("the copy is empty: the auditor has not fetched any entries yet")
 
 func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 	if c.Size == 0 {
@@ -151,7 +151,7 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 		return nil, err
 	}
 	if w.edge.Size() == c.Size && w.edge.Root() != c.Root {
-		return nil, fmt.Errorf("reading the copy: %w", reason.New(reason.CopyDamaged, "its %d leaves have another root than was recorded", c.Size))
+		return nil, fmt.Errorf("reading the copy: %w", reason.New(reason.CopyDamaged, "its %d entries do not match the recorded root", c.Size))
 	}
 	if err := w.end(); err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (c *ledgerCopy) members(out *Report) error {
 			err = ledger.Decode(rec.Value, &s)
 		}
 		if err != nil {
-			return fmt.Errorf("how a member stands: %w", err)
+			return fmt.Errorf("reading a member's status: %w", err)
 		}
 		suspended[binary.BigEndian.Uint64(rec.Key)] = s.Suspended
 	}
@@ -198,7 +198,7 @@ func (c *ledgerCopy) members(out *Report) error {
 			earlier, err = ledger.ParseMemberSet(r.Document)
 		}
 		if err != nil {
-			return fmt.Errorf("an earlier member set: %w", err)
+			return fmt.Errorf("reading an earlier member set: %w", err)
 		}
 		for _, x := range earlier.Members {
 			is := func(row MemberRow) bool { return row.Number == x.Number }
@@ -220,7 +220,7 @@ func (c *ledgerCopy) proposals(out *Report) error {
 			err = ledger.Decode(rec.Value, &p)
 		}
 		if err != nil {
-			return fmt.Errorf("a proposal's record: %w", err)
+			return fmt.Errorf("reading a proposal: %w", err)
 		}
 		if leaf := binary.BigEndian.Uint64(rec.Key); within(leaf) || p.Leaf > 0 && within(p.Leaf) {
 			out.Proposals = append(out.Proposals, api.DescribeProposal(leaf, &p))
@@ -262,7 +262,7 @@ func (c *ledgerCopy) period(out *Report, from, to time.Time) error {
 		return failed
 	}
 	if low > high {
-		return errors.New("the copy has no block of the period")
+		return errors.New("the copy has no block in the period")
 	}
 	a, err := c.block(low)
 	if err != nil {
@@ -295,7 +295,7 @@ func (c *ledgerCopy) walker(out *Report) (*walker, error) {
 			err = ledger.Decode(rec.Value, &o)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("an organisation's record: %w", err)
+			return nil, fmt.Errorf("reading an organisation: %w", err)
 		}
 		id := ledger.OrgID(rec.Key)
 		w.rows[id] = &OrganisationRow{ID: id.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), State: o.State.String(), Namespaces: []NamespaceRow{}}
@@ -320,7 +320,7 @@ func (c *ledgerCopy) each(first, last uint64, do func(at uint64, raw []byte) err
 				return nil
 			}
 			if err := do(at, raw); err != nil {
-				return fmt.Errorf("leaf %d of the copy: %w", at, err)
+				return fmt.Errorf("entry %d of the copy: %w", at, err)
 			}
 			at++
 		}
@@ -455,7 +455,7 @@ func (w *walker) end() error {
 			err = ledger.Decode(rec.Value, &n)
 		}
 		if err != nil {
-			return fmt.Errorf("a namespace's record: %w", err)
+			return fmt.Errorf("reading a namespace: %w", err)
 		}
 		x := w.space(ledger.OrgID(rec.Key))
 		x.Type, x.Value, x.Ended = ledger.NamespaceTypeName(n.Type), n.Value, n.Ended != 0
@@ -506,24 +506,25 @@ func unchecked(r *Report) (out []string) {
 	for _, t := range r.Checked.Taken {
 		taken += t.Count
 	}
-	say(taken, "refused operation is not on the log, which has the digest of it alone: that it was refused was taken as the log has it. It had no effect.",
-		"refused operations are not on the log, which has the digests of them alone: that they were refused was taken as the log has it. They had no effect.")
-	say(r.Checked.Leafless, "transaction left no leaf: nothing of it is known but a hash. It had no effect.",
-		"transactions left no leaf: nothing of them is known but a hash. They had no effect.")
-	say(r.Checked.Signers, "signature is by a key that only a refused operation, which is not on the log, can authenticate: it was not verified. Nothing that was accepted rests on it.",
-		"signatures are by keys that only refused operations, which are not on the log, can authenticate: they were not verified. Nothing that was accepted rests on them.")
-	say(r.Checked.Unjudged, "OCSP answer was of a status that changed behind what the node had shown: it was not judged.",
-		"OCSP answers were of a status that changed behind what the node had shown: they were not judged.")
+	say(taken, "rejected operation was not validated, because the log has only its digest. It had no effect.",
+		"rejected operations were not validated, because the log has only their digests. They had no effect.")
+	say(r.Checked.Leafless, "transaction was not validated, because the log has only its hash. It had no effect.",
+		"transactions were not validated, because the log has only their hashes. They had no effect.")
+	say(r.Checked.Signers, "signature was not verified, because its key appears only in a rejected operation. No accepted operation depends on it.",
+		"signatures were not verified, because their keys appear only in rejected operations. No accepted operation depends on them.")
+	say(r.Checked.Unjudged, "OCSP response was not checked, because the status changed after the node's checkpoint.",
+		"OCSP responses were not checked, because the status changed after the node's checkpoint.")
 	say(r.Checked.Silent, "OCSP request was not answered.", "OCSP requests were not answered.")
-	say(r.Checked.Unasked, "draw fell on a claim, which has no certificate, or on a certificate whose CA gave the responder no right to answer.",
-		"draws fell on claims, which have no certificates, or on certificates whose CAs gave the responder no right to answer.")
-	say(r.Checked.Untold, "finding was counted and not kept: 256 alarms of its kind stood already.", "findings were counted and not kept: 256 alarms of their kind stood already.")
+	say(r.Checked.Unasked, "sample was not checked by OCSP: it was an activation, or a certificate whose CA has not authorised the responder.",
+		"samples were not checked by OCSP: they were activations, or certificates whose CAs have not authorised the responder.")
+	say(r.Checked.Untold, "alarm was counted but not stored, because 256 alarms of its kind were already open.",
+		"alarms were counted but not stored, because 256 alarms of their kind were already open.")
 	if r.Log.Halted != "" {
-		out = append(out, "Nothing behind leaf "+fmt.Sprint(r.Log.Leaves-1)+" was judged: "+r.Log.Halted+".")
+		out = append(out, "Nothing after entry "+fmt.Sprint(r.Log.Leaves-1)+" was validated: "+r.Log.Halted+".")
 	}
 	return append(out,
-		"OCSP answers and status proofs are sampled: a responder that lies to others and not to this auditor is not seen.",
-		"That an event was refused before it reached the log, or was never submitted, leaves no trace.")
+		"OCSP responses and status proofs are only sampled. A responder that lies only to other clients is not detected.",
+		"The audit cannot see operations that were rejected before they reached the log, or were never submitted.")
 }
 
 var _ state.Store = (*index)(nil)

@@ -272,7 +272,7 @@ func (r *round) compare(ctx context.Context) error {
 		return err
 	}
 	if len(trusts) == 0 {
-		return r.raise(finding{code: reason.OtherMemberSets, subject: "policy", text: "the member set of the policy is not on the log, or those on the log do not follow from it"})
+		return r.raise(finding{code: reason.OtherMemberSets, subject: "policy", text: "the member sets on the log do not follow from the trust policy's member set"})
 	}
 	newest := slices.Clone(trusts)
 	slices.Reverse(newest)
@@ -295,7 +295,7 @@ func (r *round) compare(ctx context.Context) error {
 			r.copy.Note = s.note // The note may have been renewed, or lost in a crash.
 		}
 		if f == nil && s.v.Size <= r.copy.Size && !logged {
-			f = &finding{code: reason.OtherMemberSets, subject: s.url, text: "its checkpoint is cosigned by a member set that was signed and is not on the log",
+			f = &finding{code: reason.OtherMemberSets, subject: s.url, text: "the checkpoint's cosigners are a validly signed member set that is not on the log",
 				evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}
 		}
 		if f != nil {
@@ -332,7 +332,7 @@ func (r *round) compareOne(t *theirs, s shown) (*finding, error) {
 		return &f, nil
 	}
 	c.owe(s)
-	return &finding{code: reason.LeavesRefused, subject: s.url, unheard: errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy), text: fmt.Sprintf("its %d leaves are not shown to begin with the copy's %d: %v", s.v.Size, c.Size, err),
+	return &finding{code: reason.LeavesRefused, subject: s.url, unheard: errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy), text: fmt.Sprintf("the node did not prove that its %d entries extend the copy's %d: %v", s.v.Size, c.Size, err),
 		evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}, nil
 }
 

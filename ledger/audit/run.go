@@ -63,5 +63,5 @@ func (b *book) clearNumber(number uint64, why string) error {
 			return b.flush()
 		}
 	}
-	return fmt.Errorf("no alarm %d stands", number)
+	return fmt.Errorf("there is no open alarm %d", number)
 }

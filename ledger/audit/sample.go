@@ -60,12 +60,12 @@ func weigh(s *sampled, t *told, l limits, now time.Time) (weighed, reason.Code, 
 	case t.signed != nil:
 		return wrong, reason.AnswerRefused, t.signed.Error()
 	case now.Sub(t.update) > l.maxAge:
-		return wrong, reason.AnswerRefused, "its answer is of " + t.update.Format(time.RFC3339)
+		return wrong, reason.AnswerRefused, "the OCSP response is too old: it is dated " + t.update.Format(time.RFC3339)
 	case t.update.Sub(now) > verify.MaxFuture:
-		return wrong, reason.AnswerRefused, "its answer is ahead of the clock: " + t.update.Format(time.RFC3339)
+		return wrong, reason.AnswerRefused, "the OCSP response is dated in the future: " + t.update.Format(time.RFC3339)
 	}
 	says := map[verify.OCSPStatus]string{verify.OCSPGood: "good", verify.OCSPRevoked: "revoked", verify.OCSPUnknown: "unknown"}[t.status]
-	text := fmt.Sprintf("says %s as of %s of leaf %d, which leaf %d of %s left %s", says, t.update.Format(time.RFC3339), s.leaf, s.cause, s.since.Format(time.RFC3339), s.status)
+	text := fmt.Sprintf("the responder reported %s at %s for entry %d, but entry %d (%s) set its status to %s", says, t.update.Format(time.RFC3339), s.leaf, s.cause, s.since.Format(time.RFC3339), s.status)
 	switch {
 	case t.status == answerOf(s.status):
 		return agrees, 0, ""
@@ -95,7 +95,7 @@ func (r *round) sample(ctx context.Context) error {
 	}
 	chosen, err := r.copy.choose(r.cfg.Random, r.cfg.Samples)
 	if err != nil {
-		return fmt.Errorf("choosing what to ask about: %w", err)
+		return fmt.Errorf("choosing certificates to sample: %w", err)
 	}
 	for i, n := range r.nodes {
 		s := r.all[i]
@@ -136,7 +136,7 @@ func (r *round) sampleNode(ctx context.Context, n *node, s shown, set *ledger.Me
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case short.Err() != nil:
-			return r.raise(finding{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("%d of %d questions were answered within %s", i, len(chosen), sampleTime)})
+			return r.raise(finding{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("the node answered for only %d of %d certificates within %s", i, len(chosen), sampleTime)})
 		case err != nil:
 			return err
 		}
@@ -160,7 +160,7 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 	}
 	if err != nil {
 		c.Checked.Silent++
-		f := finding{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("leaf %d: %v", x.leaf, err)}
+		f := finding{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("entry %d: %v", x.leaf, err)}
 		if len(raw) > 0 {
 			f.evidence = evidence()
 		}
@@ -257,7 +257,7 @@ func (r *round) statusProof(ctx context.Context, tiles *theirs, x *sampled, befo
 	subject := fmt.Sprintf("%s, leaf %d", n.url, x.leaf)
 	evidence := []durable.File{{Name: "status.tlog-proof", Data: answer.Proof[:min(len(answer.Proof), tlog.MaxProof)]}, {Name: "checkpoint", Data: r.copy.newestNote()}}
 	if err != nil {
-		return r.raise(finding{code: reason.AnswerRefused, subject: n.url + ", status proofs", text: fmt.Sprintf("leaf %d: %v", x.leaf, err)})
+		return r.raise(finding{code: reason.AnswerRefused, subject: n.url + ", status proofs", text: fmt.Sprintf("entry %d: %v", x.leaf, err)})
 	}
 	r.copy.Checked.Proofs++
 	// The member set may have changed since the node returned its checkpoint.
@@ -274,7 +274,7 @@ func (r *round) statusProof(ctx context.Context, tiles *theirs, x *sampled, befo
 	}
 	old := func(t time.Time) bool { return r.now.Sub(t) > r.cfg.MaxAge }
 	if s.Size < before.v.Size || old(s.AsOf) && !old(unix(before.v.Time)) {
-		return r.raise(finding{code: reason.WrongStatusProof, subject: subject, text: fmt.Sprintf("it is of %d leaves as of %s, after the node had shown %d as of %s", s.Size, s.AsOf.Format(time.RFC3339),
+		return r.raise(finding{code: reason.WrongStatusProof, subject: subject, text: fmt.Sprintf("the proof is for size %d at %s, but the node had already returned size %d at %s", s.Size, s.AsOf.Format(time.RFC3339),
 			before.v.Size, unix(before.v.Time).Format(time.RFC3339)), leaf: &x.leaf, evidence: append(evidence, durable.File{Name: "checkpoint-shown", Data: before.note})})
 	}
 	return nil
@@ -360,11 +360,11 @@ func (c *ledgerCopy) publishedFrom(at uint64) (uint64, bool, error) {
 }
 
 // errClaim means that an entry is an activation, which has a status but no certificate.
-var errClaim = errors.New("a claim")
+var errClaim = errors.New("the entry is an activation")
 
 // sampled reads a published certificate and its status from the copy.
 func (c *ledgerCopy) sampled(leaf uint64) (*sampled, error) {
-	bad := func(err error) (*sampled, error) { return nil, fmt.Errorf("leaf %d of the copy: %w", leaf, err) }
+	bad := func(err error) (*sampled, error) { return nil, fmt.Errorf("entry %d of the copy: %w", leaf, err) }
 	raw, err := c.tiles.Entry(leaf)
 	if err != nil {
 		return bad(err)
@@ -391,7 +391,7 @@ func (c *ledgerCopy) sampled(leaf uint64) (*sampled, error) {
 	}
 	k, err := c.state.KeyRecord(p.Key)
 	if err != nil || k == nil {
-		return bad(fmt.Errorf("its key's record (%v)", err))
+		return bad(fmt.Errorf("cannot read its key record (%v)", err))
 	}
 	for _, info := range k.Certificates {
 		if info.Leaf == leaf {
@@ -399,7 +399,7 @@ func (c *ledgerCopy) sampled(leaf uint64) (*sampled, error) {
 			return x, nil
 		}
 	}
-	return bad(errors.New("its key's record does not have it"))
+	return bad(errors.New("its key record does not list it"))
 }
 
 // authority returns the most recently registered certificate of a CA.
@@ -410,7 +410,7 @@ func (c *ledgerCopy) authority(id ledger.Hash) ([]byte, error) {
 	}
 	var rec ledger.CARecord
 	if err := ledger.Decode(raw, &rec); err != nil {
-		return nil, fmt.Errorf("the record of CA %x: %w", id[:8], err)
+		return nil, fmt.Errorf("reading CA %x: %w", id[:8], err)
 	}
 	entry, err := c.tiles.Entry(rec.Leaf)
 	if err != nil {
@@ -418,7 +418,7 @@ func (c *ledgerCopy) authority(id ledger.Hash) ([]byte, error) {
 	}
 	ca, ok := ledger.DoneIn(entry).(*ledger.CA)
 	if !ok {
-		return nil, fmt.Errorf("leaf %d registers no CA", rec.Leaf)
+		return nil, fmt.Errorf("entry %d does not register a CA", rec.Leaf)
 	}
 	return ca.Certificate, nil
 }

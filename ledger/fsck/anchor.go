@@ -35,7 +35,7 @@ func (c *checker) anchor() {
 	c.checkCheckpoint(catching)
 	if v != nil || err != nil {
 		if catching {
-			c.note(layout.Index, "is at size %d of %d: the node was stopped while it caught up, and goes on at the next start", f.Size, of)
+			c.note(layout.Index, "is at size %d of %d: the node was stopped while catching up, and will continue at the next start", f.Size, of)
 			c.want = anchor{f.Size, f.Root, "the final record in the index", true}
 			return
 		}
@@ -58,7 +58,7 @@ func (c *checker) anchor() {
 		c.want = anchor{f.Size, f.Root, "the final record in the index", false}
 	default:
 		c.want = anchor{size: c.readable()}
-		c.note(layout.Log(0), "neither checkpoint nor index says how far the log goes; it is checked as far as it can be read")
+		c.note(layout.Log(0), "no checkpoint or index gives the log's size, so the log is checked as far as it is readable")
 	}
 }
 
@@ -99,7 +99,7 @@ func (c *checker) verify(note []byte) (*tlog.Verified, error) {
 	}
 	for _, s := range sigs {
 		if !slices.ContainsFunc(c.policies, func(p *tlog.Policy) bool { return p.Knows(v.Origin, s) }) {
-			return nil, fmt.Errorf("a signature by %q (%08x), who is no member", s.Name, s.ID)
+			return nil, fmt.Errorf("a signature by %q (%08x) is not from a member", s.Name, s.ID)
 		}
 	}
 	return v, nil
@@ -172,14 +172,14 @@ func (c *checker) comparePublished() {
 		c.differs(c.index.newestLog(), "the index ends at size %d, before the published checkpoint of size %d: its last records are lost",
 			c.final.Size, c.file.Size)
 	case c.file.Size == size && c.file.Root != c.want.root:
-		c.differs(checkpointOf(c.newest), "has another root than %s", c.want.by)
+		c.differs(checkpointOf(c.newest), "has a different root from %s", c.want.by)
 	case c.file.Size < size:
 		root, ok := c.tree.roots[c.file.Size]
 		if ok && !c.tree.lost && root != c.file.Root {
-			c.differs(checkpointOf(c.newest), "the log has another root at its size %d", c.file.Size)
+			c.differs(checkpointOf(c.newest), "the log has a different root at size %d", c.file.Size)
 			return
 		}
-		c.note(checkpointOf(c.newest), "is of size %d, the index of size %d, as a crash leaves it; the next start puts it right", c.file.Size, size)
+		c.note(checkpointOf(c.newest), "has size %d, but the index has size %d; this is normal after a crash, and the next start updates it", c.file.Size, size)
 	}
 }
 
@@ -239,16 +239,16 @@ func (c *checker) checkMemory() {
 		if m, err = cosign.Parse(raw, c.channel, c.members.Origin, w.Key); err == nil {
 			c.memory = m.Last()
 			if n := cosign.Spoiled(raw); n > 0 {
-				c.note(layout.Signer, "%d of its copies cannot be read, as a damaged sector or a crash leaves them; the others can, and the next writes mend it", n)
+				c.note(layout.Signer, "%d of its redundant copies cannot be read; the others are intact, and later writes will repair the file", n)
 			}
 			return
 		}
 	}
 	if err != nil {
-		c.differs(layout.Signer, "is not sound: %v", err)
+		c.differs(layout.Signer, "is invalid: %v", err)
 		return
 	}
-	c.differs(layout.Signer, "%q is no member of this channel", c.cfg.Member)
+	c.differs(layout.Signer, "%q is not a member of this channel", c.cfg.Member)
 }
 
 // checkEvidence checks an evidence file, which has a cosignature that contradicts this log or two contradicting
@@ -275,14 +275,14 @@ func (c *checker) checkEvidence(name string) {
 			}
 		}
 	}
-	c.differs(name, "is no member's cosignature on this log (%v)", err)
+	c.differs(name, "is not a member's cosignature on this log (%v)", err)
 }
 
 // checkContradiction verifies two contradicting statements of one member.
 func (c *checker) checkContradiction(name string, e *ledger.Contradiction) {
 	fact, no := e.Check(c.channel, append([]*ledger.MemberSet{c.members}, c.sets...))
 	if no != nil {
-		c.differs(name, "accuses no member: %v", no)
+		c.differs(name, "is not valid evidence: %v", no)
 		return
 	}
 	c.note(name, "is evidence against member %d: %v", fact.Member, fact)
@@ -296,29 +296,29 @@ func (c *checker) compareMemory() {
 		return
 	}
 	if newest := max(c.newest, c.begun); m.Log > newest {
-		c.differs(layout.Signer, "is of log %d, and the newest is %d", m.Log, newest)
+		c.differs(layout.Signer, "belongs to log %d, but the newest is %d", m.Log, newest)
 	}
 	if m.Size > c.want.size && c.several() {
-		c.note(layout.Signer, "is of height %d, which the index has not, as a crash leaves it; the orderer delivers it again", m.Height)
+		c.note(layout.Signer, "is at height %d, ahead of the index; this is normal after a crash, and the orderer will deliver the block again", m.Height)
 		return
 	}
 	if m.Size > c.want.size {
 		if hash, ok := c.ordered[m.Height]; !ok || hash != m.Header {
-			c.differs(layout.Signer, "height %d with header %x was signed and is neither in the log nor in the orderer's segments", m.Height, m.Header)
+			c.differs(layout.Signer, "height %d with header %x was signed, but is neither in the log nor in the orderer's segments", m.Height, m.Header)
 			return
 		}
-		c.note(layout.Signer, "is of height %d, which the index has not, as a crash leaves it; the orderer delivers it again", m.Height)
+		c.note(layout.Signer, "is at height %d, ahead of the index; this is normal after a crash, and the orderer will deliver the block again", m.Height)
 		return
 	}
 	if !c.folded {
 		return
 	}
 	if slices.ContainsFunc(c.chain.begins, func(b beginning) bool { return b.log > m.Log && b.size < m.Size }) {
-		c.note(layout.Signer, "is of log %d, which ended without a quorum for what was signed", m.Log)
+		c.note(layout.Signer, "belongs to log %d, which ended before a quorum cosigned this checkpoint", m.Log)
 		return
 	}
 	if root := c.tree.roots[m.Size]; root != m.Root {
-		c.differs(layout.Signer, "another root was signed at size %d than the log has", m.Size)
+		c.differs(layout.Signer, "the root signed at size %d differs from the log's root", m.Size)
 	}
 	if b, ok := c.chain.bySize[m.Size]; !ok || b.height != m.Height || b.header != m.Header {
 		c.differs(layout.Signer, "height %d with header %x was signed at size %d; the log has height %d with header %x there",

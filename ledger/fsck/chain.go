@@ -65,7 +65,7 @@ func (ch *chain) leaf(raw []byte) {
 	at := ch.at()
 	e, err := ledger.ParseEntry(raw)
 	if err != nil {
-		ch.stop(at, "leaf %d is no entry: %v", at, err)
+		ch.stop(at, "entry %d is malformed: %v", at, err)
 		return
 	}
 	ch.block, ch.entries = append(ch.block, raw), append(ch.entries, e)
@@ -83,7 +83,7 @@ func (ch *chain) leaf(raw []byte) {
 // end must be called after the last entry.
 func (ch *chain) end() {
 	if !ch.stopped && len(ch.block) > 0 {
-		ch.stop(ch.st.Size(), "the log ends inside the block that begins at leaf %d", ch.st.Size())
+		ch.stop(ch.st.Size(), "the log ends inside the block that begins at entry %d", ch.st.Size())
 	}
 }
 
@@ -98,7 +98,7 @@ func (ch *chain) finish(e *ledger.Epoch) {
 	if err != nil {
 		ch.stopped = true
 		if len(ch.findings) == before {
-			ch.differs(first, "the block at leaves %d to %d does not fold: %v", first, ch.at()-1, err)
+			ch.differs(first, "the block at entries %d to %d cannot be applied: %v", first, ch.at()-1, err)
 		}
 		return
 	}
@@ -122,7 +122,7 @@ func (ch *chain) finish(e *ledger.Epoch) {
 func (ch *chain) check(e *ledger.Epoch, first uint64) error {
 	if first == 0 && ch.c.genesis != nil {
 		if err := sameLeaves(ch.block, ch.c.genesis); err != nil {
-			return fmt.Errorf("block 0 is not what %s gives: %w", layout.Genesis, err)
+			return fmt.Errorf("block 0 does not match %s: %w", layout.Genesis, err)
 		}
 	}
 	h, err := e.Header.Decode()
@@ -148,13 +148,13 @@ func (ch *chain) logNumber(h *ledger.Header, first uint64) error {
 	opening := ch.entries[0].Opening
 	switch {
 	case opening == nil && h.Log != before.Log && first > 0, opening == nil && h.Log != 0 && first == 0:
-		return fmt.Errorf("the header is of log %d, the block before of log %d, and nothing opens a log", h.Log, before.Log)
+		return fmt.Errorf("the log number changes to %d from %d without an opening", h.Log, before.Log)
 	case opening == nil:
 		return nil
 	case opening.Decoded.Log != h.Log || h.Log <= before.Log:
-		return fmt.Errorf("leaf %d opens log %d, the header is of log %d, the block before of log %d", first, opening.Decoded.Log, h.Log, before.Log)
+		return fmt.Errorf("entry %d opens log %d, but the header has log %d and the previous block has log %d", first, opening.Decoded.Log, h.Log, before.Log)
 	case opening.Decoded.Start.Height != before.Height || opening.Decoded.Start.Header != before.Header:
-		return fmt.Errorf("leaf %d opens log %d at height %d, and follows height %d or another header there", first, h.Log, opening.Decoded.Start.Height, before.Height)
+		return fmt.Errorf("entry %d opens log %d at height %d, which does not match the previous block (height %d)", first, h.Log, opening.Decoded.Start.Height, before.Height)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (ch *chain) fold() (*state.State, error) {
 	ch.c.sum.Judged++
 	for _, d := range judged.Differs {
 		if d.Code != reason.HeaderUnsigned { // proposer reports this one.
-			ch.differs(d.Leaf, "height %d, judged again: %v", next.Channel().Height, d)
+			ch.differs(d.Leaf, "height %d fails validation: %v", next.Channel().Height, d)
 		}
 	}
 	return next, nil
@@ -196,11 +196,11 @@ func (ch *chain) proposer(e *ledger.Epoch, next *state.State) error {
 
 func sameLeaves(got, want [][]byte) error {
 	if len(got) != len(want) {
-		return fmt.Errorf("%d leaves, want %d", len(got), len(want))
+		return fmt.Errorf("%d entries, want %d", len(got), len(want))
 	}
 	for i := range got {
 		if !bytes.Equal(got[i], want[i]) {
-			return fmt.Errorf("leaf %d of the block differs", i)
+			return fmt.Errorf("entry %d of the block differs", i)
 		}
 	}
 	return nil
@@ -213,7 +213,7 @@ func (ch *chain) payload(e *ledger.Epoch, h *ledger.Header) error {
 	last := int64(-1)
 	for _, l := range e.Leafless {
 		if l.Position > ledger.MaxOperations || int64(l.Position) <= last {
-			return fmt.Errorf("the transactions without a leaf are out of order")
+			return fmt.Errorf("the transactions without a log entry are out of order")
 		}
 		last = int64(l.Position)
 		leafless[l.Position] = l.Leaf
@@ -238,7 +238,7 @@ func (ch *chain) payload(e *ledger.Epoch, h *ledger.Header) error {
 	}
 	fill()
 	if len(hashes) != logged+len(e.Leafless) || tlog.Root(append(opens, hashes...)) != h.Payload {
-		return fmt.Errorf("the header's payload hash is not that of the transactions")
+		return fmt.Errorf("the header's payload hash does not match the transactions")
 	}
 	return nil
 }
@@ -254,13 +254,13 @@ func (ch *chain) transactions(e *ledger.Epoch, h *ledger.Header, first uint64) e
 		tx := ch.entries[i].Tx
 		switch {
 		case ch.entries[i].Opening != nil:
-			return fmt.Errorf("leaf %d opens a log, and is not the first of its block", at)
+			return fmt.Errorf("entry %d opens a log, but is not the first of its block", at)
 		case tx == nil:
-			return fmt.Errorf("leaf %d is an operation without its transaction", at)
+			return fmt.Errorf("entry %d is an operation without its transaction", at)
 		}
 		env, err := ledger.ParseEnvelope(tx.Envelope, ledger.ForLedger)
 		if err != nil {
-			return fmt.Errorf("leaf %d: %w", at, err)
+			return fmt.Errorf("entry %d: %w", at, err)
 		}
 		n, err := ch.operations(e, h, env, tx, i, at)
 		if err != nil {
@@ -284,7 +284,7 @@ func (ch *chain) rules(e *ledger.Epoch) uint64 {
 // their number.
 func (ch *chain) operations(e *ledger.Epoch, h *ledger.Header, env *ledger.Envelope, tx *ledger.TxLeaf, i int, at uint64) (int, error) {
 	if len(tx.Codes) != len(env.Tx.Bodies) {
-		return 0, fmt.Errorf("leaf %d has %d verdicts for %d operations", at, len(tx.Codes), len(env.Tx.Bodies))
+		return 0, fmt.Errorf("entry %d has %d results for %d operations", at, len(tx.Codes), len(env.Tx.Bodies))
 	}
 	n := 0
 	failed, accepted := false, false
@@ -298,15 +298,15 @@ func (ch *chain) operations(e *ledger.Epoch, h *ledger.Header, env *ledger.Envel
 		op := ch.entries[i+n].Op // The epoch comes last, so this index is in range.
 		switch {
 		case op == nil:
-			return 0, fmt.Errorf("leaf %d is not the operation that leaf %d says was accepted", leaf, at)
+			return 0, fmt.Errorf("entry %d is not the operation that entry %d says was accepted", leaf, at)
 		case op.Tx != at || op.Position != uint64(position):
-			return 0, fmt.Errorf("leaf %d is operation %d of leaf %d, want operation %d of leaf %d", leaf, op.Position, op.Tx, position, at)
+			return 0, fmt.Errorf("entry %d is operation %d of entry %d, want operation %d of entry %d", leaf, op.Position, op.Tx, position, at)
 		case ledger.Sum(op.Body) != env.Tx.Bodies[position]:
-			return 0, fmt.Errorf("the body in leaf %d is not the one that was signed", leaf)
+			return 0, fmt.Errorf("the body in entry %d is not the one that was signed", leaf)
 		case op.Effects.Time != h.Time:
-			return 0, fmt.Errorf("leaf %d has another time than its block", leaf)
+			return 0, fmt.Errorf("entry %d has a different time from its block", leaf)
 		case op.Effects.Rules != ch.rules(e):
-			return 0, fmt.Errorf("leaf %d has another protocol version than its block", leaf)
+			return 0, fmt.Errorf("entry %d has a different protocol version from its block", leaf)
 		}
 		if _, args, err := ledger.ParseBody(op.Body); err == nil && ledger.PublicationOf(args) != nil {
 			ch.certificates++
@@ -314,12 +314,12 @@ func (ch *chain) operations(e *ledger.Epoch, h *ledger.Header, env *ledger.Envel
 		for range tx.WritesOf(position) {
 			n++
 			if w := ch.entries[i+n].Write; w == nil || w.Call != leaf {
-				return 0, fmt.Errorf("leaf %d is not a write of the call in leaf %d", at+uint64(n), leaf)
+				return 0, fmt.Errorf("entry %d is not a write of the call in entry %d", at+uint64(n), leaf)
 			}
 		}
 	}
 	if env.Tx.Mode == ledger.AllOrNothing && failed && accepted {
-		return 0, fmt.Errorf("leaf %d was to apply all or nothing, and did neither", at)
+		return 0, fmt.Errorf("entry %d is an all-or-nothing transaction, but was partly applied", at)
 	}
 	return n, nil
 }

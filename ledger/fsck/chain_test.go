@@ -130,34 +130,34 @@ func TestChain(t *testing.T) {
 		{"a leafless transaction that is not in the block", 5, func(e *ledger.Entry) {
 			e.Epoch.Leafless = append(e.Epoch.Leafless, ledger.Leafless{Position: 9})
 		}, "the header's payload hash"},
-		{"another previous header", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Previous[0]++ }) }, "does not fold"},
-		{"another height", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Height++ }) }, "does not fold"},
-		{"an earlier time", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Time = 1 }) }, "another time than its block"},
-		{"view 0", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.View = 0 }) }, "does not fold"},
-		{"another status root", 5, func(e *ledger.Entry) { e.Epoch.StatusRoot[0]++ }, "does not fold"},
+		{"another previous header", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Previous[0]++ }) }, "cannot be applied"},
+		{"another height", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Height++ }) }, "cannot be applied"},
+		{"an earlier time", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Time = 1 }) }, "different time from its block"},
+		{"view 0", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.View = 0 }) }, "cannot be applied"},
+		{"another status root", 5, func(e *ledger.Entry) { e.Epoch.StatusRoot[0]++ }, "cannot be applied"},
 		{"another body", 1, func(e *ledger.Entry) { e.Op.Body = ledgertest.Publish(l.c.Device("ACME-77", "acme-cells.example", 0)) }, "not the one that was signed"},
 		{"another position", 1, func(e *ledger.Entry) { e.Op.Position = 1 }, "want operation 0"},
 		{"another transaction", 1, func(e *ledger.Entry) { e.Op.Tx = 16 }, "want operation 0"},
-		{"another time", 1, func(e *ledger.Entry) { e.Op.Effects.Time++ }, "another time than its block"},
-		{"other rules", 1, func(e *ledger.Entry) { e.Op.Effects.Rules++ }, "another protocol version"},
-		{"a refusal that was accepted", 0, func(e *ledger.Entry) { e.Tx.Codes[1] = reason.Accepted }, "is not the operation that leaf 14 says"},
+		{"another time", 1, func(e *ledger.Entry) { e.Op.Effects.Time++ }, "different time from its block"},
+		{"other rules", 1, func(e *ledger.Entry) { e.Op.Effects.Rules++ }, "different protocol version"},
+		{"a refusal that was accepted", 0, func(e *ledger.Entry) { e.Tx.Codes[1] = reason.Accepted }, "is not the operation that entry 14 says"},
 		{"an acceptance that was refused", 0, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.QuotaDay }, "operation without its transaction"},
-		{"one verdict more", 0, func(e *ledger.Entry) { e.Tx.Codes = append(e.Tx.Codes, reason.QuotaDay) }, "has 3 verdicts for 2 operations"},
-		{"neither all nor nothing", 2, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.AlreadyPublished }, "all or nothing"},
-		{"an epoch that claims another first leaf", 5, func(e *ledger.Entry) { e.Epoch.First++ }, "does not fold"},
+		{"one verdict more", 0, func(e *ledger.Entry) { e.Tx.Codes = append(e.Tx.Codes, reason.QuotaDay) }, "has 3 results for 2 operations"},
+		{"neither all nor nothing", 2, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.AlreadyPublished }, "all-or-nothing"},
+		{"an epoch that claims another first leaf", 5, func(e *ledger.Entry) { e.Epoch.First++ }, "cannot be applied"},
 	} {
 		got := fsck.FoldBlocks(false, l.genesis, l.genesis, l.spoil(t, x.leaf, x.change))
 		if len(got) == 0 || !strings.Contains(got[0].What, x.want) {
 			t.Errorf("%s: %v", x.name, got)
 		}
 	}
-	if got := fsck.FoldBlocks(false, ledgerGenesis(t, 12), l.genesis); len(got) != 1 || !strings.Contains(got[0].What, "not what genesis.block gives") {
+	if got := fsck.FoldBlocks(false, ledgerGenesis(t, 12), l.genesis); len(got) != 1 || !strings.Contains(got[0].What, "does not match genesis.block") {
 		t.Errorf("another genesis: %v", got)
 	}
 	if got := fsck.FoldBlocks(false, nil, l.genesis, l.leaves[:3]); len(got) != 1 || !strings.Contains(got[0].What, "inside the block") {
 		t.Errorf("half a block: %v", got)
 	}
-	if got := fsck.FoldBlocks(false, nil, l.genesis, [][]byte{{0x80}}); len(got) != 1 || !strings.Contains(got[0].What, "no entry") {
+	if got := fsck.FoldBlocks(false, nil, l.genesis, [][]byte{{0x80}}); len(got) != 1 || !strings.Contains(got[0].What, "is malformed") {
 		t.Errorf("no entry: %v", got)
 	}
 }
@@ -211,7 +211,7 @@ func TestDeep(t *testing.T) {
 	if got := fsck.FoldBlocks(true, nil, l.genesis, bad); len(got) != 1 || !strings.Contains(got[0].What, "the log accepts it, but the rules refuse it: bad-signature") {
 		t.Errorf("%v", got)
 	}
-	if got := fsck.FoldBlocks(true, nil, l.genesis, l.leaves, forge(l.whole, 0)); len(got) != 1 || !strings.Contains(got[0].What, "judged again") {
+	if got := fsck.FoldBlocks(true, nil, l.genesis, l.leaves, forge(l.whole, 0)); len(got) != 1 || !strings.Contains(got[0].What, "fails validation") {
 		t.Errorf("%v", got)
 	}
 	// Effects that judgement would not give.
@@ -226,7 +226,7 @@ func TestDeep(t *testing.T) {
 	if got := fsck.FoldBlocks(false, nil, l.genesis, l.leaves, whole); len(got) > 0 {
 		t.Fatalf("%v", got)
 	}
-	if got := fsck.FoldBlocks(true, nil, l.genesis, l.leaves, whole); len(got) != 1 || !strings.Contains(got[0].What, "judged again") {
+	if got := fsck.FoldBlocks(true, nil, l.genesis, l.leaves, whole); len(got) != 1 || !strings.Contains(got[0].What, "fails validation") {
 		t.Errorf("%v", got)
 	}
 }

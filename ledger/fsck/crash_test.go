@@ -231,11 +231,11 @@ func TestOrderer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	try("a record cut that was never final", name, append(slices.Clone(data), first[:50]...), true, "is cut")
+	try("a record cut that was never final", name, append(slices.Clone(data), first[:50]...), true, "is truncated")
 	crc := slices.Clone(data)
 	crc[5] ^= 1
 	try("another checksum", name, crc, false, "is broken")
-	try("half a record header", name, append(slices.Clone(data), first[:7]...), true, "is cut")
+	try("half a record header", name, append(slices.Clone(data), first[:7]...), true, "is truncated")
 	try("a record cut that was final", name, data[:len(data)-1], false, "is broken")
 	try("the first record cut", name, first[:40], false, "is broken")
 	try("blocks of a later view than their segment", "node/orderer/0000000000000001-00000000.blocks", data, false, "in a segment of view 1")

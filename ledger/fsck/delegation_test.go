@@ -43,7 +43,7 @@ func TestDelegationFiles(t *testing.T) {
 		note bool
 	}{
 		{name, sound, "", false},
-		{name, sound[1:], "is not sound", false},
+		{name, sound[1:], "is invalid", false},
 		{other, sound, "it is of another CA", false},
 		{name + layout.Temporary, sound[:9], "left over from a crash", true},
 	} {

@@ -133,7 +133,7 @@ func Check(cfg Config) ([]Finding, Summary, error) {
 	c.checkMemory()
 	c.checkLog()
 	if c.chain != nil && c.chain.newer != nil {
-		return nil, c.sum, fmt.Errorf("checking %s: from leaf %d on: %w", cfg.Dir, c.chain.st.Size(), c.chain.newer)
+		return nil, c.sum, fmt.Errorf("checking %s: from entry %d on: %w", cfg.Dir, c.chain.st.Size(), c.chain.newer)
 	}
 	c.checkFinal()
 	c.compareRecords()
@@ -220,7 +220,7 @@ func (c *checker) checkGenesis() {
 			}
 		}
 		if err != nil {
-			c.differs(layout.Genesis, "is not sound: %v", err)
+			c.differs(layout.Genesis, "is invalid: %v", err)
 		}
 	}
 	if c.members == nil {
@@ -274,7 +274,7 @@ func (c *checker) checkStrays() {
 		case name == layout.Genesis || name == layout.Signer || name == layout.Opened || dir == layout.Index || dir == layout.Orderer || c.isLogFile(name):
 		case name == layout.Lock:
 			if c.files[name] > 0 {
-				c.differs(name, "holds %d bytes; it is always empty", c.files[name])
+				c.differs(name, "has %d bytes, but must be empty", c.files[name])
 			}
 		case dir == layout.Evidence:
 			c.checkEvidence(name)
@@ -283,14 +283,14 @@ func (c *checker) checkStrays() {
 		case dir == layout.Delegations && !strings.HasSuffix(name, layout.Temporary):
 			c.checkDelegation(name)
 		case name == layout.Rejoin:
-			c.note(name, "the member has signed nothing since it joined, or was wiped")
+			c.note(name, "the member has not signed anything since it joined or recovered from data loss")
 		case name == layout.Diverged:
 			why, _ := c.read(name, layout.MaxDiverged)
-			c.note(name, "the member signs nothing any more: %s", why)
+			c.note(name, "the member has stopped signing: %s", why)
 		case strings.HasSuffix(name, layout.Temporary) && c.couldBe(strings.TrimSuffix(name, layout.Temporary)):
 			c.note(name, "is left over from a crash; the next write of the file replaces it")
 		default:
-			c.differs(name, "is no file of a node's")
+			c.differs(name, "is not a file that a node writes")
 		}
 	}
 }
@@ -302,7 +302,7 @@ func (c *checker) checkHold(name string) {
 		return
 	}
 	if _, _, err := layout.ParseHold(name, raw); err != nil {
-		c.differs(name, "is not sound: %v; what it held is known by its name, the id of a revocation: have it submitted again, and remove the file", err)
+		c.differs(name, "is invalid: %v; submit the revocation whose ID is the file name again, then remove the file", err)
 	}
 }
 
@@ -313,7 +313,7 @@ func (c *checker) checkDelegation(name string) {
 		return
 	}
 	if _, _, err := layout.ParseDelegation(name, raw); err != nil {
-		c.differs(name, "is not sound: %v; remove the file, and have the CA give another certificate (quorate ca responders)", err)
+		c.differs(name, "is invalid: %v; remove the file, and ask the CA for a new responder certificate (quorate ca responders)", err)
 	}
 }
 

@@ -42,7 +42,7 @@ func (i *index) close() {
 // guard runs f in its own goroutine, and turns a panic or a call of Pebble's Fatalf into an error.
 func guard(f func() error) (err error) {
 	done := make(chan struct{})
-	err = errors.New("the index gave up")
+	err = errors.New("fatal error in Pebble")
 	go func() {
 		defer close(done)
 		defer func() {
@@ -158,7 +158,7 @@ var tableNumber = regexp.MustCompile(`file ([0-9]+) \(type sstable\)`)
 func (c *checker) checkIndexFiles() {
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
 		if dir, base := path.Split(name); dir == layout.Index+"/" && !pebbleFile(base) {
-			c.differs(name, "is no file of the index's")
+			c.differs(name, "is not a file that the index writes")
 		}
 	}
 	if c.index.broken || c.index.db == nil {
@@ -264,7 +264,7 @@ func checkTrailer(f io.ReaderAt, at int64) error {
 		return err
 	}
 	if n == len(trailer) && !bytes.Equal(got, trailer) {
-		return fmt.Errorf("at byte %d: the mark of its end is %x, not %x", at, got, trailer)
+		return fmt.Errorf("at byte %d: the end marker is %x, not %x", at, got, trailer)
 	}
 	return nil
 }
@@ -292,7 +292,7 @@ func (c *checker) checkOptions(report func(name, format string, args ...any)) {
 				return err
 			}
 			if o.String() != string(raw) {
-				return errors.New("they do not read back the same")
+				return errors.New("they change when parsed and formatted again")
 			}
 			return nil
 		})
@@ -309,7 +309,7 @@ func filterPolicy(name string) (pebble.FilterPolicy, error) {
 			return known, nil
 		}
 	}
-	return nil, fmt.Errorf("filters %q", name)
+	return nil, fmt.Errorf("unknown filter policy %q", name)
 }
 
 // pebbleFile reports whether Pebble writes files of this name.
@@ -333,8 +333,8 @@ func pebbleFile(base string) bool {
 var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordPublication: "publication", ledger.RecordDevice: "device", ledger.RecordInstance: "instance", ledger.RecordCertID: "CertID",
 	ledger.RecordBatch: "batch", ledger.RecordOperator: "operator certificate", ledger.RecordOperatorDER: "operator certificate hash", ledger.RecordAttestedKey: "attested key",
 	ledger.RecordTx: "transaction", ledger.RecordOrg: "organisation", ledger.RecordNamespace: "namespace", ledger.RecordRegistry: "registered key",
-	ledger.RecordUsage: "usage", ledger.RecordChunk: "status chunk", ledger.RecordChange: "status change", ledger.RecordLife: "life event", ledger.RecordRefusal: "refusal",
-	ledger.RecordProposal: "proposal", ledger.RecordRule: "rule", ledger.RecordRun: "vouched run", ledger.RecordCA: "CA", ledger.RecordFinding: "finding", ledger.RecordStanding: "member standing",
+	ledger.RecordUsage: "usage", ledger.RecordChunk: "status chunk", ledger.RecordChange: "status change", ledger.RecordLife: "lifecycle event", ledger.RecordRefusal: "refusal",
+	ledger.RecordProposal: "proposal", ledger.RecordRule: "rule", ledger.RecordRun: "endorsed run", ledger.RecordCA: "CA", ledger.RecordFinding: "misbehaviour report", ledger.RecordStanding: "member status",
 	ledger.RecordContract: "contract", ledger.RecordValue: "value", ledger.RecordRoles: "roles", ledger.RecordBusiness: "call",
 	ledger.RecordSource: "source", ledger.RecordSignedCall: "signed call",
 	ledger.RecordHeight: "block", ledger.RecordChannel: "channel", ledger.RecordRekey: "refused rekey"}
@@ -342,7 +342,7 @@ var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordP
 func recordName(key []byte) string {
 	kind, ok := kinds[ledger.RecordKind(key[0])]
 	if !ok {
-		return fmt.Sprintf("record of no kind %x", key)
+		return fmt.Sprintf("record %x of unknown kind", key)
 	}
 	return fmt.Sprintf("%s record %x", kind, key[1:])
 }
@@ -357,7 +357,7 @@ func (c *checker) compareRecords() {
 		return
 	}
 	if !c.folded {
-		c.note(layout.Index, "its records were not compared: the log is not known to be whole up to size %d", c.want.size)
+		c.note(layout.Index, "its records were not compared, because the log could not be verified up to size %d", c.want.size)
 		return
 	}
 	count := 0
@@ -390,9 +390,9 @@ func (c *checker) compareRecords() {
 			delete(missing, string(key))
 			switch {
 			case len(key) == 0 || !known:
-				differs(append(key, make([]byte, max(0, 1-len(key)))...), "the log gives none")
+				differs(append(key, make([]byte, max(0, 1-len(key)))...), "does not follow from the log")
 			case !bytes.Equal(got, want):
-				differs(key, "differs from what the log gives, at byte %d of %d", firstDifference(got, want), len(got))
+				differs(key, "differs from the record rebuilt from the log, at byte %d of %d", firstDifference(got, want), len(got))
 			}
 		}
 		return it.Error()

@@ -207,7 +207,7 @@ func TestRecords(t *testing.T) {
 		}
 		extra := append([]byte(key), 'x')
 		name = fmt.Sprintf("%s record %x", kindNames[ledger.RecordKind(kind)], extra[1:])
-		if got := d.edit(t, func(b *pebble.Batch) { b.Set(extra, value, nil) }); len(got) != 1 || !says(got, name+": the log gives none") {
+		if got := d.edit(t, func(b *pebble.Batch) { b.Set(extra, value, nil) }); len(got) != 1 || !says(got, name+": does not follow from the log") {
 			t.Errorf("%s added: %v", name, got)
 		}
 	}
@@ -217,13 +217,13 @@ func TestRecords(t *testing.T) {
 		}
 	}
 	for _, key := range []string{"zz", "\x00", ""} {
-		if got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(key), []byte("x"), nil) }); len(got) != 1 || !says(got, "the log gives none") {
+		if got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(key), []byte("x"), nil) }); len(got) != 1 || !says(got, "does not follow from the log") {
 			t.Errorf("key %q: %v", key, got)
 		}
 	}
 	// What a node notes of refused rekeys is not the log's, and yet the log has to say that they were refused.
 	note := state.Key(ledger.RecordRekey, ledger.RekeyKey(1, 0))
-	if got := d.edit(t, func(b *pebble.Batch) { b.Set(note, []byte("x"), nil) }); len(got) != 1 || !says(got, "refused rekey record 00000000000000010000: the log gives none") {
+	if got := d.edit(t, func(b *pebble.Batch) { b.Set(note, []byte("x"), nil) }); len(got) != 1 || !says(got, "refused rekey record 00000000000000010000: does not follow from the log") {
 		t.Errorf("a rekey that was never refused: %v", got)
 	}
 	got := d.edit(t, func(b *pebble.Batch) { b.DeleteRange([]byte("i"), []byte("j"), nil) })

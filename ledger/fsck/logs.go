@@ -34,7 +34,7 @@ func (c *checker) logs(final *tlog.Verified) {
 	for _, n := range numbers {
 		switch {
 		case n > c.newest:
-			c.differs(checkpointOf(n), "is of log %d, and the newest is %d", n, c.newest)
+			c.differs(checkpointOf(n), "belongs to log %d, but the newest is %d", n, c.newest)
 		case n < c.newest:
 			if v := c.checkpoint(n); v != nil {
 				c.sealed = append(c.sealed, v)
@@ -59,7 +59,7 @@ func (c *checker) checkpoint(log uint64) *tlog.Verified {
 	}
 	v, err := c.verify(raw)
 	if err == nil && v.Log() != log {
-		err = fmt.Errorf("it is of log %d", v.Log())
+		err = fmt.Errorf("it belongs to log %d", v.Log())
 	}
 	if err != nil {
 		c.differs(name, "does not verify: %v", err)
@@ -74,17 +74,17 @@ func (c *checker) compareLogs() {
 		return
 	}
 	if last := c.chain.st.Channel().Log; last > c.newest {
-		c.differs(layout.Index, "the log's last block is of log %d, the newest checkpoint of log %d", last, c.newest)
+		c.differs(layout.Index, "the last block belongs to log %d, but the newest checkpoint to log %d", last, c.newest)
 	}
 	for _, v := range c.sealed {
 		name := checkpointOf(v.Log())
 		if root := c.tree.roots[v.Size]; v.Size > c.want.size || root != v.Root {
-			c.differs(name, "the tree has another root at its size %d", v.Size)
+			c.differs(name, "the tree has a different root at size %d", v.Size)
 			continue
 		}
 		for _, b := range c.chain.begins {
 			if b.log > v.Log() && v.Size > b.size {
-				c.differs(name, "is of size %d, and log %d began at size %d", v.Size, b.log, b.size)
+				c.differs(name, "has size %d, but log %d began at size %d", v.Size, b.log, b.size)
 				break
 			}
 		}
@@ -98,5 +98,5 @@ func (c *checker) compareLogs() {
 		c.differs(checkpointOf(c.newest), "is missing")
 		return
 	}
-	c.note(checkpointOf(c.newest), "is missing, as a crash leaves it when a log has just begun; the next start writes it")
+	c.note(checkpointOf(c.newest), "is missing; this is normal after a crash at the start of a log, and the next start writes it")
 }

@@ -150,10 +150,10 @@ func TestOpenings(t *testing.T) {
 		want   string
 	}{
 		"the same again":               {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e }, ""},
-		"without its opening":          {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e[1:] }, "nothing opens a log"},
-		"back to an earlier log":       {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 0; return e[1:] }, "nothing opens a log"},
-		"the header of another log":    {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 5; return e }, "opens log 4, the header is of log 5"},
-		"the header of the log before": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 3; return e }, "opens log 4, the header is of log 3"},
+		"without its opening":          {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e[1:] }, "without an opening"},
+		"back to an earlier log":       {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 0; return e[1:] }, "without an opening"},
+		"the header of another log":    {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 5; return e }, "opens log 4, but the header has log 5"},
+		"the header of the log before": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 3; return e }, "opens log 4, but the header has log 3"},
 		"the opening behind a transaction": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry {
 			h.Log = 3
 			e[2].Op.Tx--
@@ -165,12 +165,12 @@ func TestOpenings(t *testing.T) {
 			o.Start.Height--
 			o.Certificate.Height--
 			o.Seals = resealed(&from, o)
-		})), "opens log 4 at height 2, and follows height 3"},
+		})), "opens log 4 at height 2, which does not match the previous block (height 3)"},
 		"the start's header is another": {swap(t, from.opening(4, func(o *ledger.Opening) {
 			o.Start.Header[0]++
 			o.Certificate.Header[0]++
 			o.Seals = resealed(&from, o)
-		})), "or another header there"},
+		})), "does not match the previous block"},
 		"a seal too few": {swap(t, from.opening(4, func(o *ledger.Opening) { o.Seals = o.Seals[1:] })), "bad-seal"},
 		"a seal twice":   {swap(t, from.opening(4, func(o *ledger.Opening) { o.Seals[0] = o.Seals[1] })), "bad-seal"},
 		"a seal of another key": {swap(t, from.opening(4, func(o *ledger.Opening) {
@@ -243,13 +243,13 @@ func TestCheckpointFiles(t *testing.T) {
 	}{
 		"log 1 has one too": {1, in(1, nil), "", "", true},
 		"log 0 has none":    {0, nil, "", "", true},
-		"the newest is missing, as when a log begins": {2, nil, "log/2/checkpoint", "as a crash leaves it when a log has just begun", true},
-		"log 2's under log 1":                         {1, in(2, nil), "log/1/checkpoint", "it is of log 2", false},
-		"log 0's under log 2":                         {2, old, "log/2/checkpoint", "it is of log 0", false},
+		"the newest is missing, as when a log begins": {2, nil, "log/2/checkpoint", "normal after a crash at the start of a log", true},
+		"log 2's under log 1":                         {1, in(2, nil), "log/1/checkpoint", "it belongs to log 2", false},
+		"log 0's under log 2":                         {2, old, "log/2/checkpoint", "it belongs to log 0", false},
 		"a log that is not there":                     {3, in(3, nil), "log/3/checkpoint", "the newest is 2", false},
-		"a sealed log with another root":              {0, in(0, func(c *tlog.Checkpoint) { c.Root[0]++ }), member, "another root", false},
-		"a sealed log of a larger tree":               {0, in(0, func(c *tlog.Checkpoint) { c.Size++ }), member, "another root", false},
-		"a sealed log of a size within a block":       {0, in(0, func(c *tlog.Checkpoint) { c.Size-- }), member, "another root", false},
+		"a sealed log with another root":              {0, in(0, func(c *tlog.Checkpoint) { c.Root[0]++ }), member, "different root", false},
+		"a sealed log of a larger tree":               {0, in(0, func(c *tlog.Checkpoint) { c.Size++ }), member, "different root", false},
+		"a sealed log of a size within a block":       {0, in(0, func(c *tlog.Checkpoint) { c.Size-- }), member, "different root", false},
 		"another channel":                             {0, in(0, func(c *tlog.Checkpoint) { c.Origin = "test.example/other/0" }), member, "wrong-origin", false},
 		"leading zeros":                               {0, in(0, func(c *tlog.Checkpoint) { c.Origin = "test.example/main/00" }), member, "wrong-origin", false},
 	} {
@@ -271,7 +271,7 @@ func TestCheckpointFiles(t *testing.T) {
 		put(t, d.fs, file(2), in(2, nil))
 	}
 	put(t, d.fs, "node/log/02/checkpoint", old)
-	if got, _ := d.check(t, false); len(got) != 1 || !strings.Contains(got[0].What, "no file of a node's") {
+	if got, _ := d.check(t, false); len(got) != 1 || !strings.Contains(got[0].What, "not a file that a node writes") {
 		t.Errorf("%v", got)
 	}
 }
@@ -318,10 +318,10 @@ func TestLogsBegin(t *testing.T) {
 		{"log 0 beyond the beginning of log 3", 4, false, []*tlog.Verified{at(0, 2)}, l.blocks, "log 3 began at size", false},
 		{"log 2 beyond the beginning of log 3", 4, false, []*tlog.Verified{at(2, 3)}, l.blocks, "log 3 began at size", false},
 		{"log 3 beyond the beginning of log 4", 4, false, []*tlog.Verified{at(3, 4)}, l.blocks, "log 4 began at size", false},
-		{"a block of a later log than the newest checkpoint", 3, false, nil, l.blocks, "the log's last block is of log 4", false},
-		{"missing, just begun", 4, true, nil, l.blocks, "as a crash leaves it", true},
-		{"missing, and it has no block", 5, true, nil, long.blocks, "as a crash leaves it", true},
-		{"missing, and it has as many blocks as may wait", 4, true, nil, long.blocks, "as a crash leaves it", true},
+		{"a block of a later log than the newest checkpoint", 3, false, nil, l.blocks, "the last block belongs to log 4", false},
+		{"missing, just begun", 4, true, nil, l.blocks, "normal after a crash", true},
+		{"missing, and it has no block", 5, true, nil, long.blocks, "normal after a crash", true},
+		{"missing, and it has as many blocks as may wait", 4, true, nil, long.blocks, "normal after a crash", true},
 		{"missing for long", 4, true, nil, longer.blocks, "is missing", false},
 	} {
 		got := fsck.CompareLogs(c.newest, c.missing, c.sealed, c.blocks...)

@@ -37,7 +37,7 @@ func (c *checker) checkOrderer() {
 		}
 		var view, number uint64
 		if _, err := fmt.Sscanf(base, segmentForm, &view, &number); err != nil || fmt.Sprintf(segmentForm, view, number) != base {
-			c.differs(name, "is no file of the orderer's")
+			c.differs(name, "is not a file that the orderer writes")
 			continue
 		}
 		names = append(names, base)
@@ -61,9 +61,9 @@ func (c *checker) checkRaft() {
 		switch {
 		case !ok || base == "raft.db" || strings.HasPrefix(base, "snapshots/"):
 		case base == layout.Rejoin:
-			c.note(name, "the member has lost its log and votes in no election until it has it again")
+			c.note(name, "the member lost its Raft log, and will not vote in elections until it has caught up")
 		default:
-			c.differs(name, "is no file of the orderer's")
+			c.differs(name, "is not a file that the orderer writes")
 		}
 	}
 }
@@ -114,7 +114,7 @@ func (c *checker) wasFinal(next, view, number uint64) bool {
 
 func (c *checker) torn(name string, at int, err error, final bool) {
 	if !final {
-		c.note(name, "the record at byte %d is cut (%v), as a crash leaves it", at, err)
+		c.note(name, "the record at byte %d is truncated (%v); this is normal after a crash", at, err)
 		return
 	}
 	c.differs(name, "the record at byte %d is broken: %v", at, err)
@@ -138,7 +138,7 @@ func cutRecord(data []byte) (block []byte, view uint64, err error) {
 func (c *checker) orderedBlock(name string, at int, b *ledger.Block, recordView, segmentView uint64) {
 	h := b.Header
 	if recordView != h.View || h.View > segmentView {
-		c.differs(name, "the block at byte %d is of view %d, recorded as %d in a segment of view %d", at, h.View, recordView, segmentView)
+		c.differs(name, "the block at byte %d has view %d, but is recorded as %d in a segment of view %d", at, h.View, recordView, segmentView)
 	}
 	if c.members != nil {
 		if !c.proposed(h, b) {

@@ -11,10 +11,10 @@ import (
 // skipped that log number: this member then opened it alone, and later followed them.
 func (c *checker) startsElsewhere(o *ledger.Opening) {
 	if slices.ContainsFunc(c.chain.begins, func(b beginning) bool { return b.log == o.Log }) {
-		c.differs(layout.Opened, "log %d starts at another header of height %d than the log has", o.Log, o.Start.Height)
+		c.differs(layout.Opened, "log %d starts from a header at height %d that differs from the one on the log", o.Log, o.Start.Height)
 		return
 	}
-	c.note(layout.Opened, "is of log %d, which the others left out", o.Log)
+	c.note(layout.Opened, "belongs to log %d, which the other members skipped", o.Log)
 }
 
 // checkOpened checks the file that records how the newest log began. It has an opening with a vote certificate, and the
@@ -30,9 +30,9 @@ func (c *checker) checkOpened() {
 	m, blocks, err := layout.ParseOpened(raw)
 	switch {
 	case err != nil:
-		c.differs(layout.Opened, "is not sound: %v", err)
+		c.differs(layout.Opened, "is invalid: %v", err)
 	case c.members != nil && m.Decoded.Channel != c.channel:
-		c.differs(layout.Opened, "is of another channel")
+		c.differs(layout.Opened, "belongs to another channel")
 		return
 	case c.folded && m.Decoded.Start.Height < uint64(len(c.chain.headers)) && m.Decoded.Log <= c.chain.st.Channel().Log &&
 		c.chain.headers[m.Decoded.Start.Height] != m.Decoded.Start.Header:
@@ -43,7 +43,7 @@ func (c *checker) checkOpened() {
 	}
 	for _, b := range blocks {
 		if c.members != nil && !c.proposed(b.Header, b) {
-			c.differs(layout.Opened, "its block of height %d is not signed by a member's block key", b.Header.Height)
+			c.differs(layout.Opened, "its block at height %d is not signed by a member's block key", b.Header.Height)
 		}
 	}
 }

@@ -107,7 +107,7 @@ func (t *tree) entries(n uint64) [][]byte {
 		err = fmt.Errorf("%d entries, want %d", len(entries), tlog.TileWidth)
 	}
 	if err != nil {
-		t.c.differs(name, "is no bundle: %v", err)
+		t.c.differs(name, "is not a valid entry bundle: %v", err)
 		return nil
 	}
 	return entries
@@ -178,10 +178,10 @@ func (t *tree) edge() {
 	switch at := binary.BigEndian.Uint64(data); {
 	case at == number && len(entries) >= want:
 		if len(entries) > want || rest > 0 {
-			t.c.note(name, "goes beyond the index's size by %d entries and %d bytes, as a crash leaves it", len(entries)-want, rest)
+			t.c.note(name, "goes beyond the index's size by %d entries and %d bytes; this is normal after a crash", len(entries)-want, rest)
 		}
 	case at > number && t.c.bundlesFrom(number, at):
-		t.c.note(name, "is of bundle %d, the index's size of bundle %d, as a crash leaves it", at, number)
+		t.c.note(name, "belongs to bundle %d, but the index ends in bundle %d; this is normal after a crash", at, number)
 		if want == 0 {
 			return
 		}
@@ -190,7 +190,7 @@ func (t *tree) edge() {
 			return
 		}
 	default:
-		t.c.differs(name, "holds %d entries of bundle %d, want %d of bundle %d", len(entries), at, want, number)
+		t.c.differs(name, "has %d entries of bundle %d, want %d of bundle %d", len(entries), at, want, number)
 		t.unread, t.lost = t.unread || want > 0, t.lost || want > 0
 		return
 	}
@@ -241,10 +241,10 @@ func (t *tree) judge(want anchor) bool {
 	for _, d := range t.disagree {
 		bundle, tile := t.name(bundleTile(d.number)), t.name(tlog.Tile{Index: d.number, Width: tlog.TileWidth})
 		if !byTiles {
-			t.c.differs(tile, "differs from the entries: leaf %d is the first", d.leaf)
+			t.c.differs(tile, "differs from the entries, starting at entry %d", d.leaf)
 		}
 		if !byLeaves {
-			t.c.differs(bundle, "differs from its hash tile: leaf %d is the first", d.leaf)
+			t.c.differs(bundle, "differs from its hash tile, starting at entry %d", d.leaf)
 		}
 	}
 	if !byLeaves && len(t.disagree) == 0 {
@@ -252,7 +252,7 @@ func (t *tree) judge(want anchor) bool {
 		if t.size%tlog.TileWidth != 0 {
 			name = path.Join(name, layout.Edge)
 		}
-		t.c.differs(name, "the log has another root at size %d than %s", t.size, want.by)
+		t.c.differs(name, "the log's root at size %d does not match %s", t.size, want.by)
 	}
 	return byLeaves && !t.unread
 }
@@ -274,7 +274,7 @@ func (c *checker) isLogFile(name string) bool {
 		return false
 	}
 	if !t.In(c.want.size) {
-		c.note(name, "is beyond the index's size, as a crash leaves it; it is written again")
+		c.note(name, "is beyond the index's size; this is normal after a crash, and the node will write it again")
 	}
 	return true
 }

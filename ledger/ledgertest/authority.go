@@ -12,14 +12,14 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Authority is a CA of an organisation: what an operator's PKI makes, by the standard library.
+// Authority is an organisation's own CA, built with the standard library.
 type Authority struct {
 	DER  []byte
 	key  crypto.Signer
 	cert *x509.Certificate
 }
 
-// Authority makes a CA certificate over a key of the consortium's.
+// Authority creates a self-signed CA certificate for a named key.
 func (c *Consortium) Authority(key string) *Authority {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: key}, NotBefore: Start, NotAfter: Start.AddDate(10, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, SubjectKeyId: []byte(key)}
@@ -32,13 +32,14 @@ func (c *Consortium) Authority(key string) *Authority {
 	return a
 }
 
-// Delegate is a certificate by which a key answers OCSP for the CA.
+// Delegate issues a delegated OCSP responder certificate for key.
 func (a *Authority) Delegate(key crypto.PublicKey) []byte {
 	return sign(&x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "responder"}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning}, NotBefore: Start, NotAfter: Start.AddDate(0, 0, 7)}, a.cert, key, a.key)
 }
 
-// Issue is a certificate for a device over a key of the consortium's; number is its serial number.
+// Issue issues a device certificate for a named key. The certificate's serial number is number, and the device's is
+// serial.
 func (c *Consortium) Issue(a *Authority, number int64, serial, dns, key string) []byte {
 	return sign(&x509.Certificate{SerialNumber: big.NewInt(number), Subject: pkix.Name{SerialNumber: serial}, DNSNames: []string{strings.ToLower(serial) + "." + dns},
 		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: Start, NotAfter: Start.AddDate(1, 0, 0)}, a.cert, c.Key(key).Public(), a.key)
@@ -57,7 +58,7 @@ func sign(template, parent *x509.Certificate, key crypto.PublicKey, by crypto.Si
 	return der
 }
 
-// Register is the body that registers a CA for some of the namespaces that an organisation has.
+// Register returns the operation body that registers a CA for some of an organisation's namespaces.
 func (c *Consortium) Register(a *Authority, key string, owner ledger.OrgID, namespaces ...ledger.OrgID) []byte {
 	s := c.Signer(key)
 	sig, err := s.SignCOSE(ledger.CAMessage(owner, a.DER))
@@ -67,7 +68,7 @@ func (c *Consortium) Register(a *Authority, key string, owner ledger.OrgID, name
 	return ledger.EncodeBody(ledger.OpCA, ledger.CA{Owner: owner, Certificate: a.DER, Alg: s.Alg(), Possession: sig, Namespaces: namespaces})
 }
 
-// Registered are the ids of what is registered of a kind, by the name that each record has.
+// Registered maps the name of each record to its ID.
 func Registered[T any](records iter.Seq2[ledger.Record, error], name func(*T) string) map[string]ledger.OrgID {
 	out := map[string]ledger.OrgID{}
 	for rec, err := range records {
@@ -83,7 +84,7 @@ func Registered[T any](records iter.Seq2[ledger.Record, error], name func(*T) st
 	return out
 }
 
-// PublishBy is the body that publishes what a CA issued.
+// PublishBy returns the operation body that publishes a certificate issued by this CA.
 func (a *Authority) PublishBy(der []byte) []byte {
 	id := ledger.Sum(a.DER)
 	return ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der, CA: &id})

@@ -14,24 +14,24 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Chronicle is a log in memory that is made final by whichever keys a test takes, as a ledger.Reader: what members
-// together can make of a log, rightly or not. Not safe for concurrent use while it changes.
+// Chronicle is an in-memory log that implements ledger.Reader. The test chooses the blocks and the cosigners, so it can
+// build any log that colluding members could. It is not safe to read while it changes.
 type Chronicle struct {
 	C      *Consortium
 	State  *state.State
 	Leaves [][]byte
 
 	store  *MemStore
-	set    *ledger.MemberSet // by whose keys it is cosigned
+	set    *ledger.MemberSet // the member set whose keys cosign
 	origin string
 	note   []byte
 	signed time.Time  // the time of the note's cosignatures
-	told   *Chronicle // whose newest epoch is shown; nil: its own
+	told   *Chronicle // if not nil, Epoch returns this log's newest epoch
 }
 
 var _ ledger.Reader = (*Chronicle)(nil)
 
-// NewChronicle begins with genesis.
+// NewChronicle returns a log that contains only the genesis block.
 func NewChronicle(c *Consortium) *Chronicle {
 	b, err := ledger.ParseBlock(c.Genesis)
 	if err != nil {
@@ -43,7 +43,7 @@ func NewChronicle(c *Consortium) *Chronicle {
 	return x
 }
 
-// Fork is a log with the same beginning, which goes its own way.
+// Fork returns an independent copy of the log.
 func (x *Chronicle) Fork() *Chronicle {
 	y := *x
 	y.store, y.Leaves = x.store.Clone(), slices.Clone(x.Leaves)
@@ -58,7 +58,7 @@ func (x *Chronicle) Fork() *Chronicle {
 	return &y
 }
 
-// Block adds a block of transactions, judged with some facts, and says what became of them.
+// Block executes a block of transactions with the given facts, appends it, and returns the results.
 func (x *Chronicle) Block(at time.Time, facts state.Facts, txs ...[]byte) []ledger.Result {
 	b, _, err := x.C.Block(x.State.Channel(), at, 1, txs...)
 	if err != nil {
@@ -82,21 +82,20 @@ func (x *Chronicle) keep(st *state.State, leaves [][]byte) {
 	x.State, x.Leaves = st, append(slices.Clip(x.Leaves), leaves...)
 }
 
-// Impose adds leaves that need not fold: what is behind them cannot be judged, and is served all the same.
+// Impose appends entries without executing them. They are served even if they are invalid.
 func (x *Chronicle) Impose(leaves ...[]byte) { x.Leaves = append(slices.Clip(x.Leaves), leaves...) }
 
-// Elect has the keys of another member set cosign from now on.
+// Elect selects the member set whose keys cosign from now on.
 func (x *Chronicle) Elect(m *ledger.MemberSet) { x.set = m }
 
-// Telling is a log with the leaves and signatures of x that tells the records of another, and shows that one's newest
-// epoch.
+// Telling returns a log that serves the entries and signatures of x, but the records and newest epoch of y.
 func (x *Chronicle) Telling(y *Chronicle) *Chronicle {
 	z := *x
 	z.store, z.told = y.store, y
 	return &z
 }
 
-// Cosign makes everything final by the keys of members, at a time.
+// Cosign makes the whole log final with cosignatures of the named members at the given time.
 func (x *Chronicle) Cosign(at time.Time, members ...string) {
 	var edge tlog.Frontier
 	for _, l := range x.Leaves {
@@ -182,12 +181,12 @@ func (x *Chronicle) Epoch(ctx context.Context) ([]byte, error) {
 	return x.Receipt(ctx, uint64(len(x.Leaves))-1)
 }
 
-// Snapshot implements api.Epochs; there is none.
+// Snapshot implements api.Epochs. It always returns ledger.ErrNotFound.
 func (x *Chronicle) Snapshot(context.Context, func(length int64) io.Writer) error {
 	return fmt.Errorf("the snapshot of a chronicle: %w", ledger.ErrNotFound)
 }
 
-// Status implements ledger.Reader. It knows publications only.
+// Status implements ledger.Reader. It supports only publications.
 func (x *Chronicle) Status(ctx context.Context, leaf uint64) (ledger.StatusAnswer, error) {
 	out := ledger.StatusAnswer{Leaf: leaf}
 	chunk, err := x.State.Chunk(leaf / ledger.ChunkLeaves)
@@ -226,7 +225,7 @@ func (x *Chronicle) record(kind ledger.RecordKind, key []byte) ([]byte, error) {
 	return x.store.Get(state.Key(kind, key))
 }
 
-// Result implements ledger.Reader; nothing is found.
+// Result implements ledger.Reader. It always returns ledger.ErrNotFound.
 func (x *Chronicle) Result(context.Context, ledger.Hash) (ledger.Result, error) {
 	return ledger.Result{}, fmt.Errorf("results of a chronicle: %w", ledger.ErrNotFound)
 }

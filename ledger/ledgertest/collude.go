@@ -5,15 +5,15 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Blind are the facts of members who look away: executed with them, a block leaves what no rule allows, in leaves that
-// fold like any others.
+// Blind is the state.Facts of colluding members that skip checks. A block executed with it has well-formed entries that
+// can break the rules.
 type Blind struct {
 	state.Facts
-	// See is what they take an operation for; it is given what the operation is, and may be nil.
+	// See replaces the parsed form of each operation. It may be nil.
 	See func(*state.Examined) *state.Examined
-	// Signed has them take every signature of a transaction for valid.
+	// Signed makes every transaction signature count as valid.
 	Signed bool
-	// Rules judges by members' rules in their own way; nil: as they are.
+	// Rules, if not nil, replaces every admission rule.
 	Rules func(*ledger.Candidate) ledger.RuleVerdict
 }
 
@@ -46,7 +46,8 @@ type blindRule func(*ledger.Candidate) ledger.RuleVerdict
 // Judge implements ledger.Rule.
 func (r blindRule) Judge(c *ledger.Candidate) ledger.RuleVerdict { return r(c) }
 
-// AsIfNamed sees a certificate as if its names were others, and its own signature valid.
+// AsIfNamed returns a function for Blind.See. It replaces a certificate's DNS names, and treats its self-signature as
+// valid.
 func AsIfNamed(names ...string) func(*state.Examined) *state.Examined {
 	return func(x *state.Examined) *state.Examined {
 		if x.Certificate == nil {

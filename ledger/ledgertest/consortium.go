@@ -1,5 +1,5 @@
-// Package ledgertest holds what ledger tests share: a founded consortium with all its keys, devices, transactions,
-// a file system that crashes, a clock, and how long a schedule is. It runs nothing: nodes are nodetest's. Tests only.
+// Package ledgertest provides fixtures for ledger tests: a consortium with all its keys, device certificates,
+// transactions, an in-memory log, a file system with fault injection, and a clock. Package nodetest runs nodes.
 package ledgertest
 
 import (
@@ -16,24 +16,28 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Start is when every test's consortium is founded.
+// Start is the genesis time of every test consortium.
 var Start = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
 
-// Consortium is a founded consortium: members ca-a.., vendor acme-cells (serials ACME-, DNS acme-cells.example, two
-// line keys, admins 2 of 3), vendor other-cells (serials OTHER-, one line key, admins 1 of 1), operator op-one. All
-// keys are Ed25519 and follow from the seed, so every byte of a test repeats.
+// Consortium is a test consortium. All keys are Ed25519 and derived from the seed, so tests are reproducible. It has
+// these organisations:
+//
+//   - the members ca-a, ca-b and so on
+//   - the vendor acme-cells (serial prefix ACME-, DNS suffix acme-cells.example, two line keys, 2 of 3 admins)
+//   - the vendor other-cells (serial prefix OTHER-, one line key, one admin)
+//   - the operator op-one
 type Consortium struct {
 	Seed    uint64
 	Genesis []byte
 	Channel ledger.Hash
-	Set     *ledger.MemberSet       // the first
+	Set     *ledger.MemberSet       // the genesis member set
 	orgs    map[string]ledger.OrgID // registered in genesis
 
-	mu   *sync.Mutex // guards keys: members start side by side
+	mu   *sync.Mutex // guards keys, because members start concurrently
 	keys map[string]ed25519.PrivateKey
 }
 
-// Key returns the key of a name such as "ca-a/block", "acme-cells/line", "acme-cells/admin-1", "device/ACME-1".
+// Key returns the key with a name such as "ca-a/block", "acme-cells/line", "acme-cells/admin-1" or "device/ACME-1".
 func (c *Consortium) Key(name string) ed25519.PrivateKey {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,12 +50,12 @@ func (c *Consortium) Key(name string) ed25519.PrivateKey {
 	return k
 }
 
-// SPKI is the SPKI of a named key.
+// SPKI returns the SubjectPublicKeyInfo of a named key.
 func (c *Consortium) SPKI(name string) []byte {
 	return ledger.Ed25519SPKI(c.Key(name).Public().(ed25519.PublicKey))
 }
 
-// Signer is a transaction signer with a named key.
+// Signer returns a transaction signer for a named key.
 func (c *Consortium) Signer(name string) ledger.Signer {
 	s, err := ledger.NewSigner(c.Key(name), c.SPKI(name))
 	if err != nil {
@@ -60,7 +64,7 @@ func (c *Consortium) Signer(name string) ledger.Signer {
 	return s
 }
 
-// Signers are several.
+// Signers returns a transaction signer for each named key.
 func (c *Consortium) Signers(names ...string) (out []ledger.Signer) {
 	for _, n := range names {
 		out = append(out, c.Signer(n))
@@ -68,10 +72,11 @@ func (c *Consortium) Signers(names ...string) (out []ledger.Signer) {
 	return out
 }
 
-// Quotas of a founding, small ones for tests of quotas.
+// Quotas are the publication quotas of the vendors and their line keys.
 type Quotas struct{ Day, Total uint64 }
 
-// Founding describes the consortium, for tests that spoil it before founding.
+// Founding returns the genesis description and the members' governance signers. A test can edit the description before
+// it calls Use.
 func (c *Consortium) Founding(members int, q Quotas) (*ledger.Founding, []ledger.Signer) {
 	f := &ledger.Founding{Consortium: "test.example", Channel: "main", Rules: ledger.NewestRules, Quorum: uint64(2*members/3 + 1), Time: ledger.MillisOf(Start)}
 	binary.BigEndian.PutUint64(f.Nonce[:], c.Seed)
@@ -116,12 +121,12 @@ func (c *Consortium) Founding(members int, q Quotas) (*ledger.Founding, []ledger
 	return f, gov
 }
 
-// Unfounded has keys and nothing else.
+// Unfounded returns a consortium that has keys but no genesis block.
 func Unfounded(seed uint64) *Consortium {
 	return &Consortium{Seed: seed, mu: new(sync.Mutex), keys: map[string]ed25519.PrivateKey{}}
 }
 
-// Found founds a consortium with generous quotas.
+// Found creates a consortium with large quotas.
 func Found(seed uint64, members int) *Consortium {
 	c := Unfounded(seed)
 	f, gov := c.Founding(members, Quotas{Day: 1_000_000, Total: 100_000_000})
@@ -131,7 +136,7 @@ func Found(seed uint64, members int) *Consortium {
 	return c
 }
 
-// Use founds the consortium by f.
+// Use creates the consortium's genesis block from f.
 func (c *Consortium) Use(f *ledger.Founding, gov []ledger.Signer) error {
 	raw, err := ledger.Found(*f, gov, c.Key("ca-a/block"))
 	if err != nil {
@@ -155,15 +160,16 @@ func (c *Consortium) Use(f *ledger.Founding, gov []ledger.Signer) error {
 	return err
 }
 
-// Org is the id of an organisation that genesis registered.
+// Org returns the ID of an organisation that was registered in genesis.
 func (c *Consortium) Org(name string) ledger.OrgID { return c.orgs[name] }
 
-// Device is a certificate by the key "device/<serial>". variant makes other certificates of the same device and key.
+// Device returns a self-signed certificate for the key "device/<serial>". Each variant gives a different certificate
+// for the same device and key.
 func (c *Consortium) Device(serial, suffix string, variant int) []byte {
 	return c.DeviceKey(serial, suffix, "device/"+serial, variant)
 }
 
-// DeviceKey is a certificate of a device over a named key.
+// DeviceKey is like Device, but uses the named key.
 func (c *Consortium) DeviceKey(serial, suffix, key string, variant int) []byte {
 	name, err := ca.DefaultName(serial, suffix)
 	if err != nil {
@@ -179,7 +185,7 @@ func (c *Consortium) DeviceKey(serial, suffix, key string, variant int) []byte {
 	return der
 }
 
-// stream is an endless reader of bytes that follow from its name.
+// stream is an endless, deterministic source of pseudorandom bytes.
 type stream struct {
 	state [32]byte
 	left  []byte
@@ -200,7 +206,7 @@ func (s *stream) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TxOptions vary a transaction.
+// TxOptions are the optional settings of a transaction.
 type TxOptions struct {
 	Mode    ledger.Mode
 	Nonce   uint64
@@ -210,7 +216,7 @@ type TxOptions struct {
 	Work    uint64 // the work limit of each contract call
 }
 
-// Tx signs a transaction at a time.
+// Tx returns an encoded transaction, signed by the named keys.
 func (c *Consortium) Tx(now time.Time, o TxOptions, bodies [][]byte, signers ...string) []byte {
 	tx := ledger.Tx{Channel: c.Channel, Expiry: ledger.MillisOf(now.Add(time.Hour)), Mode: o.Mode, Work: o.Work}
 	binary.BigEndian.PutUint64(tx.Nonce[:], o.Nonce)
@@ -230,12 +236,12 @@ func (c *Consortium) Tx(now time.Time, o TxOptions, bodies [][]byte, signers ...
 	return s.Encode()
 }
 
-// Publish is the body of a publication under the small-cell profile.
+// Publish returns the operation body that publishes a certificate under the small-cell profile.
 func Publish(der []byte) []byte {
 	return ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der})
 }
 
-// Prove signs a life step by a device's key, for an organisation.
+// Prove returns a device's proof of possession for a lifecycle operation by an organisation.
 func (c *Consortium) Prove(step ledger.LifeStep, device string, org ledger.OrgID) (alg int64, sig []byte) {
 	s := c.Signer("device/" + device)
 	sig, err := s.SignCOSE(ledger.ProofMessage(c.Channel, org, step))
@@ -245,20 +251,21 @@ func (c *Consortium) Prove(step ledger.LifeStep, device string, org ledger.OrgID
 	return s.Alg(), sig
 }
 
-// Change is the body of a status change.
+// Change returns the operation body of a status change.
 func Change(c ledger.StatusChange) []byte { return ledger.EncodeBody(ledger.OpStatus, c) }
 
-// Block builds and signs a block of submissions on top of a state's channel record, proposed by ca-a.
+// Block builds the block that follows the given channel record. The member ca-a proposes and signs it.
 func (c *Consortium) Block(on ledger.ChannelRecord, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
 	return c.BlockBy("ca-a", nil, on, now, view, txs...)
 }
 
-// BlockBy is Block, proposed by any member with its first block key. With an opening it begins that log.
+// BlockBy is like Block, but the named member proposes it with its first block key. If opening is not nil, the block
+// begins that log.
 func (c *Consortium) BlockBy(member string, opening *ledger.SignedOpening, on ledger.ChannelRecord, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
 	return c.BlockOf(member+"/block", opening, on, now, view, txs...)
 }
 
-// BlockOf is BlockBy, by any block key.
+// BlockOf is like BlockBy, but uses the named block key.
 func (c *Consortium) BlockOf(key string, opening *ledger.SignedOpening, on ledger.ChannelRecord, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
 	var in []*ledger.Parsed
 	for _, raw := range txs {

@@ -17,7 +17,7 @@ import (
 	"unicode/utf8"
 )
 
-// Described is an OpenAPI document, to hold real answers to.
+// Described validates HTTP responses against an OpenAPI document.
 type Described struct {
 	paths   map[string]map[string]describedOperation
 	schemas map[string]json.RawMessage
@@ -31,7 +31,7 @@ type describedOperation struct {
 	} `json:"responses"`
 }
 
-// ReadDescribed reads a document.
+// ReadDescribed parses an OpenAPI document in JSON.
 func ReadDescribed(document []byte) (*Described, error) {
 	var doc struct {
 		Paths      map[string]map[string]describedOperation `json:"paths"`
@@ -48,7 +48,7 @@ func ReadDescribed(document []byte) (*Described, error) {
 	return &Described{paths: doc.Paths, schemas: doc.Components.Schemas}, nil
 }
 
-// Get asks a running node, as a user would, and holds the answer to the document.
+// Get sends a GET request, validates the response, and returns its body.
 func (d *Described) Get(base, path string) ([]byte, error) {
 	resp, err := http.Get(base + path)
 	if err != nil {
@@ -62,13 +62,13 @@ func (d *Described) Get(base, path string) ([]byte, error) {
 	return body, d.Check(http.MethodGet, resp.Request.URL.Path, resp.StatusCode, resp.Header.Get("Content-Type"), body)
 }
 
-// Handler passes requests on and holds every answer under a described path to the document.
+// Handler wraps next, and calls fail for every response that does not match the document.
 func (d *Described) Handler(next http.Handler, fail func(error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		seen := &describedWriter{ResponseWriter: w, status: http.StatusOK}
 		next.ServeHTTP(seen, r)
 		if r.Context().Err() != nil || r.Method == http.MethodHead {
-			return // cut off, or no body
+			return // The request was cancelled, or the response has no body.
 		}
 		if err := d.Check(r.Method, r.URL.Path, seen.status, w.Header().Get("Content-Type"), seen.body.Bytes()); err != nil {
 			fail(err)
@@ -82,7 +82,7 @@ type describedWriter struct {
 	body   bytes.Buffer
 }
 
-// Unwrap gives http.ResponseController the connection.
+// Unwrap lets http.ResponseController reach the connection.
 func (w *describedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
@@ -99,8 +99,8 @@ func (w *describedWriter) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// Check says how an answer differs from what is described. Of paths and methods that are not described it says nothing:
-// what is served and not described, the test of the routes finds.
+// Check returns an error if a response does not match the document. It ignores paths and methods that the document
+// lacks, because a separate test of the routes finds those.
 func (d *Described) Check(method, path string, status int, contentType string, body []byte) error {
 	op, ok := d.operation(method, path)
 	if !ok {
@@ -134,7 +134,7 @@ func (d *Described) Check(method, path string, status int, contentType string, b
 	return nil
 }
 
-// operation finds the described path; one that is spelled out goes before one with a {variable}.
+// operation finds the operation for a request. A literal path takes precedence over one with a {variable}.
 func (d *Described) operation(method, path string) (op describedOperation, ok bool) {
 	segments := strings.Split(path, "/")
 	for _, template := range slices.Sorted(maps.Keys(d.paths)) { // '{' sorts after letters
@@ -150,7 +150,8 @@ func (d *Described) operation(method, path string) (op describedOperation, ok bo
 	return op, ok
 }
 
-// describedSchema is all of JSON Schema that the document uses. Any other word is refused, so that none is passed over.
+// describedSchema is the subset of JSON Schema that the document uses. Other keywords are rejected, so that none is
+// silently ignored.
 type describedSchema struct {
 	Ref             string                     `json:"$ref"`
 	Type            describedTypes             `json:"type"`
@@ -170,7 +171,7 @@ type describedSchema struct {
 	ContentEncoding string                     `json:"contentEncoding"`
 }
 
-// describedTypes is one type or several.
+// describedTypes is the "type" keyword, which is a string or a list of strings.
 type describedTypes []string
 
 // UnmarshalJSON implements json.Unmarshaler.

@@ -8,13 +8,13 @@ import (
 
 // Op is a step that changes a file system.
 type Op struct {
-	N    int    // 1, 2, ... in the order they came
+	N    int    // sequence number, starting at 1
 	Kind string // create, write, sync, rename, remove, mkdir, syncdir, ...
 	Path string
 }
 
-// HookFS calls Before for every step that changes the file system, one at a time. An error from Before fails the step
-// without doing it; an error from After fails it after it was done: the two faces of every fault.
+// HookFS is a file system for fault injection. It serialises all changes, and calls Before and After around each. An
+// error from Before fails the step without performing it. An error from After fails it after it was performed.
 type HookFS struct {
 	vfs.FS
 	Before func(Op) error
@@ -43,14 +43,14 @@ func (h *HookFS) step(kind, path string, do func() error) error {
 	return nil
 }
 
-// Watch sets Before while the file system is in use.
+// Watch sets Before. It is safe to call while the file system is in use.
 func (h *HookFS) Watch(before func(Op) error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.Before = before
 }
 
-// Steps is how many steps there were.
+// Steps returns the number of steps so far.
 func (h *HookFS) Steps() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -61,7 +61,7 @@ func (h *HookFS) open(kind, path string, dir bool, do func() (vfs.File, error)) 
 	err = h.step(kind, path, func() error { f, err = do(); return err })
 	if err != nil {
 		if f != nil {
-			_ = f.Close() // created, and reported as failed
+			_ = f.Close() // After failed the step, but the file was opened.
 		}
 		return nil, err
 	}

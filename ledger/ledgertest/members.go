@@ -11,8 +11,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// FoundGoverned founds a consortium in which spare organisations may become members: those that
-// follow the members in the alphabet, ca-e of four.
+// FoundGoverned creates a consortium with spare organisations that can become members later. Their names continue the
+// alphabet: with four members, the first is ca-e.
 func FoundGoverned(seed uint64, members, spare int) *Consortium {
 	c := Unfounded(seed)
 	f, gov := c.Founding(members, Quotas{Day: 1_000_000, Total: 100_000_000})
@@ -31,8 +31,8 @@ func FoundGoverned(seed uint64, members, spare int) *Consortium {
 var keyNames = map[uint64]string{ledger.KeyLog: "log", ledger.KeyCosigning: "cosigning", ledger.KeyBlock: "block", ledger.KeyTLS: "tls",
 	ledger.KeyResponder: "responder", ledger.KeyGovernance: "governance"}
 
-// Member is a row for a registered organisation, with keys of a generation: those of the first are "ca-e/log" and so
-// on, those of the second "ca-e/log-2".
+// Member returns a member set entry for a registered organisation. Keys of generation 1 have names such as "ca-e/log",
+// and keys of generation 2 have names such as "ca-e/log-2".
 func (c *Consortium) Member(number uint64, name string, generation int) ledger.Member {
 	m := ledger.Member{Number: number, Name: name, Org: c.orgs[name], Keys: map[uint64][]byte{}}
 	for p := range keyNames {
@@ -41,7 +41,7 @@ func (c *Consortium) Member(number uint64, name string, generation int) ledger.M
 	return m
 }
 
-// KeyName is the name of a member's key.
+// KeyName returns the name of a member's key.
 func KeyName(member string, purpose uint64, generation int) string {
 	name := member + "/" + keyNames[purpose]
 	if generation > 1 {
@@ -50,7 +50,8 @@ func KeyName(member string, purpose uint64, generation int) string {
 	return name
 }
 
-// After is the document that follows a set, as edited. The quorum is the least there can be, unless it is edited.
+// After returns the encoded successor of m, as changed by edit. The quorum is the smallest allowed, unless edit sets
+// it.
 func (c *Consortium) After(m *ledger.MemberSet, edit func(next *ledger.MemberSet)) []byte {
 	next := m.Follower()
 	next.Quorum = 0
@@ -61,7 +62,7 @@ func (c *Consortium) After(m *ledger.MemberSet, edit func(next *ledger.MemberSet
 	return ledger.Encode(next)
 }
 
-// Joins adds a member with the next number.
+// Joins returns an edit that adds a member with the next number.
 func (c *Consortium) Joins(name string) func(*ledger.MemberSet) {
 	return func(m *ledger.MemberSet) {
 		number := uint64(0)
@@ -72,14 +73,14 @@ func (c *Consortium) Joins(name string) func(*ledger.MemberSet) {
 	}
 }
 
-// Leaves takes a member out.
+// Leaves returns an edit that removes a member.
 func Leaves(name string) func(*ledger.MemberSet) {
 	return func(m *ledger.MemberSet) {
 		m.Members = slices.DeleteFunc(m.Members, func(x ledger.Member) bool { return x.Name == name })
 	}
 }
 
-// Rotates gives a member keys of a generation for some purposes.
+// Rotates returns an edit that replaces a member's keys for the given purposes with those of another generation.
 func (c *Consortium) Rotates(name string, generation int, purposes ...uint64) func(*ledger.MemberSet) {
 	return func(m *ledger.MemberSet) {
 		for _, p := range purposes {
@@ -88,7 +89,7 @@ func (c *Consortium) Rotates(name string, generation int, purposes ...uint64) fu
 	}
 }
 
-// SignSet signs a document by named governance keys.
+// SignSet signs a member set document with the named governance keys.
 func (c *Consortium) SignSet(document []byte, keys ...string) []ledger.MemberSignature {
 	var out []ledger.MemberSignature
 	for _, k := range keys {
@@ -101,7 +102,7 @@ func (c *Consortium) SignSet(document []byte, keys ...string) []ledger.MemberSig
 	return ledger.JoinSignatures(out)
 }
 
-// SignedByAll is a link that all members of a document sign, and all of the one before.
+// SignedByAll returns a link to the document, signed by all old and new members.
 func (c *Consortium) SignedByAll(before *ledger.MemberSet, document []byte) ledger.MemberSetLink {
 	m, err := ledger.ParseMemberSet(document)
 	if err != nil {
@@ -116,8 +117,8 @@ func (c *Consortium) SignedByAll(before *ledger.MemberSet, document []byte) ledg
 	return ledger.MemberSetLink{Document: document, Signatures: c.SignSet(document, slices.Sorted(maps.Keys(keys))...)}
 }
 
-// Way is a chain that some epoch ends, in a log of nothing else, which a quorum of a set cosigned: it names the
-// document of the last link.
+// Way returns a proven chain of member sets. Its proof is a log with a single epoch, which names the last link's
+// document and is cosigned by a quorum of the set by.
 func (c *Consortium) Way(links []ledger.MemberSetLink, by *ledger.MemberSet) *ledger.ProvenChain {
 	epoch := ledger.Epoch{Header: ledger.SignedHeader{Header: ledger.Encode(&ledger.Header{Version: ledger.HeaderVersion}), Signature: []byte{}}, Rules: 1,
 		MemberSet: ledger.Sum(links[len(links)-1].Document), Leafless: []ledger.Leafless{}}
@@ -132,10 +133,10 @@ func (c *Consortium) Way(links []ledger.MemberSetLink, by *ledger.MemberSet) *le
 	return &ledger.ProvenChain{Version: 2, Links: links, Epoch: proof.Format()}
 }
 
-// governanceOf is the name of a member's governance key.
+// governanceOf returns the name of a member's governance key.
 func (c *Consortium) governanceOf(x ledger.Member) string { return c.nameOf(&x, ledger.KeyGovernance) }
 
-// nameOf is the name of a member's key, whatever its generation.
+// nameOf returns the name of a member's key, in whichever generation the member uses.
 func (c *Consortium) nameOf(m *ledger.Member, purpose uint64) string {
 	for g := 1; g < 10; g++ {
 		if name := KeyName(m.Name, purpose, g); string(c.SPKI(name)) == string(m.Keys[purpose]) {
@@ -145,20 +146,20 @@ func (c *Consortium) nameOf(m *ledger.Member, purpose uint64) string {
 	panic(fmt.Sprintf("nobody has key %d of %s", purpose, m.Name))
 }
 
-// ChangeMembers are the transactions by which the members of a set put a document in force: a proposal, and the vote of
-// all of them. They go into one block, first, on a log of so many leaves.
+// ChangeMembers returns the two transactions that change the member set: a proposal and a unanimous vote. They must be
+// the first in a block that extends a log of the given size.
 func (c *Consortium) ChangeMembers(before *ledger.MemberSet, document []byte, at time.Time, nonce, size uint64) [][]byte {
 	propose, body := c.ProposeChange(before, document, at, nonce)
 	return [][]byte{propose, c.VoteChange(before, document, at, nonce+1, size+1, body)}
 }
 
-// ProposeChange is the transaction that proposes a document, and the operation in it.
+// ProposeChange returns the transaction that proposes a member set, and its operation body.
 func (c *Consortium) ProposeChange(before *ledger.MemberSet, document []byte, at time.Time, nonce uint64) (tx, body []byte) {
 	body = c.ProposeMembers(document, c.SignedByAll(before, document).Signatures, at, nonce)
 	return c.Tx(at, TxOptions{Nonce: nonce}, [][]byte{body}, c.governanceOf(before.Members[0])), body
 }
 
-// VoteChange is the transaction by which all members approve the proposal of a leaf.
+// VoteChange returns the transaction in which all members approve the proposal at the given log index.
 func (c *Consortium) VoteChange(before *ledger.MemberSet, document []byte, at time.Time, nonce, leaf uint64, body []byte) []byte {
 	var voters []string
 	for _, x := range before.Members {
@@ -168,7 +169,7 @@ func (c *Consortium) VoteChange(before *ledger.MemberSet, document []byte, at ti
 	return c.Tx(at, TxOptions{Nonce: nonce}, [][]byte{vote}, voters...)
 }
 
-// ProposeMembers is the body of a proposal of a member set.
+// ProposeMembers returns the operation body that proposes a member set.
 func (c *Consortium) ProposeMembers(document []byte, signatures []ledger.MemberSignature, at time.Time, nonce uint64) []byte {
 	p := ledger.Propose{Title: "members", Expires: ledger.MillisOf(at.Add(time.Hour)),
 		Bodies: [][]byte{ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: signatures})}}
@@ -176,8 +177,8 @@ func (c *Consortium) ProposeMembers(document []byte, signatures []ledger.MemberS
 	return ledger.EncodeBody(ledger.OpPropose, p)
 }
 
-// Cosign is a checkpoint with the first member's log signature, and a quorum's cosignatures of a time (seconds since
-// 1970).
+// Cosign returns a checkpoint note with the first member's log signature and a quorum's cosignatures. The time is in
+// Unix seconds.
 func (c *Consortium) Cosign(cp tlog.Checkpoint, time uint64) []byte {
 	sigs := []tlog.Signature{tlog.SignCheckpoint(cp, cp.Origin, c.Key(c.Set.Members[0].Name+"/log"))}
 	for _, m := range c.Set.Members[:c.Set.Quorum] {

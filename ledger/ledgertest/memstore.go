@@ -9,13 +9,13 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// MemStore is final state in memory: what a node has on disk. The zero value is empty.
+// MemStore is an in-memory replacement for a node's index. The zero value is an empty store.
 type MemStore struct{ records map[string][]byte }
 
 // Get implements state.Store.
 func (s *MemStore) Get(key []byte) ([]byte, error) { return s.records[string(key)], nil }
 
-// Put writes records, as a node does with what became final.
+// Put stores the records that a block wrote.
 func (s *MemStore) Put(writes map[string][]byte) {
 	if s.records == nil {
 		s.records = map[string][]byte{}
@@ -23,15 +23,15 @@ func (s *MemStore) Put(writes map[string][]byte) {
 	maps.Copy(s.records, writes)
 }
 
-// Delete removes a record, for tests of what no history leads to.
+// Delete removes a record, to create a state that no valid log produces.
 func (s *MemStore) Delete(kind ledger.RecordKind, key []byte) {
 	delete(s.records, string(kind)+string(key))
 }
 
-// All are the records, by their keys in a node's index.
+// All iterates over all records, with the keys that a node's index uses.
 func (s *MemStore) All() iter.Seq2[string, []byte] { return maps.All(s.records) }
 
-// Clone is an independent copy.
+// Clone returns an independent copy.
 func (s *MemStore) Clone() *MemStore { return &MemStore{maps.Clone(s.records)} }
 
 // Records implements state.Loader.
@@ -45,7 +45,7 @@ func (s *MemStore) Records(kind ledger.RecordKind, prefix []byte) iter.Seq2[ledg
 	}
 }
 
-// Sum is a hash over all records in key order: equal for equal states.
+// Sum returns a hash of all records. Equal states have equal hashes.
 func (s *MemStore) Sum() ledger.Hash {
 	var b []byte
 	for _, k := range slices.Sorted(maps.Keys(s.records)) {

@@ -2,8 +2,8 @@ package ledgertest
 
 import "github.com/quorate-pki/quorate/ledger"
 
-// Opening opens a log on top of a state's channel record: the founding members but the last have voted for its header,
-// and sealed the log before.
+// Opening returns a signed opening of a log that starts at the given channel record. A quorum of the genesis members
+// has voted for that header and sealed the previous log.
 func (c *Consortium) Opening(on ledger.ChannelRecord, log uint64) *ledger.SignedOpening {
 	start := ledger.Position{Log: on.Log, Height: on.Height, Header: on.Header}
 	o := &ledger.Opening{Version: 1, Channel: on.Channel, Log: log, Start: start, Key: c.Set.Proposer(log)}

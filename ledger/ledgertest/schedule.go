@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Seed is a test's random seed: the value of QUORATE_SEED, or a new one. It is logged, so that a failure repeats.
+// Seed returns the value of QUORATE_SEED, or else a new seed. It logs the seed so that a failure can be reproduced.
 func Seed(t testing.TB) uint64 {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
@@ -34,14 +34,14 @@ func Every(sample int) int {
 	return sample
 }
 
-// Clock advances by a millisecond each time it is asked, so that runs repeat.
+// Clock is a deterministic clock that advances by one millisecond on each reading.
 type Clock struct{ ms atomic.Int64 }
 
-// Now implements the clock.
+// Now advances the clock and returns the new time.
 func (c *Clock) Now() time.Time { return Start.Add(time.Duration(c.ms.Add(1)) * time.Millisecond) }
 
-// Advance moves the clock.
+// Advance moves the clock by d.
 func (c *Clock) Advance(d time.Duration) { c.ms.Add(d.Milliseconds()) }
 
-// Policy is what relying parties trust.
+// Policy returns the trust policy of the genesis member set.
 func (c *Consortium) Policy() *tlog.Policy { return c.Set.Policy(0) }

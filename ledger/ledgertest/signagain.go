@@ -10,8 +10,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// SignAgain signs a header's bytes anew, by the block key and another nonce than RFC 8032 derives: as valid as the
-// first signature, and another for every nonce. crypto/ed25519 never makes such a one; whoever has the key can.
+// SignAgain returns the same header with a different valid signature for each nonce. RFC 8032 and crypto/ed25519 derive
+// the nonce from the message, but a dishonest signer can choose any.
 func SignAgain(s ledger.SignedHeader, key ed25519.PrivateKey, nonce byte) ledger.SignedHeader {
 	message := append([]byte(ledger.HeaderContext), s.Header...)
 	secret := sha512.Sum512(key.Seed())
@@ -29,7 +29,7 @@ func SignAgain(s ledger.SignedHeader, key ed25519.PrivateKey, nonce byte) ledger
 	return out
 }
 
-// scalar is the SHA-512 of the parts, modulo the order of the group.
+// scalar returns the SHA-512 hash of the parts, modulo the group order.
 func scalar(parts ...[]byte) *edwards25519.Scalar {
 	h := sha512.New()
 	for _, p := range parts {

@@ -1,6 +1,5 @@
-// Package nodetest runs nodes for tests: one of a single member, or a cluster with real disks, raft and TLS whose
-// faults can be chosen; and it has the one oracle that re-verifies from outside everything that a node ever said. Tests
-// only.
+// Package nodetest runs nodes for tests, either alone or as a cluster with fault injection. Its Oracle independently
+// verifies everything that a node has acknowledged.
 package nodetest
 
 import (
@@ -29,13 +28,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
 
-// Cluster is a consortium whose nodes run in this process, with real disks, raft and TLS on the loopback interface.
-// Every node is reached by the others through a relay of its own, which can cut the members' exchange and leave raft
-// alone.
+// Cluster is a consortium whose nodes run in this process, with real disks, Raft and TLS on the loopback interface.
+// Each node is behind a Relay, which can block the exchange of cosignatures without affecting Raft.
 type Cluster struct {
 	C         *ledgertest.Consortium
 	Entries   uint64        // node.Config.Entries
-	Heartbeat time.Duration // node.Config.Heartbeat; 200 ms, which a machine under load may miss
+	Heartbeat time.Duration // node.Config.Heartbeat; default 200 ms, which a busy machine may miss
 	Withheld  time.Duration // node.Config.Withheld
 	// Configure changes a member's configuration before its node is opened. Optional.
 	Configure func(name string, cfg *node.Config)
@@ -43,22 +41,22 @@ type Cluster struct {
 	spare     []string
 	dir       string
 	begin     time.Time
-	mu        sync.Mutex // of nodes: some ask one while another starts
+	mu        sync.Mutex // guards nodes
 	nodes     map[string]*node.Node
 	relays    map[string]*Relay
-	signed    map[string]*signings // by each member's key, over all its directories
+	signed    map[string]*signings // what each member has signed, even before a wipe
 	skew      map[string]*atomic.Int64
 	dropping  atomic.Bool // see DropCosignatures
 }
 
-// NewCluster founds n members, and starts none.
+// NewCluster creates a cluster of n members. It does not start them.
 func NewCluster(t testing.TB, seed uint64, n int) *Cluster {
 	t.Helper()
 	return newCluster(t, ledgertest.Found(seed, n), nil)
 }
 
-// NewGovernedCluster founds n members, and makes directories for them and for others that may
-// join. Everybody has the keys of a second generation, too.
+// NewGovernedCluster is like NewCluster, but also creates directories for spare organisations that can join later.
+// Every node also has second-generation keys.
 func NewGovernedCluster(t testing.TB, seed uint64, n int, spare ...string) *Cluster {
 	t.Helper()
 	return newCluster(t, ledgertest.FoundGoverned(seed, n, len(spare)), spare)
@@ -89,7 +87,7 @@ func newCluster(t testing.TB, founded *ledgertest.Consortium, spare []string) *C
 	return c
 }
 
-// Names are the names of the founders, and of those who may join.
+// Names returns the names of the genesis members and the spare organisations.
 func (c *Cluster) Names() (out []string) {
 	for _, m := range c.C.Set.Members {
 		out = append(out, m.Name)
@@ -97,10 +95,10 @@ func (c *Cluster) Names() (out []string) {
 	return append(out, c.spare...)
 }
 
-// Now is the cluster's clock: it begins at Start and runs as fast as the real one.
+// Now returns the cluster's time, which begins at ledgertest.Start and advances in real time.
 func (c *Cluster) Now() time.Time { return ledgertest.Start.Add(time.Since(c.begin)) }
 
-// SetClock sets a member's clock ahead of the cluster's, or back.
+// SetClock sets the offset of a member's clock from the cluster's. It may be negative.
 func (c *Cluster) SetClock(name string, ahead time.Duration) { c.skew[name].Store(int64(ahead)) }
 
 func (c *Cluster) clock(name string) func() time.Time {
@@ -108,7 +106,7 @@ func (c *Cluster) clock(name string) func() time.Time {
 	return func() time.Time { return c.Now().Add(time.Duration(skew.Load())) }
 }
 
-// Dir is a member's directory.
+// Dir returns a member's data directory.
 func (c *Cluster) Dir(name string) string { return filepath.Join(c.dir, name) }
 
 func (c *Cluster) config(name string) node.Config {
@@ -121,7 +119,7 @@ func (c *Cluster) config(name string) node.Config {
 		WrapExchange: func(next http.RoundTripper) http.RoundTripper { return dropper{next, &c.dropping} }}
 }
 
-// testWriter sends a node's warnings to the test's log, while the test runs.
+// testWriter writes a node's warnings to standard error if QUORATE_LOG is set.
 type testWriter struct {
 	t    testing.TB
 	name string
@@ -134,7 +132,7 @@ func (w testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Start starts members side by side and waits until each answers readers.
+// Start starts members concurrently, and waits until each is ready to serve reads.
 func (c *Cluster) Start(names ...string) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 3*time.Minute)
@@ -147,7 +145,8 @@ func (c *Cluster) Start(names ...string) {
 	}
 }
 
-// Begin starts members side by side. One that is to come answers readers once it is let in.
+// Begin starts members concurrently, but does not wait until they are ready. A spare member becomes ready once it is
+// admitted.
 func (c *Cluster) Begin(ctx context.Context, names ...string) {
 	c.t.Helper()
 	opened, errs := make([]*node.Node, len(names)), make([]error, len(names))
@@ -166,7 +165,7 @@ func (c *Cluster) Begin(ctx context.Context, names ...string) {
 	}
 }
 
-// Refused starts a member that must not start, and returns why it did not.
+// Refused starts a member that must fail to start, and returns the error.
 func (c *Cluster) Refused(ctx context.Context, name string) error {
 	c.t.Helper()
 	n, err := c.open(ctx, name)
@@ -210,7 +209,7 @@ func (c *Cluster) Stop(name string) {
 	}
 }
 
-// Wipe removes the directory of a member that is stopped, and makes the empty one with which it rejoins.
+// Wipe replaces a stopped member's directory with an empty one that is prepared for recovery.
 func (c *Cluster) Wipe(name string) {
 	c.t.Helper()
 	if err := os.RemoveAll(c.Dir(name)); err != nil {
@@ -223,7 +222,7 @@ func (c *Cluster) Wipe(name string) {
 	}
 }
 
-// Save copies a stopped member's directory aside; the result puts it back.
+// Save backs up a stopped member's directory, and returns a function that restores it.
 func (c *Cluster) Save(name string) (restore func()) {
 	c.t.Helper()
 	saved := filepath.Join(c.t.TempDir(), "saved")
@@ -238,14 +237,14 @@ func (c *Cluster) Save(name string) (restore func()) {
 	}
 }
 
-// Node is a member's node; nil while it is stopped.
+// Node returns a member's node, or nil if it is stopped.
 func (c *Cluster) Node(name string) *node.Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nodes[name]
 }
 
-// runs notes the node of a member, or that it has none.
+// runs records a member's running node. A nil node marks the member as stopped.
 func (c *Cluster) runs(name string, n *node.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -254,7 +253,7 @@ func (c *Cluster) runs(name string, n *node.Node) {
 	}
 }
 
-// Running are the members that run, in the set's order.
+// Running returns the names of the running members, in the order of Names.
 func (c *Cluster) Running() (out []string) {
 	for _, name := range c.Names() {
 		if c.Node(name) != nil {
@@ -264,18 +263,18 @@ func (c *Cluster) Running() (out []string) {
 	return out
 }
 
-// CutExchange cuts the members' exchange of cosignatures, raft apart, or restores it.
+// CutExchange blocks or restores the exchange of cosignatures between all members. Raft is not affected.
 func (c *Cluster) CutExchange(cut bool) {
 	for _, p := range c.relays {
 		p.CutExchange(cut)
 	}
 }
 
-// CutExchangeWith cuts the way of the others' exchange to one member, raft and its own way to them apart, or restores
-// it.
+// CutExchangeWith blocks or restores the exchange connections to one member. Raft and the member's outgoing connections
+// are not affected.
 func (c *Cluster) CutExchangeWith(name string, cut bool) { c.relays[name].CutExchange(cut) }
 
-// Submit gives a transaction to a member, and again while it is busy, or holds it without a quorum.
+// Submit submits a transaction to a member. It retries while the member is busy or the transaction is pending.
 func (c *Cluster) Submit(ctx context.Context, name string, raw []byte) (ledger.Result, error) {
 	pause := time.NewTicker(20 * time.Millisecond)
 	defer pause.Stop()
@@ -292,7 +291,7 @@ func (c *Cluster) Submit(ctx context.Context, name string, raw []byte) (ledger.R
 	}
 }
 
-// Level waits until every running member has the largest height that any of them has final, and returns it.
+// Level waits until all running members have the same final height, and returns that height.
 func (c *Cluster) Level(ctx context.Context) uint64 {
 	c.t.Helper()
 	pause := time.NewTicker(10 * time.Millisecond)
@@ -317,8 +316,8 @@ func (c *Cluster) Level(ctx context.Context) uint64 {
 	}
 }
 
-// Check is the oracle on the whole cluster, which must be level: every member proves all that was acknowledged, and all
-// hold the same records byte for byte. It stops every member, checks each directory, and leaves them stopped.
+// Check verifies the whole cluster. Every member must pass the oracle's checks and have identical records. Check then
+// stops every member and runs fsck on its directory.
 func (c *Cluster) Check(ctx context.Context, o *Oracle) {
 	c.t.Helper()
 	c.Level(ctx)
@@ -340,8 +339,8 @@ func (c *Cluster) Check(ctx context.Context, o *Oracle) {
 	}
 }
 
-// sameRecords demands that all running members hold the same records at one height. What they report by themselves may
-// make the log go on meanwhile; then it looks again.
+// sameRecords checks that all running members have the same records at the same height. It retries if the log grows
+// meanwhile, which happens when nodes submit misbehaviour reports.
 func (c *Cluster) sameRecords(ctx context.Context) {
 	c.t.Helper()
 	for {
@@ -375,7 +374,7 @@ func (c *Cluster) sameRecords(ctx context.Context) {
 	}
 }
 
-// records are all of a member's.
+// records returns all records of a member.
 func (c *Cluster) records(ctx context.Context, name string) map[string][]byte {
 	c.t.Helper()
 	out := map[string][]byte{}
@@ -394,7 +393,7 @@ func (c *Cluster) records(ctx context.Context, name string) map[string][]byte {
 	return out
 }
 
-// As is a client that speaks to the members in a stopped member's name and with its key.
+// As returns an HTTP client that authenticates to the other members as the given stopped member.
 func (c *Cluster) As(name string) *http.Client {
 	c.t.Helper()
 	addresses := map[string]string{}
@@ -409,7 +408,7 @@ func (c *Cluster) As(name string) *http.Client {
 	return network.Client()
 }
 
-// Pose answers the other members in a stopped member's name and with its key, until the test ends.
+// Pose serves the other members' requests with h, in place of the given stopped member, until the test ends.
 func (c *Cluster) Pose(name string, h http.Handler) {
 	c.t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

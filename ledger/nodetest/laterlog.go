@@ -13,16 +13,16 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// LaterLog is a node whose channel has gone on to a later log: whatever checkpoint it shows, a quorum has cosigned
-// again under that log's number, as members do when a log begins. Number 0 changes nothing. It is what readers see of a
-// change of logs; how members come to it is not in it.
+// LaterLog wraps a node so that readers see a channel that has moved on to a later log. It cosigns every checkpoint
+// again under that log's number, as members do when a log begins. It does not run the recovery protocol. If Number is
+// 0, it changes nothing.
 type LaterLog struct {
 	*node.Node
 	C      *ledgertest.Consortium
 	Number uint64
 }
 
-// again is a note in the later log, of the same time.
+// again cosigns a checkpoint again under the later log's number, with the same time.
 func (l *LaterLog) again(note []byte) ([]byte, error) {
 	if l.Number == 0 {
 		return note, nil
@@ -93,7 +93,7 @@ func (l *LaterLog) Snapshot(ctx context.Context, begin func(length int64) io.Wri
 	return err
 }
 
-// Sealed implements api.Sealed: the log before ended with this node's newest tree, and those before it have nothing.
+// Sealed implements api.Sealed. The previous log ends with the node's newest tree, and earlier logs have no checkpoint.
 func (l *LaterLog) Sealed(ctx context.Context, log uint64) ([]byte, error) {
 	if l.Number == 0 || log != l.Number-1 {
 		return nil, ledger.ErrNotFound

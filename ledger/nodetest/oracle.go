@@ -18,14 +18,15 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Config is the configuration of member ca-a's node on a file system. Time is looked at only when asked.
+// Config returns the configuration of member ca-a's node on the given file system. The node ticks only once an hour, so
+// timers do not affect a test.
 func Config(c *ledgertest.Consortium, fs vfs.FS, clock *ledgertest.Clock) node.Config {
 	return node.Config{FS: fs, Dir: "node", Genesis: c.Genesis, Member: "ca-a", LogKey: c.Key("ca-a/log"),
 		CosigningKey: c.Key("ca-a/cosigning"), BlockKey: c.Key("ca-a/block"), Now: clock.Now,
 		Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Tick: time.Hour, Segment: 2000}
 }
 
-// Acked is what a node acknowledged: a submission, its result, and the certificates it published, by position.
+// Acked is a submission that a node acknowledged, with its result and the certificate of each operation.
 type Acked struct {
 	Raw    []byte
 	Result ledger.Result
@@ -38,7 +39,7 @@ type Submission struct {
 	DERs [][]byte // per operation; nil for one that publishes nothing
 }
 
-// Oracle re-verifies from outside everything that a node ever said.
+// Oracle records a node's acknowledgements and checkpoints, and later verifies that they are still true.
 type Oracle struct {
 	C     *ledgertest.Consortium
 	Acked []Acked
@@ -53,7 +54,7 @@ func (o *Oracle) trust() tlog.NoteVerifier {
 	return o.C.Policy()
 }
 
-// See notes a checkpoint; another root at a size seen before is a second signature for a size.
+// See records a checkpoint. It returns an error if an earlier checkpoint of the same size had a different root.
 func (o *Oracle) See(h ledger.Head) error {
 	if o.Heads == nil {
 		o.Heads = map[uint64]ledger.Hash{}
@@ -65,7 +66,7 @@ func (o *Oracle) See(h ledger.Head) error {
 	return nil
 }
 
-// Clone copies what the oracle knows now.
+// Clone returns a copy of the recorded acknowledgements and checkpoints.
 func (o *Oracle) Clone() *Oracle {
 	c := &Oracle{C: o.C, Acked: append([]Acked{}, o.Acked...), Heads: map[uint64]ledger.Hash{}}
 	for k, v := range o.Heads {
@@ -74,8 +75,9 @@ func (o *Oracle) Clone() *Oracle {
 	return c
 }
 
-// Check demands of a reader: every result acknowledged is recorded the same; every receipt verifies; every leaf
-// published has a proved status; every checkpoint ever seen is a prefix of the log.
+// Check verifies a reader against the oracle's records. Every acknowledged result must be unchanged, and every
+// published certificate must have a valid receipt and status proof. Every recorded checkpoint must be a prefix of the
+// log.
 func (o *Oracle) Check(ctx context.Context, r ledger.Reader) error {
 	head, err := r.Head(ctx)
 	if err != nil {
@@ -145,14 +147,14 @@ type tiles struct {
 
 func (t tiles) ReadTile(tile tlog.Tile) ([]byte, error) { return t.r.Tile(t.ctx, tile) }
 
-// Ledger is the waist: a node, or a client of one.
+// Ledger is a node, or a client of one.
 type Ledger interface {
 	ledger.Reader
 	ledger.Submitter
 }
 
-// Run submits a workload to a ledger and tells note of every acknowledgement. It stops at the first error that is no
-// refusal.
+// Run submits a workload, and calls note for each acknowledgement. It skips rejected submissions, and stops at any
+// other error.
 func Run(ctx context.Context, n Ledger, work []Submission, note func(Acked, ledger.Head)) error {
 	for i, w := range work {
 		res, err := n.Submit(ctx, w.Raw)

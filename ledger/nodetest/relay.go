@@ -10,8 +10,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
 
-// Relay passes on TCP connections to one member. It reads the protocol out of the ClientHello, which is in the clear,
-// and can so cut the members' exchange of cosignatures and leave raft alone. Safe for concurrent use.
+// Relay forwards TCP connections to one member. It reads the ALPN protocol from the unencrypted ClientHello, so it can
+// block the exchange of cosignatures without affecting Raft. It is safe for concurrent use.
 type Relay struct {
 	listener net.Listener
 	mu       sync.Mutex
@@ -19,11 +19,11 @@ type Relay struct {
 	cut      bool
 	closed   bool
 	refused  int
-	conns    map[net.Conn]bool // both ends; true: of the exchange
+	conns    map[net.Conn]bool // both ends of each connection; true for exchange connections
 	wg       sync.WaitGroup
 }
 
-// NewRelay listens on the loopback interface; To says where it leads.
+// NewRelay listens on the loopback interface. Call To to set its target.
 func NewRelay() (*Relay, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -42,10 +42,10 @@ func NewRelay() (*Relay, error) {
 	return r, nil
 }
 
-// Address is host:port of the relay.
+// Address returns the relay's host:port.
 func (r *Relay) Address() string { return r.listener.Addr().String() }
 
-// To has the connections that come from now on lead to host:port.
+// To sets the host:port to which new connections are forwarded.
 func (r *Relay) To(target string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -95,7 +95,7 @@ func (r *Relay) serve(in net.Conn) {
 	<-back
 }
 
-// firstRecord reads a TLS record, with its header of five bytes: all of the ClientHello, however it arrives.
+// firstRecord reads one complete TLS record, including its five-byte header.
 func firstRecord(in io.Reader) ([]byte, error) {
 	header := make([]byte, 5)
 	if _, err := io.ReadFull(in, header); err != nil {
@@ -107,7 +107,8 @@ func firstRecord(in io.Reader) ([]byte, error) {
 	return record, err
 }
 
-// keep notes ends of a connection, unless it is one that was cut meanwhile.
+// keep registers the ends of a connection. It returns false if the relay is closed or now blocks this kind of
+// connection.
 func (r *Relay) keep(exchange bool, ends ...net.Conn) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -126,7 +127,7 @@ func (r *Relay) forget(end net.Conn) {
 	delete(r.conns, end)
 }
 
-// CutExchange ends the exchange with the member, both ways of what others began, or lets it begin anew.
+// CutExchange closes and blocks the exchange connections to the member, or allows them again.
 func (r *Relay) CutExchange(cut bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -141,14 +142,14 @@ func (r *Relay) CutExchange(cut bool) {
 	}
 }
 
-// Refused is how many connections of the exchange were refused since it was cut.
+// Refused returns the number of exchange connections refused since the last call of CutExchange.
 func (r *Relay) Refused() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.refused
 }
 
-// Close ends all connections, and takes none.
+// Close closes the listener and all connections.
 func (r *Relay) Close() {
 	_ = r.listener.Close()
 	r.mu.Lock()

@@ -17,8 +17,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// signings sees everything that a member's cosigning key signs, whatever becomes of its directory: never a smaller tree
-// or an earlier time than before, never two roots at one size.
+// signings is a file system that observes everything a member's cosigning key signs, even across a wipe of its
+// directory. It fails the test if the key signs a smaller tree or an earlier time than before, or two roots at one
+// size.
 type signings struct {
 	vfs.FS
 	t      testing.TB
@@ -28,10 +29,10 @@ type signings struct {
 	mu    sync.Mutex
 	last  *commit.Signed
 	roots map[signedSize]ledger.Hash
-	seen  map[string]bool // signatures: a start writes the newest that it finds again
+	seen  map[string]bool // known signatures; a node rewrites its newest one at startup
 }
 
-// signedSize is what a member signs one root of.
+// signedSize identifies a tree for which a member may sign only one root.
 type signedSize struct{ log, size uint64 }
 
 func newSignings(t testing.TB, c *ledgertest.Consortium, member string) *signings {
@@ -51,7 +52,7 @@ func newSignings(t testing.TB, c *ledgertest.Consortium, member string) *signing
 	return s
 }
 
-// Rename implements vfs.FS: a signature is made when its memory is in its place.
+// Rename implements vfs.FS. A signature counts once the signer memory has been renamed into place.
 func (s *signings) Rename(from, to string) error {
 	if err := s.FS.Rename(from, to); err != nil || filepath.Base(to) != layout.Signer {
 		return err
@@ -59,7 +60,7 @@ func (s *signings) Rename(from, to string) error {
 	return s.look(to)
 }
 
-// OpenReadWrite implements vfs.FS: a memory that is written in place has its signature when it is synced.
+// OpenReadWrite implements vfs.FS. A signature that is written in place counts once the file is synced.
 func (s *signings) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
 	f, err := s.FS.OpenReadWrite(name, c, o...)
 	if err != nil || filepath.Base(name) != layout.Signer {
@@ -94,7 +95,7 @@ func (s *signings) look(name string) error {
 	}
 	now := m.Last()
 	if now == nil {
-		return nil // promises alone
+		return nil // The memory has no cosignature yet.
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +114,7 @@ func (s *signings) look(name string) error {
 	return nil
 }
 
-// Signed are the sizes that a member's key has signed so far.
+// Signed returns the tree sizes that a member has cosigned so far.
 func (c *Cluster) Signed(name string) map[uint64]bool {
 	s := c.signed[name]
 	s.mu.Lock()

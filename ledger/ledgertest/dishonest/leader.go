@@ -1,5 +1,4 @@
-// Package dishonest is a leader that equivocates: for tests, and for a build of the binary that a page of cmd/quorate
-// runs (-tags equivocates). No ordinary build has it.
+// Package dishonest implements a leader that equivocates. Only tests and binaries built with -tags equivocates use it.
 package dishonest
 
 import (
@@ -12,38 +11,39 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Leader sends some members another block than it sends the rest, of one height and view, both signed by its key. It
-// does so at one height. Safe for concurrent use.
+// Leader sends two different signed blocks for the same height and view to different members. It does this only once.
+// It is safe for concurrent use.
 type Leader struct {
-	// Again signs a header anew, by another nonce: the other block is then the same but for that signature. Nil: it has
-	// another time.
+	// Again, if not nil, signs a header again with a different nonce, so that the two blocks differ only in their
+	// signature. If it is nil, they differ in their time.
 	Again func(ledger.SignedHeader) ledger.SignedHeader
 
 	key     ed25519.PrivateKey
-	own     ledger.Hash // its id
+	own     ledger.Hash // the key's ID
 	victims func() []string
 
 	mu     sync.Mutex
-	begun  uint64 // the newest height that it has sent a block of
-	lied   uint64 // the height at which it equivocated; 0: none yet
+	begun  uint64 // the greatest height at which it has sent a block
+	lied   uint64 // the height at which it equivocated, or 0
 	to     []string
 	forged map[ledger.Hash][]byte
 }
 
-// NewLeader signs by a block key. victims is asked at each height whom to send another block; nobody: it is honest
-// there.
+// NewLeader returns a leader that signs with the given block key. It calls victims at each height to learn which
+// members get the forged block. If there are none, it is honest at that height.
 func NewLeader(key ed25519.PrivateKey, victims func() []string) *Leader {
 	return &Leader{key: key, own: ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey))), victims: victims, forged: map[ledger.Hash][]byte{}}
 }
 
-// Lied is the height at which it did; 0 while it has not.
+// Lied returns the height at which the leader equivocated, or 0 if it has not yet.
 func (l *Leader) Lied() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lied
 }
 
-// To is a connection to a member's orderer on which this leader speaks. Every message of the raft library is one Write.
+// To wraps the leader's connection to a member's orderer. It relies on the Raft library sending each message in one
+// Write.
 func (l *Leader) To(member string, conn net.Conn) net.Conn { return lying{conn, l, member} }
 
 type lying struct {
@@ -52,11 +52,11 @@ type lying struct {
 	member string
 }
 
-// Write puts other blocks in the place of those in a message: of the same length, so that nothing else changes.
+// Write replaces blocks in a message with forged ones of the same length, and sends the message.
 func (c lying) Write(p []byte) (int, error) {
 	out := slices.Clone(p)
 	for i := 0; i+8 < len(out); i++ {
-		// An entry is the version, then the block; before it is its length.
+		// A Raft entry is a version byte and a block. Its length precedes it.
 		if out[i] != 1 || out[i+1] != 0x83 || out[i+2] != 1 || out[i+3] != 0x82 || i < 5 {
 			continue
 		}
@@ -74,7 +74,7 @@ func (c lying) Write(p []byte) (int, error) {
 	return c.Conn.Write(out)
 }
 
-// say is what a member is told instead of a block.
+// say returns the encoded block to send to a member, which is either raw or a forgery.
 func (l *Leader) say(member string, b *ledger.Block, raw []byte) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -82,7 +82,8 @@ func (l *Leader) say(member string, b *ledger.Block, raw []byte) []byte {
 	if b.Header.Proposer != l.own {
 		return raw
 	}
-	if height > l.begun && l.lied == 0 { // whom it lies to is decided once for a height, or one of them may have the other block already
+	// Choose the victims once per height, before any of them has received the real block.
+	if height > l.begun && l.lied == 0 {
 		if l.begun, l.to = height, l.victims(); len(l.to) > 0 {
 			l.lied = height
 		}
