@@ -24,22 +24,22 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// bench is a consortium to measure, founded for the purpose and filled with certificates.
+// bench is a temporary consortium for a benchmark, preloaded with certificates.
 type bench struct {
 	members, preload int
-	filled           func(ders [][]byte) error // gets the preloaded certificates, a block's at a time; may be nil
+	filled           func(ders [][]byte) error // if not nil, receives each block of preloaded certificates
 	console          bool                      // runs the consoles, which would index the preloaded log during another measurement
 
 	ctx    context.Context
 	dir    string
-	log    io.Writer // progress
-	serial int       // of the newest device
+	log    io.Writer // receives progress messages
+	serial int       // serial number of the newest device
 	begun  time.Time
 
 	consortium *devnet.Consortium
 	channel    ledger.Hash
 	running    []*server.Member
-	clients    []*client.Client // of each member
+	clients    []*client.Client // one per member
 	signer     ledger.Signer
 }
 
@@ -47,7 +47,7 @@ func (b *bench) say(format string, args ...any) {
 	fmt.Fprintf(b.log, "%6.1fs  %s\n", time.Since(b.begun).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// establish founds the consortium, fills it, and starts it.
+// establish creates, preloads and starts the consortium.
 func (b *bench) establish() error {
 	b.begun = time.Now()
 	g, err := bootstrap.ReadGenesisFile("", b.members)
@@ -76,7 +76,7 @@ func (b *bench) establish() error {
 	}
 	b.channel = genesis.Txs[0].ID
 	if err := b.fill(); err != nil {
-		return fmt.Errorf("filling the state: %w", err)
+		return fmt.Errorf("preloading certificates: %w", err)
 	}
 	b.say("starting %s", cli.Count(b.members, "member"))
 	if b.running, err = b.consortium.Start(b.ctx, "127.0.0.1:0"); err != nil {
@@ -92,7 +92,7 @@ func (b *bench) establish() error {
 	return nil
 }
 
-// devices issues certificates on all cores.
+// devices issues n device certificates, using all cores.
 func (b *bench) devices(n int) ([][]byte, error) {
 	p, _ := profile.ByName("small-cell")
 	ders, errs := make([][]byte, n), make([]error, runtime.NumCPU())
@@ -115,7 +115,7 @@ func (b *bench) devices(n int) ([][]byte, error) {
 	return ders, errors.Join(errs...)
 }
 
-// transactions publish certificates, as many in each as "quorate submit" puts there.
+// transactions returns transactions that publish the certificates, batched as "quorate submit" does.
 func (b *bench) transactions(ders [][]byte) (out [][]byte, err error) {
 	var items []client.Item
 	for _, der := range ders {
@@ -131,7 +131,7 @@ func (b *bench) transactions(ders [][]byte) (out [][]byte, err error) {
 	return out, nil
 }
 
-// transaction publishes certificates.
+// transaction returns one transaction that publishes the certificates.
 func (b *bench) transaction(ders [][]byte) ([]byte, error) {
 	var bodies [][]byte
 	for _, der := range ders {
@@ -140,7 +140,7 @@ func (b *bench) transaction(ders [][]byte) ([]byte, error) {
 	return b.signed(bodies, b.signer)
 }
 
-// signed makes a transaction of operations.
+// signed returns a signed transaction with the given operation bodies.
 func (b *bench) signed(bodies [][]byte, signers ...ledger.Signer) ([]byte, error) {
 	return b.signedWork(0, bodies, signers...)
 }
@@ -156,8 +156,8 @@ func (b *bench) signedWork(work uint64, bodies [][]byte, signers ...ledger.Signe
 	return s.Encode(), nil
 }
 
-// submit sends a transaction to a member, again while it is busy, and demands that all of it
-// is accepted.
+// submit sends a transaction to a member, and retries while the member is busy. It fails unless every operation is
+// accepted.
 func (b *bench) submit(at int, raw []byte) (ledger.Result, error) {
 	return b.submitExpecting(reason.Accepted, at, raw)
 }
@@ -182,7 +182,7 @@ func (b *bench) submitExpecting(want reason.Code, at int, raw []byte) (ledger.Re
 	}
 }
 
-// level waits until every member is final at a height.
+// level waits until the given height is final on every member.
 func (b *bench) level(height uint64) error {
 	for _, m := range b.running {
 		for {

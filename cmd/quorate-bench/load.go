@@ -145,7 +145,7 @@ func readAnswer(in *bufio.Reader) error {
 	}
 	head, err := in.Peek(7)
 	if err != nil || length < 7 {
-		return fmt.Errorf("%w: %d octets, %v", errNoAnswer, length, err)
+		return fmt.Errorf("%w: %d bytes, %v", errNoAnswer, length, err)
 	}
 	// An OCSPResponse with status "successful".
 	if !bytes.Equal(head[:2], []byte{0x30, 0x82}) || !bytes.Equal(head[4:], []byte{0x0a, 0x01, 0x00}) {

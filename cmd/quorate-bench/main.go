@@ -25,10 +25,10 @@ func main() { os.Exit(cli.Main(newBench())) }
 func newBench() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "quorate-bench",
-		Short:   "Measure this build on this machine, against what the machine can do",
+		Short:   "Benchmark this build against the limits of this machine",
 		Example: "  quorate-bench publish --preload 100000\n  quorate-bench revoke\n  quorate-bench ocsp --certs 1000",
 		Args: func(cmd *cobra.Command, args []string) error {
-			return input.Usage(errors.New("a measurement is missing; see quorate-bench --help"))
+			return input.Usage(errors.New("name a benchmark to run; see quorate-bench --help"))
 		},
 		RunE:         func(*cobra.Command, []string) error { return nil },
 		SilenceUsage: true, SilenceErrors: true,
@@ -41,7 +41,7 @@ func newBench() *cobra.Command {
 	return cmd
 }
 
-// figures are what a measurement found: JSON by their tags, or a table.
+// figures are the results of a benchmark. They are printed as JSON or as a table.
 type figures interface{ table(io.Writer) }
 
 // measured runs a measurement in a temporary directory, and prints its figures.
@@ -69,30 +69,31 @@ func newBenchPublish() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "publish [--members 4] [--preload 1000000] [--json]",
-		Short: "Certificates finalised per second, and what one certificate takes",
-		Long: `Run a consortium on this machine, in a temporary directory, and measure it against limits that are measured in
-the same run, in turns:
+		Short: "Publication throughput and latency",
+		Long: `Run a temporary consortium on this machine, and compare it with limits that are measured in the same run:
 
-  throughput  P-256 certificates that all members have made final, against cores / (members x time to parse and verify one)
-  latency     one certificate on an idle consortium, from submission to its receipt, against one commit of bare raft
-              with the same stores
+  throughput  P-256 certificates per second that become final on all members. The limit is
+              cores / (members x time to parse and verify one certificate).
+  latency     Time from submitting one certificate to an idle consortium until its receipt arrives. The limit is
+              one bare Raft commit with the same storage.
 
-Each figure is the median of its turns. First the state is filled with --preload certificates: their
-signatures are skipped, and each member folds them from tiles. A million takes about six minutes on two cores,
-3 GB of disk, and 4 GB of memory while it is made.
+Each measurement is repeated in several turns, and the median is reported.
 
-With members that share processors and a disk, this measures the work that a certificate is, not what a
-consortium of as many machines can do.`,
+The log is first preloaded with --preload certificates. A million takes about six minutes on two cores, and needs
+3 GB of disk and 4 GB of memory.
+
+All members share this machine's CPUs and disk. The result shows the cost of a certificate, not the capacity of a
+consortium on separate machines.`,
 		Example: "  quorate-bench publish\n  quorate-bench publish --preload 0 --json",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case b.members < 1 || b.members > ledger.MaxMembers:
-				return input.Usage(fmt.Errorf("--members %d: 1 to %d", b.members, ledger.MaxMembers))
+				return input.Usage(fmt.Errorf("--members %d: must be from 1 to %d", b.members, ledger.MaxMembers))
 			case b.preload < 0 || b.preload > 20_000_000:
-				return input.Usage(fmt.Errorf("--preload %d: 0 to 20,000,000", b.preload))
+				return input.Usage(fmt.Errorf("--preload %d: must be from 0 to 20,000,000", b.preload))
 			case b.turns < 1 || b.turns > 1000, b.samples < 1 || b.samples > 100_000:
-				return input.Usage(errors.New("--turns and --samples: 1 to 1,000 and 1 to 100,000"))
+				return input.Usage(errors.New("--turns must be from 1 to 1,000, and --samples from 1 to 100,000"))
 			}
 			return measured(cmd, asJSON, func(dir string) (figures, error) {
 				b.ctx, b.dir, b.log = cmd.Context(), dir, cmd.ErrOrStderr()
@@ -101,15 +102,15 @@ consortium of as many machines can do.`,
 		},
 	}
 	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
-	cmd.Flags().IntVar(&b.preload, "preload", 1_000_000, "certificates in the state before anything is measured")
-	cmd.Flags().IntVar(&b.turns, "turns", 5, "turns of the throughput")
-	cmd.Flags().IntVar(&b.samples, "samples", 200, "turns of the latency")
-	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write a CPU profile of the throughput, of a turn that is not counted, to this file")
+	cmd.Flags().IntVar(&b.preload, "preload", 1_000_000, "certificates to load before measuring")
+	cmd.Flags().IntVar(&b.turns, "turns", 5, "repetitions of the throughput measurement")
+	cmd.Flags().IntVar(&b.samples, "samples", 200, "repetitions of the latency measurement")
+	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write the CPU profile of an extra throughput turn to this file")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
 	return cmd
 }
 
-// publishFigures is what `bench publish --json` prints.
+// publishFigures is the output of "quorate-bench publish --json".
 type publishFigures struct {
 	Members   int `json:"members"`
 	Cores     int `json:"cores"`
@@ -120,9 +121,8 @@ type publishFigures struct {
 	Ratio              float64   `json:"ratio"`            // median over turns of published / limit
 	Ratios             []float64 `json:"ratios"`
 
-	// The share of the processors' time that parsing and verifying is, once for each member. Unlike the ratio it does
-	// not see time that no processor worked. It is what to compare on a machine that does other things meanwhile; 0
-	// where the system does not tell.
+	// ProcessorRatio is the share of the CPU time that is needed to parse and verify each certificate once per member,
+	// or 0 if the CPU time is not available. It ignores idle time, so compare it instead of Ratio on a busy machine.
 	ProcessorRatio  float64   `json:"processor_ratio"`
 	ProcessorRatios []float64 `json:"processor_ratios"`
 
@@ -135,10 +135,10 @@ type publishFigures struct {
 	ReceiptVerifyUS float64 `json:"receipt_verify_us"`
 	ResidentMiB     float64 `json:"resident_mib"`
 
-	Stages []stage `json:"stages"` // of the processors' time in a turn that is not counted
+	Stages []stage `json:"stages"` // from the CPU profile of an extra turn
 }
 
-// stage is a part of the work and its share of the processors' time.
+// stage is a part of the work and its share of the CPU time.
 type stage struct {
 	Name  string  `json:"name"`
 	Share float64 `json:"share"`
@@ -151,9 +151,9 @@ func (r *publishFigures) table(out io.Writer) {
 	row("certificates final at all members", "%.0f/s", r.PublishedPerSecond)
 	row("limit: cores / (members x parse and verify)", "%.0f/s", r.LimitPerSecond)
 	row("ratio", "%.2f (turns %.2f)", r.Ratio, r.Ratios)
-	row("share of the processors' time that the limit is", "%.2f (turns %.2f)", r.ProcessorRatio, r.ProcessorRatios)
+	row("share of CPU time needed to parse and verify", "%.2f (turns %.2f)", r.ProcessorRatio, r.ProcessorRatios)
 	row("one certificate: submission to receipt", "%.1f ms (p90 %.1f)", r.ReceiptLatencyMS, r.ReceiptLatencyP90MS)
-	row("one commit of bare raft", "%.1f ms", r.RaftCommitMS)
+	row("one bare Raft commit", "%.1f ms", r.RaftCommitMS)
 	row("ratio", "%.1f", r.ReceiptLatencyRatio)
 	row("receipt", "%d bytes, verified in %.0f us", r.ReceiptBytes, r.ReceiptVerifyUS)
 	row("resident memory", "%.0f MiB", r.ResidentMiB)
@@ -165,11 +165,11 @@ func (r *publishFigures) table(out io.Writer) {
 	w.Flush()
 }
 
-// median of some values; it sorts them.
+// median sorts v and returns its median.
 func median[T float64 | time.Duration](v []T) T {
 	slices.Sort(v)
 	return v[len(v)/2]
 }
 
-// residentMiB is the memory that this process has in RAM; 0 where the system does not tell.
+// residentMiB returns the resident memory of this process, or 0 if the system has no /proc.
 func residentMiB() float64 { return memoryMiB(os.Getpid(), "VmRSS") }

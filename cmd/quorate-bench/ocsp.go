@@ -33,31 +33,31 @@ func newBenchOCSP() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ocsp [--certs 1000] [--json]",
 		Short: "OCSP answers per second, against a bare HTTP server",
-		Long: `Run one member on this machine, in a temporary directory, with --certs certificates published, and measure its
-OCSP responder against limits that are measured in the same run, in turns:
+		Long: `Run one temporary member on this machine with --certs published certificates. Compare its OCSP responder with
+limits that are measured in the same run:
 
-  answers    over loopback, about certificates drawn at random, by GET and by POST, against a bare net/http server that
-             returns the same octets, headers and all, whatever is asked
-  signing    answers that no cache may give, to requests with a nonce, at the responder's handler, on all cores, against
-             bare signatures by its key, as crypto/ecdsa makes them by default. Beside them the very first answers about
-             each certificate, which it has to find in the index
+  answers   GET and POST requests for random certificates, over loopback. The limit is a bare net/http server that
+            always returns the same headers and body.
+  signing   Requests with a nonce, which cannot be cached, and the first request for each certificate, which also
+            needs an index lookup. They go directly to the handler, on all cores. The limit is crypto/ecdsa signing
+            with the same key.
 
-Beside them, where openssl is installed, what "openssl ocsp" answers under the same load.
+If OpenSSL is installed, "openssl ocsp" is measured under the same load.
 
-Each figure is the median of its turns. Clients run in the same process and share its cores: they write
-requests and count the octets of answers, no more. One answer of each turn is verified.`,
+Each measurement is repeated in several turns, and the median is reported. The clients run in the same process, so
+they do as little as possible. One response per turn is verified.`,
 		Example: "  quorate-bench ocsp\n  quorate-bench ocsp --certs 1000000 --json",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case b.preload < 1 || b.preload > 20_000_000:
-				return input.Usage(fmt.Errorf("--certs %d: 1 to 20,000,000", b.preload))
+				return input.Usage(fmt.Errorf("--certs %d: must be from 1 to 20,000,000", b.preload))
 			case b.turns < 1 || b.turns > 1000:
-				return input.Usage(errors.New("--turns: 1 to 1,000"))
+				return input.Usage(errors.New("--turns must be from 1 to 1,000"))
 			case b.slice < 10*time.Millisecond || b.slice > time.Minute:
-				return input.Usage(errors.New("--slice: 10ms to 1m"))
+				return input.Usage(errors.New("--slice must be from 10ms to 1m"))
 			case b.connections < 1 || b.connections > 1000:
-				return input.Usage(errors.New("--connections: 1 to 1,000"))
+				return input.Usage(errors.New("--connections must be from 1 to 1,000"))
 			}
 			return measured(cmd, asJSON, func(dir string) (figures, error) {
 				b.members, b.ctx, b.dir, b.log = 1, cmd.Context(), dir, cmd.ErrOrStderr()
@@ -65,11 +65,11 @@ requests and count the octets of answers, no more. One answer of each turn is ve
 			})
 		},
 	}
-	cmd.Flags().IntVar(&b.preload, "certs", 1000, "certificates that are published, and asked about")
-	cmd.Flags().IntVar(&b.turns, "turns", 25, "turns of each measurement")
-	cmd.Flags().DurationVar(&b.slice, "slice", 50*time.Millisecond, "how long each side is measured at a time, twice a turn")
-	cmd.Flags().IntVar(&b.connections, "connections", 16, "connections that ask at once")
-	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write the CPU profile of the last turn's OCSP side by GET to this file")
+	cmd.Flags().IntVar(&b.preload, "certs", 1000, "certificates to publish and query")
+	cmd.Flags().IntVar(&b.turns, "turns", 25, "repetitions of each measurement")
+	cmd.Flags().DurationVar(&b.slice, "slice", 50*time.Millisecond, "duration of one load period; each server gets two per turn")
+	cmd.Flags().IntVar(&b.connections, "connections", 16, "concurrent connections")
+	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write a CPU profile of the responder's last GET turn to this file")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
 	return cmd
 }
@@ -82,7 +82,7 @@ type ocspFigures struct {
 	// These three are for the HTTP method with the lower ratio.
 	AnswersPerSecond   float64 `json:"answers_per_second"`
 	PlainHTTPPerSecond float64 `json:"plain_http_per_second"`
-	Ratio              float64 `json:"ratio"` // median over rounds of answers / plain HTTP
+	Ratio              float64 `json:"ratio"` // median over turns of answers / plain HTTP
 
 	Get  methodFigures `json:"get"`
 	Post methodFigures `json:"post"`
@@ -121,7 +121,7 @@ func (r *ocspFigures) table(out io.Writer) {
 		row(m.name+": answers", "%.0f/s", m.AnswersPerSecond)
 		row(m.name+": bare HTTP server", "%.0f/s", m.PlainHTTPPerSecond)
 		row(m.name+": ratio", "%.2f (turns %.2f)", m.Ratio, m.Ratios)
-		row(m.name+": processor time of one, with its client", "%.1f us, bare %.1f us", m.AnswerCPUMicroseconds, m.PlainHTTPCPUMicroseconds)
+		row(m.name+": CPU time per answer, including the client", "%.1f us, bare %.1f us", m.AnswerCPUMicroseconds, m.PlainHTTPCPUMicroseconds)
 	}
 	r.signingFigures.rows(row)
 	if r.OpenSSLPerSecond > 0 {
@@ -270,12 +270,12 @@ func (b *ocspBench) answer(method string, der []byte) (http.Header, []byte, erro
 		return nil, nil, err
 	}
 	if got.Status != xocsp.Good {
-		return nil, nil, fmt.Errorf("a certificate is not good but %d", got.Status)
+		return nil, nil, fmt.Errorf("got OCSP status %d, want good", got.Status)
 	}
 	return resp.Header, body, nil
 }
 
-// method measures one HTTP method. Each round runs the responder, the baseline twice, and the responder again, so that
+// method measures one HTTP method. Each turn runs the responder, the baseline twice, and the responder again, so that
 // background load affects both equally.
 func (b *ocspBench) method(method string) (out methodFigures, err error) {
 	var rates, costs [2][]float64
@@ -293,7 +293,7 @@ func (b *ocspBench) method(method string) (out methodFigures, err error) {
 			sides[side].add(one)
 		}
 		if turn == 0 {
-			continue // The first round is a warm-up.
+			continue // The first turn is a warm-up.
 		}
 		for side := range sides {
 			rates[side] = append(rates[side], sides[side].perSecond())

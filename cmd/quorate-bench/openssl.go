@@ -68,7 +68,7 @@ func (b *ocspBench) openssl() (perSecond float64, err error) {
 		stop()
 		_ = cmd.Wait() // It was killed, so the error is expected.
 		if err != nil {
-			err = fmt.Errorf("%w; openssl says %q", err, said.String())
+			err = fmt.Errorf("%w; openssl printed %q", err, said.String())
 		}
 	}()
 	lines := bufio.NewScanner(out)

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	benchCertificates = 24_000 // per round; enough to make ramp-up and ramp-down negligible
+	benchCertificates = 24_000 // per turn; enough to make ramp-up and ramp-down negligible
 	benchInFlight     = 4      // concurrent transactions
 )
 
@@ -47,7 +47,7 @@ func (b *publishBench) run() (r *publishFigures, err error) {
 	return r, nil
 }
 
-// throughput runs a warm-up round and then the measured rounds. It takes the CPU profile in an extra round, because
+// throughput runs a warm-up turn and then the measured turns. It takes the CPU profile in an extra turn, because
 // profiling costs time.
 func (b *publishBench) throughput(r *publishFigures) error {
 	if _, err := b.turn(nil); err != nil {
@@ -64,7 +64,7 @@ func (b *publishBench) throughput(r *publishFigures) error {
 			r.ProcessorRatios = append(r.ProcessorRatios, t.share)
 			r.ProcessorRatio = median(slices.Clone(r.ProcessorRatios))
 		}
-		b.say("turn %d of %d: %.0f certificates/s, limit %.0f, ratio %.2f, of the processors' time %.2f", i+1, b.turns, t.rate, t.limit, t.rate/t.limit, t.share)
+		b.say("turn %d of %d: %.0f certificates/s, limit %.0f, ratio %.2f, CPU ratio %.2f", i+1, b.turns, t.rate, t.limit, t.rate/t.limit, t.share)
 	}
 	r.PublishedPerSecond, r.LimitPerSecond, r.Ratio = median(rates), median(limits), median(slices.Clone(r.Ratios))
 	var raw bytes.Buffer
@@ -78,13 +78,13 @@ func (b *publishBench) throughput(r *publishFigures) error {
 	return err
 }
 
-// turn is the result of one throughput round.
+// turn is the result of one throughput turn.
 type turn struct {
 	rate, limit float64 // certificates per second
 	share       float64 // share of CPU time needed for parsing and verification; 0 if unknown
 }
 
-// turn runs one round. It measures the limit before and after a load of transactions. If profile is not nil, it writes
+// turn runs one turn. It measures the limit before and after a load of transactions. If profile is not nil, it writes
 // the load's CPU profile there.
 func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
 	ders, err := b.devices(benchCertificates)
@@ -95,7 +95,7 @@ func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
 	if err != nil {
 		return t, err
 	}
-	runtime.GC() // Collect the garbage from preparing the round.
+	runtime.GC() // Collect the garbage from preparing the turn.
 	before, verifying, err := verifiedPerSecond(ders)
 	if err != nil {
 		return t, err
@@ -154,7 +154,7 @@ func (b *bench) load(loads [][]byte) (time.Duration, error) {
 }
 
 // verifiedPerSecond returns how many certificates all cores parse and verify per second, and the CPU time for one. It
-// uses all certificates of a round, because a CPU can be faster in a short burst than under sustained load.
+// uses all certificates of a turn, because a CPU can be faster in a short burst than under sustained load.
 func verifiedPerSecond(ders [][]byte) (float64, time.Duration, error) {
 	cores := runtime.NumCPU()
 	errs := make([]error, cores)

@@ -34,28 +34,26 @@ func newBenchRevoke() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "revoke [--members 4] [--samples 200] [--json]",
-		Short: "How long a revocation takes until every member says so",
-		Long: `Run a consortium on this machine, in a temporary directory, revoke certificates one after the other, each at
-the next member, and ask every member by OCSP all the while. Measured from the submission, with the smallest,
-median, p90, p99 and largest of the samples:
+		Short: "Time until every member reports a revocation",
+		Long: `Run a temporary consortium on this machine. Revoke certificates one at a time, each through the next member, while
+polling every member by OCSP. Report the minimum, median, p90, p99 and maximum time from submission until:
 
-  first    one member says revoked: the one that was told, which holds the revocation
-  held     every member says revoked, held (certificateHold) or final
-  final    every member says revoked with the reason it was revoked for: the log has it
+  first   one member answers "revoked"
+  held    every member answers "revoked", whether the revocation is pending (certificateHold) or final
+  final   every member answers "revoked" with the submitted reason, which means that the revocation is on the log
 
-Beside them one commit of bare raft with the same stores, in the same run, in turns. A member is asked again a
-millisecond after it answered, over one connection; a time is that of the answer's last octet. Every answer's
-signature is checked.
+For comparison, the same run measures one bare Raft commit with the same storage. Each member is polled over one
+connection, with a pause of one millisecond between requests. Every response's signature is verified.
 
-Clients and members share this machine's processors and disk, and no network is between the members.`,
+Clients and members share this machine's CPUs and disk, and there is no network delay between them.`,
 		Example: "  quorate-bench revoke\n  quorate-bench revoke --members 7 --json",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case b.members < 1 || b.members > ledger.MaxMembers:
-				return input.Usage(fmt.Errorf("--members %d: 1 to %d", b.members, ledger.MaxMembers))
+				return input.Usage(fmt.Errorf("--members %d: must be from 1 to %d", b.members, ledger.MaxMembers))
 			case b.samples < 1 || b.samples > 10_000:
-				return input.Usage(errors.New("--samples: 1 to 10,000"))
+				return input.Usage(errors.New("--samples must be from 1 to 10,000"))
 			}
 			return measured(cmd, asJSON, func(dir string) (figures, error) {
 				b.ctx, b.dir, b.log = cmd.Context(), dir, cmd.ErrOrStderr()
@@ -64,7 +62,7 @@ Clients and members share this machine's processors and disk, and no network is 
 		},
 	}
 	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
-	cmd.Flags().IntVar(&b.samples, "samples", 200, "certificates that are revoked")
+	cmd.Flags().IntVar(&b.samples, "samples", 200, "certificates to revoke")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
 	return cmd
 }
@@ -107,10 +105,10 @@ func (r *revokeFigures) table(out io.Writer) {
 	for _, row := range []struct {
 		what string
 		distribution
-	}{{"one member says revoked", r.First}, {"every member, held or final", r.Held}, {"every member, final", r.Final}, {"one commit of bare raft", r.RaftCommit}} {
+	}{{"first member", r.First}, {"every member, pending or final", r.Held}, {"every member, final", r.Final}, {"one bare Raft commit", r.RaftCommit}} {
 		fmt.Fprintf(w, "%s\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\n", row.what, row.Min, row.Median, row.P90, row.P99, row.Max)
 	}
-	fmt.Fprintf(w, "final / bare raft, medians\t\t%.1f\n", r.Ratio)
+	fmt.Fprintf(w, "final / bare Raft, medians\t\t%.1f\n", r.Ratio)
 	w.Flush()
 }
 
@@ -244,7 +242,7 @@ func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err e
 			return out, err
 		}
 		if got.Status != xocsp.Good {
-			return out, fmt.Errorf("%s: not good but %d", b.running[at].Name, got.Status)
+			return out, fmt.Errorf("%s: got OCSP status %d, want good", b.running[at].Name, got.Status)
 		}
 	}
 	told, errs := make([]revocationTimes, len(b.running)), make([]error, len(b.running)+1)
@@ -286,12 +284,12 @@ func (b *revokeBench) watch(ctx context.Context, at int, request []byte, begin t
 				return t, nil
 			}
 		case t.held != 0 || got.Status != xocsp.Good:
-			return t, fmt.Errorf("%s: said revoked after %v, and %d later", b.running[at].Name, t.held, got.Status)
+			return t, fmt.Errorf("%s: unexpected OCSP status (first revoked after %v): %d", b.running[at].Name, t.held, got.Status)
 		}
 		select {
 		case <-time.After(revokePoll):
 		case <-ctx.Done():
-			return t, fmt.Errorf("%s does not say revoked: %w", b.running[at].Name, ctx.Err())
+			return t, fmt.Errorf("%s did not report the final revocation: %w", b.running[at].Name, ctx.Err())
 		}
 	}
 }

@@ -38,11 +38,11 @@ func (f *signingFigures) rows(row func(what, format string, args ...any)) {
 	row("ratio", "%.2f", f.SigningRatio)
 	row("first answers about a certificate", "%.0f/s", f.FirstPerSecond)
 	row("ratio", "%.2f", f.FirstRatio)
-	row("processor time of one", "%.1f us, first %.1f us, bare %.1f us", f.SignedCPUMicroseconds, f.FirstCPUMicroseconds, f.SignatureCPUMicroseconds)
+	row("CPU time per answer", "%.1f us, first %.1f us, bare %.1f us", f.SignedCPUMicroseconds, f.FirstCPUMicroseconds, f.SignatureCPUMicroseconds)
 }
 
 const (
-	// signedInTurn is the minimum number of responses per round, if there are enough certificates. Fewer would be too
+	// signedInTurn is the minimum number of responses per turn, if there are enough certificates. Fewer would be too
 	// quick to time.
 	signedInTurn = 200
 	// signedAtOnce is the number of requests that are built at a time. They are then still in the CPU cache when they
@@ -50,8 +50,8 @@ const (
 	signedAtOnce = 500
 )
 
-// signing measures bare signatures, first responses, and responses to requests with a nonce. Each round uses a
-// different part of the certificates, and together the rounds use all of them.
+// signing measures bare signatures, first responses, and responses to requests with a nonce. Each turn uses a
+// different part of the certificates, and together the turns use all of them.
 func (b *ocspBench) signing() (f signingFigures, err error) {
 	keys, err := server.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", b.running[0].Name))
 	if err != nil {
@@ -103,7 +103,7 @@ func (b *ocspBench) signed(requests [][]byte, key crypto.Signer) (sides [3]loade
 			w := &sink{header: http.Header{}}
 			handler.ServeHTTP(w, asked[i])
 			if w.status != 0 || w.n < 100 {
-				return fmt.Errorf("answered %d with %d octets", w.status, w.n)
+				return fmt.Errorf("answered %d with %d bytes", w.status, w.n)
 			}
 			return nil
 		}); err != nil {

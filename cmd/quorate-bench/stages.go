@@ -16,14 +16,14 @@ var stages = []struct {
 }{
 	{"garbage collection", []string{"runtime.gcBgMarkWorker", "runtime.gcAssistAlloc", "runtime.bgsweep", "runtime.bgscavenge"}},
 	{"signatures of certificates and transactions", []string{".CheckSelfSignature", "state.Direct.Transaction", ".VerifiedBy"}},
-	{"checkpoints: cosign, remember, verify", []string{"ledger/cosign.", "tlog.VerifyCosignature", "tlog.Cosign", "tlog.SignCheckpoint", "tlog.(*Policy).Verify"}},
+	{"checkpoints: cosign, store, verify", []string{"ledger/cosign.", "tlog.VerifyCosignature", "tlog.Cosign", "tlog.SignCheckpoint", "tlog.(*Policy).Verify"}},
 	{"index", []string{"node.(*store).commit", "cockroachdb/pebble"}},
 	{"tiles", []string{"ledger/tilestore."}},
-	{"judge and fold", []string{"ledger/state."}},
+	{"validate and update the state", []string{"ledger/state."}},
 	{"parse transactions and blocks", []string{"ledger.ParseSubmission", "ledger.ParseBlock", "profile.Parse"}},
-	{"order: raft and its store", []string{"hashicorp/raft", "go.etcd.io/bbolt", "ledger/order."}},
-	{"the bench's own client", []string{"ledger/client.", "main.(*publishBench)", "main.(*bench)"}},
-	{"network between members, and answers", []string{"net/http", "crypto/tls", "ledger/peer.", "node.(*exchange)", "ledger/api."}},
+	{"ordering: Raft and its storage", []string{"hashicorp/raft", "go.etcd.io/bbolt", "ledger/order."}},
+	{"benchmark client", []string{"ledger/client.", "main.(*publishBench)", "main.(*bench)"}},
+	{"network and API responses", []string{"net/http", "crypto/tls", "ledger/peer.", "node.(*exchange)", "ledger/api."}},
 	{"runtime: scheduling, system calls", []string{"runtime."}},
 }
 

@@ -41,19 +41,19 @@ type Alarm struct {
 }
 
 // problem describes an alarm to raise.
-type finding struct {
-	code     reason.Code
-	subject  string
-	text     string
-	leaf     *uint64
-	rule     reason.Code
-	evidence []durable.File // files to store with the alarm, named without a directory
-	unheard  bool           // the node did not respond, as opposed to responding wrongly
+type problem struct {
+	code       reason.Code
+	subject    string
+	text       string
+	leaf       *uint64
+	rule       reason.Code
+	evidence   []durable.File // files to store with the alarm, named without a directory
+	noResponse bool           // the node did not respond, as opposed to responding wrongly
 }
 
 // transient reports whether the condition with this code can end by itself. Such an alarm is cleared by the first round
 // that no longer finds the condition. Other alarms record misbehaviour, and stay open until a person clears them.
-func passing(c reason.Code) bool {
+func transient(c reason.Code) bool {
 	switch c {
 	case reason.NodeSilent, reason.NodeBehind, reason.CheckpointRefused, reason.LeavesRefused, reason.AnswerRefused, reason.CosignaturesOld, reason.MemberSilent,
 		reason.PolicyExpiring:
@@ -69,7 +69,7 @@ type alarmID struct {
 
 // alarmStore keeps the alarms. Staged changes are written with the copy's next batch, so that a block and its alarms
 // become durable together. After that, flush reports them.
-type book struct {
+type alarmStore struct {
 	copy *ledgerCopy
 	now  func() time.Time
 	log  *slog.Logger
@@ -78,12 +78,12 @@ type book struct {
 
 	staged map[string][]byte
 	lines  [][]byte // pending lines for the alarms file
-	told   []Alarm  // the same events, for the logger
+	events []Alarm  // the same events, for the logger
 	file   vfs.File
 }
 
-func openBook(c *ledgerCopy, now func() time.Time, log *slog.Logger) (*book, error) {
-	b := &book{copy: c, now: now, log: log, open: map[alarmID]*Alarm{}, kept: map[alarmID]int{}, staged: map[string][]byte{}}
+func openAlarmStore(c *ledgerCopy, now func() time.Time, log *slog.Logger) (*alarmStore, error) {
+	b := &alarmStore{copy: c, now: now, log: log, open: map[alarmID]*Alarm{}, kept: map[alarmID]int{}, staged: map[string][]byte{}}
 	all, err := c.alarms()
 	if err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (c *ledgerCopy) alarms() (out []Alarm, err error) {
 }
 
 // restore rewrites the alarms file if it differs from the records in the index, as it can after a crash.
-func (b *book) restore(all []Alarm) error {
+func (b *alarmStore) restore(all []Alarm) error {
 	lines := make([][]byte, b.copy.Events)
 	put := func(at uint64, event string, a Alarm) {
 		if at > 0 && at <= uint64(len(lines)) {
@@ -142,8 +142,8 @@ func (b *book) restore(all []Alarm) error {
 		if err := durable.Replace(b.copy.fs, name, want); err != nil {
 			return err
 		}
-		for _, a := range b.standing() { // The logger may have missed them too.
-			b.tell(a)
+		for _, a := range b.openAlarms() { // The logger may have missed them too.
+			b.logEvent(a)
 		}
 	}
 	b.file, err = durable.OpenAppend(b.copy.fs, name)
@@ -167,7 +167,7 @@ func line(event string, a Alarm) []byte {
 
 // maxOpen limits the open alarms with one code about one node. Without it, members could fill the auditor's disk. The
 // limit is per node, so that one node cannot crowd out the alarms about others.
-const maxStanding = 256
+const maxOpen = 256
 
 // maxKept limits how often evidence is stored for one condition. A node could otherwise fill the disk by causing the
 // condition in every other round.
@@ -184,7 +184,7 @@ func about(subject string) string {
 }
 
 // raise stages an alarm, unless the same one is open already. It makes the evidence durable first.
-func (b *book) raise(f finding) error {
+func (b *alarmStore) raise(f problem) error {
 	id := alarmID{f.code, f.subject}
 	if b.open[id] != nil {
 		return nil
@@ -196,12 +196,12 @@ func (b *book) raise(f finding) error {
 			standing++
 		}
 	}
-	if standing >= maxStanding {
+	if standing >= maxOpen {
 		c.Checked.Untold++
 		return nil
 	}
 	a := &Alarm{Number: c.Alarms + 1, Code: f.code, Subject: f.subject, Text: f.text, Leaf: f.leaf, Rule: f.rule, Raised: b.now().Unix(), RaisedAt: c.Events + 1}
-	if len(f.evidence) > 0 && (!passing(f.code) || b.kept[id] < maxKept) {
+	if len(f.evidence) > 0 && (!transient(f.code) || b.kept[id] < maxKept) {
 		b.kept[id]++
 		dir := path.Join(evidenceDir, fmt.Sprintf("%d-%s", a.Number, f.code))
 		if err := durable.MkdirAll(c.fs, c.dir, path.Join(c.dir, dir)); err != nil {
@@ -222,13 +222,13 @@ func (b *book) raise(f finding) error {
 	return nil
 }
 
-func (b *book) stage(event string, a *Alarm) {
+func (b *alarmStore) stage(event string, a *Alarm) {
 	b.staged[alarmKey+string(binary.BigEndian.AppendUint64(nil, a.Number))] = ledger.Encode(*a)
-	b.lines, b.told = append(b.lines, line(event, *a)), append(b.told, *a)
+	b.lines, b.events = append(b.lines, line(event, *a)), append(b.events, *a)
 }
 
 // clear stages the clearing of an alarm.
-func (b *book) clear(a *Alarm, why string) {
+func (b *alarmStore) clear(a *Alarm, why string) {
 	b.copy.Events++
 	a.Cleared, a.ClearedAt, a.Why = b.now().Unix(), b.copy.Events, why
 	delete(b.open, alarmID{a.Code, a.Subject})
@@ -236,16 +236,16 @@ func (b *book) clear(a *Alarm, why string) {
 }
 
 // clearEnded clears the transient alarms whose conditions this round did not find.
-func (b *book) settle(found map[alarmID]bool) {
-	for _, a := range b.standing() {
-		if id := (alarmID{a.Code, a.Subject}); passing(a.Code) && !found[id] {
+func (b *alarmStore) clearEnded(found map[alarmID]bool) {
+	for _, a := range b.openAlarms() {
+		if id := (alarmID{a.Code, a.Subject}); transient(a.Code) && !found[id] {
 			b.clear(b.open[id], "the condition has ended")
 		}
 	}
 }
 
 // openAlarms returns the open alarms, ordered by number.
-func (b *book) standing() (out []Alarm) {
+func (b *alarmStore) openAlarms() (out []Alarm) {
 	for a := range maps.Values(b.open) {
 		out = append(out, *a)
 	}
@@ -255,7 +255,7 @@ func (b *book) standing() (out []Alarm) {
 
 // flush appends the staged events to the alarms file and logs them. The caller must have made them durable in the
 // index.
-func (b *book) flush() error {
+func (b *alarmStore) flush() error {
 	clear(b.staged)
 	if len(b.lines) == 0 {
 		return nil
@@ -266,14 +266,14 @@ func (b *book) flush() error {
 	if err := b.file.Sync(); err != nil {
 		return fmt.Errorf("writing %s: %w", alarmsFile, err)
 	}
-	for _, a := range b.told {
-		b.tell(a)
+	for _, a := range b.events {
+		b.logEvent(a)
 	}
-	b.lines, b.told = nil, nil
+	b.lines, b.events = nil, nil
 	return nil
 }
 
-func (b *book) tell(a Alarm) {
+func (b *alarmStore) logEvent(a Alarm) {
 	if a.Cleared != 0 {
 		b.log.Info("alarm cleared", "number", a.Number, "reason", a.Code.String(), "subject", a.Subject, "why", a.Why)
 		return
@@ -281,7 +281,7 @@ func (b *book) tell(a Alarm) {
 	b.log.Error("alarm", "number", a.Number, "code", uint16(a.Code), "reason", a.Code.String(), "subject", a.Subject, "text", a.Text, "evidence", a.Evidence)
 }
 
-func (b *book) close() error {
+func (b *alarmStore) close() error {
 	if b.file == nil {
 		return nil
 	}

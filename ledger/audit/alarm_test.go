@@ -17,15 +17,15 @@ import (
 // evidence against another is kept.
 func TestEvidenceOfReturning(t *testing.T) {
 	fs := vfs.NewMem()
-	open := func() *book {
+	open := func() *alarmStore {
 		c, err := openCopy(fs, "copy")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := c.of("a log/0", "main"); err != nil {
+		if err := c.checkChannel("a log/0", "main"); err != nil {
 			t.Fatal(err)
 		}
-		b, err := openBook(c, time.Now, slog.New(slog.DiscardHandler))
+		b, err := openAlarmStore(c, time.Now, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestEvidenceOfReturning(t *testing.T) {
 	}
 	raise := func(subject string) (evidence []string) {
 		t.Helper()
-		f := finding{code: reason.CheckpointRefused, subject: subject, evidence: []durable.File{{Name: "checkpoint", Data: []byte("a page")}}}
+		f := problem{code: reason.CheckpointRefused, subject: subject, evidence: []durable.File{{Name: "checkpoint", Data: []byte("a page")}}}
 		if err := b.raise(f); err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +57,7 @@ func TestEvidenceOfReturning(t *testing.T) {
 		if kept := len(raise("node-d")) > 0; kept != (i < maxKept) {
 			t.Fatalf("of alarm %d evidence is kept: %v", i, kept)
 		}
-		b.settle(nil)
+		b.clearEnded(nil)
 	}
 	if len(raise("node-a")) == 0 {
 		t.Error("of another node's no evidence is kept")

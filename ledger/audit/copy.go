@@ -40,23 +40,23 @@ const (
 // progress records the size of the copy and everything else that the auditor remembers. It is written in the same batch
 // as the blocks.
 type progress struct {
-	Version uint64      `cbor:"1,keyasint"`
-	Origin  string      `cbor:"2,keyasint"` // origin in the policy that the copy was created with
-	Channel string      `cbor:"3,keyasint"`
-	Size    uint64      `cbor:"4,keyasint"`
-	Root    ledger.Hash `cbor:"5,keyasint"`
-	Note    []byte      `cbor:"6,keyasint"` // the checkpoint of exactly this size; empty while catching up
-	Checked Checked     `cbor:"7,keyasint"`
-	Nodes   []seenNode  `cbor:"8,keyasint"`
-	Members []seenName  `cbor:"9,keyasint"`
-	Recent  []uint64    `cbor:"10,keyasint"` // log indexes whose status changed recently, oldest first
-	Alarms  uint64      `cbor:"11,keyasint"` // number of alarms raised so far
-	Events  uint64      `cbor:"12,keyasint"` // number of lines in the alarms file
-	Halted  string      `cbor:"13,keyasint,omitempty"`
-	Begun   int64       `cbor:"14,keyasint"` // Unix time when the audit began
-	Last    int64       `cbor:"15,keyasint"` // Unix time of the last round
-	Doubts  []doubt     `cbor:"16,keyasint"`
-	Owed    []owed      `cbor:"17,keyasint,omitempty"` // smallest tree first
+	Version  uint64            `cbor:"1,keyasint"`
+	Origin   string            `cbor:"2,keyasint"` // origin in the policy that the copy was created with
+	Channel  string            `cbor:"3,keyasint"`
+	Size     uint64            `cbor:"4,keyasint"`
+	Root     ledger.Hash       `cbor:"5,keyasint"`
+	Note     []byte            `cbor:"6,keyasint"` // the checkpoint of exactly this size; empty while catching up
+	Checked  Checked           `cbor:"7,keyasint"`
+	Nodes    []seenNode        `cbor:"8,keyasint"`
+	Members  []seenName        `cbor:"9,keyasint"`
+	Recent   []uint64          `cbor:"10,keyasint"` // log indexes whose status changed recently, oldest first
+	Alarms   uint64            `cbor:"11,keyasint"` // number of alarms raised so far
+	Events   uint64            `cbor:"12,keyasint"` // number of lines in the alarms file
+	Halted   string            `cbor:"13,keyasint,omitempty"`
+	Begun    int64             `cbor:"14,keyasint"` // Unix time when the audit began
+	Last     int64             `cbor:"15,keyasint"` // Unix time of the last round
+	Early    []earlyRevocation `cbor:"16,keyasint"`
+	Unproven []unprovenTree    `cbor:"17,keyasint,omitempty"` // smallest tree first
 }
 
 const progressVersion = 1
@@ -77,14 +77,14 @@ type seenName struct {
 
 // earlyRevocation records that a node reports "revoked" for a certificate that is good in the copy. That is correct for
 // a while if the node has a pending revocation.
-type doubt struct {
+type earlyRevocation struct {
 	URL   string `cbor:"1,keyasint"`
 	Leaf  uint64 `cbor:"2,keyasint"`
 	Since int64  `cbor:"3,keyasint"` // Unix time when it was first seen
 }
 
 // unprovenTree is a cosigned tree, larger than the copy, that its node did not prove to be consistent with the copy.
-type owed struct {
+type unprovenTree struct {
 	URL     string      `cbor:"1,keyasint"`
 	Size    uint64      `cbor:"2,keyasint"`
 	Root    ledger.Hash `cbor:"3,keyasint"`
@@ -165,7 +165,7 @@ func mayBeCopy(fsys vfs.FS, dir string) error {
 }
 
 // checkChannel returns an error if the copy belongs to another channel. It assigns a new copy to the given one.
-func (c *ledgerCopy) of(origin, channel string) error {
+func (c *ledgerCopy) checkChannel(origin, channel string) error {
 	if c.Version == 0 {
 		c.Version, c.Origin, c.Channel = progressVersion, origin, channel
 	}
@@ -219,7 +219,7 @@ func (c *ledgerCopy) bodies(digest ledger.Hash) []byte {
 }
 
 // validated is the result of validating consecutive blocks that are not yet stored.
-type judged struct {
+type validated struct {
 	leaves  [][]byte
 	layers  []*state.State
 	out     state.Judgement
@@ -229,12 +229,12 @@ type judged struct {
 }
 
 // invalidBlock is the error for a block that is proved to be on the log, but that no correct execution produces.
-type unfoldable struct {
+type invalidBlock struct {
 	leaf uint64 // log index of the block's first entry
 	err  error
 }
 
-func (u *unfoldable) Error() string {
+func (u *invalidBlock) Error() string {
 	return fmt.Sprintf("invalid block at entry %d: %v", u.leaf, u.err)
 }
 
@@ -244,8 +244,8 @@ const maxLayers = 64
 // validate validates the complete blocks at the start of leaves, which must be proved to extend the copy. If it returns
 // an *invalidBlock or state.ErrNewerRules, the result covers the blocks before the failing one. With any other error
 // the result is nil.
-func (c *ledgerCopy) judge(leaves [][]byte) (*judged, error) {
-	j := &judged{bodies: map[string][]byte{}}
+func (c *ledgerCopy) validate(leaves [][]byte) (*validated, error) {
+	j := &validated{bodies: map[string][]byte{}}
 	st := c.state
 	for len(j.layers) < maxLayers {
 		rest := leaves[len(j.leaves):]
@@ -259,11 +259,11 @@ func (c *ledgerCopy) judge(leaves [][]byte) (*judged, error) {
 		case errors.Is(err, state.ErrNewerRules):
 			return j, err
 		case errors.Is(err, state.ErrBadLeaves), errors.Is(err, state.ErrInvalidBlock):
-			return j, &unfoldable{st.Size(), err}
+			return j, &invalidBlock{st.Size(), err}
 		case err != nil:
 			return nil, err
 		}
-		if err := c.note(j, next, st, block); err != nil {
+		if err := c.noteChanges(j, next, st, block); err != nil {
 			return nil, err
 		}
 		j.out.Add(out)
@@ -274,7 +274,7 @@ func (c *ledgerCopy) judge(leaves [][]byte) (*judged, error) {
 
 // noteChanges records a block's operation bodies, and the earlier entries whose status it changed. It compares the
 // status bits, so it works for every kind of operation.
-func (c *ledgerCopy) note(j *judged, next, before *state.State, block [][]byte) error {
+func (c *ledgerCopy) noteChanges(j *validated, next, before *state.State, block [][]byte) error {
 	first := before.Size()
 	for i, raw := range block {
 		e, err := ledger.ParseEntry(raw)
@@ -305,7 +305,7 @@ func (c *ledgerCopy) note(j *judged, next, before *state.State, block [][]byte) 
 
 // store makes validated blocks durable. It writes the tiles first, and then one batch with the state's records and the
 // auditor's. If it crashes in between, openCopy discards the extra tiles.
-func (c *ledgerCopy) keep(j *judged, staged map[string][]byte) error {
+func (c *ledgerCopy) store(j *validated, staged map[string][]byte) error {
 	if err := c.tiles.Append(j.leaves); err != nil {
 		return fmt.Errorf("writing the copy: %w", err)
 	}

@@ -68,10 +68,10 @@ func (cfg *Config) complete() error {
 
 // Auditor audits one channel. It is not safe for concurrent use.
 type Auditor struct {
-	cfg   Config
-	copy  *ledgerCopy
-	book  *book
-	nodes []*node
+	cfg    Config
+	copy   *ledgerCopy
+	alarms *alarmStore
+	nodes  []*node
 }
 
 // node is a client for one member's node.
@@ -93,10 +93,10 @@ func Open(cfg Config) (*Auditor, error) {
 	if a.copy, err = openCopy(cfg.FS, cfg.Dir); err != nil {
 		return nil, err
 	}
-	if err := a.copy.of(cfg.Policy.Origin, cfg.Channel); err != nil {
+	if err := a.copy.checkChannel(cfg.Policy.Origin, cfg.Channel); err != nil {
 		return nil, errors.Join(err, a.copy.close())
 	}
-	if a.book, err = openBook(a.copy, cfg.Now, cfg.Log); err != nil {
+	if a.alarms, err = openAlarmStore(a.copy, cfg.Now, cfg.Log); err != nil {
 		return nil, errors.Join(err, a.copy.close())
 	}
 	return a, nil
@@ -106,7 +106,7 @@ func Open(cfg Config) (*Auditor, error) {
 // must not be called during a round.
 func (a *Auditor) Renew(p *tlog.Policy) error {
 	if a.copy != nil {
-		if err := a.copy.of(p.Origin, a.cfg.Channel); err != nil {
+		if err := a.copy.checkChannel(p.Origin, a.cfg.Channel); err != nil {
 			return err
 		}
 	}
@@ -123,4 +123,4 @@ func (a *Auditor) Renew(p *tlog.Policy) error {
 }
 
 // Close closes the copy and the alarms file.
-func (a *Auditor) Close() error { return errors.Join(a.book.close(), a.copy.close()) }
+func (a *Auditor) Close() error { return errors.Join(a.alarms.close(), a.copy.close()) }

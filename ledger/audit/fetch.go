@@ -19,21 +19,21 @@ const pieceBundles = 16
 
 // remoteTiles reads a node's tiles and caches the hash tiles. They are untrusted, so callers must verify anything
 // derived from them against a cosigned root.
-type theirs struct {
+type remoteTiles struct {
 	ctx   context.Context
 	n     *node
 	tiles map[tlog.Tile][]byte
 }
 
-func (n *node) tiles(ctx context.Context) *theirs {
-	return &theirs{ctx, n, map[tlog.Tile][]byte{}}
+func (n *node) tiles(ctx context.Context) *remoteTiles {
+	return &remoteTiles{ctx, n, map[tlog.Tile][]byte{}}
 }
 
 // maxTiles limits the cache of hash tiles to 4 MiB. Proofs read the same few tiles repeatedly.
 const maxTiles = 512
 
 // ReadTile implements tlog.TileReader.
-func (t *theirs) ReadTile(tile tlog.Tile) ([]byte, error) {
+func (t *remoteTiles) ReadTile(tile tlog.Tile) ([]byte, error) {
 	if data, ok := t.tiles[tile]; ok {
 		return data, nil
 	}
@@ -49,7 +49,7 @@ func (t *theirs) ReadTile(tile tlog.Tile) ([]byte, error) {
 
 // leaves returns the node's entries in [from, to) of a tree of the given size. It extends the range to the end of a bundle
 // or of the tree.
-func (t *theirs) leaves(from, to uint64, size uint64) (out [][]byte, err error) {
+func (t *remoteTiles) leaves(from, to uint64, size uint64) (out [][]byte, err error) {
 	for at := from; at < to; {
 		tile, ok := tlog.TileAt(tlog.EntriesLevel, at/tlog.TileWidth, size)
 		if !ok {
@@ -73,7 +73,7 @@ func (t *theirs) leaves(from, to uint64, size uint64) (out [][]byte, err error) 
 const pieceTime = time.Minute
 
 // piece calls leaves with a timeout of pieceTime.
-func (t *theirs) piece(ctx context.Context, from, to, size uint64) ([][]byte, error) {
+func (t *remoteTiles) piece(ctx context.Context, from, to, size uint64) ([][]byte, error) {
 	short, cancel := context.WithTimeout(ctx, pieceTime)
 	defer cancel()
 	t.ctx = short
@@ -83,7 +83,7 @@ func (t *theirs) piece(ctx context.Context, from, to, size uint64) ([][]byte, er
 
 // consistency verifies, using the node's tiles, that the first size entries of the checkpoint's tree have the given
 // root.
-func (t *theirs) consistency(v *tlog.Verified, size uint64, root ledger.Hash) error {
+func (t *remoteTiles) consistency(v *tlog.Verified, size uint64, root ledger.Hash) error {
 	if size == 0 {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (t *theirs) consistency(v *tlog.Verified, size uint64, root ledger.Hash) er
 // otherHistory tries to prove that the checkpoint's tree does not begin with the copy. The proof is text with that
 // tree's root at the given size, and a consistency proof from it to the checkpoint. It returns nil if it cannot prove a
 // fork.
-func (t *theirs) otherHistory(v *tlog.Verified, size uint64, root ledger.Hash) []byte {
+func (t *remoteTiles) otherHistory(v *tlog.Verified, size uint64, root ledger.Hash) []byte {
 	if size == 0 || size > v.Size {
 		return nil
 	}
@@ -119,7 +119,7 @@ func (t *theirs) otherHistory(v *tlog.Verified, size uint64, root ledger.Hash) [
 
 // errWrongEntries means that a node's entries or tiles do not match the checkpoint. Another node may have the right
 // ones.
-var errLies = errors.New("the node did not return the entries of the checkpoint")
+var errWrongEntries = errors.New("the node did not return the entries of the checkpoint")
 
 // errHalted means that the log has an invalid block and cannot be followed further. An alarm has been raised.
 var errHalted = errors.New("the log contains an invalid block")
@@ -137,7 +137,7 @@ func (a *Auditor) follow(ctx context.Context, n *node, note []byte, v *tlog.Veri
 		if proof := t.otherHistory(v, c.Size, c.Root); proof != nil {
 			return errForked{proof}
 		}
-		return fmt.Errorf("%w: %w", errLies, err)
+		return fmt.Errorf("%w: %w", errWrongEntries, err)
 	}
 	edge := c.tiles.Frontier()
 	var pending [][]byte // proved entries of a block that is not yet complete
@@ -145,20 +145,20 @@ func (a *Auditor) follow(ctx context.Context, n *node, note []byte, v *tlog.Veri
 		end := min(v.Size, (edge.Size()/tlog.TileWidth+pieceBundles)*tlog.TileWidth)
 		leaves, err := t.piece(ctx, edge.Size(), end, v.Size)
 		if err != nil {
-			return fmt.Errorf("%w: %w", errLies, err)
+			return fmt.Errorf("%w: %w", errWrongEntries, err)
 		}
 		for _, l := range leaves {
 			edge.Append(tlog.LeafHash(l))
 		}
 		if err := t.consistency(v, edge.Size(), edge.Root()); err != nil {
-			return fmt.Errorf("%w: %w", errLies, err)
+			return fmt.Errorf("%w: %w", errWrongEntries, err)
 		}
 		if pending, err = a.extend(t, note, v, append(pending, leaves...)); err != nil {
 			return err
 		}
 	}
 	if len(pending) > 0 {
-		return a.halt(t, note, v, &unfoldable{c.Size, errors.New("the checkpoint ends inside the block")})
+		return a.halt(t, note, v, &invalidBlock{c.Size, errors.New("the checkpoint ends inside the block")})
 	}
 	c.Note = note
 	return c.write()
@@ -166,27 +166,27 @@ func (a *Auditor) follow(ctx context.Context, n *node, note []byte, v *tlog.Veri
 
 // extend validates and stores the complete blocks at the start of the proved entries, and returns the remaining
 // entries.
-func (a *Auditor) extend(t *theirs, note []byte, v *tlog.Verified, leaves [][]byte) (rest [][]byte, err error) {
+func (a *Auditor) extend(t *remoteTiles, note []byte, v *tlog.Verified, leaves [][]byte) (rest [][]byte, err error) {
 	for {
-		j, err := a.copy.judge(leaves)
+		j, err := a.copy.validate(leaves)
 		if j == nil {
 			return nil, err
 		}
 		for _, d := range j.out.Differs {
-			if err := a.book.raise(a.differs(t, note, v, d, leaves)); err != nil {
+			if err := a.alarms.raise(a.differs(t, note, v, d, leaves)); err != nil {
 				return nil, err
 			}
 		}
 		if len(j.layers) > 0 {
-			if err := a.copy.keep(j, a.book.staged); err != nil {
+			if err := a.copy.store(j, a.alarms.staged); err != nil {
 				return nil, err
 			}
-			if err := a.book.flush(); err != nil {
+			if err := a.alarms.flush(); err != nil {
 				return nil, err
 			}
 			leaves = leaves[len(j.leaves):]
 		}
-		if u, ok := errors.AsType[*unfoldable](err); ok {
+		if u, ok := errors.AsType[*invalidBlock](err); ok {
 			return nil, a.halt(t, note, v, u)
 		}
 		if err != nil || len(j.layers) == 0 {
@@ -196,18 +196,18 @@ func (a *Auditor) extend(t *theirs, note []byte, v *tlog.Verified, leaves [][]by
 }
 
 // halt records that the log cannot be followed further, and raises an alarm.
-func (a *Auditor) halt(t *theirs, note []byte, v *tlog.Verified, u *unfoldable) error {
+func (a *Auditor) halt(t *remoteTiles, note []byte, v *tlog.Verified, u *invalidBlock) error {
 	a.copy.Halted = u.Error()
-	f := finding{code: reason.LogDoesNotFold, subject: fmt.Sprintf("leaf %d", u.leaf), text: u.Error(), leaf: &u.leaf, rule: codeOf(u.err),
+	f := problem{code: reason.LogDoesNotFold, subject: fmt.Sprintf("leaf %d", u.leaf), text: u.Error(), leaf: &u.leaf, rule: codeOf(u.err),
 		evidence: []durable.File{{Name: "checkpoint", Data: note}}}
-	f.evidence = append(f.evidence, t.proved(note, v, u.leaf)...)
-	if err := a.book.raise(f); err != nil {
+	f.evidence = append(f.evidence, t.inclusionEvidence(note, v, u.leaf)...)
+	if err := a.alarms.raise(f); err != nil {
 		return err
 	}
-	if err := a.copy.write(a.book.staged); err != nil {
+	if err := a.copy.write(a.alarms.staged); err != nil {
 		return err
 	}
-	return errors.Join(errHalted, a.book.flush())
+	return errors.Join(errHalted, a.alarms.flush())
 }
 
 func codeOf(err error) reason.Code {
@@ -216,8 +216,8 @@ func codeOf(err error) reason.Code {
 }
 
 // differs describes a difference between the log and the rules, with proofs that the entries are on the log.
-func (a *Auditor) differs(t *theirs, note []byte, v *tlog.Verified, d state.Difference, leaves [][]byte) finding {
-	f := finding{code: d.Code, subject: fmt.Sprintf("leaf %d", d.Leaf), text: d.String(), leaf: &d.Leaf, rule: d.Ruled}
+func (a *Auditor) differs(t *remoteTiles, note []byte, v *tlog.Verified, d state.Difference, leaves [][]byte) problem {
+	f := problem{code: d.Code, subject: fmt.Sprintf("leaf %d", d.Leaf), text: d.String(), leaf: &d.Leaf, rule: d.Ruled}
 	if d.Operation != nil {
 		f.subject += fmt.Sprintf(", operation %d", *d.Operation)
 	}
@@ -231,14 +231,14 @@ func (a *Auditor) differs(t *theirs, note []byte, v *tlog.Verified, d state.Diff
 		}
 	}
 	for _, leaf := range at {
-		f.evidence = append(f.evidence, t.proved(note, v, leaf)...)
+		f.evidence = append(f.evidence, t.inclusionEvidence(note, v, leaf)...)
 	}
 	return f
 }
 
 // inclusionEvidence returns the receipt of an entry (a C2SP tlog-proof with ReceiptExtra), and the certificate if the
 // entry publishes one. It returns nil if the node's tiles give no valid proof.
-func (t *theirs) proved(note []byte, v *tlog.Verified, leaf uint64) []durable.File {
+func (t *remoteTiles) inclusionEvidence(note []byte, v *tlog.Verified, leaf uint64) []durable.File {
 	entries, err := t.leaves(leaf, leaf+1, v.Size)
 	if err != nil {
 		return nil

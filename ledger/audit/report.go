@@ -156,7 +156,7 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 	if err := w.end(); err != nil {
 		return nil, err
 	}
-	if err := c.findings(out); err != nil {
+	if err := c.listAlarms(out); err != nil {
 		return nil, err
 	}
 	out.Unchecked = unchecked(out)
@@ -476,7 +476,7 @@ func (w *walker) end() error {
 }
 
 // listAlarms adds the open alarms to the report, and the cleared ones that were raised since the period began.
-func (c *ledgerCopy) findings(out *Report) error {
+func (c *ledgerCopy) listAlarms(out *Report) error {
 	all, err := c.alarms()
 	if err != nil {
 		return err

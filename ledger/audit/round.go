@@ -47,7 +47,7 @@ type TakenCode struct {
 	Count uint64      `cbor:"2,keyasint" json:"count"`
 }
 
-func (c *Checked) add(j *judged) {
+func (c *Checked) add(j *validated) {
 	c.Blocks += j.blocks
 	c.Transactions, c.Operations, c.Refusals = c.Transactions+j.out.Transactions, c.Operations+j.out.Operations, c.Refusals+j.out.Refusals
 	c.Signers, c.Leafless = c.Signers+j.out.Signers, c.Leafless+j.out.Leafless
@@ -66,52 +66,52 @@ func (c *Checked) add(j *judged) {
 // Misbehaviour causes an alarm, never an error. An error means that the audit could not be done: the copy failed, the
 // log uses a protocol version that this build does not know, or ctx is done.
 func (a *Auditor) Round(ctx context.Context) error {
-	r := &round{Auditor: a, now: a.cfg.Now(), found: map[alarmID]bool{}, apart: map[string]bool{}, continues: map[ledger.Hash]bool{}}
+	r := &round{Auditor: a, now: a.cfg.Now(), found: map[alarmID]bool{}, forked: map[string]bool{}, continues: map[ledger.Hash]bool{}}
 	if a.copy.Begun == 0 {
 		a.copy.Begun = r.now.Unix()
 	}
-	r.all = a.ask(ctx)
+	r.all = a.fetchCheckpoints(ctx)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{r.answers, r.advance, r.reached, r.compare, r.keep, r.ages, r.sample} {
+	for _, step := range []func(context.Context) error{r.checkCheckpoints, r.advance, r.compareUnproven, r.compare, r.saveAlarms, r.checkAges, r.sample} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	a.book.settle(r.found)
+	a.alarms.clearEnded(r.found)
 	a.copy.Checked.Rounds++
 	a.copy.Last = r.now.Unix()
-	if err := r.keep(ctx); err != nil {
+	if err := r.saveAlarms(ctx); err != nil {
 		return err
 	}
-	return a.copy.showCheckpoint()
+	return a.copy.writeCheckpoint()
 }
 
 // saveAlarms makes the round's alarms so far durable, and reports them. It also runs before sampling, which can take
 // minutes: after a crash, a node might not return the same checkpoint again.
-func (r *round) keep(context.Context) error {
-	if err := r.copy.write(r.book.staged); err != nil {
+func (r *round) saveAlarms(context.Context) error {
+	if err := r.copy.write(r.alarms.staged); err != nil {
 		return err
 	}
-	return r.book.flush()
+	return r.alarms.flush()
 }
 
 // round is the state of one call to Round.
 type round struct {
 	*Auditor
-	now   time.Time
-	all   []shown
-	found map[alarmID]bool
-	apart map[string]bool // nodes that show a forked log; they are not sampled
+	now    time.Time
+	all    []nodeCheckpoint
+	found  map[alarmID]bool
+	forked map[string]bool // nodes that show a forked log; they are not sampled
 
 	continues map[ledger.Hash]bool // roots from status proofs that are known to be consistent with the copy
 }
 
-func (r *round) raise(fs ...finding) error {
+func (r *round) raise(fs ...problem) error {
 	for _, f := range fs {
 		r.found[alarmID{f.code, f.subject}] = true
-		if err := r.book.raise(f); err != nil {
+		if err := r.alarms.raise(f); err != nil {
 			return err
 		}
 	}
@@ -119,12 +119,12 @@ func (r *round) raise(fs ...finding) error {
 }
 
 // fetchCheckpoints requests the newest checkpoint from all nodes concurrently.
-func (a *Auditor) ask(ctx context.Context) []shown {
-	out := make([]shown, len(a.nodes))
+func (a *Auditor) fetchCheckpoints(ctx context.Context) []nodeCheckpoint {
+	out := make([]nodeCheckpoint, len(a.nodes))
 	var wait sync.WaitGroup
 	for i, n := range a.nodes {
 		wait.Go(func() {
-			out[i] = shown{url: n.url}
+			out[i] = nodeCheckpoint{url: n.url}
 			out[i].note, out[i].v, out[i].err = n.client.Checkpoint(ctx)
 			// Limit the size, because the note may be stored as evidence.
 			out[i].note = out[i].note[:min(len(out[i].note), tlog.MaxNote)]
@@ -137,9 +137,9 @@ func (a *Auditor) ask(ctx context.Context) []shown {
 func (r *round) limits() limits { return limits{r.cfg.MaxAge, r.cfg.MaxLag, r.cfg.Notice} }
 
 // checkCheckpoints checks each node's checkpoint without comparing it with the copy, and records it.
-func (r *round) answers(context.Context) error {
+func (r *round) checkCheckpoints(context.Context) error {
 	c := r.copy
-	if err := r.raise(answers(r.all, c.Nodes, r.now)...); err != nil {
+	if err := r.raise(checkCheckpoints(r.all, c.Nodes, r.now)...); err != nil {
 		return err
 	}
 	for i, s := range r.all {
@@ -157,7 +157,7 @@ func (r *round) answers(context.Context) error {
 }
 
 // seen records a node's checkpoint and the times of its cosignatures.
-func (c *ledgerCopy) seen(s shown, now time.Time) {
+func (c *ledgerCopy) seen(s nodeCheckpoint, now time.Time) {
 	i := slices.IndexFunc(c.Nodes, func(n seenNode) bool { return n.URL == s.url })
 	if i < 0 {
 		i, c.Nodes = len(c.Nodes), append(c.Nodes, seenNode{URL: s.url})
@@ -193,7 +193,7 @@ func (c *ledgerCopy) cosigned(v *tlog.Verified, now time.Time) {
 // checkpoint, it raises an alarm and tries the other nodes.
 func (r *round) advance(ctx context.Context) error {
 	order := slices.Clone(r.all)
-	slices.SortStableFunc(order, func(x, y shown) int { return cmp.Compare(size(y), size(x)) })
+	slices.SortStableFunc(order, func(x, y nodeCheckpoint) int { return cmp.Compare(size(y), size(x)) })
 	for _, s := range order {
 		if s.v == nil || s.v.Size <= r.copy.Size || r.copy.Halted != "" {
 			continue
@@ -205,14 +205,14 @@ func (r *round) advance(ctx context.Context) error {
 	return nil
 }
 
-func size(s shown) uint64 {
+func size(s nodeCheckpoint) uint64 {
 	if s.v == nil {
 		return 0
 	}
 	return s.v.Size
 }
 
-func (r *round) advanceTo(ctx context.Context, s shown) error {
+func (r *round) advanceTo(ctx context.Context, s nodeCheckpoint) error {
 	for _, n := range r.sources(s) {
 		before := r.copy.Size
 		err := r.follow(ctx, n, s.note, s.v)
@@ -224,12 +224,12 @@ func (r *round) advanceTo(ctx context.Context, s shown) error {
 			return ctx.Err()
 		case errors.As(err, &forked):
 			return r.raise(r.splitView(s.url, s.note, s.v, before, forked.proof))
-		case !errors.Is(err, errLies):
+		case !errors.Is(err, errWrongEntries):
 			return err
 		case n.url != s.url && codeOf(err) == reason.NotFound:
 			continue // This node does not have the entries yet.
 		}
-		if err := r.raise(finding{code: reason.LeavesRefused, subject: n.url, text: err.Error(), evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}); err != nil {
+		if err := r.raise(problem{code: reason.LeavesRefused, subject: n.url, text: err.Error(), evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}); err != nil {
 			return err
 		}
 	}
@@ -237,7 +237,7 @@ func (r *round) advanceTo(ctx context.Context, s shown) error {
 }
 
 // sources returns all nodes, starting with the one that returned the checkpoint.
-func (r *round) sources(s shown) (out []*node) {
+func (r *round) sources(s nodeCheckpoint) (out []*node) {
 	for _, n := range r.nodes {
 		if n.url == s.url {
 			out = append(out, n)
@@ -272,7 +272,7 @@ func (r *round) compare(ctx context.Context) error {
 		return err
 	}
 	if len(trusts) == 0 {
-		return r.raise(finding{code: reason.OtherMemberSets, subject: "policy", text: "the member sets on the log do not follow from the trust policy's member set"})
+		return r.raise(problem{code: reason.OtherMemberSets, subject: "policy", text: "the member sets on the log do not follow from the trust policy's member set"})
 	}
 	newest := slices.Clone(trusts)
 	slices.Reverse(newest)
@@ -295,11 +295,11 @@ func (r *round) compare(ctx context.Context) error {
 			r.copy.Note = s.note // The note may have been renewed, or lost in a crash.
 		}
 		if f == nil && s.v.Size <= r.copy.Size && !logged {
-			f = &finding{code: reason.OtherMemberSets, subject: s.url, text: "the checkpoint's cosigners are a validly signed member set that is not on the log",
+			f = &problem{code: reason.OtherMemberSets, subject: s.url, text: "the checkpoint's cosigners are a validly signed member set that is not on the log",
 				evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}
 		}
 		if f != nil {
-			r.apart[s.url] = f.code == reason.SplitView
+			r.forked[s.url] = f.code == reason.SplitView
 			if err := r.raise(*f); err != nil {
 				return err
 			}
@@ -310,7 +310,7 @@ func (r *round) compare(ctx context.Context) error {
 
 // compareOne checks a trusted checkpoint against the copy, and returns nil if they are consistent. It uses the node's
 // tiles if the checkpoint is larger than the copy.
-func (r *round) compareOne(t *theirs, s shown) (*finding, error) {
+func (r *round) compareOne(t *remoteTiles, s nodeCheckpoint) (*problem, error) {
 	c := r.copy
 	if s.v.Size <= c.Size {
 		root, err := c.rootAt(s.v.Size)
@@ -331,36 +331,36 @@ func (r *round) compareOne(t *theirs, s shown) (*finding, error) {
 		f := r.splitView(s.url, s.note, s.v, c.Size, proof)
 		return &f, nil
 	}
-	c.owe(s)
-	return &finding{code: reason.LeavesRefused, subject: s.url, unheard: errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy), text: fmt.Sprintf("the node did not prove that its %d entries extend the copy's %d: %v", s.v.Size, c.Size, err),
+	c.rememberUnproven(s)
+	return &problem{code: reason.LeavesRefused, subject: s.url, noResponse: errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy), text: fmt.Sprintf("the node did not prove that its %d entries extend the copy's %d: %v", s.v.Size, c.Size, err),
 		evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}, nil
 }
 
 // maxUnproven limits the unproven trees that are remembered per node.
-const maxOwed = 4
+const maxUnproven = 4
 
 // rememberUnproven saves a trusted tree that its node did not prove to be consistent with the copy. It keeps the
 // smallest trees, because the copy reaches them first and a node cannot displace them with larger ones.
-func (c *ledgerCopy) owe(s shown) {
-	if slices.ContainsFunc(c.Owed, func(o owed) bool { return o.URL == s.url && o.Root == s.v.Root }) {
+func (c *ledgerCopy) rememberUnproven(s nodeCheckpoint) {
+	if slices.ContainsFunc(c.Unproven, func(o unprovenTree) bool { return o.URL == s.url && o.Root == s.v.Root }) {
 		return
 	}
-	c.Owed = append(c.Owed, owed{s.url, s.v.Size, s.v.Root, s.note, s.v.Members})
-	slices.SortStableFunc(c.Owed, func(x, y owed) int { return cmp.Compare(x.Size, y.Size) })
+	c.Unproven = append(c.Unproven, unprovenTree{s.url, s.v.Size, s.v.Root, s.note, s.v.Members})
+	slices.SortStableFunc(c.Unproven, func(x, y unprovenTree) int { return cmp.Compare(x.Size, y.Size) })
 	n := 0
-	c.Owed = slices.DeleteFunc(c.Owed, func(o owed) bool {
+	c.Unproven = slices.DeleteFunc(c.Unproven, func(o unprovenTree) bool {
 		if o.URL == s.url {
 			n++
 		}
-		return o.URL == s.url && n > maxOwed
+		return o.URL == s.url && n > maxUnproven
 	})
 }
 
 // compareUnproven compares the copy with the saved unproven trees whose size it has reached.
-func (r *round) reached(context.Context) error {
+func (r *round) compareUnproven(context.Context) error {
 	c := r.copy
-	for len(c.Owed) > 0 && c.Owed[0].Size <= c.Size {
-		o := c.Owed[0]
+	for len(c.Unproven) > 0 && c.Unproven[0].Size <= c.Size {
+		o := c.Unproven[0]
 		root, err := c.rootAt(o.Size)
 		if err != nil {
 			return fmt.Errorf("reading the copy: %w", err)
@@ -371,7 +371,7 @@ func (r *round) reached(context.Context) error {
 				return err
 			}
 		}
-		c.Owed = c.Owed[1:]
+		c.Unproven = c.Unproven[1:]
 	}
 	return nil
 }
@@ -398,17 +398,17 @@ func (r *round) trusts() (out []*verify.Trust, err error) {
 }
 
 // checkAges raises alarms about old checkpoints, silent members and an expiring policy.
-func (r *round) ages(context.Context) error {
+func (r *round) checkAges(context.Context) error {
 	c := r.copy
-	found := ages(r.all, c.missing, r.limits(), r.now)
+	found := checkAges(r.all, c.missing, r.limits(), r.now)
 	if m, err := c.state.Members(); err == nil {
 		names := []string{}
 		for _, x := range m.Members {
 			names = append(names, x.Name)
 		}
-		found = append(found, cosigners(names, c.Members, time.Unix(c.Begun, 0), r.limits(), r.now)...)
+		found = append(found, checkCosigners(names, c.Members, time.Unix(c.Begun, 0), r.limits(), r.now)...)
 	}
-	return r.raise(append(found, expiring(r.cfg.Policy, r.limits(), r.now)...)...)
+	return r.raise(append(found, checkPolicyExpiry(r.cfg.Policy, r.limits(), r.now)...)...)
 }
 
 // missing returns the time of the first block that a tree of the given size lacks, or false if it lacks none.
@@ -441,7 +441,7 @@ func (c *ledgerCopy) block(height uint64) (b ledger.BlockRecord, err error) {
 }
 
 // writeCheckpoint writes the copy's checkpoint file next to its tiles, as C2SP tlog-tiles specifies.
-func (c *ledgerCopy) showCheckpoint() error {
+func (c *ledgerCopy) writeCheckpoint() error {
 	if len(c.Note) == 0 {
 		return nil
 	}
@@ -449,6 +449,6 @@ func (c *ledgerCopy) showCheckpoint() error {
 }
 
 // Standing returns the open alarms, ordered by number.
-func (a *Auditor) Standing() []Alarm { return a.book.standing() }
+func (a *Auditor) Standing() []Alarm { return a.alarms.openAlarms() }
 
 var _ tlog.TileReader = (*ledgerCopy)(nil)

@@ -42,14 +42,14 @@ func Clear(fsys vfs.FS, dir string, number uint64, why string, now func() time.T
 	if err != nil {
 		return err
 	}
-	b, err := openBook(c, now, log)
+	b, err := openAlarmStore(c, now, log)
 	if err != nil {
 		return errors.Join(err, c.close())
 	}
 	return errors.Join(b.clearNumber(number, why), b.close(), c.close())
 }
 
-func (b *book) clearNumber(number uint64, why string) error {
+func (b *alarmStore) clearNumber(number uint64, why string) error {
 	for _, a := range b.open {
 		if a.Number == number {
 			b.clear(a, why)

@@ -28,23 +28,23 @@ type sampled struct {
 }
 
 // ocspResponse is a responder's answer about a sampled certificate.
-type told struct {
-	url    string
-	status verify.OCSPStatus
-	update time.Time // thisUpdate
-	signed error     // not nil unless a member's responder key signed the response
-	shown  uint64    // size of the checkpoint that the node returned earlier in this round
-	later  bool      // the response proves its status in a tree that extends the copy
-	doubt  time.Time // when the node first reported this good certificate as revoked, if ever
+type ocspResponse struct {
+	url          string
+	status       verify.OCSPStatus
+	update       time.Time // thisUpdate
+	signed       error     // not nil unless a member's responder key signed the response
+	shown        uint64    // size of the checkpoint that the node returned earlier in this round
+	later        bool      // the response proves its status in a tree that extends the copy
+	revokedSince time.Time // when the node first reported this good certificate as revoked, if ever
 }
 
 // assessment is the result of comparing an OCSP response with the copy.
-type weighed uint8
+type assessment uint8
 
 const (
-	agrees weighed = iota + 1
+	agrees assessment = iota + 1
 	tooEarly
-	doubtful // the node may have a pending revocation
+	maybePending // the node may have a pending revocation
 	wrong
 )
 
@@ -55,7 +55,7 @@ const (
 //   - The status changed after the node's checkpoint, and the response is dated at most maxLag after the change.
 //   - The response proves that the status changed after the end of the copy.
 //   - The response says "revoked", and has done so for at most maxAge. The revocation may be pending.
-func weigh(s *sampled, t *told, l limits, now time.Time) (weighed, reason.Code, string) {
+func assess(s *sampled, t *ocspResponse, l limits, now time.Time) (assessment, reason.Code, string) {
 	switch {
 	case t.signed != nil:
 		return wrong, reason.AnswerRefused, t.signed.Error()
@@ -73,8 +73,8 @@ func weigh(s *sampled, t *told, l limits, now time.Time) (weighed, reason.Code, 
 		return tooEarly, 0, ""
 	case t.status == verify.OCSPGood:
 		return wrong, reason.WrongGood, text
-	case t.status == verify.OCSPRevoked && (t.doubt.IsZero() || now.Sub(t.doubt) <= l.maxAge):
-		return doubtful, 0, ""
+	case t.status == verify.OCSPRevoked && (t.revokedSince.IsZero() || now.Sub(t.revokedSince) <= l.maxAge):
+		return maybePending, 0, ""
 	}
 	return wrong, reason.WrongAnswer, text
 }
@@ -99,10 +99,10 @@ func (r *round) sample(ctx context.Context) error {
 	}
 	for i, n := range r.nodes {
 		s := r.all[i]
-		if s.v == nil || r.apart[s.url] {
+		if s.v == nil || r.forked[s.url] {
 			continue
 		}
-		if err := r.sampleNode(ctx, n, s, set, r.copy.withDoubts(n.url, chosen)); err != nil {
+		if err := r.sampleNode(ctx, n, s, set, r.copy.withEarlyRevocations(n.url, chosen)); err != nil {
 			return err
 		}
 	}
@@ -112,7 +112,7 @@ func (r *round) sample(ctx context.Context) error {
 // sampleTime is the time limit for sampling one node, so that a slow node cannot stall the round.
 const sampleTime = time.Minute
 
-func (r *round) sampleNode(ctx context.Context, n *node, s shown, set *ledger.MemberSet, chosen []uint64) error {
+func (r *round) sampleNode(ctx context.Context, n *node, s nodeCheckpoint, set *ledger.MemberSet, chosen []uint64) error {
 	short, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	tiles := n.tiles(short)
@@ -128,15 +128,15 @@ func (r *round) sampleNode(ctx context.Context, n *node, s shown, set *ledger.Me
 		if err != nil {
 			return err
 		}
-		err = r.responder(short, tiles, x, s, set)
+		err = r.checkOCSP(short, tiles, x, s, set)
 		if err == nil {
-			err = r.statusProof(short, tiles, x, s)
+			err = r.checkStatusProof(short, tiles, x, s)
 		}
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case short.Err() != nil:
-			return r.raise(finding{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("the node answered for only %d of %d certificates within %s", i, len(chosen), sampleTime)})
+			return r.raise(problem{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("the node answered for only %d of %d certificates within %s", i, len(chosen), sampleTime)})
 		case err != nil:
 			return err
 		}
@@ -145,7 +145,7 @@ func (r *round) sampleNode(ctx context.Context, n *node, s shown, set *ledger.Me
 }
 
 // checkOCSP requests one certificate's status from one responder, and checks the response.
-func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s shown, set *ledger.MemberSet) error {
+func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s nodeCheckpoint, set *ledger.MemberSet) error {
 	c, n := r.copy, tiles.n
 	raw, a, err := online.Ask(ctx, r.cfg.HTTP, n.url, online.Question{Certificate: x.der, Issuer: x.issuer, Channel: r.cfg.Channel})
 	if ctx.Err() != nil {
@@ -160,7 +160,7 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 	}
 	if err != nil {
 		c.Checked.Silent++
-		f := finding{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("entry %d: %v", x.leaf, err)}
+		f := problem{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("entry %d: %v", x.leaf, err)}
 		if len(raw) > 0 {
 			f.evidence = evidence()
 		}
@@ -168,15 +168,15 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 	}
 	c.Checked.Answers++
 	_, signed := a.Signer(set)
-	t := &told{url: n.url, status: a.Told, update: a.ThisUpdate, signed: signed, shown: s.v.Size}
-	trust := &remembering{NoteVerifier: n.client.Following(ctx)}
+	t := &ocspResponse{url: n.url, status: a.Told, update: a.ThisUpdate, signed: signed, shown: s.v.Size}
+	trust := &recordingVerifier{NoteVerifier: n.client.Following(ctx)}
 	if proved, err := verify.Status(trust, a.Status, x.leaf); err == nil {
-		other, err := r.ofThisLog(ctx, tiles, trust, a.Status)
+		other, err := r.checkProofTree(ctx, tiles, trust, a.Status)
 		if err != nil {
 			return err
 		}
 		same := answerOf(proved.Status) == a.Told // If the proof contradicts the response, only the copy counts.
-		if other != nil && other.unheard && same {
+		if other != nil && other.noResponse && same {
 			c.Checked.Unjudged++ // A request failed. compareUnproven checks the proof's tree later.
 			return nil
 		}
@@ -184,24 +184,24 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 	} else if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	open := slices.IndexFunc(c.Doubts, func(d doubt) bool { return d.URL == n.url && d.Leaf == x.leaf })
+	open := slices.IndexFunc(c.Early, func(d earlyRevocation) bool { return d.URL == n.url && d.Leaf == x.leaf })
 	if open >= 0 {
-		t.doubt = time.Unix(c.Doubts[open].Since, 0)
+		t.revokedSince = time.Unix(c.Early[open].Since, 0)
 	}
 	now := r.cfg.Now() // The round may have started long ago.
-	switch w, code, text := weigh(x, t, r.limits(), now); w {
+	switch w, code, text := assess(x, t, r.limits(), now); w {
 	case agrees:
 		if open >= 0 {
-			c.Doubts = slices.Delete(c.Doubts, open, open+1)
+			c.Early = slices.Delete(c.Early, open, open+1)
 		}
 	case tooEarly:
 		c.Checked.Unjudged++
-	case doubtful:
-		if open < 0 && len(c.doubted(n.url)) < maxDoubts {
-			c.Doubts = append(c.Doubts, doubt{n.url, x.leaf, now.Unix()})
+	case maybePending:
+		if open < 0 && len(c.earlyRevocations(n.url)) < maxEarly {
+			c.Early = append(c.Early, earlyRevocation{n.url, x.leaf, now.Unix()})
 		}
 	case wrong:
-		f := finding{code: code, subject: n.url, text: text, evidence: evidence()}
+		f := problem{code: code, subject: n.url, text: text, evidence: evidence()}
 		if code != reason.AnswerRefused {
 			f.subject, f.leaf = fmt.Sprintf("%s, leaf %d", n.url, x.leaf), &x.leaf
 		}
@@ -211,14 +211,14 @@ func (r *round) responder(ctx context.Context, tiles *theirs, x *sampled, s show
 }
 
 // recordingVerifier is a checkpoint verifier that records the last checkpoint passed to it.
-type remembering struct {
+type recordingVerifier struct {
 	tlog.NoteVerifier
 	note []byte
 	last *tlog.Verified
 }
 
 // Verify implements tlog.NoteVerifier.
-func (m *remembering) Verify(note []byte) (*tlog.Verified, error) {
+func (m *recordingVerifier) Verify(note []byte) (*tlog.Verified, error) {
 	v, err := m.NoteVerifier.Verify(note)
 	m.note, m.last = note, v
 	return v, err
@@ -226,11 +226,11 @@ func (m *remembering) Verify(note []byte) (*tlog.Verified, error) {
 
 // checkProofTree checks the tree of a status proof against the copy. If they are not shown to be consistent, it raises
 // an alarm and returns the problem.
-func (r *round) ofThisLog(ctx context.Context, tiles *theirs, by *remembering, proof []byte) (*finding, error) {
+func (r *round) checkProofTree(ctx context.Context, tiles *remoteTiles, by *recordingVerifier, proof []byte) (*problem, error) {
 	if r.continues[by.last.Root] {
 		return nil, nil
 	}
-	f, err := r.compareOne(tiles, shown{url: tiles.n.url, note: by.note, v: by.last})
+	f, err := r.compareOne(tiles, nodeCheckpoint{url: tiles.n.url, note: by.note, v: by.last})
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -248,7 +248,7 @@ func (r *round) ofThisLog(ctx context.Context, tiles *theirs, by *remembering, p
 // checkStatusProof requests a status proof from a node, verifies it, and checks its tree against the copy. That is
 // enough, because a valid proof in the copy's own tree cannot show a different status. The tree must be at least as new
 // as the node's checkpoint in this round, or the node could hide later changes.
-func (r *round) statusProof(ctx context.Context, tiles *theirs, x *sampled, before shown) error {
+func (r *round) checkStatusProof(ctx context.Context, tiles *remoteTiles, x *sampled, before nodeCheckpoint) error {
 	n := tiles.n
 	answer, err := n.client.Status(ctx, x.leaf)
 	if ctx.Err() != nil {
@@ -257,24 +257,24 @@ func (r *round) statusProof(ctx context.Context, tiles *theirs, x *sampled, befo
 	subject := fmt.Sprintf("%s, leaf %d", n.url, x.leaf)
 	evidence := []durable.File{{Name: "status.tlog-proof", Data: answer.Proof[:min(len(answer.Proof), tlog.MaxProof)]}, {Name: "checkpoint", Data: r.copy.newestNote()}}
 	if err != nil {
-		return r.raise(finding{code: reason.AnswerRefused, subject: n.url + ", status proofs", text: fmt.Sprintf("entry %d: %v", x.leaf, err)})
+		return r.raise(problem{code: reason.AnswerRefused, subject: n.url + ", status proofs", text: fmt.Sprintf("entry %d: %v", x.leaf, err)})
 	}
 	r.copy.Checked.Proofs++
 	// The member set may have changed since the node returned its checkpoint.
-	trust := &remembering{NoteVerifier: n.client.Following(ctx)}
+	trust := &recordingVerifier{NoteVerifier: n.client.Following(ctx)}
 	s, err := verify.Status(trust, answer.Proof, x.leaf)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if err != nil {
-		return r.raise(finding{code: reason.WrongStatusProof, subject: subject, text: err.Error(), leaf: &x.leaf, rule: codeOf(err), evidence: evidence})
+		return r.raise(problem{code: reason.WrongStatusProof, subject: subject, text: err.Error(), leaf: &x.leaf, rule: codeOf(err), evidence: evidence})
 	}
-	if other, err := r.ofThisLog(ctx, tiles, trust, answer.Proof); other != nil || err != nil {
+	if other, err := r.checkProofTree(ctx, tiles, trust, answer.Proof); other != nil || err != nil {
 		return err
 	}
 	old := func(t time.Time) bool { return r.now.Sub(t) > r.cfg.MaxAge }
 	if s.Size < before.v.Size || old(s.AsOf) && !old(unix(before.v.Time)) {
-		return r.raise(finding{code: reason.WrongStatusProof, subject: subject, text: fmt.Sprintf("the proof is for size %d at %s, but the node had already returned size %d at %s", s.Size, s.AsOf.Format(time.RFC3339),
+		return r.raise(problem{code: reason.WrongStatusProof, subject: subject, text: fmt.Sprintf("the proof is for size %d at %s, but the node had already returned size %d at %s", s.Size, s.AsOf.Format(time.RFC3339),
 			before.v.Size, unix(before.v.Time).Format(time.RFC3339)), leaf: &x.leaf, evidence: append(evidence, durable.File{Name: "checkpoint-shown", Data: before.note})})
 	}
 	return nil
@@ -282,11 +282,11 @@ func (r *round) statusProof(ctx context.Context, tiles *theirs, x *sampled, befo
 
 // maxEarly limits the early revocations that are tracked per node. Each is requested again in every round. Further ones
 // are not tracked until one of these is resolved.
-const maxDoubts = 16
+const maxEarly = 16
 
 // earlyRevocations returns the log indexes that a node reports as revoked but that are good in the copy, oldest first.
-func (c *ledgerCopy) doubted(url string) (leaves []uint64) {
-	for _, d := range c.Doubts {
+func (c *ledgerCopy) earlyRevocations(url string) (leaves []uint64) {
+	for _, d := range c.Early {
 		if d.URL == url {
 			leaves = append(leaves, d.Leaf)
 		}
@@ -296,8 +296,8 @@ func (c *ledgerCopy) doubted(url string) (leaves []uint64) {
 
 // withEarlyRevocations returns the log indexes to request from a node: its early revocations, and then the chosen ones.
 // Random sampling would rarely pick the same entry again.
-func (c *ledgerCopy) withDoubts(url string, chosen []uint64) []uint64 {
-	out := c.doubted(url)
+func (c *ledgerCopy) withEarlyRevocations(url string, chosen []uint64) []uint64 {
+	out := c.earlyRevocations(url)
 	for _, leaf := range chosen {
 		if !slices.Contains(out, leaf) {
 			out = append(out, leaf)

@@ -145,7 +145,7 @@ func (c *checker) checkLog() {
 	c.chain = newChain(c)
 	c.tree.leaf = c.chain.leaf
 	c.tree.run()
-	sound := c.want.by == "" || c.tree.judge(c.want)
+	sound := c.want.by == "" || c.tree.compareRoots(c.want)
 	c.chain.end()
 	if sound {
 		c.findings = append(c.findings, c.chain.findings...)

@@ -30,7 +30,7 @@ func ReadTree(fs vfs.FS, dir string, size uint64, root ledger.Hash) []Finding {
 	}
 	c.tree = &tree{c: c, size: size, leaf: func([]byte) {}, roots: map[uint64]tlog.Hash{}}
 	c.tree.run()
-	c.tree.judge(anchor{size, root, "the test", true})
+	c.tree.compareRoots(anchor{size, root, "the test", true})
 	return c.findings
 }
 

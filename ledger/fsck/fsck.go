@@ -141,7 +141,7 @@ func Check(cfg Config) ([]Finding, Summary, error) {
 	c.checkOrderer()
 	c.checkOpened()
 	c.compareMemory()
-	c.checkStrays()
+	c.checkOtherFiles()
 	return c.findings, c.sum, nil
 }
 
@@ -267,7 +267,7 @@ func (r records) Get(key []byte) ([]byte, error) { return r[string(key)], nil }
 
 // checkOtherFiles checks the remaining files, and reports those that a node never writes. Leftovers from a crash are
 // notes.
-func (c *checker) checkStrays() {
+func (c *checker) checkOtherFiles() {
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
 		dir := name[:strings.IndexByte(name+"/", '/')]
 		switch {
@@ -279,7 +279,7 @@ func (c *checker) checkStrays() {
 		case dir == layout.Evidence:
 			c.checkEvidence(name)
 		case dir == layout.Holds && !strings.HasSuffix(name, layout.Temporary):
-			c.checkHold(name)
+			c.checkPendingRevocation(name)
 		case dir == layout.Delegations && !strings.HasSuffix(name, layout.Temporary):
 			c.checkDelegation(name)
 		case name == layout.Rejoin:
@@ -287,7 +287,7 @@ func (c *checker) checkStrays() {
 		case name == layout.Diverged:
 			why, _ := c.read(name, layout.MaxDiverged)
 			c.note(name, "the member has stopped signing: %s", why)
-		case strings.HasSuffix(name, layout.Temporary) && c.couldBe(strings.TrimSuffix(name, layout.Temporary)):
+		case strings.HasSuffix(name, layout.Temporary) && c.isReplaceable(strings.TrimSuffix(name, layout.Temporary)):
 			c.note(name, "is left over from a crash; the next write of the file replaces it")
 		default:
 			c.differs(name, "is not a file that a node writes")
@@ -296,7 +296,7 @@ func (c *checker) checkStrays() {
 }
 
 // checkPendingRevocation checks the file of a revocation that was accepted but is not yet final.
-func (c *checker) checkHold(name string) {
+func (c *checker) checkPendingRevocation(name string) {
 	raw, ok := c.read(name, layout.MaxHold)
 	if !ok {
 		return
@@ -318,7 +318,7 @@ func (c *checker) checkDelegation(name string) {
 }
 
 // isReplaceable reports whether a node writes the named file with durable.Replace, which can leave a temporary file.
-func (c *checker) couldBe(name string) bool {
+func (c *checker) isReplaceable(name string) bool {
 	if name == layout.Genesis || name == layout.Signer || name == layout.Opened || name == layout.Diverged || name == layout.Rejoin {
 		return true
 	}

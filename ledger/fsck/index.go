@@ -99,7 +99,7 @@ func (c *checker) openIndex() {
 		return
 	}
 	if err != nil {
-		c.nameBroken(err)
+		c.reportIndexError(err)
 		return
 	}
 	f, err := layout.ParseFinal(raw)
@@ -112,7 +112,7 @@ func (c *checker) openIndex() {
 
 // reportIndexError finds and reports the file that caused a Pebble error. It looks for damaged files first, and
 // otherwise uses the file that the error names.
-func (c *checker) nameBroken(err error) {
+func (c *checker) reportIndexError(err error) {
 	if c.index.broken {
 		return
 	}
@@ -132,13 +132,13 @@ func (c *checker) nameBroken(err error) {
 		c.checkOptions(c.differs)
 	}
 	if len(c.findings) == before {
-		c.differs(c.named(err), "the index cannot be read: %v", err)
+		c.differs(c.fileInError(err), "the index cannot be read: %v", err)
 	}
 	c.index.broken = true
 }
 
 // fileInError returns the index file that an error names, or else the index directory.
-func (c *checker) named(err error) string {
+func (c *checker) fileInError(err error) string {
 	text := err.Error()
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
 		if dir, base := path.Split(name); dir == layout.Index+"/" && strings.Contains(text, base) {
@@ -398,7 +398,7 @@ func (c *checker) compareRecords() {
 		return it.Error()
 	})
 	if err != nil {
-		c.nameBroken(err)
+		c.reportIndexError(err)
 		return // Records that seem to be missing may just not have been read.
 	}
 	for _, key := range slices.Sorted(mapKeys(missing)) {

@@ -31,7 +31,7 @@ func (c *checker) memberSets() {
 		return it.Close()
 	})
 	if err != nil {
-		c.nameBroken(err)
+		c.reportIndexError(err)
 	}
 	if err != nil || len(links) == 0 {
 		return

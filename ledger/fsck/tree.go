@@ -233,7 +233,7 @@ func (c *checker) readable() uint64 {
 
 // compareRoots compares both trees with the expected root, and reports the files that are wrong. It returns true if all
 // entries were read and match that root.
-func (t *tree) judge(want anchor) bool {
+func (t *tree) compareRoots(want anchor) bool {
 	if t.lost {
 		return false
 	}
