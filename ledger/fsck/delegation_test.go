@@ -44,7 +44,7 @@ func TestDelegationFiles(t *testing.T) {
 	}{
 		{name, sound, "", false},
 		{name, sound[1:], "is invalid", false},
-		{other, sound, "it is of another CA", false},
+		{other, sound, "does not match the CA in the file", false},
 		{name + layout.Temporary, sound[:9], "left over from a crash", true},
 	} {
 		put(t, d.fs, "node/"+c.name, c.data)
