@@ -382,7 +382,7 @@ const (
 	ChannelSets   = "members" // member sets that lead to one with this member, if it joined later
 )
 
-// ChannelSettings is a further channel's optional channel.json, which docs/guides/member/node.md documents.
+// ChannelSettings is a further channel's optional channel.json, which docs/reference/configuration.md lists.
 type ChannelSettings struct {
 	// Listen is a host:port that serves only this channel to clients. The default is the node's own address. Anyone who
 	// reaches the address can read the channel, so keep non-participants away from it.
