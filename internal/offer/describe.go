@@ -120,8 +120,11 @@ func (d *Directory) statusChange(op *ledger.StatusChange) *Description {
 	}
 	if op.Action == ledger.Revoke {
 		x.add("reason", "%s", ledger.ReasonName(op.Reason))
-		if op.Scope == ledger.ScopeKey || op.Scope == ledger.ScopeCertificate && op.Reason == ledger.KeyCompromise {
-			x.add("effect", "every certificate of the key is revoked, and the key is blocklisted")
+	}
+	if Blocklists(op) {
+		x.add("effect", "every certificate of the key is revoked, and the key is blocklisted")
+		if device := d.devices[op.Target]; device != nil && device.Status == ledger.Revoked {
+			x.add("warning", "this key is already revoked or replaced; a newer key of the device is not affected")
 		}
 	}
 	if op.Invalidity != nil {
@@ -131,6 +134,11 @@ func (d *Directory) statusChange(op *ledger.StatusChange) *Description {
 		x.add("only after", "the status change at log index %d", *op.Previous)
 	}
 	return d.device(x, op.Target, nil)
+}
+
+// Blocklists reports whether a change blocklists the certificate's key permanently.
+func Blocklists(c *ledger.StatusChange) bool {
+	return c.Action == ledger.Revoke && (c.Scope == ledger.ScopeKey || c.Scope == ledger.ScopeCertificate && c.Reason == ledger.KeyCompromise)
 }
 
 // publication adds the details of a device certificate that an operation publishes.

@@ -151,7 +151,8 @@ func (d *Directory) KeyName(id ledger.Hash) string {
 	key, role := d.keys[id], "key"
 	switch {
 	case key == nil && d.devices[id] != nil:
-		return "key of device " + d.DeviceName(id)
+		// Two organisations can use the same serial.
+		return "key of device " + d.orgName(d.devices[id].Owner) + "/" + d.DeviceName(id)
 	case key == nil:
 		return role
 	case key.Line != nil && key.Line.IsService():
@@ -165,6 +166,9 @@ func (d *Directory) KeyName(id ledger.Hash) string {
 	}
 	return role + " of " + d.orgName(key.Owner)
 }
+
+// IsDevice reports whether the directory knows a device that has or had the given identity key.
+func (d *Directory) IsDevice(key ledger.Hash) bool { return d.devices[key] != nil }
 
 // DeviceName returns the serial of the device with the given key, or else the key's id.
 func (d *Directory) DeviceName(key ledger.Hash) string {

@@ -48,6 +48,7 @@ For a device, the change applies to each of its certificates that is not revoked
 The node reports which certificates the device has. With --scope key, the ledger finds them itself.`
 
 const revokeDeviceHelp = `
+
 For a device, --scope defaults to key. That revokes all its certificates, its activation and its operator certificates,
 and blocklists its key. With --scope certificate, each certificate is revoked and the key can be certified again.`
 
@@ -110,6 +111,8 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 	f.StringVar(&scope, "scope", "certificate", "what to change: certificate, key (all its certificates), or custody (the device's activation)")
 	f.BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
 	if action == ledger.Revoke {
+		scopeFlag := f.Lookup("scope")
+		scopeFlag.Usage, scopeFlag.DefValue = scopeFlag.Usage+" (default: certificate for a file, key for a device)", ""
 		f.StringVar(&why, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	}
 	return cmd

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/rely"
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/offer"
 	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -100,7 +101,7 @@ func (x *changing) one(ctx context.Context, name string) error {
 		fmt.Fprintf(x.out, "already %s\n", standing.Status)
 	}
 	standing.Tell(x.out)
-	if !blocklists(change.StatusChange) || operator {
+	if !offer.Blocklists(&change.StatusChange) || operator {
 		return nil
 	}
 	more := cli.GoesOn(ctx, x.c, change.Target, done[0].Standing.Size-1)
@@ -125,11 +126,6 @@ func (x *changing) incomplete(name, more string) error {
 		return nil
 	}
 	return fmt.Errorf("%s %s; run the command again", name, more)
-}
-
-// blocklists reports whether a change blocklists the certificate's key permanently.
-func blocklists(c ledger.StatusChange) bool {
-	return c.Action == ledger.Revoke && (c.Scope == ledger.ScopeKey || c.Scope == ledger.ScopeCertificate && c.Reason == ledger.KeyCompromise)
 }
 
 // targetActivation points a change at the device's newest activation. It uses the device's current key, whichever of
@@ -229,7 +225,7 @@ func (x *changing) report(ctx context.Context, t *cli.Tally, j *cli.Judgement, k
 	j.Rule(done.Code, "")
 	if done.Standing != nil {
 		j.Standing = cli.ShowStanding(nil, done.Standing.Standing)
-		if blocklists(x.changeFor(j.Name)) && key != (ledger.Hash{}) && done.Standing.Status == ledger.Revoked {
+		if change := x.changeFor(j.Name); offer.Blocklists(&change) && key != (ledger.Hash{}) && done.Standing.Status == ledger.Revoked {
 			if more := cli.GoesOn(ctx, x.c, key, done.Standing.Size-1); more != "" {
 				j.Detail = "its device " + more
 				x.unfinished = errors.Join(x.unfinished, x.incomplete(j.Name, more))

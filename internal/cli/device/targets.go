@@ -33,6 +33,9 @@ func (x *changing) resolveDevices(ctx context.Context, args []string, notes io.W
 		}
 		if x.deviceScope == ledger.ScopeKey {
 			cli.PrintLine(notes, "%s: using the device's key %s, with all its certificates", arg, history.Keys[len(history.Keys)-1])
+			if x.change.Action == ledger.Revoke {
+				cli.PrintLine(notes, "%s: the revocation also covers its activation and operator certificates, and blocklists the key permanently", arg)
+			}
 		}
 	}
 	return nil

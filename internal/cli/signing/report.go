@@ -105,6 +105,9 @@ func (r *report) printResults(w io.Writer) {
 	for i, x := range r.Results {
 		if x.Code.OK() {
 			cli.PrintLine(w, "accepted  log index %d  %s", x.Leaf, r.Operations[i].Summary)
+			if x.Detail != "" {
+				cli.PrintLine(w, "warning   %s", x.Detail)
+			}
 		} else {
 			cli.PrintLine(w, "refused  %s  %s (%d): %s", r.Operations[i].Summary, x.Reason, x.Code, x.Detail)
 		}

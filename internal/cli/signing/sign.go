@@ -43,7 +43,10 @@ Everything shown is decoded from the bytes that you sign. These bytes identify o
 by id. If nodes are configured, the command looks up the names and verifies the earlier signatures. Without nodes,
 or with --offline, it uses no network and shows the ids.
 
-A signature cannot be withdrawn. It is valid until the offer expires.`,
+A signature cannot be withdrawn. It is valid until the offer expires.
+
+With --submit, the exit code is 1 if the ledger refuses an operation, or if a device has replaced the key that the offer
+revokes.`,
 		Example: `  quorate revoke --offer stolen.offer dev1/cert.pem
   quorate sign stolen.offer
   quorate sign --signer admin-1.key stolen.offer
@@ -210,17 +213,20 @@ func (r *Review) Finish() error {
 	return r.File.CheckExpiry(time.Now())
 }
 
-// Submit submits the offer and prints the results. It returns a cli.Exit if the ledger refuses an operation.
+// Submit submits the offer and prints the results. It returns a cli.Exit if the ledger refuses an operation, or if a
+// device has replaced the key that the offer revokes.
 func (r *Review) Submit() ([]ledger.Verdict, error) {
 	verdicts, err := r.File.Submit(r.cmd.Context(), r.client, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	x := r.report()
-	for _, v := range verdicts {
+	for i, v := range verdicts {
 		res := result{Code: v.Code, Reason: v.Code.String(), Leaf: v.Leaf}
 		if !v.Code.OK() {
 			res.Leaf, res.Detail, err = 0, reason.Of(v.Code).Sentence, cli.Exit(cli.ExitNo)
+		} else if res.Detail = r.escaped(r.File.Operations[i], v.Leaf); res.Detail != "" {
+			err = cli.Exit(cli.ExitNo)
 		}
 		x.Results = append(x.Results, res)
 	}
@@ -229,4 +235,17 @@ func (r *Review) Submit() ([]ledger.Verdict, error) {
 	}
 	x.printResults(r.cmd.OutOrStdout())
 	return verdicts, err
+}
+
+// escaped returns a warning if op, which was accepted at a log index, revoked the key of a device that now has another
+// one. Otherwise it returns "". A thief can rekey a device while the admins are still signing.
+func (r *Review) escaped(op any, at uint64) string {
+	change, ok := op.(*ledger.StatusChange)
+	if !ok || !offer.Blocklists(change) || !r.Names.IsDevice(change.Target) {
+		return ""
+	}
+	if more := cli.GoesOn(r.cmd.Context(), r.client, change.Target, at); more != "" {
+		return "the device " + more + "; to revoke the device, write a new offer"
+	}
+	return ""
 }
