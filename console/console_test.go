@@ -204,6 +204,7 @@ func testSearch(t *testing.T, w *world, s story) {
 		{"did:quorate:other.example:org:op-two", "/search", "no device or organisation with this DID"},
 		{pasted(selfIssue(d.Key, "ACME-0002", time.Time{})), "/search", "does not have this certificate"},
 		{pasted(d.DER) + "-----BEGIN PRIVATE KEY-----secret", "/search", "That is a private key"},
+		{"MC4CAQAwBQYDK2VwBCIEI" + strings.Repeat("A", 43), "/search", "That is a private key"}, // Ed25519, without PEM lines
 	} {
 		_, path, body := fetch(http.PostForm(w.base+"/search", url.Values{"q": {c.query}}))
 		if path != "/console/main"+c.path || !strings.Contains(textOf(body), c.want) || strings.Contains(body, "secret") || strings.Contains(body, "<img src=x") {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"encoding/asn1"
 	"encoding/base64"
 	"encoding/hex"
 	"net/url"
@@ -35,7 +36,7 @@ type search struct {
 func parseSearch(input string) (s search, err error) {
 	input = strings.TrimSpace(input)
 	switch {
-	case strings.Contains(input, "PRIVATE KEY"):
+	case strings.Contains(input, "PRIVATE KEY") || isBareKey(input):
 		return s, reason.New(reason.SearchPrivateKey, "")
 	case len(input) > maxSearch:
 		return s, reason.New(reason.BadSearch, "it is longer than %d bytes", maxSearch)
@@ -59,6 +60,21 @@ func parseSearch(input string) (s search, err error) {
 		s.id = id
 	}
 	return s, nil
+}
+
+// isBareKey reports whether a text is a private key in base64, without its PEM lines. PKCS #8, PKCS #1 and SEC 1 keys are
+// all a SEQUENCE that starts with the version 0 or 1.
+func isBareKey(input string) bool {
+	der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(input), ""))
+	if err != nil {
+		return false
+	}
+	var key struct {
+		Version int
+		Next    asn1.RawValue
+	}
+	_, err = asn1.Unmarshal(der, &key)
+	return err == nil && len(der) > 32 && (key.Version == 0 || key.Version == 1)
 }
 
 // pastedCertificate returns the first certificate in PEM or bare base64. It does not use encoding/pem, because a browser
