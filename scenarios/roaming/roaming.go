@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -138,9 +139,12 @@ func (o *options) submit(s *scenarios.Session, e Envelope, call scenarios.Call) 
 
 func printResult(s *scenarios.Session, r Result) error {
 	var text strings.Builder
+	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "DIRECTION\tSERVICE\tVOLUME\tPRICE")
 	for _, l := range r.Lines {
-		fmt.Fprintf(&text, "%-8s  %-20q  %14s  %14s\n", l.Direction, l.Service, l.Volume, money(l.Cents))
+		fmt.Fprintf(table, "%s\t%q\t%s\t%s\n", l.Direction, l.Service, l.Volume, money(l.Cents))
 	}
+	table.Flush()
 	return s.Print(r, "%sinbound %s, outbound %s, net %s", &text, money(r.Inbound), money(r.Outbound), money(r.Net))
 }
 
@@ -170,9 +174,12 @@ func runCompare(s *scenarios.Session, args []string) error {
 		return err
 	}
 	var text strings.Builder
+	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "DIRECTION\tSERVICE\tVISITED SIDE\tHOME SIDE\tDIFFERENCE")
 	for _, d := range differences {
-		fmt.Fprintf(&text, "%s %q: visited side %s, home side %s, %d bp\n", d.Direction, d.Service, d.Visited, d.Home, d.BasisPoints)
+		fmt.Fprintf(table, "%s\t%q\t%s\t%s\t%d bp\n", d.Direction, d.Service, d.Visited, d.Home, d.BasisPoints)
 	}
+	table.Flush()
 	return s.Print(differences, "%sServices that differ by more than 100 bp: %d", &text, len(differences))
 }
 

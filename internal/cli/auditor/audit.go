@@ -262,8 +262,9 @@ func day(flag, text string) (time.Time, error) {
 
 func newAuditClear() *cobra.Command {
 	var dir, why string
+	var asJSON bool
 	cmd := &cobra.Command{
-		Use:   "clear --dir COPY --why TEXT NUMBER",
+		Use:   "clear --dir COPY --why TEXT [--json] NUMBER",
 		Short: "Clear an alarm that you have investigated",
 		Long: `Clear an alarm by its number. An alarm about misbehaviour, such as conflicting histories or an invalid entry, stays open
 until a person has investigated it. The report keeps the alarm, its evidence and your explanation.`,
@@ -280,9 +281,14 @@ until a person has investigated it. The report keeps the alarm, its evidence and
 			if err := audit.Clear(vfs.Default, dir, number, why, time.Now, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))); err != nil {
 				return usageUnlessCoded(err)
 			}
+			if asJSON {
+				return cli.PrintJSON(cmd.OutOrStdout(), map[string]uint64{"cleared": number})
+			}
+			cli.PrintLine(cmd.OutOrStdout(), "Cleared alarm %d.", number)
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the copy")
 	cmd.Flags().StringVar(&why, "why", "", "why the alarm is settled, for readers of the report")
 	return cmd

@@ -37,13 +37,14 @@ type followRun struct {
 	maxAge time.Duration
 
 	at    *client.Follower
-	fresh time.Time // the time of the newest checkpoint
+	fresh time.Time         // the time of the newest checkpoint
+	names map[string]string // caches the names of organisations by id
 }
 
 func newFollow() *cobra.Command {
 	var r cli.Remote
 	var from uint64
-	s := &followRun{}
+	s := &followRun{names: map[string]string{}}
 	cmd := &cobra.Command{
 		Use:   "follow --node URL --policy FILE [--from INDEX | --state FILE] [--once] [--json] [--max-age 10m]",
 		Short: "Print verified log entries as they are added",
@@ -138,7 +139,7 @@ func (s *followRun) run(ctx context.Context) error {
 		}
 		if err == nil {
 			s.fresh = got.AsOf
-			if err := s.show(got); err != nil {
+			if err := s.show(ctx, got); err != nil {
 				return err
 			}
 		} else if !s.shouldRetry(ctx, err) {
@@ -177,15 +178,30 @@ func (s *followRun) shouldRetry(ctx context.Context, err error) bool {
 	}
 }
 
-func (s *followRun) show(got *client.Followed) error {
+// orgName returns the verified name of the organisation with a hexadecimal id, or the id if the lookup fails.
+func (s *followRun) orgName(ctx context.Context, hexID string) string {
+	if s.names[hexID] == "" {
+		s.names[hexID] = hexID
+		if id, err := cli.OrgID(hexID); err == nil {
+			if org, err := s.client.OrganisationOf(ctx, id); err == nil {
+				s.names[hexID] = org.Name
+			}
+		}
+	}
+	return s.names[hexID]
+}
+
+func (s *followRun) show(ctx context.Context, got *client.Followed) error {
 	for _, e := range got.Events {
-		line := eventLine(e)
+		var line string
 		if s.json {
 			raw, err := json.Marshal(e)
 			if err != nil {
 				return err
 			}
 			line = string(raw)
+		} else {
+			line = eventLine(e, func(id string) string { return s.orgName(ctx, id) })
 		}
 		if _, err := fmt.Fprintln(s.out, line); err != nil {
 			return input.Usage(fmt.Errorf("writing: %w", err))
@@ -197,8 +213,8 @@ func (s *followRun) show(got *client.Followed) error {
 	return input.WriteNamed(s.state, []byte(s.at.Known().Body()))
 }
 
-// eventLine formats a log entry as one line: its index, its kind and a summary.
-func eventLine(e api.Event) string {
+// eventLine formats a log entry as one line: its index, its kind and a summary. name names an organisation's id.
+func eventLine(e api.Event, name func(id string) string) string {
 	head := fmt.Sprintf("log index %-8d %-12s", e.Leaf, e.Kind)
 	switch {
 	case e.Transaction != nil:
@@ -216,7 +232,7 @@ func eventLine(e api.Event) string {
 		return fmt.Sprintf("%s %s  %s", head, e.Transaction.ID, strings.Join(words, ", "))
 	case e.Life != nil:
 		x := e.Life
-		line := fmt.Sprintf("%s device %s  by %s, holder %s", head, x.Device, x.By, x.Holder)
+		line := fmt.Sprintf("%s device %s  by %s, holder %s", head, x.Device, x.By, name(x.Holder))
 		if x.NewKey != "" {
 			line += ", to key " + x.NewKey
 		}
@@ -225,7 +241,7 @@ func eventLine(e api.Event) string {
 		return fmt.Sprintf("%s %s  line key %s", head, e.Batch.ID, e.Batch.LineKey)
 	case e.Publication != nil:
 		p := e.Publication
-		return fmt.Sprintf("%s %s  owner %s  endorser %s", head, p.Certificate, p.Owner, p.Voucher)
+		return fmt.Sprintf("%s %s  owner %s  endorser %s", head, p.Certificate, name(p.Owner), p.Voucher)
 	case e.Change != nil:
 		c := e.Change
 		var leaves []string
@@ -251,7 +267,7 @@ func eventLine(e api.Event) string {
 	case e.Deployment != nil:
 		return fmt.Sprintf("%s %s  version %d", head, e.Deployment.Name, e.Deployment.Version)
 	case e.CA != nil:
-		return fmt.Sprintf("%s %s  owner %s  until %s", head, e.CA.Certificate, e.CA.Owner, e.CA.Until.Format(time.RFC3339))
+		return fmt.Sprintf("%s %s  owner %s  until %s", head, e.CA.Certificate, name(e.CA.Owner), e.CA.Until.Format(time.RFC3339))
 	case e.Finding != nil:
 		return fmt.Sprintf("%s member %d: %s", head, e.Finding.Member, e.Finding.What)
 	case e.Proposal != nil, e.Vote != nil, e.Withdrawal != nil:

@@ -2,6 +2,8 @@ package contracts
 
 import (
 	"cmp"
+	"context"
+	"io"
 	"path/filepath"
 	"strings"
 
@@ -112,8 +114,8 @@ func newAppoint() *cobra.Command {
 		Use:   "appoint --signer KEY... --role ROLE [--scope SCOPE] CONTRACT KEY...",
 		Short: "Give keys a role in a contract",
 		Long: `Give service keys, devices or bare public keys a role in a contract, in the name of the signers' organisation. Each
-KEY is a key id, a public key file or a device's certificate. The organisation's admins sign. For bare keys, its service
-key may sign instead.`,
+KEY is a key id, a public key file, a device's certificate, or a device as ORG/SERIAL or as a DID. The organisation's
+admins sign. For bare keys, its service key may sign instead.`,
 		Example: "  quorate contract appoint parking sensor.pem --role sensor --scope bay-12 --signer admin-1.key --signer admin-2.key",
 	})
 }
@@ -144,7 +146,7 @@ func roleCommand(withdraw bool, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := appoint(admins, a, args[1:]); err != nil {
+		if err := appoint(admins, a, args[1:], cmd.ErrOrStderr()); err != nil {
 			return err
 		}
 		done := "appointed"
@@ -156,7 +158,7 @@ func roleCommand(withdraw bool, cmd *cobra.Command) *cobra.Command {
 }
 
 // appoint submits a copy of a for each named key, on behalf of the signers' organisation.
-func appoint(s *signing.Session, a ledger.Appoint, names []string) error {
+func appoint(s *signing.Session, a ledger.Appoint, names []string, notes io.Writer) error {
 	first, err := s.FirstKey()
 	if err != nil {
 		return err
@@ -165,8 +167,9 @@ func appoint(s *signing.Session, a ledger.Appoint, names []string) error {
 		return err
 	}
 	var bodies [][]byte
+	devices := &cli.Resolver{Client: s.Client, Notes: notes}
 	for _, name := range names {
-		if a.Key, err = keyID(name); err != nil {
+		if a.Key, err = keyID(s.Ctx, devices, name); err != nil {
 			return err
 		}
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint, a))
@@ -180,9 +183,13 @@ func appoint(s *signing.Session, a ledger.Appoint, names []string) error {
 	return err
 }
 
-// keyID returns the id of a key that is given by its id, a public key file or a certificate file.
-func keyID(name string) (ledger.Hash, error) {
-	if der, err := input.ReadCertificate(name); err == nil {
+// keyID returns the id of a key that is given by its id, a public key file, a certificate file or a device name.
+func keyID(ctx context.Context, devices *cli.Resolver, name string) (ledger.Hash, error) {
+	der, err := devices.Certificate(ctx, name)
+	if err != nil && cli.IsDeviceName(name) {
+		return ledger.Hash{}, err
+	}
+	if err == nil {
 		if cert, err := profile.Read(der); err == nil {
 			return ledger.Sum(cert.SPKI), nil
 		}

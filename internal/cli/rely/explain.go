@@ -3,6 +3,7 @@ package rely
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -40,7 +41,8 @@ left nothing out. A submission with a bad signature, format or expiry time is re
 does not appear here.
 
 With --json the command prints the verified response of GET /v1/<channel>/explain/<leaf>, with the changes from all its
-pages. The exit codes are those of quorate status.`,
+pages. With --all-channels it prints one such object per line, and adds "channel". The exit codes are those of
+quorate status.`,
 		Example: "  quorate explain --node http://127.0.0.1:8440 --policy q/policy dev1/cert.pem",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
@@ -52,12 +54,15 @@ pages. The exit codes are those of quorate status.`,
 			if err != nil {
 				return err
 			}
-			one := func(c *client.Client) error { return explainOne(cmd, c, der, asJSON, maxAge) }
+			one := func(c *client.Client) error { return explainOne(cmd, c, der, asJSON, all, maxAge) }
 			if all {
-				if asJSON || r.Channel != "" || r.Proof != "" {
-					return input.Usage(errors.New("--all-channels cannot be combined with --json or --channel"))
+				if r.Channel != "" || r.Proof != "" {
+					return input.Usage(errors.New("--all-channels cannot be combined with --channel"))
 				}
 				x := &cli.Across{Out: cmd.OutOrStdout(), Main: c}
+				if asJSON {
+					x.Out = cmd.ErrOrStderr() // Each object names its channel.
+				}
 				return x.Each(cmd.Context(), c.Name(), one)
 			}
 			return one(c)
@@ -70,7 +75,7 @@ pages. The exit codes are those of quorate status.`,
 	return cmd
 }
 
-func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON bool, maxAge time.Duration) error {
+func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON, allChannels bool, maxAge time.Duration) error {
 	_, unread := profile.Read(der)
 	e, err := c.Explain(cmd.Context(), der)
 	if err != nil {
@@ -105,7 +110,15 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON bool, m
 	addDetails(cmd.Context(), c, der, e.Refusals)
 	out := cmd.OutOrStdout()
 	if asJSON {
-		if err := cli.PrintJSON(out, e.Explanation); err != nil {
+		if allChannels {
+			err = json.NewEncoder(out).Encode(struct {
+				Channel string `json:"channel"`
+				*api.Explanation
+			}{c.Name(), e.Explanation})
+		} else {
+			err = cli.PrintJSON(out, e.Explanation)
+		}
+		if err != nil {
 			return err
 		}
 		out = io.Discard

@@ -50,7 +50,7 @@ With --json the command prints one object on one line (see docs/guides/gateway/s
 			if err != nil {
 				return err
 			}
-			der, proof, err := certificateAndReceipt(cmd, p, nodes, a[0], receipt)
+			der, proof, owner, err := certificateAndReceipt(cmd, p, nodes, a[0], receipt)
 			if err != nil {
 				return err
 			}
@@ -60,6 +60,7 @@ With --json the command prints one object on one line (see docs/guides/gateway/s
 			}
 			j := cli.JudgementOf(client.Item{Name: a[0], DER: der}, p)
 			j.Published = cli.ShowPublished(pub)
+			j.Published.OwnerName = owner
 			j.Published.Tell(out)
 			var standing *verify.Standing
 			if status != "" {
@@ -91,10 +92,11 @@ With --json the command prints one object on one line (see docs/guides/gateway/s
 }
 
 // certificateAndReceipt returns the certificate that arg names, and its receipt. If receipt is empty, the receipt of a
-// file is read from the file next to it, and the receipt of a named device is fetched from the nodes.
-func certificateAndReceipt(cmd *cobra.Command, trust *verify.Trust, nodes []string, arg, receipt string) (der, proof []byte, err error) {
+// file is read from the file next to it, and the receipt of a named device is fetched from the nodes. owner is the
+// name of a named device's owner. It is empty for a file, because a file is verified without any network.
+func certificateAndReceipt(cmd *cobra.Command, trust *verify.Trust, nodes []string, arg, receipt string) (der, proof []byte, owner string, err error) {
 	if cli.IsDeviceName(arg) {
-		der, proof, err = fetchDevice(cmd, trust, nodes, arg)
+		der, proof, owner, err = fetchDevice(cmd, trust, nodes, arg)
 	} else {
 		der, err = input.ReadCertificate(arg)
 	}
@@ -108,27 +110,32 @@ func certificateAndReceipt(cmd *cobra.Command, trust *verify.Trust, nodes []stri
 			err = input.Usage(fmt.Errorf("there is no receipt at %s; pass --receipt, or get one with quorate status --save-receipt", receipt))
 		}
 	}
-	return der, proof, err
+	return der, proof, owner, err
 }
 
-// fetchDevice fetches a named device's current certificate and its receipt.
-func fetchDevice(cmd *cobra.Command, trust *verify.Trust, nodes []string, name string) (der, receipt []byte, err error) {
+// fetchDevice fetches a named device's current certificate, its receipt and the name of its owner.
+func fetchDevice(cmd *cobra.Command, trust *verify.Trust, nodes []string, name string) (der, receipt []byte, owner string, err error) {
 	if len(nodes) == 0 {
-		return nil, nil, input.Usage(fmt.Errorf("%s: no such file; to look up a device, pass --node", name))
+		return nil, nil, "", input.Usage(fmt.Errorf("%s: no such file; to look up a device, pass --node", name))
 	}
 	policy := trust.Policy()
 	c, err := client.New(client.Config{Nodes: nodes, Channel: cli.ChannelOf(policy.Origin), Policy: policy})
 	if err != nil {
-		return nil, nil, input.Usage(err)
+		return nil, nil, "", input.Usage(err)
 	}
 	if der, err = (&cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}).Certificate(cmd.Context(), name); err != nil {
-		return nil, nil, err
+		return nil, nil, "", err
 	}
 	found, err := c.Find(cmd.Context(), der)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, "", err
 	}
-	return der, c.Trust().Portable(found.Receipt), nil
+	if id := found.Effects.Owner; id != nil {
+		if org, err := c.OrganisationOf(cmd.Context(), *id); err == nil { // If the lookup fails, the id is printed.
+			owner = org.Name
+		}
+	}
+	return der, c.Trust().Portable(found.Receipt), owner, nil
 }
 
 // withMemberSetHint adds advice to an error that occurs when the trust policy and a proof belong to different member
