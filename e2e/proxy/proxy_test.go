@@ -331,7 +331,7 @@ func TestProxyUnaltered(t *testing.T) {
 				t.Errorf("%s asks for no %s: %v", v.name, c, w.seen)
 			}
 		}
-		if v.command == "status" && !slices.Contains(v.classes, "records") {
+		if (v.command == "status" || v.command == "follow") && !slices.Contains(v.classes, "records") {
 			// The owner's name is looked up only for display, and the result does not depend on it.
 			delete(w.seen, "records")
 			delete(w.seen, "receipts")
