@@ -45,7 +45,7 @@ require (
 	github.com/bwesterb/go-ristretto v1.2.4 // indirect
 	github.com/clipperhouse/uax29/v2 v2.7.0 // indirect
 	github.com/cloudflare/circl v1.6.5
-	github.com/jedib0t/go-pretty/v6 v6.9.6 // indirect
+	github.com/jedib0t/go-pretty/v6 v6.9.6
 	github.com/mattn/go-runewidth v0.0.24 // indirect
 )
 

@@ -130,10 +130,10 @@ func ReadEncryptedSigner(path string, passphrase func() ([]byte, error)) (crypto
 	return findSigner(path, data, passphrase)
 }
 
-// ReadFoundSigner reads a leaked private key so that it can be reported as compromised. The file may have any
+// ReadLeakedSigner reads a leaked private key so that it can be reported as compromised. The file may have any
 // permissions and may be a pipe. The key may be DER, or PEM surrounded by certificates and text. A file with several
 // keys is rejected, so that no key goes unreported.
-func ReadFoundSigner(path string) (crypto.Signer, error) {
+func ReadLeakedSigner(path string) (crypto.Signer, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("key file: %w", err)

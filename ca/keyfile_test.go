@@ -266,7 +266,7 @@ func TestFoundKey(t *testing.T) {
 		}
 		for name, data := range files {
 			must(t, os.WriteFile(path, data, 0o644))
-			got, err := ca.ReadFoundSigner(path)
+			got, err := ca.ReadLeakedSigner(path)
 			if err != nil || !bytes.Equal(spki(t, got), spki(t, key)) {
 				t.Errorf("%s, %s: %v", kind, name, err)
 			}
@@ -277,7 +277,7 @@ func TestFoundKey(t *testing.T) {
 	own := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 	for name, data := range map[string][]byte{"nothing": nil, "text": []byte("no key"), "two keys": append(bytes.Clone(own), own...), "a certificate": ca.EncodeCertificate(selfIssue(t, profile.P256))} {
 		must(t, os.WriteFile(path, data, 0o600))
-		if _, err := ca.ReadFoundSigner(path); err == nil {
+		if _, err := ca.ReadLeakedSigner(path); err == nil {
 			t.Errorf("%s is read as a key", name)
 		}
 	}

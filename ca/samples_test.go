@@ -67,7 +67,7 @@ func acceptBy(t *testing.T, name string, der []byte) *profile.Certificate {
 	must(t, err)
 	must(t, p.Check(c, uint64(time.Now().UnixMilli()), profile.Grant{}))
 	must(t, c.CheckSelfSignature())
-	must(t, ca.SecondOpinion(der))
+	must(t, ca.CheckWithX509(der))
 	return c
 }
 

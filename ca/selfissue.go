@@ -141,9 +141,9 @@ func KeyID(pub crypto.PublicKey) ([32]byte, error) {
 	return k.ID(), nil
 }
 
-// SecondOpinion checks that crypto/x509 can parse a certificate and verify its self-signature. It is an advisory check
+// CheckWithX509 checks that crypto/x509 can parse a certificate and verify its self-signature. It is an advisory check
 // for submission and for tests. Consensus must not use it, because the result can change between Go releases.
-func SecondOpinion(der []byte) error {
+func CheckWithX509(der []byte) error {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
 		return fmt.Errorf("crypto/x509: %w", err)

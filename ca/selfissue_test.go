@@ -49,7 +49,7 @@ func accept(t testing.TB, der []byte, at time.Time, g profile.Grant) *profile.Ce
 	must(t, err)
 	must(t, smallCell(t).Check(c, uint64(at.UnixMilli()), g))
 	must(t, c.CheckSelfSignature())
-	must(t, ca.SecondOpinion(der))
+	must(t, ca.CheckWithX509(der))
 	return c
 }
 
@@ -177,11 +177,11 @@ func TestDefaultName(t *testing.T) {
 
 func TestSecondOpinion(t *testing.T) {
 	der := selfIssue(t, profile.P256)
-	must(t, ca.SecondOpinion(der))
+	must(t, ca.CheckWithX509(der))
 	bad := bytes.Clone(der)
 	bad[len(bad)-1] ^= 1
 	for name, d := range map[string][]byte{"no certificate": {0x30, 0}, "a bad signature": bad} {
-		if ca.SecondOpinion(d) == nil {
+		if ca.CheckWithX509(d) == nil {
 			t.Errorf("%s passes", name)
 		}
 	}

@@ -42,7 +42,7 @@ type Config struct {
 	Index           *index.Index // the caller runs it
 	Health          func(context.Context) (Health, error)
 	Channels        func() []string // the channels that are served at the same address, and no others
-	Places          *share.Places   // limits the pages in progress
+	Places          *share.Slots    // limits the pages in progress
 	Now             func() time.Time
 	Logger          *slog.Logger
 }

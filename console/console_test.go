@@ -124,7 +124,7 @@ func TestPages(t *testing.T) {
 	registration := w.propose("Admit new-cells", ledger.OpOrganisation, ledger.Organisation{Name: "new-cells", LegalName: "New Cells", Roles: ledger.RoleVendor,
 		AdminKeys: [][]byte{must(ca.SPKI(admin.Public()))}, AdminM: 1, Profiles: []uint64{1}, QuotaDay: 5, QuotaTotal: 50}, 0)
 	set, _, err := w.Client.Members(t.Context())
-	next := must(set, err).Follower()
+	next := must(set, err).Successor()
 	next.Members[0].Keys[ledger.KeyTLS] = must(ca.SPKI(admin.Public()))
 	document, governor := ledger.Encode(next), w.Governors(t)[0]
 	consent := ledger.MemberSignature{Key: governor.KeyID(), Signature: must(governor.SignCOSE(ledger.MemberSetMessage(document)))}

@@ -272,15 +272,15 @@ func (e *Entry) check() error {
 // PublishedIn returns the DER certificate that a log entry publishes. It returns nil if the entry is malformed or
 // publishes no certificate.
 func PublishedIn(entry []byte) []byte {
-	if p := PublicationOf(DoneIn(entry)); p != nil {
+	if p := PublicationOf(OperationIn(entry)); p != nil {
 		return p.Certificate
 	}
 	return nil
 }
 
-// DoneIn returns the arguments of the operation in a log entry, as [ParseBody] does. It returns nil if the entry is
+// OperationIn returns the arguments of the operation in a log entry, as [ParseBody] does. It returns nil if the entry is
 // malformed or is not an operation.
-func DoneIn(entry []byte) any {
+func OperationIn(entry []byte) any {
 	e, err := ParseEntry(entry)
 	if err != nil || e.Op == nil {
 		return nil

@@ -46,7 +46,7 @@ func TestFormatsSnapshot(t *testing.T) {
 	must(t, err)
 	said, err := verify.Absence(&s.Epoch, set, e.absence)
 	must(t, err)
-	if !said.Says(e.nobody) || said.Says(ledger.CertificateName{Key: e.nobody.Key, Certificate: ledger.Sum(e.der)}) {
+	if !said.Contains(e.nobody) || said.Contains(ledger.CertificateName{Key: e.nobody.Key, Certificate: ledger.Sum(e.der)}) {
 		t.Error("it says something else")
 	}
 }

@@ -232,7 +232,7 @@ func FuzzParseContradiction(f *testing.F) {
 func FuzzParseProvenChain(f *testing.F) {
 	c := ledgertest.Found(7, 4)
 	links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}
-	seed(f, c.Way(links, c.Set).Encode(), (&ledger.MemberChain{Version: 1, Links: links}).Encode())
+	seed(f, c.ProvenChain(links, c.Set).Encode(), (&ledger.MemberChain{Version: 1, Links: links}).Encode())
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		way, err := ledger.ParseProvenChain(raw)
 		if err != nil {

@@ -186,11 +186,11 @@ func (m *MemberSet) Step(hash Hash, next *MemberSet, past *MemberHistory) *reaso
 	case len(added)+len(gone)+len(changed) == 0 && next.Quorum == m.Quorum:
 		return reason.New(reason.MemberSetStep, "nothing changes")
 	}
-	return past.Fits(m, next)
+	return past.CheckNoReuse(m, next)
 }
 
-// Follower returns a deep copy of m with Number and Previous set for its successor. The caller then edits the copy.
-func (m *MemberSet) Follower() *MemberSet {
+// Successor returns a deep copy of m with Number and Previous set for its successor. The caller then edits the copy.
+func (m *MemberSet) Successor() *MemberSet {
 	next := *m
 	next.Number, next.Previous, next.Members = m.Number+1, Sum(Encode(m)), slices.Clone(m.Members)
 	for i := range next.Members {
@@ -263,9 +263,9 @@ func (h *MemberHistory) Add(m *MemberSet) {
 // Has reports whether the key with this id ever belonged to a member.
 func (h *MemberHistory) Has(key Hash) bool { _, ok := h.keys[key]; return ok }
 
-// Fits checks that next, the successor of m, reuses no number, name or key of another member. A member also must not
+// CheckNoReuse checks that next, the successor of m, reuses no number, name or key of another member. A member also must not
 // reuse a key that it has replaced.
-func (h *MemberHistory) Fits(m, next *MemberSet) *reason.Error {
+func (h *MemberHistory) CheckNoReuse(m, next *MemberSet) *reason.Error {
 	for _, x := range next.Members {
 		old := m.ByNumber(x.Number)
 		if old == nil && x.Number <= h.last {

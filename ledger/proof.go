@@ -44,8 +44,8 @@ func ParseReceiptExtra(raw []byte) (*ReceiptExtra, error) {
 	return &x, nil
 }
 
-// Bring stores a chain of member sets in x, so that a verifier with an older trust policy can verify the receipt.
-func (x *ReceiptExtra) Bring(way *ProvenChain) {
+// SetMemberChain stores a chain of member sets in x, so that a verifier with an older trust policy can verify the receipt.
+func (x *ReceiptExtra) SetMemberChain(way *ProvenChain) {
 	x.MemberSets = nil
 	for _, l := range way.Links {
 		x.MemberSets = append(x.MemberSets, Encode(l))
@@ -53,8 +53,8 @@ func (x *ReceiptExtra) Bring(way *ProvenChain) {
 	x.MemberSets = append(x.MemberSets, way.Epoch)
 }
 
-// Way decodes the chain of member sets in x. It returns nil if there is none.
-func (x *ReceiptExtra) Way() (*ProvenChain, error) {
+// MemberChain decodes the chain of member sets in x. It returns nil if there is none.
+func (x *ReceiptExtra) MemberChain() (*ProvenChain, error) {
 	if len(x.MemberSets) == 0 {
 		return nil, nil
 	}

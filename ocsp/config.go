@@ -166,7 +166,7 @@ func New(cfg Config) (*Responder, error) {
 		answers:     newAnswerCache(cfg.Answers, s.algorithm.size),
 		recent:      newResponseCache(),
 		unknowns:    newRateLimiter(cfg.UnknownRate, part),
-		provers:     share.Parted(maxProvers, 4, cfg.Proxied),
+		provers:     share.NewDividedSlots(maxProvers, 4, cfg.Proxied),
 		signQueue:   newSigningQueue(signingSlots(cfg.Key)),
 	}, nil
 }
@@ -175,9 +175,9 @@ func New(cfg Config) (*Responder, error) {
 // responder request proofs, which are never cached.
 const singleSourceCacheSize = 1 << 10
 
-// Apart returns a responder that answers only from source and is mounted at r's prefix followed by below. It shares r's
+// ForSource returns a responder that answers only from source and is mounted at r's prefix followed by below. It shares r's
 // key, limits and counters.
-func (r *Responder) Apart(source Source, below string) *Responder {
+func (r *Responder) ForSource(source Source, below string) *Responder {
 	cfg := r.cfg
 	cfg.Source, cfg.Prefix = source, cfg.Prefix+below
 	return &Responder{cfg: cfg, signer: r.signer, own: r.own, configured: r.configured, certificate: r.certificate,

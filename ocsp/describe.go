@@ -9,15 +9,15 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Says describes the answer that the responder would now give for a DER certificate. The result is "good", "unknown",
+// DescribeStatus describes the answer that the responder would now give for a DER certificate. The result is "good", "unknown",
 // "revoked" with the reason, or the name of an OCSP error such as "tryLater". Says signs nothing and is not counted as
 // a request. It looks for the certificate's issuer among the registered CAs.
-func (r *Responder) Says(ctx context.Context, certificate []byte) (string, error) {
-	said, err := r.describe(ctx, certificate)
+func (r *Responder) DescribeStatus(ctx context.Context, certificate []byte) (string, error) {
+	description, err := r.describe(ctx, certificate)
 	if status := statusOf(err); status != successful && status != internalError {
 		return status.String(), nil
 	}
-	return said, err
+	return description, err
 }
 
 func (r *Responder) describe(ctx context.Context, certificate []byte) (string, error) {
@@ -29,7 +29,7 @@ func (r *Responder) describe(ctx context.Context, certificate []byte) (string, e
 	if err != nil {
 		return "", err
 	}
-	said := unknownWord
+	description := unknownWord
 	for _, bits := range r.issuerKeys(certificate, parts) {
 		id := CertID{Hash: crypto.SHA256, IssuerNameHash: digest(crypto.SHA256, parts.issuer), IssuerKeyHash: digest(crypto.SHA256, bits), Serial: parts.serial}
 		standing, m, err := r.standing(ctx, &id, noIndex, m)
@@ -45,12 +45,12 @@ func (r *Responder) describe(ctx context.Context, certificate []byte) (string, e
 		case standing.Known:
 			return revokedWord(standing.Reason), nil
 		case wrong != nil: // another CA with the same name may still have published it
-			said = statusOf(wrong).String()
+			description = statusOf(wrong).String()
 		case r.cfg.ExtendedRevoke && m.issuers.of(&id) != nil:
-			said = revokedWord(reasonCertificateHold)
+			description = revokedWord(reasonCertificateHold)
 		}
 	}
-	return said, nil
+	return description, nil
 }
 
 const unknownWord = "unknown"

@@ -54,18 +54,18 @@ func TestSays(t *testing.T) {
 			if late {
 				x.want = "tryLater"
 			}
-			said, err := r.Says(t.Context(), x.der)
+			said, err := r.DescribeStatus(t.Context(), x.der)
 			if answered := answeredWord(t, r, x.id); err != nil || said != x.want || said != answered {
 				t.Errorf("certificate %d, late: %v: says %q (%v) and answers %q, want %q", i, late, said, err, answered, x.want)
 			}
 		}
 	}
-	if said, err := r.Says(t.Context(), []byte("no certificate")); said != "unknown" || err != nil {
+	if said, err := r.DescribeStatus(t.Context(), []byte("no certificate")); said != "unknown" || err != nil {
 		t.Errorf("of no certificate: %q, %v", said, err)
 	}
 	now = now.Add(-time.Hour)
 	source.failRead = errBroken
-	if said, err := r.Says(t.Context(), all[0].der); err == nil {
+	if said, err := r.DescribeStatus(t.Context(), all[0].der); err == nil {
 		t.Errorf("a status that cannot be read is %q", said)
 	}
 }
@@ -86,7 +86,7 @@ func TestSaysAfterRollover(t *testing.T) {
 		id := cas[i].id(t, crypto.SHA256, der)
 		source.standings[indexKey(id)] = standing
 		source.version++
-		said, err := r.Says(t.Context(), der)
+		said, err := r.DescribeStatus(t.Context(), der)
 		if answered := answeredWord(t, r, id); err != nil || said != answered {
 			t.Errorf("by key %d: says %q (%v) and answers %q", i, said, err, answered)
 		}

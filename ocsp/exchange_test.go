@@ -46,6 +46,6 @@ func TestWithoutExchange(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	m.Level(m.ctx)
+	m.WaitForSameHeight(m.ctx)
 	demand("final", second.Revoked)
 }

@@ -90,8 +90,8 @@ func (s *LedgerSource) Issuers(ctx context.Context) (out []RegisteredCA, err err
 	return out, nil
 }
 
-// Founded returns the time of the log's first block, which is the value for Config.ArchiveCutoff.
-func Founded(ctx context.Context, r ledger.Reader) (time.Time, error) {
+// FirstBlockTime returns the time of the log's first block, which is the value for Config.ArchiveCutoff.
+func FirstBlockTime(ctx context.Context, r ledger.Reader) (time.Time, error) {
 	var first ledger.BlockRecord
 	found, err := ledger.RecordsOf(ctx, r).Into(ledger.RecordHeight, make([]byte, 8), &first)
 	if err == nil && !found {

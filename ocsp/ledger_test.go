@@ -55,7 +55,7 @@ func TestOverALedger(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	founded, err := Founded(t.Context(), n)
+	founded, err := FirstBlockTime(t.Context(), n)
 	if err != nil || !founded.Equal(ledgertest.Start) {
 		t.Fatalf("founded %v, %v", founded, err)
 	}

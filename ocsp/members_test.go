@@ -37,7 +37,7 @@ func newMembers(t *testing.T, seed uint64) *members {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.leaf, m.height = res.Verdicts[0].Leaf, m.Level(ctx)
+	m.leaf, m.height = res.Verdicts[0].Leaf, m.WaitForSameHeight(ctx)
 	m.request = newRequest(t, nil, certID(t, crypto.SHA256, m.der))
 	return m
 }

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Several combines the sources of 1 to 65,536 channels. If more than one channel has published a certificate, the
+// MultiSource combines the sources of 1 to 65,536 channels. If more than one channel has published a certificate, the
 // result is the worst status, with the oldest state time among those channels. An unknown result has the oldest state
 // time of all channels. A stalled channel therefore affects only its own certificates and unknown ones.
-func Several(sources ...Source) Source {
+func MultiSource(sources ...Source) Source {
 	if len(sources) == 1 {
 		return sources[0]
 	}

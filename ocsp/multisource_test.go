@@ -38,7 +38,7 @@ func TestSeveral(t *testing.T) {
 			first.publish(both, Standing{Known: true, State: Good, Leaf: 6})
 			second.publish(there, Standing{Known: true, State: Good, Leaf: 5})
 			second.publish(both, revoked)
-			r := responder(t, Several(first, second), func(c *Config) {
+			r := responder(t, MultiSource(first, second), func(c *Config) {
 				c.Staleness = 10 * time.Minute
 				c.Now = func() time.Time { return now }
 			})
@@ -70,7 +70,7 @@ func TestSeveralInCaches(t *testing.T) {
 	here, there := device(t, "a", 1), device(t, "b", 2)
 	first.publish(here, Standing{Known: true, State: Good, Leaf: 5})
 	second.publish(there, Standing{Known: true, State: Good, Leaf: 5})
-	r := responder(t, Several(first, second), func(c *Config) { c.Now = func() time.Time { return now } })
+	r := responder(t, MultiSource(first, second), func(c *Config) { c.Now = func() time.Time { return now } })
 	one, two := certID(t, crypto.SHA1, here), certID(t, crypto.SHA1, there)
 	for _, ids := range [][]CertID{{one, two}, {two, one}} {
 		h := ask(r, "GET", "/"+url.QueryEscape(base64.StdEncoding.EncodeToString(newRequest(t, nil, ids...))), nil, nil).Header
@@ -88,7 +88,7 @@ func TestSeveralForgetsNothing(t *testing.T) {
 	for i, l := range []*fakeLedger{first, second} {
 		l.publish(certs[i], Standing{Known: true, State: Good, Leaf: 5})
 	}
-	r := responder(t, Several(first, second), nil)
+	r := responder(t, MultiSource(first, second), nil)
 	status := func(i int) certStatus {
 		a, err := r.answer(t.Context(), newRequest(t, nil, certID(t, crypto.SHA1, certs[i])))
 		if err != nil {
@@ -130,7 +130,7 @@ func TestSeveralFinds(t *testing.T) {
 	first, second := &finder{fakeLedger: newLedger(t, now)}, &finder{fakeLedger: newLedger(t, now)}
 	cert := device(t, "a", 1)
 	second.publish(cert, Standing{Known: true, State: Good, Leaf: 5})
-	r := responder(t, Several(first, second), nil)
+	r := responder(t, MultiSource(first, second), nil)
 	ask := func(want certStatus) {
 		t.Helper()
 		a, err := r.answer(t.Context(), newRequest(t, nil, certID(t, crypto.SHA1, cert)))
@@ -152,7 +152,7 @@ func TestSeveralFinds(t *testing.T) {
 func TestSeveralProofs(t *testing.T) {
 	first, second := newLedger(t, time.Now()), newLedger(t, time.Now())
 	first.proofs, second.proofs = map[uint64]Proofs{5: {Receipt: []byte("first")}}, map[uint64]Proofs{5: {Receipt: []byte("second")}}
-	s := Several(first, second)
+	s := MultiSource(first, second)
 	for want, cert := range map[string][]byte{"first": device(t, "a", 1), "second": device(t, "b", 2)} {
 		map[string]*fakeLedger{"first": first, "second": second}[want].publish(cert, Standing{Known: true, State: Good, Leaf: 5})
 		st, err := s.Status(t.Context(), certID(t, crypto.SHA1, cert))
@@ -166,7 +166,7 @@ func TestSeveralProofs(t *testing.T) {
 	if _, err := s.Proofs(t.Context(), 7<<indexBits|5); err == nil {
 		t.Error("proofs of a channel that is not there")
 	}
-	if one := Several(first); one != Source(first) {
+	if one := MultiSource(first); one != Source(first) {
 		t.Error("one source is not itself")
 	}
 }

@@ -42,7 +42,7 @@ type Responder struct {
 	recent      *responseCache
 	dates       dates
 	unknowns    *rateLimiter
-	provers     *share.Places // concurrency slots for proof requests
+	provers     *share.Slots  // concurrency slots for proof requests
 	signQueue   *signingQueue // schedules the signing of answers that cannot be cached
 
 	stale atomic.Bool // the last logged state; used only for logging

@@ -67,8 +67,8 @@ func Play(ctx context.Context, w World, out io.Writer, story func(*Stage)) (err 
 	return nil
 }
 
-// Say prints one line of the story.
-func (s *Stage) Say(format string, args ...any) { fmt.Fprintf(s.out, format+"\n", args...) }
+// Narrate prints one line of the story.
+func (s *Stage) Narrate(format string, args ...any) { fmt.Fprintf(s.out, format+"\n", args...) }
 
 // Check ends the story if err is not nil.
 func (s *Stage) Check(err error) {

@@ -60,8 +60,8 @@ func Absence(e *Epoch, set *ledger.MemberSet, raw []byte) (*Absent, error) {
 	return &Absent{Member: &set.Members[i], absent: s.Absent}, nil
 }
 
-// Says reports whether the member stated that the certificate n is absent.
-func (a *Absent) Says(n ledger.CertificateName) bool {
+// Contains reports whether the member stated that the certificate n is absent.
+func (a *Absent) Contains(n ledger.CertificateName) bool {
 	_, ok := slices.BinarySearchFunc(a.absent, n, ledger.CertificateName.Compare)
 	return ok
 }

@@ -35,8 +35,8 @@ func TestAbsence(t *testing.T) {
 	good := say("ca-b/responder", nil)
 	said, err := verify.Absence(e, set, good)
 	must(t, err)
-	if said.Member.Name != "ca-b" || !said.Says(name(1)) || !said.Says(name(7)) || said.Says(name(3)) ||
-		said.Says(ledger.CertificateName{Key: name(1).Key, Certificate: name(2).Certificate}) {
+	if said.Member.Name != "ca-b" || !said.Contains(name(1)) || !said.Contains(name(7)) || said.Contains(name(3)) ||
+		said.Contains(ledger.CertificateName{Key: name(1).Key, Certificate: name(2).Certificate}) {
 		t.Errorf("%+v", said)
 	}
 	var a ledger.Absence
@@ -105,7 +105,7 @@ func FuzzAbsence(f *testing.F) {
 	must(f, err)
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		if said, err := verify.Absence(e, w.c.Set, raw); err == nil && !(said.Says(name(1)) && bytes.Equal(raw, good)) {
+		if said, err := verify.Absence(e, w.c.Set, raw); err == nil && !(said.Contains(name(1)) && bytes.Equal(raw, good)) {
 			t.Fatal("accepted what nobody signed")
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Evidence holds the unverified proofs for a certificate. [Evidence.Weigh] verifies them.
+// Evidence holds the unverified proofs for a certificate. [Evidence.Verify] verifies them.
 type Evidence struct {
 	Receipt []byte // tlog-proof of the certificate's publication
 	Status  []byte // status proof; may be nil if a snapshot provides the status
@@ -26,14 +26,14 @@ type Source interface {
 	Evidence(ctx context.Context, der []byte) (*Evidence, error)
 }
 
-// Weigh verifies the evidence for the DER certificate der. It returns a nil error only if the certificate is published,
+// Verify verifies the evidence for the DER certificate der. It returns a nil error only if the certificate is published,
 // is within its validity period at now, and was neither revoked, suspended nor on hold at most maxAge ago. With an
 // error, it also returns the results that it had already verified.
 //
 // more is optional. It returns a verified status from another source, such as a snapshot, for the certificate's log
 // index. If either status is revoked, Weigh uses that one, and otherwise it uses the newer one. If more returns
 // [ErrNotCovered], Weigh uses e.Status alone.
-func (e *Evidence) Weigh(p tlog.NoteVerifier, der []byte, now time.Time, maxAge time.Duration, more func(leaf uint64) (*Standing, error)) (*Published, *Standing, error) {
+func (e *Evidence) Verify(p tlog.NoteVerifier, der []byte, now time.Time, maxAge time.Duration, more func(leaf uint64) (*Standing, error)) (*Published, *Standing, error) {
 	if len(e.Receipt) == 0 {
 		return nil, nil, reason.New(reason.NoEvidence, "no receipt")
 	}
@@ -43,7 +43,7 @@ func (e *Evidence) Weigh(p tlog.NoteVerifier, der []byte, now time.Time, maxAge 
 	}
 	var standing *Standing
 	if t, ok := p.(*Trust); ok {
-		p = t.Carried(e.Receipt)
+		p = t.FollowReceipt(e.Receipt)
 	}
 	if len(e.Status) > 0 {
 		if standing, err = Status(p, e.Status, pub.Leaf); err != nil {

@@ -41,7 +41,7 @@ func TestWeighsTheNewer(t *testing.T) {
 	} {
 		e := verify.Evidence{Receipt: w.receiptOf(leaf, published, w.certs["ACME-1"]).file(), Status: w.statusOf(leaf, c.size, cause[c.size]).file()}
 		c.other.Leaf, c.other.AsOf = leaf, time.Unix(asOf+c.later, 0)
-		_, got, err := e.Weigh(w.c.Policy(), w.certs["ACME-1"], time.Unix(asOf+60, 0), time.Hour, func(uint64) (*verify.Standing, error) { return &c.other, nil })
+		_, got, err := e.Verify(w.c.Policy(), w.certs["ACME-1"], time.Unix(asOf+60, 0), time.Hour, func(uint64) (*verify.Standing, error) { return &c.other, nil })
 		if (err == nil) != (c.want == good) || got == nil || got.Status != c.want || got.AsOf.Unix() != asOf+c.age {
 			t.Errorf("%s: %+v, %v", c.name, got, err)
 		}

@@ -49,7 +49,7 @@ func ExampleVerdict() {
 	trust, _ := verify.NewTrust(policy, time.Now()) // refuses a policy past its expiry
 	published, err := verify.Receipt(trust, receipt, certificate)
 	fmt.Println("published at leaf", published.Leaf, err)
-	standing, err := verify.Status(trust.Carried(receipt), status, published.Leaf) // by newer members, too, to whom the receipt leads
+	standing, err := verify.Status(trust.FollowReceipt(receipt), status, published.Leaf) // by newer members, too, to whom the receipt leads
 	fmt.Println("status:", standing.Status, err)
 	now := standing.AsOf.Add(time.Minute) // time.Now(), where the proof is not of long ago
 	fmt.Println("verdict:", verify.Verdict(published, standing, certificate, now, 10*time.Minute))

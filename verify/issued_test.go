@@ -32,8 +32,8 @@ func TestOCSPIssued(t *testing.T) {
 	raw := answerBy(t, key, der, a.DER, ocsp.Good, w.proofs("ACME-1"))
 	got, err := verify.ParseOCSP(raw, der, a.DER)
 	must(t, err)
-	if m, err := got.Signer(w.c.Set); err != nil || m.Name != "ca-a" || got.Told != verify.OCSPGood {
-		t.Errorf("%v says %v (%v)", m, got.Told, err)
+	if m, err := got.Signer(w.c.Set); err != nil || m.Name != "ca-a" || got.Reported != verify.OCSPGood {
+		t.Errorf("%v says %v (%v)", m, got.Reported, err)
 	}
 	if pub, err := verify.Receipt(w.c.Policy(), got.Receipt, der); err != nil || pub.Leaf != w.leafOf["ACME-1"] {
 		t.Errorf("%+v (%v)", pub, err)

@@ -32,8 +32,8 @@ const (
 // An OCSPAnswer is a parsed but unverified OCSP response for one certificate. [OCSPAnswer.Signer] verifies the
 // responder's signature, and the functions [Receipt] and [Status] verify the proofs.
 type OCSPAnswer struct {
-	// Told is the status that the responder reported.
-	Told       OCSPStatus
+	// Reported is the status that the responder reported.
+	Reported   OCSPStatus
 	Since      time.Time // revocation time, if Told is OCSPRevoked
 	ThisUpdate time.Time
 	Nonce      []byte // nil when there is none
@@ -178,14 +178,14 @@ func (a *OCSPAnswer) single(in cryptobyte.String, about *certIDFields) error {
 	}
 	switch {
 	case kind == asn1.Tag(0).ContextSpecific() && status.Empty():
-		a.Told = OCSPGood
+		a.Reported = OCSPGood
 	case kind == tag(1):
-		a.Told = OCSPRevoked
+		a.Reported = OCSPRevoked
 		if !status.ReadASN1GeneralizedTime(&a.Since) || !status.SkipOptionalASN1(tag(0)) || !status.Empty() {
 			return badOCSP("not a RevokedInfo")
 		}
 	case kind == asn1.Tag(2).ContextSpecific() && status.Empty():
-		a.Told = OCSPUnknown
+		a.Reported = OCSPUnknown
 	default:
 		return badOCSP("invalid certificate status")
 	}

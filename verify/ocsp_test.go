@@ -16,7 +16,7 @@ import (
 func TestOCSPSigner(t *testing.T) {
 	w := newTLSWorld(t)
 	der, e := w.certs["ACME-1"], w.proofs("ACME-1")
-	pub, standing, err := e.Weigh(w.c.Policy(), der, time.Unix(asOf, 0), time.Hour, nil)
+	pub, standing, err := e.Verify(w.c.Policy(), der, time.Unix(asOf, 0), time.Hour, nil)
 	must(t, err)
 	document := ledger.Encode(w.c.Set)
 	set, err := standing.Members(document)
@@ -61,7 +61,7 @@ func TestOCSPReads(t *testing.T) {
 	for state, want := range map[ocsp.State]verify.OCSPStatus{ocsp.Good: verify.OCSPGood, ocsp.Suspended: verify.OCSPRevoked, ocsp.Revoked: verify.OCSPRevoked, 0: verify.OCSPUnknown} {
 		a, err := verify.ParseOCSP(answer(t, key, der, state, verify.Evidence{}), der, nil)
 		must(t, err)
-		if a.Told != want || a.ThisUpdate.Unix() != asOf || a.Receipt != nil || a.Status != nil {
+		if a.Reported != want || a.ThisUpdate.Unix() != asOf || a.Receipt != nil || a.Status != nil {
 			t.Errorf("%d: %+v", state, a)
 		}
 	}
@@ -88,7 +88,7 @@ func FuzzParseOCSP(f *testing.F) {
 	f.Add([]byte{0x30, 3, 0x0a, 1, 6})
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		a, err := verify.ParseOCSP(raw, der, nil)
-		if err == nil && (a.Told < verify.OCSPGood || a.Told > verify.OCSPUnknown) {
+		if err == nil && (a.Reported < verify.OCSPGood || a.Reported > verify.OCSPUnknown) {
 			t.Errorf("%+v", a)
 		}
 		if _, ok := reason.CodeOf(err); err != nil && !ok {

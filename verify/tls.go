@@ -63,7 +63,7 @@ type Peers struct {
 	Timeout time.Duration
 	// Standing optionally returns the status of a log index from a snapshot (see [Snapshot.Standing]). The staple or
 	// Source then needs to provide only a receipt. If it provides a status proof too, the two are combined as in
-	// [Evidence.Weigh].
+	// [Evidence.Verify].
 	Standing func(leaf uint64) (*Standing, error)
 
 	// Name is the name that a server's certificate must match. It defaults to tls.Config.ServerName. Set it when the
@@ -219,7 +219,7 @@ func (p *Peers) verifyStatus(der, issuer, staple []byte) (*Published, *Standing,
 	if err != nil {
 		return nil, nil, fmt.Errorf("fetching the peer's proofs: %w", err)
 	}
-	return e.Weigh(trust, der, p.Now(), p.MaxAge, p.Standing)
+	return e.Verify(trust, der, p.Now(), p.MaxAge, p.Standing)
 }
 
 // verifyStaple verifies the proofs in a staple. It does not verify the responder's signature, which would add nothing:
@@ -229,6 +229,6 @@ func (p *Peers) verifyStaple(trust tlog.NoteVerifier, der, issuer, staple []byte
 	if err != nil {
 		return nil, nil, err
 	}
-	e := Evidence{Receipt: a.Receipt, Status: a.Status, Held: a.Told != OCSPGood}
-	return e.Weigh(trust, der, p.Now(), p.MaxAge, p.Standing)
+	e := Evidence{Receipt: a.Receipt, Status: a.Status, Held: a.Reported != OCSPGood}
+	return e.Verify(trust, der, p.Now(), p.MaxAge, p.Standing)
 }

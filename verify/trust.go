@@ -58,7 +58,7 @@ func (t *Trust) Usable(now time.Time) error {
 // still be withdrawn or fail afterwards. The chain's epoch must therefore name the last set, unless that is the policy
 // file's own set.
 func (t *Trust) Follow(way *ledger.ProvenChain) (*Trust, error) {
-	next, err := t.FollowJudged(way.Links)
+	next, err := t.FollowValidated(way.Links)
 	if err != nil || len(next.links) == 1 {
 		return next, err
 	}
@@ -82,9 +82,9 @@ type handover struct{ t *Trust }
 
 func (h handover) Verify(note []byte) (*tlog.Verified, error) { return h.t.VerifyHandover(note) }
 
-// FollowJudged is like [Trust.Follow], but does not require proof that the last set took effect. The caller must
+// FollowValidated is like [Trust.Follow], but does not require proof that the last set took effect. The caller must
 // already know that it did, as an auditor does after validating the log.
-func (t *Trust) FollowJudged(links []ledger.MemberSetLink) (*Trust, error) {
+func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 	base := t.file
 	if base.Set == nil {
 		return nil, reason.New(reason.PolicyUnnamed, "")
@@ -111,9 +111,9 @@ func (t *Trust) Policy() *tlog.Policy { return t.newest }
 // Members returns the newest member set, or nil if no links were followed.
 func (t *Trust) Members() *ledger.MemberSet { return t.set }
 
-// Way returns the chain that t followed, starting at the policy file's member set. An offline verifier with the same
+// Chain returns the chain that t followed, starting at the policy file's member set. An offline verifier with the same
 // policy file can pass it to [Trust.Follow].
-func (t *Trust) Way() *ledger.ProvenChain {
+func (t *Trust) Chain() *ledger.ProvenChain {
 	return &ledger.ProvenChain{Version: 2, Links: t.links, Epoch: append([]byte{}, t.epoch...)}
 }
 
@@ -141,7 +141,7 @@ func (t *Trust) VerifyHandover(note []byte) (*tlog.Verified, error) {
 // receipt.
 //
 // It returns the receipt unchanged if the chain is not needed or does not fit. A chain that does not fit must be
-// delivered separately (see [Trust.Way]).
+// delivered separately (see [Trust.Chain]).
 func (t *Trust) Portable(receipt []byte, with ...[]byte) []byte {
 	proof, err := tlog.ParseProof(receipt)
 	if err != nil || len(t.epoch) == 0 {
@@ -161,16 +161,16 @@ func (t *Trust) Portable(receipt []byte, with ...[]byte) []byte {
 	if err != nil {
 		return receipt
 	}
-	extra.Bring(t.Way())
+	extra.SetMemberChain(t.Chain())
 	if proof.Extra = ledger.Encode(extra); len(proof.Extra) > tlog.MaxExtra {
 		return receipt
 	}
 	return proof.Format()
 }
 
-// Carried returns the Trust that results from following the member sets embedded in a receipt. It returns t if the
+// FollowReceipt returns the Trust that results from following the member sets embedded in a receipt. It returns t if the
 // receipt has no valid, newer sets. Use the result to verify a status proof that accompanies the receipt.
-func (t *Trust) Carried(receipt []byte) *Trust {
+func (t *Trust) FollowReceipt(receipt []byte) *Trust {
 	proof, err := tlog.ParseProof(receipt)
 	if err != nil {
 		return t
@@ -192,7 +192,7 @@ func followEmbedded(p tlog.NoteVerifier, extra *ledger.ReceiptExtra) (tlog.NoteV
 	if !ok || len(extra.MemberSets) == 0 {
 		return nil, nil
 	}
-	way, err := extra.Way()
+	way, err := extra.MemberChain()
 	if err != nil {
 		return nil, reason.New(reason.BadExtra, "%v", err)
 	}

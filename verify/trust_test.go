@@ -69,7 +69,7 @@ func TestTrust(t *testing.T) {
 		trust, err := verify.NewTrust(p, ledgertest.Start)
 		must(t, err)
 		for to, m := range sets[from:] {
-			followed, err := trust.Follow(c.Way(links[:from+to+1], m))
+			followed, err := trust.Follow(c.ProvenChain(links[:from+to+1], m))
 			must(t, err)
 			if followed.Members().Number != m.Number || followed.Policy().Expires != p.Expires {
 				t.Errorf("from set %d to %d: set %d, expires %d", old.Number, m.Number, followed.Members().Number, followed.Policy().Expires)
@@ -86,7 +86,7 @@ func TestTrust(t *testing.T) {
 			if _, err := trust.Verify(noteBy(c, last, names(last)...)); err == nil {
 				t.Error("trusted without the links")
 			}
-			followed, err := trust.Follow(c.Way(links, last))
+			followed, err := trust.Follow(c.ProvenChain(links, last))
 			must(t, err)
 			if _, err := followed.Verify(noteBy(c, old, names(old)...)); err == nil {
 				t.Error("members that left, and keys that were given up, still count")
@@ -108,7 +108,7 @@ func TestTrustRefuses(t *testing.T) {
 	}
 	unnamed, err := verify.NewTrust(sets[0].Policy(0), ledgertest.Start)
 	must(t, err)
-	if _, err := unnamed.Follow(c.Way(links, sets[len(sets)-1])); codeOf(err) != reason.PolicyUnnamed {
+	if _, err := unnamed.Follow(c.ProvenChain(links, sets[len(sets)-1])); codeOf(err) != reason.PolicyUnnamed {
 		t.Errorf("unnamed: %v", err)
 	}
 	// Keys of one set under the name of another: whoever could swap a line would swap the trust.
@@ -116,7 +116,7 @@ func TestTrustRefuses(t *testing.T) {
 	swapped.Set = &tlog.PolicySet{Number: 2, Hash: ledger.Sum(links[1].Document)}
 	trust, err := verify.NewTrust(&swapped, ledgertest.Start)
 	must(t, err)
-	if _, err := trust.Follow(c.Way(links, sets[len(sets)-1])); codeOf(err) != reason.BadPolicy {
+	if _, err := trust.Follow(c.ProvenChain(links, sets[len(sets)-1])); codeOf(err) != reason.BadPolicy {
 		t.Errorf("another set's hash: %v", err)
 	}
 	trust, err = verify.NewTrust(p, ledgertest.Start)
@@ -136,14 +136,14 @@ func TestTrustRefuses(t *testing.T) {
 	}
 	// The height that changes the members is final by those before: their word that there is a new set counts, and that
 	// of those before them does not.
-	if _, err := trust.Follow(c.Way(links[:4], sets[2])); err != nil {
+	if _, err := trust.Follow(c.ProvenChain(links[:4], sets[2])); err != nil {
 		t.Errorf("as the members before say: %v", err)
 	}
 	for what, way := range map[string]*ledger.ProvenChain{
 		"no epoch":                          {Links: links[:4]},
 		"no epoch, but something":           {Links: links[:4], Epoch: []byte{1}},
-		"an epoch of another set":           {Links: links[:4], Epoch: c.Way(links[:3], sets[3]).Epoch},
-		"an epoch that earlier members say": {Links: links[:4], Epoch: c.Way(links[:4], sets[0]).Epoch},
+		"an epoch of another set":           {Links: links[:4], Epoch: c.ProvenChain(links[:3], sets[3]).Epoch},
+		"an epoch that earlier members say": {Links: links[:4], Epoch: c.ProvenChain(links[:4], sets[0]).Epoch},
 	} {
 		if _, err := trust.Follow(way); codeOf(err) != reason.MemberSetNotInForce {
 			t.Errorf("%s: %v", what, err)
@@ -169,7 +169,7 @@ func TestReceiptBringsMemberSets(t *testing.T) {
 	receipt := func(carried []ledger.MemberSetLink) []byte {
 		x := ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}
 		if len(carried) > 0 {
-			x.Bring(c.Way(carried, last))
+			x.SetMemberChain(c.ProvenChain(carried, last))
 		}
 		return (&tlog.Proof{Extra: ledger.Encode(x), Index: 0, Note: tlog.FormatNote(cp, sigs)}).Format()
 	}
@@ -195,7 +195,7 @@ func TestReceiptBringsMemberSets(t *testing.T) {
 	}
 
 	// Who followed the members writes such a receipt for those who cannot, and changes none that needs nothing.
-	followed, err := trust.Follow(c.Way(links, last))
+	followed, err := trust.Follow(c.ProvenChain(links, last))
 	must(t, err)
 	portable := followed.Portable(receipt(nil))
 	for what, x := range map[string]*verify.Trust{"the older": trust, "the newest": newest} {
@@ -213,7 +213,7 @@ func TestReceiptBringsMemberSets(t *testing.T) {
 	}
 
 	// One that the policy's own members signed needs nothing, unless a status that later ones signed goes with it.
-	old, status := c.Way(links[:2], sets[1]).Epoch, receipt(nil)
+	old, status := c.ProvenChain(links[:2], sets[1]).Epoch, receipt(nil)
 	if !bytes.Equal(followed.Portable(old, old), old) {
 		t.Error("a receipt and a status by the policy's members, and the receipt is another")
 	}
@@ -221,7 +221,7 @@ func TestReceiptBringsMemberSets(t *testing.T) {
 	if _, _, _, err := verify.Entry(trust, with, nil); err != nil {
 		t.Errorf("a receipt of before, with a status of later members: %v", err)
 	}
-	if _, _, _, err := verify.Entry(trust.Carried(with), status, nil); err != nil {
+	if _, _, _, err := verify.Entry(trust.FollowReceipt(with), status, nil); err != nil {
 		t.Errorf("the status that goes with it: %v", err)
 	}
 	if !bytes.Equal(followed.Portable([]byte("none")), []byte("none")) {

@@ -2,7 +2,7 @@
 //
 // To check a certificate, parse the trust policy with [tlog.ParsePolicy] and pass it to [NewTrust]. Then call [Receipt]
 // to verify that the certificate is published, [Status] to verify its status proof, and [Verdict] for the decision.
-// [Evidence.Weigh] performs these three steps in one call, and [Peers] performs them in TLS handshakes. Package
+// [Evidence.Verify] performs these three steps in one call, and [Peers] performs them in TLS handshakes. Package
 // verify/online fetches the proofs.
 //
 // The package trusts only the policy and the member sets that are proved to succeed it (see [Trust]). It accepts a
@@ -301,12 +301,12 @@ func (s *Standing) when() string {
 	return "since " + s.Since.Format(time.RFC3339)
 }
 
-// Vouched checks that a bulk revocation given as the cause really targets this publication, whose effects e come from
+// CheckCutOff checks that a bulk revocation given as the cause really targets this publication, whose effects e come from
 // its receipt. If one vote enacted several bulk revocations, Vouched sets s.Cut to the matching one. It returns nil if
 // the cause is not a bulk revocation.
 //
 // An error has the code reason.BadCause. It means that the stated cause is wrong, but the certificate is still revoked.
-func (s *Standing) Vouched(e *ledger.Effects) error {
+func (s *Standing) CheckCutOff(e *ledger.Effects) error {
 	if s.Cut == nil {
 		return nil
 	}
@@ -333,7 +333,7 @@ func Verdict(pub *Published, standing *Standing, der []byte, now time.Time, maxA
 	if standing.Leaf != pub.Leaf {
 		return reason.New(reason.ReceiptMismatch, "the receipt is for entry %d, but the status is for entry %d", pub.Leaf, standing.Leaf)
 	}
-	if err := standing.Vouched(&pub.Effects); err != nil {
+	if err := standing.CheckCutOff(&pub.Effects); err != nil {
 		return err
 	}
 	switch standing.Status {

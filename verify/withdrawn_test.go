@@ -40,7 +40,7 @@ func TestWithdrawnMembers(t *testing.T) {
 
 			links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}},
 				{Document: document, Signatures: ledger.JoinSignatures(joins, votes)}}
-			if _, err := trust.FollowJudged(links); err != nil {
+			if _, err := trust.FollowValidated(links); err != nil {
 				t.Fatalf("its signatures are not those of both quorums: %v", err)
 			}
 			offer := func(epoch []byte) error {

@@ -80,7 +80,7 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	nodes, err := cfg.Client.Apart()
+	nodes, err := cfg.Client.PerNode()
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func Members(ctx context.Context, cfg Config) (*ledger.MemberSet, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	set, epoch, err := cfg.Client.MembersInForce(ctx)
+	set, epoch, err := cfg.Client.CurrentMembers(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -131,7 +131,7 @@ func (b *batchBench) run() (*batchFigures, error) {
 	if err := errors.Join(err, server.StopAll(b.running)); err != nil {
 		return nil, err
 	}
-	b.say("restarting")
+	b.logf("restarting")
 	restart, err := b.step("restart", b.path("consortium"))
 	if err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func (b *batchBench) run() (*batchFigures, error) {
 }
 
 func (b *batchBench) make(r *batchFigures) error {
-	b.say("making %s", cli.Count(b.count, "device"))
+	b.logf("making %s", cli.Count(b.count, "device"))
 	before, err1 := b.perSecond(bareCertificate)
 	made, err2 := b.step("batch", "make", "--org=acme-cells", fmt.Sprintf("--range=ACME-B%08d..%d", 1, b.count),
 		"--signer", b.path("consortium", "orgs", "acme-cells", "line.key"), "--out", b.path("lot.batch"), "--keys", b.path("keys.tar"))
@@ -203,7 +203,7 @@ func (b *batchBench) upload(r *batchFigures) error {
 	if err != nil {
 		return err
 	}
-	b.say("submitting the batch")
+	b.logf("submitting the batch")
 	submitted, err := b.step("batch", "submit", "--node", strings.Join(urls, ","), "--policy", b.path("consortium", bootstrap.PolicyName),
 		"--signer", b.path("consortium", "orgs", "acme-cells", "service.key"), "--report", b.path("report.csv"), b.path("lot.batch"))
 	if err != nil {
@@ -228,7 +228,7 @@ func (b *batchBench) publishRate(n int) (float64, error) {
 	}
 	runtime.GC()
 	took, err := b.load(loads)
-	b.say("the load of publish: %.0f certificates/s", float64(n)/took.Seconds())
+	b.logf("the load of publish: %.0f certificates/s", float64(n)/took.Seconds())
 	return float64(n) / took.Seconds(), err
 }
 

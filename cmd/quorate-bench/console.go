@@ -107,7 +107,7 @@ func (b *consoleBench) run() (_ figures, err error) {
 	if err := b.changeDevices(); err != nil {
 		return nil, err
 	}
-	b.say("waiting for the index")
+	b.logf("waiting for the index")
 	if err := b.awaitIndex(); err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ type bench struct {
 	signer     ledger.Signer
 }
 
-func (b *bench) say(format string, args ...any) {
+func (b *bench) logf(format string, args ...any) {
 	fmt.Fprintf(b.log, "%6.1fs  %s\n", time.Since(b.begun).Seconds(), fmt.Sprintf(format, args...))
 }
 
@@ -78,7 +78,7 @@ func (b *bench) establish() error {
 	if err := b.fill(); err != nil {
 		return fmt.Errorf("preloading certificates: %w", err)
 	}
-	b.say("starting %s", cli.Count(b.members, "member"))
+	b.logf("starting %s", cli.Count(b.members, "member"))
 	if b.running, err = b.consortium.Start(b.ctx, "127.0.0.1:0"); err != nil {
 		return err
 	}

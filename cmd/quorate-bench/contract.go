@@ -203,7 +203,7 @@ func (b *contractBench) calls(r *contractFigures) error {
 		}
 		if turn > 0 {
 			calls = append(calls, rates)
-			b.say("turn %d of %d: %.0f calls/s, %.0f certificates/s", turn, b.turns, rates[0], rates[1])
+			b.logf("turn %d of %d: %.0f calls/s, %.0f certificates/s", turn, b.turns, rates[0], rates[1])
 		}
 	}
 	r.CallsPerSecond, r.PublishedPerSecond, r.CallRatio = calls.medians()

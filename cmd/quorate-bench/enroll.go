@@ -188,7 +188,7 @@ func (b *serviceBench) measure(workloads []workload) error {
 			r.OtherMS += each(processorTime() - other)
 			r.Turns = append(r.Turns, rate)
 			r.PerSecond = median(slices.Clone(r.Turns))
-			b.say("turn %d, %s: %.0f/s", turn+1, w.name, rate)
+			b.logf("turn %d, %s: %.0f/s", turn+1, w.name, rate)
 		}
 	}
 	return nil

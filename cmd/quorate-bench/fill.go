@@ -31,7 +31,7 @@ func (b *bench) fill() error {
 	if b.preload == 0 {
 		return nil
 	}
-	b.say("generating %d certificates", b.preload)
+	b.logf("generating %d certificates", b.preload)
 	m, st, err := b.makeLog()
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (b *bench) fill() error {
 		}
 		sigs = append(sigs, own.Signed.Signature)
 	}
-	b.say("loading them into %s", cli.Count(b.members, "member"))
+	b.logf("loading them into %s", cli.Count(b.members, "member"))
 	return b.fold(tlog.FormatNote(cp, sigs), m)
 }
 

@@ -168,7 +168,7 @@ func (b *gatewayBench) run() (r *gatewayFigures, err error) {
 	defer func() { err = errors.Join(err, operators.Stop(services)) }()
 	b.operator = services[0]
 	if missing := ipseclab.Available(); missing != nil {
-		b.say("tunnels are not measured: %v", missing)
+		b.logf("tunnels are not measured: %v", missing)
 	} else if b.lab, err = ipseclab.Start(b.dir); err != nil {
 		return nil, err
 	} else {
@@ -180,7 +180,7 @@ func (b *gatewayBench) run() (r *gatewayFigures, err error) {
 	}
 
 	r = &gatewayFigures{Members: b.members, Cores: runtime.NumCPU(), Preloaded: b.preload, Samples: b.samples}
-	b.say("starting the gateway")
+	b.logf("starting the gateway")
 	begin := time.Now()
 	process, err := b.startGateway(nodes)
 	if err != nil {
@@ -246,7 +246,7 @@ func authRequest(der []byte) []byte {
 // rates measures forward auth and the bare handler in turns. It presents each certificate once beforehand, and does
 // not count the first turn.
 func (b *gatewayBench) rates(r *gatewayFigures) error {
-	b.say("measuring the rate")
+	b.logf("measuring the rate")
 	load := &ocspBench{bench: b.bench, connections: 16, slice: time.Second / 2}
 	for i := range b.requests {
 		if _, err := requestUntil(b.auth, b.requests[i:i+1], time.Time{}); err != nil {

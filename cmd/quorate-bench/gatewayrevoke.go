@@ -145,7 +145,7 @@ func (b *gatewayBench) configure(h *ipseclab.Host, config string) error {
 
 // revokeCells revokes the cells one after another. It does not wait for the CRLs in between.
 func (b *gatewayBench) revokeCells(r *gatewayFigures, cells []cell) error {
-	b.say("revoking %d devices", len(cells))
+	b.logf("revoking %d devices", len(cells))
 	ctx, cancel := context.WithTimeout(b.ctx, enforcementTimeout+time.Duration(len(cells))*2*time.Second)
 	defer cancel()
 	events := make(chan vici.Event, 16)

@@ -194,7 +194,7 @@ func (b *loginBench) prepare(s *serviceProcess, r *loginFigures) (*loginApp, err
 	if err != nil {
 		return nil, err
 	}
-	b.say("enrolling %s", cli.Count(b.subscribers, "subscriber"))
+	b.logf("enrolling %s", cli.Count(b.subscribers, "subscriber"))
 	begin := time.Now()
 	if err := b.enrol(s, api); err != nil {
 		return nil, err
@@ -211,7 +211,7 @@ func (b *loginBench) prepare(s *serviceProcess, r *loginFigures) (*loginApp, err
 		return nil, err
 	}
 	n := len(b.visitors)
-	b.say("first logins of %s; the service has needed %.0f MiB so far", cli.Count(n, "subscriber"), s.peakMiB())
+	b.logf("first logins of %s; the service has needed %.0f MiB so far", cli.Count(n, "subscriber"), s.peakMiB())
 	begin = time.Now()
 	err = b.issue(workload{name: "first login", request: b.byVisitor(app.ciba)}, n)
 	r.FirstLoginsPerSecond = float64(n) / time.Since(begin).Seconds()

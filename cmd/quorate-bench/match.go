@@ -105,16 +105,16 @@ func (b *matchBench) run() (_ *matchFigures, err error) {
 	}
 	defer services[0].stop()
 	defer services[1].stop()
-	asker, err1 := admin.Open(services[0].adminFile)
+	requester, err1 := admin.Open(services[0].adminFile)
 	owner, err2 := admin.Open(services[1].adminFile)
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, err
 	}
 	r := &matchFigures{Cores: runtime.NumCPU(), Numbers: b.numbers, Batch: b.batch}
-	if err := b.prepare(asker, owner, r); err != nil {
+	if err := b.prepare(requester, owner, r); err != nil {
 		return nil, err
 	}
-	if err := b.compare(asker, r); err != nil {
+	if err := b.compare(requester, r); err != nil {
 		return nil, err
 	}
 	r.AskerPeakMiB, r.OwnerPeakMiB = services[0].peakMiB(), services[1].peakMiB()
@@ -122,8 +122,8 @@ func (b *matchBench) run() (_ *matchFigures, err error) {
 }
 
 // prepare puts the even ones among the first 2 * b.numbers phone numbers on the owner's blocklist, and has both join.
-func (b *matchBench) prepare(asker, owner *admin.Client, r *matchFigures) error {
-	b.say("importing %s", cli.Count(b.numbers, "number"))
+func (b *matchBench) prepare(requester, owner *admin.Client, r *matchFigures) error {
+	b.logf("importing %s", cli.Count(b.numbers, "number"))
 	begin := time.Now()
 	for first := 0; first < b.numbers; first += match.MaxChanges {
 		var change matching.Change
@@ -136,7 +136,7 @@ func (b *matchBench) prepare(asker, owner *admin.Client, r *matchFigures) error 
 	}
 	r.ImportSeconds = time.Since(begin).Seconds()
 
-	b.say("building the tag list")
+	b.logf("building the tag list")
 	begin = time.Now()
 	status, err := matching.Build(b.ctx, owner, "join")
 	if err != nil {
@@ -148,18 +148,18 @@ func (b *matchBench) prepare(asker, owner *admin.Client, r *matchFigures) error 
 	if _, err := matching.Call[match.Quota](b.ctx, owner, "quota", match.Quota{Elements: 1 << 40}); err != nil {
 		return err
 	}
-	_, err = matching.Build(b.ctx, asker, "join")
+	_, err = matching.Build(b.ctx, requester, "join")
 	return err
 }
 
 // compare measures the services and the bare library in turns, after one request of each client that is not counted.
-func (b *matchBench) compare(asker *admin.Client, r *matchFigures) error {
+func (b *matchBench) compare(requester *admin.Client, r *matchFigures) error {
 	key, err := oprf.GenerateKey(oprf.SuiteRistretto255, rand.Reader)
 	if err != nil {
 		return err
 	}
 	workloads := []workload{
-		{name: "check", request: func(ctx context.Context, _ int) error { return b.check(ctx, asker) }},
+		{name: "check", request: func(ctx context.Context, _ int) error { return b.check(ctx, requester) }},
 		{name: "bare OPRF", request: func(context.Context, int) error { return b.bare(key) }}}
 	var rates [2][]float64
 	for _, w := range workloads {
@@ -174,7 +174,7 @@ func (b *matchBench) compare(asker *admin.Client, r *matchFigures) error {
 				return err
 			}
 			rates[i] = append(rates[i], float64(b.perTurn*b.batch)/time.Since(begin).Seconds())
-			b.say("turn %d: %s: %.0f/s", turn+1, w.name, rates[i][turn])
+			b.logf("turn %d: %s: %.0f/s", turn+1, w.name, rates[i][turn])
 		}
 		r.Ratios = append(r.Ratios, rates[0][turn]/rates[1][turn])
 	}
@@ -193,13 +193,13 @@ func (b *matchBench) nextBatch() []int {
 }
 
 // check sends one batch through both services, and fails unless every result is right.
-func (b *matchBench) check(ctx context.Context, asker *admin.Client) error {
+func (b *matchBench) check(ctx context.Context, requester *admin.Client) error {
 	indexes := b.nextBatch()
 	var request match.Request
 	for _, i := range indexes {
 		request.Queries = append(request.Queries, match.Query{Phone: phoneNumber(i)})
 	}
-	report, err := matching.Call[match.Report](ctx, asker, "check", request)
+	report, err := matching.Call[match.Report](ctx, requester, "check", request)
 	if err != nil {
 		return err
 	}

@@ -229,7 +229,7 @@ func (b *ocspBench) startPlain() error {
 		get[name] = value
 	}
 	post["Cache-Control"] = []string{"no-store"}
-	own := m.Faces.All[0].Server
+	own := m.Listeners.All[0].Server
 	b.plain = &http.Server{ReadHeaderTimeout: own.ReadHeaderTimeout, ReadTimeout: own.ReadTimeout, WriteTimeout: own.WriteTimeout,
 		IdleTimeout: own.IdleTimeout, MaxHeaderBytes: own.MaxHeaderBytes,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
@@ -301,7 +301,7 @@ func (b *ocspBench) method(method string) (out methodFigures, err error) {
 		}
 		ratio := sides[0].perSecond() / sides[1].perSecond()
 		out.Ratios = append(out.Ratios, ratio)
-		b.say("%s, turn %d of %d: %.0f answers/s, bare %.0f/s, ratio %.2f", method, turn, b.turns, sides[0].perSecond(), sides[1].perSecond(), ratio)
+		b.logf("%s, turn %d of %d: %.0f answers/s, bare %.0f/s, ratio %.2f", method, turn, b.turns, sides[0].perSecond(), sides[1].perSecond(), ratio)
 	}
 	out.AnswersPerSecond, out.PlainHTTPPerSecond, out.Ratio = median(rates[0]), median(rates[1]), median(slices.Clone(out.Ratios))
 	out.AnswerCPUMicroseconds, out.PlainHTTPCPUMicroseconds = median(costs[0]), median(costs[1])

@@ -35,7 +35,7 @@ const opensslCerts = 10_000
 func (b *ocspBench) openssl() (perSecond float64, err error) {
 	program, err := exec.LookPath("openssl")
 	if err != nil {
-		b.say("openssl is not installed")
+		b.logf("openssl is not installed")
 		return 0, nil
 	}
 	dir := filepath.Join(b.dir, "openssl")
@@ -55,8 +55,8 @@ func (b *ocspBench) openssl() (perSecond float64, err error) {
 	ctx, stop := context.WithCancel(b.ctx)
 	defer stop()
 	cmd := exec.CommandContext(ctx, program, "ocsp", "-port", port, "-index", "index.txt", "-CA", "ca.pem", "-rsigner", "ca.pem", "-rkey", "key.pem", "-nmin", "15")
-	var said bytes.Buffer
-	cmd.Dir, cmd.Stderr = dir, &said
+	var output bytes.Buffer
+	cmd.Dir, cmd.Stderr = dir, &output
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return 0, err
@@ -68,7 +68,7 @@ func (b *ocspBench) openssl() (perSecond float64, err error) {
 		stop()
 		_ = cmd.Wait() // It was killed, so the error is expected.
 		if err != nil {
-			err = fmt.Errorf("%w; openssl printed %q", err, said.String())
+			err = fmt.Errorf("%w; openssl printed %q", err, output.String())
 		}
 	}()
 	lines := bufio.NewScanner(out)
@@ -84,7 +84,7 @@ func (b *ocspBench) openssl() (perSecond float64, err error) {
 		}
 		rates = append(rates, one.perSecond())
 	}
-	b.say("openssl ocsp: %.0f answers/s", median(rates))
+	b.logf("openssl ocsp: %.0f answers/s", median(rates))
 	return median(rates), nil
 }
 

@@ -64,7 +64,7 @@ func (b *publishBench) throughput(r *publishFigures) error {
 			r.ProcessorRatios = append(r.ProcessorRatios, t.share)
 			r.ProcessorRatio = median(slices.Clone(r.ProcessorRatios))
 		}
-		b.say("turn %d of %d: %.0f certificates/s, limit %.0f, ratio %.2f, CPU ratio %.2f", i+1, b.turns, t.rate, t.limit, t.rate/t.limit, t.share)
+		b.logf("turn %d of %d: %.0f certificates/s, limit %.0f, ratio %.2f, CPU ratio %.2f", i+1, b.turns, t.rate, t.limit, t.rate/t.limit, t.share)
 	}
 	r.PublishedPerSecond, r.LimitPerSecond, r.Ratio = median(rates), median(limits), median(slices.Clone(r.Ratios))
 	var raw bytes.Buffer

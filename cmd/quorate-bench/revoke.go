@@ -208,7 +208,7 @@ func (b *revokeBench) publish() (ders [][]byte, leaves []uint64, err error) {
 			return nil, nil, err
 		}
 	}
-	b.say("%d certificates published", len(leaves))
+	b.logf("%d certificates published", len(leaves))
 	return ders, leaves, nil
 }
 
@@ -245,7 +245,7 @@ func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err e
 			return out, fmt.Errorf("%s: got OCSP status %d, want good", b.running[at].Name, got.Status)
 		}
 	}
-	told, errs := make([]revocationTimes, len(b.running)), make([]error, len(b.running)+1)
+	observed, errs := make([]revocationTimes, len(b.running)), make([]error, len(b.running)+1)
 	begin := time.Now()
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -254,14 +254,14 @@ func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err e
 		}
 	})
 	for at := range b.running {
-		wg.Go(func() { told[at], errs[at] = b.watch(ctx, at, request.Raw, begin) })
+		wg.Go(func() { observed[at], errs[at] = b.watch(ctx, at, request.Raw, begin) })
 	}
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return out, err
 	}
-	out.first = told[0].held
-	for _, t := range told {
+	out.first = observed[0].held
+	for _, t := range observed {
 		out = revocationTimes{first: min(out.first, t.held), held: max(out.held, t.held), final: max(out.final, t.final)}
 	}
 	return out, nil

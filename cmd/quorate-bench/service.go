@@ -82,7 +82,7 @@ func (b *serviceBench) startService() (*serviceProcess, error) {
 
 // startServices creates the services as "quorate up" does, and then runs the first n as child processes.
 func (b *serviceBench) startServices(n int) (services []*serviceProcess, _ error) {
-	b.say("starting %s", cli.Count(n, "service"))
+	b.logf("starting %s", cli.Count(n, "service"))
 	var nodes []string
 	for _, m := range b.running {
 		nodes = append(nodes, m.URL)
@@ -133,7 +133,7 @@ func (b *enrollBench) serviceWorkloads(s *serviceProcess, r *enrollFigures) ([]w
 		return nil, fmt.Errorf("creating ACME accounts: %w", err)
 	}
 	n := b.concurrency + b.turns*b.perTurn
-	b.say("publishing and transferring %s", cli.Count(n, "device"))
+	b.logf("publishing and transferring %s", cli.Count(n, "device"))
 	devices := make(chan device, n)
 	for len(devices) < n {
 		some, err := b.deliver(min(n-len(devices), 128), s.id)

@@ -75,7 +75,7 @@ func (b *ocspBench) signing() (f signingFigures, err error) {
 			rates[i], costs[i] = append(rates[i], side.perSecond()), append(costs[i], side.cpuMicroseconds())
 			ratios[i] = append(ratios[i], side.perSecond()/sides[0].perSecond())
 		}
-		b.say("turn %d of %d: %.0f signatures/s, %.0f first answers/s, %.0f answers/s with a nonce", turn+1, turns,
+		b.logf("turn %d of %d: %.0f signatures/s, %.0f first answers/s, %.0f answers/s with a nonce", turn+1, turns,
 			sides[0].perSecond(), sides[1].perSecond(), sides[2].perSecond())
 	}
 	return signingFigures{
@@ -97,7 +97,7 @@ func (b *ocspBench) signed(requests [][]byte, key crypto.Signer) (sides [3]loade
 	}); err != nil {
 		return sides, err
 	}
-	handler := b.running[0].Faces.All[0].Server.Handler
+	handler := b.running[0].Listeners.All[0].Server.Handler
 	for i, asked := range [][]*http.Request{first, fresh} {
 		if sides[i+1], err = onAllCores(len(asked), func(i int) error {
 			w := &sink{header: http.Header{}}

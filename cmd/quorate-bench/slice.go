@@ -133,7 +133,7 @@ func (b *sliceBench) run() (_ figures, err error) {
 	defer b.transport.CloseIdleConnections()
 
 	r := &sliceFigures{Members: b.members, Cores: runtime.NumCPU(), Links: b.links}
-	b.say("setting up %s", cli.Count(b.links, "link"))
+	b.logf("setting up %s", cli.Count(b.links, "link"))
 	ids := make([]slicing.ID, b.links)
 	b.sessions = make([]roaming.Session, b.links)
 	if r.SetUpSeconds, err = b.eachLink(http.StatusCreated, func(i int) (err error) {
@@ -149,7 +149,7 @@ func (b *sliceBench) run() (_ figures, err error) {
 	if err := b.rates(r); err != nil {
 		return nil, err
 	}
-	b.say("ending the links")
+	b.logf("ending the links")
 	r.TearDownSeconds, err = b.eachLink(http.StatusForbidden, func(i int) error { return b.visited.Change(b.ctx, slicing.End, ids[i]) })
 	r.GateMiB = b.gate.peakMiB()
 	return r, err
@@ -187,7 +187,7 @@ func (b *sliceBench) eachLink(status int, change func(i int) error) (float64, er
 }
 
 func (b *sliceBench) latencies(r *sliceFigures) error {
-	b.say("timing the start and the end of %s", cli.Count(b.samples, "link"))
+	b.logf("timing the start and the end of %s", cli.Count(b.samples, "link"))
 	var accepts, ends []float64
 	for i := b.links; i < b.links+b.samples; i++ {
 		offer, err := b.visited.Offer(b.ctx, b.terms(i), b.home.Name, slicing.ID{}, time.Now().Add(time.Hour))
@@ -219,7 +219,7 @@ func (b *sliceBench) latencies(r *sliceFigures) error {
 
 // rates loads the two proxies in turns. The first turn is not counted.
 func (b *sliceBench) rates(r *sliceFigures) error {
-	b.say("loading the gate and the bare proxy")
+	b.logf("loading the gate and the bare proxy")
 	var turns comparison
 	for range b.turns + 1 {
 		var turn [2]float64

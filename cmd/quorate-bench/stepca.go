@@ -44,7 +44,7 @@ type stepCA struct {
 }
 
 func (b *enrollBench) startStepCA(program string) (*stepCA, error) {
-	b.say("starting %s", program)
+	b.logf("starting %s", program)
 	addresses, err := freeport.Find(1)
 	if err != nil {
 		return nil, err

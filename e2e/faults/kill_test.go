@@ -347,7 +347,7 @@ func (c *processes) end() {
 			c.t.Errorf("%s accuses an honest member: %v %v", p.name, names, err)
 		}
 	}
-	f := &operate.FoundedCheck{Dir: c.dir, Deep: true}
+	f := &operate.DirectoryCheck{Dir: c.dir, Deep: true}
 	if err := f.Check(); err != nil {
 		c.t.Fatal(err)
 	}

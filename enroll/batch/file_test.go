@@ -145,7 +145,7 @@ func TestMake(t *testing.T) {
 func TestMakeSignsWithEveryKindOfKey(t *testing.T) {
 	for _, kind := range []profile.KeyKind{profile.P256, profile.P384, profile.Ed25519, profile.RSA} {
 		cfg := MakeConfig{Template: template(), Key: kind, DNSSuffix: "acme-cells.example"}
-		if err := ca.SecondOpinion(must(cfg.device(Row{Serial: "ACME-1"})).der); err != nil {
+		if err := ca.CheckWithX509(must(cfg.device(Row{Serial: "ACME-1"})).der); err != nil {
 			t.Errorf("%v: %v", kind, err)
 		}
 	}

@@ -102,7 +102,7 @@ func (cfg *OfferConfig) transfers(ctx context.Context, items []Item) ([]offered,
 }
 
 func lookUp(ctx context.Context, c *client.Client, keys []ledger.Hash) (devices []*client.Device, err error) {
-	err = c.Insist(ctx, func() error {
+	err = c.Retry(ctx, func() error {
 		devices, err = c.Devices(ctx, keys)
 		return err
 	})

@@ -29,7 +29,7 @@ func Verify(trust tlog.NoteVerifier, u URL, answer []byte, now time.Time, maxAge
 	if err := (&verify.Standing{AsOf: asOf}).Fresh(now, maxAge); err != nil {
 		return nil, err
 	}
-	c := &checker{trust: tlog.Remember(trust), consortium: u.Consortium, proofs: claimed.Metadata.Proof, now: now, maxAge: maxAge}
+	c := &checker{trust: tlog.CachingVerifier(trust), consortium: u.Consortium, proofs: claimed.Metadata.Proof, now: now, maxAge: maxAge}
 	result, err := (&resolution{URL: u, evidence: c, asOf: asOf}).run()
 	if code, _ := reason.CodeOf(err); code == reason.DIDNotFound {
 		return nil, unproved("the proofs are not of %s%s", u.DID, u.query())
@@ -104,7 +104,7 @@ func (c *checker) lastChange(e *entry) (*entry, error) {
 		return nil, err
 	}
 	if e.Op != nil {
-		if err := s.Vouched(&e.Op.Effects); err != nil {
+		if err := s.CheckCutOff(&e.Op.Effects); err != nil {
 			return nil, err
 		}
 	}

@@ -36,15 +36,15 @@ func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now ti
 	}
 	f.Main, f.Time = main, ledger.MillisOf(now)
 	rand.Read(f.Nonce[:])
-	if err := Rehearse(*f); err != nil {
+	if err := ValidateUnsigned(*f); err != nil {
 		return nil, err
 	}
 	return f.Draft()
 }
 
-// Rehearse validates a genesis before its members have signed it. It replaces their governance and block keys with
+// ValidateUnsigned validates a genesis before its members have signed it. It replaces their governance and block keys with
 // temporary ones, signs with those, and executes the resulting block.
-func Rehearse(f ledger.Founding) error {
+func ValidateUnsigned(f ledger.Founding) error {
 	var gov []ledger.Signer
 	var block ed25519.PrivateKey
 	f.Members = slices.Clone(f.Members)

@@ -20,7 +20,7 @@ const DefaultMembers = 4
 // Prepare creates a consortium in dir if dir is missing or empty. Otherwise it checks that dir holds a consortium with
 // the given number of members. If members is 0, any number is accepted.
 func Prepare(dir, genesis string, members int) error {
-	if Vacate(dir) == nil {
+	if RemoveIfEmpty(dir) == nil {
 		g, err := ReadGenesisFile(genesis, members)
 		if err != nil {
 			return input.Usage(err)

@@ -14,18 +14,18 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 )
 
-// ErrAlone is returned on an attempt to recover the only member of a consortium.
-var ErrAlone = errors.New("the only member of a consortium cannot recover, because it has no peers to fetch its data from")
+// ErrSoleMember is returned on an attempt to recover the only member of a consortium.
+var ErrSoleMember = errors.New("the only member of a consortium cannot recover, because it has no peers to fetch its data from")
 
-const Joining = ".joining" // Joining is the suffix of a recovering member's data directory while it is being created.
+const RecoveringSuffix = ".joining" // Joining is the suffix of a recovering member's data directory while it is being created.
 
 // Recover creates a member's data directory in a consortium's directory, and marks it for recovery from the peers.
 func Recover(dir, name string, genesis []byte) error {
-	return InitData(filepath.Join(dir, "nodes", name), filepath.Join(dir, name+Joining), genesis, true)
+	return InitData(filepath.Join(dir, "nodes", name), filepath.Join(dir, name+RecoveringSuffix), genesis, true)
 }
 
-// Vacate removes a directory if it is empty. It returns an error if anything else exists at the path.
-func Vacate(place string) error {
+// RemoveIfEmpty removes a directory if it is empty. It returns an error if anything else exists at the path.
+func RemoveIfEmpty(place string) error {
 	if err := syscall.Rmdir(place); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -35,7 +35,7 @@ func Vacate(place string) error {
 // InitData creates a node's data directory at genesis. It builds the directory at tmp and then renames it, so a crash
 // leaves no partial result. If rejoin is set, the node recovers its signing history from its peers before it signs.
 func InitData(place, tmp string, genesis []byte, rejoin bool) error {
-	if err := Vacate(place); err != nil {
+	if err := RemoveIfEmpty(place); err != nil {
 		if _, inUse := fsck.MemberSet(vfs.Default, place); errors.Is(inUse, fsck.ErrInUse) {
 			return fmt.Errorf("%s: %w; this member is running, and must not get a second node", place, inUse)
 		}

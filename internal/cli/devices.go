@@ -14,7 +14,7 @@ import (
 )
 
 // DeviceName returns the serial or instance id in a device's newest certificate.
-func DeviceName(l *client.Lived) string {
+func DeviceName(l *client.VerifiedHistory) string {
 	certs := l.History.Certificates
 	cert, err := certificateOf(certs[len(certs)-1].Publication.Entry)
 	if err != nil {
@@ -39,11 +39,11 @@ func certificateOf(entry []byte) (*profile.Certificate, error) {
 	return profile.Read(pub.Certificate)
 }
 
-// GoesOn reports whether the device of a revoked key now has another key, as a phrase that follows "the device". It
+// DescribeNewKey reports whether the device of a revoked key now has another key, as a phrase that follows "the device". It
 // returns "" if the device has none. A thief may have rekeyed the device before the revocation was ordered. The answer
 // must come from a log that includes index at.
-func GoesOn(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
-	life, err := LifeOf(ctx, c, key, at)
+func DescribeNewKey(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
+	life, err := HistoryOfKey(ctx, c, key, at)
 	if err != nil {
 		return Printable(fmt.Sprintf("may have another key; its history is unavailable: %v", err))
 	}
@@ -53,9 +53,9 @@ func GoesOn(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) s
 	return ""
 }
 
-// LifeOf returns the verified history of the device that has or had a key. The answer must come from a log that
+// HistoryOfKey returns the verified history of the device that has or had a key. The answer must come from a log that
 // includes index at.
-func LifeOf(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) (*client.Lived, error) {
+func HistoryOfKey(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) (*client.VerifiedHistory, error) {
 	life, err := c.HistoryOf(ctx, key, at)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, reason.New(reason.UnknownCertificate, "the node reports no published certificate for key %x", key)
@@ -73,15 +73,15 @@ func OrgID(s string) (id ledger.OrgID, err error) {
 }
 
 // currentActivation returns the status of the device's activation, or nil if it has none that is not revoked.
-func currentActivation(l *client.Lived) *verify.Standing {
+func currentActivation(l *client.VerifiedHistory) *verify.Standing {
 	if n := len(l.Claims); n > 0 && l.Claims[n-1].Status != ledger.Revoked {
 		return l.Claims[n-1]
 	}
 	return nil
 }
 
-// Whereabouts describes in one line which organisation holds a device, and whether the device is activated or retired.
-func Whereabouts(l *client.Lived) string {
+// DescribeCustody describes in one line which organisation holds a device, and whether the device is activated or retired.
+func DescribeCustody(l *client.VerifiedHistory) string {
 	out := "held by " + l.Names[l.Holder]
 	if l.Holder == l.Owner {
 		out += ", its owner"

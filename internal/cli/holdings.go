@@ -14,16 +14,16 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Holdings reads the registered organisations and namespaces, and verifies each against the log entry that registered
+// Registry reads the registered organisations and namespaces, and verifies each against the log entry that registered
 // it.
-type Holdings struct {
+type Registry struct {
 	Ctx    context.Context
 	Client *client.Client
 	Orgs   map[ledger.OrgID]*client.Organisation // cached by Organisations
 }
 
 // Organisations returns all organisations by id. It fetches them on the first call.
-func (h *Holdings) Organisations() (map[ledger.OrgID]*client.Organisation, error) {
+func (h *Registry) Organisations() (map[ledger.OrgID]*client.Organisation, error) {
 	if h.Orgs != nil {
 		return h.Orgs, nil
 	}
@@ -39,7 +39,7 @@ func (h *Holdings) Organisations() (map[ledger.OrgID]*client.Organisation, error
 }
 
 // Name returns an organisation's short name, or its id if the organisation is not in the cache.
-func (h *Holdings) Name(id ledger.OrgID) string {
+func (h *Registry) Name(id ledger.OrgID) string {
 	if o := h.Orgs[id]; o != nil {
 		return o.Name
 	}
@@ -47,7 +47,7 @@ func (h *Holdings) Name(id ledger.OrgID) string {
 }
 
 // Organisation finds an organisation by its short name or id.
-func (h *Holdings) Organisation(name string) (*client.Organisation, error) {
+func (h *Registry) Organisation(name string) (*client.Organisation, error) {
 	all, err := h.Organisations()
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (h *Holdings) Organisation(name string) (*client.Organisation, error) {
 }
 
 // Namespace finds an active namespace by TYPE:VALUE or by id.
-func (h *Holdings) Namespace(name string) (*client.Namespace, error) {
+func (h *Registry) Namespace(name string) (*client.Namespace, error) {
 	all, err := h.Client.Namespaces(h.Ctx)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func IsNamespace(n *client.Namespace, name string) bool {
 }
 
 // overlaps prints the existing namespaces that overlap those of an operation or a proposal, with their owners.
-func (h *Holdings) overlaps(out io.Writer, body []byte) error {
+func (h *Registry) overlaps(out io.Writer, body []byte) error {
 	wanted, err := wantedBy(body)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (h *Holdings) overlaps(out io.Writer, body []byte) error {
 		}
 		for _, n := range all {
 			if n.Ended == 0 && !from[n.ID] && n.Type == w.Type && state.Overlap(n.Type, w.Value, n.Value) {
-				PrintLine(out, "! namespace %s %s overlaps %s of %s%s", ledger.NamespaceTypeName(n.Type), w.Value, n.Value, h.Name(n.Owner), AsTold(n.Changed))
+				PrintLine(out, "! namespace %s %s overlaps %s of %s%s", ledger.NamespaceTypeName(n.Type), w.Value, n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed))
 			}
 		}
 	}
@@ -135,9 +135,9 @@ func wantedBy(body []byte) (out []*ledger.Namespace, err error) {
 	return out, nil
 }
 
-// AsTold returns a note for a record that has changed since its registration, and "" otherwise. The node reports such a
+// UnverifiedNote returns a note for a record that has changed since its registration, and "" otherwise. The node reports such a
 // change without proof.
-func AsTold(changed bool) string {
+func UnverifiedNote(changed bool) string {
 	if changed {
 		return "  unverified: changed since registration"
 	}

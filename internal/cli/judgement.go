@@ -28,7 +28,7 @@ type Judgement struct {
 	Detail      string            `json:"detail,omitempty"`
 	Published   *shownPublication `json:"published,omitempty"`
 	Standing    *shownStanding    `json:"standing,omitempty"`
-	Told        *shownAbsence     `json:"told,omitempty"`
+	Absence     *shownAbsence     `json:"told,omitempty"`
 	Receipt     string            `json:"receipt,omitempty"` // the file that submit wrote, or that snapshot check needs
 	DryRun      bool              `json:"dry_run,omitempty"` // the result is a node's unverified forecast
 }
@@ -81,19 +81,19 @@ func JudgementOf(it client.Item, on *verify.Trust) *Judgement {
 	return &Judgement{Name: it.Name, Certificate: hex.EncodeToString(sum[:]), Channel: ChannelOf(on.Policy().Origin)}
 }
 
-// Rule sets the reason code and the detail of the result.
-func (j *Judgement) Rule(c reason.Code, detail string) {
+// SetResult sets the reason code and the detail of the result.
+func (j *Judgement) SetResult(c reason.Code, detail string) {
 	j.Verdict, j.Detail = api.Verdict{Code: c, Reason: c.String()}, detail
 }
 
 // Unknown sets the result for a certificate that was not found, from what the members report.
-func (j *Judgement) Unknown(p client.Place) {
-	j.Told = &shownAbsence{Absent: append([]string{}, p.Absent...), Needed: p.Needed}
+func (j *Judgement) Unknown(p client.LookupResult) {
+	j.Absence = &shownAbsence{Absent: append([]string{}, p.Absent...), Needed: p.Needed}
 	code := reason.NoEvidence
 	if p.Unknown() {
 		code = reason.UnknownCertificate
 	}
-	j.Rule(code, Absent(p))
+	j.SetResult(code, DescribeAbsence(p))
 }
 
 // TextOut returns the writer for a command's text output, which discards it if the command prints JSON.
@@ -116,9 +116,9 @@ func (j *Judgement) Conclude(out io.Writer, asJSON bool, no error, publishedOnly
 	r, ok := errors.AsType[*reason.Error](no)
 	switch {
 	case ok:
-		j.Rule(r.Code, r.Detail)
+		j.SetResult(r.Code, r.Detail)
 	case no == nil:
-		j.Rule(reason.Accepted, "")
+		j.SetResult(reason.Accepted, "")
 	default:
 		return no
 	}
@@ -161,8 +161,8 @@ func ShowPublished(p *verify.Published) *shownPublication {
 	return out
 }
 
-// Tell prints the publication, one fact per line.
-func (p *shownPublication) Tell(w io.Writer) {
+// Print prints the publication, one fact per line.
+func (p *shownPublication) Print(w io.Writer) {
 	fmt.Fprintf(w, "log index  %d of %d\n", p.Leaf, p.Size)
 	if p.Log > 0 {
 		fmt.Fprintf(w, "log        %d\n", p.Log)
@@ -184,7 +184,7 @@ func (p *shownPublication) Tell(w io.Writer) {
 // p. p is nil if the command made the change itself.
 func ShowStanding(p *verify.Published, s *verify.Standing) *shownStanding {
 	out := &shownStanding{Status: s.Status.String(), AsOf: s.AsOf}
-	if p != nil && s.Vouched(&p.Effects) != nil {
+	if p != nil && s.CheckCutOff(&p.Effects) != nil {
 		return out
 	}
 	if why, changed := s.Reason(); changed {
@@ -196,8 +196,8 @@ func ShowStanding(p *verify.Published, s *verify.Standing) *shownStanding {
 	return out
 }
 
-// Tell prints the status and its cause, one fact per line.
-func (s *shownStanding) Tell(w io.Writer) {
+// Print prints the status and its cause, one fact per line.
+func (s *shownStanding) Print(w io.Writer) {
 	fmt.Fprintf(w, "status     %s as of %s\n", Status(w, s.Status), s.AsOf.Format(time.RFC3339))
 	if c := s.Changed; c != nil {
 		fmt.Fprintf(w, "changed    %s by %s, reason %s, at log index %d\n", c.Time.Format(time.RFC3339), c.By, c.Reason, c.Leaf)
@@ -207,8 +207,8 @@ func (s *shownStanding) Tell(w io.Writer) {
 	}
 }
 
-// Absent says which members report that a certificate is not published, and what to do if they are too few.
-func Absent(p client.Place) string {
+// DescribeAbsence says which members report that a certificate is not published, and what to do if they are too few.
+func DescribeAbsence(p client.LookupResult) string {
 	who := strings.Join(p.Absent, ", ") + " report"
 	switch len(p.Absent) {
 	case 0:

@@ -195,8 +195,8 @@ func NewTally(out io.Writer, asJSON bool) *Tally {
 	return &Tally{out: out, json: asJSON, counts: map[string]int{}}
 }
 
-// Say prints the result for one certificate and counts it under word. exit is the exit code for that result.
-func (t *Tally) Say(j *Judgement, word string, exit int) error {
+// Report prints the result for one certificate and counts it under word. exit is the exit code for that result.
+func (t *Tally) Report(j *Judgement, word string, exit int) error {
 	if t.counts[word] == 0 {
 		t.order = append(t.order, word)
 	}
@@ -216,12 +216,12 @@ func (t *Tally) Say(j *Judgement, word string, exit int) error {
 // returns any other error that has no reason code.
 func (t *Tally) Verdict(j *Judgement, err error) error {
 	if err == nil {
-		j.Rule(reason.Accepted, "")
-		return t.Say(j, "good", ExitYes)
+		j.SetResult(reason.Accepted, "")
+		return t.Report(j, "good", ExitYes)
 	}
 	if errors.Is(err, client.ErrNoNode) {
-		j.Rule(reason.NoEvidence, err.Error())
-		return t.Say(j, "unanswered", ExitUnknown)
+		j.SetResult(reason.NoEvidence, err.Error())
+		return t.Report(j, "unanswered", ExitUnknown)
 	}
 	r, ok := errors.AsType[*reason.Error](err)
 	if !ok {
@@ -231,17 +231,17 @@ func (t *Tally) Verdict(j *Judgement, err error) error {
 	if code, _ := ExitCode(err); code == ExitUnknown || code == ExitNoNode { // for example, busy
 		exit = ExitUnknown
 	}
-	j.Rule(r.Code, r.Detail)
-	return t.Say(j, r.Code.String(), exit)
+	j.SetResult(r.Code, r.Detail)
+	return t.Report(j, r.Code.String(), exit)
 }
 
 // Missing prints the result for a certificate that was not found: the members' statements, or the error from the nodes.
-func (t *Tally) Missing(j *Judgement, p client.Place) error {
+func (t *Tally) Missing(j *Judgement, p client.LookupResult) error {
 	if p.Err != nil && !p.Unknown() {
 		return t.Verdict(j, p.Err)
 	}
 	j.Unknown(p)
-	return t.Say(j, "unknown", ExitUnknown)
+	return t.Report(j, "unknown", ExitUnknown)
 }
 
 // End prints the counts. It returns the exit code as an error, or nil if all results were good.

@@ -13,7 +13,7 @@ import (
 
 // Losses prints what an operation takes away, and from which organisation: transferred or ended namespaces, and
 // bulk-revoked certificates. A failed lookup is printed and is not an error, because the operation itself is verified.
-func (h *Holdings) Losses(w io.Writer, o api.Operation) {
+func (h *Registry) Losses(w io.Writer, o api.Operation) {
 	var err error
 	switch {
 	case o.NamespaceChange != nil:
@@ -26,7 +26,7 @@ func (h *Holdings) Losses(w io.Writer, o api.Operation) {
 	}
 }
 
-func (h *Holdings) lostNames(w io.Writer, c *api.NamespaceChange) error {
+func (h *Registry) lostNames(w io.Writer, c *api.NamespaceChange) error {
 	if _, err := h.Organisations(); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (h *Holdings) lostNames(w io.Writer, c *api.NamespaceChange) error {
 	}
 	for ; len(lost) > 0; lost = lost[1:] {
 		n := lost[0]
-		PrintLine(w, "- namespace %s %s of %s%s", ledger.NamespaceTypeName(n.Type), n.Value, h.Name(n.Owner), AsTold(n.Changed))
+		PrintLine(w, "- namespace %s %s of %s%s", ledger.NamespaceTypeName(n.Type), n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed))
 		if id := n.ID.String(); c.Action == ledger.EndNamespace.String() { // Its delegations end too.
 			lost = append(lost, parts[id]...)
 			delete(parts, id) // A dishonest node could report a cycle.
@@ -56,7 +56,7 @@ func (h *Holdings) lostNames(w io.Writer, c *api.NamespaceChange) error {
 	return nil
 }
 
-func (h *Holdings) lostCertificates(w io.Writer, c *api.CutOff) error {
+func (h *Registry) lostCertificates(w io.Writer, c *api.CutOff) error {
 	target, err := hex.DecodeString(c.Target)
 	if err != nil {
 		return fmt.Errorf("decoding the target of the bulk revocation: %w", err)
@@ -90,7 +90,7 @@ func (h *Holdings) lostCertificates(w io.Writer, c *api.CutOff) error {
 }
 
 // certificates returns, as text, how many certificates the endorsers endorsed at or after a log index.
-func (h *Holdings) certificates(vouchers [][]byte, from uint64) (string, error) {
+func (h *Registry) certificates(vouchers [][]byte, from uint64) (string, error) {
 	sum, least := uint64(0), ""
 	for _, v := range vouchers {
 		n, all, err := h.countEndorsed(v, from, maxCounted)
@@ -105,7 +105,7 @@ func (h *Holdings) certificates(vouchers [][]byte, from uint64) (string, error) 
 }
 
 // endorsers returns the ids of an organisation's line keys and CA keys, as reported by the node.
-func (h *Holdings) endorsers(org ledger.OrgID) (out [][]byte, err error) {
+func (h *Registry) endorsers(org ledger.OrgID) (out [][]byte, err error) {
 	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordRegistry, nil, nil) {
 		var k ledger.RegisteredKey
 		if err == nil {
@@ -127,7 +127,7 @@ const maxCounted = 10_000
 
 // countEndorsed counts the certificates that an endorser endorsed at or after a log index, as reported by the node. It
 // reads the newest run and at most most runs before it. all is false if there may be more certificates.
-func (h *Holdings) countEndorsed(voucher []byte, from, most uint64) (n uint64, all bool, err error) {
+func (h *Registry) countEndorsed(voucher []byte, from, most uint64) (n uint64, all bool, err error) {
 	var u ledger.Usage
 	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordUsage, voucher, nil) {
 		if err == nil && bytes.Equal(rec.Key, voucher) {

@@ -15,7 +15,7 @@ func TestCutOffIsCounted(t *testing.T) {
 	second := net.Publish(t, "ACME-2").Leaf
 	net.Publish(t, "ACME-3")
 	id := net.Signer(t, "acme-cells", "line.key").KeyID()
-	h := &Holdings{Ctx: t.Context(), Client: net.Client}
+	h := &Registry{Ctx: t.Context(), Client: net.Client}
 	for _, x := range []struct {
 		from, most uint64
 		count      uint64

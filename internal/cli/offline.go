@@ -54,6 +54,6 @@ func (o *Offline) Trust(out io.Writer) (*verify.Trust, error) {
 	if p, err = followFile(p, o.channelMembers); err != nil {
 		return nil, err
 	}
-	TellChannel(out, f)
+	PrintChannel(out, f)
 	return p, nil
 }

@@ -54,7 +54,7 @@ func RefusedOperation(cmd *cobra.Command, c *client.Client, body []byte, code re
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "! the consortium requires at least --hold %s\n", Milliseconds(uint64(now.Hold)))
 	case reason.NamespaceOverlap:
-		h := &Holdings{Ctx: cmd.Context(), Client: c}
+		h := &Registry{Ctx: cmd.Context(), Client: c}
 		if err := h.overlaps(cmd.OutOrStdout(), body); err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "cannot fetch the overlapping namespaces: %s\n", Message(err))
 		}

@@ -80,10 +80,10 @@ func (r *Remote) Client() (*client.Client, error) {
 	return c.Of(f)
 }
 
-// ToldHealth fetches a node's /healthz, which is unverified. below is "" for all channels, or "/NAME" for one.
-func ToldHealth(ctx context.Context, node, below string) (*server.HealthPage, error) {
+// FetchHealth fetches a node's /healthz, which is unverified. below is "" for all channels, or "/NAME" for one.
+func FetchHealth(ctx context.Context, node, below string) (*server.HealthPage, error) {
 	// An unhealthy node sends the same page with status 503.
-	data, _, err := ToldPage(ctx, node, server.HealthPrefix+below, 4<<20)
+	data, _, err := FetchPage(ctx, node, server.HealthPrefix+below, 4<<20)
 	if err != nil {
 		return nil, err
 	}
@@ -94,8 +94,8 @@ func ToldHealth(ctx context.Context, node, below string) (*server.HealthPage, er
 	return &h, nil
 }
 
-// ToldPage fetches at most most bytes of a node's page, and returns them with the HTTP status. The page is unverified.
-func ToldPage(ctx context.Context, node, path string, most int64) (data []byte, status int, err error) {
+// FetchPage fetches at most most bytes of a node's page, and returns them with the HTTP status. The page is unverified.
+func FetchPage(ctx context.Context, node, path string, most int64) (data []byte, status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(node, "/")+path, nil)

@@ -56,7 +56,7 @@ type Resolver struct {
 
 // Device returns the verified history of the device that a DID or ORG/SERIAL names. The error has the code
 // reason.UnknownCertificate if the organisation has no such device.
-func (r *Resolver) Device(ctx context.Context, name string) (*client.Lived, error) {
+func (r *Resolver) Device(ctx context.Context, name string) (*client.VerifiedHistory, error) {
 	if !strings.HasPrefix(name, "did:") {
 		org, serial, _ := strings.Cut(name, "/")
 		history, err := r.BySerial(ctx, org, serial)
@@ -83,11 +83,11 @@ func (r *Resolver) Device(ctx context.Context, name string) (*client.Lived, erro
 
 // BySerial returns the verified history of the device with a serial or instance id. org is the short name of its owner.
 // The error has the code reason.UnknownOrganisation or reason.UnknownCertificate if the node knows no such device.
-func (r *Resolver) BySerial(ctx context.Context, org, serial string) (*client.Lived, error) {
+func (r *Resolver) BySerial(ctx context.Context, org, serial string) (*client.VerifiedHistory, error) {
 	return r.find(ctx, org, serial, ledger.DeviceSerial, ledger.DeviceInstance)
 }
 
-func (r *Resolver) find(ctx context.Context, org, serial string, kinds ...uint8) (*client.Lived, error) {
+func (r *Resolver) find(ctx context.Context, org, serial string, kinds ...uint8) (*client.VerifiedHistory, error) {
 	owner, err := r.owner(ctx, org)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (r *Resolver) owner(ctx context.Context, name string) (ledger.OrgID, error)
 }
 
 // checkDevice checks that every certificate in a history has the given owner and serial.
-func checkDevice(history *client.Lived, owner ledger.OrgID, kind uint8, serial string) error {
+func checkDevice(history *client.VerifiedHistory, owner ledger.OrgID, kind uint8, serial string) error {
 	for _, c := range history.History.Certificates {
 		cert, err := profile.Read(ledger.PublishedIn(c.Publication.Entry))
 		if err != nil {
@@ -152,7 +152,7 @@ func checkDevice(history *client.Lived, owner ledger.OrgID, kind uint8, serial s
 // CurrentCertificate returns the index in history.Certificates of the certificate that represents the device at a
 // time. It prefers a good certificate within its validity period, then a suspended one within it, then any that is not
 // revoked. Among equals it chooses the newest. Operator certificates are never chosen.
-func CurrentCertificate(history *client.Lived, now time.Time) int {
+func CurrentCertificate(history *client.VerifiedHistory, now time.Time) int {
 	best, bestRank := 0, 0
 	for i, s := range history.Certificates {
 		rank := 3
@@ -172,7 +172,7 @@ func CurrentCertificate(history *client.Lived, now time.Time) int {
 }
 
 // CertificateAt returns the DER of the certificate with index i in history.Certificates.
-func CertificateAt(history *client.Lived, i int) []byte {
+func CertificateAt(history *client.VerifiedHistory, i int) []byte {
 	return ledger.PublishedIn(history.History.Certificates[i].Publication.Entry)
 }
 

@@ -18,8 +18,8 @@ import (
 // all nodes because that one could be dishonest, but a node that hangs must not block the command.
 const OthersWait = 5 * time.Second
 
-// KeyWord is one node's answer to a key that revokes itself.
-type KeyWord struct {
+// KeyRevocationResult is one node's answer to a key that revokes itself.
+type KeyRevocationResult struct {
 	Node    string
 	Channel string // set if the node serves several channels
 	ledger.Verdict
@@ -28,37 +28,37 @@ type KeyWord struct {
 }
 
 // Took reports whether the key is now revoked as compromised, according to the node.
-func (w KeyWord) Took() bool {
+func (w KeyRevocationResult) Took() bool {
 	// AlreadyRevoked implies compromise here.
 	return w.Err == nil && (w.Code == reason.Accepted || w.Code == reason.AlreadyRevoked)
 }
 
 // From returns the node's URL, with the channel if the node serves several.
-func (w KeyWord) From() string {
+func (w KeyRevocationResult) From() string {
 	if w.Channel == "" {
 		return w.Node
 	}
 	return w.Node + " (channel " + w.Channel + ")"
 }
 
-// A KeyTeller sends a key's revocation to one node, and calls say with the answer for each channel.
-type KeyTeller func(ctx context.Context, say func(KeyWord))
+// A KeyRevoker sends a key's revocation to one node, and calls say with the answer for each channel.
+type KeyRevoker func(ctx context.Context, report func(KeyRevocationResult))
 
-// KeyTellers returns one KeyTeller for each node. Without a policy, the answers are not verified.
-func (r *Remote) KeyTellers(of *client.Compromise, key ledger.Hash) (out []KeyTeller, err error) {
+// KeyRevokers returns one KeyRevoker for each node. Without a policy, the answers are not verified.
+func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyRevoker, err error) {
 	if r.Policy != "" {
 		c, err := r.Client()
 		if err != nil {
 			return nil, err
 		}
-		nodes, err := c.Apart()
+		nodes, err := c.PerNode()
 		for i, c := range nodes {
-			out = append(out, func(ctx context.Context, say func(KeyWord)) {
-				w := KeyWord{Node: r.Nodes[i]}
+			out = append(out, func(ctx context.Context, report func(KeyRevocationResult)) {
+				w := KeyRevocationResult{Node: r.Nodes[i]}
 				if w.Verdict, w.Err = c.RevokeKey(ctx, of); w.Took() {
-					w.Device = GoesOn(ctx, c, key, w.Leaf)
+					w.Device = DescribeNewKey(ctx, c, key, w.Leaf)
 				}
-				say(w)
+				report(w)
 			})
 		}
 		return out, err
@@ -73,14 +73,14 @@ func (r *Remote) KeyTellers(of *client.Compromise, key ledger.Hash) (out []KeyTe
 		return nil, input.Usage(err)
 	}
 	for _, node := range r.Nodes {
-		out = append(out, func(ctx context.Context, say func(KeyWord)) { r.revokeOnChannels(ctx, node, of, say) })
+		out = append(out, func(ctx context.Context, report func(KeyRevocationResult)) { r.revokeOnChannels(ctx, node, of, report) })
 	}
 	return out, nil
 }
 
 // revokeOnChannels sends the revocation to the channel that the flags name, or else to every channel that the node serves.
 // The finder of a leaked key may not know on which channel it is published.
-func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.Compromise, say func(KeyWord)) {
+func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.Compromise, report func(KeyRevocationResult)) {
 	names := []string{r.Channel}
 	if r.Channel == "" {
 		if served, err := servedAt(ctx, node); err == nil {
@@ -90,7 +90,7 @@ func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.C
 	var all sync.WaitGroup
 	for _, name := range names {
 		all.Go(func() {
-			w := KeyWord{Node: node}
+			w := KeyRevocationResult{Node: node}
 			if len(names) > 1 {
 				w.Channel = name
 			}
@@ -98,7 +98,7 @@ func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.C
 			if c, w.Err = client.New(client.Config{Nodes: []string{node}, Channel: name, Wait: r.wait}); w.Err == nil {
 				w.Verdict, w.Err = c.RevokeKey(ctx, of)
 			}
-			say(w)
+			report(w)
 		})
 	}
 	all.Wait()
@@ -106,7 +106,7 @@ func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.C
 
 // servedAt returns the channels that a node reports that it serves.
 func servedAt(ctx context.Context, node string) ([]string, error) {
-	h, err := ToldHealth(ctx, node, "")
+	h, err := FetchHealth(ctx, node, "")
 	if err != nil {
 		return nil, err
 	}
@@ -120,20 +120,20 @@ func servedAt(ctx context.Context, node string) ([]string, error) {
 	return names, nil
 }
 
-// AtOnce runs all tellers concurrently and yields the answers as they arrive. It cancels the remaining ones
+// RevokeOnAllNodes runs all tellers concurrently and yields the answers as they arrive. It cancels the remaining ones
 // [OthersWait] after the first acceptance.
-func AtOnce(ctx context.Context, tell []KeyTeller) iter.Seq[KeyWord] {
-	return func(yield func(KeyWord) bool) {
+func RevokeOnAllNodes(ctx context.Context, revokers []KeyRevoker) iter.Seq[KeyRevocationResult] {
+	return func(yield func(KeyRevocationResult) bool) {
 		ctx, giveUp := context.WithCancel(ctx)
 		defer giveUp()
-		said, gone := make(chan KeyWord), make(chan struct{})
+		results, gone := make(chan KeyRevocationResult), make(chan struct{})
 		defer close(gone)
 		var all sync.WaitGroup
-		for _, t := range tell {
+		for _, t := range revokers {
 			all.Go(func() {
-				t(ctx, func(w KeyWord) {
+				t(ctx, func(w KeyRevocationResult) {
 					select {
-					case said <- w:
+					case results <- w:
 					case <-gone: // The caller has stopped iterating.
 					}
 				})
@@ -141,10 +141,10 @@ func AtOnce(ctx context.Context, tell []KeyTeller) iter.Seq[KeyWord] {
 		}
 		go func() {
 			all.Wait()
-			close(said)
+			close(results)
 		}()
 		var rest *time.Timer
-		for w := range said {
+		for w := range results {
 			if rest == nil && w.Took() {
 				rest = time.AfterFunc(OthersWait, giveUp)
 				defer rest.Stop()

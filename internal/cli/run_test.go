@@ -66,7 +66,7 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 // established, that more than a yes, and a yes more than that there is no such certificate.
 func TestWorst(t *testing.T) {
 	t.Parallel()
-	none := NotThere(client.Place{Absent: []string{"ca-a"}})
+	none := NotThere(client.LookupResult{Absent: []string{"ca-a"}})
 	stale, revoked, silent := Exit(ExitUnknown), Exit(ExitNo), fmt.Errorf("%w: b2b", client.ErrNoNode)
 	for _, c := range []struct {
 		answers []error
@@ -76,7 +76,7 @@ func TestWorst(t *testing.T) {
 		{[]error{none, nil}, ExitYes},
 		{[]error{nil, none}, ExitYes},
 		{[]error{nil, stale}, ExitUnknown},
-		{[]error{nil, NotThere(client.Place{})}, ExitUnknown},
+		{[]error{nil, NotThere(client.LookupResult{})}, ExitUnknown},
 		{[]error{nil, none, silent}, ExitNoNode},
 		{[]error{revoked, silent, stale}, ExitNo},
 		{[]error{silent, nil, revoked}, ExitNo},

@@ -16,7 +16,7 @@ type serials struct {
 }
 
 // Serials returns the active serial prefixes. It also loads the organisations.
-func (h *Holdings) Serials() (out []serials, err error) {
+func (h *Registry) Serials() (out []serials, err error) {
 	if _, err := h.Organisations(); err != nil {
 		return nil, err
 	}

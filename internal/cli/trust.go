@@ -18,8 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// TellChannel prints a line that describes a verified further channel.
-func TellChannel(w io.Writer, f *verify.Further) {
+// PrintChannel prints a line that describes a verified further channel.
+func PrintChannel(w io.Writer, f *verify.Further) {
 	fmt.Fprintf(w, "channel    %s, id %s, of %s: verified at log index %d of the main channel\n", f.Name, hex.EncodeToString(f.ID[:]), strings.Join(bootstrap.MemberNames(f.Set), ", "), f.Leaf)
 }
 
@@ -75,7 +75,7 @@ func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client)
 		if err != nil {
 			return err
 		}
-		TellChannel(x.Out, proved)
+		PrintChannel(x.Out, proved)
 		answers = append(answers, ask(c))
 	}
 	return worst(answers)
@@ -86,7 +86,7 @@ var errNotThere = fmt.Errorf("no such certificate: %w", Exit(ExitUnknown))
 
 // NotThere returns the result for a certificate that was not found. If no member has signed a statement of its absence,
 // the result is merely indeterminate.
-func NotThere(p client.Place) error {
+func NotThere(p client.LookupResult) error {
 	if len(p.Absent) == 0 {
 		return Exit(ExitUnknown)
 	}
@@ -97,13 +97,13 @@ func NotThere(p client.Place) error {
 // definite no, indeterminate, valid, or not published.
 func worst(answers []error) error {
 	rank := func(err error) int {
-		v, told := errors.AsType[Exit](err)
+		v, printed := errors.AsType[Exit](err)
 		switch {
 		case errors.Is(err, errNotThere):
 			return 0
 		case err == nil:
 			return 1
-		case told && int(v) == ExitNo:
+		case printed && int(v) == ExitNo:
 			return 3
 		}
 		return 2

@@ -63,7 +63,7 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 	if c.Set, err = newestSet(dir, c.founders, log); err != nil {
 		return nil, err
 	}
-	if c.local, err = Residents(dir, c.founders, c.Set, log); err != nil {
+	if c.local, err = LocalMembers(dir, c.founders, c.Set, log); err != nil {
 		return nil, err
 	}
 	if c.responders, err = bootstrap.ResponderKeys(dir, c.local); err != nil {

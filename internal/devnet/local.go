@@ -35,9 +35,9 @@ func newestSet(dir string, founders *ledger.MemberSet, log *slog.Logger) (*ledge
 	return newest, nil
 }
 
-// Residents returns the members of set whose nodes run in dir: the initial members, and later members whose keys are in
+// LocalMembers returns the members of set whose nodes run in dir: the initial members, and later members whose keys are in
 // dir. It logs a warning for each member that has left or that runs elsewhere.
-func Residents(dir string, founders, set *ledger.MemberSet, log *slog.Logger) (here []ledger.Member, err error) {
+func LocalMembers(dir string, founders, set *ledger.MemberSet, log *slog.Logger) (here []ledger.Member, err error) {
 	for _, m := range founders.Members {
 		if set.ByName(m.Name) == nil {
 			log.Warn("not starting a member that was removed", "member", m.Name, "member set", set.Number)
@@ -68,9 +68,9 @@ func hasKeys(dir, name string) (bool, error) {
 	return err == nil, err
 }
 
-// CheckResident returns an error unless name is an initial member or has its keys in dir. The member's node later
+// CheckLocalMember returns an error unless name is an initial member or has its keys in dir. The member's node later
 // checks that the consortium has admitted it.
-func CheckResident(dir, name string, founders *ledger.MemberSet) error {
+func CheckLocalMember(dir, name string, founders *ledger.MemberSet) error {
 	if founders.ByName(name) != nil {
 		return nil
 	}

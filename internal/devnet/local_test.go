@@ -43,7 +43,7 @@ func TestResidents(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var said bytes.Buffer
-			here, err := Residents(dir, founders, c.set, slog.New(slog.NewTextHandler(&said, nil)))
+			here, err := LocalMembers(dir, founders, c.set, slog.New(slog.NewTextHandler(&said, nil)))
 			if err != nil || !slices.Equal(bootstrap.NamesOf(here), c.here) {
 				t.Fatalf("%v, want %v (%v)", bootstrap.NamesOf(here), c.here, err)
 			}

@@ -64,13 +64,13 @@ func ProfileIDs(names []string) ([]uint64, error) {
 	return out, nil
 }
 
-// CutReasons maps the names of the reasons that a bulk revocation may give to their RFC 5280 codes.
-var CutReasons = map[string]uint64{"unspecified": ledger.Unspecified, "affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded,
+// BulkRevocationReasons maps the names of the reasons that a bulk revocation may give to their RFC 5280 codes.
+var BulkRevocationReasons = map[string]uint64{"unspecified": ledger.Unspecified, "affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded,
 	"cessationOfOperation": ledger.Cessation, "privilegeWithdrawn": ledger.PrivilegeWithdrawn}
 
-// KnownRules returns an error if this build does not support a protocol version. A node stops when such a version takes
+// CheckProtocolVersion returns an error if this build does not support a protocol version. A node stops when such a version takes
 // effect.
-func KnownRules(version uint64) error {
+func CheckProtocolVersion(version uint64) error {
 	if version > ledger.NewestRules {
 		return Usage(fmt.Errorf("this build supports protocol versions up to %d; first upgrade every member to a build that supports %d", ledger.NewestRules, version))
 	}

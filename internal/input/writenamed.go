@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
-// SparesKeys returns an error if path is a private key file, so that a command does not overwrite it.
-func SparesKeys(path string) error {
+// CheckNotPrivateKey returns an error if path is a private key file, so that a command does not overwrite it.
+func CheckNotPrivateKey(path string) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil // Reading a pipe could block.
 	}
@@ -26,7 +26,7 @@ func SparesKeys(path string) error {
 
 // WriteNamed writes a public file that the user named. It never overwrites a private key. All errors are usage errors.
 func WriteNamed(path string, data []byte) error {
-	if err := SparesKeys(path); err != nil {
+	if err := CheckNotPrivateKey(path); err != nil {
 		return err
 	}
 	if err := WriteThrough(path, func(w io.Writer) error {

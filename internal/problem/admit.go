@@ -20,7 +20,7 @@ var errEvicted = errors.New("the request was evicted to free a slot for another 
 //
 // The request may later be evicted in favour of another client. Its context is then cancelled, and its reads and writes
 // time out shortly afterwards. The handler should report the resulting failure with Refuse.
-func Admit(p *share.Places, w http.ResponseWriter, r *http.Request) (leave func(), err error) {
+func Admit(p *share.Slots, w http.ResponseWriter, r *http.Request) (leave func(), err error) {
 	ctx, end := context.WithCancelCause(r.Context()) // also cancelled when the request ends
 	leave, err = p.Occupy(ctx, share.Client(r.RemoteAddr), func() {
 		end(errEvicted)
@@ -40,13 +40,13 @@ func Admit(p *share.Places, w http.ResponseWriter, r *http.Request) (leave func(
 	return leave, nil
 }
 
-// MadeRoom reports whether the request was evicted from its slot. Failures after that are not the client's fault.
-func MadeRoom(r *http.Request) bool { return errors.Is(context.Cause(r.Context()), errEvicted) }
+// Evicted reports whether the request was evicted from its slot. Failures after that are not the client's fault.
+func Evicted(r *http.Request) bool { return errors.Is(context.Cause(r.Context()), errEvicted) }
 
 // Refuse is like Write, for a request that went through Admit. If the request was evicted, Refuse extends the write
 // deadline so that the response can be sent, and closes the connection afterwards.
 func Refuse(w http.ResponseWriter, r *http.Request, e *reason.Error) {
-	if MadeRoom(r) {
+	if Evicted(r) {
 		w.Header().Set("Connection", "close")
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(grace)) // cannot fail; see Admit
 	}

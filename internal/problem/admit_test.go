@@ -36,7 +36,7 @@ func TestMakesRoom(t *testing.T) {
 					if _, err := io.ReadAll(r.Body); err == nil {
 						<-r.Context().Done()
 					}
-					if MadeRoom(r) {
+					if Evicted(r) {
 						time.Sleep(c.takes)
 					}
 					if !c.done {
@@ -63,7 +63,7 @@ func TestMakesRoom(t *testing.T) {
 
 // crowded serves two places. A path is a client: /slow is answered as the test wants, others at once.
 func crowded(t *testing.T, slow http.HandlerFunc) pipes {
-	l, places := make(pipes), share.NewPlaces(2, 2).Shared(time.Second, time.Second)
+	l, places := make(pipes), share.NewSlots(2, 2).WithEviction(time.Second, time.Second)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.RemoteAddr = r.URL.Path
 		leave, err := Admit(places, w, r)

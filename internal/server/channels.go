@@ -195,9 +195,9 @@ type further struct {
 // scanInterval is the interval at which the channels directory is scanned.
 const scanInterval = time.Second
 
-// Attend starts the further channels, and watches for new ones until the member stops. It calls ready when a channel
+// WatchChannels starts the further channels, and watches for new ones until the member stops. It calls ready when a channel
 // starts to serve clients.
-func (m *Member) Attend(ready func(url string, c *Channel)) {
+func (m *Member) WatchChannels(ready func(url string, c *Channel)) {
 	f := &further{m: m, ready: ready, seen: map[string]string{}, of: map[string]*Channel{}}
 	f.ctx, f.stop = context.WithCancel(context.Background())
 	m.further = f
@@ -235,7 +235,7 @@ func (f *further) scan() {
 		}
 		c, err := ReadChannel(filepath.Join(f.m.cfg.Channels, name), name, f.m.first, f.m.Name)
 		if err == nil {
-			err = f.m.Faces.addChannel(c)
+			err = f.m.Listeners.addChannel(c)
 		}
 		if f.logOnce(name, err); err != nil {
 			continue
@@ -272,7 +272,7 @@ func (f *further) run(c *Channel) {
 	}
 	if err == nil {
 		c.setRunning(n, row)
-		err = f.m.Faces.updateRoutes(c)
+		err = f.m.Listeners.updateRoutes(c)
 	}
 	if err != nil {
 		if f.ctx.Err() == nil {
@@ -281,7 +281,7 @@ func (f *further) run(c *Channel) {
 		}
 		return
 	}
-	f.ready(f.m.Faces.url(c), c)
+	f.ready(f.m.Listeners.url(c), c)
 	ctx, stop := context.WithCancel(f.ctx)
 	defer stop()
 	f.wg.Go(func() { f.m.followResponderKey(ctx, c, n) })
@@ -297,7 +297,7 @@ func (f *further) run(c *Channel) {
 func (f *further) leave(c *Channel, n *node.Node, why error, log *slog.Logger) {
 	c.setStopped(ExplainOpen(why).Error())
 	log.Error("this member was removed from a channel", "err", why)
-	if err := errors.Join(f.m.Faces.updateRoutes(c), n.Close()); err != nil {
+	if err := errors.Join(f.m.Listeners.updateRoutes(c), n.Close()); err != nil {
 		log.Error("cannot close a channel", "err", err)
 	}
 }

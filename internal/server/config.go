@@ -180,7 +180,7 @@ func (c *Config) checkMember() error {
 	if !ledger.ValidName(c.Member) {
 		return fmt.Errorf("%q is not a valid member name", c.Member)
 	}
-	if c.Alone() && c.Set.Members[0].Name != c.Member {
+	if c.SoleMember() && c.Set.Members[0].Name != c.Member {
 		return fmt.Errorf("%q is not among the members %v", c.Member, bootstrap.MemberNames(c.Set))
 	}
 	return nil
@@ -215,9 +215,9 @@ func (c *Config) checkKeys() (err error) {
 	return err
 }
 
-// CheckFounder checks that an initial member's keys match the genesis block, so that init does not create a data
+// CheckGenesisKeys checks that an initial member's keys match the genesis block, so that init does not create a data
 // directory that can never start. It accepts any member that is not in the genesis block.
-func (c *Config) CheckFounder() error {
+func (c *Config) CheckGenesisKeys() error {
 	row := c.Set.ByName(c.Member)
 	if row == nil {
 		return nil
@@ -231,11 +231,11 @@ func (c *Config) CheckFounder() error {
 	return nil
 }
 
-// Alone reports whether the consortium was created with only one member.
-func (c *Config) Alone() bool { return len(c.Set.Members) == 1 }
+// SoleMember reports whether the consortium was created with only one member.
+func (c *Config) SoleMember() bool { return len(c.Set.Members) == 1 }
 
 func (c *Config) checkListenPeers() error {
-	if !c.Alone() {
+	if !c.SoleMember() {
 		return checkAddress(c.ListenPeers, 1)
 	}
 	if c.ListenPeers != "" {
@@ -350,7 +350,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 	cfg = MemberConfig{Name: c.Member, Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
 		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, proxied: c.Proxied, NoConsole: c.NoConsole, logWaiting: true,
 		Addresses: c.Peers, Now: Clock, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.level}))}
-	if !c.Alone() {
+	if !c.SoleMember() {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)
 		}

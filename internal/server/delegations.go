@@ -71,7 +71,7 @@ func issuerOf(ctx context.Context, reader ledger.Reader, cert *x509.Certificate)
 		if err != nil {
 			return nil, err
 		}
-		done, ok := ledger.DoneIn(entry).(*ledger.CA)
+		done, ok := ledger.OperationIn(entry).(*ledger.CA)
 		if !ok {
 			return nil, fmt.Errorf("log entry %d does not register a CA", registered.Leaf)
 		}

@@ -27,7 +27,7 @@ import (
 type listeners struct {
 	m        *Member
 	capacity *api.Capacity  // shared by all channels and addresses
-	pages    *share.Places  // of the consoles
+	pages    *share.Slots   // of the consoles
 	indexing sync.WaitGroup // the consoles' indexes
 
 	mu  sync.Mutex
@@ -57,7 +57,7 @@ func (fs *listeners) open(address string) (*listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen: %w", err)
 	}
-	l = share.Listener(l, share.Parted(MaxConnections, 8, fs.m.cfg.proxied))
+	l = share.Listener(l, share.NewDividedSlots(MaxConnections, 8, fs.m.cfg.proxied))
 	f := &listener{m: fs.m, address: address, url: "http://" + l.Addr().String(), apis: map[*Channel]http.Handler{},
 		consoles: map[*Channel]http.Handler{}}
 	f.routes.Store(&routes{})
@@ -199,13 +199,13 @@ func (f *listener) rebuildRoutes() error {
 
 // api returns the HTTP API of one channel.
 func (f *listener) api(c *Channel, n *node.Node) (http.Handler, error) {
-	teller, err := absenceSigner(f.m.cfg, c.currentRow())
+	signer, err := absenceSigner(f.m.cfg, c.currentRow())
 	if err != nil {
 		return nil, err
 	}
-	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, Teller: teller, Settler: n,
+	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, AbsenceSigner: signer, Settler: n,
 		Delegations: &delegations{f, c.Data, n}, Submissions: &c.submissions, Logger: f.m.cfg.Log, Changed: n.Changed,
-		Stopping: f.stopping.Done(), Capacity: f.m.Faces.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}), nil
+		Stopping: f.stopping.Done(), Capacity: f.m.Listeners.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}), nil
 }
 
 // ocspStatus returns the OCSP status that this address gives for a certificate.
@@ -213,7 +213,7 @@ func (f *listener) ocspStatus(ctx context.Context, certificate []byte) (string, 
 	f.delegating.Lock()
 	answers := f.answers
 	f.delegating.Unlock()
-	return answers.refreshed().Says(ctx, certificate)
+	return answers.refreshed().DescribeStatus(ctx, certificate)
 }
 
 // stop stops accepting requests, and waits up to 10 seconds for those in progress.
@@ -249,14 +249,14 @@ func (cfg MemberConfig) withResponderKey(row *ledger.Member) (MemberConfig, erro
 }
 
 // absenceSigner returns the signer of statements that a certificate is not published. It uses the member's responder key.
-func absenceSigner(cfg MemberConfig, row *ledger.Member) (api.Teller, error) {
+func absenceSigner(cfg MemberConfig, row *ledger.Member) (api.AbsenceSigner, error) {
 	cfg, err := cfg.withResponderKey(row)
 	if err != nil {
-		return api.Teller{}, err
+		return api.AbsenceSigner{}, err
 	}
 	key, err := ledger.NewSigner(cfg.Keys.Responder, row.Keys[ledger.KeyResponder])
 	if err != nil {
-		return api.Teller{}, fmt.Errorf("the responder key: %w", err)
+		return api.AbsenceSigner{}, fmt.Errorf("the responder key: %w", err)
 	}
-	return api.Teller{Member: row.Number, Key: key}, nil
+	return api.AbsenceSigner{Member: row.Number, Key: key}, nil
 }

@@ -119,19 +119,19 @@ type MemberConfig struct {
 
 // A Member is a running member, with a node for each of its channels and the HTTP servers for clients.
 type Member struct {
-	cfg     MemberConfig
-	Name    string
-	port    *peer.Port // shared by the peers of all channels; nil for a sole member
-	first   *Channel   // the main channel, which creates the others
-	Node    *node.Node // the main channel's node
-	Faces   *listeners
-	further *further   // nil until Attend is called
-	URL     string     // base URL of the main channel for clients
-	Done    chan error // receives the first fatal error of a server, the peer port or the main node
+	cfg       MemberConfig
+	Name      string
+	port      *peer.Port // shared by the peers of all channels; nil for a sole member
+	first     *Channel   // the main channel, which creates the others
+	Node      *node.Node // the main channel's node
+	Listeners *listeners
+	further   *further   // nil until Attend is called
+	URL       string     // base URL of the main channel for clients
+	Done      chan error // receives the first fatal error of a server, the peer port or the main node
 }
 
 // Start starts a member's main channel and returns once it serves clients. While the node waits for a quorum, the
-// client address answers only health checks and metrics. Call [Member.Attend] to start the further channels.
+// client address answers only health checks and metrics. Call [Member.WatchChannels] to start the further channels.
 func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	cfg.Log = cfg.Log.With("member", cfg.Name)
 	first, err := NewChannelOf(cfg.GenesisBlock)
@@ -140,28 +140,28 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	}
 	first.Data = cfg.Data
 	m := &Member{cfg: cfg, Name: cfg.Name, Done: make(chan error, 1), first: first}
-	m.Faces = &listeners{m: m, capacity: api.NewCapacity(cfg.followers, cfg.proxied), pages: share.Parted(maxConsolePages, 4, cfg.proxied)}
+	m.Listeners = &listeners{m: m, capacity: api.NewCapacity(cfg.followers, cfg.proxied), pages: share.NewDividedSlots(maxConsolePages, 4, cfg.proxied)}
 	if cfg.Peers != nil {
 		m.port = peer.NewPort(cfg.Now, cfg.Log)
 		go func() { m.fail(m.port.Serve(cfg.Peers)) }()
 	}
 	m.first.setStarting(starting{member: m.Name})
-	own, err := m.Faces.open(cfg.Listen)
+	own, err := m.Listeners.open(cfg.Listen)
 	if err != nil {
 		return nil, errors.Join(err, m.closePort())
 	}
 	m.URL = own.url
-	if err := m.Faces.addChannel(m.first); err != nil {
-		return nil, errors.Join(err, m.Faces.stop(), m.closePort())
+	if err := m.Listeners.addChannel(m.first); err != nil {
+		return nil, errors.Join(err, m.Listeners.stop(), m.closePort())
 	}
 	if cfg.logWaiting {
 		go m.logWaiting(own.stopping)
 	}
 	if m.Node, err = m.startChannel(ctx, m.first, cfg.Log); err != nil {
-		return nil, errors.Join(err, m.Faces.stop(), m.closePort())
+		return nil, errors.Join(err, m.Listeners.stop(), m.closePort())
 	}
 	if err := m.serve(ctx, own); err != nil {
-		return nil, errors.Join(err, m.Faces.stop(), m.Node.Close(), m.closePort())
+		return nil, errors.Join(err, m.Listeners.stop(), m.Node.Close(), m.closePort())
 	}
 	return m, nil
 }
@@ -180,7 +180,7 @@ func (m *Member) serve(ctx context.Context, own *listener) error {
 		return err
 	}
 	m.first.setRunning(m.Node, row)
-	if err := m.Faces.updateRoutes(m.first); err != nil {
+	if err := m.Listeners.updateRoutes(m.first); err != nil {
 		return err
 	}
 	go m.followResponderKey(own.stopping, m.first, m.Node)
@@ -199,7 +199,7 @@ func (m *Member) followResponderKey(ctx context.Context, c *Channel, n *node.Nod
 		row, err := rowNow(ctx, n, m.Name)
 		if before := c.currentRow(); err == nil && row != nil && !bytes.Equal(row.Keys[ledger.KeyResponder], before.Keys[ledger.KeyResponder]) {
 			c.setRunning(n, row)
-			if err = m.Faces.reloadKeys(c); err == nil {
+			if err = m.Listeners.reloadKeys(c); err == nil {
 				m.cfg.Log.Warn("switched to the responder key of the new member set", "channel", c.Name)
 			} else {
 				c.setRunning(n, before) // Retry at the next change.
@@ -260,7 +260,7 @@ func (m *Member) fail(err error) {
 
 // Stop stops accepting requests, waits for those in progress, and then closes the nodes.
 func (m *Member) Stop() error {
-	err := m.Faces.stop()
+	err := m.Listeners.stop()
 	if m.further != nil {
 		err = errors.Join(err, m.further.close())
 	}

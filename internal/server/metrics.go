@@ -184,7 +184,7 @@ func metrics(channels func() []*Channel, answers *responder, now func() time.Tim
 
 // limitConcurrency limits a handler to total concurrent requests. Unless proxied is set, one client may have a quarter of them.
 func limitConcurrency(total int, proxied bool, page http.Handler) http.Handler {
-	places := share.Parted(total, 4, proxied)
+	places := share.NewDividedSlots(total, 4, proxied)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		leave, err := problem.Admit(places, w, req)
 		if no, refused := errors.AsType[*reason.Error](err); refused {

@@ -129,7 +129,7 @@ type loadedResponder struct {
 func newResponder(cfg MemberConfig, from []ocspChannel, now func() time.Time, answered *ocsp.Answered) (*responder, error) {
 	r := &responder{cfg: cfg, from: from, now: now, answered: answered}
 	var err error
-	if r.founded, err = ocsp.Founded(context.Background(), from[0].reader); err != nil {
+	if r.founded, err = ocsp.FirstBlockTime(context.Background(), from[0].reader); err != nil {
 		return nil, err
 	}
 	first, err := r.renew(&loadedResponder{}, now())
@@ -241,7 +241,7 @@ func (r *responder) rebuild(x *loadedResponder, own []byte, issuers []ocsp.Issue
 	for _, from := range r.from {
 		sources = append(sources, ocsp.NewLedgerSource(from.reader))
 	}
-	made, err := ocsp.New(ocsp.Config{Source: ocsp.Several(sources...), Key: r.cfg.Keys.Responder, Certificate: own, Issuers: issuers,
+	made, err := ocsp.New(ocsp.Config{Source: ocsp.MultiSource(sources...), Key: r.cfg.Keys.Responder, Certificate: own, Issuers: issuers,
 		ExtendedRevoke: r.cfg.ocsp.NonIssued == "revoked", ArchiveCutoff: r.founded, UnknownRate: r.cfg.ocsp.UnknownRate, Proxied: r.cfg.proxied, Answers: r.cfg.ocsp.Answers,
 		Staleness: r.cfg.ocsp.staleness, Prefix: OCSPPrefix, Now: r.now, Answered: r.answered, Log: r.cfg.Log})
 	if err != nil {
@@ -249,7 +249,7 @@ func (r *responder) rebuild(x *loadedResponder, own []byte, issuers []ocsp.Issue
 	}
 	x.Responder, x.apart, x.own, x.issuers = made, map[string]*ocsp.Responder{}, own, issuers
 	for i, from := range r.from {
-		x.apart[from.channel] = made.Apart(sources[i], "/"+from.channel)
+		x.apart[from.channel] = made.ForSource(sources[i], "/"+from.channel)
 	}
 	return nil
 }

@@ -38,8 +38,8 @@ func Client(remote string) string {
 	return ip.String()
 }
 
-// Places is a pool of concurrency slots with a total limit and a per-client limit. It is safe for concurrent use.
-type Places struct {
+// Slots is a pool of concurrency slots with a total limit and a per-client limit. It is safe for concurrent use.
+type Slots struct {
 	total, each    int
 	patience, wait time.Duration // see Shared
 
@@ -59,30 +59,30 @@ type slot struct {
 	evicted bool
 }
 
-// NewPlaces returns a pool of total slots, of which one client may hold at most each.
-func NewPlaces(total, each int) *Places {
-	return &Places{total: total, each: each, by: map[string][]*slot{}}
+// NewSlots returns a pool of total slots, of which one client may hold at most each.
+func NewSlots(total, each int) *Slots {
+	return &Slots{total: total, each: each, by: map[string][]*slot{}}
 }
 
-// Parted returns a pool of total slots, of which one client may hold total/parts. If proxied is set, one address may
+// NewDividedSlots returns a pool of total slots, of which one client may hold total/parts. If proxied is set, one address may
 // hold all of them, and the proxy must enforce per-client limits.
-func Parted(total, parts int, proxied bool) *Places {
+func NewDividedSlots(total, parts int, proxied bool) *Slots {
 	if proxied {
 		parts = 1
 	}
-	return NewPlaces(total, total/parts)
+	return NewSlots(total, total/parts)
 }
 
-// Shared configures Occupy and returns p. When all slots are in use, Occupy waits for up to wait, and may evict a
+// WithEviction configures Occupy and returns p. When all slots are in use, Occupy waits for up to wait, and may evict a
 // request that has held its slot for longer than patience. A patience of zero disables eviction.
-func (p *Places) Shared(patience, wait time.Duration) *Places {
+func (p *Slots) WithEviction(patience, wait time.Duration) *Slots {
 	p.patience, p.wait = patience, wait
 	return p
 }
 
 // Take acquires a slot for a client without waiting, or returns ErrShare or ErrFull. The caller must call leave exactly
 // once to release the slot.
-func (p *Places) Take(client string) (leave func(), err error) {
+func (p *Slots) Take(client string) (leave func(), err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	x := &slot{client: client}
@@ -94,7 +94,7 @@ func (p *Places) Take(client string) (leave func(), err error) {
 
 // Occupy is like Take, but waits for a slot as configured by Shared, or until ctx is done. To evict the request, the
 // pool calls end, at most once and never after leave. end must not block, and must cause leave to be called soon.
-func (p *Places) Occupy(ctx context.Context, client string, end func()) (leave func(), err error) {
+func (p *Slots) Occupy(ctx context.Context, client string, end func()) (leave func(), err error) {
 	x := &slot{client: client, end: end}
 	leave = func() { p.leave(x) }
 	p.mu.Lock()
@@ -128,7 +128,7 @@ func (p *Places) Occupy(ctx context.Context, client string, end func()) (leave f
 }
 
 // take grants x a slot, and evicts another request if necessary. The caller must hold p.mu.
-func (p *Places) take(x *slot) error {
+func (p *Slots) take(x *slot) error {
 	has, now := len(p.by[x.client]), time.Now()
 	waits := 0
 	for _, y := range p.waiting {
@@ -154,7 +154,7 @@ func (p *Places) take(x *slot) error {
 }
 
 // give records that x holds a slot. The caller must hold p.mu.
-func (p *Places) give(x *slot, now time.Time) {
+func (p *Slots) give(x *slot, now time.Time) {
 	x.since = now
 	p.taken++
 	p.by[x.client] = append(p.by[x.client], x)
@@ -164,7 +164,7 @@ func (p *Places) give(x *slot, now time.Time) {
 // slot of the client that holds the most. That client must keep at least as many slots as the new one will have. A
 // client's only slot is thus never evicted, which stops slow clients from evicting each other. The caller must hold
 // p.mu.
-func (p *Places) evictionCandidate(has int, now time.Time) (out *slot) {
+func (p *Slots) evictionCandidate(has int, now time.Time) (out *slot) {
 	if p.patience == 0 {
 		return nil
 	}
@@ -181,7 +181,7 @@ func (p *Places) evictionCandidate(has int, now time.Time) (out *slot) {
 }
 
 // leave releases x and grants the slot to the waiting client that holds the fewest.
-func (p *Places) leave(x *slot) {
+func (p *Slots) leave(x *slot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if x.evicted {
@@ -199,7 +199,7 @@ func (p *Places) leave(x *slot) {
 }
 
 // remove records that x no longer holds a slot. The caller must hold p.mu.
-func (p *Places) remove(x *slot) {
+func (p *Slots) remove(x *slot) {
 	p.taken--
 	held := p.by[x.client]
 	if held = slices.DeleteFunc(held, func(y *slot) bool { return y == x }); len(held) == 0 {
@@ -210,11 +210,11 @@ func (p *Places) remove(x *slot) {
 }
 
 // Listener wraps l so that each connection holds a slot of p. It immediately closes connections that get no slot.
-func Listener(l net.Listener, p *Places) net.Listener { return &listener{l, p} }
+func Listener(l net.Listener, p *Slots) net.Listener { return &listener{l, p} }
 
 type listener struct {
 	net.Listener
-	places *Places
+	places *Slots
 }
 
 func (l *listener) Accept() (net.Conn, error) {

@@ -27,7 +27,7 @@ func TestClient(t *testing.T) {
 }
 
 func TestPlaces(t *testing.T) {
-	p := NewPlaces(3, 2)
+	p := NewSlots(3, 2)
 	take := func(client string, want error) func() {
 		t.Helper()
 		leave, err := p.Take(client)
@@ -53,7 +53,7 @@ func TestPlaces(t *testing.T) {
 // who have held one for long.
 func TestShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := NewPlaces(4, 2).Shared(10*time.Second, 3*time.Second)
+		p := NewSlots(4, 2).WithEviction(10*time.Second, 3*time.Second)
 		var ended []string
 		take := func(client, name string, want error) func() {
 			t.Helper()
@@ -119,7 +119,7 @@ func TestListener(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := Listener(inner, NewPlaces(10, 1))
+	l := Listener(inner, NewSlots(10, 1))
 	defer l.Close()
 	accepted := make(chan net.Conn, 3)
 	go func() {

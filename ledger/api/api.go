@@ -38,14 +38,14 @@ type Config struct {
 	Epochs    Epochs    // required
 	Contracts Contracts // required
 
-	Delegations Delegations      // required; stores OCSP responder certificates
-	Teller      Teller           // required; signs statements that a certificate is not published
-	Settler     Settler          // required; waits for blocks to become final
-	Sealed      Sealed           // checkpoints of earlier logs; nil if there are none
-	Wait        time.Duration    // how long a submission waits for finality; default 30 s
-	Submissions *Submissions     // counters, which may outlive the handler; default: new ones
-	Logger      *slog.Logger     // required
-	Now         func() time.Time // default time.Now
+	Delegations   Delegations      // required; stores OCSP responder certificates
+	AbsenceSigner AbsenceSigner    // required; signs statements that a certificate is not published
+	Settler       Settler          // required; waits for blocks to become final
+	Sealed        Sealed           // checkpoints of earlier logs; nil if there are none
+	Wait          time.Duration    // how long a submission waits for finality; default 30 s
+	Submissions   *Submissions     // counters, which may outlive the handler; default: new ones
+	Logger        *slog.Logger     // required
+	Now           func() time.Time // default time.Now
 
 	// OCSP describes this node's OCSP response for a DER certificate, in the form of Expectation.OCSP. If it is nil,
 	// the description considers only this channel.
@@ -396,7 +396,7 @@ func body(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return nil, reason.New(reason.TooLarge, "at most %d bytes", limit)
 	}
-	if err != nil && problem.MadeRoom(r) {
+	if err != nil && problem.Evicted(r) {
 		return nil, reason.New(reason.Busy, "the request body arrived too slowly while other requests were waiting")
 	}
 	if err != nil {

@@ -76,8 +76,8 @@ func serveOf(t *testing.T, c *ledgertest.Consortium, certificates int) *served {
 		}
 	})
 	s.server = httptest.NewServer(described(t, api.New(api.Config{Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node,
-		Teller: api.Teller{Member: 1, Key: s.c.Signer("ca-a/responder")},
-		Logger: slog.New(noErrors{t})})))
+		AbsenceSigner: api.AbsenceSigner{Member: 1, Key: s.c.Signer("ca-a/responder")},
+		Logger:        slog.New(noErrors{t})})))
 	t.Cleanup(s.server.Close)
 	s.oracle = &nodetest.Oracle{C: s.c}
 	var work []nodetest.Submission

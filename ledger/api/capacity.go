@@ -28,7 +28,7 @@ const (
 // Capacity has the concurrency slots for each kind of request. A node has one Capacity, because its channels share its
 // memory and processors.
 type Capacity struct {
-	bodies, urgent, dryRuns, batches, snapshots, pages, evidence, delegations, bundles, followers, queries *share.Places
+	bodies, urgent, dryRuns, batches, snapshots, pages, evidence, delegations, bundles, followers, queries *share.Slots
 
 	decoding chan struct{} // semaphore for JSON decoding
 }
@@ -57,13 +57,13 @@ func NewCapacity(followers int, proxied bool) *Capacity {
 	if proxied {
 		followers = MaxFollowers
 	}
-	of := func(total int) *share.Places { return share.Parted(total, 4, proxied) }
+	of := func(total int) *share.Slots { return share.NewDividedSlots(total, 4, proxied) }
 	return &Capacity{
-		bodies: of(maxBodies).Shared(evictAfter, slotWait), urgent: of(maxUrgent), dryRuns: of(maxDryRuns).Shared(evictAfter, slotWait),
-		batches: of(maxBatches).Shared(evictAfter, slotWait), pages: of(maxPages).Shared(evictAfter, slotWait),
-		evidence: of(maxEvidence).Shared(evictAfter, slotWait), delegations: of(maxDelegations).Shared(evictAfter, slotWait),
-		snapshots: of(maxSnapshots).Shared(0, snapshotWait), bundles: of(maxBundles).Shared(evictBundleAfter, slotWait),
-		queries:   of(maxQueries).Shared(evictAfter, slotWait),
-		followers: share.NewPlaces(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
+		bodies: of(maxBodies).WithEviction(evictAfter, slotWait), urgent: of(maxUrgent), dryRuns: of(maxDryRuns).WithEviction(evictAfter, slotWait),
+		batches: of(maxBatches).WithEviction(evictAfter, slotWait), pages: of(maxPages).WithEviction(evictAfter, slotWait),
+		evidence: of(maxEvidence).WithEviction(evictAfter, slotWait), delegations: of(maxDelegations).WithEviction(evictAfter, slotWait),
+		snapshots: of(maxSnapshots).WithEviction(0, snapshotWait), bundles: of(maxBundles).WithEviction(evictBundleAfter, slotWait),
+		queries:   of(maxQueries).WithEviction(evictAfter, slotWait),
+		followers: share.NewSlots(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }

@@ -352,7 +352,7 @@ func (x explainer) grants(out *Explanation, p *Publication) error {
 		n := new(ledger.NamespaceRecord)
 		all = append(all, grant{ledger.RecordNamespace, id, n, &n.Leaf, &n.Decision})
 	}
-	told := map[uint64]bool{} // one proposal may have granted several of them
+	listed := map[uint64]bool{} // one proposal may have granted several of them
 	for _, g := range all {
 		id, err := hex.DecodeString(g.id)
 		if err != nil {
@@ -366,14 +366,14 @@ func (x explainer) grants(out *Explanation, p *Publication) error {
 			return fmt.Errorf("entry %d names %s, which is not registered", out.Publication.Leaf, g.id)
 		}
 		for _, leaf := range []uint64{*g.leaf, *g.decision} {
-			if leaf == 0 || told[leaf] {
+			if leaf == 0 || listed[leaf] {
 				continue
 			}
 			proved, err := x.prove(leaf)
 			if err != nil {
 				return err
 			}
-			out.Grants, told[leaf] = append(out.Grants, proved), true
+			out.Grants, listed[leaf] = append(out.Grants, proved), true
 		}
 	}
 	return nil

@@ -31,10 +31,10 @@ const (
 type feed struct {
 	cfg   Config
 	pages *pages
-	slots *share.Places
+	slots *share.Slots
 }
 
-func newFeed(cfg Config, p *share.Places) *feed {
+func newFeed(cfg Config, p *share.Slots) *feed {
 	return &feed{cfg: cfg, pages: newPages(cfg.Reader), slots: p}
 }
 
@@ -185,13 +185,13 @@ func (f *feed) stream(w http.ResponseWriter, r *http.Request, next uint64, h led
 	w.Header().Set("X-Accel-Buffering", "no") // stop nginx from buffering events
 	quiet := time.NewTicker(keepAlive)
 	defer quiet.Stop()
-	var told ledger.Head
+	var announced ledger.Head
 	for {
 		var err error
 		switch {
-		case next < h.Size, !h.Time.Equal(told.Time):
+		case next < h.Size, !h.Time.Equal(announced.Time):
 			next, err = f.write(w, r, next, h)
-			told = h
+			announced = h
 		default:
 			select {
 			case <-changed:

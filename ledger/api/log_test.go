@@ -23,7 +23,7 @@ func (s *served) inLog(t *testing.T, number uint64) (*client.Client, *httptest.S
 	t.Helper()
 	n := &nodetest.LaterLog{Node: s.node, C: s.c, Number: number}
 	web := httptest.NewServer(described(t, api.New(api.Config{Channel: "main", Reader: n, Submit: n, Epochs: n, Sealed: n, Changed: n.Changed,
-		Teller: api.Teller{Member: 1, Key: s.c.Signer("ca-a/responder")}, Logger: slog.New(noErrors{t})})))
+		AbsenceSigner: api.AbsenceSigner{Member: 1, Key: s.c.Signer("ca-a/responder")}, Logger: slog.New(noErrors{t})})))
 	t.Cleanup(web.Close)
 	c, err := client.New(client.Config{Nodes: []string{web.URL}, Policy: s.c.Set.PolicyUntil(0, 0)})
 	if err != nil {
@@ -88,7 +88,7 @@ func TestReaderInLaterLog(t *testing.T) {
 	if err != nil || h.Origin != "test.example/main/7" {
 		t.Errorf("the newest log is %q, %v", h.Origin, err)
 	}
-	if _, epoch, err := c.MembersInForce(t.Context()); err != nil || epoch.Tree().Log() != 7 {
+	if _, epoch, err := c.CurrentMembers(t.Context()); err != nil || epoch.Tree().Log() != 7 {
 		t.Errorf("%+v, %v", epoch, err)
 	}
 	err = c.Snapshot(t.Context(), func(trust tlog.NoteVerifier, r io.Reader) error {

@@ -44,8 +44,8 @@ type Settler interface {
 	Reached(ctx context.Context, leaves uint64) error
 }
 
-// Teller identifies the member that signs absence statements.
-type Teller struct {
+// AbsenceSigner identifies the member that signs absence statements.
+type AbsenceSigner struct {
 	Member uint64        // its number in the member set
 	Key    ledger.Signer // its responder key
 }
@@ -173,8 +173,8 @@ func (a *api) signAbsence(epoch []byte, absent []ledger.CertificateName) ([]byte
 		return nil, err
 	}
 	slices.SortFunc(absent, ledger.CertificateName.Compare)
-	s := ledger.AbsenceStatement{Member: a.cfg.Teller.Member, Size: c.Size, Root: c.Root, Absent: absent}
-	return s.Sign(a.cfg.Teller.Key)
+	s := ledger.AbsenceStatement{Member: a.cfg.AbsenceSigner.Member, Size: c.Size, Root: c.Root, Absent: absent}
+	return s.Sign(a.cfg.AbsenceSigner.Key)
 }
 
 // Name converts a certificate name to its JSON form.

@@ -127,7 +127,7 @@ func TestLookupAsksAll(t *testing.T) {
 	if _, err := c.Submit(t.Context(), "ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")); err != nil {
 		t.Fatal(err)
 	}
-	c.Level(t.Context())
+	c.WaitForSameHeight(t.Context())
 	asked := map[string]int{}
 	serve := func(label, as, key string, reader ledger.Reader) string {
 		n := c.Node("ca-a")
@@ -135,7 +135,7 @@ func TestLookupAsksAll(t *testing.T) {
 			reader = n
 		}
 		h := api.New(api.Config{Channel: "main", Reader: reader, Epochs: n, Logger: slog.New(slog.DiscardHandler),
-			Teller: api.Teller{Member: c.C.Set.Members[slices.Index(c.Names(), as)].Number, Key: c.C.Signer(key)}})
+			AbsenceSigner: api.AbsenceSigner{Member: c.C.Set.Members[slices.Index(c.Names(), as)].Number, Key: c.C.Signer(key)}})
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			asked[label]++
 			h.ServeHTTP(w, r)

@@ -104,7 +104,7 @@ func newRevokedSite(t *testing.T) *revokedSite {
 	}
 	submit(2, ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/ACME-1")), Leaf: &s.leaf,
 		Reason: ledger.Superseded}), "acme-cells/admin-1", "acme-cells/admin-2")
-	c.Level(t.Context())
+	c.WaitForSameHeight(t.Context())
 	return s
 }
 
@@ -115,7 +115,7 @@ func (s *revokedSite) serve(as, key string, n interface {
 	api.Settler
 }) string {
 	h := api.New(api.Config{Channel: "main", Reader: n, Epochs: n, Settler: n, Logger: slog.New(slog.DiscardHandler),
-		Teller: api.Teller{Member: s.C.Set.Members[slices.Index(s.Names(), as)].Number, Key: s.C.Signer(key + "/responder")}})
+		AbsenceSigner: api.AbsenceSigner{Member: s.C.Set.Members[slices.Index(s.Names(), as)].Number, Key: s.C.Signer(key + "/responder")}})
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.silent.Load() && as != "ca-d" && (strings.Contains(r.URL.Path, "/status") || strings.HasSuffix(r.URL.Path, "/certificates")) {
 			w.WriteHeader(http.StatusBadGateway)

@@ -121,8 +121,8 @@ func (x explainer) rekeys(der []byte, cert *profile.Certificate) (found []attemp
 		if err != nil {
 			return nil, err
 		}
-		if told, step := RekeyOf(rec.Value, der, cert); told != nil {
-			found = append(found, attempt{tx: tx, position: position, profile: step.Profile, ca: step.CA, rekey: told})
+		if described, step := RekeyOf(rec.Value, der, cert); described != nil {
+			found = append(found, attempt{tx: tx, position: position, profile: step.Profile, ca: step.CA, rekey: described})
 		}
 	}
 	return found, nil

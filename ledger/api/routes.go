@@ -99,7 +99,7 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	refusal := e.a.refusal(r, err)
-	if refusal.Code == reason.Timeout && problem.MadeRoom(r) && !slices.Contains(e.refusals, reason.Timeout) {
+	if refusal.Code == reason.Timeout && problem.Evicted(r) && !slices.Contains(e.refusals, reason.Timeout) {
 		refusal = reason.New(reason.Busy, "") // an evicted read leaves nothing pending, so the client can try another node
 	}
 	_, byContract := refusal.Code.Refusal()

@@ -197,7 +197,7 @@ func (b *alarmStore) raise(f problem) error {
 		}
 	}
 	if standing >= maxOpen {
-		c.Checked.Untold++
+		c.Checked.Dropped++
 		return nil
 	}
 	a := &Alarm{Number: c.Alarms + 1, Code: f.code, Subject: f.subject, Text: f.text, Leaf: f.leaf, Rule: f.rule, Raised: b.now().Unix(), RaisedAt: c.Events + 1}

@@ -222,7 +222,7 @@ func (c *ledgerCopy) bodies(digest ledger.Hash) []byte {
 type validated struct {
 	leaves  [][]byte
 	layers  []*state.State
-	out     state.Judgement
+	out     state.Revalidation
 	changed []uint64 // log indexes whose status changed
 	bodies  map[string][]byte
 	blocks  uint64

@@ -198,7 +198,7 @@ func TestReport(t *testing.T) {
 		Bodies: [][]byte{ledger.EncodeBody(ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: org, LegalName: new("CA A, plc")})}})}, "ca-a/governance"))
 	w.want()
 	r := w.report()
-	if r.Checked.Refusals != 1 || len(r.Checked.Taken) != 1 || r.Checked.Taken[0] != (audit.TakenCode{Code: reason.NameNotOwned, Count: 1}) {
+	if r.Checked.Refusals != 1 || len(r.Checked.Taken) != 1 || r.Checked.Taken[0] != (audit.RefusalCount{Code: reason.NameNotOwned, Count: 1}) {
 		t.Errorf("what was published before is known, and nothing else: %+v", r.Checked)
 	}
 	if len(r.Refused) != 2 || len(r.Unchecked) != 3 || !strings.HasPrefix(r.Unchecked[0], "One rejected operation") {

@@ -59,8 +59,8 @@ func TestWrongGood(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m, err := answer.Signer(w.c.Set); err != nil || m.Name != "ca-c" || answer.Told != verify.OCSPGood {
-		t.Errorf("%v says %v (%v)", m, answer.Told, err)
+	if m, err := answer.Signer(w.c.Set); err != nil || m.Name != "ca-c" || answer.Reported != verify.OCSPGood {
+		t.Errorf("%v says %v (%v)", m, answer.Reported, err)
 	}
 	// It stands although the responder comes to its senses, and is not raised again.
 	w.nodes[2].states = w.log
@@ -210,7 +210,7 @@ func TestChangedInRound(t *testing.T) {
 	w.want()
 	w.pass(11*time.Minute, ahead) // or the copy is behind for long, for it cannot go on
 	w.want()
-	if r := w.report(); r.Checked.Unjudged == 0 {
+	if r := w.report(); r.Checked.NotCompared == 0 {
 		t.Errorf("%+v", r.Checked)
 	}
 	for _, m := range w.nodes {
@@ -463,13 +463,13 @@ func TestDoesNotFold(t *testing.T) {
 	w.want()
 	n := len(w.log.Leaves)
 	again := w.log.Leaves[n-3:] // the block once more
-	w.log.Impose(again...)
+	w.log.AppendUnchecked(again...)
 	w.pass(time.Second)
 	got := w.want(reason.LogDoesNotFold)
 	if *got[0].Leaf != uint64(n) {
 		t.Errorf("%+v", got[0])
 	}
-	w.log.Impose(again...)
+	w.log.AppendUnchecked(again...)
 	w.pass(time.Second)
 	w.want(reason.LogDoesNotFold)
 	if r := w.report(); r.Log.Halted == "" || r.Log.Leaves != uint64(n) {
@@ -630,7 +630,7 @@ func TestOtherMemberSets(t *testing.T) {
 	w.want()
 	fork := w.log.Fork()
 	next := w.change(fork, w.c.Rotates("ca-d", 2, ledger.KeyCosigning))
-	posing := w.log.Telling(fork)
+	posing := w.log.WithRecordsOf(fork)
 	posing.Elect(next)
 	posing.Cosign(w.now, members[1:]...) // by the set on the log, two of four
 	w.nodes[1].shows = posing
@@ -645,7 +645,7 @@ func TestWithdrawnMembers(t *testing.T) {
 	w.want()
 	fork := w.log.Fork()
 	next := w.change(fork, w.c.Rotates("ca-d", 2, ledger.KeyCosigning))
-	posing := w.log.Telling(fork)
+	posing := w.log.WithRecordsOf(fork)
 	posing.Elect(next)
 	posing.Cosign(w.now, members[1:]...)
 	w.nodes[1].shows = posing

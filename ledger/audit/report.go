@@ -37,7 +37,7 @@ type Report struct {
 	Organisations []OrganisationRow   `json:"organisations"` // activity in the period
 	Proposals     []api.ProposalTitle `json:"proposals"`     // made or decided in the period, with their outcomes
 	Decisions     []api.Event         `json:"decisions"`     // by members and admins in the period, in log order
-	Refused       []TakenCode         `json:"refused"`       // operations rejected in the period, counted by reason
+	Refused       []RefusalCount      `json:"refused"`       // operations rejected in the period, counted by reason
 
 	Standing  []Alarm  `json:"alarms"`         // open alarms
 	Cleared   []Alarm  `json:"alarms_cleared"` // raised since the period began, and now cleared
@@ -129,7 +129,7 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 	ch := c.state.Channel()
 	out := &Report{Consortium: ch.Consortium, Channel: ch.Name, ChannelID: hex.EncodeToString(ch.Channel[:]), Made: now.UTC().Truncate(time.Second), Rules: ch.Rules,
 		Checked: c.Checked, Log: LogReport{Leaves: c.Size, Root: hex.EncodeToString(c.Root[:]), Halted: c.Halted},
-		Organisations: []OrganisationRow{}, Proposals: []api.ProposalTitle{}, Decisions: []api.Event{}, Refused: []TakenCode{}, Members: []MemberRow{}, Standing: []Alarm{}, Cleared: []Alarm{}, Unchecked: []string{}}
+		Organisations: []OrganisationRow{}, Proposals: []api.ProposalTitle{}, Decisions: []api.Event{}, Refused: []RefusalCount{}, Members: []MemberRow{}, Standing: []Alarm{}, Cleared: []Alarm{}, Unchecked: []string{}}
 	if len(c.Note) > 0 {
 		sum := ledger.Sum(c.Note)
 		out.Log.Checkpoint, out.Log.CheckpointHash = string(c.Note), hex.EncodeToString(sum[:])
@@ -470,7 +470,7 @@ func (w *walker) end() error {
 	}
 	slices.SortFunc(w.out.Organisations, func(a, b OrganisationRow) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	for _, code := range slices.Sorted(maps.Keys(w.refused)) {
-		w.out.Refused = append(w.out.Refused, TakenCode{code, w.refused[code]})
+		w.out.Refused = append(w.out.Refused, RefusalCount{code, w.refused[code]})
 	}
 	return nil
 }
@@ -494,7 +494,7 @@ func (c *ledgerCopy) listAlarms(out *Report) error {
 
 // unchecked returns sentences that say what could not be checked, and why.
 func unchecked(r *Report) (out []string) {
-	say := func(n uint64, one, many string) {
+	note := func(n uint64, one, many string) {
 		switch {
 		case n == 1:
 			out = append(out, "One "+one)
@@ -506,18 +506,18 @@ func unchecked(r *Report) (out []string) {
 	for _, t := range r.Checked.Taken {
 		taken += t.Count
 	}
-	say(taken, "rejected operation was not validated, because the log has only its digest. It had no effect.",
+	note(taken, "rejected operation was not validated, because the log has only its digest. It had no effect.",
 		"rejected operations were not validated, because the log has only their digests. They had no effect.")
-	say(r.Checked.Leafless, "transaction was not validated, because the log has only its hash. It had no effect.",
+	note(r.Checked.Leafless, "transaction was not validated, because the log has only its hash. It had no effect.",
 		"transactions were not validated, because the log has only their hashes. They had no effect.")
-	say(r.Checked.Signers, "signature was not verified, because its key appears only in a rejected operation. No accepted operation depends on it.",
+	note(r.Checked.Signers, "signature was not verified, because its key appears only in a rejected operation. No accepted operation depends on it.",
 		"signatures were not verified, because their keys appear only in rejected operations. No accepted operation depends on them.")
-	say(r.Checked.Unjudged, "OCSP response was not checked, because the status changed after the node's checkpoint.",
+	note(r.Checked.NotCompared, "OCSP response was not checked, because the status changed after the node's checkpoint.",
 		"OCSP responses were not checked, because the status changed after the node's checkpoint.")
-	say(r.Checked.Silent, "OCSP request was not answered.", "OCSP requests were not answered.")
-	say(r.Checked.Unasked, "sample was not checked by OCSP: it was an activation, or a certificate whose CA has not authorised the responder.",
+	note(r.Checked.Silent, "OCSP request was not answered.", "OCSP requests were not answered.")
+	note(r.Checked.Skipped, "sample was not checked by OCSP: it was an activation, or a certificate whose CA has not authorised the responder.",
 		"samples were not checked by OCSP: they were activations, or certificates whose CAs have not authorised the responder.")
-	say(r.Checked.Untold, "alarm was counted but not stored, because 256 alarms of its kind were already open.",
+	note(r.Checked.Dropped, "alarm was counted but not stored, because 256 alarms of its kind were already open.",
 		"alarms were counted but not stored, because 256 alarms of their kind were already open.")
 	if r.Log.Halted != "" {
 		out = append(out, "Nothing after entry "+fmt.Sprint(r.Log.Leaves-1)+" was validated: "+r.Log.Halted+".")

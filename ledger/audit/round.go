@@ -20,29 +20,29 @@ import (
 
 // Checked counts what the auditor has checked since the copy was created.
 type Checked struct {
-	Blocks       uint64      `cbor:"1,keyasint" json:"blocks"`
-	Transactions uint64      `cbor:"2,keyasint" json:"transactions"`
-	Operations   uint64      `cbor:"3,keyasint" json:"operations"` // accepted operations that were validated again
-	Refusals     uint64      `cbor:"4,keyasint" json:"refusals"`   // rejected operations that were validated again
-	Taken        []TakenCode `cbor:"5,keyasint" json:"refusals_taken"`
-	Signers      uint64      `cbor:"6,keyasint" json:"signatures_not_verified"`
-	Leafless     uint64      `cbor:"7,keyasint" json:"transactions_without_a_leaf"`
-	Rounds       uint64      `cbor:"8,keyasint" json:"rounds"`
-	Checkpoints  uint64      `cbor:"9,keyasint" json:"checkpoints"` // trusted checkpoints compared with the copy
-	Answers      uint64      `cbor:"10,keyasint" json:"ocsp_answers"`
-	// Unjudged counts OCSP responses that were not compared, usually because the status changed after the node's
+	Blocks       uint64         `cbor:"1,keyasint" json:"blocks"`
+	Transactions uint64         `cbor:"2,keyasint" json:"transactions"`
+	Operations   uint64         `cbor:"3,keyasint" json:"operations"` // accepted operations that were validated again
+	Refusals     uint64         `cbor:"4,keyasint" json:"refusals"`   // rejected operations that were validated again
+	Taken        []RefusalCount `cbor:"5,keyasint" json:"refusals_taken"`
+	Signers      uint64         `cbor:"6,keyasint" json:"signatures_not_verified"`
+	Leafless     uint64         `cbor:"7,keyasint" json:"transactions_without_a_leaf"`
+	Rounds       uint64         `cbor:"8,keyasint" json:"rounds"`
+	Checkpoints  uint64         `cbor:"9,keyasint" json:"checkpoints"` // trusted checkpoints compared with the copy
+	Answers      uint64         `cbor:"10,keyasint" json:"ocsp_answers"`
+	// NotCompared counts OCSP responses that were not compared, usually because the status changed after the node's
 	// checkpoint.
-	Unjudged uint64 `cbor:"11,keyasint" json:"ocsp_answers_too_early"`
-	Proofs   uint64 `cbor:"12,keyasint" json:"status_proofs"`
-	Silent   uint64 `cbor:"13,keyasint" json:"ocsp_not_answered"`
-	// Unasked counts samples that were activations, or whose CA has not delegated OCSP signing to the responder.
-	Unasked uint64 `cbor:"14,keyasint" json:"not_asked"`
-	Untold  uint64 `cbor:"15,keyasint" json:"alarms_not_kept"` // alarms dropped because of maxOpen
+	NotCompared uint64 `cbor:"11,keyasint" json:"ocsp_answers_too_early"`
+	Proofs      uint64 `cbor:"12,keyasint" json:"status_proofs"`
+	Silent      uint64 `cbor:"13,keyasint" json:"ocsp_not_answered"`
+	// Skipped counts samples that were activations, or whose CA has not delegated OCSP signing to the responder.
+	Skipped uint64 `cbor:"14,keyasint" json:"not_asked"`
+	Dropped uint64 `cbor:"15,keyasint" json:"alarms_not_kept"` // alarms dropped because of maxOpen
 }
 
-// TakenCode counts rejected operations with one reason code. In Checked, these are rejections that the auditor could
+// RefusalCount counts rejected operations with one reason code. In Checked, these are rejections that the auditor could
 // not validate.
-type TakenCode struct {
+type RefusalCount struct {
 	Code  reason.Code `cbor:"1,keyasint" json:"code"`
 	Count uint64      `cbor:"2,keyasint" json:"count"`
 }
@@ -52,9 +52,9 @@ func (c *Checked) add(j *validated) {
 	c.Transactions, c.Operations, c.Refusals = c.Transactions+j.out.Transactions, c.Operations+j.out.Operations, c.Refusals+j.out.Refusals
 	c.Signers, c.Leafless = c.Signers+j.out.Signers, c.Leafless+j.out.Leafless
 	for code, n := range j.out.Taken {
-		i, found := slices.BinarySearchFunc(c.Taken, code, func(t TakenCode, code reason.Code) int { return int(t.Code) - int(code) })
+		i, found := slices.BinarySearchFunc(c.Taken, code, func(t RefusalCount, code reason.Code) int { return int(t.Code) - int(code) })
 		if !found {
-			c.Taken = slices.Insert(c.Taken, i, TakenCode{Code: code})
+			c.Taken = slices.Insert(c.Taken, i, RefusalCount{Code: code})
 		}
 		c.Taken[i].Count += n
 	}
@@ -388,7 +388,7 @@ func (r *round) trusts() (out []*verify.Trust, err error) {
 		return []*verify.Trust{t}, nil // The copy has not reached the policy's member set yet.
 	}
 	for i := range links {
-		next, err := t.FollowJudged(links[:i+1])
+		next, err := t.FollowValidated(links[:i+1])
 		if err != nil {
 			return nil, nil
 		}
@@ -448,7 +448,7 @@ func (c *ledgerCopy) writeCheckpoint() error {
 	return durable.Replace(c.fs, c.checkpointFile(), c.Note)
 }
 
-// Standing returns the open alarms, ordered by number.
-func (a *Auditor) Standing() []Alarm { return a.alarms.openAlarms() }
+// OpenAlarms returns the open alarms, ordered by number.
+func (a *Auditor) OpenAlarms() []Alarm { return a.alarms.openAlarms() }
 
 var _ tlog.TileReader = (*ledgerCopy)(nil)

@@ -27,8 +27,8 @@ func TestManyAlarms(t *testing.T) {
 	if got := w.round(); len(got) != 256 {
 		t.Errorf("%d alarms", len(got))
 	}
-	if r := w.report(); r.Checked.Untold != 44 {
-		t.Errorf("%d were not kept", r.Checked.Untold)
+	if r := w.report(); r.Checked.Dropped != 44 {
+		t.Errorf("%d were not kept", r.Checked.Dropped)
 	}
 }
 
@@ -51,7 +51,7 @@ func TestNewerRules(t *testing.T) {
 	w.decide(w.log, ledger.EncodeBody(ledger.OpRules, ledger.Rules{Version: ledger.NewestRules + 1}))
 	known := len(w.log.Leaves)
 	w.want()
-	w.log.Impose(w.log.Leaves[known-3:]...) // whatever newer members make of a block
+	w.log.AppendUnchecked(w.log.Leaves[known-3:]...) // whatever newer members make of a block
 	w.pass(time.Second)
 	a, err := audit.Open(w.cfg)
 	if err != nil {
@@ -60,8 +60,8 @@ func TestNewerRules(t *testing.T) {
 	if err := a.Round(t.Context()); !errors.Is(err, state.ErrNewerRules) {
 		t.Errorf("%v", err)
 	}
-	if len(a.Standing()) > 0 {
-		t.Errorf("%+v", a.Standing())
+	if len(a.OpenAlarms()) > 0 {
+		t.Errorf("%+v", a.OpenAlarms())
 	}
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func TestOtherDifferences(t *testing.T) {
 			}
 			leaves = append(leaves, raw)
 		}
-		w.log.Impose(leaves...)
+		w.log.AppendUnchecked(leaves...)
 		w.log.Cosign(w.now, members...)
 	}
 	t.Run("effects", func(t *testing.T) {

@@ -64,8 +64,8 @@ func assess(s *sampled, t *ocspResponse, l limits, now time.Time) (assessment, r
 	case t.update.Sub(now) > verify.MaxFuture:
 		return wrong, reason.AnswerRefused, "the OCSP response is dated in the future: " + t.update.Format(time.RFC3339)
 	}
-	says := map[verify.OCSPStatus]string{verify.OCSPGood: "good", verify.OCSPRevoked: "revoked", verify.OCSPUnknown: "unknown"}[t.status]
-	text := fmt.Sprintf("the responder reported %s at %s for entry %d, but entry %d (%s) set its status to %s", says, t.update.Format(time.RFC3339), s.leaf, s.cause, s.since.Format(time.RFC3339), s.status)
+	statusName := map[verify.OCSPStatus]string{verify.OCSPGood: "good", verify.OCSPRevoked: "revoked", verify.OCSPUnknown: "unknown"}[t.status]
+	text := fmt.Sprintf("the responder reported %s at %s for entry %d, but entry %d (%s) set its status to %s", statusName, t.update.Format(time.RFC3339), s.leaf, s.cause, s.since.Format(time.RFC3339), s.status)
 	switch {
 	case t.status == answerOf(s.status):
 		return agrees, 0, ""
@@ -122,7 +122,7 @@ func (r *round) sampleNode(ctx context.Context, n *node, s nodeCheckpoint, set *
 		}
 		x, err := r.copy.sampled(leaf)
 		if errors.Is(err, errClaim) {
-			r.copy.Checked.Unasked++
+			r.copy.Checked.Skipped++
 			continue
 		}
 		if err != nil {
@@ -155,7 +155,7 @@ func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s
 		return []durable.File{{Name: "answer.ocsp", Data: raw}, {Name: "certificate.der", Data: x.der}, {Name: "checkpoint", Data: c.newestNote()}}
 	}
 	if x.issuer != nil && verify.Unauthorized(raw) {
-		c.Checked.Unasked++ // A member need not have a delegation from every CA.
+		c.Checked.Skipped++ // A member need not have a delegation from every CA.
 		return nil
 	}
 	if err != nil {
@@ -168,16 +168,16 @@ func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s
 	}
 	c.Checked.Answers++
 	_, signed := a.Signer(set)
-	t := &ocspResponse{url: n.url, status: a.Told, update: a.ThisUpdate, signed: signed, shown: s.v.Size}
+	t := &ocspResponse{url: n.url, status: a.Reported, update: a.ThisUpdate, signed: signed, shown: s.v.Size}
 	trust := &recordingVerifier{NoteVerifier: n.client.Following(ctx)}
 	if proved, err := verify.Status(trust, a.Status, x.leaf); err == nil {
 		other, err := r.checkProofTree(ctx, tiles, trust, a.Status)
 		if err != nil {
 			return err
 		}
-		same := answerOf(proved.Status) == a.Told // If the proof contradicts the response, only the copy counts.
+		same := answerOf(proved.Status) == a.Reported // If the proof contradicts the response, only the copy counts.
 		if other != nil && other.noResponse && same {
-			c.Checked.Unjudged++ // A request failed. compareUnproven checks the proof's tree later.
+			c.Checked.NotCompared++ // A request failed. compareUnproven checks the proof's tree later.
 			return nil
 		}
 		t.later = other == nil && proved.Size > c.Size && same
@@ -195,7 +195,7 @@ func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s
 			c.Early = slices.Delete(c.Early, open, open+1)
 		}
 	case tooEarly:
-		c.Checked.Unjudged++
+		c.Checked.NotCompared++
 	case maybePending:
 		if open < 0 && len(c.earlyRevocations(n.url)) < maxEarly {
 			c.Early = append(c.Early, earlyRevocation{n.url, x.leaf, now.Unix()})
@@ -369,7 +369,7 @@ func (c *ledgerCopy) sampled(leaf uint64) (*sampled, error) {
 	if err != nil {
 		return bad(err)
 	}
-	published := ledger.PublicationOf(ledger.DoneIn(raw))
+	published := ledger.PublicationOf(ledger.OperationIn(raw))
 	if published == nil {
 		return nil, errClaim
 	}
@@ -416,7 +416,7 @@ func (c *ledgerCopy) authority(id ledger.Hash) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	ca, ok := ledger.DoneIn(entry).(*ledger.CA)
+	ca, ok := ledger.OperationIn(entry).(*ledger.CA)
 	if !ok {
 		return nil, fmt.Errorf("entry %d does not register a CA", rec.Leaf)
 	}

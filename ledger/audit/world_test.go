@@ -225,7 +225,7 @@ func (w *world) round() []audit.Alarm {
 	if err := a.Round(context.Background()); err != nil {
 		w.t.Fatal(err)
 	}
-	out := a.Standing()
+	out := a.OpenAlarms()
 	if err := a.Close(); err != nil {
 		w.t.Fatal(err)
 	}

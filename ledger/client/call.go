@@ -274,7 +274,7 @@ func (c *Caller) send(ctx context.Context, bodies [][]byte, work uint64, purpose
 			res, err := c.Client.submitVerified(ctx, raw, id, len(bodies))
 			return res.Verdicts, err
 		}
-		err = c.Client.Insist(ctx, func() error {
+		err = c.Client.Retry(ctx, func() error {
 			verdicts, err = c.Client.Judge(ctx, raw)
 			return err
 		})

@@ -32,9 +32,9 @@ func (c *Client) additionalChannels(ctx context.Context) ([]ledger.FurtherChanne
 	return out, nil
 }
 
-// Stated describes an additional channel. Proved reports whether the client verified the log entry that announces it.
+// ChannelInfo describes an additional channel. Proved reports whether the client verified the log entry that announces it.
 // It is false until a member has announced the channel.
-type Stated struct {
+type ChannelInfo struct {
 	ledger.FurtherChannel
 	Proved bool
 }
@@ -42,13 +42,13 @@ type Stated struct {
 // Channels returns the additional channels, sorted by name. The client must be for the main channel. It merges the
 // answers of all nodes, because a single node could omit a channel, but it cannot verify that the list is complete.
 // After the first answer, it waits up to Config.Patience for the others.
-func (c *Client) Channels(ctx context.Context) ([]Stated, error) {
-	nodes, err := c.Apart()
+func (c *Client) Channels(ctx context.Context) ([]ChannelInfo, error) {
+	nodes, err := c.PerNode()
 	if err != nil {
 		return nil, err
 	}
 	type answer struct {
-		all []Stated
+		all []ChannelInfo
 		err error
 	}
 	answers := make(chan answer, len(nodes))
@@ -62,7 +62,7 @@ func (c *Client) Channels(ctx context.Context) ([]Stated, error) {
 			answers <- answer{all, err}
 		})
 	}
-	known := map[string]Stated{}
+	known := map[string]ChannelInfo{}
 	var first error
 	var enough <-chan time.Time
 	for range nodes {
@@ -88,12 +88,12 @@ func (c *Client) Channels(ctx context.Context) ([]Stated, error) {
 	if enough == nil {
 		return nil, first
 	}
-	return slices.SortedFunc(maps.Values(known), func(a, b Stated) int { return strings.Compare(a.Name, b.Name) }), nil
+	return slices.SortedFunc(maps.Values(known), func(a, b ChannelInfo) int { return strings.Compare(a.Name, b.Name) }), nil
 }
 
 // channels returns the reported channels and verifies their announcements. One invalid announcement fails the whole
 // list.
-func (c *Client) channels(ctx context.Context) (out []Stated, err error) {
+func (c *Client) channels(ctx context.Context) (out []ChannelInfo, err error) {
 	all, err := c.additionalChannels(ctx)
 	if err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func (c *Client) channels(ctx context.Context) (out []Stated, err error) {
 		if code, _ := reason.CodeOf(err); err != nil && code != reason.ChannelNotCreated {
 			return nil, err
 		}
-		out = append(out, Stated{f, err == nil})
+		out = append(out, ChannelInfo{f, err == nil})
 	}
 	return out, nil
 }

@@ -71,9 +71,9 @@ func (c *Client) submitUnverified(ctx context.Context, s *ledger.Submission) (le
 	return res, err
 }
 
-// Apart returns one client for each node, so that a slow node cannot delay requests to the others. The clients share
+// PerNode returns one client for each node, so that a slow node cannot delay requests to the others. The clients share
 // this client's trust policy and known member sets.
-func (c *Client) Apart() (out []*Client, err error) {
+func (c *Client) PerNode() (out []*Client, err error) {
 	for _, node := range c.cfg.Nodes {
 		one, err := c.only(node)
 		if err != nil {

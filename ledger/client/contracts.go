@@ -129,12 +129,12 @@ const defaultValueAge = 5 * time.Minute
 // written; the latter cannot be proved.
 func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
 	v, err := withFailover(c, func() (*Value, error) {
-		told, err := getJSON[api.Value](ctx, c, c.contractPath(name, "/value", url.Values{"key": {key}}))
+		reported, err := getJSON[api.Value](ctx, c, c.contractPath(name, "/value", url.Values{"key": {key}}))
 		if err != nil {
 			return nil, err
 		}
-		v := &Value{Receipt: []byte(told.Receipt), StatusProof: []byte(told.StatusProof)}
-		w, status, err := verify.Value(tlog.Remember(c.Following(ctx)), v.Receipt, v.StatusProof, name, key, c.cfg.Now(), cmp.Or(c.cfg.MaxAge, defaultValueAge))
+		v := &Value{Receipt: []byte(reported.Receipt), StatusProof: []byte(reported.StatusProof)}
+		w, status, err := verify.Value(tlog.CachingVerifier(c.Following(ctx)), v.Receipt, v.StatusProof, name, key, c.cfg.Now(), cmp.Or(c.cfg.MaxAge, defaultValueAge))
 		if err != nil {
 			return nil, err
 		}
@@ -181,9 +181,9 @@ func (c *Client) contractHistory(ctx context.Context, name string, values url.Va
 				yield(api.Event{}, err)
 				return
 			}
-			trust := tlog.Remember(c.Following(ctx))
-			for _, told := range page.Entries {
-				e, err := eventOf(trust, []byte(told.Receipt), told.Leaf)
+			trust := tlog.CachingVerifier(c.Following(ctx))
+			for _, reported := range page.Entries {
+				e, err := eventOf(trust, []byte(reported.Receipt), reported.Leaf)
 				if err == nil && !follows(before, &e) {
 					err = untrusted("entry %d does not belong at this place in the history", e.Leaf)
 				}

@@ -18,11 +18,11 @@ func (c *Client) Delegate(ctx context.Context, certificate []byte) error {
 		if err != nil {
 			return translate(err)
 		}
-		var told api.Delegated
-		if err := json.Unmarshal(raw, &told); err != nil {
+		var reported api.Delegated
+		if err := json.Unmarshal(raw, &reported); err != nil {
 			return untrusted("the answer to a responder certificate: %v", err)
 		}
-		if sum := ledger.Sum(certificate); told.Certificate != hex.EncodeToString(sum[:]) {
+		if sum := ledger.Sum(certificate); reported.Certificate != hex.EncodeToString(sum[:]) {
 			return untrusted("the node confirmed a different responder certificate")
 		}
 		return nil

@@ -125,12 +125,12 @@ func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Devices) != len(ids) {
 		return nil, untrusted("asked for %d devices, got %d", len(ids), len(got.Devices))
 	}
-	trust, out := tlog.Remember(c.Following(ctx)), make([]*Device, len(ids))
-	for i, told := range got.Devices {
-		if len(told.Certificates) == 0 {
+	trust, out := tlog.CachingVerifier(c.Following(ctx)), make([]*Device, len(ids))
+	for i, reported := range got.Devices {
+		if len(reported.Certificates) == 0 {
 			continue
 		}
-		if out[i], err = proveDevice(trust, ids[i], &told); err != nil {
+		if out[i], err = proveDevice(trust, ids[i], &reported); err != nil {
 			return nil, err
 		}
 		if out[i].Vendor, err = c.organisationName(ctx, out[i].Owner); err != nil {
@@ -153,10 +153,10 @@ func (c *Client) organisationName(ctx context.Context, id ledger.OrgID) (string,
 	return org.Name, nil
 }
 
-func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, told *api.DeviceState) (*Device, error) {
+func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *api.DeviceState) (*Device, error) {
 	d := &Device{Status: ledger.Revoked}
-	for i := range told.Certificates {
-		if err := d.addCertificate(trust, &told.Certificates[i]); err != nil {
+	for i := range reported.Certificates {
+		if err := d.addCertificate(trust, &reported.Certificates[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -164,34 +164,34 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, told *api.DeviceState)
 		return nil, untrusted("asked for device %x, got another", id)
 	}
 	d.Holder, d.LastEvent = d.Owner, d.Certificates[0].Leaf
-	if told.Life != nil {
-		leaf, _, holder, err := d.event(trust, told.Life)
+	if reported.Life != nil {
+		leaf, _, holder, err := d.event(trust, reported.Life)
 		if err != nil {
 			return nil, err
 		}
 		d.Holder, d.LastEvent = holder, leaf
 	}
-	if told.Activation == nil {
+	if reported.Activation == nil {
 		return d, nil
 	}
-	leaf, op, holder, err := d.event(trust, told.Activation)
+	leaf, op, holder, err := d.event(trust, reported.Activation)
 	if err != nil {
 		return nil, err
 	}
 	if op != ledger.OpClaim || holder != d.Holder {
 		return nil, untrusted("entry %d is not the holder's activation", leaf)
 	}
-	d.Activation, err = d.status(trust, told.Activation, leaf)
+	d.Activation, err = d.status(trust, reported.Activation, leaf)
 	return d, err
 }
 
 // addCertificate verifies an identity certificate and its status, and adds it to the device.
-func (d *Device) addCertificate(trust tlog.NoteVerifier, told *api.ProvedEntry) error {
-	pub, err := verify.Receipt(trust, []byte(told.Receipt), told.Certificate)
+func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *api.ProvedEntry) error {
+	pub, err := verify.Receipt(trust, []byte(reported.Receipt), reported.Certificate)
 	if err != nil {
 		return err
 	}
-	cert, err := profile.Read(told.Certificate)
+	cert, err := profile.Read(reported.Certificate)
 	e := &pub.Effects
 	if err != nil || pub.Profile == ledger.OperatorProfile || e.Device == nil || e.Owner == nil {
 		return untrusted("entry %d is not an identity certificate", pub.Leaf)
@@ -200,12 +200,12 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, told *api.ProvedEntry) 
 	if n := len(d.Certificates); n > 0 && (key != d.Key || pub.Leaf <= d.Certificates[n-1].Leaf) {
 		return untrusted("entry %d is for a different key or out of order", pub.Leaf)
 	}
-	status, err := d.status(trust, told, pub.Leaf)
+	status, err := d.status(trust, reported, pub.Leaf)
 	if err != nil {
 		return err
 	}
 	d.ID, d.Key, d.Owner, d.Serial, d.Profile = *e.Device, key, *e.Owner, cert.DeviceSerial, pub.Profile
-	d.Certificates = append(d.Certificates, DeviceCertificate{DER: told.Certificate, Leaf: pub.Leaf, Status: status})
+	d.Certificates = append(d.Certificates, DeviceCertificate{DER: reported.Certificate, Leaf: pub.Leaf, Status: status})
 	if status != ledger.Revoked && d.Status != ledger.Suspended {
 		d.Status = status
 	}
@@ -213,8 +213,8 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, told *api.ProvedEntry) 
 }
 
 // status verifies the status proof of a leaf, and keeps the time of the oldest proof.
-func (d *Device) status(trust tlog.NoteVerifier, told *api.ProvedEntry, leaf uint64) (ledger.Status, error) {
-	s, err := verify.Status(trust, []byte(told.StatusProof), leaf)
+func (d *Device) status(trust tlog.NoteVerifier, reported *api.ProvedEntry, leaf uint64) (ledger.Status, error) {
+	s, err := verify.Status(trust, []byte(reported.StatusProof), leaf)
 	if err != nil {
 		return 0, err
 	}
@@ -225,8 +225,8 @@ func (d *Device) status(trust tlog.NoteVerifier, told *api.ProvedEntry, leaf uin
 }
 
 // event verifies a lifecycle event of the device, and returns the holder after it.
-func (d *Device) event(trust tlog.NoteVerifier, told *api.ProvedEntry) (leaf uint64, op ledger.Op, holder ledger.OrgID, err error) {
-	proof, _, raw, err := verify.Entry(trust, []byte(told.Receipt), told.Certificate)
+func (d *Device) event(trust tlog.NoteVerifier, reported *api.ProvedEntry) (leaf uint64, op ledger.Op, holder ledger.OrgID, err error) {
+	proof, _, raw, err := verify.Entry(trust, []byte(reported.Receipt), reported.Certificate)
 	if err != nil {
 		return 0, 0, holder, err
 	}

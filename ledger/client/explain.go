@@ -33,11 +33,11 @@ func (c *Client) explain(ctx context.Context, der []byte) (*Explained, error) {
 	if err != nil {
 		return nil, translate(err)
 	}
-	told := &api.Explanation{}
-	if err := json.Unmarshal(raw, told); err != nil {
+	reported := &api.Explanation{}
+	if err := json.Unmarshal(raw, reported); err != nil {
 		return nil, untrusted("the explanation: %v", err)
 	}
-	p := explanation{prover: prover{tlog.Remember(c.Following(ctx))}, der: der, out: &Explained{Explanation: told}}
+	p := explanation{prover: prover{tlog.CachingVerifier(c.Following(ctx))}, der: der, out: &Explained{Explanation: reported}}
 	if err := p.prove(); err != nil {
 		return nil, err
 	}
@@ -113,12 +113,12 @@ func (p *explanation) prove() error {
 			return err
 		}
 	}
-	told := out.Expect.OCSP
+	reported := out.Expect.OCSP
 	out.Expect = api.Expect(info, p.cert, out.Held != nil, out.AsOf, out.AsOf)
 	// The OCSP result may depend on pending revocations and other channels, so it comes from the node. But the node
 	// cannot override a verified revocation or suspension.
 	if info == nil || info.Status == ledger.Good {
-		out.Expect.OCSP = told
+		out.Expect.OCSP = reported
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (p *explanation) published() (*ledger.CertificateInfo, error) {
 	}
 	out.Standing, out.AsOf, out.Size = s, s.AsOf, s.Size
 	info := &ledger.CertificateInfo{Standing: ledger.Standing{Status: s.Status}}
-	if err := s.Vouched(&out.Published.Effects); err != nil {
+	if err := s.CheckCutOff(&out.Published.Effects); err != nil {
 		return nil, err
 	}
 	info.Reason, _ = s.Reason()
@@ -256,10 +256,10 @@ func (p *explanation) refusedBody(r *api.Refused) ([]byte, error) {
 	if r.Rekey == nil {
 		return ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: r.Profile, Certificate: p.der, CA: ca}), nil
 	}
-	told, step := api.RekeyOf(r.Rekey.Body, p.der, p.cert)
-	if told == nil || step.Profile != r.Profile || (ca == nil) != (step.CA == nil) || ca != nil && *ca != *step.CA {
+	reported, step := api.RekeyOf(r.Rekey.Body, p.der, p.cert)
+	if reported == nil || step.Profile != r.Profile || (ca == nil) != (step.CA == nil) || ca != nil && *ca != *step.CA {
 		return nil, untrusted("operation %d of entry %d does not match the reported rekey", r.Position, r.Leaf)
 	}
-	r.Rekey = told
-	return told.Body, nil
+	r.Rekey = reported
+	return reported.Body, nil
 }

@@ -58,13 +58,13 @@ func (c *Client) accuse(ctx context.Context, evidence []byte) (*Finding, error) 
 	if err != nil {
 		return nil, err
 	}
-	var told api.Reported
-	if err := json.Unmarshal(raw, &told); err != nil {
+	var reported api.Reported
+	if err := json.Unmarshal(raw, &reported); err != nil {
 		return nil, untrusted("the answer to evidence: %v", err)
 	}
-	f, err := c.provedFinding(ctx, judge, told.Leaf)
+	f, err := c.provedFinding(ctx, judge, reported.Leaf)
 	if err == nil && f.Fact != *fact {
-		err = untrusted("entry %d records a different finding", told.Leaf)
+		err = untrusted("entry %d records a different finding", reported.Leaf)
 	}
 	return f, err
 }

@@ -111,15 +111,15 @@ func (f *Follower) take(ctx context.Context, page *api.Events, out *feedStep) er
 		return untrusted("asked for events from entry %d, got some from entry %d", edge.Size(), page.From)
 	}
 	for _, line := range page.Events {
-		var told api.Event
-		if err := json.Unmarshal(line, &told); err != nil {
+		var reported api.Event
+		if err := json.Unmarshal(line, &reported); err != nil {
 			return untrusted("the event of entry %d: %v", edge.Size(), err)
 		}
-		event, err := api.Describe(edge.Size(), told.Entry) // only the entry's bytes are verified
+		event, err := api.Describe(edge.Size(), reported.Entry) // only the entry's bytes are verified
 		if err != nil {
 			return untrusted("%v", err)
 		}
-		edge.Append(tlog.LeafHash(told.Entry))
+		edge.Append(tlog.LeafHash(reported.Entry))
 		out.Events = append(out.Events, event)
 	}
 	v, err := f.c.Following(ctx).Verify([]byte(page.Checkpoint))

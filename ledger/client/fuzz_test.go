@@ -127,7 +127,7 @@ func FuzzHistory(f *testing.F) {
 		if json.Unmarshal(raw, told) != nil {
 			return
 		}
-		p := historyVerifier{prover{trust}, &Lived{History: told, Names: map[string]string{}}}
+		p := historyVerifier{prover{trust}, &VerifiedHistory{History: told, Names: map[string]string{}}}
 		if p.prove(fmt.Sprintf("%x", device)) != nil {
 			return
 		}

@@ -86,26 +86,26 @@ func (c *Client) proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, 
 	if err != nil {
 		return nil, err
 	}
-	told := &api.ProposalPage{}
-	if err := json.Unmarshal(raw, told); err != nil || told.Votes == nil {
+	reported := &api.ProposalPage{}
+	if err := json.Unmarshal(raw, reported); err != nil || reported.Votes == nil {
 		return nil, untrusted("malformed proposal or votes: %v", err)
 	}
-	p := prover{tlog.Remember(c.Following(ctx))}
-	if err := p.leaf(&told.Proposal); err != nil {
+	p := prover{tlog.CachingVerifier(c.Following(ctx))}
+	if err := p.leaf(&reported.Proposal); err != nil {
 		return nil, err
 	}
-	if told.Proposal.Leaf != leaf || told.Proposal.Proposal == nil {
-		return nil, untrusted("entry %d is not the requested proposal %d", told.Proposal.Leaf, leaf)
+	if reported.Proposal.Leaf != leaf || reported.Proposal.Proposal == nil {
+		return nil, untrusted("entry %d is not the requested proposal %d", reported.Proposal.Leaf, leaf)
 	}
-	decision, err := p.votes(told)
+	decision, err := p.votes(reported)
 	if err != nil {
 		return nil, err
 	}
-	if err := p.standing(told, decision); err != nil {
+	if err := p.standing(reported, decision); err != nil {
 		return nil, err
 	}
 	// The withdrawing proposal has a higher index, so the recursion ends.
-	if w := told.Withdrawal; told.Standing.State == ledger.ProposalWithdrawn.String() && w.Proposal != nil {
+	if w := reported.Withdrawal; reported.Standing.State == ledger.ProposalWithdrawn.String() && w.Proposal != nil {
 		by, err := c.proposal(ctx, w.Leaf)
 		if err == nil && by.Standing.State != ledger.ProposalInForce.String() {
 			err = untrusted("withdrawn by the proposal of entry %d, which is %s", w.Leaf, by.Standing.State)
@@ -114,20 +114,20 @@ func (c *Client) proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, 
 			return nil, err
 		}
 	}
-	return told, nil
+	return reported, nil
 }
 
 // votes verifies the votes on a proposal and returns the decision, which is empty if there is none. It counts each
 // member once.
-func (p *prover) votes(told *api.ProposalPage) (decision string, err error) {
-	last, voted := told.Proposal.Leaf, map[uint64]bool{}
-	for i := range told.Votes {
-		v := &told.Votes[i]
+func (p *prover) votes(reported *api.ProposalPage) (decision string, err error) {
+	last, voted := reported.Proposal.Leaf, map[uint64]bool{}
+	for i := range reported.Votes {
+		v := &reported.Votes[i]
 		if err := p.leaf(v); err != nil {
 			return "", err
 		}
 		switch {
-		case v.Leaf <= last || v.Vote == nil || v.Vote.Proposal != told.Proposal.Leaf || v.Vote.Digest != told.Proposal.Proposal.Digest:
+		case v.Leaf <= last || v.Vote == nil || v.Vote.Proposal != reported.Proposal.Leaf || v.Vote.Digest != reported.Proposal.Proposal.Digest:
 			return "", untrusted("entry %d is not a vote on this proposal or is out of order", v.Leaf)
 		case decision != "":
 			return "", untrusted("entry %d is a vote after the decision", v.Leaf)
@@ -145,30 +145,30 @@ func (p *prover) votes(told *api.ProposalPage) (decision string, err error) {
 				approvals++
 			}
 		}
-		if approvals < told.Standing.Needed {
-			return "", untrusted("the proposal is reported as approved with %d of %d required approvals", approvals, told.Standing.Needed)
+		if approvals < reported.Standing.Needed {
+			return "", untrusted("the proposal is reported as approved with %d of %d required approvals", approvals, reported.Standing.Needed)
 		}
 	}
 	return decision, nil
 }
 
 // standing checks that a proposal's reported state agrees with its verified votes.
-func (p *prover) standing(told *api.ProposalPage, decision string) error {
+func (p *prover) standing(reported *api.ProposalPage, decision string) error {
 	states := map[string][]string{
 		ledger.Approved.String(): {ledger.ProposalWaiting.String(), ledger.ProposalInForce.String(), ledger.ProposalFailed.String()},
 		ledger.Rejected.String(): {ledger.ProposalRejected.String()},
 		"":                       {ledger.ProposalOpen.String(), ledger.ProposalExpired.String()},
 	}[decision]
-	s := told.Standing.State
+	s := reported.Standing.State
 	if s == ledger.ProposalWithdrawn.String() {
-		if told.Withdrawal == nil {
+		if reported.Withdrawal == nil {
 			return untrusted("the proposal is reported as withdrawn without a log entry")
 		}
-		if err := p.leaf(told.Withdrawal); err != nil {
+		if err := p.leaf(reported.Withdrawal); err != nil {
 			return err
 		}
-		if !withdraws(told.Withdrawal, told.Proposal.Leaf) {
-			return untrusted("entry %d does not withdraw this proposal", told.Withdrawal.Leaf)
+		if !withdraws(reported.Withdrawal, reported.Proposal.Leaf) {
+			return untrusted("entry %d does not withdraw this proposal", reported.Withdrawal.Leaf)
 		}
 		return nil
 	}
@@ -262,7 +262,7 @@ func (c *Client) event(ctx context.Context, leaf uint64) (api.Event, error) {
 }
 
 // Members returns the current member set and the channel's record. It verifies that the set descends from the trust
-// policy's set. It does not verify the rest of the record, or that no newer set exists; [Client.MembersInForce]
+// policy's set. It does not verify the rest of the record, or that no newer set exists; [Client.CurrentMembers]
 // verifies the latter.
 func (c *Client) Members(ctx context.Context) (*ledger.MemberSet, *ledger.ChannelRecord, error) {
 	ch, err := withFailover(c, func() (*ledger.ChannelRecord, error) {

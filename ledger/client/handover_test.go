@@ -55,7 +55,7 @@ func TestMembersChangeMeanwhile(t *testing.T) {
 		}
 		sets = append(sets, m)
 	}
-	before, after := telling(c.Way(links[:2], sets[1])), telling(c.Way(links, sets[2]))
+	before, after := telling(c.ProvenChain(links[:2], sets[1])), telling(c.ProvenChain(links, sets[2]))
 	asked := 0
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if asked++; asked == 1 {
@@ -80,7 +80,7 @@ func TestWithdrawnMembersTold(t *testing.T) {
 	c := ledgertest.FoundGoverned(21, 4, 1)
 	first := ledger.MemberSetLink{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}
 	inForce := []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, ledgertest.Leaves("ca-a")))}
-	honest := c.Way(inForce, c.Set)
+	honest := c.ProvenChain(inForce, c.Set)
 	liar := &ledger.ProvenChain{Links: []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, c.Joins("ca-e")))}, Epoch: honest.Epoch}
 	k, err := client.New(client.Config{Nodes: []string{errorRank(t, liar).URL, errorRank(t, honest).URL}, Policy: c.Set.PolicyUntil(0, 0), Now: func() time.Time { return ledgertest.Start }})
 	if err != nil {
@@ -89,7 +89,7 @@ func TestWithdrawnMembersTold(t *testing.T) {
 	if err := k.FollowMembers(t.Context()); codeOf(err) != reason.MemberSetNotInForce || k.Trust().Members() != nil {
 		t.Errorf("%v; it trusts %+v", err, k.Trust().Members())
 	}
-	set, _, err := k.MembersInForce(t.Context())
+	set, _, err := k.CurrentMembers(t.Context())
 	if err != nil || ledger.Sum(ledger.Encode(set)) != ledger.Sum(inForce[1].Document) {
 		t.Errorf("%+v, %v", set, err)
 	}
@@ -108,7 +108,7 @@ func TestUnknownAmongMore(t *testing.T) {
 		}
 		set, links = next, append(links, link)
 	}
-	way := c.Way(links, set)
+	way := c.ProvenChain(links, set)
 	epoch, err := tlog.ParseProof(way.Epoch)
 	if err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func TestHandoverEnds(t *testing.T) {
 		return tlog.FormatNote(cp, sigs)
 	}
 	first := ledger.MemberSetLink{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}
-	node := errorRank(t, c.Way([]ledger.MemberSetLink{first, c.SignedByAll(c.Set, document)}, c.Set))
+	node := errorRank(t, c.ProvenChain([]ledger.MemberSetLink{first, c.SignedByAll(c.Set, document)}, c.Set))
 	for name, x := range map[string]struct {
 		after  time.Duration // from when the client learned of the new set
 		signed bool          // it saw the new quorum sign in between
@@ -229,7 +229,7 @@ func TestHandoverEnds(t *testing.T) {
 func TestUnsignedAsksOnce(t *testing.T) {
 	c := ledgertest.FoundGoverned(21, 4, 1)
 	asked := 0
-	tell := telling(c.Way([]ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}, c.Set))
+	tell := telling(c.ProvenChain([]ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}, c.Set))
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { asked++; tell(w, r) }))
 	defer node.Close()
 	p := c.Set.PolicyUntil(0, 0)

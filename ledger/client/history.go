@@ -15,10 +15,10 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Lived is a device's history in which every certificate, lifecycle event and status change is verified. No event is
+// VerifiedHistory is a device's history in which every certificate, lifecycle event and status change is verified. No event is
 // missing between two listed events, or before the first unless the history is truncated. The client cannot verify that
 // the last event is the newest.
-type Lived struct {
+type VerifiedHistory struct {
 	*api.History
 	Owner        string             // organisation id
 	Holder       string             // id of the organisation that has custody
@@ -34,14 +34,14 @@ type Lived struct {
 
 // History fetches and verifies the history of the device with the given device hash. The proofs must be from a tree
 // that includes the log index at; otherwise the error has the code reason.Stale. Pass 0 to accept any tree.
-func (c *Client) History(ctx context.Context, device ledger.Hash, at uint64) (*Lived, error) {
-	return withFreshest(c, (*Lived).asOfWhen, func() (*Lived, error) { return c.history(ctx, device, at) })
+func (c *Client) History(ctx context.Context, device ledger.Hash, at uint64) (*VerifiedHistory, error) {
+	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) { return c.history(ctx, device, at) })
 }
 
 // HistoryOf is like [Client.History], but finds the device by the id of its current or an earlier key. It returns
 // [ledger.ErrNotFound], unverified, if the key has no published certificate.
-func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*Lived, error) {
-	return withFreshest(c, (*Lived).asOfWhen, func() (*Lived, error) {
+func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*VerifiedHistory, error) {
+	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) {
 		device, err := c.deviceOf(ctx, key)
 		if err != nil {
 			return nil, err
@@ -54,16 +54,16 @@ func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*Li
 	})
 }
 
-func (c *Client) history(ctx context.Context, device ledger.Hash, at uint64) (*Lived, error) {
+func (c *Client) history(ctx context.Context, device ledger.Hash, at uint64) (*VerifiedHistory, error) {
 	raw, err := c.get(ctx, c.v1("/history/%x", device))
 	if err != nil {
 		return nil, err
 	}
-	told := &api.History{}
-	if err := json.Unmarshal(raw, told); err != nil {
+	reported := &api.History{}
+	if err := json.Unmarshal(raw, reported); err != nil {
 		return nil, untrusted("the history: %v", err)
 	}
-	h := historyVerifier{prover{tlog.Remember(c.Following(ctx))}, &Lived{History: told, Names: map[string]string{}}}
+	h := historyVerifier{prover{tlog.CachingVerifier(c.Following(ctx))}, &VerifiedHistory{History: reported, Names: map[string]string{}}}
 	if err := h.prove(hex.EncodeToString(device[:])); err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (c *Client) history(ctx context.Context, device ledger.Hash, at uint64) (*L
 // historyVerifier verifies a node's history against its proofs.
 type historyVerifier struct {
 	prover
-	out *Lived
+	out *VerifiedHistory
 }
 
 func (h *historyVerifier) prove(device string) (err error) {
@@ -186,7 +186,7 @@ func (h *historyVerifier) certificates(device string) error {
 		if err != nil {
 			return err
 		}
-		if e, err := ledger.ParseEntry(c.Publication.Entry); err != nil || s.Vouched(&e.Op.Effects) != nil {
+		if e, err := ledger.ParseEntry(c.Publication.Entry); err != nil || s.CheckCutOff(&e.Op.Effects) != nil {
 			return untrusted("entry %d is not covered by the bulk revocation in entry %d", c.Publication.Leaf, s.Cause.Index)
 		}
 		out.Certificates = append(out.Certificates, s)
@@ -202,12 +202,12 @@ func (h *historyVerifier) certificates(device string) error {
 
 // statusOf verifies the status history of a certificate or activation. A lifecycle event among its changes must also be
 // in the device's list of events.
-func (h *historyVerifier) statusOf(leaf uint64, told *api.Course, pub *api.Publication) (*verify.Standing, error) {
-	s, err := h.statusHistory(leaf, told, pub)
+func (h *historyVerifier) statusOf(leaf uint64, reported *api.Course, pub *api.Publication) (*verify.Standing, error) {
+	s, err := h.statusHistory(leaf, reported, pub)
 	if err != nil {
 		return nil, err
 	}
-	for _, c := range told.Changes {
+	for _, c := range reported.Changes {
 		known := func(e api.Proved) bool { return e.Leaf == c.Leaf }
 		before := h.out.MoreLife && len(h.out.Life) > 0 && c.Leaf < h.out.Life[0].Leaf
 		if c.Life != nil && !before && !slices.ContainsFunc(h.out.Life, known) {
@@ -218,7 +218,7 @@ func (h *historyVerifier) statusOf(leaf uint64, told *api.Course, pub *api.Publi
 }
 
 // asOf keeps the time and tree size of the oldest status proof, which bound the freshness of the whole history.
-func (l *Lived) asOf(s *verify.Standing) {
+func (l *VerifiedHistory) asOf(s *verify.Standing) {
 	if len(l.Certificates)+len(l.Claims) == 1 || s.AsOf.Before(l.AsOf) {
 		l.AsOf, l.Size = s.AsOf, s.Size
 	}
@@ -263,10 +263,10 @@ func (h *historyVerifier) claims() error {
 	return nil
 }
 
-func (l *Lived) asOfWhen() time.Time { return l.AsOf }
+func (l *VerifiedHistory) asOfWhen() time.Time { return l.AsOf }
 
 // Fresh returns an error with the code reason.Stale if the history is older than maxAge.
-func (l *Lived) Fresh(now time.Time, maxAge time.Duration) error {
+func (l *VerifiedHistory) Fresh(now time.Time, maxAge time.Duration) error {
 	if age := now.Sub(l.AsOf); age > maxAge {
 		return reason.New(reason.Stale, "as of %s, %s ago", l.AsOf.Format(time.RFC3339), age.Round(time.Second))
 	}

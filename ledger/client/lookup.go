@@ -18,8 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Place is the result of looking up one certificate. Found is its verified publication, or nil.
-type Place struct {
+// LookupResult is the result of looking up one certificate. Found is its verified publication, or nil.
+type LookupResult struct {
 	Found  *Found
 	Absent []string // names of the members that attest that it is not published
 	Needed int      // attestations required: f+1 of the current members, or of the trust policy's if Absent is empty
@@ -29,11 +29,11 @@ type Place struct {
 
 // Unknown reports whether enough members attest that the certificate is not published, so that at least one of them is
 // honest.
-func (p *Place) Unknown() bool { return p.Found == nil && len(p.Absent) >= p.Needed }
+func (p *LookupResult) Unknown() bool { return p.Found == nil && len(p.Absent) >= p.Needed }
 
 // addAbsence records a member's absence statement. If the member set changes during a lookup, the higher threshold
 // applies.
-func (p *Place) addAbsence(member string, of *ledger.MemberSet) {
+func (p *LookupResult) addAbsence(member string, of *ledger.MemberSet) {
 	needed := of.Policy(0).F() + 1
 	if len(p.Absent) == 0 {
 		p.Needed = needed
@@ -49,12 +49,12 @@ func (p *Place) addAbsence(member string, of *ledger.MemberSet) {
 //
 // One valid receipt from any node proves a publication. Absence cannot be proved, so Lookup asks nodes until f+1
 // members have signed that the certificate is not published, each at an epoch for which fresh returns nil. With fewer
-// signatures, the [Place] is neither found nor unknown.
+// signatures, the [LookupResult] is neither found nor unknown.
 //
 // Lookup skips a node that exceeds Config.Patience, and returns to it only if the other answers are not enough. It
 // returns [ErrNoNode] if no node answered.
-func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) ([]Place, error) {
-	out := make([]Place, len(ders))
+func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) ([]LookupResult, error) {
+	out := make([]LookupResult, len(ders))
 	names := make([]ledger.CertificateName, len(ders))
 	var pending []int
 	for i, der := range ders {
@@ -114,7 +114,7 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 }
 
 // LookupAgain is like [Client.Lookup], but retries for up to Config.Wait while the nodes are busy.
-func (c *Client) LookupAgain(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) (out []Place, err error) {
+func (c *Client) LookupAgain(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) (out []LookupResult, err error) {
 	err = c.retryBusy(ctx, c.cfg.Wait, func() error {
 		if out, err = c.Lookup(ctx, ders, fresh); err != nil {
 			return err
@@ -146,7 +146,7 @@ type nodeLookup struct {
 	c     *Client // uses only this node, also for member sets, so that a stale or dishonest node affects no other
 	ders  [][]byte
 	names []ledger.CertificateName
-	out   []Place
+	out   []LookupResult
 	fresh func(*verify.Epoch) error
 
 	patience time.Duration // timeout per request; 0 leaves only the HTTP timeout
@@ -189,7 +189,7 @@ func (a *nodeLookup) send(ctx context.Context, path string, q, answer any) error
 }
 
 // lookup looks up the certificates with the given indexes. It returns an error if the lookup request fails, and records
-// invalid proofs in each certificate's Place.
+// invalid proofs in each certificate's LookupResult.
 func (a *nodeLookup) lookup(ctx context.Context, which []int) error {
 	q := api.Certificates{Least: a.c.minSize} // a node that is behind waits
 	for _, i := range which {
@@ -214,7 +214,7 @@ func (a *nodeLookup) lookup(ctx context.Context, which []int) error {
 		}
 	}
 	if err := a.prove(ctx, at); err != nil {
-		if _, said := reason.CodeOf(err); !said {
+		if _, hasCode := reason.CodeOf(err); !hasCode {
 			err = fmt.Errorf("%w: %w", ErrNoNode, err)
 		}
 		for _, i := range at {
@@ -258,8 +258,8 @@ func (a *nodeLookup) prove(ctx context.Context, at map[uint64]int) error {
 	if len(got.Receipts) != len(leaves) {
 		return untrusted("asked for %d receipts, got %d", len(leaves), len(got.Receipts))
 	}
-	_ = a.withTimeout(ctx, func(ctx context.Context) (last error) { // each Place records its own error
-		trust := tlog.Remember(a.c.Following(ctx))
+	_ = a.withTimeout(ctx, func(ctx context.Context) (last error) { // each LookupResult records its own error
+		trust := tlog.CachingVerifier(a.c.Following(ctx))
 		for k, leaf := range leaves {
 			i := at[leaf]
 			if a.out[i].Found, a.out[i].Err = check(trust, []byte(got.Receipts[k]), leaf, a.ders[i]); a.out[i].Err != nil {
@@ -273,19 +273,19 @@ func (a *nodeLookup) prove(ctx context.Context, at map[uint64]int) error {
 
 // absent verifies and records the member's statement that certificates are not published.
 func (a *nodeLookup) absent(ctx context.Context, which []int, got api.Places) {
-	var said *absenceStatement
+	var hasCode *absenceStatement
 	err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
-		said, err = a.absence(ctx, got)
+		hasCode, err = a.absence(ctx, got)
 		return err
 	})
 	for _, i := range which {
 		switch {
 		case err != nil:
 			a.out[i].Doubt = err
-		case !said.Says(a.names[i]):
-			a.out[i].Doubt = untrusted("the absence statement of %s does not cover this certificate", said.Member.Name)
+		case !hasCode.Contains(a.names[i]):
+			a.out[i].Doubt = untrusted("the absence statement of %s does not cover this certificate", hasCode.Member.Name)
 		default:
-			a.out[i].addAbsence(said.Member.Name, said.set)
+			a.out[i].addAbsence(hasCode.Member.Name, hasCode.set)
 		}
 	}
 }
@@ -312,9 +312,9 @@ func (a *nodeLookup) absence(ctx context.Context, got api.Places) (*absenceState
 	if err != nil {
 		return nil, err
 	}
-	said, err := verify.Absence(epoch, set, got.Absence)
+	hasCode, err := verify.Absence(epoch, set, got.Absence)
 	if err != nil {
 		return nil, err
 	}
-	return &absenceStatement{said, epoch, set}, nil
+	return &absenceStatement{hasCode, epoch, set}, nil
 }

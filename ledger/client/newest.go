@@ -27,9 +27,9 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 	rand.Read(unheard.Key[:])
 	rand.Read(unheard.Certificate[:])
 	type answer struct {
-		node string
-		said *absenceStatement
-		err  error
+		node      string
+		statement *absenceStatement
+		err       error
 	}
 	answers := make(chan answer, len(c.cfg.Nodes))
 	var wg sync.WaitGroup
@@ -38,11 +38,11 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 	defer cancel() // abandon the requests that are still running
 	for i, node := range c.cfg.Nodes {
 		wg.Go(func() {
-			said, err := c.settledAbsence(ctx, i, unheard)
-			answers <- answer{node, said, err}
+			statement, err := c.settledAbsence(ctx, i, unheard)
+			answers <- answer{node, statement, err}
 		})
 	}
-	var said []*absenceStatement
+	var statement []*absenceStatement
 	var nodes []string // parallel to said
 	var last error
 	for range c.cfg.Nodes {
@@ -51,15 +51,15 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 			last = a.err
 			continue
 		}
-		said, nodes = append(said, a.said), append(nodes, a.node)
-		if members, top := countMembers(said); members >= said[top].set.Quorum {
-			return c.withMinSize(said[top].epoch.Size, append([]string{nodes[top]}, nodes...))
+		statement, nodes = append(statement, a.statement), append(nodes, a.node)
+		if members, top := countMembers(statement); members >= statement[top].set.Quorum {
+			return c.withMinSize(statement[top].epoch.Size, append([]string{nodes[top]}, nodes...))
 		}
 	}
-	if _, refused := reason.CodeOf(last); len(said) == 0 && !refused {
+	if _, refused := reason.CodeOf(last); len(statement) == 0 && !refused {
 		return nil, fmt.Errorf("%w: %w", ErrNoNode, last)
 	}
-	return nil, noQuorumError(said, last)
+	return nil, noQuorumError(statement, last)
 }
 
 // settledAbsence requests an absence statement from node i. The node signs it once everything that its member has
@@ -74,24 +74,24 @@ func (c *Client) settledAbsence(ctx context.Context, i int, unheard ledger.Certi
 	if err := a.post(ctx, "/certificates", api.Certificates{Certificates: []api.CertificateName{api.Name(unheard)}, Settled: true, Least: c.minSize}, &got); err != nil {
 		return nil, err
 	}
-	said, err := a.absence(ctx, got)
-	if err == nil && !said.Says(unheard) {
-		err = untrusted("%s signed a statement about a different certificate", said.Member.Name)
+	statement, err := a.absence(ctx, got)
+	if err == nil && !statement.Contains(unheard) {
+		err = untrusted("%s signed a statement about a different certificate", statement.Member.Name)
 	}
-	return said, err
+	return statement, err
 }
 
 // countMembers returns the index of the statement with the largest tree, and how many members of that tree's member set
 // have answered. If the set had changed since, a quorum of these members would have cosigned the change. A statement
 // under a replaced key does not count, because the key may be stolen and old trees still verify.
-func countMembers(said []*absenceStatement) (members uint64, top int) {
-	for i, w := range said {
-		if w.epoch.Size > said[top].epoch.Size {
+func countMembers(statement []*absenceStatement) (members uint64, top int) {
+	for i, w := range statement {
+		if w.epoch.Size > statement[top].epoch.Size {
 			top = i
 		}
 	}
-	for _, m := range said[top].set.Members {
-		if slices.ContainsFunc(said, func(w *absenceStatement) bool {
+	for _, m := range statement[top].set.Members {
+		if slices.ContainsFunc(statement, func(w *absenceStatement) bool {
 			return w.Member.Number == m.Number && bytes.Equal(w.Member.Keys[ledger.KeyResponder], m.Keys[ledger.KeyResponder])
 		}) {
 			members++
@@ -101,11 +101,11 @@ func countMembers(said []*absenceStatement) (members uint64, top int) {
 }
 
 // noQuorumError returns the error for too few answers, including the last node's failure.
-func noQuorumError(said []*absenceStatement, last error) error {
+func noQuorumError(statement []*absenceStatement, last error) error {
 	text := "no member confirmed the newest state"
-	if len(said) > 0 {
-		members, top := countMembers(said)
-		text = fmt.Sprintf("%d of the %d required members confirmed the newest state; ask more nodes", members, said[top].set.Quorum)
+	if len(statement) > 0 {
+		members, top := countMembers(statement)
+		text = fmt.Sprintf("%d of the %d required members confirmed the newest state; ask more nodes", members, statement[top].set.Quorum)
 	}
 	if last != nil {
 		text += " (" + last.Error() + ")"

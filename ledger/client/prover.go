@@ -16,8 +16,8 @@ import (
 type prover struct{ trust tlog.NoteVerifier }
 
 // leaf verifies an entry's receipt, and that the node's JSON description matches the entry.
-func (p *prover) leaf(told *api.Proved) error {
-	proof, _, entry, err := verify.Entry(p.trust, []byte(told.Receipt), ledger.PublishedIn(told.Entry))
+func (p *prover) leaf(reported *api.Proved) error {
+	proof, _, entry, err := verify.Entry(p.trust, []byte(reported.Receipt), ledger.PublishedIn(reported.Entry))
 	if err != nil {
 		return err
 	}
@@ -25,9 +25,9 @@ func (p *prover) leaf(told *api.Proved) error {
 	if err != nil {
 		return untrusted("%v", err)
 	}
-	says, err1 := json.Marshal(event)
-	tells, err2 := json.Marshal(told.Event)
-	if err1 != nil || err2 != nil || !bytes.Equal(says, tells) {
+	provedJSON, err1 := json.Marshal(event)
+	reportedJSON, err2 := json.Marshal(reported.Event)
+	if err1 != nil || err2 != nil || !bytes.Equal(provedJSON, reportedJSON) {
 		return untrusted("entry %d does not match the node's description", proof.Index)
 	}
 	return nil
@@ -35,12 +35,12 @@ func (p *prover) leaf(told *api.Proved) error {
 
 // statusHistory verifies an entry's status proof, and that the reported changes apply to the entry, are in order and
 // lead to that status. The pub is the entry's publication, or nil for an activation.
-func (p *prover) statusHistory(leaf uint64, told *api.Course, pub *api.Publication) (*verify.Standing, error) {
-	last, err := p.changes(leaf, told.Changes, pub)
+func (p *prover) statusHistory(leaf uint64, reported *api.Course, pub *api.Publication) (*verify.Standing, error) {
+	last, err := p.changes(leaf, reported.Changes, pub)
 	if err != nil {
 		return nil, err
 	}
-	s, err := verify.Status(p.trust, []byte(told.StatusProof), leaf)
+	s, err := verify.Status(p.trust, []byte(reported.StatusProof), leaf)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (p *prover) statusHistory(leaf uint64, told *api.Course, pub *api.Publicati
 		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist", s.Size, last)
 	}
 	caused := func(e api.Proved) bool { return s.Cause != nil && e.Leaf == s.Cause.Index }
-	if s.Status.String() != told.Status || (s.Cause == nil) != (len(told.Changes) == 0) || s.Cause != nil && !slices.ContainsFunc(told.Changes, caused) {
+	if s.Status.String() != reported.Status || (s.Cause == nil) != (len(reported.Changes) == 0) || s.Cause != nil && !slices.ContainsFunc(reported.Changes, caused) {
 		return nil, untrusted("the reported changes do not lead to the verified status")
 	}
 	return s, nil
@@ -56,10 +56,10 @@ func (p *prover) statusHistory(leaf uint64, told *api.Course, pub *api.Publicati
 
 // changes verifies that the reported changes apply to an entry and are in order. It returns the log index of the last
 // change, or leaf if there is none.
-func (p *prover) changes(leaf uint64, told []api.Proved, pub *api.Publication) (last uint64, err error) {
+func (p *prover) changes(leaf uint64, reported []api.Proved, pub *api.Publication) (last uint64, err error) {
 	last = leaf
-	for i := range told {
-		change := &told[i]
+	for i := range reported {
+		change := &reported[i]
 		if err := p.leaf(change); err != nil {
 			return 0, err
 		}

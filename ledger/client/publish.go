@@ -150,16 +150,16 @@ func (c *Client) retryBusy(ctx context.Context, wait time.Duration, send func() 
 	}
 }
 
-// Insist calls ask, and retries for up to Config.Wait while the nodes are busy or the result is pending. Each retry
+// Retry calls ask, and retries for up to Config.Wait while the nodes are busy or the result is pending. Each retry
 // starts with the next node.
-func (c *Client) Insist(ctx context.Context, ask func() error) error {
+func (c *Client) Retry(ctx context.Context, ask func() error) error {
 	return c.retryBusy(ctx, c.cfg.Wait, ask)
 }
 
 // awaitPublished is like Insist for an entry that is known to exist. It also retries after "not found", which means
 // that the node is behind.
 func awaitPublished[T any](ctx context.Context, c *Client, ask func() (T, error)) (v T, err error) {
-	err = c.Insist(ctx, func() error {
+	err = c.Retry(ctx, func() error {
 		if v, err = ask(); errors.Is(err, ledger.ErrNotFound) {
 			err = fmt.Errorf("%w: %w", ledger.ErrBusy, err)
 		}
@@ -175,11 +175,11 @@ func unavailable(err error) bool { return errors.Is(err, ErrNoNode) || errors.Is
 // transaction's log entry, which must contain this transaction. The accepted operations follow that entry in order. It
 // fails if the node reported different verdicts.
 func (c *Client) submitVerified(ctx context.Context, raw []byte, id ledger.Hash, n int) (ledger.Result, error) {
-	told, err := c.submit(ctx, raw, id)
+	reported, err := c.submit(ctx, raw, id)
 	if err != nil {
 		return ledger.Result{}, err
 	}
-	receipt, err := c.Receipt(ctx, told.Leaf)
+	receipt, err := c.Receipt(ctx, reported.Leaf)
 	if err != nil {
 		return ledger.Result{}, fmt.Errorf("verifying the results: %w", err)
 	}
@@ -195,13 +195,13 @@ func (c *Client) submitVerified(ctx context.Context, raw []byte, id ledger.Hash,
 	if err != nil || env.ID != id {
 		return ledger.Result{}, untrusted("entry %d is another transaction", proof.Index)
 	}
-	if len(e.Tx.Codes) != n || len(told.Verdicts) != n || told.Leaf != proof.Index {
-		return ledger.Result{}, untrusted("the node reported %d results and the log has %d, for %d operations", len(told.Verdicts), len(e.Tx.Codes), n)
+	if len(e.Tx.Codes) != n || len(reported.Verdicts) != n || reported.Leaf != proof.Index {
+		return ledger.Result{}, untrusted("the node reported %d results and the log has %d, for %d operations", len(reported.Verdicts), len(e.Tx.Codes), n)
 	}
-	out := ledger.Result{ID: id, Leaf: proof.Index, Height: told.Height}
+	out := ledger.Result{ID: id, Leaf: proof.Index, Height: reported.Height}
 	for i, v := range e.Tx.Verdicts(proof.Index) {
-		v.Call = told.Verdicts[i].Call
-		if t := told.Verdicts[i]; t.Code != v.Code || (v.Code == reason.Accepted && t.Leaf != v.Leaf) {
+		v.Call = reported.Verdicts[i].Call
+		if t := reported.Verdicts[i]; t.Code != v.Code || (v.Code == reason.Accepted && t.Leaf != v.Leaf) {
 			return ledger.Result{}, untrusted("operation %d: the node reported %s in entry %d, but the log has %s in entry %d", i, t.Code, t.Leaf, v.Code, v.Leaf)
 		}
 		out.Verdicts = append(out.Verdicts, v)
@@ -303,7 +303,7 @@ func unrelatedToCertificate(c reason.Code) bool {
 
 // markPublished looks up the certificates whose codes match some, and marks the published ones as AlreadyPublished. It
 // returns an error if the lookup fails.
-func markPublished(ctx context.Context, out []Outcome, lookup func(context.Context, [][]byte, func(*verify.Epoch) error) ([]Place, error), some func(reason.Code) bool) error {
+func markPublished(ctx context.Context, out []Outcome, lookup func(context.Context, [][]byte, func(*verify.Epoch) error) ([]LookupResult, error), some func(reason.Code) bool) error {
 	var ders [][]byte
 	at := map[ledger.Hash]int{} // position in ders plus one; Lookup rejects duplicates
 	for _, o := range out {

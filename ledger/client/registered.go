@@ -213,7 +213,7 @@ func (p proofs) fetch(ctx context.Context, c *Client) error {
 		leaves = append(leaves, leaf)
 	}
 	slices.Sort(leaves)
-	trust := tlog.Remember(c.Following(ctx)) // most receipts share a checkpoint
+	trust := tlog.CachingVerifier(c.Following(ctx)) // most receipts share a checkpoint
 	for part := range slices.Chunk(leaves, ledger.MaxOperations) {
 		if err := p.fetchPart(ctx, c, trust, part); err != nil {
 			return err

@@ -16,11 +16,11 @@ func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*api.Orga
 			if err != nil {
 				return nil, err
 			}
-			var told ledger.OrgRecord
-			if err := ledger.Decode(rec.Value, &told); err != nil {
+			var reported ledger.OrgRecord
+			if err := ledger.Decode(rec.Value, &reported); err != nil {
 				return nil, untrusted("an organisation: %v", err)
 			}
-			return c.proveOrganisation(ctx, id.String(), told.Name, told.Leaf, told.Decision)
+			return c.proveOrganisation(ctx, id.String(), reported.Name, reported.Leaf, reported.Decision)
 		}
 		return nil, ledger.ErrNotFound
 	})

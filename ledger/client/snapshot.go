@@ -32,7 +32,7 @@ func (h Halt) Unwrap() error { return h.Err }
 // changed, the snapshot includes the chain of member sets, so that it can later be verified with the trust policy
 // alone.
 func (c *Client) Snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {
-	return c.Insist(ctx, func() error { return c.snapshot(ctx, take) })
+	return c.Retry(ctx, func() error { return c.snapshot(ctx, take) })
 }
 
 func (c *Client) snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {

@@ -208,10 +208,10 @@ func (c *Client) MembersOf(ctx context.Context, document ledger.Hash, proved fun
 	})
 }
 
-// MembersInForce returns the current member set and the epoch that proves it. The caller must check the epoch's age. A
+// CurrentMembers returns the current member set and the epoch that proves it. The caller must check the epoch's age. A
 // node cannot withhold a newer set, because the epoch names the current one. Afterwards, [Client.Trust] has the chain
 // from the trust policy's set.
-func (c *Client) MembersInForce(ctx context.Context) (*ledger.MemberSet, *verify.Epoch, error) {
+func (c *Client) CurrentMembers(ctx context.Context) (*ledger.MemberSet, *verify.Epoch, error) {
 	type found struct {
 		set   *ledger.MemberSet
 		epoch *verify.Epoch

@@ -116,7 +116,7 @@ func (c *Client) receipts(ctx context.Context, leaves []uint64, ders [][]byte) (
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Receipts) != len(leaves) {
 		return nil, untrusted("asked for %d receipts, got %d", len(leaves), len(got.Receipts))
 	}
-	trust := tlog.Remember(c.Following(ctx)) // most receipts share a checkpoint
+	trust := tlog.CachingVerifier(c.Following(ctx)) // most receipts share a checkpoint
 	out := make([]*Found, len(leaves))
 	for i, r := range got.Receipts {
 		if out[i], err = check(trust, []byte(r), leaves[i], ders[i]); err != nil {
@@ -224,7 +224,7 @@ func (c *Client) standings(ctx context.Context, leaves []uint64, at uint64, out 
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Of) != len(leaves) {
 		return untrusted("asked for the status of %d leaves, got %d", len(leaves), len(got.Of))
 	}
-	trust := tlog.Remember(c.Following(ctx)) // most of them are under one checkpoint
+	trust := tlog.CachingVerifier(c.Following(ctx)) // most of them are under one checkpoint
 	for i, leaf := range leaves {
 		if got.Of[i] < 0 || got.Of[i] >= len(got.Proofs) {
 			return untrusted("entry %d has proof %d of %d", leaf, got.Of[i], len(got.Proofs))

@@ -79,7 +79,7 @@ func (m *Machine) followQuorum(again bool) ([]Output, error) {
 				return nil, nil
 			}
 			m.missing[hash] = true
-			return []Output{Stray{Height: height, Header: hash}}, nil
+			return []Output{FetchBlock{Height: height, Header: hash}}, nil
 		}
 		path = append(path, b)
 		height, hash = height-1, b.Header.Previous

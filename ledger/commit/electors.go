@@ -231,7 +231,7 @@ func (m *Machine) keepHandover(v cosignature, s *state.State) {
 // renewal does not cover them, because this member may have signed a later block or left the consortium.
 func (m *Machine) resendHandovers(now ledger.Millis) (out []Output) {
 	m.handovers = slices.DeleteFunc(m.handovers, m.allPastHandover)
-	if len(m.handovers) == 0 || m.handoversSentAt != 0 && now >= m.handoversSentAt && now < m.handoversSentAt+m.cfg.Resign {
+	if len(m.handovers) == 0 || m.handoversSentAt != 0 && now >= m.handoversSentAt && now < m.handoversSentAt+m.cfg.RenewInterval {
 		return nil
 	}
 	for _, b := range m.handovers {

@@ -19,15 +19,15 @@ type Pending struct {
 
 // Config configures a Machine.
 type Config struct {
-	Final     *state.State     // the final state on disk
-	Cosigners []tlog.Signature // cosignatures on the final checkpoint
-	Self      string           // this member's cosigner name
-	Keys      []tlog.VKey      // cosigning keys that the driver can sign with, current and upcoming
-	Memory    *Signed          // this member's newest cosignature; nil if it has never signed
-	Least     uint64           // smallest tree size to sign; see [Machine.SignFrom]
-	Seen      Traces           // from the previous machine, if this one replaces it
-	Resign    ledger.Millis    // interval at which the last cosignature is renewed; default 30 s
-	Facts     state.Facts
+	Final         *state.State     // the final state on disk
+	Cosigners     []tlog.Signature // cosignatures on the final checkpoint
+	Self          string           // this member's cosigner name
+	Keys          []tlog.VKey      // cosigning keys that the driver can sign with, current and upcoming
+	Memory        *Signed          // this member's newest cosignature; nil if it has never signed
+	MinSize       uint64           // smallest tree size to sign; see [Machine.SignFrom]
+	Seen          Traces           // from the previous machine, if this one replaces it
+	RenewInterval ledger.Millis    // interval at which the last cosignature is renewed; default 30 s
+	Facts         state.Facts
 
 	// The remaining fields concern recovery from a dishonest leader.
 	FinalLog       uint64                 // log in which Cosigners signed; the final state's log is used if it is later
@@ -37,7 +37,7 @@ type Config struct {
 	ContestedAfter ledger.Millis          // wait before asking for a seal if two headers compete; default 10 s
 	StuckAfter     ledger.Millis          // wait before asking for a seal on any other stall; default 10 min
 	OpenAfter      ledger.Millis          // time allowed for an opening, doubled after each failure; default 5 s
-	Again          ledger.Millis          // interval for resending votes, seals and openings; default 2 s
+	ResendInterval ledger.Millis          // interval for resending votes, seals and openings; default 2 s
 }
 
 // maxSettled is the number of earlier final checkpoints that are kept to detect conflicting cosignatures.
@@ -72,13 +72,13 @@ type Machine struct {
 
 // New returns a machine that starts at cfg.Final.
 func New(cfg Config) (*Machine, error) {
-	if cfg.Resign == 0 {
-		cfg.Resign = 30_000
+	if cfg.RenewInterval == 0 {
+		cfg.RenewInterval = 30_000
 	}
 	for _, d := range []struct {
 		of    *ledger.Millis
 		value ledger.Millis
-	}{{&cfg.ContestedAfter, 10_000}, {&cfg.StuckAfter, 600_000}, {&cfg.OpenAfter, 5_000}, {&cfg.Again, 2_000}} {
+	}{{&cfg.ContestedAfter, 10_000}, {&cfg.StuckAfter, 600_000}, {&cfg.OpenAfter, 5_000}, {&cfg.ResendInterval, 2_000}} {
 		if *d.of == 0 {
 			*d.of = d.value
 		}
@@ -90,7 +90,7 @@ func New(cfg Config) (*Machine, error) {
 	log := max(cfg.Final.Channel().Log, cfg.FinalLog)
 	m := &Machine{cfg: cfg, origin: members.Origin(log), log: log, committees: map[*ledger.MemberSet]*committee{}, final: cfg.Final, memory: cfg.Memory, cosignatures: newCosignatures(), cosignedAt: map[string]uint64{}, recovery: newRecovery()}
 	maps.Copy(m.cosignedAt, cfg.Seen.cosignedAt)
-	m.startedOutdated = cfg.Final.KnownRules() != nil
+	m.startedOutdated = cfg.Final.CheckProtocolVersion() != nil
 	cp := m.checkpoint(cfg.Final)
 	var cosigners []tlog.Signature
 	for _, s := range cfg.Cosigners {
@@ -160,7 +160,7 @@ func (m *Machine) Above(height uint64) (out []Deliver) {
 func (m *Machine) Divergence() error { return m.diverged }
 
 // Outdated returns an error if the channel's protocol version is too new for this build to execute the next block.
-func (m *Machine) Outdated() error { return m.Head().KnownRules() }
+func (m *Machine) Outdated() error { return m.Head().CheckProtocolVersion() }
 
 // Memory returns this member's newest known cosignature, or nil.
 func (m *Machine) Memory() *Signed { return m.memory }
@@ -189,7 +189,7 @@ func (m *Machine) Traces() Traces { return Traces{m.cosignatures.newest, m.cosig
 
 // SignFrom stops the machine from signing any tree smaller than size. The driver calls it when peers have shown a log
 // of that size and this member does not know which parts of it it has signed.
-func (m *Machine) SignFrom(size uint64) { m.cfg.Least = max(m.cfg.Least, size) }
+func (m *Machine) SignFrom(size uint64) { m.cfg.MinSize = max(m.cfg.MinSize, size) }
 
 // LetStale pauses or resumes the renewal of the last cosignature. While renewal is paused the checkpoint ages, which
 // shows relying parties that something is being withheld. The machine still signs new blocks.
@@ -315,7 +315,7 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 		return
 	}
 	c := s.Channel()
-	if s.Size() < m.cfg.Least {
+	if s.Size() < m.cfg.MinSize {
 		return
 	}
 	mem := m.lastSigned()
@@ -352,7 +352,7 @@ func (m *Machine) lastSigned() *Signed {
 // renewalDue reports whether the last cosignature should be renewed. If the clock has been set back, the signature's
 // age is unknown and renewal is due.
 func (m *Machine) renewalDue(now ledger.Millis) bool {
-	return m.signedAt == 0 || now < m.signedAt || now >= m.signedAt+m.cfg.Resign
+	return m.signedAt == 0 || now < m.signedAt || now >= m.signedAt+m.cfg.RenewInterval
 }
 
 // toSign returns the state that this member cosigns next and the key to use, or nil. It picks the newest signable state

@@ -176,10 +176,10 @@ type (
 		Message *ledger.OpeningMessage // includes the certificate
 		Blocks  []*Pending
 	}
-	// Stray asks the driver to fetch a missing block that a quorum voted for or that an opening starts at. The driver
+	// FetchBlock asks the driver to fetch a missing block that a quorum voted for or that an opening starts at. The driver
 	// requests it from peers by hash and passes it back as Fetched. If the height is final at a peer, the driver may
 	// catch up from tiles instead. The machine repeats the request until it has the block.
-	Stray struct {
+	FetchBlock struct {
 		Height uint64
 		Header ledger.Hash
 	}
@@ -203,6 +203,6 @@ func (Propose) output()      {}
 func (SendOpening) output()  {}
 func (Want) output()         {}
 func (Opened) output()       {}
-func (Stray) output()        {}
+func (FetchBlock) output()   {}
 func (Equivocation) output() {}
 func (DoubleVote) output()   {}

@@ -67,7 +67,7 @@ func (r *recovery) resume(cfg *Config, log uint64) {
 // recover acts on the known votes, seals and openings. It runs after every input.
 func (m *Machine) recover(in Input, now ledger.Millis) (out []Output, err error) {
 	_, tick := in.(Tick)
-	again := tick && (now < m.resentAt || now >= m.resentAt+m.cfg.Again)
+	again := tick && (now < m.resentAt || now >= m.resentAt+m.cfg.ResendInterval)
 	if again {
 		m.resentAt = now
 		out = m.resend(now)
@@ -91,9 +91,9 @@ func (m *Machine) recover(in Input, now ledger.Millis) (out []Output, err error)
 // leaving reports whether this member has stopped signing in the open log.
 func (m *Machine) leaving() bool { return max(m.promises.Sealed, m.closed) > m.log }
 
-// Coming returns the member set that a pending block introduces, but only while the members are changing to a new log.
+// IncomingMembers returns the member set that a pending block introduces, but only while the members are changing to a new log.
 // Otherwise it returns nil. The new log may need those members to open if current members are silent.
-func (m *Machine) Coming() *ledger.MemberSet {
+func (m *Machine) IncomingMembers() *ledger.MemberSet {
 	if m.want == nil && !m.leaving() && m.finality.log == m.log {
 		return nil
 	}
@@ -185,7 +185,7 @@ func (m *Machine) resend(now ledger.Millis) (out []Output) {
 	if m.mySeal != nil {
 		out = append(out, SendSeal{Message: m.mySeal})
 	}
-	if len(m.proof) > 0 && (now < m.provedAt || now >= m.provedAt+m.cfg.Resign) {
+	if len(m.proof) > 0 && (now < m.provedAt || now >= m.provedAt+m.cfg.RenewInterval) {
 		m.provedAt = now
 		if m.proofDelivered() {
 			m.proof = nil
@@ -200,7 +200,7 @@ func (m *Machine) resend(now ledger.Millis) (out []Output) {
 			out = append(out, SendOpening{Message: p})
 		}
 	}
-	if fresh := m.opened != nil && m.final.Channel().Log < m.log; fresh && (now < m.openingSentAt || now >= m.openingSentAt+m.cfg.Resign) {
+	if fresh := m.opened != nil && m.final.Channel().Log < m.log; fresh && (now < m.openingSentAt || now >= m.openingSentAt+m.cfg.RenewInterval) {
 		// Until a log's first block is final, only the members that opened the log have its opening.
 		m.openingSentAt, m.peerBehind = now, true
 	}

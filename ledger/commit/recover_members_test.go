@@ -200,7 +200,7 @@ func (c *citizen) meets(p *citizen) bool {
 	if !c.up() {
 		return false
 	}
-	coming := c.m.Coming()
+	coming := c.m.IncomingMembers()
 	return coming != nil && coming.ByName(name(p.id)) != nil
 }
 

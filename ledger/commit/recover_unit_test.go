@@ -259,7 +259,7 @@ func TestVotesOnce(t *testing.T) {
 			// A quorum voted for the block that it left out: it is the one to have, and to cosign.
 			out := append(a.feed(t, w.voteOf(1, b)), a.feed(t, w.voteOf(2, b))...)
 			out = append(out, a.feed(t, w.voteOf(3, b))...)
-			stray, n := first[commit.Stray](out)
+			stray, n := first[commit.FetchBlock](out)
 			if n == 0 || stray.Header != b.Hash {
 				t.Fatalf("it asks for nothing")
 			}
@@ -496,7 +496,7 @@ func TestOpensFromABlockThatIsNotHere(t *testing.T) {
 	a.step(commit.Opening{Message: &ledger.OpeningMessage{Opening: *o, Decoded: d}})
 	out := slices.Clone(a.outputs)
 	votes, _, _ := votesIn(out)
-	s, n := first[commit.Stray](out)
+	s, n := first[commit.FetchBlock](out)
 	if n != 1 || s.Header != theirs.Hash || s.Height != 1 || len(votes) > 0 {
 		t.Fatalf("%d strays, of %x at height %d, and %d votes", n, s.Header[:4], s.Height, len(votes))
 	}
@@ -544,7 +544,7 @@ func TestLeavesALogThatWasLeftOut(t *testing.T) {
 		t.Fatalf("log %d", a.m.Log())
 	}
 	out := a.feed(t, opens(ledger.ChannelRecord{Channel: w.c.Channel, Height: 1, Header: b.Hash}, 2))
-	if s, n := first[commit.Stray](out); n == 0 || s.Header != b.Hash {
+	if s, n := first[commit.FetchBlock](out); n == 0 || s.Header != b.Hash {
 		t.Fatal("it does not ask for the start")
 	}
 	a.feed(t, commit.Fetched{Block: b})

@@ -147,7 +147,7 @@ type citizen struct {
 	next     int // of what its orderer delivers, in the log that is open
 	outputs  []commit.Output
 	feedback []commit.Input
-	strays   []commit.Stray
+	strays   []commit.FetchBlock
 	want     commit.Want
 	skew     int64
 	gone     bool // removed, and stopped for good
@@ -381,7 +381,7 @@ func (c *citizen) perform(k cut) {
 			}
 			c.feedback = append(c.feedback, commit.Begun{Log: o.Message.Decoded.Log})
 		}
-	case commit.Stray:
+	case commit.FetchBlock:
 		t.stats["strays"]++
 		c.strays = append(c.strays, o)
 	case commit.Finalise:

@@ -38,7 +38,7 @@ func newOracle(w *sim) *oracle {
 	o := &oracle{w: w, made: maps.Clone(w.h.made), on: map[tlog.Checkpoint]map[uint32]bool{}, last: make([]*commit.Signed, w.h.n), known: map[string]bool{}, roots: map[uint64]ledger.Hash{},
 		final: make([]uint64, w.h.n), least: make([]uint64, w.h.n), notes: map[uint64]bool{}, shown: make([]shown, w.h.n), given: map[uint64]given{}}
 	for _, t := range w.h.trust {
-		o.trust = append(o.trust, tlog.Remember(t))
+		o.trust = append(o.trust, tlog.CachingVerifier(t))
 	}
 	for sig, x := range w.h.made { // before the schedule began
 		o.makes(x.cp, tlog.Signature{Name: x.name, ID: x.id, Bytes: []byte(sig)})

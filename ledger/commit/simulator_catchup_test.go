@@ -63,7 +63,7 @@ func (m *simMember) catchUpWith(peer *simMember) {
 		w.stats["catches up between what it executed"]++
 	}
 	machine, err := commit.New(commit.Config{Final: st, Cosigners: cosigners, Self: w.h.names[m.id], Keys: w.h.vkeys[m.id], Memory: m.m.Memory(), Promises: m.disk.promises, BlockKeys: w.h.blockKeys(m.id),
-		Least: m.least, Seen: m.m.Traces(), Facts: w.h.facts})
+		MinSize: m.least, Seen: m.m.Traces(), Facts: w.h.facts})
 	if err != nil {
 		w.oracle.fail("%s does not go on from height %d: %v", name(m.id), height, err)
 		return

@@ -159,12 +159,12 @@ func (m *simMember) restart() {
 		BlockKeys: w.h.blockKeys(m.id), Facts: w.h.facts}
 	if m.wiped {
 		var ok bool
-		if cfg.Memory, cfg.Least, ok = m.recall(); !ok {
+		if cfg.Memory, cfg.MinSize, ok = m.recall(); !ok {
 			return // it starts when enough peers answer
 		}
 		w.stats["rejoins"]++
 	}
-	m.least = cfg.Least
+	m.least = cfg.MinSize
 	m.m, err = commit.New(cfg)
 	if err != nil {
 		m.m = nil

@@ -140,7 +140,7 @@ func TestRandomHistory(t *testing.T) {
 
 	s, facts := state.Empty(memoryStore{}), newFacts()
 	for _, block := range log {
-		var audit *state.Judgement
+		var audit *state.Revalidation
 		s, audit, err = state.Rejudge(s, block, facts, func(digest ledger.Hash) []byte { return sent[digest] })
 		check(t, err)
 		if len(audit.Differs) > 0 || len(audit.Taken) > 0 {

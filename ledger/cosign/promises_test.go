@@ -273,11 +273,11 @@ func TestDamagedSector(t *testing.T) {
 		if m, err := cosign.Parse(b, ledger.Hash{7}, origin, vkey()); err != nil || !bytes.Equal(ledger.Encode(m.Promises()), want) {
 			t.Fatalf("sector at %d: %v", at, err)
 		}
-		if spoiled := cosign.Spoiled(b); spoiled != 1 && at%(16<<10) == 0 && at > 0 {
+		if spoiled := cosign.DamagedSlots(b); spoiled != 1 && at%(16<<10) == 0 && at > 0 {
 			t.Errorf("sector at %d: %d copies are called spoiled", at, spoiled)
 		}
 	}
-	if spoiled := cosign.Spoiled(raw); spoiled != 0 {
+	if spoiled := cosign.DamagedSlots(raw); spoiled != 0 {
 		t.Errorf("of a sound one %d copies are called spoiled", spoiled)
 	}
 }

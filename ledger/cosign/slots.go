@@ -65,9 +65,9 @@ func newest(raw []byte) (*record, error) {
 	return best, nil
 }
 
-// Spoiled returns the number of slots in a memory file that have one readable and one unreadable copy. The cause is a
+// DamagedSlots returns the number of slots in a memory file that have one readable and one unreadable copy. The cause is a
 // damaged sector or a torn write. No data is lost, and later writes repair the slots.
-func Spoiled(raw []byte) (n int) {
+func DamagedSlots(raw []byte) (n int) {
 	if !isSlots(raw) {
 		return 0
 	}

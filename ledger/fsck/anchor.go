@@ -238,7 +238,7 @@ func (c *checker) checkMemory() {
 		var m *cosign.Memory
 		if m, err = cosign.Parse(raw, c.channel, c.members.Origin, w.Key); err == nil {
 			c.memory = m.Last()
-			if n := cosign.Spoiled(raw); n > 0 {
+			if n := cosign.DamagedSlots(raw); n > 0 {
 				c.note(layout.Signer, "%d of its redundant copies cannot be read; the others are intact, and later writes will repair the file", n)
 			}
 			return

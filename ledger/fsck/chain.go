@@ -72,7 +72,7 @@ func (ch *chain) leaf(raw []byte) {
 	if e.Epoch == nil {
 		return
 	}
-	if ch.newer = ch.st.KnownRules(); ch.newer != nil {
+	if ch.newer = ch.st.CheckProtocolVersion(); ch.newer != nil {
 		ch.stopped = true // This is not a difference: the build is too old to check the rest.
 		return
 	}

@@ -21,12 +21,12 @@ type Chronicle struct {
 	State  *state.State
 	Leaves [][]byte
 
-	store  *MemStore
-	set    *ledger.MemberSet // the member set whose keys cosign
-	origin string
-	note   []byte
-	signed time.Time  // the time of the note's cosignatures
-	told   *Chronicle // if not nil, Epoch returns this log's newest epoch
+	store       *MemStore
+	set         *ledger.MemberSet // the member set whose keys cosign
+	origin      string
+	note        []byte
+	signed      time.Time  // the time of the note's cosignatures
+	epochSource *Chronicle // if not nil, Epoch returns this log's newest epoch
 }
 
 var _ ledger.Reader = (*Chronicle)(nil)
@@ -82,16 +82,18 @@ func (x *Chronicle) keep(st *state.State, leaves [][]byte) {
 	x.State, x.Leaves = st, append(slices.Clip(x.Leaves), leaves...)
 }
 
-// Impose appends entries without executing them. They are served even if they are invalid.
-func (x *Chronicle) Impose(leaves ...[]byte) { x.Leaves = append(slices.Clip(x.Leaves), leaves...) }
+// AppendUnchecked appends entries without executing them. They are served even if they are invalid.
+func (x *Chronicle) AppendUnchecked(leaves ...[]byte) {
+	x.Leaves = append(slices.Clip(x.Leaves), leaves...)
+}
 
 // Elect selects the member set whose keys cosign from now on.
 func (x *Chronicle) Elect(m *ledger.MemberSet) { x.set = m }
 
-// Telling returns a log that serves the entries and signatures of x, but the records and newest epoch of y.
-func (x *Chronicle) Telling(y *Chronicle) *Chronicle {
+// WithRecordsOf returns a log that serves the entries and signatures of x, but the records and newest epoch of y.
+func (x *Chronicle) WithRecordsOf(y *Chronicle) *Chronicle {
 	z := *x
-	z.store, z.told = y.store, y
+	z.store, z.epochSource = y.store, y
 	return &z
 }
 
@@ -175,8 +177,8 @@ func (x *Chronicle) Receipt(ctx context.Context, index uint64) ([]byte, error) {
 
 // Epoch implements api.Epochs.
 func (x *Chronicle) Epoch(ctx context.Context) ([]byte, error) {
-	if x.told != nil {
-		return x.told.Epoch(ctx)
+	if x.epochSource != nil {
+		return x.epochSource.Epoch(ctx)
 	}
 	return x.Receipt(ctx, uint64(len(x.Leaves))-1)
 }

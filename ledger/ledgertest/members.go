@@ -53,7 +53,7 @@ func KeyName(member string, purpose uint64, generation int) string {
 // After returns the encoded successor of m, as changed by edit. The quorum is the smallest allowed, unless edit sets
 // it.
 func (c *Consortium) After(m *ledger.MemberSet, edit func(next *ledger.MemberSet)) []byte {
-	next := m.Follower()
+	next := m.Successor()
 	next.Quorum = 0
 	edit(next)
 	if next.Quorum == 0 {
@@ -117,9 +117,9 @@ func (c *Consortium) SignedByAll(before *ledger.MemberSet, document []byte) ledg
 	return ledger.MemberSetLink{Document: document, Signatures: c.SignSet(document, slices.Sorted(maps.Keys(keys))...)}
 }
 
-// Way returns a proven chain of member sets. Its proof is a log with a single epoch, which names the last link's
+// ProvenChain returns a proven chain of member sets. Its proof is a log with a single epoch, which names the last link's
 // document and is cosigned by a quorum of the set by.
-func (c *Consortium) Way(links []ledger.MemberSetLink, by *ledger.MemberSet) *ledger.ProvenChain {
+func (c *Consortium) ProvenChain(links []ledger.MemberSetLink, by *ledger.MemberSet) *ledger.ProvenChain {
 	epoch := ledger.Epoch{Header: ledger.SignedHeader{Header: ledger.Encode(&ledger.Header{Version: ledger.HeaderVersion}), Signature: []byte{}}, Rules: 1,
 		MemberSet: ledger.Sum(links[len(links)-1].Document), Leafless: []ledger.Leafless{}}
 	entry := epoch.Encode()

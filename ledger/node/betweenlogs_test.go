@@ -26,7 +26,7 @@ func TestStartsBetweenTwoLogs(t *testing.T) {
 	})
 	still.Store(true)
 	c.publish("ca-a", 2)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	leader := c.reigns()
 	honest := c.but(leader)
 	away := honest[2]

@@ -39,7 +39,7 @@ func TestCatchUpBetween(t *testing.T) {
 	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	height, leader := c.Level(c.ctx), c.leader()
+	height, leader := c.WaitForSameHeight(c.ctx), c.leader()
 	c.DropCosignatures(true)
 	type answer struct {
 		tx  nodetest.Submission
@@ -115,7 +115,7 @@ func TestSlowPeer(t *testing.T) {
 	for range 8 {
 		c.publish("ca-b", 200)
 	}
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	var slow, all atomic.Int64 // bundles of leaves; each ends a part
 	c.Configure = func(_ string, cfg *node.Config) {
 		cfg.WrapExchange = func(way http.RoundTripper) http.RoundTripper {
@@ -134,7 +134,7 @@ func TestSlowPeer(t *testing.T) {
 	if slow, all := slow.Load(), all.Load(); slow == 0 || slow > all/2 {
 		t.Errorf("the slow one gave %d of %d parts", slow, all)
 	}
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 }
 
 // TestPartOnASlowLine: a part that takes too long ends with the first block that is there, and is kept; the next one

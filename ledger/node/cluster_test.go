@@ -208,7 +208,7 @@ func TestRejoin(t *testing.T) {
 			c.Start("ca-b")
 			c.publish("ca-b", 1)
 			c.publish("ca-a", 1)
-			c.Level(c.ctx)
+			c.WaitForSameHeight(c.ctx)
 			pause := time.NewTicker(20 * time.Millisecond)
 			defer pause.Stop()
 			for _, mark := range []string{layout.Rejoin, filepath.Join(layout.Orderer, layout.Rejoin)} {
@@ -237,7 +237,7 @@ func TestRejoin(t *testing.T) {
 func TestWithoutExchange(t *testing.T) {
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	before := c.Level(c.ctx)
+	before := c.WaitForSameHeight(c.ctx)
 	first := c.oracle.Acked[0]
 	leaf := first.Result.Verdicts[0].Leaf
 	c.DropCosignatures(true)
@@ -391,11 +391,11 @@ func TestLyingPeer(t *testing.T) {
 			for range 3 {
 				c.publish("ca-b", 2)
 			}
-			c.Level(c.ctx)
+			c.WaitForSameHeight(c.ctx)
 			c.Stop("ca-a")
 			asked := make(chan struct{}, 100)
 			truth := c.Node("ca-b")
-			c.Pose("ca-a", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			c.Impersonate("ca-a", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				path, isTile := strings.CutPrefix(r.URL.Path, "/peer/1/tile")
 				switch {
 				case r.URL.Path == "/peer/1/checkpoint":
@@ -445,7 +445,7 @@ func TestLyingPeer(t *testing.T) {
 func TestEvidence(t *testing.T) {
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	c.Stop("ca-d")
 	head, err := c.Node("ca-a").Head(c.ctx)
 	if err != nil {

@@ -79,7 +79,7 @@ func TestDivergedUnsigned(t *testing.T) {
 	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	cp := c.elsewhere(0)
 	for _, name := range []string{"ca-a", "ca-b", "ca-c"} {
 		if err := c.Node("ca-d").Show(c.ctx, cp, c.cosigns(name, cp)); err != nil {
@@ -108,7 +108,7 @@ func TestDivergedSigned(t *testing.T) {
 	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	cp := c.elsewhere(1)
 	c.Stop("ca-d")
 	c.signs("ca-d", cp)
@@ -140,7 +140,7 @@ func TestRejoinRemembers(t *testing.T) {
 	t.Parallel()
 	c := newAccountable(t, 35)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	c.Stop("ca-d")
 	c.signs("ca-d", c.elsewhere(1))
 	if err := os.WriteFile(filepath.Join(c.Dir("ca-d"), layout.Rejoin), nil, 0o600); err != nil {

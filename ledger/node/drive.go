@@ -129,7 +129,7 @@ func (n *Node) perform(o commit.Output) (commit.Input, error) {
 	case commit.Want:
 		n.announceWant(o)
 		return nil, nil
-	case commit.Stray:
+	case commit.FetchBlock:
 		n.fetchMissingBlock(o)
 		return nil, nil
 	case commit.SendVote:

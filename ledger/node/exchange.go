@@ -28,7 +28,7 @@ type exchange struct {
 	unauthenticated *http.Client
 	clocks          clocks
 	versions        peerVersions
-	inbound         *share.Places // concurrency slots for bundles received from peers
+	inbound         *share.Slots // concurrency slots for bundles received from peers
 
 	mu       sync.Mutex
 	running  context.Context // nil before start
@@ -71,8 +71,8 @@ const (
 )
 
 func newExchange(n *Node) *exchange {
-	x := &exchange{n: n, http: n.cfg.Network.Client(), unauthenticated: n.cfg.Network.Unproved(), boxes: map[string]*outbox{}, lastSeen: map[string]time.Time{},
-		inbound: share.NewPlaces(inboundPerPeer*ledger.MaxMembers, inboundPerPeer)}
+	x := &exchange{n: n, http: n.cfg.Network.Client(), unauthenticated: n.cfg.Network.UnauthenticatedClient(), boxes: map[string]*outbox{}, lastSeen: map[string]time.Time{},
+		inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer)}
 	if wrap := n.cfg.WrapExchange; wrap != nil {
 		x.http.Transport, x.unauthenticated.Transport = wrap(x.http.Transport), wrap(x.unauthenticated.Transport)
 	}

@@ -16,7 +16,7 @@ import (
 func TestFewBundlesOfAPeer(t *testing.T) {
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	c.Stop("ca-d")
 	head, err := c.Node("ca-a").Head(c.ctx)
 	if err != nil {
@@ -65,7 +65,7 @@ func TestRevocationWithMuchElse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	leaf := published.Verdicts[0].Leaf
 	bodies := [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Leaf: &leaf, Target: ledger.Sum(c.C.SPKI("device/ACME-victim")),
 		Reason: ledger.Superseded})}

@@ -76,7 +76,7 @@ func faultAtAHandover(t *testing.T, kind, file string, nth int64, after bool) {
 	}
 	c.Start("ca-a", "ca-b", "ca-c", "ca-d")
 	c.publish("ca-a", 1)
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	left.Store(nth)
 	armed.Store(true)
 	if nth%2 == 0 {
@@ -98,11 +98,11 @@ func faultAtAHandover(t *testing.T, kind, file string, nth int64, after bool) {
 		c.Stop(victim)
 		c.Start(victim)
 	}
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.Stop("ca-a") // now it is needed for every quorum
 	c.publish(victim, 1)
 	c.Start("ca-a")
-	followed, err := first.FollowJudged(c.links(victim))
+	followed, err := first.FollowValidated(c.links(victim))
 	if err != nil {
 		t.Fatal(err)
 	}

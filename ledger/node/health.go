@@ -124,7 +124,7 @@ func (n *Node) loopHealth() (h Health) {
 	} else if err := n.haveKeys(); err != nil {
 		h.Trouble = err.Error()
 	} else if n.cfg.Network != nil {
-		if err := n.cfg.Network.Shows(n.membership.Load().newest); err != nil {
+		if err := n.cfg.Network.CheckOwnKey(n.membership.Load().newest); err != nil {
 			h.Trouble = fmt.Sprintf("%v: %v", ErrKeys, err)
 		}
 	}
@@ -158,7 +158,7 @@ func (n *Node) loopHealth() (h Health) {
 // recovery returns the commit machine's recovery state, with member names. It runs on the loop.
 func (n *Node) recovery() recoveryHealth {
 	r := n.machine.Recovery()
-	out := recoveryHealth{Log: n.machine.Log(), Votes: r.Votes, spares: r.Spares, Voted: r.Voted, Certified: r.Certified, Sealed: r.Sealed > n.machine.Log(), Contested: r.Contested, Wants: map[string]uint64{}}
+	out := recoveryHealth{Log: n.machine.Log(), Votes: r.Votes, spares: r.ToleratesFault, Voted: r.Voted, Certified: r.Certified, Sealed: r.Sealed > n.machine.Log(), Contested: r.Contested, Wants: map[string]uint64{}}
 	for _, m := range n.members().Members {
 		if log, ok := r.Wants[n.members().CosignerName(m.Name)]; ok {
 			out.Wants[m.Name] = log

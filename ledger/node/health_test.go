@@ -49,7 +49,7 @@ func TestSilentMember(t *testing.T) {
 func TestAnyTimeIsTold(t *testing.T) {
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	head, err := c.Node("ca-a").Head(c.ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func TestHealthOfTheBusy(t *testing.T) {
 	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	before, release := c.health("ca-a"), make(chan struct{})
 	c.Node("ca-a").Hang(release)
 	h := c.health("ca-a")

@@ -53,7 +53,7 @@ func TestCutOffIsHeld(t *testing.T) {
 	others := publish("OTHER-1", "other-cells.example", "other-cells/line")
 	first := publish("ACME-2", "acme-cells.example", "acme-cells/line")
 	last := publish("ACME-3", "acme-cells.example", "acme-cells/line")
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.Stop("ca-c")
 	c.Stop("ca-d")
 	cutOff := tx([]string{"acme-cells/admin-1", "acme-cells/admin-2"}, cutOffLine(c.C, "acme-cells/line", first), cutOffLine(c.C, "other-cells/line", 0))
@@ -76,7 +76,7 @@ func TestCutOffIsHeld(t *testing.T) {
 	if err != nil || res.Verdicts[0].Code != reason.Accepted || res.Verdicts[1].Code != reason.NotAuthorised {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	for _, name := range c.Names() {
 		c.awaitHeld(c.Node(name), last, false)
 		if st, err := c.Node(name).Status(ctx, last); err != nil || st.Status != ledger.Revoked {
@@ -95,7 +95,7 @@ func TestCutOffByFewerAdmins(t *testing.T) {
 	c.Start(c.Names()...)
 	one, two := "acme-cells/admin-1", "acme-cells/admin-2"
 	leaf := c.operate("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
-	final, name := c.Level(ctx), c.leader()
+	final, name := c.WaitForSameHeight(ctx), c.leader()
 	leader := c.Node(name)
 	c.DropCosignatures(true) // blocks are ordered, and none becomes final
 	fewer := ledger.OrganisationChange{Organisation: c.C.Org("acme-cells"), AdminM: 1}

@@ -119,7 +119,7 @@ func TestLeaderDiverges(t *testing.T) {
 	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	first := c.leader()
 	head, err := c.Node(first).Head(c.ctx)
 	if err != nil {

@@ -139,12 +139,12 @@ func (n *Node) connectPendingMembers() {
 	if n.exchange == nil {
 		return
 	}
-	coming := n.machine.Coming()
+	coming := n.machine.IncomingMembers()
 	if coming == n.pendingSet {
 		return
 	}
 	n.pendingSet = coming
-	n.cfg.Network.Meet(coming)
+	n.cfg.Network.AllowPending(coming)
 	n.exchange.followPending(coming)
 }
 
@@ -417,18 +417,18 @@ func (n *Node) confirmRemoval(ctx context.Context, peer string, why error) error
 		return why
 	}
 	// A withdrawn change also leaves a fully signed member set, so one peer's answer is not enough.
-	said, stayed := uint64(0), uint64(0)
+	logged, stayed := uint64(0), uint64(0)
 	for _, m := range known.Members {
 		if newest.ByName(m.Name) == nil {
 			continue
 		}
 		stayed++
 		if theirs, err := n.setsAfter(ctx, m.Name, known); err == nil && theirs[len(theirs)-1].ByName(n.cfg.Member) == nil {
-			said++
+			logged++
 		}
 	}
-	if need := min(uint64(len(known.Members))-known.Quorum+1, stayed); said < need {
-		return fmt.Errorf("%w; %d of the required %d members confirm the removal", why, said, need)
+	if need := min(uint64(len(known.Members))-known.Quorum+1, stayed); logged < need {
+		return fmt.Errorf("%w; %d of the required %d members confirm the removal", why, logged, need)
 	}
 	n.cfg.Log.Error("REMOVED: this member was removed from the consortium; the node is stopping", "set", newest.Number)
 	return n.fail(fmt.Errorf("%w by member set %d", ErrRemoved, newest.Number))

@@ -88,7 +88,7 @@ func TestClusterMembersChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	old := c.oracle.Acked[0]
 	before, err := c.Node("ca-b").Receipt(ctx, old.Result.Verdicts[0].Leaf)
 	if err != nil {
@@ -105,12 +105,12 @@ func TestClusterMembersChange(t *testing.T) {
 	c.Stop("ca-e")
 	c.SetClock("ca-e", 0)
 	c.Start("ca-e")
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.publish("ca-e", 2)
 
 	c.change("ca-c", c.C.Rotates("ca-b", 2, ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS))
 	c.publish("ca-b", 2)
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 
 	c.change("ca-d", ledgertest.Leaves("ca-a"))
 	c.publish("ca-d", 2)
@@ -127,14 +127,14 @@ func TestClusterMembersChange(t *testing.T) {
 	c.publish("ca-e", 2)
 	c.Start("ca-c")
 	c.publish("ca-c", 1)
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 
 	// One whose directory is lost knows the first set alone, and finds its way from there.
 	c.Stop("ca-d")
 	c.Wipe("ca-d")
 	c.Start("ca-d")
 	c.publish("ca-d", 1)
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 
 	if _, err := verify.Receipt(first, before, old.DERs[0]); err != nil {
 		t.Errorf("what was published before, by the first policy: %v", err)
@@ -147,7 +147,7 @@ func TestClusterMembersChange(t *testing.T) {
 	if _, err := verify.Receipt(first, after, last.DERs[0]); err == nil {
 		t.Error("the first policy trusts members that it does not know")
 	}
-	followed, err := first.FollowJudged(c.links("ca-e"))
+	followed, err := first.FollowValidated(c.links("ca-e"))
 	if err != nil {
 		t.Fatal(err)
 	}

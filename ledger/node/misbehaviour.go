@@ -54,12 +54,12 @@ func (n *Node) Accuse(ctx context.Context, evidence []byte) (uint64, error) {
 // hour. It runs on the loop.
 func (n *Node) report(fact *ledger.Fact, evidence []byte) ([]byte, error) {
 	head := n.machine.Head()
-	if old, err := head.Found(fact); err != nil {
+	if old, err := head.Finding(fact); err != nil {
 		return nil, err
 	} else if old != nil {
 		return nil, reason.New(reason.EvidenceKnown, "recorded at log index %d", old.Leaf)
 	}
-	if no := head.RoomForFindings(fact.Member); no != nil {
+	if no := head.CheckFindingLimit(fact.Member); no != nil {
 		return nil, no // otherwise each rejected report would still add a transaction to the log
 	}
 	members, err := head.Members()

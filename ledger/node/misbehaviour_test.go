@@ -100,7 +100,7 @@ func TestClusterSuspendsItsLeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	_, err = c.accuse(honest[1], evidence)
 	if no, _ := reason.CodeOf(err); no != reason.EvidenceKnown || !strings.Contains(err.Error(), "at log index ") {
 		t.Errorf("the same again: %v", err)
@@ -119,14 +119,14 @@ func TestClusterSuspendsItsLeader(t *testing.T) {
 	}
 	c.refusesBlockOf(honest[0], bad)
 	c.publish(bad, 1) // it takes transactions and hands them on
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	c.Stop(honest[2]) // of four, three are a quorum, and the suspended one is among them
 	c.publish(honest[0], 2)
 	if leader := c.leader(); leader == bad {
 		t.Error("it leads again")
 	}
 	c.Start(honest[2])
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 }
 
 // TestOwnEvidenceIsReported: a cosignature on another tree that a node was shown becomes a finding as soon as its
@@ -136,7 +136,7 @@ func TestOwnEvidenceIsReported(t *testing.T) {
 	t.Parallel()
 	c := newAccountable(t, 32)
 	c.publish("ca-a", 2)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	h, err := c.Node("ca-a").Head(c.ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -157,7 +157,7 @@ func TestOwnEvidenceIsReported(t *testing.T) {
 // an earlier term all the same.
 func (c *cluster) refusesBlockOf(at, bad string) {
 	c.t.Helper()
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	var on ledger.ChannelRecord
 	for r, err := range c.Node(at).Records(c.ctx, ledger.RecordChannel, nil, nil) {
 		if err != nil || ledger.Decode(r.Value, &on) != nil {

@@ -342,8 +342,8 @@ func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Sign
 	machine, err := commit.New(commit.Config{FinalLog: finalLog, Opened: n.opened, Promises: n.promises(st, log), BlockKeys: n.signer.BlockKeys(),
 		ContestedAfter: millis(n.cfg.ContestedAfter), StuckAfter: millis(n.cfg.StuckAfter), OpenAfter: millis(n.cfg.OpenAfter),
 		Final: st, Cosigners: cosigners, Keys: n.signer.VKeys(),
-		Self: n.members().CosignerName(n.cfg.Member), Memory: memory, Resign: ledger.Millis(n.cfg.Resign.Milliseconds()),
-		Facts: n.facts, Least: n.minSignSize, Seen: seen})
+		Self: n.members().CosignerName(n.cfg.Member), Memory: memory, RenewInterval: ledger.Millis(n.cfg.Resign.Milliseconds()),
+		Facts: n.facts, MinSize: n.minSignSize, Seen: seen})
 	if err != nil {
 		return err
 	}

@@ -284,7 +284,7 @@ func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.Ap
 	}
 	r := order.NewRaft(order.RaftConfig{Dir: dir, Self: n.cfg.Member, Members: memberNames(from.members), Quorum: int(from.members.Quorum),
 		Now: n.engineMembers, Known: n.engineKnown, Listen: n.cfg.Network.Streams(protocol), Dial: dial,
-		Forward: n.exchange.forward, Position: n.exchange.position(log), Shun: n.isBannedMember, Outgoing: n.outgoing, Pool: pool, Log: n.cfg.Log, Failed: failed, Rejoin: rejoin,
+		Forward: n.exchange.forward, Position: n.exchange.position(log), Banned: n.isBannedMember, Outgoing: n.outgoing, Pool: pool, Log: n.cfg.Log, Failed: failed, Rejoin: rejoin,
 		Heartbeat: n.cfg.Heartbeat, Snapshot: n.cfg.Entries})
 	return &ordering{log: log, engine: r, raft: r, outgoing: n.outgoing}, start, nil
 }

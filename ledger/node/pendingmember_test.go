@@ -73,7 +73,7 @@ func TestComingMemberOpens(t *testing.T) {
 	document := c.C.After(before, c.C.Joins("ca-e"))
 	propose, body := c.C.ProposeChange(before, document, c.Now(), 100_000)
 	leaf := c.operate("ca-a", propose)
-	height := c.Level(ctx)
+	height := c.WaitForSameHeight(ctx)
 
 	hold.Store(true)
 	voted := make(chan error, 1)
@@ -107,6 +107,6 @@ func TestComingMemberOpens(t *testing.T) {
 	c.publish("ca-e", 2) // four of five: it is needed
 	c.Start("ca-d")
 	c.publish("ca-d", 1)
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.nobodyAccused()
 }

@@ -67,7 +67,7 @@ func TestFaultWhileALogOpens(t *testing.T) {
 // failOnTheWay has the leader lie, so that the next log opens, and one honest member fail on the way where armed says.
 func (c *accountable) failOnTheWay(armed *atomic.Pointer[string]) (leader, victim string) {
 	c.publish("ca-a", 2)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	leader = c.reigns()
 	honest := c.but(leader)
 	victim = honest[1]

@@ -103,7 +103,7 @@ func (n *Node) tick() commit.Tick {
 
 // fetchMissingBlock starts fetching a block that a quorum voted for and that this member lacks. Only one fetch runs at
 // a time.
-func (n *Node) fetchMissingBlock(o commit.Stray) {
+func (n *Node) fetchMissingBlock(o commit.FetchBlock) {
 	if n.exchange == nil || n.fetchingBlock {
 		return // the machine will ask again
 	}
@@ -116,7 +116,7 @@ func (n *Node) fetchMissingBlock(o commit.Stray) {
 	})
 }
 
-func (n *Node) fetchBlock(ctx context.Context, o commit.Stray) (err error) {
+func (n *Node) fetchBlock(ctx context.Context, o commit.FetchBlock) (err error) {
 	for _, peer := range n.others() {
 		raw, no := n.exchange.do(ctx, http.MethodGet, peer, pathBlock+hex.EncodeToString(o.Header[:]), nil, blockLimit)
 		if no == nil {

@@ -138,7 +138,7 @@ func TestLeaderEquivocates(t *testing.T) {
 	for _, name := range c.Names() {
 		c.publish(name, 3)
 	}
-	before := c.Level(c.ctx)
+	before := c.WaitForSameHeight(c.ctx)
 	leader := c.reigns()
 	old := c.oracle.Clone()
 	old.Trust = c.oracle.Trust
@@ -153,7 +153,7 @@ func TestLeaderEquivocates(t *testing.T) {
 	for _, name := range c.Names() {
 		c.publish(name, 2)
 	}
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	for _, name := range honest {
 		kept, err := filepath.Glob(filepath.Join(c.Dir(name), layout.Evidence, ledger.TwoHeaders.String()+"-*"))
 		if err != nil || len(kept) == 0 {
@@ -240,7 +240,7 @@ func (c *accountable) oneVictim() {
 		c.liars[leader].lie()
 	}
 	c.publish(honest[2], 2)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	for _, name := range c.Names() {
 		h, err := c.Node(name).Health(c.ctx)
 		if err != nil || h.Diverged != "" || h.Recovery.Log != 0 {
@@ -264,7 +264,7 @@ func TestAllShunTheSame(t *testing.T) {
 	testtier.Soak(t)
 	c := newEquivocal(t)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	c.Node("ca-b").ReportsNothing()
 	dir := filepath.Join(c.Dir("ca-b"), layout.Evidence)
 	if err := os.MkdirAll(dir, 0o700); err != nil {

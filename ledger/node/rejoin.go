@@ -33,7 +33,7 @@ func (n *Node) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 	if n.exchange == nil {
 		return nil, errors.New("the only member of a consortium cannot recover: it has no peers that know what it signed")
 	}
-	heard, told := map[string]bool{}, map[string]string{}
+	heard, reported := map[string]bool{}, map[string]string{}
 	var newest *commit.Signed
 	for {
 		for _, peer := range n.others() {
@@ -52,8 +52,8 @@ func (n *Node) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 			}
 			if err != nil {
 				// Log each error once, because it can take days until a quorum is online.
-				if why := err.Error(); told[peer] != why {
-					told[peer] = why
+				if why := err.Error(); reported[peer] != why {
+					reported[peer] = why
 					n.cfg.Log.Warn("cannot get this member's last cosignature from peer", "peer", peer, "err", err)
 				}
 				continue

@@ -18,7 +18,7 @@ func TestRejoinedVotes(t *testing.T) {
 	c.Wipe("ca-d")
 	c.Start("ca-d")
 	c.publish("ca-b", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	c.well("ca-d") // it has the orderer's log back too
 	c.Stop("ca-a")
 	c.publish("ca-d", 1)

@@ -30,7 +30,7 @@ func TestWhoLeftReadsNothing(t *testing.T) {
 	ctx := c.ctx
 	c.Start(c.Names()...)
 	c.publish("ca-b", 1)
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.Stop("ca-a")
 	as := c.As("ca-a")
 	get := func(path string) (int, string) {
@@ -105,7 +105,7 @@ func deceived(t *testing.T, edit func(*ledger.MemberSet), away func(*cluster)) *
 		t.Fatal(no) // or nobody is deceived
 	}
 	shown := make(chan struct{}, 1000)
-	c.Pose("ca-a", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	c.Impersonate("ca-a", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/peer/1/trace": // what the other signed: nothing
 			_, _ = w.Write(ledger.Encode([]any{1, []any{}}))
@@ -142,7 +142,7 @@ func TestKeysOfALaterSet(t *testing.T) {
 	c.Start(c.Names()...)
 	c.change("ca-b", c.C.Rotates("ca-d", 2, ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock))
 	c.publish("ca-b", 1) // signed by the new keys
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.Stop("ca-d")
 	c.Wipe("ca-d")
 	c.Stop("ca-b")
@@ -204,14 +204,14 @@ func TestNobodyHasItsFirstKey(t *testing.T) {
 	for _, name := range founders {
 		c.change("ca-b", c.C.Rotates(name, 2, ledger.KeyTLS))
 	}
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.Stop("ca-d")
 	c.Wipe("ca-d")
 	c.Start("ca-d")
 	c.change("ca-b", c.C.Joins("ca-e"))
 	c.Start("ca-e")
 	c.publish("ca-e", 1)
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 }
 
 // TestRejoinsAlone: a member that rejoins before anybody else runs says of each why it does not answer, and not again
@@ -258,7 +258,7 @@ func TestMissingTLSKey(t *testing.T) {
 	c.Start(c.Names()...)
 	c.change("ca-b", c.C.Rotates("ca-d", 3, ledger.KeyTLS))
 	c.publish("ca-b", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	h, err := c.Node("ca-d").Health(c.ctx)
 	if err != nil || h.OK || !strings.Contains(h.Trouble, "the TLS key of ca-d in member set 2") {
 		t.Errorf("it says %v %q, %v", h.OK, h.Trouble, err)

@@ -327,7 +327,7 @@ func TestHoldByANewKey(t *testing.T) {
 	c := &cluster{Cluster: nodetest.NewCluster(t, 16, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	leaf := c.operate("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.DropCosignatures(true) // blocks are ordered, and none becomes final
 	rotation := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c.C)}, "other-cells/admin-1")
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")), Leaf: &leaf, Reason: ledger.Superseded}

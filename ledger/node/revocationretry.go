@@ -74,7 +74,7 @@ func (n *Node) retryPendingRevocations() {
 	for _, id := range over {
 		n.expireRevocation(id)
 	}
-	var again, tell [][]byte
+	var again, forward [][]byte
 	judged := selectForRecheck(due)
 	for _, x := range due {
 		if _, err := n.Result(n.running, x.id); err == nil {
@@ -91,12 +91,12 @@ func (n *Node) retryPendingRevocations() {
 			continue
 		}
 		again = append(again, x.raw)
-		if now.Sub(x.sent) >= n.cfg.Withheld && len(tell) < maxResentPerTick {
+		if now.Sub(x.sent) >= n.cfg.Withheld && len(forward) < maxResentPerTick {
 			x.sent = now // only the loop uses this field
-			tell = append(tell, x.raw)
+			forward = append(forward, x.raw)
 		}
 	}
-	n.rebroadcastRevocations(tell)
+	n.rebroadcastRevocations(forward)
 	oldest := n.stopRenewalIfWithheld(now)
 	if n.machine.Apart() { // the leader is not to blame when too many members are unreachable
 		n.leaderTime.excused = n.leaderTime.total

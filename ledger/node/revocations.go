@@ -228,7 +228,7 @@ func (n *Node) addRevocation(ctx context.Context, tx *ledger.Parsed, raw []byte)
 func sharesOf(on *state.State, tx *ledger.Parsed) ([]ledger.Hash, error) {
 	shares := slices.Clone(tx.Tx.Signers)
 	for _, key := range tx.Tx.Signers {
-		org, err := on.Answerable(key)
+		org, err := on.ResponsibleFor(key)
 		if err != nil {
 			return nil, err
 		}

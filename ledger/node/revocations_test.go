@@ -21,7 +21,7 @@ func TestWithheldRevocation(t *testing.T) {
 	testtier.Soak(t)
 	c := newClusterWith(t, 4, func(c *nodetest.Cluster) { c.Withheld = time.Second })
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	published := c.oracle.Acked[len(c.oracle.Acked)-1]
 	leader := c.reigns()
 	c.CutExchangeWith(leader, true)
@@ -62,7 +62,7 @@ func TestWithheldRevocation(t *testing.T) {
 		}
 	}
 	c.CutExchangeWith(leader, false)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	c.nobodyAccused()
 }
 
@@ -71,7 +71,7 @@ func TestWithheldRevocation(t *testing.T) {
 func TestHeldWithoutAQuorum(t *testing.T) {
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	leaf := c.oracle.Acked[len(c.oracle.Acked)-1].Result.Verdicts[0].Leaf
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/ACME-1")), Leaf: &leaf, Reason: ledger.Superseded}
 	raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2")

@@ -112,7 +112,7 @@ func TestOrderedHoldStays(t *testing.T) {
 	c := &cluster{Cluster: nodetest.NewCluster(t, 20, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	leaf := c.operate("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
-	final, name := c.Level(ctx), c.leader()
+	final, name := c.WaitForSameHeight(ctx), c.leader()
 	leader := c.Node(name)
 	c.DropCosignatures(true) // blocks are ordered, and none becomes final
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")), Leaf: &leaf, Reason: ledger.Superseded}

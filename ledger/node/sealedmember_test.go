@@ -29,7 +29,7 @@ func newSealedAlone(t *testing.T, seed uint64) *cluster {
 	c.Configure = func(_ string, cfg *node.Config) { cfg.StuckAfter = 10 * time.Second }
 	c.Start(c.Names()...)
 	c.publish("ca-a", 1)
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	c.Stop("ca-b")
 	c.seals("ca-b")
 	c.Start("ca-b")

@@ -70,7 +70,7 @@ func TestStandsStill(t *testing.T) {
 	for _, name := range c.Names() {
 		c.publish(name, 2)
 	}
-	c.Level(c.ctx)
+	c.WaitForSameHeight(c.ctx)
 	leader := c.reigns()
 	receipts := c.receipts("ca-a")
 	idle[leader].Store(true)

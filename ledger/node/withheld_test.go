@@ -166,7 +166,7 @@ func TestNoQuorumIsNobodysFault(t *testing.T) {
 	c := &cluster{Cluster: nodetest.NewCluster(t, 22, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	leaf := c.operate("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	leader, name := c.leader(), "ca-a"
 	if leader == name {
 		name = "ca-b"

@@ -38,7 +38,7 @@ func TestKeptBack(t *testing.T) {
 	}
 	c.Start(c.Names()...)
 	c.publish("ca-a", 2)
-	height := c.Level(ctx)
+	height := c.WaitForSameHeight(ctx)
 	silent.Store(true)
 	c.publish("ca-a", 2)
 	hurried, slow := context.WithCancel(ctx)
@@ -47,7 +47,7 @@ func TestKeptBack(t *testing.T) {
 	c.await(victim, "what the others have", func(h uint64) bool { return h > height })
 	slow()
 	silent.Store(false)
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	c.publish(victim, 1)
 	c.nobodyAccused()
 }

@@ -291,8 +291,8 @@ func (c *Cluster) Submit(ctx context.Context, name string, raw []byte) (ledger.R
 	}
 }
 
-// Level waits until all running members have the same final height, and returns that height.
-func (c *Cluster) Level(ctx context.Context) uint64 {
+// WaitForSameHeight waits until all running members have the same final height, and returns that height.
+func (c *Cluster) WaitForSameHeight(ctx context.Context) uint64 {
 	c.t.Helper()
 	pause := time.NewTicker(10 * time.Millisecond)
 	defer pause.Stop()
@@ -320,7 +320,7 @@ func (c *Cluster) Level(ctx context.Context) uint64 {
 // stops every member and runs fsck on its directory.
 func (c *Cluster) Check(ctx context.Context, o *Oracle) {
 	c.t.Helper()
-	c.Level(ctx)
+	c.WaitForSameHeight(ctx)
 	for _, name := range c.Running() {
 		if err := o.Check(ctx, c.Node(name)); err != nil {
 			c.t.Errorf("%s: %v", name, err)
@@ -344,7 +344,7 @@ func (c *Cluster) Check(ctx context.Context, o *Oracle) {
 func (c *Cluster) sameRecords(ctx context.Context) {
 	c.t.Helper()
 	for {
-		height := c.Level(ctx)
+		height := c.WaitForSameHeight(ctx)
 		all, same := map[string]map[string][]byte{}, true
 		for _, name := range c.Running() {
 			all[name] = c.records(ctx, name)
@@ -408,8 +408,8 @@ func (c *Cluster) As(name string) *http.Client {
 	return network.Client()
 }
 
-// Pose serves the other members' requests with h, in place of the given stopped member, until the test ends.
-func (c *Cluster) Pose(name string, h http.Handler) {
+// Impersonate serves the other members' requests with h, in place of the given stopped member, until the test ends.
+func (c *Cluster) Impersonate(name string, h http.Handler) {
 	c.t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

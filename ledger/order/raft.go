@@ -51,9 +51,9 @@ type RaftConfig struct {
 	Log    *slog.Logger
 	Failed func(error) // called once if the engine stops because of an error; optional
 
-	// Shun, if set, reports whether to reject all messages from a member, to keep a provably dishonest member from
+	// Banned, if set, reports whether to reject all messages from a member, to keep a provably dishonest member from
 	// leading. It is called for every message.
-	Shun func(member string) bool
+	Banned func(member string) bool
 
 	// Outgoing lists the members that led earlier logs when those were sealed. They may have stalled those logs,
 	// although there is no proof. For 3,600 heartbeats this member neither follows nor votes for them. It ends that

@@ -323,7 +323,7 @@ func (t *transport) ignores(peer string) bool {
 	t.mu.Lock()
 	ignored := time.Since(t.begin) < t.deposed[peer] || slices.Contains(t.excluded, peer)
 	t.mu.Unlock()
-	return ignored || t.cfg.Shun != nil && t.cfg.Shun(peer)
+	return ignored || t.cfg.Banned != nil && t.cfg.Banned(peer)
 }
 
 // pass queues a request for the library. It returns false, so that the caller does not also pass the original.

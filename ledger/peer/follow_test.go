@@ -28,7 +28,7 @@ func TestKeyGivenUp(t *testing.T) {
 	_, old := hello(t, a, b, peer.Raft, raft)
 	_, asking := hello(t, a, b, peer.Exchange, exchange)
 	dialled, _ := hello(t, b, a, peer.Raft, back)
-	next := c.Set.Follower()
+	next := c.Set.Successor()
 	next.Members[0].Keys[ledger.KeyTLS] = c.SPKI("ca-a/tls-2")
 	if err := b.Follow(next, c.Set); err != nil {
 		t.Fatal(err)
@@ -44,7 +44,7 @@ func TestKeyGivenUp(t *testing.T) {
 	if err := asking.SetReadDeadline(time.Time{}); err != nil {
 		t.Fatal(err)
 	}
-	last := next.Follower()
+	last := next.Successor()
 	last.Members = last.Members[:3]
 	if err := b.Follow(last, next); err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestUnproved(t *testing.T) {
 	go func() { _ = server.Serve(b.Streams(peer.Exchange)) }()
 	t.Cleanup(func() { _ = server.Close() })
 	b.serve()
-	other := c.Set.Follower()
+	other := c.Set.Successor()
 	other.Members[1].Keys[ledger.KeyTLS] = c.SPKI("ca-b/tls-2")
 	if err := a.Follow(other, nil); err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func TestUnproved(t *testing.T) {
 		_ = resp.Body.Close()
 		t.Error("another key than ca-b's is taken for it")
 	}
-	resp, err := a.Unproved().Get("http://ca-b/")
+	resp, err := a.UnauthenticatedClient().Get("http://ca-b/")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,10 +28,10 @@ func Of(ctx context.Context) string {
 // connections. The caller must limit how much of a response it reads.
 func (n *Network) Client() *http.Client { return client(n.client) }
 
-// Unproved is like Client but does not authenticate the server, whose key may have changed. Use it only for data that
+// UnauthenticatedClient is like Client but does not authenticate the server, whose key may have changed. Use it only for data that
 // the caller verifies itself. It accepts any name with a configured address, even one that is in no known member set.
 // The server still authenticates this member.
-func (n *Network) Unproved() *http.Client { return client(n.unproved) }
+func (n *Network) UnauthenticatedClient() *http.Client { return client(n.unproved) }
 
 func client(t *http.Transport) *http.Client {
 	return &http.Client{

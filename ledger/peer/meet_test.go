@@ -34,10 +34,10 @@ func TestMeet(t *testing.T) {
 		a.warned(t, why)
 	}
 	strangers(peer.Exchange, "does not belong to a member")
-	a.Meet(c.Set)
+	a.AllowPending(c.Set)
 	hello(t, a, d, peer.Exchange, at[peer.Exchange][d])
 	hello(t, d, a, peer.Exchange, at[peer.Exchange][a])
 	strangers(peer.Raft, "is not in the active member set")
-	a.Meet(nil)
+	a.AllowPending(nil)
 	strangers(peer.Exchange, "does not belong to a member")
 }

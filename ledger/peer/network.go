@@ -136,7 +136,7 @@ func New(cfg Config) (*Network, error) {
 	if err := n.follow(cfg.Members, nil, cfg.Earlier); err != nil {
 		return nil, err
 	}
-	if err := n.Shows(cfg.Members); err != nil && !cfg.Earlier {
+	if err := n.CheckOwnKey(cfg.Members); err != nil && !cfg.Earlier {
 		return nil, err
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
@@ -156,15 +156,15 @@ func (n *Network) Follow(set, before *ledger.MemberSet) error {
 		return err
 	}
 	time.AfterFunc(n.retiredKeyGrace, n.closeRetired)
-	return n.Shows(set)
+	return n.CheckOwnKey(set)
 }
 
 // ErrNoKey means that this member lacks the TLS key that a member set assigns to it.
 var ErrNoKey = errors.New("peer: no key")
 
-// Shows returns ErrNoKey if this member lacks the TLS key that set assigns to it. A node that is not in set needs no
+// CheckOwnKey returns ErrNoKey if this member lacks the TLS key that set assigns to it. A node that is not in set needs no
 // key.
-func (n *Network) Shows(set *ledger.MemberSet) error {
+func (n *Network) CheckOwnKey(set *ledger.MemberSet) error {
 	if row := set.ByName(n.self); row != nil {
 		if _, has := n.certs[string(row.Keys[ledger.KeyTLS])]; !has {
 			return fmt.Errorf("%w: the TLS key of %s in member set %d", ErrNoKey, n.self, set.Number)
@@ -180,7 +180,7 @@ func (n *Network) FollowIf(set, before *ledger.MemberSet, inForce func() bool) (
 	n.mu.Lock()
 	keys, names, cert, followed := n.keys, n.names, n.cert, n.followed
 	n.mu.Unlock()
-	if err := n.Shows(set); err != nil {
+	if err := n.CheckOwnKey(set); err != nil {
 		return false, err
 	}
 	if err := n.follow(set, before, false); err != nil {
@@ -214,9 +214,9 @@ func (n *Network) closeRetired() {
 	}
 }
 
-// Meet also allows the members of a set that is not yet active on Exchange, because they may be needed before it
+// AllowPending also allows the members of a set that is not yet active on Exchange, because they may be needed before it
 // activates. It replaces the set of the previous call. A nil set allows no extra members.
-func (n *Network) Meet(set *ledger.MemberSet) {
+func (n *Network) AllowPending(set *ledger.MemberSet) {
 	coming := map[string]string{}
 	if set != nil {
 		for _, m := range set.Members {

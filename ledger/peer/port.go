@@ -22,7 +22,7 @@ type Port struct {
 	now              func() time.Time
 	log              *slog.Logger
 	handshakeTimeout time.Duration
-	handshakes       *share.Places // concurrency slots for handshakes
+	handshakes       *share.Slots // concurrency slots for handshakes
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc
@@ -39,7 +39,7 @@ type Port struct {
 
 // NewPort returns a Port that is not yet listening. Both arguments are required.
 func NewPort(now func() time.Time, log *slog.Logger) *Port {
-	p := &Port{now: now, log: log, handshakeTimeout: handshakeTimeout, handshakes: share.NewPlaces(4*maxHandshakes, maxHandshakes), added: make(chan struct{}), open: map[io.Closer]bool{}}
+	p := &Port{now: now, log: log, handshakeTimeout: handshakeTimeout, handshakes: share.NewSlots(4*maxHandshakes, maxHandshakes), added: make(chan struct{}), open: map[io.Closer]bool{}}
 	p.ctx, p.stop = context.WithCancel(context.Background())
 	return p
 }

@@ -60,7 +60,7 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 		if v == nil {
 			continue
 		}
-		endorser := state.Vouching{Key: v.Key, CA: v.CA, Line: v.Line, Organisation: v.Organisation, Namespaces: v.Namespaces}
+		endorser := state.Endorsement{Key: v.Key, CA: v.CA, Line: v.Line, Organisation: v.Organisation, Namespaces: v.Namespaces}
 		if _, no := state.Candidate(endorser, false, p.Profile, cert, ledger.MillisOf(p.Now())); no != nil && no.Code == code {
 			return no.Detail + scope(v, code)
 		}

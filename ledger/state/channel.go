@@ -31,16 +31,16 @@ func (e *enactment) createChannel(c *ledger.Channel) *reason.Error {
 	if err != nil {
 		return reason.New(reason.ChannelMemberUnknown, "%v", err)
 	}
-	if no := Consented(s.channel.Channel, m, c); no != nil {
+	if no := CheckConsent(s.channel.Channel, m, c); no != nil {
 		return no
 	}
 	e.keepChannel(&ledger.FurtherChannel{Channel: *c, Leaf: e.by.leaf, Decision: e.by.decision})
 	return nil
 }
 
-// Consented checks that every member of an additional channel is a member of the main channel and has signed its
+// CheckConsent checks that every member of an additional channel is a member of the main channel and has signed its
 // consent with its governance key.
-func Consented(main ledger.Hash, set *ledger.MemberSet, c *ledger.Channel) *reason.Error {
+func CheckConsent(main ledger.Hash, set *ledger.MemberSet, c *ledger.Channel) *reason.Error {
 	members := make([]*ledger.Member, len(c.Members))
 	for i, n := range c.Members {
 		at := slices.IndexFunc(set.Members, func(m ledger.Member) bool { return m.Number == n })

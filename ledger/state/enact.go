@@ -247,11 +247,11 @@ func (f *folder) enactDue() error {
 		switch {
 		case p == nil: // an earlier proposal withdrew it, which happens only in a dishonest log
 		case p.State == ledger.ProposalWaiting && p.Due() <= f.head.Time:
-			hasty, err := f.delayTooShort(p)
+			tooEarly, err := f.delayTooShort(p)
 			if err != nil {
 				return err
 			}
-			if hasty {
+			if tooEarly {
 				f.cloneRegistry()
 				f.failShortDelay(leaf, *p)
 				continue

@@ -70,7 +70,7 @@ func TestStateEqualityCovers(t *testing.T) {
 
 // met is what a history met.
 type met struct {
-	again     *state.Judgement
+	again     *state.Revalidation
 	codes     map[reason.Code]int
 	proposals map[ledger.ProposalState]int // as they ended
 	steps     map[ledger.Op]int            // of devices' lives
@@ -135,7 +135,7 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 	executed, folded, unfiltered := newReplica(), newReplica(), newReplica()
 	state.MayHaveAll(unfiltered.head)
 	seen, steps := map[reason.Code]int{}, map[ledger.Op]int{}
-	again := &state.Judgement{}
+	again := &state.Revalidation{}
 	applied := map[ledger.Hash]bool{}
 	step := func(b *ledger.Block) *state.Executed {
 		t.Helper()

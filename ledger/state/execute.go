@@ -42,7 +42,7 @@ type Refused struct {
 // verify the proposer's signature.
 func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
 	c := &s.channel
-	if err := s.KnownRules(); err != nil {
+	if err := s.CheckProtocolVersion(); err != nil {
 		return err
 	}
 	switch {

@@ -33,8 +33,8 @@ func (s *State) reporter(tx *ledger.Parsed, id ledger.Hash) []byte {
 	return m.Keys[ledger.KeyBlock]
 }
 
-// Contradicts verifies a contradiction and returns what it proves about a current or former member of this channel.
-func (s *State) Contradicts(c *ledger.Contradiction) (*ledger.Fact, *reason.Error) {
+// CheckContradiction verifies a contradiction and returns what it proves about a current or former member of this channel.
+func (s *State) CheckContradiction(c *ledger.Contradiction) (*ledger.Fact, *reason.Error) {
 	var sets []*ledger.MemberSet
 	for _, m := range slices.Backward(s.registry.sets) {
 		sets = append(sets, m.MemberSet)
@@ -42,8 +42,8 @@ func (s *State) Contradicts(c *ledger.Contradiction) (*ledger.Fact, *reason.Erro
 	return c.Check(s.channel.Channel, sets)
 }
 
-// Found returns the record of the finding that reported a fact, or nil.
-func (s *State) Found(fact *ledger.Fact) (*ledger.FindingRecord, error) {
+// Finding returns the record of the finding that reported a fact, or nil.
+func (s *State) Finding(fact *ledger.Fact) (*ledger.FindingRecord, error) {
 	var rec ledger.FindingRecord
 	id := fact.ID()
 	ok, err := s.get(ledger.RecordFinding, id[:], &rec)
@@ -60,24 +60,24 @@ func (s *State) checkFinding(a *ledger.Finding) (*ledger.Fact, *reason.Error, er
 	if err != nil {
 		return nil, reasonOf(err), nil
 	}
-	fact, no := s.Contradicts(c)
+	fact, no := s.CheckContradiction(c)
 	if no != nil {
 		return nil, no, nil
 	}
-	switch old, err := s.Found(fact); {
+	switch old, err := s.Finding(fact); {
 	case err != nil:
 		return nil, nil, err
 	case old != nil:
 		return nil, reason.New(reason.EvidenceKnown, "in log entry %d", old.Leaf), nil
 	}
-	if no := s.RoomForFindings(fact.Member); no != nil {
+	if no := s.CheckFindingLimit(fact.Member); no != nil {
 		return nil, no, nil
 	}
 	return fact, nil, nil
 }
 
-// RoomForFindings checks that the limit on findings about a member has not been reached.
-func (s *State) RoomForFindings(member uint64) *reason.Error {
+// CheckFindingLimit checks that the limit on findings about a member has not been reached.
+func (s *State) CheckFindingLimit(member uint64) *reason.Error {
 	if st := s.registry.standing[member]; st != nil && st.Findings >= ledger.MaxFindings {
 		return reason.New(reason.TooManyFindings, "%d about member %d", st.Findings, member)
 	}

@@ -59,14 +59,14 @@ func TestFinding(t *testing.T) {
 	c := x.twoHeaders("ca-d/block", 7)
 	leaf := x.find(c)
 	p := x.wantState(leaf, ledger.ProposalOpen)
-	fact, no := x.head.Contradicts(c)
+	fact, no := x.head.CheckContradiction(c)
 	if no != nil {
 		t.Fatal(no)
 	}
 	if want := fact.Suspension(ledger.Sum(findingBody(c)), p.Proposed); p.Member != 0 || p.Digest != ledger.Sum(findingBody(c)) || p.Title != want.Title || p.Expires != want.Expires || p.Needed != 3 {
 		t.Errorf("the proposal is %+v", p)
 	}
-	if rec, err := x.head.Found(fact); err != nil || rec == nil || rec.Leaf != leaf || !rec.Proposal || rec.Fact != *fact {
+	if rec, err := x.head.Finding(fact); err != nil || rec == nil || rec.Leaf != leaf || !rec.Proposal || rec.Fact != *fact {
 		t.Errorf("the record is %+v, %v", rec, err)
 	}
 	expect(t, x.one(findingBody(c), "ca-a/block"), reason.EvidenceKnown)

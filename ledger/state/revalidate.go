@@ -13,8 +13,8 @@ import (
 // bodies of refused operations. The function must return only a body that matches the digest.
 type Bodies func(digest ledger.Hash) []byte
 
-// Judgement is the result of revalidating a block's log entries.
-type Judgement struct {
+// Revalidation is the result of revalidating a block's log entries.
+type Revalidation struct {
 	Transactions uint64                 // transactions checked for channel, expiry, replay, signers and signatures
 	Operations   uint64                 // accepted operations revalidated, with their effects compared byte by byte
 	Refusals     uint64                 // refused operations revalidated, because their bodies are known
@@ -25,7 +25,7 @@ type Judgement struct {
 }
 
 // Add adds the counts and differences of another block to j.
-func (j *Judgement) Add(o *Judgement) {
+func (j *Revalidation) Add(o *Revalidation) {
 	j.Transactions, j.Operations, j.Refusals = j.Transactions+o.Transactions, j.Operations+o.Operations, j.Refusals+o.Refusals
 	j.Signers, j.Leafless = j.Signers+o.Signers, j.Leafless+o.Leafless
 	for c, n := range o.Taken {
@@ -76,11 +76,11 @@ func (d Difference) String() string {
 // counts the others. bodies may be nil.
 //
 // Its errors are those of Fold. After an error, there is no usable result.
-func Rejudge(parent *State, leaves [][]byte, facts Facts, bodies Bodies) (*State, *Judgement, error) {
+func Rejudge(parent *State, leaves [][]byte, facts Facts, bodies Bodies) (*State, *Revalidation, error) {
 	if bodies == nil {
 		bodies = func(ledger.Hash) []byte { return nil }
 	}
-	again := &revalidator{facts: facts, bodies: bodies, out: Judgement{Taken: map[reason.Code]uint64{}}}
+	again := &revalidator{facts: facts, bodies: bodies, out: Revalidation{Taken: map[reason.Code]uint64{}}}
 	next, err := fold(parent, leaves, again)
 	if err == nil && parent.Size() == 0 {
 		err = again.genesis(parent, leaves)
@@ -95,7 +95,7 @@ func Rejudge(parent *State, leaves [][]byte, facts Facts, bodies Bodies) (*State
 type revalidator struct {
 	facts  Facts
 	bodies Bodies
-	out    Judgement
+	out    Revalidation
 
 	tx    *ledger.Parsed // the current transaction; unknown bodies are nil
 	codes []reason.Code

@@ -12,7 +12,7 @@ import (
 )
 
 // collude executes a block with facts that are not so and judges what it left again, by facts that are.
-func (x *chain) collude(b *ledger.Block, blind state.Facts, bodies state.Bodies) *state.Judgement {
+func (x *chain) collude(b *ledger.Block, blind state.Facts, bodies state.Bodies) *state.Revalidation {
 	x.t.Helper()
 	e, err := state.Execute(x.head, b, blind)
 	if err != nil {
@@ -29,7 +29,7 @@ func (x *chain) collude(b *ledger.Block, blind state.Facts, bodies state.Bodies)
 }
 
 // one demands one difference.
-func oneDifference(t *testing.T, j *state.Judgement, want state.Difference) {
+func oneDifference(t *testing.T, j *state.Revalidation, want state.Difference) {
 	t.Helper()
 	if len(j.Differs) != 1 {
 		t.Fatalf("%d differences, want one: %+v", len(j.Differs), j.Differs)
@@ -168,7 +168,7 @@ func TestRejudgePassesOverNoSigner(t *testing.T) {
 func TestImpossibleVerdicts(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	foreign := ledgertest.Publish(x.c.Device("ACME-1", "other-cells.example", 0))
-	refusedBy := func(mode ledger.Mode, change func(codes []reason.Code)) *state.Judgement {
+	refusedBy := func(mode ledger.Mode, change func(codes []reason.Code)) *state.Revalidation {
 		t.Helper()
 		x.nonce++
 		tx := x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: mode}, [][]byte{foreign, foreign}, "acme-cells/line")

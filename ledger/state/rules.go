@@ -225,8 +225,8 @@ func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Pr
 	return c
 }
 
-// Vouching describes the endorser of a publication, for callers of [Candidate].
-type Vouching struct {
+// Endorsement describes the endorser of a publication, for callers of [Candidate].
+type Endorsement struct {
 	Key          ledger.Hash     // id of the line key or CA key; zero if the owner's admins endorse a rekey
 	CA           bool            // Key belongs to a CA
 	NoPossession bool            // with CA: a line key signed the transaction instead of the certificate's key
@@ -236,7 +236,7 @@ type Vouching struct {
 }
 
 // recordEvidence records in the effects on what evidence a publication or rekey would be accepted.
-func (v *Vouching) recordEvidence(e *ledger.Effects, rekey bool, namespaces []ledger.OrgID) {
+func (v *Endorsement) recordEvidence(e *ledger.Effects, rekey bool, namespaces []ledger.OrgID) {
 	recordEvidence(e, v.Line.Owner, v.Key, namespaces)
 	switch {
 	case v.CA && v.NoPossession:
@@ -254,7 +254,7 @@ func (v *Vouching) recordEvidence(e *ledger.Effects, rekey bool, namespaces []le
 // Candidate returns the input that admission rules receive for a certificate, when it is published or used in a rekey
 // under the profile id at block time now. It returns a refusal if the certificate fails the profile or name checks. It
 // runs no checks that depend on other publications, and none that come after the admission rules.
-func Candidate(v Vouching, rekey bool, id uint64, cert *profile.Certificate, now ledger.Millis) (*ledger.Candidate, *reason.Error) {
+func Candidate(v Endorsement, rekey bool, id uint64, cert *profile.Certificate, now ledger.Millis) (*ledger.Candidate, *reason.Error) {
 	prof, ok := knownProfile(id)
 	if !ok {
 		return nil, reason.New(reason.ProfileNotGranted, "%d is not known", id)

@@ -333,7 +333,7 @@ func TestCandidate(t *testing.T) {
 	acme := organisation(t, x, "acme-cells")
 	voucher := ledger.Sum(x.c.SPKI("acme-cells/line"))
 	line := stored[ledger.RegisteredKey](x, ledger.RecordRegistry, voucher[:]).Line
-	v := state.Vouching{Key: voucher, Line: line, Organisation: stored[ledger.OrgRecord](x, ledger.RecordOrg, acme[:]),
+	v := state.Endorsement{Key: voucher, Line: line, Organisation: stored[ledger.OrgRecord](x, ledger.RecordOrg, acme[:]),
 		Namespaces: map[ledger.OrgID]*ledger.NamespaceRecord{}}
 	for _, id := range line.Namespaces {
 		v.Namespaces[id] = stored[ledger.NamespaceRecord](x, ledger.RecordNamespace, id[:])

@@ -228,9 +228,9 @@ func (s *State) CA(id ledger.Hash) *ledger.CARecord { return s.registry.cas[id] 
 // Registered reports whether a key id belongs to a registered line, service, admin or governance key.
 func (s *State) Registered(id ledger.Hash) bool { return s.registry.signer(id) != nil }
 
-// Answerable returns the organisation that is responsible for a key: the owner of a registered key, or the owner of the
+// ResponsibleFor returns the organisation that is responsible for a key: the owner of a registered key, or the owner of the
 // device that has the key. It returns zero if there is none.
-func (s *State) Answerable(id ledger.Hash) (ledger.OrgID, error) {
+func (s *State) ResponsibleFor(id ledger.Hash) (ledger.OrgID, error) {
 	if k := s.registry.signer(id); k != nil {
 		return k.Owner, nil
 	}

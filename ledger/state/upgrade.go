@@ -43,8 +43,8 @@ func (s *State) Upgrade() Upgrade {
 	return u
 }
 
-// KnownRules returns ErrNewerRules if this build does not know the protocol version of the next block.
-func (s *State) KnownRules() error {
+// CheckProtocolVersion returns ErrNewerRules if this build does not know the protocol version of the next block.
+func (s *State) CheckProtocolVersion() error {
 	if s.channel.Rules > ledger.NewestRules {
 		return newerRules(s.channel.Rules)
 	}

@@ -75,9 +75,9 @@ type NoteVerifier interface {
 	Verify(note []byte) (*Verified, error)
 }
 
-// Remember returns a verifier that wraps v and caches the last note that v accepted. It speeds up the verification of
+// CachingVerifier returns a verifier that wraps v and caches the last note that v accepted. It speeds up the verification of
 // many proofs under one checkpoint. The result is not safe for concurrent use.
-func Remember(v NoteVerifier) NoteVerifier { return &cachingVerifier{policy: v} }
+func CachingVerifier(v NoteVerifier) NoteVerifier { return &cachingVerifier{policy: v} }
 
 type cachingVerifier struct {
 	policy NoteVerifier

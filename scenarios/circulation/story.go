@@ -107,29 +107,29 @@ func example(s *scenarios.Stage, readings []byte) []byte {
 	defer m.close()
 	air := m.publish(Publication{ID: "air", Title: "Air quality", Grade: "open", Payees: []Payee{{"bolt-sensors", 2000}, {"acme-cells", 1000}}}, readings)
 	s.Equal("rows and price", []int64{air.Rows, air.Price}, []int64{1344, 538})
-	s.Say("op-one publishes the digest of 1,344 air quality readings. At 400 points per 1,000 rows they cost 538.")
+	s.Narrate("op-one publishes the digest of 1,344 air quality readings. At 400 points per 1,000 rows they cost 538.")
 	const purchase = "/datasets/air?purpose=research&basis=purchase&reference=P1"
 	m.refused(purchase, http.StatusNotFound, unknown)
 	s.Call(recipient, Contract, "buy", scenarios.Args{"id": "P1", "dataset": "air"})
 	s.Equal("download", m.get(purchase, http.StatusOK), readings)
 	s.Equal("shares", fmt.Sprint(s.Call(recipient, Contract, "confirm", scenarios.Args{"purchase": "P1"})), "[378 107 53]")
-	s.Say("op-two pays into escrow, downloads the file with its device certificate, and confirms. The shares are 378, 107 and 53.")
+	s.Narrate("op-two pays into escrow, downloads the file with its device certificate, and confirms. The shares are 378, 107 and 53.")
 	m.write("air", append(bytes.Clone(readings), "1,1,1\n"...))
 	m.refused(purchase, http.StatusConflict, altered)
 	m.write("air", readings)
-	s.Say("Someone alters the file on the gateway's disk. The next download is refused.")
+	s.Narrate("Someone alters the file on the gateway's disk. The next download is refused.")
 
 	underConsent(m)
 	status, catalogue := m.server.Do(m.reader, "POST", "/catalog/request", []byte(catalogRequest))
 	var listed struct{ Dataset []object }
 	s.Check(json.Unmarshal(catalogue, &listed))
 	s.Equal("catalogue", []int{status, len(listed.Dataset)}, []int{http.StatusOK, 2})
-	s.Say("The Dataspace Protocol catalogue lists both datasets with their offers.")
+	s.Narrate("The Dataspace Protocol catalogue lists both datasets with their offers.")
 
 	s.Revoke(m.gateway)
 	m.get(purchase, http.StatusServiceUnavailable)
 	s.Refused(reason.NotASigner, owner, m.provideCall(air, "P1"))
-	s.Say("The gateway's certificate is revoked. The ledger refuses its releases, so it sends nothing more.")
+	s.Narrate("The gateway's certificate is revoked. The ledger refuses its releases, so it sends nothing more.")
 	return catalogue
 }
 
@@ -140,11 +140,11 @@ func underConsent(m *market) {
 	person, id := m.consentTo()
 	trips := []byte("day,cell\n1,4711\n2,4712\n")
 	m.publish(Publication{ID: "trips", Title: "Locations", Grade: "personal", Scope: "location", Subject: m.KeyID(person)}, trips)
-	m.Say("Day 1: under a pseudonym, a subscriber lets op-two have their locations for a credit check, for 30 days.")
+	m.Narrate("Day 1: under a pseudonym, a subscriber lets op-two have their locations for a credit check, for 30 days.")
 	download := "/datasets/trips?purpose=credit&basis=consent&reference=" + id
 	m.SetTime(start.AddDate(0, 0, 9))
 	m.Equal("download", m.get(download, http.StatusOK), trips)
-	m.Say("Day 10: op-two downloads them.")
+	m.Narrate("Day 10: op-two downloads them.")
 	m.SetTime(start.AddDate(0, 0, 11))
 	m.Call(owner, consent.Contract, "withdraw_grant", scenarios.Args{"id": id}, person)
 	m.SetTime(start.AddDate(0, 0, 12))
@@ -152,7 +152,7 @@ func underConsent(m *market) {
 	var provisions []struct{ Recipient, Purpose string }
 	m.Query(Contract, "provisions", scenarios.Args{"consent": id}, &provisions)
 	m.Equal("provisions", fmt.Sprint(provisions), "[{op-two credit}]")
-	m.Say("Day 12: the subscriber withdraws. Day 13: the download is refused. The audit lists one release under the consent.")
+	m.Narrate("Day 12: the subscriber withdraws. Day 13: the download is refused. The audit lists one release under the consent.")
 }
 
 func (m *market) provideCall(d *Dataset, purchase string) scenarios.Call {

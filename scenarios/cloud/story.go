@@ -89,7 +89,7 @@ func example(s *scenarios.Stage, body []byte, days []Day, want invoice) (answers
 	s.Check(err)
 	h := openShop(s, o.product)
 	defer h.startPortal("")()
-	s.Say("%s sells %q for 500 cents a day, plus 3 (peak) or 1 per million bytes. The portal of %s earns 5%%.", seller, o.product, portalOwner)
+	s.Narrate("%s sells %q for 500 cents a day, plus 3 (peak) or 1 per million bytes. The portal of %s earns 5%%.", seller, o.product, portalOwner)
 
 	start := s.NextDay()
 	s.SetTime(start.Add(time.Minute))
@@ -98,11 +98,11 @@ func example(s *scenarios.Stage, body []byte, days []Day, want invoice) (answers
 	s.Call(seller, Contract, "confirm", scenarios.Args{"order": id, "meter": s.KeyID(h.sellerMeter)})
 	confirmed := h.request("GET", text(placed, "href"), nil, http.StatusOK)
 	s.Equal("states", []any{placed["state"], confirmed["state"]}, []any{"acknowledged", "completed"})
-	s.Say("Day 1: a customer posts a TMF622 order. The ledger gets only a commitment to the customer. The seller confirms.")
+	s.Narrate("Day 1: a customer posts a TMF622 order. The ledger gets only a commitment to the customer. The seller confirms.")
 
 	s.SetTime(start.AddDate(0, 0, 6))
 	s.Call(portalOwner, Contract, "change", scenarios.Args{"order": id, "quantity": 2}, s.ServiceKey(seller))
-	s.Say("Day 7: both sides sign a quantity of 2 from day 8.")
+	s.Narrate("Day 7: both sides sign a quantity of 2 from day 8.")
 
 	s.SetTime(start.AddDate(0, 0, 14))
 	days, err = Select(days, "", "", int(start.Sub(days[0].Start)/(24*time.Hour)))
@@ -113,19 +113,19 @@ func example(s *scenarios.Stage, body []byte, days []Day, want invoice) (answers
 	s.Check(err)
 	_, err = Report(s.Ctx, s.Ledger(portalOwner), id, faulty, h.portalMeter)
 	s.Check(err)
-	s.Say("Both meters report 14 days. The portal's meter counts only half on day 6, so that day is disputed and left out.")
+	s.Narrate("Both meters report 14 days. The portal's meter counts only half on day 6, so that day is disputed and left out.")
 
 	var got invoice
 	s.Query(Contract, "invoice", scenarios.Args{"order": id, "start": start.Unix(), "end": start.AddDate(0, 0, 14).Unix()}, &got)
 	want.Disputed = []string{days[5].Start.Format(time.DateOnly)}
 	s.Equal("invoice", got, want)
-	s.Say("Invoice: %d peak and %d off-peak bytes cost %d cents, and the fees are %d.", got.PeakBytes, got.OffPeakBytes, got.Traffic, got.Fees)
-	s.Say("Of the total of %d, the portal gets %d and the seller %d.", got.Total, got.Portal, got.Seller)
+	s.Narrate("Invoice: %d peak and %d off-peak bytes cost %d cents, and the fees are %d.", got.PeakBytes, got.OffPeakBytes, got.Traffic, got.Fees)
+	s.Narrate("Of the total of %d, the portal gets %d and the seller %d.", got.Total, got.Portal, got.Seller)
 
 	s.Revoke(h.portalMeter)
 	s.SetTime(start.AddDate(0, 0, 15))
 	s.Refused(reason.NotASigner, portalOwner, meterCall(id, Day{Start: start.AddDate(0, 0, 14)}, h.portalMeter))
-	s.Say("The faulty meter's certificate is revoked, and the ledger refuses its report for day 15.")
+	s.Narrate("The faulty meter's certificate is revoked, and the ledger refuses its report for day 15.")
 	return []object{placed, confirmed}
 }
 

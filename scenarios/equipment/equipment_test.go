@@ -14,7 +14,7 @@ func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 func TestWorkedExample(t *testing.T) {
 	export := scenariotest.Sample(t, name, "netbox-devices.csv")
 	scenariotest.Play(t, func(s *scenarios.Stage) {
-		tell(s, export)
+		play(s, export)
 		var assets []Asset
 		s.Query(name, "records", scenarios.Args{"kind": "asset"}, &assets)
 		var counts []struct {

@@ -63,17 +63,17 @@ func inspection(d Device, celsius int, signers ...crypto.Signer) scenarios.Call 
 		"values": scenarios.Args{"celsius": celsius}}, signers...)
 }
 
-func story(s *scenarios.Stage) { tell(s, generate(7)) }
+func story(s *scenarios.Stage) { play(s, generate(7)) }
 
-// tell plays the worked example on an export that has 14 routers and switches in the province.
-func tell(s *scenarios.Stage, export []byte) {
+// play plays the worked example on an export that has 14 routers and switches in the province.
+func play(s *scenarios.Stage, export []byte) {
 	all, due := prepare(s, export)
-	s.Say("The manager imports %d assets from NetBox. A template covers the %d routers and switches in %s.", len(all), len(due), province)
+	s.Narrate("The manager imports %d assets from NetBox. A template covers the %d routers and switches in %s.", len(all), len(due), province)
 	s.Call("op-one", name, "move", scenarios.Args{"asset": due[13].ID, "to": "removed"})
 	again, err := Import(s.Ctx, s.Ledger("op-one"), all)
 	s.Check(err)
 	s.Equal("the second import", again, Summary{Devices: len(all), Kept: []string{due[13].ID}})
-	s.Say("One of them is removed. A second import changes nothing.")
+	s.Narrate("One of them is removed. A second import changes nothing.")
 
 	devices, inspector := s.Devices("op-one", 10), s.NewKey()
 	own, terminal := devices[:9], devices[9]
@@ -94,22 +94,22 @@ func tell(s *scenarios.Stage, export []byte) {
 	start := s.NextMonth()
 	s.SetTime(start)
 	s.Submit("op-one", calls...)
-	s.Say("Next month an inspector and a terminal sign 12 inspections of 10 assets. The asset itself cosigns 9 of them.")
+	s.Narrate("Next month an inspector and a terminal sign 12 inspections of 10 assets. The asset itself cosigns 9 of them.")
 	for i, hours := range []time.Duration{2, 5} {
 		s.SetTime(start.Add(hours * time.Hour))
 		s.Call("op-one", name, "close", scenarios.Args{"asset": due[i].ID, "number": 1})
 	}
-	s.Say("Three readings are too hot and open faults. The manager closes two, after 2 and 5 hours.")
+	s.Narrate("Three readings are too hot and open faults. The manager closes two, after 2 and 5 hours.")
 
 	var got indicators
 	s.Query(name, "indicators", scenarios.Args{"province": province, "month": start.Format("2006-01")}, &got)
 	s.Equal("the indicators", got, indicators{13, 7692, 9231, 7500, 2308, 6667, 12_600})
-	s.Say("Headquarters reads: %d assets due, coverage %d bp, frequency %d bp, quality %d bp,", got.Due, got.Coverage, got.Frequency, got.Quality)
-	s.Say("fault rate %d bp, closed %d bp, mean repair time %d s.", got.FaultRate, got.ClosedRate, got.MeanRepair)
+	s.Narrate("Headquarters reads: %d assets due, coverage %d bp, frequency %d bp, quality %d bp,", got.Due, got.Coverage, got.Frequency, got.Quality)
+	s.Narrate("fault rate %d bp, closed %d bp, mean repair time %d s.", got.FaultRate, got.ClosedRate, got.MeanRepair)
 
 	s.Revoke(terminal)
 	err = s.Refused(reason.NotASigner, "op-one", inspection(due[10], 40, inspector, terminal))
-	s.Say("The terminal is lost and its certificate is revoked. Its next inspection is refused: %v", err)
+	s.Narrate("The terminal is lost and its certificate is revoked. Its next inspection is refused: %v", err)
 }
 
 // load returns inspections by the sensors of ten sites.

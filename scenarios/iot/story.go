@@ -22,11 +22,11 @@ func call(contract, command string, arguments scenarios.Args, signers ...crypto.
 }
 
 func story(s *scenarios.Stage) {
-	tellHome(s)
+	playHome(s)
 	devices := s.Devices("op-one", 9)
-	tellEnvironment(s, devices[:5], devices[5])
-	tellVehicles(s, devices[6], devices[7])
-	tellRooms(s, devices[8])
+	playEnvironment(s, devices[:5], devices[5])
+	playVehicles(s, devices[6], devices[7])
+	playRooms(s, devices[8])
 }
 
 // A flag is an item of the environment contract's query "flags".
@@ -54,8 +54,8 @@ func closeHour(hour time.Time) scenarios.Call {
 	return call("environment", "close", scenarios.Args{"group": "city", "hour": hour.Unix()})
 }
 
-func tellEnvironment(s *scenarios.Stage, stations []*scenarios.Device, plant *scenarios.Device) {
-	s.Say("\n== Environment")
+func playEnvironment(s *scenarios.Stage, stations []*scenarios.Device, plant *scenarios.Device) {
+	s.Narrate("\n== Environment")
 	monitor(s, []string{"north", "east", "south", "west", "centre"}, stations)
 	s.Appoint("regulator", "environment", "plant", "mill", plant)
 	hour, values := s.World.Now().Truncate(time.Hour).Add(-time.Hour), []int{380, 403, 3, 410, 421}
@@ -65,7 +65,7 @@ func tellEnvironment(s *scenarios.Stage, stations []*scenarios.Device, plant *sc
 	}
 	s.Submit("op-one", calls...)
 	s.Refused(scenarios.Refusal(alreadyReported), "op-one", reading(stations[2], hour, 400))
-	s.Say("Five stations report the PM2.5 values %v. A second reading for the hour is refused.", values)
+	s.Narrate("Five stations report the PM2.5 values %v. A second reading for the hour is refused.", values)
 
 	batch := func(id string, emission int) scenarios.Call {
 		return call("environment", "batch", scenarios.Args{"group": "city", "id": id, "input": 5000, "emission": emission}, plant)
@@ -74,12 +74,12 @@ func tellEnvironment(s *scenarios.Stage, stations []*scenarios.Device, plant *sc
 	var flags []flag
 	s.Query("environment", "flags", scenarios.Args{"group": "city"}, &flags)
 	s.Equal("flags", flags, []flag{{Station: "south", Hour: hour.Unix(), Value: 3, Median: 403}, {Plant: "mill", BP: 120}})
-	s.Say("The regulator closes the hour. The station south is flagged: 3 against the others' median of 403.")
-	s.Say("A plant may emit 180 to 220 bp of its input. Of 5,000 kg, 60 kg is flagged and 100 kg is not.")
+	s.Narrate("The regulator closes the hour. The station south is flagged: 3 against the others' median of 403.")
+	s.Narrate("A plant may emit 180 to 220 bp of its input. Of 5,000 kg, 60 kg is flagged and 100 kg is not.")
 }
 
-func tellVehicles(s *scenarios.Stage, car, mast *scenarios.Device) {
-	s.Say("\n== Vehicles")
+func playVehicles(s *scenarios.Stage, car, mast *scenarios.Device) {
+	s.Narrate("\n== Vehicles")
 	s.Deploy("vehicles", vehiclesSource, scenarios.Args{"operator": "op-one"})
 	s.Appoint("op-one", "vehicles", "vehicle", "", car)
 	s.Appoint("op-one", "vehicles", "base_station", "", mast)
@@ -96,19 +96,19 @@ func tellVehicles(s *scenarios.Stage, car, mast *scenarios.Device) {
 		return n
 	}
 	s.Equal("the first trip's points", points("op-one", upload(25, 8*time.Hour, 90*time.Minute)), 34)
-	s.Say("A car uploads 25 MB from a trip of 90 minutes. A base station signs too, and the car earns 34 points.")
+	s.Narrate("A car uploads 25 MB from a trip of 90 minutes. A base station signs too, and the car earns 34 points.")
 	s.Refused(scenarios.Refusal(overlap), "op-one", upload(25, 9*time.Hour, time.Hour))
 	s.Equal("the second trip's points", points("op-one", upload(90, 16*time.Hour, time.Hour)), 66)
-	s.Say("An overlapping trip is refused. A further 90 MB earns 66 points, which reaches the day's limit of 100.")
+	s.Narrate("An overlapping trip is refused. A further 90 MB earns 66 points, which reaches the day's limit of 100.")
 	s.Submit("op-two", call("vehicles", "redeem", scenarios.Args{"points": 30}, car))
 	var balance int
 	s.Query("vehicles", "balance", scenarios.Args{"vehicle": s.KeyID(car)}, &balance)
 	s.Equal("the balance", balance, 70)
-	s.Say("The car spends 30 points at a merchant, and has 70 left.")
+	s.Narrate("The car spends 30 points at a merchant, and has 70 left.")
 }
 
-func tellRooms(s *scenarios.Stage, lock *scenarios.Device) {
-	s.Say("\n== Rooms")
+func playRooms(s *scenarios.Stage, lock *scenarios.Device) {
+	s.Narrate("\n== Rooms")
 	const tower, room = "op-two", "tower-4"
 	s.Deploy("rooms", roomsSource, scenarios.Args{"tower": tower})
 	s.Appoint(tower, "rooms", "administrator", "", s.ServiceKey(tower))
@@ -122,7 +122,7 @@ func tellRooms(s *scenarios.Stage, lock *scenarios.Device) {
 	lease := scenarios.Args{"id": "L-1", "room": room, "lock": s.KeyID(lock), "operator": "op-one", "start": day.Unix(), "end": at(24, 0).Unix()}
 	s.Submit(tower, call("rooms", "lease", lease), permit(a, 12), permit(b, 12))
 	s.Refused(scenarios.Refusal(outsideLease), tower, permit(a, 25))
-	s.Say("op-one leases a room for a day. A and B get permits from 09:00 to 12:00. One beyond the lease is refused.")
+	s.Narrate("op-one leases a room for a day. A and B get permits from 09:00 to 12:00. One beyond the lease is refused.")
 
 	pass := func(person crypto.Signer, direction string) scenarios.Call {
 		return call("rooms", "pass", scenarios.Args{"room": room, "person": s.KeyID(person), "direction": direction}, lock)
@@ -144,12 +144,12 @@ func tellRooms(s *scenarios.Stage, lock *scenarios.Device) {
 	}
 	s.Equal("inside at 10:15", inside(at(10, 15)), []scenarios.Hex{s.KeyID(a), s.KeyID(b)})
 	s.Equal("inside at 10:30", inside(at(10, 30)), []scenarios.Hex{s.KeyID(b)})
-	s.Say("The lock reports A inside from 09:00 to 10:30, and B from 10:00 to 11:00.")
-	s.Say("At 10:15 both were inside, and at 10:30 only B. A's return at 23:00 is recorded as a violation.")
+	s.Narrate("The lock reports A inside from 09:00 to 10:30, and B from 10:00 to 11:00.")
+	s.Narrate("At 10:15 both were inside, and at 10:30 only B. A's return at 23:00 is recorded as a violation.")
 
 	s.Revoke(lock)
 	s.Refused(reason.NotASigner, "op-one", pass(a, "out"))
-	s.Say("The lock's certificate is revoked, and the ledger refuses its next report.")
+	s.Narrate("The lock's certificate is revoked, and the ledger refuses its next report.")
 }
 
 // load returns the readings of eight stations for past hours.

@@ -28,15 +28,15 @@ type household struct {
 	camera, screen, gateway *scenarios.Device
 }
 
-// tellHome runs the story of a home. The part with the broker needs mosquitto and real nodes.
-func tellHome(s *scenarios.Stage) {
-	s.Say("== Home")
+// playHome runs the story of a home. The part with the broker needs mosquitto and real nodes.
+func playHome(s *scenarios.Stage) {
+	s.Narrate("== Home")
 	s.Deploy("home", homeSource, nil)
 	consortium, _ := s.World.(*scenarios.Consortium)
 	program := findMosquitto()
 	if consortium == nil || program == "" {
 		if program == "" {
-			s.Say("mosquitto is not installed, so the demo leaves out the MQTT broker, the bridge and the camera's messages.")
+			s.Narrate("mosquitto is not installed, so the demo leaves out the MQTT broker, the bridge and the camera's messages.")
 		}
 		h := newHousehold(s, s.Devices("op-one", 3))
 		s.Submit("op-one", h.quarantine())
@@ -51,14 +51,14 @@ func tellHome(s *scenarios.Stage) {
 		certs = append(certs, issue(s, &authority, name))
 	}
 	devices := publishIssued(s, consortium, authority, certs)
-	s.Say("acme-cells registers its CA, and publishes the certificates of a camera, a screen and a gateway.")
+	s.Narrate("acme-cells registers its CA, and publishes the certificates of a camera, a screen and a gateway.")
 	h := newHousehold(s, devices)
 
 	remote := s.Ledger("op-one").(*scenarios.Remote)
 	channel, err := consortium.Client.Channel(s.Ctx)
 	s.Check(err)
 	cfg := Config{Channel: channel, Submitter: &remote.Caller, Ledger: remote, Interval: 200 * time.Millisecond}
-	withBroker(s, program, authority, cfg, func(b *demoBroker) { h.tellOverMQTT(b, certs, channel) })
+	withBroker(s, program, authority, cfg, func(b *demoBroker) { h.playOverMQTT(b, certs, channel) })
 }
 
 func newHousehold(s *scenarios.Stage, devices []*scenarios.Device) *household {
@@ -66,39 +66,39 @@ func newHousehold(s *scenarios.Stage, devices []*scenarios.Device) *household {
 	s.Appoint("op-one", "home", "person", "", h.owner)
 	s.Appoint("op-one", "home", "gateway", demoHome, h.gateway)
 	s.Submit("op-one", h.join(h.camera), h.join(h.screen))
-	s.Say("The owner of %s signs together with the camera and the screen, and both join the home.", demoHome)
+	s.Narrate("The owner of %s signs together with the camera and the screen, and both join the home.", demoHome)
 	return h
 }
 
-// tellOverMQTT runs the part of the story that uses the broker. It takes the certificates of the camera, the screen and
+// playOverMQTT runs the part of the story that uses the broker. It takes the certificates of the camera, the screen and
 // the gateway.
-func (h *household) tellOverMQTT(b *demoBroker, certs []tls.Certificate, channel ledger.Hash) {
+func (h *household) playOverMQTT(b *demoBroker, certs []tls.Certificate, channel ledger.Hash) {
 	s := h.s
 	b.admits(2)
 	camera, screen := b.connect(certs[0], resultsTopic+"+"), b.connect(certs[1], "home/"+demoHome+"/#")
 	gateway := b.connect(certs[2], resultsTopic+"+")
 	film := func(picture string) {
 		camera.publish("home/"+demoHome+"/"+camera.name+"/picture", picture)
-		s.Say("The camera publishes its %s picture.", picture)
+		s.Narrate("The camera publishes its %s picture.", picture)
 	}
-	s.Say("All three connect to mosquitto, whose access control list the bridge writes from the ledger.")
+	s.Narrate("All three connect to mosquitto, whose access control list the bridge writes from the ledger.")
 	film("first")
 
 	payload, start := signedPayload(s, channel, h.quarantine()), time.Now()
 	s.Equal("the quarantine", gateway.call(payload).Reason, reason.Accepted.String())
 	b.admits(1)
-	s.Say("The gateway publishes a signed quarantine of the camera. The broker enforces it %.1f s later.", time.Since(start).Seconds())
+	s.Narrate("The gateway publishes a signed quarantine of the camera. The broker enforces it %.1f s later.", time.Since(start).Seconds())
 	film("second")
 	h.restore()
 	b.admits(2)
 	film("third")
 	s.Equal("the screen's pictures", []string{screen.receive(), screen.receive()}, []string{"first", "third"})
-	s.Say("The screen has received the first and the third picture.")
+	s.Narrate("The screen has received the first and the third picture.")
 
 	h.revoke()
 	b.admits(1)
 	s.Equal("a revoked device's call", camera.call(signedPayload(s, channel, h.join(h.camera))).Reason, reason.NotASigner.String())
-	s.Say("The bridge has taken it off the broker's list.")
+	s.Narrate("The bridge has taken it off the broker's list.")
 }
 
 func (h *household) join(d *scenarios.Device) scenarios.Call {
@@ -116,14 +116,14 @@ func (h *household) restore() {
 	s.Refused(scenarios.Refusal(notTheOwner), "op-one", call("home", "restore", camera, h.gateway))
 	s.Submit("op-one", call("home", "restore", camera, h.owner))
 	h.allows(2)
-	s.Say("The gateway, which quarantined the camera, cannot restore it. The owner does.")
+	s.Narrate("The gateway, which quarantined the camera, cannot restore it. The owner does.")
 }
 
 func (h *household) revoke() {
 	h.s.Revoke(h.camera)
 	h.s.Refused(reason.NotASigner, "op-one", h.join(h.camera))
 	h.allows(1)
-	h.s.Say("The camera's certificate is revoked. The camera is no longer allowed, and cannot join again.")
+	h.s.Narrate("The camera's certificate is revoked. The camera is no longer allowed, and cannot join again.")
 }
 
 func (h *household) allows(devices int) {

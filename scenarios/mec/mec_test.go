@@ -14,7 +14,7 @@ func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
 func TestWorkedExample(t *testing.T) {
 	morning, afternoon := scenariotest.Sample(t, name, "sensors_T11-18.csv"), scenariotest.Sample(t, name, "sensors_T16-38.csv")
-	scenariotest.Play(t, func(s *scenarios.Stage) { tell(s, morning, afternoon) })
+	scenariotest.Play(t, func(s *scenarios.Stage) { play(s, morning, afternoon) })
 }
 
 func TestReplayNeedsEveryKey(t *testing.T) {

@@ -133,10 +133,10 @@ func (t *town) book(start, end time.Time) (accounts []string) {
 	return accounts
 }
 
-func story(s *scenarios.Stage) { tell(s, generate(100, 1, 39), generate(100, 20, 62)) }
+func story(s *scenarios.Stage) { play(s, generate(100, 1, 39), generate(100, 20, 62)) }
 
-// tell plays the worked example on the sensor files of 11:18 and 16:38.
-func tell(s *scenarios.Stage, morning, afternoon []byte) {
+// play plays the worked example on the sensor files of 11:18 and 16:38.
+func play(s *scenarios.Stage, morning, afternoon []byte) {
 	t, day := newTown(s, morning), s.NextDay().AddDate(0, 0, 1)
 	at := func(hour, minute time.Duration) time.Time { return day.Add(hour*time.Hour + minute*time.Minute) }
 	phone := s.Devices("op-two", 1)[0]
@@ -144,17 +144,17 @@ func tell(s *scenarios.Stage, morning, afternoon []byte) {
 	s.SetTime(at(9, 0))
 	s.Call("op-one", name, "use", scenarios.Args{"device": device, "cores": 4, "start": at(8, 0).Unix(), "end": at(8, 30).Unix()}, phone)
 	s.Equal("the points for computing", t.total(t.account(t.owner))["use"], 120)
-	s.Say("A person lends a device's four cores for 30 minutes, and earns 120 points.")
+	s.Narrate("A person lends a device's four cores for 30 minutes, and earns 120 points.")
 
 	drivers := t.book(at(11, 30), at(16, 30))
 	s.Equal("the escrow", t.total(drivers...)["booked"], -200_000)
-	s.Say("All 100 bays are booked from 11:30 to 16:30 at 300 an hour, with a deposit of 500. The escrow holds 200000 points.")
-	s.Say("Twenty drivers bid for the first bay at the same moment, and one of them gets it.")
+	s.Narrate("All 100 bays are booked from 11:30 to 16:30 at 300 an hour, with a deposit of 500. The escrow holds 200000 points.")
+	s.Narrate("Twenty drivers bid for the first bay at the same moment, and one of them gets it.")
 	s.SetTime(at(11, 18))
 	t.replay(morning)
 	s.SetTime(at(16, 38))
 	t.replay(afternoon)
-	s.Say("Each bay's sensor signs what it sees at 11:18 and at 16:38.")
+	s.Narrate("Each bay's sensor signs what it sees at 11:18 and at 16:38.")
 
 	s.SetTime(at(16, 45))
 	var calls []scenarios.Call
@@ -172,12 +172,12 @@ func tell(s *scenarios.Stage, morning, afternoon []byte) {
 	owner, manager := t.total(t.account(t.owner)), t.total("manager")
 	paid := []int{owner["stay"] + owner["overstay"], manager["stay"] + manager["overstay"], t.total(drivers...)["returned"]}
 	s.Equal("the payouts", paid, []int{92_700, 10_300, 97_000})
-	s.Say("Closing gives %d refunds, %d plain stays and %d overstays.", outcomes["refund"], outcomes["stay"], outcomes["overstay"])
-	s.Say("The owner gets %d points and the manager %d, and %d return to the drivers.", paid[0], paid[1], paid[2])
+	s.Narrate("Closing gives %d refunds, %d plain stays and %d overstays.", outcomes["refund"], outcomes["stay"], outcomes["overstay"])
+	s.Narrate("The owner gets %d points and the manager %d, and %d return to the drivers.", paid[0], paid[1], paid[2])
 
 	sensor := t.sensors[t.bays[0].Bay]
 	s.Revoke(sensor)
-	s.Say("One sensor's certificate is revoked. Its next reading is refused: %v", s.Refused(reason.NotASigner, "op-one", sense(t.bays[0], sensor)))
+	s.Narrate("One sensor's certificate is revoked. Its next reading is refused: %v", s.Refused(reason.NotASigner, "op-one", sense(t.bays[0], sensor)))
 }
 
 // load returns readings of the sensors of 50 bays.

@@ -53,7 +53,7 @@ func story(s *scenarios.Stage) {
 	start := s.NextMonth().AddDate(0, 1, 0) // not so soon that it could begin while they sign
 	m := Month{start.Format("2006-01"), Seal([]byte(storyTariff)), Seal(usage("AAAT1", "AAAT2", 6000, 4000)), Seal(usage("AAAT2", "AAAT1", 4000, 5880))}
 	one, two, spare := agree(s, m.Name, m.Tariff)
-	s.Say("Two signatories of each operator sign a tariff for %s. The ledger has only its seal, %x...", m.Name, m.Tariff.Seal[:8])
+	s.Narrate("Two signatories of each operator sign a tariff for %s. The ledger has only its seal, %x...", m.Name, m.Tariff.Seal[:8])
 
 	s.SetTime(start.AddDate(0, 1, 0))
 	report := func(side Side, e Envelope) scenarios.Call {
@@ -64,29 +64,29 @@ func story(s *scenarios.Stage) {
 	differences, err := Compare(m.Ours.Body, m.Theirs.Body)
 	s.Check(err)
 	s.Equal("the differences", differences, []Difference{{"inbound", "MOCEU", "6000", "5880", 200}})
-	s.Say("Both seal their usage. op-two counts 5880 units of MOC EU where op-one counts 6000, which is listed at 200 bp.")
+	s.Narrate("Both seal their usage. op-two counts 5880 units of MOC EU where op-one counts 6000, which is listed at 200 bp.")
 
 	s.Revoke(spare)
 	err = s.Refused(reason.NotASigner, "op-one", report(Side{one.Party, one.Partner, []crypto.Signer{spare}}, m.Theirs))
-	s.Say("One signatory's certificate is revoked. The tariff remains valid, but that signatory's next call is refused: %v", err)
+	s.Narrate("One signatory's certificate is revoked. The tariff remains valid, but that signatory's next call is refused: %v", err)
 
 	r, result, settle, err := one.Settle(m)
 	s.Check(err)
 	s.Equal("the amounts", []int64{r.Inbound, r.Outbound, r.Net}, []int64{67_728, 44_000, 23_728})
 	s.Submit("op-one", settle)
-	s.Say("op-one rates the visited sides' usage and settles: %s inbound, %s outbound, %s net.", money(r.Inbound), money(r.Outbound), money(r.Net))
+	s.Narrate("op-one rates the visited sides' usage and settles: %s inbound, %s outbound, %s net.", money(r.Inbound), money(r.Outbound), money(r.Net))
 	_, err = two.Accept(s.Ctx, s.Ledger("op-two"), Month{m.Name, m.Tariff, m.Theirs, m.Ours}, result)
 	s.Check(err)
 	s.Submit("op-one", one.call("paid", scenarios.Args{"month": m.Name}))
 	var paid []struct{ Month string }
 	s.Query(name, "months", one.arguments(scenarios.Args{"status": "paid"}), &paid)
 	s.Equal("the paid months", paid, []struct{ Month string }{{m.Name}})
-	s.Say("op-two recomputes the result and accepts it. op-one confirms the payment.")
+	s.Narrate("op-two recomputes the result and accepts it. op-one confirms the payment.")
 
 	if c, ok := s.World.(*scenarios.Consortium); ok {
 		s.Equal("a node's files contain the tariff's seal", occurs(s, c.Dir, m.Tariff.Seal), true)
 		s.Equal("a node's files contain a price", occurs(s, c.Dir, []byte("0.123456")), false)
-		s.Say("The node's files contain the tariff's seal, and none of them contains its price 0.123456.")
+		s.Narrate("The node's files contain the tariff's seal, and none of them contains its price 0.123456.")
 	}
 }
 

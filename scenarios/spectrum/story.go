@@ -120,7 +120,7 @@ func story(s *scenarios.Stage) {
 func example(s *scenarios.Stage, m messages, observe func(kind string, answer []byte)) {
 	day := s.NextDay()
 	openMarket(s, day, span(day.Add(10*time.Hour), 4*time.Hour))
-	s.Say("op-one offers 3620-3640 MHz in Kansas at 120 cents per MHz-hour. op-two leases 3620-3630 MHz for 10:00-14:00.")
+	s.Narrate("op-one offers 3620-3640 MHz in Kansas at 120 cents per MHz-hour. op-two leases 3620-3630 MHz for 10:00-14:00.")
 	server, radios := startSAS(s, 3, observe)
 	defer server.Close()
 	near, far, stolen := radios[0], radios[1], radios[2]
@@ -129,29 +129,29 @@ func example(s *scenarios.Stage, m messages, observe func(kind string, answer []
 	near.send("registration", m.inside, codeSuccess)
 	granted := near.send("grant", m.leased, codeSuccess).GrantID
 	s.Equal("transmit time", near.heartbeat(granted, codeSuccess).TransmitExpireTime, timestamp(day.Add(10*time.Hour).Unix()+240))
-	s.Say("10:00  A radio of op-two registers over mutual TLS, gets its grant (code 0), and may transmit for 240 seconds.")
+	s.Narrate("10:00  A radio of op-two registers over mutual TLS, gets its grant (code 0), and may transmit for 240 seconds.")
 	near.send("grant", m.unleased, codeInterference)
 	far.send("registration", m.outside, codeSuccess)
 	far.send("grant", m.leased, codeInterference)
-	s.Say("       A grant for 3630-3640 MHz is refused (400), and so is a radio outside the licensed area.")
+	s.Narrate("       A grant for 3630-3640 MHz is refused (400), and so is a radio outside the licensed area.")
 
 	stolen.send("registration", m.inside, codeSuccess)
 	stolenGrant := stolen.send("grant", m.leased, codeSuccess).GrantID
 	stolen.heartbeat(stolenGrant, codeSuccess)
 	s.Revoke(stolen.device)
 	stolen.heartbeat(stolenGrant, codeTerminated)
-	s.Say("       Another radio is stolen and its certificate is revoked. Its next heartbeat ends its grant (500).")
+	s.Narrate("       Another radio is stolen and its certificate is revoked. Its next heartbeat ends its grant (500).")
 
 	s.SetTime(day.Add(12*time.Hour + 20*time.Minute + 20*time.Second))
 	s.Equal("charge", fmt.Sprint(s.Call("op-two", Contract, "end", scenarios.Args{"lease": "morning"})), "2807")
 	near.heartbeat(granted, codeTerminated)
-	s.Say("12:20  op-two ends the lease and owes 2,807 cents. Its radio must stop (500).")
+	s.Narrate("12:20  op-two ends the lease and owes 2,807 cents. Its radio must stop (500).")
 
 	s.Equal("charge", fmt.Sprint(s.Submit("op-one", lease("evening", "B", 3660, 3680, span(day.Add(18*time.Hour), time.Hour)))), "1900")
 	var statement struct{ Net int }
 	s.Query(Contract, "statement", scenarios.Args{"payer": "op-two", "payee": "op-one", "month": day.Format("2006-01")}, &statement)
 	s.Equal("net", statement.Net, 907)
-	s.Say("op-one leases 20 MHz of op-two for an hour at 95, for 1,900 cents. The month's statement: op-two pays 907 net.")
+	s.Narrate("op-one leases 20 MHz of op-two for an hour at 95, for 1,900 cents. The month's statement: op-two pays 907 net.")
 }
 
 // load prepares leases. Five of them share each licence, so that the overlap check has something to compare.

@@ -23,7 +23,7 @@ func TestHeldByOne(t *testing.T) {
 	if _, err := c.Submit(t.Context(), "ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")); err != nil {
 		t.Fatal(err)
 	}
-	c.Level(t.Context())
+	c.WaitForSameHeight(t.Context())
 	clock := &ledgertest.Clock{}
 	urls := map[string]string{}
 	for _, name := range c.Names() {

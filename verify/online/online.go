@@ -91,7 +91,7 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("online: %w", err)
 	}
-	apart, err := c.Apart()
+	apart, err := c.PerNode()
 	if err != nil {
 		return nil, fmt.Errorf("online: %w", err)
 	}
@@ -111,7 +111,7 @@ func (c *Client) Check(ctx context.Context, der []byte) (*verify.Published, *ver
 }
 
 func (c *Client) weigh(ctx context.Context, e *verify.Evidence, der []byte) (*verify.Published, *verify.Standing, error) {
-	return e.Weigh(c.Trust(ctx), der, c.cfg.Now(), c.cfg.MaxAge, nil)
+	return e.Verify(c.Trust(ctx), der, c.cfg.Now(), c.cfg.MaxAge, nil)
 }
 
 // Trust returns a verifier that accepts checkpoints from the policy's member set or its verified successors. The method
@@ -246,7 +246,7 @@ func (c *Client) ask(ctx context.Context, der []byte) (*response, error) {
 	defer end()
 	nodes, begin := len(c.cfg.Nodes), int(c.last.Load())
 	answers, errs := make(chan answer, nodes), make([]error, nodes)
-	unknown, said := false, holdReports{}
+	unknown, reports := false, holdReports{}
 	believe := func(a *response) *response {
 		c.last.Store(int64(a.node))
 		return a
@@ -260,14 +260,14 @@ func (c *Client) ask(ctx context.Context, der []byte) (*response, error) {
 			next, open = next+1, open+1
 		}
 		parts := nodes - next + 1
-		if unknown || len(said.held) > 0 {
+		if unknown || len(reports.held) > 0 {
 			parts++ // reserve time for the confirmation, and never wait without a limit
 		}
 		patience, cancel := c.share(ctx, parts)
 		select {
 		case a := <-answers:
 			if open--; a.err == nil {
-				if settled := said.add(a.response); settled != nil {
+				if settled := reports.add(a.response); settled != nil {
 					cancel()
 					return believe(settled), nil
 				}
@@ -282,7 +282,7 @@ func (c *Client) ask(ctx context.Context, der []byte) (*response, error) {
 		}
 		cancel()
 	}
-	if a := said.result(); a != nil {
+	if a := reports.result(); a != nil {
 		return believe(a), nil
 	}
 	if unknown {
@@ -339,7 +339,7 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 	if err != nil {
 		return nil, err
 	}
-	if a.Told == verify.OCSPUnknown {
+	if a.Reported == verify.OCSPUnknown {
 		return nil, reason.New(reason.UnknownCertificate, "reported by one responder")
 	}
 	out := &response{raw: raw, evidence: verify.Evidence{Receipt: a.Receipt, Status: a.Status}, node: at}
@@ -368,7 +368,7 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 		return nil, err
 	}
 	out.member, out.needed = member.Number, set.Policy(0).F()+1
-	out.evidence.Held = a.Told == verify.OCSPRevoked && standing.Status == ledger.Good
+	out.evidence.Held = a.Reported == verify.OCSPRevoked && standing.Status == ledger.Good
 	return out, nil
 }
 

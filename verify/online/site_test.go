@@ -62,7 +62,7 @@ func (s *site) responder(key string, source ocsp.Source, issuers ...ocsp.Issuer)
 func (s *site) api(key string) http.Handler {
 	signer, err := ledger.NewSigner(s.Key(key), s.SPKI(key))
 	try(err)
-	return api.New(api.Config{Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node, Teller: api.Teller{Member: 1, Key: signer},
+	return api.New(api.Config{Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node, AbsenceSigner: api.AbsenceSigner{Member: 1, Key: signer},
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 }
 

@@ -189,7 +189,7 @@ func (a *auditRun) finishRound(auditor *audit.Auditor, out io.Writer) error {
 		return err
 	}
 	_, _ = out.Write(text) // The exit code reports the alarms even if the reader has closed the pipe.
-	if len(auditor.Standing()) > 0 {
+	if len(auditor.OpenAlarms()) > 0 {
 		return cli.Exit(cli.ExitNo)
 	}
 	return nil

@@ -150,7 +150,7 @@ func writeQRCode(path, presentation string) error {
 	if path == "" {
 		return nil
 	}
-	if err := input.SparesKeys(path); err != nil {
+	if err := input.CheckNotPrivateKey(path); err != nil {
 		return err
 	}
 	image, err := credential.QRCode(presentation)

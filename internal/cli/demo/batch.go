@@ -64,7 +64,7 @@ func (d *demo) publish(from, to int) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	trust := tlog.Remember(d.client.Trust())
+	trust := tlog.CachingVerifier(d.client.Trust())
 	err = batch.FindReceipts(receipts, serials, func(_ string, r batch.Receipt) error {
 		published, err := verify.Receipt(trust, r.Proof, r.Certificate)
 		d.found = append(d.found, &client.Found{Published: published, Receipt: r.Proof})

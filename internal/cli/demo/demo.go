@@ -63,7 +63,7 @@ member, wipe and recover that member, and check every directory. The demo needs 
 				}
 				defer os.RemoveAll(tmp)
 				dir = filepath.Join(tmp, "consortium")
-			} else if bootstrap.Vacate(dir) != nil {
+			} else if bootstrap.RemoveIfEmpty(dir) != nil {
 				return input.Usage(fmt.Errorf("%s already exists; the demo needs a new or empty directory", dir))
 			}
 			d := &demo{ctx: cmd.Context(), out: cmd.OutOrStdout(), dir: dir, count: devices, size: members, victim: devices / 4}
@@ -256,7 +256,7 @@ func (d *demo) check() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	bytes, trust := 0, tlog.Remember(p)
+	bytes, trust := 0, tlog.CachingVerifier(p)
 	for i, f := range d.found {
 		if _, err := verify.Receipt(trust, f.Receipt, d.items[i].DER); err != nil {
 			return "", err
@@ -447,7 +447,7 @@ func (d *demo) fsck() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	f := &operate.FoundedCheck{Dir: d.dir}
+	f := &operate.DirectoryCheck{Dir: d.dir}
 	if err := f.Check(); err != nil {
 		return "", err
 	}

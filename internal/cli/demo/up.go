@@ -95,7 +95,7 @@ func serve(cmd *cobra.Command, dir string, running []*server.Member) error {
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "console %s/\n", running[0].URL)
 	for _, m := range running {
-		m.Attend(operate.Announce(cmd.OutOrStdout(), m.Name))
+		m.WatchChannels(operate.Announce(cmd.OutOrStdout(), m.Name))
 	}
 	var failed error
 	for range running {

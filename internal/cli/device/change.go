@@ -100,7 +100,7 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 			if s.Offering() {
 				return x.offer(cmd, names)
 			}
-			if rely.One(names) && len(x.devices[names[0]]) <= 1 && (!asJSON || x.change.Scope == ledger.ScopeCustody) {
+			if rely.IsSingleCertificate(names) && len(x.devices[names[0]]) <= 1 && (!asJSON || x.change.Scope == ledger.ScopeCustody) {
 				return x.one(cmd.Context(), names[0])
 			}
 			return x.list(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr())

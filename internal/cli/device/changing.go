@@ -100,11 +100,11 @@ func (x *changing) one(ctx context.Context, name string) error {
 	if already {
 		fmt.Fprintf(x.out, "already %s\n", standing.Status)
 	}
-	standing.Tell(x.out)
+	standing.Print(x.out)
 	if !offer.Blocklists(&change.StatusChange) || operator {
 		return nil
 	}
-	more := cli.GoesOn(ctx, x.c, change.Target, done[0].Standing.Size-1)
+	more := cli.DescribeNewKey(ctx, x.c, change.Target, done[0].Standing.Size-1)
 	if more != "" {
 		fmt.Fprintln(x.out, "device    ", more)
 	}
@@ -120,7 +120,7 @@ func (x *changing) onlyCertificate(name string) ([]byte, error) {
 }
 
 // incomplete returns an error if name is a device and that device may have been rekeyed while its key was being revoked.
-// more is the result of cli.GoesOn.
+// more is the result of cli.DescribeNewKey.
 func (x *changing) incomplete(name, more string) error {
 	if more == "" || x.devices[name] == nil {
 		return nil
@@ -131,7 +131,7 @@ func (x *changing) incomplete(name, more string) error {
 // targetActivation points a change at the device's newest activation. It uses the device's current key, whichever of
 // its certificates was given.
 func (x *changing) targetActivation(ctx context.Context, change *client.StatusChange) error {
-	life, err := cli.LifeOf(ctx, x.c, change.Target, 0)
+	life, err := cli.HistoryOfKey(ctx, x.c, change.Target, 0)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (x *changing) list(ctx context.Context, names []string, in io.Reader, skipp
 
 func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item) error {
 	ders, at := cli.Distinct(items)
-	places, err := x.c.LookupAgain(ctx, ders, rely.Lately)
+	places, err := x.c.LookupAgain(ctx, ders, rely.CheckFresh)
 	if err != nil {
 		return err
 	}
@@ -222,11 +222,11 @@ func (x *changing) report(ctx context.Context, t *cli.Tally, j *cli.Judgement, k
 	if done.Err != nil {
 		return t.Verdict(j, done.Err)
 	}
-	j.Rule(done.Code, "")
+	j.SetResult(done.Code, "")
 	if done.Standing != nil {
 		j.Standing = cli.ShowStanding(nil, done.Standing.Standing)
 		if change := x.changeFor(j.Name); offer.Blocklists(&change) && key != (ledger.Hash{}) && done.Standing.Status == ledger.Revoked {
-			if more := cli.GoesOn(ctx, x.c, key, done.Standing.Size-1); more != "" {
+			if more := cli.DescribeNewKey(ctx, x.c, key, done.Standing.Size-1); more != "" {
 				j.Detail = "its device " + more
 				x.unfinished = errors.Join(x.unfinished, x.incomplete(j.Name, more))
 			}
@@ -234,9 +234,9 @@ func (x *changing) report(ctx context.Context, t *cli.Tally, j *cli.Judgement, k
 	}
 	switch {
 	case done.Code == reason.Accepted:
-		return t.Say(j, j.Standing.Status, cli.ExitYes)
+		return t.Report(j, j.Standing.Status, cli.ExitYes)
 	case x.already(done):
-		return t.Say(j, "already "+j.Standing.Status, cli.ExitYes)
+		return t.Report(j, "already "+j.Standing.Status, cli.ExitYes)
 	default:
 		if x.shortfall == "" {
 			x.shortfall = x.s.Shortfall(done.Code)
@@ -244,6 +244,6 @@ func (x *changing) report(ctx context.Context, t *cli.Tally, j *cli.Judgement, k
 		if done.Code == reason.NotAuthorised {
 			j.Detail = x.shortfall
 		}
-		return t.Say(j, done.Code.String(), cli.ExitNo)
+		return t.Report(j, done.Code.String(), cli.ExitNo)
 	}
 }

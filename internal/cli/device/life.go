@@ -44,7 +44,7 @@ func (v *lifeStep) evidenceFlag(cmd *cobra.Command, what string) {
 // A device is the subject of a lifecycle step, with its verified history.
 type device struct {
 	name string
-	life *client.Lived
+	life *client.VerifiedHistory
 	key  ledger.Hash // the id of the device's current key
 	spki []byte      // that key, or nil if the given certificate is for an older one
 }
@@ -61,7 +61,7 @@ func (v *lifeStep) open(cmd *cobra.Command) (err error) {
 
 // device looks up the device that a certificate file or a device name refers to.
 func (v *lifeStep) device(ctx context.Context, arg string) (d *device, err error) {
-	var life *client.Lived
+	var life *client.VerifiedHistory
 	var der []byte
 	if !cli.IsDeviceName(arg) {
 		der, err = input.ReadCertificate(arg)
@@ -76,7 +76,7 @@ func (v *lifeStep) device(ctx context.Context, arg string) (d *device, err error
 		return nil, err
 	}
 	if life == nil {
-		if life, err = cli.LifeOf(ctx, v.c, ledger.Sum(cert.SPKI), 0); err != nil {
+		if life, err = cli.HistoryOfKey(ctx, v.c, ledger.Sum(cert.SPKI), 0); err != nil {
 			return nil, fmt.Errorf("%s: %w", arg, err)
 		}
 	}
@@ -185,16 +185,16 @@ func (v *lifeStep) printJSON(results []stepResult) error {
 }
 
 // historyAfter returns the device's verified history, including the step that was accepted at a log index.
-func (d *device) historyAfter(ctx context.Context, c *client.Client, index uint64) (*client.Lived, error) {
-	history, err := cli.LifeOf(ctx, c, d.key, index)
+func (d *device) historyAfter(ctx context.Context, c *client.Client, index uint64) (*client.VerifiedHistory, error) {
+	history, err := cli.HistoryOfKey(ctx, c, d.key, index)
 	if err != nil {
 		return nil, fmt.Errorf("%s: accepted at log index %d, but its new state could not be verified: %w", d.name, index, err)
 	}
 	return history, nil
 }
 
-func printHolder(w io.Writer, d *device, history *client.Lived) {
-	cli.PrintLine(w, "now  %s  %s", d.name, cli.Whereabouts(history))
+func printHolder(w io.Writer, d *device, history *client.VerifiedHistory) {
+	cli.PrintLine(w, "now  %s  %s", d.name, cli.DescribeCustody(history))
 }
 
 func newTransfer() *cobra.Command {

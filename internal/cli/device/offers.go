@@ -53,7 +53,7 @@ func (x *changing) offered(ctx context.Context, it client.Item) (change ledger.S
 	if err := x.targetActivation(ctx, &c); err != nil {
 		return change, party, err
 	}
-	life, err := cli.LifeOf(ctx, x.c, c.Target, 0)
+	life, err := cli.HistoryOfKey(ctx, x.c, c.Target, 0)
 	if err != nil {
 		return change, party, err
 	}

@@ -41,22 +41,22 @@ type keyResult struct {
 // revokeKey revokes a key as compromised, signed by that key. It sends the request to all nodes at once, because any of
 // them may be down or may withhold it.
 func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) error {
-	key, spki, err := input.SignerOf(ca.ReadFoundSigner(path))
+	key, spki, err := input.SignerOf(ca.ReadLeakedSigner(path))
 	if err != nil {
 		return err
 	}
-	tell, err := r.KeyTellers(client.NewCompromise(key, spki, time.Now()), key.KeyID())
+	revokers, err := r.KeyRevokers(client.NewCompromise(key, spki, time.Now()), key.KeyID())
 	if err != nil {
 		return err
 	}
 	out, reported, worst := cli.TextOut(cmd.OutOrStdout(), asJSON), false, cli.ExitNoNode
-	var unaware []cli.KeyWord // These channels do not know the key. They are reported only if no channel does.
-	complain := func(w cli.KeyWord) {
+	var unaware []cli.KeyRevocationResult // These channels do not know the key. They are reported only if no channel does.
+	complain := func(w cli.KeyRevocationResult) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cli.Printable(w.From()), cli.Message(w.Err))
 		code, _ := cli.ExitCode(w.Err)
 		worst = min(worst, code) // A node's answer outranks another node's silence.
 	}
-	for w := range cli.AtOnce(cmd.Context(), tell) {
+	for w := range cli.RevokeOnAllNodes(cmd.Context(), revokers) {
 		if asJSON && w.Err == nil {
 			result := keyResult{Name: path, Key: fmt.Sprintf("%x", key.KeyID()), Node: w.Node, Channel: w.Channel,
 				Verdict: api.Verdict{Code: w.Code, Reason: w.Code.String()}, Verified: w.Took() && r.Policy != "", Detail: w.Device}

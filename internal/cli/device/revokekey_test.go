@@ -83,20 +83,20 @@ func TestKeyIsSentToAllAtOnce(t *testing.T) {
 // TestHangingNodeIsGivenUp checks that the other nodes get only cli.OthersWait once one node has accepted.
 func TestHangingNodeIsGivenUp(t *testing.T) {
 	t.Parallel()
-	says := func(node string, after time.Duration, code reason.Code) cli.KeyTeller {
-		return func(ctx context.Context, say func(cli.KeyWord)) {
+	says := func(node string, after time.Duration, code reason.Code) cli.KeyRevoker {
+		return func(ctx context.Context, say func(cli.KeyRevocationResult)) {
 			select {
 			case <-time.After(after):
-				say(cli.KeyWord{Node: node, Verdict: ledger.Verdict{Code: code}})
+				say(cli.KeyRevocationResult{Node: node, Verdict: ledger.Verdict{Code: code}})
 			case <-ctx.Done():
-				say(cli.KeyWord{Node: node, Err: ctx.Err()})
+				say(cli.KeyRevocationResult{Node: node, Err: ctx.Err()})
 			}
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var heard []string
-		for w := range cli.AtOnce(t.Context(), []cli.KeyTeller{
+		for w := range cli.RevokeOnAllNodes(t.Context(), []cli.KeyRevoker{
 			says("hangs", time.Hour, reason.Accepted), says("slow", time.Minute+cli.OthersWait/2, reason.AlreadyRevoked),
 			says("takes", time.Minute, reason.Accepted), says("refuses", time.Second, reason.NotAuthenticated),
 		}) {

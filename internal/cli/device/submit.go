@@ -219,7 +219,7 @@ func (s *submission) secondOpinion(it client.Item) {
 	if err != nil {
 		return // The ledger will refuse it with a reason code.
 	}
-	if err := ca.SecondOpinion(it.DER); err != nil {
+	if err := ca.CheckWithX509(it.DER); err != nil {
 		fmt.Fprintf(s.warn, "quorate: %s: the strict profile accepts it, but %v\n", it.Name, err)
 	}
 }
@@ -237,7 +237,7 @@ func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 	var standings map[uint64]*client.Standing
 	var lost error
 	if len(leaves) > 0 {
-		lost = s.p.Client.Insist(ctx, func() (err error) {
+		lost = s.p.Client.Retry(ctx, func() (err error) {
 			standings, err = s.p.Client.Standings(ctx, leaves, newest)
 			return err
 		})
@@ -286,7 +286,7 @@ func (s *submission) result(ctx context.Context, it client.Item, c reason.Code) 
 		s.worst = max(s.worst, cli.ExitNo)
 	}
 	j := cli.JudgementOf(it, s.p.Client.Trust())
-	j.Rule(c, s.why.Detail(ctx, it.DER, c))
+	j.SetResult(c, s.why.Detail(ctx, it.DER, c))
 	j.DryRun = s.dryRun
 	return j
 }

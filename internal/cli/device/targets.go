@@ -44,7 +44,7 @@ func (x *changing) resolveDevices(ctx context.Context, args []string, notes io.W
 // chooseCertificates returns the indexes of the certificates that a status change of a whole device must name. In the
 // scope of single certificates, these are all that are not revoked. Otherwise one certificate identifies the key or the
 // activation, and the ledger finds the rest.
-func chooseCertificates(history *client.Lived, scope ledger.Scope, now time.Time) (indexes []int) {
+func chooseCertificates(history *client.VerifiedHistory, scope ledger.Scope, now time.Time) (indexes []int) {
 	for i, s := range history.Certificates {
 		if scope == ledger.ScopeCertificate && s.Status != ledger.Revoked {
 			indexes = append(indexes, i)

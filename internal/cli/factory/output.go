@@ -26,7 +26,7 @@ type output struct {
 func create(path string, mode fs.FileMode) (*output, error) {
 	info, err := os.Lstat(path)
 	o := &output{path: path, direct: err == nil && !info.Mode().IsRegular()}
-	if err := input.SparesKeys(path); err != nil {
+	if err := input.CheckNotPrivateKey(path); err != nil {
 		return nil, err
 	}
 	if o.direct {

@@ -215,7 +215,7 @@ Name the batch by its file or its id. "quorate explain" shows the batch id of an
 		Example: "  quorate batch revoke --signer admin-1.key --signer admin-2.key lot.batch",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			code, err := input.Named("reason", why, input.CutReasons)
+			code, err := input.Named("reason", why, input.BulkRevocationReasons)
 			if err != nil {
 				return err
 			}

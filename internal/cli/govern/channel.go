@@ -83,7 +83,7 @@ func (m *mainChannel) read() (*server.Channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := rely.InForce(m.Cmd, c, time.Hour)
+	now, err := rely.CurrentMembership(m.Cmd, c, time.Hour)
 	if err != nil {
 		return nil, err
 	}
@@ -332,7 +332,7 @@ func buildGenesis(d *ledger.ChannelDraft, main *ledger.MemberSet, block string, 
 	if err != nil {
 		return nil, nil, err
 	}
-	if no := state.Consented(d.Main, main, c); no != nil {
+	if no := state.CheckConsent(d.Main, main, c); no != nil {
 		return nil, nil, no
 	}
 	return raw, c, nil

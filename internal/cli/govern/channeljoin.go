@@ -97,7 +97,7 @@ func findChannelDirectory(config, dir, name string) (*channelDirectory, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := devnet.CheckResident(dir, name, first.Set); err != nil {
+	if err := devnet.CheckLocalMember(dir, name, first.Set); err != nil {
 		return nil, err
 	}
 	return &channelDirectory{filepath.Join(dir, server.ChannelsName, name), first, name}, nil
@@ -111,10 +111,10 @@ func (p *channelDirectory) add(genesis, sets []byte, s server.ChannelSettings, l
 		return nil, err
 	}
 	if lost && len(set.Members) == 1 {
-		return nil, bootstrap.ErrAlone
+		return nil, bootstrap.ErrSoleMember
 	}
 	target := filepath.Join(p.dir, set.Channel)
-	tmp := target + bootstrap.Joining
+	tmp := target + bootstrap.RecoveringSuffix
 	if _, err := os.Lstat(target); err == nil {
 		return nil, fmt.Errorf("%s already exists; move it away first", target)
 	} else if !errors.Is(err, os.ErrNotExist) {
@@ -138,11 +138,11 @@ func (p *channelDirectory) add(genesis, sets []byte, s server.ChannelSettings, l
 			return nil, err
 		}
 	}
-	c, err := server.ReadChannel(tmp, strings.TrimSuffix(filepath.Base(tmp), bootstrap.Joining), p.first, p.member)
+	c, err := server.ReadChannel(tmp, strings.TrimSuffix(filepath.Base(tmp), bootstrap.RecoveringSuffix), p.first, p.member)
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(tmp))
 	}
-	if err := bootstrap.InitData(filepath.Join(tmp, server.ChannelData), filepath.Join(tmp, server.ChannelData+bootstrap.Joining), genesis, lost); err != nil {
+	if err := bootstrap.InitData(filepath.Join(tmp, server.ChannelData), filepath.Join(tmp, server.ChannelData+bootstrap.RecoveringSuffix), genesis, lost); err != nil {
 		return nil, err
 	}
 	if err := os.Rename(tmp, target); err != nil {

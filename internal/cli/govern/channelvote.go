@@ -158,7 +158,7 @@ At least one --node must serve the main channel, and at least one the additional
 		if err := input.WriteNamed(out, raw); err != nil {
 			return nil, err
 		}
-		cli.TellChannel(cmd.OutOrStdout(), f)
+		cli.PrintChannel(cmd.OutOrStdout(), f)
 		return object{"file": out, "name": f.Name, "channel": fmt.Sprintf("%x", f.ID), "members": bootstrap.MemberNames(f.Set), "leaf": f.Leaf}, nil
 	})
 	r.Flags(cmd)

@@ -16,7 +16,7 @@ import (
 // what is removed, "+" for what is added, "~" for what is changed and "!" for a warning.
 func (s *session) printChanges(w io.Writer, operations []api.Operation) error {
 	ctx := s.cmd.Context()
-	holdings, names := &cli.Holdings{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
+	holdings, names := &cli.Registry{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
 	for _, o := range operations {
 		line := describeOperation(o, names.name)
 		if names.err != nil {

@@ -100,11 +100,11 @@ has new keys must then sign the file with quorate member sign.`,
 		if err != nil {
 			return nil, err
 		}
-		now, _, err := c.MembersInForce(cmd.Context())
+		now, _, err := c.CurrentMembers(cmd.Context())
 		if err != nil {
 			return nil, err
 		}
-		e := &setEditor{cmd: cmd, client: c, keys: keys, next: now.Follower()}
+		e := &setEditor{cmd: cmd, client: c, keys: keys, next: now.Successor()}
 		if err := e.edit(add, remove, rotate, quorum); err != nil {
 			return nil, err
 		}

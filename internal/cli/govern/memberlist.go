@@ -33,7 +33,7 @@ reports, unverified, whether a member is active or suspended. The status does no
 		if err != nil {
 			return nil, err
 		}
-		set, epoch, err := c.MembersInForce(cmd.Context())
+		set, epoch, err := c.CurrentMembers(cmd.Context())
 		if err != nil {
 			return nil, err
 		}

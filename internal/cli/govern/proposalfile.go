@@ -23,8 +23,8 @@ type proposalFile struct {
 	Comment    json.RawMessage              `json:"comment,omitempty"` // ignored
 }
 
-// Former encodes the operations in a proposal file.
-type Former struct {
+// OperationEncoder encodes the operations in a proposal file.
+type OperationEncoder struct {
 	ctx    context.Context
 	client *client.Client
 	dir    string                  // base of relative paths in the file
@@ -33,7 +33,7 @@ type Former struct {
 }
 
 // forms returns the encoder of each operation, by its name in a proposal file.
-func (f *Former) forms() map[string]func(position uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) forms() map[string]func(position uint16, raw []byte) ([]byte, error) {
 	return map[string]func(uint16, []byte) ([]byte, error){
 		"organisation":   f.organisation,
 		"namespace":      f.namespace,
@@ -50,7 +50,7 @@ func (f *Former) forms() map[string]func(position uint16, raw []byte) ([]byte, e
 }
 
 // bodies parses a proposal file and returns its encoded operations.
-func (f *Former) bodies(data []byte) (out [][]byte, err error) {
+func (f *OperationEncoder) bodies(data []byte) (out [][]byte, err error) {
 	var file proposalFile
 	if err := input.StrictJSON(data, &file); err != nil {
 		return nil, input.Usage(fmt.Errorf("invalid proposal file: %w", err))
@@ -79,7 +79,7 @@ func (f *Former) bodies(data []byte) (out [][]byte, err error) {
 	return out, nil
 }
 
-func (f *Former) organisation(position uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) organisation(position uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		bootstrap.OrgForm
 		Admins []string `json:"admins"` // public key files
@@ -102,12 +102,12 @@ func (f *Former) organisation(position uint16, raw []byte) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpOrganisation, org), nil
 }
 
-func (f *Former) public(path string) ([]byte, error) {
+func (f *OperationEncoder) public(path string) ([]byte, error) {
 	return input.ReadPublic(f.path(path))
 }
 
 // path resolves a path relative to the proposal file.
-func (f *Former) path(path string) string {
+func (f *OperationEncoder) path(path string) string {
 	if filepath.IsAbs(path) {
 		return path
 	}
@@ -117,7 +117,7 @@ func (f *Former) path(path string) string {
 var namespaceTypes = map[string]uint64{"serial": ledger.NamespaceSerial, "dns": ledger.NamespaceDNS, "plmn": ledger.NamespacePLMN,
 	"hardware": ledger.NamespaceHardware}
 
-func (f *Former) namespace(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) namespace(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Owner string `json:"owner"` // short name or id; may be registered by this proposal
 		Type  string `json:"type"`
@@ -149,14 +149,14 @@ func (f *Former) namespace(_ uint16, raw []byte) ([]byte, error) {
 }
 
 // owner returns the id of an organisation that is registered by this proposal or on the log.
-func (f *Former) owner(name string) (ledger.OrgID, error) {
+func (f *OperationEncoder) owner(name string) (ledger.OrgID, error) {
 	if id, ok := f.made[name]; ok {
 		return id, nil
 	}
 	return findOrganisation(f.ctx, f.client, name)
 }
 
-func (f *Former) rules(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) rules(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Version uint64  `json:"version"`
 		Hold    *string `json:"hold,omitempty"` // such as "48h"; unchanged if absent
@@ -164,7 +164,7 @@ func (f *Former) rules(_ uint16, raw []byte) ([]byte, error) {
 	if err := input.StrictJSON(raw, &form); err != nil {
 		return nil, input.Usage(err)
 	}
-	if err := input.KnownRules(form.Version); err != nil {
+	if err := input.CheckProtocolVersion(form.Version); err != nil {
 		return nil, err
 	}
 	hold, err := f.hold(form.Hold)
@@ -177,7 +177,7 @@ func (f *Former) rules(_ uint16, raw []byte) ([]byte, error) {
 // hold returns the given minimum activation delay, or the current one if none is given. The operation always sets the
 // delay, so a proposal for a new protocol version must repeat it. The current value is unverified, but the proposer and
 // the voters see it in the proposal.
-func (f *Former) hold(given *string) (ledger.Millis, error) {
+func (f *OperationEncoder) hold(given *string) (ledger.Millis, error) {
 	if given != nil {
 		return duration(*given)
 	}
@@ -189,7 +189,7 @@ func (f *Former) hold(given *string) (ledger.Millis, error) {
 }
 
 // rule encodes a change of an admission rule. It replaces the current rule of the same scope.
-func (f *Former) rule(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) rule(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Profile      string `json:"profile,omitempty"`      // every profile if absent
 		Organisation string `json:"organisation,omitempty"` // short name or id; every organisation if absent
@@ -232,7 +232,7 @@ func (f *Former) rule(_ uint16, raw []byte) ([]byte, error) {
 }
 
 // memberSet encodes a member set that `quorate member change` wrote and `quorate member sign` signed.
-func (f *Former) memberSet(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) memberSet(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		File string `json:"file"`
 	}
@@ -247,7 +247,7 @@ func (f *Former) memberSet(_ uint16, raw []byte) ([]byte, error) {
 }
 
 // withdrawal encodes the withdrawal of another proposal.
-func (f *Former) withdrawal(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) withdrawal(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Proposal uint64 `json:"proposal"` // log index
 	}
@@ -258,7 +258,7 @@ func (f *Former) withdrawal(_ uint16, raw []byte) ([]byte, error) {
 }
 
 // standing encodes the suspension or restoration of a current member.
-func (f *Former) standing(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) standing(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Member string `json:"member"` // name
 		Action string `json:"action"` // suspend, restore

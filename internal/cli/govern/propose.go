@@ -39,7 +39,7 @@ that with --refuse-all. docs/guides/member/governance.md describes proposal file
 			if err != nil {
 				return nil, err
 			}
-			f := &Former{ctx: cmd.Context(), client: c, dir: filepath.Dir(a[0]), seed: seed, made: map[string]ledger.OrgID{}}
+			f := &OperationEncoder{ctx: cmd.Context(), client: c, dir: filepath.Dir(a[0]), seed: seed, made: map[string]ledger.OrgID{}}
 			return f.bodies(data)
 		})
 	})

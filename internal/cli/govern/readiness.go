@@ -39,7 +39,7 @@ func (s *session) ready(version uint64) (*readiness, error) {
 }
 
 func reportedBuilds(ctx context.Context, at, channel string) (map[string]uint64, error) {
-	h, err := cli.ToldHealth(ctx, at, "/"+url.PathEscape(channel)) // An unhealthy node answers too, and its build may be the cause.
+	h, err := cli.FetchHealth(ctx, at, "/"+url.PathEscape(channel)) // An unhealthy node answers too, and its build may be the cause.
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (s *session) checkVersionSupported(p *api.ProposalPage) error {
 	if version == 0 {
 		return nil
 	}
-	if err := input.KnownRules(version); err != nil {
+	if err := input.CheckProtocolVersion(version); err != nil {
 		return err
 	}
 	r, err := s.ready(version)

@@ -46,7 +46,7 @@ func ReadAdmin(org ledger.OrgID, path string) (ledger.Admin, error) {
 
 var orgStates = map[string]ledger.OrgState{"active": ledger.OrgActive, "suspended": ledger.OrgSuspended, "ended": ledger.OrgEnded}
 
-func (f *Former) organisationChange(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) organisationChange(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Organisation string    `json:"organisation"` // short name, or id
 		LegalName    *string   `json:"legal_name,omitempty"`
@@ -116,7 +116,7 @@ type EvidenceForm struct {
 var methods = map[string]uint64{"dns": ledger.MethodDNS, "registry": ledger.MethodRegistry, "contract": ledger.MethodContract}
 
 // Evidence validates form and hashes its document. It returns nil if form is nil.
-func (f *Former) Evidence(form *EvidenceForm) (*ledger.Evidence, error) {
+func (f *OperationEncoder) Evidence(form *EvidenceForm) (*ledger.Evidence, error) {
 	if form == nil {
 		return nil, nil
 	}
@@ -134,7 +134,7 @@ func (f *Former) Evidence(form *EvidenceForm) (*ledger.Evidence, error) {
 
 var namespaceActions = map[string]ledger.NamespaceAction{"end": ledger.EndNamespace, "transfer": ledger.TransferNamespace}
 
-func (f *Former) namespaceChange(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) namespaceChange(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		Namespace string        `json:"namespace"` // type:value, or id
 		Action    string        `json:"action"`
@@ -149,7 +149,7 @@ func (f *Former) namespaceChange(_ uint16, raw []byte) ([]byte, error) {
 		return nil, err
 	}
 	c := ledger.NamespaceChange{Action: action}
-	n, err := (&cli.Holdings{Ctx: f.ctx, Client: f.client}).Namespace(form.Namespace)
+	n, err := (&cli.Registry{Ctx: f.ctx, Client: f.client}).Namespace(form.Namespace)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func (f *Former) namespaceChange(_ uint16, raw []byte) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpNamespaceChange, c), nil
 }
 
-func (f *Former) cutOff(_ uint16, raw []byte) ([]byte, error) {
+func (f *OperationEncoder) cutOff(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
 		LineKey      string  `json:"line_key,omitempty"`     // key id, or public key file
 		CA           string  `json:"ca,omitempty"`           // key id of the CA, or its certificate file
@@ -182,7 +182,7 @@ func (f *Former) cutOff(_ uint16, raw []byte) ([]byte, error) {
 	if len(targets) != 1 || form.From == nil {
 		return nil, input.Usage(fmt.Errorf("a cut-off needs exactly one of line_key, ca and organisation, and the first log index to revoke in from"))
 	}
-	why, err := input.Named("reason", form.Reason, input.CutReasons)
+	why, err := input.Named("reason", form.Reason, input.BulkRevocationReasons)
 	if err != nil {
 		return nil, err
 	}

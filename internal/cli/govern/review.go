@@ -43,7 +43,7 @@ func (s *session) show(w io.Writer, p *api.ProposalPage) ([]shownKey, error) {
 	if x.Hold > 0 {
 		fmt.Fprintf(w, "delay     %s between approval and effect\n", cli.Milliseconds(x.Hold))
 	}
-	all, holdings := []shownKey{}, &cli.Holdings{Ctx: s.cmd.Context(), Client: s.client}
+	all, holdings := []shownKey{}, &cli.Registry{Ctx: s.cmd.Context(), Client: s.client}
 	for i, o := range x.Operations {
 		fmt.Fprintf(w, "operation %s\n", lines[i])
 		keys, err := operationKeys(o.Body, names.name)
@@ -98,7 +98,7 @@ func printState(w io.Writer, p *api.ProposalPage) {
 	fmt.Fprintf(w, "state     %s", cli.Status(w, stateName(s)))
 	switch s.State {
 	case ledger.ProposalOpen.String():
-		fmt.Fprintf(w, "; %d approvals needed in total", s.Needed)
+		fmt.Fprintf(w, "; %s needed in total", cli.Count(int(s.Needed), "approval"))
 	case ledger.ProposalWaiting.String():
 		if s.Due != nil {
 			fmt.Fprintf(w, "; approved at log index %d, takes effect with the first block at or after %s", s.Ended, s.Due.Format(time.RFC3339))

@@ -177,7 +177,7 @@ func (j *replayer) candidate(v *client.Vouching, rekey bool, prof uint64, der []
 		code, _ := reason.CodeOf(err)
 		return nil, reason.New(code, "%v", err)
 	}
-	return state.Candidate(state.Vouching{Key: v.Key, CA: v.CA, NoPossession: v.NoPossession, Line: v.Line, Organisation: v.Organisation,
+	return state.Candidate(state.Endorsement{Key: v.Key, CA: v.CA, NoPossession: v.NoPossession, Line: v.Line, Organisation: v.Organisation,
 		Namespaces: v.Namespaces}, rekey, prof, cert, b.time)
 }
 

@@ -93,7 +93,7 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (objec
 
 // currentMembers returns the member set that the latest verified block names.
 func (s *session) currentMembers() (*ledger.MemberSet, error) {
-	set, _, err := s.client.MembersInForce(s.cmd.Context())
+	set, _, err := s.client.CurrentMembers(s.cmd.Context())
 	return set, err
 }
 

@@ -72,7 +72,7 @@ func (s *session) warnOfSharedSerials(w io.Writer, operations []api.Operation) e
 	}) {
 		return nil
 	}
-	h := &cli.Holdings{Ctx: s.cmd.Context(), Client: s.client}
+	h := &cli.Registry{Ctx: s.cmd.Context(), Client: s.client}
 	all, err := h.Serials()
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (s *session) warnOfSharedSerials(w io.Writer, operations []api.Operation) e
 				continue
 			}
 			cli.PrintLine(w, "! serials %s of %s %s of %s, %s%s: neither can then publish a certificate whose only name is a serial that begins with %s, "+
-				"unless a CA endorses it (serial-not-owned)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix, cli.AsTold(b.Changed), common)
+				"unless a CA endorses it (serial-not-owned)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix, cli.UnverifiedNote(b.Changed), common)
 		}
 	}
 	return nil

@@ -70,7 +70,7 @@ func CheckMembers(cmd *cobra.Command, members int) error {
 
 // bootstrapTrial creates a consortium with all its keys in dir, and a configuration for each member that refers to them.
 func bootstrapTrial(dir, genesis string, members int) (*newConsortium, error) {
-	if bootstrap.Vacate(dir) != nil {
+	if bootstrap.RemoveIfEmpty(dir) != nil {
 		return nil, input.Usage(fmt.Errorf("%s already exists; choose a new or empty directory", dir))
 	}
 	g, err := bootstrap.ReadGenesisFile(genesis, members)

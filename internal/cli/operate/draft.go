@@ -73,7 +73,7 @@ func draftConsortium(genesis, keys string, now time.Time) (*ledger.ChannelDraft,
 	}
 	f.Time = ledger.MillisOf(now)
 	rand.Read(f.Nonce[:])
-	if err := bootstrap.Rehearse(*f); err != nil {
+	if err := bootstrap.ValidateUnsigned(*f); err != nil {
 		return nil, err
 	}
 	return f.Draft()

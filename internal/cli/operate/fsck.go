@@ -41,7 +41,7 @@ crash or an extra key. The exit code is 0 if nothing differs, 1 if something doe
 		Args:    cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
 			start := time.Now()
-			f := &FoundedCheck{Deep: deep}
+			f := &DirectoryCheck{Deep: deep}
 			if (len(a) == 1) == (config != "") {
 				return input.Usage(errors.New("give either a directory or --config"))
 			}
@@ -77,23 +77,23 @@ crash or an extra key. The exit code is 0 if nothing differs, 1 if something doe
 	return cmd
 }
 
-// FoundedCheck checks the directory of a development consortium or the data of one member, and collects the results.
-type FoundedCheck struct {
+// DirectoryCheck checks the directory of a development consortium or the data of one member, and collects the results.
+type DirectoryCheck struct {
 	Dir      string
 	Deep     bool
 	Findings []fsck.Finding
 	Nodes    []string
 	Sums     []fsck.Summary
-	further  map[string]*FoundedCheck // checks of the further channels' nodes, by channel name
+	further  map[string]*DirectoryCheck // checks of the further channels' nodes, by channel name
 }
 
 // printJSON prints the findings and a summary of each node's data.
-func (f *FoundedCheck) printJSON(w io.Writer) error {
+func (f *DirectoryCheck) printJSON(w io.Writer) error {
 	findings, nodes := []map[string]any{}, []map[string]any{}
 	for _, x := range f.Findings {
 		findings = append(findings, map[string]any{"path": x.Path, "problem": x.What, "harmless": x.Note})
 	}
-	add := func(of *FoundedCheck, channel string) {
+	add := func(of *DirectoryCheck, channel string) {
 		for i, s := range of.Sums {
 			node := map[string]any{"member": of.Nodes[i], "height": s.Height, "size": s.Size, "certificates": s.Certificates, "records": s.Records}
 			if channel != "" {
@@ -109,7 +109,7 @@ func (f *FoundedCheck) printJSON(w io.Writer) error {
 	return cli.PrintJSON(w, map[string]any{"ok": !fsck.Differs(f.Findings), "findings": findings, "nodes": nodes})
 }
 
-func (f *FoundedCheck) print(w io.Writer, took time.Duration) {
+func (f *DirectoryCheck) print(w io.Writer, took time.Duration) {
 	n := 0
 	for _, x := range f.Findings {
 		fmt.Fprintln(w, x)
@@ -128,7 +128,7 @@ func (f *FoundedCheck) print(w io.Writer, took time.Duration) {
 	}
 }
 
-func (f *FoundedCheck) summaries(w io.Writer, of string) {
+func (f *DirectoryCheck) summaries(w io.Writer, of string) {
 	for i, s := range f.Sums {
 		fmt.Fprintf(w, "%s%s: height %d, %d log entries, %d certificates, %d records compared", f.Nodes[i], of, s.Height, s.Size, s.Certificates, s.Records)
 		if f.Deep {
@@ -138,16 +138,16 @@ func (f *FoundedCheck) summaries(w io.Writer, of string) {
 	}
 }
 
-func (f *FoundedCheck) differs(path, format string, args ...any) {
+func (f *DirectoryCheck) differs(path, format string, args ...any) {
 	f.Findings = append(f.Findings, fsck.Finding{Path: path, What: fmt.Sprintf(format, args...)})
 }
 
-func (f *FoundedCheck) note(path, what string) {
+func (f *DirectoryCheck) note(path, what string) {
 	f.Findings = append(f.Findings, fsck.Finding{Path: path, What: what, Note: true})
 }
 
 // Check checks f.Dir and records the differences in f.Findings. It returns an error only if it cannot run the check.
-func (f *FoundedCheck) Check() error {
+func (f *DirectoryCheck) Check() error {
 	nodes, err := os.ReadDir(filepath.Join(f.Dir, "nodes"))
 	if err != nil {
 		return fmt.Errorf("%s is not a directory that `quorate up` created: %w", f.Dir, err)
@@ -166,7 +166,7 @@ func (f *FoundedCheck) Check() error {
 }
 
 // checkSharedFiles checks the files outside the nodes' directories.
-func (f *FoundedCheck) checkSharedFiles() {
+func (f *DirectoryCheck) checkSharedFiles() {
 	f.compareNodes("nodes/")
 	g, err := f.genesis()
 	if err != nil {
@@ -187,7 +187,7 @@ func (f *FoundedCheck) checkSharedFiles() {
 
 // compareNodes checks that the nodes of a channel have the same genesis block, and the same root if their logs have equal
 // size.
-func (f *FoundedCheck) compareNodes(prefix string) {
+func (f *DirectoryCheck) compareNodes(prefix string) {
 	var genesis []byte
 	roots := map[uint64]string{}
 	for i, s := range f.Sums {
@@ -210,12 +210,12 @@ func (f *FoundedCheck) compareNodes(prefix string) {
 }
 
 // node checks one node's directory.
-func (f *FoundedCheck) node(name string) error {
+func (f *DirectoryCheck) node(name string) error {
 	return f.data(name, filepath.Join(f.Dir, "nodes", name), "nodes/"+name+"/")
 }
 
 // data checks a node's data directory, and prefixes the paths in its findings.
-func (f *FoundedCheck) data(name, dir, prefix string) error {
+func (f *DirectoryCheck) data(name, dir, prefix string) error {
 	findings, sum, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: dir, Member: name, Deep: f.Deep})
 	if err != nil {
 		return err
@@ -232,7 +232,7 @@ func (f *FoundedCheck) data(name, dir, prefix string) error {
 }
 
 // member checks the data of the member that a configuration file describes.
-func (f *FoundedCheck) member(config string) error {
+func (f *DirectoryCheck) member(config string) error {
 	c, err := server.ReadConfig(config)
 	if err != nil {
 		return err

@@ -203,7 +203,7 @@ func TestFsckExit(t *testing.T) {
 // TestFsckFlippedBit: one flipped bit in any file around the nodes is found, and the file is named, it alone.
 func TestFsckFlippedBit(t *testing.T) {
 	dir := foundedDir(t)
-	f := &FoundedCheck{Dir: dir}
+	f := &DirectoryCheck{Dir: dir}
 	if err := f.Check(); err != nil || len(f.Findings) > 0 {
 		t.Fatal(err, f.Findings)
 	}
@@ -229,7 +229,7 @@ func TestFsckFlippedBit(t *testing.T) {
 				t.Fatal(err)
 			}
 			// The nodes were checked once; what is around them is checked for every bit.
-			f := &FoundedCheck{Dir: dir, Nodes: []string{"ca-a"}, Sums: sums}
+			f := &DirectoryCheck{Dir: dir, Nodes: []string{"ca-a"}, Sums: sums}
 			f.checkSharedFiles()
 			// When a policy expires may have been changed by its user: that is noted.
 			renewed := rel == bootstrap.PolicyName && len(f.Findings) == 1 && strings.Contains(f.Findings[0].What, "expires at another time")
@@ -265,7 +265,7 @@ func TestFsckFiles(t *testing.T) {
 		if err := do(); err != nil {
 			t.Fatal(name, err)
 		}
-		f := &FoundedCheck{Dir: dir}
+		f := &DirectoryCheck{Dir: dir}
 		if err := f.Check(); err != nil {
 			t.Fatal(name, err)
 		}
@@ -352,7 +352,7 @@ func TestFsckComparesNodes(t *testing.T) {
 	if err := os.CopyFS(own, os.DirFS(filepath.Join(dirs[1], "nodes", "ca-c"))); err != nil {
 		t.Fatal(err)
 	}
-	f := &FoundedCheck{Dir: dirs[0]}
+	f := &DirectoryCheck{Dir: dirs[0]}
 	if err := f.Check(); err != nil {
 		t.Fatal(err)
 	}

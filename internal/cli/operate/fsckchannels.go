@@ -15,7 +15,7 @@ import (
 )
 
 // channels checks the further channels of all members in the consortium's directory.
-func (f *FoundedCheck) channels() error {
+func (f *DirectoryCheck) channels() error {
 	members, err := os.ReadDir(filepath.Join(f.Dir, server.ChannelsName))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -51,7 +51,7 @@ func (f *FoundedCheck) channels() error {
 }
 
 // channelsOf checks the directory and the node data of each further channel of one member.
-func (f *FoundedCheck) channelsOf(member, dir, prefix string, first *server.Channel) error {
+func (f *DirectoryCheck) channelsOf(member, dir, prefix string, first *server.Channel) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -61,7 +61,7 @@ func (f *FoundedCheck) channelsOf(member, dir, prefix string, first *server.Chan
 	}
 	for _, e := range entries {
 		name := e.Name()
-		if base, ok := strings.CutSuffix(name, bootstrap.Joining); ok && ledger.ValidName(base) {
+		if base, ok := strings.CutSuffix(name, bootstrap.RecoveringSuffix); ok && ledger.ValidName(base) {
 			f.note(prefix+name, "is left over from a crash; repeating the interrupted command replaces it")
 			continue
 		}
@@ -76,9 +76,9 @@ func (f *FoundedCheck) channelsOf(member, dir, prefix string, first *server.Chan
 		}
 		of := f.further[name]
 		if of == nil {
-			of = &FoundedCheck{Dir: f.Dir, Deep: f.Deep}
+			of = &DirectoryCheck{Dir: f.Dir, Deep: f.Deep}
 			if f.further == nil {
-				f.further = map[string]*FoundedCheck{}
+				f.further = map[string]*DirectoryCheck{}
 			}
 			f.further[name] = of
 		}

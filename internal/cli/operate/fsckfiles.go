@@ -28,7 +28,7 @@ type expectedFiles struct {
 }
 
 // sets returns the longest history of member sets that any node has, oldest first.
-func (f *FoundedCheck) sets(founders *ledger.MemberSet) []*ledger.MemberSet {
+func (f *DirectoryCheck) sets(founders *ledger.MemberSet) []*ledger.MemberSet {
 	sets := []*ledger.MemberSet{founders}
 	for _, s := range f.Sums {
 		if len(s.Sets) > len(sets) {
@@ -49,7 +49,7 @@ func rows(sets []*ledger.MemberSet, name string) (out []*ledger.Member) {
 }
 
 // genesis reads the nodes' genesis block, and compares the consortium's own copy with it.
-func (f *FoundedCheck) genesis() (*expectedFiles, error) {
+func (f *DirectoryCheck) genesis() (*expectedFiles, error) {
 	own, ownErr := os.ReadFile(filepath.Join(f.Dir, bootstrap.GenesisName))
 	raw := own
 	for _, s := range f.Sums {
@@ -116,7 +116,7 @@ func genesisKeys(b *ledger.Block, members *ledger.MemberSet) map[string][]byte {
 }
 
 // policy checks that the trust policy is that of the initial member set, or names a later set.
-func (f *FoundedCheck) policy(founded *ledger.MemberSet, expires int64) {
+func (f *DirectoryCheck) policy(founded *ledger.MemberSet, expires int64) {
 	raw, err := os.ReadFile(filepath.Join(f.Dir, bootstrap.PolicyName))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -148,7 +148,7 @@ func (f *FoundedCheck) policy(founded *ledger.MemberSet, expires int64) {
 // keys checks the format, the mode and the public key of every key file. A member's key may come from any member set
 // that contains the member, and the next key may lie beside it during a rotation. Members that joined later also have
 // .pub files.
-func (f *FoundedCheck) keys(want map[string][]byte, sets []*ledger.MemberSet) {
+func (f *DirectoryCheck) keys(want map[string][]byte, sets []*ledger.MemberSet) {
 	may := map[string]bool{}
 	for _, node := range f.Nodes {
 		for _, row := range rows(sets, node) {
@@ -222,7 +222,7 @@ func properPath(want map[string][]byte, spki []byte) string {
 }
 
 // unknownKeys reports the files below orgs that are neither required nor expected.
-func (f *FoundedCheck) unknownKeys(want map[string][]byte, may map[string]bool) {
+func (f *DirectoryCheck) unknownKeys(want map[string][]byte, may map[string]bool) {
 	orgs := filepath.Join(f.Dir, "orgs")
 	err := filepath.WalkDir(orgs, func(path string, d os.DirEntry, err error) error {
 		if err != nil {
@@ -248,7 +248,7 @@ func (f *FoundedCheck) unknownKeys(want map[string][]byte, may map[string]bool) 
 
 // responder checks that there is one responder certificate for each local member, self-signed with that member's
 // responder key. After a change of members, the next start replaces the certificates.
-func (f *FoundedCheck) responder(founders *ledger.MemberSet, sets []*ledger.MemberSet) {
+func (f *DirectoryCheck) responder(founders *ledger.MemberSet, sets []*ledger.MemberSet) {
 	ders, err := bootstrap.ReadResponders(filepath.Join(f.Dir, bootstrap.ResponderName))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -258,7 +258,7 @@ func (f *FoundedCheck) responder(founders *ledger.MemberSet, sets []*ledger.Memb
 		f.differs(bootstrap.ResponderName, "cannot be read: %v", err)
 		return
 	}
-	here, err := devnet.Residents(f.Dir, founders, sets[len(sets)-1], bootstrap.QuietLog())
+	here, err := devnet.LocalMembers(f.Dir, founders, sets[len(sets)-1], bootstrap.QuietLog())
 	switch changed := len(sets) > 1; {
 	case err != nil:
 		f.differs("orgs", "%v", err)
@@ -296,7 +296,7 @@ func isResponderKey(sets []*ledger.MemberSet, name string, spki []byte) bool {
 }
 
 // unexpectedFiles reports unexpected files at the top of the directory.
-func (f *FoundedCheck) unexpectedFiles() {
+func (f *DirectoryCheck) unexpectedFiles() {
 	entries, err := os.ReadDir(f.Dir)
 	if err != nil {
 		f.differs(".", "cannot be read: %v", err)
@@ -306,7 +306,7 @@ func (f *FoundedCheck) unexpectedFiles() {
 		switch name := e.Name(); name {
 		case bootstrap.GenesisName, bootstrap.PolicyName, bootstrap.ResponderName, server.ChannelsName, "orgs", "nodes", "members", "services":
 		default:
-			if strings.HasSuffix(name, bootstrap.Joining) {
+			if strings.HasSuffix(name, bootstrap.RecoveringSuffix) {
 				f.note(name, "is left over from a crash; repeating the interrupted command replaces it")
 				continue
 			}

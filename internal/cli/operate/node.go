@@ -95,7 +95,7 @@ func readConfig(path string) (*server.Config, error) {
 
 // initData creates the data directory of a member that has never run, and prints what the members should compare.
 func initData(out io.Writer, c *server.Config, asJSON bool) error {
-	if err := c.CheckFounder(); err != nil {
+	if err := c.CheckGenesisKeys(); err != nil {
 		return input.Usage(err)
 	}
 	if err := bootstrap.InitData(c.Data, c.Data+".founding", c.GenesisBlock, false); err != nil {
@@ -128,7 +128,7 @@ func runMember(ctx context.Context, cfg server.MemberConfig, out io.Writer) erro
 		return server.ExplainOpen(err)
 	}
 	fmt.Fprintf(out, "ready %s member %s\n", m.URL, m.Name)
-	m.Attend(Announce(out, m.Name))
+	m.WatchChannels(Announce(out, m.Name))
 	select {
 	case <-ctx.Done():
 		return m.Stop()

@@ -61,10 +61,10 @@ func recoverConfigured(config string) (name string, _ error) {
 	if err != nil {
 		return "", err
 	}
-	if c.Alone() {
-		return "", input.Usage(bootstrap.ErrAlone)
+	if c.SoleMember() {
+		return "", input.Usage(bootstrap.ErrSoleMember)
 	}
-	if err := bootstrap.InitData(c.Data, c.Data+bootstrap.Joining, c.GenesisBlock, true); err != nil {
+	if err := bootstrap.InitData(c.Data, c.Data+bootstrap.RecoveringSuffix, c.GenesisBlock, true); err != nil {
 		return "", input.Usage(fmt.Errorf("data: %w", err))
 	}
 	return c.Member, nil
@@ -83,11 +83,11 @@ func recoverInDir(dir, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := devnet.CheckResident(dir, name, set); err != nil {
+	if err := devnet.CheckLocalMember(dir, name, set); err != nil {
 		return err
 	}
 	if len(set.Members) == 1 {
-		return input.Usage(bootstrap.ErrAlone)
+		return input.Usage(bootstrap.ErrSoleMember)
 	}
 	if err := bootstrap.Recover(dir, name, genesis); err != nil {
 		return input.Usage(err)

@@ -117,7 +117,7 @@ func (c *crlCommand) readState(ctx context.Context, nodes *client.Client, issuer
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	err = nodes.Insist(ctx, func() error { return follower.Sync(ctx) })
+	err = nodes.Retry(ctx, func() error { return follower.Sync(ctx) })
 	return follower.State(), errors.Join(err, follower.Close())
 }
 

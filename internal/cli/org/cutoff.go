@@ -44,7 +44,7 @@ func newCutOff(cmd *cobra.Command, scope ledger.Scope, target cutOffTarget) *cob
 		if err != nil {
 			return err
 		}
-		code, err := input.Named("reason", why, input.CutReasons)
+		code, err := input.Named("reason", why, input.BulkRevocationReasons)
 		if err != nil {
 			return err
 		}

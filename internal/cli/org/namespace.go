@@ -134,7 +134,7 @@ func controlEvidence(method, document, checked string) (*ledger.Evidence, error)
 	if method == "" || document == "" || checked == "" {
 		return nil, input.Usage(errors.New("--method, --document and --checked go together; give all three or none"))
 	}
-	return new(govern.Former).Evidence(&govern.EvidenceForm{Method: method, Document: document, Checked: checked})
+	return new(govern.OperationEncoder).Evidence(&govern.EvidenceForm{Method: method, Document: document, Checked: checked})
 }
 
 func newNamespaceTakeBack() *cobra.Command {

@@ -85,7 +85,7 @@ their keys, send it to a member, who adds it with "quorate gov propose".`,
 			if err != nil {
 				return err
 			}
-			o, err := (&cli.Holdings{Ctx: cmd.Context(), Client: c}).Organisation(org)
+			o, err := (&cli.Registry{Ctx: cmd.Context(), Client: c}).Organisation(org)
 			if err != nil {
 				return err
 			}

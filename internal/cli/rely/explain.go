@@ -81,7 +81,7 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON, allCha
 	if err != nil {
 		return cmp.Or(unread, err)
 	}
-	var p client.Place
+	var p client.LookupResult
 	if e.Published == nil {
 		if p, err = askAllNodes(cmd.Context(), c, der); err != nil {
 			return err
@@ -147,24 +147,24 @@ func addDetails(ctx context.Context, c *client.Client, der []byte, refusals []ap
 }
 
 // askAllNodes looks for a certificate on all nodes, after one has reported that it is not published.
-func askAllNodes(ctx context.Context, c *client.Client, der []byte) (client.Place, error) {
+func askAllNodes(ctx context.Context, c *client.Client, der []byte) (client.LookupResult, error) {
 	q := &statusQuery{c: c, maxAge: DefaultMaxAge, now: time.Now}
 	places, err := c.Lookup(ctx, [][]byte{der}, q.fresh)
 	if err != nil {
-		return client.Place{}, err
+		return client.LookupResult{}, err
 	}
 	return places[0], nil
 }
 
 // describeAbsence says why a certificate counts as not published.
-func describeAbsence(der []byte, p client.Place) string {
+func describeAbsence(der []byte, p client.LookupResult) string {
 	if _, err := profile.Read(der); err != nil {
 		return "no: the certificate does not parse, so it cannot be on any log"
 	}
 	if p.Unknown() {
-		return "no: " + cli.Absent(p)
+		return "no: " + cli.DescribeAbsence(p)
 	}
-	return "indeterminate: " + cli.Absent(p)
+	return "indeterminate: " + cli.DescribeAbsence(p)
 }
 
 // explain prints an explanation. If the certificate is not published, it prints absence instead of the publication.

@@ -79,7 +79,7 @@ Exit code 0: the device has a good certificate; 1: it has none; 3: the device is
 }
 
 // historyOf returns the history of the device that arg names. If org is not empty, arg is a serial.
-func historyOf(ctx context.Context, c *client.Client, arg, org string) (*client.Lived, error) {
+func historyOf(ctx context.Context, c *client.Client, arg, org string) (*client.VerifiedHistory, error) {
 	switch names := (&cli.Resolver{Client: c}); {
 	case org != "":
 		return names.BySerial(ctx, org, arg)
@@ -106,14 +106,14 @@ func historyOf(ctx context.Context, c *client.Client, arg, org string) (*client.
 			return c.History(ctx, *f.Effects.Device, f.Leaf)
 		}
 	}
-	history, err := cli.LifeOf(ctx, c, ledger.Sum(cert.SPKI), 0)
+	history, err := cli.HistoryOfKey(ctx, c, ledger.Sum(cert.SPKI), 0)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", arg, err)
 	}
 	return history, nil
 }
 
-func printHistory(w io.Writer, l *client.Lived) {
+func printHistory(w io.Writer, l *client.VerifiedHistory) {
 	fmt.Fprintf(w, "device       %s of %s  %s\n", cli.DeviceName(l), l.Names[l.Owner], l.Device)
 	if l.MoreLife || l.MoreCertificates || l.MoreClaims {
 		fmt.Fprintln(w, "             there are earlier events; these are the newest")
@@ -131,17 +131,17 @@ func printHistory(w io.Writer, l *client.Lived) {
 	for _, s := range l.OperatorCertificates {
 		fmt.Fprintf(w, "operator     certificate at log index %d: %s as of %s\n", s.Leaf, s.Status, s.AsOf.Format(time.RFC3339))
 	}
-	fmt.Fprintf(w, "now          %s\n", cli.Whereabouts(l))
+	fmt.Fprintf(w, "now          %s\n", cli.DescribeCustody(l))
 }
 
 // valid returns an error if certificate i is outside its validity period. An expired certificate still has the status
 // good.
-func valid(l *client.Lived, i int) error {
+func valid(l *client.VerifiedHistory, i int) error {
 	return verify.Validity(cli.CertificateAt(l, i), time.Now())
 }
 
 // merged returns all entries of a history in log order.
-func merged(l *client.Lived) []api.Event {
+func merged(l *client.VerifiedHistory) []api.Event {
 	byLeaf := map[uint64]api.Event{}
 	add := func(events []api.Proved) {
 		for _, e := range events {
@@ -163,7 +163,7 @@ func merged(l *client.Lived) []api.Event {
 	return out
 }
 
-func historyEvent(l *client.Lived, e api.Event) string {
+func historyEvent(l *client.VerifiedHistory, e api.Event) string {
 	switch {
 	case e.Life != nil:
 		at := e.Life.Time.Format(time.RFC3339)

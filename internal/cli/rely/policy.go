@@ -66,7 +66,7 @@ quorate policy fetch.`,
 			if err != nil {
 				return err
 			}
-			now, err := InForce(cmd, c, maxAge)
+			now, err := CurrentMembership(cmd, c, maxAge)
 			if err != nil {
 				return err
 			}
@@ -89,14 +89,14 @@ type membership struct {
 	log uint64
 }
 
-// InForce verifies the current member set, starting from the client's trust policy. It returns an error if the proof is
+// CurrentMembership verifies the current member set, starting from the client's trust policy. It returns an error if the proof is
 // older than maxAge.
-func InForce(cmd *cobra.Command, c *client.Client, maxAge time.Duration) (*membership, error) {
-	set, epoch, err := c.MembersInForce(cmd.Context())
+func CurrentMembership(cmd *cobra.Command, c *client.Client, maxAge time.Duration) (*membership, error) {
+	set, epoch, err := c.CurrentMembers(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
-	return &membership{set, c.Trust().Way(), epoch.Tree().Log()}, epoch.Fresh(time.Now(), maxAge)
+	return &membership{set, c.Trust().Chain(), epoch.Tree().Log()}, epoch.Fresh(time.Now(), maxAge)
 }
 
 // write replaces a policy file with one for the current member set and log, and prints what changed. cmd must have the
@@ -334,7 +334,7 @@ func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by 
 	if err != nil {
 		return err
 	}
-	now, err := InForce(cmd, c, time.Hour)
+	now, err := CurrentMembership(cmd, c, time.Hour)
 	if err != nil {
 		return fmt.Errorf("the confirmed member set has not cosigned this log: %w", err)
 	}

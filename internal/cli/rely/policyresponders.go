@@ -44,7 +44,7 @@ the member keeps that key. GnuTLS needs the current certificate.`,
 			if err != nil {
 				return err
 			}
-			now, err := InForce(cmd, c, maxAge)
+			now, err := CurrentMembership(cmd, c, maxAge)
 			if err != nil {
 				return err
 			}
@@ -91,7 +91,7 @@ type shownResponder struct {
 
 // responderOf downloads a node's responder certificate. The caller must verify it.
 func responderOf(ctx context.Context, node string) (*x509.Certificate, error) {
-	data, status, err := cli.ToldPage(ctx, node, server.OCSPPrefix+"/"+bootstrap.ResponderName, 2*ledger.MaxCertificate)
+	data, status, err := cli.FetchPage(ctx, node, server.OCSPPrefix+"/"+bootstrap.ResponderName, 2*ledger.MaxCertificate)
 	if err != nil {
 		return nil, err
 	}

@@ -232,7 +232,7 @@ certificates, it prints one object that describes the snapshot.`,
 				at = cli.ReceiptIn(receipts)
 			}
 			t := cli.NewTally(cmd.OutOrStdout(), asJSON)
-			by := &snapshotChecker{trust: p, known: tlog.Remember(p), snapshot: s, file: f, maxAge: maxAge}
+			by := &snapshotChecker{trust: p, known: tlog.CachingVerifier(p), snapshot: s, file: f, maxAge: maxAge}
 			for it, err := range cli.Certificates(a[1:], cmd.InOrStdin(), cmd.ErrOrStderr()) {
 				if err != nil {
 					return err
@@ -264,9 +264,9 @@ func (b *snapshotChecker) check(t *cli.Tally, it client.Item, receipt string, no
 	j := cli.JudgementOf(it, b.trust)
 	raw, err := input.ReadSmall(receipt, input.MaxProofFile)
 	if errors.Is(err, os.ErrNotExist) {
-		j.Rule(reason.NoEvidence, "")
+		j.SetResult(reason.NoEvidence, "")
 		j.Receipt = receipt
-		return t.Say(j, "no receipt", cli.ExitUnknown)
+		return t.Report(j, "no receipt", cli.ExitUnknown)
 	}
 	if err != nil {
 		return err

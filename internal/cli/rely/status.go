@@ -99,7 +99,7 @@ or its status is indeterminate.`,
 				return q.listAndSaveGood(cmd.Context(), names, cmd.InOrStdin(), good)
 			}
 			if all {
-				if !One(names) || save.any() || r.Channel != "" || r.Proof != "" {
+				if !IsSingleCertificate(names) || save.any() || r.Channel != "" || r.Proof != "" {
 					return input.Usage(errors.New("--all-channels takes one certificate, and cannot be combined with --save, --save-receipt or --channel"))
 				}
 				x := &cli.Across{Out: q.out, Main: c}
@@ -112,7 +112,7 @@ or its status is indeterminate.`,
 					return of.one(cmd.Context(), names[0], saved{})
 				})
 			}
-			if One(names) {
+			if IsSingleCertificate(names) {
 				return q.one(cmd.Context(), names[0], save)
 			}
 			if save.any() {
@@ -132,8 +132,8 @@ or its status is indeterminate.`,
 	return cmd
 }
 
-// One reports whether the arguments name a single certificate, as opposed to a list, a directory or a stream.
-func One(names []string) bool {
+// IsSingleCertificate reports whether the arguments name a single certificate, as opposed to a list, a directory or a stream.
+func IsSingleCertificate(names []string) bool {
 	if len(names) != 1 || names[0] == "-" {
 		return false
 	}
@@ -150,13 +150,13 @@ func (s saved) any() bool { return s != saved{} }
 
 // lookup finds the log entries of certificates. It retries while the nodes are busy, but the whole run waits for --wait
 // only once.
-func (q *statusQuery) lookup(ctx context.Context, ders [][]byte) (places []client.Place, err error) {
+func (q *statusQuery) lookup(ctx context.Context, ders [][]byte) (places []client.LookupResult, err error) {
 	ask := q.c.LookupAgain
 	if q.waited {
 		ask = q.c.Lookup
 	}
 	places, err = ask(ctx, ders, q.fresh)
-	busy := func(p client.Place) bool {
+	busy := func(p client.LookupResult) bool {
 		code, _ := reason.CodeOf(p.Err)
 		return code == reason.Busy || code == reason.RateLimited
 	}
@@ -169,7 +169,7 @@ func (q *statusQuery) retryWhileBusy(ctx context.Context, ask func() error) erro
 	if q.waited {
 		return ask()
 	}
-	err := q.c.Insist(ctx, ask)
+	err := q.c.Retry(ctx, ask)
 	q.waited = errors.Is(err, ledger.ErrBusy)
 	return err
 }
@@ -215,8 +215,8 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 			j.Published.OwnerName = org.Name
 		}
 	}
-	j.Published.Tell(out)
-	j.Standing.Tell(out)
+	j.Published.Print(out)
+	j.Standing.Print(out)
 	for path, proof := range map[string][]byte{save.status: st.Proof, save.receipt: q.c.Trust().Portable(p.Found.Receipt, st.Proof)} {
 		if path == "" {
 			continue
@@ -228,8 +228,8 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 	return j.Conclude(q.out, q.json, no, false)
 }
 
-// Lately returns an error if an epoch is older than DefaultMaxAge.
-func Lately(e *verify.Epoch) error { return e.Fresh(time.Now(), DefaultMaxAge) }
+// CheckFresh returns an error if an epoch is older than DefaultMaxAge.
+func CheckFresh(e *verify.Epoch) error { return e.Fresh(time.Now(), DefaultMaxAge) }
 
 // Find returns the verified log entry of a certificate. The error has the code reason.UnknownCertificate if f+1 members
 // have recently reported that it is not published, and reason.NoEvidence if fewer have.
@@ -238,7 +238,7 @@ func Find(ctx context.Context, c *client.Client, name string, der []byte) (*clie
 	if !errors.Is(err, ledger.ErrNotFound) {
 		return f, err
 	}
-	places, err := c.Lookup(ctx, [][]byte{der}, Lately)
+	places, err := c.Lookup(ctx, [][]byte{der}, CheckFresh)
 	if err != nil {
 		return nil, err
 	}
@@ -246,17 +246,17 @@ func Find(ctx context.Context, c *client.Client, name string, der []byte) (*clie
 	case p.Found != nil:
 		return p.Found, nil
 	case p.Unknown():
-		return nil, reason.New(reason.UnknownCertificate, "%s: %s", name, cli.Absent(p))
+		return nil, reason.New(reason.UnknownCertificate, "%s: %s", name, cli.DescribeAbsence(p))
 	case p.Err != nil:
 		return nil, p.Err
 	default:
-		return nil, reason.New(reason.NoEvidence, "%s: %s", name, cli.Absent(p))
+		return nil, reason.New(reason.NoEvidence, "%s: %s", name, cli.DescribeAbsence(p))
 	}
 }
 
 // listAndSaveGood is like list, and also writes the good certificates to a file. If the run fails, it writes no file.
 func (q *statusQuery) listAndSaveGood(ctx context.Context, names []string, in io.Reader, path string) error {
-	if err := input.SparesKeys(path); err != nil {
+	if err := input.CheckNotPrivateKey(path); err != nil {
 		return err
 	}
 	var answer error
@@ -290,7 +290,7 @@ func (q *statusQuery) batch(ctx context.Context, t *cli.Tally, items []client.It
 	ders, at := cli.Distinct(items)
 	places, err := q.lookup(ctx, ders)
 	if errors.Is(err, ledger.ErrBusy) { // A busy node says nothing about the certificates.
-		places, err = slices.Repeat([]client.Place{{Err: err, Needed: 1}}, len(ders)), nil
+		places, err = slices.Repeat([]client.LookupResult{{Err: err, Needed: 1}}, len(ders)), nil
 	}
 	if err != nil {
 		return err
@@ -321,7 +321,7 @@ func (q *statusQuery) batch(ctx context.Context, t *cli.Tally, items []client.It
 }
 
 // report prints the result for one certificate. unanswered is the error of the status request, or nil if it succeeded.
-func (q *statusQuery) report(t *cli.Tally, it client.Item, p client.Place, standings map[uint64]*client.Standing, unanswered error) error {
+func (q *statusQuery) report(t *cli.Tally, it client.Item, p client.LookupResult, standings map[uint64]*client.Standing, unanswered error) error {
 	j := cli.JudgementOf(it, q.c.Trust())
 	if p.Found != nil {
 		j.Published = cli.ShowPublished(p.Found.Published)

@@ -61,21 +61,21 @@ With --json the command prints one object on one line (see docs/guides/gateway/s
 			j := cli.JudgementOf(client.Item{Name: a[0], DER: der}, p)
 			j.Published = cli.ShowPublished(pub)
 			j.Published.OwnerName = owner
-			j.Published.Tell(out)
+			j.Published.Print(out)
 			var standing *verify.Standing
 			if status != "" {
 				raw, err := input.ReadSmall(status, input.MaxProofFile)
 				if err != nil {
 					return err
 				}
-				if standing, err = verify.Status(p.Carried(proof), raw, pub.Leaf); err != nil {
+				if standing, err = verify.Status(p.FollowReceipt(proof), raw, pub.Leaf); err != nil {
 					return withMemberSetHint(err)
 				}
 			}
 			no := verify.Verdict(pub, standing, der, time.Now(), maxAge)
 			if standing != nil {
 				j.Standing = cli.ShowStanding(pub, standing)
-				j.Standing.Tell(out)
+				j.Standing.Print(out)
 			}
 			return j.Conclude(cmd.OutOrStdout(), asJSON, no, publishedOnly)
 		},

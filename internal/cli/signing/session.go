@@ -95,7 +95,7 @@ func (f *Flags) Open(cmd *cobra.Command) (*Session, error) {
 
 // OpenWith is like Open for a caller that has a client and has called Check.
 func (f *Flags) OpenWith(cmd *cobra.Command, c *client.Client) (s *Session, err error) {
-	s = &Session{Holdings: &cli.Holdings{Ctx: cmd.Context(), Client: c}, cmd: cmd, flags: f}
+	s = &Session{Registry: &cli.Registry{Ctx: cmd.Context(), Client: c}, cmd: cmd, flags: f}
 	if s.Keys, err = input.ReadSigners(f.Signers); err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (f *Flags) OpenWith(cmd *cobra.Command, c *client.Client) (s *Session, err 
 // Several methods take the parties of an operation, which are the organisations whose admins must sign it. Without
 // parties, they assume the organisations that the given admin keys belong to.
 type Session struct {
-	*cli.Holdings
+	*cli.Registry
 	Keys      []ledger.Signer // the keys that sign now
 	Cosigners []ledger.Hash   // the ids of the keys that the user chose to sign later
 

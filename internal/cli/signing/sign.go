@@ -244,7 +244,7 @@ func (r *Review) escaped(op any, at uint64) string {
 	if !ok || !offer.Blocklists(change) || !r.Names.IsDevice(change.Target) {
 		return ""
 	}
-	if more := cli.GoesOn(r.cmd.Context(), r.client, change.Target, at); more != "" {
+	if more := cli.DescribeNewKey(r.cmd.Context(), r.client, change.Target, at); more != "" {
 		return "the device " + more + "; to revoke the device, write a new offer"
 	}
 	return ""

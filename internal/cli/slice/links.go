@@ -157,7 +157,7 @@ func (f *offerForm) run(file string) error {
 	if err != nil {
 		return err
 	}
-	if err := input.SparesKeys(file); err != nil {
+	if err := input.CheckNotPrivateKey(file); err != nil {
 		return err
 	}
 	if err := offer.WriteFile(file); err != nil {

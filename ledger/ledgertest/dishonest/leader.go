@@ -65,7 +65,7 @@ func (c lying) Write(p []byte) (int, error) {
 				continue
 			}
 			if b, err := ledger.ParseBlock(slices.Clone(out[i+1 : i+n])); err == nil {
-				copy(out[i+1:i+n], c.l.say(c.member, b, out[i+1:i+n]))
+				copy(out[i+1:i+n], c.l.rewrite(c.member, b, out[i+1:i+n]))
 				i += n - 1
 				break
 			}
@@ -74,8 +74,8 @@ func (c lying) Write(p []byte) (int, error) {
 	return c.Conn.Write(out)
 }
 
-// say returns the encoded block to send to a member, which is either raw or a forgery.
-func (l *Leader) say(member string, b *ledger.Block, raw []byte) []byte {
+// rewrite returns the encoded block to send to a member, which is either raw or a forgery.
+func (l *Leader) rewrite(member string, b *ledger.Block, raw []byte) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	height := b.Header.Height
