@@ -35,8 +35,8 @@ type SelfIssueConfig struct {
 	// less than the profile's maximum, to allow for clock skew.
 	NotAfter time.Time
 	Rand     io.Reader // required
-	// Unverified skips the verification of the new signature. Set it only for a key in this process's memory.
-	Unverified bool
+	// SkipVerify skips the verification of the new signature. Set it only for a key in this process's memory.
+	SkipVerify bool
 }
 
 var oidSerialNumber = asn1.ObjectIdentifier{2, 5, 4, 5}
@@ -77,7 +77,7 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 		template.UnknownExtKeyUsage = append(template.UnknownExtKeyUsage, arcs(usage))
 	}
 	var der []byte
-	if cfg.Unverified {
+	if cfg.SkipVerify {
 		der, err = createUnverified(cfg.Rand, template, cfg.Key)
 	} else {
 		der, err = x509.CreateCertificate(cfg.Rand, template, template, cfg.Key.Public(), cfg.Key)

@@ -23,8 +23,8 @@ const (
 
 // These header values are shared between responses and must not be modified.
 var (
-	noStore    = []string{"no-store"}
-	isResponse = []string{responseType}
+	noStore             = []string{"no-store"}
+	responseContentType = []string{responseType}
 )
 
 // ServeHTTP serves OCSP requests by POST and GET under the prefix. OCSP errors are sent with HTTP status 200, as
@@ -89,7 +89,7 @@ func (r *Responder) servePost(w http.ResponseWriter, req *http.Request) {
 	}
 	if g := r.respond(w, req, x); g != nil {
 		h := w.Header()
-		h["Date"], h["Cache-Control"] = r.dates.at(g.second), noStore
+		h["Date"], h["Cache-Control"] = r.dates.at(g.unixTime), noStore
 		write(w, g.body)
 	}
 }
@@ -126,7 +126,7 @@ func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded s
 		return
 	}
 	h := w.Header()
-	h["Date"] = r.dates.at(g.second)
+	h["Date"] = r.dates.at(g.unixTime)
 	if g.caching == nil {
 		h["Cache-Control"] = noStore
 		write(w, g.body)
@@ -136,7 +136,7 @@ func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded s
 		h[name] = g.caching[i : i+1 : i+1]
 	}
 	// If-Modified-Since is ignored, because a status can change twice within one second.
-	if matches(req.Header["If-None-Match"], g.caching[tag]) {
+	if matches(req.Header["If-None-Match"], g.caching[etagIndex]) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
@@ -146,15 +146,15 @@ func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded s
 // respond returns the response to the request in x.in. On failure it writes an error response and returns nil. The
 // result is valid until x is returned to the pool.
 func (r *Responder) respond(w http.ResponseWriter, req *http.Request, x *exchange) *httpResponse {
-	g, again := &x.response, false
-	m, err := r.read(req.Context(), x)
+	g, repeated := &x.response, false // a response is cached only when its request is repeated
+	m, err := r.parseAndSnapshot(req.Context(), x)
 	if err == nil {
-		var before *httpResponse
-		if before, again = r.recent.find(x.in); before != nil && before.current(m) {
-			before.count.Add(1)
-			return before
+		var cached *httpResponse
+		if cached, repeated = r.recent.find(x.in); cached != nil && cached.current(m) {
+			cached.count.Add(1)
+			return cached
 		}
-		*g = httpResponse{request: x.in, version: m.version, second: m.now.Unix()}
+		*g = httpResponse{request: x.in, version: m.version, unixTime: m.now.Unix()}
 		err = r.buildAnswer(req.Context(), x, m)
 	}
 	if err == nil {
@@ -168,9 +168,9 @@ func (r *Responder) respond(w http.ResponseWriter, req *http.Request, x *exchang
 	}
 	g.count = r.cfg.Answered.of(&x.answer.data)
 	g.count.Add(1)
-	if x.answer.cacheable() && (again || req.Method != http.MethodPost) {
+	if x.answer.cacheable() && (repeated || req.Method != http.MethodPost) {
 		g.caching = x.answer.caching(&x.out.times)
-		if again {
+		if repeated {
 			r.recent.keep(g)
 		}
 	}
@@ -208,17 +208,17 @@ type caching []string
 
 var cachingHeaders = [4]string{"Cache-Control", "Etag", "Last-Modified", "Expires"}
 
-const tag = 1 // index of the ETag in cachingHeaders
+const etagIndex = 1 // index of the ETag in cachingHeaders
 
 // caching returns the header values of RFC 5019 section 6.2. max-age counts from a.now, which is never before
 // thisUpdate.
 //
-// The ETag combines the last bytes of the response's signature with those of each attached certificate, which are also
-// a signature. The certificates are included because they can change while the cached signature stays the same. All
-// values are slices of one string, to save allocations.
-func (a *answer) caching(times *calendar) caching {
+// The ETag is the XOR of the last 16 bytes of the response's signature and of each attached certificate. A certificate
+// ends with its own signature, so those bytes identify it. The certificates are included because they can change while
+// the cached signature stays the same. All values are slices of one string, to save allocations.
+func (a *answer) caching(times *timeFormatter) caching {
 	thisUpdate, nextUpdate := a.data.responses[0].thisUpdate, a.data.responses[0].nextUpdate
-	for i := range a.data.responses { // answers from different channels have different times
+	for i := range a.data.responses { // certificates from different ledgers have different times
 		if s := &a.data.responses[i]; s.nextUpdate.Before(nextUpdate) {
 			thisUpdate, nextUpdate = s.thisUpdate, s.nextUpdate
 		}
@@ -279,6 +279,6 @@ func (r *Responder) fail(w http.ResponseWriter, req *http.Request, err error) {
 }
 
 func write(w http.ResponseWriter, body []byte) {
-	w.Header()["Content-Type"] = isResponse
+	w.Header()["Content-Type"] = responseContentType
 	_, _ = w.Write(body) // an error means that the client disconnected
 }

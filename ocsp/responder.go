@@ -83,8 +83,8 @@ type snapshot struct {
 	issuers authorities
 }
 
-// read parses the request in x.in and takes a snapshot for it.
-func (r *Responder) read(ctx context.Context, x *exchange) (snapshot, error) {
+// parseAndSnapshot parses the request in x.in and takes a snapshot for it.
+func (r *Responder) parseAndSnapshot(ctx context.Context, x *exchange) (snapshot, error) {
 	if err := x.request.parse(x.in, r.cfg.MaxRequests); err != nil {
 		return snapshot{}, err
 	}

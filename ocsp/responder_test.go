@@ -49,7 +49,7 @@ func (r *Responder) answer(ctx context.Context, request []byte) (*answer, error)
 }
 
 func (r *Responder) readAndJudge(ctx context.Context, x *exchange) error {
-	m, err := r.read(ctx, x)
+	m, err := r.parseAndSnapshot(ctx, x)
 	if err != nil {
 		return err
 	}

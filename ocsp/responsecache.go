@@ -23,18 +23,18 @@ const responseSlots = 1 << 13
 
 // httpResponse is an encoded response with its caching headers. It is immutable once it is cached.
 type httpResponse struct {
-	request []byte
-	version uint64 // state version
-	second  int64  // Unix time of the response, from which max-age counts
-	body    []byte
-	caching caching // nil if the response is not cacheable
-	count   *atomic.Uint64
+	request  []byte
+	version  uint64 // state version
+	unixTime int64  // Unix time of the response, from which max-age counts
+	body     []byte
+	caching  caching // nil if the response is not cacheable
+	count    *atomic.Uint64
 }
 
 func newResponseCache() *responseCache { return &responseCache{seed: maphash.MakeSeed()} }
 
-// find returns the cached response to request, or nil. again reports whether the slot's previous request was the same.
-func (l *responseCache) find(request []byte) (g *httpResponse, again bool) {
+// find returns the cached response to request, or nil. repeated reports whether the slot's previous request was the same.
+func (l *responseCache) find(request []byte) (g *httpResponse, repeated bool) {
 	hash := maphash.Bytes(l.seed, request)
 	slot, part := hash%responseSlots, uint32(hash>>32)
 	if l.asked[slot].Load() != part {
@@ -62,5 +62,5 @@ func (l *responseCache) keep(g *httpResponse) {
 
 // current reports whether g is still the response that would be built at m.
 func (g *httpResponse) current(m snapshot) bool {
-	return m.version == g.version && m.now.Unix() == g.second
+	return m.version == g.version && m.now.Unix() == g.unixTime
 }

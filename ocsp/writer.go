@@ -12,7 +12,7 @@ type writer struct {
 	space []byte
 	at    int // space[at:] is the output so far
 	err   error
-	times calendar
+	times timeFormatter
 }
 
 // DER tags (X.690 section 8).

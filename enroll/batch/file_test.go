@@ -113,7 +113,7 @@ func TestMake(t *testing.T) {
 	var file, keys bytes.Buffer
 	var got tally
 	w := must(NewWriter(&file, signedBy(newKey())))
-	check(t, Make(t.Context(), w, rows, MakeConfig{Template: template(), Key: profile.P256, DNSSuffix: "acme-cells.example", Keys: &keys}, got.add))
+	check(t, Make(t.Context(), w, rows, MakeConfig{Template: template(), KeyKind: profile.P256, DNSSuffix: "acme-cells.example", KeyArchive: &keys}, got.add))
 	check(t, w.Close())
 	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-1 duplicate-serial", "line 6 unreadable-item", "line 7 unreadable-item", "ACME-4 accepted")
 
@@ -144,7 +144,7 @@ func TestMake(t *testing.T) {
 
 func TestMakeSignsWithEveryKindOfKey(t *testing.T) {
 	for _, kind := range []profile.KeyKind{profile.P256, profile.P384, profile.Ed25519, profile.RSA} {
-		cfg := MakeConfig{Template: template(), Key: kind, DNSSuffix: "acme-cells.example"}
+		cfg := MakeConfig{Template: template(), KeyKind: kind, DNSSuffix: "acme-cells.example"}
 		if err := ca.CheckWithX509(must(cfg.device(Row{Serial: "ACME-1"})).der); err != nil {
 			t.Errorf("%v: %v", kind, err)
 		}

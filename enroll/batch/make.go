@@ -23,10 +23,10 @@ import (
 type MakeConfig struct {
 	// Template holds what all certificates share. Make sets the key and the names. A row's serial is the instance id if
 	// the profile has one.
-	Template  ca.SelfIssueConfig
-	Key       profile.KeyKind
-	DNSSuffix string    // a row without names gets <serial>.<suffix>, if the profile requires a name
-	Keys      io.Writer // receives a tar archive with SERIAL/key.pem and SERIAL/cert.pem
+	Template   ca.SelfIssueConfig
+	KeyKind    profile.KeyKind
+	DNSSuffix  string    // a row without names gets <serial>.<suffix>, if the profile requires a name
+	KeyArchive io.Writer // receives a tar archive with SERIAL/key.pem and SERIAL/cert.pem
 }
 
 // made is a generated device, or the reason why it could not be generated.
@@ -55,7 +55,7 @@ func Make(ctx context.Context, w *Writer, rows *Rows, cfg MakeConfig, sink Sink)
 			d.result.Code = reason.DuplicateSerial
 		}
 		if d.result.Code == reason.Accepted {
-			if _, err := cfg.Keys.Write(d.archive); err != nil {
+			if _, err := cfg.KeyArchive.Write(d.archive); err != nil {
 				return err
 			}
 			if err := w.Add(Item{Serial: d.result.Serial, DER: d.der}, uint64(cfg.Template.Profile.ID), nil); err != nil {
@@ -78,7 +78,7 @@ func Make(ctx context.Context, w *Writer, rows *Rows, cfg MakeConfig, sink Sink)
 	if rows.err != nil {
 		return fmt.Errorf("reading the serials: %w", rows.err)
 	}
-	return tar.NewWriter(cfg.Keys).Close() // writes the end of the archive
+	return tar.NewWriter(cfg.KeyArchive).Close() // writes the end of the archive
 }
 
 func (cfg *MakeConfig) device(row Row) (d made, err error) {
@@ -87,7 +87,8 @@ func (cfg *MakeConfig) device(row Row) (d made, err error) {
 	}
 	c := cfg.Template
 	c.Serial, c.DNSNames, c.Rand = row.Serial, row.DNS, rand.Reader
-	c.Unverified = true // Check and the ledger verify the signature
+	// Verifying each new signature would be slow. "quorate batch check" and the members verify it later.
+	c.SkipVerify = true
 	if c.Profile.Instance {
 		c.Serial, c.Instance = "", row.Serial
 	}
@@ -98,7 +99,7 @@ func (cfg *MakeConfig) device(row Row) (d made, err error) {
 		}
 		c.DNSNames = []string{name}
 	}
-	if c.Key, err = ca.GenerateKey(cfg.Key, rand.Reader); err != nil {
+	if c.Key, err = ca.GenerateKey(cfg.KeyKind, rand.Reader); err != nil {
 		return d, err
 	}
 	if d.der, err = ca.SelfIssue(c); err != nil {

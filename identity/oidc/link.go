@@ -38,7 +38,7 @@ func (p *Provider) mountLink(mux *http.ServeMux) {
 		return
 	}
 	mux.HandleFunc("GET "+linkPath, func(w http.ResponseWriter, r *http.Request) {
-		p.pages.Render(w, r, http.StatusOK, pages.NewPasskey{Path: linkPath})
+		p.pages.Render(w, r, http.StatusOK, pages.PasskeyRegistration{Path: linkPath})
 	})
 	mux.HandleFunc("GET "+linkPath+"/done", func(w http.ResponseWriter, r *http.Request) {
 		p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "link-used", Next: accountPath})

@@ -63,9 +63,9 @@ func (c *Client) approved(ctx context.Context, r RuleText) error {
 	return untrusted("entry %d does not propose this rule", r.Leaf)
 }
 
-// Vouching has the current registrations that apply to publications endorsed by a line key, a CA or an organisation's
+// EndorserRegistration has the current registrations that apply to publications endorsed by a line key, a CA or an organisation's
 // admins. They are unverified.
-type Vouching struct {
+type EndorserRegistration struct {
 	Key          ledger.Hash // id of the line key or the CA's key; zero for admins
 	CA           bool
 	NoPossession bool // set by the caller if a line key submitted what the CA issued
@@ -76,7 +76,7 @@ type Vouching struct {
 
 // Vouching returns the registrations that apply to a line key's publications. It returns [ledger.ErrNotFound] if no
 // line key has this id.
-func (c *Client) Vouching(ctx context.Context, key ledger.Hash) (*Vouching, error) {
+func (c *Client) Vouching(ctx context.Context, key ledger.Hash) (*EndorserRegistration, error) {
 	var k ledger.RegisteredKey
 	if err := c.record(ctx, ledger.RecordRegistry, key[:], &k); err != nil {
 		return nil, err
@@ -84,23 +84,23 @@ func (c *Client) Vouching(ctx context.Context, key ledger.Hash) (*Vouching, erro
 	if k.Line == nil {
 		return nil, fmt.Errorf("line key %x: %w", key, ledger.ErrNotFound)
 	}
-	return c.addRegistrations(ctx, &Vouching{Key: key, Line: k.Line})
+	return c.addRegistrations(ctx, &EndorserRegistration{Key: key, Line: k.Line})
 }
 
 // VouchingCA returns the registrations that apply to a CA's publications. The id is the SHA-256 of the CA certificate.
 // It returns [ledger.ErrNotFound] if the CA is not registered.
-func (c *Client) VouchingCA(ctx context.Context, id ledger.Hash) (*Vouching, error) {
+func (c *Client) VouchingCA(ctx context.Context, id ledger.Hash) (*EndorserRegistration, error) {
 	var ca ledger.CARecord
 	if err := c.record(ctx, ledger.RecordCA, id[:], &ca); err != nil {
 		return nil, err
 	}
-	return c.addRegistrations(ctx, &Vouching{Key: ca.Key, CA: true, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}})
+	return c.addRegistrations(ctx, &EndorserRegistration{Key: ca.Key, CA: true, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}})
 }
 
 // VouchingAdmins returns the registrations that apply to a rekey endorsed by an organisation's admins. They include all
 // the organisation's namespaces.
-func (c *Client) VouchingAdmins(ctx context.Context, owner ledger.OrgID) (*Vouching, error) {
-	v := &Vouching{Line: &ledger.LineKey{Owner: owner}}
+func (c *Client) VouchingAdmins(ctx context.Context, owner ledger.OrgID) (*EndorserRegistration, error) {
+	v := &EndorserRegistration{Line: &ledger.LineKey{Owner: owner}}
 	for rec, err := range c.Records(ctx, ledger.RecordNamespace, nil, nil) {
 		if err != nil {
 			return nil, err
@@ -117,7 +117,7 @@ func (c *Client) VouchingAdmins(ctx context.Context, owner ledger.OrgID) (*Vouch
 }
 
 // addRegistrations adds the records of the endorser's organisation and namespaces to v.
-func (c *Client) addRegistrations(ctx context.Context, v *Vouching) (*Vouching, error) {
+func (c *Client) addRegistrations(ctx context.Context, v *EndorserRegistration) (*EndorserRegistration, error) {
 	v.Organisation, v.Namespaces = new(ledger.OrgRecord), map[ledger.OrgID]*ledger.NamespaceRecord{}
 	if err := c.record(ctx, ledger.RecordOrg, v.Line.Owner[:], v.Organisation); err != nil {
 		return nil, err

@@ -20,9 +20,9 @@ func SignAgain(s ledger.SignedHeader, key ed25519.PrivateKey, nonce byte) ledger
 		panic(err)
 	}
 	r := scalar([]byte{nonce}, secret[32:], message)
-	at := edwards25519.NewIdentityPoint().ScalarBaseMult(r).Bytes()
-	k := scalar(at, key.Public().(ed25519.PublicKey), message)
-	out := ledger.SignedHeader{Header: s.Header, Signature: append(at, k.MultiplyAdd(k, a, r).Bytes()...)}
+	pointR := edwards25519.NewIdentityPoint().ScalarBaseMult(r).Bytes()
+	k := scalar(pointR, key.Public().(ed25519.PublicKey), message)
+	out := ledger.SignedHeader{Header: s.Header, Signature: append(pointR, k.MultiplyAdd(k, a, r).Bytes()...)}
 	if !out.VerifiedBy(key.Public().(ed25519.PublicKey)) {
 		panic(fmt.Sprintf("signature %x does not verify", out.Signature))
 	}

@@ -24,7 +24,7 @@ type Explainer struct {
 	publisher *client.Publisher
 
 	once     sync.Once
-	ca, line *client.Vouching // nil if the publisher has none, or no node answered
+	ca, line *client.EndorserRegistration // nil if the publisher has none, or no node answered
 
 	usageOnce           sync.Once
 	lineUsage, orgUsage *ledger.Usage // nil if no node answered
@@ -56,7 +56,7 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 		return ""
 	}
 	x.load(ctx)
-	for _, v := range []*client.Vouching{x.ca, x.line} {
+	for _, v := range []*client.EndorserRegistration{x.ca, x.line} {
 		if v == nil {
 			continue
 		}
@@ -87,7 +87,7 @@ func (x *Explainer) load(ctx context.Context) {
 }
 
 // scope lists the namespaces of a CA or line key, if a name was refused for being outside them.
-func scope(v *client.Vouching, code reason.Code) string {
+func scope(v *client.EndorserRegistration, code reason.Code) string {
 	if code != reason.NameNotOwned && code != reason.SerialNotOwned && code != reason.HardwareTypeNotOwned {
 		return ""
 	}
@@ -102,7 +102,7 @@ func scope(v *client.Vouching, code reason.Code) string {
 }
 
 // namespaces lists the namespaces of a CA or line key as type:value.
-func namespaces(v *client.Vouching) string {
+func namespaces(v *client.EndorserRegistration) string {
 	var names []string
 	for _, id := range v.Line.Namespaces {
 		names = append(names, ledger.NamespaceTypeName(v.Namespaces[id].Type)+":"+v.Namespaces[id].Value)
@@ -149,7 +149,7 @@ func (x *Explainer) quotas(daily bool) string {
 		}
 		return fmt.Sprintf("%d in total", total)
 	}
-	org := func(v *client.Vouching) string {
+	org := func(v *client.EndorserRegistration) string {
 		return fmt.Sprintf("%s may publish %s", v.Organisation.Name, limit(v.Organisation.QuotaDay, v.Organisation.QuotaTotal))
 	}
 	switch {

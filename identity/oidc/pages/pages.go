@@ -30,10 +30,10 @@ type Page interface{ template() string }
 
 // Login is what all pages of one login show.
 type Login struct {
-	Path               string // of the login; its forms post below it
+	Path               string // URL prefix of this login; the forms post to paths that start with it
 	AppName, AppOrigin string
 	Account            bool // the login is for the account page
-	AddKey             bool // the person confirms a new passkey
+	AddKey             bool // the person signs with an existing key to authorise a new passkey
 	Passkeys           bool // passkeys are available
 }
 
@@ -41,8 +41,8 @@ type Login struct {
 type SignIn struct {
 	Login
 	Phone     string   // fills the field
-	Problem   string   // "bad-number", "flood" or empty
-	Operators []string // the other operators
+	Problem   string   // "bad-number", "flood" (too many requests for the number) or empty
+	Operators []string // names of the operators to which a visiting subscriber can switch
 }
 
 // Consent lets the person decline claims.
@@ -60,7 +60,8 @@ type Claim struct {
 	Checked bool
 }
 
-// Waiting shows the matching code, the QR code or the passkey button.
+// Waiting is shown until the person approves the login. Depending on Method, it shows a short code that the person
+// confirms on their phone, a QR code to scan, or a button for the passkey.
 type Waiting struct {
 	Login
 	Method  string // "phone", "qr" or "passkey"
@@ -81,11 +82,11 @@ type Account struct {
 // An App is an app with the consents that the person has given to it.
 type App struct {
 	ID, Name, Origin string
-	Consents         []Given
+	Consents         []GrantedConsent
 }
 
-// Given is a current consent.
-type Given struct {
+// GrantedConsent is a consent that the person has given and not withdrawn.
+type GrantedConsent struct {
 	Purpose     string
 	Claims      []string
 	From, Until time.Time
@@ -93,15 +94,18 @@ type Given struct {
 
 // A Key is a login key.
 type Key struct {
-	ID, Kind, Name  string
-	AddedAt         time.Time
-	CoolingOffUntil time.Time // zero unless the key is in its cooling-off period
-	Current         bool      // the person has signed in with it
+	ID, Kind, Name string
+	AddedAt        time.Time
+	Current        bool // the person used this key for the current session
+
+	// CoolingOffUntil is set for a new key that no earlier key endorsed. Until then, the key signs in at a lower level
+	// of assurance and cannot add or remove keys.
+	CoolingOffUntil time.Time
 }
 
-// NewPasskey is the page behind an operator's passkey link.
-type NewPasskey struct {
-	Path string // of the WebAuthn ceremony
+// PasskeyRegistration is the page on which a subscriber registers a passkey. The operator sends them a one-time link to it.
+type PasskeyRegistration struct {
+	Path string // URL prefix of the WebAuthn requests
 }
 
 // Message is a page with a title and one paragraph.
@@ -111,12 +115,12 @@ type Message struct {
 	Next   string // an optional link
 }
 
-func (SignIn) template() string     { return "signin" }
-func (Consent) template() string    { return "consent" }
-func (Waiting) template() string    { return "waiting" }
-func (Account) template() string    { return "account" }
-func (NewPasskey) template() string { return "new-passkey" }
-func (Message) template() string    { return "message" }
+func (SignIn) template() string              { return "signin" }
+func (Consent) template() string             { return "consent" }
+func (Waiting) template() string             { return "waiting" }
+func (Account) template() string             { return "account" }
+func (PasskeyRegistration) template() string { return "new-passkey" }
+func (Message) template() string             { return "message" }
 
 // Languages returns the supported language tags. The first is the default.
 func Languages() []string { return []string{"en", "zh"} }

@@ -151,14 +151,14 @@ func (m *making) run(cmd *cobra.Command) error {
 	}
 	defer keys.discard()
 	return m.write(cmd, nil, "made", rows.Len, func(w *batch.Writer, r *report) ([]*output, error) {
-		if cfg.Keys = keys; len(recipients) == 0 {
+		if cfg.KeyArchive = keys; len(recipients) == 0 {
 			return []*output{keys}, batch.Make(cmd.Context(), w, rows, cfg, r.add)
 		}
 		encrypted, err := age.Encrypt(keys, recipients...)
 		if err != nil {
 			return nil, err
 		}
-		cfg.Keys = encrypted
+		cfg.KeyArchive = encrypted
 		return []*output{keys}, cmp.Or(batch.Make(cmd.Context(), w, rows, cfg, r.add), encrypted.Close())
 	})
 }
@@ -192,7 +192,7 @@ func (m *making) config() (cfg batch.MakeConfig, err error) {
 		return cfg, input.Usage(errors.New("--not-after must be in the future, and after --not-before"))
 	}
 	cfg = batch.MakeConfig{Template: t, DNSSuffix: cmp.Or(m.suffix, m.org+".example")}
-	cfg.Key, err = input.Named("kind of key", m.kind, input.KeyKinds)
+	cfg.KeyKind, err = input.Named("kind of key", m.kind, input.KeyKinds)
 	return cfg, err
 }
 

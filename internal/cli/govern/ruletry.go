@@ -314,7 +314,7 @@ func (t *trial) refused(ctx context.Context, signers []ledger.Hash, body ledger.
 	a := attempt{code: code}
 	if p, ok := t.given[body]; ok {
 		if a.body = &p; p.CA != nil {
-			by, err := t.refusedBy(ctx, signers, code)
+			by, err := t.findEndorser(ctx, signers, code)
 			a.by = endorser{ca: *p.CA, noPossession: by.line != ledger.Hash{}}
 			return a, err
 		}
@@ -323,14 +323,14 @@ func (t *trial) refused(ctx context.Context, signers []ledger.Hash, body ledger.
 		return a, nil
 	}
 	var err error
-	a.by, err = t.refusedBy(ctx, signers, code)
+	a.by, err = t.findEndorser(ctx, signers, code)
 	return a, err
 }
 
 // within reports whether a submission is in the rule's scope. If its certificate is unknown, only the organisation is
 // compared.
 func (t *trial) within(ctx context.Context, a attempt) (bool, error) {
-	v, err := t.endorser(ctx, a.by)
+	v, err := t.registration(ctx, a.by)
 	switch {
 	case err != nil:
 		return false, err
@@ -368,7 +368,7 @@ func (t *trial) evaluate(ctx context.Context, a attempt) error {
 		t.out.NotJudged[a.code.String()]++
 		return nil
 	}
-	v, err := t.endorser(ctx, a.by)
+	v, err := t.registration(ctx, a.by)
 	if v == nil || err != nil {
 		return err
 	}

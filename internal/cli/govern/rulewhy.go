@@ -26,8 +26,10 @@ func newRuleWhy() *cobra.Command {
 		Use:   "why --node URL --policy FILE [--json] CERT",
 		Short: "Show which rule refused a certificate, and why",
 		Long: `Show which admission rule refused a certificate, and the rule's message. The log stores only a reason code, so the
-command runs the rules of that time again. The refusals and the rules are verified. The registrations of the organisation
-and its line key are today's, as the node reports them.
+command runs the rules of that time again. It verifies the refusal and the rules against the trust policy.
+
+The rules also see the registrations of the organisation and its line key. The command uses the current ones, which the
+node reports without proof. If they have changed since the refusal, the result can differ from the original one.
 
 ` + cli.DeviceNameHelp + `
 A device name selects a published certificate. To ask about one that was never published, give its file.
@@ -82,7 +84,7 @@ type whyRefused struct {
 	Code     uint16    `json:"code"` // reason code on the log
 	Rule     shownRule `json:"rule"`
 	Sentence string    `json:"sentence"`
-	Unknown  string    `json:"untold,omitempty"` // why Sentence is empty
+	Unknown  string    `json:"unavailable,omitempty"` // why Sentence is empty
 }
 
 func printRefusals(w io.Writer, found []whyRefused, asJSON bool) error {
@@ -113,7 +115,7 @@ type replayer struct {
 	client    *client.Client
 	engine    *policies.Engine
 	history   []client.RuleText // of all scopes, newest first
-	endorsers map[endorser]*client.Vouching
+	endorsers map[endorser]*client.EndorserRegistration
 }
 
 // An endorser identifies who endorsed a submission. At most one of line, ca and admins is set.
@@ -122,7 +124,9 @@ type endorser struct {
 	ca     ledger.Hash  // SHA-256 of a CA's certificate
 	admins ledger.OrgID // organisation whose admins signed
 
-	noPossession bool // with ca: a line key signed in place of the certificate's key
+	// noPossession is set if a line key signed the submission of a CA-issued certificate. The device then did not prove
+	// possession of its key.
+	noPossession bool
 }
 
 func newReplayer(ctx context.Context, c *client.Client) (*replayer, error) {
@@ -130,7 +134,7 @@ func newReplayer(ctx context.Context, c *client.Client) (*replayer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &replayer{client: c, engine: policies.NewEngine(), history: history, endorsers: map[endorser]*client.Vouching{}}, nil
+	return &replayer{client: c, engine: policies.NewEngine(), history: history, endorsers: map[endorser]*client.EndorserRegistration{}}, nil
 }
 
 // at returns the rule that applied to a scope at a height.
@@ -143,8 +147,8 @@ func (j *replayer) at(s ledger.RuleScope, height uint64) (client.RuleText, bool)
 	return client.RuleText{}, false
 }
 
-// endorser returns an endorser's registration, or nil if it is not registered.
-func (j *replayer) endorser(ctx context.Context, by endorser) (v *client.Vouching, err error) {
+// registration returns an endorser's registration, or nil if it is not registered.
+func (j *replayer) registration(ctx context.Context, by endorser) (v *client.EndorserRegistration, err error) {
 	if v, ok := j.endorsers[by]; ok {
 		return v, nil
 	}
@@ -167,7 +171,7 @@ func (j *replayer) endorser(ctx context.Context, by endorser) (v *client.Vouchin
 }
 
 // candidate rebuilds the input that the rules received for a certificate in a block.
-func (j *replayer) candidate(v *client.Vouching, rekey bool, prof uint64, der []byte, b blockInfo) (*ledger.Candidate, *reason.Error) {
+func (j *replayer) candidate(v *client.EndorserRegistration, rekey bool, prof uint64, der []byte, b blockInfo) (*ledger.Candidate, *reason.Error) {
 	parse := profile.Parse
 	if v.CA {
 		parse = profile.ParseIssued
@@ -181,12 +185,12 @@ func (j *replayer) candidate(v *client.Vouching, rekey bool, prof uint64, der []
 		Namespaces: v.Namespaces}, rekey, prof, cert, b.time)
 }
 
-// refuses returns the first rule that refuses a candidate at a height. A rule in instead replaces the rule of its
-// scope.
-func (j *replayer) refuses(c *ledger.Candidate, prof uint64, owner ledger.OrgID, height uint64, instead map[ledger.RuleScope]ledger.Rule) (client.RuleText, ledger.RuleVerdict, error) {
+// refuses returns the first rule that refuses a candidate at a height. If overrides has a rule for a scope, that rule
+// is used in place of the ledger's.
+func (j *replayer) refuses(c *ledger.Candidate, prof uint64, owner ledger.OrgID, height uint64, overrides map[ledger.RuleScope]ledger.Rule) (client.RuleText, ledger.RuleVerdict, error) {
 	for _, scope := range ledger.Scopes(prof, owner) {
 		r, ok := j.at(scope, height)
-		rule := instead[scope]
+		rule := overrides[scope]
 		if rule == nil {
 			if !ok {
 				continue
@@ -203,12 +207,12 @@ func (j *replayer) refuses(c *ledger.Candidate, prof uint64, owner ledger.OrgID,
 	return client.RuleText{}, ledger.RuleVerdict{Code: reason.Accepted}, nil
 }
 
-// refusedBy finds the endorser of a refused operation among its signers. That is the first line key. If there is none
+// findEndorser finds the endorser of a refused operation among its signers. That is the first line key. If there is none
 // and a rule refused the operation, it is the organisation whose admins signed, because admins endorse rekeys.
 // Otherwise the result is zero.
-func (j *replayer) refusedBy(ctx context.Context, signers []ledger.Hash, code reason.Code) (endorser, error) {
+func (j *replayer) findEndorser(ctx context.Context, signers []ledger.Hash, code reason.Code) (endorser, error) {
 	for _, id := range signers {
-		if v, err := j.endorser(ctx, endorser{line: id}); v != nil || err != nil {
+		if v, err := j.registration(ctx, endorser{line: id}); v != nil || err != nil {
 			return endorser{line: id}, err
 		}
 	}
@@ -244,9 +248,9 @@ func (j *replayer) why(ctx context.Context, der []byte, refused *api.Refused) (w
 		out.Unknown = "the certificate's endorser is not known"
 		return out, nil
 	}
-	c, no := j.candidate(v, refused.Rekey != nil, refused.Profile, der, b)
-	if no != nil {
-		out.Unknown = fmt.Sprintf("with today's registrations, the certificate is refused with %s before any rule runs", no.Code)
+	c, rejection := j.candidate(v, refused.Rekey != nil, refused.Profile, der, b)
+	if rejection != nil {
+		out.Unknown = fmt.Sprintf("with today's registrations, the certificate is refused with %s before any rule runs", rejection.Code)
 		return out, nil
 	}
 	r, refusal, err := j.refuses(c, refused.Profile, v.Line.Owner, b.height, nil)
@@ -262,7 +266,7 @@ func (j *replayer) why(ctx context.Context, der []byte, refused *api.Refused) (w
 }
 
 // endorserOfRefused returns the registration of a refused certificate's endorser, or nil if it is not known.
-func (j *replayer) endorserOfRefused(ctx context.Context, refused *api.Refused) (*client.Vouching, error) {
+func (j *replayer) endorserOfRefused(ctx context.Context, refused *api.Refused) (*client.EndorserRegistration, error) {
 	entry, err := ledger.ParseEntry(refused.Entry)
 	if err != nil {
 		return nil, err
@@ -271,7 +275,7 @@ func (j *replayer) endorserOfRefused(ctx context.Context, refused *api.Refused) 
 	if err != nil {
 		return nil, err
 	}
-	by, err := j.refusedBy(ctx, env.Tx.Signers, refused.Code)
+	by, err := j.findEndorser(ctx, env.Tx.Signers, refused.Code)
 	if err != nil {
 		return nil, err
 	}
@@ -282,7 +286,7 @@ func (j *replayer) endorserOfRefused(ctx context.Context, refused *api.Refused) 
 		}
 		by = endorser{ca: ca, noPossession: refused.Rekey == nil && by.line != ledger.Hash{}}
 	}
-	return j.endorser(ctx, by)
+	return j.registration(ctx, by)
 }
 
 // blockInfo is the height and time of a block.
@@ -321,7 +325,7 @@ func (j *replayer) block(ctx context.Context, leaf uint64) (out blockInfo, err e
 			}
 		}
 		if f.Known().Size == got.Size {
-			return out, reason.New(reason.NotFound, "the block of log entry %d", leaf)
+			return out, reason.New(reason.NotFound, "the node did not return the block that contains log entry %d", leaf)
 		}
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// calendar formats times in UTC. It truncates them to whole seconds, so a formatted time is never later than the real
+// timeFormatter formats times in UTC. It truncates them to whole seconds, so a formatted time is never later than the real
 // one. It caches a few formatted dates, because formatting the date is most of the work and the times in a response
 // fall on one or two days. It is not safe for concurrent use.
-type calendar struct{ dates [8]date }
+type timeFormatter struct{ dates [8]date }
 
 // date is a formatted day. The zero value is an empty cache entry.
 type date struct {
@@ -21,7 +21,7 @@ type date struct {
 const secondsOfDay = 24 * 60 * 60
 
 // of returns the date of t and the second within that day.
-func (c *calendar) of(t time.Time) (*date, int) {
+func (c *timeFormatter) of(t time.Time) (*date, int) {
 	unix := t.Unix()
 	day, second := unix/secondsOfDay, unix%secondsOfDay
 	if second < 0 {
@@ -59,14 +59,14 @@ type dateHeader struct {
 func (d *dates) at(second int64) []string {
 	h := d.last.Load()
 	if h == nil || h.second != second {
-		h = &dateHeader{second, []string{string(new(calendar).appendHTTP(nil, time.Unix(second, 0)))}}
+		h = &dateHeader{second, []string{string(new(timeFormatter).appendHTTP(nil, time.Unix(second, 0)))}}
 		d.last.Store(h)
 	}
 	return h.value
 }
 
 // appendHTTP appends t in http.TimeFormat.
-func (c *calendar) appendHTTP(b []byte, t time.Time) []byte {
+func (c *timeFormatter) appendHTTP(b []byte, t time.Time) []byte {
 	d, second := c.of(t)
 	b = append2(append(b, d.http[:]...), second/3600)
 	b = append2(append(b, ':'), second/60%60)
