@@ -46,7 +46,7 @@ type sealedOrder struct {
 
 type portal struct{ Config }
 
-// An apiError is a failure that the client is told about.
+// An apiError is a failure that is reported to the client.
 type apiError struct {
 	status       int
 	code, reason string

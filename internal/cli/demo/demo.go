@@ -134,6 +134,7 @@ func (d *demo) run() error {
 		{"revoke it with two of three admin keys", d.revoke},
 		{"OCSP: ask every member again", d.askRevoked},
 		{"prove the status of its operator certificate", d.proveEnrolled},
+		{"list the revoked devices in the web console", d.listRevoked},
 	}
 	if d.size > 3 {
 		steps = append(steps,
