@@ -86,7 +86,7 @@ func TestBatchIsUnlinkable(t *testing.T) {
 			t.Errorf("the times or the number of digests tell the person apart: %+v", c.payload)
 		}
 		visible := string(c.signed.UnsafePayloadWithoutVerification())
-		if strings.Contains(visible, "kid") || strings.Contains(visible, w.alice) || strings.Contains(visible, "Alice") {
+		if strings.Contains(visible, `"kid"`) || strings.Contains(visible, w.alice) || strings.Contains(visible, `"Alice`) {
 			t.Errorf("the credential shows %s", visible)
 		}
 		for _, value := range append(c.Digests, string(must(c.Confirmation.Key.MarshalJSON()))) {

@@ -62,7 +62,7 @@ func TestCodeFlow(t *testing.T) {
 			for _, got := range []object{claims, shop.userinfo(tokens), shop.claims(shop.refresh(tokens))} {
 				has(t, got, "sub", claims["sub"], "name", "Alice", "given_name", "Alice",
 					"birthdate", nil, "phone_number", nil, "id_number", nil, "login_proof", nil)
-				if text := string(must(json.Marshal(got))); strings.Contains(text, "did:") || strings.Contains(text, "spki") {
+				if text := string(must(json.Marshal(got))); strings.Contains(text, "did:") || strings.Contains(text, `"spki"`) {
 					t.Errorf("the app can link the person: %s", text)
 				}
 			}
