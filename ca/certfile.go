@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // EncodeCertificate returns a DER certificate as PEM.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 var noon = time.Date(2027, 6, 15, 12, 0, 0, 0, time.UTC)

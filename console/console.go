@@ -16,10 +16,10 @@ import (
 
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Prefix is the path below which a node serves its consoles. A channel's console is at Prefix + "/" + its name.

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/console/index"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (

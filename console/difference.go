@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // maxChanges is the most earlier operations on one record that a proposal's page reads.
@@ -24,7 +24,7 @@ const maxChanges = 200
 // A change is an operation that took effect at a position in the log.
 type change struct {
 	position uint64
-	api.Registered
+	wire.Registered
 }
 
 // position returns the log index at which a proposal's operations apply. A proposal that may still take effect comes
@@ -40,7 +40,7 @@ func (r *request) position(p proposal) uint64 {
 	return p.entry
 }
 
-func (r *request) operationsOf(p proposal) []api.Operation {
+func (r *request) operationsOf(p proposal) []wire.Operation {
 	if described := r.readEntry(p.entry).Proposal; described != nil {
 		return described.Operations
 	}
@@ -72,7 +72,7 @@ func (r *request) differences(p proposal) {
 
 // baseline returns the fields that the record of an operation had before a position. It replays the enacted operations
 // of proposals, and those with log entries of their own.
-func (r *request) baseline(op api.Registered, position uint64, enacted []change) map[string]string {
+func (r *request) baseline(op wire.Registered, position uint64, enacted []change) map[string]string {
 	fields := map[string]string{}
 	if op.MemberSet != nil {
 		var previous ledger.MemberSetRecord
@@ -100,10 +100,10 @@ func (r *request) baseline(op api.Registered, position uint64, enacted []change)
 	return fields
 }
 
-func describeMembers(set *ledger.MemberSet) *api.MemberSet {
-	out := &api.MemberSet{Number: set.Number, Quorum: set.Quorum}
+func describeMembers(set *ledger.MemberSet) *wire.MemberSet {
+	out := &wire.MemberSet{Number: set.Number, Quorum: set.Quorum}
 	for _, m := range set.Members {
-		member := api.Member{Name: m.Name}
+		member := wire.Member{Name: m.Name}
 		for purpose := ledger.KeyLog; purpose <= ledger.KeyGovernance; purpose++ {
 			member.Keys = append(member.Keys, hexOf(ledger.Sum(m.Keys[purpose])))
 		}
@@ -112,7 +112,7 @@ func describeMembers(set *ledger.MemberSet) *api.MemberSet {
 	return out
 }
 
-func memberFields(set *api.MemberSet) map[string]string {
+func memberFields(set *wire.MemberSet) map[string]string {
 	fields := map[string]string{"number": fmt.Sprint(set.Number), "quorum": fmt.Sprint(set.Quorum)}
 	for _, m := range set.Members {
 		for i, purpose := range []string{"log", "cosigning", "block", "tls", "responder", "governance"} {
@@ -123,7 +123,7 @@ func memberFields(set *api.MemberSet) map[string]string {
 }
 
 // fieldsOf returns the fields that an operation sets, by their names in the HTTP API. A list has one item on each line.
-func fieldsOf(op api.Registered) map[string]string {
+func fieldsOf(op wire.Registered) map[string]string {
 	if op.MemberSet != nil {
 		return memberFields(op.MemberSet)
 	}
@@ -159,7 +159,7 @@ func plainValue(value json.RawMessage) string {
 }
 
 // difference adds the section of one operation.
-func (r *request) difference(op api.Operation, before map[string]string) {
+func (r *request) difference(op wire.Operation, before map[string]string) {
 	after := fieldsOf(op.Registered)
 	s := r.table("", "difference", "Field", "Before", "After")
 	title := r.operationTitle(op.Kind, op.Registered)
@@ -231,7 +231,7 @@ func diffLines(before, after []byte) []cell {
 }
 
 // operationTitle names an operation of governance or registration, or another kind of log entry.
-func (r *request) operationTitle(kind string, op api.Registered) cell {
+func (r *request) operationTitle(kind string, op wire.Registered) cell {
 	switch {
 	case op.Organisation != nil:
 		return text(r.T("Register organisation %s", op.Organisation.Name))

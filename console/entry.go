@@ -9,7 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // entry shows a log entry. It redirects to the page of an identity certificate's device, or of a proposal.
@@ -47,7 +47,7 @@ func (r *request) entry() error {
 	}
 	s.Links = append(s.Links, text(r.T("Get the receipt")).to(r.receiptPath(at)))
 	r.add("Content", "").Code = r.jsonLines(struct {
-		api.Event
+		wire.Event
 		Entry []byte `json:"entry,omitempty"` // hides the raw bytes
 	}{Event: e.Event})
 	return nil

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/console/index"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const inventoryPath = "/devices.json"

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/console/index"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // lateCosignature is how far a member's last cosignature may be behind the newest before the member is shown as late.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A request builds one answer. Its helpers that return no error record their first one in err and return zero values.
@@ -143,7 +143,7 @@ func uint64Key(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
 // A logEntry is a log entry in the forms that pages need.
 type logEntry struct {
-	api.Event
+	wire.Event
 	effects ledger.Effects // zero unless the entry is an operation
 	args    any
 }
@@ -153,7 +153,7 @@ func (r *request) readEntry(index uint64) (e logEntry) {
 	if !r.ok(err) || !r.ok(r.ctx.Err()) {
 		return e
 	}
-	if e.Event, err = api.Describe(index, raw); !r.ok(err) {
+	if e.Event, err = wire.Describe(index, raw); !r.ok(err) {
 		return e
 	}
 	if parsed, err := ledger.ParseEntry(raw); r.ok(err) && parsed.Op != nil {

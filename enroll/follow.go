@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 const (
@@ -86,7 +86,7 @@ func (r *logReader) recheckAll(t *transaction, index uint64) {
 }
 
 // record applies a page of the log to the journal, and stores the new position in the same transaction.
-func (r *logReader) record(ctx context.Context, events []api.Event, position tlog.Checkpoint) error {
+func (r *logReader) record(ctx context.Context, events []wire.Event, position tlog.Checkpoint) error {
 	revoked, bulk := revocations(events)
 	if len(revoked) == 0 && bulk == 0 && r.saved > 0 && position.Size-r.saved < unsavedEntries {
 		return nil
@@ -109,7 +109,7 @@ func (r *logReader) record(ctx context.Context, events []api.Event, position tlo
 
 // revocations returns the log entries that the events revoke by name, and the index of the last bulk revocation or 0.
 // A bulk revocation does not name what it revokes.
-func revocations(events []api.Event) (revoked []api.StatusRun, bulk uint64) {
+func revocations(events []wire.Event) (revoked []wire.StatusRun, bulk uint64) {
 	for _, event := range events {
 		if event.Change != nil {
 			for _, run := range event.Change.Leaves {
@@ -118,7 +118,7 @@ func revocations(events []api.Event) (revoked []api.StatusRun, bulk uint64) {
 				}
 			}
 		}
-		if slices.ContainsFunc(event.CutOffs, func(c api.CutOffEffect) bool { return c.Leaves > 0 }) {
+		if slices.ContainsFunc(event.CutOffs, func(c wire.CutOffEffect) bool { return c.Leaves > 0 }) {
 			bulk = event.Leaf
 		}
 	}

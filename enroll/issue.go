@@ -9,9 +9,9 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/authority"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // An order is an authorised request on its way through a batch.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // namespaceLifetime is how long the service uses a list of namespaces. The ledger checks every name again.

@@ -9,9 +9,9 @@ import (
 	"math/big"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // The CRLReasons (RFC 5280 section 5.3.1) of the revocations that the service makes by itself.

@@ -11,16 +11,16 @@ import (
 
 	"github.com/strongswan/govici/vici"
 
-	"github.com/quorate-pki/quorate/gateway/view"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
 // cell returns a good certificate of a small cell that op-one holds, with a change.
-func cell(change func(*view.Certificate)) *view.Certificate {
-	c := &view.Certificate{Status: ledger.Good, Profile: "small-cell", Vendor: "acme", Holder: "op-one",
+func cell(change func(*mirror.Certificate)) *mirror.Certificate {
+	c := &mirror.Certificate{Status: ledger.Good, Profile: "small-cell", Vendor: "acme", Holder: "op-one",
 		NotBefore: noon.Add(-time.Hour), NotAfter: noon.Add(time.Hour)}
 	if change != nil {
 		change(c)
@@ -36,7 +36,7 @@ func codeOf(refusal *reason.Error) reason.Code {
 }
 
 func TestDecide(t *testing.T) {
-	type cert = view.Certificate
+	type cert = mirror.Certificate
 	rules := Rules{{Profiles: []string{"small-cell"}, Holders: []string{"op-one"}}, {Vendors: []string{"bolt"}}}
 	for name, tc := range map[string]struct {
 		cert *cert
@@ -64,12 +64,12 @@ func TestDecide(t *testing.T) {
 }
 
 func TestDecideSA(t *testing.T) {
-	type certs = []*view.Certificate
+	type certs = []*mirror.Certificate
 	rules, good := Rules{{Holders: []string{"op-one"}}}, cell(nil)
-	revoked := func(ago time.Duration) *view.Certificate {
-		return cell(func(c *view.Certificate) { c.Status, c.Since = ledger.Revoked, noon.Add(-ago) })
+	revoked := func(ago time.Duration) *mirror.Certificate {
+		return cell(func(c *mirror.Certificate) { c.Status, c.Since = ledger.Revoked, noon.Add(-ago) })
 	}
-	expired := cell(func(c *view.Certificate) { c.NotAfter = noon.Add(-time.Second) })
+	expired := cell(func(c *mirror.Certificate) { c.NotAfter = noon.Add(-time.Second) })
 	for name, tc := range map[string]struct {
 		age   time.Duration
 		certs certs

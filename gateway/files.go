@@ -13,10 +13,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/gateway/view"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // filesInterval is the time between two updates of the files.
@@ -133,7 +133,7 @@ func (w *fileWriter) update(ctx context.Context) error {
 }
 
 // checkRegistered checks that each issuing CA is on the ledger, and warns about those of other organisations.
-func (w *fileWriter) checkRegistered(s *view.State) error {
+func (w *fileWriter) checkRegistered(s *mirror.State) error {
 	owners := make([]string, len(w.chains))
 	for i, chain := range w.chains {
 		owner, err := s.Get(caKey(chain[0].Raw))

@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/quorate-pki/quorate/gateway/view"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // The headers of forward auth, in the canonical form of net/http.
@@ -54,7 +54,7 @@ func (g *Gateway) refuse(w http.ResponseWriter, status int, refusal *reason.Erro
 }
 
 // describe returns the log attributes of a certificate, which may be nil.
-func describe(hash ledger.Hash, c *view.Certificate) []any {
+func describe(hash ledger.Hash, c *mirror.Certificate) []any {
 	attrs := []any{"sha256", hex.EncodeToString(hash[:])}
 	if c != nil {
 		attrs = append(attrs, "did", c.DID)

@@ -22,9 +22,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-pki/quorate/gateway/view"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 const (
@@ -50,7 +50,7 @@ type Gateway struct {
 	now          func() time.Time
 	started      time.Time
 	http         *http.Client // fetches CRLs
-	view         *view.View
+	view         *mirror.View
 	metrics      metrics
 	parts        []*part
 	filesWritten atomic.Bool
@@ -146,8 +146,8 @@ func (g *Gateway) openView() error {
 	if err != nil {
 		return err
 	}
-	g.view, err = view.Open(view.Config{Client: c, Dir: filepath.Join(g.cfg.path(g.cfg.State), "view"), MaxAge: maxAge,
-		Hook: view.Hook{Name: "gateway", Apply: index}, Log: g.log})
+	g.view, err = mirror.Open(mirror.Config{Client: c, Dir: filepath.Join(g.cfg.path(g.cfg.State), "view"), MaxAge: maxAge,
+		Hook: mirror.Hook{Name: "gateway", Apply: index}, Log: g.log})
 	return err
 }
 

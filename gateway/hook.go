@@ -17,9 +17,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/gateway/view"
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
@@ -47,13 +47,13 @@ func (g *Gateway) watchHook(ctx context.Context, working func()) error {
 	saved, err := os.ReadFile(file)
 	var from uint64
 	if errors.Is(err, fs.ErrNotExist) { // A new hook gets no notices of earlier changes.
-		err = g.view.Read(func(s *view.State) error { from = s.Size; return save(from) })
+		err = g.view.Read(func(s *mirror.State) error { from = s.Size; return save(from) })
 	} else if err == nil {
 		from, err = strconv.ParseUint(string(saved), 10, 64)
 	}
 	for err == nil {
 		changed := g.view.Changed()
-		err = g.view.Read(func(s *view.State) error {
+		err = g.view.Read(func(s *mirror.State) error {
 			if s.LastChange < from {
 				return nil
 			}
@@ -77,7 +77,7 @@ func (g *Gateway) watchHook(ctx context.Context, working func()) error {
 
 // notify runs the hook for the refused certificates that changed at or after a log index. It leaves out those that no
 // rule could ever have admitted.
-func (g *Gateway) notify(ctx context.Context, s *view.State, from uint64) error {
+func (g *Gateway) notify(ctx context.Context, s *mirror.State, from uint64) error {
 	var input bytes.Buffer
 	for c, err := range s.Changes(from) {
 		if err := errors.Join(err, ctx.Err()); err != nil {

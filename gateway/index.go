@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/gateway/view"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // The gateway's own records in the view.
@@ -20,7 +20,7 @@ const (
 )
 
 // index keeps the registered CAs, and the IKE identities of the certificates that CAs issued.
-func index(tx *view.Tx, e *view.Entry) error {
+func index(tx *mirror.Tx, e *mirror.Entry) error {
 	if ca, ok := e.Args.(*ledger.CA); ok {
 		owner, err := tx.Organisation(ca.Owner)
 		if err != nil {
@@ -84,7 +84,7 @@ func subjectIdentity(der []byte) string {
 }
 
 // certificatesNamed returns the CA-issued certificates that have an IKE identity and that expire after a time.
-func certificatesNamed(s *view.State, identity string, after time.Time) (out []*view.Certificate, err error) {
+func certificatesNamed(s *mirror.State, identity string, after time.Time) (out []*mirror.Certificate, err error) {
 	prefix := nameKey(identity)
 	for r, err := range s.Scan(prefix) {
 		if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/quorate-pki/quorate/gateway/view"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 type metrics struct {
@@ -21,7 +21,7 @@ type metrics struct {
 	up       *prometheus.GaugeVec
 }
 
-func newMetrics(v *view.View) metrics {
+func newMetrics(v *mirror.View) metrics {
 	m := metrics{registry: prometheus.NewRegistry()}
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	with := promauto.With(m.registry)
@@ -35,7 +35,7 @@ func newMetrics(v *view.View) metrics {
 		Help: "The time of the ledger state that the view shows."}, func() float64 { return float64(max(v.AsOf().Unix(), 0)) })
 	with.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_gateway_view_entries",
 		Help: "Log entries that the view covers."}, func() (size float64) {
-		_ = v.Read(func(s *view.State) error { size = float64(s.Size); return nil })
+		_ = v.Read(func(s *mirror.State) error { size = float64(s.Size); return nil })
 		return size
 	})
 	return m

@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/gateway/view"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Rule admits the certificates that match all of its lists. An empty list matches everything, but a rule must have
 // at least one list. Organisations are named by their short names.
 type Rule struct {
-	Profiles []string `json:"profiles,omitempty"` // values of view.Certificate.Profile
+	Profiles []string `json:"profiles,omitempty"` // values of mirror.Certificate.Profile
 	Vendors  []string `json:"vendors,omitempty"`
 	// Holders also demands that the holder has not suspended or revoked its activation of the device.
 	Holders []string `json:"holders,omitempty"`
@@ -33,7 +33,7 @@ func (rules Rules) Check() error {
 			return fmt.Errorf("rules[%d] has an empty name", i)
 		}
 		for _, name := range r.Profiles {
-			if _, ok := profile.ByName(name); !ok && name != view.OperatorProfile {
+			if _, ok := profile.ByName(name); !ok && name != mirror.OperatorProfile {
 				return fmt.Errorf("rules[%d] names the unknown profile %q", i, name)
 			}
 		}
@@ -42,7 +42,7 @@ func (rules Rules) Check() error {
 }
 
 // Decide returns why a certificate is refused, or nil if it is admitted. A nil certificate is one that is not published.
-func (rules Rules) Decide(c *view.Certificate, now time.Time) *reason.Error {
+func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 	switch {
 	case c == nil:
 		return reason.New(reason.PeerNotPublished, "")
@@ -68,7 +68,7 @@ func (rules Rules) Decide(c *view.Certificate, now time.Time) *reason.Error {
 }
 
 // coversKind reports whether a certificate matches the rule in the facts that never change.
-func (r Rule) coversKind(c *view.Certificate) bool {
+func (r Rule) coversKind(c *mirror.Certificate) bool {
 	return matches(r.Profiles, c.Profile) && matches(r.Vendors, c.Vendor)
 }
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/strongswan/govici/vici"
 
-	"github.com/quorate-pki/quorate/gateway/view"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
@@ -64,7 +64,7 @@ func (h saHistory) forget(now time.Time) {
 //
 // VICI does not say which of them the peer used. So the SA ends if none is admitted. It also ends if it may have been
 // established with one that has since been suspended or revoked. A peer that has a good certificate then reconnects.
-func (rules Rules) decideSA(sa ikeSA, certs []*view.Certificate, now time.Time) *reason.Error {
+func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, now time.Time) *reason.Error {
 	if len(certs) == 0 && now.Sub(sa.established) < viewLag {
 		return nil
 	}
@@ -135,7 +135,7 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 	for due, swept := true, uint64(0); ; {
 		changed := g.view.Changed()
 		var last uint64
-		_ = g.view.Read(func(s *view.State) error { last = s.LastChange; return nil })
+		_ = g.view.Read(func(s *mirror.State) error { last = s.LastChange; return nil })
 		if due || last != swept {
 			if err := g.sweep(ctx, session, history, last != swept); err != nil {
 				return err
@@ -225,10 +225,10 @@ func (g *Gateway) checkSA(sa ikeSA) (refusal *reason.Error, err error) {
 	if len(issuers) == 0 {
 		issuers = []string{g.cfg.Operator}
 	}
-	err = g.view.Read(func(s *view.State) error {
+	err = g.view.Read(func(s *mirror.State) error {
 		certs, err := certificatesNamed(s, sa.identity, sa.established)
 		// Any organisation can publish a certificate with the same subject, so only the trusted issuers count.
-		certs = slices.DeleteFunc(certs, func(c *view.Certificate) bool { return !slices.Contains(issuers, cmp.Or(c.Operator, c.Vendor)) })
+		certs = slices.DeleteFunc(certs, func(c *mirror.Certificate) bool { return !slices.Contains(issuers, cmp.Or(c.Operator, c.Vendor)) })
 		refusal = g.cfg.Rules.decideSA(sa, certs, now)
 		return err
 	})

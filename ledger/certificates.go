@@ -1,6 +1,6 @@
 package ledger
 
-import "github.com/quorate-pki/quorate/internal/reason"
+import "github.com/quorate-pki/quorate/reason"
 
 // CheckCertificates calls check on the certificate of every publication, rekey, issuance and CA registration among the
 // operation bodies, including those inside a proposal. It reports the first failure as reason.NotACertificate.

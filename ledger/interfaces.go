@@ -6,8 +6,8 @@ import (
 	"iter"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Errors that a Reader or Submitter returns.

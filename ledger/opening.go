@@ -3,8 +3,8 @@ package ledger
 import (
 	"crypto/ed25519"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // An Opening starts a channel's next log after a quorum has sealed the previous one. It names the position from which

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/fxamacker/cbor/v2"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Op identifies the type of an operation. The values are part of the wire format and must not be renumbered.

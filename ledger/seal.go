@@ -3,7 +3,7 @@ package ledger
 import (
 	"crypto/ed25519"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Seal is a member's promise never again to vote or cosign in this log or an earlier one. It also states that the

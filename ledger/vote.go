@@ -5,7 +5,7 @@ import (
 	"crypto/ed25519"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Votes, seals and openings let a channel recover from a dishonest leader, as ledger/commit/DESIGN.md explains. Members

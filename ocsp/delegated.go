@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // MaxDelegation is the longest validity period of a responder certificate that a node accepts over the network. It is

@@ -17,7 +17,7 @@ import (
 
 	second "golang.org/x/crypto/ocsp"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestParseDelegated: what a CA issues by DelegatedResponder is taken, and for each thing that is wrong there is a

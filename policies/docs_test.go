@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const page = "../docs/guides/member/rules.md"

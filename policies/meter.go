@@ -3,7 +3,7 @@ package policies
 import (
 	"go.starlark.net/starlark"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // meter tracks the cost of one evaluation.

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/gateway/view"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func TestContract(t *testing.T) {
@@ -28,16 +28,16 @@ func TestContract(t *testing.T) {
 type border struct {
 	View
 	peer        Peer
-	certificate *view.Certificate
+	certificate *mirror.Certificate
 	outbound    bool
 }
 
-func (b *border) Lookup(ledger.Hash) (*view.Certificate, error) { return b.certificate, nil }
+func (b *border) Lookup(ledger.Hash) (*mirror.Certificate, error) { return b.certificate, nil }
 
 func newBorder(now time.Time) *border {
 	ca := []*x509.Certificate{{NotAfter: now.Add(time.Hour)}}
 	b := &border{peer: Peer{Networks: []Network{"001-001"}, SEPP: true},
-		certificate: &view.Certificate{CA: ledger.Hash{1}, Status: ledger.Good, NotAfter: now.Add(time.Hour)}}
+		certificate: &mirror.Certificate{CA: ledger.Hash{1}, Status: ledger.Good, NotAfter: now.Add(time.Hour)}}
 	b.View = View{Local: []PLMN{"001-02"}, AsOf: now, MaxAge: time.Hour, Certificates: b,
 		Anchors: []*Anchor{{"001-01", "a", ledger.Hash{1}, ca}, {"001-03", "c", ledger.Hash{3}, ca}}}
 	for _, slice := range []Slice{"1-00000a", "2"} {

@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-pki/quorate/gateway/view"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
@@ -45,7 +45,7 @@ type FollowerConfig struct {
 // A Follower keeps a View current. Only its method View is safe for concurrent use.
 type Follower struct {
 	cfg     FollowerConfig
-	ledger  *view.View
+	ledger  *mirror.View
 	current atomic.Pointer[View]
 
 	revision []byte // of the records that anchors and links were read from
@@ -59,8 +59,8 @@ type Follower struct {
 
 // OpenFollower opens the stored copy of the ledger. It contacts no node.
 func OpenFollower(cfg FollowerConfig) (*Follower, error) {
-	v, err := view.Open(view.Config{Client: cfg.Client, Dir: filepath.Join(string(cfg.Store), "views", cfg.Name),
-		MaxAge: cfg.MaxAge, Hook: view.Hook{Name: Name, Apply: record}, Log: cfg.Log})
+	v, err := mirror.Open(mirror.Config{Client: cfg.Client, Dir: filepath.Join(string(cfg.Store), "views", cfg.Name),
+		MaxAge: cfg.MaxAge, Hook: mirror.Hook{Name: Name, Apply: record}, Log: cfg.Log})
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (f *Follower) readLedger() (changed bool, _ error) {
 	ours := func(l *Link) bool {
 		return len(f.cfg.Local) == 0 || slices.Contains(f.cfg.Local, l.Visited.PLMN) || slices.Contains(f.cfg.Local, l.Home.PLMN)
 	}
-	err := f.ledger.Read(func(s *view.State) error {
+	err := f.ledger.Read(func(s *mirror.State) error {
 		revision, err := s.Get([]byte(keyRevision))
 		if changed = f.revision == nil || !bytes.Equal(revision, f.revision); err != nil || !changed {
 			return err
@@ -192,10 +192,10 @@ func (f *Follower) readTerms() (found bool) {
 }
 
 // newest looks certificates up in the newest state of the ledger.
-type newest struct{ ledger *view.View }
+type newest struct{ ledger *mirror.View }
 
-func (n newest) Lookup(hash ledger.Hash) (c *view.Certificate, err error) {
-	err = n.ledger.Read(func(s *view.State) error {
+func (n newest) Lookup(hash ledger.Hash) (c *mirror.Certificate, err error) {
+	err = n.ledger.Read(func(s *mirror.State) error {
 		c, err = s.Lookup(hash)
 		return err
 	})

@@ -10,8 +10,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/quorate-pki/quorate/gateway/view"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // The prefixes of the records that this package keeps in the verified view.
@@ -60,12 +60,12 @@ func load(r reader, key []byte, v any) (bool, error) {
 
 // A recorder applies one log entry.
 type recorder struct {
-	*view.Tx
-	entry *view.Entry
+	*mirror.Tx
+	entry *mirror.Entry
 }
 
 // record is the view's hook. It keeps the contract's values, and the facts of the PKI on which they depend.
-func record(tx *view.Tx, e *view.Entry) error {
+func record(tx *mirror.Tx, e *mirror.Entry) error {
 	r := recorder{tx, e}
 	if w := e.Write; w != nil && w.Contract == Name {
 		return r.set(key(keyValue, w.Key), w.Value)
@@ -193,7 +193,7 @@ func (r recorder) approve(proposal uint64) error {
 }
 
 // readAnchors returns the anchors that the PKI still supports.
-func readAnchors(s *view.State) (anchors []*Anchor, err error) {
+func readAnchors(s *mirror.State) (anchors []*Anchor, err error) {
 	for record, err := range s.Scan([]byte(keyValue + "anchor/")) {
 		var stored struct {
 			PLMN         string   `cbor:"plmn"`
@@ -235,7 +235,7 @@ func validChain(ca []byte, above [][]byte) (chain []*x509.Certificate) {
 
 // supported reports whether the PLMN's owner added an anchor and has registered its CA for the PLMN, and whether that
 // CA's key is free of bulk revocations.
-func supported(s *view.State, a *Anchor) (bool, error) {
+func supported(s *mirror.State, a *Anchor) (bool, error) {
 	var ca caRecord
 	if found, err := load(s, key(keyCA, a.Hash[:]), &ca); !found || err != nil || s.Organisation(ca.Owner) != a.Organisation {
 		return false, err
@@ -257,7 +257,7 @@ func supported(s *view.State, a *Anchor) (bool, error) {
 }
 
 // readLinks returns the links for which wanted is true, without their terms.
-func readLinks(s *view.State, wanted func(*Link) bool) (links []*Link, err error) {
+func readLinks(s *mirror.State, wanted func(*Link) bool) (links []*Link, err error) {
 	type party struct {
 		PLMN         string `cbor:"plmn"`
 		Organisation string `cbor:"organisation"`

@@ -13,7 +13,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // MaxBody is the size in bytes of the largest request body that ParseRequest accepts.

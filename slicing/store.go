@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Store is the directory in which an operator keeps what is not on the ledger. The file terms/ID.json is the offer of

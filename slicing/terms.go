@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Terms are what the two parties of a link agreed on. The ledger has only a commitment to them.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/gateway/view"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // An Anchor is a CA that is trusted to issue the SEPP certificates of a PLMN.
@@ -83,9 +83,9 @@ func (l *Link) usable(now time.Time) bool {
 	return l.State(now) == Active || drain > 0 && !drained(l.Stopped) && !drained(t.End)
 }
 
-// Certificates looks published certificates up by the SHA-256 of their DER. *view.State implements it.
+// Certificates looks published certificates up by the SHA-256 of their DER. *mirror.State implements it.
 type Certificates interface {
-	Lookup(hash ledger.Hash) (*view.Certificate, error)
+	Lookup(hash ledger.Hash) (*mirror.Certificate, error)
 }
 
 // A View is what one operator knows at one moment. It is made by NewView and must not be changed afterwards.

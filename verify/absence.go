@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Members parses a member-set document and checks that it was the active one at the epoch. An error has the code

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Further is an additional channel of a consortium, verified against the main channel's trust policy.

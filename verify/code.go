@@ -1,6 +1,6 @@
 package verify
 
-import "github.com/quorate-pki/quorate/internal/reason"
+import "github.com/quorate-pki/quorate/reason"
 
 // CodeOf returns the reason code and its name, such as "revoked" or "stale", for an error from this package or from
 // verify/online. docs/reference/reasons.md lists the codes. Codes and names are stable, but error texts may change. ok

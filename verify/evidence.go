@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Evidence holds the unverified proofs for a certificate. [Evidence.Verify] verifies them.

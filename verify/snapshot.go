@@ -8,9 +8,9 @@ import (
 	"io"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // An Epoch is the verified last entry of a checkpoint's tree. It commits to the status of every earlier entry.

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Peers configures a TLS server or client to authenticate its peers against the ledger instead of against root CAs. In

@@ -28,7 +28,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // backdate is how long before its signing a certificate becomes valid, for clients whose clocks are slow.

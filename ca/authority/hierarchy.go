@@ -16,7 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // issuingUsage has digitalSignature because the issuing CA's key also protects CMP responses (RFC 9483 section 3.2).

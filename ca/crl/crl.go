@@ -21,7 +21,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // DefaultLifetime is the default time from a CRL's thisUpdate to its nextUpdate.

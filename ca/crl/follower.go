@@ -16,9 +16,9 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -201,7 +201,7 @@ func (f *Follower) readLog(ctx context.Context, wait time.Duration) (asOf time.T
 }
 
 // record notes the CA's new certificates in a page of the log, and marks those whose status the page changes.
-func (f *Follower) record(events []api.Event, known tlog.Checkpoint) error {
+func (f *Follower) record(events []wire.Event, known tlog.Checkpoint) error {
 	next := f.at
 	next.Read, next.Root = known.Size, known.Root
 	var c change
@@ -322,7 +322,7 @@ func (f *Follower) rescan(ctx context.Context) error {
 // fetchPending replaces each pending mark by a status that is proved to be no older than the entries read.
 func (f *Follower) fetchPending(ctx context.Context) error {
 	for {
-		entries, err := f.store.pending(api.MaxStatuses)
+		entries, err := f.store.pending(wire.MaxStatuses)
 		if err != nil || len(entries) == 0 {
 			return err
 		}

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Source supplies the newest State, or nil if it has none yet. A *Follower is a Source.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Key usages of a CA (RFC 5280 section 4.2.1.3).

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Check validates a parsed certificate against the profile at blockTime (Unix milliseconds). It checks neither

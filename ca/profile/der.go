@@ -3,7 +3,7 @@ package profile
 import (
 	"bytes"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // der reads strict DER (X.690 section 10). It keeps the first error and returns zero values from then on, so callers

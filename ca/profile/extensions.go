@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // KeyUsage is a set of key usages: bit i of RFC 5280 section 4.2.1.3 as 1<<i.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/emmansun/gmsm/sm2"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const oidDC OID = "\x09\x92\x26\x89\x93\xf2\x2c\x64\x01\x19"

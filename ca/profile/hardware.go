@@ -1,7 +1,7 @@
 package profile
 
 import (
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // SANOther is otherName. The only form that profiles allow is hardwareModuleName.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // refused demands that Parse refuses, with a code of its own range.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // ParseIssued reads a certificate that a CA issued. Installed certificates cannot be changed, so it accepts what OpenSSL

@@ -8,7 +8,7 @@ import (
 	"math/big"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // caKeyID is the subjectKeyIdentifier of the CA that issues in tests; a device's is another.

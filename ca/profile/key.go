@@ -9,7 +9,7 @@ import (
 	"crypto/sha256"
 	"math/big"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // KeyKind is a kind of public key.

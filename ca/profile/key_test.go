@@ -14,7 +14,7 @@ import (
 	"math/big"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // rocaModulus makes a modulus with the fingerprint of CVE-2017-15361: p = k*M + (65537^a mod M), M a product of the

@@ -3,7 +3,7 @@ package profile
 import (
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // NFTypes returns the certificate's network function types (RFC 9310), or nil if the extension is absent or malformed.

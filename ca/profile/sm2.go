@@ -7,7 +7,7 @@ import (
 	"github.com/emmansun/gmsm/sm2"
 	"github.com/emmansun/gmsm/sm3"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // sm2DefaultID is the signer identity that GM/T 0009 prescribes. OpenSSL 3.0 uses an empty one unless it is given

@@ -3,7 +3,7 @@ package profile
 import (
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Latest is 99991231235959Z, "no well-defined expiration date" (RFC 5280 section 4.1.2.5, IEEE 802.1AR), in

@@ -9,8 +9,8 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // A writer applies log entries in one transaction. It collects changes of counters in memory and writes them once.
@@ -105,8 +105,8 @@ func (w *writer) operation(op *ledger.OpLeaf, raw []byte) error {
 		err = w.note(CallsOf(a.Contract), w.at.size)
 	case *ledger.StatusChange, *ledger.Manifest: // The effects say all that the index needs.
 	default:
-		var event api.Event
-		if event, err = api.Describe(w.at.size, raw); err == nil && ChangesOf(event.Registered) != "" {
+		var event wire.Event
+		if event, err = wire.Describe(w.at.size, raw); err == nil && ChangesOf(event.Registered) != "" {
 			err = w.note(ChangesOf(event.Registered), w.at.size)
 		}
 	}

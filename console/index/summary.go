@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // The widths of the stored buckets, in seconds.
@@ -99,7 +99,7 @@ func CallsOf(contract string) Topic { return Topic("calls " + contract) }
 
 // ChangesOf returns the topic of all operations on the same record as r, or "" if r changes no record. The topic lists
 // only operations with a log entry of their own, and not those inside proposals.
-func ChangesOf(r api.Registered) Topic {
+func ChangesOf(r wire.Registered) Topic {
 	switch {
 	case r.Organisation != nil:
 		return Topic("organisation " + r.Organisation.ID)

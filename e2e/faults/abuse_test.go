@@ -26,8 +26,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
@@ -414,7 +414,7 @@ func (a *abuser) greedy(i int, published []byte) {
 	}
 	newest := func(most uint64) []byte { // the last leaf has no status yet
 		last := checkpoint.Size - 1
-		var q api.Leaves
+		var q wire.Leaves
 		for n := last - min(last, most); n < last; n++ {
 			q.Leaves = append(q.Leaves, n)
 		}
@@ -424,7 +424,7 @@ func (a *abuser) greedy(i int, published []byte) {
 		}
 		return question
 	}
-	a.ask(web, i, http.MethodPost, "/v1/main/status", newest(api.MaxStatuses))
+	a.ask(web, i, http.MethodPost, "/v1/main/status", newest(wire.MaxStatuses))
 	a.ask(web, i, http.MethodPost, "/v1/main/receipts", newest(ledger.MaxOperations))
 	a.ask(web, i, http.MethodPost, "/v1/main/explain", published)
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const homeDomain = "5gc.mnc001.mcc001.3gppnetwork.org"

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/govern"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // channelVerbs are the verbs of further channels.
@@ -185,11 +185,11 @@ func TestProxyHidesChannel(t *testing.T) {
 	w := newWorld(t, 4)
 	cert, channel := w.published(), filepath.Base(w.furthered())
 	w.beside = true
-	ask := func(code int, name string, lie func(*api.Records)) {
+	ask := func(code int, name string, lie func(*wire.Records)) {
 		t.Helper()
 		w.expect(name, func(_ string, body []byte, a *answer) []byte {
 			if a != nil && strings.HasSuffix(a.path, fmt.Sprintf("/records/%c", ledger.RecordFurther)) {
-				var page api.Records
+				var page wire.Records
 				if json.Unmarshal(a.body, &page) == nil {
 					lie(&page)
 					a.body, _ = json.Marshal(page)
@@ -198,9 +198,9 @@ func TestProxyHidesChannel(t *testing.T) {
 			return body
 		}, []int{code}, "status", "--node", w.node, "--all-channels", cert)
 	}
-	lies := map[string]func(*api.Records){
-		"none": func(p *api.Records) { p.Records = []api.Record{} },
-		"another": func(p *api.Records) {
+	lies := map[string]func(*wire.Records){
+		"none": func(p *wire.Records) { p.Records = []wire.Record{} },
+		"another": func(p *wire.Records) {
 			p.Records[0].Value = strings.Replace(p.Records[0].Value, hex.EncodeToString([]byte(channel)), hex.EncodeToString([]byte("x"+channel[1:])), 1)
 		},
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // TestProxyKeepsDelegations: a node that says that it took a responder certificate, and did not, is found out: with no
@@ -28,7 +28,7 @@ func TestProxyKeepsDelegations(t *testing.T) {
 			return []byte("something else")
 		}
 		sum := ledger.Sum(given)
-		said, err := json.Marshal(api.Delegated{Certificate: hex.EncodeToString(sum[:])})
+		said, err := json.Marshal(wire.Delegated{Certificate: hex.EncodeToString(sum[:])})
 		if err != nil {
 			t.Error(err)
 		}

@@ -12,10 +12,10 @@ import (
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // evidenceVerbs are the verbs of what members contradict themselves in.
@@ -88,7 +88,7 @@ func TestProxyLiesAboutFindings(t *testing.T) {
 		return n
 	}
 	ok := func(leaf uint64) func(*answer) {
-		return says(api.Reported{Leaf: leaf}, http.StatusOK, "application/json")
+		return says(wire.Reported{Leaf: leaf}, http.StatusOK, "application/json")
 	}
 	for name, lie := range map[string]func(*answer){
 		"another finding":  ok(number(other)),

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // followVerbs are the verbs of who watches: followers of the log, and auditors.
@@ -25,7 +25,7 @@ func (w *world) audited() string {
 
 // copies is a verb's holds: the report is of the honest node's log, all of it, and of no alarm.
 func (w *world) copies(_, out string) bool {
-	var h api.Head
+	var h wire.Head
 	if err := json.Unmarshal(w.get("/v1/main/"), &h); err != nil {
 		w.t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // govVerbs are the verbs of what members decide.
@@ -73,7 +73,7 @@ func (w *world) motion() string {
 
 func (w *world) withdrawn() {
 	w.t.Helper()
-	var all api.Proposals
+	var all wire.Proposals
 	if err := json.Unmarshal(w.get("/v1/main/proposals"), &all); err != nil {
 		w.t.Fatal(err)
 	}
@@ -110,9 +110,9 @@ func (w *world) renewal() string {
 }
 
 // pageAs rewrites a proposal's page in transit.
-func pageAs(change func(p *api.ProposalPage)) func(*answer) {
+func pageAs(change func(p *wire.ProposalPage)) func(*answer) {
 	return func(a *answer) {
-		var p api.ProposalPage
+		var p wire.ProposalPage
 		if json.Unmarshal(a.body, &p) != nil {
 			return
 		}
@@ -141,7 +141,7 @@ func TestProxyLiesAboutProposals(t *testing.T) {
 	}
 	motion := w.write("stop", fmt.Sprintf(`{"operations": [{"withdrawal": {"proposal": %s}}]}`, open))
 	stop := strings.Fields(w.must("gov propose", "--signer", w.governance("ca-b"), "--title", "stop", motion))[3]
-	page := func(leaf string) (p api.ProposalPage) {
+	page := func(leaf string) (p wire.ProposalPage) {
 		if err := json.Unmarshal(w.get("/v1/main/proposals/%s", leaf), &p); err != nil {
 			t.Fatal(err)
 		}
@@ -151,31 +151,31 @@ func TestProxyLiesAboutProposals(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		of   string
-		lie  func(p *api.ProposalPage)
+		lie  func(p *wire.ProposalPage)
 	}{
-		{"another proposal", open, func(p *api.ProposalPage) { *p = other }},
-		{"another's text", open, func(p *api.ProposalPage) { p.Proposal.Proposal.Title = "Free beer" }},
-		{"another's operations", open, func(p *api.ProposalPage) { p.Proposal.Proposal.Operations = other.Proposal.Proposal.Operations }},
-		{"another's receipt", open, func(p *api.ProposalPage) { p.Proposal.Receipt = other.Proposal.Receipt }},
-		{"a vote turned over", open, func(p *api.ProposalPage) { p.Votes[0].Vote.Choice = "reject" }},
-		{"a vote of somebody else", open, func(p *api.ProposalPage) { p.Votes[0].Vote.Members = []uint64{4} }},
-		{"a vote on another", open, func(p *api.ProposalPage) { p.Votes = page(later).Votes }},
-		{"a vote twice", open, func(p *api.ProposalPage) { p.Votes = append(p.Votes, p.Votes[0]) }},
-		{"in force, undecided", open, func(p *api.ProposalPage) { p.Standing.State = "in-force" }},
-		{"rejected, undecided", open, func(p *api.ProposalPage) { p.Standing.State = "rejected" }},
-		{"withdrawn by nobody", open, func(p *api.ProposalPage) { p.Standing.State = "withdrawn" }},
-		{"withdrawn by a vote", open, func(p *api.ProposalPage) { p.Standing.State, p.Withdrawal = "withdrawn", &p.Votes[0] }},
-		{"withdrawn by what nobody decided", open, func(p *api.ProposalPage) {
+		{"another proposal", open, func(p *wire.ProposalPage) { *p = other }},
+		{"another's text", open, func(p *wire.ProposalPage) { p.Proposal.Proposal.Title = "Free beer" }},
+		{"another's operations", open, func(p *wire.ProposalPage) { p.Proposal.Proposal.Operations = other.Proposal.Proposal.Operations }},
+		{"another's receipt", open, func(p *wire.ProposalPage) { p.Proposal.Receipt = other.Proposal.Receipt }},
+		{"a vote turned over", open, func(p *wire.ProposalPage) { p.Votes[0].Vote.Choice = "reject" }},
+		{"a vote of somebody else", open, func(p *wire.ProposalPage) { p.Votes[0].Vote.Members = []uint64{4} }},
+		{"a vote on another", open, func(p *wire.ProposalPage) { p.Votes = page(later).Votes }},
+		{"a vote twice", open, func(p *wire.ProposalPage) { p.Votes = append(p.Votes, p.Votes[0]) }},
+		{"in force, undecided", open, func(p *wire.ProposalPage) { p.Standing.State = "in-force" }},
+		{"rejected, undecided", open, func(p *wire.ProposalPage) { p.Standing.State = "rejected" }},
+		{"withdrawn by nobody", open, func(p *wire.ProposalPage) { p.Standing.State = "withdrawn" }},
+		{"withdrawn by a vote", open, func(p *wire.ProposalPage) { p.Standing.State, p.Withdrawal = "withdrawn", &p.Votes[0] }},
+		{"withdrawn by what nobody decided", open, func(p *wire.ProposalPage) {
 			if fmt.Sprint(p.Proposal.Leaf) == open {
 				by := page(stop).Proposal
 				p.Standing.State, p.Withdrawal = "withdrawn", &by
 			}
 		}},
-		{"open, decided", decided, func(p *api.ProposalPage) { p.Standing.State = "open" }},
-		{"rejected, approved", decided, func(p *api.ProposalPage) { p.Standing.State = "rejected" }},
-		{"decided by too few", decided, func(p *api.ProposalPage) { p.Votes = p.Votes[2:] }},
-		{"votes out of order", decided, func(p *api.ProposalPage) { slices.Reverse(p.Votes) }},
-		{"another's withdrawal", withdrawn, func(p *api.ProposalPage) { p.Withdrawal = page(alike).Withdrawal }},
+		{"open, decided", decided, func(p *wire.ProposalPage) { p.Standing.State = "open" }},
+		{"rejected, approved", decided, func(p *wire.ProposalPage) { p.Standing.State = "rejected" }},
+		{"decided by too few", decided, func(p *wire.ProposalPage) { p.Votes = p.Votes[2:] }},
+		{"votes out of order", decided, func(p *wire.ProposalPage) { slices.Reverse(p.Votes) }},
+		{"another's withdrawal", withdrawn, func(p *wire.ProposalPage) { p.Withdrawal = page(alike).Withdrawal }},
 	} {
 		w.through(func(kind string, body []byte, a *answer) []byte {
 			if kind == "proposals" && a != nil {
@@ -194,7 +194,7 @@ func TestProxyLiesAboutProposals(t *testing.T) {
 	// What an open proposal's page says of a withdrawal is nothing: not even a question.
 	w.through(func(kind string, body []byte, a *answer) []byte {
 		if kind == "proposals" && a != nil {
-			pageAs(func(p *api.ProposalPage) { p.Withdrawal = &p.Proposal })(a)
+			pageAs(func(p *wire.ProposalPage) { p.Withdrawal = &p.Proposal })(a)
 		}
 		return body
 	}, func() {

@@ -15,17 +15,17 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // tellAs rewrites a result in transit.
-func tellAs(change func(r *api.Result)) func(*answer) {
+func tellAs(change func(r *wire.Result)) func(*answer) {
 	return func(a *answer) {
-		var r api.Result
+		var r wire.Result
 		if json.Unmarshal(a.body, &r) != nil {
 			return
 		}
@@ -39,12 +39,14 @@ func placeAt(leaf uint64) func(*answer) { return body(fmt.Appendf(nil, `{"leaves
 
 // oneReceipt answers with one receipt where many could be asked for.
 func oneReceipt(raw []byte) func(*answer) {
-	return func(a *answer) { a.body, _ = json.Marshal(api.Receipts{Receipts: []string{string(raw)}}) }
+	return func(a *answer) { a.body, _ = json.Marshal(wire.Receipts{Receipts: []string{string(raw)}}) }
 }
 
 // oneStatus answers with one status proof where many could be asked for.
 func oneStatus(proof []byte) func(*answer) {
-	return func(a *answer) { a.body, _ = json.Marshal(api.Statuses{Proofs: []string{string(proof)}, Of: []int{0}}) }
+	return func(a *answer) {
+		a.body, _ = json.Marshal(wire.Statuses{Proofs: []string{string(proof)}, Of: []int{0}})
+	}
 }
 
 // name is how a certificate in a file is asked for.
@@ -64,7 +66,7 @@ func (w *world) name(cert string) ledger.CertificateName {
 // absence is what the honest node says of a certificate that is not published.
 func (w *world) absence(cert string) []byte {
 	w.t.Helper()
-	q, err := json.Marshal(api.Certificates{Certificates: []api.CertificateName{api.Name(w.name(cert))}})
+	q, err := json.Marshal(wire.Certificates{Certificates: []wire.CertificateName{wire.Name(w.name(cert))}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -84,7 +86,7 @@ func (w *world) absence(cert string) []byte {
 func (w *world) pointTo(cert string, leaf uint64) func(*answer) {
 	name := w.name(cert)
 	return func(a *answer) {
-		var page api.Records
+		var page wire.Records
 		if json.Unmarshal(a.body, &page) != nil || len(page.Records) == 0 {
 			return
 		}
@@ -153,9 +155,9 @@ func TestProxyLiesToSubmit(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
 	accepted := func(leaf uint64) func(*answer) {
-		return tellAs(func(r *api.Result) {
+		return tellAs(func(r *wire.Result) {
 			for i := range r.Verdicts {
-				r.Verdicts[i] = api.Verdict{Leaf: &leaf}
+				r.Verdicts[i] = wire.Verdict{Leaf: &leaf}
 			}
 		})
 	}
@@ -167,38 +169,38 @@ func TestProxyLiesToSubmit(t *testing.T) {
 	if _, err := os.Stat(foreign + ".tlog-proof"); err == nil {
 		t.Error("a receipt was written for a certificate that was refused")
 	}
-	w.expect("accepted, told refused", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
-		r.Verdicts[0] = api.Verdict{Code: reason.NameNotOwned}
+	w.expect("accepted, told refused", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
+		r.Verdicts[0] = wire.Verdict{Code: reason.NameNotOwned}
 	})}), no, "submit", w.line(w.device())...)
-	w.expect("accepted, told at the next leaf", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
+	w.expect("accepted, told at the next leaf", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
 		*r.Verdicts[0].Leaf++
 	})}), no, "submit", w.line(w.device())...)
-	w.expect("accepted, told as already published", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
+	w.expect("accepted, told as already published", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
 		r.Verdicts[0].Code = reason.AlreadyPublished
 	})}), no, "submit", w.line(w.device())...)
-	w.expect("one verdict more", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
+	w.expect("one verdict more", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
 		r.Verdicts = append(r.Verdicts, r.Verdicts[0])
 	})}), no, "submit", w.line(w.device())...)
-	w.expect("the transaction at another leaf", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
+	w.expect("the transaction at another leaf", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
 		r.Leaf--
 	})}), no, "submit", w.line(w.device())...)
 	w.expect("another transaction's leaf", each(map[string]func(*answer){
-		"transactions": tellAs(func(r *api.Result) { r.Leaf, *r.Verdicts[0].Leaf = w.leaf(other)-1, w.leaf(other) }),
+		"transactions": tellAs(func(r *wire.Result) { r.Leaf, *r.Verdicts[0].Leaf = w.leaf(other)-1, w.leaf(other) }),
 		"receipts":     body(w.get("/v1/main/receipts/%d", w.leaf(other)-1)),
 	}), no, "submit", w.line(w.device())...)
-	w.expect("another transaction's result", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
+	w.expect("another transaction's result", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
 		r.ID = strings.Repeat("00", 32)
 	})}), no, "submit", w.line(w.device())...)
 
 	w.expect("two receipts swapped", each(map[string]func(*answer){"many receipts": func(a *answer) {
-		var r api.Receipts
+		var r wire.Receipts
 		if json.Unmarshal(a.body, &r) == nil && len(r.Receipts) == 2 {
 			r.Receipts[0], r.Receipts[1] = r.Receipts[1], r.Receipts[0]
 		}
 		a.body, _ = json.Marshal(r)
 	}}), no, "submit", w.line(w.device(), w.device())...)
 	w.expect("another certificate's receipt", each(map[string]func(*answer){"many receipts": func(a *answer) {
-		a.body, _ = json.Marshal(api.Receipts{Receipts: []string{string(w.get("/v1/main/receipts/%d", w.leaf(other)))}})
+		a.body, _ = json.Marshal(wire.Receipts{Receipts: []string{string(w.get("/v1/main/receipts/%d", w.leaf(other)))}})
 	}}), no, "submit", w.line(w.device())...)
 
 	// A certificate that was published and revoked since: neither "published" nor "already published, good".
@@ -207,9 +209,9 @@ func TestProxyLiesToSubmit(t *testing.T) {
 	w.must("revoke", w.admins(gone)...)
 	w.expect("revoked, told accepted at its old leaf", each(map[string]func(*answer){"transactions": accepted(w.leaf(gone))}), no,
 		"submit", w.line(gone)...)
-	w.expect("revoked, told the transaction that once published it", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
+	w.expect("revoked, told the transaction that once published it", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
 		leaf := w.leaf(gone)
-		r.Leaf, r.Verdicts[0] = leaf-1, api.Verdict{Leaf: &leaf}
+		r.Leaf, r.Verdicts[0] = leaf-1, wire.Verdict{Leaf: &leaf}
 	})}), no, "submit", w.line(gone)...)
 	w.expect("revoked, with an old proof that it is good", each(map[string]func(*answer){"many statuses": oneStatus(goodThen)}), notKnown,
 		"submit", w.line(gone)...)
@@ -232,7 +234,7 @@ func TestProxyLiesToSubmit(t *testing.T) {
 		"many receipts": func(a *answer) { a.body = append([]byte(" "), a.body...) },
 	}), []int{cli.ExitYes}, "submit", w.line(w.device())...)
 	// The word for a code is for people, the code is what counts: 0 is right.
-	w.expect("another word for the code", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
+	w.expect("another word for the code", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
 		r.Verdicts[0].Reason, r.Height = "splendid", 7
 	})}), []int{cli.ExitYes}, "submit", w.line(w.device())...)
 }
@@ -321,9 +323,9 @@ func TestProxyLiesAboutStatus(t *testing.T) {
 func TestProxyLiesAboutChanges(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
-	accepted := tellAs(func(r *api.Result) {
+	accepted := tellAs(func(r *wire.Result) {
 		leaf := r.Leaf + 1
-		r.Verdicts[0] = api.Verdict{Leaf: &leaf}
+		r.Verdicts[0] = wire.Verdict{Leaf: &leaf}
 	})
 
 	cert := w.published()
@@ -332,8 +334,8 @@ func TestProxyLiesAboutChanges(t *testing.T) {
 		"revoke", "--signer", w.key("admin-1.key"), cert)
 	w.expect("refused, told accepted, with the old good", each(map[string]func(*answer){"transactions": accepted, "many statuses": oneStatus(goodThen)}), no,
 		"resume", w.admins(cert)...)
-	w.expect("accepted, told refused", each(map[string]func(*answer){"transactions": tellAs(func(r *api.Result) {
-		r.Verdicts[0] = api.Verdict{Code: reason.NotAuthorised}
+	w.expect("accepted, told refused", each(map[string]func(*answer){"transactions": tellAs(func(r *wire.Result) {
+		r.Verdicts[0] = wire.Verdict{Code: reason.NotAuthorised}
 	})}), no, "suspend", w.line(cert)...)
 	suspendedThen := w.get("/v1/main/status/%d", w.leaf(cert))
 	w.expect("refused, told accepted, truly suspended before", each(map[string]func(*answer){"transactions": accepted}), no,
@@ -445,7 +447,7 @@ func TestDryRunCannotBeSubmitted(t *testing.T) {
 	}
 	// What a dry run says is a forecast by one node, told and not proved; a node that lies about it is found out when
 	// the certificate is submitted. So 0 is what the node makes of it.
-	w.expect("dry run, told good", each(map[string]func(*answer){"judge": tellAs(func(r *api.Result) { r.Verdicts[0].Code = reason.Accepted })}),
+	w.expect("dry run, told good", each(map[string]func(*answer){"judge": tellAs(func(r *wire.Result) { r.Verdicts[0].Code = reason.Accepted })}),
 		[]int{cli.ExitYes}, "submit", append([]string{"--dry-run"}, w.line(w.deviceOf("OTHER"))...)...)
 }
 

@@ -32,9 +32,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/operate"
 	"github.com/quorate-pki/quorate/internal/cli/org"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // These tests stand between the commands and an honest node and alter what passes. No verb may say yes on the word of

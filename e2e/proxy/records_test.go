@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // TestProxyTellsOthersRecords: a record that a node tells may be another's: of another organisation, key, namespace.
@@ -52,12 +52,12 @@ func TestProxyTellsOthersRecords(t *testing.T) {
 
 // others gives each record on a page the value of the one that follows it at the honest node.
 func (w *world) others(kind string, page []byte) []byte {
-	var all, told api.Records
+	var all, told wire.Records
 	if json.Unmarshal(w.get("/v1/main/records/%s", kind), &all) != nil || json.Unmarshal(page, &told) != nil {
 		return page
 	}
 	for i, r := range told.Records {
-		at := slices.IndexFunc(all.Records, func(x api.Record) bool { return x.Key == r.Key })
+		at := slices.IndexFunc(all.Records, func(x wire.Record) bool { return x.Key == r.Key })
 		if at >= 0 {
 			told.Records[i].Value = all.Records[(at+1)%len(all.Records)].Value
 		}

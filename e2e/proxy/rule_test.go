@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // ruleVerbs are the verbs of members' own rules.
@@ -47,7 +47,7 @@ func (w *world) ruleOf(profile, text string) string {
 // recordAs rewrites the first record of a page in transit.
 func recordAs[T any](change func(key *string, r *T)) func(*answer) {
 	return func(a *answer) {
-		var page api.Records
+		var page wire.Records
 		if json.Unmarshal(a.body, &page) != nil || len(page.Records) == 0 {
 			return
 		}
@@ -131,7 +131,7 @@ func TestProxyLiesAboutRules(t *testing.T) {
 // rules are those that the honest node has.
 func (w *world) rules() (out []ledger.RuleRecord) {
 	w.t.Helper()
-	var page api.Records
+	var page wire.Records
 	if err := json.Unmarshal(w.get("/v1/main/records/a"), &page); err != nil {
 		w.t.Fatal(err)
 	}

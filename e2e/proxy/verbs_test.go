@@ -13,8 +13,8 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // verb is one use of a command.
@@ -81,7 +81,7 @@ func logged(meant func(w *world, about string) []string) func(w *world, about, o
 		if len(leaves) == 0 {
 			return false
 		}
-		var page api.Events
+		var page wire.Events
 		if err := json.Unmarshal(w.get("/v1/main/events?from=%s&wait=0", leaves[len(leaves)-1][1]), &page); err != nil || len(page.Events) == 0 {
 			return false
 		}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // described URL [CHANNEL] reads all that a node answers in JSON about a channel: every leaf, explanation, history and
@@ -52,18 +52,18 @@ func (l *describedLog) get(path string, v any) error {
 
 // read reads everything and returns how many leaves of each kind there are.
 func (l *describedLog) read() (map[string]int, error) {
-	var head api.Head
+	var head wire.Head
 	if err := l.get("/", &head); err != nil {
 		return nil, err
 	}
 	kinds, also := map[string]int{}, map[string]bool{"/proposals": true, "/explain/999999999": true, "/transactions/00": true, "/events?from=x": true}
 	for from := uint64(0); from < head.Size; {
-		var page api.Events
+		var page wire.Events
 		if err := l.get(fmt.Sprintf("/events?from=%d", from), &page); err != nil {
 			return nil, err
 		}
 		for _, raw := range page.Events {
-			var e api.Event
+			var e wire.Event
 			if err := json.Unmarshal(raw, &e); err != nil {
 				return nil, err
 			}

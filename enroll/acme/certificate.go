@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // published returns a certificate of the CA by its serial number.

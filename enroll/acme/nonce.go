@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A nonce is its creation time (8 bytes), 12 random bytes and a MAC of both (16 bytes). Creating one needs no write,

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // The states of accounts, orders, authorisations and challenges (RFC 8555 section 7.1.6).

@@ -13,9 +13,9 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestDatabases runs the tests that cover every query: on SQLite, and on two instances that share a PostgreSQL

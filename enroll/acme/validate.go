@@ -12,7 +12,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	stepacme "github.com/smallstep/certificates/acme"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // validationTimeout bounds one challenge. It is shorter than the time that common clients wait for an answer.

@@ -3,7 +3,7 @@ package batch
 import (
 	"errors"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Result is the outcome of one item.

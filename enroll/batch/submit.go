@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/refusal"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // inFlight is the number of slices that are processed at once. Some wait for the ledger while the receipts of others

@@ -8,7 +8,7 @@ import (
 	"encoding/asn1"
 	"math/big"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // The ASN.1 types in this file are those of CRMF (RFC 4211), whose tags are implicit.

@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Path is where the handler serves CMP. Mount the handler at both Path and Path + "/", without stripping the prefix.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Values of PKIStatus (RFC 9810 section 5.2.3).

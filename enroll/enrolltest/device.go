@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Status is what the ledger would say about a device.

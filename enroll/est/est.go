@@ -24,7 +24,7 @@ import (
 	"github.com/smallstep/pkcs7"
 
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Path is the prefix of the EST operations. Mount the handler at Path + "/", without stripping the prefix.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // repeatWindow is how long after a request a repetition gets the same answer.

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Base paths of the APIs.

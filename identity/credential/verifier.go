@@ -11,7 +11,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4/json"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 

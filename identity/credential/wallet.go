@@ -17,7 +17,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/skip2/go-qrcode"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Wallet is a directory with a file of mode 0600 for each unused credential and its private key. It stands in for the

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/identity/did"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func TestParseURL(t *testing.T) {

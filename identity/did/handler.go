@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Prefix is the path under which a node resolves DIDs. A slash and the DID follow it.

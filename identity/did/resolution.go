@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // evidence supplies the log entries that a document is derived from. On a node it searches the ledger and collects

@@ -6,9 +6,9 @@ import (
 	"iter"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Ledger is the part of [ledger.Reader] that a resolver reads. The resolver trusts it.

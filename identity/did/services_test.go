@@ -10,9 +10,9 @@ import (
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func TestServices(t *testing.T) {

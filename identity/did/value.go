@@ -3,8 +3,8 @@ package did
 import (
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // value returns the value that a contract's key has in the requested version, or nil if it has none. It also returns

@@ -13,7 +13,7 @@ import (
 	"github.com/cloudflare/circl/oprf"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Path starts the routes that other operators call.

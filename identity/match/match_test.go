@@ -24,10 +24,10 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const alice, bob, crook, stranger = "+8613900000001", "+8613900000002", "+8613900000666", "+8613900000999"

@@ -18,7 +18,7 @@ import (
 	"github.com/cloudflare/circl/oprf"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A peer is the client for another operator, with a copy of that operator's tag list.

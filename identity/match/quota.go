@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // DefaultQuota is the number of blinded elements that each other operator may send in a UTC day, until SetQuota is called.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A chromium is one tab of the size of a phone, with a virtual authenticator.

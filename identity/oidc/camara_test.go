@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/person"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"crypto/subtle"
 
 	"github.com/quorate-pki/quorate/identity/disclosure"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 

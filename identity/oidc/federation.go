@@ -21,7 +21,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const linkPath = "/new-passkey"

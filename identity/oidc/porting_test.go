@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/person"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // porting returns a signed request to move. The function change, if any, runs before the card signs.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 

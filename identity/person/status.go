@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/identity/registry"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Suspend stops a person's logins at once, revokes their credentials and withdraws the roles of their pseudonyms. With the

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // A position says how much of the log the local copy reflects.
@@ -82,7 +82,7 @@ func (c *localCopy) get(contract, key string) (index uint64, value []byte, err e
 }
 
 // apply stores the writes in a page of the log, together with the position after that page.
-func (c *localCopy) apply(events []api.Event, at position) error {
+func (c *localCopy) apply(events []wire.Event, at position) error {
 	writes := map[string][]byte{}
 	for _, event := range events {
 		entry, err := ledger.ParseEntry(event.Entry)

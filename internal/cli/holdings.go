@@ -9,9 +9,9 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // Registry reads the registered organisations and namespaces, and verifies each against the log entry that registered
@@ -146,7 +146,7 @@ func UnverifiedNote(changed bool) string {
 
 // DescribeControl describes how control of a namespace was checked. The ledger accepts a namespace without evidence, so
 // the result says explicitly if there is none.
-func DescribeControl(e *api.Evidence) string {
+func DescribeControl(e *wire.Evidence) string {
 	if e == nil {
 		return "not stated"
 	}

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -24,7 +24,7 @@ type Judgement struct {
 	Name        string            `json:"name"`        // the file, the device name, or the position in a stream
 	Certificate string            `json:"certificate"` // SHA-256 of the DER, hex
 	Channel     string            `json:"channel"`
-	Verdict     api.Verdict       `json:"verdict"`
+	Verdict     wire.Verdict      `json:"verdict"`
 	Detail      string            `json:"detail,omitempty"`
 	Published   *shownPublication `json:"published,omitempty"`
 	Standing    *shownStanding    `json:"standing,omitempty"`
@@ -83,7 +83,7 @@ func JudgementOf(it client.Item, on *verify.Trust) *Judgement {
 
 // SetResult sets the reason code and the detail of the result.
 func (j *Judgement) SetResult(c reason.Code, detail string) {
-	j.Verdict, j.Detail = api.Verdict{Code: c, Reason: c.String()}, detail
+	j.Verdict, j.Detail = wire.Verdict{Code: c, Reason: c.String()}, detail
 }
 
 // Unknown sets the result for a certificate that was not found, from what the members report.

@@ -7,13 +7,13 @@ import (
 	"io"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // Losses prints what an operation takes away, and from which organisation: transferred or ended namespaces, and
 // bulk-revoked certificates. A failed lookup is printed and is not an error, because the operation itself is verified.
-func (h *Registry) Losses(w io.Writer, o api.Operation) {
+func (h *Registry) Losses(w io.Writer, o wire.Operation) {
 	var err error
 	switch {
 	case o.NamespaceChange != nil:
@@ -26,7 +26,7 @@ func (h *Registry) Losses(w io.Writer, o api.Operation) {
 	}
 }
 
-func (h *Registry) lostNames(w io.Writer, c *api.NamespaceChange) error {
+func (h *Registry) lostNames(w io.Writer, c *wire.NamespaceChange) error {
 	if _, err := h.Organisations(); err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (h *Registry) lostNames(w io.Writer, c *api.NamespaceChange) error {
 	return nil
 }
 
-func (h *Registry) lostCertificates(w io.Writer, c *api.CutOff) error {
+func (h *Registry) lostCertificates(w io.Writer, c *wire.CutOff) error {
 	target, err := hex.DecodeString(c.Target)
 	if err != nil {
 		return fmt.Errorf("decoding the target of the bulk revocation: %w", err)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Count returns a number with its noun, such as "1 member" or "4 members".

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // OthersWait is how long to wait for the other nodes after one has accepted a key's revocation. The revocation goes to

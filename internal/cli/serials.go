@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // serials is a prefix of device serials, with its owner.
@@ -30,7 +30,7 @@ func (h *Registry) Serials() (out []serials, err error) {
 }
 
 // After returns the serial prefixes that will be active once the operations have taken effect. It modifies all.
-func After(all []serials, operations []api.Operation) []serials {
+func After(all []serials, operations []wire.Operation) []serials {
 	for _, o := range operations {
 		if n := o.Namespace; n != nil && n.Type == ledger.NamespaceTypeName(ledger.NamespaceSerial) {
 			all = append(all, serials{id: n.ID, Owner: n.Owner, Prefix: n.Value, Comes: true})

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 var expiry = time.Date(2030, 1, 10, 0, 0, 0, 0, time.UTC)

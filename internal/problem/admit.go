@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // grace is the time that an evicted request has to finish writing its response.

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestMakesRoom: who has to make room for another client is answered, whatever he has sent or not. His connection is as

@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // FuzzRead gives a client refusals of any kind: each is an error, and never the code that says yes.

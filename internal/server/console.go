@@ -9,8 +9,8 @@ import (
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // ConsoleDir is the directory of the console's index within a channel's data directory. It can be deleted at any time.

@@ -19,11 +19,11 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // delegations accepts the responder certificates that a channel's CAs upload, for the responder at the channel's
@@ -35,7 +35,7 @@ type delegations struct {
 }
 
 // Delegate implements api.Delegations.
-func (d *delegations) Delegate(ctx context.Context, der []byte) (*api.Delegated, error) {
+func (d *delegations) Delegate(ctx context.Context, der []byte) (*wire.Delegated, error) {
 	d.listener.delegating.Lock() // A responder that was rebuilt meanwhile would miss the certificate.
 	defer d.listener.delegating.Unlock()
 	r := d.listener.answers
@@ -51,7 +51,7 @@ func (d *delegations) Delegate(ctx context.Context, der []byte) (*api.Delegated,
 		return nil, err
 	}
 	id := ledger.Sum(cert.Raw)
-	return &api.Delegated{Certificate: hex.EncodeToString(id[:]), Until: cert.NotAfter}, nil
+	return &wire.Delegated{Certificate: hex.EncodeToString(id[:]), Until: cert.NotAfter}, nil
 }
 
 // issuerOf finds the registered CA that issued a certificate.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A route sends every request at or below Prefix to Handler. No route needs authentication: transactions are signed,

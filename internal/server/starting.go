@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // starting is the progress of a node that does not serve clients yet. Its address already answers health checks, so

@@ -8,13 +8,13 @@ import (
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/enroll/est"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/service/credentials"
 	"github.com/quorate-pki/quorate/internal/service/matching"
 	"github.com/quorate-pki/quorate/internal/service/persons"
 	"github.com/quorate-pki/quorate/internal/service/signin"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 type namedComponent struct {

@@ -18,8 +18,8 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func TestService(t *testing.T) {

@@ -25,8 +25,9 @@ import (
 	"github.com/go-chi/chi/v5/middleware"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Config configures the handler of one channel.
@@ -130,60 +131,17 @@ func (a *api) checkChannel(next http.Handler) http.Handler {
 	})
 }
 
-// Head describes the newest final checkpoint.
-type Head struct {
-	Channel string    `json:"channel"` // id, hex
-	Origin  string    `json:"origin"`
-	Height  uint64    `json:"height"`
-	Size    uint64    `json:"size"`
-	Root    string    `json:"root"` // hex
-	Time    time.Time `json:"time"`
-}
-
 func (a *api) head(w http.ResponseWriter, r *http.Request) error {
 	h, err := a.cfg.Reader.Head(r.Context())
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, Head{hex.EncodeToString(h.Channel[:]), h.Origin, h.Height, h.Size, hex.EncodeToString(h.Root[:]), h.Time})
+	return writeJSON(w, wire.Head{hex.EncodeToString(h.Channel[:]), h.Origin, h.Height, h.Size, hex.EncodeToString(h.Root[:]), h.Time})
 }
 
 func (a *api) checkpoint(w http.ResponseWriter, r *http.Request) error {
 	h, err := a.cfg.Reader.Head(r.Context())
 	return writeProof(w, h.Note, err)
-}
-
-// Verdict is the result of one operation.
-type Verdict struct {
-	Code   reason.Code  `json:"code"`
-	Reason string       `json:"reason"`
-	Leaf   *uint64      `json:"leaf,omitempty"`
-	Call   *CallOutcome `json:"call,omitempty"`
-}
-
-// Verdicts is the response to a dry run.
-type Verdicts struct {
-	Verdicts []Verdict `json:"verdicts"`
-}
-
-// Result is the outcome of a final transaction.
-type Result struct {
-	ID       string    `json:"id"` // hex
-	Leaf     uint64    `json:"leaf"`
-	Height   uint64    `json:"height"`
-	Verdicts []Verdict `json:"verdicts"`
-}
-
-func verdicts(in []ledger.Verdict) []Verdict {
-	out := []Verdict{}
-	for _, v := range in {
-		j := Verdict{Code: v.Code, Reason: v.Code.String(), Call: describeOutcome(v.Call)}
-		if v.Code.OK() && v.Leaf != 0 {
-			j.Leaf = &v.Leaf
-		}
-		out = append(out, j)
-	}
-	return out
 }
 
 func (a *api) submit(w http.ResponseWriter, r *http.Request) error {
@@ -237,7 +195,7 @@ func (a *api) submission(w http.ResponseWriter, r *http.Request) (raw []byte, le
 }
 
 func writeResult(w http.ResponseWriter, res ledger.Result) error {
-	return writeJSON(w, Result{hex.EncodeToString(res.ID[:]), res.Leaf, res.Height, verdicts(res.Verdicts)})
+	return writeJSON(w, wire.Result{hex.EncodeToString(res.ID[:]), res.Leaf, res.Height, wire.DescribeVerdicts(res.Verdicts)})
 }
 
 func (a *api) result(w http.ResponseWriter, r *http.Request) error {
@@ -266,7 +224,7 @@ func (a *api) judge(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, Verdicts{verdicts(v)})
+	return writeJSON(w, wire.Verdicts{wire.DescribeVerdicts(v)})
 }
 
 func index(r *http.Request) (uint64, error) {
@@ -344,18 +302,6 @@ const (
 	largePage = 64 << 10
 )
 
-// Record is one key and value of the ledger's state.
-type Record struct {
-	Key   string `json:"key"`   // hex
-	Value string `json:"value"` // hex of the record's canonical CBOR
-}
-
-// Records is a page of records.
-type Records struct {
-	Records []Record `json:"records"`
-	More    bool     `json:"more"` // request the next page with ?after=<last key>
-}
-
 func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 	kind := chi.URLParam(r, "kind")
 	prefix, err1 := hex.DecodeString(r.URL.Query().Get("prefix"))
@@ -366,7 +312,7 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 	if len(after) == 0 {
 		after = nil // start at the first record, whose key may be empty
 	}
-	out, size, placed := Records{Records: []Record{}}, 0, false
+	out, size, placed := wire.Records{Records: []wire.Record{}}, 0, false
 	for rec, err := range a.cfg.Reader.Records(r.Context(), ledger.RecordKind(kind[0]), prefix, after) {
 		if err == nil {
 			err = r.Context().Err()
@@ -386,7 +332,7 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 			defer leave()
 			placed = true
 		}
-		out.Records = append(out.Records, Record{hex.EncodeToString(rec.Key), hex.EncodeToString(rec.Value)})
+		out.Records = append(out.Records, wire.Record{hex.EncodeToString(rec.Key), hex.EncodeToString(rec.Value)})
 	}
 	return writeJSON(w, out)
 }

@@ -20,7 +20,6 @@ import (
 	xtlog "golang.org/x/mod/sumdb/tlog"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -29,6 +28,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // noErrors is a log in which no error may appear, refusals that openapi.json does not have among them.
@@ -327,7 +328,7 @@ func TestProblems(t *testing.T) {
 		{"tile beyond the log", "GET", "/log/main/0/tile/0/009", nil, reason.NotFound, 404},
 		{"tile path not canonical", "GET", "/log/main/0/tile/0/9", nil, reason.NotFound, 404},
 		{"records that are no kind of the state's", "GET", "/v1/main/records/%00", nil, reason.BadRequest, 400},
-		{"too many statuses", "POST", "/v1/main/status", manyLeaves(api.MaxStatuses + 1), reason.BadRequest, 400},
+		{"too many statuses", "POST", "/v1/main/status", manyLeaves(wire.MaxStatuses + 1), reason.BadRequest, 400},
 		{"a status twice", "POST", "/v1/main/status", []byte(`{"leaves":[1,1]}`), reason.BadRequest, 400},
 		{"statuses beyond the log", "POST", "/v1/main/status", []byte(`{"leaves":[1,99999]}`), reason.NotFound, 404},
 		{"a key that is none of the request's", "POST", "/v1/main/status", []byte(`{"leaves":[1],"more":1}`), reason.BadRequest, 400},
@@ -363,7 +364,7 @@ func TestProblems(t *testing.T) {
 }
 
 func manyLeaves(n int) []byte {
-	b, err := json.Marshal(api.Leaves{Leaves: make([]uint64, n)})
+	b, err := json.Marshal(wire.Leaves{Leaves: make([]uint64, n)})
 	if err != nil {
 		panic(err)
 	}

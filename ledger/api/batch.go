@@ -7,34 +7,10 @@ import (
 	"net/http"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-)
-
-// Leaves is a request for the receipts or status proofs of several log entries. It must not contain duplicates.
-type Leaves struct {
-	Leaves []uint64 `json:"leaves"`          // at most 1,024 for receipts, MaxStatuses for statuses
-	Least  uint64   `json:"least,omitempty"` // the node waits until its tree has at least this size
-}
-
-// Receipts is the response to a request for receipts, in the order of the request.
-type Receipts struct {
-	Receipts []string `json:"receipts"`
-}
-
-// Statuses is the response to a request for status proofs. The good entries in one chunk of 1,024 share a proof.
-type Statuses struct {
-	Proofs []string `json:"proofs"`
-	Of     []int    `json:"of"` // Proofs[Of[i]] is the proof for Leaves[i]
-}
-
-const (
-	// MaxStatuses is the maximum number of entries in one request for status proofs.
-	MaxStatuses = 4096
-
-	// maxProofBytes limits the proofs in one response, in bytes. It is twice the size of 1,024 typical receipts.
-	maxProofBytes = 8 << 20
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // readJSON decodes a request body of at most limit bytes into v, and rejects unknown fields. A decoded value can take
@@ -66,7 +42,7 @@ func (a *api) readJSON(w http.ResponseWriter, r *http.Request, limit int64, most
 }
 
 // leaves reads a request for at most limit log entries.
-func (a *api) leaves(w http.ResponseWriter, r *http.Request, limit int) (q Leaves, err error) {
+func (a *api) leaves(w http.ResponseWriter, r *http.Request, limit int) (q wire.Leaves, err error) {
 	if err := a.readJSON(w, r, 24*int64(limit)+(1<<10), limit+8, &q); err != nil {
 		return q, err
 	}
@@ -87,8 +63,8 @@ func (a *api) leaves(w http.ResponseWriter, r *http.Request, limit int) (q Leave
 type responseSize struct{ size int }
 
 func (s *responseSize) add(p []byte) (string, error) {
-	if s.size += len(p); s.size > maxProofBytes {
-		return "", reason.New(reason.TooLarge, "the proofs exceed %d bytes; request fewer entries", maxProofBytes)
+	if s.size += len(p); s.size > wire.MaxProofBytes {
+		return "", reason.New(reason.TooLarge, "the proofs exceed %d bytes; request fewer entries", wire.MaxProofBytes)
 	}
 	return string(p), nil
 }
@@ -107,7 +83,7 @@ func (a *api) receipts(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer leave()
 	var size responseSize
-	out := Receipts{Receipts: []string{}}
+	out := wire.Receipts{Receipts: []string{}}
 	for _, i := range q.Leaves {
 		p, err := a.cfg.Reader.Receipt(r.Context(), i)
 		if err != nil {
@@ -123,7 +99,7 @@ func (a *api) receipts(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *api) statuses(w http.ResponseWriter, r *http.Request) error {
-	q, err := a.leaves(w, r, MaxStatuses)
+	q, err := a.leaves(w, r, wire.MaxStatuses)
 	if err != nil {
 		return err
 	}
@@ -136,7 +112,7 @@ func (a *api) statuses(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer leave()
 	var size responseSize
-	out := Statuses{Proofs: []string{}, Of: []int{}}
+	out := wire.Statuses{Proofs: []string{}, Of: []int{}}
 	shared := map[uint64]sharedProof{}
 	for _, leaf := range q.Leaves {
 		if n, ok := shared[leaf/ledger.ChunkLeaves]; ok && leaf < n.epoch && n.chunk.Get(leaf) == ledger.Good {

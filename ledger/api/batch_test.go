@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -64,11 +64,11 @@ func TestStatuses(t *testing.T) {
 	s := serve(t, 2500)
 	leaves := s.published()
 	s.suspend(t, "ACME-7", leaves[7])
-	q, err := json.Marshal(api.Leaves{Leaves: leaves})
+	q, err := json.Marshal(wire.Leaves{Leaves: leaves})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got api.Statuses
+	var got wire.Statuses
 	if err := json.Unmarshal(s.post(t, "/v1/main/status", q), &got); err != nil {
 		t.Fatal(err)
 	}
@@ -98,20 +98,20 @@ func TestStatuses(t *testing.T) {
 func TestStatusesFromLiars(t *testing.T) {
 	s := serve(t, 20)
 	leaves := s.published()
-	old := s.post(t, "/v1/main/status", mustJSON(t, api.Leaves{Leaves: leaves}))
+	old := s.post(t, "/v1/main/status", mustJSON(t, wire.Leaves{Leaves: leaves}))
 	s.suspend(t, "ACME-7", leaves[7])
-	new := s.post(t, "/v1/main/status", mustJSON(t, api.Leaves{Leaves: leaves}))
+	new := s.post(t, "/v1/main/status", mustJSON(t, wire.Leaves{Leaves: leaves}))
 	for _, c := range []struct {
 		name   string
 		answer []byte
 		code   reason.Code
 	}{
-		{"the neighbour's good for who is suspended", edit(t, new, func(a *api.Statuses) { a.Of[7] = a.Of[8] }), reason.BadCause},
-		{"the suspension of another", edit(t, new, func(a *api.Statuses) { a.Of[8] = a.Of[7] }), reason.BadCause},
-		{"one too few", edit(t, new, func(a *api.Statuses) { a.Of = a.Of[1:] }), reason.AnswerNotTrusted},
-		{"a proof that is not there", edit(t, new, func(a *api.Statuses) { a.Of[3] = len(a.Proofs) }), reason.AnswerNotTrusted},
-		{"a proof before the first", edit(t, new, func(a *api.Statuses) { a.Of[3] = -1 }), reason.AnswerNotTrusted},
-		{"a bit", edit(t, new, func(a *api.Statuses) { a.Proofs[0] = strings.Replace(a.Proofs[0], "index ", "index 1", 1) }), reason.NotIncluded},
+		{"the neighbour's good for who is suspended", edit(t, new, func(a *wire.Statuses) { a.Of[7] = a.Of[8] }), reason.BadCause},
+		{"the suspension of another", edit(t, new, func(a *wire.Statuses) { a.Of[8] = a.Of[7] }), reason.BadCause},
+		{"one too few", edit(t, new, func(a *wire.Statuses) { a.Of = a.Of[1:] }), reason.AnswerNotTrusted},
+		{"a proof that is not there", edit(t, new, func(a *wire.Statuses) { a.Of[3] = len(a.Proofs) }), reason.AnswerNotTrusted},
+		{"a proof before the first", edit(t, new, func(a *wire.Statuses) { a.Of[3] = -1 }), reason.AnswerNotTrusted},
+		{"a bit", edit(t, new, func(a *wire.Statuses) { a.Proofs[0] = strings.Replace(a.Proofs[0], "index ", "index 1", 1) }), reason.NotIncluded},
 		{"no JSON", []byte("<html>"), reason.AnswerNotTrusted},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -182,7 +182,7 @@ func TestSmallAnswers(t *testing.T) {
 	pass, refused := httputil.NewSingleHostReverseProxy(target), map[string]int{}
 	small := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		if q := (api.Leaves{}); json.Unmarshal(body, &q) == nil && len(q.Leaves) > 7 {
+		if q := (wire.Leaves{}); json.Unmarshal(body, &q) == nil && len(q.Leaves) > 7 {
 			refused[r.URL.Path]++
 			problem.Write(w, reason.New(reason.TooLarge, ""))
 			return

@@ -13,33 +13,11 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
-
-// Command is a call in JSON, for clients without a CBOR library. A client posts it to the command's prepare route,
-// signs ToBeSigned of the answer with its service key, and posts the answer with Signature to the command's route.
-type Command struct {
-	Arguments json.RawMessage `json:"arguments,omitempty"`
-	Business  string          `json:"business,omitempty"`
-	CallFile  string          `json:"call_file,omitempty"` // a call with detached signatures, in place of the two above
-	Key       string          `json:"key"`                 // the service key's id, in hexadecimal
-	Algorithm string          `json:"algorithm,omitempty"` // ES256 (the default), ES384 or EdDSA
-	Work      uint64          `json:"work,omitempty"`      // the work limit; by default the highest
-
-	Nonce      []byte    `json:"nonce,omitempty"`
-	Expiry     time.Time `json:"expiry,omitzero"`
-	ToBeSigned []byte    `json:"to_be_signed,omitempty"`
-	Signature  []byte    `json:"signature,omitempty"` // ECDSA signatures are r||s (RFC 9053, section 2.1)
-}
-
-// CommandResult is the answer to a command that was executed.
-type CommandResult struct {
-	Transaction string `json:"transaction"` // id
-	Leaf        uint64 `json:"leaf"`        // the index of the call's entry
-	*CallOutcome
-}
 
 // presigned is a signer whose signature, if any, was made by the client. It records what it is asked to sign.
 type presigned struct {
@@ -105,15 +83,15 @@ func (a *api) command(w http.ResponseWriter, r *http.Request) error {
 	if v.Code != reason.Accepted {
 		return &reason.Error{Code: v.Code, Detail: cmp.Or(v.Call, new(ledger.CallOutcome)).Message}
 	}
-	return writeJSON(w, CommandResult{hex.EncodeToString(res.ID[:]), v.Leaf, describeOutcome(v.Call)})
+	return writeJSON(w, wire.CommandResult{hex.EncodeToString(res.ID[:]), v.Leaf, wire.DescribeOutcome(v.Call)})
 }
 
-func readCommand(w http.ResponseWriter, r *http.Request) (*Command, error) {
+func readCommand(w http.ResponseWriter, r *http.Request) (*wire.Command, error) {
 	text, err := body(w, r, maxJSONBody)
 	if err != nil {
 		return nil, err
 	}
-	c, d := new(Command), json.NewDecoder(bytes.NewReader(text))
+	c, d := new(wire.Command), json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(c); err != nil {
 		return nil, reason.New(reason.BadRequest, "%.200v", err)
@@ -122,7 +100,7 @@ func readCommand(w http.ResponseWriter, r *http.Request) (*Command, error) {
 }
 
 // commandOffer builds the transaction of a command whose nonce and expiry are set.
-func (a *api) commandOffer(r *http.Request, c *Command) (*ledger.Offer, *presigned, error) {
+func (a *api) commandOffer(r *http.Request, c *wire.Command) (*ledger.Offer, *presigned, error) {
 	head, err := a.cfg.Reader.Head(r.Context())
 	if err != nil {
 		return nil, nil, err
@@ -142,7 +120,7 @@ func (a *api) commandOffer(r *http.Request, c *Command) (*ledger.Offer, *presign
 }
 
 // commandCall returns the call that a command describes.
-func (a *api) commandCall(r *http.Request, c *Command, channel ledger.Hash) (*ledger.Call, error) {
+func (a *api) commandCall(r *http.Request, c *wire.Command, channel ledger.Hash) (*ledger.Call, error) {
 	record, d, err := a.declared(r)
 	if err != nil {
 		return nil, err

@@ -9,18 +9,13 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // maxHistoryBytes ends a page of a history or of events early. It counts the bytes of the entries.
 const maxHistoryBytes = 512 << 10
-
-// ContractHistory is a page of the writes to a key, newest first, or of the calls with a business id, oldest first.
-type ContractHistory struct {
-	Entries []Proved `json:"entries"`
-	Next    uint64   `json:"next,omitempty"` // the parameter from of the next page; absent on the last
-}
 
 func (a *api) contractHistory(w http.ResponseWriter, r *http.Request) error {
 	c, err := a.deployed(r)
@@ -41,7 +36,7 @@ func (a *api) contractHistory(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer leave()
-	out := &ContractHistory{Entries: []Proved{}}
+	out := &wire.ContractHistory{Entries: []wire.Proved{}}
 	if values.Has("key") {
 		err = a.keyHistory(r.Context(), out, c.Name, values.Get("key"), from, limit)
 	} else {
@@ -53,7 +48,7 @@ func (a *api) contractHistory(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, out)
 }
 
-func (a *api) keyHistory(ctx context.Context, out *ContractHistory, name, key string, from uint64, limit int) (err error) {
+func (a *api) keyHistory(ctx context.Context, out *wire.ContractHistory, name, key string, from uint64, limit int) (err error) {
 	if out.Next = from; from == 0 {
 		if out.Next, err = a.currentWrite(ctx, name, key); err != nil {
 			return err
@@ -72,7 +67,7 @@ func (a *api) keyHistory(ctx context.Context, out *ContractHistory, name, key st
 	return nil
 }
 
-func (a *api) businessHistory(ctx context.Context, out *ContractHistory, prefix []byte, from uint64, limit int) error {
+func (a *api) businessHistory(ctx context.Context, out *wire.ContractHistory, prefix []byte, from uint64, limit int) error {
 	leaves, err := a.indexedCalls(ctx, prefix, from, limit+1)
 	if err != nil {
 		return err
@@ -106,12 +101,6 @@ func (a *api) indexedCalls(ctx context.Context, prefix []byte, from uint64, limi
 		}
 	}
 	return leaves, nil
-}
-
-// ContractEvents is a page of the calls of a contract that emitted events. It carries no proof.
-type ContractEvents struct {
-	Calls []Event `json:"calls"`
-	Next  uint64  `json:"next"` // the parameter from of the next request
 }
 
 // contractEvents answers a long poll or a request for server-sent events. It takes the parameters of the change feed.
@@ -173,8 +162,8 @@ func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, f *feed, name
 }
 
 // awaitEvents returns the next page of events. The page is empty if there were none within the wait.
-func (a *api) awaitEvents(ctx context.Context, f *feed, name string, from uint64, wait time.Duration) (*ContractEvents, error) {
-	page, enough := &ContractEvents{Calls: []Event{}, Next: from}, time.After(wait)
+func (a *api) awaitEvents(ctx context.Context, f *feed, name string, from uint64, wait time.Duration) (*wire.ContractEvents, error) {
+	page, enough := &wire.ContractEvents{Calls: []wire.Event{}, Next: from}, time.After(wait)
 	for {
 		_, changed, err := f.head(ctx)
 		if err != nil {

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,9 +11,10 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Contracts runs contract code on the final state. A *reason.Error is the contract's outcome.
@@ -48,26 +48,12 @@ func (a *api) contractRoutes(r routes) {
 	r.get("/contracts/{contract}/events", a.contractEvents, reading...)
 }
 
-// Contract describes a deployed contract. A list of contracts leaves out the declaration and the source.
-type Contract struct {
-	Deployment
-	Code        string                `json:"code"` // SHA-256 of the source
-	Leaf        uint64                `json:"leaf"` // the proposal or genesis operation that deployed this version
-	Declaration *contract.Declaration `json:"declaration,omitempty"`
-	Source      string                `json:"source,omitempty"`
-}
-
-// ContractList lists the deployed contracts by name.
-type ContractList struct {
-	Contracts []Contract `json:"contracts"`
-}
-
-func describeContract(c *ledger.ContractRecord) Contract {
-	return Contract{Deployment: *describeDeployment(&c.Deploy), Code: hex.EncodeToString(c.Code[:]), Leaf: c.Leaf}
+func describeContract(c *ledger.ContractRecord) wire.Contract {
+	return wire.Contract{Deployment: *wire.DescribeDeployment(&c.Deploy), Code: hex.EncodeToString(c.Code[:]), Leaf: c.Leaf}
 }
 
 func (a *api) listContracts(w http.ResponseWriter, r *http.Request) error {
-	out := ContractList{Contracts: []Contract{}}
+	out := wire.ContractList{Contracts: []wire.Contract{}}
 	for record, err := range a.cfg.Reader.Records(r.Context(), ledger.RecordContract, nil, nil) {
 		var c ledger.ContractRecord
 		if err == nil {
@@ -124,19 +110,6 @@ const (
 	mediaCBOR    = "application/cbor"
 )
 
-// QueryResult is the response to a query. It comes from one node and carries no proof.
-type QueryResult struct {
-	Result json.RawMessage `json:"result"`
-	Next   string          `json:"next,omitempty"` // page.after of the next page; absent on the last
-}
-
-// EncodedQueryResult is the answer to a query whose arguments were sent as CBOR.
-type EncodedQueryResult struct {
-	_      struct{} `cbor:",toarray"`
-	Result []byte
-	Next   string
-}
-
 func (a *api) query(w http.ResponseWriter, r *http.Request) error {
 	leave, err := problem.Admit(a.slots.queries, w, r)
 	if err != nil {
@@ -157,10 +130,10 @@ func (a *api) query(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if r.Header.Get("Content-Type") != mediaCBOR {
-		return writeJSON(w, QueryResult{valueJSON(result), next})
+		return writeJSON(w, wire.QueryResult{wire.ValueJSON(result), next})
 	}
 	w.Header().Set("Content-Type", mediaCBOR)
-	_, _ = w.Write(ledger.Encode(EncodedQueryResult{Result: result, Next: next})) // the client may be gone
+	_, _ = w.Write(ledger.Encode(wire.EncodedQueryResult{Result: result, Next: next})) // the client may be gone
 	return nil
 }
 
@@ -231,14 +204,6 @@ func pageLimit(values url.Values, name string) (int, error) {
 	return int(n), nil
 }
 
-// Value is the current value of a contract's key, with the proofs that verify.Value checks.
-type Value struct {
-	Write
-	Leaf        uint64 `json:"leaf"`
-	Receipt     string `json:"receipt"`
-	StatusProof string `json:"status_proof"`
-}
-
 // currentWrite returns the index of the last write to a key.
 func (a *api) currentWrite(ctx context.Context, name, key string) (uint64, error) {
 	var v ledger.ValueRecord
@@ -273,24 +238,24 @@ func (a *api) value(w http.ResponseWriter, r *http.Request) error {
 		if entry.Write == nil {
 			return ledger.ErrBadRecord
 		}
-		return writeJSON(w, Value{*entry.Write, leaf, entry.Receipt, string(status.Proof)})
+		return writeJSON(w, wire.Value{*entry.Write, leaf, entry.Receipt, string(status.Proof)})
 	}
 	return ledger.ErrBusy
 }
 
-func (a *api) describedEntry(ctx context.Context, leaf uint64) (Event, error) {
+func (a *api) describedEntry(ctx context.Context, leaf uint64) (wire.Event, error) {
 	entry, err := a.cfg.Reader.Entry(ctx, leaf)
 	if err != nil {
-		return Event{}, err
+		return wire.Event{}, err
 	}
-	return Describe(leaf, entry)
+	return wire.Describe(leaf, entry)
 }
 
-func (a *api) provedEntry(ctx context.Context, leaf uint64) (Proved, error) {
+func (a *api) provedEntry(ctx context.Context, leaf uint64) (wire.Proved, error) {
 	event, err := a.describedEntry(ctx, leaf)
 	if err != nil {
-		return Proved{}, err
+		return wire.Proved{}, err
 	}
 	receipt, err := a.cfg.Reader.Receipt(ctx, leaf)
-	return Proved{Event: event, Receipt: string(receipt)}, err
+	return wire.Proved{Event: event, Receipt: string(receipt)}, err
 }

@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -79,8 +79,8 @@ func TestCutOffIsTold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	event, err := api.Describe(cut, entry)
-	if err != nil || event.Kind != "cut-off" || event.CutOff == nil || event.CutOffs[0].Covers(cut, other, &api.Publication{Voucher: "00"}) {
+	event, err := wire.Describe(cut, entry)
+	if err != nil || event.Kind != "cut-off" || event.CutOff == nil || event.CutOffs[0].Covers(cut, other, &wire.Publication{Voucher: "00"}) {
 		t.Errorf("%+v, %v", event, err)
 	}
 }

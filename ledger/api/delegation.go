@@ -3,24 +3,18 @@ package api
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Delegations stores the OCSP responder certificates that registered CAs issue for this node. The node uses them in
 // OCSP responses about those CAs' certificates. Delegate returns once the certificate is stored and in use. A rejection
 // is a *reason.Error.
 type Delegations interface {
-	Delegate(ctx context.Context, certificate []byte) (*Delegated, error)
-}
-
-// Delegated describes the responder certificate that the node now uses.
-type Delegated struct {
-	Certificate string    `json:"certificate"` // SHA-256 of the responder certificate, hex
-	Until       time.Time `json:"until"`       // its expiry
+	Delegate(ctx context.Context, certificate []byte) (*wire.Delegated, error)
 }
 
 // delegate accepts a responder certificate from any client, because the CA's signature authenticates it.

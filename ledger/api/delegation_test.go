@@ -11,22 +11,23 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // taking takes certificates while it is let.
 type taking struct{ asked, let chan struct{} }
 
-func (x taking) Delegate(ctx context.Context, der []byte) (*api.Delegated, error) {
+func (x taking) Delegate(ctx context.Context, der []byte) (*wire.Delegated, error) {
 	x.asked <- struct{}{}
 	<-x.let
 	if len(der) == 1 {
 		return nil, reason.New(reason.DelegationForm, "")
 	}
 	sum := ledger.Sum(der)
-	return &api.Delegated{Certificate: hex.EncodeToString(sum[:]), Until: time.Unix(1_800_000_000, 0)}, nil
+	return &wire.Delegated{Certificate: hex.EncodeToString(sum[:]), Until: time.Unix(1_800_000_000, 0)}, nil
 }
 
 // TestDelegations: what is too large is not judged, and one client has four certificates judged at a time.

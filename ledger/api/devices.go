@@ -5,53 +5,25 @@ import (
 	"net/http"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
-// MaxDevices bounds the devices of one request.
-const MaxDevices = 256
-
-// DeviceIDs asks for the current state of devices.
-type DeviceIDs struct {
-	// IDs has 1 to MaxDevices hashes in hex. Each is the id of an identity key, or a device hash. A device hash stands
-	// for the key that the device has now.
-	IDs []string `json:"ids"`
-}
-
-// Devices answers DeviceIDs, in the same order.
-type Devices struct {
-	Devices []DeviceState `json:"devices"`
-}
-
-// DeviceState has the proofs of one device's state. The node reports that they are complete, and that is not proved.
-type DeviceState struct {
-	Certificates []ProvedEntry `json:"certificates"`         // the identity certificates over the key, oldest first; empty if not published
-	Life         *ProvedEntry  `json:"life,omitempty"`       // the last lifecycle event, which names the holder
-	Activation   *ProvedEntry  `json:"activation,omitempty"` // the holder's activation
-}
-
-// ProvedEntry is a log entry in its shortest verifiable form.
-type ProvedEntry struct {
-	Receipt     string `json:"receipt"`                // a C2SP tlog-proof
-	Certificate []byte `json:"certificate,omitempty"`  // the DER that the entry publishes, which the receipt leaves out
-	StatusProof string `json:"status_proof,omitempty"` // of a certificate or an activation
-}
-
 func (a *api) devices(w http.ResponseWriter, r *http.Request) error {
-	var q DeviceIDs
-	if err := a.readJSON(w, r, 32<<10, MaxDevices+8, &q); err != nil {
+	var q wire.DeviceIDs
+	if err := a.readJSON(w, r, 32<<10, wire.MaxDevices+8, &q); err != nil {
 		return err
 	}
-	if len(q.IDs) == 0 || len(q.IDs) > MaxDevices {
-		return reason.New(reason.BadRequest, "%d ids; send 1 to %d", len(q.IDs), MaxDevices)
+	if len(q.IDs) == 0 || len(q.IDs) > wire.MaxDevices {
+		return reason.New(reason.BadRequest, "%d ids; send 1 to %d", len(q.IDs), wire.MaxDevices)
 	}
 	leave, err := problem.Admit(a.slots.batches, w, r)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	x, out := deviceProver{ctx: r.Context(), reader: a.cfg.Reader}, Devices{}
+	x, out := deviceProver{ctx: r.Context(), reader: a.cfg.Reader}, wire.Devices{}
 	for _, s := range q.IDs {
 		id, err := ledger.ParseHash(s)
 		if err != nil {
@@ -73,8 +45,8 @@ type deviceProver struct {
 	size   responseSize
 }
 
-func (x *deviceProver) device(id ledger.Hash) (DeviceState, error) {
-	out := DeviceState{Certificates: []ProvedEntry{}}
+func (x *deviceProver) device(id ledger.Hash) (wire.DeviceState, error) {
+	out := wire.DeviceState{Certificates: []wire.ProvedEntry{}}
 	k, err := keyOrDevice(ledger.RecordsOf(x.ctx, x.reader), id)
 	if err != nil || k == nil {
 		return out, err
@@ -113,7 +85,7 @@ func keyOrDevice(get ledger.GetRecord, id ledger.Hash) (*ledger.KeyRecord, error
 	return ledger.ReadKey(get, p.Key)
 }
 
-func (x *deviceProver) entry(leaf uint64, withStatus bool) (*ProvedEntry, error) {
+func (x *deviceProver) entry(leaf uint64, withStatus bool) (*wire.ProvedEntry, error) {
 	entry, err := x.reader.Entry(x.ctx, leaf)
 	if err != nil {
 		return nil, err
@@ -128,7 +100,7 @@ func (x *deviceProver) entry(leaf uint64, withStatus bool) (*ProvedEntry, error)
 			return nil, err
 		}
 	}
-	out := &ProvedEntry{Receipt: string(receipt), Certificate: ledger.PublishedIn(entry)}
+	out := &wire.ProvedEntry{Receipt: string(receipt), Certificate: ledger.PublishedIn(entry)}
 	x.size.size += len(out.Receipt) + len(out.Certificate)
 	out.StatusProof, err = x.size.add(status.Proof)
 	return out, err
@@ -136,14 +108,14 @@ func (x *deviceProver) entry(leaf uint64, withStatus bool) (*ProvedEntry, error)
 
 // operatorCertificates returns the operator certificates in a device's record, with their receipts and status
 // histories.
-func (x explainer) operatorCertificates(key ledger.Hash) ([]CertificateHistory, error) {
+func (x explainer) operatorCertificates(key ledger.Hash) ([]wire.CertificateHistory, error) {
 	k, err := ledger.ReadKey(ledger.RecordsOf(x.ctx, x.reader), key)
 	if err != nil || k == nil {
 		return nil, err
 	}
-	var out []CertificateHistory
+	var out []wire.CertificateHistory
 	for _, leaf := range k.Issued {
-		var c CertificateHistory
+		var c wire.CertificateHistory
 		if c.Publication, err = x.prove(leaf); err != nil {
 			return nil, err
 		}
@@ -157,7 +129,7 @@ func (x explainer) operatorCertificates(key ledger.Hash) ([]CertificateHistory, 
 
 // findOperator looks for an operator certificate by its SHA-256. If there is one, it adds its device's lifecycle to the
 // explanation and returns its status.
-func (x explainer) findOperator(out *Explanation, der ledger.Hash) (*ledger.CertificateInfo, error) {
+func (x explainer) findOperator(out *wire.Explanation, der ledger.Hash) (*ledger.CertificateInfo, error) {
 	get := ledger.RecordsOf(x.ctx, x.reader)
 	leaf, found, err := ledger.FindOperatorCertificate(get, der)
 	if err != nil || !found {

@@ -11,61 +11,16 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const maxChanges = 100 // status changes or lifecycle events per page
 
-// Explanation collects everything that the log records about a certificate. Each [Proved] entry carries its receipt.
-// The node does not prove that the lists are complete.
-type Explanation struct {
-	Certificate string    `json:"certificate"` // SHA-256 of the DER, hex
-	Key         string    `json:"key"`         // key id, hex; empty when the certificate does not parse
-	AsOf        time.Time `json:"as_of"`       // time of the state that was read
-	Size        uint64    `json:"size"`        // tree size of that state
-
-	Publication *Proved  `json:"publication,omitempty"` // nil if the certificate is not published
-	Grants      []Proved `json:"grants"`                // registrations of the owner, the endorser and the namespaces
-	Course
-	Barred   bool     `json:"barred"`   // the key is blocklisted
-	Siblings []uint64 `json:"siblings"` // log indexes of the key's other certificates
-	Life     []Proved `json:"life"`     // the device's lifecycle events, oldest first
-	MoreLife bool     `json:"more_life"`
-
-	Refusals     []Refused `json:"refusals"` // rejected attempts to publish it, oldest first
-	MoreRefusals bool      `json:"more_refusals"`
-
-	Held   *time.Time  `json:"held,omitempty"` // when this node accepted a revocation that is still pending
-	Expect Expectation `json:"expect"`
-}
-
 // pendingReader is implemented by a Reader that reports pending revocations.
 type pendingReader interface {
 	Held(ctx context.Context, leaf uint64) (since time.Time, held bool, err error)
-}
-
-// Course is the status history of a publication or an activation.
-type Course struct {
-	Changes     []Proved `json:"changes"`                // oldest first
-	MoreChanges bool     `json:"more_changes"`           // older changes are omitted; request them from /explain with ?before=
-	Status      string   `json:"status"`                 // good, suspended, revoked; "no status" when not published
-	StatusProof string   `json:"status_proof,omitempty"` // in the format of /status
-}
-
-// Proved is a log entry with its receipt.
-type Proved struct {
-	Event
-	Receipt string `json:"receipt"` // a C2SP tlog-proof
-}
-
-// Expectation describes the results that a relying party should see for a certificate.
-type Expectation struct {
-	Verdict  Verdict `json:"verdict"`  // the result of `quorate status`; accepted means good
-	Sentence string  `json:"sentence"` // explains the verdict
-	OCSP     string  `json:"ocsp"`     // "good", "unknown", "revoked, REASON", or an RFC 6960 error such as "tryLater"
-	// A CA issued it, so members without that CA's responder certificate answer "unauthorized".
-	ByCA bool `json:"by_ca"`
 }
 
 func (a *api) explainLeaf(w http.ResponseWriter, r *http.Request) error {
@@ -136,14 +91,14 @@ type explainer struct {
 	reader ledger.Reader
 }
 
-func (x explainer) explain(der []byte, before uint64, now time.Time) (*Explanation, error) {
+func (x explainer) explain(der []byte, before uint64, now time.Time) (*wire.Explanation, error) {
 	h, err := x.reader.Head(x.ctx)
 	if err != nil {
 		return nil, err
 	}
 	sum := ledger.Sum(der)
-	out := &Explanation{Certificate: hex.EncodeToString(sum[:]), AsOf: h.Time, Size: h.Size, Grants: []Proved{}, Siblings: []uint64{}, Life: []Proved{},
-		Refusals: []Refused{}, Course: Course{Changes: []Proved{}, Status: ledger.NoStatus.String()}}
+	out := &wire.Explanation{Certificate: hex.EncodeToString(sum[:]), AsOf: h.Time, Size: h.Size, Grants: []wire.Proved{}, Siblings: []uint64{}, Life: []wire.Proved{},
+		Refusals: []wire.Refused{}, Course: wire.Course{Changes: []wire.Proved{}, Status: ledger.NoStatus.String()}}
 	var info *ledger.CertificateInfo
 	cert, parseErr := profile.Read(der)
 	if parseErr == nil { // an unparsable certificate is never published, but may have rejections
@@ -172,13 +127,13 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*Explanati
 	if code, _ := reason.CodeOf(parseErr); code == reason.DERTrailing && len(out.Refusals) == 0 {
 		return nil, reason.New(reason.BadRequest, "the body has extra bytes after the certificate")
 	}
-	out.Expect = Expect(info, cert, out.Held != nil, h.Time, now)
+	out.Expect = wire.Expect(info, cert, out.Held != nil, h.Time, now)
 	return out, nil
 }
 
 // find looks a certificate up, and adds the details of its key and device to out. It returns nil if the certificate is
 // not published.
-func (x explainer) find(out *Explanation, cert *profile.Certificate, sum ledger.Hash) (info *ledger.CertificateInfo, err error) {
+func (x explainer) find(out *wire.Explanation, cert *profile.Certificate, sum ledger.Hash) (info *ledger.CertificateInfo, err error) {
 	key := ledger.Sum(cert.SPKI)
 	out.Key = hex.EncodeToString(key[:])
 	if info, err := x.findOperator(out, sum); info != nil || err != nil {
@@ -211,7 +166,7 @@ func (x explainer) cuts(target []byte) ([]ledger.Cut, error) {
 }
 
 // cutBy returns the log indexes of the bulk revocations that cover a publication.
-func (x explainer) cutBy(p *Publication, leaf uint64) (out []uint64, err error) {
+func (x explainer) cutBy(p *wire.Publication, leaf uint64) (out []uint64, err error) {
 	for _, id := range []string{p.Voucher, p.Owner, p.ServiceKey, p.Batch} {
 		if id == "" {
 			continue
@@ -234,7 +189,7 @@ func (x explainer) cutBy(p *Publication, leaf uint64) (out []uint64, err error) 
 }
 
 // published adds a publication, its registrations and its status history to out.
-func (x explainer) published(out *Explanation, info *ledger.CertificateInfo, before uint64) error {
+func (x explainer) published(out *wire.Explanation, info *ledger.CertificateInfo, before uint64) error {
 	p, err := x.prove(info.Leaf)
 	if err != nil {
 		return err
@@ -252,7 +207,7 @@ func (x explainer) published(out *Explanation, info *ledger.CertificateInfo, bef
 
 // statusHistory returns an entry's status and its newest changes below the log index before, limited to most. For a
 // publication, the changes include the bulk revocations that cover it.
-func (x explainer) statusHistory(leaf, before uint64, most int, pub *Publication) (out Course, err error) {
+func (x explainer) statusHistory(leaf, before uint64, most int, pub *wire.Publication) (out wire.Course, err error) {
 	after := ledger.ChangeKey(leaf, before)
 	leaves, more, err := x.newest(ledger.RecordChange, after[:8], after, most, func(key []byte) (uint64, error) {
 		_, change, err := ledger.ParseChangeKey(key)
@@ -282,7 +237,7 @@ func (x explainer) statusHistory(leaf, before uint64, most int, pub *Publication
 }
 
 // lifecycle returns a device's newest lifecycle events, oldest first, and reports whether there are older ones.
-func (x explainer) lifecycle(device ledger.Hash) ([]Proved, bool, error) {
+func (x explainer) lifecycle(device ledger.Hash) ([]wire.Proved, bool, error) {
 	leaves, more, err := x.newest(ledger.RecordLife, device[:], nil, maxChanges, func(key []byte) (uint64, error) {
 		_, leaf, err := ledger.ParseLifeKey(key)
 		return leaf, err
@@ -315,8 +270,8 @@ func (x explainer) newest(kind ledger.RecordKind, prefix, after []byte, most int
 	return leaves, more, nil
 }
 
-func (x explainer) proveAll(leaves []uint64) ([]Proved, error) {
-	out := []Proved{}
+func (x explainer) proveAll(leaves []uint64) ([]wire.Proved, error) {
+	out := []wire.Proved{}
 	for _, leaf := range leaves {
 		p, err := x.prove(leaf)
 		if err != nil {
@@ -328,7 +283,7 @@ func (x explainer) proveAll(leaves []uint64) ([]Proved, error) {
 }
 
 // grants adds the entries that registered a publication's owner, line key or CA, and namespaces to out.
-func (x explainer) grants(out *Explanation, p *Publication) error {
+func (x explainer) grants(out *wire.Explanation, p *wire.Publication) error {
 	var org ledger.OrgRecord
 	var key ledger.RegisteredKey
 	var ca ledger.CARecord
@@ -379,54 +334,15 @@ func (x explainer) grants(out *Explanation, p *Publication) error {
 	return nil
 }
 
-func (x explainer) prove(leaf uint64) (Proved, error) {
+func (x explainer) prove(leaf uint64) (wire.Proved, error) {
 	entry, err := x.reader.Entry(x.ctx, leaf)
 	if err != nil {
-		return Proved{}, err
+		return wire.Proved{}, err
 	}
-	event, err := Describe(leaf, entry)
+	event, err := wire.Describe(leaf, entry)
 	if err != nil {
-		return Proved{}, err
+		return wire.Proved{}, err
 	}
 	receipt, err := x.reader.Receipt(x.ctx, leaf)
-	return Proved{event, string(receipt)}, err
-}
-
-// MaxAge is the default for the oldest state that a relying party accepts.
-const MaxAge = 10 * time.Minute
-
-// Expect returns the results that package verify and OCSP give for a certificate at the time now, based on this
-// channel's state at asOf. The info is nil if the certificate is not published, and cert is nil if it does not parse.
-// If held is true, a revocation is pending, which affects only the OCSP result.
-func Expect(info *ledger.CertificateInfo, cert *profile.Certificate, held bool, asOf, now time.Time) Expectation {
-	const onHold = "revoked, certificateHold"
-	if now.Before(asOf) {
-		now = asOf // the local clock is behind
-	}
-	code, ocsp := reason.UnknownCertificate, "unknown"
-	if info != nil && cert != nil {
-		code, ocsp = reason.Accepted, "good"
-		switch t := now.Unix(); {
-		case info.Status == ledger.Revoked:
-			code, ocsp = reason.RevokedCertificate, "revoked, "+ledger.ReasonName(info.Reason)
-		case info.Status == ledger.Suspended && now.Sub(asOf) > MaxAge:
-			code, ocsp = reason.Stale, onHold
-		case info.Status == ledger.Suspended:
-			code, ocsp = reason.SuspendedCert, onHold
-		case now.Sub(asOf) > MaxAge:
-			code = reason.Stale
-		case t < cert.NotBefore:
-			code = reason.BeforeValidity
-		case t > cert.NotAfter:
-			code = reason.AfterValidity
-		}
-	}
-	out := Expectation{Verdict{Code: code, Reason: code.String()}, reason.Of(code).Sentence, ocsp, cert != nil && cert.Issued()}
-	if code == reason.Accepted {
-		out.Sentence = "The certificate is published and valid."
-	}
-	if held && ocsp == "good" {
-		out.OCSP = onHold
-	}
-	return out
+	return wire.Proved{event, string(receipt)}, err
 }

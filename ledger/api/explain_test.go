@@ -14,11 +14,12 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // history publishes certificate 0, changes its status to and fro, and has another refused twice.
@@ -74,7 +75,7 @@ func TestExplain(t *testing.T) {
 		e.Expect.Verdict.Code != reason.RevokedCertificate || len(e.Refusals) != 0 {
 		t.Errorf("%v %s %+v", got, e.Status, e.Expect)
 	}
-	var byLeaf api.Explanation
+	var byLeaf wire.Explanation
 	if err := json.Unmarshal(s.get(t, fmt.Sprintf("/v1/main/explain/%d", leaf)), &byLeaf); err != nil || byLeaf.Certificate != e.Certificate || len(byLeaf.Changes) != 3 {
 		t.Errorf("by leaf: %+v %v", byLeaf.Certificate, err)
 	}
@@ -138,7 +139,7 @@ func TestExpectNow(t *testing.T) {
 		{ledger.Revoked, 0, 11 * time.Minute, reason.RevokedCertificate},
 	} {
 		info := &ledger.CertificateInfo{Standing: ledger.Standing{Status: c.status}}
-		if got := api.Expect(info, cert, false, from.Add(c.asOf), from.Add(c.now)); got.Verdict.Code != c.want {
+		if got := wire.Expect(info, cert, false, from.Add(c.asOf), from.Add(c.now)); got.Verdict.Code != c.want {
 			t.Errorf("%v as of %v, at %v: %v, want %v", c.status, c.asOf, c.now, got.Verdict.Reason, c.want)
 		}
 	}
@@ -184,7 +185,7 @@ func TestExplainIsBounded(t *testing.T) {
 	line := ledger.Sum(s.c.SPKI("acme-cells/line"))
 	send([]string{"acme-cells/admin-1", "acme-cells/admin-2"},
 		ledger.EncodeBody(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeLineKey, Target: line[:], From: leaf, Reason: ledger.PrivilegeWithdrawn}))
-	var page api.Explanation
+	var page wire.Explanation
 	if err := json.Unmarshal(s.get(t, fmt.Sprint("/v1/main/explain/", leaf)), &page); err != nil {
 		t.Fatal(err)
 	}
@@ -197,12 +198,12 @@ func TestExplainIsBounded(t *testing.T) {
 	if n := len(e.Changes); n != len(flips)+1 || e.MoreChanges || e.Changes[n-1].Leaf != last {
 		t.Errorf("%d changes (more: %v)", n, e.MoreChanges)
 	}
-	for name, alter := range map[string]func(*api.Explanation){
-		"empty":           func(e *api.Explanation) { e.Changes = nil },
-		"the first again": func(e *api.Explanation) { e.Changes = page.Changes },
-		"altered":         func(e *api.Explanation) { e.Changes[0].Change.Reason = "keyCompromise" },
+	for name, alter := range map[string]func(*wire.Explanation){
+		"empty":           func(e *wire.Explanation) { e.Changes = nil },
+		"the first again": func(e *wire.Explanation) { e.Changes = page.Changes },
+		"altered":         func(e *wire.Explanation) { e.Changes[0].Change.Reason = "keyCompromise" },
 	} {
-		if _, err := liar(t, s, func(e *api.Explanation) {
+		if _, err := liar(t, s, func(e *wire.Explanation) {
 			if !e.MoreChanges {
 				alter(e)
 			}
@@ -219,32 +220,32 @@ func TestExplainBelievesNothing(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		der   []byte
-		alter func(*api.Explanation)
+		alter func(*wire.Explanation)
 		ok    bool
 	}{
-		{"nothing", published, func(*api.Explanation) {}, true},
-		{"the expectation", published, func(e *api.Explanation) { e.Expect.OCSP = "good" }, true}, // it is made anew
-		{"another certificate", published, func(e *api.Explanation) { e.Certificate = e.Key }, false},
-		{"another key", published, func(e *api.Explanation) { e.Key = e.Certificate }, false},
-		{"another owner", published, func(e *api.Explanation) { e.Publication.Publication.Owner = "00" }, false},
-		{"another evidence", published, func(e *api.Explanation) { e.Publication.Publication.Evidence = "chain" }, false},
-		{"another name of the owner", published, func(e *api.Explanation) { e.Grants[0].Organisation.LegalName = "Others" }, false},
-		{"a grant left out", published, func(e *api.Explanation) { e.Grants = e.Grants[1:] }, false},
-		{"a grant that is another's", published, func(e *api.Explanation) { e.Grants[0] = e.Changes[0] }, false},
-		{"the last change left out", published, func(e *api.Explanation) { e.Changes = e.Changes[:2] }, false},
-		{"all changes left out", published, func(e *api.Explanation) { e.Changes = nil }, false},
-		{"changes out of order", published, func(e *api.Explanation) { slices.Reverse(e.Changes) }, false},
-		{"a change twice", published, func(e *api.Explanation) { e.Changes[1] = e.Changes[0] }, false},
-		{"another reason", published, func(e *api.Explanation) { e.Changes[2].Change.Reason = "keyCompromise" }, false},
-		{"the receipt of another leaf", published, func(e *api.Explanation) { e.Changes[1].Receipt = e.Changes[0].Receipt }, false},
-		{"another status", published, func(e *api.Explanation) { e.Status = "good" }, false},
-		{"no status proof", published, func(e *api.Explanation) { e.StatusProof = "" }, false},
-		{"not published, yet changed", published, func(e *api.Explanation) { e.Publication = nil }, false},
-		{"refused", refused, func(*api.Explanation) {}, true},
-		{"the sentence", refused, func(e *api.Explanation) { e.Refusals[0].Sentence = "Pay us." }, true}, // it is made anew
-		{"refused for another reason", refused, func(e *api.Explanation) { e.Refusals[0].Code = reason.KeyBarred }, false},
-		{"refused as another profile", refused, func(e *api.Explanation) { e.Refusals[0].Profile = 2 }, false},
-		{"another operation", refused, func(e *api.Explanation) { e.Refusals[0].Position = 1 }, false},
+		{"nothing", published, func(*wire.Explanation) {}, true},
+		{"the expectation", published, func(e *wire.Explanation) { e.Expect.OCSP = "good" }, true}, // it is made anew
+		{"another certificate", published, func(e *wire.Explanation) { e.Certificate = e.Key }, false},
+		{"another key", published, func(e *wire.Explanation) { e.Key = e.Certificate }, false},
+		{"another owner", published, func(e *wire.Explanation) { e.Publication.Publication.Owner = "00" }, false},
+		{"another evidence", published, func(e *wire.Explanation) { e.Publication.Publication.Evidence = "chain" }, false},
+		{"another name of the owner", published, func(e *wire.Explanation) { e.Grants[0].Organisation.LegalName = "Others" }, false},
+		{"a grant left out", published, func(e *wire.Explanation) { e.Grants = e.Grants[1:] }, false},
+		{"a grant that is another's", published, func(e *wire.Explanation) { e.Grants[0] = e.Changes[0] }, false},
+		{"the last change left out", published, func(e *wire.Explanation) { e.Changes = e.Changes[:2] }, false},
+		{"all changes left out", published, func(e *wire.Explanation) { e.Changes = nil }, false},
+		{"changes out of order", published, func(e *wire.Explanation) { slices.Reverse(e.Changes) }, false},
+		{"a change twice", published, func(e *wire.Explanation) { e.Changes[1] = e.Changes[0] }, false},
+		{"another reason", published, func(e *wire.Explanation) { e.Changes[2].Change.Reason = "keyCompromise" }, false},
+		{"the receipt of another leaf", published, func(e *wire.Explanation) { e.Changes[1].Receipt = e.Changes[0].Receipt }, false},
+		{"another status", published, func(e *wire.Explanation) { e.Status = "good" }, false},
+		{"no status proof", published, func(e *wire.Explanation) { e.StatusProof = "" }, false},
+		{"not published, yet changed", published, func(e *wire.Explanation) { e.Publication = nil }, false},
+		{"refused", refused, func(*wire.Explanation) {}, true},
+		{"the sentence", refused, func(e *wire.Explanation) { e.Refusals[0].Sentence = "Pay us." }, true}, // it is made anew
+		{"refused for another reason", refused, func(e *wire.Explanation) { e.Refusals[0].Code = reason.KeyBarred }, false},
+		{"refused as another profile", refused, func(e *wire.Explanation) { e.Refusals[0].Profile = 2 }, false},
+		{"another operation", refused, func(e *wire.Explanation) { e.Refusals[0].Position = 1 }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cl := liar(t, s, c.alter)
@@ -329,18 +330,18 @@ func TestExplainRefusedRekeys(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name  string
-		alter func(*api.Refused)
+		alter func(*wire.Refused)
 		ok    bool
 	}{
-		{"nothing", func(*api.Refused) {}, true},
-		{"another new certificate", func(r *api.Refused) { r.Rekey.New = r.Rekey.Old }, true}, // it is made anew
-		{"another body", func(r *api.Refused) { r.Rekey.Body[len(r.Rekey.Body)-1] ^= 1 }, false},
-		{"a body that is none", func(r *api.Refused) { r.Rekey.Body = []byte("x") }, false},
-		{"another profile", func(r *api.Refused) { r.Profile = 2 }, false},
-		{"another issuer", func(r *api.Refused) { r.Issuer = strings.Repeat("1", 64) }, false},
-		{"as a publication", func(r *api.Refused) { r.Rekey = nil }, false},
+		{"nothing", func(*wire.Refused) {}, true},
+		{"another new certificate", func(r *wire.Refused) { r.Rekey.New = r.Rekey.Old }, true}, // it is made anew
+		{"another body", func(r *wire.Refused) { r.Rekey.Body[len(r.Rekey.Body)-1] ^= 1 }, false},
+		{"a body that is none", func(r *wire.Refused) { r.Rekey.Body = []byte("x") }, false},
+		{"another profile", func(r *wire.Refused) { r.Profile = 2 }, false},
+		{"another issuer", func(r *wire.Refused) { r.Issuer = strings.Repeat("1", 64) }, false},
+		{"as a publication", func(r *wire.Refused) { r.Rekey = nil }, false},
 	} {
-		cl := liar(t, l.served, func(e *api.Explanation) { c.alter(&e.Refusals[0]) })
+		cl := liar(t, l.served, func(e *wire.Explanation) { c.alter(&e.Refusals[0]) })
 		if e, err := cl.Explain(t.Context(), next); (err == nil) != c.ok || c.ok && e.Refusals[0].Rekey.New == e.Refusals[0].Rekey.Old {
 			t.Errorf("%s: %v", c.name, err)
 		}

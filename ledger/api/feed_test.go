@@ -17,13 +17,14 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // again serves the same node with another configuration.
@@ -116,7 +117,7 @@ func (s *served) entries(t *testing.T, r *bufio.Reader, from, next uint64) {
 		if e.event == "checkpoint" {
 			continue
 		}
-		var got api.Event
+		var got wire.Event
 		if err := json.Unmarshal([]byte(e.data), &got); err != nil {
 			t.Fatal(err)
 		}
@@ -197,20 +198,20 @@ func TestFollower(t *testing.T) {
 func TestFollowerBelievesNothing(t *testing.T) {
 	testtier.SkipShort(t)
 	s := serve(t, 300)
-	get := func(path string) (page api.Events) {
+	get := func(path string) (page wire.Events) {
 		if err := json.Unmarshal(s.get(t, path), &page); err != nil {
 			t.Fatal(err)
 		}
 		return page
 	}
-	raw := func(e api.Event) json.RawMessage {
+	raw := func(e wire.Event) json.RawMessage {
 		b, err := json.Marshal(e)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return b
 	}
-	parsed := func(m json.RawMessage) (e api.Event) {
+	parsed := func(m json.RawMessage) (e wire.Event) {
 		if err := json.Unmarshal(m, &e); err != nil {
 			t.Fatal(err)
 		}
@@ -218,31 +219,31 @@ func TestFollowerBelievesNothing(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name  string
-		alter func(*api.Events)
+		alter func(*wire.Events)
 		ok    bool
 	}{
-		{"nothing", func(*api.Events) {}, true},
-		{"what is told of a leaf", func(p *api.Events) { // is not looked at
+		{"nothing", func(*wire.Events) {}, true},
+		{"what is told of a leaf", func(p *wire.Events) { // is not looked at
 			e := parsed(p.Events[9])
 			e.Kind, e.Leaf = "lies", 7
 			p.Events[9] = raw(e)
 		}, true},
-		{"a leaf's bytes", func(p *api.Events) {
+		{"a leaf's bytes", func(p *wire.Events) {
 			e := parsed(p.Events[9])
 			e.Entry[len(e.Entry)-1] ^= 1
 			p.Events[9] = raw(e)
 		}, false},
-		{"one left out", func(p *api.Events) { p.Events = append(p.Events[:9:9], p.Events[10:]...) }, false},
-		{"two changed places", func(p *api.Events) { p.Events[9], p.Events[10] = p.Events[10], p.Events[9] }, false},
-		{"one twice", func(p *api.Events) { p.Events = append(p.Events[:10:10], p.Events[9:]...) }, false},
-		{"the last left out", func(p *api.Events) { p.Events = p.Events[:len(p.Events)-1] }, false},
-		{"all left out", func(p *api.Events) { p.Events = nil }, false},
-		{"all left out, and a proof for that", func(p *api.Events) { p.Events, p.Path = nil, nil }, false},
-		{"no proof", func(p *api.Events) { p.Path = nil }, false},
-		{"another proof", func(p *api.Events) { p.Path[0], p.Path[1] = p.Path[1], p.Path[0] }, false},
-		{"a proof that is none", func(p *api.Events) { p.Path[0] = "x" }, false},
-		{"a checkpoint nobody cosigned", func(p *api.Events) { p.Checkpoint = p.Checkpoint[:strings.Index(p.Checkpoint, "ca-a")] }, false},
-		{"from elsewhere", func(p *api.Events) { p.From = 1 }, false},
+		{"one left out", func(p *wire.Events) { p.Events = append(p.Events[:9:9], p.Events[10:]...) }, false},
+		{"two changed places", func(p *wire.Events) { p.Events[9], p.Events[10] = p.Events[10], p.Events[9] }, false},
+		{"one twice", func(p *wire.Events) { p.Events = append(p.Events[:10:10], p.Events[9:]...) }, false},
+		{"the last left out", func(p *wire.Events) { p.Events = p.Events[:len(p.Events)-1] }, false},
+		{"all left out", func(p *wire.Events) { p.Events = nil }, false},
+		{"all left out, and a proof for that", func(p *wire.Events) { p.Events, p.Path = nil, nil }, false},
+		{"no proof", func(p *wire.Events) { p.Path = nil }, false},
+		{"another proof", func(p *wire.Events) { p.Path[0], p.Path[1] = p.Path[1], p.Path[0] }, false},
+		{"a proof that is none", func(p *wire.Events) { p.Path[0] = "x" }, false},
+		{"a checkpoint nobody cosigned", func(p *wire.Events) { p.Checkpoint = p.Checkpoint[:strings.Index(p.Checkpoint, "ca-a")] }, false},
+		{"from elsewhere", func(p *wire.Events) { p.From = 1 }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -364,7 +365,7 @@ func TestPollOutlivesTimeouts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	var page api.Events
+	var page wire.Events
 	if err := json.NewDecoder(resp.Body).Decode(&page); err != nil || resp.StatusCode != http.StatusOK || page.Next != h.Size {
 		t.Errorf("%s %+v %v", resp.Status, page, err)
 	}

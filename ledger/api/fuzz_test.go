@@ -9,9 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // FuzzAsk: whatever a follower asks for, it is refused or within the limits, and a leaf has one spelling.
@@ -53,7 +54,7 @@ func FuzzDescribe(f *testing.F) {
 	op.Body, op.Effects.Time = ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Invalidity: &never}), never
 	f.Add(op.Encode())
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		e, err := Describe(1, raw)
+		e, err := wire.Describe(1, raw)
 		if err != nil {
 			return
 		}
@@ -61,7 +62,7 @@ func FuzzDescribe(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var back Event
+		var back wire.Event
 		if err := json.Unmarshal(out, &back); err != nil || string(back.Entry) != string(raw) || back.Kind == "" {
 			t.Errorf("%s does not read back: %v", out, err)
 		}
@@ -88,7 +89,7 @@ func FuzzBodies(f *testing.F) {
 		if !refused(err) && len(got.Leaves) > 64 {
 			t.Errorf("%d leaves", len(got.Leaves))
 		}
-		var q Certificates
+		var q wire.Certificates
 		if refused(a.readJSON(httptest.NewRecorder(), request(), 1<<10, 1<<10, &q)) {
 			return
 		}

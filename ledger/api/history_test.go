@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // lived is a node on whose log ACME-1 has a life, under the newest rules.
@@ -179,41 +179,41 @@ func TestHistoryBelievesNothing(t *testing.T) {
 	testtier.SkipShort(t)
 	l := live(t)
 	l.all()
-	cut := func(events []api.Proved, i int) []api.Proved { return slices.Delete(slices.Clone(events), i, i+1) }
+	cut := func(events []wire.Proved, i int) []wire.Proved { return slices.Delete(slices.Clone(events), i, i+1) }
 	for _, c := range []struct {
 		name  string
-		alter func(*api.History)
+		alter func(*wire.History)
 		ok    bool
 	}{
-		{"nothing", func(*api.History) {}, true},
-		{"another device", func(h *api.History) { h.Device = strings.Repeat("0", 64) }, false},
-		{"the first event left out", func(h *api.History) { h.Life = h.Life[1:] }, false},
-		{"an event left out", func(h *api.History) { h.Life = cut(h.Life, 1) }, false},
-		{"a rekey left out", func(h *api.History) { h.Life = cut(h.Life, 2) }, false},
-		{"all events left out", func(h *api.History) { h.Life, h.Claims = nil, nil }, false},
-		{"the first event left out, and more said to be there", func(h *api.History) { h.Life, h.MoreLife = h.Life[1:], true }, true},
-		{"the last events left out", func(h *api.History) { h.Life = h.Life[:3]; h.Claims = h.Claims[:1] }, false},
-		{"events out of order", func(h *api.History) { slices.Reverse(h.Life) }, false},
-		{"an event twice", func(h *api.History) { h.Life = append(h.Life, h.Life[5]) }, false},
-		{"another holder", func(h *api.History) { h.Life[5].Life.Holder = h.Life[0].Life.Holder }, false},
-		{"another step before", func(h *api.History) { h.Life[1].Life.Previous++ }, false},
-		{"a status change among the events", func(h *api.History) { h.Life[1] = h.Claims[0].Changes[0] }, false},
-		{"the receipt of another leaf", func(h *api.History) { h.Life[1].Receipt = h.Life[0].Receipt }, false},
-		{"another certificate's publication", func(h *api.History) { h.Certificates[0].Publication = h.Certificates[1].Publication }, false},
-		{"a certificate left out", func(h *api.History) { h.Certificates = h.Certificates[1:] }, false},
-		{"no certificate", func(h *api.History) { h.Certificates = nil }, false},
-		{"another status", func(h *api.History) { h.Certificates[0].Status = "good" }, false},
-		{"a revocation left out", func(h *api.History) { h.Certificates[0].Changes = nil }, false},
-		{"another's status proof", func(h *api.History) { h.Certificates[0].StatusProof = h.Certificates[2].StatusProof }, false},
-		{"a claim left out", func(h *api.History) { h.Claims = h.Claims[1:] }, false},
-		{"a claim left out, and more said to be there", func(h *api.History) { h.Claims, h.MoreClaims = h.Claims[1:], true }, true},
-		{"claims out of order", func(h *api.History) { slices.Reverse(h.Claims) }, false},
-		{"a use that stands", func(h *api.History) { h.Claims[1].Status = "good" }, false},
-		{"the end of a use left out", func(h *api.History) { h.Claims[1].Changes = nil }, false},
-		{"nobody's name", func(h *api.History) { h.Organisations = nil }, false},
-		{"the owner's name alone", func(h *api.History) { h.Organisations = h.Organisations[:1] }, false},
-		{"another name", func(h *api.History) { h.Organisations[0].Organisation.Name = "others" }, false},
-		{"a name by another leaf", func(h *api.History) { h.Organisations[0] = h.Life[0] }, false},
+		{"nothing", func(*wire.History) {}, true},
+		{"another device", func(h *wire.History) { h.Device = strings.Repeat("0", 64) }, false},
+		{"the first event left out", func(h *wire.History) { h.Life = h.Life[1:] }, false},
+		{"an event left out", func(h *wire.History) { h.Life = cut(h.Life, 1) }, false},
+		{"a rekey left out", func(h *wire.History) { h.Life = cut(h.Life, 2) }, false},
+		{"all events left out", func(h *wire.History) { h.Life, h.Claims = nil, nil }, false},
+		{"the first event left out, and more said to be there", func(h *wire.History) { h.Life, h.MoreLife = h.Life[1:], true }, true},
+		{"the last events left out", func(h *wire.History) { h.Life = h.Life[:3]; h.Claims = h.Claims[:1] }, false},
+		{"events out of order", func(h *wire.History) { slices.Reverse(h.Life) }, false},
+		{"an event twice", func(h *wire.History) { h.Life = append(h.Life, h.Life[5]) }, false},
+		{"another holder", func(h *wire.History) { h.Life[5].Life.Holder = h.Life[0].Life.Holder }, false},
+		{"another step before", func(h *wire.History) { h.Life[1].Life.Previous++ }, false},
+		{"a status change among the events", func(h *wire.History) { h.Life[1] = h.Claims[0].Changes[0] }, false},
+		{"the receipt of another leaf", func(h *wire.History) { h.Life[1].Receipt = h.Life[0].Receipt }, false},
+		{"another certificate's publication", func(h *wire.History) { h.Certificates[0].Publication = h.Certificates[1].Publication }, false},
+		{"a certificate left out", func(h *wire.History) { h.Certificates = h.Certificates[1:] }, false},
+		{"no certificate", func(h *wire.History) { h.Certificates = nil }, false},
+		{"another status", func(h *wire.History) { h.Certificates[0].Status = "good" }, false},
+		{"a revocation left out", func(h *wire.History) { h.Certificates[0].Changes = nil }, false},
+		{"another's status proof", func(h *wire.History) { h.Certificates[0].StatusProof = h.Certificates[2].StatusProof }, false},
+		{"a claim left out", func(h *wire.History) { h.Claims = h.Claims[1:] }, false},
+		{"a claim left out, and more said to be there", func(h *wire.History) { h.Claims, h.MoreClaims = h.Claims[1:], true }, true},
+		{"claims out of order", func(h *wire.History) { slices.Reverse(h.Claims) }, false},
+		{"a use that stands", func(h *wire.History) { h.Claims[1].Status = "good" }, false},
+		{"the end of a use left out", func(h *wire.History) { h.Claims[1].Changes = nil }, false},
+		{"nobody's name", func(h *wire.History) { h.Organisations = nil }, false},
+		{"the owner's name alone", func(h *wire.History) { h.Organisations = h.Organisations[:1] }, false},
+		{"another name", func(h *wire.History) { h.Organisations[0].Organisation.Name = "others" }, false},
+		{"a name by another leaf", func(h *wire.History) { h.Organisations[0] = h.Life[0] }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h, err := liar(t, l.served, c.alter).History(t.Context(), l.device, 0)
@@ -248,13 +248,13 @@ func TestHistoryOfAVotedHolder(t *testing.T) {
 	l.transfer("ACME-1", "op-new", owners+" op-new/admin-1")
 	for _, c := range []struct {
 		name  string
-		alter func(*api.History)
+		alter func(*wire.History)
 		ok    bool
 	}{
-		{"nothing", func(*api.History) {}, true},
-		{"the vote left out", func(h *api.History) { h.Organisations = h.Organisations[:2] }, false},
-		{"the proposal left out", func(h *api.History) { h.Organisations = slices.Delete(h.Organisations, 1, 2) }, false},
-		{"a vote before its proposal", func(h *api.History) { h.Organisations[1], h.Organisations[2] = h.Organisations[2], h.Organisations[1] }, false},
+		{"nothing", func(*wire.History) {}, true},
+		{"the vote left out", func(h *wire.History) { h.Organisations = h.Organisations[:2] }, false},
+		{"the proposal left out", func(h *wire.History) { h.Organisations = slices.Delete(h.Organisations, 1, 2) }, false},
+		{"a vote before its proposal", func(h *wire.History) { h.Organisations[1], h.Organisations[2] = h.Organisations[2], h.Organisations[1] }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h, err := liar(t, l.served, c.alter).History(t.Context(), l.device, 0)

@@ -2,39 +2,16 @@ package api
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"net/http"
 	"slices"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
-
-// Certificates is a request for the log indexes of certificates.
-type Certificates struct {
-	Certificates []CertificateName `json:"certificates"` // 1 to 1,024, without duplicates
-	// Settled makes the node wait until everything that its member has cosigned so far is final on the node.
-	Settled bool `json:"settled,omitempty"`
-	// Least makes the node wait until its tree has at least this size.
-	Least uint64 `json:"least,omitempty"`
-}
-
-// CertificateName is a ledger.CertificateName as JSON.
-type CertificateName struct {
-	Key         string `json:"key"`         // hex
-	Certificate string `json:"certificate"` // hex
-}
-
-// Places is the response to [Certificates]. The client verifies each log index by fetching its receipt. The node signs
-// a statement for the certificates that it does not know.
-type Places struct {
-	Leaves  []*uint64 `json:"leaves"`            // in request order; null if not published
-	Absence []byte    `json:"absence,omitempty"` // a ledger.Absence that covers all null results
-	Epoch   string    `json:"epoch,omitempty"`   // receipt of the epoch that Absence refers to
-}
 
 // Settler waits for blocks to become final on this node.
 type Settler interface {
@@ -50,7 +27,7 @@ type AbsenceSigner struct {
 	Key    ledger.Signer // its responder key
 }
 
-func parseNames(in []CertificateName) (out []ledger.CertificateName, err error) {
+func parseNames(in []wire.CertificateName) (out []ledger.CertificateName, err error) {
 	if len(in) == 0 || len(in) > ledger.MaxOperations {
 		return nil, reason.New(reason.BadRequest, "the request has %d certificates; send 1 to %d", len(in), ledger.MaxOperations)
 	}
@@ -73,7 +50,7 @@ func parseNames(in []CertificateName) (out []ledger.CertificateName, err error) 
 }
 
 func (a *api) certificates(w http.ResponseWriter, r *http.Request) error {
-	var q Certificates
+	var q wire.Certificates
 	if err := a.readJSON(w, r, 256<<10, 2*ledger.MaxOperations+8, &q); err != nil {
 		return err
 	}
@@ -99,7 +76,7 @@ func (a *api) certificates(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := Places{Leaves: make([]*uint64, len(names))}
+	out := wire.Places{Leaves: make([]*uint64, len(names))}
 	var absent []ledger.CertificateName
 	for i, n := range names {
 		if out.Leaves[i], err = a.findLeaf(r.Context(), n); err != nil {
@@ -175,9 +152,4 @@ func (a *api) signAbsence(epoch []byte, absent []ledger.CertificateName) ([]byte
 	slices.SortFunc(absent, ledger.CertificateName.Compare)
 	s := ledger.AbsenceStatement{Member: a.cfg.AbsenceSigner.Member, Size: c.Size, Root: c.Root, Absent: absent}
 	return s.Sign(a.cfg.AbsenceSigner.Key)
-}
-
-// Name converts a certificate name to its JSON form.
-func Name(n ledger.CertificateName) CertificateName {
-	return CertificateName{hex.EncodeToString(n.Key[:]), hex.EncodeToString(n.Certificate[:])}
 }

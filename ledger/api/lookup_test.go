@@ -17,13 +17,14 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -70,13 +71,13 @@ func TestLookup(t *testing.T) {
 func TestLookupFromLiars(t *testing.T) {
 	s := serve(t, 3)
 	never := s.c.Device("ACME-never", "acme-cells.example", 0)
-	ask := mustJSON(t, api.Certificates{Certificates: []api.CertificateName{api.Name(nameOf(t, never))}})
+	ask := mustJSON(t, wire.Certificates{Certificates: []wire.CertificateName{wire.Name(nameOf(t, never))}})
 	real := s.post(t, "/v1/main/certificates", ask)
 	other := s.c.Device("ACME-other", "acme-cells.example", 0)
-	another := s.post(t, "/v1/main/certificates", mustJSON(t, api.Certificates{Certificates: []api.CertificateName{api.Name(nameOf(t, other))}}))
+	another := s.post(t, "/v1/main/certificates", mustJSON(t, wire.Certificates{Certificates: []wire.CertificateName{wire.Name(nameOf(t, other))}}))
 	s.suspend(t, "ACME-0", s.published()[0])
 	newer := s.post(t, "/v1/main/certificates", ask)
-	var fresh api.Places
+	var fresh wire.Places
 	if err := json.Unmarshal(newer, &fresh); err != nil {
 		t.Fatal(err)
 	}
@@ -92,10 +93,10 @@ func TestLookupFromLiars(t *testing.T) {
 		{"what was true before", real, nil, 1, 0},
 		{"the same, too old", real, reason.New(reason.Stale, "%v", old), 0, reason.Stale},
 		{"the word about another certificate", another, nil, 0, reason.AnswerNotTrusted},
-		{"an old word under a newer epoch", edit(t, real, func(p *api.Places) { p.Epoch = fresh.Epoch }), nil, 0, reason.BadAbsence},
-		{"no word", edit(t, real, func(p *api.Places) { p.Absence = nil }), nil, 0, reason.BadAbsence},
-		{"no epoch", edit(t, real, func(p *api.Places) { p.Epoch = "" }), nil, 0, reason.BadProofFile},
-		{"a bit of it", edit(t, real, func(p *api.Places) { p.Absence[50] ^= 1 }), nil, 0, reason.BadAbsence},
+		{"an old word under a newer epoch", edit(t, real, func(p *wire.Places) { p.Epoch = fresh.Epoch }), nil, 0, reason.BadAbsence},
+		{"no word", edit(t, real, func(p *wire.Places) { p.Absence = nil }), nil, 0, reason.BadAbsence},
+		{"no epoch", edit(t, real, func(p *wire.Places) { p.Epoch = "" }), nil, 0, reason.BadProofFile},
+		{"a bit of it", edit(t, real, func(p *wire.Places) { p.Absence[50] ^= 1 }), nil, 0, reason.BadAbsence},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -232,9 +233,9 @@ func TestCertificatesProblems(t *testing.T) {
 	s := serve(t, 1)
 	h := strings.Repeat("00", 32)
 	one := `{"key":"` + h + `","certificate":"` + h + `"}`
-	var many []api.CertificateName
+	var many []wire.CertificateName
 	for i := range ledger.MaxOperations + 1 {
-		many = append(many, api.Name(ledger.CertificateName{Key: ledger.Hash{byte(i >> 8), byte(i)}}))
+		many = append(many, wire.Name(ledger.CertificateName{Key: ledger.Hash{byte(i >> 8), byte(i)}}))
 	}
 	for _, c := range []struct {
 		name, body string
@@ -242,7 +243,7 @@ func TestCertificatesProblems(t *testing.T) {
 		status     int
 	}{
 		{"none", `{"certificates":[]}`, reason.BadRequest, 400},
-		{"1,025", string(mustJSON(t, api.Certificates{Certificates: many})), reason.BadRequest, 400},
+		{"1,025", string(mustJSON(t, wire.Certificates{Certificates: many})), reason.BadRequest, 400},
 		{"one twice", `{"certificates":[` + one + `,` + one + `]}`, reason.BadRequest, 400},
 		{"half a hash", `{"certificates":[{"key":"00","certificate":"` + h + `"}]}`, reason.BadRequest, 400},
 		{"no certificate's hash", `{"certificates":[{"key":"` + h + `"}]}`, reason.BadRequest, 400},
@@ -260,8 +261,8 @@ func TestCertificatesProblems(t *testing.T) {
 		resp.Body.Close()
 	}
 	// The most that may be asked for is answered, and signed for.
-	var got api.Places
-	if err := json.Unmarshal(s.post(t, "/v1/main/certificates", mustJSON(t, api.Certificates{Certificates: many[1:]})), &got); err != nil {
+	var got wire.Places
+	if err := json.Unmarshal(s.post(t, "/v1/main/certificates", mustJSON(t, wire.Certificates{Certificates: many[1:]})), &got); err != nil {
 		t.Fatal(err)
 	}
 	if _, x, err := ledger.ParseAbsence(got.Absence); err != nil || len(x.Absent) != ledger.MaxOperations || len(got.Leaves) != ledger.MaxOperations {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 const (
@@ -22,20 +23,6 @@ const (
 	maxBuilders = 4
 )
 
-// Proven links the entries that a follower has received to a cosigned checkpoint.
-type Proven struct {
-	Next       uint64   `json:"next"`       // number of entries so far, which is the next index to request
-	Checkpoint string   `json:"checkpoint"` // the newest checkpoint, cosigned by a quorum
-	Path       []string `json:"path"`       // consistency proof (RFC 6962 section 2.1.2) from size Next to the checkpoint; base64
-}
-
-// Events is a page of the change feed.
-type Events struct {
-	From   uint64            `json:"from"`
-	Events []json.RawMessage `json:"events"` // each an Event
-	Proven
-}
-
 // pageKey identifies a page. Requests from the same index under the same checkpoint get the same bytes.
 type pageKey struct {
 	from uint64
@@ -45,7 +32,7 @@ type pageKey struct {
 // page is a cached page. The first request for it builds it.
 type page struct {
 	once   sync.Once
-	events Events
+	events wire.Events
 	err    error
 }
 
@@ -64,7 +51,7 @@ func newPages(r ledger.Reader) *pages {
 }
 
 // get returns the page of events that starts at from, as of the head h. The page is shared and must not be modified.
-func (p *pages) get(ctx context.Context, from uint64, h ledger.Head) (Events, error) {
+func (p *pages) get(ctx context.Context, from uint64, h ledger.Head) (wire.Events, error) {
 	key := pageKey{from, string(h.Note)}
 	p.mu.Lock()
 	at, ok := p.kept[key]
@@ -101,29 +88,29 @@ func (p *pages) forget(key pageKey, failed *page) {
 }
 
 // build creates a page from at most one entry bundle and the tiles of the consistency proof.
-func (p *pages) build(ctx context.Context, from uint64, h ledger.Head) (Events, error) {
-	out := Events{From: from, Events: []json.RawMessage{}, Proven: Proven{Next: from, Checkpoint: string(h.Note), Path: []string{}}}
+func (p *pages) build(ctx context.Context, from uint64, h ledger.Head) (wire.Events, error) {
+	out := wire.Events{From: from, Events: []json.RawMessage{}, Proven: wire.Proven{Next: from, Checkpoint: string(h.Note), Path: []string{}}}
 	if bundle, ok := tlog.TileAt(tlog.EntriesLevel, from/tlog.TileWidth, h.Size); ok && from < h.Size {
 		raw, err := p.reader.Tile(ctx, bundle)
 		if err != nil {
-			return Events{}, fmt.Errorf("reading events: %w", err)
+			return wire.Events{}, fmt.Errorf("reading events: %w", err)
 		}
 		entries, err := tlog.SplitBundle(raw)
 		if err != nil {
-			return Events{}, fmt.Errorf("reading events: %w", err)
+			return wire.Events{}, fmt.Errorf("reading events: %w", err)
 		}
 		size := 0
 		for _, e := range entries[from%tlog.TileWidth:] {
 			if size >= pageBytes {
 				break
 			}
-			event, err := Describe(out.Next, e)
+			event, err := wire.Describe(out.Next, e)
 			if err != nil {
-				return Events{}, err
+				return wire.Events{}, err
 			}
 			line, err := json.Marshal(event)
 			if err != nil {
-				return Events{}, err
+				return wire.Events{}, err
 			}
 			out.Events, size = append(out.Events, line), size+len(e)
 			out.Next++
@@ -131,7 +118,7 @@ func (p *pages) build(ctx context.Context, from uint64, h ledger.Head) (Events, 
 	}
 	path, err := tlog.ConsistencyProof(tileReader{ctx, p.reader}, out.Next, h.Size)
 	if err != nil {
-		return Events{}, err
+		return wire.Events{}, err
 	}
 	for _, hash := range path {
 		out.Path = append(out.Path, base64.StdEncoding.EncodeToString(hash[:]))

@@ -2,153 +2,17 @@ package api
 
 import (
 	"encoding/binary"
-	"encoding/hex"
-	"maps"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // maxProposals is the number of proposals per page.
 const maxProposals = 100
-
-// Proposal describes the log entry of a proposal.
-type Proposal struct {
-	Title      string      `json:"title"`
-	Member     uint64      `json:"member"`     // the proposer's number; 0 if a finding created it
-	Digest     string      `json:"digest"`     // hash of the operation body, hex; votes refer to it
-	Operations []Operation `json:"operations"` // they take effect together
-	Expires    time.Time   `json:"expires"`    // end of voting
-	Hold       uint64      `json:"hold_ms"`    // delay between approval and effect, in milliseconds
-	Time       time.Time   `json:"time"`       // block time
-}
-
-// Operation describes one operation of a proposal.
-type Operation struct {
-	Kind string `json:"kind"`
-	Body []byte `json:"body"` // the operation's bytes, base64
-	Registered
-}
-
-// Vote describes the log entry of a vote.
-type Vote struct {
-	Proposal uint64    `json:"proposal"` // log index of the proposal
-	Choice   string    `json:"choice"`   // approve, reject, abstain
-	Digest   string    `json:"digest"`
-	Members  []uint64  `json:"members"`            // numbers of the voting members
-	Decision string    `json:"decision,omitempty"` // approved or rejected, if this vote decided the proposal
-	Time     time.Time `json:"time"`               // block time
-}
-
-// Withdrawal describes the withdrawal of a proposal, either as a log entry or as an operation in another proposal.
-type Withdrawal struct {
-	Proposal uint64 `json:"proposal"` // log index of the proposal
-}
-
-// Standing is the status of a proposal, as the node reports it.
-type Standing struct {
-	State  string      `json:"state"`             // open, waiting, in-force, rejected, withdrawn, expired, failed
-	Needed uint64      `json:"needed"`            // approvals required, as of the last vote
-	Due    *time.Time  `json:"due,omitempty"`     // when a waiting proposal takes effect
-	Height uint64      `json:"height,omitempty"`  // block height at which it took effect or failed
-	Code   reason.Code `json:"code,omitempty"`    // why it failed
-	Reason string      `json:"reason,omitempty"`  // the slug of Code
-	Ended  uint64      `json:"decided,omitempty"` // log index of the deciding vote or the withdrawal
-}
-
-// ProposalPage is a proposal with its status and each member's last vote. Every entry carries its receipt.
-type ProposalPage struct {
-	AsOf       time.Time `json:"as_of"`
-	Size       uint64    `json:"size"` // tree size at AsOf
-	Proposal   Proved    `json:"proposal"`
-	Votes      []Proved  `json:"votes"`                // in log order
-	Withdrawal *Proved   `json:"withdrawal,omitempty"` // the withdrawal, or the proposal to withdraw this one
-	Standing   Standing  `json:"standing"`
-}
-
-// Proposals is a page of the list of proposals, newest first.
-type Proposals struct {
-	AsOf      time.Time       `json:"as_of"`
-	Proposals []ProposalTitle `json:"proposals"`
-	More      bool            `json:"more"` // request older ones with ?before=<last log index>
-}
-
-// ProposalTitle summarises a proposal in a list.
-type ProposalTitle struct {
-	Leaf     uint64    `json:"leaf"`
-	Title    string    `json:"title"`
-	Member   uint64    `json:"member"`
-	Digest   string    `json:"digest"`
-	Approve  []uint64  `json:"approve"` // members, by number
-	Reject   []uint64  `json:"reject"`
-	Expires  time.Time `json:"expires"`
-	Standing Standing  `json:"standing"`
-}
-
-// Row returns the proposal's summary.
-func (p *ProposalPage) Row() ProposalTitle {
-	x := p.Proposal.Proposal
-	out := ProposalTitle{Leaf: p.Proposal.Leaf, Title: x.Title, Member: x.Member, Digest: x.Digest, Approve: []uint64{}, Reject: []uint64{}, Expires: x.Expires, Standing: p.Standing}
-	last := map[uint64]string{} // a member that changed its vote can appear in two entries
-	for _, v := range p.Votes {
-		for _, m := range v.Vote.Members {
-			last[m] = v.Vote.Choice
-		}
-	}
-	for _, m := range slices.Sorted(maps.Keys(last)) {
-		switch last[m] {
-		case ledger.Approve.String():
-			out.Approve = append(out.Approve, m)
-		case ledger.Reject.String():
-			out.Reject = append(out.Reject, m)
-		}
-	}
-	return out
-}
-
-// proposer returns the number of the member that made a proposal, or 0.
-func proposer(op *ledger.OpLeaf) uint64 {
-	if len(op.Effects.Members) == 1 {
-		return op.Effects.Members[0]
-	}
-	return 0
-}
-
-func describeProposal(p *ledger.Propose, member uint64, op *ledger.OpLeaf) *Proposal {
-	digest := ledger.Sum(op.Body)
-	out := &Proposal{Title: p.Title, Member: member, Digest: hex.EncodeToString(digest[:]), Operations: []Operation{}, Expires: jsonTime(p.Expires), Hold: uint64(p.Hold),
-		Time: jsonTime(op.Effects.Time)}
-	seed := ledger.ProposalSeed(p.Nonce, out.Member)
-	for i, body := range p.Bodies {
-		o := Operation{Body: body}
-		if _, args, err := ledger.ParseBody(body); err == nil {
-			o.Kind, o.Registered = describeRegistration(args, ledger.RecordID(seed, uint16(i)))
-		}
-		out.Operations = append(out.Operations, o)
-	}
-	return out
-}
-
-func describeVote(v *ledger.Vote, op *ledger.OpLeaf) *Vote {
-	return &Vote{Proposal: v.Proposal, Choice: v.Choice.String(), Digest: hex.EncodeToString(v.Digest[:]), Members: append([]uint64{}, op.Effects.Members...),
-		Decision: op.Effects.Decision.String(), Time: jsonTime(op.Effects.Time)}
-}
-
-func describeStanding(p *ledger.ProposalRecord) Standing {
-	s := Standing{State: p.State.String(), Needed: p.Needed, Height: p.Height, Code: p.Code, Ended: p.Leaf}
-	if p.State == ledger.ProposalWaiting {
-		due := jsonTime(p.Due())
-		s.Due = &due
-	}
-	if p.Code != 0 {
-		s.Reason = p.Code.String()
-	}
-	return s
-}
 
 func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 	before, err := leafBefore(r)
@@ -164,7 +28,7 @@ func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := Proposals{AsOf: h.Time, Proposals: []ProposalTitle{}}
+	out := wire.Proposals{AsOf: h.Time, Proposals: []wire.ProposalTitle{}}
 	// Only members make proposals, so there are few and a scan from the start is cheap.
 	for rec, err := range a.cfg.Reader.Records(r.Context(), ledger.RecordProposal, nil, nil) {
 		if err != nil {
@@ -181,25 +45,10 @@ func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 		if len(out.Proposals) == maxProposals {
 			out.Proposals, out.More = out.Proposals[1:], true
 		}
-		out.Proposals = append(out.Proposals, DescribeProposal(leaf, &p))
+		out.Proposals = append(out.Proposals, wire.DescribeProposal(leaf, &p))
 	}
 	slices.Reverse(out.Proposals)
 	return writeJSON(w, out)
-}
-
-// DescribeProposal returns the summary of the proposal at the log index leaf.
-func DescribeProposal(leaf uint64, p *ledger.ProposalRecord) ProposalTitle {
-	t := ProposalTitle{Leaf: leaf, Title: p.Title, Member: p.Member, Digest: hex.EncodeToString(p.Digest[:]), Approve: []uint64{}, Reject: []uint64{},
-		Expires: jsonTime(p.Expires), Standing: describeStanding(p)}
-	for _, v := range p.Votes {
-		switch v.Choice {
-		case ledger.Approve:
-			t.Approve = append(t.Approve, v.Member)
-		case ledger.Reject:
-			t.Reject = append(t.Reject, v.Member)
-		}
-	}
-	return t
 }
 
 func (a *api) proposal(w http.ResponseWriter, r *http.Request) error {
@@ -221,7 +70,7 @@ func (a *api) proposal(w http.ResponseWriter, r *http.Request) error {
 }
 
 // proposal reads a proposal and proves its leaves.
-func (x explainer) proposal(leaf uint64) (*ProposalPage, error) {
+func (x explainer) proposal(leaf uint64) (*wire.ProposalPage, error) {
 	h, err := x.reader.Head(x.ctx)
 	if err != nil {
 		return nil, err
@@ -234,7 +83,7 @@ func (x explainer) proposal(leaf uint64) (*ProposalPage, error) {
 	if !found {
 		return nil, reason.New(reason.NotFound, "log entry %d is not a proposal", leaf)
 	}
-	out := &ProposalPage{AsOf: h.Time, Size: h.Size, Votes: []Proved{}, Standing: describeStanding(&rec)}
+	out := &wire.ProposalPage{AsOf: h.Time, Size: h.Size, Votes: []wire.Proved{}, Standing: wire.DescribeStanding(&rec)}
 	if out.Proposal, err = x.prove(leaf); err != nil {
 		return nil, err
 	}

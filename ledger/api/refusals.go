@@ -9,33 +9,13 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // maxRefusals is the number of rejections that an explanation lists. It keeps the newest.
 const maxRefusals = 16
-
-// Refused describes a rejected operation on a certificate. The embedded entry is the transaction that contained it.
-type Refused struct {
-	Proved
-	Position uint64        `json:"position"`         // index of the operation in the transaction
-	Profile  uint64        `json:"profile"`          // the requested profile
-	Issuer   string        `json:"issuer,omitempty"` // SHA-256 of the CA certificate named as endorser, hex
-	Rekey    *RefusedRekey `json:"rekey,omitempty"`  // set if the operation was a rekey to or from the certificate
-
-	Code     reason.Code `json:"code"`
-	Reason   string      `json:"reason"`
-	Sentence string      `json:"sentence"` // what happened and what to do
-}
-
-// RefusedRekey describes a rejected rekey. The transaction contains the digest of Body, and the other fields derive
-// from Body.
-type RefusedRekey struct {
-	Old  string `json:"old"`  // id of the device's key, hex
-	New  string `json:"new"`  // SHA-256 of the certificate over the new key, hex
-	Body []byte `json:"body"` // the encoded operation
-}
 
 // attempt is a rejection as the index records it.
 type attempt struct {
@@ -43,12 +23,12 @@ type attempt struct {
 	position uint16
 	profile  uint64
 	ca       *ledger.Hash
-	rekey    *RefusedRekey
+	rekey    *wire.RefusedRekey
 }
 
 // refusals adds the rejected attempts to publish a certificate, under any profile, or to replace it by a rekey. It
 // reads only the newest, because any authorised submitter can add more.
-func (x explainer) refusals(out *Explanation, der []byte, cert *profile.Certificate) error {
+func (x explainer) refusals(out *wire.Explanation, der []byte, cert *profile.Certificate) error {
 	issuers, err := x.issuers(cert)
 	if err != nil {
 		return err
@@ -83,7 +63,7 @@ func (x explainer) refusals(out *Explanation, der []byte, cert *profile.Certific
 			return fmt.Errorf("entry %d is indexed as a rejection but is not one", f.tx)
 		}
 		v := proved.Transaction.Verdicts[f.position]
-		r := Refused{Proved: proved, Position: uint64(f.position), Profile: f.profile, Rekey: f.rekey, Code: v.Code, Reason: v.Reason, Sentence: reason.Of(v.Code).Sentence}
+		r := wire.Refused{Proved: proved, Position: uint64(f.position), Profile: f.profile, Rekey: f.rekey, Code: v.Code, Reason: v.Reason, Sentence: reason.Of(v.Code).Sentence}
 		if f.ca != nil {
 			r.Issuer = hex.EncodeToString(f.ca[:])
 		}
@@ -121,23 +101,11 @@ func (x explainer) rekeys(der []byte, cert *profile.Certificate) (found []attemp
 		if err != nil {
 			return nil, err
 		}
-		if described, step := RekeyOf(rec.Value, der, cert); described != nil {
+		if described, step := wire.RekeyOf(rec.Value, der, cert); described != nil {
 			found = append(found, attempt{tx: tx, position: position, profile: step.Profile, ca: step.CA, rekey: described})
 		}
 	}
 	return found, nil
-}
-
-// RekeyOf decodes the body of a rejected rekey. It returns nil unless the rekey's new certificate is der or its old key
-// is the key of cert. The cert is the parsed der, or nil if der does not parse.
-func RekeyOf(body, der []byte, cert *profile.Certificate) (*RefusedRekey, *ledger.Rekey) {
-	_, args, err := ledger.ParseBody(body)
-	step, ok := args.(*ledger.Rekey)
-	if err != nil || !ok || !bytes.Equal(step.Certificate, der) && (cert == nil || ledger.Sum(cert.SPKI) != step.Target) {
-		return nil, nil
-	}
-	next := ledger.Sum(step.Certificate)
-	return &RefusedRekey{Old: hex.EncodeToString(step.Target[:]), New: hex.EncodeToString(next[:]), Body: body}, step
 }
 
 // issuers returns the CAs that a submission of a certificate may have named: nil for no CA, and each registered CA with

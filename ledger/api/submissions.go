@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Submissions counts submitted transactions by their response. It is safe for concurrent use.

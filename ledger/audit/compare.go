@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 

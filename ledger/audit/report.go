@@ -12,11 +12,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Report is the result of an audit. It is computed from the copy alone.
@@ -34,10 +34,10 @@ type Report struct {
 	Quorum  uint64      `json:"quorum"`
 	Checked Checked     `json:"checked"` // totals for the whole audit, not only the period
 
-	Organisations []OrganisationRow   `json:"organisations"` // activity in the period
-	Proposals     []api.ProposalTitle `json:"proposals"`     // made or decided in the period, with their outcomes
-	Decisions     []api.Event         `json:"decisions"`     // by members and admins in the period, in log order
-	Refused       []RefusalCount      `json:"refused"`       // operations rejected in the period, counted by reason
+	Organisations []OrganisationRow    `json:"organisations"` // activity in the period
+	Proposals     []wire.ProposalTitle `json:"proposals"`     // made or decided in the period, with their outcomes
+	Decisions     []wire.Event         `json:"decisions"`     // by members and admins in the period, in log order
+	Refused       []RefusalCount       `json:"refused"`       // operations rejected in the period, counted by reason
 
 	Standing  []Alarm  `json:"alarms"`         // open alarms
 	Cleared   []Alarm  `json:"alarms_cleared"` // raised since the period began, and now cleared
@@ -129,7 +129,7 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 	ch := c.state.Channel()
 	out := &Report{Consortium: ch.Consortium, Channel: ch.Name, ChannelID: hex.EncodeToString(ch.Channel[:]), Made: now.UTC().Truncate(time.Second), Rules: ch.Rules,
 		Checked: c.Checked, Log: LogReport{Leaves: c.Size, Root: hex.EncodeToString(c.Root[:]), Halted: c.Halted},
-		Organisations: []OrganisationRow{}, Proposals: []api.ProposalTitle{}, Decisions: []api.Event{}, Refused: []RefusalCount{}, Members: []MemberRow{}, Standing: []Alarm{}, Cleared: []Alarm{}, Unchecked: []string{}}
+		Organisations: []OrganisationRow{}, Proposals: []wire.ProposalTitle{}, Decisions: []wire.Event{}, Refused: []RefusalCount{}, Members: []MemberRow{}, Standing: []Alarm{}, Cleared: []Alarm{}, Unchecked: []string{}}
 	if len(c.Note) > 0 {
 		sum := ledger.Sum(c.Note)
 		out.Log.Checkpoint, out.Log.CheckpointHash = string(c.Note), hex.EncodeToString(sum[:])
@@ -223,7 +223,7 @@ func (c *ledgerCopy) proposals(out *Report) error {
 			return fmt.Errorf("reading a proposal: %w", err)
 		}
 		if leaf := binary.BigEndian.Uint64(rec.Key); within(leaf) || p.Leaf > 0 && within(p.Leaf) {
-			out.Proposals = append(out.Proposals, api.DescribeProposal(leaf, &p))
+			out.Proposals = append(out.Proposals, wire.DescribeProposal(leaf, &p))
 		}
 	}
 	return nil
@@ -377,7 +377,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 
 // decided adds an entry to the report's decisions, in the format of the change feed.
 func (w *walker) decided(at uint64, raw []byte) error {
-	event, err := api.Describe(at, raw)
+	event, err := wire.Describe(at, raw)
 	if err == nil {
 		w.out.Decisions = append(w.out.Decisions, event)
 	}

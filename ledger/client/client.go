@@ -35,10 +35,10 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -270,7 +270,7 @@ func (c *Client) Head(ctx context.Context) (ledger.Head, error) {
 	if err != nil {
 		return ledger.Head{}, err
 	}
-	var h api.Head
+	var h wire.Head
 	if err := json.Unmarshal(raw, &h); err != nil {
 		return ledger.Head{}, untrusted("the head: %v", err)
 	}
@@ -321,7 +321,7 @@ func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, af
 			asked := time.Now()
 			raw, err := c.get(ctx, c.v1("/records/%c?prefix=%x&after=%x", kind, prefix, after))
 			size, waited = size+len(raw), waited+time.Since(asked)
-			var page api.Records
+			var page wire.Records
 			if err != nil {
 				yield(ledger.Record{}, err)
 				return
@@ -387,7 +387,7 @@ func (c *Client) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict
 	if err != nil {
 		return nil, translate(err)
 	}
-	var r api.Result
+	var r wire.Result
 	if err := json.Unmarshal(raw, &r); err != nil {
 		return nil, untrusted("the verdicts: %v", err)
 	}
@@ -395,7 +395,7 @@ func (c *Client) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict
 }
 
 func parseResult(raw []byte) (ledger.Result, error) {
-	var r api.Result
+	var r wire.Result
 	if err := json.Unmarshal(raw, &r); err != nil {
 		return ledger.Result{}, untrusted("the result: %v", err)
 	}
@@ -406,7 +406,7 @@ func parseResult(raw []byte) (ledger.Result, error) {
 	return ledger.Result{ID: id, Leaf: r.Leaf, Height: r.Height, Verdicts: parseVerdicts(r.Verdicts)}, nil
 }
 
-func parseVerdicts(in []api.Verdict) (out []ledger.Verdict) {
+func parseVerdicts(in []wire.Verdict) (out []ledger.Verdict) {
 	for _, v := range in {
 		x := ledger.Verdict{Code: v.Code}
 		if v.Leaf != nil {

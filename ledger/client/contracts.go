@@ -11,11 +11,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -41,8 +41,8 @@ func getJSON[T any](ctx context.Context, c *Client, path string) (*T, error) {
 }
 
 // Contracts lists the deployed contracts. The result is unverified.
-func (c *Client) Contracts(ctx context.Context) ([]api.Contract, error) {
-	list, err := getJSON[api.ContractList](ctx, c, c.v1("/contracts"))
+func (c *Client) Contracts(ctx context.Context) ([]wire.Contract, error) {
+	list, err := getJSON[wire.ContractList](ctx, c, c.v1("/contracts"))
 	if err != nil {
 		return nil, err
 	}
@@ -50,9 +50,9 @@ func (c *Client) Contracts(ctx context.Context) ([]api.Contract, error) {
 }
 
 // Contract returns a contract with its declaration and source, or reason.UnknownContract. The result is unverified.
-func (c *Client) Contract(ctx context.Context, name string) (*api.Contract, error) {
-	return withFailover(c, func() (*api.Contract, error) {
-		deployed, err := getJSON[api.Contract](ctx, c, c.contractPath(name, "", nil))
+func (c *Client) Contract(ctx context.Context, name string) (*wire.Contract, error) {
+	return withFailover(c, func() (*wire.Contract, error) {
+		deployed, err := getJSON[wire.Contract](ctx, c, c.contractPath(name, "", nil))
 		if err == nil && deployed.Declaration == nil {
 			return nil, untrusted("contract %s has no declaration", name)
 		}
@@ -79,7 +79,7 @@ func (c *Client) Query(ctx context.Context, name, query string, arguments map[st
 	if err != nil {
 		return nil, "", err
 	}
-	var answer api.EncodedQueryResult
+	var answer wire.EncodedQueryResult
 	if err := ledger.Decode(raw, &answer); err != nil {
 		return nil, "", untrusted("%v", err)
 	}
@@ -129,7 +129,7 @@ const defaultValueAge = 5 * time.Minute
 // written; the latter cannot be proved.
 func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
 	v, err := withFailover(c, func() (*Value, error) {
-		reported, err := getJSON[api.Value](ctx, c, c.contractPath(name, "/value", url.Values{"key": {key}}))
+		reported, err := getJSON[wire.Value](ctx, c, c.contractPath(name, "/value", url.Values{"key": {key}}))
 		if err != nil {
 			return nil, err
 		}
@@ -153,8 +153,8 @@ func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
 
 // KeyHistory yields the writes to a contract's key, newest first. Each is verified and names the next, so none is
 // left out between them. Use Get to verify which is the current one.
-func (c *Client) KeyHistory(ctx context.Context, name, key string) iter.Seq2[api.Event, error] {
-	return c.contractHistory(ctx, name, url.Values{"key": {key}}, func(before, e *api.Event) bool {
+func (c *Client) KeyHistory(ctx context.Context, name, key string) iter.Seq2[wire.Event, error] {
+	return c.contractHistory(ctx, name, url.Values{"key": {key}}, func(before, e *wire.Event) bool {
 		if e == nil {
 			return before != nil && before.Write.Previous == 0
 		}
@@ -164,21 +164,21 @@ func (c *Client) KeyHistory(ctx context.Context, name, key string) iter.Seq2[api
 
 // BusinessHistory yields the accepted calls with a business id, oldest first. It verifies each call, but cannot verify
 // that the list is complete.
-func (c *Client) BusinessHistory(ctx context.Context, name, business string) iter.Seq2[api.Event, error] {
-	return c.contractHistory(ctx, name, url.Values{"business": {business}}, func(before, e *api.Event) bool {
+func (c *Client) BusinessHistory(ctx context.Context, name, business string) iter.Seq2[wire.Event, error] {
+	return c.contractHistory(ctx, name, url.Values{"business": {business}}, func(before, e *wire.Event) bool {
 		return e == nil || e.Call != nil && e.Call.Contract == name && e.Call.Business == business && (before == nil || before.Leaf < e.Leaf)
 	})
 }
 
 // contractHistory verifies the pages of a history. follows reports whether e may come after before; before is nil at
 // the start, and e is nil at the end.
-func (c *Client) contractHistory(ctx context.Context, name string, values url.Values, follows func(before, e *api.Event) bool) iter.Seq2[api.Event, error] {
-	return func(yield func(api.Event, error) bool) {
-		var before *api.Event
+func (c *Client) contractHistory(ctx context.Context, name string, values url.Values, follows func(before, e *wire.Event) bool) iter.Seq2[wire.Event, error] {
+	return func(yield func(wire.Event, error) bool) {
+		var before *wire.Event
 		for from := uint64(0); ; {
-			page, err := getJSON[api.ContractHistory](ctx, c, c.contractPath(name, "/history", values)+fmt.Sprintf("&from=%d", from))
+			page, err := getJSON[wire.ContractHistory](ctx, c, c.contractPath(name, "/history", values)+fmt.Sprintf("&from=%d", from))
 			if err != nil {
-				yield(api.Event{}, err)
+				yield(wire.Event{}, err)
 				return
 			}
 			trust := tlog.CachingVerifier(c.Following(ctx))
@@ -197,7 +197,7 @@ func (c *Client) contractHistory(ctx context.Context, name string, values url.Va
 			}
 		}
 		if !follows(before, nil) {
-			yield(api.Event{}, untrusted("the history ends too early"))
+			yield(wire.Event{}, untrusted("the history ends too early"))
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // Delegate uploads a DER OCSP responder certificate that a registered CA issued for a node's member. Only the node's
@@ -18,7 +18,7 @@ func (c *Client) Delegate(ctx context.Context, certificate []byte) error {
 		if err != nil {
 			return translate(err)
 		}
-		var reported api.Delegated
+		var reported wire.Delegated
 		if err := json.Unmarshal(raw, &reported); err != nil {
 			return untrusted("the answer to a responder certificate: %v", err)
 		}

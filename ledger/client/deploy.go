@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // proposalLife is how long members can vote on a deployment or a pause.

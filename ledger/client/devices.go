@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -76,7 +76,7 @@ func (c *Client) DeviceOf(ctx context.Context, der []byte) (*Device, error) {
 	return found[0], nil
 }
 
-// Devices looks devices up and verifies the answers, with one request for up to api.MaxDevices. Each id is the id of an
+// Devices looks devices up and verifies the answers, with one request for up to wire.MaxDevices. Each id is the id of an
 // identity key, or a Device.ID, which stands for the device's current key. The result has the order of ids. A nil
 // element means that one node reports no such device, which is not verified.
 func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
@@ -90,7 +90,7 @@ func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 		return t
 	}
 	var out []*Device
-	for part := range slices.Chunk(ids, api.MaxDevices) {
+	for part := range slices.Chunk(ids, wire.MaxDevices) {
 		some, err := withFreshest(c, oldest, func() ([]*Device, error) { return c.devices(ctx, part) })
 		if err != nil {
 			return nil, err
@@ -101,7 +101,7 @@ func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 }
 
 func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
-	var q api.DeviceIDs
+	var q wire.DeviceIDs
 	for _, id := range ids {
 		q.IDs = append(q.IDs, hex.EncodeToString(id[:]))
 	}
@@ -121,7 +121,7 @@ func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 	if err != nil {
 		return nil, translate(err)
 	}
-	var got api.Devices
+	var got wire.Devices
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Devices) != len(ids) {
 		return nil, untrusted("asked for %d devices, got %d", len(ids), len(got.Devices))
 	}
@@ -153,7 +153,7 @@ func (c *Client) organisationName(ctx context.Context, id ledger.OrgID) (string,
 	return org.Name, nil
 }
 
-func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *api.DeviceState) (*Device, error) {
+func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceState) (*Device, error) {
 	d := &Device{Status: ledger.Revoked}
 	for i := range reported.Certificates {
 		if err := d.addCertificate(trust, &reported.Certificates[i]); err != nil {
@@ -186,7 +186,7 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *api.DeviceSt
 }
 
 // addCertificate verifies an identity certificate and its status, and adds it to the device.
-func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *api.ProvedEntry) error {
+func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *wire.ProvedEntry) error {
 	pub, err := verify.Receipt(trust, []byte(reported.Receipt), reported.Certificate)
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *api.ProvedEnt
 }
 
 // status verifies the status proof of a leaf, and keeps the time of the oldest proof.
-func (d *Device) status(trust tlog.NoteVerifier, reported *api.ProvedEntry, leaf uint64) (ledger.Status, error) {
+func (d *Device) status(trust tlog.NoteVerifier, reported *wire.ProvedEntry, leaf uint64) (ledger.Status, error) {
 	s, err := verify.Status(trust, []byte(reported.StatusProof), leaf)
 	if err != nil {
 		return 0, err
@@ -225,7 +225,7 @@ func (d *Device) status(trust tlog.NoteVerifier, reported *api.ProvedEntry, leaf
 }
 
 // event verifies a lifecycle event of the device, and returns the holder after it.
-func (d *Device) event(trust tlog.NoteVerifier, reported *api.ProvedEntry) (leaf uint64, op ledger.Op, holder ledger.OrgID, err error) {
+func (d *Device) event(trust tlog.NoteVerifier, reported *wire.ProvedEntry) (leaf uint64, op ledger.Op, holder ledger.OrgID, err error) {
 	proof, _, raw, err := verify.Entry(trust, []byte(reported.Receipt), reported.Certificate)
 	if err != nil {
 		return 0, 0, holder, err

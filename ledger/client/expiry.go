@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // These are the lifetimes of the transactions that the client signs. Members keep a pending revocation only until it

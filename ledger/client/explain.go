@@ -8,17 +8,17 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
 // Explained is an explanation whose publication, registrations, status changes, rejections and status are verified. The
 // client cannot verify that the lists are complete, except that they include the change that the status proof names.
 type Explained struct {
-	*api.Explanation
+	*wire.Explanation
 	Published *verify.Published // nil if the node reports that it is not published
 	Standing  *verify.Standing  // the publication's status
 }
@@ -33,7 +33,7 @@ func (c *Client) explain(ctx context.Context, der []byte) (*Explained, error) {
 	if err != nil {
 		return nil, translate(err)
 	}
-	reported := &api.Explanation{}
+	reported := &wire.Explanation{}
 	if err := json.Unmarshal(raw, reported); err != nil {
 		return nil, untrusted("the explanation: %v", err)
 	}
@@ -60,7 +60,7 @@ func (c *Client) earlierChanges(ctx context.Context, p *explanation) error {
 		if err != nil {
 			return translate(err)
 		}
-		var page api.Course
+		var page wire.Course
 		if err := json.Unmarshal(raw, &page); err != nil {
 			return untrusted("the changes before entry %d: %v", before, err)
 		}
@@ -114,7 +114,7 @@ func (p *explanation) prove() error {
 		}
 	}
 	reported := out.Expect.OCSP
-	out.Expect = api.Expect(info, p.cert, out.Held != nil, out.AsOf, out.AsOf)
+	out.Expect = wire.Expect(info, p.cert, out.Held != nil, out.AsOf, out.AsOf)
 	// The OCSP result may depend on pending revocations and other channels, so it comes from the node. But the node
 	// cannot override a verified revocation or suspension.
 	if info == nil || info.Status == ledger.Good {
@@ -153,7 +153,7 @@ func (p *explanation) published() (*ledger.CertificateInfo, error) {
 
 // grants checks that the explanation has exactly the registrations that the publication names. Each is one entry, or a
 // proposal with the vote that approved it.
-func (p *explanation) grants(pub *api.Publication) error {
+func (p *explanation) grants(pub *wire.Publication) error {
 	missing := map[string]bool{"organisation " + pub.Owner: true}
 	switch {
 	case pub.CA != "":
@@ -197,7 +197,7 @@ func (p *explanation) grants(pub *api.Publication) error {
 }
 
 // take removes a registration from missing and reports whether it was there.
-func take(missing map[string]bool, kind string, r api.Registered) bool {
+func take(missing map[string]bool, kind string, r wire.Registered) bool {
 	id := ""
 	switch {
 	case r.Organisation != nil:
@@ -218,7 +218,7 @@ func take(missing map[string]bool, kind string, r api.Registered) bool {
 
 // refusal verifies that a transaction tried to publish or replace the certificate, and was rejected with the reported
 // code.
-func (p *explanation) refusal(r *api.Refused) error {
+func (p *explanation) refusal(r *wire.Refused) error {
 	if err := p.leaf(&r.Proved); err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (p *explanation) refusal(r *api.Refused) error {
 
 // refusedBody returns the body of a rejected operation. It rebuilds a publication's body from the certificate, and
 // takes a rekey's body from the node.
-func (p *explanation) refusedBody(r *api.Refused) ([]byte, error) {
+func (p *explanation) refusedBody(r *wire.Refused) ([]byte, error) {
 	var ca *ledger.Hash
 	if r.Issuer != "" {
 		id, err := ledger.ParseHash(r.Issuer)
@@ -256,7 +256,7 @@ func (p *explanation) refusedBody(r *api.Refused) ([]byte, error) {
 	if r.Rekey == nil {
 		return ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: r.Profile, Certificate: p.der, CA: ca}), nil
 	}
-	reported, step := api.RekeyOf(r.Rekey.Body, p.der, p.cert)
+	reported, step := wire.RekeyOf(r.Rekey.Body, p.der, p.cert)
 	if reported == nil || step.Profile != r.Profile || (ca == nil) != (step.CA == nil) || ca != nil && *ca != *step.CA {
 		return nil, untrusted("operation %d of entry %d does not match the reported rekey", r.Position, r.Leaf)
 	}

@@ -7,14 +7,14 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Finding is a misbehaviour report on the log. The client has verified both its receipt and its evidence.
 type Finding struct {
-	api.Event
+	wire.Event
 	Receipt []byte // a C2SP tlog-proof of the finding's entry
 	Fact    ledger.Fact
 	Member  string // the accused member's name, from the newest member set that has it
@@ -58,7 +58,7 @@ func (c *Client) accuse(ctx context.Context, evidence []byte) (*Finding, error) 
 	if err != nil {
 		return nil, err
 	}
-	var reported api.Reported
+	var reported wire.Reported
 	if err := json.Unmarshal(raw, &reported); err != nil {
 		return nil, untrusted("the answer to evidence: %v", err)
 	}

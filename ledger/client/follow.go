@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // A Follower reads and verifies the change feed. It hashes every entry into its own Merkle tree, and returns an entry
@@ -27,10 +27,10 @@ type Follower struct {
 
 // Followed is a verified page of the change feed.
 type Followed struct {
-	Events []api.Event // in log order; empty if there is nothing new
-	Size   uint64      // tree size of the checkpoint, which may extend beyond Events
-	Log    uint64      // number of the checkpoint's log
-	AsOf   time.Time   // freshness of the checkpoint: the (f+1)-th latest cosignature time
+	Events []wire.Event // in log order; empty if there is nothing new
+	Size   uint64       // tree size of the checkpoint, which may extend beyond Events
+	Log    uint64       // number of the checkpoint's log
+	AsOf   time.Time    // freshness of the checkpoint: the (f+1)-th latest cosignature time
 }
 
 // Follow returns a Follower that starts at the log index from. To resume, pass the Size and Root from [Follower.Known];
@@ -98,24 +98,24 @@ func (f *Follower) next(ctx context.Context, wait time.Duration, out *feedStep) 
 	if err != nil {
 		return err
 	}
-	var page api.Events
+	var page wire.Events
 	if err := json.Unmarshal(raw, &page); err != nil {
 		return untrusted("the events: %v", err)
 	}
 	return f.take(ctx, &page, out)
 }
 
-func (f *Follower) take(ctx context.Context, page *api.Events, out *feedStep) error {
+func (f *Follower) take(ctx context.Context, page *wire.Events, out *feedStep) error {
 	edge := f.edge.Clone()
 	if page.From != edge.Size() {
 		return untrusted("asked for events from entry %d, got some from entry %d", edge.Size(), page.From)
 	}
 	for _, line := range page.Events {
-		var reported api.Event
+		var reported wire.Event
 		if err := json.Unmarshal(line, &reported); err != nil {
 			return untrusted("the event of entry %d: %v", edge.Size(), err)
 		}
-		event, err := api.Describe(edge.Size(), reported.Entry) // only the entry's bytes are verified
+		event, err := wire.Describe(edge.Size(), reported.Entry) // only the entry's bytes are verified
 		if err != nil {
 			return untrusted("%v", err)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // FuzzFollow gives a follower pages of any kind: what it shows is on the log, and after a refusal it stands where it
@@ -57,7 +58,7 @@ func FuzzFollow(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		var page api.Events
+		var page wire.Events
 		if json.Unmarshal(raw, &page) != nil {
 			return
 		}
@@ -123,7 +124,7 @@ func FuzzHistory(f *testing.F) {
 	}
 	trust := world.Policy()
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		told := &api.History{}
+		told := &wire.History{}
 		if json.Unmarshal(raw, told) != nil {
 			return
 		}

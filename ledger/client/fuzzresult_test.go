@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // FuzzParseResult gives a submitter answers of any kind: one that it does not understand is not trusted, and nothing

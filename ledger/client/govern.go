@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // Operate signs encoded operations as one transaction, submits it and waits until it is final. It returns the verdicts,
@@ -55,11 +55,11 @@ func (c *Client) operation(ctx context.Context, bodies [][]byte, mode ledger.Mod
 
 // Proposals returns a page of the proposals below the log index before, newest first. If before is 0, it starts with
 // the newest. The result is unverified.
-func (c *Client) Proposals(ctx context.Context, before uint64) (*api.Proposals, error) {
-	return withFailover(c, func() (*api.Proposals, error) { return c.proposals(ctx, before) })
+func (c *Client) Proposals(ctx context.Context, before uint64) (*wire.Proposals, error) {
+	return withFailover(c, func() (*wire.Proposals, error) { return c.proposals(ctx, before) })
 }
 
-func (c *Client) proposals(ctx context.Context, before uint64) (*api.Proposals, error) {
+func (c *Client) proposals(ctx context.Context, before uint64) (*wire.Proposals, error) {
 	path := c.v1("/proposals")
 	if before > 0 {
 		path = c.v1("/proposals?before=%d", before)
@@ -68,7 +68,7 @@ func (c *Client) proposals(ctx context.Context, before uint64) (*api.Proposals, 
 	if err != nil {
 		return nil, err
 	}
-	out := &api.Proposals{}
+	out := &wire.Proposals{}
 	if err := json.Unmarshal(raw, out); err != nil || out.Proposals == nil {
 		return nil, untrusted("malformed list of proposals: %v", err)
 	}
@@ -77,16 +77,16 @@ func (c *Client) proposals(ctx context.Context, before uint64) (*api.Proposals, 
 
 // Proposal returns the proposal at a log index, and verifies its content, the reported votes and the decision. It
 // cannot verify that there are no later votes, or whether an approved proposal is waiting, in effect or failed.
-func (c *Client) Proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, error) {
-	return withFailover(c, func() (*api.ProposalPage, error) { return c.proposal(ctx, leaf) })
+func (c *Client) Proposal(ctx context.Context, leaf uint64) (*wire.ProposalPage, error) {
+	return withFailover(c, func() (*wire.ProposalPage, error) { return c.proposal(ctx, leaf) })
 }
 
-func (c *Client) proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, error) {
+func (c *Client) proposal(ctx context.Context, leaf uint64) (*wire.ProposalPage, error) {
 	raw, err := c.get(ctx, c.v1("/proposals/%d", leaf))
 	if err != nil {
 		return nil, err
 	}
-	reported := &api.ProposalPage{}
+	reported := &wire.ProposalPage{}
 	if err := json.Unmarshal(raw, reported); err != nil || reported.Votes == nil {
 		return nil, untrusted("malformed proposal or votes: %v", err)
 	}
@@ -119,7 +119,7 @@ func (c *Client) proposal(ctx context.Context, leaf uint64) (*api.ProposalPage, 
 
 // votes verifies the votes on a proposal and returns the decision, which is empty if there is none. It counts each
 // member once.
-func (p *prover) votes(reported *api.ProposalPage) (decision string, err error) {
+func (p *prover) votes(reported *wire.ProposalPage) (decision string, err error) {
 	last, voted := reported.Proposal.Leaf, map[uint64]bool{}
 	for i := range reported.Votes {
 		v := &reported.Votes[i]
@@ -153,7 +153,7 @@ func (p *prover) votes(reported *api.ProposalPage) (decision string, err error) 
 }
 
 // standing checks that a proposal's reported state agrees with its verified votes.
-func (p *prover) standing(reported *api.ProposalPage, decision string) error {
+func (p *prover) standing(reported *wire.ProposalPage, decision string) error {
 	states := map[string][]string{
 		ledger.Approved.String(): {ledger.ProposalWaiting.String(), ledger.ProposalInForce.String(), ledger.ProposalFailed.String()},
 		ledger.Rejected.String(): {ledger.ProposalRejected.String()},
@@ -179,19 +179,19 @@ func (p *prover) standing(reported *api.ProposalPage, decision string) error {
 }
 
 // withdraws reports whether an entry withdraws a proposal, or proposes to withdraw it.
-func withdraws(leaf *api.Proved, proposal uint64) bool {
-	of := func(w *api.Withdrawal) bool { return w != nil && w.Proposal == proposal }
+func withdraws(leaf *wire.Proved, proposal uint64) bool {
+	of := func(w *wire.Withdrawal) bool { return w != nil && w.Proposal == proposal }
 	return of(leaf.Withdrawal) || leaf.Proposal != nil && leaf.Leaf > proposal &&
-		slices.ContainsFunc(leaf.Proposal.Operations, func(o api.Operation) bool { return of(o.Withdrawal) })
+		slices.ContainsFunc(leaf.Proposal.Operations, func(o wire.Operation) bool { return of(o.Withdrawal) })
 }
 
 // Organisation returns the verified registration of the organisation with a short name, without later changes. It
 // returns [ledger.ErrNotFound], unverified, if there is none.
-func (c *Client) Organisation(ctx context.Context, name string) (*api.Organisation, error) {
-	return withFailover(c, func() (*api.Organisation, error) { return c.organisation(ctx, name) })
+func (c *Client) Organisation(ctx context.Context, name string) (*wire.Organisation, error) {
+	return withFailover(c, func() (*wire.Organisation, error) { return c.organisation(ctx, name) })
 }
 
-func (c *Client) organisation(ctx context.Context, name string) (*api.Organisation, error) {
+func (c *Client) organisation(ctx context.Context, name string) (*wire.Organisation, error) {
 	for rec, err := range c.Records(ctx, ledger.RecordOrg, nil, nil) {
 		if err != nil {
 			return nil, err
@@ -207,7 +207,7 @@ func (c *Client) organisation(ctx context.Context, name string) (*api.Organisati
 	return nil, fmt.Errorf("organisation %q: %w", name, ledger.ErrNotFound)
 }
 
-func (c *Client) proveOrganisation(ctx context.Context, id, name string, leaf, decision uint64) (*api.Organisation, error) {
+func (c *Client) proveOrganisation(ctx context.Context, id, name string, leaf, decision uint64) (*wire.Organisation, error) {
 	registered, err := c.granted(ctx, leaf, decision)
 	if errors.Is(err, ledger.ErrNotFound) {
 		err = untrusted("entry %d, the reported registration of organisation %q, does not exist", leaf, name)
@@ -225,13 +225,13 @@ func (c *Client) proveOrganisation(ctx context.Context, id, name string, leaf, d
 
 // granted verifies and returns the registrations in the entry at leaf. If that entry is a proposal, the vote at the log
 // index decision must have approved it.
-func (c *Client) granted(ctx context.Context, leaf, decision uint64) ([]api.Registered, error) {
+func (c *Client) granted(ctx context.Context, leaf, decision uint64) ([]wire.Registered, error) {
 	event, err := c.event(ctx, leaf)
 	if err != nil {
 		return nil, err
 	}
 	if event.Proposal == nil {
-		return []api.Registered{event.Registered}, nil
+		return []wire.Registered{event.Registered}, nil
 	}
 	v, err := c.event(ctx, decision)
 	if err != nil {
@@ -240,7 +240,7 @@ func (c *Client) granted(ctx context.Context, leaf, decision uint64) ([]api.Regi
 	if !approves(&v, &event) {
 		return nil, untrusted("entry %d does not approve the proposal of entry %d", decision, leaf)
 	}
-	var out []api.Registered
+	var out []wire.Registered
 	for _, o := range event.Proposal.Operations {
 		out = append(out, o.Registered)
 	}
@@ -248,15 +248,15 @@ func (c *Client) granted(ctx context.Context, leaf, decision uint64) ([]api.Regi
 }
 
 // Event fetches the entry at a log index, verifies its receipt and decodes it.
-func (c *Client) Event(ctx context.Context, leaf uint64) (api.Event, error) {
-	return withFailover(c, func() (api.Event, error) { return c.event(ctx, leaf) })
+func (c *Client) Event(ctx context.Context, leaf uint64) (wire.Event, error) {
+	return withFailover(c, func() (wire.Event, error) { return c.event(ctx, leaf) })
 }
 
 // event is like Event, but does not retry with other nodes if verification fails.
-func (c *Client) event(ctx context.Context, leaf uint64) (api.Event, error) {
+func (c *Client) event(ctx context.Context, leaf uint64) (wire.Event, error) {
 	receipt, err := c.Receipt(ctx, leaf)
 	if err != nil {
-		return api.Event{}, err
+		return wire.Event{}, err
 	}
 	return eventOf(c.Following(ctx), receipt, leaf)
 }

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -28,10 +28,10 @@ func errorRank(t *testing.T, way *ledger.ProvenChain) *httptest.Server {
 }
 
 func telling(way *ledger.ProvenChain) http.HandlerFunc {
-	var told api.Records
+	var told wire.Records
 	for i, l := range way.Links {
 		rec := ledger.MemberSetRecord{Document: l.Document, Signatures: l.Signatures, Leaf: uint64(1 + i), From: uint64(i)}
-		told.Records = append(told.Records, api.Record{Key: fmt.Sprintf("%016x", 1+i), Value: hex.EncodeToString(ledger.Encode(rec))})
+		told.Records = append(told.Records, wire.Record{Key: fmt.Sprintf("%016x", 1+i), Value: hex.EncodeToString(ledger.Encode(rec))})
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/epoch") {
@@ -132,7 +132,7 @@ func TestUnknownAmongMore(t *testing.T) {
 		others := telling(way)
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/certificates") {
-				_ = json.NewEncoder(w).Encode(api.Places{Leaves: []*uint64{nil}, Absence: absence, Epoch: string(way.Epoch)})
+				_ = json.NewEncoder(w).Encode(wire.Places{Leaves: []*uint64{nil}, Absence: absence, Epoch: string(way.Epoch)})
 				return
 			}
 			others(w, r)

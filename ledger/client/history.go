@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -19,7 +19,7 @@ import (
 // missing between two listed events, or before the first unless the history is truncated. The client cannot verify that
 // the last event is the newest.
 type VerifiedHistory struct {
-	*api.History
+	*wire.History
 	Owner        string             // organisation id
 	Holder       string             // id of the organisation that has custody
 	Retired      bool               // the device is permanently retired
@@ -59,7 +59,7 @@ func (c *Client) history(ctx context.Context, device ledger.Hash, at uint64) (*V
 	if err != nil {
 		return nil, err
 	}
-	reported := &api.History{}
+	reported := &wire.History{}
 	if err := json.Unmarshal(raw, reported); err != nil {
 		return nil, untrusted("the history: %v", err)
 	}
@@ -117,7 +117,7 @@ func (h *historyVerifier) prove(device string) (err error) {
 	return nil
 }
 
-func holders(events []api.Proved) (out []string) {
+func holders(events []wire.Proved) (out []string) {
 	for _, e := range events {
 		out = append(out, e.Life.Holder)
 	}
@@ -127,12 +127,12 @@ func holders(events []api.Proved) (out []string) {
 // organisations verifies the organisations' registrations and collects their names. Each registration is one entry, or
 // a proposal with the vote that approved it.
 func (h *historyVerifier) organisations() error {
-	name := func(r api.Registered) {
+	name := func(r wire.Registered) {
 		if o := r.Organisation; o != nil {
 			h.out.Names[o.ID] = o.Name
 		}
 	}
-	proposed := map[uint64]*api.Proposal{}
+	proposed := map[uint64]*wire.Proposal{}
 	for i := range h.out.Organisations {
 		o := &h.out.Organisations[i]
 		if err := h.leaf(o); err != nil {
@@ -202,13 +202,13 @@ func (h *historyVerifier) certificates(device string) error {
 
 // statusOf verifies the status history of a certificate or activation. A lifecycle event among its changes must also be
 // in the device's list of events.
-func (h *historyVerifier) statusOf(leaf uint64, reported *api.Course, pub *api.Publication) (*verify.Standing, error) {
+func (h *historyVerifier) statusOf(leaf uint64, reported *wire.Course, pub *wire.Publication) (*verify.Standing, error) {
 	s, err := h.statusHistory(leaf, reported, pub)
 	if err != nil {
 		return nil, err
 	}
 	for _, c := range reported.Changes {
-		known := func(e api.Proved) bool { return e.Leaf == c.Leaf }
+		known := func(e wire.Proved) bool { return e.Leaf == c.Leaf }
 		before := h.out.MoreLife && len(h.out.Life) > 0 && c.Leaf < h.out.Life[0].Leaf
 		if c.Life != nil && !before && !slices.ContainsFunc(h.out.Life, known) {
 			return nil, untrusted("entry %d is missing from the lifecycle events", c.Leaf)

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -191,11 +191,11 @@ func (a *nodeLookup) send(ctx context.Context, path string, q, answer any) error
 // lookup looks up the certificates with the given indexes. It returns an error if the lookup request fails, and records
 // invalid proofs in each certificate's LookupResult.
 func (a *nodeLookup) lookup(ctx context.Context, which []int) error {
-	q := api.Certificates{Least: a.c.minSize} // a node that is behind waits
+	q := wire.Certificates{Least: a.c.minSize} // a node that is behind waits
 	for _, i := range which {
-		q.Certificates = append(q.Certificates, api.Name(a.names[i]))
+		q.Certificates = append(q.Certificates, wire.Name(a.names[i]))
 	}
-	var got api.Places
+	var got wire.Places
 	if err := a.post(ctx, "/certificates", q, &got); err != nil {
 		return err
 	}
@@ -238,8 +238,8 @@ func (a *nodeLookup) prove(ctx context.Context, at map[uint64]int) error {
 		leaves = append(leaves, leaf)
 	}
 	slices.Sort(leaves)
-	var got api.Receipts
-	err := a.post(ctx, "/receipts", api.Leaves{Leaves: leaves}, &got)
+	var got wire.Receipts
+	err := a.post(ctx, "/receipts", wire.Leaves{Leaves: leaves}, &got)
 	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(leaves) > 1 {
 		for half := range slices.Chunk(leaves, (len(leaves)+1)/2) {
 			part := map[uint64]int{}
@@ -272,7 +272,7 @@ func (a *nodeLookup) prove(ctx context.Context, at map[uint64]int) error {
 }
 
 // absent verifies and records the member's statement that certificates are not published.
-func (a *nodeLookup) absent(ctx context.Context, which []int, got api.Places) {
+func (a *nodeLookup) absent(ctx context.Context, which []int, got wire.Places) {
 	var hasCode *absenceStatement
 	err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 		hasCode, err = a.absence(ctx, got)
@@ -297,7 +297,7 @@ type absenceStatement struct {
 	set   *ledger.MemberSet // the member set at that epoch
 }
 
-func (a *nodeLookup) absence(ctx context.Context, got api.Places) (*absenceStatement, error) {
+func (a *nodeLookup) absence(ctx context.Context, got wire.Places) (*absenceStatement, error) {
 	epoch, err := verify.LastEpoch(a.c.Following(ctx), []byte(got.Epoch))
 	if err != nil {
 		return nil, err

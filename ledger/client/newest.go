@@ -8,9 +8,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -70,8 +70,8 @@ func (c *Client) settledAbsence(ctx context.Context, i int, unheard ledger.Certi
 		return nil, err
 	}
 	a := nodeLookup{c: one, fresh: func(*verify.Epoch) error { return nil }}
-	var got api.Places
-	if err := a.post(ctx, "/certificates", api.Certificates{Certificates: []api.CertificateName{api.Name(unheard)}, Settled: true, Least: c.minSize}, &got); err != nil {
+	var got wire.Places
+	if err := a.post(ctx, "/certificates", wire.Certificates{Certificates: []wire.CertificateName{wire.Name(unheard)}, Settled: true, Least: c.minSize}, &got); err != nil {
 		return nil, err
 	}
 	statement, err := a.absence(ctx, got)

@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -16,12 +16,12 @@ import (
 type prover struct{ trust tlog.NoteVerifier }
 
 // leaf verifies an entry's receipt, and that the node's JSON description matches the entry.
-func (p *prover) leaf(reported *api.Proved) error {
+func (p *prover) leaf(reported *wire.Proved) error {
 	proof, _, entry, err := verify.Entry(p.trust, []byte(reported.Receipt), ledger.PublishedIn(reported.Entry))
 	if err != nil {
 		return err
 	}
-	event, err := api.Describe(proof.Index, entry)
+	event, err := wire.Describe(proof.Index, entry)
 	if err != nil {
 		return untrusted("%v", err)
 	}
@@ -35,7 +35,7 @@ func (p *prover) leaf(reported *api.Proved) error {
 
 // statusHistory verifies an entry's status proof, and that the reported changes apply to the entry, are in order and
 // lead to that status. The pub is the entry's publication, or nil for an activation.
-func (p *prover) statusHistory(leaf uint64, reported *api.Course, pub *api.Publication) (*verify.Standing, error) {
+func (p *prover) statusHistory(leaf uint64, reported *wire.Course, pub *wire.Publication) (*verify.Standing, error) {
 	last, err := p.changes(leaf, reported.Changes, pub)
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (p *prover) statusHistory(leaf uint64, reported *api.Course, pub *api.Publi
 	if s.Size <= last {
 		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist", s.Size, last)
 	}
-	caused := func(e api.Proved) bool { return s.Cause != nil && e.Leaf == s.Cause.Index }
+	caused := func(e wire.Proved) bool { return s.Cause != nil && e.Leaf == s.Cause.Index }
 	if s.Status.String() != reported.Status || (s.Cause == nil) != (len(reported.Changes) == 0) || s.Cause != nil && !slices.ContainsFunc(reported.Changes, caused) {
 		return nil, untrusted("the reported changes do not lead to the verified status")
 	}
@@ -56,7 +56,7 @@ func (p *prover) statusHistory(leaf uint64, reported *api.Course, pub *api.Publi
 
 // changes verifies that the reported changes apply to an entry and are in order. It returns the log index of the last
 // change, or leaf if there is none.
-func (p *prover) changes(leaf uint64, reported []api.Proved, pub *api.Publication) (last uint64, err error) {
+func (p *prover) changes(leaf uint64, reported []wire.Proved, pub *wire.Publication) (last uint64, err error) {
 	last = leaf
 	for i := range reported {
 		change := &reported[i]
@@ -72,20 +72,20 @@ func (p *prover) changes(leaf uint64, reported []api.Proved, pub *api.Publicatio
 }
 
 // touches reports whether change affected the status of the entry at leaf, directly or by a bulk revocation.
-func touches(change *api.Proved, leaf uint64, pub *api.Publication) bool {
+func touches(change *wire.Proved, leaf uint64, pub *wire.Publication) bool {
 	if change.Change != nil && covers(change.Change.Leaves, leaf) {
 		return true
 	}
-	return pub != nil && slices.ContainsFunc(change.CutOffs, func(c api.CutOffEffect) bool { return c.Covers(change.Leaf, leaf, pub) })
+	return pub != nil && slices.ContainsFunc(change.CutOffs, func(c wire.CutOffEffect) bool { return c.Covers(change.Leaf, leaf, pub) })
 }
 
-func covers(runs []api.StatusRun, leaf uint64) bool {
-	return slices.ContainsFunc(runs, func(r api.StatusRun) bool { return leaf >= r.First && leaf-r.First < r.Count })
+func covers(runs []wire.StatusRun, leaf uint64) bool {
+	return slices.ContainsFunc(runs, func(r wire.StatusRun) bool { return leaf >= r.First && leaf-r.First < r.Count })
 }
 
 // life verifies a device's lifecycle events, oldest first. Each must name the previous one, so none can be missing
 // between them. It returns the ids of the device's keys, oldest first.
-func (p *prover) life(events []api.Proved) (keys []string, err error) {
+func (p *prover) life(events []wire.Proved) (keys []string, err error) {
 	for i := range events {
 		e := &events[i]
 		if err := p.leaf(e); err != nil {

@@ -11,18 +11,18 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // endless is a node that always has one record more.
 func endless(t *testing.T) string {
 	n, value := 0, hex.EncodeToString(ledger.Encode(ledger.FindingRecord{}))
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		page := api.Records{More: true}
+		page := wire.Records{More: true}
 		for range 100 {
 			n++
-			page.Records = append(page.Records, api.Record{Key: fmt.Sprintf("%s%064x", r.URL.Query().Get("prefix"), n), Value: value})
+			page.Records = append(page.Records, wire.Record{Key: fmt.Sprintf("%s%064x", r.URL.Query().Get("prefix"), n), Value: value})
 		}
 		_ = json.NewEncoder(w).Encode(page)
 	}))
@@ -33,7 +33,7 @@ func endless(t *testing.T) string {
 // TestEndlessRecords: a node that tells records without end costs time, and keeps nobody from what another one tells.
 func TestEndlessRecords(t *testing.T) {
 	honest := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(api.Records{Records: []api.Record{}})
+		_ = json.NewEncoder(w).Encode(wire.Records{Records: []wire.Record{}})
 	}))
 	t.Cleanup(honest.Close)
 	cl, err := client.New(client.Config{Nodes: []string{endless(t), honest.URL}})

@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -66,7 +66,7 @@ func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
 		}
 		for i := range out {
 			o := &out[i]
-			was, ok := p.registers(o.Leaf, o.Decision, func(r api.Registered) bool { return r.Organisation != nil && r.Organisation.ID == o.ID.String() }).(*ledger.Organisation)
+			was, ok := p.registers(o.Leaf, o.Decision, func(r wire.Registered) bool { return r.Organisation != nil && r.Organisation.ID == o.ID.String() }).(*ledger.Organisation)
 			if !ok || was.Name != o.Name {
 				return nil, untrusted("entry %d registers no organisation %q", o.Leaf, o.Name)
 			}
@@ -98,7 +98,7 @@ func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
 		}
 		for i := range out {
 			n := &out[i]
-			was, ok := p.registers(n.Leaf, n.Decision, func(r api.Registered) bool { return r.Namespace != nil && r.Namespace.ID == n.ID.String() }).(*ledger.Namespace)
+			was, ok := p.registers(n.Leaf, n.Decision, func(r wire.Registered) bool { return r.Namespace != nil && r.Namespace.ID == n.ID.String() }).(*ledger.Namespace)
 			if !ok || was.Type != n.Type || was.Value != n.Value {
 				return nil, untrusted("entry %d registers no namespace %q", n.Leaf, n.Value)
 			}
@@ -128,7 +128,7 @@ func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
 			return nil, err
 		}
 		for _, k := range out {
-			was, ok := p.registers(k.Leaf, k.Decision, func(r api.Registered) bool { return r.LineKey != nil && r.LineKey.ID == hex.EncodeToString(k.ID[:]) }).(*ledger.LineKey)
+			was, ok := p.registers(k.Leaf, k.Decision, func(r wire.Registered) bool { return r.LineKey != nil && r.LineKey.ID == hex.EncodeToString(k.ID[:]) }).(*ledger.LineKey)
 			if !ok || k.Line == nil || k.Owner != was.Owner || !bytes.Equal(ledger.Encode(was), ledger.Encode(k.Line)) {
 				return nil, untrusted("entry %d does not register line key %x as reported", k.Leaf, k.ID)
 			}
@@ -163,7 +163,7 @@ func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
 		}
 		for _, a := range out {
 			id := hex.EncodeToString(a.ID[:])
-			was, ok := p.registers(a.Leaf, 0, func(r api.Registered) bool {
+			was, ok := p.registers(a.Leaf, 0, func(r wire.Registered) bool {
 				return r.CA != nil && r.CA.Certificate == id && r.CA.Key == hex.EncodeToString(a.Key[:]) && r.CA.Until.Unix() == a.NotAfter
 			}).(*ledger.CA)
 			if !ok || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) {
@@ -194,7 +194,7 @@ func walk[K ledger.OrgID | ledger.Hash, T any](ctx context.Context, c *Client, k
 }
 
 // proofs maps log indexes to verified entries. A value is nil until fetch has run.
-type proofs map[uint64]*api.Event
+type proofs map[uint64]*wire.Event
 
 // want adds the log indexes of a registration, of its deciding vote if it has one, and of its bulk revocations.
 func (p proofs) want(leaf, decision uint64, cuts []ledger.Cut) {
@@ -224,7 +224,7 @@ func (p proofs) fetch(ctx context.Context, c *Client) error {
 
 // fetchPart fetches and verifies entries. It splits the request if the response would be too large.
 func (p proofs) fetchPart(ctx context.Context, c *Client, trust tlog.NoteVerifier, leaves []uint64) error {
-	q, err := json.Marshal(api.Leaves{Leaves: leaves})
+	q, err := json.Marshal(wire.Leaves{Leaves: leaves})
 	if err != nil {
 		return err
 	}
@@ -239,7 +239,7 @@ func (p proofs) fetchPart(ctx context.Context, c *Client, trust tlog.NoteVerifie
 	if err != nil {
 		return translate(err)
 	}
-	var got api.Receipts
+	var got wire.Receipts
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Receipts) != len(leaves) {
 		return untrusted("asked for %d receipts, got %d", len(leaves), len(got.Receipts))
 	}
@@ -254,20 +254,20 @@ func (p proofs) fetchPart(ctx context.Context, c *Client, trust tlog.NoteVerifie
 }
 
 // eventOf verifies the receipt of the entry at leaf, and decodes the entry.
-func eventOf(trust tlog.NoteVerifier, receipt []byte, leaf uint64) (api.Event, error) {
+func eventOf(trust tlog.NoteVerifier, receipt []byte, leaf uint64) (wire.Event, error) {
 	proof, _, entry, err := verify.Entry(trust, receipt, nil)
 	if err != nil {
-		return api.Event{}, err
+		return wire.Event{}, err
 	}
 	if proof.Index != leaf {
-		return api.Event{}, untrusted("a receipt of entry %d for entry %d", proof.Index, leaf)
+		return wire.Event{}, untrusted("a receipt of entry %d for entry %d", proof.Index, leaf)
 	}
-	return api.Describe(leaf, entry)
+	return wire.Describe(leaf, entry)
 }
 
 // registers returns the arguments of the registration that matches which, or nil. The registration is the entry at
 // leaf, or an operation of the approved proposal at leaf.
-func (p proofs) registers(leaf, decision uint64, which func(api.Registered) bool) any {
+func (p proofs) registers(leaf, decision uint64, which func(wire.Registered) bool) any {
 	event := p[leaf]
 	if event.Proposal == nil {
 		e, err := ledger.ParseEntry(event.Entry)
@@ -296,7 +296,7 @@ func argsOf(body []byte) any {
 }
 
 // approves reports whether a vote decided a proposal in its favour.
-func approves(vote, proposal *api.Event) bool {
+func approves(vote, proposal *wire.Event) bool {
 	v := vote.Vote
 	return v != nil && v.Proposal == proposal.Leaf && v.Digest == proposal.Proposal.Digest && v.Decision == ledger.Approved.String()
 }
@@ -304,7 +304,7 @@ func approves(vote, proposal *api.Event) bool {
 // cuts checks each bulk revocation of a target against its log entry.
 func (p proofs) cuts(scope ledger.Scope, target []byte, cuts []ledger.Cut) error {
 	for _, cut := range cuts {
-		if !slices.ContainsFunc(p[cut.Leaf].CutOffs, func(x api.CutOffEffect) bool {
+		if !slices.ContainsFunc(p[cut.Leaf].CutOffs, func(x wire.CutOffEffect) bool {
 			return x.Scope == scope.String() && x.Target == hex.EncodeToString(target) && x.From == cut.From && x.Reason == ledger.ReasonName(cut.Reason) && x.By == cut.Authority.String()
 		}) {
 			return untrusted("entry %d does not bulk-revoke %s %x as reported", cut.Leaf, scope, target)

@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // OrganisationOf is like [Client.Organisation], but finds the organisation by its id.
-func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*api.Organisation, error) {
-	return withFailover(c, func() (*api.Organisation, error) {
+func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*wire.Organisation, error) {
+	return withFailover(c, func() (*wire.Organisation, error) {
 		for rec, err := range c.Records(ctx, ledger.RecordOrg, id[:], nil) {
 			if err != nil {
 				return nil, err
@@ -56,7 +56,7 @@ func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *ledger.Regis
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(registered, func(r api.Registered) bool {
+		if !slices.ContainsFunc(registered, func(r wire.Registered) bool {
 			switch line, o, change := r.LineKey, r.Organisation, r.OrganisationChange; {
 			case k.Role == ledger.KeyRoleLine:
 				return line != nil && line.ID == key && line.Owner == owner

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -104,7 +104,7 @@ func check(trust tlog.NoteVerifier, receipt []byte, leaf uint64, der []byte) (*F
 }
 
 func (c *Client) receipts(ctx context.Context, leaves []uint64, ders [][]byte) ([]*Found, error) {
-	q, err := json.Marshal(api.Leaves{Leaves: leaves})
+	q, err := json.Marshal(wire.Leaves{Leaves: leaves})
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (c *Client) receipts(ctx context.Context, leaves []uint64, ders [][]byte) (
 	if err != nil {
 		return nil, translate(err)
 	}
-	var got api.Receipts
+	var got wire.Receipts
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Receipts) != len(leaves) {
 		return nil, untrusted("asked for %d receipts, got %d", len(leaves), len(got.Receipts))
 	}
@@ -176,12 +176,12 @@ func standing(trust tlog.NoteVerifier, proof []byte, leaf, at uint64) (*Standing
 }
 
 // Standings is like [Client.StandingAfter] for many entries, and returns their statuses by log index. It sends one
-// request for up to [api.MaxStatuses] entries. If any proof in a response is invalid, it tries the next node.
+// request for up to [wire.MaxStatuses] entries. If any proof in a response is invalid, it tries the next node.
 func (c *Client) Standings(ctx context.Context, leaves []uint64, at uint64) (map[uint64]*Standing, error) {
 	sorted := slices.Compact(slices.Sorted(slices.Values(leaves))) // nearby entries share proofs
 	out := make(map[uint64]*Standing, len(sorted))
 	at = max(at, max(c.minSize, 1)-1) // the highest log index known to exist
-	for part := range slices.Chunk(sorted, api.MaxStatuses) {
+	for part := range slices.Chunk(sorted, wire.MaxStatuses) {
 		some, err := withFreshest(c, func(all map[uint64]*Standing) time.Time {
 			oldest := c.cfg.Now()
 			for _, s := range all {
@@ -205,7 +205,7 @@ func (c *Client) Standings(ctx context.Context, leaves []uint64, at uint64) (map
 // standings fetches and verifies statuses into out. It splits the request if the response would be too large, which can
 // happen when many proofs include a cause.
 func (c *Client) standings(ctx context.Context, leaves []uint64, at uint64, out map[uint64]*Standing) error {
-	q, err := json.Marshal(api.Leaves{Leaves: leaves, Least: c.minSize}) // a node that is behind waits
+	q, err := json.Marshal(wire.Leaves{Leaves: leaves, Least: c.minSize}) // a node that is behind waits
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (c *Client) standings(ctx context.Context, leaves []uint64, at uint64, out 
 	if err != nil {
 		return translate(err)
 	}
-	var got api.Statuses
+	var got wire.Statuses
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Of) != len(leaves) {
 		return untrusted("asked for the status of %d leaves, got %d", len(leaves), len(got.Of))
 	}

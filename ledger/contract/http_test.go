@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // request sends a GET, or a POST if there is a body, and returns the status and the answer.
@@ -32,9 +32,9 @@ func request(t *testing.T, url, body string) (int, string) {
 func TestHTTP(t *testing.T) {
 	n := start(t)
 	base, key := n.Nodes[0]+"/v1/main/contracts/store", n.Caller(t, "op-one").Signer
-	signed := func(arguments string, change func(*api.Command)) string {
+	signed := func(arguments string, change func(*wire.Command)) string {
 		_, answer := request(t, base+"/commands/put/prepare", fmt.Sprintf(`{"key":"%x","business":"B-1","arguments":%s}`, key.KeyID(), arguments))
-		var c api.Command
+		var c wire.Command
 		err := json.Unmarshal([]byte(answer), &c)
 		check(t, err)
 		c.Signature, err = key.SignCOSE(c.ToBeSigned)
@@ -44,7 +44,7 @@ func TestHTTP(t *testing.T) {
 		check(t, err)
 		return string(body)
 	}
-	same := func(*api.Command) {}
+	same := func(*wire.Command) {}
 	second := signed(`{"key":"a","value":2}`, same)
 	for _, test := range []struct {
 		path, body string
@@ -55,7 +55,7 @@ func TestHTTP(t *testing.T) {
 		{"/commands/put", second, 200, `"result":18446744073709551617`},
 		{"/commands/put", second, 200, `"result":18446744073709551617`}, // a repeat is not executed again
 		{"/commands/put", signed(`{"key":"a","fail_after":true}`, same), 422, `"detail":"as requested","code":1007`},
-		{"/commands/put", signed(`{"key":"a"}`, func(c *api.Command) { c.Business = "B-2" }), 403, "bad-signature"},
+		{"/commands/put", signed(`{"key":"a"}`, func(c *wire.Command) { c.Business = "B-2" }), 403, "bad-signature"},
 		{"/commands/put", `{"arguments":{"key":"a"}}`, 400, "prepare"},
 		{"/commands/put/prepare", `{"arguments":{"key":1}}`, 422, "bad-arguments"},
 		{"/commands/nothing/prepare", `{}`, 422, "unknown-command"},

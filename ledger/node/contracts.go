@@ -4,10 +4,10 @@ import (
 	"context"
 	"iter"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Query runs a contract's query on the final state and returns its encoded result and the cursor of the next page. A

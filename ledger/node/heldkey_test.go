@@ -4,10 +4,10 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestHeldKey: a key is revoked as compromised, and the leader withholds that. What is published over the key meanwhile

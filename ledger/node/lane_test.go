@@ -5,10 +5,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestLane: a revocation goes before what publishes, alone and with little beside it; with much beside it, it is

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // This file performs the commit machine's outputs for recovering from a dishonest leader. It sends votes, seals and

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // broadcastRevocation sends a revocation to every other member. Each records it as pending and submits it to the

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestKeyInPlaceOfCertificate sends a private key as the certificate of each kind of operation, on each path into a node.

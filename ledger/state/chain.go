@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // This file validates the publication of CA-issued certificates. The registered CA that issued a certificate endorses

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // estate is a chain on which acme-cells owns group.example and may delegate it; it is also in the hands of a line key.

@@ -3,8 +3,8 @@ package state
 import (
 	"fmt"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A kind describes how the members decide on a proposed operation.

@@ -10,9 +10,9 @@ import (
 	"maps"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // ErrBadLeaves means that an honest execution cannot have produced the log entries, so they are not the real log.

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // parts are a genesis block taken apart, to spoil what ledger.Found would not build.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // issue validates the publication of an operator certificate. The order of the checks is part of the protocol. The

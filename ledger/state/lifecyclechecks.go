@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // lifeStep validates a step in a device's lifecycle. The order of the checks is part of the protocol: the device, the

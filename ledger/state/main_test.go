@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestMain demands that the tests saw judge give every reason about ownership, authority, life, what members decide and

@@ -3,9 +3,9 @@ package state
 import (
 	"fmt"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // The first block of each log after log 0 carries the log's opening, which proves that the previous log was sealed. The

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // observerRoles are the roles that carry no privileges that others rely on.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // live returns the log indexes of the open and waiting proposals, in ascending order.

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // publish validates a publication. The order of the checks is part of the protocol, because the first failure

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // The methods in this file check registrations, whether they come from genesis, a proposal or an organisation's admins.

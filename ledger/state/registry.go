@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A registry holds in memory the small records that validation needs all the time, such as organisations, namespaces

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // chained is a channel with a CA of acme-cells that issued, and published, ACME-1's first certificate.

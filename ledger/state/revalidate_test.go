@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // collude executes a block with facts that are not so and judges what it left again, by facts that are.

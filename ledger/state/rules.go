@@ -6,8 +6,8 @@ import (
 	"maps"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // This file handles admission rules, which members define by vote. A rule applies from the height after the one that

@@ -3,8 +3,8 @@ package state
 import (
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // serviceKey returns the first signer that is a usable service key of an organisation and has a right. If there is

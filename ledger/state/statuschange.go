@@ -3,8 +3,8 @@ package state
 import (
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // suspendWindow is how long after a publication its line key may suspend it.

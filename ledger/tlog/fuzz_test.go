@@ -8,8 +8,8 @@ import (
 	fproof "github.com/transparency-dev/formats/proof"
 	"golang.org/x/mod/sumdb/note"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // What every fuzz target holds: nothing panics, what is accepted is written back byte for byte, a refusal has a reason,

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestPolicyTerms: what our comment lines say, and that one which is nearly right is no comment.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // testProof proves leaf index of a log of size leaves, cosigned by three members.

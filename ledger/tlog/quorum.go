@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Verified is a checkpoint whose signatures satisfy a policy.

@@ -12,8 +12,8 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/identity/consent"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/verify/login"
 )

@@ -24,8 +24,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Kinds of keys.

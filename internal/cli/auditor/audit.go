@@ -18,8 +18,8 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger/audit"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func newAudit() *cobra.Command {

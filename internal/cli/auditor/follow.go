@@ -14,11 +14,11 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
@@ -214,7 +214,7 @@ func (s *followRun) show(ctx context.Context, got *client.Followed) error {
 }
 
 // eventLine formats a log entry as one line: its index, its kind and a summary. name names an organisation's id.
-func eventLine(e api.Event, name func(id string) string) string {
+func eventLine(e wire.Event, name func(id string) string) string {
 	head := fmt.Sprintf("log index %-8d %-12s", e.Leaf, e.Kind)
 	switch {
 	case e.Transaction != nil:

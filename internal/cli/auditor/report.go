@@ -12,9 +12,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/govern"
 	"github.com/quorate-pki/quorate/internal/cli/org"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/audit"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // reportText formats an audit report for people.
@@ -163,7 +163,7 @@ func printOrganisation(w io.Writer, o audit.OrganisationRow) {
 
 // decision describes in one line what the members, or an organisation's admins, decided in a log entry. names maps
 // member numbers to names, and may be nil.
-func decision(e api.Event, names map[uint64]string) string {
+func decision(e wire.Event, names map[uint64]string) string {
 	member := func(n uint64) string {
 		if names[n] != "" {
 			return names[n]
@@ -220,8 +220,8 @@ func decision(e api.Event, names map[uint64]string) string {
 			what = append(what, fmt.Sprintf("%s %s bulk-revoked by %s from log index %d, reason %s: certificates revoked %d", c.Scope, c.Target, c.By, c.From, c.Reason, c.Leaves))
 		}
 		return strings.Join(what, "; ")
-	case e.Registered != (api.Registered{}):
-		return govern.DescribeOperation(api.Operation{Registered: e.Registered})
+	case e.Registered != (wire.Registered{}):
+		return govern.DescribeOperation(wire.Operation{Registered: e.Registered})
 	}
 	return e.Kind
 }

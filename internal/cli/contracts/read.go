@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newList() *cobra.Command {
@@ -31,7 +31,7 @@ func newList() *cobra.Command {
 	})
 }
 
-func status(c *api.Contract) string {
+func status(c *wire.Contract) string {
 	if c.Paused {
 		return "paused"
 	}
@@ -121,7 +121,7 @@ one on each line. With --limit or --after, only one page is printed, together wi
 		if err != nil {
 			return err
 		}
-		err = s.print(api.QueryResult{Result: toJSON(result), Next: next}, "%s", toJSON(result))
+		err = s.print(wire.QueryResult{Result: toJSON(result), Next: next}, "%s", toJSON(result))
 		if next != "" && !s.asJSON {
 			cli.PrintLine(cmd.ErrOrStderr(), "For the next page, add --after %q", next)
 		}

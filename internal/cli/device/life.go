@@ -15,10 +15,10 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // lifeStep is one run of a lifecycle command: transfer, claim, return, retire or rekey.
@@ -132,7 +132,7 @@ func (v *lifeStep) submit(ctx context.Context, steps []ledger.LifeStep, devices 
 	var results []stepResult
 	explained := map[reason.Code]string{}
 	for i, x := range verdicts {
-		r := stepResult{Name: devices[i].name, Step: steps[i].Op().String(), Verdict: api.Verdict{Code: x.Code, Reason: x.Code.String()}}
+		r := stepResult{Name: devices[i].name, Step: steps[i].Op().String(), Verdict: wire.Verdict{Code: x.Code, Reason: x.Code.String()}}
 		if x.Code == reason.Accepted {
 			r.Leaf = x.Leaf
 			cli.PrintLine(text, "%s  log index %d  %s", r.Step, r.Leaf, r.Name)
@@ -161,14 +161,14 @@ func (v *lifeStep) submit(ctx context.Context, steps []ledger.LifeStep, devices 
 
 // stepResult is the JSON form of the result of one lifecycle step.
 type stepResult struct {
-	Name    string      `json:"name"` // the argument that identified the device
-	Step    string      `json:"step"`
-	Verdict api.Verdict `json:"verdict"`
-	Detail  string      `json:"detail,omitempty"`
-	Leaf    uint64      `json:"leaf,omitempty"`   // the log index of an accepted step
-	Holder  string      `json:"holder,omitempty"` // the short name of the holder after the step
-	Retired bool        `json:"retired,omitempty"`
-	Receipt string      `json:"receipt,omitempty"` // the file that rekey wrote
+	Name    string       `json:"name"` // the argument that identified the device
+	Step    string       `json:"step"`
+	Verdict wire.Verdict `json:"verdict"`
+	Detail  string       `json:"detail,omitempty"`
+	Leaf    uint64       `json:"leaf,omitempty"`   // the log index of an accepted step
+	Holder  string       `json:"holder,omitempty"` // the short name of the holder after the step
+	Retired bool         `json:"retired,omitempty"`
+	Receipt string       `json:"receipt,omitempty"` // the file that rekey wrote
 }
 
 // printJSON prints one line for each result if --json is set.

@@ -12,9 +12,9 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const revokeKeyHelp = `
@@ -29,13 +29,13 @@ unverified, and the exit code is 3 even if the key was revoked. A refusal has ex
 
 // keyResult is the JSON form of one node's answer to a key that revokes itself.
 type keyResult struct {
-	Name     string      `json:"name"` // the key's file
-	Key      string      `json:"key"`  // the key's id
-	Node     string      `json:"node"`
-	Channel  string      `json:"channel,omitempty"`
-	Verdict  api.Verdict `json:"verdict"`
-	Verified bool        `json:"verified"`
-	Detail   string      `json:"detail,omitempty"`
+	Name     string       `json:"name"` // the key's file
+	Key      string       `json:"key"`  // the key's id
+	Node     string       `json:"node"`
+	Channel  string       `json:"channel,omitempty"`
+	Verdict  wire.Verdict `json:"verdict"`
+	Verified bool         `json:"verified"`
+	Detail   string       `json:"detail,omitempty"`
 }
 
 // revokeKey revokes a key as compromised, signed by that key. It sends the request to all nodes at once, because any of
@@ -59,7 +59,7 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 	for w := range cli.RevokeOnAllNodes(cmd.Context(), revokers) {
 		if asJSON && w.Err == nil {
 			result := keyResult{Name: path, Key: fmt.Sprintf("%x", key.KeyID()), Node: w.Node, Channel: w.Channel,
-				Verdict: api.Verdict{Code: w.Code, Reason: w.Code.String()}, Verified: w.Took() && r.Policy != "", Detail: w.Device}
+				Verdict: wire.Verdict{Code: w.Code, Reason: w.Code.String()}, Verified: w.Took() && r.Policy != "", Detail: w.Device}
 			if err := json.NewEncoder(cmd.OutOrStdout()).Encode(result); err != nil {
 				return err
 			}

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // takesKeys starts a node without a ledger. It passes each transaction's id to answer, and accepts the transaction when
@@ -27,7 +27,7 @@ func takesKeys(t *testing.T, answer func(id string)) string {
 	zero := fmt.Sprintf("%x", ledger.Hash{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost {
-			_ = json.NewEncoder(w).Encode(api.Head{Channel: zero, Root: zero, Origin: "quorate.example/main/0"})
+			_ = json.NewEncoder(w).Encode(wire.Head{Channel: zero, Root: zero, Origin: "quorate.example/main/0"})
 			return
 		}
 		raw, _ := io.ReadAll(r.Body)
@@ -38,7 +38,7 @@ func takesKeys(t *testing.T, answer func(id string)) string {
 		}
 		id := fmt.Sprintf("%x", tx.ID)
 		answer(id)
-		_ = json.NewEncoder(w).Encode(api.Result{ID: id, Leaf: 1, Verdicts: []api.Verdict{{Code: reason.Accepted}}})
+		_ = json.NewEncoder(w).Encode(wire.Result{ID: id, Leaf: 1, Verdicts: []wire.Verdict{{Code: reason.Accepted}}})
 	}))
 	t.Cleanup(s.Close)
 	return s.URL

@@ -13,8 +13,8 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/reason"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // maxShown is the number of refusals that are printed when a report file has them all.
@@ -56,9 +56,9 @@ type summary struct {
 }
 
 type itemRefusal struct {
-	Serial  string      `json:"serial"`
-	Verdict api.Verdict `json:"verdict"`
-	Detail  string      `json:"detail,omitempty"`
+	Serial  string       `json:"serial"`
+	Verdict wire.Verdict `json:"verdict"`
+	Detail  string       `json:"detail,omitempty"`
 }
 
 // wantsJSON reports whether --json is set.
@@ -111,7 +111,7 @@ func (r *report) add(res batch.Result) error {
 		if r.refused++; r.rows == nil || r.refused <= maxShown {
 			r.progress.interrupt(func() { cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message) })
 			if r.json != nil {
-				r.summary.Refusals = append(r.summary.Refusals, itemRefusal{res.Serial, api.Verdict{Code: res.Code, Reason: slug}, res.Detail})
+				r.summary.Refusals = append(r.summary.Refusals, itemRefusal{res.Serial, wire.Verdict{Code: res.Code, Reason: slug}, res.Detail})
 			}
 		}
 	}

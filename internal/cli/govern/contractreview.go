@@ -6,11 +6,11 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // describeDeployment returns a one-line description of a contract deployment.
-func describeDeployment(d *api.Deployment) string {
+func describeDeployment(d *wire.Deployment) string {
 	switch {
 	case len(d.Parts) == 0 && d.Paused:
 		return "pause contract " + d.Name
@@ -28,7 +28,7 @@ func describeDeployment(d *api.Deployment) string {
 }
 
 // showSource prints the source that a deployment names, after checking it against the proposal's hashes.
-func (s *session) showSource(w io.Writer, d *api.Deployment) error {
+func (s *session) showSource(w io.Writer, d *wire.Deployment) error {
 	if d == nil || len(d.Parts) == 0 {
 		return nil
 	}

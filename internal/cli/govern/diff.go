@@ -9,12 +9,12 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // printChanges prints how operations would change the current state, as a node reports it. Lines start with "-" for
 // what is removed, "+" for what is added, "~" for what is changed and "!" for a warning.
-func (s *session) printChanges(w io.Writer, operations []api.Operation) error {
+func (s *session) printChanges(w io.Writer, operations []wire.Operation) error {
 	ctx := s.cmd.Context()
 	holdings, names := &cli.Registry{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
 	for _, o := range operations {
@@ -63,7 +63,7 @@ func printMemberSetChange(w io.Writer, now *ledger.MemberSet, body []byte) error
 }
 
 // printReplacedSettings prints the current values of the organisation's settings that next would change.
-func (s *session) printReplacedSettings(w io.Writer, next *api.OrganisationChange, name nameFunc) error {
+func (s *session) printReplacedSettings(w io.Writer, next *wire.OrganisationChange, name nameFunc) error {
 	id, err := hex.DecodeString(next.Organisation)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newGov() *cobra.Command {
@@ -111,7 +111,7 @@ later votes, and whether an approved proposal is waiting, in effect or has faile
 			err = s.printReadiness(out, operations)
 		}
 		return struct {
-			*api.ProposalPage
+			*wire.ProposalPage
 			Keys []shownKey `json:"keys"`
 		}{p, keys}, err
 	})
@@ -140,7 +140,7 @@ The node reports, unverified, that the list is complete. With --json, the comman
 			return err
 		}
 		if *asJSON {
-			return s.eachProposal(all, func(p *api.ProposalPage) error { return json.NewEncoder(cmd.OutOrStdout()).Encode(p.Row()) })
+			return s.eachProposal(all, func(p *wire.ProposalPage) error { return json.NewEncoder(cmd.OutOrStdout()).Encode(p.Row()) })
 		}
 		return s.printProposals(all)
 	}
@@ -152,7 +152,7 @@ The node reports, unverified, that the list is complete. With --json, the comman
 // printProposals prints the table of gov list.
 func (s *session) printProposals(all bool) error {
 	table, empty := cli.NewTable("INDEX", "STATUS", "APPROVALS", "REJECTIONS", "PROPOSER", "TITLE", "DIGEST"), true
-	err := s.eachProposal(all, func(page *api.ProposalPage) error {
+	err := s.eachProposal(all, func(page *wire.ProposalPage) error {
 		p := page.Row()
 		table.Add(p.Leaf, stateName(p.Standing), fmt.Sprintf("%d of %d", len(p.Approve), p.Standing.Needed), len(p.Reject), s.member(p.Member), p.Title, p.Digest)
 		empty = false
@@ -173,7 +173,7 @@ func (s *session) printProposals(all bool) error {
 
 // eachProposal verifies the proposals that a node lists and calls visit for each, newest first. Unless all is set, it
 // skips those that can no longer take effect.
-func (s *session) eachProposal(all bool, visit func(*api.ProposalPage) error) error {
+func (s *session) eachProposal(all bool, visit func(*wire.ProposalPage) error) error {
 	for before := uint64(0); ; {
 		page, err := s.client.Proposals(s.cmd.Context(), before)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // A shownKey describes a public key, so that a member can compare it with the key that its owner generated.
@@ -90,7 +90,7 @@ func operationKeys(body []byte, name nameFunc) (keys []shownKey, _ error) {
 }
 
 // proposalKeys returns every key that a proposal's operations would register.
-func (s *session) proposalKeys(operations []api.Operation) ([]shownKey, error) {
+func (s *session) proposalKeys(operations []wire.Operation) ([]shownKey, error) {
 	names, all := newNamer(s.cmd.Context(), s.client, operations...), []shownKey{}
 	for _, o := range operations {
 		keys, err := operationKeys(o.Body, names.name)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // A nameFunc returns the text to show for the hex id of an organisation or a namespace.
@@ -27,7 +27,7 @@ type namer struct {
 
 // newNamer returns a namer that also knows the organisations that the given operations would register. No node knows
 // those before their proposal takes effect.
-func newNamer(ctx context.Context, c *client.Client, operations ...api.Operation) *namer {
+func newNamer(ctx context.Context, c *client.Client, operations ...wire.Operation) *namer {
 	n := &namer{ctx: ctx, client: c, known: map[string]string{}}
 	for _, o := range operations {
 		if o.Organisation != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newGovPropose() *cobra.Command {
@@ -95,7 +95,7 @@ func (p *proposalFlags) run(bodies func(c *client.Client, seed ledger.Hash) ([][
 		return nil, input.Usage(fmt.Errorf("the proposal has %d bytes, but the limit is %d; split it into several proposals", len(body), ledger.MaxBody))
 	}
 	// Decode the proposal in the same way as when it is read from the log.
-	e, err := api.Describe(0, (&ledger.OpLeaf{Body: body, Effects: ledger.Effects{Members: []uint64{member}}}).Encode())
+	e, err := wire.Describe(0, (&ledger.OpLeaf{Body: body, Effects: ledger.Effects{Members: []uint64{member}}}).Encode())
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (p *proposalFlags) validate() error {
 }
 
 // propose submits a proposal, and votes for it if approve is set.
-func (s *session) propose(body []byte, operations []api.Operation, approve bool) (object, error) {
+func (s *session) propose(body []byte, operations []wire.Operation, approve bool) (object, error) {
 	out := s.cmd.OutOrStdout()
 	var warnings bytes.Buffer
 	if err := s.checkConsequences(&warnings, operations); err != nil {
@@ -145,7 +145,7 @@ func (s *session) propose(body []byte, operations []api.Operation, approve bool)
 }
 
 // dryRun prints what a proposal would change, and whether the ledger would accept it now.
-func (s *session) dryRun(body []byte, operations []api.Operation) (object, error) {
+func (s *session) dryRun(body []byte, operations []wire.Operation) (object, error) {
 	out := s.cmd.OutOrStdout()
 	var changes strings.Builder
 	if err := s.printChanges(io.MultiWriter(out, &changes), operations); err != nil {

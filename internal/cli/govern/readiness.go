@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // readiness records which members' nodes support a protocol version. Each node reports this about itself, so it is
@@ -92,7 +92,7 @@ func (r *readiness) checkMember(member string) error {
 }
 
 // proposedVersion returns the protocol version that operations would set, or 0 if they set none.
-func proposedVersion(operations []api.Operation) (version uint64) {
+func proposedVersion(operations []wire.Operation) (version uint64) {
 	for _, o := range operations {
 		if o.Rules != nil {
 			version = max(version, o.Rules.Version)
@@ -102,7 +102,7 @@ func proposedVersion(operations []api.Operation) (version uint64) {
 }
 
 // warnUnknownVersion prints a warning if r sets a protocol version that this build does not support.
-func warnUnknownVersion(w io.Writer, current uint64, r *api.Rules) {
+func warnUnknownVersion(w io.Writer, current uint64, r *wire.Rules) {
 	if r != nil && r.Version > max(current, ledger.NewestRules) {
 		fmt.Fprintf(w, "! this build does not support protocol version %d; install one that does\n", r.Version)
 	}
@@ -110,7 +110,7 @@ func warnUnknownVersion(w io.Writer, current uint64, r *api.Rules) {
 
 // checkVersionSupported fails if a proposal sets a protocol version that this build, or the voting member's own node,
 // does not support.
-func (s *session) checkVersionSupported(p *api.ProposalPage) error {
+func (s *session) checkVersionSupported(p *wire.ProposalPage) error {
 	version := proposedVersion(p.Proposal.Proposal.Operations)
 	if version == 0 {
 		return nil
@@ -130,7 +130,7 @@ func (s *session) checkVersionSupported(p *api.ProposalPage) error {
 }
 
 // printReadiness prints which members support the protocol version that operations would set, if they set one.
-func (s *session) printReadiness(w io.Writer, operations []api.Operation) error {
+func (s *session) printReadiness(w io.Writer, operations []wire.Operation) error {
 	version := proposedVersion(operations)
 	if version == 0 {
 		return nil

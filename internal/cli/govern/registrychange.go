@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // An AdminFile proves that the holder of a new admin key has that key and agrees to administer an organisation.
@@ -211,7 +211,7 @@ func (f *OperationEncoder) cutOff(_ uint16, raw []byte) ([]byte, error) {
 }
 
 // describeOrgChange returns a one-line description of the settings in x.
-func describeOrgChange(x *api.OrganisationChange, name nameFunc) string {
+func describeOrgChange(x *wire.OrganisationChange, name nameFunc) string {
 	var to []string
 	add := func(is bool, format string, args ...any) {
 		if is {

@@ -10,19 +10,19 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // labelWidth is the width of the first column in the description of a proposal.
 const labelWidth = len("operation")
 
 // pending reports whether a proposal can still take effect.
-func pending(s api.Standing) bool {
+func pending(s wire.Standing) bool {
 	return s.State == ledger.ProposalOpen.String() || s.State == ledger.ProposalWaiting.String()
 }
 
 // show prints a verified proposal with its operations, keys and votes. It returns the keys.
-func (s *session) show(w io.Writer, p *api.ProposalPage) ([]shownKey, error) {
+func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]shownKey, error) {
 	x := p.Proposal.Proposal
 	names := newNamer(s.cmd.Context(), s.client, x.Operations...)
 	lines := make([]string, len(x.Operations))
@@ -85,7 +85,7 @@ func (s *session) printChangedMembers(w io.Writer, body []byte) {
 }
 
 // stateName returns a proposal's state as it appears in text output.
-func stateName(s api.Standing) string {
+func stateName(s wire.Standing) string {
 	if s.State == ledger.ProposalInForce.String() {
 		return "in effect"
 	}
@@ -93,7 +93,7 @@ func stateName(s api.Standing) string {
 }
 
 // printState prints a line with a proposal's state.
-func printState(w io.Writer, p *api.ProposalPage) {
+func printState(w io.Writer, p *wire.ProposalPage) {
 	s := p.Standing
 	fmt.Fprintf(w, "state     %s", cli.Status(w, stateName(s)))
 	switch s.State {
@@ -117,11 +117,11 @@ func printState(w io.Writer, p *api.ProposalPage) {
 }
 
 // DescribeOperation returns a one-line description of an operation. Organisations and namespaces appear as their ids.
-func DescribeOperation(o api.Operation) string {
+func DescribeOperation(o wire.Operation) string {
 	return describeOperation(o, func(id string) string { return id })
 }
 
-func describeOperation(o api.Operation, name nameFunc) string {
+func describeOperation(o wire.Operation, name nameFunc) string {
 	switch {
 	case o.Organisation != nil:
 		x := o.Organisation

@@ -9,12 +9,12 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/policies"
 )
 
-func ruleScope(r *api.Rule) ledger.RuleScope {
+func ruleScope(r *wire.Rule) ledger.RuleScope {
 	scope := ledger.RuleScope{Profile: r.Profile}
 	if id, err := hex.DecodeString(r.Organisation); err == nil && len(id) == len(scope.Organisation) {
 		scope.Organisation = ledger.OrgID(id)
@@ -23,7 +23,7 @@ func ruleScope(r *api.Rule) ledger.RuleScope {
 }
 
 // describeRule returns a one-line description of a change to an admission rule.
-func describeRule(r *api.Rule, name nameFunc) string {
+func describeRule(r *wire.Rule, name nameFunc) string {
 	scope, digest := ruleScope(r), ledger.TextHash(r.Text)
 	switch {
 	case r.Text == "":
@@ -36,7 +36,7 @@ func describeRule(r *api.Rule, name nameFunc) string {
 
 // ruleChange returns a diff from the verified text of the replaced rule to the proposed text. For a new rule, the diff
 // contains the whole text.
-func ruleChange(ctx context.Context, c *client.Client, r *api.Rule) string {
+func ruleChange(ctx context.Context, c *client.Client, r *wire.Rule) string {
 	before := ""
 	if r.Replaces != "" {
 		history, err := c.Rules(ctx)
@@ -64,7 +64,7 @@ const (
 
 // tryRules prints what the proposed rules would have done to recently published certificates. If a rule would have
 // refused all of them, it returns the name of that rule's scope.
-func (s *session) tryRules(w io.Writer, operations []api.Operation) (blocked string) {
+func (s *session) tryRules(w io.Writer, operations []wire.Operation) (blocked string) {
 	names := newNamer(s.cmd.Context(), s.client, operations...)
 	for _, o := range operations {
 		if o.Rule == nil || o.Rule.Text == "" {
@@ -91,7 +91,7 @@ func (s *session) tryRules(w io.Writer, operations []api.Operation) (blocked str
 	return blocked
 }
 
-func (s *session) tryRule(r *api.Rule) (*trial, error) {
+func (s *session) tryRule(r *wire.Rule) (*trial, error) {
 	program, err := policies.Compile(r.Text)
 	if err != nil {
 		return nil, err

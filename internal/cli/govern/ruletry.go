@@ -16,10 +16,10 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/policies"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func newRuleTry() *cobra.Command {
@@ -262,7 +262,7 @@ func (t *trial) collect(ctx context.Context, from uint64) (out []attempt, err er
 
 // attempts returns the submissions in a log entry. An operation entry has at most one, which was published. A
 // transaction entry has those that were refused.
-func (t *trial) attempts(ctx context.Context, e api.Event) (out []attempt, err error) {
+func (t *trial) attempts(ctx context.Context, e wire.Event) (out []attempt, err error) {
 	entry, err := ledger.ParseEntry(e.Entry)
 	if err != nil {
 		return nil, err

@@ -11,12 +11,12 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/policies"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func newRuleWhy() *cobra.Command {
@@ -233,7 +233,7 @@ func (j *replayer) findEndorser(ctx context.Context, signers []ledger.Hash, code
 }
 
 // why runs the rules of the block in which a certificate was refused.
-func (j *replayer) why(ctx context.Context, der []byte, refused *api.Refused) (whyRefused, error) {
+func (j *replayer) why(ctx context.Context, der []byte, refused *wire.Refused) (whyRefused, error) {
 	out := whyRefused{Leaf: refused.Leaf, Code: uint16(refused.Code)}
 	b, err := j.block(ctx, refused.Leaf)
 	if err != nil {
@@ -266,7 +266,7 @@ func (j *replayer) why(ctx context.Context, der []byte, refused *api.Refused) (w
 }
 
 // endorserOfRefused returns the registration of a refused certificate's endorser, or nil if it is not known.
-func (j *replayer) endorserOfRefused(ctx context.Context, refused *api.Refused) (*client.EndorserRegistration, error) {
+func (j *replayer) endorserOfRefused(ctx context.Context, refused *wire.Refused) (*client.EndorserRegistration, error) {
 	entry, err := ledger.ParseEntry(refused.Entry)
 	if err != nil {
 		return nil, err
@@ -296,7 +296,7 @@ type blockInfo struct {
 }
 
 // readEpoch sets b from the epoch entry that ends a block.
-func (b *blockInfo) readEpoch(e api.Event) error {
+func (b *blockInfo) readEpoch(e wire.Event) error {
 	entry, err := ledger.ParseEntry(e.Entry)
 	if err != nil {
 		return err

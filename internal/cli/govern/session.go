@@ -10,10 +10,10 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A session holds the state of one run of a governance command.
@@ -56,7 +56,7 @@ func (s *session) loadMembers() (err error) {
 }
 
 // loadProposal fetches and verifies the proposal at a log index, and calls loadMembers.
-func (s *session) loadProposal(index uint64) (*api.ProposalPage, error) {
+func (s *session) loadProposal(index uint64) (*wire.ProposalPage, error) {
 	p, err := s.client.Proposal(s.cmd.Context(), index)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, reason.New(reason.UnknownProposal, "the node has no proposal at log index %d; if the proposal is new, retry or use another node", index)

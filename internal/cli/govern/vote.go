@@ -6,9 +6,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func newGovVote(verb string, choice ledger.Choice, short string) *cobra.Command {
@@ -138,7 +138,7 @@ func lateVoteMessage(index uint64, state string, choice ledger.Choice) string {
 // signMembers signs the member set in a proposal, if there is one. Clients use these signatures to follow member changes
 // without the log. A set that does not directly follow the current one is therefore never signed: with a quorum of
 // signatures, it would lead those clients to a member set that never took effect.
-func signMembers(p *api.ProposalPage, key ledger.Signer, current func() (*ledger.MemberSet, error)) (out []ledger.MemberSignature, err error) {
+func signMembers(p *wire.ProposalPage, key ledger.Signer, current func() (*ledger.MemberSet, error)) (out []ledger.MemberSignature, err error) {
 	for _, o := range p.Proposal.Proposal.Operations {
 		_, args, err := ledger.ParseBody(o.Body)
 		if err != nil {

@@ -3,10 +3,10 @@ package govern
 import (
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestSignsNoForkOfMembers checks that, of two concurrent member changes, the second is not signed once the first is in
@@ -14,10 +14,10 @@ import (
 func TestSignsNoForkOfMembers(t *testing.T) {
 	c := ledgertest.Found(3, 4)
 	key := c.Signer("ca-b/governance")
-	page := func(document []byte) *api.ProposalPage {
+	page := func(document []byte) *wire.ProposalPage {
 		body := ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: []ledger.MemberSignature{}})
-		p := &api.ProposalPage{}
-		p.Proposal.Proposal = &api.Proposal{Operations: []api.Operation{{Body: body}}}
+		p := &wire.ProposalPage{}
+		p.Proposal.Proposal = &wire.Proposal{Operations: []wire.Operation{{Body: body}}}
 		return p
 	}
 	one, two := c.After(c.Set, ledgertest.Leaves("ca-c")), c.After(c.Set, ledgertest.Leaves("ca-d"))
@@ -36,7 +36,7 @@ func TestSignsNoForkOfMembers(t *testing.T) {
 	if code, _ := reason.CodeOf(err); code != reason.MemberSetNotNext || len(s) > 0 {
 		t.Errorf("%d signatures, %v", len(s), err)
 	}
-	if s, err = signMembers(&api.ProposalPage{Proposal: api.Proved{Event: api.Event{Proposal: &api.Proposal{}}}}, key, nil); err != nil || len(s) > 0 {
+	if s, err = signMembers(&wire.ProposalPage{Proposal: wire.Proved{Event: wire.Event{Proposal: &wire.Proposal{}}}}, key, nil); err != nil || len(s) > 0 {
 		t.Errorf("a proposal without a member set: %d signatures, %v", len(s), err)
 	}
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // printConsequences prints the effects of operations that a reader would not see in the operations themselves. If one
 // of them is a rule that would have refused all recent certificates, it returns the name of that rule's scope. A check
 // that fails only prints a warning, because members must still be able to vote.
-func (s *session) printConsequences(w io.Writer, operations []api.Operation) (blocked string) {
+func (s *session) printConsequences(w io.Writer, operations []wire.Operation) (blocked string) {
 	if err := s.warnOfSharedSerials(w, operations); err != nil {
 		cli.PrintLine(w, "! cannot check for overlapping serial prefixes: %s", err)
 	}
@@ -29,7 +29,7 @@ func (s *session) printConsequences(w io.Writer, operations []api.Operation) (bl
 
 // warnOfShorterDelay warns if an operation shortens the minimum activation delay. That can happen by accident: a
 // proposal repeats the delay that applied when it was made, and the members may have approved a longer one since.
-func (s *session) warnOfShorterDelay(w io.Writer, operations []api.Operation) error {
+func (s *session) warnOfShorterDelay(w io.Writer, operations []wire.Operation) error {
 	for _, o := range operations {
 		if o.Rules == nil {
 			continue
@@ -51,7 +51,7 @@ func (s *session) warnOfShorterDelay(w io.Writer, operations []api.Operation) er
 
 // checkConsequences calls printConsequences. It fails if a rule would have refused all recent certificates, unless the
 // user gave --refuse-all.
-func (s *session) checkConsequences(w io.Writer, operations []api.Operation) error {
+func (s *session) checkConsequences(w io.Writer, operations []wire.Operation) error {
 	if blocked := s.printConsequences(w, operations); blocked != "" && !s.refuseAll {
 		return reason.New(reason.RuleRefusesAll, "for %s", blocked)
 	}
@@ -66,8 +66,8 @@ func refuseAllFlag(cmd *cobra.Command, refuseAll *bool) {
 // warnOfSharedSerials prints a warning for each serial prefix in a proposal that overlaps another organisation's. The
 // ledger accepts such prefixes, because serials are unique per organisation. But neither organisation can then use a
 // line key to publish a certificate whose only name is a serial in the overlap.
-func (s *session) warnOfSharedSerials(w io.Writer, operations []api.Operation) error {
-	if !slices.ContainsFunc(operations, func(o api.Operation) bool {
+func (s *session) warnOfSharedSerials(w io.Writer, operations []wire.Operation) error {
+	if !slices.ContainsFunc(operations, func(o wire.Operation) bool {
 		return o.Namespace != nil && o.Namespace.Type == ledger.NamespaceTypeName(ledger.NamespaceSerial) || o.NamespaceChange != nil && o.NamespaceChange.Owner != ""
 	}) {
 		return nil

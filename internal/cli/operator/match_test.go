@@ -16,7 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/credentials"
 	"github.com/quorate-pki/quorate/internal/cli/operator"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
-	"github.com/quorate-pki/quorate/internal/reason"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func TestMatch(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newLineList() *cobra.Command {
@@ -43,7 +43,7 @@ reported by the node and are not verified.`,
 
 // A listedKey is a line key or a service key.
 type listedKey struct {
-	*api.LineKey
+	*wire.LineKey
 	OwnerName      string      `json:"owner_name"`
 	NamespaceNames []string    `json:"namespace_names,omitempty"`
 	Status         string      `json:"status"` // active, pending, expired or revoked
@@ -60,7 +60,7 @@ func (l *listing) describeKey(k *client.LineKey) (*listedKey, error) {
 	if _, err := ledger.RecordsOf(l.Ctx, l.Client).Into(ledger.RecordUsage, k.ID[:], &used); err != nil {
 		return nil, fmt.Errorf("reading the quota of key %x: %w", k.ID, err)
 	}
-	x := &listedKey{LineKey: api.DescribeLineKey(k.Line), OwnerName: l.Name(k.Owner), Status: "active", UsedTotal: used.Total,
+	x := &listedKey{LineKey: wire.DescribeLineKey(k.Line), OwnerName: l.Name(k.Owner), Status: "active", UsedTotal: used.Total,
 		Revocation: l.keyRevocation(&k.RegisteredKey)}
 	now := ledger.MillisOf(l.now)
 	if used.Day == now.Day() {
@@ -132,7 +132,7 @@ func listServiceKeys(l *listing) error {
 
 // LineLimits describes the optional limits of a line key: ranges of serials, reduced rights and dates. It returns "" if
 // the key has none.
-func LineLimits(x *api.LineKey) string {
+func LineLimits(x *wire.LineKey) string {
 	var out, serials []string
 	for _, g := range x.Ranges {
 		serials = append(serials, fmt.Sprintf("%s:%d-%d", g.Prefix, g.Low, g.High))
@@ -147,7 +147,7 @@ func LineLimits(x *api.LineKey) string {
 }
 
 // validity describes the dates that limit a key.
-func validity(x *api.LineKey) (out []string) {
+func validity(x *wire.LineKey) (out []string) {
 	if x.Begins != nil {
 		out = append(out, "from "+x.Begins.Format(time.RFC3339)+" on")
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newLine() *cobra.Command {
@@ -82,7 +82,7 @@ func registerKey(cmd *cobra.Command, s *signing.Session, kind string, l *ledger.
 	if err != nil {
 		return err
 	}
-	x := api.DescribeLineKey(l)
+	x := wire.DescribeLineKey(l)
 	return report(cmd, map[string]any{"leaf": index, "line_key": x}, "registered  %s %s at log index %d", kind, x.ID, index)
 }
 

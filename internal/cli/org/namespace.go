@@ -12,8 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newNamespace() *cobra.Command {
@@ -39,7 +39,7 @@ still active, and the completeness of the list are reported by the node and are 
 
 // A listedNamespace is an active namespace.
 type listedNamespace struct {
-	api.Namespace
+	wire.Namespace
 	OwnerName string `json:"owner_name"`
 	Changed   bool   `json:"changed,omitempty"` // since its registration, as reported by the node
 }
@@ -56,7 +56,7 @@ func listNamespaces(l *listing) error {
 		if n.Ended != 0 || !l.includes(n.Owner) {
 			continue
 		}
-		x := listedNamespace{OwnerName: l.Name(n.Owner), Changed: n.Changed, Namespace: api.Namespace{ID: n.ID.String(),
+		x := listedNamespace{OwnerName: l.Name(n.Owner), Changed: n.Changed, Namespace: wire.Namespace{ID: n.ID.String(),
 			Owner: n.Owner.String(), Type: ledger.NamespaceTypeName(n.Type), Value: n.Value, Delegable: n.Delegable}}
 		delegable, from := "no", ""
 		if n.Delegable {

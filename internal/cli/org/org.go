@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newOrg() *cobra.Command {
@@ -42,7 +42,7 @@ of the list are reported by the node and are not verified.`,
 
 // A listedOrganisation is an organisation with its current settings.
 type listedOrganisation struct {
-	api.Organisation
+	wire.Organisation
 	Status     string      `json:"status"`
 	Changed    bool        `json:"changed,omitempty"` // since its registration, as reported by the node
 	Revocation *revocation `json:"cut_off,omitempty"`
@@ -54,7 +54,7 @@ func listOrganisations(l *listing) error {
 		if !l.includes(o.ID) {
 			continue
 		}
-		x := listedOrganisation{Status: o.State.String(), Changed: o.Changed, Revocation: revocationOf(o.Cuts), Organisation: api.Organisation{
+		x := listedOrganisation{Status: o.State.String(), Changed: o.Changed, Revocation: revocationOf(o.Cuts), Organisation: wire.Organisation{
 			ID: o.ID.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), AdminsNeeded: o.AdminM,
 			Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2}}
 		for _, spki := range o.AdminKeys {

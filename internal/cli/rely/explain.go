@@ -15,11 +15,11 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/refusal"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -105,7 +105,7 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON, allCha
 		concluded = unread
 	}
 	if code, ok := reason.CodeOf(concluded); ok {
-		e.Expect.Verdict, e.Expect.Sentence = api.Verdict{Code: code, Reason: code.String()}, reason.Of(code).Sentence
+		e.Expect.Verdict, e.Expect.Sentence = wire.Verdict{Code: code, Reason: code.String()}, reason.Of(code).Sentence
 	}
 	addDetails(cmd.Context(), c, der, e.Refusals)
 	out := cmd.OutOrStdout()
@@ -113,7 +113,7 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON, allCha
 		if allChannels {
 			err = json.NewEncoder(out).Encode(struct {
 				Channel string `json:"channel"`
-				*api.Explanation
+				*wire.Explanation
 			}{c.Name(), e.Explanation})
 		} else {
 			err = cli.PrintJSON(out, e.Explanation)
@@ -131,7 +131,7 @@ func explainOne(cmd *cobra.Command, c *client.Client, der []byte, asJSON, allCha
 }
 
 // addDetails appends the offending value to the sentence of each refused publication.
-func addDetails(ctx context.Context, c *client.Client, der []byte, refusals []api.Refused) {
+func addDetails(ctx context.Context, c *client.Client, der []byte, refusals []wire.Refused) {
 	for i, r := range refusals {
 		if r.Rekey != nil {
 			continue
@@ -194,7 +194,7 @@ func explain(w io.Writer, e *client.Explained, absence string) {
 }
 
 // refusedRequest describes the request that was refused.
-func refusedRequest(certificate string, r api.Refused) string {
+func refusedRequest(certificate string, r wire.Refused) string {
 	switch {
 	case r.Rekey == nil:
 		return "as " + input.ProfileName(r.Profile)
@@ -204,7 +204,7 @@ func refusedRequest(certificate string, r api.Refused) string {
 	return "rekey to certificate " + r.Rekey.New
 }
 
-func expected(x api.Expectation) string {
+func expected(x wire.Expectation) string {
 	if x.Verdict.Code.OK() {
 		return "good"
 	}
@@ -229,7 +229,7 @@ func explainPublication(w io.Writer, e *client.Explained) {
 		fmt.Fprintln(w, "changed      there are earlier changes; these are the newest")
 	}
 	for _, c := range e.Changes {
-		for _, line := range changeLines(c.Event, func(x api.CutOffEffect) bool { return x.Covers(c.Leaf, e.Publication.Leaf, p) }) {
+		for _, line := range changeLines(c.Event, func(x wire.CutOffEffect) bool { return x.Covers(c.Leaf, e.Publication.Leaf, p) }) {
 			fmt.Fprintln(w, line)
 		}
 	}
@@ -250,7 +250,7 @@ func explainPublication(w io.Writer, e *client.Explained) {
 
 // A grant is a registration that authorised a publication, with a description of its place in the log.
 type grant struct {
-	api.Registered
+	wire.Registered
 	where string
 }
 

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -141,29 +141,29 @@ func valid(l *client.VerifiedHistory, i int) error {
 }
 
 // merged returns all entries of a history in log order.
-func merged(l *client.VerifiedHistory) []api.Event {
-	byLeaf := map[uint64]api.Event{}
-	add := func(events []api.Proved) {
+func merged(l *client.VerifiedHistory) []wire.Event {
+	byLeaf := map[uint64]wire.Event{}
+	add := func(events []wire.Proved) {
 		for _, e := range events {
 			byLeaf[e.Leaf] = e.Event
 		}
 	}
 	add(l.Life)
 	for _, c := range slices.Concat(l.History.Certificates, l.History.OperatorCertificates) {
-		add([]api.Proved{c.Publication})
+		add([]wire.Proved{c.Publication})
 		add(c.Changes)
 	}
 	for _, c := range l.History.Claims {
 		add(c.Changes)
 	}
-	var out []api.Event
+	var out []wire.Event
 	for _, leaf := range slices.Sorted(maps.Keys(byLeaf)) {
 		out = append(out, byLeaf[leaf])
 	}
 	return out
 }
 
-func historyEvent(l *client.VerifiedHistory, e api.Event) string {
+func historyEvent(l *client.VerifiedHistory, e wire.Event) string {
 	switch {
 	case e.Life != nil:
 		at := e.Life.Time.Format(time.RFC3339)
@@ -172,13 +172,13 @@ func historyEvent(l *client.VerifiedHistory, e api.Event) string {
 		p := e.Publication
 		return fmt.Sprintf("published    log index %d, %s, as %s", e.Leaf, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile))
 	default:
-		return strings.Join(changeLines(e, func(api.CutOffEffect) bool { return true }), "\n")
+		return strings.Join(changeLines(e, func(wire.CutOffEffect) bool { return true }), "\n")
 	}
 }
 
 // changeLines describes how a log entry changed a status, either directly or by those of its bulk revocations that
 // wanted selects.
-func changeLines(e api.Event, wanted func(api.CutOffEffect) bool) (out []string) {
+func changeLines(e wire.Event, wanted func(wire.CutOffEffect) bool) (out []string) {
 	for _, x := range e.CutOffs {
 		if wanted(x) {
 			out = append(out, fmt.Sprintf("changed      log index %d, %s: %s bulk-revoked by %s, from log index %d, reason %s", e.Leaf, x.Time.Format(time.RFC3339), x.Scope, x.By, x.From, x.Reason))
@@ -192,7 +192,7 @@ func changeLines(e api.Event, wanted func(api.CutOffEffect) bool) (out []string)
 
 // describeStep describes a lifecycle event. names maps organisation ids to names. An organisation that is not in it is
 // shown by its id.
-func describeStep(names map[string]string, x *api.LifeEvent) string {
+func describeStep(names map[string]string, x *wire.LifeEvent) string {
 	name := func(id string) string {
 		if n := names[id]; n != "" {
 			return n

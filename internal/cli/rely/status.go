@@ -14,15 +14,15 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
 // DefaultMaxAge is the default limit on the age of a status proof. Nodes renew their proofs every 30 seconds.
-const DefaultMaxAge = api.MaxAge
+const DefaultMaxAge = wire.MaxAge
 
 // maxAgeHelp describes the --max-age flag of commands that query nodes.
 const maxAgeHelp = "maximum age of the status; nodes renew it every 30 seconds"

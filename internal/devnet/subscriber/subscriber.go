@@ -16,9 +16,9 @@ import (
 	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/persons"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Subscriber is an enrolled person.

@@ -1,4 +1,4 @@
-package view_test
+package mirror_test
 
 import (
 	"context"
@@ -24,14 +24,14 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/gateway/view"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func must[T any](v T, err error) T {
@@ -77,10 +77,10 @@ func TestStatusFollowsTheLedger(t *testing.T) {
 		"op-c": issue(t, n, c.DER), "www": issue(t, n, nil)}
 	check(t, n.OpOne.Stop()) // so that it cannot follow up on the bulk revocation
 
-	v := must(view.Open(view.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}))
+	v := must(mirror.Open(mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}))
 	defer v.Close()
 	check(t, v.Sync(t.Context()))
-	lookup := func(name string) *view.Certificate { return must(v.Lookup(ledger.Sum(certs[name]), time.Now())) }
+	lookup := func(name string) *mirror.Certificate { return must(v.Lookup(ledger.Sum(certs[name]), time.Now())) }
 	for name, want := range map[string]string{
 		"a":    "good||small-cell|acme-cells|ACME-A|op-one|good|device:acme-cells:ACME-A",
 		"op-a": "good|op-one|small-cell|acme-cells|ACME-A|op-one|good|device:acme-cells:ACME-A",
@@ -101,11 +101,11 @@ func TestStatusFollowsTheLedger(t *testing.T) {
 	step := func(op ledger.Op, args any, signers []ledger.Signer, want map[string]ledger.Status) {
 		t.Helper()
 		var from uint64
-		check(t, v.Read(func(s *view.State) error { from = s.Size; return nil }))
+		check(t, v.Read(func(s *mirror.State) error { from = s.Size; return nil }))
 		n.Operate(t, op, args, signers...)
 		check(t, v.Sync(t.Context()))
 		got := map[string]ledger.Status{}
-		check(t, v.Read(func(s *view.State) error {
+		check(t, v.Read(func(s *mirror.State) error {
 			for c, err := range s.Changes(from) {
 				check(t, err)
 				for name, der := range certs {
@@ -157,8 +157,8 @@ func TestRestartAndAge(t *testing.T) {
 	n := &operatorstest.Net{Net: devnettest.Start(t, 1)}
 	d := n.Publish(t, "ACME-A")
 	var override atomic.Pointer[http.HandlerFunc]
-	cfg := view.Config{Client: behind(t, n.Net, &override), Dir: t.TempDir(), MaxAge: time.Hour}
-	v := must(view.Open(cfg))
+	cfg := mirror.Config{Client: behind(t, n.Net, &override), Dir: t.TempDir(), MaxAge: time.Hour}
+	v := must(mirror.Open(cfg))
 	defer func() { v.Close() }()
 	want := func(status ledger.Status) {
 		t.Helper()
@@ -177,7 +177,7 @@ func TestRestartAndAge(t *testing.T) {
 	check(t, v.Sync(t.Context()))
 	want(ledger.Good)
 	resp := must(http.Get(n.Nodes[0] + "/v1/main/events?from=0&wait=0"))
-	var old api.Events
+	var old wire.Events
 	check(t, json.Unmarshal(must(io.ReadAll(resp.Body)), &old))
 	resp.Body.Close()
 
@@ -203,7 +203,7 @@ func TestRestartAndAge(t *testing.T) {
 		fmt.Sscan(r.FormValue("from"), &old.From)
 		json.NewEncoder(w).Encode(old)
 	})))
-	v = must(view.Open(cfg))
+	v = must(mirror.Open(cfg))
 	want(ledger.Revoked)
 	if err := v.Sync(t.Context()); err == nil {
 		t.Error("the view accepted an older checkpoint")
@@ -213,7 +213,7 @@ func TestRestartAndAge(t *testing.T) {
 
 	check(t, v.Close())
 	cfg.Client = devnettest.Start(t, 1).Client
-	v = must(view.Open(cfg))
+	v = must(mirror.Open(cfg))
 	if err := v.Sync(t.Context()); err == nil {
 		t.Error("the view continued with another consortium's log")
 	}
@@ -253,7 +253,7 @@ func TestLeavesASlowNode(t *testing.T) {
 		nodes = append(nodes, server.URL)
 	}
 	c := must(client.New(client.Config{Nodes: nodes, Policy: must(input.ReadPolicy(n.Policy)), Patience: time.Minute}))
-	v := must(view.Open(view.Config{Client: c, Dir: t.TempDir(), MaxAge: time.Hour, Turn: time.Nanosecond}))
+	v := must(mirror.Open(mirror.Config{Client: c, Dir: t.TempDir(), MaxAge: time.Hour, Turn: time.Nanosecond}))
 	defer v.Close()
 	check(t, v.Sync(t.Context()))
 	if pages[1].Load() == 0 {
@@ -268,8 +268,8 @@ func TestHook(t *testing.T) {
 
 	// The hook lists the entries that it sees, and fails once at the end of each block that it has not seen before.
 	failed, errHook := map[uint64]bool{}, errors.New("planned failure")
-	cfg := view.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}
-	cfg.Hook = view.Hook{Name: "test", Apply: func(tx *view.Tx, e *view.Entry) error {
+	cfg := mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}
+	cfg.Hook = mirror.Hook{Name: "test", Apply: func(tx *mirror.Tx, e *mirror.Entry) error {
 		key := binary.BigEndian.AppendUint64([]byte("e"), e.Index)
 		if must(tx.Get(key)) != nil {
 			t.Errorf("entry %d is applied twice", e.Index)
@@ -281,12 +281,12 @@ func TestHook(t *testing.T) {
 		return tx.Set(key, fmt.Append(nil, e.Epoch != nil))
 	}}
 	for done := false; !done; {
-		v := must(view.Open(cfg))
+		v := must(mirror.Open(cfg))
 		err := v.Sync(t.Context())
 		if done = err == nil; !done && !errors.Is(err, errHook) {
 			t.Fatal(err)
 		}
-		check(t, v.Read(func(s *view.State) error {
+		check(t, v.Read(func(s *mirror.State) error {
 			var ends []string
 			for r, err := range s.Scan([]byte("e")) {
 				check(t, err)
@@ -302,8 +302,8 @@ func TestHook(t *testing.T) {
 		}))
 		check(t, v.Close())
 	}
-	cfg.Hook = view.Hook{}
-	if _, err := view.Open(cfg); err == nil {
+	cfg.Hook = mirror.Hook{}
+	if _, err := mirror.Open(cfg); err == nil {
 		t.Error("the view was opened without its hook")
 	}
 }

@@ -2,10 +2,10 @@
 //
 // Codes appear on the log and in HTTP problem details, so a number is never reused and never changes its meaning. The
 // sentence that goes with a code may be reworded. ranges.go lists the ranges of codes and explains how to add one.
-// "go generate ./internal/reason" rewrites docs/reference/reasons.md from the table.
+// "go generate ./reason" rewrites docs/reference/reasons.md from the table.
 package reason
 
-//go:generate go run ./gendoc ../../docs/reference/reasons.md
+//go:generate go run ./gendoc ../docs/reference/reasons.md
 
 import (
 	"errors"

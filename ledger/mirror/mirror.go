@@ -1,4 +1,4 @@
-// Package view keeps a verified local copy of what a relying party needs from the ledger.
+// Package mirror keeps a verified local copy of what a relying party needs from the ledger.
 //
 // A View follows the log from its first entry, proves every entry against a checkpoint that a quorum cosigned, and
 // stores one small record for each certificate. Lookups never call a node. The view survives restarts, only ever moves
@@ -6,7 +6,7 @@
 // of certificates.
 //
 // Another package can keep its own records in the same database with a [Hook].
-package view
+package mirror
 
 import (
 	"cmp"
@@ -19,9 +19,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/quorate-pki/quorate/internal/reason"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 

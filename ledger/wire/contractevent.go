@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"encoding/hex"
@@ -67,8 +67,8 @@ type Appointment struct {
 	Withdraw     bool   `json:"withdraw,omitempty"`
 }
 
-// valueJSON returns an encoded value as JSON. It returns null for bytes that are not a value.
-func valueJSON(encoded []byte) json.RawMessage {
+// ValueJSON returns an encoded value as JSON. It returns null for bytes that are not a value.
+func ValueJSON(encoded []byte) json.RawMessage {
 	text, err := contract.EncodedToJSON(encoded)
 	if err != nil {
 		return json.RawMessage("null")
@@ -77,7 +77,7 @@ func valueJSON(encoded []byte) json.RawMessage {
 }
 
 func describeCall(c *ledger.Call, op *ledger.OpLeaf) *Call {
-	out := &Call{Contract: c.Contract, Command: c.Command, Business: c.Business, Arguments: valueJSON(c.Arguments),
+	out := &Call{Contract: c.Contract, Command: c.Command, Business: c.Business, Arguments: ValueJSON(c.Arguments),
 		Time: jsonTime(op.Effects.Time), Transaction: op.Tx}
 	if c.Signed != nil {
 		for _, s := range c.Signed.Signatures {
@@ -85,25 +85,25 @@ func describeCall(c *ledger.Call, op *ledger.OpLeaf) *Call {
 		}
 	}
 	if e := op.Effects.Call; e != nil {
-		out.Version, out.Submitter, out.Result, out.Writes, out.Work = e.Version, e.Submitter, valueJSON(e.Result), e.Writes, e.Work
+		out.Version, out.Submitter, out.Result, out.Writes, out.Work = e.Version, e.Submitter, ValueJSON(e.Result), e.Writes, e.Work
 		for _, event := range e.Events {
-			out.Events = append(out.Events, CallEvent{event.Name, valueJSON(event.Value)})
+			out.Events = append(out.Events, CallEvent{event.Name, ValueJSON(event.Value)})
 		}
 	}
 	return out
 }
 
 func describeWrite(w *ledger.WriteLeaf) *Write {
-	return &Write{w.Contract, string(w.Key), valueJSON(w.Value), w.Call, w.Previous, jsonTime(w.Time)}
+	return &Write{w.Contract, string(w.Key), ValueJSON(w.Value), w.Call, w.Previous, jsonTime(w.Time)}
 }
 
-func describeDeployment(d *ledger.Deploy) *Deployment {
+func DescribeDeployment(d *ledger.Deploy) *Deployment {
 	out := &Deployment{Name: d.Name, Version: d.Version, Paused: d.Paused}
 	for _, part := range d.Parts {
 		out.Parts = append(out.Parts, hex.EncodeToString(part[:]))
 	}
 	if len(d.Parameters) > 0 {
-		out.Parameters = valueJSON(d.Parameters)
+		out.Parameters = ValueJSON(d.Parameters)
 	}
 	return out
 }
@@ -126,13 +126,13 @@ type CallOutcome struct {
 	Message string          `json:"message,omitempty"`     // explains a refusal
 }
 
-func describeOutcome(c *ledger.CallOutcome) *CallOutcome {
+func DescribeOutcome(c *ledger.CallOutcome) *CallOutcome {
 	if c == nil {
 		return nil
 	}
 	out := &CallOutcome{Work: c.Work, Writes: c.Writes, Encoded: c.Result, Message: c.Message}
 	if len(c.Result) > 0 {
-		out.Result = valueJSON(c.Result)
+		out.Result = ValueJSON(c.Result)
 	}
 	return out
 }

@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"crypto/sha256"
@@ -43,7 +43,7 @@ type BatchSlice struct {
 type Transaction struct {
 	ID       string    `json:"id"`      // hex
 	Signers  []string  `json:"signers"` // key ids, hex
-	Verdicts []Verdict `json:"verdicts"`
+	Verdicts []Verdict `json:"Verdicts"`
 }
 
 // Publication describes the log entry of a published certificate, including its endorser, namespaces and evidence.
@@ -171,7 +171,7 @@ func describeTx(leaf uint64, tx *ledger.TxLeaf) (*Transaction, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Transaction{ID: hex.EncodeToString(env.ID[:]), Signers: []string{}, Verdicts: verdicts(tx.Verdicts(leaf))}
+	t := &Transaction{ID: hex.EncodeToString(env.ID[:]), Signers: []string{}, Verdicts: DescribeVerdicts(tx.Verdicts(leaf))}
 	for _, s := range env.Tx.Signers {
 		t.Signers = append(t.Signers, hex.EncodeToString(s[:]))
 	}

@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"encoding/hex"
@@ -162,7 +162,7 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 	case *ledger.CA:
 		kind, r.CA = "ca", describeCA(a)
 	case *ledger.Deploy:
-		kind, r.Deployment = "deploy", describeDeployment(a)
+		kind, r.Deployment = "deploy", DescribeDeployment(a)
 	case *ledger.Source:
 		kind, r.Source = "source", describeSource(a)
 	case *ledger.Appoint:

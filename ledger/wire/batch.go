@@ -1,0 +1,26 @@
+package wire
+
+// Leaves is a request for the receipts or status proofs of several log entries. It must not contain duplicates.
+type Leaves struct {
+	Leaves []uint64 `json:"leaves"`          // at most 1,024 for receipts, MaxStatuses for statuses
+	Least  uint64   `json:"least,omitempty"` // the node waits until its tree has at least this size
+}
+
+// Receipts is the response to a request for receipts, in the order of the request.
+type Receipts struct {
+	Receipts []string `json:"receipts"`
+}
+
+// Statuses is the response to a request for status proofs. The good entries in one chunk of 1,024 share a proof.
+type Statuses struct {
+	Proofs []string `json:"proofs"`
+	Of     []int    `json:"of"` // Proofs[Of[i]] is the proof for Leaves[i]
+}
+
+const (
+	// MaxStatuses is the maximum number of entries in one request for status proofs.
+	MaxStatuses = 4096
+
+	// MaxProofBytes limits the proofs in one response, in bytes. It is twice the size of 1,024 typical receipts.
+	MaxProofBytes = 8 << 20
+)
