@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger/mirror"
@@ -163,7 +161,7 @@ func (w *fileWriter) write(name string, data []byte) error {
 		return err
 	}
 	w.loaded = false
-	if err := durable.Replace(vfs.Default, path, data); err != nil {
+	if err := durable.WriteFile(path, data, 0o666); err != nil {
 		return err
 	}
 	w.g.log.Info("wrote a file", "path", path)

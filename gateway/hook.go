@@ -15,8 +15,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
@@ -42,7 +40,7 @@ type Notice struct {
 func (g *Gateway) watchHook(ctx context.Context, working func()) error {
 	file := filepath.Join(g.cfg.path(g.cfg.State), hookPosition)
 	save := func(position uint64) error {
-		return durable.Replace(vfs.Default, file, strconv.AppendUint(nil, position, 10))
+		return durable.WriteFile(file, strconv.AppendUint(nil, position, 10), 0o666)
 	}
 	saved, err := os.ReadFile(file)
 	var from uint64

@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
@@ -26,5 +24,5 @@ func WritePrivate(path string, v any) error {
 	if err := os.Rename(file.Name(), path); err != nil {
 		return err
 	}
-	return durable.SyncDir(vfs.Default, dir)
+	return durable.SyncDir(dir)
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
-	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // TestKill runs a consortium of four processes under load and kills them, without warning and at random moments: one,
@@ -279,7 +279,7 @@ func (c *processes) depose() {
 }
 
 // health asks a member how it is.
-func (c *processes) health(i int) (h node.Health, err error) {
+func (c *processes) health(i int) (h wire.Health, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 5*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.members[i].url+"/healthz", nil)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/server"
-	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // leads NAME [COMMAND...] has a member lead: another that does is held still until a third one is elected, and goes on,
@@ -49,7 +49,7 @@ func leaderBy(ts *testscript.TestScript, member string) string {
 	resp, err := http.Get(url + server.HealthPrefix)
 	ts.Check(err)
 	defer resp.Body.Close()
-	var h node.Health
+	var h wire.Health
 	ts.Check(json.NewDecoder(resp.Body).Decode(&h))
 	return h.Orderer.Leader
 }

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -69,5 +67,5 @@ func removeDurably(path string) error {
 	if err := os.Remove(path); err != nil {
 		return err
 	}
-	return durable.SyncDir(vfs.Default, filepath.Dir(path))
+	return durable.SyncDir(filepath.Dir(path))
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -167,14 +168,14 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 	}
 	// The files are already synced. Sync their directories before the rename.
 	for _, d := range []string{"orgs", "nodes", "."} {
-		if err := durable.SyncDir(vfs.Default, filepath.Join(tmp, d)); err != nil {
+		if err := durable.SyncDir(filepath.Join(tmp, d)); err != nil {
 			return fmt.Errorf("bootstrapping: %w", err)
 		}
 	}
 	if err := os.Rename(tmp, dir); err != nil {
 		return fmt.Errorf("bootstrapping: %w", err)
 	}
-	return durable.SyncDir(vfs.Default, filepath.Dir(dir))
+	return durable.SyncDir(filepath.Dir(dir))
 }
 
 // GenesisMembers validates a genesis block and returns its member set.
@@ -498,4 +499,4 @@ func NamesOf(members []ledger.Member) (out []string) {
 }
 
 // ReplaceFile writes a public file atomically and durably.
-func ReplaceFile(path string, data []byte) error { return durable.Replace(vfs.Default, path, data) }
+func ReplaceFile(path string, data []byte) error { return durablefs.Replace(vfs.Default, path, data) }

@@ -50,5 +50,5 @@ func InitData(place, tmp string, genesis []byte, rejoin bool) error {
 	if err := os.Rename(tmp, place); err != nil {
 		return fmt.Errorf("initialising %s: %w", place, err)
 	}
-	return durable.SyncDir(vfs.Default, filepath.Dir(place))
+	return durable.SyncDir(filepath.Dir(place))
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -106,7 +105,7 @@ func (h *Registry) overlaps(out io.Writer, body []byte) error {
 			from[*id] = true
 		}
 		for _, n := range all {
-			if n.Ended == 0 && !from[n.ID] && n.Type == w.Type && state.Overlap(n.Type, w.Value, n.Value) {
+			if n.Ended == 0 && !from[n.ID] && n.Type == w.Type && ledger.Overlap(n.Type, w.Value, n.Value) {
 				PrintLine(out, "! namespace %s %s overlaps %s of %s%s", ledger.NamespaceTypeName(n.Type), w.Value, n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed))
 			}
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -81,13 +81,13 @@ func (r *Remote) Client() (*client.Client, error) {
 }
 
 // FetchHealth fetches a node's /healthz, which is unverified. below is "" for all channels, or "/NAME" for one.
-func FetchHealth(ctx context.Context, node, below string) (*server.HealthPage, error) {
+func FetchHealth(ctx context.Context, node, below string) (*wire.HealthPage, error) {
 	// An unhealthy node sends the same page with status 503.
-	data, _, err := FetchPage(ctx, node, server.HealthPrefix+below, 4<<20)
+	data, _, err := FetchPage(ctx, node, "/healthz"+below, 4<<20)
 	if err != nil {
 		return nil, err
 	}
-	var h server.HealthPage
+	var h wire.HealthPage
 	if err := json.Unmarshal(data, &h); err != nil {
 		return nil, fmt.Errorf("decoding the health report of %s: %w", node, err)
 	}

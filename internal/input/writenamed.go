@@ -8,8 +8,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
@@ -44,7 +42,7 @@ func WriteThrough(path string, fill func(io.Writer) error) error {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil || info.IsDir(): // The file is new, or Write will report the problem.
-		return durable.Write(vfs.Default, path, fill)
+		return durable.Write(path, 0o666, fill)
 	case !info.Mode().IsRegular():
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		if err != nil {
@@ -55,7 +53,7 @@ func WriteThrough(path string, fill func(io.Writer) error) error {
 	if path, err = filepath.EvalSymlinks(path); err != nil {
 		return err
 	}
-	if err := durable.Write(vfs.Default, path, fill); err != nil {
+	if err := durable.Write(path, 0o666, fill); err != nil {
 		return err
 	}
 	owner, group := giveTo(path, info)

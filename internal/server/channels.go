@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -44,7 +45,7 @@ type Channel struct {
 	trouble  string         // why the node is neither running nor starting
 
 	healthLock   chan struct{} // a lock that a context can interrupt; guards the cached health below
-	lastHealth   node.Health
+	lastHealth   wire.Health
 	lastHealthAt time.Time
 }
 
@@ -115,14 +116,14 @@ func (c *Channel) setStopped(why string) {
 }
 
 // health returns the node's health, or a report that says why there is no node.
-func (c *Channel) health(ctx context.Context) (node.Health, error) {
+func (c *Channel) health(ctx context.Context) (wire.Health, error) {
 	c.mu.Lock()
 	n, s, trouble := c.node, c.starting, c.trouble
 	c.mu.Unlock()
 	if s != nil {
 		n = s.node
 	}
-	none := node.Health{Channel: c.Name, Origin: c.Set.Origin(0), Trouble: trouble}
+	none := wire.Health{Channel: c.Name, Origin: c.Set.Origin(0), Trouble: trouble}
 	switch {
 	case n == nil && s != nil:
 		return s.health(none), nil
@@ -133,7 +134,7 @@ func (c *Channel) health(ctx context.Context) (node.Health, error) {
 	case c.healthLock <- struct{}{}:
 		defer func() { <-c.healthLock }()
 	case <-ctx.Done():
-		return node.Health{}, ctx.Err()
+		return wire.Health{}, ctx.Err()
 	}
 	if time.Since(c.lastHealthAt) < healthCacheTime {
 		return c.lastHealth, nil

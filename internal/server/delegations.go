@@ -18,7 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -98,10 +98,10 @@ func (r *responder) store(dir string, issuer, cert *x509.Certificate) error {
 			return reason.New(reason.DelegationEndsSooner, "the current certificate expires at %s", held.NotAfter.Format(time.RFC3339))
 		}
 	}
-	if err := durable.MkdirAll(vfs.Default, dir, filepath.Join(dir, layout.Delegations)); err != nil {
+	if err := durablefs.MkdirAll(vfs.Default, dir, filepath.Join(dir, layout.Delegations)); err != nil {
 		return err
 	}
-	if err := durable.Replace(vfs.Default, filepath.Join(dir, name), layout.Delegation{CA: issuer.Raw, Responder: cert.Raw}.Encode()); err != nil {
+	if err := durablefs.Replace(vfs.Default, filepath.Join(dir, name), layout.Delegation{CA: issuer.Raw, Responder: cert.Raw}.Encode()); err != nil {
 		return err
 	}
 	for _, answers := range append(slices.Collect(maps.Values(current.apart)), current.Responder) {
@@ -163,7 +163,7 @@ func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issue
 }
 
 func readDelegation(dir, name string) (*layout.Delegation, *x509.Certificate, error) {
-	raw, err := durable.Read(vfs.Default, filepath.Join(dir, name), layout.MaxDelegation)
+	raw, err := durablefs.Read(vfs.Default, filepath.Join(dir, name), layout.MaxDelegation)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/share"
-	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -30,7 +30,7 @@ type healthMetrics struct {
 
 type healthGauge struct {
 	desc  *prometheus.Desc
-	value func(node.Health) float64
+	value func(wire.Health) float64
 }
 
 func newHealthMetrics(channels func() []*Channel, now func() time.Time) *healthMetrics {
@@ -44,34 +44,34 @@ func newHealthMetrics(channels func() []*Channel, now func() time.Time) *healthM
 		age:      desc("cosignature_age_seconds", "Age of a member's newest cosignature, or this node's uptime if it has received none.", "member"),
 		submits:  desc("submissions_total", "Transactions submitted to this node, by outcome.", "outcome"),
 	}
-	add := func(name, help string, value func(node.Health) float64) {
+	add := func(name, help string, value func(wire.Health) float64) {
 		m.gauges = append(m.gauges, healthGauge{desc(name, help), value})
 	}
-	add("height", "Height of the newest executed block.", func(h node.Health) float64 { return float64(h.Height) })
-	add("final_height", "Height up to which a quorum has cosigned.", func(h node.Health) float64 { return float64(h.Final) })
-	add("lag_blocks", "Ordered blocks that are not yet final on this node.", func(h node.Health) float64 { return float64(h.Lag) })
-	add("log_size", "Number of entries in the final log.", func(h node.Health) float64 { return float64(h.Size) })
-	add("log_number", "Number of the log that is open.", func(h node.Health) float64 { return float64(h.Recovery.Log) })
-	add("log_sealed", "1 while this member has sealed the log and the next has not opened.", func(h node.Health) float64 { return boolGauge(h.Recovery.Sealed) })
-	add("log_contested", "1 while two blocks of one height above the final one have votes.", func(h node.Health) float64 { return boolGauge(h.Recovery.Contested) })
-	add("log_wants", "Members that are known to have asked for the log to be sealed.", func(h node.Health) float64 { return float64(len(h.Recovery.Wants)) })
-	add("voted_blocks", "Blocks above the final one that this member voted for.", func(h node.Health) float64 { return float64(h.Recovery.Voted) })
-	add("dishonest_leaders", "Members that were proved to have signed two blocks at one height, and may not lead.", func(h node.Health) float64 { return float64(len(h.Recovery.Dishonest)) })
-	add("orderer_view", "The orderer's term.", func(h node.Health) float64 { return float64(h.Orderer.View) })
-	add("orderer_leads", "1 while this member leads.", func(h node.Health) float64 {
+	add("height", "Height of the newest executed block.", func(h wire.Health) float64 { return float64(h.Height) })
+	add("final_height", "Height up to which a quorum has cosigned.", func(h wire.Health) float64 { return float64(h.Final) })
+	add("lag_blocks", "Ordered blocks that are not yet final on this node.", func(h wire.Health) float64 { return float64(h.Lag) })
+	add("log_size", "Number of entries in the final log.", func(h wire.Health) float64 { return float64(h.Size) })
+	add("log_number", "Number of the log that is open.", func(h wire.Health) float64 { return float64(h.Recovery.Log) })
+	add("log_sealed", "1 while this member has sealed the log and the next has not opened.", func(h wire.Health) float64 { return boolGauge(h.Recovery.Sealed) })
+	add("log_contested", "1 while two blocks of one height above the final one have votes.", func(h wire.Health) float64 { return boolGauge(h.Recovery.Contested) })
+	add("log_wants", "Members that are known to have asked for the log to be sealed.", func(h wire.Health) float64 { return float64(len(h.Recovery.Wants)) })
+	add("voted_blocks", "Blocks above the final one that this member voted for.", func(h wire.Health) float64 { return float64(h.Recovery.Voted) })
+	add("dishonest_leaders", "Members that were proved to have signed two blocks at one height, and may not lead.", func(h wire.Health) float64 { return float64(len(h.Recovery.Dishonest)) })
+	add("orderer_view", "The orderer's term.", func(h wire.Health) float64 { return float64(h.Orderer.View) })
+	add("orderer_leads", "1 while this member leads.", func(h wire.Health) float64 {
 		return boolGauge(h.Orderer.Leader == h.Member || h.Orderer.Leader == "self")
 	})
-	add("orderer_pool_bytes", "Bytes of transactions in this node's pool.", func(h node.Health) float64 { return float64(h.Orderer.PoolBytes) })
-	add("held_revocations", "Pending revocations on this node that are not yet in a final block.", func(h node.Health) float64 { return float64(h.Held.Revocations) })
-	add("held_oldest_seconds", "Age of the oldest pending revocation, or 0 if there is none.", func(h node.Health) float64 { return h.Held.Oldest })
-	add("diverged", "1 once this node's log differs from one that it or a quorum signed.", func(h node.Health) float64 { return boolGauge(h.Diverged != "") })
-	add("rules", "Protocol version that applies to the next block.", func(h node.Health) float64 { return float64(h.Rules) })
-	add("newest_rules", "Newest protocol version that this build knows.", func(h node.Health) float64 { return float64(h.Newest) })
+	add("orderer_pool_bytes", "Bytes of transactions in this node's pool.", func(h wire.Health) float64 { return float64(h.Orderer.PoolBytes) })
+	add("held_revocations", "Pending revocations on this node that are not yet in a final block.", func(h wire.Health) float64 { return float64(h.Held.Revocations) })
+	add("held_oldest_seconds", "Age of the oldest pending revocation, or 0 if there is none.", func(h wire.Health) float64 { return h.Held.Oldest })
+	add("diverged", "1 once this node's log differs from one that it or a quorum signed.", func(h wire.Health) float64 { return boolGauge(h.Diverged != "") })
+	add("rules", "Protocol version that applies to the next block.", func(h wire.Health) float64 { return float64(h.Rules) })
+	add("newest_rules", "Newest protocol version that this build knows.", func(h wire.Health) float64 { return float64(h.Newest) })
 	add("newer_build", "A newer build is needed: 1 when members vote on a protocol version that this build does not support, 2 when it is approved, 3 when it is active.", newerBuild)
 	return m
 }
 
-func newerBuild(h node.Health) float64 {
+func newerBuild(h wire.Health) float64 {
 	if h.Upgrade == nil {
 		return 0
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -42,17 +42,11 @@ const HealthPrefix = "/healthz"
 // load balancer treats a refusal as a failure, and many load balancers may share one address.
 const maxProbes = 256
 
-// HealthPage is the response to a health check. Its top level describes the first channel at the address.
-type HealthPage struct {
-	node.Health
-	Channels map[string]node.Health `json:"channels,omitempty"` // the other channels, by name
-}
-
-// health serves /healthz. It answers 200 if the first channel is healthy and 503 otherwise, with a [HealthPage] as the
+// health serves /healthz. It answers 200 if the first channel is healthy and 503 otherwise, with a [wire.HealthPage] as the
 // body. /healthz/CHANNEL does the same for one channel.
 func health(channels func() []*Channel, proxied bool) http.Handler {
 	return limitConcurrency(maxProbes, proxied, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var page HealthPage
+		var page wire.HealthPage
 		name, one := strings.CutPrefix(r.URL.Path, HealthPrefix+"/")
 		found := false
 		for _, c := range channels() {
@@ -65,14 +59,14 @@ func health(channels func() []*Channel, proxied bool) http.Handler {
 				problem.Write(w, reason.New(reason.Stopping, ""))
 				return
 			case err != nil:
-				h = node.Health{Channel: c.Name, Trouble: err.Error()}
+				h = wire.Health{Channel: c.Name, Trouble: err.Error()}
 			}
 			if !found {
 				page.Health, found = h, true
 				continue
 			}
 			if page.Channels == nil {
-				page.Channels = map[string]node.Health{}
+				page.Channels = map[string]wire.Health{}
 			}
 			page.Channels[c.Name] = h
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,7 +30,7 @@ func (c *Channel) setStarting(s starting) {
 }
 
 // health marks the node's own health report as starting, and adds the members that it cannot reach.
-func (s *starting) health(h node.Health) node.Health {
+func (s *starting) health(h wire.Health) wire.Health {
 	h.Member, h.Starting, h.OK = s.member, true, false
 	why := "opening the data directory"
 	if s.network != nil {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -47,8 +47,8 @@ type problem struct {
 	text       string
 	leaf       *uint64
 	rule       reason.Code
-	evidence   []durable.File // files to store with the alarm, named without a directory
-	noResponse bool           // the node did not respond, as opposed to responding wrongly
+	evidence   []durablefs.File // files to store with the alarm, named without a directory
+	noResponse bool             // the node did not respond, as opposed to responding wrongly
 }
 
 // transient reports whether the condition with this code can end by itself. Such an alarm is cleared by the first round
@@ -134,19 +134,19 @@ func (b *alarmStore) restore(all []Alarm) error {
 	}
 	name := path.Join(b.copy.dir, alarmsFile)
 	want := bytes.Join(lines, nil)
-	have, err := durable.Read(b.copy.fs, name, int64(len(want)))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, durable.ErrTooLarge) {
+	have, err := durablefs.Read(b.copy.fs, name, int64(len(want)))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, durablefs.ErrTooLarge) {
 		return err
 	}
 	if err != nil || !bytes.Equal(have, want) {
-		if err := durable.Replace(b.copy.fs, name, want); err != nil {
+		if err := durablefs.Replace(b.copy.fs, name, want); err != nil {
 			return err
 		}
 		for _, a := range b.openAlarms() { // The logger may have missed them too.
 			b.logEvent(a)
 		}
 	}
-	b.file, err = durable.OpenAppend(b.copy.fs, name)
+	b.file, err = durablefs.OpenAppend(b.copy.fs, name)
 	return err
 }
 
@@ -204,7 +204,7 @@ func (b *alarmStore) raise(f problem) error {
 	if len(f.evidence) > 0 && (!transient(f.code) || b.kept[id] < maxKept) {
 		b.kept[id]++
 		dir := path.Join(evidenceDir, fmt.Sprintf("%d-%s", a.Number, f.code))
-		if err := durable.MkdirAll(c.fs, c.dir, path.Join(c.dir, dir)); err != nil {
+		if err := durablefs.MkdirAll(c.fs, c.dir, path.Join(c.dir, dir)); err != nil {
 			return err
 		}
 		for i := range f.evidence {
@@ -212,7 +212,7 @@ func (b *alarmStore) raise(f problem) error {
 			a.Evidence = append(a.Evidence, name)
 			f.evidence[i].Name = path.Join(c.dir, name)
 		}
-		if err := durable.ReplaceAll(c.fs, f.evidence); err != nil {
+		if err := durablefs.ReplaceAll(c.fs, f.evidence); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -40,7 +40,7 @@ func TestEvidenceOfReturning(t *testing.T) {
 	}
 	raise := func(subject string) (evidence []string) {
 		t.Helper()
-		f := problem{code: reason.CheckpointRefused, subject: subject, evidence: []durable.File{{Name: "checkpoint", Data: []byte("a page")}}}
+		f := problem{code: reason.CheckpointRefused, subject: subject, evidence: []durablefs.File{{Name: "checkpoint", Data: []byte("a page")}}}
 		if err := b.raise(f); err != nil {
 			t.Fatal(err)
 		}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -44,16 +44,16 @@ func checkCheckpoints(all []nodeCheckpoint, before []seenNode, now time.Time) (o
 			if codeOf(s.err) == reason.MemberSetNotInForce {
 				code = reason.OtherMemberSets
 			}
-			out = append(out, problem{code: code, subject: s.url, text: s.err.Error(), evidence: []durable.File{{Name: "checkpoint", Data: s.note}}})
+			out = append(out, problem{code: code, subject: s.url, text: s.err.Error(), evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}})
 			continue
 		case unix(s.v.Time).Sub(now) > verify.MaxFuture:
 			out = append(out, problem{code: reason.CheckpointRefused, subject: s.url, text: fmt.Sprintf("the checkpoint is dated %s, but the auditor's time is %s", unix(s.v.Time).Format(time.RFC3339), now.UTC().Format(time.RFC3339)),
-				evidence: []durable.File{{Name: "checkpoint", Data: s.note}}})
+				evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}})
 		}
 		for _, b := range before {
 			if b.URL == s.url && b.Size > s.v.Size {
 				out = append(out, problem{code: reason.WentBack, subject: s.url, text: fmt.Sprintf("the node's checkpoint has %d entries, but an earlier one had %d", s.v.Size, b.Size),
-					evidence: []durable.File{{Name: "checkpoint-before", Data: b.Note}, {Name: "checkpoint", Data: s.note}}})
+					evidence: []durablefs.File{{Name: "checkpoint-before", Data: b.Note}, {Name: "checkpoint", Data: s.note}}})
 			}
 		}
 	}
@@ -126,9 +126,9 @@ func (r *round) splitView(url string, theirs []byte, v *tlog.Verified, size uint
 	f := problem{code: reason.SplitView, subject: url, // One alarm per node, because its forked log keeps growing.
 		text: fmt.Sprintf("the checkpoint of size %d from %s conflicts with the auditor's copy within the first %d entries; cosigned both: %s", v.Size, url, size,
 			strings.Join(r.signedBoth(ours, v), ", ")),
-		evidence: []durable.File{{Name: "checkpoint-followed", Data: ours}, {Name: "checkpoint-shown", Data: theirs}}}
+		evidence: []durablefs.File{{Name: "checkpoint-followed", Data: ours}, {Name: "checkpoint-shown", Data: theirs}}}
 	if len(proof) > 0 {
-		f.evidence = append(f.evidence, durable.File{Name: "consistency", Data: proof})
+		f.evidence = append(f.evidence, durablefs.File{Name: "consistency", Data: proof})
 	}
 	return f
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -112,7 +112,7 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	if err := mayBeCopy(fsys, dir); err != nil {
 		return bad(err)
 	}
-	if err := durable.MkdirAll(fsys, path.Dir(dir), dir); err != nil {
+	if err := durablefs.MkdirAll(fsys, path.Dir(dir), dir); err != nil {
 		return bad(err)
 	}
 	c := &ledgerCopy{fs: fsys, dir: dir, facts: state.Direct{Rules: policies.NewEngine(), Contracts: contract.NewCache(starlark.New())}, fresh: map[ledger.Hash][]byte{}}

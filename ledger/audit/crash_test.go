@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/audit"
@@ -98,7 +98,7 @@ func (w *world) recovers(root string, want []reason.Code) error {
 	if r.Log.Root != root || r.Log.CheckpointHash == "" || len(r.Standing) != len(want) {
 		return fmt.Errorf("%d leaves, root %s, alarms %+v", r.Log.Leaves, r.Log.Root, r.Standing)
 	}
-	raw, err := durable.Read(w.fs, w.cfg.Dir+"/alarms.jsonl", 1<<20)
+	raw, err := durablefs.Read(w.fs, w.cfg.Dir+"/alarms.jsonl", 1<<20)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (w *world) recovers(root string, want []reason.Code) error {
 			return fmt.Errorf("line %d is %s (%v)", i, l, err)
 		}
 		for _, name := range a.Evidence {
-			if _, err := durable.Read(w.fs, w.cfg.Dir+"/"+name, 1<<20); err != nil {
+			if _, err := durablefs.Read(w.fs, w.cfg.Dir+"/"+name, 1<<20); err != nil {
 				return err
 			}
 		}
@@ -125,12 +125,12 @@ func TestCopyDamaged(t *testing.T) {
 	w := grown(t)
 	w.want(reason.AgainstRules, reason.WrongGood)
 	name := w.cfg.Dir + "/log/0/edge"
-	raw, err := durable.Read(w.fs, name, 1<<20)
+	raw, err := durablefs.Read(w.fs, name, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
 	raw[len(raw)-1] ^= 1
-	if err := durable.Replace(w.fs, name, raw); err != nil {
+	if err := durablefs.Replace(w.fs, name, raw); err != nil {
 		t.Fatal(err)
 	}
 	_, err = audit.Open(w.cfg)
@@ -148,14 +148,14 @@ func TestBundleDamaged(t *testing.T) {
 	w := grown(t)
 	w.want(reason.AgainstRules, reason.WrongGood)
 	name := w.cfg.Dir + "/log/0/tile/entries/000"
-	raw, err := durable.Read(w.fs, name, 1<<20)
+	raw, err := durablefs.Read(w.fs, name, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, at := range []int{len(raw) / 2, len(raw) - 1} {
 		bad := bytes.Clone(raw)
 		bad[at] ^= 1
-		if err := durable.Replace(w.fs, name, bad); err != nil {
+		if err := durablefs.Replace(w.fs, name, bad); err != nil {
 			t.Fatal(err)
 		}
 		_, err = audit.ReadReport(w.fs, w.cfg.Dir, time.Time{}, time.Time{}, w.now)

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -199,7 +199,7 @@ func (a *Auditor) extend(t *remoteTiles, note []byte, v *tlog.Verified, leaves [
 func (a *Auditor) halt(t *remoteTiles, note []byte, v *tlog.Verified, u *invalidBlock) error {
 	a.copy.Halted = u.Error()
 	f := problem{code: reason.LogDoesNotFold, subject: fmt.Sprintf("leaf %d", u.leaf), text: u.Error(), leaf: &u.leaf, rule: codeOf(u.err),
-		evidence: []durable.File{{Name: "checkpoint", Data: note}}}
+		evidence: []durablefs.File{{Name: "checkpoint", Data: note}}}
 	f.evidence = append(f.evidence, t.inclusionEvidence(note, v, u.leaf)...)
 	if err := a.alarms.raise(f); err != nil {
 		return err
@@ -238,7 +238,7 @@ func (a *Auditor) differs(t *remoteTiles, note []byte, v *tlog.Verified, d state
 
 // inclusionEvidence returns the receipt of an entry (a C2SP tlog-proof with ReceiptExtra), and the certificate if the
 // entry publishes one. It returns nil if the node's tiles give no valid proof.
-func (t *remoteTiles) inclusionEvidence(note []byte, v *tlog.Verified, leaf uint64) []durable.File {
+func (t *remoteTiles) inclusionEvidence(note []byte, v *tlog.Verified, leaf uint64) []durablefs.File {
 	entries, err := t.leaves(leaf, leaf+1, v.Size)
 	if err != nil {
 		return nil
@@ -252,10 +252,10 @@ func (t *remoteTiles) inclusionEvidence(note []byte, v *tlog.Verified, leaf uint
 	if err != nil {
 		return nil
 	}
-	var out []durable.File
+	var out []durablefs.File
 	if der != nil {
-		out = append(out, durable.File{Name: fmt.Sprintf("leaf-%d.der", leaf), Data: der})
+		out = append(out, durablefs.File{Name: fmt.Sprintf("leaf-%d.der", leaf), Data: der})
 	}
 	proof := (&tlog.Proof{Extra: extra, Index: leaf, Path: path, Note: note}).Format()
-	return append(out, durable.File{Name: fmt.Sprintf("leaf-%d.tlog-proof", leaf), Data: proof})
+	return append(out, durablefs.File{Name: fmt.Sprintf("leaf-%d.tlog-proof", leaf), Data: proof})
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -229,7 +229,7 @@ func (r *round) advanceTo(ctx context.Context, s nodeCheckpoint) error {
 		case n.url != s.url && codeOf(err) == reason.NotFound:
 			continue // This node does not have the entries yet.
 		}
-		if err := r.raise(problem{code: reason.LeavesRefused, subject: n.url, text: err.Error(), evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}); err != nil {
+		if err := r.raise(problem{code: reason.LeavesRefused, subject: n.url, text: err.Error(), evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}}); err != nil {
 			return err
 		}
 	}
@@ -296,7 +296,7 @@ func (r *round) compare(ctx context.Context) error {
 		}
 		if f == nil && s.v.Size <= r.copy.Size && !logged {
 			f = &problem{code: reason.OtherMemberSets, subject: s.url, text: "the checkpoint's cosigners are a validly signed member set that is not on the log",
-				evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}
+				evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}}
 		}
 		if f != nil {
 			r.forked[s.url] = f.code == reason.SplitView
@@ -333,7 +333,7 @@ func (r *round) compareOne(t *remoteTiles, s nodeCheckpoint) (*problem, error) {
 	}
 	c.rememberUnproven(s)
 	return &problem{code: reason.LeavesRefused, subject: s.url, noResponse: errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy), text: fmt.Sprintf("the node did not prove that its %d entries extend the copy's %d: %v", s.v.Size, c.Size, err),
-		evidence: []durable.File{{Name: "checkpoint", Data: s.note}}}, nil
+		evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}}, nil
 }
 
 // maxUnproven limits the unproven trees that are remembered per node.
@@ -445,7 +445,7 @@ func (c *ledgerCopy) writeCheckpoint() error {
 	if len(c.Note) == 0 {
 		return nil
 	}
-	return durable.Replace(c.fs, c.checkpointFile(), c.Note)
+	return durablefs.Replace(c.fs, c.checkpointFile(), c.Note)
 }
 
 // OpenAlarms returns the open alarms, ordered by number.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -151,8 +151,8 @@ func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	evidence := func() []durable.File {
-		return []durable.File{{Name: "answer.ocsp", Data: raw}, {Name: "certificate.der", Data: x.der}, {Name: "checkpoint", Data: c.newestNote()}}
+	evidence := func() []durablefs.File {
+		return []durablefs.File{{Name: "answer.ocsp", Data: raw}, {Name: "certificate.der", Data: x.der}, {Name: "checkpoint", Data: c.newestNote()}}
 	}
 	if x.issuer != nil && verify.Unauthorized(raw) {
 		c.Checked.Skipped++ // A member need not have a delegation from every CA.
@@ -238,7 +238,7 @@ func (r *round) checkProofTree(ctx context.Context, tiles *remoteTiles, by *reco
 		return nil, err
 	}
 	if f != nil {
-		f.evidence = append(f.evidence, durable.File{Name: "status.tlog-proof", Data: proof})
+		f.evidence = append(f.evidence, durablefs.File{Name: "status.tlog-proof", Data: proof})
 		return f, r.raise(*f)
 	}
 	r.continues[by.last.Root] = true
@@ -255,7 +255,7 @@ func (r *round) checkStatusProof(ctx context.Context, tiles *remoteTiles, x *sam
 		return ctx.Err()
 	}
 	subject := fmt.Sprintf("%s, leaf %d", n.url, x.leaf)
-	evidence := []durable.File{{Name: "status.tlog-proof", Data: answer.Proof[:min(len(answer.Proof), tlog.MaxProof)]}, {Name: "checkpoint", Data: r.copy.newestNote()}}
+	evidence := []durablefs.File{{Name: "status.tlog-proof", Data: answer.Proof[:min(len(answer.Proof), tlog.MaxProof)]}, {Name: "checkpoint", Data: r.copy.newestNote()}}
 	if err != nil {
 		return r.raise(problem{code: reason.AnswerRefused, subject: n.url + ", status proofs", text: fmt.Sprintf("entry %d: %v", x.leaf, err)})
 	}
@@ -275,7 +275,7 @@ func (r *round) checkStatusProof(ctx context.Context, tiles *remoteTiles, x *sam
 	old := func(t time.Time) bool { return r.now.Sub(t) > r.cfg.MaxAge }
 	if s.Size < before.v.Size || old(s.AsOf) && !old(unix(before.v.Time)) {
 		return r.raise(problem{code: reason.WrongStatusProof, subject: subject, text: fmt.Sprintf("the proof is for size %d at %s, but the node had already returned size %d at %s", s.Size, s.AsOf.Format(time.RFC3339),
-			before.v.Size, unix(before.v.Time).Format(time.RFC3339)), leaf: &x.leaf, evidence: append(evidence, durable.File{Name: "checkpoint-shown", Data: before.note})})
+			before.v.Size, unix(before.v.Time).Format(time.RFC3339)), leaf: &x.leaf, evidence: append(evidence, durablefs.File{Name: "checkpoint-shown", Data: before.note})})
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -254,7 +254,7 @@ func (w *world) want(codes ...reason.Code) []audit.Alarm {
 // evidence reads a file of the copy.
 func (w *world) evidence(name string) []byte {
 	w.t.Helper()
-	raw, err := durable.Read(w.fs, w.cfg.Dir+"/"+name, 1<<20)
+	raw, err := durablefs.Read(w.fs, w.cfg.Dir+"/"+name, 1<<20)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -55,9 +55,9 @@ func (m *simMember) writeLog(fs vfs.FS, note []byte) error {
 	if m.w.bug == spoiltLog {
 		entries = append(entries[:len(entries)-1:len(entries)-1], []byte("another leaf"))
 	}
-	err = errors.Join(t.Append(entries), t.Close(), durable.Replace(fs, path.Join(nodeDir, layout.Genesis), m.w.h.c.Genesis))
+	err = errors.Join(t.Append(entries), t.Close(), durablefs.Replace(fs, path.Join(nodeDir, layout.Genesis), m.w.h.c.Genesis))
 	if len(note) > 0 {
-		err = errors.Join(err, durable.Replace(fs, path.Join(log, layout.Checkpoint), note))
+		err = errors.Join(err, durablefs.Replace(fs, path.Join(log, layout.Checkpoint), note))
 	}
 	return err
 }
@@ -67,7 +67,7 @@ func (m *simMember) writeMemory(fs vfs.FS) error {
 	h, d := m.w.h, m.disk
 	if d.memory == nil && d.promises == nil {
 		if m.wiped || h.c.Set.ByName(name(m.id)) == nil {
-			return durable.Replace(fs, path.Join(nodeDir, layout.Rejoin), nil)
+			return durablefs.Replace(fs, path.Join(nodeDir, layout.Rejoin), nil)
 		}
 		return nil
 	}

@@ -18,7 +18,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/quorate-pki/quorate/internal/durable"
+
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -103,7 +104,7 @@ func (r record) sum() []byte {
 // power cut could undo that write after peers have relied on it.
 func Open(cfg Config) (*Signer, error) {
 	s := &Signer{cfg: cfg}
-	raw, err := durable.Read(cfg.FS, cfg.Path, MaxFile)
+	raw, err := durablefs.Read(cfg.FS, cfg.Path, MaxFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		if cfg.Inception {
 			return s, nil

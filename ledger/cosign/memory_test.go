@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -49,7 +49,7 @@ func statement(height uint64) commit.Statement {
 func mem(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	fs := vfs.NewCrashableMem()
-	if err := durable.MkdirAll(fs, ".", "node"); err != nil {
+	if err := durablefs.MkdirAll(fs, ".", "node"); err != nil {
 		t.Fatal(err)
 	}
 	return fs
@@ -293,7 +293,7 @@ func TestEveryBitCounts(t *testing.T) {
 	if _, err := sign(open(t, fs, true), statement(5)); err != nil {
 		t.Fatal(err)
 	}
-	raw, err := durable.Read(fs, file, 1<<16)
+	raw, err := durablefs.Read(fs, file, 1<<16)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
@@ -251,7 +251,7 @@ func TestDamagedSector(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	raw, err := durable.Read(fs, file, cosign.MaxFile)
+	raw, err := durablefs.Read(fs, file, cosign.MaxFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -290,7 +290,7 @@ func TestTornSlot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, heights := range [][]uint64{{6}, {6, 7}, {6, 7, 8}, {6, 7, 8, 9}} {
-		before, err := durable.Read(fs, file, cosign.MaxFile)
+		before, err := durablefs.Read(fs, file, cosign.MaxFile)
 		want := ledger.Encode(s.Promises())
 		if _, err := s.Sign(votes(heights...)); err != nil {
 			t.Fatal(err)
@@ -298,7 +298,7 @@ func TestTornSlot(t *testing.T) {
 		if err != nil || len(heights) == 1 {
 			continue // the first makes the file
 		}
-		after, err := durable.Read(fs, file, cosign.MaxFile)
+		after, err := durablefs.Read(fs, file, cosign.MaxFile)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -102,7 +102,7 @@ func recordIn(one []byte) (*record, error) {
 // store writes a record durably. The first version 2 record creates the two-slot file, replacing any version 1 file.
 func (s *Signer) store(r record) error {
 	if r.Version == 1 {
-		return durable.Replace(s.cfg.FS, s.cfg.Path, ledger.Encode(r))
+		return durablefs.Replace(s.cfg.FS, s.cfg.Path, ledger.Encode(r))
 	}
 	data, err := slot(ledger.Encode(r))
 	if err != nil {
@@ -111,7 +111,7 @@ func (s *Signer) store(r record) error {
 	if s.file == nil && !s.slots {
 		whole := make([]byte, fileSize)
 		copy(whole[slotOf(r.Sequence):], data)
-		if err := durable.Replace(s.cfg.FS, s.cfg.Path, whole); err != nil {
+		if err := durablefs.Replace(s.cfg.FS, s.cfg.Path, whole); err != nil {
 			return err
 		}
 		s.slots = true

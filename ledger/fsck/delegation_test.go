@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger/layout"
 )
 
@@ -26,7 +26,7 @@ func TestDelegationFiles(t *testing.T) {
 	d := build(t)
 	name, sound := d.delegation(t, "acme-ca")
 	other, _ := d.delegation(t, "other-ca")
-	if err := durable.MkdirAll(d.fs, "node", "node/"+layout.Delegations); err != nil {
+	if err := durablefs.MkdirAll(d.fs, "node", "node/"+layout.Delegations); err != nil {
 		t.Fatal(err)
 	}
 	for i := range sound {

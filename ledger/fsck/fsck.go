@@ -19,7 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -193,7 +193,7 @@ func (c *checker) list(dir string) error {
 
 // read returns a file's contents. It reports a difference if the file is missing or unreadable.
 func (c *checker) read(name string, limit int64) ([]byte, bool) {
-	data, err := durable.Read(c.fs, c.path(name), limit)
+	data, err := durablefs.Read(c.fs, c.path(name), limit)
 	if errors.Is(err, fs.ErrNotExist) {
 		c.differs(name, "is missing")
 		return nil, false
@@ -242,9 +242,9 @@ func (c *checker) trust(st *state.State) {
 func (c *checker) firstBlock() *state.State {
 	var entries [][]byte
 	bundle := tlog.Tile{Level: tlog.EntriesLevel, Width: tlog.TileWidth}
-	if data, err := durable.Read(c.fs, c.path(path.Join(layout.Log(0), bundle.Path())), maxBundle); err == nil {
+	if data, err := durablefs.Read(c.fs, c.path(path.Join(layout.Log(0), bundle.Path())), maxBundle); err == nil {
 		entries, _ = tlog.SplitBundle(data)
-	} else if data, err := durable.Read(c.fs, c.path(path.Join(layout.Log(0), layout.Edge)), maxBundle); err == nil && len(data) >= layout.EdgeHeader {
+	} else if data, err := durablefs.Read(c.fs, c.path(path.Join(layout.Log(0), layout.Edge)), maxBundle); err == nil && len(data) >= layout.EdgeHeader {
 		entries, _ = splitEdge(data)
 	}
 	for i, raw := range entries {
@@ -317,7 +317,7 @@ func (c *checker) checkDelegation(name string) {
 	}
 }
 
-// isReplaceable reports whether a node writes the named file with durable.Replace, which can leave a temporary file.
+// isReplaceable reports whether a node writes the named file with durablefs.Replace, which can leave a temporary file.
 func (c *checker) isReplaceable(name string) bool {
 	if name == layout.Genesis || name == layout.Signer || name == layout.Opened || name == layout.Diverged || name == layout.Rejoin {
 		return true

@@ -18,7 +18,7 @@
 //	orderer/                    the ordering engine's state for log 0
 //	orderer/<n>/                the ordering engine's state for log n, removed when the next log opens
 //	orderer/rejoin              marks a wiped member for the purpose of leader elections
-//	*.tmp                       left by a crash during durable.Replace, and overwritten by the next call
+//	*.tmp                       left by a crash during durablefs.Replace, and overwritten by the next call
 package layout
 
 import (
@@ -59,7 +59,7 @@ const (
 	EdgeHeader = 8 // bytes before the entries of the edge file
 )
 
-// Temporary is the suffix of a file that durable.Replace has not yet renamed.
+// Temporary is the suffix of a file that durablefs.Replace has not yet renamed.
 const Temporary = ".tmp"
 
 // Log returns the directory of a log, relative to the data directory.

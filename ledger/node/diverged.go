@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"path"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -21,7 +21,7 @@ import (
 func (n *Node) markDiverged(why error) error {
 	// After a crash before this write, the next start detects the divergence again, either from the signer memory or
 	// from the cosignatures that peers resend.
-	if err := durable.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Diverged), []byte(why.Error())); err != nil {
+	if err := durablefs.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Diverged), []byte(why.Error())); err != nil {
 		return fmt.Errorf("recording that this member diverged: %w", err)
 	}
 	n.diverged.Store(true)
@@ -41,10 +41,10 @@ func (n *Node) markDiverged(why error) error {
 // compares the signer memory with the log.
 func (n *Node) divergence(st *state.State, f *layout.Final) (why, err error) {
 	name := path.Join(n.cfg.Dir, layout.Diverged)
-	if there, err := durable.Exists(n.cfg.FS, name); err != nil {
+	if there, err := durablefs.Exists(n.cfg.FS, name); err != nil {
 		return nil, err
 	} else if there {
-		raw, err := durable.Read(n.cfg.FS, name, layout.MaxDiverged)
+		raw, err := durablefs.Read(n.cfg.FS, name, layout.MaxDiverged)
 		return errors.New(string(raw)), err
 	}
 	m := n.signer.Last()

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -344,11 +344,11 @@ func (n *Node) writeCheckpoint() error {
 	}
 	dir := path.Join(n.cfg.Dir, layout.Log(log))
 	if log > 0 {
-		if err := durable.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
+		if err := durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
 			return err
 		}
 	}
-	return durable.Replace(n.cfg.FS, path.Join(dir, layout.Checkpoint), n.unwritten)
+	return durablefs.Replace(n.cfg.FS, path.Join(dir, layout.Checkpoint), n.unwritten)
 }
 
 // publish makes a new checkpoint visible to readers.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -43,10 +43,10 @@ const maxEvidence = 256
 func (n *Node) keepFile(against, about string, data []byte) (kept bool, err error) {
 	dir := path.Join(n.cfg.Dir, layout.Evidence)
 	name := against + "-" + about
-	if there, err := durable.Exists(n.cfg.FS, path.Join(dir, name)); there || err != nil {
+	if there, err := durablefs.Exists(n.cfg.FS, path.Join(dir, name)); there || err != nil {
 		return false, err
 	}
-	if err := durable.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
+	if err := durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
 		return false, err
 	}
 	there, err := n.cfg.FS.List(dir)
@@ -57,7 +57,7 @@ func (n *Node) keepFile(against, about string, data []byte) (kept bool, err erro
 	if len(there) >= maxEvidence {
 		return false, nil
 	}
-	if err := durable.Replace(n.cfg.FS, path.Join(dir, name), data); err != nil {
+	if err := durablefs.Replace(n.cfg.FS, path.Join(dir, name), data); err != nil {
 		return false, fmt.Errorf("storing evidence: %w", err)
 	}
 	return true, nil
@@ -84,7 +84,7 @@ func (n *Node) keepContradiction(c *ledger.Contradiction) error {
 // evidence returns the names of the completely written evidence files.
 func (n *Node) evidence() ([]string, error) {
 	dir := path.Join(n.cfg.Dir, layout.Evidence)
-	there, err := durable.Exists(n.cfg.FS, dir)
+	there, err := durablefs.Exists(n.cfg.FS, dir)
 	if err != nil || !there {
 		return nil, err
 	}
@@ -94,5 +94,5 @@ func (n *Node) evidence() ([]string, error) {
 
 // readFile reads an evidence file.
 func (n *Node) readFile(name string) ([]byte, error) {
-	return durable.Read(n.cfg.FS, path.Join(n.cfg.Dir, layout.Evidence, name), 1<<16)
+	return durablefs.Read(n.cfg.FS, path.Join(n.cfg.Dir, layout.Evidence, name), 1<<16)
 }

@@ -6,60 +6,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
-
-// Health is a node's report on its own state.
-type Health struct {
-	Channel   string       `json:"channel"`
-	Origin    string       `json:"origin"`
-	Member    string       `json:"member"`
-	MemberSet uint64       `json:"member_set"` // number of the active member set
-	Orderer   order.Status `json:"orderer"`
-	Height    uint64       `json:"height"`
-	Final     uint64       `json:"final_height"`
-	Lag       uint64       `json:"lag"` // ordered blocks that are not final here
-	Size      uint64       `json:"size"`
-	// Cosigned is the time of each current member's last cosignature, by that member's clock.
-	Cosigned map[string]time.Time `json:"cosigned"`
-	// Unheard lists the members that have not cosigned since this node started. For them, Cosigned is the node's start
-	// time.
-	Unheard   []string          `json:"unheard,omitempty"`
-	Recovery  recoveryHealth    `json:"recovery"`
-	Held      heldHealth        `json:"held"`
-	Diverged  string            `json:"diverged,omitempty"`
-	Trouble   string            `json:"trouble,omitempty"`
-	Freshness time.Time         `json:"freshness"`
-	Rules     uint64            `json:"rules"`             // protocol version of the next block
-	Newest    uint64            `json:"newest_rules"`      // newest protocol version that this build supports
-	Builds    map[string]uint64 `json:"builds"`            // newest protocol version that each member reports
-	Upgrade   *Upgrade          `json:"upgrade,omitempty"` // a version that this build does not support
-	OK        bool              `json:"ok"`
-
-	// The code that starts the node sets these fields while the node is not yet ready.
-	Starting  bool     `json:"starting,omitempty"`
-	Unreached []string `json:"unreached,omitempty"` // members that the node is not connected to
-}
-
-// recoveryHealth reports the state of votes, seals and openings, which protect the members from a dishonest leader.
-type recoveryHealth struct {
-	Log       uint64            `json:"log"`             // number of the open log
-	Votes     bool              `json:"votes"`           // members vote for a block before they cosign it
-	Voted     int               `json:"voted"`           // non-final blocks that this member voted for
-	Certified uint64            `json:"certified"`       // height up to which a quorum has voted
-	Sealed    bool              `json:"sealed"`          // this member has sealed the log, and the next is not yet open
-	Contested bool              `json:"contested"`       // two blocks at the same non-final height have votes
-	Wants     map[string]uint64 `json:"wants,omitempty"` // the log that each member wants sealed
-	spares    bool              // a quorum remains if any one member fails
-	Dishonest []string          `json:"dishonest,omitempty"` // members that provably equivocated and may not lead
-}
-
-// heldHealth describes the pending revocations, which this node reports as suspensions until they are final.
-type heldHealth struct {
-	Revocations int     `json:"revocations"`
-	Oldest      float64 `json:"oldest_seconds"` // age of the oldest; 0 if there is none
-}
 
 // stuckFor is how long a block may wait for a quorum before Health reports trouble.
 const stuckFor = 10 * time.Second
@@ -68,10 +17,10 @@ const stuckFor = 10 * time.Second
 const busyFor = 2 * time.Second
 
 // Health returns the node's current state. It returns even if the disk hangs.
-func (n *Node) Health(ctx context.Context) (Health, error) {
+func (n *Node) Health(ctx context.Context) (wire.Health, error) {
 	soon, cancel := context.WithTimeout(ctx, busyFor)
 	defer cancel()
-	h, err := onLoop(soon, n, func() (Health, error) {
+	h, err := onLoop(soon, n, func() (wire.Health, error) {
 		h := n.loopHealth()
 		n.healthy.Store(&h)
 		return h, nil
@@ -85,10 +34,10 @@ func (n *Node) Health(ctx context.Context) (Health, error) {
 	case err != nil:
 		return h, err
 	}
-	h.Member, h.Orderer = n.cfg.Member, n.engine().Status()
+	h.Member, h.Orderer = n.cfg.Member, wire.OrdererStatus(n.engine().Status())
 	switch {
 	case n.exchange == nil:
-	case h.Recovery.Votes && h.Recovery.spares:
+	case h.Recovery.Votes && h.Recovery.ToleratesFault:
 		h.Orderer.Tolerates += "; recovers from a dishonest leader by opening a new log"
 	default:
 		h.Orderer.Tolerates += "; cannot recover from a dishonest leader"
@@ -97,7 +46,7 @@ func (n *Node) Health(ctx context.Context) (Health, error) {
 	h.Cosigned, h.Unheard = n.cosigned()
 	now := n.cfg.Now()
 	held, _, waits := n.revocations.undecided(now)
-	h.Held = heldHealth{held, waits.Seconds()}
+	h.Held = wire.HeldHealth{Revocations: held, Oldest: waits.Seconds()}
 	head, err := n.Head(ctx)
 	if err != nil {
 		return h, err
@@ -114,7 +63,7 @@ func (n *Node) Health(ctx context.Context) (Health, error) {
 }
 
 // loopHealth returns the fields of Health that only the loop may read.
-func (n *Node) loopHealth() (h Health) {
+func (n *Node) loopHealth() (h wire.Health) {
 	ch := n.machine.Head().Channel()
 	h.MemberSet = n.members().Number
 	if row := n.members().ByName(n.cfg.Member); row == nil && n.removedAt.IsZero() {
@@ -156,9 +105,9 @@ func (n *Node) loopHealth() (h Health) {
 }
 
 // recovery returns the commit machine's recovery state, with member names. It runs on the loop.
-func (n *Node) recovery() recoveryHealth {
+func (n *Node) recovery() wire.RecoveryHealth {
 	r := n.machine.Recovery()
-	out := recoveryHealth{Log: n.machine.Log(), Votes: r.Votes, spares: r.ToleratesFault, Voted: r.Voted, Certified: r.Certified, Sealed: r.Sealed > n.machine.Log(), Contested: r.Contested, Wants: map[string]uint64{}}
+	out := wire.RecoveryHealth{Log: n.machine.Log(), Votes: r.Votes, ToleratesFault: r.ToleratesFault, Voted: r.Voted, Certified: r.Certified, Sealed: r.Sealed > n.machine.Log(), Contested: r.Contested, Wants: map[string]uint64{}}
 	for _, m := range n.members().Members {
 		if log, ok := r.Wants[n.members().CosignerName(m.Name)]; ok {
 			out.Wants[m.Name] = log

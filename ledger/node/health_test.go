@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // TestSilentMember: a member that stopped is told with the time of its last cosignature, however much becomes final
@@ -80,7 +80,7 @@ func TestHealthOfTheBusy(t *testing.T) {
 	}
 }
 
-func (c *cluster) health(name string) node.Health {
+func (c *cluster) health(name string) wire.Health {
 	c.t.Helper()
 	h, err := c.Node(name).Health(c.ctx)
 	if err != nil {

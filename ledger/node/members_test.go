@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -165,7 +166,7 @@ func TestClusterMembersChange(t *testing.T) {
 }
 
 // well waits until a member says that all is well: whether somebody leads just now is a matter of time.
-func (c *cluster) well(name string) node.Health {
+func (c *cluster) well(name string) wire.Health {
 	c.t.Helper()
 	pause := time.NewTicker(10 * time.Millisecond)
 	defer pause.Stop()

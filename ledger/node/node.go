@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -29,6 +30,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // Config configures a node.
@@ -138,7 +140,7 @@ type Node struct {
 	outgoing  []string      // leaders of sealed logs; owned by the goroutine that starts orderers
 	warming   chan struct{} // concurrency slots for warmAhead
 
-	healthy atomic.Pointer[Health] // last result of loopHealth
+	healthy atomic.Pointer[wire.Health] // last result of loopHealth
 
 	work chan func() // functions to run on the loop, which owns the fields below
 	quit chan struct{}

@@ -8,7 +8,7 @@ import (
 	"path"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -21,7 +21,7 @@ import (
 // Init creates a node's directory with the genesis state. It fails if the directory is not empty. A crash during Init
 // leaves a directory that Open rejects, so callers should initialise a temporary directory and rename it.
 func Init(cfg Config) error {
-	if err := durable.MkdirAll(cfg.FS, path.Dir(cfg.Dir), cfg.Dir); err != nil {
+	if err := durablefs.MkdirAll(cfg.FS, path.Dir(cfg.Dir), cfg.Dir); err != nil {
 		return err
 	}
 	names, err := cfg.FS.List(cfg.Dir)
@@ -34,18 +34,18 @@ func Init(cfg Config) error {
 	}
 	if cfg.Rejoin {
 		// Write the marker first, so that no crash can leave a directory that looks like a new member's.
-		if err := durable.Replace(cfg.FS, path.Join(cfg.Dir, layout.Rejoin), nil); err != nil {
+		if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Rejoin), nil); err != nil {
 			return err
 		}
 		orderer := path.Join(cfg.Dir, layout.Orderer)
-		if err := durable.MkdirAll(cfg.FS, cfg.Dir, orderer); err != nil {
+		if err := durablefs.MkdirAll(cfg.FS, cfg.Dir, orderer); err != nil {
 			return err
 		}
-		if err := durable.Replace(cfg.FS, path.Join(orderer, layout.Rejoin), nil); err != nil {
+		if err := durablefs.Replace(cfg.FS, path.Join(orderer, layout.Rejoin), nil); err != nil {
 			return err
 		}
 	}
-	if err := durable.Replace(cfg.FS, path.Join(cfg.Dir, layout.Genesis), cfg.Genesis); err != nil {
+	if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Genesis), cfg.Genesis); err != nil {
 		return err
 	}
 	t, err := tilestore.Open(cfg.FS, cfg.Dir, path.Join(cfg.Dir, layout.Log(0)), 0)
@@ -87,7 +87,7 @@ func (n *Node) openDirectory() (*state.State, *layout.Final, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if ok, err := durable.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Genesis)); err != nil || !ok {
+	if ok, err := durablefs.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Genesis)); err != nil || !ok {
 		return nil, nil, errors.Join(ErrNotInitialised, err)
 	}
 	if n.lock, err = n.cfg.FS.Lock(path.Join(n.cfg.Dir, layout.Lock)); err != nil {
@@ -256,7 +256,7 @@ func (n *Node) openState(channel ledger.Hash, f *layout.Final) (*state.State, er
 	}
 	if err := n.cfg.Network.Follow(stands.set, stands.before); err != nil {
 		// A recovering member may have destroyed its keys for the first member set. It discovers its current set later.
-		if rejoins, no := durable.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin)); no != nil || !rejoins {
+		if rejoins, no := durablefs.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin)); no != nil || !rejoins {
 			return nil, fmt.Errorf("%w: %w", ErrKeys, errors.Join(err, no))
 		}
 	}
@@ -267,7 +267,7 @@ func (n *Node) openState(channel ledger.Hash, f *layout.Final) (*state.State, er
 func (n *Node) openSigner(st *state.State, f *layout.Final) error {
 	ch := st.Channel()
 	var err error
-	if n.rejoins, err = durable.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin)); err != nil {
+	if n.rejoins, err = durablefs.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin)); err != nil {
 		return err
 	}
 	// The signer memory may be absent in three cases. Before the first checkpoint, no signature has left the node. A

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -83,7 +83,7 @@ func (n *Node) persistOpening(o commit.Opened) error {
 	}
 	d := o.Message.Decoded
 	// After a crash before this write, the node starts in the sealed log, and peers resend the opening.
-	if err := durable.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Opened), file.Encode()); err != nil {
+	if err := durablefs.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Opened), file.Encode()); err != nil {
 		return fmt.Errorf("recording the opening of log %d: %w", d.Log, err)
 	}
 	n.opened = o.Message
@@ -104,10 +104,10 @@ func encodeBlock(b *ledger.Block) []byte {
 // readOpened reads the opening of the newest log and the blocks that the log starts with. It returns nil in log 0.
 func (n *Node) readOpened() (*ledger.OpeningMessage, []*ledger.Block, error) {
 	name := path.Join(n.cfg.Dir, layout.Opened)
-	if there, err := durable.Exists(n.cfg.FS, name); err != nil || !there {
+	if there, err := durablefs.Exists(n.cfg.FS, name); err != nil || !there {
 		return nil, nil, err
 	}
-	raw, err := durable.Read(n.cfg.FS, name, layout.MaxOpened)
+	raw, err := durablefs.Read(n.cfg.FS, name, layout.MaxOpened)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -268,7 +268,7 @@ func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.Ap
 	if n.exchange == nil {
 		return &ordering{log: log, engine: order.NewLocal(order.LocalConfig{FS: n.cfg.FS, Dir: dir, Log: n.cfg.Log, Rotate: n.cfg.Segment, Pool: pool, Failed: failed})}, start, nil
 	}
-	if err := durable.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
+	if err := durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
 		return nil, nil, err
 	}
 	rejoin := layout.Rejoin

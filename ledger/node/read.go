@@ -8,7 +8,7 @@ import (
 	"iter"
 	"path"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -37,7 +37,7 @@ func (n *Node) Sealed(ctx context.Context, log uint64) ([]byte, error) {
 	if _, newest, _ := tlog.LogNumber(h.Origin); log >= newest {
 		return nil, ledger.ErrNotFound
 	}
-	note, err := durable.Read(n.cfg.FS, path.Join(n.cfg.Dir, layout.Log(log), layout.Checkpoint), tlog.MaxNote)
+	note, err := durablefs.Read(n.cfg.FS, path.Join(n.cfg.Dir, layout.Log(log), layout.Checkpoint), tlog.MaxNote)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ledger.ErrNotFound
 	}

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -232,7 +232,7 @@ func (n *Node) noteUnsigned(next *state.State) error {
 	if err != nil || set.ByName(n.cfg.Member) == nil {
 		return err
 	}
-	if err := durable.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin), nil); err != nil {
+	if err := durablefs.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin), nil); err != nil {
 		return fmt.Errorf("recording that this member has never signed: %w", err)
 	}
 	n.unsigned = true
@@ -245,5 +245,5 @@ func (n *Node) finishRejoin() error {
 	if err := n.cfg.FS.Remove(path.Join(n.cfg.Dir, layout.Rejoin)); err != nil {
 		return fmt.Errorf("removing the recovery marker: %w", err)
 	}
-	return durable.SyncDir(n.cfg.FS, n.cfg.Dir)
+	return durablefs.SyncDir(n.cfg.FS, n.cfg.Dir)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -61,7 +61,7 @@ func lost(t *testing.T, cfg node.Config) {
 	if err := node.Init(cfg); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(cfg.FS.RemoveAll("node/orderer"), durable.SyncDir(cfg.FS, "node")); err != nil {
+	if err := errors.Join(cfg.FS.RemoveAll("node/orderer"), durablefs.SyncDir(cfg.FS, "node")); err != nil {
 		t.Fatal(err)
 	}
 }

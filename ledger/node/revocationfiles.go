@@ -6,7 +6,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -39,7 +39,7 @@ func (n *Node) persistRevocation(ctx context.Context, x *pendingRevocation) erro
 
 func (n *Node) writeRevocation(x *pendingRevocation) error {
 	name := path.Join(n.cfg.Dir, layout.HoldOf(x.id))
-	err := durable.Replace(n.cfg.FS, name, layout.Hold{Since: ledger.MillisOf(x.since), Tx: x.raw, Leaves: layout.LeavesOf(x.leaves), Cuts: x.cuts}.Encode())
+	err := durablefs.Replace(n.cfg.FS, name, layout.Hold{Since: ledger.MillisOf(x.since), Tx: x.raw, Leaves: layout.LeavesOf(x.leaves), Cuts: x.cuts}.Encode())
 	if err != nil {
 		n.revocations.remove(x.id)
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, n.fail(fmt.Errorf("storing a pending revocation: %w", err)))
@@ -80,11 +80,11 @@ func (n *Node) removeRevocationFile(name string) {
 // before the node answers readers.
 func (n *Node) loadRevocations(ctx context.Context, st *state.State) error {
 	dir := path.Join(n.cfg.Dir, layout.Holds)
-	if err := durable.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
+	if err := durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
 		return err
 	}
 	// The previous process may have left files that were not yet durable. Sync them before readers see them.
-	if err := durable.SyncDir(n.cfg.FS, dir); err != nil {
+	if err := durablefs.SyncDir(n.cfg.FS, dir); err != nil {
 		return err
 	}
 	names, err := n.cfg.FS.List(dir)
@@ -108,7 +108,7 @@ func (n *Node) loadRevocations(ctx context.Context, st *state.State) error {
 }
 
 func (n *Node) loadRevocation(name string, st *state.State) error {
-	raw, err := durable.Read(n.cfg.FS, path.Join(n.cfg.Dir, name), layout.MaxHold)
+	raw, err := durablefs.Read(n.cfg.FS, path.Join(n.cfg.Dir, name), layout.MaxHold)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -189,11 +189,11 @@ func TestDamagedHold(t *testing.T) {
 	}
 	sound := layout.Hold{Since: ledger.MillisOf(ledgertest.Start), Tx: raw, Leaves: layout.LeavesOf([]uint64{leaf})}.Encode()
 	name := "node/" + layout.HoldOf(tx.ID)
-	if err := durable.MkdirAll(mem, "node", "node/"+layout.Holds); err != nil {
+	if err := durablefs.MkdirAll(mem, "node", "node/"+layout.Holds); err != nil {
 		t.Fatal(err)
 	}
 	open := func(data []byte) (held bool, err error) {
-		if err := durable.Replace(mem, name, data); err != nil {
+		if err := durablefs.Replace(mem, name, data); err != nil {
 			t.Fatal(err)
 		}
 		n, err := node.Open(t.Context(), nodetest.Config(c, mem, &ledgertest.Clock{}))
@@ -245,7 +245,7 @@ func TestAsMuchIsHeldAgain(t *testing.T) {
 	c := ledgertest.Found(15, 1)
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
-	if err := durable.MkdirAll(mem, "node", "node/"+layout.Holds); err != nil {
+	if err := durablefs.MkdirAll(mem, "node", "node/"+layout.Holds); err != nil {
 		t.Fatal(err)
 	}
 	files := map[string][]byte{} // by name: the transaction
@@ -263,7 +263,7 @@ func TestAsMuchIsHeldAgain(t *testing.T) {
 		for k := range leaves {
 			leaves[k] = uint64(i%4*layout.MaxHeldLeaves + k)
 		}
-		if err := durable.Replace(mem, name, layout.Hold{Since: ledger.MillisOf(ledgertest.Start), Tx: files[name], Leaves: layout.LeavesOf(leaves)}.Encode()); err != nil {
+		if err := durablefs.Replace(mem, name, layout.Hold{Since: ledger.MillisOf(ledgertest.Start), Tx: files[name], Leaves: layout.LeavesOf(leaves)}.Encode()); err != nil {
 			t.Fatal(err)
 		}
 	}

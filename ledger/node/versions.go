@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // This file tracks the protocol versions that the members' builds support, and warns the operator about versions that
@@ -55,16 +56,6 @@ func (x *exchange) reportedVersions(self string) map[string]uint64 {
 	return out
 }
 
-// Upgrade describes a protocol version that this build does not support.
-type Upgrade struct {
-	Version uint64 `json:"version"`
-	Stage   string `json:"stage"`          // proposed, decided, in-force
-	Leaf    uint64 `json:"leaf,omitempty"` // log index of the proposal, until it takes effect
-	// At is the end of voting in the stage "proposed", and the activation time in the stage "decided".
-	At      *time.Time `json:"at,omitempty"`
-	Message string     `json:"message"`
-}
-
 // checkUpgrade logs a warning when the newest executed block refers to a protocol version that this build does not
 // support. The operator learns of it in time, because the proposal and the decision both precede the first block that
 // uses the version.
@@ -87,12 +78,12 @@ func (n *Node) checkUpgrade(head *state.State) {
 
 // unsupportedUpgrade returns the proposed or active protocol version that this build does not support, or nil if there
 // is none. It runs on the loop.
-func (n *Node) unsupportedUpgrade() *Upgrade {
+func (n *Node) unsupportedUpgrade() *wire.Upgrade {
 	s := n.upgrade
 	if s.Version <= ledger.NewestRules {
 		return nil
 	}
-	u := &Upgrade{Version: s.Version, Stage: s.Stage.String(), Leaf: s.Leaf}
+	u := &wire.Upgrade{Version: s.Version, Stage: s.Stage.String(), Leaf: s.Leaf}
 	known := fmt.Sprintf("this build supports only versions up to %d", ledger.NewestRules)
 	if s.Stage != state.StageInForce {
 		at := time.UnixMilli(int64(s.At)).UTC()

@@ -15,7 +15,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/quorate-pki/quorate/internal/durable"
+
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -105,7 +106,7 @@ func (l *Local) Start(ctx context.Context, app App) error {
 
 // recover reads the log, starts a new view and redelivers what is not final.
 func (l *Local) recover(ctx context.Context) error {
-	if err := durable.MkdirAll(l.cfg.FS, path.Dir(l.cfg.Dir), l.cfg.Dir); err != nil {
+	if err := durablefs.MkdirAll(l.cfg.FS, path.Dir(l.cfg.Dir), l.cfg.Dir); err != nil {
 		return err
 	}
 	names, err := l.segments()
@@ -183,7 +184,7 @@ func after(blocks []Ordered, height uint64) []Ordered {
 
 // read returns the blocks of a segment, up to the first incomplete record.
 func (l *Local) read(name string) ([]Ordered, error) {
-	data, err := durable.Read(l.cfg.FS, path.Join(l.cfg.Dir, name), 1<<32)
+	data, err := durablefs.Read(l.cfg.FS, path.Join(l.cfg.Dir, name), 1<<32)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -234,7 +235,7 @@ func (l *Local) rotate(old []string) error {
 		return err
 	}
 	// A crash here leaves the old segments and possibly the new one. recover reads all of them.
-	if err := durable.SyncDir(l.cfg.FS, l.cfg.Dir); err != nil {
+	if err := durablefs.SyncDir(l.cfg.FS, l.cfg.Dir); err != nil {
 		return err
 	}
 	for _, n := range old {
@@ -242,7 +243,7 @@ func (l *Local) rotate(old []string) error {
 			return err
 		}
 	}
-	return durable.SyncDir(l.cfg.FS, l.cfg.Dir)
+	return durablefs.SyncDir(l.cfg.FS, l.cfg.Dir)
 }
 
 func (l *Local) write(o Ordered) error {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
@@ -78,7 +78,7 @@ func segments(t *testing.T, fs vfs.FS) []string {
 
 func content(t *testing.T, fs vfs.FS, name string) []byte {
 	t.Helper()
-	b, err := durable.Read(fs, "orderer/"+name, 1<<24)
+	b, err := durablefs.Read(fs, "orderer/"+name, 1<<24)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,11 +155,11 @@ func TestTornTail(t *testing.T) {
 	for cut := first; cut <= len(whole); cut += 7 {
 		for _, tail := range [][]byte{nil, make([]byte, 40), bytes.Repeat([]byte{0xff}, 40)} {
 			fs := vfs.NewMem()
-			if err := durable.MkdirAll(fs, ".", "orderer"); err != nil {
+			if err := durablefs.MkdirAll(fs, ".", "orderer"); err != nil {
 				t.Fatal(err)
 			}
 			data := append(bytes.Clone(whole[:cut]), tail...)
-			if err := durable.Replace(fs, "orderer/"+name, data); err != nil {
+			if err := durablefs.Replace(fs, "orderer/"+name, data); err != nil {
 				t.Fatal(err)
 			}
 			again := ordertest.NewApp(c)
@@ -181,11 +181,11 @@ func TestPartialNewSegment(t *testing.T) {
 	for cut := 0; cut <= len(old); cut += 11 {
 		next := app.Clone()
 		copied := vfs.NewMem()
-		if err := durable.MkdirAll(copied, ".", "orderer"); err != nil {
+		if err := durablefs.MkdirAll(copied, ".", "orderer"); err != nil {
 			t.Fatal(err)
 		}
 		for name, data := range map[string][]byte{segments(t, fs)[0]: old, "0000000000000002-00000000.blocks": old[:cut]} {
-			if err := durable.Replace(copied, "orderer/"+name, data); err != nil {
+			if err := durablefs.Replace(copied, "orderer/"+name, data); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -209,7 +209,7 @@ func TestRestoredCopies(t *testing.T) {
 	if err := local(0)(fs, pool).Start(t.Context(), old); err == nil || !strings.Contains(err.Error(), "the next height is") {
 		t.Errorf("%v", err)
 	}
-	if err := durable.Replace(fs, "orderer/strange.blocks", nil); err != nil {
+	if err := durablefs.Replace(fs, "orderer/strange.blocks", nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := local(0)(fs, pool).Start(t.Context(), mid.Clone()); err == nil {

@@ -30,7 +30,7 @@ func below(n, parent *ledger.Namespace) bool {
 	case n.Type == ledger.NamespaceDNS && (parent.Type == ledger.NamespaceDNS || parent.Type == ledger.NamespacePLMN):
 		return inDomain(n.Value, parent) && !slices.Contains(domains(parent), n.Value)
 	case n.Type == ledger.NamespaceHardware && parent.Type == ledger.NamespaceHardware:
-		return n.Value != parent.Value && withinArc(n.Value, parent.Value)
+		return n.Value != parent.Value && ledger.WithinArc(n.Value, parent.Value)
 	}
 	return false
 }

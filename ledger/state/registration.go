@@ -99,7 +99,7 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 			return form()
 		}
 		for _, s := range reservedSuffixes {
-			if n.Parent == nil && (withinDNS(n.Value, s) || withinDNS(s, n.Value)) {
+			if n.Parent == nil && (ledger.WithinDNS(n.Value, s) || ledger.WithinDNS(s, n.Value)) {
 				return reason.New(reason.NamespaceReserved, "%q", n.Value)
 			}
 		}
@@ -113,7 +113,7 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 		if _, ok := profile.ParseOID(n.Value); !ok {
 			return form()
 		}
-		if withinArc(enterprises, n.Value) {
+		if ledger.WithinArc(enterprises, n.Value) {
 			return reason.New(reason.NamespaceReserved, "%q includes the arcs of all enterprises", n.Value)
 		}
 		return r.checkNoOverlap(n)
@@ -124,28 +124,6 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 // enterprises is the OID arc under which IANA assigns private enterprise numbers.
 const enterprises = "1.3.6.1.4.1"
 
-// withinDNS reports whether a DNS name equals a suffix or is a subdomain of it.
-func withinDNS(name, suffix string) bool {
-	return name == suffix || strings.HasSuffix(name, "."+suffix)
-}
-
-// withinArc reports whether a dotted OID equals an arc or lies below it.
-func withinArc(oid, arc string) bool { return oid == arc || strings.HasPrefix(oid, arc+".") }
-
-// Overlap reports whether two namespaces of the same type have a name in common. Serial prefixes never overlap, because
-// serials are unique per organisation.
-func Overlap(kind uint64, a, b string) bool {
-	switch kind {
-	case ledger.NamespaceDNS:
-		return withinDNS(a, b) || withinDNS(b, a)
-	case ledger.NamespaceHardware:
-		return withinArc(a, b) || withinArc(b, a)
-	case ledger.NamespacePLMN:
-		return a == b
-	}
-	return false
-}
-
 // checkNoOverlap checks that a new namespace overlaps no active namespace of its type, except those that it is
 // delegated from.
 func (r *registry) checkNoOverlap(n *ledger.Namespace) *reason.Error {
@@ -154,7 +132,7 @@ func (r *registry) checkNoOverlap(n *ledger.Namespace) *reason.Error {
 		from[r.namespaces[*id]] = true
 	}
 	for _, other := range r.namespaces {
-		if other.Type == n.Type && other.Ended == 0 && !from[other] && Overlap(n.Type, n.Value, other.Value) {
+		if other.Type == n.Type && other.Ended == 0 && !from[other] && ledger.Overlap(n.Type, n.Value, other.Value) {
 			return reason.New(reason.NamespaceOverlap, "%q overlaps %q of %s", n.Value, other.Value, r.orgs[other.Owner].Name)
 		}
 	}

@@ -156,7 +156,7 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 		return nil, reason.New(reason.NameNotOwned, "home domain %q", cert.HomeDomainName())
 	}
 	if hwType, ok := cert.HardwareType(); ok {
-		if !claim(ledger.NamespaceHardware, func(n *ledger.Namespace) bool { return withinArc(hwType.String(), n.Value) }) {
+		if !claim(ledger.NamespaceHardware, func(n *ledger.Namespace) bool { return ledger.WithinArc(hwType.String(), n.Value) }) {
 			return nil, reason.New(reason.HardwareTypeNotOwned, "%s", hwType)
 		}
 	}
@@ -209,7 +209,7 @@ func domains(n *ledger.Namespace) []string {
 
 // inDomain reports whether a DNS name lies in one of a namespace's domains.
 func inDomain(name string, n *ledger.Namespace) bool {
-	return slices.ContainsFunc(domains(n), func(domain string) bool { return withinDNS(name, domain) })
+	return slices.ContainsFunc(domains(n), func(domain string) bool { return ledger.WithinDNS(name, domain) })
 }
 
 // inRange reports whether a serial is the range's prefix followed by a decimal number within the range. Leading zeros

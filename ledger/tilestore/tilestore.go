@@ -17,7 +17,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/quorate-pki/quorate/internal/durable"
+
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -58,7 +59,7 @@ const (
 // entries that the caller's index has committed. Open ignores any later entries, which the caller will append again.
 func Open(fsys vfs.FS, root, dir string, size uint64) (*Store, error) {
 	t := &Store{fs: fsys, dir: dir, number: size / tlog.TileWidth, fresh: map[string][]byte{}, cache: map[string][]byte{}, entryReads: make(chan struct{}, maxSingle)}
-	if err := durable.MkdirAll(fsys, root, path.Join(dir, "tile")); err != nil {
+	if err := durablefs.MkdirAll(fsys, root, path.Join(dir, "tile")); err != nil {
 		return nil, err
 	}
 	var err error
@@ -82,7 +83,7 @@ func (t *Store) recoverEdge(size uint64) ([][]byte, error) {
 	if want == 0 {
 		return nil, nil
 	}
-	data, err := durable.Read(t.fs, path.Join(t.dir, layout.Edge), layout.EdgeHeader+MaxBundle)
+	data, err := durablefs.Read(t.fs, path.Join(t.dir, layout.Edge), layout.EdgeHeader+MaxBundle)
 	if err != nil {
 		return nil, err
 	}
@@ -175,13 +176,13 @@ func (t *Store) AppendHashed(leaves [][]byte, hashes []tlog.Hash, root tlog.Hash
 }
 
 // add appends entries in memory and returns the hash tiles that they complete.
-func (t *Store) add(leaves [][]byte, hashes []tlog.Hash) (files []durable.File) {
+func (t *Store) add(leaves [][]byte, hashes []tlog.Hash) (files []durablefs.File) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, h := range hashes {
 		for _, d := range t.tree.Append(h) {
 			t.fresh[d.Tile.Path()] = d.Data
-			files = append(files, durable.File{Name: d.Tile.Path(), Data: d.Data})
+			files = append(files, durablefs.File{Name: d.Tile.Path(), Data: d.Data})
 		}
 	}
 	t.entries = append(t.entries, leaves...)
@@ -189,7 +190,7 @@ func (t *Store) add(leaves [][]byte, hashes []tlog.Hash) (files []durable.File) 
 }
 
 // write makes the entries and tiles from add durable.
-func (t *Store) write(leaves [][]byte, files []durable.File) error {
+func (t *Store) write(leaves [][]byte, files []durablefs.File) error {
 	if len(t.entries) >= tlog.TileWidth {
 		return t.complete(files)
 	}
@@ -213,7 +214,7 @@ func (t *Store) write(leaves [][]byte, files []durable.File) error {
 
 // complete writes the full bundles and the completed hash tiles. It then writes a new edge file with the remaining
 // entries.
-func (t *Store) complete(files []durable.File) error {
+func (t *Store) complete(files []durablefs.File) error {
 	number, left := t.number, t.entries
 	for ; len(left) >= tlog.TileWidth; number, left = number+1, left[tlog.TileWidth:] {
 		full := left[:tlog.TileWidth]
@@ -222,7 +223,7 @@ func (t *Store) complete(files []durable.File) error {
 			return err
 		}
 		tile := tlog.Tile{Level: tlog.EntriesLevel, Index: number, Width: tlog.TileWidth}
-		files = append(files, durable.File{Name: tile.Path(), Data: bundle, Given: true})
+		files = append(files, durablefs.File{Name: tile.Path(), Data: bundle, Given: true})
 	}
 	for i := range files {
 		files[i].Name = path.Join(t.dir, files[i].Name)
@@ -230,7 +231,7 @@ func (t *Store) complete(files []durable.File) error {
 			return err
 		}
 	}
-	if err := durable.ReplaceAll(t.fs, files); err != nil {
+	if err := durablefs.ReplaceAll(t.fs, files); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -265,7 +266,7 @@ func (t *Store) mkdir(dir string) error {
 	if slices.Contains(t.made, dir) {
 		return nil
 	}
-	if err := durable.MkdirAll(t.fs, t.dir, dir); err != nil {
+	if err := durablefs.MkdirAll(t.fs, t.dir, dir); err != nil {
 		return err
 	}
 	t.made = append(t.made[max(0, len(t.made)-7):], dir) // eight is enough for the directories in use at one time
@@ -286,10 +287,10 @@ func (t *Store) replaceEdge(number uint64) error {
 		return err
 	}
 	name := path.Join(t.dir, layout.Edge)
-	if err := durable.ReplaceAll(t.fs, []durable.File{{Name: name, Data: data, Given: true}}); err != nil {
+	if err := durablefs.ReplaceAll(t.fs, []durablefs.File{{Name: name, Data: data, Given: true}}); err != nil {
 		return err
 	}
-	f, err := durable.OpenAppend(t.fs, name)
+	f, err := durablefs.OpenAppend(t.fs, name)
 	if err != nil {
 		return err
 	}
@@ -317,7 +318,7 @@ func (t *Store) readFile(tile tlog.Tile) ([]byte, error) {
 	if ok {
 		return data, nil
 	}
-	data, err := durable.Read(t.fs, path.Join(t.dir, tile.Path()), MaxBundle)
+	data, err := durablefs.Read(t.fs, path.Join(t.dir, tile.Path()), MaxBundle)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ledger.ErrNotFound
 	}

@@ -8,8 +8,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 )
@@ -60,7 +58,7 @@ func commit(outputs ...*output) error {
 		if err := os.Rename(o.f.Name(), o.path); err != nil {
 			return err
 		}
-		if err := durable.SyncDir(vfs.Default, filepath.Dir(o.path)); err != nil {
+		if err := durable.SyncDir(filepath.Dir(o.path)); err != nil {
 			return err
 		}
 	}

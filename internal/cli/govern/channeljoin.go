@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/bootstrap"
@@ -149,7 +148,7 @@ func (p *channelDirectory) add(genesis, sets []byte, s server.ChannelSettings, l
 		return nil, err
 	}
 	for d := p.dir; ; d = filepath.Dir(d) { // Sync the directories that MkdirAll may have created.
-		if err := durable.SyncDir(vfs.Default, d); err != nil {
+		if err := durable.SyncDir(d); err != nil {
 			return nil, err
 		}
 		if d == filepath.Dir(p.dir) || d == filepath.Dir(d) {

@@ -1,0 +1,82 @@
+package wire
+
+import "time"
+
+// HealthPage is the response to a health check. Its top level describes the first channel at the address.
+type HealthPage struct {
+	Health
+	Channels map[string]Health `json:"channels,omitempty"` // the other channels, by name
+}
+
+// Health is a node's report on its own state.
+type Health struct {
+	Channel   string        `json:"channel"`
+	Origin    string        `json:"origin"`
+	Member    string        `json:"member"`
+	MemberSet uint64        `json:"member_set"` // number of the active member set
+	Orderer   OrdererStatus `json:"orderer"`
+	Height    uint64        `json:"height"`
+	Final     uint64        `json:"final_height"`
+	Lag       uint64        `json:"lag"` // ordered blocks that are not final here
+	Size      uint64        `json:"size"`
+	// Cosigned is the time of each current member's last cosignature, by that member's clock.
+	Cosigned map[string]time.Time `json:"cosigned"`
+	// Unheard lists the members that have not cosigned since this node started. For them, Cosigned is the node's start
+	// time.
+	Unheard   []string          `json:"unheard,omitempty"`
+	Recovery  RecoveryHealth    `json:"recovery"`
+	Held      HeldHealth        `json:"held"`
+	Diverged  string            `json:"diverged,omitempty"`
+	Trouble   string            `json:"trouble,omitempty"`
+	Freshness time.Time         `json:"freshness"`
+	Rules     uint64            `json:"rules"`             // protocol version of the next block
+	Newest    uint64            `json:"newest_rules"`      // newest protocol version that this build supports
+	Builds    map[string]uint64 `json:"builds"`            // newest protocol version that each member reports
+	Upgrade   *Upgrade          `json:"upgrade,omitempty"` // a version that this build does not support
+	OK        bool              `json:"ok"`
+
+	// The code that starts the node sets these fields while the node is not yet ready.
+	Starting  bool     `json:"starting,omitempty"`
+	Unreached []string `json:"unreached,omitempty"` // members that the node is not connected to
+}
+
+// RecoveryHealth reports the state of votes, seals and openings, which protect the members from a dishonest leader.
+type RecoveryHealth struct {
+	Log            uint64            `json:"log"`                 // number of the open log
+	Votes          bool              `json:"votes"`               // members vote for a block before they cosign it
+	Voted          int               `json:"voted"`               // non-final blocks that this member voted for
+	Certified      uint64            `json:"certified"`           // height up to which a quorum has voted
+	Sealed         bool              `json:"sealed"`              // this member has sealed the log, and the next is not yet open
+	Contested      bool              `json:"contested"`           // two blocks at the same non-final height have votes
+	Wants          map[string]uint64 `json:"wants,omitempty"`     // the log that each member wants sealed
+	ToleratesFault bool              `json:"-"`                   // a quorum remains if any one member fails
+	Dishonest      []string          `json:"dishonest,omitempty"` // members that provably equivocated and may not lead
+}
+
+// HeldHealth describes the pending revocations, which this node reports as suspensions until they are final.
+type HeldHealth struct {
+	Revocations int     `json:"revocations"`
+	Oldest      float64 `json:"oldest_seconds"` // age of the oldest; 0 if there is none
+}
+
+// Upgrade describes a protocol version that this build does not support.
+type Upgrade struct {
+	Version uint64 `json:"version"`
+	Stage   string `json:"stage"`          // proposed, decided, in-force
+	Leaf    uint64 `json:"leaf,omitempty"` // log index of the proposal, until it takes effect
+	// At is the end of voting in the stage "proposed", and the activation time in the stage "decided".
+	At      *time.Time `json:"at,omitempty"`
+	Message string     `json:"message"`
+}
+
+// OrdererStatus describes the ordering engine and its health.
+type OrdererStatus struct {
+	Engine    string `json:"engine"`
+	Tolerates string `json:"tolerates"` // kind and number of tolerated faults, as text
+	Leader    string `json:"leader"`    // may be out of date
+	Height    uint64 `json:"height"`
+	View      uint64 `json:"view"`
+	PoolBytes int    `json:"pool_bytes"`
+	Healthy   bool   `json:"healthy"`
+	Trouble   string `json:"trouble,omitempty"`
+}
