@@ -38,6 +38,13 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 // NextNode makes the client start with the next node. Use it if the current node answers correctly but too slowly.
 func (c *Client) NextNode() { c.last.Store((c.last.Load() + 1) % int64(len(c.cfg.Nodes))) }
 
+// fork returns a client that starts at the same node, and chooses its nodes separately from then on.
+func (c *Client) fork() *Client {
+	out := &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize}
+	out.last.Store(c.last.Load())
+	return out
+}
+
 // withFreshest is like withFailover, but also moves on if a result is older than Config.MaxAge. A partitioned or
 // dishonest node can serve a valid old proof forever. If all results are too old, it returns the newest.
 func withFreshest[T any](c *Client, asOf func(T) time.Time, ask func() (T, error)) (T, error) {

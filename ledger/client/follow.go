@@ -17,6 +17,8 @@ import (
 // only after it has verified that this tree is a prefix of a cosigned one. So any altered, omitted or reordered entry
 // causes an error, and so does a new log that does not continue the previous one.
 //
+// Programs use package follow, which drives a Follower.
+//
 // A Follower keeps only one page of events and the tree's right edge in memory. It is not safe for concurrent use.
 type Follower struct {
 	c      *Client
@@ -31,14 +33,20 @@ type Followed struct {
 	Size   uint64       // tree size of the checkpoint, which may extend beyond Events
 	Log    uint64       // number of the checkpoint's log
 	AsOf   time.Time    // freshness of the checkpoint: the (f+1)-th latest cosignature time
+	// LastBlock is the tree that ends with the last block that ends among Events. Its Size is 0 if none does.
+	LastBlock tlog.Checkpoint
 }
 
 // Follow returns a Follower that starts at the log index from. To resume, pass the Size and Root from [Follower.Known];
 // Follow then rejects a different history immediately. If root is nil, the earlier tree comes from a node and the first
 // call of Next verifies it.
 func (c *Client) Follow(ctx context.Context, from uint64, root *ledger.Hash) (*Follower, error) {
+	c = c.fork()
 	return withFailover(c, func() (*Follower, error) { return c.follow(ctx, from, root) })
 }
+
+// NextNode makes the follower continue at the next node. It does not affect the client's other requests.
+func (f *Follower) NextNode() { f.c.NextNode() }
 
 func (c *Client) follow(ctx context.Context, from uint64, root *ledger.Hash) (*Follower, error) {
 	tree, err := tlog.OpenTileTree(tiles{ctx, c}, from)
@@ -75,6 +83,9 @@ func (f *Follower) Next(ctx context.Context, wait time.Duration) (*Followed, err
 			}
 			f.edge = other.edge
 		}
+		if again {
+			wait = 0 // the first node has used up the time
+		}
 		again = true
 		s := new(feedStep)
 		return s, f.next(ctx, wait, s)
@@ -110,6 +121,7 @@ func (f *Follower) take(ctx context.Context, page *wire.Events, out *feedStep) e
 	if page.From != edge.Size() {
 		return untrusted("asked for events from entry %d, got some from entry %d", edge.Size(), page.From)
 	}
+	var lastBlock *tlog.Frontier
 	for _, line := range page.Events {
 		var reported wire.Event
 		if err := json.Unmarshal(line, &reported); err != nil {
@@ -121,6 +133,9 @@ func (f *Follower) take(ctx context.Context, page *wire.Events, out *feedStep) e
 		}
 		edge.Append(tlog.LeafHash(reported.Entry))
 		out.Events = append(out.Events, event)
+		if event.Epoch != nil {
+			lastBlock = new(edge.Clone())
+		}
 	}
 	v, err := f.c.Following(ctx).Verify([]byte(page.Checkpoint))
 	if err != nil {
@@ -139,6 +154,9 @@ func (f *Follower) take(ctx context.Context, page *wire.Events, out *feedStep) e
 	}
 	if len(out.Events) == 0 && v.Size > edge.Size() {
 		return untrusted("the log has %d entries, but the node returned none from index %d", v.Size, edge.Size())
+	}
+	if lastBlock != nil {
+		out.LastBlock = tlog.Checkpoint{Origin: v.Origin, Size: lastBlock.Size(), Root: lastBlock.Root()}
 	}
 	out.edge, out.origin, out.Size, out.Log, out.AsOf = edge, v.Origin, v.Size, v.Log(), time.Unix(int64(v.Time), 0).UTC()
 	return nil
