@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -23,7 +24,7 @@ func EncodeCertificate(der []byte) []byte {
 
 // WriteCertificate writes a new certificate file. It never overwrites.
 func WriteCertificate(path string, der []byte) error {
-	return writeNew(path, EncodeCertificate(der), 0o644)
+	return durable.Create(path, EncodeCertificate(der), 0o644)
 }
 
 // maxCertificateFile is the maximum size in bytes of a file with one certificate. It allows for the largest certificate

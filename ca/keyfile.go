@@ -14,12 +14,12 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"go.step.sm/crypto/pemutil"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/durable"
 )
 
 // GenerateKey generates a P-256, P-384, Ed25519 or 3072-bit RSA key.
@@ -55,28 +55,7 @@ func WriteKey(path string, key crypto.Signer) error {
 	if err != nil {
 		return fmt.Errorf("writing key %s: %w", path, err)
 	}
-	return writeNew(path, data, 0o600)
-}
-
-// writeNew creates and syncs a file, and fails if it exists. A crash may leave the file incomplete.
-func writeNew(path string, data []byte, mode fs.FileMode) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		// Remove the partial file, which would make the next attempt fail.
-		return errors.Join(err, os.Remove(path))
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return durable.Create(path, data, 0o600)
 }
 
 // readFile reads a regular file of at most limit bytes. It calls check on the opened file, so replacing the file cannot

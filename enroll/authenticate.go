@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -172,10 +173,10 @@ func keyID(key crypto.PublicKey) (ledger.Hash, error) {
 }
 
 // read makes a batched read from the ledger. Every failure is ErrUnavailable.
-func read[In, Out any](ctx context.Context, b *batcher[In, Out], in In) (Out, error) {
+func read[In, Out any](ctx context.Context, b *store.Batcher[In, Out], in In) (Out, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	out, err := b.do(ctx, in)
+	out, err := b.Do(ctx, in)
 	return out, unavailable(err)
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -70,7 +71,7 @@ func (r *logReader) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.journal.write(ctx, func(t *transaction) { r.recheckAll(t, head.Size-1) }); err != nil {
+	if err := r.journal.write(ctx, func(t *store.Tx) { r.recheckAll(t, head.Size-1) }); err != nil {
 		return err
 	}
 	r.saved = 0
@@ -80,8 +81,8 @@ func (r *logReader) open(ctx context.Context) error {
 
 // recheckAll marks every live certificate, so that its status is read again in a state that includes the given log
 // entry.
-func (r *logReader) recheckAll(t *transaction, index uint64) {
-	t.exec(`UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
+func (r *logReader) recheckAll(t *store.Tx, index uint64) {
+	t.Change(`UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
 		AND (state <> 'published' OR not_after > $2)`, int64(index), r.cfg.Now().UnixMilli())
 }
 
@@ -91,14 +92,14 @@ func (r *logReader) record(ctx context.Context, events []wire.Event, position tl
 	if len(revoked) == 0 && bulk == 0 && r.saved > 0 && position.Size-r.saved < unsavedEntries {
 		return nil
 	}
-	err := r.journal.write(ctx, func(t *transaction) {
+	err := r.journal.write(ctx, func(t *store.Tx) {
 		for _, run := range revoked {
-			t.exec(setRevoked+`log_index >= $1 AND log_index < $2`, int64(run.First), int64(run.First+run.Count))
+			t.Change(setRevoked+`log_index >= $1 AND log_index < $2`, int64(run.First), int64(run.First+run.Count))
 		}
 		if bulk != 0 {
 			r.recheckAll(t, bulk)
 		}
-		t.exec(`INSERT INTO enroll_position (id, size, root) VALUES (1, $1, $2)
+		t.Change(`INSERT INTO enroll_position (id, size, root) VALUES (1, $1, $2)
 			ON CONFLICT (id) DO UPDATE SET size = $1, root = $2 WHERE enroll_position.size < $1`, int64(position.Size), position.Root[:])
 	})
 	if err == nil {
@@ -141,15 +142,15 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return len(entries), s.journal.write(ctx, func(t *transaction) {
+	return len(entries), s.journal.write(ctx, func(t *store.Tx) {
 		for _, e := range entries {
 			switch {
 			case statuses[e.logIndex].Status == ledger.Revoked:
-				t.exec(setRevoked+`id = $1`, e.id)
+				t.Change(setRevoked+`id = $1`, e.id)
 			case e.isDevice() && devices[e.device].Status == ledger.Revoked:
-				t.exec(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`, e.id, reasonDeviceRevoked)
+				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`, e.id, reasonDeviceRevoked)
 			default: // A mark from a later bulk revocation stays.
-				t.exec(`UPDATE enroll_requests SET recheck = 0 WHERE id = $1 AND recheck <= $2`, e.id, int64(mark))
+				t.Change(`UPDATE enroll_requests SET recheck = 0 WHERE id = $1 AND recheck <= $2`, e.id, int64(mark))
 			}
 		}
 	})

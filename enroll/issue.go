@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -35,12 +36,12 @@ func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := s.requests.do(ctx, o)
-	if errors.Is(err, errInProgress) {
+	out, err := s.requests.Do(ctx, o)
+	if errors.Is(err, store.ErrInProgress) {
 		return nil, ErrPending
 	}
 	if err != nil {
-		return nil, err
+		return nil, unavailable(err)
 	}
 	if out.err != nil {
 		return nil, out.err
@@ -233,7 +234,7 @@ func (s *Service) Certificate(ctx context.Context, serial *big.Int) (*Issued, er
 
 // Confirm implements [Issuer]. It refuses a confirmation that comes after the service has decided to revoke.
 func (s *Service) Confirm(ctx context.Context, id string) error {
-	confirmed, err := s.confirmations.do(ctx, id)
+	confirmed, err := s.confirmations.Do(ctx, id)
 	if err != nil || confirmed {
 		return unavailable(err)
 	}

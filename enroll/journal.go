@@ -10,6 +10,7 @@ import (
 	"math/big"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -55,55 +56,23 @@ func (e *entry) isDevice() bool { return e.device != ledger.Hash{} }
 // A journal stores requests in SQL. Its methods report every failure of the database as ErrUnavailable.
 type journal struct{ db *sql.DB }
 
-// A transaction runs statements and prepares each text once. After an error, exec does nothing.
-type transaction struct {
-	ctx      context.Context
-	tx       *sql.Tx
-	prepared map[string]*sql.Stmt // closed with tx
-	err      error
-}
-
-// exec runs a statement and reports whether it changed a row.
-func (t *transaction) exec(query string, args ...any) bool {
-	if t.err == nil && t.prepared[query] == nil {
-		t.prepared[query], t.err = t.tx.PrepareContext(t.ctx, query)
-	}
-	if t.err != nil {
-		return false
-	}
-	var result sql.Result
-	if result, t.err = t.prepared[query].ExecContext(t.ctx, args...); t.err != nil {
-		return false
-	}
-	var n int64
-	n, t.err = result.RowsAffected()
-	return n > 0
-}
-
 // write commits the statements of fill in one transaction.
-func (j journal) write(ctx context.Context, fill func(*transaction)) error {
+func (j journal) write(ctx context.Context, fill func(*store.Tx)) error {
 	ctx, cancel := context.WithTimeout(ctx, sqlTimeout)
 	defer cancel()
-	tx, err := j.db.BeginTx(ctx, nil)
-	if err != nil {
-		return unavailable(err)
-	}
-	defer tx.Rollback()
-	// The statements get no deadline of their own, which would cost the SQLite driver a goroutine for each.
-	t := &transaction{ctx: context.WithoutCancel(ctx), tx: tx, prepared: map[string]*sql.Stmt{}}
-	if fill(t); t.err != nil {
-		return unavailable(t.err)
-	}
-	return unavailable(tx.Commit())
+	return unavailable(store.Transact(ctx, j.db, func(t *store.Tx) error {
+		fill(t)
+		return nil
+	}))
 }
 
 // accept records new requests. It reports for each whether its id was unused.
 func (j journal) accept(ctx context.Context, entries []*entry, now time.Time) ([]bool, error) {
 	isNew := make([]bool, len(entries))
-	return isNew, j.write(ctx, func(t *transaction) {
+	return isNew, j.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
 			names, _ := json.Marshal(e.names) // strings cannot fail
-			isNew[i] = t.exec(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
+			isNew[i] = t.Change(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
 				names, device, device_key, confirm_within, retry_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
 				ON CONFLICT (id) DO NOTHING`,
 				e.id, string(stateAccepted), now.UnixMilli(), hashText(e.requester), e.protocolState, e.evidence, e.template,
@@ -120,9 +89,9 @@ func (j journal) advance(ctx context.Context, entries []*entry, from state, now 
 		return nil
 	}
 	moved := make([]bool, len(entries))
-	err := j.write(ctx, func(t *transaction) {
+	err := j.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
-			moved[i] = t.move(e, from, now)
+			moved[i] = e.move(t, from, now)
 		}
 	})
 	if err != nil {
@@ -142,12 +111,12 @@ func (j journal) advance(ctx context.Context, entries []*entry, from state, now 
 	return nil
 }
 
-func (t *transaction) move(e *entry, from state, now time.Time) bool {
+func (e *entry) move(t *store.Tx, from state, now time.Time) bool {
 	const update, where = `UPDATE enroll_requests SET state = $3, `, ` WHERE id = $1 AND state = $2`
 	args := func(more ...any) []any { return append([]any{e.id, string(from), string(e.next)}, more...) }
 	switch e.next {
 	case stateSigned:
-		return t.exec(update+`serial = $4, certificate = $5, not_after = $6, retry_at = $7`+where,
+		return t.Change(update+`serial = $4, certificate = $5, not_after = $6, retry_at = $7`+where,
 			args(e.cert.SerialNumber.Text(16), e.der, e.cert.NotAfter.UnixMilli(), now.Add(publishingLease).UnixMilli())...)
 	case statePublished:
 		var confirmBy int64
@@ -155,19 +124,19 @@ func (t *transaction) move(e *entry, from state, now time.Time) bool {
 			confirmBy = now.Add(e.confirmWithin).UnixMilli()
 		}
 		if e.recheck {
-			t.exec(`UPDATE enroll_requests SET recheck = $2 WHERE id = $1 AND recheck < $2`, e.id, int64(e.logIndex))
+			t.Change(`UPDATE enroll_requests SET recheck = $2 WHERE id = $1 AND recheck < $2`, e.id, int64(e.logIndex))
 		}
-		return t.exec(update+`log_index = $4, confirm_by = $5, retry_at = 0`+where, args(int64(e.logIndex), confirmBy)...)
+		return t.Change(update+`log_index = $4, confirm_by = $5, retry_at = 0`+where, args(int64(e.logIndex), confirmBy)...)
 	}
-	return t.exec(update+`refusal = $4`+where, args(int64(e.refusal))...)
+	return t.Change(update+`refusal = $4`+where, args(int64(e.refusal))...)
 }
 
 // confirm cancels the confirmation deadlines of requests. It reports for each whether its certificate is still good.
 func (j journal) confirm(ctx context.Context, ids []string) ([]bool, error) {
 	confirmed := make([]bool, len(ids))
-	return confirmed, j.write(ctx, func(t *transaction) {
+	return confirmed, j.write(ctx, func(t *store.Tx) {
 		for i, id := range ids {
-			confirmed[i] = t.exec(`UPDATE enroll_requests SET confirm_by = 0
+			confirmed[i] = t.Change(`UPDATE enroll_requests SET confirm_by = 0
 				WHERE id = $1 AND state = 'published' AND revoked = 0 AND revoke_for = 0`, id)
 		}
 	})
@@ -196,33 +165,21 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 	return entries[0], nil
 }
 
-// list returns at most maxBatch entries that meet a condition.
+// list returns at most store.MaxBatch entries that meet a condition.
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
-	rows, err := j.db.QueryContext(ctx, fmt.Sprintf(`SELECT id, state, requester, protocol_state, evidence, template, names,
-		device, device_key, confirm_within, certificate, COALESCE(log_index, 0), refusal, revoked, revoke_for
-		FROM enroll_requests WHERE %s LIMIT %d`, where, maxBatch), args...)
-	if err != nil {
-		return nil, unavailable(err)
-	}
-	defer rows.Close()
-	var entries []*entry
-	for rows.Next() {
-		e := new(entry)
-		var names []byte
-		var confirmWithin int64
-		err := rows.Scan(&e.id, &e.state, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template, &names,
-			(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
-			&e.revokeFor)
-		if err == nil {
-			err = json.Unmarshal(names, &e.names)
-		}
-		if err != nil {
-			return nil, unavailable(err)
-		}
-		e.confirmWithin = time.Duration(confirmWithin) * time.Millisecond
-		entries = append(entries, e)
-	}
-	return entries, unavailable(rows.Err())
+	entries, err := store.Collect(ctx, j.db, newEntry, fmt.Sprintf(`SELECT id, state, requester, protocol_state, evidence,
+		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
+		revoke_for FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
+	return entries, unavailable(err)
+}
+
+// newEntry allocates an entry, and returns the destinations of the columns that list selects.
+func newEntry(into **entry) []any {
+	e := new(entry)
+	*into = e
+	return []any{&e.id, &e.state, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template, store.JSON(&e.names),
+		(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
+		&e.revokeFor}
 }
 
 // hashText returns a hash in hex, or an empty string for the zero hash.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -25,7 +26,7 @@ func (s *Service) maintain(ctx context.Context) {
 // drain calls step until it processes less than a full batch.
 func drain(ctx context.Context, step func(context.Context) (int, error)) error {
 	for {
-		if n, err := step(ctx); err != nil || n < maxBatch {
+		if n, err := step(ctx); err != nil || n < store.MaxBatch {
 			return err
 		}
 	}
@@ -70,11 +71,11 @@ func (s *Service) submitRevocations(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return len(entries), s.journal.write(ctx, func(t *transaction) {
+	return len(entries), s.journal.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
 			if !isRevoked(codes[i]) {
 				s.cfg.Logger.Error("the ledger refused a revocation", "log_index", e.logIndex, "reason", codes[i])
-				t.exec(`UPDATE enroll_requests SET retry_at = $2 WHERE id = $1`, e.id, now.Add(refusedPause).UnixMilli())
+				t.Change(`UPDATE enroll_requests SET retry_at = $2 WHERE id = $1`, e.id, now.Add(refusedPause).UnixMilli())
 			}
 		}
 	})

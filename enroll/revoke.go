@@ -9,6 +9,7 @@ import (
 	"math/big"
 	"slices"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -74,10 +75,10 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, 
 	if err != nil {
 		return nil, unavailable(err)
 	}
-	return codes, s.journal.write(ctx, func(t *transaction) {
+	return codes, s.journal.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
 			if isRevoked(codes[i]) {
-				t.exec(setRevoked+`id = $1`, e.id)
+				t.Change(setRevoked+`id = $1`, e.id)
 			}
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -44,7 +45,7 @@ type Config struct {
 	Authority *authority.Authority // its issuing CA must be registered for Operator
 	Ledger    Ledger
 	Publisher Publisher
-	// DB is a database from store.Open. Several instances with the same CA may share it.
+	// DB is a database from servicedb.Open. Several instances with the same CA may share it.
 	DB *sql.DB
 	// MaxAge is how old a node's proof of a client's status may be. Zero means 15 minutes.
 	MaxAge time.Duration
@@ -54,17 +55,17 @@ type Config struct {
 	Now func() time.Time
 }
 
-// A Service is the [Issuer] of an operator. Its methods work only while [Service.Run] runs.
+// A Service is the [Issuer] of an operator. Its methods fail once [Service.Run] has returned.
 type Service struct {
 	cfg     Config
 	chain   []*x509.Certificate
 	journal journal
 	names   namespaceCache
 
-	devices       *batcher[ledger.Hash, *client.Device]
-	statuses      *batcher[uint64, *client.Standing]
-	requests      *batcher[*order, outcome]
-	confirmations *batcher[string, bool]
+	devices       *store.Batcher[ledger.Hash, *client.Device]
+	statuses      *store.Batcher[uint64, *client.Standing]
+	requests      *store.Batcher[*order, outcome]
+	confirmations *store.Batcher[string, bool]
 }
 
 var _ Issuer = (*Service)(nil)
@@ -85,10 +86,10 @@ func New(cfg Config) (*Service, error) {
 	}
 	s := &Service{cfg: cfg, chain: cfg.Authority.Chain(), journal: journal{cfg.DB}}
 	s.names.turn = make(chan struct{}, 1)
-	s.devices = newBatcher(s.readDevices)
-	s.statuses = newBatcher(s.readStatuses)
-	s.requests = newBatcher(s.issueBatch)
-	s.confirmations = newBatcher(s.journal.confirm)
+	s.devices = store.NewBatcher(s.readDevices)
+	s.statuses = store.NewBatcher(s.readStatuses)
+	s.requests = store.NewBatcher(s.issueBatch)
+	s.confirmations = store.NewBatcher(s.journal.confirm)
 	return s, nil
 }
 
@@ -96,13 +97,13 @@ func New(cfg Config) (*Service, error) {
 // behind, revokes unconfirmed certificates, and follows the log for revocations. Call it once.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	// Each batch of requests becomes a block, which every member must sync and cosign. A second worker would halve the
-	// batches and double that cost.
-	for _, work := range []func(context.Context){s.requests.work, s.devices.work, s.statuses.work,
-		s.confirmations.work, s.maintain, s.follow} {
-		wg.Go(func() { work(ctx) })
-	}
+	wg.Go(func() { s.maintain(ctx) })
+	wg.Go(func() { s.follow(ctx) })
 	wg.Wait()
+	s.requests.Stop()
+	s.devices.Stop()
+	s.statuses.Stop()
+	s.confirmations.Stop()
 }
 
 // Chain implements [Issuer].

@@ -2,9 +2,7 @@ package scenarios
 
 import (
 	"encoding/json"
-	"errors"
-	"os"
-	"path/filepath"
+	"io"
 
 	"github.com/quorate-pki/quorate/internal/durable"
 )
@@ -12,17 +10,5 @@ import (
 // WritePrivate stores v as JSON in a file that only its owner can read. The file is replaced as a whole, and is
 // durable when WritePrivate returns nil. Adapters keep the bodies and salts of sealed data this way.
 func WritePrivate(path string, v any) error {
-	dir := filepath.Dir(path)
-	file, err := os.CreateTemp(dir, "new-")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(file.Name())
-	if err := errors.Join(json.NewEncoder(file).Encode(v), file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(file.Name(), path); err != nil {
-		return err
-	}
-	return durable.SyncDir(dir)
+	return durable.Write(path, 0o600, func(w io.Writer) error { return json.NewEncoder(w).Encode(v) })
 }

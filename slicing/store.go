@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -105,27 +106,14 @@ func (s Store) list(subdirectory string) (map[ID]fs.DirEntry, error) {
 	return files, nil
 }
 
-// writeFile replaces a file atomically and durably. Unlike package durable, it sets the file's mode.
+// writeFile replaces a file atomically and durably. It creates the directory, and sets the mode despite the umask.
 func writeFile(name string, data []byte, mode fs.FileMode) error {
 	dir := filepath.Dir(name)
 	if err := os.MkdirAll(dir, mode|mode&0o444>>2); err != nil { // whoever may read the file may enter the directory
 		return err
 	}
-	f, err := os.CreateTemp(dir, ".tmp-")
-	if err != nil {
+	if err := durable.WriteFile(name, data, mode); err != nil {
 		return err
 	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(data)
-	if err := errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), name); err != nil {
-		return err
-	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return os.Chmod(name, mode)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -15,7 +16,7 @@ import (
 
 // A writer applies log entries in one transaction. It collects changes of counters in memory and writes them once.
 type writer struct {
-	*statements
+	*store.Tx
 	source Source
 	at     progress
 	budget uint64 // entries and swept log indexes that the transaction may still handle
@@ -30,30 +31,32 @@ type writer struct {
 // step applies entries below size in one transaction, as many as Config.Step allows.
 func (x *Index) step(ctx context.Context, db *sql.DB, at progress, size uint64) (progress, error) {
 	// The driver would start a goroutine for each statement to watch the context, so the loop checks it instead.
-	detached := context.WithoutCancel(ctx)
-	tx, err := db.BeginTx(detached, nil)
+	w := &writer{source: x.cfg.Source, at: at, budget: x.cfg.Step,
+		origins: map[uint64]*origin{}, originOf: map[string]*origin{}, cohorts: map[cohortKey]*cohortChange{}, activity: map[int64]*Bucket{}}
+	err := store.Transact(context.WithoutCancel(ctx), db, func(tx *store.Tx) error {
+		for w.Tx = tx; w.budget > 0 && w.at.size < size && ctx.Err() == nil; {
+			if err := w.applyBundle(size); err != nil {
+				return fmt.Errorf("indexing entry %d: %w", w.at.size, err)
+			}
+		}
+		return w.flush()
+	})
 	if err != nil {
 		return at, err
 	}
-	defer tx.Rollback()
-	w := &writer{statements: newStatements(detached, tx), source: x.cfg.Source, at: at, budget: x.cfg.Step,
-		origins: map[uint64]*origin{}, originOf: map[string]*origin{}, cohorts: map[cohortKey]*cohortChange{}, activity: map[int64]*Bucket{}}
-	for w.budget > 0 && w.at.size < size && ctx.Err() == nil {
-		if err := w.applyBundle(size); err != nil {
-			return at, fmt.Errorf("indexing entry %d: %w", w.at.size, err)
-		}
-	}
-	if err := w.flush(); err != nil {
-		return at, err
-	}
-	return w.at, tx.Commit()
+	return w.at, nil
+}
+
+func (w *writer) exec(query string, args ...any) error {
+	_, err := w.Exec(query, args...)
+	return err
 }
 
 // applyBundle applies the rest of the entry bundle that the index has reached.
 func (w *writer) applyBundle(size uint64) error {
 	number := w.at.size / tlog.TileWidth
 	tile := tlog.Tile{Level: tlog.EntriesLevel, Index: number, Width: int(min(size-number*tlog.TileWidth, tlog.TileWidth))}
-	data, err := w.source.Tile(w.ctx, tile)
+	data, err := w.source.Tile(w.Context(), tile)
 	if err != nil {
 		return err
 	}
@@ -196,7 +199,7 @@ func (w *writer) applyRuns(effects *ledger.Effects) error {
 		if run.First == w.at.size && run.Status == ledger.Good {
 			continue
 		}
-		rows, err := collect(w.statements, (*certificateRow).columns, selectCertificates, run.First, run.First+run.Count)
+		rows, err := store.Collect(w.Context(), w, (*certificateRow).columns, selectCertificates, run.First, run.First+run.Count)
 		if err != nil {
 			return err
 		}
@@ -219,7 +222,7 @@ func (w *writer) sweep(effects *ledger.Effects) (done bool, err error) {
 		return true, nil
 	}
 	to := min(w.at.size, from+w.budget)
-	rows, err := collect(w.statements, (*certificateRow).columns, selectCertificates, from, to)
+	rows, err := store.Collect(w.Context(), w, (*certificateRow).columns, selectCertificates, from, to)
 	if err != nil {
 		return false, err
 	}
@@ -272,7 +275,7 @@ func (w *writer) origin(id uint64) (*origin, error) {
 	}
 	o := &origin{id: id}
 	var encoded []byte
-	if _, err := w.row(`SELECT effects FROM origins WHERE id = ?`, []any{id}, &encoded); err != nil {
+	if _, err := w.Row(`SELECT effects FROM origins WHERE id = ?`, []any{id}, &encoded); err != nil {
 		return nil, err
 	}
 	w.origins[id], w.originOf[string(encoded)] = o, o
@@ -286,7 +289,7 @@ func (w *writer) originFor(e *ledger.Effects) (*origin, error) {
 		return o, nil
 	}
 	id := w.at.size
-	found, err := w.row(`SELECT id FROM origins WHERE effects = ?`, []any{encoded}, &id)
+	found, err := w.Row(`SELECT id FROM origins WHERE effects = ?`, []any{encoded}, &id)
 	if err == nil && !found {
 		endorser := []byte{}
 		if e.Voucher != nil {
@@ -319,7 +322,7 @@ func (w *writer) bucket(when ledger.Millis) *Bucket {
 
 // flush writes the counters and the progress.
 func (w *writer) flush() error {
-	root, err := tlog.TreeRoot(tiles{w.ctx, w.source}, w.at.size)
+	root, err := tlog.TreeRoot(tiles{w.Context(), w.source}, w.at.size)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -74,7 +75,7 @@ func (w *writer) join(k cohortKey, device uint64, count int64) (int64, error) {
 	c := w.cohorts[k]
 	if c == nil {
 		c = &cohortChange{lowest: device, highest: device}
-		_, err := w.row(`INSERT INTO cohorts (vendor, holder, batch, status, day, lowest, highest) VALUES (?1, ?2, coalesce(?3, x''), ?4, ?5, ?6, ?6)
+		_, err := w.Row(`INSERT INTO cohorts (vendor, holder, batch, status, day, lowest, highest) VALUES (?1, ?2, coalesce(?3, x''), ?4, ?5, ?6, ?6)
 			ON CONFLICT DO UPDATE SET devices = devices RETURNING id`,
 			[]any{[]byte(k.vendor), []byte(k.holder), []byte(k.batch), string(k.status), k.day, device}, &c.id)
 		if err != nil {
@@ -100,7 +101,7 @@ func dayOf(t int64) int64 { return t - t%day }
 // by its serial because serials arrive nearly in order. An index on the hash would be written all over.
 func (w *writer) deviceFor(cert *profile.Certificate, e *ledger.Effects) (id uint64, err error) {
 	serial, _ := Serial(cert, e)
-	if found, err := w.row(`SELECT id FROM devices WHERE serial = ? AND hash = ?`, []any{serial, e.Device[:]}, &id); found || err != nil {
+	if found, err := w.Row(`SELECT id FROM devices WHERE serial = ? AND hash = ?`, []any{serial, e.Device[:]}, &id); found || err != nil {
 		return id, err
 	}
 	id = w.at.size
@@ -114,7 +115,7 @@ func (w *writer) deviceFor(cert *profile.Certificate, e *ledger.Effects) (id uin
 // lifeStep records a device's new holder, or its retirement.
 func (w *writer) lifeStep(step ledger.LifeStep, e *ledger.Effects) error {
 	target, _ := step.Follows()
-	key, err := ledger.ReadKey(ledger.RecordsOf(w.ctx, w.source), target)
+	key, err := ledger.ReadKey(ledger.RecordsOf(w.Context(), w.source), target)
 	if err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (w *writer) lifeStep(step ledger.LifeStep, e *ledger.Effects) error {
 		return errors.New("the lifecycle step names no published key")
 	}
 	var id uint64
-	if _, err := w.row(`SELECT device FROM certificates WHERE entry = ?`, []any{key.Certificates[0].Leaf}, &id); err != nil {
+	if _, err := w.Row(`SELECT device FROM certificates WHERE entry = ?`, []any{key.Certificates[0].Leaf}, &id); err != nil {
 		return err
 	}
 	return w.updateDevice(id, func(d *deviceRow) {
@@ -142,7 +143,7 @@ type deviceRow struct {
 // updateDevice changes a device, derives its status from its certificates and moves it to the right cohort.
 func (w *writer) updateDevice(id uint64, change func(*deviceRow)) error {
 	var d deviceRow
-	found, err := w.row(`SELECT vendor, holder, batch, status, day, key_since FROM devices d JOIN cohorts c ON c.id = d.cohort WHERE d.id = ?`,
+	found, err := w.Row(`SELECT vendor, holder, batch, status, day, key_since FROM devices d JOIN cohorts c ON c.id = d.cohort WHERE d.id = ?`,
 		[]any{id}, &d.vendor, &d.holder, &d.batch, &d.status, &d.day, &d.keySince)
 	if err != nil {
 		return err
@@ -154,7 +155,7 @@ func (w *writer) updateDevice(id uint64, change func(*deviceRow)) error {
 		return err
 	}
 	change(&d)
-	certificates, err := collect(w.statements, func(c *Identity) []any { return []any{&c.Status, &c.Expires} },
+	certificates, err := store.Collect(w.Context(), w, func(c *Identity) []any { return []any{&c.Status, &c.Expires} },
 		`SELECT status, expires FROM certificates WHERE device = ? AND entry >= ?`, id, d.keySince)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -49,8 +50,8 @@ func (s seconds) Scan(value any) error {
 	return nil
 }
 
-func readDevices(s *statements, now time.Time, condition string, args ...any) ([]Device, error) {
-	devices, err := collect(s, (*Device).columns, selectDevices+condition, args...)
+func readDevices(s *store.Tx, now time.Time, condition string, args ...any) ([]Device, error) {
+	devices, err := store.Collect(s.Context(), s, (*Device).columns, selectDevices+condition, args...)
 	for i := range devices {
 		devices[i].Status = devices[i].Status.At(now.Unix(), devices[i].Expires.Unix())
 	}
@@ -101,8 +102,8 @@ func (f Filter) selection(now time.Time) selection {
 }
 
 // count adds up the cohorts' counters. It counts devices only in the cohorts that a bound of the expiry time splits.
-func (sel selection) count(s *statements) (n int64, err error) {
-	_, err = s.row(fmt.Sprintf(`SELECT coalesce(sum(CASE WHEN day >= ?1 AND day + %d <= ?2 THEN devices
+func (sel selection) count(s *store.Tx) (n int64, err error) {
+	_, err = s.Row(fmt.Sprintf(`SELECT coalesce(sum(CASE WHEN day >= ?1 AND day + %d <= ?2 THEN devices
 		ELSE (SELECT count(*) FROM devices WHERE cohort = c.id AND expires >= ?1 AND expires < ?2) END), 0)
 		FROM cohorts c WHERE %s`, day, sel.condition), append([]any{sel.from, sel.to}, sel.args...), &n)
 	return n, err
@@ -110,8 +111,8 @@ func (sel selection) count(s *statements) (n int64, err error) {
 
 // newest returns the highest ids of selected devices below an id, in descending order. It visits the cohorts from the
 // newest, and stops at the first one that cannot improve the result.
-func (sel selection) newest(s *statements, before uint64, limit int) (ids []uint64, err error) {
-	cohorts, err := s.tx.QueryContext(s.ctx, `SELECT id, highest FROM cohorts WHERE lowest < ? AND `+sel.condition+` ORDER BY highest DESC`,
+func (sel selection) newest(s *store.Tx, before uint64, limit int) (ids []uint64, err error) {
+	cohorts, err := s.Tx.QueryContext(s.Context(), `SELECT id, highest FROM cohorts WHERE lowest < ? AND `+sel.condition+` ORDER BY highest DESC`,
 		append([]any{before}, sel.args...)...)
 	if err != nil {
 		return nil, err
@@ -122,7 +123,7 @@ func (sel selection) newest(s *statements, before uint64, limit int) (ids []uint
 		if err := cohorts.Scan(&cohort, &highest); err != nil || highest <= floor {
 			return ids, err
 		}
-		more, err := collect(s, single[uint64], `SELECT id FROM devices INDEXED BY devices_by_cohort
+		more, err := store.Collect(s.Context(), s, store.Single[uint64], `SELECT id FROM devices INDEXED BY devices_by_cohort
 			WHERE cohort = ? AND id > ? AND id < ? AND expires >= ? AND expires < ? ORDER BY id DESC LIMIT ?`, cohort, floor, before, sel.from, sel.to, limit)
 		if err != nil {
 			return nil, err
@@ -148,8 +149,8 @@ type DevicePage struct {
 // Devices returns up to limit devices, newest first. If before is not 0, it returns only devices with a lower Entry.
 func (x *Index) Devices(ctx context.Context, f Filter, now time.Time, before uint64, limit int) (page DevicePage, err error) {
 	sel := f.selection(now)
-	err = x.read(ctx, func(s *statements) error {
-		if _, err := s.row(`SELECT size FROM progress`, nil, &page.Indexed); err != nil {
+	err = x.read(ctx, func(s *store.Tx) error {
+		if _, err := s.Row(`SELECT size FROM progress`, nil, &page.Indexed); err != nil {
 			return err
 		}
 		if page.Total, err = sel.count(s); err != nil || page.Total == 0 {
@@ -179,7 +180,7 @@ func below(before uint64) uint64 {
 
 // Count returns the number of devices that match a filter.
 func (x *Index) Count(ctx context.Context, f Filter, now time.Time) (n int64, err error) {
-	err = x.read(ctx, func(s *statements) error {
+	err = x.read(ctx, func(s *store.Tx) error {
 		n, err = f.selection(now).count(s)
 		return err
 	})
@@ -191,7 +192,7 @@ const lastRune = "\U0010FFFF"
 
 // BySerial returns up to limit devices whose serial starts with a prefix, in order of serial. It ignores ASCII case.
 func (x *Index) BySerial(ctx context.Context, prefix string, now time.Time, limit int) (devices []Device, err error) {
-	err = x.read(ctx, func(s *statements) error {
+	err = x.read(ctx, func(s *store.Tx) error {
 		devices, err = readDevices(s, now, `WHERE serial >= ? AND serial < ? ORDER BY serial LIMIT ?`, prefix, prefix+lastRune, limit)
 		return err
 	})
@@ -213,8 +214,8 @@ func (x *Index) ByName(ctx context.Context, prefix string, now time.Time, limit 
 		Name
 		Identity
 	}
-	err = x.read(ctx, func(s *statements) error {
-		rows, err := collect(s, func(r *row) []any {
+	err = x.read(ctx, func(s *store.Tx) error {
+		rows, err := store.Collect(s.Context(), s, func(r *row) []any {
 			return []any{&r.Name.Name, &r.Entry, fixed(r.Owner[:]), &r.Identity.Status, &r.Expires}
 		}, `SELECT name, n.entry, owner, status, expires FROM names n
 			CROSS JOIN certificates c ON c.entry = n.entry CROSS JOIN origins o ON o.id = c.origin

@@ -22,6 +22,7 @@ import (
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -254,16 +255,12 @@ type tiles struct {
 func (t tiles) ReadTile(tile tlog.Tile) ([]byte, error) { return t.source.Tile(t.ctx, tile) }
 
 // read runs queries on one snapshot of the index. The error has the code reason.IndexUnavailable if the file is not open.
-func (x *Index) read(ctx context.Context, queries func(*statements) error) error {
+func (x *Index) read(ctx context.Context, queries func(*store.Tx) error) error {
 	db := x.readers.Load()
 	if db == nil {
 		return reason.New(reason.IndexUnavailable, "")
 	}
-	tx, err := db.BeginTx(ctx, nil)
-	if err == nil {
-		defer tx.Rollback()
-		err = queries(newStatements(ctx, tx))
-	}
+	err := store.Transact(ctx, db, queries)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return ctx.Err()
@@ -275,67 +272,3 @@ func (x *Index) read(ctx context.Context, queries func(*statements) error) error
 	}
 	return err
 }
-
-// statements prepares each statement of a transaction once.
-type statements struct {
-	ctx      context.Context
-	tx       *sql.Tx
-	prepared map[string]*sql.Stmt
-}
-
-func newStatements(ctx context.Context, tx *sql.Tx) *statements {
-	return &statements{ctx, tx, map[string]*sql.Stmt{}}
-}
-
-func (s *statements) prepare(query string) (stmt *sql.Stmt, err error) {
-	if stmt = s.prepared[query]; stmt == nil {
-		if stmt, err = s.tx.PrepareContext(s.ctx, query); err == nil {
-			s.prepared[query] = stmt
-		}
-	}
-	return stmt, err
-}
-
-func (s *statements) exec(query string, args ...any) error {
-	stmt, err := s.prepare(query)
-	if err == nil {
-		_, err = stmt.ExecContext(s.ctx, args...)
-	}
-	return err
-}
-
-// row scans the first row of a query, and reports whether there is one.
-func (s *statements) row(query string, args []any, into ...any) (found bool, err error) {
-	stmt, err := s.prepare(query)
-	if err == nil {
-		err = stmt.QueryRowContext(s.ctx, args...).Scan(into...)
-	}
-	if errors.Is(err, sql.ErrNoRows) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// collect returns all rows of a query. columns returns the pointers into a value that a row is scanned to.
-func collect[T any](s *statements, columns func(*T) []any, query string, args ...any) (out []T, err error) {
-	stmt, err := s.prepare(query)
-	if err != nil {
-		return nil, err
-	}
-	rows, err := stmt.QueryContext(s.ctx, args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var v T
-		if err := rows.Scan(columns(&v)...); err != nil {
-			return nil, err
-		}
-		out = append(out, v)
-	}
-	return out, rows.Err()
-}
-
-// single is the columns function of a query with one column.
-func single[T any](v *T) []any { return []any{v} }

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -38,7 +39,7 @@ type Issuer interface {
 // Config configures a [Server]. Issuer, DB and BaseURL are required.
 type Config struct {
 	Issuer Issuer
-	// DB is a database from store.Open.
+	// DB is a database from servicedb.Open.
 	DB *sql.DB
 	// BaseURL is the URL under which clients reach the service, such as "https://ca.op-one.example". The directory is
 	// at BaseURL + "/acme/directory". Instances that share a database have the same BaseURL.
@@ -82,11 +83,11 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		s.now = time.Now
 	}
 	var err error
-	if s.nonceKey, err = s.db.secret(ctx, "nonce"); err != nil {
-		return nil, fmt.Errorf("acme: loading the nonce key: %w", err)
+	if s.nonceKey, err = store.Secret(ctx, cfg.DB, "acme-nonce"); err != nil {
+		return nil, err
 	}
-	if s.tokenKey, err = s.db.secret(ctx, "token"); err != nil {
-		return nil, fmt.Errorf("acme: loading the token key: %w", err)
+	if s.tokenKey, err = store.Secret(ctx, cfg.DB, "acme-token"); err != nil {
+		return nil, err
 	}
 	s.route()
 	return s, nil

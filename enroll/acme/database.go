@@ -1,7 +1,6 @@
 package acme
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -50,9 +49,6 @@ func plausibleID(id string) bool {
 	return len(id) <= 64 && !strings.ContainsFunc(id, func(c rune) bool { return (c < '0' || c > '9') && (c < 'a' || c > 'z') })
 }
 
-// nullable turns an empty string into NULL.
-func nullable(s string) sql.NullString { return sql.NullString{String: s, Valid: s != ""} }
-
 // toJSON encodes one of this package's own types, which cannot fail.
 func toJSON(v any) string {
 	data, _ := json.Marshal(v)
@@ -61,23 +57,8 @@ func toJSON(v any) string {
 
 // scanOne reads a row and reports whether there was one.
 func scanOne(row *sql.Row, dest ...any) (bool, error) {
-	err := row.Scan(dest...)
-	if errors.Is(err, sql.ErrNoRows) {
-		return false, nil
-	}
-	return err == nil, unavailable(err)
-}
-
-// secret returns a key that all instances share. The first caller creates it.
-func (d *database) secret(ctx context.Context, name string) ([]byte, error) {
-	secret := make([]byte, 32)
-	rand.Read(secret)
-	_, err := d.exec(ctx, `INSERT INTO acme_secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, secret)
-	if err != nil {
-		return nil, err
-	}
-	err = d.sql.QueryRowContext(ctx, `SELECT secret FROM acme_secrets WHERE name = $1`, name).Scan(&secret)
-	return secret, err
+	found, err := store.Found(row, dest...)
+	return found, unavailable(err)
 }
 
 func (d *database) insertNonce(ctx context.Context, nonce []byte) (bool, error) {
@@ -87,19 +68,9 @@ func (d *database) insertNonce(ctx context.Context, nonce []byte) (bool, error) 
 // purge deletes the nonces that sort before a prefix, and the orders that are due. It deletes in small steps, so that
 // requests get the database in between.
 func (d *database) purge(ctx context.Context, noncesBefore []byte, now time.Time) error {
-	for query, limit := range map[string]any{
-		`DELETE FROM acme_nonces WHERE nonce IN (SELECT nonce FROM acme_nonces WHERE nonce < $1 LIMIT 2000)`: noncesBefore,
-		`DELETE FROM acme_orders WHERE id IN (SELECT id FROM acme_orders WHERE purge_at < $1 LIMIT 500)`:     now.UnixMilli(),
-	} {
-		for more := true; more; {
-			var err error
-			more, err = d.exec(ctx, query, limit)
-			if err = cmp.Or(err, ctx.Err()); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return errors.Join(
+		d.writer.Drain(ctx, `DELETE FROM acme_nonces WHERE nonce IN (SELECT nonce FROM acme_nonces WHERE nonce < $1 LIMIT 2000)`, noncesBefore),
+		d.writer.Drain(ctx, `DELETE FROM acme_orders WHERE id IN (SELECT id FROM acme_orders WHERE purge_at < $1 LIMIT 500)`, now.UnixMilli()))
 }
 
 func (d *database) insertCredential(ctx context.Context, id string, c *credential, now time.Time) error {
@@ -139,7 +110,7 @@ func (d *database) insertAccount(ctx context.Context, a *account, credentialID s
 	}
 	return d.exec(ctx, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status, contact, rights, created_at)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
-		a.id, thumbprint(a.key), der, nullable(credentialID), a.status, toJSON(a.contact), toJSON(a.rights), now.UnixMilli())
+		a.id, thumbprint(a.key), der, store.Nullable(credentialID), a.status, toJSON(a.contact), toJSON(a.rights), now.UnixMilli())
 }
 
 const selectAccount = `SELECT id, public_key, status, contact, rights FROM acme_accounts `
@@ -195,13 +166,13 @@ func (d *database) insertOrder(ctx context.Context, o *order, replaces string, n
 	}
 	return d.exec(ctx, `INSERT INTO acme_orders (id, account_id, version, status, data, replaces, expires_at, purge_at)
 		VALUES ($1, $2, 0, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,
-		o.id, o.accountID, o.Status, toJSON(o), nullable(replaces), o.Expires.UnixMilli(), o.purgeTime().UnixMilli())
+		o.id, o.accountID, o.Status, toJSON(o), store.Nullable(replaces), o.Expires.UnixMilli(), o.purgeTime().UnixMilli())
 }
 
 // updateOrder stores an order, unless it has changed since it was read.
 func (d *database) updateOrder(ctx context.Context, o *order) (bool, error) {
 	ok, err := d.exec(ctx, `UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4
-		WHERE id = $5 AND version = $6`, o.Status, toJSON(o), nullable(o.Serial), o.purgeTime().UnixMilli(), o.id, o.version)
+		WHERE id = $5 AND version = $6`, o.Status, toJSON(o), store.Nullable(o.Serial), o.purgeTime().UnixMilli(), o.id, o.version)
 	if ok {
 		o.version++
 	}
@@ -237,24 +208,12 @@ func (d *database) liveOrders(ctx context.Context, accountID, after string, now 
 	if !plausibleID(after) {
 		return nil, nil
 	}
-	rows, err := d.sql.QueryContext(ctx, `SELECT id, data FROM acme_orders
+	columns := func(o **order) []any {
+		*o = &order{accountID: accountID}
+		return []any{&(*o).id, store.JSON(*o)}
+	}
+	orders, err := store.Collect(ctx, d.sql, columns, `SELECT id, data FROM acme_orders
 		WHERE account_id = $1 AND id > $2 AND status <> 'invalid' AND expires_at > $3 ORDER BY id LIMIT $4`,
 		accountID, after, now.UnixMilli(), ordersPerPage)
-	if err != nil {
-		return nil, unavailable(err)
-	}
-	defer rows.Close()
-	var orders []*order
-	for rows.Next() {
-		o := &order{accountID: accountID}
-		var data []byte
-		if err := rows.Scan(&o.id, &data); err != nil {
-			return nil, unavailable(err)
-		}
-		if err := json.Unmarshal(data, o); err != nil {
-			return nil, err
-		}
-		orders = append(orders, o)
-	}
-	return orders, unavailable(rows.Err())
+	return orders, unavailable(err)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -30,7 +30,7 @@ func TestDatabases(t *testing.T) {
 	t.Run("SQLite", func(t *testing.T) { run(t, storetest.SQLite(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		source := storetest.Postgres(t)
-		first, second := must(store.Open(t.Context(), source)), must(store.Open(t.Context(), source))
+		first, second := must(servicedb.Open(t.Context(), source)), must(servicedb.Open(t.Context(), source))
 		defer first.Close()
 		defer second.Close()
 		run(t, first, second)

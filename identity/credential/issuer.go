@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -37,7 +38,7 @@ const oneDay = 24 * time.Hour
 
 // Config configures an Issuer.
 type Config struct {
-	DB      *sql.DB         // from store.Open; it must be the database of Persons
+	DB      *sql.DB         // from servicedb.Open; it must be the database of Persons
 	Ledger  registry.Ledger // its local copy must include Contract
 	Persons *person.Service
 	ID      string // from IssuerID
@@ -152,37 +153,35 @@ func checkHolderKeys(keys []jose.JSONWebKey) error {
 
 // reserve assigns n random entries of the status list to a person.
 func (i *Issuer) reserve(ctx context.Context, did string, n int, expiry time.Time) (indexes []int64, err error) {
-	tx, err := i.cfg.DB.BeginTx(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer tx.Rollback()
-	// This locks the person's row. A concurrent suspension either comes first, or waits and revokes the new entries.
-	active, err := affected(tx.ExecContext(ctx, `UPDATE persons SET suspended = 0 WHERE did = $1 AND suspended = 0`, did))
-	if err != nil {
-		return nil, err
-	}
-	if active == 0 {
-		return nil, reason.New(reason.PersonSuspended, "")
-	}
-	for attempts := 200 + 20*n; len(indexes) < n; attempts-- {
-		if attempts == 0 {
-			return nil, reason.New(reason.StatusListFull, "it has %d entries", i.cfg.ListSize)
-		}
-		index, err := rand.Int(rand.Reader, big.NewInt(i.cfg.ListSize))
+	err = store.Transact(ctx, i.cfg.DB, func(tx *store.Tx) error {
+		// This locks the person's row. A concurrent suspension either comes first, or waits and revokes the new entries.
+		active, err := tx.Exec(`UPDATE persons SET suspended = 0 WHERE did = $1 AND suspended = 0`, did)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		added, err := affected(tx.ExecContext(ctx, `INSERT INTO credentials (status_index, did, expires) VALUES ($1, $2, $3)
-			ON CONFLICT DO NOTHING`, index.Int64(), did, expiry.UnixMilli()))
-		if err != nil {
-			return nil, err
+		if active == 0 {
+			return reason.New(reason.PersonSuspended, "")
 		}
-		if added == 1 {
-			indexes = append(indexes, index.Int64())
+		for attempts := 200 + 20*n; len(indexes) < n; attempts-- {
+			if attempts == 0 {
+				return reason.New(reason.StatusListFull, "it has %d entries", i.cfg.ListSize)
+			}
+			index, err := rand.Int(rand.Reader, big.NewInt(i.cfg.ListSize))
+			if err != nil {
+				return err
+			}
+			added, err := tx.Exec(`INSERT INTO credentials (status_index, did, expires) VALUES ($1, $2, $3)
+			ON CONFLICT DO NOTHING`, index.Int64(), did, expiry.UnixMilli())
+			if err != nil {
+				return err
+			}
+			if added == 1 {
+				indexes = append(indexes, index.Int64())
+			}
 		}
-	}
-	return indexes, tx.Commit()
+		return nil
+	})
+	return indexes, err
 }
 
 // Revoke revokes all of a person's credentials and returns their number. With the error reason.WithdrawalPending, the
@@ -191,7 +190,7 @@ func (i *Issuer) Revoke(ctx context.Context, did string) (int64, error) {
 	if _, err := i.cfg.Persons.Get(ctx, did); isCode(err, reason.UnknownPerson) { // No other failure stops a revocation.
 		return 0, err
 	}
-	n, err := affected(i.cfg.DB.ExecContext(ctx, `UPDATE credentials SET did = NULL WHERE did = $1`, did))
+	n, err := store.Affected(i.cfg.DB.ExecContext(ctx, `UPDATE credentials SET did = NULL WHERE did = $1`, did))
 	if err != nil {
 		return 0, err
 	}
@@ -235,13 +234,6 @@ func (i *Issuer) readKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
 		return nil, err
 	}
 	return ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar)
-}
-
-func affected(result sql.Result, err error) (int64, error) {
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected()
 }
 
 func isCode(err error, code reason.Code) bool {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
@@ -109,7 +109,7 @@ func TestBatchIsUnlinkable(t *testing.T) {
 func TestRevocation(t *testing.T) {
 	t.Run("SQLite", func(t *testing.T) { testRevocation(t, storetest.SQLite(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
-		db := must(store.Open(t.Context(), storetest.Postgres(t)))
+		db := must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 		defer db.Close()
 		testRevocation(t, db)
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -145,21 +146,17 @@ func (i *Issuer) readList(ctx context.Context) (list statusList, revoked tally, 
 		return nil, revoked, err
 	}
 	last = max(last, i.cfg.ListSize-1)
-	rows, err := i.cfg.DB.QueryContext(ctx, `SELECT status_index FROM credentials WHERE did IS NULL AND status_index <= $1`, last)
+	indexes, err := store.Collect(ctx, i.cfg.DB, store.Single[int64],
+		`SELECT status_index FROM credentials WHERE did IS NULL AND status_index <= $1`, last)
 	if err != nil {
 		return nil, revoked, err
 	}
-	defer rows.Close()
 	list = make(statusList, last/8+1)
-	for rows.Next() {
-		var index int64
-		if err := rows.Scan(&index); err != nil {
-			return nil, revoked, err
-		}
+	for _, index := range indexes {
 		list[index/8] |= 1 << (index % 8)
 		revoked.count, revoked.sum = revoked.count+1, revoked.sum+index
 	}
-	return list, revoked, rows.Err()
+	return list, revoked, nil
 }
 
 // ServeHTTP answers with the status list as a signed token. It publishes pending revocations first.

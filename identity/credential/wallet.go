@@ -17,6 +17,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/skip2/go-qrcode"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -57,12 +58,9 @@ func (w Wallet) Fill(n int, issue func(keys []jose.JSONWebKey) (*Batch, error)) 
 		if err != nil {
 			return nil, err
 		}
-		// The newest credentials sort last, and the rename hides a file until it is complete.
+		// The newest credentials sort last.
 		path := filepath.Join(string(w), fmt.Sprintf("%d-%s", time.Now().UnixMicro(), rand.Text()))
-		if err := os.WriteFile(path, data, 0o600); err != nil {
-			return nil, err
-		}
-		if err := os.Rename(path, path+heldSuffix); err != nil {
+		if err := durable.WriteFile(path+heldSuffix, data, 0o600); err != nil {
 			return nil, err
 		}
 	}

@@ -13,8 +13,9 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
+
+	"github.com/quorate-pki/quorate/internal/durable"
 )
 
 // A SoftCard is a Transport with a card in software behind it. It implements the IoT SAFE commands that this package
@@ -67,15 +68,7 @@ func (c *SoftCard) save(keys map[string][]byte) error {
 	if c.path == "" {
 		return nil
 	}
-	f, err := os.CreateTemp(filepath.Dir(c.path), ".card-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	if err := errors.Join(json.NewEncoder(f).Encode(softFile{softFormat, keys}), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), c.path)
+	return durable.Write(c.path, 0o600, func(w io.Writer) error { return json.NewEncoder(w).Encode(softFile{softFormat, keys}) })
 }
 
 // Close resets the card, as a loss of power does. The keys remain.

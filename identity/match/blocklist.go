@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -45,7 +46,7 @@ func (s *Service) Block(ctx context.Context, blocks []Block) error {
 	}
 	// The rows are locked in the order of a build, so that the two cannot deadlock.
 	blocks = slices.SortedStableFunc(slices.Values(blocks), func(a, b Block) int { return strings.Compare(a.Phone, b.Phone) })
-	_, err := execEach(ctx, s.cfg.DB, `INSERT INTO match_blocklist (phone, reason, expires) VALUES ($1, $2, $3)
+	_, err := store.ExecEach(ctx, s.cfg.DB, `INSERT INTO match_blocklist (phone, reason, expires) VALUES ($1, $2, $3)
 		ON CONFLICT (phone) DO UPDATE SET reason = excluded.reason, expires = excluded.expires, epoch = 0`,
 		blocks, func(b Block) []any { return []any{b.Phone, b.Reason, b.Expiry.UnixMilli()} })
 	return err
@@ -57,13 +58,13 @@ func (s *Service) Unblock(ctx context.Context, phones []string) (int64, error) {
 	if len(phones) > MaxChanges {
 		return 0, reason.New(reason.BadMatchRequest, "a request has at most %d numbers", MaxChanges)
 	}
-	return execEach(ctx, s.cfg.DB, `DELETE FROM match_blocklist WHERE phone = $1`, slices.Sorted(slices.Values(phones)),
+	return store.ExecEach(ctx, s.cfg.DB, `DELETE FROM match_blocklist WHERE phone = $1`, slices.Sorted(slices.Values(phones)),
 		func(phone string) []any { return []any{phone} })
 }
 
 // Blocklist returns up to MaxChanges unexpired entries in order, starting after a number. The first page follows "".
 func (s *Service) Blocklist(ctx context.Context, after string) ([]Block, error) {
-	rows, err := collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.phone, &r.reason, &r.expires} },
+	rows, err := store.Collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.phone, &r.reason, &r.expires} },
 		`SELECT phone, reason, expires FROM match_blocklist WHERE phone > $1 AND expires > $2 ORDER BY phone LIMIT $3`,
 		after, s.cfg.Now().UnixMilli(), MaxChanges)
 	blocks := make([]Block, len(rows))

@@ -16,6 +16,7 @@ import (
 	"github.com/cloudflare/circl/oprf"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -136,7 +137,7 @@ func (s *Service) build(ctx context.Context) (stored bool, err error) {
 	sum := sha256.Sum256(list)
 	digest := strconv.FormatInt(key.epoch, 10) + "-" + hex.EncodeToString(sum[:])
 	if digest != old.digest {
-		added, err := affected(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_lists (version, epoch, digest, size, entries)
+		added, err := store.Affected(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_lists (version, epoch, digest, size, entries)
 			VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`, old.version+1, key.epoch, digest, list.Len(), []byte(list)))
 		if err != nil || added == 0 {
 			return false, err
@@ -173,7 +174,7 @@ type source struct {
 func (s *Service) appendEntries(ctx context.Context, list tagList, from source, key epochKey) (tagList, error) {
 	fields := func(r *row) []any { return []any{&r.phone, &r.did, &r.reason, &r.expires, &r.epoch, &r.entries} }
 	for after := ""; ; {
-		rows, err := collect(ctx, s.cfg.DB, fields, from.page, after, pageSize)
+		rows, err := store.Collect(ctx, s.cfg.DB, fields, from.page, after, pageSize)
 		if err != nil || len(rows) == 0 {
 			return list, err
 		}
@@ -213,7 +214,7 @@ func (s *Service) tagRows(ctx context.Context, rows []row, from source, key epoc
 	if err := workers.Wait(); err != nil {
 		return err
 	}
-	_, err := execEach(ctx, s.cfg.DB, from.save, slices.DeleteFunc(stale, func(r *row) bool { return r.entries == nil }), from.saved)
+	_, err := store.ExecEach(ctx, s.cfg.DB, from.save, slices.DeleteFunc(stale, func(r *row) bool { return r.entries == nil }), from.saved)
 	return err
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
@@ -166,7 +167,7 @@ func TestService(t *testing.T) {
 		t.Run(name+" in SQLite", func(t *testing.T) { test(newWorld(t, storetest.SQLite(t))) })
 	}
 	t.Run("PostgreSQL", func(t *testing.T) {
-		db := must(store.Open(t.Context(), storetest.Postgres(t)))
+		db := must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 		defer db.Close()
 		w := newWorld(t, db)
 		testQuota(w)
@@ -269,7 +270,7 @@ func TestRotation(t *testing.T) {
 	if bytes.Contains(first, second[:tagSize]) || bytes.Contains(second, list()[:tagSize]) {
 		t.Error("a tag survived a rotation")
 	}
-	if keys := must(collect(ctx, w.owner.cfg.DB, func(e *int64) []any { return []any{e} }, `SELECT epoch FROM match_keys`)); len(keys) != 1 {
+	if keys := must(store.Collect(ctx, w.owner.cfg.DB, store.Single[int64], `SELECT epoch FROM match_keys`)); len(keys) != 1 {
 		t.Errorf("old keys are left: %d", keys)
 	}
 	w.locked(func() {

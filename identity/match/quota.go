@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -49,7 +50,7 @@ func (s *Service) today() string { return s.cfg.Now().UTC().Format(time.DateOnly
 func (s *Service) charge(ctx context.Context, operator string, quota, n int64) (err error) {
 	var charged int64
 	if n <= quota {
-		charged, err = affected(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_usage (day, operator, answered) VALUES ($1, $2, $3)
+		charged, err = store.Affected(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_usage (day, operator, answered) VALUES ($1, $2, $3)
 			ON CONFLICT (day, operator) DO UPDATE SET answered = match_usage.answered + $3 WHERE match_usage.answered + $3 <= $4`,
 			s.today(), operator, n, quota))
 	}
@@ -103,7 +104,7 @@ func (s *Service) usage(ctx context.Context) ([]Usage, error) {
 
 // reportUsage sends the counts that have grown to the ledger.
 func (s *Service) reportUsage(ctx context.Context) error {
-	grown, err := collect(ctx, s.cfg.DB, func(u *Usage) []any { return []any{&u.Day, &u.Operator, &u.Sent, &u.Answered} },
+	grown, err := store.Collect(ctx, s.cfg.DB, func(u *Usage) []any { return []any{&u.Day, &u.Operator, &u.Sent, &u.Answered} },
 		`SELECT day, operator, sent, answered FROM match_usage WHERE sent + answered > reported ORDER BY day, operator`)
 	if err != nil {
 		return err

@@ -30,6 +30,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -49,7 +50,7 @@ const (
 
 // Config configures a Service.
 type Config struct {
-	DB      *sql.DB         // from store.Open; it must be the database of Persons
+	DB      *sql.DB         // from servicedb.Open; it must be the database of Persons
 	Ledger  registry.Ledger // its local copy must include Contract
 	Persons *person.Service
 	// Operators returns the short names of the active operators.
@@ -120,7 +121,7 @@ func (s *Service) Leave(ctx context.Context) error {
 
 // Publish asks Run to build the list and report the counts now. Status tells when that is done.
 func (s *Service) Publish(ctx context.Context) error {
-	joined, err := affected(s.cfg.DB.ExecContext(ctx, `UPDATE match_membership SET requested = requested + 1`))
+	joined, err := store.Affected(s.cfg.DB.ExecContext(ctx, `UPDATE match_membership SET requested = requested + 1`))
 	if err != nil {
 		return err
 	}
@@ -277,57 +278,7 @@ func newSeed() []byte {
 	return seed
 }
 
-func affected(result sql.Result, err error) (int64, error) {
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected()
-}
-
 func isCode(err error, code reason.Code) bool {
 	c, ok := reason.CodeOf(err)
 	return ok && c == code
-}
-
-// collect returns all rows of a query. fields returns the destinations of one row's columns.
-func collect[T any](ctx context.Context, db *sql.DB, fields func(*T) []any, query string, args ...any) ([]T, error) {
-	rows, err := db.QueryContext(ctx, query, args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var all []T
-	for rows.Next() {
-		var row T
-		if err := rows.Scan(fields(&row)...); err != nil {
-			return nil, err
-		}
-		all = append(all, row)
-	}
-	return all, rows.Err()
-}
-
-// execEach runs a statement for each item in one transaction, and returns the number of affected rows.
-func execEach[T any](ctx context.Context, db *sql.DB, query string, items []T, args func(T) []any) (total int64, err error) {
-	if len(items) == 0 {
-		return 0, nil
-	}
-	tx, err := db.BeginTx(ctx, nil)
-	if err != nil {
-		return 0, err
-	}
-	defer tx.Rollback()
-	statement, err := tx.PrepareContext(ctx, query)
-	if err != nil {
-		return 0, err
-	}
-	for _, item := range items {
-		// The transaction ends with ctx. Watching ctx for each row too would cost a goroutine each.
-		n, err := affected(statement.ExecContext(context.WithoutCancel(ctx), args(item)...))
-		if err != nil {
-			return 0, err
-		}
-		total += n
-	}
-	return total, tx.Commit()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -111,7 +112,7 @@ func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, er
 
 // Apps returns the operator's apps, oldest first.
 func (p *Provider) Apps(ctx context.Context) ([]Client, error) {
-	ids, err := p.column(ctx, `SELECT id FROM oidc_clients ORDER BY created_at, id`)
+	ids, err := store.Collect(ctx, p.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients ORDER BY created_at, id`)
 	if err != nil {
 		return nil, err
 	}
@@ -150,21 +151,4 @@ func (p *Provider) client(ctx context.Context, id string) (*clientRecord, error)
 	}
 	p.clients.Store(id, record)
 	return record, nil
-}
-
-// column returns the results of a query for one text column.
-func (p *Provider) column(ctx context.Context, query string, args ...any) (values []string, err error) {
-	rows, err := p.cfg.DB.QueryContext(ctx, query, args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var value string
-		if err := rows.Scan(&value); err != nil {
-			return nil, err
-		}
-		values = append(values, value)
-	}
-	return values, rows.Err()
 }

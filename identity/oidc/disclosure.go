@@ -9,6 +9,7 @@ import (
 	"crypto/subtle"
 
 	"github.com/quorate-pki/quorate/identity/disclosure"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -61,21 +62,21 @@ func (p *Provider) discloseSubject(ctx context.Context, o disclosure.Opening) (a
 // findSubject returns the person who has a sub at an app, and their pairwise secret. The database has no index for this
 // on purpose, so it tries the secret of every person who has signed in here.
 func (p *Provider) findSubject(ctx context.Context, clientID, sub string) (did string, secret []byte, err error) {
-	for after := ""; ; after = did {
-		rows, err := p.cfg.DB.QueryContext(ctx, `SELECT did, secret FROM oidc_subjects WHERE did > $1 ORDER BY did LIMIT 1000`, after)
-		if err != nil {
-			return "", nil, err
+	type row struct {
+		did    string
+		secret []byte
+	}
+	for after := ""; ; {
+		rows, err := store.Collect(ctx, p.cfg.DB, func(r *row) []any { return []any{&r.did, &r.secret} },
+			`SELECT did, secret FROM oidc_subjects WHERE did > $1 ORDER BY did LIMIT 1000`, after)
+		if err != nil || len(rows) == 0 {
+			return "", nil, cmp.Or[error](err, reason.New(reason.UnknownSubject, ""))
 		}
-		found := false
-		for !found && err == nil && rows.Next() {
-			err = rows.Scan(&did, &secret)
-			found = subtle.ConstantTimeCompare([]byte(keyedHash(secret, clientID)), []byte(sub)) == 1
-		}
-		switch err := cmp.Or(err, rows.Err(), rows.Close()); {
-		case err != nil || found:
-			return did, secret, err
-		case did == after:
-			return "", nil, reason.New(reason.UnknownSubject, "")
+		for _, r := range rows {
+			if subtle.ConstantTimeCompare([]byte(keyedHash(r.secret, clientID)), []byte(sub)) == 1 {
+				return r.did, r.secret, nil
+			}
+			after = r.did
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -329,7 +330,7 @@ func (p *Provider) post(ctx context.Context, address, sealed string) (string, er
 // forgetErasedVisitors deletes the pairwise secrets and sessions of other operators' subscribers after their erasure.
 func (p *Provider) forgetErasedVisitors(ctx context.Context) error {
 	for after := ""; ; {
-		dids, err := p.column(ctx, `SELECT did FROM oidc_subjects WHERE person IS NULL AND did > $1 ORDER BY did LIMIT 1000`, after)
+		dids, err := store.Collect(ctx, p.cfg.DB, store.Single[string], `SELECT did FROM oidc_subjects WHERE person IS NULL AND did > $1 ORDER BY did LIMIT 1000`, after)
 		if err != nil || len(dids) == 0 {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -61,7 +62,7 @@ func TestAcrossOperators(t *testing.T) {
 
 	expect(t, two.cfg.Persons.Erase(t.Context(), bob.did), reason.Accepted)
 	expect(t, one.forgetErasedVisitors(t.Context()), reason.Accepted)
-	if left := must(one.column(t.Context(), `SELECT did FROM oidc_subjects UNION SELECT did FROM oidc_sessions WHERE did IS NOT NULL`)); left != nil {
+	if left := must(store.Collect(t.Context(), one.cfg.DB, store.Single[string], `SELECT did FROM oidc_subjects UNION SELECT did FROM oidc_sessions WHERE did IS NOT NULL`)); left != nil {
 		t.Errorf("op-one still knows %v", left)
 	}
 }

@@ -28,7 +28,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -99,7 +99,7 @@ func (w *world) operator(name string) *operator {
 
 func (w *world) operatorOn(name, database string) *operator {
 	ctx, o := w.t.Context(), &operator{world: w}
-	db, ledger := must(store.Open(ctx, database)), w.ledger.Operator(name)
+	db, ledger := must(servicedb.Open(ctx, database)), w.ledger.Operator(name)
 	o.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { o.current.Load().ServeHTTP(w, r) }))
 	w.t.Cleanup(func() { o.server.Close(); db.Close() })
 	o.Provider = must(New(ctx, Config{Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Ledger: ledger,

@@ -35,7 +35,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // Lifetimes.
@@ -56,7 +55,7 @@ type Config struct {
 	// Issuer is the provider's public URL, without a path. It must be https, except on localhost and 127.0.0.1. Passkeys
 	// need a host name instead of an address.
 	Issuer    string
-	DB        *sql.DB // from store.Open; the same database as that of Persons
+	DB        *sql.DB // from servicedb.Open; the same database as that of Persons
 	Persons   *person.Service
 	Ledger    registry.Ledger
 	Directory Directory
@@ -103,8 +102,8 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https",
 		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB)}
 	p.sessions = &sessions{db: p.reader, writer: p.writer, now: cfg.Now}
-	if p.targetKey, err = p.secret(ctx, "target"); err != nil {
-		return nil, fmt.Errorf("loading the provider's secret: %w", err)
+	if p.targetKey, err = store.Secret(ctx, cfg.DB, "oidc-target"); err != nil {
+		return nil, err
 	}
 	if err := p.loadKeys(ctx); err != nil {
 		return nil, fmt.Errorf("loading the token keys: %w", err)
@@ -180,25 +179,13 @@ func (p *Provider) Maintain(ctx context.Context) error {
 		return fmt.Errorf("rotating the token keys: %w", err)
 	}
 	for _, table := range []string{"oidc_sessions", "oidc_assertions"} {
-		for more := true; more; {
-			var err error
-			more, err = p.writer.Exec(ctx, `DELETE FROM `+table+` WHERE id IN (SELECT id FROM `+table+` WHERE purge_at <= $1 LIMIT 500)`,
-				p.cfg.Now().UnixMilli())
-			if err = cmp.Or(err, ctx.Err()); err != nil {
-				return fmt.Errorf("deleting expired logins: %w", err)
-			}
+		err := p.writer.Drain(ctx, `DELETE FROM `+table+` WHERE id IN (SELECT id FROM `+table+` WHERE purge_at <= $1 LIMIT 500)`,
+			p.cfg.Now().UnixMilli())
+		if err != nil {
+			return fmt.Errorf("deleting expired logins: %w", err)
 		}
 	}
 	return p.cfg.Directory.Sync(ctx, Operator{Name: p.cfg.Ledger.Operator(), Issuer: p.cfg.Issuer, Keys: p.keys.Load().public})
-}
-
-// secret returns a random value that all instances share.
-func (p *Provider) secret(ctx context.Context, name string) (secret []byte, err error) {
-	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, login.NewSalt())
-	if err == nil {
-		err = p.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM oidc_secrets WHERE name = $1`, name).Scan(&secret)
-	}
-	return secret, err
 }
 
 // originOf returns the origin of a URL, or "" unless it is https or on the local machine.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -72,7 +73,7 @@ func TestCodeFlow(t *testing.T) {
 			has(t, shop.refresh(tokens), "error", "invalid_grant")
 			expect(t, o.Maintain(t.Context()), reason.Accepted)
 			expect(t, o.forgetErasedVisitors(t.Context()), reason.Accepted)
-			if left := must(o.column(t.Context(), `SELECT id FROM oidc_sessions`)); len(left) > 0 {
+			if left := must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT id FROM oidc_sessions`)); len(left) > 0 {
 				t.Errorf("expired sessions remain: %v", left)
 			}
 		})

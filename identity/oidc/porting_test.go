@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -34,7 +35,7 @@ func (a *app) signInVia(home *operator, s *subscriber) object {
 }
 
 func (o *operator) count(table string) string {
-	return must(o.column(o.t.Context(), `SELECT count(*) FROM `+table))[0]
+	return must(store.Collect(o.t.Context(), o.cfg.DB, store.Single[string], `SELECT count(*) FROM `+table))[0]
 }
 
 func TestPortingKeepsEverySub(t *testing.T) {

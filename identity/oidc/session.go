@@ -5,9 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
-	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
@@ -166,7 +164,7 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 		query = `INSERT INTO oidc_sessions (id, version, target, did, data, purge_at)
 			SELECT $1, CAST($2 AS BIGINT) + 1, $3, $4, $5, CAST($6 AS BIGINT) WHERE TRUE`
 	}
-	args := []any{s.id, s.version, nullable(s.target), nullable(s.DID), string(data), s.purgeAt.UnixMilli()}
+	args := []any{s.id, s.version, store.Nullable(s.target), store.Nullable(s.DID), string(data), s.purgeAt.UnixMilli()}
 	limited := s.target != "" && s.State == stateWaiting
 	if limited {
 		query += ` AND (SELECT count(*) FROM oidc_sessions WHERE target = $3 AND purge_at > $7) < $8`
@@ -184,22 +182,21 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	return nil
 }
 
-func nullable(s string) sql.NullString { return sql.NullString{String: s, Valid: s != ""} }
-
 func (t *sessions) delete(ctx context.Context, s *session) error {
 	_, err := t.writer.Exec(ctx, `DELETE FROM oidc_sessions WHERE id = $1`, s.id)
 	return err
 }
 
-const selectSessions = `SELECT id, version, target, data, purge_at FROM oidc_sessions WHERE purge_at > $1 AND `
+const selectSessions = `SELECT id, version, COALESCE(target, ''), data, purge_at FROM oidc_sessions WHERE purge_at > $1 AND `
 
 // get returns a session, or reason.LoginNotPending.
 func (t *sessions) get(ctx context.Context, id string) (*session, error) {
 	if !login.ValidID(id) {
 		return nil, reason.New(reason.LoginNotPending, "")
 	}
-	s, err := scanSession(t.db.QueryRowContext(ctx, selectSessions+`id = $2`, t.now().UnixMilli(), id))
-	if errors.Is(err, sql.ErrNoRows) {
+	var s *session
+	found, err := store.Found(t.db.QueryRowContext(ctx, selectSessions+`id = $2`, t.now().UnixMilli(), id), newSession(&s)...)
+	if err == nil && !found {
 		return nil, reason.New(reason.LoginNotPending, "")
 	}
 	return s, err
@@ -220,30 +217,13 @@ func (t *sessions) bySecret(ctx context.Context, f flow, token string) (*session
 }
 
 // sentTo returns the unapproved sessions of a target, newest first.
-func (t *sessions) sentTo(ctx context.Context, target string) (list []*session, err error) {
-	rows, err := t.db.QueryContext(ctx, selectSessions+`target = $2 ORDER BY purge_at DESC`, t.now().UnixMilli(), target)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		s, err := scanSession(rows)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, s)
-	}
-	return list, rows.Err()
+func (t *sessions) sentTo(ctx context.Context, target string) ([]*session, error) {
+	return store.Collect(ctx, t.db, newSession, selectSessions+`target = $2 ORDER BY purge_at DESC`, t.now().UnixMilli(), target)
 }
 
-func scanSession(row interface{ Scan(...any) error }) (*session, error) {
+// newSession allocates a session, and returns the destinations of the columns of selectSessions.
+func newSession(into **session) []any {
 	s := new(session)
-	var target sql.NullString
-	var data []byte
-	var purgeAt int64
-	if err := row.Scan(&s.id, &s.version, &target, &data, &purgeAt); err != nil {
-		return nil, err
-	}
-	s.target, s.purgeAt = target.String, time.UnixMilli(purgeAt)
-	return s, json.Unmarshal(data, s)
+	*into = s
+	return []any{&s.id, &s.version, &s.target, store.JSON(s), store.Millis(&s.purgeAt)}
 }

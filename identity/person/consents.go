@@ -2,12 +2,12 @@ package person
 
 import (
 	"context"
-	"database/sql"
 	"encoding/json"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -68,7 +68,7 @@ func (s *Service) EverConsented(ctx context.Context, did, clientID string) (bool
 }
 
 func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]login.Receipt, error) {
-	rows, err := collect(ctx, s.reads, func(encoded *[]byte) []any { return []any{encoded} },
+	rows, err := store.Collect(ctx, s.reads, store.Single[[]byte],
 		`SELECT receipt FROM person_consents WHERE did = $1 AND withdrawn = 0 AND `+condition+` ORDER BY issued_at DESC`, did, argument)
 	if err != nil {
 		return nil, err
@@ -91,8 +91,8 @@ func (s *Service) currentConsents(ctx context.Context, condition, did, argument 
 // WithdrawConsent withdraws one of a person's consents. The receipt stays in the database until erasure. With the error
 // reason.WithdrawalPending, the withdrawal is in effect at this operator and reaches the ledger later.
 func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
-	return s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) {
-		found, err := changed(tx.ExecContext(ctx, `UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2`, did, id))
+	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+		found, err := store.Changed(tx.ExecContext(ctx, `UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2`, did, id))
 		if err == nil && !found {
 			err = reason.New(reason.ConsentNotCurrent, "the person has no such consent")
 		}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -108,7 +109,7 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 // stage stores the valid requests and fills in their results. It returns the calls that publish them, and the index of
 // each call's request.
 func (s *Service) stage(ctx context.Context, requests []Enrolment, results []Enrolled) (calls []registry.Call, callers []int, err error) {
-	err = s.transact(ctx, func(tx *sql.Tx) error {
+	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		phones := map[string]bool{}
 		for i, r := range requests {
 			if results[i].Err != nil {
@@ -136,7 +137,7 @@ func (s *Service) stage(ctx context.Context, requests []Enrolment, results []Enr
 
 // stageOne stores one request and returns its commitment, or nil if there is nothing to publish. A number whose earlier
 // enrolment did not reach the ledger keeps its DID and gets a new record.
-func (s *Service) stageOne(ctx context.Context, tx *sql.Tx, r Enrolment, result *Enrolled) ([]byte, error) {
+func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, result *Enrolled) ([]byte, error) {
 	fresh := s.did(login.NewID())
 	err := tx.QueryRowContext(ctx, `INSERT INTO persons (did, phone) VALUES ($1, $2)
 		ON CONFLICT (phone) DO UPDATE SET phone = excluded.phone RETURNING did`, fresh, r.Phone).Scan(&result.DID)
@@ -182,7 +183,7 @@ func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 }
 
 // storeRecord stores a version of a person's record and returns its commitment.
-func storeRecord(ctx context.Context, tx *sql.Tx, did string, r Record) ([]byte, error) {
+func storeRecord(ctx context.Context, tx *store.Tx, did string, r Record) ([]byte, error) {
 	encoded, commitment, err := seal(did, r)
 	if err != nil {
 		return nil, err
@@ -193,12 +194,12 @@ func storeRecord(ctx context.Context, tx *sql.Tx, did string, r Record) ([]byte,
 }
 
 // indexKey reserves a login key for a person, or fails with reason.PersonKeyTaken. passkey is nil for a card key.
-func indexKey(ctx context.Context, tx *sql.Tx, did, keyID string, passkey *Passkey) error {
+func indexKey(ctx context.Context, tx *store.Tx, did, keyID string, passkey *Passkey) error {
 	var credentialID, credential any
 	if passkey != nil {
 		credentialID, credential = passkey.CredentialID, passkey.Credential
 	}
-	inserted, err := changed(tx.ExecContext(ctx, `INSERT INTO person_keys (id, did, credential_id, credential) VALUES ($1, $2, $3, $4)
+	inserted, err := store.Changed(tx.ExecContext(ctx, `INSERT INTO person_keys (id, did, credential_id, credential) VALUES ($1, $2, $3, $4)
 		ON CONFLICT DO NOTHING`, keyID, did, credentialID, credential))
 	if inserted || err != nil {
 		return err
@@ -209,13 +210,4 @@ func indexKey(ctx context.Context, tx *sql.Tx, did, keyID string, passkey *Passk
 		return reason.New(reason.PersonKeyTaken, "")
 	}
 	return err
-}
-
-// changed reports whether a statement affected any row.
-func changed(result sql.Result, err error) (bool, error) {
-	if err != nil {
-		return false, err
-	}
-	n, err := result.RowsAffected()
-	return n > 0, err
 }

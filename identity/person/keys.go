@@ -2,11 +2,11 @@ package person
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"slices"
 
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -71,7 +71,7 @@ func (s *Service) addKey(ctx context.Context, p *Person, n NewKey) (_ *Person, e
 			return nil, err
 		}
 	}
-	err = s.transact(ctx, func(tx *sql.Tx) error { return indexKey(ctx, tx, p.DID, key.ID(), n.Passkey) })
+	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error { return indexKey(ctx, tx, p.DID, key.ID(), n.Passkey) })
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key) (*Pers
 func (s *Service) publish(ctx context.Context, p *Person, next Record) (*Person, error) {
 	next.Version = p.Version + 1
 	var commitment []byte
-	err := s.transact(ctx, func(tx *sql.Tx) (err error) {
+	err := store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) (err error) {
 		commitment, err = storeRecord(ctx, tx, p.DID, next)
 		return err
 	})
@@ -160,7 +160,7 @@ func (s *Service) Passkeys(ctx context.Context, p *Person) ([]Passkey, error) {
 		id string
 		Passkey
 	}
-	rows, err := collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.id, &r.CredentialID, &r.Credential} },
+	rows, err := store.Collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.id, &r.CredentialID, &r.Credential} },
 		`SELECT id, credential_id, credential FROM person_keys WHERE did = $1 AND credential_id IS NOT NULL ORDER BY id`, p.DID)
 	var passkeys []Passkey
 	for _, r := range rows {

@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"context"
 	"crypto"
-	"database/sql"
 	"errors"
 	"fmt"
 	"time"
@@ -192,7 +191,7 @@ func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonE
 
 // stageArrival stores the first record of a ported person, and returns its commitment.
 func (s *Service) stageArrival(ctx context.Context, did string, r Record) (commitment []byte, err error) {
-	err = s.transact(ctx, func(tx *sql.Tx) error {
+	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		_, err := tx.ExecContext(ctx, `INSERT INTO persons (did, phone) VALUES ($1, $2) ON CONFLICT (did) DO NOTHING`, did, r.Phone)
 		if err != nil {
 			return err
@@ -209,7 +208,7 @@ func (s *Service) stageArrival(ctx context.Context, did string, r Record) (commi
 // unstageArrival deletes a record that the ledger has refused. The person stays if a concurrent request has stored
 // another record.
 func (s *Service) unstageArrival(ctx context.Context, did string, commitment []byte) error {
-	return s.transact(ctx, func(tx *sql.Tx) error {
+	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		_, err := tx.ExecContext(ctx, `DELETE FROM person_records WHERE did = $1 AND commitment = $2`, did, commitment)
 		if err == nil {
 			_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1 AND did NOT IN (SELECT did FROM person_records WHERE did = $1)`, did)
@@ -227,7 +226,7 @@ type departure struct {
 // settleDepartures deletes the data of the released subscribers whom another operator has taken over, and queues the
 // withdrawal of their consents and pseudonyms. It does nothing while the local copy of the ledger is too old.
 func (s *Service) settleDepartures(ctx context.Context) error {
-	list, err := collect(ctx, s.cfg.DB, func(d *departure) []any { return []any{&d.did, &d.version} },
+	list, err := store.Collect(ctx, s.cfg.DB, func(d *departure) []any { return []any{&d.did, &d.version} },
 		`SELECT did, version FROM person_departures`)
 	if err != nil {
 		return err
@@ -238,7 +237,7 @@ func (s *Service) settleDepartures(ctx context.Context) error {
 			continue
 		}
 		gone := entry.Operator != s.cfg.Ledger.Operator()
-		err = s.queue(ctx, func(tx *sql.Tx) ([]withdrawal, error) { return settle(ctx, tx, d, gone) })
+		err = s.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) { return settle(ctx, tx, d, gone) })
 		if err == nil && gone {
 			err = store.Scrub(ctx, s.cfg.DB)
 		}
@@ -250,8 +249,8 @@ func (s *Service) settleDepartures(ctx context.Context) error {
 }
 
 // settle ends a departure. If the person is not gone, a change of their record has cancelled the release.
-func settle(ctx context.Context, tx *sql.Tx, d departure, gone bool) ([]withdrawal, error) {
-	first, err := changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`, d.did, d.version))
+func settle(ctx context.Context, tx *store.Tx, d departure, gone bool) ([]withdrawal, error) {
+	first, err := store.Changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`, d.did, d.version))
 	if err != nil || !first || !gone {
 		return nil, err
 	}

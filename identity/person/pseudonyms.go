@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -44,8 +45,8 @@ func (s *Service) Pseudonyms(ctx context.Context, did string) ([]Pseudonym, erro
 	return pseudonyms(ctx, s.cfg.DB, did)
 }
 
-func pseudonyms(ctx context.Context, q querier, did string) ([]Pseudonym, error) {
-	return collect(ctx, q, func(p *Pseudonym) []any { return []any{&p.Contract, &p.Key} },
+func pseudonyms(ctx context.Context, q store.Querier, did string) ([]Pseudonym, error) {
+	return store.Collect(ctx, q, func(p *Pseudonym) []any { return []any{&p.Contract, &p.Key} },
 		`SELECT contract, id FROM person_keys WHERE did = $1 AND contract IS NOT NULL ORDER BY contract`, did)
 }
 
@@ -82,7 +83,7 @@ func (s *Service) AddPseudonym(ctx context.Context, did, contract string, key Po
 
 // reservePseudonym stores a pseudonym and reports whether it is new.
 func (s *Service) reservePseudonym(ctx context.Context, did string, p Pseudonym) (bool, error) {
-	inserted, err := changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO person_keys (id, did, contract) VALUES ($1, $2, $3)
+	inserted, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO person_keys (id, did, contract) VALUES ($1, $2, $3)
 		ON CONFLICT DO NOTHING`, p.Key, did, p.Contract))
 	if inserted || err != nil {
 		return inserted, err
@@ -123,7 +124,7 @@ func (s *Service) appoint(ctx context.Context, did string, list ...Pseudonym) ([
 
 // RemovePseudonym permanently withdraws a person's pseudonym in a contract. It may return reason.WithdrawalPending.
 func (s *Service) RemovePseudonym(ctx context.Context, did, contract string) error {
-	return s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) {
+	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
 		p := Pseudonym{Contract: contract}
 		err := tx.QueryRowContext(ctx, `DELETE FROM person_keys WHERE did = $1 AND contract = $2 RETURNING id`, did, contract).Scan(&p.Key)
 		if errors.Is(err, sql.ErrNoRows) {

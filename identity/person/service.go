@@ -44,7 +44,7 @@ const DefaultCoolingOff = 72 * time.Hour
 
 // Config configures a Service.
 type Config struct {
-	DB     *sql.DB // from store.Open
+	DB     *sql.DB // from servicedb.Open
 	Ledger registry.Ledger
 	// Consortium is the consortium's part of a DID: did:quorate:<Consortium>:person:<id>.
 	Consortium string
@@ -236,41 +236,6 @@ func lookupError(err error) error {
 		return reason.New(reason.UnknownPerson, "")
 	}
 	return err
-}
-
-// transact runs f in a transaction, which it commits if f succeeds.
-func (s *Service) transact(ctx context.Context, f func(*sql.Tx) error) error {
-	tx, err := s.cfg.DB.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback()
-	if err := f(tx); err != nil {
-		return err
-	}
-	return tx.Commit()
-}
-
-type querier interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}
-
-// collect returns all rows of a query. fields returns the destinations of one row's columns.
-func collect[T any](ctx context.Context, q querier, fields func(*T) []any, query string, args ...any) ([]T, error) {
-	rows, err := q.QueryContext(ctx, query, args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var all []T
-	for rows.Next() {
-		var row T
-		if err := rows.Scan(fields(&row)...); err != nil {
-			return nil, err
-		}
-		all = append(all, row)
-	}
-	return all, rows.Err()
 }
 
 // personCall returns a call of a command of the persons contract that takes only an id.

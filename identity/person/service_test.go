@@ -15,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
@@ -244,7 +244,7 @@ func TestWithdrawalsDuringAnOutage(t *testing.T) {
 }
 
 func TestPostgreSQL(t *testing.T) {
-	db := must(store.Open(t.Context(), storetest.Postgres(t)))
+	db := must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 	defer db.Close()
 	for _, test := range []func(*testing.T, *world){testKeys, testConsents, testSuspendAndErase} {
 		must(db.Exec(`DELETE FROM persons`))

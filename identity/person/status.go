@@ -2,7 +2,6 @@ package person
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 
@@ -14,11 +13,11 @@ import (
 // Suspend stops a person's logins at once, revokes their credentials and withdraws the roles of their pseudonyms. With the
 // error reason.WithdrawalPending, the suspension is in effect at this operator and reaches the ledger later.
 func (s *Service) Suspend(ctx context.Context, did string) error {
-	return s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) { return suspend(ctx, tx, did, false) })
+	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return suspend(ctx, tx, did, false) })
 }
 
 // suspend marks a person as suspended and returns the withdrawals for the ledger.
-func suspend(ctx context.Context, tx *sql.Tx, did string, final bool) ([]withdrawal, error) {
+func suspend(ctx context.Context, tx *store.Tx, did string, final bool) ([]withdrawal, error) {
 	if err := setSuspended(ctx, tx, did, 1); err != nil {
 		return nil, err
 	}
@@ -37,8 +36,8 @@ func suspend(ctx context.Context, tx *sql.Tx, did string, final bool) ([]withdra
 	return list, err
 }
 
-func setSuspended(ctx context.Context, tx *sql.Tx, did string, suspended int64) error {
-	found, err := changed(tx.ExecContext(ctx, `UPDATE persons SET suspended = $2 WHERE did = $1`, did, suspended))
+func setSuspended(ctx context.Context, tx *store.Tx, did string, suspended int64) error {
+	found, err := store.Changed(tx.ExecContext(ctx, `UPDATE persons SET suspended = $2 WHERE did = $1`, did, suspended))
 	if err == nil && !found {
 		return reason.New(reason.UnknownPerson, "")
 	}
@@ -56,7 +55,7 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 	if err := registry.One(s.cfg.Ledger.Call(ctx, personCall("resume", idOf(did)))); err != nil {
 		return fmt.Errorf("publishing the status: %w", err)
 	}
-	if err := s.transact(ctx, func(tx *sql.Tx) error { return setSuspended(ctx, tx, did, 0) }); err != nil {
+	if err := store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error { return setSuspended(ctx, tx, did, 0) }); err != nil {
 		return err
 	}
 	own, err := s.Pseudonyms(ctx, did)
@@ -74,7 +73,7 @@ func (s *Service) Erase(ctx context.Context, did string) error {
 	if err := s.settleDepartures(ctx); err != nil { // Erasing a ported person would destroy their sub at this operator's apps.
 		return err
 	}
-	err := s.withdraw(ctx, func(tx *sql.Tx) ([]withdrawal, error) { return remove(ctx, tx, did) })
+	err := s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return remove(ctx, tx, did) })
 	// This also runs if the person is unknown, so that repeating an interrupted erasure completes it.
 	if err := store.Scrub(context.WithoutCancel(ctx), s.cfg.DB); err != nil {
 		return fmt.Errorf("removing deleted data from the database's files: %w", err)
@@ -83,12 +82,12 @@ func (s *Service) Erase(ctx context.Context, did string) error {
 }
 
 // remove deletes a person's rows and returns the withdrawals for the ledger. The first one erases the DID.
-func remove(ctx context.Context, tx *sql.Tx, did string) ([]withdrawal, error) {
+func remove(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error) {
 	list, err := suspend(ctx, tx, did, true)
 	if err != nil {
 		return nil, err
 	}
-	consents, err := collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
+	consents, err := store.Collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
 		`SELECT id FROM person_consents WHERE did = $1 AND withdrawn = 0`, did)
 	if err != nil {
 		return nil, err

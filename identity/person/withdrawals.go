@@ -2,7 +2,6 @@ package person
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"time"
@@ -32,7 +31,7 @@ const (
 type withdrawal struct{ id, kind, subject, contract string }
 
 // withdraw runs a change and queues the withdrawals that it returns in one transaction, and then tries to send them.
-func (s *Service) withdraw(ctx context.Context, change func(*sql.Tx) ([]withdrawal, error)) error {
+func (s *Service) withdraw(ctx context.Context, change func(*store.Tx) ([]withdrawal, error)) error {
 	if err := s.queue(ctx, change); err != nil {
 		return err
 	}
@@ -42,8 +41,8 @@ func (s *Service) withdraw(ctx context.Context, change func(*sql.Tx) ([]withdraw
 	return nil
 }
 
-func (s *Service) queue(ctx context.Context, change func(*sql.Tx) ([]withdrawal, error)) error {
-	return s.transact(ctx, func(tx *sql.Tx) error {
+func (s *Service) queue(ctx context.Context, change func(*store.Tx) ([]withdrawal, error)) error {
+	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		list, err := change(tx)
 		if err != nil {
 			return err
@@ -61,7 +60,7 @@ func (s *Service) queue(ctx context.Context, change func(*sql.Tx) ([]withdrawal,
 
 // withdrawLater queues withdrawals for Run.
 func (s *Service) withdrawLater(ctx context.Context, list ...withdrawal) {
-	if err := s.queue(ctx, func(*sql.Tx) ([]withdrawal, error) { return list, nil }); err != nil {
+	if err := s.queue(ctx, func(*store.Tx) ([]withdrawal, error) { return list, nil }); err != nil {
 		s.cfg.Logger.Error("cannot queue a withdrawal", "error", err)
 	}
 }
@@ -90,7 +89,7 @@ func (s *Service) flush(ctx context.Context) error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	// Roles come first, so that a pseudonym cannot sign a grant after its grants were withdrawn.
-	queued, err := collect(ctx, s.cfg.DB, func(w *withdrawal) []any { return []any{&w.id, &w.kind, &w.subject, &w.contract} },
+	queued, err := store.Collect(ctx, s.cfg.DB, func(w *withdrawal) []any { return []any{&w.id, &w.kind, &w.subject, &w.contract} },
 		`SELECT id, kind, subject, contract FROM person_withdrawals ORDER BY kind <> $1, id`, withdrawRole)
 	if err != nil || len(queued) == 0 {
 		return err
@@ -100,7 +99,7 @@ func (s *Service) flush(ctx context.Context) error {
 		return fmt.Errorf("sending withdrawals to the ledger: %w", err)
 	}
 	var failures []error
-	err = s.transact(ctx, func(tx *sql.Tx) error {
+	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		for i, w := range queued {
 			if !w.done(refusals[i]) {
 				failures = append(failures, refusals[i])

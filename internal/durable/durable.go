@@ -41,6 +41,34 @@ func Write(name string, perm fs.FileMode, fill func(io.Writer) error) error {
 	return SyncDir(filepath.Dir(name))
 }
 
+// WriteFileUnsynced is like WriteFile, but does not wait for the disk. Other processes see the whole file or none, but a
+// power cut may lose it. It suits many small files that can be written again.
+func WriteFileUnsynced(name string, data []byte, perm fs.FileMode) error {
+	tmp := name + ".tmp"
+	err := os.WriteFile(tmp, data, perm)
+	if err == nil {
+		err = os.Rename(tmp, name)
+	}
+	if err != nil {
+		_ = os.Remove(tmp) // A full disk may have left a partial file.
+	}
+	return err
+}
+
+// Create writes and syncs a new file. If the file exists, the error wraps fs.ErrExist. A crash may leave the file
+// incomplete, but a failure does not.
+func Create(name string, data []byte, perm fs.FileMode) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(name))
+	}
+	return SyncDir(filepath.Dir(name))
+}
+
 // SyncDir makes a directory's entries durable.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)

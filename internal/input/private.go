@@ -5,20 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
+
+	"github.com/quorate-pki/quorate/internal/durable"
 )
 
 // WritePrivate creates a file that only its owner can read. It never replaces an existing file.
 func WritePrivate(path string, data []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	err := durable.Create(path, data, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return Usage(fmt.Errorf("%s exists; remove it or choose another name", path))
 	} else if err != nil {
 		return Usage(err)
-	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(path))
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/service/admin"
@@ -95,8 +96,8 @@ func Init(ctx context.Context, ic InitConfig) (*Config, error) {
 		return nil, err
 	}
 	root := encodeChain(chain[len(chain)-1])
-	if err := errors.Join(writeFile(in.cfg.path(RootName), root, 0o644),
-		writeFile(in.cfg.path(ChainName), encodeChain(chain...), 0o644)); err != nil {
+	if err := errors.Join(durable.WriteFile(in.cfg.path(RootName), root, 0o644),
+		durable.WriteFile(in.cfg.path(ChainName), encodeChain(chain...), 0o644)); err != nil {
 		return nil, err
 	}
 	if err := in.registrar.register(ctx, chain[0], caKey, serviceKey); err != nil {
@@ -120,7 +121,7 @@ func WriteCSR(ctx context.Context, ic InitConfig) error {
 	if err != nil {
 		return input.Usage(err)
 	}
-	return writeFile(in.cfg.path(CSRName), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), 0o644)
+	return durable.WriteFile(in.cfg.path(CSRName), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), 0o644)
 }
 
 // An initializer is an Init in progress.
@@ -225,7 +226,7 @@ func (in *initializer) finish(rootPEM []byte) error {
 		return err
 	}
 	in.cfg.Ledger.Policy = "policy"
-	if err := writeFile(in.cfg.path(in.cfg.Ledger.Policy), policy, 0o644); err != nil {
+	if err := durable.WriteFile(in.cfg.path(in.cfg.Ledger.Policy), policy, 0o644); err != nil {
 		return err
 	}
 	if err := writeJSON(in.cfg.path(AdminName), admin.File{URL: in.HTTPS.URL, CA: string(rootPEM), Token: rand.Text()}); err != nil {

@@ -23,7 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -168,7 +168,7 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	}
 	s.Check("ledger", func(ctx context.Context) error { return checkLedger(ctx, env.Ledger, env.Now()) })
 
-	if env.DB, err = store.Open(ctx, cfg.databaseSource()); err != nil {
+	if env.DB, err = servicedb.Open(ctx, cfg.databaseSource()); err != nil {
 		return err
 	}
 	s.OnClose(env.DB.Close)

@@ -16,7 +16,7 @@ type Statements struct {
 	prepared sync.Map // from query to *sql.Stmt
 }
 
-// NewStatements returns a Statements for a database from Open.
+// NewStatements returns a Statements for a database.
 func NewStatements(db *sql.DB) *Statements {
 	_, embedded := db.Driver().(*sqlite.Driver)
 	return &Statements{db: db, embedded: embedded}

@@ -1,95 +1,106 @@
-// Package store opens the SQL database of an operator's service and keeps its schema current.
-//
-// One set of queries and migrations serves SQLite and PostgreSQL. Queries use the placeholders $1, $2 and so on, and
-// tables use only the types TEXT, BIGINT and BYTEA. Times are Unix milliseconds. A state change that must happen once
-// is a single conditional statement, because several instances may share a PostgreSQL database.
+// Package store has the helpers for all code that uses SQL: transactions, reading rows, and batching the writes of
+// concurrent requests. Its subpackage servicedb opens the database of an operator's service.
 package store
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
-	"embed"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net/url"
-	"os"
-	"strings"
-
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
-	"github.com/pressly/goose/v3"
-	"github.com/pressly/goose/v3/lock"
-	_ "modernc.org/sqlite" // the driver "sqlite"
+	"time"
 )
 
-//go:embed migrations
-var migrations embed.FS
-
-// Open opens a database and applies the migrations that it lacks. The source is a postgres:// URL or the path of an
-// SQLite file, which is created with mode 0600.
-//
-// An SQLite database has a single connection. A caller must therefore close its rows or end its transaction before it
-// starts another statement.
-func Open(ctx context.Context, source string) (*sql.DB, error) {
-	open, dialect := openSQLite, goose.DialectSQLite3
-	if strings.HasPrefix(source, "postgres://") || strings.HasPrefix(source, "postgresql://") {
-		open, dialect = openPostgres, goose.DialectPostgres
-	}
-	db, err := open(source)
-	if err != nil {
-		return nil, fmt.Errorf("opening the database: %w", err)
-	}
-	if err := migrate(ctx, db, dialect); err != nil {
-		return nil, errors.Join(fmt.Errorf("preparing the database: %w", err), db.Close())
-	}
-	return db, nil
+// A Querier is an sql.DB, a Tx or a Statements.
+type Querier interface {
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-func openSQLite(path string) (*sql.DB, error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+// Collect returns all rows of a query. columns returns the pointers into a value that a row is scanned to.
+func Collect[T any](ctx context.Context, q Querier, columns func(*T) []any, query string, args ...any) ([]T, error) {
+	rows, err := q.QueryContext(ctx, query, args...)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.Close(); err != nil {
-		return nil, err
-	}
-	pragmas := url.Values{"_txlock": {"immediate"},
-		"_pragma": {"busy_timeout(10000)", "journal_mode(WAL)", "synchronous(FULL)", "foreign_keys(ON)", "secure_delete(ON)"}}
-	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?"+pragmas.Encode())
-	if err != nil {
-		return nil, err
-	}
-	db.SetMaxOpenConns(1)
-	return db, nil
-}
-
-func openPostgres(source string) (*sql.DB, error) {
-	db, err := sql.Open("pgx", source)
-	if err != nil {
-		return nil, err
-	}
-	db.SetMaxOpenConns(16)
-	db.SetMaxIdleConns(16)
-	return db, nil
-}
-
-func migrate(ctx context.Context, db *sql.DB, dialect goose.Dialect) error {
-	files, err := fs.Sub(migrations, "migrations")
-	if err != nil {
-		return err
-	}
-	options := []goose.ProviderOption{goose.WithDisableGlobalRegistry(true)}
-	if dialect == goose.DialectPostgres { // Several instances may start at once.
-		locker, err := lock.NewPostgresSessionLocker(lock.WithLockTimeout(1, 300))
-		if err != nil {
-			return err
+	defer rows.Close()
+	var all []T
+	for rows.Next() {
+		var row T
+		if err := rows.Scan(columns(&row)...); err != nil {
+			return nil, err
 		}
-		options = append(options, goose.WithSessionLocker(locker))
+		all = append(all, row)
 	}
-	provider, err := goose.NewProvider(dialect, db, files, options...)
-	if err != nil {
-		return err
+	return all, rows.Err()
+}
+
+// Single is the columns function for a query with one column.
+func Single[T any](v *T) []any { return []any{v} }
+
+// Found scans a row, and reports whether the query returned one.
+func Found(row *sql.Row, into ...any) (bool, error) {
+	err := row.Scan(into...)
+	if errors.Is(err, sql.ErrNoRows) {
+		return false, nil
 	}
-	_, err = provider.Up(ctx)
+	return err == nil, err
+}
+
+// JSON returns a destination for Scan that decodes a column into v.
+func JSON(v any) sql.Scanner { return jsonColumn{v} }
+
+type jsonColumn struct{ v any }
+
+func (c jsonColumn) Scan(value any) error {
+	switch value := value.(type) {
+	case string:
+		return json.Unmarshal([]byte(value), c.v)
+	case []byte:
+		return json.Unmarshal(value, c.v)
+	}
+	return fmt.Errorf("a column of type %T is not JSON", value)
+}
+
+// Millis returns a destination for Scan that reads a time in Unix milliseconds.
+func Millis(t *time.Time) sql.Scanner { return (*millisColumn)(t) }
+
+type millisColumn time.Time
+
+func (c *millisColumn) Scan(value any) error {
+	var millis sql.NullInt64
+	err := millis.Scan(value)
+	*c = millisColumn(time.UnixMilli(millis.Int64))
 	return err
+}
+
+// Nullable turns an empty string into NULL.
+func Nullable(s string) sql.NullString { return sql.NullString{String: s, Valid: s != ""} }
+
+// Affected takes the results of ExecContext, and returns the number of rows that the statement changed.
+func Affected(result sql.Result, err error) (int64, error) {
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected()
+}
+
+// Changed takes the results of ExecContext, and reports whether the statement changed a row.
+func Changed(result sql.Result, err error) (bool, error) {
+	n, err := Affected(result, err)
+	return n > 0, err
+}
+
+// Secret returns a random key of 32 bytes that all instances of a service share. The first caller creates it.
+func Secret(ctx context.Context, db *sql.DB, name string) ([]byte, error) {
+	secret := make([]byte, 32)
+	rand.Read(secret)
+	_, err := db.ExecContext(ctx, `INSERT INTO secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, secret)
+	if err == nil {
+		err = db.QueryRowContext(ctx, `SELECT secret FROM secrets WHERE name = $1`, name).Scan(&secret)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("loading the secret %s: %w", name, err)
+	}
+	return secret, nil
 }

@@ -1,9 +1,9 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
-	"sync"
 	"time"
 )
 
@@ -13,27 +13,26 @@ const writeTimeout = 15 * time.Second
 // A Writer lets concurrent statements share a transaction, and therefore one sync of the disk. The number of syncs would
 // otherwise limit the rate of requests that write. It may run a statement again after a failure, so use it only for
 // statements that cannot take effect twice.
-//
-// A Writer has no goroutine of its own. Whichever caller gets the turn commits all statements that are waiting.
 type Writer struct {
 	statements *Statements
-	turn       chan struct{} // holds a value while a caller commits
-
-	mu      sync.Mutex
-	waiting []*statement
+	batcher    *Batcher[statement, outcome]
 }
 
 type statement struct {
-	args     []any
 	prepared *sql.Stmt
-	changed  bool
-	err      error
-	done     chan struct{}
+	args     []any
 }
 
-// NewWriter returns a Writer for a database from Open.
+type outcome struct {
+	changed bool
+	err     error
+}
+
+// NewWriter returns a Writer for a database.
 func NewWriter(db *sql.DB) *Writer {
-	return &Writer{statements: NewStatements(db), turn: make(chan struct{}, 1)}
+	w := &Writer{statements: NewStatements(db)}
+	w.batcher = NewBatcher(w.flush)
+	return w
 }
 
 // Exec runs a statement and reports whether it changed a row. It returns once the change is durable. Cancelling the
@@ -43,57 +42,40 @@ func (w *Writer) Exec(ctx context.Context, query string, args ...any) (bool, err
 	if err != nil {
 		return false, err
 	}
-	st := &statement{prepared: prepared, args: args, done: make(chan struct{})}
-	w.mu.Lock()
-	w.waiting = append(w.waiting, st)
-	w.mu.Unlock()
-	select {
-	case <-st.done:
-	case w.turn <- struct{}{}:
-		w.flush(context.WithoutCancel(ctx))
-		<-w.turn
-	}
-	return st.changed, st.err
+	out, err := w.batcher.Do(context.WithoutCancel(ctx), statement{prepared, args})
+	return out.changed, cmp.Or(err, out.err)
 }
 
-// flush runs the waiting statements. If the shared transaction fails, it runs each statement alone, so that one bad
-// statement or a deadlock with another instance does not fail the others.
-func (w *Writer) flush(ctx context.Context) {
-	w.mu.Lock()
-	batch := w.waiting
-	w.waiting = nil
-	w.mu.Unlock()
-
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
-	ctx = w.statements.detach(ctx)
-	committed := len(batch) > 1 && w.commit(ctx, batch) == nil
-	for _, st := range batch {
-		if !committed {
-			st.changed, st.err = changedRows(st.prepared.ExecContext(ctx, st.args...))
-		}
-		close(st.done)
-	}
-}
-
-func (w *Writer) commit(ctx context.Context, batch []*statement) error {
-	tx, err := w.statements.db.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback()
-	for _, st := range batch {
-		if st.changed, err = changedRows(tx.StmtContext(ctx, st.prepared).ExecContext(ctx, st.args...)); err != nil {
+// Drain repeats a statement until it changes no row. A deletion with a LIMIT thus lets requests use the database
+// between its steps.
+func (w *Writer) Drain(ctx context.Context, query string, args ...any) error {
+	for {
+		more, err := w.Exec(ctx, query, args...)
+		if err = cmp.Or(err, ctx.Err()); err != nil || !more {
 			return err
 		}
 	}
-	return tx.Commit()
 }
 
-func changedRows(result sql.Result, err error) (bool, error) {
-	if err != nil {
-		return false, err
+// flush runs a batch of statements. If the shared transaction fails, it runs each statement alone, so that one bad
+// statement or a deadlock with another instance does not fail the others.
+func (w *Writer) flush(ctx context.Context, batch []statement) ([]outcome, error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	ctx = w.statements.detach(ctx)
+	out := make([]outcome, len(batch))
+	together := func(tx *Tx) (err error) {
+		for i, st := range batch {
+			if out[i].changed, err = Changed(tx.StmtContext(ctx, st.prepared).ExecContext(ctx, st.args...)); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
-	n, err := result.RowsAffected()
-	return n > 0, err
+	if len(batch) == 1 || Transact(ctx, w.statements.db, together) != nil {
+		for i, st := range batch {
+			out[i].changed, out[i].err = Changed(st.prepared.ExecContext(ctx, st.args...))
+		}
+	}
+	return out, nil
 }

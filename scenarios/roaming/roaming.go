@@ -115,11 +115,11 @@ func readEnvelopes(paths []string) (envelopes []Envelope, _ error) {
 
 // write stores an envelope in a new file. It never overwrites one, because a lost salt cannot be recovered.
 func (o *options) write(e Envelope) error {
-	f, err := os.OpenFile(o.out, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	data, err := json.Marshal(e)
 	if err != nil {
-		return input.Usage(err)
+		return err
 	}
-	return errors.Join(json.NewEncoder(f).Encode(e), f.Sync(), f.Close())
+	return input.WritePrivate(o.out, append(data, '\n'))
 }
 
 // submit stores an envelope and submits the call that has its seal. It removes the envelope if the call is refused.

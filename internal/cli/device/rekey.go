@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
@@ -106,7 +107,7 @@ func (v *lifeStep) saveReceipt(ctx context.Context, file string, der []byte) (st
 		return "", err
 	}
 	path := file + ".tlog-proof"
-	if err := writeReceipt(path, v.c.Trust().Portable(f.Receipt)); err != nil {
+	if err := durable.WriteFileUnsynced(path, v.c.Trust().Portable(f.Receipt), 0o644); err != nil {
 		return "", input.Usage(err)
 	}
 	fmt.Fprintf(cli.TextOut(v.out, *v.json), "published  log index %d  %s  %s\n", f.Leaf, file, path)

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/rely"
 	"github.com/quorate-pki/quorate/internal/cli/signing"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
@@ -251,20 +252,6 @@ func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 	return errors.Join(errs...)
 }
 
-// writeReceipt replaces a receipt atomically. It does not sync, which would be slow for a million files. If a power cut
-// loses a receipt, submitting the certificate again restores it.
-func writeReceipt(path string, data []byte) error {
-	tmp := path + ".tmp"
-	err := os.WriteFile(tmp, data, 0o644)
-	if err == nil {
-		err = os.Rename(tmp, path)
-	}
-	if err != nil {
-		_ = os.Remove(tmp) // A full disk may have left a partial file.
-	}
-	return err
-}
-
 // checkWritable checks that an item's receipt can be written. It runs before submitting, because a publication cannot
 // be undone.
 func (s *submission) checkWritable(it client.Item) error {
@@ -326,7 +313,7 @@ func (s *submission) outcome(ctx context.Context, o client.Outcome, standings ma
 	var unwritten error // The certificate is reported as published even if this is set.
 	if !s.dryRun {
 		j.Receipt = s.receipts(o.Item)
-		if err := writeReceipt(j.Receipt, s.p.Client.Trust().Portable(o.Found.Receipt)); err != nil {
+		if err := durable.WriteFileUnsynced(j.Receipt, s.p.Client.Trust().Portable(o.Found.Receipt), 0o644); err != nil {
 			j.Receipt, unwritten = "", input.Usage(fmt.Errorf("%s is published, but its receipt cannot be written: %w", o.Name, err))
 		}
 	}

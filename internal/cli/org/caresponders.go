@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/responders"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
@@ -149,7 +150,7 @@ func (d *responderIssuer) exportKeys(ctx context.Context, c *client.Client) erro
 	files := map[string]string{}
 	for _, m := range set.Members {
 		path := filepath.Join(d.export, filepath.Base(m.Name)+".pub")
-		if err := os.WriteFile(path, input.EncodePublic(m.Keys[ledger.KeyResponder]), 0o644); err != nil {
+		if err := durable.WriteFile(path, input.EncodePublic(m.Keys[ledger.KeyResponder]), 0o644); err != nil {
 			return input.Usage(err)
 		}
 		if files[m.Name] = path; !d.json {

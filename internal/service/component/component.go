@@ -29,7 +29,7 @@ type Env struct {
 	Host
 
 	Organisation Organisation
-	DB           *sql.DB // from store.Open; other instances may share it
+	DB           *sql.DB // from servicedb.Open; other instances may share it
 	Ledger       *client.Client
 	ServiceKey   ledger.Signer
 	Issuer       enroll.Issuer

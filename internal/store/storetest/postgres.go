@@ -17,7 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// Postgres starts Debian's PostgreSQL server with an empty database, and returns a URL for [store.Open]. The server
+// Postgres starts Debian's PostgreSQL server with an empty database, and returns a URL for [servicedb.Open]. The server
 // listens only on a Unix socket in a temporary directory, and stops when the test ends.
 func Postgres(t testing.TB) string {
 	t.Helper()

@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
 )
 
 // SQLite returns an empty SQLite database with the current schema. It is closed when the test ends.
 func SQLite(t testing.TB) *sql.DB {
 	t.Helper()
-	db, err := store.Open(t.Context(), filepath.Join(t.TempDir(), "service.db"))
+	db, err := servicedb.Open(t.Context(), filepath.Join(t.TempDir(), "service.db"))
 	if err != nil {
 		t.Fatal(err)
 	}

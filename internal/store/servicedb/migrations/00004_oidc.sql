@@ -8,11 +8,6 @@ CREATE TABLE oidc_clients (
     created_at BIGINT NOT NULL
 );
 
-CREATE TABLE oidc_secrets (
-    name   TEXT PRIMARY KEY,
-    secret BYTEA NOT NULL
-);
-
 CREATE TABLE oidc_keys (
     generation  BIGINT PRIMARY KEY,
     active_from BIGINT NOT NULL,

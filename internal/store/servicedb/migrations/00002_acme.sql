@@ -1,12 +1,6 @@
 -- +goose Up
 -- The ACME server (enroll/acme).
 
--- Keys that all instances share. They authenticate nonces and authority tokens.
-CREATE TABLE acme_secrets (
-    name   TEXT PRIMARY KEY,
-    secret BYTEA NOT NULL
-);
-
 -- Nonces that have been used. A nonce starts with its creation time, so the key orders the rows by age.
 CREATE TABLE acme_nonces (
     nonce BYTEA PRIMARY KEY

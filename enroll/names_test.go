@@ -1,49 +1,11 @@
 package enroll
 
 import (
-	"context"
-	"errors"
-	"slices"
 	"testing"
-	"testing/synctest"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
-
-func TestBatcher(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var sizes []int
-		release := make(chan struct{})
-		b := newBatcher(func(_ context.Context, in []int) ([]int, error) {
-			sizes = append(sizes, len(in))
-			<-release
-			return in, nil
-		})
-		go b.work(t.Context())
-		impatient, cancel := context.WithCancel(t.Context())
-		call := func(ctx context.Context, in int, want error) {
-			go func() {
-				if out, err := b.do(ctx, in); !errors.Is(err, want) || err == nil && out != in {
-					t.Errorf("do(%d) = %d, %v; want error %v", in, out, err, want)
-				}
-			}()
-			synctest.Wait()
-		}
-		call(impatient, 1, errInProgress)
-		call(impatient, 2, ErrUnavailable)
-		for i := range 10 {
-			call(t.Context(), 3+i, nil)
-		}
-		cancel()
-		synctest.Wait()
-		close(release)
-		synctest.Wait()
-		if !slices.Equal(sizes, []int{1, 10}) {
-			t.Errorf("the batches had the sizes %v", sizes)
-		}
-	})
-}
 
 func TestZones(t *testing.T) {
 	us, them := ledger.OrgID{1}, ledger.OrgID{2}

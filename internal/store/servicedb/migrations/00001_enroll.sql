@@ -36,3 +36,9 @@ CREATE TABLE enroll_position (
     size BIGINT NOT NULL,
     root BYTEA NOT NULL
 );
+
+-- Random keys that all instances share (store.Secret).
+CREATE TABLE secrets (
+    name   TEXT PRIMARY KEY,
+    secret BYTEA NOT NULL
+);

@@ -1,0 +1,95 @@
+// Package servicedb opens the SQL database of an operator's service and keeps its schema current.
+//
+// One set of queries and migrations serves SQLite and PostgreSQL. Queries use the placeholders $1, $2 and so on, and
+// tables use only the types TEXT, BIGINT and BYTEA. Times are Unix milliseconds. A state change that must happen once
+// is a single conditional statement, because several instances may share a PostgreSQL database.
+package servicedb
+
+import (
+	"context"
+	"database/sql"
+	"embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"strings"
+
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+	"github.com/pressly/goose/v3"
+	"github.com/pressly/goose/v3/lock"
+	_ "modernc.org/sqlite" // the driver "sqlite"
+)
+
+//go:embed migrations
+var migrations embed.FS
+
+// Open opens a database and applies the migrations that it lacks. The source is a postgres:// URL or the path of an
+// SQLite file, which is created with mode 0600.
+//
+// An SQLite database has a single connection. A caller must therefore close its rows or end its transaction before it
+// starts another statement.
+func Open(ctx context.Context, source string) (*sql.DB, error) {
+	open, dialect := openSQLite, goose.DialectSQLite3
+	if strings.HasPrefix(source, "postgres://") || strings.HasPrefix(source, "postgresql://") {
+		open, dialect = openPostgres, goose.DialectPostgres
+	}
+	db, err := open(source)
+	if err != nil {
+		return nil, fmt.Errorf("opening the database: %w", err)
+	}
+	if err := migrate(ctx, db, dialect); err != nil {
+		return nil, errors.Join(fmt.Errorf("preparing the database: %w", err), db.Close())
+	}
+	return db, nil
+}
+
+func openSQLite(path string) (*sql.DB, error) {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Close(); err != nil {
+		return nil, err
+	}
+	pragmas := url.Values{"_txlock": {"immediate"},
+		"_pragma": {"busy_timeout(10000)", "journal_mode(WAL)", "synchronous(FULL)", "foreign_keys(ON)", "secure_delete(ON)"}}
+	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?"+pragmas.Encode())
+	if err != nil {
+		return nil, err
+	}
+	db.SetMaxOpenConns(1)
+	return db, nil
+}
+
+func openPostgres(source string) (*sql.DB, error) {
+	db, err := sql.Open("pgx", source)
+	if err != nil {
+		return nil, err
+	}
+	db.SetMaxOpenConns(16)
+	db.SetMaxIdleConns(16)
+	return db, nil
+}
+
+func migrate(ctx context.Context, db *sql.DB, dialect goose.Dialect) error {
+	files, err := fs.Sub(migrations, "migrations")
+	if err != nil {
+		return err
+	}
+	options := []goose.ProviderOption{goose.WithDisableGlobalRegistry(true)}
+	if dialect == goose.DialectPostgres { // Several instances may start at once.
+		locker, err := lock.NewPostgresSessionLocker(lock.WithLockTimeout(1, 300))
+		if err != nil {
+			return err
+		}
+		options = append(options, goose.WithSessionLocker(locker))
+	}
+	provider, err := goose.NewProvider(dialect, db, files, options...)
+	if err != nil {
+		return err
+	}
+	_, err = provider.Up(ctx)
+	return err
+}

@@ -1,0 +1,102 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+)
+
+// A Tx is a transaction whose methods Exec, Row and QueryContext prepare each statement only once.
+type Tx struct {
+	*sql.Tx
+	ctx      context.Context
+	prepared map[string]*sql.Stmt // closed with the transaction
+	err      error                // the first failure of Exec
+}
+
+// Transact runs f in a transaction. It commits unless f or one of its calls of Tx.Exec has failed.
+func Transact(ctx context.Context, db *sql.DB, f func(*Tx) error) error {
+	begun, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer begun.Rollback()
+	tx := &Tx{Tx: begun, ctx: ctx, prepared: map[string]*sql.Stmt{}}
+	if err := f(tx); err != nil {
+		return err
+	}
+	if tx.err != nil {
+		return tx.err
+	}
+	return begun.Commit()
+}
+
+// Context returns the context that was given to Transact.
+func (t *Tx) Context() context.Context { return t.ctx }
+
+func (t *Tx) prepare(query string) (stmt *sql.Stmt, err error) {
+	if stmt = t.prepared[query]; stmt == nil {
+		if stmt, err = t.PrepareContext(t.ctx, query); err == nil {
+			t.prepared[query] = stmt
+		}
+	}
+	return stmt, err
+}
+
+// Exec runs a statement and returns the number of rows that it changed. After a failure, every further call returns
+// the same error and so does Transact. A caller may therefore leave the error to Transact.
+func (t *Tx) Exec(query string, args ...any) (n int64, err error) {
+	var stmt *sql.Stmt
+	if t.err == nil {
+		stmt, t.err = t.prepare(query)
+	}
+	if t.err == nil {
+		// The transaction ends with its context. Watching the context here too would cost a goroutine for each call.
+		n, t.err = Affected(stmt.ExecContext(context.WithoutCancel(t.ctx), args...))
+	}
+	return n, t.err
+}
+
+// Change is like Exec, but reports only whether the statement changed a row.
+func (t *Tx) Change(query string, args ...any) bool {
+	n, _ := t.Exec(query, args...)
+	return n > 0
+}
+
+// Row scans the first row of a query, and reports whether there is one.
+func (t *Tx) Row(query string, args []any, into ...any) (found bool, err error) {
+	stmt, err := t.prepare(query)
+	if err != nil {
+		return false, err
+	}
+	return Found(stmt.QueryRowContext(t.ctx, args...), into...)
+}
+
+// QueryContext is like sql.Tx.QueryContext.
+func (t *Tx) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	stmt, err := t.prepare(query)
+	if err != nil {
+		return nil, err
+	}
+	return stmt.QueryContext(ctx, args...)
+}
+
+// ExecEach runs a statement for each item in one transaction, and returns the number of changed rows.
+func ExecEach[T any](ctx context.Context, db *sql.DB, query string, items []T, args func(T) []any) (total int64, err error) {
+	if len(items) == 0 {
+		return 0, nil
+	}
+	err = Transact(ctx, db, func(tx *Tx) error {
+		for _, item := range items {
+			n, err := tx.Exec(query, args(item)...)
+			if err != nil {
+				return err
+			}
+			total += n
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	return total, nil
+}
