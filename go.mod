@@ -41,6 +41,8 @@ require (
 
 require github.com/emmansun/gmsm v0.44.1
 
+require github.com/pires/go-proxyproto v0.15.0
+
 require (
 	github.com/bwesterb/go-ristretto v1.2.4 // indirect
 	github.com/clipperhouse/uax29/v2 v2.7.0 // indirect

@@ -51,6 +51,10 @@ var importRules = []struct {
 	{[]string{"ledger/audit", "ledger/fsck"}, []string{"ledger/node"}, transitive, "a checker is independent of the code it checks"},
 	{[]string{"ledger/audit"}, random, direct, "an auditor's samples must be unpredictable"},
 
+	{[]string{"internal/daemon"}, []string{"internal/store", "ledger/node", "github.com/cockroachdb/pebble/...", "github.com/spf13/cobra"},
+		transitive, "every daemon links the frame"},
+	{[]string{"slicing/..."}, []string{"gateway/..."}, transitive, "the slice gate and the gateway are separate programs"},
+
 	{[]string{"cmd/quorate"}, []string{"ledger/ledgertest/...", "internal/testtier"}, transitive, "the product contains no test code"},
 	{[]string{"ledger/ledgertest"}, []string{"ledger/node"}, transitive, "tests of pure packages should build quickly"},
 }

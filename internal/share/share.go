@@ -25,6 +25,9 @@ var (
 	ErrShare = errors.New("this client has too many concurrent requests")
 )
 
+// IPv6Bits is the length of the IPv6 prefix that counts as one client.
+const IPv6Bits = 56
+
 // Client returns the client identifier for a remote address of the form host:port.
 func Client(remote string) string {
 	a, err := netip.ParseAddrPort(remote)
@@ -33,7 +36,7 @@ func Client(remote string) string {
 	}
 	ip := a.Addr().Unmap().WithZone("")
 	if ip.Is6() {
-		return netip.PrefixFrom(ip, 56).Masked().String()
+		return netip.PrefixFrom(ip, IPv6Bits).Masked().String()
 	}
 	return ip.String()
 }

@@ -1,0 +1,173 @@
+package daemon
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/share"
+)
+
+// Unlimited turns one of the Limits off.
+const Unlimited = -1
+
+const (
+	burstSeconds = 10      // a client may save up the requests of this many seconds
+	maxClients   = 1 << 16 // idle clients that a listener remembers, at about 120 bytes each
+)
+
+// Limits are the limits of one listener. A client is an IPv4 address or an IPv6 /56, as in package share. A field that
+// is 0 has its default, which lets a few thousand devices share one address.
+type Limits struct {
+	// Connections limits the open connections of all clients together. The default is 16384.
+	Connections int `json:"connections,omitempty"`
+	// ClientConnections limits one client's open connections. The default is 1024.
+	ClientConnections int `json:"client_connections,omitempty"`
+	// ClientRequests limits one client's requests in progress. The default is 1024.
+	ClientRequests int `json:"client_requests,omitempty"`
+	// ClientRate limits one client's requests per second, with bursts of ten seconds' worth. The default is 1000.
+	ClientRate int `json:"client_rate,omitempty"`
+	// Exempt lists the addresses and networks to which the three limits for one client do not apply.
+	Exempt []string `json:"exempt,omitempty"`
+}
+
+func (l Limits) validate() error {
+	if n := min(l.Connections, l.ClientConnections, l.ClientRequests, l.ClientRate); n < Unlimited {
+		return fmt.Errorf("%d is not a limit: use a positive number, or -1 for no limit", n)
+	}
+	for _, text := range l.Exempt {
+		if _, err := parseNetwork(text); err != nil {
+			return fmt.Errorf("exempt: %w", err)
+		}
+	}
+	return nil
+}
+
+// A limiter enforces the Limits of one listener.
+type limiter struct {
+	limits Limits
+	exempt []netip.Prefix
+
+	mu          sync.Mutex
+	connections int
+	clients     map[netip.Addr]*usage
+}
+
+// usage is what one client is using.
+type usage struct {
+	connections, requests int
+	tokens                share.Bucket
+}
+
+// newLimiter returns a limiter with the configured limits, or else the listener's, or else the defaults.
+func newLimiter(configured, listener Limits) *limiter {
+	l := &limiter{clients: map[netip.Addr]*usage{}, limits: Limits{
+		Connections:       cmp.Or(configured.Connections, listener.Connections, 16384),
+		ClientConnections: cmp.Or(configured.ClientConnections, listener.ClientConnections, 1024),
+		ClientRequests:    cmp.Or(configured.ClientRequests, listener.ClientRequests, 1024),
+		ClientRate:        cmp.Or(configured.ClientRate, listener.ClientRate, 1000),
+	}}
+	for _, text := range configured.Exempt {
+		network, _ := parseNetwork(text) // validate has parsed it
+		l.exempt = append(l.exempt, network)
+	}
+	return l
+}
+
+func reached(used, limit int) bool { return limit != Unlimited && used >= limit }
+
+// usageOf returns the record of the client at an address, or nil if the client is exempt. The caller must hold l.mu.
+func (l *limiter) usageOf(ip netip.Addr, now time.Time) *usage {
+	if slices.ContainsFunc(l.exempt, func(network netip.Prefix) bool { return network.Contains(ip) }) {
+		return nil
+	}
+	if ip.Is6() {
+		ip = netip.PrefixFrom(ip, share.IPv6Bits).Masked().Addr()
+	}
+	u := l.clients[ip]
+	if u == nil {
+		l.makeRoom()
+		u = &usage{tokens: share.FullBucket(burstSeconds*float64(l.limits.ClientRate), now)}
+		l.clients[ip] = u
+	}
+	return u
+}
+
+// makeRoom forgets arbitrary idle clients until the table has room. A forgotten client gets a new burst, which is worth
+// nothing to an attacker that has enough addresses to fill the table.
+func (l *limiter) makeRoom() {
+	for ip, u := range l.clients {
+		if len(l.clients) < maxClients {
+			return
+		}
+		if u.connections == 0 && u.requests == 0 {
+			delete(l.clients, ip)
+		}
+	}
+}
+
+// connect counts a new connection against the total. If it reports true, the caller must call disconnect.
+func (l *limiter) connect() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if reached(l.connections, l.limits.Connections) {
+		return false
+	}
+	l.connections++
+	return true
+}
+
+// attribute counts a connection against its client. The caller passes u to disconnect.
+func (l *limiter) attribute(ip netip.Addr, now time.Time) (u *usage, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if u = l.usageOf(ip, now); u == nil {
+		return nil, true
+	}
+	if reached(u.connections, l.limits.ClientConnections) {
+		return nil, false
+	}
+	u.connections++
+	return u, true
+}
+
+func (l *limiter) disconnect(u *usage) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.connections--
+	if u != nil {
+		u.connections--
+	}
+}
+
+// begin counts a request, or returns the name of the limit that refuses it. The caller passes u to end.
+func (l *limiter) begin(ip netip.Addr, now time.Time) (u *usage, exceeded string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if u = l.usageOf(ip, now); u == nil {
+		return nil, ""
+	}
+	if reached(u.requests, l.limits.ClientRequests) {
+		return nil, "client_requests"
+	}
+	if rate := float64(l.limits.ClientRate); rate != Unlimited {
+		if !u.tokens.Has(burstSeconds*rate, rate, now) {
+			return nil, "client_rate"
+		}
+		u.tokens.Take()
+	}
+	u.requests++
+	return u, ""
+}
+
+func (l *limiter) end(u *usage) {
+	if u == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	u.requests--
+}

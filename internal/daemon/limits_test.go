@@ -1,0 +1,114 @@
+package daemon
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestRate(t *testing.T) {
+	l, now := newLimiter(Limits{ClientRate: 2, Exempt: []string{"10.1.0.0/16"}}, Limits{ClientRate: 50}), time.Now()
+	for _, c := range []struct {
+		from  string
+		after time.Duration
+		want  int // of 100 requests
+	}{
+		{"10.0.0.1", 0, 20},
+		{"10.0.0.1", 3 * time.Second, 6},
+		{"10.0.0.2", 0, 20},
+		{"10.1.0.1", 0, 100},
+		{"2001:db8:0:100::1", 0, 20},
+		{"2001:db8:0:1ff::2", 0, 0},
+		{"2001:db8:0:200::1", 0, 20},
+		{"10.0.0.1", time.Hour, 20},
+	} {
+		now = now.Add(c.after)
+		got := 0
+		for range 100 {
+			if u, exceeded := l.begin(netip.MustParseAddr(c.from), now); exceeded == "" {
+				got++
+				l.end(u)
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: %d requests passed, want %d", c.from, got, c.want)
+		}
+	}
+}
+
+func TestManyClientsUseBoundedMemory(t *testing.T) {
+	l, now := newLimiter(Limits{ClientRequests: 1}, Limits{}), time.Now()
+	busy := netip.MustParseAddr("9.0.0.1")
+	l.begin(busy, now)
+	ip := netip.MustParseAddr("10.0.0.0")
+	for range 3 * maxClients {
+		ip = ip.Next()
+		u, exceeded := l.begin(ip, now)
+		if l.end(u); exceeded != "" {
+			t.Fatalf("the new client %s is refused", ip)
+		}
+	}
+	if _, exceeded := l.begin(busy, now); len(l.clients) > maxClients || exceeded == "" {
+		t.Errorf("the table has %d clients, and the busy client is over the limit %q", len(l.clients), exceeded)
+	}
+}
+
+func TestRequestsInProgress(t *testing.T) {
+	began, finish := make(chan struct{}), make(chan struct{})
+	d, address := start(t, Settings{Limits: Limits{ClientRequests: 1}}, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/slow" {
+			close(began)
+			<-finish
+		}
+	})
+	url := "http://" + address
+	go get("127.0.0.2", url+"/slow")
+	<-began
+	wantIn(t, get("127.0.0.2", url), "429 after 1 ", "rate-limited", "client_requests")
+	wantIn(t, get("127.0.0.2", url+"/readyz"), "200 ")
+	wantIn(t, get("127.0.0.3", url), "200 ")
+	wantIn(t, scrape(d), `quorate_http_limited_total{limit="client_requests",listener="public"} 1`)
+	close(finish)
+	eventually(t, "the client is served again", func() bool { return get("127.0.0.2", url) == "200 " })
+}
+
+func TestConnections(t *testing.T) {
+	for name, proxies := range map[string]map[string]string{"direct": nil, "proxied": {"127.0.0.9": ProxyProtocol}} {
+		t.Run(name, func(t *testing.T) {
+			d, address := start(t, Settings{TrustedProxies: proxies, Limits: Limits{Connections: 3, ClientConnections: 2}}, echoClient)
+			// open returns a connection that has been served once, or nil.
+			open := func(client string) net.Conn {
+				from, request := client, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
+				if proxies != nil {
+					from, request = "127.0.0.9", "PROXY TCP4 "+client+" 127.0.0.1 1 2\r\n"+request
+				}
+				c := must(dialerFrom(from).Dial("tcp", address))
+				t.Cleanup(func() { c.Close() })
+				c.Write([]byte(request))
+				if _, err := c.Read(make([]byte, 1000)); err != nil {
+					return nil
+				}
+				return c
+			}
+			awaitOpen := func(n string) {
+				eventually(t, n+" connections are open", func() bool { return strings.Contains(scrape(d), `connections{listener="public"} `+n) })
+			}
+			first := open("127.0.0.2")
+			if first == nil || open("127.0.0.2") == nil || open("127.0.0.2") != nil {
+				t.Fatal("a client does not get exactly two connections")
+			}
+			awaitOpen("2")
+			if open("127.0.0.3") == nil || open("127.0.0.4") != nil {
+				t.Fatal("the other clients do not get exactly one connection")
+			}
+			first.Close()
+			awaitOpen("2")
+			if open("127.0.0.2") == nil {
+				t.Error("a closed connection still counts")
+			}
+		})
+	}
+}

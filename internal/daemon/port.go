@@ -1,0 +1,218 @@
+package daemon
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pires/go-proxyproto"
+
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const unixPrefix = "unix:"
+
+// A Listener describes an address at which a daemon serves HTTP.
+type Listener struct {
+	// Name labels the listener in metrics and errors.
+	Name string
+	// Address is host:port, or "unix:PATH" for a socket that only the process's user and group can use.
+	Address string
+	// TLS, if not nil, makes the listener serve HTTPS. See [Daemon.TLSConfig].
+	TLS *tls.Config
+	// Limits are the defaults that suit this listener. Settings.Limits override them. Exempt is ignored.
+	Limits Limits
+	// Probes makes the listener answer /healthz, /readyz and /readyz/COMPONENT.
+	Probes bool
+	// Ready, if not nil, answers /readyz and the paths below it in place of the daemon's checks.
+	Ready http.Handler
+	// Refuse, if not nil, writes the 429 response to a client that is over a limit, in the protocol's own format.
+	// Retry-After is set already. The default is a problem document.
+	Refuse func(http.ResponseWriter, *http.Request, *reason.Error)
+	// Tune, if not nil, changes the timeouts or protocols of each server before it is used.
+	Tune func(*http.Server)
+}
+
+// A Port is an open Listener. It accepts the connections that are within the limits.
+type Port struct {
+	net.Listener
+
+	daemon  *Daemon
+	cfg     Listener
+	proxies proxies
+	limiter *limiter
+	metrics portMetrics
+
+	server   *http.Server       // nil if the caller of Open serves the port
+	requests context.Context    // the base of each request's context
+	abort    context.CancelFunc // ends requests
+	handling sync.RWMutex       // read-locked by each request, and locked for good by shutDown
+}
+
+// Listen opens a listener, and serves handler there once the daemon has started.
+func (d *Daemon) Listen(l Listener, handler http.Handler) (net.Addr, error) {
+	p, err := d.add(l, handler)
+	if err != nil {
+		return nil, err
+	}
+	return p.Addr(), nil
+}
+
+// Open opens a listener for a caller that accepts the connections and runs their TLS handshakes itself. The caller
+// serves them with [Port.NewServer]. Stop closes the port, and the caller must then close its connections.
+func (d *Daemon) Open(l Listener) (*Port, error) { return d.add(l, nil) }
+
+// add opens a public listener that Stop will close. It serves handler there, unless that is nil.
+func (d *Daemon) add(l Listener, handler http.Handler) (*Port, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.stopping.Err() != nil {
+		return nil, errors.New("the daemon is stopping")
+	}
+	p, err := d.open(l, d.settings.Limits, d.proxies)
+	if err != nil {
+		return nil, err
+	}
+	if d.ports = append(d.ports, p); handler != nil {
+		p.serve(handler)
+	}
+	return p, nil
+}
+
+func (d *Daemon) open(l Listener, configured Limits, trusted proxies) (p *Port, err error) {
+	p = &Port{daemon: d, cfg: l, proxies: trusted, limiter: newLimiter(configured, l.Limits), metrics: d.traffic.of(l.Name)}
+	if socket, ok := strings.CutPrefix(l.Address, unixPrefix); ok {
+		p.Listener, err = listenUnix(d.settings.Path(socket))
+	} else {
+		p.Listener, err = d.listen(l.Address)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", l.Name, err)
+	}
+	p.requests, p.abort = context.WithCancel(context.Background())
+	return p, nil
+}
+
+// listenUnix listens on a socket that only the process's user and group can use. It replaces a socket that a crash left.
+func listenUnix(path string) (net.Listener, error) {
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
+		if conn, err := net.Dial("unix", path); err == nil {
+			return nil, errors.Join(fmt.Errorf("another process listens on %s", path), conn.Close())
+		}
+		if err := os.Remove(path); err != nil {
+			return nil, err
+		}
+	}
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(path, 0o660); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
+// serve answers requests from the start of the daemon until shutDown.
+func (p *Port) serve(handler http.Handler) {
+	p.server = p.NewServer(handler)
+	var l net.Listener = p
+	if p.cfg.TLS != nil {
+		l = tls.NewListener(p, p.cfg.TLS)
+	}
+	go func() {
+		if !p.daemon.awaitStart() {
+			return
+		}
+		if err := p.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			p.daemon.Fail(fmt.Errorf("serving %s: %w", p.Addr(), err))
+		}
+	}()
+}
+
+// shutDown closes the port, gives its requests some time to finish, and returns when no handler is running.
+func (p *Port) shutDown(grace time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), grace)
+	defer cancel()
+	defer context.AfterFunc(ctx, p.abort)()
+	if p.server != nil && p.server.Shutdown(ctx) != nil {
+		_ = p.server.Close() // It can only fail to close the listener again.
+	}
+	_ = p.Close() // The server has closed it, unless it never ran.
+	p.handling.Lock()
+	p.abort()
+}
+
+// Accept implements net.Listener. It closes the connections that are over a limit.
+func (p *Port) Accept() (net.Conn, error) {
+	for {
+		raw, err := p.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if !p.limiter.connect() {
+			p.metrics.limited.WithLabelValues("connections").Inc()
+			_ = raw.Close() // It was never used.
+			continue
+		}
+		p.metrics.connections.Inc()
+		c := &conn{Conn: raw, port: p}
+		if p.proxies.method(addressOf(raw.RemoteAddr().String())) == ProxyProtocol {
+			// The first Read waits for the header, so that a silent connection does not hold up the others.
+			c.Conn = proxyproto.NewConn(raw, proxyproto.WithPolicy(proxyproto.REQUIRE), proxyproto.SetReadHeaderTimeout(headerTimeout))
+			return c, nil
+		}
+		if c.admit() {
+			return c, nil
+		}
+		_ = c.Close() // It was never used.
+	}
+}
+
+// A conn counts against the limits of its port until it is closed.
+type conn struct {
+	net.Conn
+	port *Port
+
+	admitting, closing sync.Once
+	admitted           bool
+	client             *usage // nil if the connection counts against no client
+}
+
+// admit counts the connection against its client when it is first called, and reports whether the limit allows it.
+func (c *conn) admit() bool {
+	c.admitting.Do(func() {
+		ip := addressOf(c.RemoteAddr().String())
+		if c.port.proxies.method(ip) != "" { // A proxy's connections carry the requests of many clients.
+			c.admitted = true
+		} else if c.client, c.admitted = c.port.limiter.attribute(ip, time.Now()); !c.admitted {
+			c.port.metrics.limited.WithLabelValues("client_connections").Inc()
+		}
+	})
+	return c.admitted
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	if !c.admit() {
+		_ = c.Close() // The client gets no answer, like one that Accept refuses.
+	}
+	return c.Conn.Read(b)
+}
+
+func (c *conn) Close() error {
+	err := c.Conn.Close()
+	c.closing.Do(func() {
+		c.admitting.Do(func() {}) // waits for a call of admit in progress, and prevents a later one
+		c.port.limiter.disconnect(c.client)
+		c.port.metrics.connections.Dec()
+	})
+	return err
+}
