@@ -12,4 +12,6 @@ var cosignBugs = []bug{
 		[]edit{{"	case next.Sealed < old.Sealed, next.Log < old.Log:\n", "	case next.Log < old.Log:\n"}}, "ledger/cosign", "TestNeverBreaksPromises"},
 	{"sign-smaller", "a key never signs a smaller tree than before", "ledger/cosign/contradiction.go",
 		[]edit{{"(st.Size < l.Size || st.Height < l.Height):", "st.Height < l.Height:"}}, "ledger/cosign", "TestNeverContradicts"},
+	{"second-root", "a member never signs two roots at one size", "ledger/cosign/contradiction.go",
+		[]edit{{"(st.Root != l.Root || st.Header != l.Header):", "st.Header != l.Header:"}}, "ledger/cosign", "TestRefusesSecondRootAtOneSize"},
 }

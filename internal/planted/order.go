@@ -2,6 +2,8 @@ package main
 
 // orderBugs are the bugs planted in ledger/order.
 var orderBugs = []bug{
+	{"heartbeat-after-close", "no heartbeat uses the store after it is closed", "ledger/order/rafttransport.go",
+		[]edit{{"t.whileOpen(func() error { (*handle)(rpc); return nil }); err", "func() error { (*handle)(rpc); return nil }(); err"}}, "ledger/order", "TestCloseWaitsForHeartbeats"},
 	{"leads-from-an-old-block", "a member that fetched the newest block from its peers can lead", "ledger/order/raftlead.go",
 		[]edit{{"r.app.Assemble(ctx, r.newest(), term, txs)", "r.app.Assemble(ctx, r.delivered(), term, txs)"}}, "ledger/order", "TestRaftLeadsWhatItFetched"},
 	{"back-and-told-nothing", "a member that was offline receives blocks as soon as it returns", "ledger/order/rafttransport.go",

@@ -21,9 +21,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestBugsFit checks that the text that each bug replaces occurs exactly once.
+// TestBugsFit checks that the text that each bug replaces occurs exactly once. It runs in the gate, so that a change
+// that renames such code also updates the bug.
 func TestBugsFit(t *testing.T) {
-	testtier.Soak(t)
 	names := map[string]bool{}
 	for _, b := range bugs {
 		if names[b.name] || len(b.edits) == 0 {

@@ -286,7 +286,7 @@ func ExplainOpen(err error) error {
 	switch {
 	case errors.Is(err, node.ErrNotInitialised):
 		return input.Usage(fmt.Errorf("data: %w; run quorate init if this member has never run, or quorate recover if it lost its data", err))
-	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved):
+	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved), errors.Is(err, node.ErrPlatform):
 		return input.Usage(err)
 	case errors.Is(err, layout.ErrDamaged):
 		return input.Usage(fmt.Errorf("data: %w; run quorate fsck for details, and see docs/guides/member/operations.md to recover", err))

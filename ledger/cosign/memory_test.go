@@ -146,6 +146,42 @@ func TestNeverContradicts(t *testing.T) {
 	}
 }
 
+// TestRefusesSecondRootAtOneSize checks that nothing but the root needs to differ for a refusal. It covers both file
+// formats, a restart, and a member that has replaced its key.
+func TestRefusesSecondRootAtOneSize(t *testing.T) {
+	for name, promises := range map[string]*commit.Promises{"one member": nil, "several members": {}} {
+		t.Run(name, func(t *testing.T) {
+			cfg := config(mem(t), true)
+			cfg.Keys = append(cfg.Keys, ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, 32)))
+			first, second := statement(5), statement(5)
+			second.Root[31] ^= 1
+			for _, when := range []string{"at first", "after a restart"} {
+				s, err := cosign.Open(cfg)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if when == "at first" {
+					if _, err := s.Sign(commit.Sign{Statement: first, Key: ownKey, Promises: promises}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				for i, key := range s.VKeys() {
+					out, err := s.Sign(commit.Sign{Statement: second, Key: key, Promises: promises})
+					if !errors.Is(err, cosign.ErrContradiction) || len(out.Signed.Signature.Bytes) > 0 {
+						t.Errorf("%s, key %d: got signature %x and error %v", when, i, out.Signed.Signature.Bytes, err)
+					}
+				}
+				if got := s.Last().Statement; got != first {
+					t.Errorf("%s: the memory has %+v", when, got)
+				}
+				if err := s.Close(); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
 // TestCrashInSign crashes at every step of Sign: the memory is the old or the new, whole, and the new once Sign
 // returned.
 func TestCrashInSign(t *testing.T) {

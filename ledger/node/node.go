@@ -8,6 +8,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -90,6 +92,8 @@ type Config struct {
 
 	dial   func(log uint64, dial dialFunc) dialFunc // lets tests alter the leader's Raft traffic
 	orders func(order.App) order.App                // lets tests alter how the leader builds blocks
+
+	intBits int // lets tests pretend to be a 32-bit build
 }
 
 // dialFunc connects to a member's orderer.
@@ -98,6 +102,18 @@ type dialFunc = func(ctx context.Context, member string) (net.Conn, error)
 // ErrNotInitialised means that the directory was never initialised or was wiped. A wiped member must recover with
 // Config.Rejoin, and must not start from scratch with the same keys.
 var ErrNotInitialised = errors.New("the node's directory is not initialised")
+
+// ErrPlatform means that this build cannot run a node.
+var ErrPlatform = errors.New("a node needs a 64-bit system")
+
+// checkPlatform refuses a build whose int has fewer than 64 bits. Sizes overflow at different values there, so the
+// member could reach other results than its peers and cosign them.
+func checkPlatform(intBits int) error {
+	if intBits < 64 {
+		return fmt.Errorf("%w, but this is a %d-bit build; install the build for amd64 or arm64", ErrPlatform, intBits)
+	}
+	return nil
+}
 
 // Node is a running node. It implements ledger.Reader and ledger.Submitter, and is safe for concurrent use.
 type Node struct {
@@ -201,6 +217,9 @@ type answer struct {
 
 // Open starts a node on an initialised directory (step 11 of the commit path).
 func Open(ctx context.Context, cfg Config) (*Node, error) {
+	if err := checkPlatform(cmp.Or(cfg.intBits, strconv.IntSize)); err != nil {
+		return nil, err
+	}
 	if cfg.Resign == 0 {
 		cfg.Resign = 30 * time.Second
 	}

@@ -45,7 +45,7 @@ type transport struct {
 	begin       time.Time
 	leadership  atomic.Pointer[context.Context] // ends with this member's leadership; nil if it has never led
 	close       sync.Once
-	appCalls    sync.WaitGroup // running calls into the app; Add is guarded by mu
+	calls       sync.WaitGroup // running calls of whileOpen; Add is guarded by mu
 	onHeartbeat atomic.Pointer[func(raft.RPC)]
 }
 
@@ -137,19 +137,27 @@ func (t *transport) peer(m string) *peerTransport {
 	}
 	s := &stream{peer: m, dial: t.cfg.Dial, accept: make(chan net.Conn), large: make(chan struct{}, maxLarge), ended: t.ended, quit: make(chan struct{})}
 	p := &peerTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: messageTimeout, Logger: t.library}), s, make(chan struct{}, 1)}
-	p.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if !t.admit(m, rpc) {
-			return
-		}
-		if h := t.onHeartbeat.Load(); h != nil {
-			(*h)(rpc)
-		} else {
-			t.pass(rpc) // the library has not started yet; queue the heartbeat so that the leader does not time out
-		}
-	})
+	p.SetHeartbeatHandler(func(rpc raft.RPC) { t.heartbeat(m, rpc) })
 	t.peers[m] = p
 	go t.merge(m, p)
 	return p
+}
+
+// heartbeat passes a peer's heartbeat to the library. The library handles it on the connection's goroutine, which its
+// shutdown does not wait for, and panics if it cannot store a new term. Close must therefore wait for the handler,
+// because the store is closed next.
+func (t *transport) heartbeat(peer string, rpc raft.RPC) {
+	if !t.admit(peer, rpc) {
+		return
+	}
+	handle := t.onHeartbeat.Load()
+	if handle == nil {
+		t.pass(rpc) // the library has not started yet; queue the heartbeat so that the leader does not time out
+		return
+	}
+	if err := t.whileOpen(func() error { (*handle)(rpc); return nil }); err != nil {
+		rpc.Respond(nil, err)
+	}
 }
 
 // accept passes each incoming connection to the transport of its authenticated peer.
@@ -208,7 +216,7 @@ func (t *transport) admit(peer string, rpc raft.RPC) bool {
 		t.refuse(peer, rpc, errDeposed)
 		return false
 	}
-	if err := t.callApp(func() error { return t.vet.message(peer, rpc.Command) }); err != nil {
+	if err := t.whileOpen(func() error { return t.vet.message(peer, rpc.Command) }); err != nil {
 		t.refuse(peer, rpc, err)
 		return false
 	}
@@ -227,8 +235,8 @@ func (t *transport) admit(peer string, rpc raft.RPC) bool {
 	}
 }
 
-// callApp runs ask, which calls into the app, unless the transport is closed. Close waits for running calls.
-func (t *transport) callApp(ask func() error) error {
+// whileOpen runs ask, which uses the app or the store, unless the transport is closed. Close waits for running calls.
+func (t *transport) whileOpen(ask func() error) error {
 	t.mu.Lock()
 	select {
 	case <-t.quit:
@@ -236,9 +244,9 @@ func (t *transport) callApp(ask func() error) error {
 		return ErrStopped
 	default:
 	}
-	t.appCalls.Add(1)
+	t.calls.Add(1)
 	t.mu.Unlock()
-	defer t.appCalls.Done()
+	defer t.calls.Done()
 	return ask()
 }
 
@@ -261,7 +269,7 @@ func (t *transport) install(peer string, in *raft.InstallSnapshotRequest, rpc ra
 		err = errSnapshot
 	}
 	if err == nil {
-		err = t.callApp(func() error { return t.snapshot(peer, in, raw) })
+		err = t.whileOpen(func() error { return t.snapshot(peer, in, raw) })
 	}
 	if errors.Is(err, errSnapshotApplied) { // report success, so that the leader continues after the snapshot
 		term := t.vet.term()
@@ -496,7 +504,7 @@ func (t *transport) Close() error {
 			errs = append(errs, p.Close()) // also closes its stream
 		}
 		t.mu.Unlock()
-		t.appCalls.Wait()
+		t.calls.Wait()
 		// Close does not wait for goroutines that are reading a snapshot. They end when the connection's owner closes
 		// it.
 	})
