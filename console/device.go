@@ -37,7 +37,7 @@ func (r *request) readCertificate(at uint64, standing ledger.Standing) *certific
 		return nil
 	}
 	var err error
-	if c.Certificate, err = index.ReadCertificate(p); !r.ok(err) {
+	if c.Certificate, err = p.Parse(); !r.ok(err) {
 		return nil
 	}
 	return c

@@ -2,8 +2,6 @@ package enroll
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,119 +9,68 @@ import (
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 const (
-	longPoll       = 10 * time.Second       // how long a node may delay its answer while it waits for new log entries
-	followPause    = 250 * time.Millisecond // between reads, so that a busy log is read in pages
-	unsavedEntries = 10_000                 // the most log entries that a restart reads again
+	followPause    = 250 * time.Millisecond // between two looks at the mirror
+	maxRevocations = 1000                   // recorded in one SQL transaction
 )
 
-// A logReader brings the journal up to date with the log.
-type logReader struct {
-	*Service
-	feed  *client.Follower // nil before the first read, and after a page that was not recorded
-	saved uint64           // the position in the database
-}
-
-// follow records in the journal what the log says about the CA's certificates.
+// follow records in the journal what the mirror says about the CA's certificates.
 func (s *Service) follow(ctx context.Context) {
-	s.repeat(ctx, "follow the log", followPause, (&logReader{Service: s}).readToEnd)
+	var next uint64 // log index of the first entry that this instance has not considered
+	s.repeat(ctx, "record revocations", followPause, func(ctx context.Context) error {
+		return s.cfg.Mirror.Read(func(state *mirror.State) error {
+			if state.LastChange >= next {
+				if err := s.recordChanges(ctx, state); err != nil {
+					return err
+				}
+			}
+			next = state.Size
+			return nil
+		})
+	})
 }
 
-func (r *logReader) readToEnd(ctx context.Context) error {
-	if r.feed == nil {
-		if err := r.open(ctx); err != nil {
-			return err
-		}
+// recordChanges applies the revocations after the journal's position, and stores the new position in the same
+// transaction. The instances share that position, so one whose mirror is behind it has nothing to do.
+func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error {
+	var from uint64
+	err := s.cfg.DB.QueryRowContext(ctx, `SELECT COALESCE(MAX(size), 0) FROM enroll_position`).Scan(&from)
+	if err != nil || state.Size <= from {
+		return err
 	}
-	for wait := longPoll; ; wait = 0 {
-		page, err := r.feed.Next(ctx, wait)
+	var revoked []uint64
+	for c, err := range state.Changes(from) {
 		if err != nil {
 			return err
 		}
-		position := r.feed.Known()
-		if err := r.record(ctx, page.Events, position); err != nil {
-			r.feed = nil
+		if c.Status == ledger.Revoked {
+			revoked = append(revoked, c.Index)
+		}
+	}
+	for ; len(revoked) > maxRevocations; revoked = revoked[maxRevocations:] { // Repeating these is harmless.
+		if err := s.journal.write(ctx, func(t *store.Tx) { markRevoked(t, revoked[:maxRevocations]) }); err != nil {
 			return err
 		}
-		if position.Size == page.Size {
-			return nil
+	}
+	return s.journal.write(ctx, func(t *store.Tx) {
+		markRevoked(t, revoked)
+		// A bulk revocation of devices leaves their operator certificates good, so every live one is checked again.
+		if bulk := state.LastBulkRevocation(); bulk > 0 && bulk >= from {
+			t.Change(`UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
+				AND (state <> 'published' OR not_after > $2)`, int64(bulk), s.cfg.Now().UnixMilli())
 		}
-	}
-}
-
-// open continues at the stored position. Without one, it starts at the end of the log and has every certificate checked
-// again, which is cheaper than reading the whole log.
-func (r *logReader) open(ctx context.Context) error {
-	var root []byte
-	err := r.cfg.DB.QueryRowContext(ctx, `SELECT size, root FROM enroll_position`).Scan(&r.saved, &root)
-	if err == nil && len(root) == len(ledger.Hash{}) {
-		r.feed, err = r.cfg.Ledger.Follow(ctx, r.saved, (*ledger.Hash)(root))
-		return err
-	}
-	if err != nil && !errors.Is(err, sql.ErrNoRows) {
-		return err
-	}
-	head, err := r.cfg.Ledger.Head(ctx)
-	if err != nil {
-		return err
-	}
-	if err := r.journal.write(ctx, func(t *store.Tx) { r.recheckAll(t, head.Size-1) }); err != nil {
-		return err
-	}
-	r.saved = 0
-	r.feed, err = r.cfg.Ledger.Follow(ctx, head.Size, nil)
-	return err
-}
-
-// recheckAll marks every live certificate, so that its status is read again in a state that includes the given log
-// entry.
-func (r *logReader) recheckAll(t *store.Tx, index uint64) {
-	t.Change(`UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
-		AND (state <> 'published' OR not_after > $2)`, int64(index), r.cfg.Now().UnixMilli())
-}
-
-// record applies a page of the log to the journal, and stores the new position in the same transaction.
-func (r *logReader) record(ctx context.Context, events []wire.Event, position tlog.Checkpoint) error {
-	revoked, bulk := revocations(events)
-	if len(revoked) == 0 && bulk == 0 && r.saved > 0 && position.Size-r.saved < unsavedEntries {
-		return nil
-	}
-	err := r.journal.write(ctx, func(t *store.Tx) {
-		for _, run := range revoked {
-			t.Change(setRevoked+`log_index >= $1 AND log_index < $2`, int64(run.First), int64(run.First+run.Count))
-		}
-		if bulk != 0 {
-			r.recheckAll(t, bulk)
-		}
-		t.Change(`INSERT INTO enroll_position (id, size, root) VALUES (1, $1, $2)
-			ON CONFLICT (id) DO UPDATE SET size = $1, root = $2 WHERE enroll_position.size < $1`, int64(position.Size), position.Root[:])
+		t.Change(`INSERT INTO enroll_position (id, size) VALUES (1, $1)
+			ON CONFLICT (id) DO UPDATE SET size = $1 WHERE enroll_position.size < $1`, int64(state.Size))
 	})
-	if err == nil {
-		r.saved = position.Size
-	}
-	return err
 }
 
-// revocations returns the log entries that the events revoke by name, and the index of the last bulk revocation or 0.
-// A bulk revocation does not name what it revokes.
-func revocations(events []wire.Event) (revoked []wire.StatusRun, bulk uint64) {
-	for _, event := range events {
-		if event.Change != nil {
-			for _, run := range event.Change.Leaves {
-				if run.Status == ledger.Revoked.String() {
-					revoked = append(revoked, run)
-				}
-			}
-		}
-		if slices.ContainsFunc(event.CutOffs, func(c wire.CutOffEffect) bool { return c.Leaves > 0 }) {
-			bulk = event.Leaf
-		}
+func markRevoked(t *store.Tx, indexes []uint64) {
+	for _, index := range indexes {
+		t.Change(setRevoked+`log_index = $1`, int64(index))
 	}
-	return revoked, bulk
 }
 
 // recheckCertificates reads the status of the marked certificates and of their devices. It schedules the revocation of

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 const (
@@ -29,8 +30,6 @@ type Ledger interface {
 	Standings(ctx context.Context, leaves []uint64, at uint64) (map[uint64]*client.Standing, error)
 	Namespaces(ctx context.Context) ([]client.Namespace, error)
 	Authorities(ctx context.Context) ([]client.Authority, error)
-	Head(ctx context.Context) (ledger.Head, error)
-	Follow(ctx context.Context, from uint64, root *ledger.Hash) (*client.Follower, error)
 }
 
 // Publisher writes to the ledger with the operator's service key. A [client.Operator] is a Publisher.
@@ -45,6 +44,8 @@ type Config struct {
 	Authority *authority.Authority // its issuing CA must be registered for Operator
 	Ledger    Ledger
 	Publisher Publisher
+	// Mirror shows which certificates are revoked. It must be limited to the issuing CA. The caller runs and closes it.
+	Mirror *mirror.Mirror
 	// DB is a database from servicedb.Open. Several instances with the same CA may share it.
 	DB *sql.DB
 	// MaxAge is how old a node's proof of a client's status may be. Zero means 15 minutes.
@@ -72,8 +73,9 @@ var _ Issuer = (*Service)(nil)
 
 // New returns a Service. It contacts neither the ledger nor the database.
 func New(cfg Config) (*Service, error) {
-	if cfg.Operator == (ledger.OrgID{}) || cfg.Authority == nil || cfg.Ledger == nil || cfg.Publisher == nil || cfg.DB == nil {
-		return nil, errors.New("enroll: the configuration needs Operator, Authority, Ledger, Publisher and DB")
+	if cfg.Operator == (ledger.OrgID{}) || cfg.Authority == nil || cfg.Ledger == nil || cfg.Publisher == nil ||
+		cfg.Mirror == nil || cfg.DB == nil {
+		return nil, errors.New("enroll: the configuration needs Operator, Authority, Ledger, Publisher, Mirror and DB")
 	}
 	if cfg.MaxAge == 0 {
 		cfg.MaxAge = 15 * time.Minute
@@ -94,7 +96,7 @@ func New(cfg Config) (*Service, error) {
 }
 
 // Run serves requests and does the background work until ctx ends. It finishes the requests that any instance left
-// behind, revokes unconfirmed certificates, and follows the log for revocations. Call it once.
+// behind, revokes unconfirmed certificates, and records the mirror's revocations. Call it once.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.maintain(ctx) })

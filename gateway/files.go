@@ -134,7 +134,7 @@ func (w *fileWriter) update(ctx context.Context) error {
 func (w *fileWriter) checkRegistered(s *mirror.State) error {
 	owners := make([]string, len(w.chains))
 	for i, chain := range w.chains {
-		owner, err := s.Get(caKey(chain[0].Raw))
+		owner, err := s.Get(hookName, caKey(chain[0].Raw))
 		if err != nil {
 			return err
 		}

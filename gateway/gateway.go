@@ -50,7 +50,7 @@ type Gateway struct {
 	now          func() time.Time
 	started      time.Time
 	http         *http.Client // fetches CRLs
-	view         *mirror.View
+	view         *mirror.Mirror
 	metrics      metrics
 	parts        []*part
 	filesWritten atomic.Bool
@@ -147,7 +147,7 @@ func (g *Gateway) openView() error {
 		return err
 	}
 	g.view, err = mirror.Open(mirror.Config{Client: c, Dir: filepath.Join(g.cfg.path(g.cfg.State), "view"), MaxAge: maxAge,
-		Hook: mirror.Hook{Name: "gateway", Apply: index}, Log: g.log})
+		Hooks: []mirror.Hook{{Name: hookName, Apply: index}}, Log: g.log})
 	return err
 }
 

@@ -13,6 +13,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
+// hookName names the gateway's records in the mirror.
+const hookName = "gateway"
+
 // The gateway's own records in the view.
 const (
 	keyCA   = 'c' // SHA-256 of a registered CA certificate -> short name of its owner
@@ -86,7 +89,7 @@ func subjectIdentity(der []byte) string {
 // certificatesNamed returns the CA-issued certificates that have an IKE identity and that expire after a time.
 func certificatesNamed(s *mirror.State, identity string, after time.Time) (out []*mirror.Certificate, err error) {
 	prefix := nameKey(identity)
-	for r, err := range s.Scan(prefix) {
+	for r, err := range s.Scan(hookName, prefix) {
 		if err != nil {
 			return nil, err
 		}

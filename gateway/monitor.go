@@ -21,7 +21,7 @@ type metrics struct {
 	up       *prometheus.GaugeVec
 }
 
-func newMetrics(v *mirror.View) metrics {
+func newMetrics(v *mirror.Mirror) metrics {
 	m := metrics{registry: prometheus.NewRegistry()}
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	with := promauto.With(m.registry)

@@ -45,7 +45,7 @@ type FollowerConfig struct {
 // A Follower keeps a View current. Only its method View is safe for concurrent use.
 type Follower struct {
 	cfg     FollowerConfig
-	ledger  *mirror.View
+	ledger  *mirror.Mirror
 	current atomic.Pointer[View]
 
 	revision []byte // of the records that anchors and links were read from
@@ -60,7 +60,7 @@ type Follower struct {
 // OpenFollower opens the stored copy of the ledger. It contacts no node.
 func OpenFollower(cfg FollowerConfig) (*Follower, error) {
 	v, err := mirror.Open(mirror.Config{Client: cfg.Client, Dir: filepath.Join(string(cfg.Store), "views", cfg.Name),
-		MaxAge: cfg.MaxAge, Hook: mirror.Hook{Name: Name, Apply: record}, Log: cfg.Log})
+		MaxAge: cfg.MaxAge, Hooks: []mirror.Hook{{Name: Name, Apply: record}}, Log: cfg.Log})
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (f *Follower) readLedger() (changed bool, _ error) {
 		return len(f.cfg.Local) == 0 || slices.Contains(f.cfg.Local, l.Visited.PLMN) || slices.Contains(f.cfg.Local, l.Home.PLMN)
 	}
 	err := f.ledger.Read(func(s *mirror.State) error {
-		revision, err := s.Get([]byte(keyRevision))
+		revision, err := s.Get(Name, []byte(keyRevision))
 		if changed = f.revision == nil || !bytes.Equal(revision, f.revision); err != nil || !changed {
 			return err
 		}
@@ -192,7 +192,7 @@ func (f *Follower) readTerms() (found bool) {
 }
 
 // newest looks certificates up in the newest state of the ledger.
-type newest struct{ ledger *mirror.View }
+type newest struct{ ledger *mirror.Mirror }
 
 func (n newest) Lookup(hash ledger.Hash) (c *mirror.Certificate, err error) {
 	err = n.ledger.Read(func(s *mirror.State) error {

@@ -45,13 +45,17 @@ type proposalRecord struct {
 
 func key(prefix string, id []byte) []byte { return append([]byte(prefix), id...) }
 
-type reader interface {
-	Get(key []byte) ([]byte, error)
+// A getter returns the value of a key, or nil.
+type getter func(key []byte) ([]byte, error)
+
+// recordsOf returns the getter for the records in a state.
+func recordsOf(s *mirror.State) getter {
+	return func(key []byte) ([]byte, error) { return s.Get(Name, key) }
 }
 
 // load decodes a record into v and reports whether it exists.
-func load(r reader, key []byte, v any) (bool, error) {
-	value, err := r.Get(key)
+func load(get getter, key []byte, v any) (bool, error) {
+	value, err := get(key)
 	if err != nil || value == nil {
 		return false, err
 	}
@@ -127,7 +131,7 @@ func (r recorder) registerCA(ca *ledger.CA) error {
 	}
 	for _, id := range ca.Namespaces {
 		var n namespaceRecord
-		found, err := load(r, key(keyNamespace, id[:]), &n)
+		found, err := load(r.Get, key(keyNamespace, id[:]), &n)
 		if found && err == nil && r.entry.Op.Effects.Time > n.Due {
 			n.Owner = ca.Owner // the members have just checked that
 			err = r.put(key(keyNamespace, id[:]), n)
@@ -143,7 +147,7 @@ func (r recorder) registerCA(ca *ledger.CA) error {
 // disown records that a namespace ends or gets a new owner.
 func (r recorder) disown(id ledger.OrgID, due ledger.Millis) error {
 	var n namespaceRecord
-	if found, err := load(r, key(keyNamespace, id[:]), &n); !found || err != nil {
+	if found, err := load(r.Get, key(keyNamespace, id[:]), &n); !found || err != nil {
 		return err
 	}
 	return r.put(key(keyNamespace, id[:]), namespaceRecord{Value: n.Value, Due: max(due, n.Due)})
@@ -179,7 +183,7 @@ func (r recorder) propose(p *ledger.Propose) error {
 
 func (r recorder) approve(proposal uint64) error {
 	var p proposalRecord
-	found, err := load(r, proposalKey(proposal), &p)
+	found, err := load(r.Get, proposalKey(proposal), &p)
 	if !found || err != nil {
 		return err
 	}
@@ -194,7 +198,7 @@ func (r recorder) approve(proposal uint64) error {
 
 // readAnchors returns the anchors that the PKI still supports.
 func readAnchors(s *mirror.State) (anchors []*Anchor, err error) {
-	for record, err := range s.Scan([]byte(keyValue + "anchor/")) {
+	for record, err := range s.Scan(Name, []byte(keyValue+"anchor/")) {
 		var stored struct {
 			PLMN         string   `cbor:"plmn"`
 			Organisation string   `cbor:"organisation"`
@@ -237,16 +241,16 @@ func validChain(ca []byte, above [][]byte) (chain []*x509.Certificate) {
 // CA's key is free of bulk revocations.
 func supported(s *mirror.State, a *Anchor) (bool, error) {
 	var ca caRecord
-	if found, err := load(s, key(keyCA, a.Hash[:]), &ca); !found || err != nil || s.Organisation(ca.Owner) != a.Organisation {
+	if found, err := load(recordsOf(s), key(keyCA, a.Hash[:]), &ca); !found || err != nil || s.Organisation(ca.Owner) != a.Organisation {
 		return false, err
 	}
 	keyID := ledger.Sum(a.Chain[0].RawSubjectPublicKeyInfo)
-	if cut, err := s.Get(key(keyCut, keyID[:])); cut != nil || err != nil {
+	if cut, err := s.Get(Name, key(keyCut, keyID[:])); cut != nil || err != nil {
 		return false, err
 	}
 	for _, id := range ca.Namespaces {
 		var n namespaceRecord
-		if _, err := load(s, key(keyNamespace, id[:]), &n); err != nil {
+		if _, err := load(recordsOf(s), key(keyNamespace, id[:]), &n); err != nil {
 			return false, err
 		}
 		if n.Value == a.PLMN.Network().namespace() && n.Owner == ca.Owner {
@@ -263,7 +267,7 @@ func readLinks(s *mirror.State, wanted func(*Link) bool) (links []*Link, err err
 		Organisation string `cbor:"organisation"`
 		Key          []byte `cbor:"key"`
 	}
-	for record, err := range s.Scan([]byte(keyValue + "link/")) {
+	for record, err := range s.Scan(Name, []byte(keyValue+"link/")) {
 		var stored struct {
 			ID          ID       `cbor:"id"`
 			Visited     party    `cbor:"visited"`
@@ -289,7 +293,7 @@ func readLinks(s *mirror.State, wanted func(*Link) bool) (links []*Link, err err
 		}
 		for _, signer := range [][]byte{stored.Visited.Key, stored.Home.Key} {
 			var at ledger.Millis
-			if cut, err := load(s, key(keyCut, signer), &at); err != nil {
+			if cut, err := load(recordsOf(s), key(keyCut, signer), &at); err != nil {
 				return nil, err
 			} else if cut {
 				l.Ended = true

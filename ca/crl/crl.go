@@ -1,7 +1,7 @@
 // Package crl produces certificate revocation lists (RFC 5280 section 5) for a CA that is registered on the ledger.
 //
-// A [Follower] reads the log through the verifying client and keeps the CA's revoked and suspended certificates as a
-// [State]. A [Signer] turns a State into CRLs, one for each shard of a [Layout]. [NewHandler] serves them over HTTP.
+// A [Tracker] reads the CA's revoked and suspended certificates from a verified mirror of the ledger, as a [State]. A
+// [Signer] turns a State into CRLs, one for each shard of a [Layout]. [NewHandler] serves them over HTTP.
 //
 // A CRL is dated by the ledger's cosignatures and never by the local clock. While the nodes are unreachable the last
 // CRL stays as it is and eventually expires, so old knowledge never looks new.
@@ -146,7 +146,7 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 		if layout.Shard(e.Serial) != shard || e.NotAfter.Add(s.cfg.Lifetime).Before(state.AsOf) {
 			continue
 		}
-		if e.Since.After(state.AsOf) { // a status proof may be newer than the checkpoint
+		if e.Since.After(state.AsOf) { // the mirror may be past the checkpoint
 			e.Since = state.AsOf
 		}
 		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries,

@@ -51,7 +51,7 @@ func wantListed(t *testing.T, list *x509.RevocationList, want reasons) {
 
 type fixedSource struct{ state *crl.State }
 
-func (s *fixedSource) State() *crl.State { return s.state }
+func (s *fixedSource) State() (*crl.State, error) { return s.state, nil }
 
 func TestHandler(t *testing.T) {
 	key, source, now := newKey(), new(fixedSource), time.Now().Truncate(time.Second)

@@ -16,14 +16,14 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Source supplies the newest State, or nil if it has none yet. A *Follower is a Source.
+// A Source supplies the newest State, or nil if it has none yet. A *Tracker is a Source.
 type Source interface {
-	State() *State
+	State() (*State, error)
 }
 
 // NewHandler returns a handler that serves each shard in DER at any path that ends in its FileName. It signs a shard on
 // the first request after the source's entries have changed, and otherwise at most once a minute. It answers 503 until
-// the source has a state. The logger receives signing failures and may be nil.
+// the source has a state. The logger receives failures and may be nil.
 func NewHandler(signer *Signer, source Source, log *slog.Logger) http.Handler {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -75,8 +75,11 @@ func (h *handler) current(shard int) (der []byte, etag string) {
 	c := &h.shards[shard]
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	state := h.source.State()
-	if state == nil || state == c.checked {
+	state, err := h.source.State()
+	if err != nil {
+		h.log.Error("cannot read the revoked certificates", "error", err)
+	}
+	if state == nil || c.checked != nil && state.Size == c.checked.Size && state.AsOf.Equal(c.checked.AsOf) {
 		return c.der, c.etag
 	}
 	refresh := min(time.Minute, h.signer.cfg.Lifetime/4)

@@ -125,7 +125,7 @@ func (w *writer) note(topic Topic, entry uint64) error {
 
 // publish records a certificate. An identity certificate also creates or updates its device.
 func (w *writer) publish(p *ledger.Publish, effects *ledger.Effects, rekey bool) error {
-	cert, err := ReadCertificate(p)
+	cert, err := p.Parse()
 	if err != nil {
 		return err
 	}
@@ -162,17 +162,6 @@ func (w *writer) publish(p *ledger.Publish, effects *ledger.Effects, rekey bool)
 	})
 }
 
-// ReadCertificate parses the certificate of a publication in the way that the ledger did.
-func ReadCertificate(p *ledger.Publish) (*profile.Certificate, error) {
-	switch {
-	case p.Profile == ledger.OperatorProfile:
-		return profile.ParseOperator(p.Certificate)
-	case p.CA != nil:
-		return profile.ParseIssued(p.Certificate)
-	}
-	return profile.Parse(p.Certificate)
-}
-
 // Serial returns the name of the device that an identity certificate belongs to. For a network function, that is its
 // instance id. The publication's effects must name a device.
 func Serial(cert *profile.Certificate, effects *ledger.Effects) (serial string, instance bool) {
@@ -195,10 +184,7 @@ const selectCertificates = `SELECT entry, origin, device, status FROM certificat
 
 // applyRuns applies the status changes that an operation lists. Activations have a status too, but no row.
 func (w *writer) applyRuns(effects *ledger.Effects) error {
-	for _, run := range effects.Runs {
-		if run.First == w.at.size && run.Status == ledger.Good {
-			continue
-		}
+	for run := range effects.StatusChanges(w.at.size) {
 		rows, err := store.Collect(w.Context(), w, (*certificateRow).columns, selectCertificates, run.First, run.First+run.Count)
 		if err != nil {
 			return err
@@ -231,12 +217,9 @@ func (w *writer) sweep(effects *ledger.Effects) (done bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		for _, cut := range effects.Cuts {
-			if cut.Covers(c.entry, w.at.size, &o.effects) {
-				if err := w.setStatus(c, ledger.Revoked, effects.Time); err != nil {
-					return false, err
-				}
-				break
+		if effects.CutCovering(w.at.size, c.entry, &o.effects) != nil {
+			if err := w.setStatus(c, ledger.Revoked, effects.Time); err != nil {
+				return false, err
 			}
 		}
 	}

@@ -90,18 +90,7 @@ type certificate struct {
 
 // statusAfter returns the status that an operation gives the certificate, or ledger.NoStatus.
 func (c *certificate) statusAfter(e *entry) ledger.Status {
-	at := c.published.index
-	for _, run := range e.Op.Effects.Runs {
-		if run.First <= at && at-run.First < run.Count {
-			return run.Status
-		}
-	}
-	for _, cut := range e.Op.Effects.Cuts {
-		if cut.Covers(at, e.index, &c.published.Op.Effects) {
-			return ledger.Revoked
-		}
-	}
-	return ledger.NoStatus
+	return e.Op.Effects.StatusOf(e.index, c.published.index, &c.published.Op.Effects)
 }
 
 // concerns reports whether an entry publishes an identity certificate of the device, changes the status of one, or
@@ -126,7 +115,7 @@ func (d *device) apply(e *entry) error {
 	case *ledger.Retire:
 		d.retired = true
 	case *ledger.Publish, *ledger.Rekey:
-		parsed, err := profile.Read(ledger.PublicationOf(e.args).Certificate)
+		parsed, err := ledger.PublicationOf(e.args).Parse()
 		if err != nil {
 			return fmt.Errorf("reading the certificate of entry %d: %w", e.index, err)
 		}

@@ -3,14 +3,15 @@ package registry
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
-	"log/slog"
 	"slices"
-	"sync/atomic"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -18,11 +19,25 @@ import (
 // DefaultMaxAge is the default of Config.MaxAge.
 const DefaultMaxAge = 15 * time.Minute
 
-const (
-	longPoll   = 2 * time.Second        // how long a node may delay its answer while it waits for new entries
-	pause      = 100 * time.Millisecond // between updates, so that a busy log is read in pages
-	retryPause = time.Second            // after a failed update
-)
+// hookName names the registry's records in a mirror.
+const hookName = "registry"
+
+// Hook returns the hook that makes a mirror keep the current values of some contracts. A record's key is a
+// [ledger.ContractKey], and its value is the log index of the write in 8 bytes, followed by the contract's value.
+func Hook(contracts []string) mirror.Hook {
+	apply := func(tx *mirror.Tx, e *mirror.Entry) error {
+		w := e.Write
+		if w == nil || !slices.Contains(contracts, w.Contract) {
+			return nil
+		}
+		key := ledger.ContractKey(w.Contract, w.Key)
+		if len(w.Value) == 0 {
+			return tx.Delete(key)
+		}
+		return tx.Set(key, append(binary.BigEndian.AppendUint64(nil, e.Index), w.Value...))
+	}
+	return mirror.Hook{Name: hookName, Settings: strings.Join(slices.Sorted(slices.Values(contracts)), ","), Apply: apply}
+}
 
 // Config configures a Connection.
 type Config struct {
@@ -35,50 +50,32 @@ type Config struct {
 	OperatorID ledger.OrgID
 	// Contracts names the contracts whose values Get returns.
 	Contracts []string
-	// Path is the file of the local copy, which is created if it is missing. Each process needs its own. It is kept
-	// apart from the SQL database, because it is what that database is checked against.
-	Path string
+	// Mirror is the local copy, and must have the [Hook] for Contracts. It is kept apart from the SQL database, because
+	// it is what that database is checked against. The caller runs and closes it.
+	Mirror *mirror.Mirror
 	// MaxAge is how long the local copy stays usable without a newer cosigned checkpoint. The default is DefaultMaxAge.
 	MaxAge time.Duration
-	Logger *slog.Logger     // may be nil
 	Now    func() time.Time // the default is time.Now
 }
 
 // A Connection is a Ledger that is backed by a real consortium. It is safe for concurrent use.
-type Connection struct {
-	cfg      Config
-	copy     *localCopy
-	position atomic.Pointer[position]
+type Connection struct{ cfg Config }
 
-	turn chan struct{}    // holds a token while a goroutine reads the log
-	feed *client.Follower // at position.Size, or nil; guarded by turn
-}
-
-// Open opens the local copy without contacting a node. The caller should then start Run.
-func Open(cfg Config) (*Connection, error) {
+// New returns a Connection. It contacts no node.
+func New(cfg Config) *Connection {
 	cfg.MaxAge = cmp.Or(cfg.MaxAge, DefaultMaxAge)
-	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	local, err := openCopy(cfg.Path, cfg.Contracts)
-	if err != nil {
-		return nil, fmt.Errorf("opening the local copy of the ledger %s: %w", cfg.Path, err)
-	}
-	c := &Connection{cfg: cfg, copy: local, turn: make(chan struct{}, 1)}
-	c.position.Store(new(local.saved))
-	return c, nil
+	return &Connection{cfg}
 }
-
-// Close closes the local copy. Run must have returned.
-func (c *Connection) Close() error { return c.copy.db.Close() }
 
 // Operator implements Ledger.
 func (c *Connection) Operator() string { return c.cfg.Operator }
 
 // Check returns reason.RegistryStale if the local copy is too old to be used.
 func (c *Connection) Check() error {
-	switch asOf := c.position.Load().AsOf; {
+	switch asOf := c.cfg.Mirror.AsOf(); {
 	case asOf.IsZero():
 		return reason.New(reason.RegistryStale, "the log has not been read to its end yet")
 	case c.cfg.Now().Sub(asOf) > c.cfg.MaxAge:
@@ -92,13 +89,28 @@ func (c *Connection) Get(contract, key string) ([]byte, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
-	_, value, err := c.copy.get(contract, key)
+	_, value, err := c.get(contract, key)
 	return value, err
+}
+
+// get returns a value, or nil, and the log index of the entry that wrote it.
+func (c *Connection) get(contract, key string) (index uint64, value []byte, err error) {
+	if !slices.Contains(c.cfg.Contracts, contract) {
+		return 0, nil, fmt.Errorf("the local copy of the ledger does not include contract %s", contract)
+	}
+	err = c.cfg.Mirror.Read(func(s *mirror.State) error {
+		stored, err := s.Get(hookName, ledger.ContractKey(contract, []byte(key)))
+		if len(stored) > 8 {
+			index, value = binary.BigEndian.Uint64(stored), stored[8:]
+		}
+		return err
+	})
+	return index, value, err
 }
 
 // Prove implements Ledger.
 func (c *Connection) Prove(ctx context.Context, contract, key string) (*login.Evidence, error) {
-	index, value, err := c.copy.get(contract, key)
+	index, value, err := c.get(contract, key)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +131,7 @@ func (c *Connection) Prove(ctx context.Context, contract, key string) (*login.Ev
 // Call implements Ledger.
 func (c *Connection) Call(ctx context.Context, calls ...Call) ([]error, error) {
 	var refusals []error
-	var last uint64
+	var size uint64      // of a log that includes the calls
 	for len(calls) > 0 { // All calls of a transaction have the same work limit.
 		caller := client.Caller{Client: c.cfg.Client, Signer: c.cfg.Signer, Work: cmp.Or(calls[0].Work, DefaultWork)}
 		var batch []*ledger.Call
@@ -135,13 +147,13 @@ func (c *Connection) Call(ctx context.Context, calls ...Call) ([]error, error) {
 			return nil, err
 		}
 		for _, r := range results {
-			refusals, last = append(refusals, r.Err()), max(last, r.Leaf)
+			refusals, size = append(refusals, r.Err()), max(size, r.Leaf+1)
 		}
 	}
 	if slices.ContainsFunc(refusals, func(err error) bool { return err != nil }) {
 		return refusals, c.Refresh(ctx) // The caller may want to read the value that caused a refusal.
 	}
-	return refusals, c.await(ctx, last)
+	return refusals, c.cfg.Mirror.Await(ctx, size)
 }
 
 // Appoint implements Ledger.
@@ -163,106 +175,14 @@ func (c *Connection) Appoint(ctx context.Context, appointments ...Appointment) (
 	return refusals, nil
 }
 
-// Run keeps the local copy current until ctx ends. It retries after every failure, and logs the first of a series.
-func (c *Connection) Run(ctx context.Context) {
-	for failing := false; ; {
-		err := c.update(ctx, longPoll, nil)
-		delay := pause
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil:
-			if !failing {
-				c.cfg.Logger.Warn("cannot follow the ledger; logins use the local copy", "max_age", c.cfg.MaxAge, "error", err)
-			}
-			delay = retryPause
-		case failing:
-			c.cfg.Logger.Info("the local copy of the ledger is current again")
-		}
-		failing = err != nil
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(delay):
-		}
-	}
-}
-
 // Refresh implements Ledger.
 func (c *Connection) Refresh(ctx context.Context) error {
+	if c.Check() != nil {
+		return c.cfg.Mirror.Sync(ctx)
+	}
 	_, head, err := c.cfg.Client.Checkpoint(ctx)
 	if err != nil {
 		return err
 	}
-	if c.Check() != nil {
-		return c.update(ctx, 0, nil)
-	}
-	return c.await(ctx, head.Size-1)
-}
-
-// await returns when the local copy includes the block of the entry with this index. An index of 0 waits for nothing.
-func (c *Connection) await(ctx context.Context, index uint64) error {
-	done := func() bool { return index == 0 || c.position.Load().Complete > index }
-	for !done() {
-		if err := c.update(ctx, longPoll, done); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// update waits for its turn and then reads the log to its end, unless done is set and reports that this is needless.
-func (c *Connection) update(ctx context.Context, wait time.Duration, done func() bool) error {
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if done != nil && done() {
-		return nil
-	}
-	if c.Check() != nil {
-		wait = 0
-	}
-	for ; ; wait = 0 {
-		at, err := c.readPage(ctx, wait)
-		if err != nil {
-			return fmt.Errorf("reading the log from entry %d: %w", c.position.Load().Size, err)
-		}
-		if at.Complete == at.Size {
-			return nil
-		}
-	}
-}
-
-// readPage applies the next page of the log to the local copy.
-func (c *Connection) readPage(ctx context.Context, wait time.Duration) (at position, err error) {
-	at = *c.position.Load()
-	if c.feed == nil {
-		var root *ledger.Hash
-		if at.Size > 0 {
-			root = &at.Root
-		}
-		if c.feed, err = c.cfg.Client.Follow(ctx, at.Size, root); err != nil {
-			return at, err
-		}
-	}
-	page, err := c.feed.Next(ctx, wait)
-	if err != nil {
-		return at, err
-	}
-	at.Size, at.Root = c.feed.Known().Size, c.feed.Known().Root
-	if at.Size == page.Size {
-		at.Complete = at.Size
-		if page.AsOf.After(at.AsOf) { // A node that is behind must not turn the time back.
-			at.AsOf = page.AsOf
-		}
-	}
-	if err := c.copy.apply(page.Events, at); err != nil {
-		c.feed = nil // It has passed entries that were not stored.
-		return at, err
-	}
-	c.position.Store(new(at))
-	return at, nil
+	return c.cfg.Mirror.Await(ctx, head.Size)
 }

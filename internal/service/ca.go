@@ -83,7 +83,7 @@ func (ca *issuingCA) mountCertificates(_ context.Context, env *component.Env) er
 	return nil
 }
 
-// mountCRLs follows the log and serves the CA's CRLs.
+// mountCRLs serves the CA's CRLs.
 func (ca *issuingCA) mountCRLs(_ context.Context, env *component.Env) error {
 	lifetime := time.Duration(ca.cfg.CA.CRLLifetime)
 	if lifetime == 0 {
@@ -93,23 +93,10 @@ func (ca *issuingCA) mountCRLs(_ context.Context, env *component.Env) error {
 	if err != nil {
 		return err
 	}
-	follower, err := crl.OpenFollower(crl.FollowerConfig{Client: env.Ledger, CA: ca.cert, Path: env.Path("crl.state"), Log: env.Logger})
-	if err != nil {
-		return err
-	}
-	env.OnClose(follower.Close)
-	env.Go(follower.Run)
-	env.HTTP.Handle(crlPath+"/", crl.NewHandler(signer, follower, env.Logger))
-
-	asOf := func() time.Time {
-		if state := follower.State(); state != nil {
-			return state.AsOf
-		}
-		return time.Time{}
-	}
-	timestamp(env, "crl_this_update", "The time of the ledger state that the CRLs show.", asOf)
+	env.HTTP.Handle(crlPath+"/", crl.NewHandler(signer, crl.NewTracker(env.Mirror), env.Logger))
+	timestamp(env, "crl_this_update", "The time of the ledger state that the CRLs show.", env.Mirror.AsOf)
 	env.Check("crl", func(context.Context) error {
-		switch t := asOf(); {
+		switch t := env.Mirror.AsOf(); {
 		case t.IsZero():
 			return errors.New("the service has not read the whole log yet")
 		case env.Now().After(t.Add(lifetime)):

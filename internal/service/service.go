@@ -111,6 +111,9 @@ func (s *Service) assemble(ctx context.Context, cfg *Config, now func() time.Tim
 	if err := s.connect(ctx, cfg); err != nil {
 		return err
 	}
+	if err := s.openMirror(cfg, ca); err != nil {
+		return err
+	}
 	if err := s.startIssuer(ca); err != nil {
 		return err
 	}
@@ -185,7 +188,7 @@ func (s *Service) startIssuer(ca *issuingCA) error {
 	env := &s.Env
 	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, CA: ledger.Sum(ca.cert.Raw), Now: env.Now}
 	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, Authority: ca.Authority, Ledger: env.Ledger,
-		Publisher: publisher, DB: env.DB, MaxAge: maxLedgerAge, Logger: env.Logger, Now: env.Now})
+		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, MaxAge: maxLedgerAge, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,7 @@
 // Package client reads from and submits to a ledger over HTTP, without trusting any node.
 //
 // Create a [Client] with [New], from the nodes' URLs and the consortium's trust policy. Then use [Client.Find] and
-// [Client.Standing] to check a certificate, [Client.Devices] to look devices up, or [Client.Follow] to follow the log.
+// [Client.Standing] to check a certificate, [Client.Devices] to look devices up, and package follow to follow the log.
 // A [Publisher] publishes device certificates, an [Operator] publishes operator certificates, and a [Caller] calls
 // contracts. Package ledger defines the terms. A parameter or field named leaf is a log index.
 //

@@ -211,47 +211,23 @@ type ContractEvent struct {
 	Value             any // see contract.DecodeValue
 }
 
-// An EventFollower follows the events of one contract. It verifies the whole log from its starting point on, so no
-// event can be forged or left out. It is not safe for concurrent use.
-type EventFollower struct {
-	log      *Follower
-	contract string
-}
-
-// FollowEvents starts to follow a contract's events at the entry with the index from.
-func (c *Client) FollowEvents(ctx context.Context, name string, from uint64) (*EventFollower, error) {
-	log, err := c.Follow(ctx, from, nil)
-	if err != nil {
-		return nil, err
-	}
-	return &EventFollower{log, name}, nil
-}
-
-// Position returns the value of from with which FollowEvents resumes after the events that Next has returned.
-func (f *EventFollower) Position() uint64 { return f.log.Known().Size }
-
-// Next returns the events in the next page of the log, which may be none. At the end of the log it waits for new
-// entries, for up to 50 seconds. more reports whether further pages are ready.
-func (f *EventFollower) Next(ctx context.Context, wait time.Duration) (events []ContractEvent, more bool, err error) {
-	page, err := f.log.Next(ctx, wait)
-	if err != nil {
-		return nil, false, err
-	}
-	for _, e := range page.Events {
-		if e.Call == nil || e.Call.Contract != f.contract || len(e.Call.Events) == 0 {
+// ContractEvents returns the events that a contract emitted in some log entries, such as a batch of package follow.
+func ContractEvents(name string, entries []wire.Event) (events []ContractEvent, err error) {
+	for _, e := range entries {
+		if e.Call == nil || e.Call.Contract != name || len(e.Call.Events) == 0 {
 			continue
 		}
 		entry, err := ledger.ParseEntry(e.Entry)
 		if err != nil {
-			return nil, false, err
+			return nil, err
 		}
 		for _, event := range entry.Op.Effects.Call.Events {
 			value, err := decodeValue(event.Value)
 			if err != nil {
-				return nil, false, err
+				return nil, err
 			}
 			events = append(events, ContractEvent{e.Leaf, e.Call.Time, e.Call.Command, e.Call.Business, event.Name, value})
 		}
 	}
-	return events, f.Position() < page.Size, nil
+	return events, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/follow"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/policies"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
@@ -275,14 +276,11 @@ func TestManyCallsPagesAndEvents(t *testing.T) {
 		check(t, err)
 		history++
 	}
-	for from, more := uint64(0), true; more; { // resumes after every page
-		follower, err := n.Client.FollowEvents(t.Context(), "store", from)
-		check(t, err)
-		var page []client.ContractEvent
-		page, more, err = follower.Next(t.Context(), 0)
-		check(t, err)
-		from, events = follower.Position(), events+len(page)
-	}
+	check(t, follow.Read(t.Context(), n.Client, 0, func(b *follow.Batch) error {
+		page, err := client.ContractEvents("store", b.Events)
+		events += len(page)
+		return err
+	}))
 	if want := count - 3; keys != want || history != want || events != want {
 		t.Errorf("got %d keys, %d calls and %d events, want %d of each", keys, history, events, want)
 	}

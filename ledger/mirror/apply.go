@@ -13,7 +13,6 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 // An Entry is a verified log entry. A contract's key is set or deleted by an entry with Write.
@@ -21,29 +20,32 @@ type Entry struct {
 	Index uint64
 	*ledger.Entry
 	Args        any                  // the operation, as ledger.ParseBody returns it; nil unless Op is set
-	Certificate *profile.Certificate // the certificate that the entry publishes, or nil
+	Certificate *profile.Certificate // the certificate that the entry publishes, or nil; also nil if Config.CAs excludes it
 }
 
-// A Tx is the transaction in which the view applies whole blocks. Its methods reach only the hook's own records, and
+// A Tx is the transaction in which the mirror applies whole blocks. Its methods reach only the hook's own records, and
 // they see what the transaction has written so far.
 type Tx struct {
 	ctx    context.Context
-	client *client.Client
+	mirror *Mirror
 	batch  *pebble.Batch
 	at     *progress
+	hook   string // name of the hook that is running
 }
 
 // Get returns the value of a key, or nil if it is absent.
-func (tx *Tx) Get(key []byte) ([]byte, error) { return get(tx.batch, hookKey(key)) }
+func (tx *Tx) Get(key []byte) ([]byte, error) { return get(tx.batch, hookKey(tx.hook, key)) }
 
 // Scan yields the records whose keys have a prefix, in order of key.
-func (tx *Tx) Scan(prefix []byte) iter.Seq2[Record, error] { return scanHook(tx.batch, prefix) }
+func (tx *Tx) Scan(prefix []byte) iter.Seq2[Record, error] {
+	return scanHook(tx.batch, tx.hook, prefix)
+}
 
 // Set stores a value.
-func (tx *Tx) Set(key, value []byte) error { return tx.batch.Set(hookKey(key), value, nil) }
+func (tx *Tx) Set(key, value []byte) error { return tx.batch.Set(hookKey(tx.hook, key), value, nil) }
 
 // Delete removes a key.
-func (tx *Tx) Delete(key []byte) error { return tx.batch.Delete(hookKey(key), nil) }
+func (tx *Tx) Delete(key []byte) error { return tx.batch.Delete(hookKey(tx.hook, key), nil) }
 
 // Organisation returns the verified short name of a registered organisation. The first call for an id asks a node.
 // State.Organisation knows the name from then on.
@@ -51,7 +53,7 @@ func (tx *Tx) Organisation(id ledger.OrgID) (string, error) {
 	if name, ok := tx.at.Organisations[id]; ok {
 		return name, nil
 	}
-	org, err := tx.client.OrganisationOf(tx.ctx, id)
+	org, err := tx.mirror.cfg.Client.OrganisationOf(tx.ctx, id)
 	if err != nil {
 		return "", fmt.Errorf("looking up organisation %s: %w", id, err)
 	}
@@ -69,8 +71,8 @@ func (tx *Tx) put(key []byte, v any) error {
 	return tx.batch.Set(key, value, nil)
 }
 
-// apply applies one log entry and passes it to the hook.
-func (tx *Tx) apply(index uint64, raw []byte, hook Hook) (err error) {
+// apply applies one log entry and passes it to the hooks.
+func (tx *Tx) apply(index uint64, raw []byte) (err error) {
 	e := &Entry{Index: index}
 	if e.Entry, err = ledger.ParseEntry(raw); err != nil {
 		return err
@@ -83,11 +85,17 @@ func (tx *Tx) apply(index uint64, raw []byte, hook Hook) (err error) {
 			return err
 		}
 	}
-	if hook.Apply == nil {
-		return nil
+	for _, hook := range tx.mirror.cfg.Hooks {
+		tx.hook = hook.Name
+		if err := hook.Apply(tx, e); err != nil {
+			return err
+		}
 	}
-	return hook.Apply(tx, e)
+	return nil
 }
+
+// limited reports whether the mirror keeps only the certificates of some CAs.
+func (tx *Tx) limited() bool { return len(tx.mirror.issuers) > 0 }
 
 // operation applies the effects that the members recorded for an operation.
 func (tx *Tx) operation(e *Entry) error {
@@ -99,40 +107,45 @@ func (tx *Tx) operation(e *Entry) error {
 		if err := tx.publish(e, p); err != nil {
 			return err
 		}
-	} else if step, ok := e.Args.(ledger.LifeStep); ok {
+	} else if step, ok := e.Args.(ledger.LifeStep); ok && !tx.limited() {
 		if err := tx.lifeStep(e, step); err != nil {
 			return err
 		}
 	}
-	for _, run := range effects.Runs {
+	for run := range effects.StatusChanges(e.Index) {
+		to := standing{Status: run.Status, Cause: e.Index, Since: effects.Time}
+		if run.Status == ledger.Suspended {
+			to.Reason = ledger.CertificateHold
+		} else if change := ledger.ChangeOf(e.Args); change != nil {
+			to.Reason = change.Reason
+		}
 		for index := run.First; index < run.First+run.Count; index++ {
-			if index == e.Index && run.Status == ledger.Good {
-				continue // the entry's own first status
-			}
-			if err := tx.setStatus(index, standing{Status: run.Status, Cause: e.Index, Since: effects.Time}); err != nil {
+			if err := tx.setStatus(index, to); err != nil {
 				return err
 			}
 		}
 	}
-	for _, c := range effects.Cuts {
+	if len(effects.Cuts) > 0 {
 		tx.at.LastChange = e.Index
-		tx.at.Cuts = append(slices.Clip(tx.at.Cuts), cut{Index: e.Index, Time: effects.Time, Effect: c})
+		tx.at.Cuts = append(slices.Clip(tx.at.Cuts), cut{e.Index, ledger.Effects{Time: effects.Time, Cuts: effects.Cuts}})
 	}
 	return nil
 }
 
 // publish records a certificate. An identity certificate also creates or updates its device.
-func (tx *Tx) publish(e *Entry, p *ledger.Publish) (err error) {
-	effects := &e.Op.Effects
-	parse := profile.Parse
-	if p.Profile == ledger.OperatorProfile {
-		parse = profile.ParseOperator
-	} else if p.CA != nil {
-		parse = profile.ParseIssued
+func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
+	if tx.limited() && p.CA == nil {
+		return nil
 	}
-	if e.Certificate, err = parse(p.Certificate); err != nil {
+	cert, err := p.Parse()
+	if err != nil {
 		return err
 	}
+	if tx.limited() && !slices.ContainsFunc(tx.mirror.issuers, func(i issuer) bool { return i.issued(cert, *p.CA) }) {
+		return nil
+	}
+	e.Certificate = cert
+	effects := &e.Op.Effects
 	if effects.Owner == nil {
 		return errors.New("the publication has no owner")
 	}
@@ -143,7 +156,10 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) (err error) {
 	origin.Runs, origin.Namespaces, origin.Device, origin.Custodian, origin.Time = nil, nil, nil, nil, 0
 	record := certificateRecord{Publication: publication{e.Index, ledger.Encode(origin)}, Profile: p.Profile,
 		Owner: *effects.Owner, CA: p.CA, Device: effects.Device, Serial: e.Certificate.DeviceSerial,
-		NotBefore: e.Certificate.NotBefore, NotAfter: e.Certificate.NotAfter}
+		NotBefore: e.Certificate.NotBefore, NotAfter: e.Certificate.NotAfter, Number: cert.Serial}
+	if tx.limited() {
+		record.Device = nil
+	}
 	if instance, ok := e.Certificate.Instance(); ok {
 		// The ledger ignores the instance id of a device, and the serial of a network function.
 		if effects.Device == nil || *effects.Device == ledger.Device(record.Owner, ledger.DeviceInstance, instance.String()) {
@@ -152,7 +168,7 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) (err error) {
 	}
 	hash := ledger.Sum(p.Certificate)
 	err = errors.Join(tx.put(hashKey(keyCertificate, hash), record), tx.put(indexKey(keyIndex, e.Index), hash))
-	if err != nil || p.Profile == ledger.OperatorProfile || effects.Device == nil {
+	if err != nil || p.Profile == ledger.OperatorProfile || record.Device == nil {
 		return err
 	}
 	var d deviceRecord
@@ -204,6 +220,11 @@ func (tx *Tx) putDevice(d *deviceRecord, effects *ledger.Effects) error {
 
 // setStatus changes the status of a publication or an activation, and notes the certificates that this concerns.
 func (tx *Tx) setStatus(index uint64, to standing) (err error) {
+	if tx.limited() {
+		if kept, err := get(tx.batch, indexKey(keyIndex, index)); kept == nil {
+			return err
+		}
+	}
 	if to.Status == ledger.Good {
 		err = tx.batch.Delete(indexKey(keyStatus, index), nil)
 	} else {

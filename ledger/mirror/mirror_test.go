@@ -235,32 +235,6 @@ func publishMany(t *testing.T, n *devnettest.Net, devices int) (items []client.I
 	return items
 }
 
-// The first node uses up its turn with one page, which does not reach the end of the log.
-func TestLeavesASlowNode(t *testing.T) {
-	n := devnettest.Start(t, 1)
-	publishMany(t, n, 300)
-	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(n.Nodes[0])))
-	var pages [2]atomic.Int64
-	var nodes []string
-	for i := range pages {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if strings.HasSuffix(r.URL.Path, "/events") {
-				pages[i].Add(1)
-			}
-			proxy.ServeHTTP(w, r)
-		}))
-		defer server.Close()
-		nodes = append(nodes, server.URL)
-	}
-	c := must(client.New(client.Config{Nodes: nodes, Policy: must(input.ReadPolicy(n.Policy)), Patience: time.Minute}))
-	v := must(mirror.Open(mirror.Config{Client: c, Dir: t.TempDir(), MaxAge: time.Hour, Turn: time.Nanosecond}))
-	defer v.Close()
-	check(t, v.Sync(t.Context()))
-	if pages[1].Load() == 0 {
-		t.Errorf("the view read all %d pages from the first node", pages[0].Load())
-	}
-}
-
 // TestHook reads a log whose pages end inside blocks, with a restart and a failure of the hook after every page.
 func TestHook(t *testing.T) {
 	n := devnettest.Start(t, 1)
@@ -269,7 +243,7 @@ func TestHook(t *testing.T) {
 	// The hook lists the entries that it sees, and fails once at the end of each block that it has not seen before.
 	failed, errHook := map[uint64]bool{}, errors.New("planned failure")
 	cfg := mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}
-	cfg.Hook = mirror.Hook{Name: "test", Apply: func(tx *mirror.Tx, e *mirror.Entry) error {
+	cfg.Hooks = []mirror.Hook{{Name: "test", Apply: func(tx *mirror.Tx, e *mirror.Entry) error {
 		key := binary.BigEndian.AppendUint64([]byte("e"), e.Index)
 		if must(tx.Get(key)) != nil {
 			t.Errorf("entry %d is applied twice", e.Index)
@@ -279,7 +253,7 @@ func TestHook(t *testing.T) {
 			return errHook
 		}
 		return tx.Set(key, fmt.Append(nil, e.Epoch != nil))
-	}}
+	}}}
 	for done := false; !done; {
 		v := must(mirror.Open(cfg))
 		err := v.Sync(t.Context())
@@ -288,7 +262,7 @@ func TestHook(t *testing.T) {
 		}
 		check(t, v.Read(func(s *mirror.State) error {
 			var ends []string
-			for r, err := range s.Scan([]byte("e")) {
+			for r, err := range s.Scan("test", []byte("e")) {
 				check(t, err)
 				ends = append(ends, string(r.Value))
 			}
@@ -302,8 +276,24 @@ func TestHook(t *testing.T) {
 		}))
 		check(t, v.Close())
 	}
-	cfg.Hook = mirror.Hook{}
+	cfg.Hooks = nil
 	if _, err := mirror.Open(cfg); err == nil {
 		t.Error("the view was opened without its hook")
+	}
+	cfg.Rebuild = true
+	v := must(mirror.Open(cfg))
+	if !v.AsOf().IsZero() {
+		t.Error("the rebuilt mirror has its old date")
+	}
+	check(t, v.Sync(t.Context()))
+	check(t, v.Read(func(s *mirror.State) error {
+		for r := range s.Scan("test", nil) {
+			t.Fatalf("the rebuilt mirror has the record %x", r.Key)
+		}
+		return nil
+	}))
+	check(t, v.Close())
+	if err := v.Sync(t.Context()); !errors.Is(err, mirror.ErrClosed) {
+		t.Errorf("Sync after Close: %v", err)
 	}
 }

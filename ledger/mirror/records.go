@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -25,15 +26,14 @@ const (
 	keyActivation  = 'a' // index of an activation -> device hash
 	keyStatus      = 's' // index of a publication or an activation -> standing; absent while it is good
 	keyChange      = 'j' // index of an entry, then index of a publication that it changed -> nothing
-	keyHook        = 'x' // the hook's key -> the hook's value, as it is
+	keyHook        = 'x' // a hook's name, a zero byte, then its key -> its value, as it is
 )
 
-// progress is the view's position in the log, with the few records that every lookup needs.
+// progress is the mirror's position in the log, with the few records that every lookup needs.
 type progress struct {
-	Hook          string
-	Read          uint64      // number of verified log entries
+	Contents      string      // the hooks and CAs that the mirror was built for
+	Size          uint64      // number of applied log entries
 	Root          ledger.Hash // tree hash of those entries
-	Tail          [][]byte    // the last of those entries, which belong to an incomplete block and are not applied yet
 	AsOf          int64       // Unix seconds; 0 until the end of the log is first reached
 	LastChange    uint64      // State.LastChange
 	Consortium    string
@@ -41,14 +41,18 @@ type progress struct {
 	Cuts          []cut                   // oldest first
 }
 
-// size returns the number of applied entries.
-func (p *progress) size() uint64 { return p.Read - uint64(len(p.Tail)) }
+func (p *progress) asOf() time.Time {
+	if p.AsOf == 0 {
+		return time.Time{}
+	}
+	return time.Unix(p.AsOf, 0).UTC()
+}
 
-// A cut is a bulk revocation. Lookups apply it, so that it takes effect at once however many certificates it covers.
+// A cut is an entry with bulk revocations. Lookups apply them, so that they take effect at once however many
+// certificates they cover.
 type cut struct {
-	Index  uint64
-	Time   ledger.Millis
-	Effect ledger.CutEffect
+	Index   uint64
+	Effects ledger.Effects // only Time and Cuts
 }
 
 // A publication has what is needed to find a certificate's status.
@@ -68,6 +72,7 @@ type certificateRecord struct {
 	Instance    string
 	NotBefore   int64
 	NotAfter    int64
+	Number      []byte // the content octets of the serial number
 }
 
 type deviceRecord struct {
@@ -85,6 +90,7 @@ type standing struct {
 	Status ledger.Status
 	Cause  uint64
 	Since  ledger.Millis
+	Reason uint64
 }
 
 func hashKey(kind byte, h ledger.Hash) []byte { return append([]byte{kind}, h[:]...) }
@@ -97,7 +103,9 @@ func indexKey(kind byte, indexes ...uint64) []byte {
 	return key
 }
 
-func hookKey(key []byte) []byte { return append([]byte{keyHook}, key...) }
+func hookKey(hook string, key []byte) []byte {
+	return slices.Concat([]byte{keyHook}, []byte(hook), []byte{0}, key)
+}
 
 func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -178,12 +186,13 @@ func scan(r pebble.Reader, prefix, from []byte) iter.Seq2[Record, error] {
 	}
 }
 
-// scanHook yields the hook's records that have a prefix.
-func scanHook(r pebble.Reader, prefix []byte) iter.Seq2[Record, error] {
+// scanHook yields a hook's records that have a prefix.
+func scanHook(r pebble.Reader, hook string, prefix []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		for record, err := range scan(r, hookKey(prefix), hookKey(prefix)) {
+		first := hookKey(hook, prefix)
+		for record, err := range scan(r, first, first) {
 			if err == nil {
-				record.Key = record.Key[1:]
+				record.Key = record.Key[len(first)-len(prefix):]
 			}
 			if !yield(record, err) {
 				return

@@ -3,6 +3,8 @@ package mirror
 import (
 	"encoding/binary"
 	"iter"
+	"math/big"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,11 +30,14 @@ type Certificate struct {
 	CA        ledger.Hash // SHA-256 of the registered CA certificate that issued it; zero if it is self-issued
 	NotBefore time.Time
 	NotAfter  time.Time
+	// SerialNumber is the X.509 serial number.
+	SerialNumber *big.Int
 
 	// Status includes bulk revocations. An operator certificate is good only while its device's identity is good.
 	// Status does not consider the dates.
 	Status ledger.Status
 	Since  time.Time // when it was suspended or revoked; zero while it is good
+	Reason uint64    // why, as a CRLReason of RFC 5280 section 5.3.1
 
 	// Operator is the short name of the operator that issued it, or empty if it is not an operator certificate.
 	Operator string
@@ -49,7 +54,7 @@ type Certificate struct {
 	cause uint64 // log index of the entry that suspended or revoked it
 }
 
-// A State is the view after one block. It does not change, and it is safe for concurrent use.
+// A State is the mirror after one block. It does not change, and it is safe for concurrent use.
 type State struct {
 	Size       uint64 // number of log entries that it covers
 	Consortium string // the consortium's name; empty while Size is 0
@@ -70,12 +75,12 @@ type cache struct {
 
 // newState returns the state after previous, which may be nil.
 func newState(snapshot *pebble.Snapshot, at *progress, previous *State) *State {
-	s := &State{Size: at.size(), Consortium: at.Consortium, LastChange: at.LastChange, snapshot: snapshot,
+	s := &State{Size: at.Size, Consortium: at.Consortium, LastChange: at.LastChange, snapshot: snapshot,
 		organisations: at.Organisations, cuts: at.Cuts}
 	if s.cache = new(cache); previous != nil && previous.LastChange == s.LastChange {
 		s.cache = previous.cache
 	}
-	s.users.Store(1) // the view itself
+	s.users.Store(1) // the mirror itself
 	return s
 }
 
@@ -85,11 +90,25 @@ func (s *State) release() {
 	}
 }
 
-// Get returns the value of one of the hook's keys, or nil if it is absent.
-func (s *State) Get(key []byte) ([]byte, error) { return get(s.snapshot, hookKey(key)) }
+// Get returns the value of a key of the hook with the given name, or nil if it is absent.
+func (s *State) Get(hook string, key []byte) ([]byte, error) {
+	return get(s.snapshot, hookKey(hook, key))
+}
 
-// Scan yields the hook's records whose keys have a prefix, in order of key.
-func (s *State) Scan(prefix []byte) iter.Seq2[Record, error] { return scanHook(s.snapshot, prefix) }
+// Scan yields a hook's records whose keys have a prefix, in order of key.
+func (s *State) Scan(hook string, prefix []byte) iter.Seq2[Record, error] {
+	return scanHook(s.snapshot, hook, prefix)
+}
+
+// LastBulkRevocation returns the log index of the newest bulk revocation that revoked anything, or 0.
+func (s *State) LastBulkRevocation() uint64 {
+	for _, c := range slices.Backward(s.cuts) {
+		if slices.ContainsFunc(c.Effects.Cuts, func(c ledger.CutEffect) bool { return c.Leaves > 0 }) {
+			return c.Index
+		}
+	}
+	return 0
+}
 
 // Organisation returns the short name of an organisation that has published or held something, or that the hook passed
 // to Tx.Organisation. It returns "" for any other.
@@ -113,7 +132,7 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 		return nil, err
 	}
 	owner := s.organisations[r.Owner]
-	c := &Certificate{Hash: hash, Index: r.Publication.Index, Serial: r.Serial, Holder: owner,
+	c := &Certificate{Hash: hash, Index: r.Publication.Index, Serial: r.Serial, Holder: owner, SerialNumber: serialNumber(r.Number),
 		NotBefore: time.Unix(r.NotBefore, 0).UTC(), NotAfter: time.Unix(r.NotAfter, 0).UTC()}
 	if r.CA != nil {
 		c.CA = *r.CA
@@ -131,7 +150,7 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 		return nil, err
 	}
 	if c.Status = st.Status; st.Status != ledger.Good {
-		c.Since, c.cause = st.Since.Time(), st.Cause
+		c.Since, c.Reason, c.cause = st.Since.Time(), st.Reason, st.Cause
 	}
 	name := did.Organisation(s.Consortium, owner)
 	if c.Serial == "" {
@@ -206,8 +225,9 @@ func (s *State) standing(p publication) (standing, error) {
 		return st, err
 	}
 	for i := range s.cuts {
-		if c := &s.cuts[i]; c.Effect.Covers(p.Index, c.Index, &origin) {
-			return standing{Status: ledger.Revoked, Cause: c.Index, Since: c.Time}, nil
+		entry := &s.cuts[i]
+		if c := entry.Effects.CutCovering(entry.Index, p.Index, &origin); c != nil {
+			return standing{Status: ledger.Revoked, Cause: entry.Index, Since: entry.Effects.Time, Reason: c.Reason}, nil
 		}
 	}
 	return st, nil
@@ -235,9 +255,11 @@ func (s *State) Changes(from uint64) iter.Seq2[*Certificate, error] {
 			}
 		}
 		first := s.Size
-		for _, c := range s.cuts {
-			if c.Index >= from {
-				first = min(first, c.Effect.From)
+		for _, entry := range s.cuts {
+			for _, c := range entry.Effects.Cuts {
+				if entry.Index >= from {
+					first = min(first, c.From)
+				}
 			}
 		}
 		for r, err := range scan(s.snapshot, []byte{keyIndex}, indexKey(keyIndex, first)) {

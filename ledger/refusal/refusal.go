@@ -41,11 +41,7 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 		return ""
 	}
 	p := x.publisher
-	parse := profile.ParseIssued
-	if p.CA == nil {
-		parse = profile.Parse
-	}
-	cert, err := parse(der)
+	cert, err := (&ledger.Publish{Certificate: der, CA: p.CA}).Parse()
 	if err != nil {
 		if other, otherErr := profile.Read(der); p.CA == nil && otherErr == nil && other.Issued() {
 			return fmt.Sprintf("the CA %s issued it; name that CA's certificate with --ca", profile.FormatName(other.Issuer))

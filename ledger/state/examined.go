@@ -90,13 +90,7 @@ func Examine(body []byte) *Examined {
 		return x
 	}
 	if p := ledger.PublicationOf(x.Args); p != nil {
-		parse := profile.Parse
-		if _, operator := x.Args.(*ledger.Issue); operator {
-			parse = profile.ParseOperator
-		} else if p.CA != nil {
-			parse = profile.ParseIssued
-		}
-		if x.Certificate, x.NoParse = parse(p.Certificate); x.NoParse == nil {
+		if x.Certificate, x.NoParse = p.Parse(); x.NoParse == nil {
 			x.SPKI = ledger.Sum(x.Certificate.SPKI)
 		}
 	}

@@ -16,14 +16,10 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/follow"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
-)
-
-const (
-	followWait  = 30 * time.Second // how long a node may wait for new entries before it answers
-	followPause = time.Second      // the pause before a retry
 )
 
 // followRun is one run of "quorate follow".
@@ -36,9 +32,9 @@ type followRun struct {
 	json   bool
 	maxAge time.Duration
 
-	at    *client.Follower
-	fresh time.Time         // the time of the newest checkpoint
-	names map[string]string // caches the names of organisations by id
+	fresh  time.Time         // the time of the newest checkpoint
+	warned bool              // the current series of failures has been reported
+	names  map[string]string // caches the names of organisations by id
 }
 
 func newFollow() *cobra.Command {
@@ -71,9 +67,7 @@ with 3. If no node answers, it exits with 4.`,
 				return err
 			}
 			s.out, s.warn, s.client, s.fresh = cmd.OutOrStdout(), cmd.ErrOrStderr(), c, time.Now()
-			if err = s.begin(cmd.Context(), from); err == nil {
-				err = s.run(cmd.Context())
-			}
+			err = s.run(cmd.Context(), from)
 			if cmd.Context().Err() != nil && errors.Is(err, context.Canceled) {
 				return nil // Ctrl-C is the normal way to stop.
 			}
@@ -90,92 +84,72 @@ with 3. If no node answers, it exits with 4.`,
 	return cmd
 }
 
-// begin starts the follower at the position in the state file, or at the log index from if there is none.
-func (s *followRun) begin(ctx context.Context, from uint64) (err error) {
-	var root *ledger.Hash
-	if s.state != "" {
-		raw, err := input.ReadSmall(s.state, tlog.MaxNote)
-		switch {
-		case errors.Is(err, os.ErrNotExist):
-		case err != nil:
-			return err
-		default:
-			known, err := tlog.ParseBody(raw)
-			p := s.client.Trust().Policy()
-			if err != nil || !p.Covers(known.Origin) {
-				return input.Usage(fmt.Errorf("%s is not a state file for the log %s (%v)", s.state, p.Origin, err))
-			}
-			from, root = known.Size, &known.Root
-		}
+// start returns the position in the state file, or the log index from if there is none.
+func (s *followRun) start(from uint64) (tlog.Checkpoint, error) {
+	at := tlog.Checkpoint{Size: from}
+	if s.state == "" {
+		return at, nil
 	}
-	for {
-		s.at, err = s.client.Follow(ctx, from, root)
-		if root == nil || !errors.Is(err, ledger.ErrNotFound) || ctx.Err() != nil {
-			return err
-		}
-		if again := s.shouldRetry(ctx, err); ctx.Err() != nil {
-			return ctx.Err()
-		} else if !again || time.Since(s.fresh) > s.maxAge {
-			return reason.New(reason.Stale, "no node has the %d log entries that an earlier run verified", from)
-		}
+	raw, err := input.ReadSmall(s.state, tlog.MaxNote)
+	if errors.Is(err, os.ErrNotExist) {
+		return at, nil
+	} else if err != nil {
+		return at, err
 	}
+	at, err = tlog.ParseBody(raw)
+	if p := s.client.Trust().Policy(); err != nil || !p.Covers(at.Origin) {
+		return at, input.Usage(fmt.Errorf("%s is not a state file for the log %s (%v)", s.state, p.Origin, err))
+	}
+	return at, nil
 }
 
-// run prints verified entries and then stores the position. A crash in between makes the next run print them again.
-func (s *followRun) run(ctx context.Context) error {
-	wait := followWait
+// run follows the log from the stored position, or else from the log index from.
+func (s *followRun) run(ctx context.Context, from uint64) error {
+	at, err := s.start(from)
+	if err != nil {
+		return err
+	}
+	verified := at.Origin != "" // by this run or an earlier one
+	f := follow.New(follow.Config{Client: s.client, Sink: follow.Func(at, func(b *follow.Batch) error {
+		verified = true
+		return s.apply(ctx, b)
+	})})
+	// behind reports whether the nodes lack entries that were verified before.
+	behind := func(err error) bool { return verified && errors.Is(err, ledger.ErrNotFound) }
 	if s.once {
-		wait = 0
+		err = f.Sync(ctx)
+	} else {
+		err = f.RunUntil(ctx, func(err error) bool {
+			temporary := behind(err) || errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy) || errors.Is(err, ledger.ErrStopping)
+			if !temporary || time.Since(s.fresh) > s.maxAge {
+				return true
+			}
+			if !s.warned {
+				fmt.Fprintln(s.warn, "quorate: "+cli.Message(err))
+			}
+			s.warned = true
+			return false
+		})
 	}
-	for {
-		asked := time.Now()
-		got, err := s.at.Next(ctx, wait)
-		// Pause if the node returned an empty answer without waiting.
-		if err == nil && !s.once && len(got.Events) == 0 {
-			select {
-			case <-ctx.Done():
-			case <-time.After(followPause - time.Since(asked)):
-			}
-		}
-		if err == nil {
-			s.fresh = got.AsOf
-			if err := s.show(ctx, got); err != nil {
-				return err
-			}
-		} else if !s.shouldRetry(ctx, err) {
-			return err
-		}
-		if age := time.Since(s.fresh); age > s.maxAge {
-			if err != nil {
-				return err
-			}
-			return reason.New(reason.Stale, "the newest checkpoint is from %s", s.fresh.Format(time.RFC3339))
-		}
-		if err == nil && s.once && s.at.Known().Size == got.Size {
-			if !s.json {
-				fmt.Fprintf(s.out, "verified up to log index %d as of %s\n", got.Size-1, got.AsOf.Format(time.RFC3339))
-			}
-			return nil
-		}
+	if behind(err) {
+		return reason.New(reason.Stale, "no node has the %d log entries that an earlier run verified", f.State().Size)
 	}
+	return err
 }
 
-// shouldRetry reports whether an error is temporary. If it is, shouldRetry prints it and pauses.
-func (s *followRun) shouldRetry(ctx context.Context, err error) bool {
-	if s.once || !errors.Is(err, client.ErrNoNode) && !errors.Is(err, ledger.ErrBusy) && !errors.Is(err, ledger.ErrStopping) &&
-		!errors.Is(err, ledger.ErrNotFound) { // the node lags behind the stored position
-		return false
+// apply prints verified entries and then stores the position. A crash in between makes the next run print them again.
+func (s *followRun) apply(ctx context.Context, b *follow.Batch) error {
+	s.fresh, s.warned = b.AsOf, false
+	if err := s.show(ctx, b); err != nil {
+		return err
 	}
-	if ctx.Err() != nil {
-		return false // The command was interrupted, so the node is not at fault.
+	if time.Since(b.AsOf) > s.maxAge {
+		return reason.New(reason.Stale, "the newest checkpoint is from %s", b.AsOf.Format(time.RFC3339))
 	}
-	fmt.Fprintln(s.warn, "quorate: "+cli.Message(err))
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(followPause):
-		return true
+	if s.once && b.Latest && !s.json {
+		fmt.Fprintf(s.out, "verified up to log index %d as of %s\n", b.End.Size-1, b.AsOf.Format(time.RFC3339))
 	}
+	return nil
 }
 
 // orgName returns the verified name of the organisation with a hexadecimal id, or the id if the lookup fails.
@@ -191,7 +165,7 @@ func (s *followRun) orgName(ctx context.Context, hexID string) string {
 	return s.names[hexID]
 }
 
-func (s *followRun) show(ctx context.Context, got *client.Followed) error {
+func (s *followRun) show(ctx context.Context, got *follow.Batch) error {
 	for _, e := range got.Events {
 		var line string
 		if s.json {
@@ -210,7 +184,7 @@ func (s *followRun) show(ctx context.Context, got *client.Followed) error {
 	if s.state == "" || len(got.Events) == 0 {
 		return nil
 	}
-	return input.WriteNamed(s.state, []byte(s.at.Known().Body()))
+	return input.WriteNamed(s.state, []byte(got.End.Body()))
 }
 
 // eventLine formats a log entry as one line: its index, its kind and a summary. name names an organisation's id.

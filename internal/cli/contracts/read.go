@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -12,7 +13,10 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/follow"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -189,7 +193,7 @@ func newHistory() *cobra.Command {
 
 func newEvents() *cobra.Command {
 	var from uint64
-	var follow bool
+	var wait bool
 	cmd := &cobra.Command{
 		Use:   "events [--from ENTRY] [--follow] CONTRACT",
 		Short: "Print a contract's events",
@@ -199,27 +203,27 @@ To resume, give --from the index after that of the last entry that you have proc
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
 	cmd.Flags().Uint64Var(&from, "from", 0, "the index of the first entry to read")
-	cmd.Flags().BoolVar(&follow, "follow", false, "wait for new events until interrupted")
+	cmd.Flags().BoolVar(&wait, "follow", false, "wait for new events until interrupted")
 	return online(cmd, func(s *session, args []string) error {
 		if _, err := s.client.Contract(cmd.Context(), args[0]); err != nil {
 			return err
 		}
-		follower, err := s.client.FollowEvents(cmd.Context(), args[0], from)
-		if err != nil {
-			return err
-		}
-		for wait := time.Duration(0); ; wait = 30 * time.Second {
-			events, more, err := follower.Next(cmd.Context(), wait)
-			if follow && cmd.Context().Err() != nil {
-				return nil
-			}
+		var failed error // to print
+		show := func(b *follow.Batch) error {
+			events, err := client.ContractEvents(args[0], b.Events)
 			for _, e := range events {
 				shown := map[string]any{"leaf": e.Leaf, "time": e.Time, "command": e.Command, "business": e.Business, "name": e.Name, "value": toJSON(e.Value)}
 				err = errors.Join(err, s.print(shown, "entry %-8d %s  %s %s", e.Leaf, e.Time.Format(time.RFC3339), e.Name, toJSON(e.Value)))
 			}
-			if err != nil || !more && !follow {
-				return err
-			}
+			failed = err
+			return err
 		}
+		if !wait {
+			return follow.Read(cmd.Context(), s.client, from, show)
+		}
+		f := follow.New(follow.Config{Client: s.client, Sink: follow.Func(tlog.Checkpoint{Size: from}, show),
+			Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))})
+		_ = f.RunUntil(cmd.Context(), func(error) bool { return failed != nil }) // An interrupt is the normal way to stop.
+		return failed
 	})
 }

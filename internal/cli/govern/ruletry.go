@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/follow"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/reason"
@@ -218,21 +219,13 @@ func (t *trial) run(ctx context.Context) error {
 
 // collect follows the log from an index and returns the submissions in the rule's scope.
 func (t *trial) collect(ctx context.Context, from uint64) (out []attempt, err error) {
-	f, err := t.client.Follow(ctx, from, nil)
-	if err != nil {
-		return nil, err
-	}
 	var block []attempt // submissions in the current block
-	for {
-		got, err := f.Next(ctx, 0)
-		if err != nil {
-			return nil, err
-		}
-		t.out.AsOf, t.out.Size = got.AsOf, got.Size
+	err = follow.Read(ctx, t.client, from, func(got *follow.Batch) error {
+		t.out.AsOf, t.out.Size = got.AsOf, got.End.Size
 		for _, e := range got.Events {
 			found, err := t.attempts(ctx, e)
 			if err != nil {
-				return nil, err
+				return err
 			}
 			block = append(block, found...)
 			if e.Epoch == nil {
@@ -240,13 +233,13 @@ func (t *trial) collect(ctx context.Context, from uint64) (out []attempt, err er
 			}
 			var at blockInfo
 			if err := at.readEpoch(e); err != nil {
-				return nil, err
+				return err
 			}
 			for _, a := range block {
 				a.blockInfo = at
 				in, err := t.within(ctx, a)
 				if err != nil {
-					return nil, err
+					return err
 				}
 				if in {
 					out = append(out, a)
@@ -254,10 +247,9 @@ func (t *trial) collect(ctx context.Context, from uint64) (out []attempt, err er
 			}
 			block = nil
 		}
-		if f.Known().Size == got.Size {
-			return out, nil
-		}
-	}
+		return nil
+	})
+	return out, err
 }
 
 // attempts returns the submissions in a log entry. An operation entry has at most one, which was published. A

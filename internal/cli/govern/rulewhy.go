@@ -1,6 +1,7 @@
 package govern
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/follow"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/policies"
@@ -310,22 +312,13 @@ func (b *blockInfo) readEpoch(e wire.Event) error {
 
 // block follows and verifies the log from an index to the end of its block, and returns that block's height and time.
 func (j *replayer) block(ctx context.Context, leaf uint64) (out blockInfo, err error) {
-	f, err := j.client.Follow(ctx, leaf, nil)
-	if err != nil {
-		return out, err
-	}
-	for {
-		got, err := f.Next(ctx, 0)
-		if err != nil {
-			return out, err
-		}
+	err = follow.Read(ctx, j.client, leaf, func(got *follow.Batch) error {
 		for _, e := range got.Events {
 			if e.Epoch != nil {
-				return out, out.readEpoch(e)
+				return cmp.Or(out.readEpoch(e), follow.ErrStop)
 			}
 		}
-		if f.Known().Size == got.Size {
-			return out, reason.New(reason.NotFound, "the node did not return the block that contains log entry %d", leaf)
-		}
-	}
+		return reason.New(reason.NotFound, "the node did not return the block that contains log entry %d", leaf)
+	})
+	return out, err
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -48,6 +49,7 @@ type personTest struct {
 	t       *testing.T
 	files   string // the subscribers' own files
 	ledger  *registry.Connection
+	mirror  *mirror.Mirror
 	service *person.Service
 	down    atomic.Bool   // cuts the second instance off from the nodes
 	ahead   time.Duration // of the second instance's clock
@@ -56,7 +58,7 @@ type personTest struct {
 func newPersonTest(t *testing.T, net *operatorstest.Net) *personTest {
 	p := &personTest{Net: net, t: t, files: t.TempDir()}
 	p.connect()
-	t.Cleanup(func() { p.ledger.Close() })
+	t.Cleanup(func() { p.mirror.Close() })
 	return p
 }
 
@@ -70,9 +72,11 @@ func (p *personTest) RoundTrip(r *http.Request) (*http.Response, error) {
 func (p *personTest) connect() {
 	env := p.OpOne.Env
 	client := must(service.LedgerClient(p.Nodes, p.Policy, &http.Client{Transport: p}, time.Now))
-	p.ledger = must(registry.Open(registry.Config{Client: client, Signer: env.ServiceKey, Operator: "op-one", OperatorID: env.Organisation.ID,
-		Contracts: []string{login.PersonsContract, login.ConsentContract}, Path: p.file("registry.state"),
-		Now: func() time.Time { return time.Now().Add(p.ahead) }}))
+	contracts := []string{login.PersonsContract, login.ConsentContract}
+	p.mirror = must(mirror.Open(mirror.Config{Client: client, Dir: p.file("mirror"), MaxAge: time.Hour,
+		Hooks: []mirror.Hook{registry.Hook(contracts)}}))
+	p.ledger = registry.New(registry.Config{Client: client, Signer: env.ServiceKey, Operator: "op-one", OperatorID: env.Organisation.ID,
+		Contracts: contracts, Mirror: p.mirror, Now: func() time.Time { return time.Now().Add(p.ahead) }})
 	consortium, _, _ := strings.Cut(client.Trust().Policy().Origin, "/")
 	p.service = must(person.New(person.Config{DB: env.DB, Ledger: p.ledger, Consortium: consortium}))
 }
@@ -270,7 +274,7 @@ func testLoginProof(p *personTest) {
 func testOutage(p *personTest) {
 	id := p.run(0, "did:", "enrol", "--phone", "+8613800000004", "--card", p.file("a.card"))
 	p.down.Store(true)
-	p.ledger.Close()
+	p.mirror.Close()
 	p.connect()
 	p.expect("a login after a restart", errOf(p.login(id, "a.card", nil)), reason.Accepted)
 	p.ahead = registry.DefaultMaxAge + time.Minute

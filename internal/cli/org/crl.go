@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -55,7 +56,7 @@ writes one DER file for each shard, 0.crl and so on, each limited to the certifi
 	f.StringVar(&c.out, "out", "", "file to write or replace; a directory with --base-url")
 	f.BoolVar(&c.der, "der", false, "write DER, the format of a distribution point, instead of PEM")
 	f.BoolVar(&c.json, "json", false, "print a JSON object for each file that is written")
-	f.StringVar(&c.state, "state", "", "file that remembers the position in the log between runs")
+	f.StringVar(&c.state, "state", "", "directory that remembers the CA's certificates between runs")
 	f.StringVar(&c.layout.BaseURL, "base-url", "", "HTTP URL of the directory that serves the shards")
 	f.IntVar(&c.layout.Shards, "shards", 1, "number of shards; a certificate is in shard (serial number mod shards)")
 	f.DurationVar(&c.lifetime, "lifetime", crl.DefaultLifetime, "time from thisUpdate to nextUpdate; at most 720h")
@@ -102,7 +103,7 @@ func (c *crlCommand) run(ctx context.Context, out io.Writer, file string) error 
 	return c.write(out, signer, state)
 }
 
-// readState reads the log to its end. Without --state it uses a temporary state file.
+// readState reads the log to its end. Without --state it uses a temporary directory.
 func (c *crlCommand) readState(ctx context.Context, nodes *client.Client, issuer *x509.Certificate) (*crl.State, error) {
 	path := c.state
 	if path == "" {
@@ -111,14 +112,17 @@ func (c *crlCommand) readState(ctx context.Context, nodes *client.Client, issuer
 			return nil, err
 		}
 		defer os.RemoveAll(dir)
-		path = filepath.Join(dir, "state")
+		path = dir
 	}
-	follower, err := crl.OpenFollower(crl.FollowerConfig{Client: nodes, CA: issuer, Path: path})
+	m, err := mirror.Open(mirror.Config{Client: nodes, Dir: path, MaxAge: crl.MaxLifetime, CAs: []*x509.Certificate{issuer}})
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	err = nodes.Retry(ctx, func() error { return follower.Sync(ctx) })
-	return follower.State(), errors.Join(err, follower.Close())
+	defer m.Close() // Its writes are durable already.
+	if err := nodes.Retry(ctx, func() error { return m.Sync(ctx) }); err != nil {
+		return nil, err
+	}
+	return crl.NewTracker(m).State()
 }
 
 func (c *crlCommand) write(out io.Writer, signer *crl.Signer, state *crl.State) error {

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // A Mount function sets a component up. It runs once, before the service answers requests, and ctx covers only the
@@ -31,8 +32,11 @@ type Env struct {
 	Organisation Organisation
 	DB           *sql.DB // from servicedb.Open; other instances may share it
 	Ledger       *client.Client
-	ServiceKey   ledger.Signer
-	Issuer       enroll.Issuer
+	// Mirror is the service's only copy of the log. It has the issuing CA's certificates and the records of the hooks in
+	// internal/service/mirror.go.
+	Mirror     *mirror.Mirror
+	ServiceKey ledger.Signer
+	Issuer     enroll.Issuer
 	// Dir is the directory of the configuration file. It belongs to this instance, and a component may write to it.
 	Dir string
 	// Settings is the JSON of the component's section under "components" in the configuration, or nil.

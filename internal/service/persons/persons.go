@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
@@ -33,6 +34,15 @@ type settings struct {
 	MaxAge     string `json:"max_age"`
 }
 
+// contracts names the contracts that the identity services read.
+func contracts() []string {
+	return []string{login.PersonsContract, login.ConsentContract, apps.Contract, endpoints.Name, credential.Contract,
+		disclosure.Contract, match.Contract}
+}
+
+// Hook returns the hook that Mount needs in the service's mirror.
+func Hook() mirror.Hook { return registry.Hook(contracts()) }
+
 // Mount is a component.Mount.
 func (c *Component) Mount(_ context.Context, env *component.Env) error {
 	var s settings
@@ -44,22 +54,15 @@ func (c *Component) Mount(_ context.Context, env *component.Env) error {
 	if err := errors.Join(err1, err2); err != nil {
 		return input.Usage(err)
 	}
-	ledger, err := registry.Open(registry.Config{Client: env.Ledger, Signer: env.ServiceKey,
+	ledger := registry.New(registry.Config{Client: env.Ledger, Signer: env.ServiceKey,
 		Operator: env.Organisation.Name, OperatorID: env.Organisation.ID,
-		Contracts: []string{login.PersonsContract, login.ConsentContract, apps.Contract, endpoints.Name,
-			credential.Contract, disclosure.Contract, match.Contract},
-		Path: env.Path("registry.state"), MaxAge: maxAge, Logger: env.Logger, Now: env.Now})
-	if err != nil {
-		return err
-	}
-	env.OnClose(ledger.Close)
+		Contracts: contracts(), Mirror: env.Mirror, MaxAge: maxAge, Now: env.Now})
 	consortium, _, _ := strings.Cut(env.Ledger.Trust().Policy().Origin, "/") // An origin is CONSORTIUM/CHANNEL/NUMBER.
 	service, err := person.New(person.Config{DB: env.DB, Ledger: ledger, Consortium: consortium, CoolingOff: coolingOff,
 		Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}
-	env.Go(ledger.Run)
 	env.Go(service.Run)
 	env.Check("persons", func(context.Context) error { return ledger.Check() })
 	api{service}.mount(env)

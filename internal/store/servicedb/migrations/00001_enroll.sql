@@ -33,8 +33,7 @@ CREATE INDEX enroll_recheck ON enroll_requests (recheck) WHERE recheck > 0;
 -- How far the journal reflects the log. The table has at most one row.
 CREATE TABLE enroll_position (
     id   BIGINT PRIMARY KEY,
-    size BIGINT NOT NULL,
-    root BYTEA NOT NULL
+    size BIGINT NOT NULL
 );
 
 -- Random keys that all instances share (store.Secret).

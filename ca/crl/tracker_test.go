@@ -12,7 +12,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -102,7 +102,7 @@ func (v *vendor) flakyClient(down *atomic.Bool) *client.Client {
 	return must(client.New(client.Config{Nodes: []string{server.URL}, Policy: must(input.ReadPolicy(v.net.Policy))}))
 }
 
-func TestFollower(t *testing.T) {
+func TestTracker(t *testing.T) {
 	v, key, namesakeKey := newVendor(t), newKey(), newKey()
 	old, renewed, namesake := v.register(key), v.register(key), v.register(namesakeKey)
 	first, second := v.publish(old, key, 1), v.publish(renewed, key, 2)
@@ -110,13 +110,16 @@ func TestFollower(t *testing.T) {
 	v.change(v.publish(namesake, namesakeKey, 3), ledger.Revoke, ledger.Superseded)
 
 	var down atomic.Bool
-	cfg := crl.FollowerConfig{Client: v.flakyClient(&down), CA: renewed, Path: filepath.Join(t.TempDir(), "state")}
-	f, signer := must(crl.OpenFollower(cfg)), must(crl.NewSigner(crl.SignerConfig{CA: renewed, Key: key}))
+	cfg := mirror.Config{Client: v.flakyClient(&down), CAs: []*x509.Certificate{renewed}, Dir: t.TempDir(), MaxAge: time.Hour}
+	f, signer := must(mirror.Open(cfg)), must(crl.NewSigner(crl.SignerConfig{CA: renewed, Key: key}))
 	defer func() { f.Close() }()
-	if f.State() != nil {
-		t.Fatal("a new follower has a state")
+	tracker := crl.NewTracker(f)
+	if must(tracker.State()) != nil {
+		t.Fatal("a new mirror has a state")
 	}
-	current := func() *x509.RevocationList { return must(x509.ParseRevocationList(must(signer.Sign(f.State(), 0)))) }
+	current := func() *x509.RevocationList {
+		return must(x509.ParseRevocationList(must(signer.Sign(must(tracker.State()), 0))))
+	}
 	last := &x509.RevocationList{Number: new(big.Int)}
 	syncAndWant := func(want reasons) {
 		t.Helper()
@@ -140,15 +143,16 @@ func TestFollower(t *testing.T) {
 	v.change(third, ledger.Suspend, ledger.CertificateHold)
 	syncAndWant(reasons{1: ledger.AffiliationChanged, 5: ledger.CertificateHold})
 
-	// The follower restarts while the node is down. It has the same CRL, with the same date.
+	// The mirror restarts while the node is down. It has the same CRL, with the same date.
 	down.Store(true)
 	f.Close()
 	foreign := cfg
-	foreign.CA = namesake
-	if _, err := crl.OpenFollower(foreign); err == nil {
-		t.Fatal("another CA could use the state file")
+	foreign.CAs = []*x509.Certificate{namesake}
+	if _, err := mirror.Open(foreign); err == nil {
+		t.Fatal("another CA could use the directory")
 	}
-	f = must(crl.OpenFollower(cfg))
+	f = must(mirror.Open(cfg))
+	tracker = crl.NewTracker(f)
 	id := signerOf(key).KeyID()
 	v.operate(ledger.EncodeBody(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeCA, Target: id[:], From: third.index, Reason: ledger.Superseded}), v.admins...)
 	if err := f.Sync(t.Context()); err == nil {
@@ -168,7 +172,7 @@ func TestFollower(t *testing.T) {
 	defer cancel()
 	v.change(second, ledger.Revoke, ledger.Cessation)
 	start := time.Now()
-	for poll := time.Tick(10 * time.Millisecond); len(f.State().Entries) < 4 && ctx.Err() == nil; {
+	for poll := time.Tick(10 * time.Millisecond); len(must(tracker.State()).Entries) < 4 && ctx.Err() == nil; {
 		<-poll
 	}
 	t.Logf("the revocation took %v to appear", time.Since(start))

@@ -1,0 +1,63 @@
+package crl
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+)
+
+// A Tracker lists the revoked and suspended certificates in a mirror. It stores nothing itself, and is safe for
+// concurrent use.
+type Tracker struct {
+	mirror *mirror.Mirror
+
+	mu     sync.Mutex
+	state  State
+	listed map[uint64]Entry // by Index
+}
+
+// NewTracker returns a Tracker for a mirror that is limited to one CA with [mirror.Config.CAs].
+func NewTracker(m *mirror.Mirror) *Tracker { return &Tracker{mirror: m, listed: map[uint64]Entry{}} }
+
+// State returns the mirror's newest state. It is nil until the mirror has reached the end of the log for the first
+// time.
+func (t *Tracker) State() (*State, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	asOf := t.mirror.AsOf() // read first, so that the entries are at least as new
+	if asOf.IsZero() {
+		return nil, nil
+	}
+	if err := t.mirror.Read(func(s *mirror.State) error { return t.update(s, asOf) }); err != nil {
+		return nil, err
+	}
+	return new(t.state), nil
+}
+
+// update applies the changes since the last update. It forgets the certificates that no Signer would list any more.
+func (t *Tracker) update(s *mirror.State, asOf time.Time) error {
+	if s.LastChange >= t.state.Size {
+		changed := false
+		for c, err := range s.Changes(t.state.Size) {
+			if err != nil {
+				return err
+			}
+			if changed = true; c.Status == ledger.Good {
+				delete(t.listed, c.Index)
+			} else if c.NotAfter.Add(MaxLifetime).After(asOf) {
+				t.listed[c.Index] = Entry{Index: c.Index, Serial: c.SerialNumber, NotAfter: c.NotAfter, Since: c.Since, Reason: int(c.Reason)}
+			}
+		}
+		if changed {
+			maps.DeleteFunc(t.listed, func(_ uint64, e Entry) bool { return e.NotAfter.Add(MaxLifetime).Before(asOf) })
+			t.state.Entries = slices.SortedFunc(maps.Values(t.listed), func(a, b Entry) int { return cmp.Compare(a.Index, b.Index) })
+		}
+	}
+	t.state.Size, t.state.AsOf = s.Size, asOf
+	return nil
+}
