@@ -58,7 +58,7 @@ func (w *world) spec() string {
 	}
 	file := w.write(name, `{"consortium": "quorate.example", "channel": "`+name+`", "organisations": [`+orgs+`
 		{"name": "acme-cells", "legal_name": "ACME", "roles": ["vendor"], "admins": 2, "admins_needed": 2, "profiles": ["small-cell"],
-		 "quota_day": 1000, "quota_total": 100000, "serial_prefixes": ["ACME-"], "dns_suffixes": ["acme-cells.example"], "line_keys": 1}]}`)
+		 "quota_day": 1000, "quota_total": 100000, "serial_prefixes": ["ACME-"], "dns_suffixes": ["acme-cells.example"]}]}`)
 	main := filepath.Join(w.dir, bootstrap.GenesisName)
 	w.local("channel", "draft", "--main", main, "--genesis", file, "--keys", filepath.Join(w.dir, "orgs"), "--out", file+".draft")
 	for i, m := range w.quorum() {

@@ -198,7 +198,6 @@ func (noRecords) Get([]byte) ([]byte, error) { return nil, nil }
 // KeySource says where the keys of a new channel come from.
 type KeySource struct {
 	Dir    string            // has one subdirectory for each organisation
-	reuse  bool              // use existing key files, and generate only the missing ones
 	Public bool              // read public keys (NAME.pub) and generate nothing
 	main   *ledger.MemberSet // if not nil, members use their keys from this set of the main channel
 }
@@ -216,12 +215,12 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		if o.Admins < 1 || o.Admins > 16 {
 			return nil, nil, nil, fmt.Errorf("organisation %q: admins must be 1 to 16", o.Name)
 		}
-		k := &keyMaker{dir: filepath.Join(from.Dir, o.Name), reuse: from.reuse, public: from.Public}
+		k := &keyMaker{dir: filepath.Join(from.Dir, o.Name), public: from.Public}
 		if from.Public && o.LineKeys > 0 {
-			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate line register once the consortium runs", o.Name)
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate line register once the channel runs", o.Name)
 		}
 		if from.Public && o.ServiceKey {
-			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate service-key register once the consortium runs", o.Name)
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate service-key register once the channel runs", o.Name)
 		}
 		if !from.Public {
 			if err := os.MkdirAll(k.dir, 0o700); err != nil {
@@ -362,7 +361,6 @@ func (o *genesisOrg) lineKeys(f *ledger.Founding, k *keyMaker, profiles []uint64
 // keyMaker reads or generates the key files in one directory. After the first error, it does nothing.
 type keyMaker struct {
 	dir    string
-	reuse  bool // use a key file that exists
 	public bool // read only public keys
 	err    error
 }
@@ -373,12 +371,10 @@ func (k *keyMaker) make(name string, kind profile.KeyKind) (spki []byte, key cry
 	}
 	path := filepath.Join(k.dir, name)
 	if k.public {
-		spki, k.err = input.ReadPublic(strings.TrimSuffix(path, ".key") + ".pub")
+		spki, k.err = publicKey(strings.TrimSuffix(path, ".key"))
 		return spki, nil
 	}
-	if _, err := os.Stat(path); k.reuse && err == nil {
-		key, k.err = ca.ReadSigner(path)
-	} else if key, k.err = ca.GenerateKey(kind, rand.Reader); k.err == nil {
+	if key, k.err = ca.GenerateKey(kind, rand.Reader); k.err == nil {
 		k.err = ca.WriteKey(path, key)
 	}
 	if k.err != nil {

@@ -1,7 +1,9 @@
 package bootstrap
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/consent"
@@ -59,4 +61,13 @@ func foundingContracts(table []standardContract) (contracts []ledger.FoundingCon
 		contracts = append(contracts, ledger.FoundingContract{Name: c.name, Source: []byte(c.source), Parameters: parameters})
 	}
 	return contracts, nil
+}
+
+// IsStandard reports whether a deployment has the name, the source and the parameters of a standard contract of this build.
+func IsStandard(d *ledger.Deploy) bool {
+	return slices.ContainsFunc(standardContracts(), func(c standardContract) bool {
+		_, parts := ledger.SplitSource([]byte(c.source))
+		parameters, err := contract.EncodeValue(c.parameters)
+		return err == nil && c.name == d.Name && slices.Equal(parts, d.Parts) && bytes.Equal(parameters, d.Parameters)
+	})
 }

@@ -1,6 +1,8 @@
 package bootstrap
 
 import (
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -49,5 +51,45 @@ func TestGenesisDeploysContracts(t *testing.T) {
 	}
 	if c, err := ledger.ReadContract(get, "parking"); err != nil || c == nil || c.Code != ledger.Sum([]byte(starlark.Example)) {
 		t.Errorf("got %+v, %v; want the example contract", c, err)
+	}
+}
+
+func TestIsStandard(t *testing.T) {
+	contracts, err := foundingContracts(standardContracts()[:1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := contracts[0]
+	for source, want := range map[string]bool{string(c.Source): true, string(c.Source) + "\nBACKDOOR = 1\n": false} {
+		_, parts := ledger.SplitSource([]byte(source))
+		if got := IsStandard(&ledger.Deploy{Name: c.Name, Version: 1, Parts: parts, Parameters: c.Parameters}); got != want {
+			t.Errorf("a source of %d bytes: got %t, want %t", len(source), got, want)
+		}
+	}
+}
+
+func TestDraftWithALineKeyIsRefused(t *testing.T) {
+	g, err := ReadGenesisFile("", 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	f, _, _, err := g.Keys(KeySource{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	check := func() error {
+		d, err := f.Draft()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return OwnKeys{filepath.Join(dir, "ca-a")}.CheckDraft(d, "ca-a")
+	}
+	if err := check(); err == nil || !strings.Contains(err.Error(), "registers the line key") {
+		t.Errorf("with line keys: got %v, want a refusal", err)
+	}
+	f.LineKeys = nil
+	if err := check(); err != nil {
+		t.Errorf("without line keys: %v", err)
 	}
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // Draft returns the unsigned genesis of an additional channel, from the genesis file at the path genesis. main and set
-// are the id and the member set of the main channel. Draft generates any missing admin and line keys below the
-// directory keys.
+// are the id and the member set of the main channel. The directory keys has a subdirectory with the public admin
+// keys of each organisation.
 func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now time.Time) (*ledger.ChannelDraft, error) {
 	spec, err := input.ReadSmall(genesis, ledger.MaxSubmission)
 	if err != nil {
@@ -30,7 +30,7 @@ func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now ti
 	if g.Consortium != set.Consortium || g.Channel == set.Channel {
 		return nil, fmt.Errorf("%s describes %s/%s; a further channel must belong to %s and must not be named %s", genesis, g.Consortium, g.Channel, set.Consortium, set.Channel)
 	}
-	f, _, _, err := g.Keys(KeySource{Dir: keys, reuse: true, main: set})
+	f, _, _, err := g.Keys(KeySource{Dir: keys, Public: true, main: set})
 	if err != nil {
 		return nil, err
 	}

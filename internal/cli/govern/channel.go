@@ -118,10 +118,12 @@ func newChannelDraft() *cobra.Command {
 file (docs/guides/member/genesis.md) must have the main channel's consortium name and a new channel name.
 
 The channel's members must be members of the main channel, and they keep the same keys. If the main channel's members
-have changed since its genesis block, give --node and --policy to verify the current ones. The keys of other
-organisations (admin-1.key, line.key and so on) are read from DIR/NAME/, or generated there if they are missing.`,
-		Example: `  quorate channel draft --main q/genesis.block --genesis b2b.json --keys q/orgs --out b2b.draft
-  quorate channel draft --main q/genesis.block --node http://127.0.0.1:8440 --policy q/policy --genesis b2b.json --keys q/orgs --out b2b.draft`,
+have changed since its genesis block, give --node and --policy to verify the current ones.
+
+DIR/NAME holds the public admin keys that each organisation sent: admin-1.pub, admin-2.pub and so on. The command
+generates no keys. Each organisation registers its line keys and service keys once the channel runs.`,
+		Example: `  quorate channel draft --main q/genesis.block --genesis b2b.json --keys public --out b2b.draft
+  quorate channel draft --main q/genesis.block --node http://127.0.0.1:8440 --policy q/policy --genesis b2b.json --keys public --out b2b.draft`,
 		Args: cli.Args(cobra.NoArgs),
 	}
 	withJSON(cmd, func(cmd *cobra.Command, _ []string) (any, error) {
@@ -143,7 +145,7 @@ organisations (admin-1.key, line.key and so on) are read from DIR/NAME/, or gene
 	})
 	main.flags(cmd)
 	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file of the new channel (docs/guides/member/genesis.md)")
-	cmd.Flags().StringVar(&keys, "keys", "", "directory with a subdirectory of keys for each organisation")
+	cmd.Flags().StringVar(&keys, "keys", "", "directory with a subdirectory of public keys for each organisation")
 	cmd.Flags().StringVar(&out, "out", "", "file to write")
 	return cmd
 }
@@ -189,6 +191,12 @@ func printDraft(w io.Writer, d *ledger.ChannelDraft, file string) (object, error
 				strings.Join(ledger.RoleNames(a.Roles), ", "), a.AdminM, len(a.AdminKeys), input.ProfileNames(a.Profiles), a.QuotaDay, a.QuotaTotal)
 		case *ledger.Namespace:
 			cli.PrintLine(w, "namespace    %s:%s of %s", ledger.NamespaceTypeName(a.Type), a.Value, name(a.Owner.String()))
+		case *ledger.Deploy:
+			origin := "the standard contract"
+			if !bootstrap.IsStandard(a) {
+				origin = "WARNING: this is not a standard contract of this version of Quorate"
+			}
+			cli.PrintLine(w, "contract     %s: %s", a.Name, origin)
 		}
 		keys, err := operationKeys(body, name)
 		if err != nil {
@@ -236,15 +244,22 @@ func readDraft(path string, main *mainChannel) (*ledger.ChannelDraft, *ledger.Me
 	return d, set, nil
 }
 
+// OwnKeysHelp describes the flag that names a signer's own keys.
+const OwnKeysHelp = "directory of the member's own keys, of which the public halves suffice; may be repeated"
+
 func newChannelSign() *cobra.Command {
 	var main mainChannel
 	var path, signer, out string
+	var keys []string
 	cmd := &cobra.Command{
-		Use:   "sign --main GENESIS.BLOCK [--node URL --policy FILE] --draft FILE --signer GOVERNANCE.KEY --out FILE [--json]",
+		Use:   "sign --main GENESIS.BLOCK [--node URL --policy FILE] --draft FILE --signer GOVERNANCE.KEY [--keys DIR]... --out FILE [--json]",
 		Short: "Agree to be a member of an additional channel",
 		Long: `Sign a draft with a member's governance key, and print the draft with every key in it. Check the output, and then send
 the signature file to the member that wrote the draft. The file contains a signature on the genesis transaction and the
 member's consent for the main channel.
+
+The command refuses to sign unless you hold every admin key that the draft gives to your organisation. It looks for
+admin-1.pub, admin-2.pub and so on next to the governance key and in each --keys directory.
 
 If the main channel's members have changed since its genesis block, give --node and --policy to verify the current ones.`,
 		Example: "  quorate channel sign --main q/genesis.block --draft b2b.draft --signer q/orgs/ca-a/governance.key --out ca-a.sig",
@@ -262,9 +277,16 @@ If the main channel's members have changed since its genesis block, give --node 
 		if err != nil {
 			return nil, err
 		}
+		number, err := MemberOf(d.Members(), key)
+		if err != nil {
+			return nil, input.Usage(fmt.Errorf("%s is not the governance key of a member of the channel", keystore.Redact(signer)))
+		}
+		if err := bootstrap.OwnKeysOf(signer, keys...).CheckDraft(d, d.Members().ByNumber(number).Name); err != nil {
+			return nil, err
+		}
 		sig, err := d.Sign(key)
 		if err != nil {
-			return nil, input.Usage(fmt.Errorf("%s: %w", keystore.Redact(signer), err))
+			return nil, err
 		}
 		if err := input.WriteNamed(out, ledger.Encode(sig)); err != nil {
 			return nil, err
@@ -274,6 +296,7 @@ If the main channel's members have changed since its genesis block, give --node 
 	main.flags(cmd)
 	cmd.Flags().StringVar(&path, "draft", "", "file from quorate channel draft")
 	cmd.Flags().StringVar(&signer, "signer", "", "governance key file of a member of the channel")
+	cmd.Flags().StringArrayVar(&keys, "keys", nil, OwnKeysHelp)
 	cmd.Flags().StringVar(&out, "out", "", "file to write")
 	return cmd
 }

@@ -232,14 +232,15 @@ func (e *setEditor) rotate(name string) error {
 
 func newMemberSign() *cobra.Command {
 	var signer string
+	var keys []string
 	cmd := &cobra.Command{
-		Use:   "sign --signer GOVERNANCE-KEY [--json] FILE",
+		Use:   "sign --signer GOVERNANCE-KEY [--keys DIR]... [--json] FILE",
 		Short: "Confirm your new keys in a member set before it is proposed",
 		Long: `Sign a file from quorate member change, to confirm that the keys listed for you are yours. Only a member that is new or
 has new keys does this, with the governance key that it has in the new set. The other members sign by voting.
 
-The command prints every member and key in the set. Compare your key ids with those that quorate member keys printed
-before you pass the file on.`,
+The command refuses to sign unless you hold all six keys that the set lists for you. It looks for their .pub files next
+to the governance key and in each --keys directory. It then prints every member and key in the set.`,
 		Example: "  quorate member sign --signer ca-e-keys/governance.key next",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
@@ -255,7 +256,11 @@ before you pass the file on.`,
 		if err != nil {
 			return nil, err
 		}
-		if _, err := MemberOf(set, key); err != nil {
+		number, err := MemberOf(set, key)
+		if err != nil {
+			return nil, err
+		}
+		if err := bootstrap.OwnKeysOf(signer, keys...).CheckMember(set.ByNumber(number)); err != nil {
 			return nil, err
 		}
 		signature, err := ledger.SignMemberSet(link.Document, key)
@@ -272,6 +277,7 @@ before you pass the file on.`,
 		return shown, writeChange(a[0], *link)
 	})
 	cmd.Flags().StringVar(&signer, "signer", "", "governance key file of the member that is new or has new keys")
+	cmd.Flags().StringArrayVar(&keys, "keys", nil, OwnKeysHelp)
 	return cmd
 }
 

@@ -110,24 +110,25 @@ func readDraft(path string) (*ledger.ChannelDraft, error) {
 	return d, nil
 }
 
-const signerHelp = "the member's governance key (default: governance.key in --keys)"
+const signerHelp = "the member's governance key (default: governance.key in the first --keys)"
 
 func newBootstrapSign() *cobra.Command {
-	var path, keys, signer, out string
+	var path, signer, out string
+	var keys []string
 	cmd := &cobra.Command{
-		Use:   "sign --draft FILE --keys DIR [--signer KEY] --out FILE",
+		Use:   "sign --draft FILE --keys DIR... [--signer KEY] --out FILE",
 		Short: "Agree to be a member of a new consortium",
-		Long: `Sign a draft with your governance key, and print its contents. The command refuses to sign unless the draft has
-your six member keys from --keys, because anyone with a substituted key could act in your name.
+		Long: `Sign a draft with your governance key, and print its contents. The command refuses to sign unless --keys has
+the six member keys and every admin key that the draft gives you, because anyone with a substituted key could act in your name.
 
 Before you return the signature, compare the printed id with the other members over a separate channel, such as the
-telephone. Also check that the draft lists your own admin keys.`,
+telephone.`,
 		Example: "  quorate bootstrap sign --draft q.draft --keys keys --out ca-b.sig",
 		Args:    cli.Args(cobra.NoArgs),
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := cli.Needs(map[string]string{"draft": path, "keys": keys, "out": out}); err != nil {
+		if err := cli.Needs(map[string]string{"draft": path, "keys": cmp.Or(keys...), "out": out}); err != nil {
 			return err
 		}
 		d, err := readDraft(path)
@@ -144,16 +145,16 @@ telephone. Also check that the draft lists your own admin keys.`,
 		return printDraft(cmd.OutOrStdout(), d, out, *asJSON)
 	}
 	cmd.Flags().StringVar(&path, "draft", "", "draft file, from quorate bootstrap draft")
-	cmd.Flags().StringVar(&keys, "keys", "", "directory of the member's own keys")
+	cmd.Flags().StringArrayVar(&keys, "keys", nil, govern.OwnKeysHelp)
 	cmd.Flags().StringVar(&signer, "signer", "", signerHelp)
 	cmd.Flags().StringVar(&out, "out", "", "file to write the signature to")
 	return cmd
 }
 
-// signDraft signs a draft with a member's governance key, after checking that the draft has the member's public keys
-// from the directory keys.
-func signDraft(d *ledger.ChannelDraft, keys, signer string) (*ledger.DraftSignature, error) {
-	key, _, err := input.ReadSigner(cmp.Or(signer, filepath.Join(keys, "governance.key")))
+// signDraft signs a draft with a member's governance key, after checking that the directories keys have every key
+// that the draft gives to the member.
+func signDraft(d *ledger.ChannelDraft, keys []string, signer string) (*ledger.DraftSignature, error) {
+	key, _, err := input.ReadSigner(cmp.Or(signer, filepath.Join(keys[0], "governance.key")))
 	if err != nil {
 		return nil, err
 	}
@@ -162,20 +163,21 @@ func signDraft(d *ledger.ChannelDraft, keys, signer string) (*ledger.DraftSignat
 		return nil, err
 	}
 	me := d.Members().ByNumber(number)
-	for name, purpose := range bootstrap.PurposeNames() {
-		own, err := input.ReadPublic(filepath.Join(keys, name+".pub"))
-		if err != nil {
-			return nil, err
-		}
-		if !bytes.Equal(own, me.Keys[purpose]) {
-			return nil, input.Usage(fmt.Errorf("the draft's %s key for %s is not the one in %s; do not sign it, and ask for a corrected draft", name, me.Name, keys))
-		}
+	own := bootstrap.OwnKeysOf(signer, keys...)
+	if err := own.CheckMember(me); err != nil {
+		return nil, err
+	}
+	if err := own.CheckDraft(d, me.Name); err != nil {
+		return nil, err
 	}
 	return d.Sign(key)
 }
 
 // createFlags holds the flags of "quorate bootstrap create".
-type createFlags struct{ draft, genesis, keys, signer, blockKey, out string }
+type createFlags struct {
+	draft, genesis, signer, blockKey, out string
+	keys                                  []string
+}
 
 func newBootstrapCreate() *cobra.Command {
 	var f createFlags
@@ -194,8 +196,8 @@ prints the block's SHA-256, which must be the same for all members.`,
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, signatures []string) error {
-		if f.blockKey == "" && f.keys != "" {
-			f.blockKey = filepath.Join(f.keys, bootstrap.MemberKeys[ledger.KeyBlock])
+		if f.blockKey == "" && len(f.keys) > 0 {
+			f.blockKey = filepath.Join(f.keys[0], bootstrap.MemberKeys[ledger.KeyBlock])
 		}
 		if err := cli.Needs(map[string]string{"draft": f.draft, "keys": f.blockKey, "out": f.out}); err != nil {
 			return err
@@ -208,9 +210,9 @@ prints the block's SHA-256, which must be the same for all members.`,
 	}
 	cmd.Flags().StringVar(&f.draft, "draft", "", "draft file, from quorate bootstrap draft")
 	cmd.Flags().StringVar(&f.genesis, "genesis", "", "genesis file with the members' addresses, for the node configurations")
-	cmd.Flags().StringVar(&f.keys, "keys", "", "directory of the member's own keys, to sign the draft as well")
+	cmd.Flags().StringArrayVar(&f.keys, "keys", nil, "directory of the member's own keys, to sign the draft as well; may be repeated")
 	cmd.Flags().StringVar(&f.signer, "signer", "", signerHelp)
-	cmd.Flags().StringVar(&f.blockKey, "block-key", "", "the member's block key (default: block.key in --keys)")
+	cmd.Flags().StringVar(&f.blockKey, "block-key", "", "the member's block key (default: block.key in the first --keys)")
 	cmd.Flags().StringVar(&f.out, "out", "", "directory to write to; created if it is missing")
 	return cmd
 }
@@ -226,7 +228,7 @@ func (f *createFlags) create(signatures []string) (*newConsortium, error) {
 		return nil, input.Usage(err)
 	}
 	var own []*ledger.DraftSignature
-	if f.keys != "" {
+	if len(f.keys) > 0 {
 		signature, err := signDraft(d, f.keys, f.signer)
 		if err != nil {
 			return nil, err

@@ -1,8 +1,10 @@
 package org
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,7 +21,7 @@ import (
 // An application is an organisation's request to be registered.
 type application struct {
 	form       bootstrap.OrgForm
-	admins     int
+	admins     []string // files of public keys
 	namespaces []string // each TYPE:VALUE
 }
 
@@ -27,13 +29,16 @@ func newOrgApply() *cobra.Command {
 	var a application
 	var dir string
 	cmd := &cobra.Command{
-		Use:   "apply --org NAME --legal-name TEXT [--namespace TYPE:VALUE]... [--dir DIR]",
-		Short: "Generate a new organisation's keys and its application to the members",
-		Long: `Generate the admin keys and a first line key (a factory's signing key) in DIR/keys, and write an application to
-DIR/application. The application holds a proposal file and the public admin keys. Send it to a member, which submits it
-with quorate gov propose. The command needs no network, and never overwrites a key.`,
-		Example: `  quorate org apply --org new-cells --legal-name "New Cells Ltd" --namespace serial:NEW- --namespace dns:new-cells.example`,
-		Args:    cli.Args(cobra.NoArgs),
+		Use:   "apply --org NAME --legal-name TEXT [--admin FILE.pub]... [--namespace TYPE:VALUE]... [--dir DIR]",
+		Short: "Write a new organisation's application to the members",
+		Long: `Write an application to DIR/application. It holds a proposal file and the public admin keys. Send it to a member,
+which submits it with quorate gov propose. The command needs no network, and never overwrites a key.
+
+Each admin generates their own key, and --admin names its public half. Without --admin, you are the only admin, and the
+command generates your admin key and a first line key (a factory's signing key) in DIR/keys.`,
+		Example: `  quorate org apply --org new-cells --legal-name "New Cells Ltd" --namespace serial:NEW- --namespace dns:new-cells.example
+  quorate org apply --org new-cells --legal-name "New Cells Ltd" --admin ann.pub --admin bo.pub --admins-needed 2`,
+		Args: cli.Args(cobra.NoArgs),
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -47,8 +52,10 @@ with quorate gov propose. The command needs no network, and never overwrites a k
 		if *asJSON {
 			return cli.PrintJSON(cmd.OutOrStdout(), map[string]any{"keys": keys, "proposal": proposal})
 		}
-		if err := cli.PrintKeys(cmd.OutOrStdout(), keys); err != nil {
-			return err
+		if len(keys) > 0 {
+			if err := cli.PrintKeys(cmd.OutOrStdout(), keys); err != nil {
+				return err
+			}
 		}
 		cli.PrintLine(cmd.OutOrStdout(), "Send the directory %s to a member. It contains no private keys.", filepath.Dir(proposal))
 		return nil
@@ -59,7 +66,7 @@ with quorate gov propose. The command needs no network, and never overwrites a k
 	f.StringSliceVar(&a.form.Roles, "role", []string{"vendor"}, "role to apply for: vendor, operator, regulator, relying-party or member")
 	f.StringSliceVar(&a.form.Profiles, "profile", []string{"small-cell"}, input.ProfileHelp())
 	f.StringArrayVar(&a.namespaces, "namespace", nil, "names to apply for, as serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC or hardware:OID; may be repeated")
-	f.IntVar(&a.admins, "admins", 1, "number of admin keys to generate")
+	f.StringArrayVar(&a.admins, "admin", nil, "public key of an admin, from quorate key new or quorate key public; may be repeated")
 	f.Uint64Var(&a.form.AdminsNeeded, "admins-needed", 1, "number of admins that must sign for the organisation")
 	f.Uint64Var(&a.form.QuotaDay, "quota-day", 100_000, "certificates per UTC day")
 	f.Uint64Var(&a.form.QuotaTotal, "quota-total", 10_000_000, "certificates in total")
@@ -67,41 +74,70 @@ with quorate gov propose. The command needs no network, and never overwrites a k
 	return cmd
 }
 
-// write generates the keys and writes the application below dir. It returns the keys and the path of the proposal file.
+// write writes the application below dir. It returns the keys that it generated and the path of the proposal file.
 func (a *application) write(dir string) (keys []cli.GeneratedKey, path string, _ error) {
-	files, err := cli.AdminKeyFiles(filepath.Join(dir, "keys"), a.admins)
-	if err != nil {
-		return nil, "", err
-	}
-	proposal, err := a.proposal(files)
+	proposal, err := a.proposal(max(len(a.admins), 1))
 	if err != nil {
 		return nil, "", input.Usage(err)
 	}
-	keys, err = cli.GenerateKeys(append(files, cli.NewKeyFile{Name: filepath.Join(dir, "keys", "line"), Kind: profile.P256})...)
+	files, keys := a.admins, []cli.GeneratedKey{}
+	if len(files) == 0 {
+		keys, err = cli.GenerateKeys(cli.NewKeyFile{Name: filepath.Join(dir, "keys", "admin-1"), Kind: profile.P256},
+			cli.NewKeyFile{Name: filepath.Join(dir, "keys", "line"), Kind: profile.P256})
+		if err != nil {
+			return nil, "", err
+		}
+		files = []string{keys[0].Public}
+	}
+	admins, err := readAdmins(files)
 	if err != nil {
 		return nil, "", err
 	}
-	path = filepath.Join(dir, "application", "proposal.json")
-	if err := cli.CopyPublicKeys(filepath.Dir(path), keys[:a.admins]); err != nil {
-		return nil, "", err
+	out := filepath.Join(dir, "application")
+	if err := os.MkdirAll(out, 0o755); err != nil {
+		return nil, "", input.Usage(err)
 	}
+	for i, spki := range admins {
+		if err := input.WriteNamed(filepath.Join(out, adminFile(i)), input.EncodePublic(spki)); err != nil {
+			return nil, "", err
+		}
+	}
+	path = filepath.Join(out, "proposal.json")
 	return keys, path, input.WriteNamed(path, proposal)
 }
 
+// readAdmins reads the public keys of an organisation's admins, which must all differ.
+func readAdmins(files []string) (admins [][]byte, _ error) {
+	for _, file := range files {
+		spki, err := input.ReadPublic(file)
+		if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(admins, func(other []byte) bool { return bytes.Equal(other, spki) }); i >= 0 {
+			return nil, input.Usage(fmt.Errorf("%s and %s are the same key; each admin needs their own", files[i], file))
+		}
+		admins = append(admins, spki)
+	}
+	return admins, nil
+}
+
+// adminFile returns the name of an admin's public key in the application. i counts from 0.
+func adminFile(i int) string { return fmt.Sprintf("admin-%d.pub", i+1) }
+
 // proposal checks the application and returns its proposal file, which docs/guides/member/governance.md describes.
-func (a *application) proposal(admins []cli.NewKeyFile) ([]byte, error) {
+func (a *application) proposal(admins int) ([]byte, error) {
 	if _, err := a.form.Record(); err != nil {
 		return nil, err
 	}
-	if n := a.form.AdminsNeeded; n < 1 || n > uint64(len(admins)) {
-		return nil, fmt.Errorf("--admins-needed %d is out of range: use 1 to %d, or raise --admins", n, len(admins))
+	if n := a.form.AdminsNeeded; n < 1 || n > uint64(admins) {
+		return nil, fmt.Errorf("--admins-needed %d is out of range: use 1 to %d, or add an --admin", n, admins)
 	}
 	org := struct {
 		bootstrap.OrgForm
 		Admins []string `json:"admins"`
 	}{OrgForm: a.form}
-	for _, f := range admins {
-		org.Admins = append(org.Admins, filepath.Base(f.Name)+".pub")
+	for i := range admins {
+		org.Admins = append(org.Admins, adminFile(i))
 	}
 	operations := []map[string]any{{"organisation": org}}
 	for _, namespace := range a.namespaces {
