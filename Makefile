@@ -1,18 +1,20 @@
 # Common tasks. deploy/README.md describes the package and the container image.
 
 DIST ?= dist
-BINARY ?= $(DIST)/quorate
+PROGRAMS = quorate quorate-node quorate-gateway
+# BIN is the directory with the programs that go into the package.
+BIN ?= $(DIST)
 # Nothing has been released, so the version is the date and hash of the last commit.
 VERSION ?= 0.0.0~git$(or $(shell git log -1 --format=%cd.%h --date=format:%Y%m%d 2>/dev/null),unknown)
 NFPM ?= go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 BENCHMARKS ?= publish ocsp revoke
 
-.PHONY: build test lint soak bench package clean $(DIST)/quorate
+.PHONY: build test lint soak bench package clean $(PROGRAMS:%=$(DIST)/%)
 
-build: $(DIST)/quorate
+build: $(PROGRAMS:%=$(DIST)/%)
 
-$(DIST)/quorate:
-	CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o $@ ./cmd/quorate
+$(PROGRAMS:%=$(DIST)/%):
+	CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o $@ ./cmd/$(@F)
 
 test:
 	go test ./...
@@ -30,12 +32,12 @@ bench:
 	set -e; for benchmark in $(BENCHMARKS); do go run ./cmd/quorate-bench $$benchmark; done
 
 package: STAGE = $(DIST)/stage
-package: $(BINARY)
+package: $(PROGRAMS:%=$(BIN)/%)
 	rm -rf $(STAGE) && mkdir -p $(STAGE)/man
-	$(BINARY) gen-man $(STAGE)/man && gzip -9n $(STAGE)/man/*
-	set -e; for shell in bash zsh fish; do $(BINARY) completion $$shell >$(STAGE)/$$shell; done
+	$(BIN)/quorate gen-man $(STAGE)/man && gzip -9n $(STAGE)/man/*
+	set -e; for shell in bash zsh fish; do $(BIN)/quorate completion $$shell >$(STAGE)/$$shell; done
 	gzip -9n <CHANGELOG.md >$(STAGE)/changelog.gz
-	ARCH=$$(go env GOARCH) VERSION=$(VERSION) BINARY=$(BINARY) STAGE=$(STAGE) \
+	ARCH=$$(go env GOARCH) VERSION=$(VERSION) BIN=$(BIN) STAGE=$(STAGE) \
 		$(NFPM) package --config deploy/debian/nfpm.yaml --packager deb --target $(DIST)
 
 clean:

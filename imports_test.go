@@ -55,7 +55,15 @@ var importRules = []struct {
 		transitive, "every daemon links the frame"},
 	{[]string{"slicing/..."}, []string{"gateway/..."}, transitive, "the slice gate and the gateway are separate programs"},
 
-	{[]string{"cmd/quorate"}, []string{"ledger/ledgertest/...", "internal/testtier"}, transitive, "the product contains no test code"},
+	{[]string{"ledger/client"}, []string{"ledger/api", "github.com/go-chi/chi/..."}, transitive, "a client links no server"},
+	{[]string{"internal/cli"}, []string{"internal/server", "ledger/state", "github.com/cockroachdb/pebble/..."}, transitive,
+		"every program links the command frame"},
+	{[]string{"slicing/..."}, []string{"gateway/..."}, transitive, "both build on ledger/mirror"},
+	{[]string{"cmd/quorate-gateway"}, []string{"ledger/node", "ledger/state", "internal/store"}, transitive, "an exposed machine runs little code"},
+	{[]string{"cmd/quorate-node"}, []string{"enroll/...", "identity/oidc/...", "internal/service"}, transitive,
+		"the machine with a member's keys runs no operator's service"},
+
+	{[]string{"cmd/quorate", "cmd/quorate-node", "cmd/quorate-gateway"}, []string{"ledger/ledgertest/...", "internal/testtier"}, transitive, "the product contains no test code"},
 	{[]string{"ledger/ledgertest"}, []string{"ledger/node"}, transitive, "tests of pure packages should build quickly"},
 }
 

@@ -201,3 +201,11 @@ func Ed25519FromSPKI(spki []byte) (ed25519.PublicKey, bool) {
 
 // Ed25519SPKI builds the SPKI of an Ed25519 key.
 func Ed25519SPKI(pub ed25519.PublicKey) []byte { return append([]byte(ed25519Prefix), pub...) }
+
+// Names returns the names of the members, in the set's order.
+func (m *MemberSet) Names() (names []string) {
+	for _, member := range m.Members {
+		names = append(names, member.Name)
+	}
+	return names
+}

@@ -23,7 +23,9 @@ scripts:
   postinstall: deploy/debian/postinst
   preremove: deploy/debian/prerm
 contents:
-  - {src: "${BINARY}", dst: /usr/bin/quorate, expand: true}
+  - {src: "${BIN}/quorate", dst: /usr/bin/quorate, expand: true}
+  - {src: "${BIN}/quorate-node", dst: /usr/bin/quorate-node, expand: true}
+  - {src: "${BIN}/quorate-gateway", dst: /usr/bin/quorate-gateway, expand: true}
   - {src: "${STAGE}/man/*.gz", dst: /usr/share/man/man1/, expand: true}
   - {src: "${STAGE}/bash", dst: /usr/share/bash-completion/completions/quorate, expand: true}
   - {src: "${STAGE}/zsh", dst: /usr/share/zsh/vendor-completions/_quorate, expand: true}

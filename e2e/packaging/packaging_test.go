@@ -13,7 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }
+func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate", "quorate-node", "quorate-gateway")) }
 
 // run runs a program in the repository's root and returns its output.
 func run(t *testing.T, program string, args ...string) string {
@@ -42,7 +42,7 @@ func TestDebianPackage(t *testing.T) {
 	dist, root := t.TempDir(), t.TempDir()
 	args := []string{"package", "DIST=" + dist, "NFPM=" + testtier.Peer(t, "nfpm")}
 	if !testtier.Long() { // a static build would compile every dependency again
-		args = append(args, "BINARY="+testtier.Peer(t, "quorate"))
+		args = append(args, "BIN="+filepath.Dir(testtier.Peer(t, "quorate")))
 	}
 	dpkg := testtier.Peer(t, "dpkg-deb")
 	run(t, testtier.Peer(t, "make"), args...)
@@ -77,8 +77,13 @@ func TestDebianPackage(t *testing.T) {
 func checkUnit(t *testing.T, root, program string) {
 	name := "quorate-" + program + ".service"
 	unit := string(read(t, filepath.Join(root, "lib/systemd/system", name)))
-	if !strings.Contains(unit, "\nExecStart=/usr/bin/quorate "+program+" --config ") {
-		t.Errorf("%s does not start quorate %s", name, program)
+	// The unit's command must get as far as reading its configuration, which does not exist here.
+	_, start, _ := strings.Cut(unit, "\nExecStart=")
+	start, _, _ = strings.Cut(start, " --config ")
+	words, missing := strings.Fields(root+start), filepath.Join(root, "missing.json")
+	out, _ := exec.CommandContext(t.Context(), words[0], append(words[1:], "--config", missing)...).CombinedOutput()
+	if !strings.Contains(string(out), missing) {
+		t.Errorf("%s does not read its configuration: %s", start, out)
 	}
 	_, user, _ := strings.Cut(unit, "\nUser=")
 	user, _, _ = strings.Cut(user, "\n")

@@ -34,7 +34,6 @@ unknown or stale, or interrupted); 4 no node answered, or all were busy.`,
   until [ -f /tmp/q/env ]; do sleep 1; done; . /tmp/q/env
   quorate device new --org acme-cells --serial ACME-000001 --out dev1
   quorate submit --signer /tmp/q/orgs/acme-cells/line.key dev1/cert.pem`,
-		SilenceUsage: true, SilenceErrors: true,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return input.Usage(fmt.Errorf("there is no command %q; see quorate --help", args[0]))
@@ -42,12 +41,6 @@ unknown or stale, or interrupted); 4 no node answered, or all were busy.`,
 			return input.Usage(errors.New("a command is missing; see quorate --help"))
 		},
 		RunE: func(*cobra.Command, []string) error { return nil },
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := applyDefaults(cmd); err != nil {
-				return err
-			}
-			return Durations(cmd.Flags())
-		},
 	}
 	root.SetHelpCommand(&cobra.Command{Use: "help [command]", Short: "Help about a command",
 		RunE: func(_ *cobra.Command, words []string) error {
@@ -57,9 +50,7 @@ unknown or stale, or interrupted); 4 no node answered, or all were busy.`,
 			}
 			return cmd.Help()
 		}})
-	root.Version = thisBuild().String()
-	root.SetVersionTemplate("{{.Version}}")
-	root.SetFlagErrorFunc(FlagError)
+	setUpRoot(root)
 	for _, g := range groups {
 		root.AddGroup(&cobra.Group{ID: g.Title, Title: g.Title})
 		for _, cmd := range g.Commands {

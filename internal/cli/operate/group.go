@@ -11,3 +11,8 @@ import (
 func Group() cli.Group {
 	return cli.Group{Title: "Running a member:", Commands: []*cobra.Command{newBootstrap(), newInit(), newNode(), newRecover(), newFsck()}}
 }
+
+// NodeProgram returns the root command of quorate-node, which runs a node and looks after its data directory.
+func NodeProgram() *cobra.Command {
+	return cli.NewProgram("quorate-node", newNode(), newInit(), newRecover(), newFsck())
+}

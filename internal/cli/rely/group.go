@@ -5,10 +5,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/gateways"
 )
 
 // Group returns the commands that relying parties use to check certificates.
 func Group() cli.Group {
 	return cli.Group{Title: "Relying parties:", Commands: []*cobra.Command{newPolicy(), newVerify(), newStatus(), newSnapshot(), newExplain(), newHistory(), newDID(),
-		newGateway()}}
+		gateways.New()}}
 }

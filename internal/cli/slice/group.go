@@ -38,6 +38,19 @@ directory that --dir names. See docs/guides/operator/slicing.md.`,
 	return cli.Group{Title: "Connect mobile networks:", Commands: []*cobra.Command{cmd}}
 }
 
+// GateOnly returns the command "slice" with only the commands that run next to a SEPP, for quorate-gateway.
+func GateOnly() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "slice",
+		Short:   "Enforce the links between operators' 5G slices",
+		Example: "  quorate slice gate --help",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newSync(), newGate())
+	return cmd
+}
+
 func dirFlag(cmd *cobra.Command, store *slicing.Store) {
 	cmd.Flags().StringVar((*string)(store), "dir", "slices", "directory of this operator's terms, local blocks and copy of the ledger")
 }

@@ -1,4 +1,6 @@
-package rely
+// Package gateways holds the command that runs a gateway. It is apart from the other commands of relying parties, so that
+// quorate-gateway does not link them.
+package gateways
 
 import (
 	"errors"
@@ -11,7 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 )
 
-func newGateway() *cobra.Command {
+// New returns the command "gateway".
+func New() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "gateway --config FILE",

@@ -1,0 +1,12 @@
+// Command quorate-node runs a member's node. It does what "quorate node" does, but links none of the operators' services,
+// so that the machine with a member's keys runs less code. modules.txt lists what it links.
+package main
+
+import (
+	"os"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/operate"
+)
+
+func main() { os.Exit(cli.Main(operate.NodeProgram())) }

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// NewProgram returns the root command of a small program that runs one daemon. The program itself does what the quorate
+// command daemon does, and has the commands more below it.
+func NewProgram(name string, daemon *cobra.Command, more ...*cobra.Command) *cobra.Command {
+	word := daemon.Name()
+	daemon.Use = name + strings.TrimPrefix(daemon.Use, word)
+	daemon.AddCommand(append(more, newVersion())...)
+	daemon.CompletionOptions.DisableDefaultCmd = true
+
+	renamed := []string{"quorate " + word + " ", name + " "}
+	for _, cmd := range daemon.Commands() {
+		renamed = append(renamed, "quorate "+cmd.Name(), name+" "+cmd.Name())
+	}
+	renameInExamples(daemon, strings.NewReplacer(renamed...))
+	setUpRoot(daemon)
+	describeDefaults(daemon)
+	return daemon
+}
+
+func renameInExamples(cmd *cobra.Command, rename *strings.Replacer) {
+	cmd.Example = rename.Replace(cmd.Example)
+	for _, sub := range cmd.Commands() {
+		renameInExamples(sub, rename)
+	}
+}
+
+// setUpRoot gives the root command of a program the behaviour that all its commands share.
+func setUpRoot(root *cobra.Command) {
+	root.SilenceUsage, root.SilenceErrors = true, true
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if err := applyDefaults(cmd); err != nil {
+			return err
+		}
+		return Durations(cmd.Flags())
+	}
+	root.Version = thisBuild().String()
+	root.SetVersionTemplate("{{.Version}}")
+	root.SetFlagErrorFunc(FlagError)
+}
