@@ -17,6 +17,10 @@ import (
 
 func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
+func TestWorkedExample(t *testing.T) {
+	scenariotest.Play(t, func(s *scenarios.Stage) { example(s, scenariotest.Example(t, "readings.csv")) })
+}
+
 const schemaBase = "https://w3id.org/dspace/2025/1/"
 
 type schemaLoader struct{ t *testing.T }
@@ -25,7 +29,7 @@ func (l schemaLoader) Load(url string) (any, error) {
 	return jsonschema.UnmarshalJSON(bytes.NewReader(scenariotest.Sample(l.t, "circulation", strings.TrimPrefix(url, schemaBase))))
 }
 
-func TestWorkedExample(t *testing.T) {
+func TestPublishedSample(t *testing.T) {
 	readings := scenariotest.Sample(t, "iot", "beijing-pm25.csv")
 	compiler := jsonschema.NewCompiler()
 	compiler.UseLoader(schemaLoader{t})

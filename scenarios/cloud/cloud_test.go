@@ -19,6 +19,16 @@ import (
 func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
 func TestWorkedExample(t *testing.T) {
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		days, err := ReadTraffic(bytes.NewReader(scenariotest.Example(t, "traffic.csv")))
+		s.Check(err)
+		// Each of the 13 undisputed days has 50 million bytes at 3 cents and 20 million at 1 cent.
+		example(s, scenariotest.Example(t, "order.json"), days, invoice{PeakBytes: 650_000_000, OffPeakBytes: 260_000_000,
+			Traffic: 2210, Fees: 10_500, Total: 12_710, Portal: 635, Seller: 12_075})
+	})
+}
+
+func TestPublishedSample(t *testing.T) {
 	// The standard's own example is valid only if oneOf is read as anyOf.
 	schemas := bytes.ReplaceAll(scenariotest.Sample(t, "cloud", "tmf622-schemas.json"), []byte(`"oneOf"`), []byte(`"anyOf"`))
 	scenariotest.Play(t, func(s *scenarios.Stage) {

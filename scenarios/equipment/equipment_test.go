@@ -12,7 +12,15 @@ import (
 func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
 func TestWorkedExample(t *testing.T) {
-	export := scenariotest.Sample(t, name, "netbox-devices.csv")
+	checkExport(t, scenariotest.Example(t, "devices.csv"), 17, 2, 15)
+}
+
+func TestPublishedSample(t *testing.T) {
+	checkExport(t, scenariotest.Sample(t, name, "netbox-devices.csv"), 52, 13, 28)
+}
+
+// checkExport plays the worked example. It wants the numbers of all assets, of unnamed ones and of those in the province.
+func checkExport(t *testing.T, export []byte, want ...int) {
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		play(s, export)
 		var assets []Asset
@@ -33,7 +41,7 @@ func TestWorkedExample(t *testing.T) {
 				inProvince = c.Assets
 			}
 		}
-		s.Equal("assets, unnamed, in New York", []int{len(assets), unnamed, inProvince}, []int{52, 13, 28})
+		s.Equal("assets, unnamed, in New York", []int{len(assets), unnamed, inProvince}, want)
 	})
 }
 

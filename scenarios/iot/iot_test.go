@@ -16,8 +16,21 @@ import (
 
 func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
-func TestBeijingSample(t *testing.T) {
-	rows, err := csv.NewReader(bytes.NewReader(scenariotest.Sample(t, "iot", "beijing-pm25.csv"))).ReadAll()
+// In the example, Market reads low three times. The air is too clean for a flag in the first hour, and too few stations
+// report in the third.
+func TestWorkedExample(t *testing.T) {
+	checkReadings(t, scenariotest.Example(t, "air.csv"), 14, 1,
+		flag{Station: "Market", Hour: time.Date(2020, 1, 5, 1, 0, 0, 0, time.UTC).Unix(), Value: 30, Median: 200})
+}
+
+func TestPublishedSample(t *testing.T) {
+	checkReadings(t, scenariotest.Sample(t, "iot", "beijing-pm25.csv"), 1343, 11,
+		flag{Station: "Wanshouxigong", Hour: time.Date(2016, 12, 20, 15, 0, 0, 0, time.UTC).Unix(), Value: 3, Median: 403})
+}
+
+// checkReadings submits a file of readings. It checks the numbers of readings and of flags, and one of the flags.
+func checkReadings(t *testing.T, file []byte, wantReadings, wantFlags int, want flag) {
+	rows, err := csv.NewReader(bytes.NewReader(file)).ReadAll()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,9 +62,8 @@ func TestBeijingSample(t *testing.T) {
 
 		var flags []flag
 		s.Query("environment", "flags", scenarios.Args{"group": "city"}, &flags)
-		s.Equal("readings", len(readings), 1343)
-		s.Equal("flags", len(flags), 11)
-		want := flag{Station: "Wanshouxigong", Hour: time.Date(2016, 12, 20, 15, 0, 0, 0, time.UTC).Unix(), Value: 3, Median: 403}
+		s.Equal("readings", len(readings), wantReadings)
+		s.Equal("flags", len(flags), wantFlags)
 		if !slices.Contains(flags, want) {
 			t.Errorf("the flags %+v lack %+v", flags, want)
 		}

@@ -13,6 +13,11 @@ import (
 func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
 func TestWorkedExample(t *testing.T) {
+	morning, afternoon := scenariotest.Example(t, "morning.csv"), scenariotest.Example(t, "afternoon.csv")
+	scenariotest.Play(t, func(s *scenarios.Stage) { play(s, morning, afternoon) })
+}
+
+func TestPublishedSample(t *testing.T) {
 	morning, afternoon := scenariotest.Sample(t, name, "sensors_T11-18.csv"), scenariotest.Sample(t, name, "sensors_T16-38.csv")
 	scenariotest.Play(t, func(s *scenarios.Stage) { play(s, morning, afternoon) })
 }

@@ -15,6 +15,22 @@ import (
 func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
 func TestWorkedExample(t *testing.T) {
+	file := scenariotest.Example(t, "calculation.json")
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		got, err := Rate(file, file, nil)
+		s.Check(err)
+		// The inbound calls cost 20 cents for each of the first 1,000 minutes, and 10 cents for each of the other 500.
+		s.Equal("the result", got, Result{Inbound: 25_600, Outbound: 12_000, Net: 13_600, Lines: []Line{
+			{"inbound", "MOCEU", "1500", 25_000}, {"inbound", "SMSMO", "300", 600}, {"outbound", "MOCEU", "800", 12_000}}})
+
+		partner := strings.NewReplacer(`"inbound"`, `"outbound"`, `"outbound"`, `"inbound"`, "1500", "1470").Replace(string(file))
+		differences, err := Compare(file, []byte(partner))
+		s.Check(err)
+		s.Equal("the differences", differences, []Difference{{"inbound", "MOCEU", "1500", "1470", 200}})
+	})
+}
+
+func TestPublishedSample(t *testing.T) {
 	request := scenariotest.Sample(t, name, "request1.json")
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		var response struct {

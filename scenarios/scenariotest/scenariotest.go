@@ -10,6 +10,16 @@ import (
 	"github.com/quorate-pki/quorate/scenarios"
 )
 
+// Example returns the content of a made-up sample, which is the file NAME in the package's testdata.
+func Example(t testing.TB, name string) []byte {
+	t.Helper()
+	data, err := os.ReadFile(filepath.Join("testdata", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
 // Sample returns the content of the file NAME in the directory $QUORATE_SAMPLES/SCENARIO. It skips the test if the
 // variable is not set. The samples are other projects' files, and are not part of this repository.
 func Sample(t testing.TB, scenario, name string) []byte {

@@ -18,6 +18,16 @@ import (
 
 func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
+func TestWorkedExample(t *testing.T) {
+	var m map[string]object
+	if err := json.Unmarshal(scenariotest.Example(t, "messages.json"), &m); err != nil {
+		t.Fatal(err)
+	}
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		example(s, messages{m["inside"], m["outside"], m["leased"], m["unleased"]}, nil)
+	})
+}
+
 // schemaLoader resolves the schemas' references, which have the form "file:Response.schema.json".
 type schemaLoader struct{ t *testing.T }
 
@@ -45,7 +55,7 @@ func validator(t *testing.T) func(string, []byte) {
 	}
 }
 
-func TestWorkedExample(t *testing.T) {
+func TestPublishedSample(t *testing.T) {
 	read := func(name string) (o object) {
 		if err := json.Unmarshal(scenariotest.Sample(t, "spectrum", name+".json"), &o); err != nil {
 			t.Fatal(err)
