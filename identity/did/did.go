@@ -6,7 +6,6 @@
 package did
 
 import (
-	"fmt"
 	"net/url"
 	"regexp"
 	"strconv"
@@ -61,21 +60,7 @@ func Device(consortium, vendor, serial string) DID {
 }
 
 // String returns the only valid spelling of the DID.
-func (d DID) String() string {
-	var b strings.Builder
-	b.WriteString("did:quorate")
-	for _, part := range append([]string{d.Consortium, d.Kind}, d.Parts...) {
-		b.WriteByte(':')
-		for _, c := range []byte(part) {
-			if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '-' || c == '_' {
-				b.WriteByte(c)
-			} else {
-				fmt.Fprintf(&b, "%%%02X", c)
-			}
-		}
-	}
-	return b.String()
-}
+func (d DID) String() string { return ledger.FormatDID(d.Consortium, d.Kind, d.Parts...) }
 
 // anyDID is the syntax that all methods share (DID 1.1, section 3.1).
 var anyDID = regexp.MustCompile(`^did:[a-z0-9]+:(?:[\w.:-]|%[0-9A-Fa-f]{2})*(?:[\w.-]|%[0-9A-Fa-f]{2})$`)

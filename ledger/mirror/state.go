@@ -13,7 +13,6 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -152,16 +151,17 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 	if c.Status = st.Status; st.Status != ledger.Good {
 		c.Since, c.Reason, c.cause = st.Since.Time(), st.Reason, st.Cause
 	}
-	name := did.Organisation(s.Consortium, owner)
 	if c.Serial == "" {
 		c.Serial = r.Instance
 	}
-	if c.Vendor != "" && c.Serial != "" {
-		if name = did.Device(s.Consortium, c.Vendor, c.Serial); r.Serial == "" {
-			name.Kind = "nf"
-		}
+	switch {
+	case c.Vendor == "" || c.Serial == "":
+		c.DID = ledger.FormatDID(s.Consortium, "org", owner)
+	case r.Serial == "":
+		c.DID = ledger.FormatDID(s.Consortium, "nf", c.Vendor, c.Serial)
+	default:
+		c.DID = ledger.FormatDID(s.Consortium, "device", c.Vendor, c.Serial)
 	}
-	c.DID = name.String()
 	return c, nil
 }
 
