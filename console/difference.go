@@ -247,6 +247,8 @@ func (r *request) operationTitle(kind string, op wire.Registered) cell {
 		return text(r.T("Register a CA of %s", r.nameOf(op.CA.Owner)))
 	case op.Deployment != nil:
 		return text(r.T("Deploy or change contract %s", op.Deployment.Name))
+	case op.CallRight != nil:
+		return text(r.T("Change a key's right to call contract %s", op.CallRight.Right.Contract))
 	case op.Appointment != nil:
 		return text(r.T("Change a role in contract %s", op.Appointment.Contract))
 	}

@@ -14,10 +14,11 @@ import (
 
 // Operations on contracts.
 const (
-	OpCall    Op = 8
-	OpAppoint Op = 11
-	OpDeploy  Op = 81 // only in genesis or in a proposal
-	OpSource  Op = 82 // in genesis, or signed by a member
+	OpCall      Op = 8
+	OpAppoint   Op = 11
+	OpCallRight Op = 13
+	OpDeploy    Op = 81 // only in genesis or in a proposal
+	OpSource    Op = 82 // in genesis, or signed by a member
 )
 
 // Limits of calls. Package contract has the others.
@@ -25,6 +26,7 @@ const (
 	MaxCallSignatures = 4
 	MinCallWork       = 500             // the lowest work limit that a transaction may declare
 	DailyWork         = 100_000_000_000 // the work that an organisation may declare in one UTC day
+	AppointmentWork   = 10_000          // charged against DailyWork for each role or call right that is given
 )
 
 // A Call runs a command of a contract. Its transaction declares a work limit and is signed by one service key.

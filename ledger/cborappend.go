@@ -44,8 +44,8 @@ func (r CertIDRecord) Encode() []byte { return appendLeaf(nil, r.Leaf) }
 
 // Encode returns the encoded record.
 func (p *PublicationRecord) Encode() []byte {
-	b := make([]byte, 0, 264+len(p.Issuer)+len(p.KeyBits))
-	b = appendUint(append(b, majorArray|11), p.Leaf)
+	b := make([]byte, 0, 273+len(p.Issuer)+len(p.KeyBits))
+	b = appendUint(append(b, majorArray|12), p.Leaf)
 	b = appendBytes(b, p.Key[:])
 	b = appendBytes(b, p.Owner[:])
 	b = appendBytes(b, p.Device[:])
@@ -53,6 +53,7 @@ func (p *PublicationRecord) Encode() []byte {
 	b = appendBytes(b, p.DER[:])
 	b = appendBytes(b, p.Voucher[:])
 	b = appendUint(b, uint64(p.Published))
+	b = appendUint(b, uint64(p.NotAfter))
 	b = appendBytes(b, p.Issuer)
 	b = appendBytes(b, p.KeyBits)
 	return appendBytes(b, p.Batch)

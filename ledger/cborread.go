@@ -109,12 +109,12 @@ func (r *CertIDRecord) decode(data []byte) bool { return decodeLeaf(data, &r.Lea
 
 func (p *PublicationRecord) decode(data []byte) bool {
 	r := cborReader{rest: data}
-	r.expect(majorArray | 11)
+	r.expect(majorArray | 12)
 	p.Leaf = r.uint()
 	for _, to := range [][]byte{p.Key[:], p.Owner[:], p.Device[:], p.TBS[:], p.DER[:], p.Voucher[:]} {
 		r.fixed(to)
 	}
-	p.Published = Millis(r.uint())
+	p.Published, p.NotAfter = Millis(r.uint()), Millis(r.uint())
 	p.Issuer, p.KeyBits, p.Batch = r.bytes(), r.bytes(), r.bytes()
 	return r.done()
 }

@@ -14,7 +14,6 @@ const (
 	MaxParameters = 8_192  // bytes
 	MaxRoleScope  = 128    // bytes
 	MaxOwnRoles   = 32     // roles that one organisation gives one key in one contract
-	MaxRoles      = 512    // roles of one key in one contract
 )
 
 // Source stores a part of a contract's source text under its SHA-256. A whole text may not fit in one operation.
@@ -88,7 +87,8 @@ func ReadContract(get GetRecord, name string) (*ContractRecord, error) {
 }
 
 // Appoint gives a key a role in a contract, or withdraws it. The organisation's admins sign it. For a bare key, the
-// organisation's service key with RightAppoint may sign instead.
+// organisation's service key with RightAppoint may sign instead. That key needs a CallRight for the contract, unless it
+// withdraws.
 type Appoint struct {
 	Contract     string `cbor:"1,keyasint"`
 	Organisation OrgID  `cbor:"2,keyasint"`
@@ -111,10 +111,15 @@ func (a *Appoint) Check() error {
 	return nil
 }
 
+// RolesKey returns the key of a RecordRoles record. Each organisation's appointments of a key have their own record, so
+// that they cannot raise the cost of reading another's, or count against another's limit.
+func RolesKey(name string, key Hash, by OrgID) []byte {
+	return ContractKey(name, append(key[:], by[:]...))
+}
+
 // An Appointment is one role of a key. A RecordRoles record is a list of them, oldest first.
 type Appointment struct {
-	_            struct{} `cbor:",toarray"`
-	Organisation OrgID
-	Role, Scope  string
-	Bare         bool // the key was a bare key; the role does not count if it becomes a device's or a service's
+	_           struct{} `cbor:",toarray"`
+	Role, Scope string
+	Bare        bool // the key was a bare key; the role does not count if it becomes a device's or a service's
 }

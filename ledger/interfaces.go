@@ -69,10 +69,11 @@ const (
 const (
 	RecordContract   RecordKind = 'C' // nothing more -> ContractRecord
 	RecordValue      RecordKind = 'V' // the contract's key -> ValueRecord
-	RecordRoles      RecordKind = 'R' // key id -> []Appointment
+	RecordRoles      RecordKind = 'R' // see RolesKey -> []Appointment
 	RecordBusiness   RecordKind = 'B' // see CallKey -> the name of the command
 	RecordSource     RecordKind = 'K' // SHA-256 of a part of a source text -> Source
 	RecordSignedCall RecordKind = 'S' // SHA-256 of Call.Message -> the index of the call's entry
+	RecordCallRight  RecordKind = 'G' // CallRightKey -> CallRightRecord
 )
 
 // RecordRekey is a node's local record of a rejected rekey, and is not part of the final state. It maps a [RekeyKey] to
@@ -83,7 +84,7 @@ const RecordRekey RecordKind = 'v'
 // Known reports whether k is a record kind of the final state, as opposed to data that is private to a node.
 func (k RecordKind) Known() bool {
 	switch k {
-	case RecordContract, RecordValue, RecordRoles, RecordBusiness, RecordSource, RecordSignedCall:
+	case RecordContract, RecordValue, RecordRoles, RecordBusiness, RecordSource, RecordSignedCall, RecordCallRight:
 		return true
 	case RecordBatch, RecordOperator, RecordOperatorDER, RecordAttestedKey:
 		return true

@@ -64,6 +64,8 @@ func (o Op) String() string {
 		return "call"
 	case OpAppoint:
 		return "appoint"
+	case OpCallRight:
+		return "call-right"
 	case OpDeploy:
 		return "deploy"
 	case OpSource:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/fxamacker/cbor/v2"
+
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -183,6 +184,10 @@ type LineKey struct {
 	QuotaTotal uint64   `cbor:"10,keyasint"`
 	Begins     Millis   `cbor:"11,keyasint,omitempty"` // block time from which the key is active
 	Ends       Millis   `cbor:"12,keyasint,omitempty"` // block time from which the key is inactive; 0 means never
+
+	// These are what a service key starts with. [CallRightChange] and [Appoint] change them later.
+	Calls []CallRight   `cbor:"13,keyasint,omitempty"`
+	Roles []InitialRole `cbor:"14,keyasint,omitempty"` // at most one for each contract
 }
 
 // InForce reports whether the key is active in a block whose time is now.
@@ -277,6 +282,8 @@ func ParseBody(raw []byte) (Op, any, error) {
 		args = new(Call)
 	case OpAppoint:
 		args = new(Appoint)
+	case OpCallRight:
+		args = new(CallRightChange)
 	case OpDeploy:
 		args = new(Deploy)
 	case OpSource:
@@ -339,6 +346,8 @@ func checkBody(args any) error {
 	case *Call:
 		return a.Check()
 	case *Appoint:
+		return a.Check()
+	case *CallRightChange:
 		return a.Check()
 	case *Deploy:
 		return a.Check()

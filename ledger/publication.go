@@ -23,6 +23,7 @@ type PublicationRecord struct {
 	DER       Hash
 	Voucher   Hash // key id of the endorsing line key or CA; zero if the owner's admins endorsed it
 	Published Millis
+	NotAfter  Millis // the end of the certificate's validity
 	Issuer    []byte // the issuer's Name, DER
 	KeyBits   []byte // content of the issuer key's BIT STRING, which an OCSP CertID hashes
 	Batch     []byte // the BatchID, or empty
@@ -97,6 +98,7 @@ type CertificateInfo struct {
 	Voucher   Hash    // key id of the endorsing line key or CA; zero if the owner's admins endorsed it
 	Batch     BatchID // zero if it is not part of a batch
 	Published Millis
+	NotAfter  Millis // the end of the certificate's validity
 	Standing
 }
 
@@ -216,7 +218,8 @@ func ReadKey(get GetRecord, key Hash) (*KeyRecord, error) {
 			s.Cause, s.Since = p.Leaf, p.Published
 		}
 		k.Owner, k.Device = p.Owner, p.Device // the same in all publications of a key
-		k.Certificates[i] = CertificateInfo{Leaf: p.Leaf, TBS: p.TBS, DER: p.DER, Voucher: p.Voucher, Published: p.Published, Standing: s.Standing}
+		k.Certificates[i] = CertificateInfo{Leaf: p.Leaf, TBS: p.TBS, DER: p.DER, Voucher: p.Voucher, Published: p.Published,
+			NotAfter: p.NotAfter, Standing: s.Standing}
 		copy(k.Certificates[i].Batch[:], p.Batch)
 	}
 	return k, nil

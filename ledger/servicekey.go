@@ -9,8 +9,8 @@ const (
 	RightAccept   uint64 = 1 << 3 // accept the transfer of a device to the organisation
 	RightActivate uint64 = 1 << 4 // activate a device that the organisation holds
 	RightIssue    uint64 = 1 << 5 // publish operator certificates, and revoke those that it published
-	RightCall     uint64 = 1 << 6 // call contracts
-	RightAppoint  uint64 = 1 << 7 // appoint bare keys to contract roles
+	RightCall     uint64 = 1 << 6 // call the contracts that its CallRights name
+	RightAppoint  uint64 = 1 << 7 // appoint bare keys to roles in those contracts, and withdraw them in any
 
 	// AllRights has every right of a line key or service key.
 	AllRights = RightAppoint<<1 - 1

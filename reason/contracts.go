@@ -15,9 +15,12 @@ const (
 	CallExpired      Code = 712
 	CallRepeated     Code = 713
 	WrongSubmitter   Code = 714
+	CallNotAllowed   Code = 715
 	NotAppointable   Code = 720
 	NotAppointed     Code = 721
 	TooManyRoles     Code = 722
+	AppointmentQuota Code = 723
+	NotACaller       Code = 724
 	UnknownSource    Code = 730
 	BadContract      Code = 731
 	ContractChanged  Code = 732
@@ -39,14 +42,17 @@ var contracts = []Reason{
 	{BadArguments, "bad-arguments", "The arguments or parameters do not match the contract's declaration."},
 	{OutOfWork, "out-of-work", "The call or query needs more work than its limit allows."},
 	{ContractFailed, "contract-failed", "The contract stopped with a run-time error or exceeded a limit."},
-	{NotASigner, "not-a-signer", "A signer of the call is not a valid service key, a device in good standing or a key with a role."},
+	{NotASigner, "not-a-signer", "A signer of the call is a registered key that cannot call contracts, or a device that is revoked, suspended, retired or expired."},
 	{BadCallSignature, "bad-call-signature", "A detached signature does not match the call."},
 	{CallExpired, "call-expired", "The signed call has expired."},
 	{CallRepeated, "call-repeated", "The signed call has already been executed."},
 	{WrongSubmitter, "wrong-submitter", "The call was signed for submission by another organisation."},
+	{CallNotAllowed, "call-not-allowed", "The service key has no right to this contract or command. Its admins can give one with quorate service-key update."},
 	{NotAppointable, "not-appointable", "Only a service key, a device in good standing or a bare key can have a role."},
 	{NotAppointed, "not-appointed", "The organisation has not given the key this role."},
-	{TooManyRoles, "too-many-roles", "The key has too many roles in this contract."},
+	{TooManyRoles, "too-many-roles", "The organisation has given the key too many roles in this contract."},
+	{AppointmentQuota, "appointment-quota", "The organisation has too little work left in this UTC day to give a role or a call right."},
+	{NotACaller, "not-a-caller", "The key is not a service key with the right call. See quorate service-key list."},
 	{UnknownSource, "unknown-source", "A part of the contract's source is not stored on the ledger."},
 	{BadContract, "bad-contract", "The contract's source is too large or does not compile."},
 	{ContractChanged, "contract-changed", "The deployment does not follow the contract's current version, or changes nothing."},

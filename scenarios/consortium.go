@@ -63,8 +63,28 @@ func (c *Consortium) Deploy(ctx context.Context, name, source string, parameters
 	if err != nil {
 		return err
 	}
-	_, err = c.Client.Deploy(ctx, name, []byte(source), parameters, governors...)
-	return err
+	if _, err := c.Client.Deploy(ctx, name, []byte(source), parameters, governors...); err != nil {
+		return err
+	}
+	for _, org := range []string{"op-one", "op-two", "acme-cells", "bolt-sensors", "regulator"} {
+		if err := c.allowCalls(ctx, org, name); err != nil {
+			return fmt.Errorf("letting %s call %s: %w", org, name, err)
+		}
+	}
+	return nil
+}
+
+// allowCalls has an organisation's admins let its service key call a contract.
+func (c *Consortium) allowCalls(ctx context.Context, org, name string) error {
+	service, err := c.Keys(org, "service.key")
+	if err != nil {
+		return err
+	}
+	admins, err := c.Keys(org, "admin-*.key")
+	if err != nil {
+		return err
+	}
+	return c.Client.AllowCalls(ctx, service[0].KeyID(), ledger.CallRight{Contract: name}, admins...)
 }
 
 // Appoint implements World.

@@ -20,7 +20,7 @@ import (
 type World interface {
 	// Ledger returns an organisation's access to the contracts, and the service key under which it submits.
 	Ledger(org string) (Ledger, crypto.Signer, error)
-	// Deploy installs a contract by the vote of all members.
+	// Deploy installs a contract by the vote of all members, and lets these organisations' service keys call it.
 	Deploy(ctx context.Context, name, source string, parameters Args) error
 	// Appoint has an organisation's admins give or withdraw roles.
 	Appoint(ctx context.Context, org string, appointments []ledger.Appoint) error
@@ -103,7 +103,7 @@ func (s *Stage) Deploy(name, source string, parameters Args) {
 	s.Check(s.World.Deploy(s.Ctx, name, source, parameters))
 }
 
-// NewKey returns a new bare key, such as a person's pseudonym. It can sign once it is appointed.
+// NewKey returns a new bare key, such as a person's pseudonym.
 func (s *Stage) NewKey() crypto.Signer {
 	key, err := ca.GenerateKey(profile.P256, rand.Reader)
 	s.Check(err)

@@ -140,8 +140,14 @@ func (b *contractBench) deploy() error {
 		return err
 	}
 	b.service = keys[0]
-	_, err = b.clients[0].Deploy(b.ctx, "bench", benchContract, nil, keys[1:]...)
-	return err
+	if _, err := b.clients[0].Deploy(b.ctx, "bench", benchContract, nil, keys[1:]...); err != nil {
+		return err
+	}
+	admins, err := input.ReadSigners([]string{filepath.Join(orgs, "op-one", "admin-1.key"), filepath.Join(orgs, "op-one", "admin-2.key")})
+	if err != nil {
+		return err
+	}
+	return b.clients[0].AllowCalls(b.ctx, b.service.KeyID(), ledger.CallRight{Contract: "bench"}, admins...)
 }
 
 // callTransaction returns a transaction that calls a command once for each key. An empty key means no argument.

@@ -1,4 +1,9 @@
-"""Lists the apps that people can sign in to, so that every operator knows their names and origins."""
+"""Lists the apps that people can sign in to, so that every operator knows their names and origins.
+
+Every command needs a submitting key to which its own admins gave the role "identity".
+"""
+
+load("lib.star", "require_submitter")
 
 NOT_AN_OPERATOR = 1
 BAD_APP = 2
@@ -6,7 +11,7 @@ OTHER_OPERATOR = 3
 UNKNOWN_APP = 4
 
 def operator():
-    organisation = pki.organisation(signers()[0].organisation)
+    organisation = pki.organisation(require_submitter("identity"))
     require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can register apps")
     return organisation.name
 
@@ -33,8 +38,9 @@ command(register, id = str, name = str, origin = str)
 
 def remove(id):
     """Removes an app. Its id stays reserved, because people's consents and subject identifiers depend on it."""
+    by = operator()
     app = require(state.get("app/" + id), UNKNOWN_APP, "there is no such app")
-    require(app["operator"] == operator(), OTHER_OPERATOR, "another operator has registered this app")
+    require(app["operator"] == by, OTHER_OPERATOR, "another operator has registered this app")
     app["removed"] = True
     state.put("app/" + id, app)
 
@@ -49,9 +55,9 @@ paged_query(apps)
 def test_only_the_registering_operator_changes_an_app(t):
     t.organisation("op-one", "operator")
     t.organisation("op-two", "operator")
-    one, two = t.service_key("op-one"), t.service_key("op-two")
+    one, two = t.service_key("op-one", "identity"), t.service_key("op-two", "identity")
     shop = {"id": "shop", "name": "Shop", "origin": "https://shop.example"}
-    t.refused(NOT_AN_OPERATOR, "register", t.service_key("vendor"), shop)
+    t.refused(NOT_AN_OPERATOR, "register", t.service_key("vendor", "identity"), shop)
     t.call("register", one, shop)
     t.equal([app["operator"] for app in t.query("apps")], ["op-one"])
     t.refused(OTHER_OPERATOR, "register", two, shop)
@@ -62,7 +68,7 @@ def test_only_the_registering_operator_changes_an_app(t):
 
 def test_origins(t):
     t.organisation("op-one", "operator")
-    one = t.service_key("op-one")
+    one = t.service_key("op-one", "identity")
     for origin in ["https://a.example:8443", "http://localhost:3000"]:
         t.call("register", one, id = "a", name = "A", origin = origin)
     for origin in ["", "http://a.example", "https://a.example/", "https://a@b.example", "https://A.example", "https://a:b"]:

@@ -63,6 +63,7 @@ const GrantPrefix = "grant/"
 
 // A Grant allows a provider to give a person's data to other organisations.
 type Grant struct {
+	Operator   string   `json:"operator"`   // the short name of the operator that appointed the pseudonym
 	Recipients []string `json:"recipients"` // short names of 1 to 8 organisations
 	Scope      string   `json:"scope"`
 	Purpose    string   `json:"purpose"`
@@ -72,7 +73,6 @@ type Grant struct {
 
 	// The contract sets the following fields.
 	Pseudonym []byte `json:"pseudonym"` // the id of the key that signed
-	Operator  string `json:"operator"`  // which appointed the pseudonym
 	Provider  string `json:"provider"`  // which submitted the call
 	Withdrawn bool   `json:"withdrawn"`
 }
@@ -80,8 +80,8 @@ type Grant struct {
 // Arguments returns the encoded arguments of the command "grant", for a ledger.Call that the pseudonym signs. The id
 // comes from login.NewID.
 func (g *Grant) Arguments(id string) ([]byte, error) {
-	return contract.EncodeValue(map[string]any{"id": id, "recipients": g.Recipients, "scope": g.Scope, "purpose": g.Purpose,
-		"start": g.Start, "end": g.End, "sealed": g.Sealed})
+	return contract.EncodeValue(map[string]any{"id": id, "operator": g.Operator, "recipients": g.Recipients, "scope": g.Scope,
+		"purpose": g.Purpose, "start": g.Start, "end": g.End, "sealed": g.Sealed})
 }
 
 // ParseGrant decodes the value of a grant. An empty value gives reason.ConsentNotCurrent.

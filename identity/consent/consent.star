@@ -2,9 +2,11 @@
 
 A consent to an app is a salted commitment under a random id, at receipt/<id>. The home operator records it.
 A consent to the circulation of data is in clear and signed by a pseudonym, at grant/<id>. Other contracts read it there.
+
+Every command needs a submitting key to which its own admins gave the role "identity".
 """
 
-load("lib.star", "MISSING_ROLE", "role")
+load("lib.star", "MISSING_ROLE", "require_submitter", "signers_with")
 
 NOT_AN_OPERATOR = 1
 BAD_CONSENT = 2
@@ -21,7 +23,7 @@ def check_id(id):
 
 def give(id, commitment):
     """Records the commitment of a consent to an app. The id must be fresh and random."""
-    organisation = pki.organisation(signers()[0].organisation)
+    organisation = pki.organisation(require_submitter("identity"))
     require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can record a consent")
     check_id(id)
     require(len(commitment) == 32, BAD_CONSENT, "a commitment has 32 bytes")
@@ -32,8 +34,9 @@ command(give, id = str, commitment = bytes)
 
 def withdraw(id):
     """Withdraws a consent to an app for good."""
+    by = require_submitter("identity")
     consent = require(state.get("receipt/" + id), UNKNOWN_CONSENT, "there is no such consent")
-    require(consent["operator"] == signers()[0].organisation, NOT_YOURS, "another operator recorded this consent")
+    require(consent["operator"] == by, NOT_YOURS, "another operator recorded this consent")
     if not consent["withdrawn"]:
         consent["withdrawn"] = True
         state.put("receipt/" + id, consent)
@@ -44,24 +47,25 @@ def open_grants(pseudonym):
     """Returns the ids of a pseudonym's grants that have not ended, each with its end."""
     return {id: end for id, end in state.get("open/" + pseudonym.hex(), {}).items() if end > now()}
 
-def home_operator(person):
-    """Returns the operator that vouches for a pseudonym. The first grant fixes it, so a rival cannot take its place."""
+def fix_home_operator(person, operator):
+    """Records the operator that vouches for a pseudonym. The first grant fixes it, so a rival cannot take its place."""
     key = "operator/" + person.key.hex()
-    operator = state.get(key)
-    if not operator:
-        operator = role(person, "person", kind = "operator").organisation
+    home = state.get(key)
+    require(home in (None, operator), MISSING_ROLE, "the pseudonym belongs to another operator")
+    if not home:
         state.put(key, operator)
-    require(role(person, "person", by = operator), MISSING_ROLE, "the pseudonym's operator no longer vouches for it")
-    return operator
 
-def grant(id, recipients, scope, purpose, start, end, sealed = b""):
+def grant(id, operator, recipients, scope, purpose, start, end, sealed = b""):
     """Allows the submitting organisation to provide data to the recipients from start until end, in Unix seconds.
 
-    A pseudonym signs the call. sealed is an optional commitment to terms that stay off the ledger.
+    A pseudonym that the operator appointed signs the call. sealed is an optional commitment to terms that stay off
+    the ledger.
     """
-    people = [s for s in signers() if s.kind == "key" and role(s, "person", kind = "operator")]
-    require(len(people) == 1, MISSING_ROLE, "exactly one pseudonym that an operator appointed must sign")
+    provider = require_submitter("identity")
+    people = [s for s in signers_with("person", by = operator, kind = "operator") if s.kind == "key"]
+    require(len(people) == 1, MISSING_ROLE, "exactly one pseudonym that the operator appointed must sign")
     person = people[0]
+    fix_home_operator(person, operator)
     check_id(id)
     require(len(recipients) >= 1 and len(recipients) <= 8, BAD_CONSENT, "a grant has 1 to 8 recipients")
     require(all([pki.organisation(name) for name in recipients]), BAD_CONSENT, "a recipient is not a registered organisation")
@@ -75,8 +79,8 @@ def grant(id, recipients, scope, purpose, start, end, sealed = b""):
     state.put("open/" + person.key.hex(), open)
     state.put("grant/" + id, {
         "pseudonym": person.key,
-        "operator": home_operator(person),
-        "provider": signers()[0].organisation,
+        "operator": operator,
+        "provider": provider,
         "recipients": recipients,
         "scope": scope,
         "purpose": purpose,
@@ -86,7 +90,7 @@ def grant(id, recipients, scope, purpose, start, end, sealed = b""):
         "withdrawn": False,
     })
 
-command(grant, id = str, recipients = [str], scope = str, purpose = str, start = int, end = int, sealed = bytes)
+command(grant, id = str, operator = str, recipients = [str], scope = str, purpose = str, start = int, end = int, sealed = bytes)
 
 def end_grant(id, record):
     record["withdrawn"] = True
@@ -94,8 +98,9 @@ def end_grant(id, record):
 
 def withdraw_grant(id):
     """Withdraws a grant for good. Its pseudonym signs the call, or the pseudonym's operator submits it."""
+    by = require_submitter("identity")
     record = require(state.get("grant/" + id), UNKNOWN_CONSENT, "there is no such grant")
-    allowed = record["pseudonym"] in [s.key for s in signers()] or record["operator"] == signers()[0].organisation
+    allowed = record["pseudonym"] in [s.key for s in signers()] or record["operator"] == by
     require(allowed, NOT_YOURS, "only the person or their operator can withdraw a grant")
     if not record["withdrawn"]:
         end_grant(id, record)
@@ -107,11 +112,12 @@ command(withdraw_grant, id = str)
 
 def withdraw_grants(pseudonym):
     """Withdraws all grants that a pseudonym made as a subscriber of the submitting operator."""
+    by = require_submitter("identity")
     open = open_grants(pseudonym)
     before = len(open)
     for id in list(open.keys()):
         record = state.get("grant/" + id)
-        if record["operator"] == signers()[0].organisation:
+        if record["operator"] == by:
             end_grant(id, record)
             open.pop(id)
     if len(open) < before:
@@ -132,10 +138,11 @@ def operators(t):
     t.organisation("op-one", "operator")
     t.organisation("op-two", "operator")
     t.organisation("bank")
-    return t.service_key("op-one"), t.service_key("op-two")
+    return t.service_key("op-one", "identity"), t.service_key("op-two", "identity")
 
 def terms(t, n):
-    return {"id": "%032x" % n, "recipients": ["bank"], "scope": "location", "purpose": "credit", "start": t.now(), "end": t.now() + 100}
+    return {"id": "%032x" % n, "operator": "op-one", "recipients": ["bank"], "scope": "location", "purpose": "credit",
+            "start": t.now(), "end": t.now() + 100}
 
 def allowed(t, n, recipient = "bank", scope = "location", purpose = "credit"):
     return t.query("allows", id = "%032x" % n, recipient = recipient, scope = scope, purpose = purpose)
@@ -143,7 +150,7 @@ def allowed(t, n, recipient = "bank", scope = "location", purpose = "credit"):
 def test_a_withdrawn_consent_cannot_be_given_again(t):
     one, two = operators(t)
     consent = {"id": "ab" * 16, "commitment": sha256("terms")}
-    t.refused(NOT_AN_OPERATOR, "give", t.service_key("bank"), consent)
+    t.refused(NOT_AN_OPERATOR, "give", t.service_key("bank", "identity"), consent)
     t.call("give", one, consent)
     t.refused(NOT_YOURS, "withdraw", two, id = consent["id"])
     t.call("withdraw", one, id = consent["id"])
@@ -154,7 +161,7 @@ def test_a_grant_allows_only_its_terms(t):
     one, two = operators(t)
     alice = t.bare_key("op-one", "person")
     t.refused(MISSING_ROLE, "grant", one, terms(t, 1))
-    t.refused(MISSING_ROLE, "grant", one, t.bare_key("bank", "person"), terms(t, 1))
+    t.refused(MISSING_ROLE, "grant", one, t.bare_key("bank", "person"), terms(t, 1), operator = "bank")
     t.call("grant", two, alice, terms(t, 1))
     t.call("grant", two, alice, terms(t, 2))
     t.refused(ID_TAKEN, "grant", two, alice, terms(t, 1))
@@ -173,6 +180,7 @@ def test_a_rival_cannot_revive_a_pseudonym(t):
     t.dismiss(alice, "person")
     t.appoint(alice, "op-two", "person")
     t.refused(MISSING_ROLE, "grant", two, alice, terms(t, 2))
+    t.refused(MISSING_ROLE, "grant", two, alice, terms(t, 2), operator = "op-two")
 
 def test_the_operator_withdraws_all_of_the_largest_grants(t):
     one, two = operators(t)

@@ -1,7 +1,11 @@
 """Holds each operator's key for signing credentials, and the hash of its current status list.
 
 The key of a record is the operator's short name. One proof of the record lets a verifier check credentials offline.
+
+Every command needs a submitting key to which its own admins gave the role "identity".
 """
+
+load("lib.star", "require_submitter")
 
 NOT_AN_OPERATOR = 1
 BAD_ISSUER = 2
@@ -9,7 +13,7 @@ CHANGED = 3
 
 def publish(version, key, url, digest):
     """Replaces the submitting operator's record. The version must be one more than the current one."""
-    organisation = pki.organisation(signers()[0].organisation)
+    organisation = pki.organisation(require_submitter("identity"))
     require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can issue credentials")
     require(len(key) == 65, BAD_ISSUER, "the key must be an uncompressed P-256 point")
     require(len(url) <= 256 and url.partition("://")[0] in ("http", "https"), BAD_ISSUER, "the URL must be http or https")
@@ -22,8 +26,8 @@ command(publish, version = int, key = bytes, url = str, digest = bytes)
 
 def test_an_old_list_cannot_replace_a_newer_one(t):
     t.organisation("op-one", "operator")
-    one, key, url = t.service_key("op-one"), unhex("04" * 65), "http://op-one.example/status"
-    t.refused(NOT_AN_OPERATOR, "publish", t.service_key("vendor"), version = 1, key = key, url = url, digest = sha256("a"))
+    one, key, url = t.service_key("op-one", "identity"), unhex("04" * 65), "http://op-one.example/status"
+    t.refused(NOT_AN_OPERATOR, "publish", t.service_key("vendor", "identity"), version = 1, key = key, url = url, digest = sha256("a"))
     t.refused(BAD_ISSUER, "publish", one, version = 1, key = key, url = "file:///etc", digest = sha256("a"))
     t.call("publish", one, version = 1, key = key, url = url, digest = sha256("a"))
     t.refused(CHANGED, "publish", one, version = 1, key = key, url = url, digest = sha256("b"))

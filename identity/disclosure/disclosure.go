@@ -107,7 +107,9 @@ type Opening struct {
 	Salt    string `json:"salt"` // random, so that nobody can test a guessed sub against the ledger
 }
 
-func (o Opening) commitment() []byte { return commit("request", o.ID, o.Subject, o.Salt) }
+func (o Opening) commitment() []byte {
+	return commit("quorate/disclosure/request/1\n", o.ID, o.Subject, o.Salt)
+}
 
 // Opens reports whether the request commits to o.
 func (r *Request) Opens(o Opening) bool { return bytes.Equal(r.Commitment, o.commitment()) }
@@ -119,13 +121,15 @@ type Referral struct {
 	Salt string `json:"salt"` // secret from the regulator too, which could otherwise try every DID on the ledger
 }
 
-func (f Referral) commitment() []byte { return commit("referral", f.ID, f.DID, f.Salt) }
+func (f Referral) commitment() []byte {
+	return commit("quorate/disclosure/referral/1\n", f.ID, f.DID, f.Salt)
+}
 
 // Names reports whether the request commits to f.
 func (r *Request) Names(f Referral) bool { return bytes.Equal(r.Person, f.commitment()) }
 
-func commit(kind string, fields ...string) []byte {
-	return digest(append([]byte("quorate/disclosure/"+kind+"/1\n"), ledger.Encode(fields)...))
+func commit(prefix string, fields ...string) []byte {
+	return digest(append([]byte(prefix), ledger.Encode(fields)...))
 }
 
 func digest(data []byte) []byte {

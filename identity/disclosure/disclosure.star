@@ -3,9 +3,11 @@
 The sub and the person's DID appear only in salted commitments. An operator approves a request by appointing the
 regulator's service key to the role "disclose", with the request's id as the scope. The ledger lets only an
 organisation's admins appoint a service key, so an operator's own service key cannot approve.
+
+Every command needs a submitting key to which its own admins gave the role "identity".
 """
 
-load("lib.star", "DAY")
+load("lib.star", "DAY", "require_submitter")
 
 NOT_A_REGULATOR = 1
 BAD_REQUEST = 2
@@ -17,8 +19,8 @@ OTHER_PERSON = 7
 
 def request(id, app, reference, commitment, recipient, expiry):
     """Files a request. The commitment covers the sub, and the recipient is the regulator's age public key."""
-    key = signers()[0]
-    require("regulator" in pki.organisation(key.organisation).kinds, NOT_A_REGULATOR, "only a regulator can request a disclosure")
+    by = require_submitter("identity")
+    require("regulator" in pki.organisation(by).kinds, NOT_A_REGULATOR, "only a regulator can request a disclosure")
     require(len(id) == 32 and id == id.lower() and unhex(id), BAD_REQUEST, "an id has 32 lower-case hexadecimal digits")
     require(not state.get("request/" + id), BAD_REQUEST, "the id is in use")
     require(reference.strip() and len(reference) <= 200, BAD_REQUEST, "a reference has 1 to 200 bytes")
@@ -27,7 +29,7 @@ def request(id, app, reference, commitment, recipient, expiry):
     require(now() < expiry and expiry <= now() + 90 * DAY, BAD_REQUEST, "a request expires within 90 days")
     entry = require(len(app) <= 64 and state.read("apps", "app/" + app), BAD_REQUEST, "no app has this client id")
     state.put("request/" + id, {
-        "id": id, "regulator": key.organisation, "key": key.key, "reference": reference, "recipient": recipient,
+        "id": id, "regulator": by, "key": signers()[0].key, "reference": reference, "recipient": recipient,
         "expiry": expiry, "app": app, "operator": entry["operator"], "commitment": commitment,
         "home": "", "person": b"", "approvals": [], "results": [],
     })
@@ -40,16 +42,15 @@ def find(id):
 
 def current(id, parties):
     """Returns a request that has not expired, and in which the caller is one of the named parties."""
-    r = find(id)
-    require(signers()[0].organisation in [r[p] for p in parties], NOT_A_PARTY, "this step belongs to another operator")
+    by, r = require_submitter("identity"), find(id)
+    require(by in [r[p] for p in parties], NOT_A_PARTY, "this step belongs to another operator")
     require(now() < r["expiry"] and pki.organisation(r["regulator"]).active, EXPIRED, "the request has ended")
     return r
 
 def approvers(r):
     """Returns the parties whose admins have approved a request."""
-    appointed = [x.organisation for x in pki.roles(r["key"]) if x.name == "disclose" and x.scope == r["id"]]
     parties = {name: True for name in [r["operator"], r["home"]]}
-    return [name for name in parties if name in r["approvals"] or name in appointed]
+    return [name for name in parties if name in r["approvals"] or pki.roles(r["key"], "disclose", name, r["id"])]
 
 def confirm(id):
     """Makes the approval of the caller's admins permanent, so that they can withdraw the appointment."""
@@ -90,7 +91,7 @@ paged_query(requests, id = str)
 
 def spent(key, operator):
     """Lists the scopes of an operator's appointments of a key that are no longer needed."""
-    scopes = [x.scope for x in pki.roles(key) if x.name == "disclose" and x.organisation == operator and len(x.scope) == 32]
+    scopes = [x.scope for x in pki.roles(key, "disclose", operator) if len(x.scope) == 32]
     found = [state.get("request/" + id) for id in scopes]
     return [r["id"] for r in found if r and (operator in r["approvals"] or now() >= r["expiry"])]
 
@@ -103,7 +104,7 @@ def file_request(t):
     t.organisation("op-one", "operator")
     t.organisation("op-two", "operator")
     t.put("app/shop", {"operator": "op-one"}, contract = "apps")
-    regulator, one, two = t.service_key("regulator"), t.service_key("op-one"), t.service_key("op-two")
+    regulator, one, two = t.service_key("regulator", "identity"), t.service_key("op-one", "identity"), t.service_key("op-two", "identity")
     r = {"id": ID, "app": "shop", "reference": "17", "commitment": sha256("a"), "recipient": "age1" + "q" * 58, "expiry": t.now() + DAY}
     t.refused(NOT_A_REGULATOR, "request", one, r)
     t.refused(BAD_REQUEST, "request", regulator, dict(r, app = "other"))

@@ -1,7 +1,11 @@
 """Lists each organisation's service URLs and token keys. They appear in its DID document.
 
-The key of a record is the organisation's short name. Only that organisation's service keys can change the record.
+The key of a record is the organisation's short name. Only that organisation can change the record.
+
+Every command needs a submitting key to which its own admins gave the role "identity".
 """
+
+load("lib.star", "require_submitter")
 
 BAD_ID = 1
 BAD_SERVICE = 2
@@ -51,6 +55,7 @@ def check_key(key):
 
 def update(services = [], keys = [], remove = []):
     """Adds or replaces services and keys of the caller's organisation, and removes those whose ids are in remove."""
+    organisation = require_submitter("identity")
     require(len(services) <= MAX_SERVICES and len(keys) <= MAX_KEYS, TOO_MANY, "there are too many services or keys")
     ids = [s["id"] for s in services] + [k["kid"] for k in keys]
     for i, id in enumerate(ids):
@@ -61,7 +66,6 @@ def update(services = [], keys = [], remove = []):
     for k in keys:
         check_key(k)
 
-    organisation = signers()[0].organisation
     old = state.get(organisation, {"keys": [], "services": []})
     replaced = ids + remove
     new = {
@@ -84,9 +88,9 @@ LOGIN = {"id": "login", "type": "OpenIDProvider", "url": "https://op-one.example
 KEY = {"kid": "k1", "kty": "OKP", "crv": "Ed25519", "x": "A" * 43}
 
 def test_an_update_changes_only_what_it_names(t):
-    one = t.service_key("op-one")
+    one = t.service_key("op-one", "identity")
     t.call("update", one, services = [LOGIN], keys = [KEY])
-    t.call("update", t.service_key("op-two"), keys = [KEY], remove = ["login"])
+    t.call("update", t.service_key("op-two", "identity"), keys = [KEY], remove = ["login"])
     t.call("update", one, keys = [dict(KEY, kid = "k2")], remove = ["k1"])
     t.equal(t.get("op-one"), {"services": [LOGIN], "keys": [dict(KEY, kid = "k2")]})
     t.equal([r["organisation"] for r in t.query("organisations")], ["op-one", "op-two"])
@@ -95,7 +99,7 @@ def test_an_update_changes_only_what_it_names(t):
     t.equal(len(t.events()), 3)
 
 def test_bad_input(t):
-    one = t.service_key("op-one")
+    one = t.service_key("op-one", "identity")
     t.refused(BAD_ID, "update", one, services = [dict(LOGIN, id = "a#b")])
     t.refused(BAD_ID, "update", one, services = [dict(LOGIN, id = "k1")], keys = [KEY])
     for url in ["javascript://x", "https://", "https:///x", "https://user@host", "https://a b"]:
@@ -105,7 +109,7 @@ def test_bad_input(t):
     t.fails("do not match", "update", one, keys = [dict(KEY, d = "secret")])
 
 def test_the_largest_record_fits(t):
-    one = t.service_key("op-one")
+    one = t.service_key("op-one", "identity")
     services = [{"id": "%064d" % i, "type": "t" * 64, "url": "https://" + "u" * 256} for i in range(MAX_SERVICES)]
     t.call("update", one, services = services)
     t.call("update", one, keys = [{"kid": "k%063d" % i, "kty": "RSA", "e": "AQAB", "n": "n" * 700} for i in range(MAX_KEYS)])

@@ -1,7 +1,11 @@
 """Holds a salted commitment, a status and the home operator for each person, under a random id.
 
 The commitment covers the person's keys and attributes. Only the home operator holds them, and it can erase them.
+
+Every command needs a submitting key to which its own admins gave the role "identity".
 """
+
+load("lib.star", "require_submitter")
 
 NOT_AN_OPERATOR = 1
 BAD_PERSON = 2
@@ -16,14 +20,14 @@ def check_commitment(commitment):
 
 def own(id):
     """Returns a person of the submitting operator who has not been erased."""
-    person = state.get("person/" + id)
+    by, person = require_submitter("identity"), state.get("person/" + id)
     require(person and person["status"] != "erased", UNKNOWN_PERSON, "there is no such person")
-    require(person["operator"] == signers()[0].organisation, OTHER_OPERATOR, "the person has another home operator")
+    require(person["operator"] == by, OTHER_OPERATOR, "the person has another home operator")
     return person
 
 def enrol(id, commitment):
     """Registers a person with the submitting operator as their home operator."""
-    organisation = pki.organisation(signers()[0].organisation)
+    organisation = pki.organisation(require_submitter("identity"))
     require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can enrol a person")
     require(len(id) == 32 and id == id.lower() and unhex(id), BAD_PERSON, "an id has 32 lower-case hexadecimal digits")
     check_commitment(commitment)
@@ -75,7 +79,7 @@ command(port_out, id = str, version = int, to = str, expiry = int)
 
 def port_in(id, version, commitment):
     """Makes the submitting operator the home of a person whom port_out has released to it."""
-    by, release = signers()[0].organisation, state.get("porting/" + id)
+    by, release = require_submitter("identity"), state.get("porting/" + id)
     require(release and release["to"] == by and now() < release["expiry"], NOT_RELEASED, "the person is not released to this operator")
     person = state.get("person/" + id)
     unchanged = person["status"] == "active" and person["version"] == release["version"]
@@ -89,14 +93,14 @@ command(port_in, id = str, version = int, commitment = bytes)
 def test_porting_needs_both_operators(t):
     for name in ["op-one", "op-two", "op-three"]:
         t.organisation(name, "operator")
-    one, two, id = t.service_key("op-one"), t.service_key("op-two"), "ab" * 16
+    one, two, id = t.service_key("op-one", "identity"), t.service_key("op-two", "identity"), "ab" * 16
     release = {"id": id, "version": 1, "to": "op-two", "expiry": t.now() + 60}
     arrival = {"id": id, "version": 2, "commitment": sha256("b")}
     t.call("enrol", one, id = id, commitment = sha256("a"))
     t.refused(NOT_RELEASED, "port_in", two, arrival)
     t.refused(OTHER_OPERATOR, "port_out", two, release)
     t.call("port_out", one, release)
-    t.refused(NOT_RELEASED, "port_in", t.service_key("op-three"), arrival)
+    t.refused(NOT_RELEASED, "port_in", t.service_key("op-three", "identity"), arrival)
     t.call("suspend", one, id = id)
     t.refused(CHANGED, "port_in", two, arrival)
     t.call("resume", one, id = id)
@@ -109,8 +113,8 @@ def test_porting_needs_both_operators(t):
 def test_only_the_home_operator_changes_a_person(t):
     t.organisation("op-one", "operator")
     t.organisation("op-two", "operator")
-    one, two, id = t.service_key("op-one"), t.service_key("op-two"), "ab" * 16
-    t.refused(NOT_AN_OPERATOR, "enrol", t.service_key("vendor"), id = id, commitment = sha256("a"))
+    one, two, id = t.service_key("op-one", "identity"), t.service_key("op-two", "identity"), "ab" * 16
+    t.refused(NOT_AN_OPERATOR, "enrol", t.service_key("vendor", "identity"), id = id, commitment = sha256("a"))
     t.refused(BAD_PERSON, "enrol", one, id = "alice", commitment = sha256("a"))
     t.call("enrol", one, id = id, commitment = sha256("a"))
     t.refused(ID_TAKEN, "enrol", two, id = id, commitment = sha256("b"))
@@ -122,7 +126,7 @@ def test_only_the_home_operator_changes_a_person(t):
 
 def test_erasure_is_final(t):
     t.organisation("op-one", "operator")
-    one, id = t.service_key("op-one"), "ab" * 16
+    one, id = t.service_key("op-one", "identity"), "ab" * 16
     t.call("enrol", one, id = id, commitment = sha256("a"))
     t.call("erase", one, id = id)
     t.equal(t.get("person/" + id), {"operator": "op-one", "status": "erased", "version": 1, "commitment": b""})

@@ -43,7 +43,7 @@ func Hook(contracts []string) mirror.Hook {
 type Config struct {
 	// Client reaches the ledger. It needs a trust policy.
 	Client *client.Client
-	// Signer is the operator's service key. It needs the rights to call contracts and to appoint.
+	// Signer is the operator's service key. It needs the rights call and appoint, and what access.Standard returns.
 	Signer ledger.Signer
 	// Operator and OperatorID are the short name and the id of the organisation that owns the key.
 	Operator   string

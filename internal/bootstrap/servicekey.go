@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -21,7 +22,9 @@ func (o *genesisOrg) serviceKey(f *ledger.Founding, k *keyMaker, roles uint64) e
 	if err != nil {
 		return err
 	}
+	calls, initialRoles := access.Standard(roles)
 	f.LineKeys = append(f.LineKeys, ledger.FoundingLineKey{Owner: o.Name, Signer: s, LineKey: ledger.LineKey{SPKI: spki,
+		Calls: calls, Roles: initialRoles,
 		Rights: ledger.ServiceRights(roles), QuotaDay: cmp.Or(o.QuotaDay, 1_000_000), QuotaTotal: cmp.Or(o.QuotaTotal, 100_000_000)}})
 	return nil
 }

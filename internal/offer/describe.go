@@ -76,6 +76,8 @@ func (d *Directory) describe(op any) (*Description, error) {
 		return d.authority(op)
 	case *ledger.CutOff:
 		return d.cutOff(op), nil
+	case *ledger.CallRightChange:
+		return d.callRight(op), nil
 	case *ledger.Appoint:
 		return d.appointment(op), nil
 	case *ledger.Namespace:
@@ -177,6 +179,12 @@ func (d *Directory) lineKey(op *ledger.LineKey) *Description {
 	}
 	x.add("key", "%x", ledger.Sum(op.SPKI))
 	x.add("rights", "%s", strings.Join(ledger.RightNames(op.Rights), ", "))
+	for _, r := range op.Calls {
+		x.add("may call", "%s", r)
+	}
+	for _, r := range op.Roles {
+		x.add("role", "%s in contract %s", r.Role, r.Contract)
+	}
 	for _, id := range op.Namespaces {
 		x.add("namespace", "%s", d.namespaceName(id))
 	}
@@ -272,5 +280,16 @@ func (d *Directory) appointment(op *ledger.Appoint) *Description {
 	if op.Scope != "" {
 		x.add("scope", "%s", op.Scope)
 	}
+	return x
+}
+
+func (d *Directory) callRight(op *ledger.CallRightChange) *Description {
+	x := summary("let a service key call all commands of contract %s", op.Right.Contract)
+	if op.Remove {
+		x = summary("remove a service key's right to call contract %s", op.Right.Contract)
+	} else if len(op.Right.Commands) > 0 {
+		x = summary("let a service key call only %s in contract %s", strings.Join(op.Right.Commands, ", "), op.Right.Contract)
+	}
+	x.add("key", "%s %x", d.KeyName(op.Key), op.Key)
 	return x
 }

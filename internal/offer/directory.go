@@ -78,6 +78,8 @@ func (f *File) references() (keys, devices []ledger.Hash) {
 			devices = append(devices, target)
 		case *ledger.StatusChange:
 			devices = append(devices, op.Target)
+		case *ledger.CallRightChange:
+			keys = append(keys, op.Key)
 		case *ledger.Appoint:
 			keys, devices = append(keys, op.Key), append(devices, op.Key)
 		case *ledger.Manifest:

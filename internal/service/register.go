@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/offer"
 	"github.com/quorate-pki/quorate/ledger"
@@ -97,11 +98,14 @@ func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, s
 	if err != nil {
 		return fmt.Errorf("registering the CA: %w", err)
 	}
-	keyBody, err := r.keyRegistration(ctx, serviceKey)
+	keyBodies, err := r.keyRegistration(ctx, serviceKey)
 	if err != nil {
 		return fmt.Errorf("registering the service key: %w", err)
 	}
-	bodies := slices.DeleteFunc([][]byte{caBody, keyBody}, func(body []byte) bool { return body == nil })
+	bodies := keyBodies
+	if caBody != nil {
+		bodies = slices.Insert(bodies, 0, caBody)
+	}
 	if len(bodies) == 0 {
 		return nil
 	}
@@ -150,9 +154,9 @@ func (r *registrar) caRegistration(ctx context.Context, ca *x509.Certificate, ke
 	return ledger.EncodeBody(ledger.OpCA, op), nil
 }
 
-// keyRegistration returns the operation that registers the service key with the organisation's quotas, or nil if the key
-// is registered.
-func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([]byte, error) {
+// keyRegistration returns the operation that registers the service key with the organisation's quotas and its
+// standard contracts. For a key that is registered, it returns the result of missingAccess.
+func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][]byte, error) {
 	signer, spki, err := input.SignerOf(key, nil)
 	if err != nil {
 		return nil, err
@@ -161,13 +165,48 @@ func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([]b
 	if err == nil && (known.Owner != r.org.ID || known.Line == nil || known.Line.Rights&ledger.RightIssue == 0) {
 		return nil, reason.New(reason.RightMissing, "the key is registered, but may not issue for %s", r.org.Name)
 	}
+	if err == nil && known.Line.Rights&ledger.RightCall != 0 {
+		return r.missingAccess(ctx, signer.KeyID())
+	}
 	if !errors.Is(err, ledger.ErrNotFound) {
 		return nil, err
 	}
 	op := ledger.LineKey{Owner: r.org.ID, SPKI: spki, Alg: signer.Alg(), Rights: ledger.ServiceRights(r.org.Roles),
 		QuotaDay: r.org.QuotaDay, QuotaTotal: r.org.QuotaTotal}
+	op.Calls, op.Roles = access.Standard(r.org.Roles)
 	if op.Possession, err = signer.SignCOSE(ledger.PossessionMessage(op.Owner, spki)); err != nil {
 		return nil, err
 	}
-	return ledger.EncodeBody(ledger.OpLineKey, op), nil
+	return [][]byte{ledger.EncodeBody(ledger.OpLineKey, op)}, nil
+}
+
+// missingAccess returns the operations that give a registered key the standard rights and roles that it never had in the
+// deployed contracts. It does not restore what the admins have narrowed or taken away.
+func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies [][]byte, _ error) {
+	get := ledger.RecordsOf(ctx, r.client)
+	addIfAbsent := func(name string, kind ledger.RecordKind, recordKey, body []byte) error {
+		record, err := get(kind, recordKey)
+		if err != nil || record != nil {
+			return err
+		}
+		deployed, err := ledger.ReadContract(get, name)
+		if deployed != nil {
+			bodies = append(bodies, body)
+		}
+		return err
+	}
+	calls, roles := access.Standard(r.org.Roles)
+	for _, c := range calls {
+		body := ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: c})
+		if err := addIfAbsent(c.Contract, ledger.RecordCallRight, ledger.CallRightKey(key, c.Contract), body); err != nil {
+			return nil, err
+		}
+	}
+	for _, x := range roles {
+		body := ledger.EncodeBody(ledger.OpAppoint, ledger.Appoint{Contract: x.Contract, Organisation: r.org.ID, Key: key, Role: x.Role})
+		if err := addIfAbsent(x.Contract, ledger.RecordRoles, ledger.RolesKey(x.Contract, key, r.org.ID), body); err != nil {
+			return nil, err
+		}
+	}
+	return bodies, nil
 }

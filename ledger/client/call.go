@@ -56,7 +56,7 @@ func SignCall(call *ledger.Call, channel ledger.Hash, key crypto.Signer) error {
 // A Caller submits contract calls under a service key. It is safe for concurrent use.
 type Caller struct {
 	Client *Client
-	Signer ledger.Signer // a service key with ledger.RightCall
+	Signer ledger.Signer // a service key with ledger.RightCall, and a ledger.CallRight for each contract
 	// Work is the limit of each call. The organisation is charged all of it, and a block holds calls whose limits add up
 	// to contract.MaxBlockWork. If it is 0, Call declares contract.MaxCallWork and CallMany measures with dry runs.
 	Work uint64
@@ -285,14 +285,14 @@ func (c *Caller) send(ctx context.Context, bodies [][]byte, work uint64, purpose
 	})
 }
 
-// sealContext starts the hashed content of a commitment.
-const sealContext = "quorate/seal/1\n"
+// commitmentContext starts the hashed content of a commitment.
+const commitmentContext = "quorate/commitment/1\n"
 
 // ErrBrokenSeal reports that a body and a salt do not match a commitment.
 var ErrBrokenSeal = errors.New("the body and the salt do not match the commitment")
 
 // Seal returns a commitment to a body, which is safe to put on the ledger, and the random salt that the parties keep
-// with the body. Both have 32 bytes. The commitment is SHA-256("quorate/seal/1\n" || salt || body).
+// with the body. Both have 32 bytes. The commitment is SHA-256("quorate/commitment/1\n" || salt || body).
 func Seal(body []byte) (commitment, salt []byte) {
 	salt = make([]byte, 32)
 	rand.Read(salt)
@@ -308,6 +308,6 @@ func CheckSeal(commitment, salt, body []byte) error {
 }
 
 func commit(salt, body []byte) []byte {
-	sum := sha256.Sum256(slices.Concat([]byte(sealContext), salt, body))
+	sum := sha256.Sum256(slices.Concat([]byte(commitmentContext), salt, body))
 	return sum[:]
 }

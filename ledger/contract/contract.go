@@ -134,8 +134,9 @@ type Host interface {
 	// Certificate returns the device that a published certificate (DER) belongs to, or nil. Device.Good is then also
 	// false if that certificate is not good or not within its validity.
 	Certificate(der []byte) *Device
-	// Roles returns the current roles in this contract of the key with this id.
-	Roles(keyID [32]byte) []Role
+	// Roles returns the roles with a name that the organisation by has given a key in this contract, oldest first. They
+	// differ in their scopes. There are none while that organisation is not active.
+	Roles(keyID [32]byte, name, by string) []Role
 	// Owns reports whether a name is in a namespace of an organisation. The kind is "serial", "dns" or "plmn".
 	Owns(organisation, kind, name string) bool
 }
@@ -170,7 +171,7 @@ type Context struct {
 const (
 	ServiceKey = "service" // an organisation's service key
 	DeviceKey  = "device"  // the identity key of a device whose status is good
-	BareKey    = "key"     // a public key that is known only by its roles, such as a person's pseudonym
+	BareKey    = "key"     // any other key, such as a person's pseudonym; anybody can generate one
 )
 
 // A Signer is a key that has signed a call and is valid at the block's time.
@@ -179,7 +180,6 @@ type Signer struct {
 	KeyID        [32]byte // SHA-256 of its SubjectPublicKeyInfo
 	Organisation string   // a service key's owner or a device's holder; empty for a bare key
 	Device       *Device  // only for DeviceKey
-	Roles        []Role
 }
 
 // A Role is an appointment of a key by an organisation, for one contract.
@@ -203,5 +203,5 @@ type Device struct {
 	Vendor string
 	Holder string
 	User   string // the operator that has activated it, or empty
-	Good   bool   // it has a certificate over this key that is neither revoked nor suspended, and it is not retired
+	Good   bool   // it has a certificate over this key that is not revoked, suspended or expired, and it is not retired
 }

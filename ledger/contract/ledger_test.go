@@ -125,8 +125,8 @@ func TestBadCallsChangeNothing(t *testing.T) {
 	check(t, err)
 	var usage ledger.Usage
 	_, err = ledger.RecordsOf(t.Context(), n.Client).Into(ledger.RecordUsage, owner[:], &usage)
-	if sameDay := usage.Day == ledger.MillisOf(last.Written).Day(); err != nil || sameDay && usage.Work != 9*contract.MaxCallWork {
-		t.Errorf("got %d units charged, %v; want the limits of all nine calls", usage.Work, err)
+	if sameDay := usage.Day == ledger.MillisOf(last.Written).Day(); err != nil || sameDay && usage.Work != 9*contract.MaxCallWork+ledger.AppointmentWork {
+		t.Errorf("got %d units charged, %v; want the limits of all nine calls, and one call right", usage.Work, err)
 	}
 
 	for _, key := range []ledger.Signer{n.Signer(t, "acme-cells", "line.key"), n.AdminKeys(t, "op-one")[0]} {
@@ -184,8 +184,11 @@ func TestSigners(t *testing.T) {
 	if err != nil || fmt.Sprint(who) != want {
 		t.Errorf("got signers %v, %v\nwant %s", who, err, want)
 	}
-	for what, key := range map[string]crypto.Signer{"a revoked device": revoked.Key, "a withdrawn key": withdrawn,
-		"an unknown key": stranger, "the submitter again": n.ServiceKey(t, "op-one")} {
+	who, err = n.Call(t, "op-one", "store", "who", nil, withdrawn, stranger)
+	if err != nil || fmt.Sprint(who) != "[service op-one  key None  key None ]" {
+		t.Errorf("got signers %v, %v; want two bare keys without roles", who, err)
+	}
+	for what, key := range map[string]crypto.Signer{"a revoked device": revoked.Key, "the submitter again": n.ServiceKey(t, "op-one")} {
 		_, err := n.Call(t, "op-one", "store", "who", nil, key)
 		wantCode(t, what, err, reason.NotASigner)
 	}

@@ -335,7 +335,7 @@ var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordP
 	ledger.RecordTx: "transaction", ledger.RecordOrg: "organisation", ledger.RecordNamespace: "namespace", ledger.RecordRegistry: "registered key",
 	ledger.RecordUsage: "usage", ledger.RecordChunk: "status chunk", ledger.RecordChange: "status change", ledger.RecordLife: "lifecycle event", ledger.RecordRefusal: "refusal",
 	ledger.RecordProposal: "proposal", ledger.RecordRule: "rule", ledger.RecordRun: "endorsed run", ledger.RecordCA: "CA", ledger.RecordFinding: "misbehaviour report", ledger.RecordStanding: "member status",
-	ledger.RecordContract: "contract", ledger.RecordValue: "value", ledger.RecordRoles: "roles", ledger.RecordBusiness: "call",
+	ledger.RecordContract: "contract", ledger.RecordValue: "value", ledger.RecordRoles: "roles", ledger.RecordCallRight: "call right", ledger.RecordBusiness: "call",
 	ledger.RecordSource: "source", ledger.RecordSignedCall: "signed call",
 	ledger.RecordHeight: "block", ledger.RecordChannel: "channel", ledger.RecordRekey: "refused rekey"}
 

@@ -252,6 +252,29 @@ func (p *parseCache) classify(raw []byte) (string, order.Lane) {
 	return string(tx.Tx.Signers[0][:]), lane
 }
 
+// poolAccount returns the account that a transaction counts against in the pool: that of its signer's organisation in the
+// final state. Admins have a second account, so that stolen keys cannot crowd out their own revocation. Transactions whose
+// organisation is unknown share one account.
+func (n *Node) poolAccount(raw []byte) string {
+	tx, err := n.parsed.submission(raw)
+	if err != nil {
+		return ""
+	}
+	v, err := n.acquire()
+	if err != nil {
+		return ""
+	}
+	defer v.release()
+	org, admin, err := v.state.On(snapshot{context.Background(), v}).Sender(tx)
+	switch {
+	case err != nil || org.IsZero():
+		return ""
+	case admin:
+		return org.String() + "/admins"
+	}
+	return org.String()
+}
+
 // maxMixed is the maximum number of operations in a transaction that both revokes and does something else, such as
 // publishing a replacement certificate. A higher limit would let a factory's bulk load use the urgent lane. Using the
 // normal lane instead would make a busy leader appear to withhold the revocation.

@@ -3,8 +3,6 @@ package order
 import (
 	"context"
 	"crypto/sha256"
-	"slices"
-	"sort"
 	"sync"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -40,38 +38,27 @@ type PoolConfig struct {
 	Submitter int                                           // bytes per submitter and lane; default 16 MiB
 	Classify  func(tx []byte) (submitter string, lane Lane) // required; must be fast and accept any input
 	Work      func(tx []byte) uint64                        // the contract work that a transaction declares; nil means none
+	// Account names the party that a transaction's submitter belongs to, usually an organisation. It must be fast and accept
+	// any input. If it is nil, each submitter has its own account.
+	Account func(tx []byte) string
 }
 
 // Pool holds the transactions that wait for a block. Its size in bytes is bounded. It is safe for concurrent use.
 //
-// Submitters share contract work by start-time fair queueing. Each lane has a clock that counts work. A transaction's
-// turn is the clock's value when it arrives, or the end of its submitter's waiting work if that is later. So a backlog
-// of calls delays only its own submitter, and transactions without work keep their order of arrival.
+// Accounts share contract work by start-time fair queueing, and the submitters of an account share its part in the same
+// way. So a backlog of calls delays only its own submitter, more keys gain an organisation nothing, and transactions
+// without work keep their order of arrival.
+//
+// An account can add to a lane only while it holds no more bytes than are still free. A few busy accounts therefore
+// leave room for the others.
 type Pool struct {
 	cfg     PoolConfig
 	mu      sync.Mutex
 	lanes   [2]lane
 	held    map[[32]byte]bool // SHA-256 of each pooled transaction, to ignore duplicates
+	arrived uint64            // the number of transactions that were ever added
 	yielded bool              // calls were left out of the last block in favour of revocations
 	wake    chan struct{}     // signals that a transaction was added
-}
-
-type lane struct {
-	txs   []pooled // by turn, then by arrival
-	bytes int
-	by    map[string]int
-	clock uint64
-	ends  map[string]uint64 // the turn at which a submitter's waiting work ends
-}
-
-func newLane() lane { return lane{by: map[string]int{}, ends: map[string]uint64{}} }
-
-type pooled struct {
-	tx   []byte
-	hash [32]byte
-	from string
-	work uint64
-	turn uint64
 }
 
 // NewPool returns an empty pool.
@@ -96,26 +83,25 @@ func (p *Pool) Add(tx []byte) error {
 	if len(tx) > min(p.cfg.Bytes, p.cfg.Submitter) {
 		return ErrTooLarge // it would not fit even into an empty pool
 	}
-	hash, work := sha256.Sum256(tx), uint64(0)
+	t := pooled{tx: tx, hash: sha256.Sum256(tx), from: from}
 	if p.cfg.Work != nil {
-		work = p.cfg.Work(tx)
+		t.work = p.cfg.Work(tx)
+	}
+	name := from
+	if p.cfg.Account != nil {
+		name = p.cfg.Account(tx)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.held[hash] {
+	if p.held[t.hash] {
 		return nil
 	}
-	l := &p.lanes[which]
-	turn := max(l.clock, l.ends[from])
-	if l.bytes+len(tx) > p.cfg.Bytes || l.by[from]+len(tx) > p.cfg.Submitter || turn+work-l.clock > maxBacklog {
+	p.arrived++
+	t.arrival = p.arrived
+	if !p.lanes[which].add(name, t, &p.cfg) {
 		return ErrBusy
 	}
-	p.held[hash] = true
-	at := sort.Search(len(l.txs), func(i int) bool { return l.txs[i].turn > turn })
-	l.txs = slices.Insert(l.txs, at, pooled{tx, hash, from, work, turn})
-	l.ends[from] = turn + work
-	l.bytes += len(tx)
-	l.by[from] += len(tx)
+	p.held[t.hash] = true
 	select {
 	case p.wake <- struct{}{}:
 	default:
@@ -143,29 +129,22 @@ func (p *Pool) take(limit, count int) (out [][]byte) {
 	defer p.mu.Unlock()
 	// A block with a revocation takes no calls, so that it is final sooner. The next block does, so that calls never starve.
 	work := uint64(contract.MaxBlockWork)
-	if p.yielded = !p.yielded && len(p.lanes[Urgent].txs) > 0; p.yielded {
+	if p.yielded = !p.yielded && len(p.lanes[Urgent].accounts) > 0; p.yielded {
 		work = 0
 	}
 	for _, which := range []Lane{Urgent, Normal} {
 		l := &p.lanes[which]
-		for len(l.txs) > 0 && len(out) < count && len(l.txs[0].tx) <= limit && l.txs[0].work <= work {
-			t := l.txs[0]
-			l.txs[0] = pooled{} // let the garbage collector free the transaction
-			l.txs = l.txs[1:]
-			delete(p.held, t.hash)
-			l.bytes -= len(t.tx)
-			if l.by[t.from] -= len(t.tx); l.by[t.from] == 0 {
-				delete(l.by, t.from)
-				delete(l.ends, t.from)
+		for len(out) < count {
+			a := l.next()
+			if a == nil || len(a.txs[0].tx) > limit || a.txs[0].work > work {
+				break
 			}
-			l.clock = max(l.clock, t.turn)
+			t := l.remove(a)
+			delete(p.held, t.hash)
 			limit, work = limit-len(t.tx), work-t.work
 			out = append(out, t.tx)
 		}
-		// Later arrivals queue behind the next call, so that a stream of transactions without work cannot starve it.
-		if i := slices.IndexFunc(l.txs, func(t pooled) bool { return t.work > 0 }); i >= 0 {
-			l.clock = max(l.clock, l.txs[i].turn)
-		}
+		l.advanceClocks()
 	}
 	return out
 }

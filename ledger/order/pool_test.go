@@ -171,3 +171,37 @@ func TestPoolSharesWork(t *testing.T) {
 		}
 	}
 }
+
+// byOrganisation returns the first letter of the submitter, so that a1 and a2 are keys of a.
+func byOrganisation(tx []byte) string { return string(tx[2:3]) }
+
+func TestPoolSharesWorkBetweenOrganisations(t *testing.T) {
+	work := func([]byte) uint64 { return contract.MaxBlockWork }
+	p := order.NewPool(order.PoolConfig{Classify: byPrefix, Work: work, Account: byOrganisation})
+	for tx := range strings.FieldsSeq("n:a1:1 n:a1:2 n:a1:3 n:a2:1 n:a3:1 n:a4:1 n:b1:1 n:b1:2 n:b1:3") {
+		if err := p.Add([]byte(tx)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var got [][]byte
+	for p.Bytes() > 0 {
+		got = append(got, p.Take(t.Context(), 1000, 10)...)
+	}
+	// The four keys of a get no more blocks than the one key of b, and a1's backlog does not delay a's other keys.
+	if want := "n:a1:1 n:b1:1 n:a2:1 n:b1:2 n:a3:1 n:b1:3 n:a4:1 n:a1:2 n:a1:3"; texts(got) != want {
+		t.Errorf("got %q, want %q", texts(got), want)
+	}
+}
+
+func TestOrganisationsCannotFillThePool(t *testing.T) {
+	p := order.NewPool(order.PoolConfig{Classify: byPrefix, Account: byOrganisation, Bytes: 1000, Submitter: 100})
+	for _, org := range "abc" {
+		added := 0
+		for p.Add(fmt.Appendf(nil, "n:%c%04d:0", org, added)) == nil { // each from a new key
+			added++
+		}
+		if added == 0 || p.Bytes() > 900 {
+			t.Errorf("organisation %c added %d transactions, and the pool has %d of 1000 bytes", org, added, p.Bytes())
+		}
+	}
+}

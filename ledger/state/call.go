@@ -58,12 +58,17 @@ func (f *folder) chargeWork(tx *ledger.Tx) error {
 	if k == nil {
 		return fmt.Errorf("%w: no organisation pays for the transaction", ErrBadLeaves)
 	}
-	u, err := f.st.usage(k.Owner[:], f.head.Time.Day())
+	return f.addWork(k.Owner, tx.TotalWork())
+}
+
+// addWork adds work to an organisation's daily count.
+func (f *folder) addWork(org ledger.OrgID, work uint64) error {
+	u, err := f.st.usage(org[:], f.head.Time.Day())
 	if err != nil {
 		return err
 	}
-	u.Work += tx.TotalWork()
-	f.st.setUsage(k.Owner[:], u)
+	u.Work += work
+	f.st.setUsage(org[:], u)
 	return nil
 }
 
@@ -114,9 +119,11 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 	if record.Paused {
 		return nil, reason.New(reason.ContractPaused, "%s", c.Contract)
 	}
+	if no := h.checkCallRight(tx.Signers[0], c); no != nil {
+		return nil, no
+	}
 	submitter := h.st.organisationName(payer.Owner)
-	h.signers = []contract.Signer{{Kind: contract.ServiceKey, KeyID: tx.Signers[0], Organisation: submitter,
-		Roles: h.roles(tx.Signers[0], false)}}
+	h.signers = []contract.Signer{{Kind: contract.ServiceKey, KeyID: tx.Signers[0], Organisation: submitter}}
 	if c.Signed != nil {
 		if no := val.detached(h, c, submitter); no != nil {
 			return nil, no
@@ -159,9 +166,9 @@ func (val *validator) detached(h *host, c *ledger.Call, submitter string) *reaso
 		if slices.ContainsFunc(h.signers, func(s contract.Signer) bool { return s.KeyID == signature.KeyID }) {
 			return reason.New(reason.NotASigner, "key %x has signed twice", signature.KeyID)
 		}
-		signer, ok := h.signer(signature.KeyID, val.header.Time)
-		if !ok {
-			return reason.New(reason.NotASigner, "key %x", signature.KeyID)
+		signer, no := h.signer(signature.KeyID, c)
+		if no != nil {
+			return no
 		}
 		if !val.facts.Transaction(s.SPKI, signature) {
 			return reason.New(reason.BadCallSignature, "by key %x", signature.KeyID)

@@ -249,6 +249,8 @@ func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, tx
 		return val.call(tx, x, leaf, at)
 	case *ledger.Appoint:
 		no, err = val.appoint(tx, a, &leaf.Effects)
+	case *ledger.CallRightChange:
+		no, err = val.changeCallRight(tx, a, &leaf.Effects)
 	case *ledger.Source:
 		no = val.source(tx, &leaf.Effects)
 	case *ledger.Manifest:

@@ -151,6 +151,8 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 		err = f.call(l, a, at)
 	case *ledger.Appoint:
 		err = f.appoint(l, a)
+	case *ledger.CallRightChange:
+		err = f.changeCallRight(a)
 	case *ledger.Source:
 		f.source(a)
 	case *ledger.Deploy:
@@ -252,7 +254,7 @@ func (f *folder) publish(l *ledger.OpLeaf, p *ledger.Publish, x *Examined, at ui
 // quotas. issuer is the issuer's public key.
 func (f *folder) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
 	cert := x.Certificate
-	info := ledger.CertificateInfo{Leaf: at, TBS: cert.TBSHash, DER: ledger.Sum(cert.Raw), Published: e.Time,
+	info := ledger.CertificateInfo{Leaf: at, TBS: cert.TBSHash, DER: ledger.Sum(cert.Raw), Published: e.Time, NotAfter: notAfter(cert),
 		Standing: ledger.Standing{Status: ledger.Good, Cause: at, Since: e.Time}}
 	counted := [][]byte{e.Owner[:]}
 	if e.Voucher != nil {
@@ -261,7 +263,7 @@ func (f *folder) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, is
 	k.Certificates = append(k.Certificates, info)
 	f.st.write(ledger.RecordKey, x.SPKI[:], k.Encode())
 	rec := ledger.PublicationRecord{Leaf: at, Key: x.SPKI, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
-		Voucher: info.Voucher, Published: e.Time, Issuer: cert.Issuer, KeyBits: issuer}
+		Voucher: info.Voucher, Published: e.Time, NotAfter: info.NotAfter, Issuer: cert.Issuer, KeyBits: issuer}
 	if e.Batch != nil {
 		rec.Batch = e.Batch[:]
 		if err := f.addToBatch(e, at); err != nil {

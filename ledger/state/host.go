@@ -151,7 +151,7 @@ func (h *host) Device(id [32]byte) *contract.Device {
 	if !h.Charge(contract.ReadWork) {
 		return nil
 	}
-	return h.st.device(id, h.identity(id))
+	return h.st.device(id, h.identity(id), h.now())
 }
 
 // identity returns the record of a device's identity key, or nil. A key with many certificates costs more to read.
@@ -164,13 +164,28 @@ func (h *host) identity(id ledger.Hash) *ledger.KeyRecord {
 	return k
 }
 
-// device describes the device of a key record. It returns nil for a nil record.
-func (s *State) device(id ledger.Hash, k *ledger.KeyRecord) *contract.Device {
+// now returns the time of the call or query.
+func (h *host) now() ledger.Millis { return ledger.MillisOf(h.context.Time) }
+
+// notAfter returns the end of a certificate's validity, which includes its last second (RFC 5280 section 4.1.2.5).
+func notAfter(cert *profile.Certificate) ledger.Millis {
+	return ledger.Millis(max(cert.NotAfter, 0)*1000 + 999)
+}
+
+// hasCurrentCertificate reports whether a key has a certificate that is good and has not expired.
+func hasCurrentCertificate(k *ledger.KeyRecord, now ledger.Millis) bool {
+	return slices.ContainsFunc(k.Certificates, func(c ledger.CertificateInfo) bool {
+		return c.Status == ledger.Good && now <= c.NotAfter
+	})
+}
+
+// device describes the device of a key record at a time. It returns nil for a nil record.
+func (s *State) device(id ledger.Hash, k *ledger.KeyRecord, now ledger.Millis) *contract.Device {
 	if k == nil {
 		return nil
 	}
 	d := &contract.Device{ID: k.Device, KeyID: id, Vendor: s.organisationName(k.Owner), Holder: s.organisationName(k.Holder()),
-		Good: checkIdentityValid(k) == nil && !k.Retired && !k.Barred && k.Successor == nil}
+		Good: checkIdentityValid(k) == nil && hasCurrentCertificate(k, now) && !k.Retired && !k.Barred && k.Successor == nil}
 	if k.Use != nil && k.Use.Status == ledger.Good {
 		d.User = s.organisationName(k.Use.By)
 	}
@@ -194,7 +209,7 @@ func (h *host) Certificate(der []byte) *contract.Device {
 	if i < 0 {
 		return nil
 	}
-	d, now := h.st.device(id, k), h.context.Time.Unix()
+	d, now := h.st.device(id, k, h.now()), h.context.Time.Unix()
 	d.Good = d.Good && k.Certificates[i].Status == ledger.Good && cert.NotBefore <= now && now <= cert.NotAfter
 	return d
 }

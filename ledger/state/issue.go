@@ -266,7 +266,7 @@ func (f *folder) indexOperator(rec *ledger.OperatorCertificate, cert *profile.Ce
 	}
 	der, leaf := ledger.Sum(cert.Raw), ledger.PublicationKey(rec.Leaf)
 	pub := ledger.PublicationRecord{Leaf: rec.Leaf, Key: rec.Key, Owner: rec.Owner, Device: rec.Device, TBS: cert.TBSHash, DER: der,
-		Voucher: rec.CAKey, Published: rec.Since, Issuer: cert.Issuer, KeyBits: issuer}
+		Voucher: rec.CAKey, Published: rec.Since, NotAfter: notAfter(cert), Issuer: cert.Issuer, KeyBits: issuer}
 	f.st.write(ledger.RecordPublication, leaf, pub.Encode())
 	f.st.put(ledger.RecordOperator, leaf, rec)
 	f.st.write(ledger.RecordOperatorDER, der[:], ledger.CertIDRecord{Leaf: rec.Leaf}.Encode())

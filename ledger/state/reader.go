@@ -150,7 +150,7 @@ func (r *reader) checkPosition(x *Examined, position uint64) error {
 		if genesis {
 			return fmt.Errorf("the operation is not allowed in genesis")
 		}
-	case *ledger.Call, *ledger.Appoint:
+	case *ledger.Call, *ledger.Appoint, *ledger.CallRightChange:
 		if genesis {
 			return fmt.Errorf("genesis cannot call contracts or appoint keys")
 		}

@@ -39,6 +39,7 @@ func (f *folder) register(l *ledger.OpLeaf, args any, at uint64) error {
 		return f.addCA(a, at)
 	case *ledger.LineKey:
 		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleLine, Owner: a.Owner, SPKI: a.SPKI, Line: a, Leaf: at})
+		f.addInitialRights(a)
 	default:
 		return fmt.Errorf("%w: cannot apply an operation of type %T", ErrBadLeaves, args)
 	}

@@ -163,6 +163,9 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 	case l.Rights == 0 || l.Rights > ledger.AllRights || (l.Ends != 0 && l.Ends <= l.Begins):
 		return reason.New(reason.RegistrationForm, "the line key has invalid rights or dates")
 	}
+	if err := l.CheckCalls(); err != nil {
+		return reason.New(reason.RegistrationForm, "%v", err)
+	}
 	for _, id := range l.Namespaces {
 		if ns := r.activeNamespace(id); ns == nil || ns.Owner != l.Owner {
 			return reason.New(reason.UnknownNamespace, "%x is not an active namespace of the line key's owner", id)

@@ -9,85 +9,120 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A key's first roles are covered by the work of reading them. Each further role costs roleWork.
-const (
-	freeRoles = 4
-	roleWork  = 40
-)
-
-func (s *State) appointments(name string, key ledger.Hash) (list []ledger.Appointment, err error) {
-	_, err = s.get(ledger.RecordRoles, ledger.ContractKey(name, key[:]), &list)
+// appointments returns the roles that an organisation has given a key in a contract.
+func (s *State) appointments(name string, key ledger.Hash, by ledger.OrgID) (list []ledger.Appointment, err error) {
+	_, err = s.get(ledger.RecordRoles, ledger.RolesKey(name, key, by), &list)
 	return list, err
 }
 
-// Roles implements contract.Host.
-func (h *host) Roles(id [32]byte) []contract.Role {
+// Roles implements contract.Host. It reads one record, whatever roles other organisations have given the key.
+func (h *host) Roles(id [32]byte, name, by string) (roles []contract.Role) {
 	if !h.Charge(contract.ReadWork) {
 		return nil
 	}
-	return h.roles(id, h.st.registry.keys[id] == nil && h.identity(id) == nil)
-}
-
-// roles returns the roles that active organisations have given a key as the kind of key that it is now.
-func (h *host) roles(id ledger.Hash, bare bool) (roles []contract.Role) {
-	list, err := h.st.appointments(h.context.Contract, id)
-	if h.failed(err) {
+	org, o := h.st.organisationNamed(by)
+	if o == nil || !h.st.active(org) {
 		return nil
 	}
-	h.Charge(roleWork * uint64(max(0, len(list)-freeRoles)))
+	list, err := h.st.appointments(h.context.Contract, id, org)
+	if h.failed(err) || len(list) == 0 {
+		return nil
+	}
+	bare := h.isBare(id)
 	for _, a := range list {
-		if a.Bare == bare && h.st.active(a.Organisation) {
-			roles = append(roles, contract.Role{Name: a.Role, Scope: a.Scope, Organisation: h.st.organisationName(a.Organisation)})
+		if a.Role == name && a.Bare == bare {
+			roles = append(roles, contract.Role{Name: a.Role, Scope: a.Scope, Organisation: by})
 		}
 	}
 	return roles
 }
 
-// signer describes the key of a detached signature, and reports whether it may sign now.
-func (h *host) signer(id ledger.Hash, now ledger.Millis) (contract.Signer, bool) {
+// isBare reports whether a key is neither registered nor a device's identity key.
+func (h *host) isBare(id ledger.Hash) bool {
+	for _, s := range h.signers {
+		if s.KeyID == id {
+			return s.Kind == contract.BareKey
+		}
+	}
+	return h.st.registry.keys[id] == nil && h.identity(id) == nil
+}
+
+// signer describes the key of a detached signature on a call, or returns why it may not sign. Any bare key may sign,
+// because only the contract knows whose appointments count.
+func (h *host) signer(id ledger.Hash, c *ledger.Call) (contract.Signer, *reason.Error) {
 	if k := h.st.registry.keys[id]; k != nil {
-		s := contract.Signer{Kind: contract.ServiceKey, KeyID: id, Organisation: h.st.organisationName(k.Owner), Roles: h.roles(id, false)}
-		return s, h.st.usableService(id, k.Owner, now) == nil
+		if h.st.usableService(id, k.Owner, h.now()) != nil {
+			return contract.Signer{}, reason.New(reason.NotASigner, "key %x is not a valid service key with the right call", id)
+		}
+		return contract.Signer{Kind: contract.ServiceKey, KeyID: id, Organisation: h.st.organisationName(k.Owner)}, h.checkCallRight(id, c)
 	}
-	if d := h.st.device(id, h.identity(id)); d != nil {
-		return contract.Signer{Kind: contract.DeviceKey, KeyID: id, Organisation: d.Holder, Device: d, Roles: h.roles(id, false)}, d.Good
+	d := h.st.device(id, h.identity(id), h.now())
+	if d == nil {
+		return contract.Signer{Kind: contract.BareKey, KeyID: id}, nil
 	}
-	s := contract.Signer{Kind: contract.BareKey, KeyID: id, Roles: h.roles(id, true)}
-	return s, len(s.Roles) > 0
+	if !d.Good {
+		return contract.Signer{}, reason.New(reason.NotASigner, "the device with key %x is not in good standing", id)
+	}
+	return contract.Signer{Kind: contract.DeviceKey, KeyID: id, Organisation: d.Holder, Device: d}, nil
 }
 
 // appoint validates an appointment or a withdrawal.
 func (val *validator) appoint(tx *ledger.Parsed, a *ledger.Appoint, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+	s, now := val.fold.st, val.header.Time
 	e.Authority = ledger.ByOwner
+	var service ledger.Hash
 	if !s.enoughAdmins(a.Organisation, tx.Tx.Signers) {
-		if _, no := s.serviceKey(tx.Tx.Signers, a.Organisation, ledger.RightAppoint, val.header.Time, reason.NotAuthorised); no != nil {
+		var no *reason.Error
+		if service, no = s.serviceKey(tx.Tx.Signers, a.Organisation, ledger.RightAppoint, now, reason.NotAuthorised); no != nil {
 			return refuse(no), nil
 		}
 		e.Authority = ledger.ByLineKey
 	}
-	_, no, err := s.appointed(a, e.Authority)
-	if no != nil {
+	if _, no, err := s.appointed(a, e.Authority, now); no != nil {
 		return refuse(no), nil
+	} else if err != nil || a.Withdraw { // Taking a role away needs neither a call right nor work.
+		return nil, err
+	}
+	if e.Authority == ledger.ByLineKey {
+		right, err := s.callRight(service, a.Contract)
+		if err != nil {
+			return nil, err
+		}
+		if !right.Granted {
+			return refuse(reason.New(reason.CallNotAllowed, "")), nil
+		}
+	}
+	return s.checkAppointmentWork(a.Organisation, now)
+}
+
+// checkAppointmentWork checks that an organisation has enough work left today to give a role or a call right.
+func (s *State) checkAppointmentWork(org ledger.OrgID, now ledger.Millis) (*outcome, error) {
+	u, err := s.usage(org[:], now.Day())
+	if err == nil && u.Work+ledger.AppointmentWork > ledger.DailyWork {
+		return refuse(reason.New(reason.AppointmentQuota, "")), nil
 	}
 	return nil, err
 }
 
 // appoint applies an appointment or a withdrawal.
 func (f *folder) appoint(l *ledger.OpLeaf, a *ledger.Appoint) error {
-	list, no, err := f.st.appointed(a, l.Effects.Authority)
+	list, no, err := f.st.appointed(a, l.Effects.Authority, f.head.Time)
 	if no != nil {
 		return fmt.Errorf("%w: %w", ErrBadLeaves, no)
 	}
-	if err == nil {
-		f.st.put(ledger.RecordRoles, ledger.ContractKey(a.Contract, a.Key[:]), list)
+	if err != nil {
+		return err
 	}
-	return err
+	f.st.put(ledger.RecordRoles, ledger.RolesKey(a.Contract, a.Key, a.Organisation), list)
+	if a.Withdraw {
+		return nil
+	}
+	return f.addWork(a.Organisation, ledger.AppointmentWork)
 }
 
-// appointed returns a key's roles after an appointment or a withdrawal, or why it is refused. Only admins, whose
-// authority is ByOwner, can change the roles of devices and service keys.
-func (s *State) appointed(a *ledger.Appoint, by ledger.Authority) ([]ledger.Appointment, *reason.Error, error) {
+// appointed returns a key's roles from one organisation after an appointment or a withdrawal, or why it is refused. Only
+// admins, whose authority is ByOwner, can change the roles of devices and service keys.
+func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Millis) ([]ledger.Appointment, *reason.Error, error) {
 	record, err := ledger.ReadContract(s.raw, a.Contract)
 	if err != nil {
 		return nil, nil, err
@@ -95,7 +130,7 @@ func (s *State) appointed(a *ledger.Appoint, by ledger.Authority) ([]ledger.Appo
 	if record == nil {
 		return nil, reason.New(reason.UnknownContract, "%s", a.Contract), nil
 	}
-	list, err := s.appointments(a.Contract, a.Key)
+	list, err := s.appointments(a.Contract, a.Key, a.Organisation)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -108,24 +143,18 @@ func (s *State) appointed(a *ledger.Appoint, by ledger.Authority) ([]ledger.Appo
 		return nil, nil, err
 	}
 	registered := s.registry.keys[a.Key]
-	role := ledger.Appointment{Organisation: a.Organisation, Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil}
-	own := 0
-	for _, other := range list {
-		if other.Organisation == a.Organisation {
-			own++
-		}
-	}
+	role := ledger.Appointment{Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil}
 	switch {
 	case !s.active(a.Organisation):
 		return nil, reason.New(reason.OrganisationState, ""), nil
 	case !role.Bare && by != ledger.ByOwner:
 		return nil, reason.New(reason.NotAuthorised, "a service key can appoint only bare keys"), nil
 	case registered != nil && (registered.Line == nil || registered.Line.Rights&ledger.RightCall == 0),
-		registered == nil && k != nil && !s.device(a.Key, k).Good:
+		registered == nil && k != nil && !s.device(a.Key, k, now).Good:
 		return nil, reason.New(reason.NotAppointable, ""), nil
 	case slices.Contains(list, role):
 		return list, nil, nil // repeating an appointment is harmless
-	case own >= ledger.MaxOwnRoles || len(list) >= ledger.MaxRoles:
+	case len(list) >= ledger.MaxOwnRoles:
 		return nil, reason.New(reason.TooManyRoles, ""), nil
 	}
 	return append(list, role), nil, nil
@@ -136,7 +165,7 @@ func withdrawn(list []ledger.Appointment, a *ledger.Appoint, by ledger.Authority
 	var kept []ledger.Appointment
 	for _, r := range list {
 		switch {
-		case r.Organisation != a.Organisation, a.Role != "" && r.Role != a.Role, a.Scope != "" && r.Scope != a.Scope:
+		case a.Role != "" && r.Role != a.Role, a.Scope != "" && r.Scope != a.Scope:
 			kept = append(kept, r)
 		case !r.Bare && by != ledger.ByOwner:
 			return nil, reason.New(reason.NotAuthorised, "a service key can withdraw only bare keys")

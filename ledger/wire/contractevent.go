@@ -67,6 +67,25 @@ type Appointment struct {
 	Withdraw     bool   `json:"withdraw,omitempty"`
 }
 
+// CallRight describes a service key's right to call one contract.
+type CallRight struct {
+	Contract string   `json:"contract"`
+	Commands []string `json:"commands,omitempty"` // absent: all commands
+}
+
+// CallRightChange describes the setting or removal of a CallRight.
+type CallRightChange struct {
+	Key    string    `json:"key"` // id
+	Right  CallRight `json:"right"`
+	Remove bool      `json:"remove,omitempty"`
+}
+
+// InitialRole describes a role that a service key gets with its registration.
+type InitialRole struct {
+	Contract string `json:"contract"`
+	Role     string `json:"role"`
+}
+
 // ValueJSON returns an encoded value as JSON. It returns null for bytes that are not a value.
 func ValueJSON(encoded []byte) json.RawMessage {
 	text, err := contract.EncodedToJSON(encoded)
@@ -113,7 +132,8 @@ func describeSource(s *ledger.Source) *SourcePart {
 	return &SourcePart{hex.EncodeToString(hash[:]), len(s.Text)}
 }
 
-func describeAppointment(a *ledger.Appoint) *Appointment {
+// DescribeAppointment converts an appointment or a withdrawal to its JSON form.
+func DescribeAppointment(a *ledger.Appoint) *Appointment {
 	return &Appointment{a.Contract, a.Organisation.String(), hex.EncodeToString(a.Key[:]), a.Role, a.Scope, a.Withdraw}
 }
 

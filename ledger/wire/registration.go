@@ -26,9 +26,10 @@ type Registered struct {
 	Standing           *StandingChange     `json:"standing,omitempty"`
 	Withdrawal         *Withdrawal         `json:"withdrawal,omitempty"` // of a proposal
 
-	Deployment  *Deployment  `json:"deployment,omitempty"`
-	Source      *SourcePart  `json:"source,omitempty"`
-	Appointment *Appointment `json:"appointment,omitempty"`
+	Deployment  *Deployment      `json:"deployment,omitempty"`
+	Source      *SourcePart      `json:"source,omitempty"`
+	Appointment *Appointment     `json:"appointment,omitempty"`
+	CallRight   *CallRightChange `json:"call_right,omitempty"`
 }
 
 // Organisation is a registered organisation.
@@ -71,6 +72,9 @@ type LineKey struct {
 
 	Begins *time.Time `json:"begins,omitempty"` // start of validity, in block time
 	Ends   *time.Time `json:"ends,omitempty"`   // end of validity, exclusive; nil if there is none
+
+	Calls []CallRight   `json:"calls,omitempty"` // what a service key may call at first
+	Roles []InitialRole `json:"roles,omitempty"` // the roles that its owner gives it at first
 }
 
 // Range is a range of device serials. Each is Prefix followed by a decimal number from Low to High.
@@ -166,7 +170,9 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 	case *ledger.Source:
 		kind, r.Source = "source", describeSource(a)
 	case *ledger.Appoint:
-		kind, r.Appointment = "appoint", describeAppointment(a)
+		kind, r.Appointment = "appoint", DescribeAppointment(a)
+	case *ledger.CallRightChange:
+		kind, r.CallRight = "call-right", &CallRightChange{hex.EncodeToString(a.Key[:]), CallRight(a.Right), a.Remove}
 	case *ledger.Rules:
 		kind, r.Rules = "rules", &Rules{a.Version, a.Hold}
 	case *ledger.RuleChange:
@@ -214,6 +220,12 @@ func DescribeLineKey(l *ledger.LineKey) *LineKey {
 	}
 	for _, g := range l.Ranges {
 		out.Ranges = append(out.Ranges, Range{g.Prefix, g.Low, g.High})
+	}
+	for _, c := range l.Calls {
+		out.Calls = append(out.Calls, CallRight(c))
+	}
+	for _, r := range l.Roles {
+		out.Roles = append(out.Roles, InitialRole{r.Contract, r.Role})
 	}
 	if l.Begins != 0 {
 		out.Begins = new(jsonTime(l.Begins))

@@ -2,7 +2,9 @@ package contract
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"math"
+	"slices"
 	"unicode/utf8"
 
 	"go.starlark.net/starlark"
@@ -253,8 +255,7 @@ func signers(m *machine, a arguments) starlark.Value {
 			attribute{"kind", starlark.String(s.Kind)},
 			attribute{"key", starlark.Bytes(s.KeyID[:])},
 			attribute{"organisation", optionalString(s.Organisation)},
-			attribute{"device", m.deviceValue(s.Device)},
-			attribute{"roles", m.rolesValue(s.Roles)}))
+			attribute{"device", m.deviceValue(s.Device)}))
 	}
 	return starlark.NewList(list)
 }
@@ -299,12 +300,21 @@ func pkiDevice(m *machine, a arguments) starlark.Value {
 	return m.deviceValue(ask(a, func(h contract.Host) *contract.Device { return h.Device(id) }))
 }
 
+// pkiRoles implements pki.roles(key, name, by, scope = None).
 func pkiRoles(m *machine, a arguments) starlark.Value {
-	id, ok := a.keyID()
-	if !ok {
+	var key starlark.Bytes
+	var name, by string
+	var scope starlark.Value = starlark.None
+	a.unpack("key", &key, "name", &name, "by", &by, "scope?", &scope)
+	if len(key) != sha256.Size || len(name) > contract.MaxName || len(by) > contract.MaxName {
 		return m.rolesValue(nil)
 	}
-	return m.rolesValue(ask(a, func(h contract.Host) []contract.Role { return h.Roles(id) }))
+	roles := ask(a, func(h contract.Host) []contract.Role { return h.Roles([sha256.Size]byte([]byte(key)), name, by) })
+	if scope != starlark.None {
+		want := m.str(scope)
+		roles = slices.DeleteFunc(roles, func(r contract.Role) bool { return r.Scope != want })
+	}
+	return m.rolesValue(roles)
 }
 
 func pkiCertificate(m *machine, a arguments) starlark.Value {

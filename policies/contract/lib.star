@@ -9,33 +9,41 @@ BAD_FORMAT = 254
 
 # Roles
 
-def role(signer, name, scope = None, by = None, kind = None):
-    """Returns the signer's first role with this name, or None.
+def role(signer, name, by, scope = None, kind = None):
+    """Returns the first role with this name that the organisation `by` has given a signer, or None.
 
-    If they are given, the role must have this scope, and the organisation that made the appointment must be `by` and
-    be an active organisation of this kind.
+    If they are given, the role must have this scope, and that organisation must be of this kind.
     """
-    for r in signer.roles:
-        if r.name != name or (scope != None and r.scope != scope) or (by != None and r.organisation != by):
-            continue
-        if kind == None:
-            return r
-        appointer = pki.organisation(r.organisation)
-        if appointer and appointer.active and kind in appointer.kinds:
-            return r
+    roles = pki.roles(signer.key, name, by, scope)
+    if roles and (kind == None or kind in pki.organisation(by).kinds):
+        return roles[0]
     return None
 
-def signers_with(name, scope = None, by = None, kind = None):
+def signers_with(name, by, scope = None, kind = None):
     """Returns the signers that have a role."""
-    return [s for s in signers() if role(s, name, scope, by, kind)]
+    return [s for s in signers() if role(s, name, by, scope, kind)]
 
-def require_role(name, scope = None, by = None, kind = None, code = MISSING_ROLE):
+def require_role(name, by, scope = None, kind = None, code = MISSING_ROLE):
     """Returns the first matching role of any signer, or refuses the call."""
     for s in signers():
-        r = role(s, name, scope, by, kind)
+        r = role(s, name, by, scope, kind)
         if r:
             return r
-    refuse(code, "the call needs a signer with the role " + name)
+    refuse(code, "the call needs a signer to which %s gave the role %s" % (by, name))
+
+def acting_for(name, kind = None):
+    """Returns the first organisation whose own service key or device has signed and has a role from it, or refuses."""
+    for s in signers():
+        if s.organisation and role(s, name, s.organisation, kind = kind):
+            return s.organisation
+    refuse(MISSING_ROLE, "the call needs a key whose own %s gave it the role %s" % (kind or "organisation", name))
+
+def require_submitter(name):
+    """Returns the submitting organisation, or refuses unless its admins have given the submitting key a role."""
+    s = signers()[0]
+    if not pki.roles(s.key, name, s.organisation):
+        refuse(MISSING_ROLE, "the admins of %s have not given the submitting key the role %s" % (s.organisation, name))
+    return s.organisation
 
 # Rounding
 

@@ -195,7 +195,7 @@ func TestWorkIsFixed(t *testing.T) {
 		wg.Go(func() {
 			l, call := deployCode(t, code)
 			call.Command, call.Arguments = "book", map[string]any{"bay": 12, "hours": 2}
-			if out, err := l.Call(call); err != nil || out.Work != 2191 {
+			if out, err := l.Call(call); err != nil || out.Work != 2189 {
 				t.Errorf("got %d units of work, %v", out.Work, err)
 			}
 		})

@@ -27,8 +27,8 @@ func TestWorldsAgree(t *testing.T) {
 	const source = `
 def look():
     s = signers()[1]
-    require(s.roles, 7, "no role")
-    return "%d %s %s %s" % (now(), s.key.hex(), s.device.user if s.device else "bare", s.roles[0].scope)
+    roles = require(pki.roles(s.key, "guest", "op-two"), 7, "no role")
+    return "%d %s %s %s" % (now(), s.key.hex(), s.device.user if s.device else "bare", roles[0].scope)
 
 def clock():
     return now()
@@ -54,7 +54,7 @@ query(clock)
 		s.Revoke(device)
 		s.Withdraw("op-two", "probe", "guest", person)
 		s.Refused(reason.NotASigner, "op-one", look(device))
-		s.Refused(reason.NotASigner, "op-one", look(person))
+		s.Refused(scenarios.Refusal(7), "op-one", look(person))
 	}
 	scenariotest.Play(t, story)
 	if err := Play(t.Context(), t.Output(), story); err != nil {

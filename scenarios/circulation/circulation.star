@@ -4,7 +4,7 @@ The data stays off the ledger. Each organisation has an account of points. Peopl
 the contract "consent", with its commands grant and withdraw_grant.
 """
 
-load("lib.star", "MISSING_ROLE", "balance", "contains", "div_round", "escrow_points", "issue_points", "release_points", "require_role",
+load("lib.star", "MISSING_ROLE", "acting_for", "balance", "contains", "div_round", "escrow_points", "issue_points", "release_points", "require_role",
      "role", "shares", "signers_with")
 
 # issuer is the organisation that issues points, and cap is the most that it can ever issue.
@@ -40,14 +40,6 @@ def find(kind, id):
 
 def check_organisation(name):
     require(pki.organisation(name), UNKNOWN, name + " is not a registered organisation")
-
-def acting_for(name, kind = None):
-    """Returns the organisation that has appointed one of its own signing keys to a role, or refuses.
-
-    Other appointments do not count, because a rival could otherwise make itself the author of this call.
-    """
-    own = [s.organisation for s in signers() if s.organisation and role(s, name, by = s.organisation, kind = kind)]
-    return require(own, MISSING_ROLE, "the call needs a key whose own organisation gave it the role " + name)[0]
 
 def require_gateway(owner):
     require([s for s in signers_with("gateway", by = owner) if s.device], MISSING_ROLE, "a gateway device of the data's owner must sign")
@@ -178,7 +170,7 @@ def approve(request):
         name, scope, record["state"] = "head", record["department"], "endorsed"
     else:
         name, scope, record["state"] = "security", None, "approved"
-    approvers = require(signers_with(name, scope, record["owner"]), MISSING_ROLE, "the next approval needs the role " + name)
+    approvers = require(signers_with(name, record["owner"], scope), MISSING_ROLE, "the next approval needs the role " + name)
     others = [identity(s) for s in approvers if identity(s) not in record["signed"]]
     require(others, SELF_APPROVAL, "the requester and the two approvers must be three different signers")
     record["signed"].append(others[0])

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -87,8 +88,9 @@ func (m *market) refused(path string, status int, code uint8) {
 func (m *market) consentTo() (person crypto.Signer, id string) {
 	person, id, now := m.NewKey(), login.NewID(), m.World.Now()
 	m.Appoint(owner, consent.Contract, "person", "", person)
+	m.Appoint(owner, consent.Contract, access.Role, "", m.ServiceKey(owner))
 	operationCode, _ := client.Seal([]byte("314159"))
-	m.Call(owner, consent.Contract, "grant", scenarios.Args{"id": id, "recipients": []string{recipient}, "scope": "location",
+	m.Call(owner, consent.Contract, "grant", scenarios.Args{"id": id, "operator": owner, "recipients": []string{recipient}, "scope": "location",
 		"purpose": "credit", "start": now.Unix(), "end": now.AddDate(0, 0, 30).Unix(), "sealed": operationCode}, person)
 	return person, id
 }

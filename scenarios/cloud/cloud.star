@@ -4,7 +4,7 @@ Money is in cents and times are Unix seconds. A day is named by the time at whic
 08:00 to 20:00 UTC.
 """
 
-load("lib.star", "DAY", "MISSING_ROLE", "contains", "day_of", "div_round", "require_role", "role", "shares")
+load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "contains", "day_of", "div_round", "require_role", "role", "shares")
 
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
@@ -29,14 +29,6 @@ def check_amounts(amounts):
 
 def find(kind, id):
     return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
-
-def acting_for(name):
-    """Returns the organisation that has appointed one of its own signing keys to a role, or refuses.
-
-    Other appointments do not count, because a rival could otherwise make itself the author of this call.
-    """
-    own = [s.organisation for s in signers() if s.organisation and role(s, name, by = s.organisation)]
-    return require(own, MISSING_ROLE, "the call needs a key whose own organisation gave it the role " + name)[0]
 
 def today():
     return now() - now() % DAY
@@ -70,7 +62,7 @@ command(authorise, portal = str, start = int, end = int, commission = int)
 def meter_id(key, organisation):
     """Returns the lasting id of the device with this key, which the organisation must have appointed as a meter."""
     device = pki.device(key) if len(key) == 32 else None
-    appointed = device and device.good and [r for r in pki.roles(key) if r.name == "meter" and r.organisation == organisation]
+    appointed = device and device.good and pki.roles(key, "meter", organisation)
     require(appointed, WRONG_METER, "the meter is not a device in good standing that %s appointed" % organisation)
     return device.id
 

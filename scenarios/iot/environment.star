@@ -8,7 +8,7 @@ Roles, all appointed by the regulator that made the group:
   plant      a device; the scope is the plant's name
 """
 
-load("lib.star", "BAD_FORMAT", "HOUR", "MISSING_ROLE", "basis_points", "require_role")
+load("lib.star", "BAD_FORMAT", "HOUR", "MISSING_ROLE", "acting_for", "basis_points", "require_role", "role")
 
 UNKNOWN_GROUP = 1
 ALREADY_REPORTED = 2
@@ -27,9 +27,9 @@ def find(group):
 def device_scope(name, regulator):
     """Returns the scope of the role that the regulator gave to a signing device."""
     for s in signers():
-        for r in s.roles:
-            if r.name == name and r.organisation == regulator and s.device:
-                return r.scope
+        r = s.device and role(s, name, by = regulator)
+        if r:
+            return r.scope
     refuse(MISSING_ROLE, "a device with the role %s must sign" % name)
 
 def open_hour(group, hour):
@@ -47,7 +47,8 @@ def set_group(name, stations, min_others = 4, min_median = 75, low_bp = 2500, ba
     basis points, including both ends.
     """
     old = state.get("group/" + name, {})
-    regulator = require_role("regulator", by = old.get("regulator"), kind = "regulator").organisation
+    regulator = old.get("regulator") or acting_for("regulator", "regulator")
+    require_role("regulator", by = regulator, kind = "regulator")
     require_name("name", name)
     require(len(stations) <= MAX_STATIONS, BAD_FORMAT, "stations: want at most %d" % MAX_STATIONS)
     for station in stations:

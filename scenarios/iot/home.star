@@ -7,7 +7,7 @@ Roles, both appointed by the owner's operator:
   gateway  a device that watches a home; the scope is the home's name
 """
 
-load("lib.star", "BAD_FORMAT", "MISSING_ROLE", "role", "signers_with")
+load("lib.star", "BAD_FORMAT", "MISSING_ROLE", "signers_with")
 
 BAD_CERTIFICATE = 1
 NOT_THE_OWNER = 2
@@ -33,10 +33,11 @@ def require_owner(home):
     owners = [s for s in signers_with("person", by = home["operator"]) if s.key == home["owner"]]
     require(owners, NOT_THE_OWNER, "the home's owner must sign")
 
-def join(home, certificate):
+def join(home, certificate, operator = ""):
     """Adds the device with this published certificate to a home. The owner and the device sign.
 
-    The first person to use a home's name becomes its owner. A device joins again to renew its certificate or to move.
+    The first person to use a home's name becomes its owner, and must name the operator that appointed their pseudonym.
+    A device joins again to renew its certificate or to move.
     """
     require(len(home) <= 40 and home.replace("-", "").isalnum(), BAD_FORMAT, "home: want up to 40 letters, digits and hyphens")
     device = pki.certificate(certificate)
@@ -49,20 +50,20 @@ def join(home, certificate):
         require_owner(record)
     else:
         # A pseudonym is a bare key. A rival operator could give the role to the submitter's key or to the device.
-        persons = [s for s in signers_with("person", kind = "operator") if s.kind == "key"]
-        owner = require(persons, MISSING_ROLE, "the owner must sign")[0]
-        state.put("home/" + home, {"owner": owner.key, "operator": role(owner, "person", kind = "operator").organisation})
+        persons = [s for s in signers_with("person", by = operator, kind = "operator") if s.kind == "key"]
+        owner = require(persons, MISSING_ROLE, "the owner must sign, and name their operator")[0]
+        state.put("home/" + home, {"owner": owner.key, "operator": operator})
     state.put(member_key(device), {"home": home, "device": device.key, "certificate": certificate, "quarantine": None})
     emit("joined", home = home, device = device.key)
 
-command(join, home = str, certificate = bytes)
+command(join, home = str, certificate = bytes, operator = str)
 
 def quarantine(device, evidence):
     """Cuts off the device with this key id. Its home's gateway signs, and gives a commitment to the evidence."""
     require(len(evidence) == 32, BAD_FORMAT, "evidence: want a commitment of 32 bytes")
     key, member = find(device)
     operator = state.get("home/" + member["home"])["operator"]
-    gateways = [s for s in signers_with("gateway", member["home"], operator) if s.device and not is_quarantined(s.device)]
+    gateways = [s for s in signers_with("gateway", operator, member["home"]) if s.device and not is_quarantined(s.device)]
     require(gateways, MISSING_ROLE, "a gateway of the home must sign, and must not be quarantined itself")
     require(not member["quarantine"], QUARANTINED, "the device is quarantined already")
     member["quarantine"] = {"gateway": gateways[0].key, "evidence": evidence, "time": now()}
@@ -103,7 +104,7 @@ def furnish(t):
     """Returns the owner, the gateway and a camera of the home h-1."""
     t.organisation("op-one", "operator")
     owner, camera = t.bare_key("op-one", "person"), t.device("op-one")
-    t.call("join", owner, camera, home = "h-1", certificate = camera.certificate)
+    t.call("join", owner, camera, home = "h-1", certificate = camera.certificate, operator = "op-one")
     return owner, t.device("op-one", "gateway", "h-1"), camera
 
 def allowed_keys(t):
@@ -136,7 +137,8 @@ def test_owner_and_device_both_sign(t):
     lamp = t.device("op-one")
     t.refused(MISSING_ROLE, "join", owner, gateway, home = "h-1", certificate = lamp.certificate)
     t.refused(NOT_THE_OWNER, "join", t.bare_key("op-one", "person"), lamp, home = "h-1", certificate = lamp.certificate)
-    t.refused(MISSING_ROLE, "join", t.bare_key("no-operator", "person"), lamp, home = "h-2", certificate = lamp.certificate)
+    t.refused(MISSING_ROLE, "join", t.bare_key("no-operator", "person"), lamp, home = "h-2", certificate = lamp.certificate,
+              operator = "no-operator")
     t.refused(BAD_FORMAT, "join", owner, lamp, home = "h/#", certificate = lamp.certificate)
 
 def test_only_a_trusted_gateway_quarantines(t):
@@ -150,5 +152,5 @@ def test_only_a_trusted_gateway_quarantines(t):
 def test_a_rival_operator_cannot_claim_a_new_home(t):
     owner, camera = t.bare_key(t.organisation("op-one", "operator"), "person"), t.device("op-one")
     bridge = t.appoint(t.service_key("op-one"), t.organisation("rival", "operator"), "person")
-    t.call("join", bridge, owner, camera, home = "h-1", certificate = camera.certificate)
+    t.call("join", bridge, owner, camera, home = "h-1", certificate = camera.certificate, operator = "op-one")
     t.equal(t.get("home/h-1"), {"owner": owner.key, "operator": "op-one"})

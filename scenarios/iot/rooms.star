@@ -28,9 +28,9 @@ def is_operator(name):
     organisation = pki.organisation(name)
     return organisation != None and organisation.active and "operator" in organisation.kinds
 
-def operators_of(person):
-    """Returns the operators that vouch for a pseudonym, oldest appointment first."""
-    return [r.organisation for r in pki.roles(person) if r.name == "person" and is_operator(r.organisation)]
+def vouches_for(operator, person):
+    """Reports whether an operator has appointed a pseudonym."""
+    return bool(pki.roles(person, "person", operator)) and is_operator(operator)
 
 def find(room):
     return require(state.get("room/" + room), UNKNOWN_ROOM, "there is no such room")
@@ -62,25 +62,25 @@ def lease(id, room, lock, operator, start, end):
 
 command(lease, id = str, room = str, lock = bytes, operator = str, start = int, end = int)
 
-def permit(lease, person, start, end):
-    """Lets the person with this pseudonym enter during a window within a lease. The administrator signs."""
+def permit(lease, person, operator, start, end):
+    """Lets a pseudonym, which the operator appointed, enter during a window within a lease. The administrator signs."""
     require_role("administrator", by = PARAMETERS.tower)
     record = require(state.get("lease/" + lease), UNKNOWN_LEASE, "there is no such lease")
     require(start < end, BAD_FORMAT, "start must be before end")
     require(inside([start, end], record["term"]), OUTSIDE_LEASE, "the window is not within the lease")
     key = permits_key(record["room"], person)
-    operator = require(operators_of(person), NOT_A_PERSON, "no operator has appointed this pseudonym")[0]
+    require(vouches_for(operator, person), NOT_A_PERSON, "the operator has not appointed this pseudonym")
     permits = [p for p in state.get(key, []) if now() < p["window"][1]]
     require(len(permits) < MAX_PERMITS, TOO_MANY, "the person has %d permits for the room" % MAX_PERMITS)
     state.put(key, permits + [{"lease": lease, "window": [start, end], "operator": operator}])
 
-command(permit, lease = str, person = bytes, start = int, end = int)
+command(permit, lease = str, person = bytes, operator = str, start = int, end = int)
 
 def may_open(room, person):
     """Reports whether a person has a live permit for a room, and is still appointed by the same operator as when it was given."""
     find(room)
-    live = [p["operator"] for p in state.get(permits_key(room, person), []) if contains(p["window"], now())]
-    return any([operator in live for operator in operators_of(person)])
+    live = {p["operator"]: True for p in state.get(permits_key(room, person), []) if contains(p["window"], now())}
+    return any([vouches_for(operator, person) for operator in live])
 
 query(may_open, room = str, person = bytes)
 
@@ -139,7 +139,7 @@ def test_who_was_inside(t):
     admin, lock, a = let(t)
     b, day = t.bare_key("op-one", "person"), t.now()
     for person in [a, b]:
-        t.call("permit", admin, lease = "L-1", person = person.key, start = day + 9 * HOUR, end = day + 11 * HOUR)
+        t.call("permit", admin, lease = "L-1", person = person.key, operator = "op-one", start = day + 9 * HOUR, end = day + 11 * HOUR)
     for minute, person, direction in [(540, a, "in"), (600, b, "in"), (630, a, "out"), (660, b, "out")]:
         t.set_time(day + minute * MINUTE)
         t.equal(t.call("pass", lock, room = "r", person = person.key, direction = direction), False)
@@ -149,7 +149,7 @@ def test_who_was_inside(t):
 def test_entry_without_a_live_permit_is_a_violation(t):
     admin, lock, a = let(t)
     door = {"room": "r", "person": a.key}
-    t.call("permit", admin, lease = "L-1", person = a.key, start = t.now() + HOUR, end = t.now() + 2 * HOUR)
+    t.call("permit", admin, lease = "L-1", person = a.key, operator = "op-one", start = t.now() + HOUR, end = t.now() + 2 * HOUR)
     for live in [False, True, False]:
         t.equal(t.query("may_open", room = "r", person = a.key), live)
         t.equal(t.call("pass", lock, door, direction = "in"), not live)
@@ -159,7 +159,7 @@ def test_entry_without_a_live_permit_is_a_violation(t):
 
 def test_a_permit_ends_with_the_pseudonym(t):
     admin, _, a = let(t)
-    window = {"lease": "L-1", "person": a.key, "start": t.now(), "end": t.now() + DAY}
+    window = {"lease": "L-1", "person": a.key, "operator": "op-one", "start": t.now(), "end": t.now() + DAY}
     t.call("permit", admin, window)
     t.dismiss(a, "person")
     t.equal(t.query("may_open", room = "r", person = a.key), False)
@@ -170,7 +170,7 @@ def test_a_permit_ends_with_the_pseudonym(t):
 def test_a_permit_stays_within_its_lease(t):
     admin, _, a = let(t)
     for start, end in [(0, DAY + 1), (-1, HOUR)]:
-        t.refused(OUTSIDE_LEASE, "permit", admin, lease = "L-1", person = a.key, start = t.now() + start, end = t.now() + end)
+        t.refused(OUTSIDE_LEASE, "permit", admin, lease = "L-1", person = a.key, operator = "op-one", start = t.now() + start, end = t.now() + end)
     t.equal(t.query("may_open", room = "r", person = a.key), False)
 
 def test_only_the_administrator_and_the_lock_sign(t):
@@ -180,5 +180,5 @@ def test_only_the_administrator_and_the_lock_sign(t):
     t.refused(LEASE_EXISTS, "lease", admin, term, id = "L-1", room = "r", lock = lock.key, operator = "op-one")
     t.refused(BAD_LOCK, "lease", admin, term, id = "L-2", room = "r", lock = a.key, operator = "op-one")
     t.refused(NOT_AN_OPERATOR, "lease", admin, term, id = "L-2", room = "r", lock = lock.key, operator = "towers")
-    t.refused(MISSING_ROLE, "permit", other, term, lease = "L-1", person = a.key)
+    t.refused(MISSING_ROLE, "permit", other, term, lease = "L-1", person = a.key, operator = "op-one")
     t.refused(MISSING_ROLE, "pass", t.device("towers"), room = "r", person = a.key, direction = "in")

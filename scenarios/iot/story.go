@@ -117,7 +117,8 @@ func playRooms(s *scenarios.Stage, lock *scenarios.Device) {
 	day := s.NextDay()
 	at := func(hour, minute int) time.Time { return day.Add(time.Duration(60*hour+minute) * time.Minute) }
 	permit := func(person crypto.Signer, until int) scenarios.Call {
-		return call("rooms", "permit", scenarios.Args{"lease": "L-1", "person": s.KeyID(person), "start": at(9, 0).Unix(), "end": at(until, 0).Unix()})
+		return call("rooms", "permit", scenarios.Args{"lease": "L-1", "person": s.KeyID(person), "operator": "op-one",
+			"start": at(9, 0).Unix(), "end": at(until, 0).Unix()})
 	}
 	lease := scenarios.Args{"id": "L-1", "room": room, "lock": s.KeyID(lock), "operator": "op-one", "start": day.Unix(), "end": at(24, 0).Unix()}
 	s.Submit(tower, call("rooms", "lease", lease), permit(a, 12), permit(b, 12))

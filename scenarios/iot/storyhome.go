@@ -102,7 +102,7 @@ func (h *household) playOverMQTT(b *demoBroker, certs []tls.Certificate, channel
 }
 
 func (h *household) join(d *scenarios.Device) scenarios.Call {
-	return call("home", "join", scenarios.Args{"home": demoHome, "certificate": d.Certificate}, h.owner, d)
+	return call("home", "join", scenarios.Args{"home": demoHome, "certificate": d.Certificate, "operator": "op-one"}, h.owner, d)
 }
 
 func (h *household) quarantine() scenarios.Call {

@@ -31,16 +31,16 @@ def require_administrator():
     require_role("administrator", by = PARAMETERS.operator)
 
 def require_signed(account, kind = "person", code = NOT_SIGNED):
-    """Refuses unless an admitted account of this kind has signed. A person's own operator must still vouch for them."""
+    """Refuses unless an admitted account of this kind has signed. Its operator must still vouch for it."""
     a = record("account", account)
     require(a["kind"] == kind, INVALID, "the account is not a " + kind)
-    signed = [s for s in signers() if s.key.hex() == account and (kind != "person" or role(s, "person", by = a["operator"]))]
+    signed = [s for s in signers() if s.key.hex() == account and role(s, kind, by = a["operator"])]
     require(signed, code, "the %s has not signed" % kind)
 
-def operator_of(account):
-    """Returns the first operator that vouched for a pseudonym, or refuses."""
-    names = [r.organisation for r in pki.roles(unhex(account)) if r.name == "person" and "operator" in pki.organisation(r.organisation).kinds]
-    return require(names, INVALID, "no operator has appointed this pseudonym")[0]
+def check_appointed(account, kind, operator):
+    """Refuses unless an operator has appointed the key of an account to the role "person" or "merchant"."""
+    appointed = pki.roles(unhex(account), kind, operator) and "operator" in pki.organisation(operator).kinds
+    require(appointed, INVALID, "the operator has not appointed this key as a " + kind)
 
 def signing_devices():
     return [s.device.id.hex() for s in signers() if s.device]
@@ -52,17 +52,18 @@ def note(account, what, about, points):
         state.put("lines/" + account, n)
         state.put("statement/%s/%08d" % (account, n), {"time": now(), "what": what, "about": about, "points": points, "balance": balance(account)})
 
-def admit(kind, id, owner = None, sensor = None):
+def admit(kind, id, operator = "", owner = None, sensor = None):
     """Admits a "person" or "merchant" account, or a "bay" with its owner's account and its sensor's key id.
 
-    Admitting a bay again replaces its sensor.
+    An account names the operator that appointed its key to the role of that name. Admitting a bay again replaces its sensor.
     """
     require_administrator()
     if kind != "bay":
         require(kind in ["person", "merchant"], INVALID, "the kind is person, merchant or bay")
         require(len(id) == 64 and unhex(id) and id == id.lower(), INVALID, "an account is a key id in lower-case hexadecimal")
         require(not state.get("account/" + id), INVALID, "the account exists")
-        state.put("account/" + id, {"id": id, "kind": kind, "operator": operator_of(id) if kind == "person" else None})
+        check_appointed(id, kind, operator)
+        state.put("account/" + id, {"id": id, "kind": kind, "operator": operator})
         return
     require(id and "/" not in id and len(id) <= 64 and owner and sensor, INVALID, "a bay needs a short id without a slash, an owner and a sensor")
     require(record("account", owner)["kind"] == "person", INVALID, "the owner must be a person")
@@ -234,7 +235,7 @@ def statement(account):
     """Lists the changes of an account's points, oldest first, each with the balance after it."""
     return state.page("statement/%s/" % account)
 
-command(admit, kind = str, id = str, owner = str, sensor = bytes)
+command(admit, kind = str, id = str, operator = str, owner = str, sensor = bytes)
 command(issue, account = str, points = int)
 command(redeem, person = str, merchant = str, points = int)
 command(enrol, person = str, cores = int)
@@ -259,7 +260,7 @@ def prepare(t):
     t.appoint(admin, "op", "issuer")
     persons = [t.bare_key("op", role = "person") for _ in range(3)]
     for p in persons:
-        t.call("admit", admin, kind = "person", id = p.key.hex())
+        t.call("admit", admin, kind = "person", id = p.key.hex(), operator = "op")
         t.call("issue", admin, account = p.key.hex(), points = 1000)
     t.call("admit", admin, kind = "bay", id = "1", owner = persons[0].key.hex(), sensor = sensor.key)
     t.call("offer", persons[0], bay = "1", start = t.now(), end = t.now() + DAY, price = 105, deposit = 500)
@@ -294,7 +295,7 @@ def test_booking(t):
 
 def test_only_a_persons_own_operator_vouches_for_them(t):
     admin, _, _, ann, _ = prepare(t)
-    t.refused(INVALID, "admit", admin, kind = "person", id = t.bare_key("shop", role = "person").key.hex())
+    t.refused(INVALID, "admit", admin, kind = "person", id = t.bare_key("shop", role = "person").key.hex(), operator = "shop")
     t.dismiss(ann, "person")
     t.appoint(ann, t.organisation("rival", "operator"), "person")
     t.refused(NOT_SIGNED, "book", ann, hours(t, ann, 1, 2))
@@ -309,7 +310,7 @@ def test_the_next_driver_is_no_overstay(t):
 
 def test_computing(t):
     admin, _, _, ann, _ = prepare(t)
-    phone, shop = t.device("op"), t.service_key("shop")
+    phone, shop = t.device("op"), t.appoint(t.service_key("shop"), "op", "merchant")
     work = {"device": t.call("enrol", ann, phone, person = ann.key.hex(), cores = 4), "cores": 4, "start": t.now(), "end": t.now() + 30 * MINUTE}
     t.refused(WRONG_TIME, "use", admin, phone, work)
     t.advance(HOUR)
@@ -319,7 +320,7 @@ def test_computing(t):
     t.equal(t.call("use", admin, phone, work), 120)
     t.refused(OVERLAP, "use", admin, phone, dict(work, start = work["end"] - 1))
     t.fails("cap", "use", admin, phone, dict(work, start = work["end"], end = t.now()))
-    t.call("admit", admin, kind = "merchant", id = shop.key.hex())
+    t.call("admit", admin, kind = "merchant", id = shop.key.hex(), operator = "op")
     sale = {"person": ann.key.hex(), "merchant": shop.key.hex(), "points": 1100}
     t.refused(NOT_SIGNED, "redeem", ann, sale)
     t.call("redeem", shop, ann, sale)

@@ -56,7 +56,7 @@ func (t *town) persons(n int) (keys []crypto.Signer) {
 	var calls []scenarios.Call
 	for i := range n {
 		keys = append(keys, t.NewKey())
-		calls = append(calls, call("admit", scenarios.Args{"kind": "person", "id": t.account(keys[i])}))
+		calls = append(calls, call("admit", scenarios.Args{"kind": "person", "id": t.account(keys[i]), "operator": "op-two"}))
 	}
 	t.Appoint("op-two", name, "person", "", keys...)
 	t.Submit("op-one", calls...)

@@ -4,8 +4,8 @@ Frequencies are in MHz, power is EIRP in dBm/MHz, positions are in millionths of
 money is in cents. Every range is a pair [start, end] that excludes its end.
 """
 
-load("lib.star", "HOUR", "MISSING_ROLE", "contains", "div_round", "inside", "month_interval", "month_of", "overlaps", "require_role",
-     "role", "signers_with")
+load("lib.star", "HOUR", "MISSING_ROLE", "acting_for", "contains", "div_round", "inside", "month_interval", "month_of", "overlaps", "require_role",
+     "signers_with")
 
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
@@ -30,14 +30,6 @@ def new_key(kind, id):
 
 def find(kind, id):
     return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
-
-def acting_for(name, kind):
-    """Returns the organisation of this kind that has appointed one of its own signing keys to a role, or refuses.
-
-    Other appointments do not count, because a rival could otherwise make itself the author of this call.
-    """
-    own = [s.organisation for s in signers() if s.organisation and role(s, name, by = s.organisation, kind = kind)]
-    return require(own, MISSING_ROLE, "the call needs a key that its own %s appointed as %s" % (kind, name))[0]
 
 def check_range(name, pair, low = 0, high = 1 << 37):
     require(len(pair) == 2 and inside(pair, [low, high]), BAD_ARGUMENT, name + " is not a valid range")

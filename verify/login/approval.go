@@ -24,7 +24,7 @@ type Approval struct {
 
 // Message returns the bytes that the person's key signs. The order of scopes and claims does not affect them.
 func (a *Approval) Message() []byte {
-	return message("approval", a.Issuer, a.ClientID, a.RequestID, a.Nonce, sorted(a.Scopes), sorted(a.Claims), a.Expiry, a.Consent)
+	return message("quorate/person/approval/1\n", a.Issuer, a.ClientID, a.RequestID, a.Nonce, sorted(a.Scopes), sorted(a.Claims), a.Expiry, a.Consent)
 }
 
 func sorted(names []string) []string { return slices.Sorted(slices.Values(names)) }
@@ -80,7 +80,7 @@ func ValidID(id string) bool {
 
 // Commitment returns the 32 bytes that stand for the consent on the ledger and in [Approval.Consent].
 func (c *Consent) Commitment() []byte {
-	return Challenge(message("consent", c.ID, c.Salt, c.ClientID, c.Purpose, sorted(c.Scopes), sorted(c.Claims), c.IssuedAt, c.Expiry))
+	return Challenge(message("quorate/person/consent/1\n", c.ID, c.Salt, c.ClientID, c.Purpose, sorted(c.Scopes), sorted(c.Claims), c.IssuedAt, c.Expiry))
 }
 
 // A Receipt is a consent with the signed approval that gave it. It contains the person's key, so an app may see it only

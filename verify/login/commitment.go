@@ -69,7 +69,7 @@ const MaxKeys = 8
 // Commit returns a person's commitment to MaxKeys+1 salted digests: one for each key, random ones in place of missing
 // keys, and one for everything else. It sorts them, so that an opening does not show how many keys there are.
 func Commit(digests [][]byte) []byte {
-	return Challenge(message("commitment", slices.SortedFunc(slices.Values(digests), bytes.Compare)))
+	return Challenge(message("quorate/person/commitment/1\n", slices.SortedFunc(slices.Values(digests), bytes.Compare)))
 }
 
 // An Opening shows that one key is part of a commitment. It reveals nothing else about the person.
@@ -82,7 +82,7 @@ type Opening struct {
 
 // Digest returns the salted digest of a person's key. It does not use o.Others.
 func (o *Opening) Digest(did string, k Key) []byte {
-	return Challenge(message("key", o.Salt, did, k.Kind, k.SPKI, k.RPID, o.CoolingOffUntil))
+	return Challenge(message("quorate/person/key/1\n", o.Salt, did, k.Kind, k.SPKI, k.RPID, o.CoolingOffUntil))
 }
 
 // Verify checks that the key is part of the commitment. The error has the code reason.KeyNotCommitted.

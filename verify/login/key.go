@@ -172,8 +172,8 @@ func originWithin(origin, rpID string) bool {
 	return within(rpID) && (u.Scheme == "https" || u.Scheme == "http" && within("localhost"))
 }
 
-// message returns a line that names the kind of message, followed by the fields as a deterministic CBOR array.
-func message(kind string, fields ...any) []byte {
+// message returns a domain separation prefix, followed by the fields as a deterministic CBOR array.
+func message(prefix string, fields ...any) []byte {
 	for i, field := range fields { // A missing list must encode like an empty one.
 		switch f := field.(type) {
 		case []string:
@@ -182,16 +182,18 @@ func message(kind string, fields ...any) []byte {
 			fields[i] = append([]byte{}, f...)
 		}
 	}
-	return append([]byte("quorate/person/"+kind+"/1\n"), ledger.Encode(fields)...)
+	return append([]byte(prefix), ledger.Encode(fields)...)
 }
 
 // PossessionMessage returns what a key signs to show that it is present when it is registered for a phone number.
-func PossessionMessage(phone string, spki []byte) []byte { return message("possession", phone, spki) }
+func PossessionMessage(phone string, spki []byte) []byte {
+	return message("quorate/person/possession/1\n", phone, spki)
+}
 
 // EndorsementMessage returns what a person's existing key signs to add a new key. The version is that of the person's
 // record before the change, so that an endorsement works only once.
 func EndorsementMessage(did string, version uint64, added Key) []byte {
-	return message("endorsement", did, version, added.Kind, added.SPKI, added.RPID)
+	return message("quorate/person/endorsement/1\n", did, version, added.Kind, added.SPKI, added.RPID)
 }
 
 // An Endorsement is the signature of an existing key over [EndorsementMessage].

@@ -10,10 +10,12 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/contract/contracttest"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
@@ -62,7 +64,12 @@ func (c *Consortium) Operator(name string) registry.Ledger {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ledger.Organisation(name, "operator")
-	return &view{c, name, c.ledger.NewServiceKey(name)}
+	key := c.ledger.NewServiceKey(name)
+	_, roles := access.Standard(ledger.RoleOperator)
+	for _, r := range roles {
+		c.ledger.Appoint(r.Contract, key, contract.Role{Name: r.Role, Organisation: name})
+	}
+	return &view{c, name, key}
 }
 
 // SetDown makes all requests fail, or work again. Get keeps working.

@@ -238,6 +238,9 @@ func eventLine(e wire.Event, name func(id string) string) string {
 	case e.Appointment != nil:
 		a := e.Appointment
 		return fmt.Sprintf("%s %s  key %s  role %q  withdrawn: %t", head, a.Contract, a.Key, a.Role, a.Withdraw)
+	case e.CallRight != nil:
+		c := e.CallRight
+		return fmt.Sprintf("%s %s  key %s  removed: %t", head, ledger.CallRight(c.Right), c.Key, c.Remove)
 	case e.Deployment != nil:
 		return fmt.Sprintf("%s %s  version %d", head, e.Deployment.Name, e.Deployment.Version)
 	case e.CA != nil:

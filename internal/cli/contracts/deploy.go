@@ -115,7 +115,7 @@ func newAppoint() *cobra.Command {
 		Short: "Give keys a role in a contract",
 		Long: `Give service keys, devices or bare public keys a role in a contract, in the name of the signers' organisation. Each
 KEY is a key id, a public key file, a device's certificate, or a device as ORG/SERIAL or as a DID. The organisation's
-admins sign. For bare keys, its service key may sign instead.`,
+admins sign. For bare keys, a service key that may call the contract and has the right appoint may sign instead.`,
 		Example: "  quorate contract appoint parking sensor.pem --role sensor --scope bay-12 --signer admin-1.key --signer admin-2.key",
 	})
 }

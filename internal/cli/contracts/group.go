@@ -21,7 +21,7 @@ func Group() cli.Group {
 			return input.Usage(fmt.Errorf("a command is missing; see %s --help", cmd.CommandPath()))
 		},
 	}
-	cmd.AddCommand(newNew(), newTest(), newDeploy(), newPause(), newAppoint(), newWithdraw(), newList(), newShow(), newCall(),
+	cmd.AddCommand(newNew(), newTest(), newDeploy(), newPause(), newAppoint(), newWithdraw(), newRoles(), newList(), newShow(), newCall(),
 		newSign(), newQuery(), newGet(), newHistory(), newEvents())
 	return cli.Group{Title: "Build on the ledger:", Commands: []*cobra.Command{cmd}}
 }

@@ -181,7 +181,7 @@ func testErasure(p *personTest) {
 	p.run(1, "unknown-contract", "pseudonym", id, "--contract", "nothing", "--key", p.file("p.key"))
 	p.run(0, " in consent", "pseudonym", id, "--contract", "consent", "--key", p.file("p.key"))
 	grant := func(grantID string) error {
-		g := consent.Grant{Recipients: []string{"acme-cells"}, Scope: "location", Purpose: "credit", End: time.Now().Add(time.Hour).Unix()}
+		g := consent.Grant{Operator: "op-one", Recipients: []string{"acme-cells"}, Scope: "location", Purpose: "credit", End: time.Now().Add(time.Hour).Unix()}
 		call := &ledger.Call{Contract: consent.Contract, Command: "grant", Arguments: must(g.Arguments(grantID))}
 		return errOf(p.Caller(t, "op-two").Call(t.Context(), call, must(keystore.Open(p.file("p.key")))))
 	}
@@ -190,7 +190,7 @@ func testErasure(p *personTest) {
 		return must(consent.ParseGrant(must(p.ledger.Get(consent.Contract, consent.GrantPrefix+grantID)))).Allows("acme-cells", "location", "credit", time.Now())
 	}
 	p.run(0, "suspended", "suspend", phone)
-	p.expect("a grant while suspended", grant(grantID), reason.NotASigner)
+	p.expect("a grant while suspended", grant(grantID), reason.ContractRefused+250)
 	if status := p.resolve(id).Metadata.Status; status != did.Suspended {
 		t.Errorf("the DID is %s", status)
 	}
@@ -224,7 +224,7 @@ func testErasure(p *personTest) {
 	}
 	p.run(1, "unknown-person", "show", id)
 	p.expect("the consent", p.checkConsent(given), reason.ConsentNotCurrent)
-	p.expect("a grant after erasure", grant(login.NewID()), reason.NotASigner)
+	p.expect("a grant after erasure", grant(login.NewID()), reason.ContractRefused+250)
 	if allowed() || !p.resolve(id).Metadata.Deactivated {
 		t.Error("the grant or the DID has outlived the erasure")
 	}

@@ -33,10 +33,11 @@ func newServiceKeyList() *cobra.Command {
 	return listCommand(&cobra.Command{
 		Use:   "list [--org NAME]",
 		Short: "List service keys with their rights, quotas and dates",
-		Long: `List service keys. TODAY and TOTAL show the certificates that a key has issued and its quota, as USED/QUOTA.
+		Long: `List service keys. TODAY and TOTAL show the certificates that a key has issued and its quota, as USED/QUOTA. NOTES
+shows what the key may call. "quorate contract roles" lists its roles.
 
-Registrations and revocations are verified against the log. The used quota and the completeness of the list are
-reported by the node and are not verified.`,
+Registrations and revocations are verified against the log. The used quota, what a key may call and the completeness of
+the list are reported by the node and are not verified.`,
 		Example: "  quorate service-key list --org op-one",
 	}, []string{"KEY", "ORGANISATION", "STATUS", "RIGHTS", "TODAY", "TOTAL", "NOTES"}, listServiceKeys)
 }
@@ -124,7 +125,19 @@ func listServiceKeys(l *listing) error {
 		if err != nil {
 			return err
 		}
+		rights, err := l.Client.CallRights(l.Ctx, k.ID)
+		if err != nil {
+			return fmt.Errorf("reading the call rights of key %x: %w", k.ID, err)
+		}
+		x.Calls, x.Roles = nil, nil // The registration has only those that the key started with.
+		var calls []string
+		for _, r := range rights {
+			x.Calls, calls = append(x.Calls, wire.CallRight(r)), append(calls, r.String())
+		}
 		notes := append(validity(x.LineKey), x.Revocation.notes()...)
+		if len(calls) > 0 {
+			notes = append(notes, "may call "+strings.Join(calls, " "))
+		}
 		l.add(x, x.ID, x.OwnerName, x.Status, strings.Join(x.Rights, ","), x.today(), x.total(), strings.Join(notes, "; "))
 	}
 	return nil

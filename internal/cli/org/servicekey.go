@@ -1,19 +1,25 @@
 package org
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func newServiceKey() *cobra.Command {
 	return parent(&cobra.Command{
 		Use:   "service-key",
-		Short: "Register, list and revoke service keys",
+		Short: "Register, list, update and revoke service keys",
 		Long: `A service key lets an online service act for its organisation, so that the admin keys can stay offline. The
 organisation's admins register it with some of these rights:
 
@@ -21,52 +27,149 @@ organisation's admins register it with some of these rights:
   accept    accept the transfer of a device
   activate  activate a device that the organisation holds
   issue     publish operator certificates, and revoke those that it published
-  call      call contracts
-  appoint   appoint keys to contract roles`,
+  call      submit and cosign calls of the contracts that the admins name for it
+  appoint   appoint bare keys to roles in those contracts, and withdraw bare keys in any contract`,
 		Example: "  quorate service-key list",
-	}, newServiceKeyRegister(), newServiceKeyList(), newServiceKeyRevoke())
+	}, newServiceKeyRegister(), newServiceKeyList(), newServiceKeyUpdate(), newServiceKeyRevoke())
 }
 
 func newServiceKeyRegister() *cobra.Command {
 	var f keyForm
-	var rights []string
+	var rights, calls []string
 	cmd := &cobra.Command{
-		Use:   "register --org NAME [--right RIGHT]... (--signer ADMIN... | --offer FILE) KEY",
+		Use:   "register --org NAME [--right RIGHT]... [--call CONTRACT[:COMMAND,...]]... (--signer ADMIN... | --offer FILE) KEY",
 		Short: "Register a service key of an organisation",
 		Long: `Register a service key. KEY is its private key, as a file or a KMS URI. The key signs its own registration and never leaves
-this machine. As many admins must sign as the organisation requires. Without --right, the key gets all rights that suit
-the organisation's roles. The quotas count operator certificates, and the organisation's own quotas apply as well.`,
-		Example: "  quorate service-key register --org op-one --right activate,issue --signer admin-1.key --signer admin-2.key service-2.key",
-		Args:    cli.Args(cobra.ExactArgs(1)),
+this machine. As many admins must sign as the organisation requires. The quotas count operator certificates, and the
+organisation's own quotas apply as well.
+
+The key gets only what --right and --call name, and --call implies the right call. Without both flags, it becomes a main
+service key, such as the next key of "quorate serve". It then gets all rights that suit the organisation's roles, the
+standard contracts for those roles, and the role "identity" in the identity contracts.`,
+		Example: `  quorate service-key register --org op-one --right activate,issue --signer admin-1.key --signer admin-2.key service-2.key
+  quorate service-key register --org op-one --call home:join,quarantine --signer admin-1.key --signer admin-2.key bridge.key`,
+		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, key, err := f.begin(cmd)
 			if err != nil {
 				return err
 			}
-			if key.Rights, err = serviceRights(rights, s.Orgs[key.Owner].Roles); err != nil {
-				return err
+			if err := setServiceRights(key, rights, calls, s.Orgs[key.Owner].Roles); err != nil {
+				return input.Usage(err)
+			}
+			if key.Rights&ledger.RightCall != 0 && len(key.Calls) == 0 {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: the key can call no contract until quorate service-key update --call names one")
 			}
 			return registerKey(cmd, s, "service key", key, args[0])
 		},
 	}
 	f.add(cmd, 1_000_000, 100_000_000)
 	cmd.Flags().StringSliceVar(&rights, "right", nil, "upload, accept, activate, issue, call or appoint; may be repeated")
+	cmd.Flags().StringArrayVar(&calls, "call", nil, callHelp)
 	return cmd
 }
 
-// serviceRights parses the --right flags. Without any, it returns the rights that suit the roles.
-func serviceRights(names []string, roles uint64) (rights uint64, err error) {
-	if len(names) == 0 {
-		return ledger.ServiceRights(roles), nil
+const callHelp = "a contract that the key may call, as CONTRACT or CONTRACT:COMMAND,COMMAND; may be repeated"
+
+// setServiceRights applies the flags --right and --call to a registration. Without any, it gives the key what suits its
+// organisation's roles.
+func setServiceRights(key *ledger.LineKey, rights, calls []string, roles uint64) error {
+	if len(rights)+len(calls) == 0 {
+		key.Rights = ledger.ServiceRights(roles)
+		key.Calls, key.Roles = access.Standard(roles)
+		return nil
 	}
-	for _, name := range names {
+	for _, name := range rights {
 		bit, ok := ledger.RightByName(name)
 		if !ok || bit == ledger.RightPublish || bit == ledger.RightSuspend {
-			return 0, input.Usage(fmt.Errorf("--right %q: use upload, accept, activate, issue, call or appoint", name))
+			return fmt.Errorf("--right %q: use upload, accept, activate, issue, call or appoint", name)
 		}
-		rights |= bit
+		key.Rights |= bit
 	}
-	return rights, nil
+	for _, text := range calls {
+		right, err := ledger.ParseCallRight(text)
+		if err != nil {
+			return fmt.Errorf("--call: %w", err)
+		}
+		key.Rights, key.Calls = key.Rights|ledger.RightCall, append(key.Calls, right)
+	}
+	return key.CheckCalls()
+}
+
+func newServiceKeyUpdate() *cobra.Command {
+	var f signing.Flags
+	var calls, removed []string
+	cmd := &cobra.Command{
+		Use:   "update [--call CONTRACT[:COMMAND,...]]... [--remove-call CONTRACT]... (--signer ADMIN... | --offer FILE) KEY",
+		Short: "Change which contracts and commands a service key may call",
+		Long: `Change what a service key with the right call may submit and cosign. KEY is its id or its public key file. --call replaces
+the key's right to that contract, and its rights to other contracts stay. The organisation's admins sign.
+
+A contract may also require a role, which "quorate contract appoint" gives. The identity contracts require the role
+"identity".`,
+		Example: "  quorate service-key update --call parking:book,leave --signer admin-1.key --signer admin-2.key service.pub",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := cli.KeyNamed(args[0])
+			if err != nil {
+				return err
+			}
+			changes, err := callRightChanges(key, calls, removed)
+			if err != nil {
+				return input.Usage(err)
+			}
+			s, err := f.Open(cmd)
+			if err != nil {
+				return err
+			}
+			return changeCallRights(cmd, s, key, changes)
+		},
+	}
+	f.Add(cmd)
+	cli.JSONFlag(cmd)
+	cmd.Flags().StringArrayVar(&calls, "call", nil, callHelp)
+	cmd.Flags().StringArrayVar(&removed, "remove-call", nil, "a contract that the key may no longer call; may be repeated")
+	return cmd
+}
+
+// callRightChanges returns the operations for the flags --call and --remove-call.
+func callRightChanges(key ledger.Hash, calls, removed []string) (bodies [][]byte, _ error) {
+	named := map[string]bool{}
+	for i, text := range slices.Concat(calls, removed) {
+		right, err := ledger.ParseCallRight(text)
+		change := ledger.CallRightChange{Key: key, Right: right, Remove: i >= len(calls)}
+		if err := cmp.Or(err, change.Check()); err != nil {
+			return nil, err
+		}
+		if named[right.Contract] {
+			return nil, fmt.Errorf("contract %s is named twice", right.Contract)
+		}
+		named[right.Contract] = true
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpCallRight, change))
+	}
+	if len(bodies) == 0 {
+		return nil, errors.New("give --call or --remove-call")
+	}
+	return bodies, nil
+}
+
+// changeCallRights submits changes of a key's rights, all or none.
+func changeCallRights(cmd *cobra.Command, s *signing.Session, key ledger.Hash, bodies [][]byte) error {
+	owner, _, err := s.Client.KeyOwner(s.Ctx, key)
+	if err != nil {
+		return err
+	}
+	verdicts, err := s.Transact(bodies, ledger.AllOrNothing, owner)
+	if err != nil {
+		return err
+	}
+	for _, v := range verdicts {
+		if !v.Code.OK() && v.Code != reason.NotApplied {
+			return s.Refuse(v.Code, s.Explain(v.Code, owner))
+		}
+	}
+	index := verdicts[0].Leaf
+	return report(cmd, map[string]any{"leaf": index}, "updated  service key %x at log index %d", key, index)
 }
 
 func newServiceKeyRevoke() *cobra.Command {

@@ -62,11 +62,18 @@ func KeyID(t testing.TB, key crypto.Signer) ledger.Hash {
 	return ledger.Sum(spki)
 }
 
-// Deploy installs or upgrades a contract by the vote of all members.
+// Deploy installs or upgrades a contract by the vote of all members, and lets every service.key call it.
 func (n *Net) Deploy(t testing.TB, name, source string, parameters map[string]any) {
 	t.Helper()
 	_, err := n.Client.Deploy(t.Context(), name, []byte(source), parameters, n.Governors(t)...)
 	check(t, err)
+	files, err := filepath.Glob(filepath.Join(n.Dir, "orgs", "*", "service.key"))
+	check(t, err)
+	for _, file := range files {
+		org := filepath.Base(filepath.Dir(file))
+		key := n.Signer(t, org, "service.key").KeyID()
+		check(t, n.Client.AllowCalls(t.Context(), key, ledger.CallRight{Contract: name}, n.AdminKeys(t, org)...))
+	}
 }
 
 // Appoint has an organisation's admins give a key a role in a contract. The scope may be empty.

@@ -98,9 +98,14 @@ func (h *host) Certificate(der []byte) *contract.Device {
 	return h.Device(h.ledger.certificates[string(der)])
 }
 
-func (h *host) Roles(key Key) []contract.Role {
+func (h *host) Roles(key Key, name, by string) (roles []contract.Role) {
 	h.Charge(contract.ReadWork)
-	return h.ledger.roles[appointee{h.name, key}]
+	for _, r := range h.ledger.roles[appointee{h.name, key}] {
+		if r.Name == name && r.Organisation == by && h.ledger.organisations[by].Active {
+			roles = append(roles, r)
+		}
+	}
+	return roles
 }
 
 func (h *host) Owns(organisation, kind, name string) bool {

@@ -1,7 +1,7 @@
 // Package contracttest runs contracts on a ledger in memory, with a clock that the caller sets.
 //
 // It applies the limits and charges that package contract documents. It verifies no signatures: a call simply lists
-// the keys that signed it.
+// the keys that signed it. Every service key may call every contract.
 package contracttest
 
 import (
@@ -135,7 +135,7 @@ func (l *Ledger) NewServiceKey(organisation string) Key {
 	return l.newKey(contract.ServiceKey, organisation)
 }
 
-// NewBareKey returns a new key that belongs to no organisation. It can sign once it has a role in the contract.
+// NewBareKey returns a new key that belongs to no organisation.
 func (l *Ledger) NewBareKey() Key { return l.newKey(contract.BareKey, "") }
 
 // NewDevice returns a new device whose status is good. The caller may change its Holder, User and Good at any time. The
@@ -258,7 +258,6 @@ func (l *Ledger) signers(c Call) ([]contract.Signer, error) {
 	var signers []contract.Signer
 	for i, key := range c.Signers {
 		s, ok := l.keys[key]
-		s.Roles = slices.Clone(l.roles[appointee{c.Contract, key}])
 		if s.Device = l.device(key); s.Device != nil {
 			s.Organisation = s.Device.Holder
 		}
@@ -267,8 +266,6 @@ func (l *Ledger) signers(c Call) ([]contract.Signer, error) {
 			return nil, fmt.Errorf("%w: signer %d is unknown or revoked", ErrBadSigner, i+1)
 		case i == 0 && s.Kind != contract.ServiceKey:
 			return nil, fmt.Errorf("%w: the first signer must be a service key", ErrBadSigner)
-		case s.Kind == contract.BareKey && len(s.Roles) == 0:
-			return nil, fmt.Errorf("%w: signer %d is a bare key without a role", ErrBadSigner, i+1)
 		case s.Kind == contract.ServiceKey && !l.organisations[s.Organisation].Active:
 			return nil, fmt.Errorf("%w: %s is not active", ErrBadSigner, s.Organisation)
 		case slices.Contains(c.Signers[:i], key):

@@ -27,7 +27,11 @@ def crash():
 command(crash)
 
 def who():
-    return ["%s %s %s" % (s.kind, s.organisation, ",".join([r.organisation + ":" + r.name + ":" + r.scope for r in s.roles])) for s in signers()]
+    return ["%s %s %s" % (s.kind, s.organisation, ",".join(known_roles(s.key))) for s in signers()]
+
+def known_roles(key):
+    asked = [("sensor", "op-one"), ("person", "op-one"), ("clerk", "op-two")]
+    return [r.organisation + ":" + r.name + ":" + r.scope for name, by in asked for r in pki.roles(key, name, by)]
 
 command(who)
 

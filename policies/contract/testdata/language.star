@@ -98,9 +98,10 @@ def test_points(t):
 
 def pass_(key):
     return {
-        "signers": [[s.kind, s.organisation, role(s, "lock", scope = "room") != None] for s in signers()],
+        "signers": [[s.kind, s.organisation, role(s, "lock", "op", scope = "room") != None] for s in signers()],
         "holder": pki.device(key).holder,
-        "roles": pki.roles(key),
+        "roles": pki.roles(key, "lock", "op"),
+        "no roles": pki.roles(key, "lock", "rival") + pki.roles(key, "guest", "op") + pki.roles(key, "lock", "op", "hall"),
         "owns": [pki.owns("op", "plmn", "00101"), pki.owns("op", "plmn", "00102")],
         "other": [state.read("other", "k"), state.get("k", "absent"), pki.organisation("nobody")],
     }
@@ -116,10 +117,23 @@ def test_pki(t):
         "signers": [["service", "submitter", False], ["device", "op", True], ["key", None, False]],
         "holder": "op",
         "roles": [{"name": "lock", "scope": "room", "organisation": "op"}],
+        "no roles": [],
         "owns": [True, False],
         "other": [5, "absent", None],
     })
-    t.dismiss(person, "person")
-    t.fails("without a role", "pass", person, key = lock.key)
+    t.dismiss(lock, "lock")
+    t.equal(t.call("pass", lock, key = lock.key)["roles"], [])
     t.revoke(lock)
     t.fails("revoked", "pass", lock, key = lock.key)
+
+def anybodys_role(how):
+    """Tries to check a role without naming the organisation that gave it."""
+    s = signers()[0]
+    return [lambda: role(s, "lock"), lambda: role(s, "lock", None), lambda: pki.roles(s.key, "lock"), lambda: s.roles][how]()
+
+command(anybodys_role, how = int)
+
+def test_a_role_needs_its_appointer(t):
+    t.deploy(cap = 0)
+    for how, message in enumerate(["by", "by", "by", "roles"]):
+        t.fails(message, "anybodys_role", t.service_key("op", "lock"), how = how)

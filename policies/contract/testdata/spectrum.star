@@ -1,20 +1,20 @@
 """The overlap check of a spectrum market: leases of frequencies and times inside a licence."""
 
-load("lib.star", "HOUR", "MISSING_ROLE", "contains", "div_round", "inside", "overlaps", "require_role")
+load("lib.star", "HOUR", "MISSING_ROLE", "acting_for", "contains", "div_round", "inside", "overlaps")
 
 UNKNOWN, OUTSIDE, PAST, OVERLAP = 1, 2, 3, 4
 RANGE = {"low": int, "high": int}
 
 def licence(id, mhz, start, end, price):
     """Grants a licence."""
-    require_role("licensor", kind = "regulator")
+    acting_for("licensor", kind = "regulator")
     state.put("licence/" + id, {"mhz": [mhz["low"], mhz["high"]], "term": [start, end], "price": price})
 
 command(licence, id = str, mhz = RANGE, start = int, end = int, price = int)
 
 def lease(licence, mhz, start, end):
     """Leases part of a licence, and returns the charge in cents."""
-    tenant = require_role("trader").organisation
+    tenant = acting_for("trader")
     granted = require(state.get("licence/" + licence), UNKNOWN, "no such licence")
     band, window = [mhz["low"], mhz["high"]], [start, end]
     require(inside(band, granted["mhz"]) and inside(window, granted["term"]), OUTSIDE, "outside the licence")

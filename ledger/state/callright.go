@@ -1,0 +1,77 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// callRight returns a service key's right to call a contract. It is the zero record if the key never had one.
+func (s *State) callRight(key ledger.Hash, name string) (r ledger.CallRightRecord, err error) {
+	_, err = s.get(ledger.RecordCallRight, ledger.CallRightKey(key, name), &r)
+	return r, err
+}
+
+// checkCallRight checks that a service key may submit or cosign a call.
+func (h *host) checkCallRight(key ledger.Hash, c *ledger.Call) *reason.Error {
+	right, err := h.st.callRight(key, c.Contract)
+	if h.failed(err) || !right.Allows(c.Command) {
+		return reason.New(reason.CallNotAllowed, "key %x has no right to %s:%s", key, c.Contract, c.Command)
+	}
+	return nil
+}
+
+// changeCallRight validates a change of a service key's right to call a contract.
+func (val *validator) changeCallRight(tx *ledger.Parsed, c *ledger.CallRightChange, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
+	k := s.registry.keys[c.Key]
+	switch {
+	case k == nil || k.Line == nil || k.Line.Rights&ledger.RightCall == 0:
+		return refuse(reason.New(reason.NotACaller, "")), nil
+	case !s.enoughAdmins(k.Owner, tx.Tx.Signers):
+		return refuse(reason.New(reason.NotAuthorised, "")), nil
+	case !c.Remove && !s.active(k.Owner):
+		return refuse(reason.New(reason.OrganisationState, "")), nil
+	}
+	e.Owner, e.Authority = new(k.Owner), ledger.ByOwner
+	if !c.Remove {
+		return s.checkAppointmentWork(k.Owner, val.header.Time)
+	}
+	right, err := s.callRight(c.Key, c.Right.Contract)
+	if err == nil && !right.Granted {
+		return refuse(reason.New(reason.CallNotAllowed, "")), nil
+	}
+	return nil, err
+}
+
+// changeCallRight applies a change of a service key's right to call a contract.
+func (f *folder) changeCallRight(c *ledger.CallRightChange) error {
+	k := f.st.registry.keys[c.Key]
+	if k == nil {
+		return fmt.Errorf("%w: a call right of an unknown key", ErrBadLeaves)
+	}
+	f.putCallRight(c.Key, c.Right, !c.Remove)
+	if c.Remove {
+		return nil
+	}
+	return f.addWork(k.Owner, ledger.AppointmentWork)
+}
+
+func (f *folder) putCallRight(key ledger.Hash, r ledger.CallRight, granted bool) {
+	f.st.put(ledger.RecordCallRight, ledger.CallRightKey(key, r.Contract),
+		ledger.CallRightRecord{Granted: granted, Commands: append([]string{}, r.Commands...)})
+}
+
+// addInitialRights writes the call rights and roles in a key's registration. They are not charged, because an
+// organisation can register only ledger.MaxOrganisationKeys keys. A role replaces those that the owner gave the key
+// while it was a bare key, which no longer count.
+func (f *folder) addInitialRights(l *ledger.LineKey) {
+	id := ledger.Sum(l.SPKI)
+	for _, r := range l.Calls {
+		f.putCallRight(id, r, true)
+	}
+	for _, r := range l.Roles {
+		f.st.put(ledger.RecordRoles, ledger.RolesKey(r.Contract, id, l.Owner), []ledger.Appointment{{Role: r.Role}})
+	}
+}
