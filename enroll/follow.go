@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -20,7 +21,7 @@ const (
 // follow records in the journal what the mirror says about the CA's certificates.
 func (s *Service) follow(ctx context.Context) {
 	var next uint64 // log index of the first entry that this instance has not considered
-	s.repeat(ctx, "record revocations", followPause, func(ctx context.Context) error {
+	daemon.Every(ctx, s.cfg.Logger, "record revocations", followPause, func(ctx context.Context) error {
 		return s.cfg.Mirror.Read(func(state *mirror.State) error {
 			if state.LastChange >= next {
 				if err := s.recordChanges(ctx, state); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -17,7 +18,7 @@ const (
 // maintain finishes the work that is recorded in the journal, whichever instance wrote it. Every step can be repeated,
 // so instances need no lock.
 func (s *Service) maintain(ctx context.Context) {
-	s.repeat(ctx, "finish the work in the journal", maintenancePause, func(ctx context.Context) error {
+	daemon.Every(ctx, s.cfg.Logger, "finish the work in the journal", maintenancePause, func(ctx context.Context) error {
 		return errors.Join(s.expireConfirmations(ctx), drain(ctx, s.finishRequests), drain(ctx, s.recheckCertificates),
 			drain(ctx, s.submitRevocations))
 	})

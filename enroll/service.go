@@ -119,25 +119,3 @@ func unavailable(err error) error {
 	}
 	return fmt.Errorf("%w: %v", ErrUnavailable, err)
 }
-
-// repeat calls step until ctx ends, with a pause after each call. It logs the first of a series of failures.
-func (s *Service) repeat(ctx context.Context, what string, pause time.Duration, step func(context.Context) error) {
-	for failing := false; ; {
-		err := step(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		wait := pause
-		if err != nil {
-			if wait = time.Second; !failing {
-				s.cfg.Logger.Warn("cannot "+what+"; retrying", "error", err)
-			}
-		}
-		failing = err != nil
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(wait):
-		}
-	}
-}

@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
-	"path/filepath"
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/daemon"
 )
 
 // DefaultMaxAge is the default of Config.MaxAge.
@@ -21,15 +20,13 @@ const minMaxAge = time.Minute
 // Config is the configuration file of a gateway. docs/reference/configuration.md describes each field. A relative path is
 // relative to Dir, and commands run in Dir.
 type Config struct {
-	// Dir is the directory of the file.
-	Dir string `json:"-"`
+	daemon.Settings
 
 	Nodes    []string `json:"nodes"`
 	Policy   string   `json:"policy"`             // the trust policy file
 	State    string   `json:"state"`              // the directory for the view
 	MaxAge   string   `json:"max_age,omitempty"`  // such as "1h"
 	Operator string   `json:"operator,omitempty"` // short name of the organisation that runs the gateway
-	Monitor  string   `json:"monitor,omitempty"`  // HOST:PORT for /healthz and /metrics
 	Rules    Rules    `json:"rules,omitempty"`
 
 	ForwardAuth *ForwardAuthConfig `json:"forward_auth,omitempty"`
@@ -66,28 +63,11 @@ type StrongSwanConfig struct {
 
 // ReadConfig reads and checks a configuration file.
 func ReadConfig(path string) (*Config, error) {
-	data, err := input.ReadSmall(path, 1<<20)
-	if err != nil {
-		return nil, err
-	}
 	c := new(Config)
-	if c.Dir, err = filepath.Abs(filepath.Dir(path)); err != nil {
+	if err := daemon.ReadConfig(path, c); err != nil {
 		return nil, err
-	}
-	if err = input.StrictJSON(data, c); err == nil {
-		err = c.check()
-	}
-	if err != nil {
-		return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
 	}
 	return c, nil
-}
-
-func (c *Config) path(name string) string {
-	if filepath.IsAbs(name) {
-		return name
-	}
-	return filepath.Join(c.Dir, name)
 }
 
 func (c *Config) maxAge() (time.Duration, error) {
@@ -101,7 +81,8 @@ func (c *Config) maxAge() (time.Duration, error) {
 	return d, nil
 }
 
-func (c *Config) check() error {
+// Check implements daemon.File.
+func (c *Config) Check() error {
 	switch decides := c.ForwardAuth != nil || c.StrongSwan != nil || len(c.Hook) > 0; {
 	case len(c.Nodes) == 0 || c.Policy == "" || c.State == "":
 		return errors.New("nodes, policy and state are required")

@@ -141,7 +141,7 @@ func TestConfigCheck(t *testing.T) {
 		c := &Config{Nodes: []string{"http://node"}, Policy: "p", State: "s", Operator: "op-one",
 			Rules: Rules{{Vendors: []string{"acme"}}}, ForwardAuth: &ForwardAuthConfig{Listen: "[::1]:8450"}}
 		change(c)
-		if err := c.check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := c.Check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

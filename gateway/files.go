@@ -35,7 +35,7 @@ type fileWriter struct {
 func newFileWriter(g *Gateway) (*fileWriter, error) {
 	w := &fileWriter{g: g, cfg: g.cfg.Files}
 	for _, ca := range w.cfg.CAs {
-		data, err := input.ReadSmall(g.cfg.path(ca.Chain), 1<<20)
+		data, err := input.ReadSmall(g.cfg.Path(ca.Chain), 1<<20)
 		if err != nil {
 			return nil, err
 		}
@@ -45,7 +45,7 @@ func newFileWriter(g *Gateway) (*fileWriter, error) {
 		}
 		w.chains = append(w.chains, chain)
 		if w.cfg.CRLs != "" {
-			previous, _ := os.ReadFile(g.cfg.path(w.cfg.CRLs)) // The first run has none.
+			previous, _ := os.ReadFile(g.cfg.Path(w.cfg.CRLs)) // The first run has none.
 			w.crls = append(w.crls, newCRLSet(chain[0], ca.CRLURL, previous))
 		}
 	}
@@ -105,7 +105,7 @@ func (w *fileWriter) update(ctx context.Context) error {
 	}
 	var fetchErr error
 	for _, set := range w.crls {
-		fetchErr = errors.Join(fetchErr, set.fetch(ctx, w.g.http, w.g.now()))
+		fetchErr = errors.Join(fetchErr, set.fetch(ctx, w.g.http, w.g.Now()))
 		crls = set.appendPEM(crls)
 	}
 	// The CRLs come first, so that a program that starts in between does not trust a CA without them.
@@ -144,7 +144,7 @@ func (w *fileWriter) checkRegistered(s *mirror.State) error {
 	}
 	for i, owner := range owners {
 		if owner != w.g.cfg.Operator {
-			w.g.log.Warn("the bundle has another organisation's CA, which will be trusted for every name, including yours",
+			w.g.Log.Warn("the bundle has another organisation's CA, which will be trusted for every name, including yours",
 				"organisation", owner, "chain", w.cfg.CAs[i].Chain)
 		}
 	}
@@ -153,7 +153,7 @@ func (w *fileWriter) checkRegistered(s *mirror.State) error {
 
 // write replaces a file atomically, unless it has the content already. The umask decides who may read it.
 func (w *fileWriter) write(name string, data []byte) error {
-	path := w.g.cfg.path(name)
+	path := w.g.cfg.Path(name)
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
 		return nil
 	}
@@ -164,6 +164,6 @@ func (w *fileWriter) write(name string, data []byte) error {
 	if err := durable.WriteFile(path, data, 0o666); err != nil {
 		return err
 	}
-	w.g.log.Info("wrote a file", "path", path)
+	w.g.Log.Info("wrote a file", "path", path)
 	return nil
 }

@@ -32,7 +32,7 @@ func (g *Gateway) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		g.refuse(w, http.StatusForbidden, reason.New(reason.PeerNoCertificate, ""))
 		return
 	}
-	now := g.now()
+	now := g.Now()
 	c, err := g.view.Lookup(hash, now)
 	if err != nil {
 		g.refuse(w, http.StatusServiceUnavailable, asRefusal(err), describe(hash, nil)...)

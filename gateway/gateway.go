@@ -6,22 +6,18 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
-	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
@@ -32,34 +28,18 @@ const (
 	pollInterval = 20 * time.Millisecond // while waiting for the gateway to become ready
 )
 
-// Options are the parts of a gateway's environment. The zero value is valid.
-type Options struct {
-	Log *slog.Logger     // the default discards everything
-	Now func() time.Time // the default is time.Now
-}
-
 // A Gateway is a running "quorate gateway".
 type Gateway struct {
-	// ForwardAuthAddr and MonitorAddr are the addresses of the listeners, or nil.
-	ForwardAuthAddr, MonitorAddr net.Addr
-	// Failed receives an error if a listener stops working.
-	Failed <-chan error
+	*daemon.Daemon
+	// ForwardAuthAddr is the address of the forward-auth listener, or nil.
+	ForwardAuthAddr net.Addr
 
 	cfg          *Config
-	log          *slog.Logger
-	now          func() time.Time
 	started      time.Time
 	http         *http.Client // fetches CRLs
 	view         *mirror.Mirror
 	metrics      metrics
-	parts        []*part
 	filesWritten atomic.Bool
-
-	servers  []*http.Server
-	failed   chan error
-	cancel   context.CancelFunc
-	running  sync.WaitGroup
-	requests sync.RWMutex // read-locked by each request, so that the view is not closed during one
 }
 
 // A part is background work that acts on the view.
@@ -71,41 +51,23 @@ type part struct {
 }
 
 // Start opens the view and the listeners, and starts to follow the log. It succeeds even if no node is reachable.
-func Start(cfg *Config, opts Options) (*Gateway, error) {
-	if err := cfg.check(); err != nil {
+func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
+	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
-	g := &Gateway{cfg: cfg, log: opts.Log, now: opts.Now, failed: make(chan error, 2), http: &http.Client{Timeout: 30 * time.Second}}
-	if g.log == nil {
-		g.log = slog.New(slog.DiscardHandler)
-	}
-	if g.now == nil {
-		g.now = time.Now
-	}
-	g.started, g.Failed = g.now(), g.failed
-	if err := g.addParts(); err != nil {
-		return nil, err
-	}
-	if err := g.openView(); err != nil {
-		return nil, err
-	}
-	g.metrics = newMetrics(g.view)
-	var ctx context.Context
-	ctx, g.cancel = context.WithCancel(context.Background())
-	var err error
-	if cfg.ForwardAuth != nil {
-		g.ForwardAuthAddr, err = g.serve(cfg.ForwardAuth.Listen, http.HandlerFunc(g.forwardAuth))
-	}
-	if cfg.Monitor != "" && err == nil {
-		g.MonitorAddr, err = g.serve(cfg.Monitor, g.monitor())
-	}
+	d, err := daemon.New(cfg.Settings, opts)
 	if err != nil {
-		return nil, errors.Join(err, g.Stop())
+		return nil, err
 	}
-	g.running.Go(func() { g.view.Run(ctx) })
-	for _, p := range g.parts {
-		g.running.Go(func() { g.runPart(ctx, p) })
+	g := &Gateway{Daemon: d, cfg: cfg, started: d.Now(), http: &http.Client{Timeout: 30 * time.Second}}
+	d.OnClose(func() error { g.http.CloseIdleConnections(); return nil })
+	for _, step := range []func() error{g.addParts, g.openView, g.listen} {
+		if err := step(); err != nil {
+			return nil, errors.Join(err, d.Stop())
+		}
 	}
+	g.metrics = newMetrics(d.Metrics, g.view)
+	d.Start()
 	return g, nil
 }
 
@@ -113,7 +75,8 @@ func (g *Gateway) addParts() error {
 	add := func(name string, watch func(context.Context, func()) error) {
 		p := &part{name: name, watch: watch}
 		p.err.Store(new(errors.New("it has not started yet")))
-		g.parts = append(g.parts, p)
+		g.Check(name, func(context.Context) error { return *p.err.Load() })
+		g.Go(func(ctx context.Context) { g.runPart(ctx, p) })
 	}
 	if g.cfg.Files != nil {
 		w, err := newFileWriter(g)
@@ -132,13 +95,13 @@ func (g *Gateway) addParts() error {
 }
 
 func (g *Gateway) openView() error {
-	policy, err := input.ReadPolicy(g.cfg.path(g.cfg.Policy))
+	policy, err := input.ReadPolicy(g.cfg.Path(g.cfg.Policy))
 	if err != nil {
 		return err
 	}
 	// An origin is CONSORTIUM/CHANNEL/NUMBER. The client skips a node whose checkpoint is a minute old.
 	c, err := client.New(client.Config{Nodes: slices.Clone(g.cfg.Nodes), Channel: path.Base(path.Dir(policy.Origin)),
-		Policy: policy, Now: g.now, MaxAge: time.Minute})
+		Policy: policy, Now: g.Now, MaxAge: time.Minute})
 	if err != nil {
 		return err
 	}
@@ -146,14 +109,36 @@ func (g *Gateway) openView() error {
 	if err != nil {
 		return err
 	}
-	g.view, err = mirror.Open(mirror.Config{Client: c, Dir: filepath.Join(g.cfg.path(g.cfg.State), "view"), MaxAge: maxAge,
-		Hooks: []mirror.Hook{{Name: hookName, Apply: index}}, Log: g.log})
+	g.view, err = mirror.Open(mirror.Config{Client: c, Dir: filepath.Join(g.cfg.Path(g.cfg.State), "view"), MaxAge: maxAge,
+		Hooks: []mirror.Hook{{Name: hookName, Apply: index}}, Log: g.Log})
+	if err != nil {
+		return err
+	}
+	g.OnClose(g.view.Close)
+	g.Go(g.view.Run)
+	g.Follows(g.view)
+	g.Check("view", func(context.Context) error {
+		return cmp.Or(g.view.Fresh(g.Now()), daemon.CheckRecent(g.view.AsOf(), g.Now()))
+	})
+	return nil
+}
+
+// listen opens the forward-auth listener. Its only client is the proxy next to it, so a limit for each client would
+// let one device's flood lock all others out.
+func (g *Gateway) listen() (err error) {
+	if g.cfg.ForwardAuth == nil {
+		return nil
+	}
+	g.ForwardAuthAddr, err = g.Listen(daemon.Listener{Name: "forward_auth", Address: g.cfg.ForwardAuth.Listen, TLS: g.TLSConfig(),
+		Limits: daemon.Limits{ClientConnections: daemon.Unlimited, ClientRequests: daemon.Unlimited, ClientRate: daemon.Unlimited},
+		// The handler reads no body and writes none, and the proxy should be the one that closes an idle connection.
+		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout, s.IdleTimeout = 0, 0, 5*time.Minute },
+	}, http.HandlerFunc(g.forwardAuth))
 	return err
 }
 
 // runPart waits until the view has read the whole log once. It then runs a part, and starts it again after each failure.
 func (g *Gateway) runPart(ctx context.Context, p *part) {
-	up := g.metrics.up.WithLabelValues(p.name)
 	if waitUntil(ctx, func() bool { return !g.view.AsOf().IsZero() }) != nil {
 		return
 	}
@@ -161,20 +146,18 @@ func (g *Gateway) runPart(ctx context.Context, p *part) {
 	for {
 		err := p.watch(ctx, func() {
 			if logged != "" {
-				g.log.Info("working again", "part", p.name)
+				g.Log.Info("working again", "part", p.name)
 			}
 			logged = ""
 			p.err.Store(new(error))
-			up.Set(1)
 		})
 		if ctx.Err() != nil {
 			return
 		}
 		p.err.Store(&err)
-		up.Set(0)
 		if err.Error() != logged {
 			logged = err.Error()
-			g.log.Warn("failed; trying again", "part", p.name, "error", err)
+			g.Log.Warn("failed; trying again", "part", p.name, "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -184,60 +167,10 @@ func (g *Gateway) runPart(ctx context.Context, p *part) {
 	}
 }
 
-// serve serves a handler at "unix:PATH" or at HOST:PORT.
-func (g *Gateway) serve(address string, handler http.Handler) (net.Addr, error) {
-	var l net.Listener
-	var err error
-	if socket, ok := strings.CutPrefix(address, "unix:"); ok {
-		l, err = listenUnix(g.cfg.path(socket))
-	} else {
-		l, err = net.Listen("tcp", address)
-	}
-	if err != nil {
-		return nil, err
-	}
-	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 64 << 10,
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if !g.requests.TryRLock() {
-				http.Error(w, "the gateway is stopping", http.StatusServiceUnavailable)
-				return
-			}
-			defer g.requests.RUnlock()
-			handler.ServeHTTP(w, r)
-		})}
-	g.servers = append(g.servers, server)
-	g.running.Go(func() {
-		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			g.failed <- fmt.Errorf("serving %s: %w", address, err)
-		}
-	})
-	return l.Addr(), nil
-}
-
-// listenUnix listens on a socket that only the process's user and group can use. It replaces a socket that a crash left.
-func listenUnix(path string) (net.Listener, error) {
-	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
-		if conn, err := net.Dial("unix", path); err == nil {
-			return nil, errors.Join(fmt.Errorf("another process listens on %s", path), conn.Close())
-		}
-		if err := os.Remove(path); err != nil {
-			return nil, err
-		}
-	}
-	l, err := net.Listen("unix", path)
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Chmod(path, 0o660); err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
-	return l, nil
-}
-
-// WaitReady waits until the view is fresh and the files, if any, are written. The program next to the gateway can start
-// then. WaitReady fails only if ctx ends.
+// WaitReady waits until the view is younger than max_age and the files, if any, are written. The program next to the
+// gateway can start then, although /readyz may still fail. WaitReady fails only if ctx ends.
 func (g *Gateway) WaitReady(ctx context.Context) error {
-	return waitUntil(ctx, func() bool { return g.view.Fresh(g.now()) == nil && (g.cfg.Files == nil || g.filesWritten.Load()) })
+	return waitUntil(ctx, func() bool { return g.view.Fresh(g.Now()) == nil && (g.cfg.Files == nil || g.filesWritten.Load()) })
 }
 
 func waitUntil(ctx context.Context, done func() bool) error {
@@ -249,16 +182,4 @@ func waitUntil(ctx context.Context, done func() bool) error {
 		}
 	}
 	return nil
-}
-
-// Stop closes the listeners, ends all work and closes the view. It must be called once.
-func (g *Gateway) Stop() (err error) {
-	for _, server := range g.servers {
-		err = errors.Join(err, server.Close())
-	}
-	g.cancel()
-	g.running.Wait()
-	g.requests.Lock() // never unlocked, so that no later request reads the closed view
-	g.http.CloseIdleConnections()
-	return errors.Join(err, g.view.Close())
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/gateway"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/ledger"
@@ -57,7 +58,7 @@ func start(t *testing.T, cfg *gateway.Config) *running {
 	t.Helper()
 	r := &running{dir: cfg.Dir}
 	log := must(os.Create(filepath.Join(cfg.Dir, "log")))
-	r.Gateway = must(gateway.Start(cfg, gateway.Options{Log: slog.New(slog.NewTextHandler(io.MultiWriter(log, t.Output()), nil)),
+	r.Gateway = must(gateway.Start(cfg, daemon.Options{Log: slog.New(slog.NewTextHandler(io.MultiWriter(log, t.Output()), nil)),
 		Now: func() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) }}))
 	r.stop = sync.OnceFunc(func() {
 		if err := r.Stop(); err != nil {
@@ -110,11 +111,12 @@ func TestForwardAuthAndHook(t *testing.T) {
 	n := &operatorstest.Net{Net: devnettest.Start(t, 1)}
 	old, a, b := n.Publish(t, "ACME-OLD"), n.Publish(t, "ACME-A"), n.Publish(t, "ACME-B")
 	revoke(t, n, old)
-	cfg := &gateway.Config{Dir: t.TempDir(), Nodes: n.Nodes, Policy: n.Policy, State: "state", MaxAge: "1h", Monitor: "127.0.0.1:0",
+	cfg := &gateway.Config{Settings: daemon.Settings{Dir: t.TempDir(), Monitor: "127.0.0.1:0"},
+		Nodes: n.Nodes, Policy: n.Policy, State: "state", MaxAge: "1h",
 		Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0"},
 		Hook: []string{"false"}}
 	g := start(t, cfg)
-	eventually(t, "it is healthy", func() bool { return strings.HasPrefix(g.monitor("/healthz"), "200") })
+	eventually(t, "it is healthy", func() bool { return strings.HasPrefix(g.monitor("/readyz"), "200") })
 	wantIn(t, g.ask(a.DER), "200 did:quorate:quorate.example:device:acme-cells:ACME-A acme-cells ACME-A")
 	wantIn(t, g.ask(old.DER), "403 peer-revoked")
 	wantIn(t, g.ask(nil), "403 peer-no-certificate")
@@ -126,7 +128,7 @@ func TestForwardAuthAndHook(t *testing.T) {
 	eventually(t, "the device is refused", func() bool { return g.ask(a.DER) == "403 peer-revoked" })
 	wantIn(t, g.file("log"), "device:acme-cells:ACME-A")
 	wantIn(t, g.monitor("/metrics"), `quorate_gateway_refused_total{part="forward_auth",reason="peer-revoked"} 2`)
-	eventually(t, "the hook fails", func() bool { return strings.Contains(g.monitor("/healthz"), "running false") })
+	eventually(t, "the hook fails", func() bool { return strings.Contains(g.monitor("/readyz"), "running false") })
 
 	// Without a node, the gateway works from its view. The repaired hook gets the notice that it missed.
 	g.stop()
@@ -141,9 +143,18 @@ func TestForwardAuthAndHook(t *testing.T) {
 	if notices := g.file("notices"); strings.Count(notices, "\n") != 1 {
 		t.Errorf("the hook received more than one notice:\n%s", notices)
 	}
+	eventually(t, "it reports that it cannot follow the log", func() bool {
+		return strings.Contains(g.monitor("/metrics"), "quorate_view_following 0") && strings.Contains(g.file("log"), "cannot follow the log")
+	})
+	wantIn(t, g.monitor("/readyz/view"), "200 ")
+
+	// With a view that is five minutes old, it is not ready, but it is alive and decides until max_age.
+	g.ahead.Store(int64(5 * time.Minute))
+	eventually(t, "it is not ready", func() bool { return strings.HasPrefix(g.monitor("/readyz/view"), "503 ") })
+	wantIn(t, g.monitor("/healthz"), "200 ")
+	wantIn(t, g.ask(b.DER), "200")
 	g.ahead.Store(int64(2 * time.Hour))
 	wantIn(t, g.ask(b.DER), "503 stale")
-	wantIn(t, g.monitor("/healthz"), "503 ")
 }
 
 func writePEM(t *testing.T, certs ...*x509.Certificate) string {
@@ -187,10 +198,10 @@ func TestFiles(t *testing.T) {
 	own := gateway.CAConfig{Chain: writePEM(t, issuer.Chain()...), CRLURL: crls.URL}
 	files := &gateway.FilesConfig{CAs: []gateway.CAConfig{own}, Bundle: "out/ca.pem", CRLs: "out/crl.pem",
 		Reload: []string{"cp", "out/crl.pem", "loaded.pem"}}
-	cfg := &gateway.Config{Dir: t.TempDir(), Nodes: n.Nodes, Policy: n.Policy, State: "state", Operator: "op-one",
-		Monitor: "127.0.0.1:0", Files: files}
+	cfg := &gateway.Config{Settings: daemon.Settings{Dir: t.TempDir(), Monitor: "127.0.0.1:0"},
+		Nodes: n.Nodes, Policy: n.Policy, State: "state", Operator: "op-one", Files: files}
 	g := start(t, cfg)
-	healthy := func() bool { return strings.HasPrefix(g.monitor("/healthz"), "200") }
+	healthy := func() bool { return strings.HasPrefix(g.monitor("/readyz"), "200") }
 	listed := func() bool {
 		for block, rest := pem.Decode([]byte(g.file("loaded.pem"))); block != nil; block, rest = pem.Decode(rest) {
 			for _, e := range must(x509.ParseRevocationList(block.Bytes)).RevokedCertificateEntries {
@@ -216,7 +227,7 @@ func TestFiles(t *testing.T) {
 	}
 	mode.Store("foreign")
 	restart()
-	eventually(t, "another CA's CRL is refused", func() bool { return strings.Contains(g.monitor("/healthz"), "fetching the CRL") })
+	eventually(t, "another CA's CRL is refused", func() bool { return strings.Contains(g.monitor("/readyz"), "fetching the CRL") })
 
 	g.stop()
 	files.CRLs, files.CAs = "", []gateway.CAConfig{own, {Chain: writePEM(t, n.OpTwo.Env.Issuer.Chain()...)}}
@@ -227,11 +238,11 @@ func TestFiles(t *testing.T) {
 	g.stop()
 	files.CAs[1].Chain = writePEM(t, issuer.Chain()[1])
 	restart()
-	eventually(t, "an unregistered CA is refused", func() bool { return strings.Contains(g.monitor("/healthz"), "trust-store-unregistered") })
+	eventually(t, "an unregistered CA is refused", func() bool { return strings.Contains(g.monitor("/readyz"), "trust-store-unregistered") })
 
 	g.stop()
 	files.CAs[1].Chain = writePEM(t, identity)
-	_, err := gateway.Start(cfg, gateway.Options{})
+	_, err := gateway.Start(cfg, daemon.Options{})
 	if code, _ := reason.CodeOf(err); code != reason.TrustStoreNotCA {
 		t.Errorf("with a self-issued certificate as a CA: %v", err)
 	}

@@ -38,7 +38,7 @@ type Notice struct {
 // watchHook passes changes to the hook, until it fails. It saves its position only after the hook has succeeded, so the
 // hook receives every notice at least once.
 func (g *Gateway) watchHook(ctx context.Context, working func()) error {
-	file := filepath.Join(g.cfg.path(g.cfg.State), hookPosition)
+	file := filepath.Join(g.cfg.Path(g.cfg.State), hookPosition)
 	save := func(position uint64) error {
 		return durable.WriteFile(file, strconv.AppendUint(nil, position, 10), 0o666)
 	}
@@ -81,7 +81,7 @@ func (g *Gateway) notify(ctx context.Context, s *mirror.State, from uint64) erro
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-		refusal := g.cfg.Rules.Decide(c, g.now())
+		refusal := g.cfg.Rules.Decide(c, g.Now())
 		if refusal == nil || !slices.ContainsFunc(g.cfg.Rules, func(r Rule) bool { return r.coversKind(c) }) {
 			continue
 		}

@@ -118,7 +118,7 @@ func field(m *vici.Message, key string) string {
 // watchStrongSwan terminates refused SAs until the connection to charon fails. It checks each new or rekeyed SA, and
 // checks all SAs whenever a status changes on the ledger.
 func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
-	session, err := vici.NewSession(vici.WithSocketPath(g.cfg.path(g.cfg.StrongSwan.Socket)))
+	session, err := vici.NewSession(vici.WithSocketPath(g.cfg.Path(g.cfg.StrongSwan.Socket)))
 	if err != nil {
 		return fmt.Errorf("connecting to charon: %w", err)
 	}
@@ -154,7 +154,7 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 				return errors.New("charon closed the connection")
 			}
 			if event.Name == "ike-rekey" || event.Message.Get("up") == "yes" {
-				if err := g.enforce(ctx, session, history.read(event.Message, g.cfg.StrongSwan.Connections, g.now())); err != nil {
+				if err := g.enforce(ctx, session, history.read(event.Message, g.cfg.StrongSwan.Connections, g.Now())); err != nil {
 					return err
 				}
 			}
@@ -181,9 +181,9 @@ func (g *Gateway) sweep(ctx context.Context, session *vici.Session, history saHi
 		if err != nil {
 			return fmt.Errorf("listing the IKE SAs: %w", err)
 		}
-		sas = append(sas, history.read(m, g.cfg.StrongSwan.Connections, g.now())...)
+		sas = append(sas, history.read(m, g.cfg.StrongSwan.Connections, g.Now())...)
 	}
-	history.forget(g.now())
+	history.forget(g.Now())
 	return g.enforce(ctx, session, sas)
 }
 
@@ -214,7 +214,7 @@ func (g *Gateway) enforce(ctx context.Context, session *vici.Session, sas []ikeS
 }
 
 func (g *Gateway) checkSA(sa ikeSA) (refusal *reason.Error, err error) {
-	now := g.now()
+	now := g.Now()
 	if err := g.view.Fresh(now); err != nil {
 		if g.view.AsOf().IsZero() || now.Sub(g.started) < catchUpTime {
 			return nil, nil

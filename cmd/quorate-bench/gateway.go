@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/gateway"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/operators"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/ipseclab"
@@ -87,7 +88,7 @@ func gatewayProcess(cmd *cobra.Command, args []string) error {
 	defer bare.Close()
 	go http.Serve(bare, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	g, err := gateway.Start(cfg, gateway.Options{Log: log})
+	g, err := gateway.Start(cfg, daemon.Options{Log: log})
 	if err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/operators"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service"
@@ -42,7 +43,8 @@ func newServe() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s, err := service.Start(cmd.Context(), cfg, service.Options{Logger: bootstrap.QuietLog()})
+			cfg.Limits.Exempt = []string{"127.0.0.1"} // All simulated clients have this address.
+			s, err := service.Start(cmd.Context(), cfg, daemon.Options{Log: bootstrap.QuietLog()})
 			if err != nil {
 				return err
 			}
@@ -122,7 +124,7 @@ func (b *serviceBench) restartAsChild(o *operators.Operator) (*serviceProcess, e
 	if _, err := cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	s.process, err = startProcess(b.ctx, cmd, s.web, s.url+"/healthz")
+	s.process, err = startProcess(b.ctx, cmd, s.web, s.url+"/readyz")
 	return s, err
 }
 

@@ -77,7 +77,8 @@ func TestLedgerDownAndCrash(t *testing.T) {
 	g.closed.Store(true)
 	s.run(`est_post B`, `^HTTP/1.1 503`, `Retry-After: \d`)
 	s.fails(`cmp_ir B`, `systemUnavail`)
-	s.eventually(`curl -sS -w '%{http_code}' $HTTP/healthz`, `(?s)"healthy":false.*503$`)
+	s.eventually(`curl -sS -w '%{http_code}' $HTTP/readyz`, `(?s)"ready":false.*503$`)
+	s.run(`curl -fsS $HTTP/healthz $HTTP/readyz/crl`, `"ready":true`)
 	s.run(`fetch A/op.pem '\.crl' | openssl crl -inform DER -noout`)
 	g.closed.Store(false)
 

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -177,18 +178,7 @@ func (s *Server) directory(w http.ResponseWriter, _ *http.Request) error {
 
 // Run calls [Server.Purge] once a minute until the context ends.
 func (s *Server) Run(ctx context.Context) {
-	ticker := time.NewTicker(time.Minute)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		if err := s.Purge(ctx); err != nil && ctx.Err() == nil {
-			s.log.Warn("purging old ACME records failed", "error", err)
-		}
-	}
+	daemon.Every(ctx, s.log, "purge old ACME records", time.Minute, s.Purge)
 }
 
 // Purge deletes the nonces that have expired, and old orders with their authorisations. It keeps the order of a

@@ -109,6 +109,15 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if p.Status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "5")
 	}
+	p.write(w)
+}
+
+// WriteRateLimited writes a refusal as the ACME error rateLimited (RFC 8555 section 6.6). The caller sets Retry-After.
+func WriteRateLimited(w http.ResponseWriter, refusal *reason.Error) {
+	newProblem(http.StatusTooManyRequests, "rateLimited", refusal.Code, "%s", refusal.Detail).write(w)
+}
+
+func (p *problem) write(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(p.Status)
 	json.NewEncoder(w).Encode(p)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
@@ -36,27 +37,16 @@ type snapshot struct {
 // suspensions, erasures and other instances revoke credentials there.
 func (i *Issuer) Run(ctx context.Context) {
 	var purged time.Time
-	for failing := false; ; {
-		var err error
+	daemon.Every(ctx, i.cfg.Logger, "publish the status list", pollInterval, func(ctx context.Context) error {
 		if now := i.cfg.Now(); now.Sub(purged) >= purgeInterval {
 			// The extra day keeps a revocation in the list for verifiers whose clocks are behind.
-			if _, err = i.cfg.DB.ExecContext(ctx, `DELETE FROM credentials WHERE expires < $1`, now.Add(-oneDay).UnixMilli()); err == nil {
-				purged = now
+			if _, err := i.cfg.DB.ExecContext(ctx, `DELETE FROM credentials WHERE expires < $1`, now.Add(-oneDay).UnixMilli()); err != nil {
+				return err
 			}
+			purged = now
 		}
-		if err == nil {
-			err = i.publish(ctx)
-		}
-		if err != nil && !failing && ctx.Err() == nil {
-			i.cfg.Logger.Warn("cannot publish the status list; retrying", "error", err)
-		}
-		failing = err != nil
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pollInterval):
-		}
-	}
+		return i.publish(ctx)
+	})
 }
 
 // publish makes the ledger name the issuer's key and the database's status list. It sends no request if the ledger does

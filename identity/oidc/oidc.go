@@ -32,6 +32,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
@@ -151,26 +152,13 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.handler
 // Run rotates the token keys, publishes them and deletes what has expired, until ctx ends.
 func (p *Provider) Run(ctx context.Context) {
 	var swept time.Time
-	var retry time.Duration
-	for {
+	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {
 		err := p.Maintain(ctx)
 		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
 			err, swept = p.forgetErasedVisitors(ctx), p.cfg.Now()
 		}
-		wait := time.Minute
-		if err == nil {
-			retry = 0
-		} else if ctx.Err() == nil {
-			p.cfg.Logger.Warn("the login provider's maintenance failed", "error", err)
-			retry = min(2*retry+250*time.Millisecond, 15*time.Second)
-			wait = retry
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(wait):
-		}
-	}
+		return err
+	})
 }
 
 // Maintain does one round of Run's frequent work.

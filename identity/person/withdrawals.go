@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -68,18 +69,9 @@ func (s *Service) withdrawLater(ctx context.Context, list ...withdrawal) {
 // Run deletes the subscribers who have moved to another operator, and retries the withdrawals that have not reached the
 // ledger, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	for failing := false; ; {
-		err := errors.Join(s.settleDepartures(ctx), s.flush(ctx))
-		if err != nil && !failing && ctx.Err() == nil {
-			s.cfg.Logger.Warn("cannot send withdrawals to the ledger; retrying", "error", err)
-		}
-		failing = err != nil
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(retryInterval):
-		}
-	}
+	daemon.Every(ctx, s.cfg.Logger, "send withdrawals to the ledger", retryInterval, func(ctx context.Context) error {
+		return errors.Join(s.settleDepartures(ctx), s.flush(ctx))
+	})
 }
 
 // flush sends all queued withdrawals and deletes those that are done.

@@ -143,11 +143,7 @@ func (r *readiness) Describe(ch chan<- *prometheus.Desc) { ch <- readyDesc() }
 func (r *readiness) Collect(ch chan<- prometheus.Metric) {
 	report, _ := r.report("", resultLifetime)
 	for name, result := range report.Checks {
-		var passes float64
-		if result == "ok" {
-			passes = 1
-		}
-		ch <- prometheus.MustNewConstMetric(readyDesc(), prometheus.GaugeValue, passes, name)
+		ch <- prometheus.MustNewConstMetric(readyDesc(), prometheus.GaugeValue, oneIf(result == "ok"), name)
 	}
 }
 

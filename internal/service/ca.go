@@ -33,11 +33,11 @@ type issuingCA struct {
 }
 
 func openCA(cfg *Config, now func() time.Time) (*issuingCA, error) {
-	chain, err := readChain(cfg.path(cfg.CA.Chain))
+	chain, err := readChain(cfg.Path(cfg.CA.Chain))
 	if err != nil {
 		return nil, err
 	}
-	key, err := keystore.Open(cfg.path(cfg.CA.Key))
+	key, err := keystore.Open(cfg.Path(cfg.CA.Key))
 	if err != nil {
 		return nil, err
 	}

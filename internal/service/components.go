@@ -20,24 +20,26 @@ import (
 type namedComponent struct {
 	name  string // its key under "components" and "disabled" in the configuration
 	mount component.Mount
+	needs []string // the checks that /readyz/NAME runs, besides the component's own
 }
 
 // components returns the parts of a service. A new one is one package and one line in this table. Only the methods of
 // ca can use the CA's key.
 func components(ca *issuingCA) []namedComponent {
 	subscribers := new(persons.Component)
+	issuing, identity := []string{"ledger", "database"}, []string{"ledger", "database", "persons"}
 	return []namedComponent{
-		{"certificates", ca.mountCertificates},
-		{"crl", ca.mountCRLs},
-		{"ocsp", ca.mountOCSP},
-		{"responders", ca.mountResponders},
-		{"acme", mountACME},
-		{"cmp", ca.mountCMP},
-		{"est", mountEST},
-		{"persons", subscribers.Mount},
-		{"credentials", credentials.Mount(subscribers)},
-		{"match", matching.Mount(subscribers)},
-		{signin.Name, signin.Mount(subscribers)},
+		{"certificates", ca.mountCertificates, nil},
+		{"crl", ca.mountCRLs, nil},
+		{"ocsp", ca.mountOCSP, []string{"ledger"}},
+		{"responders", ca.mountResponders, nil},
+		{"acme", mountACME, issuing},
+		{"cmp", ca.mountCMP, issuing},
+		{"est", mountEST, issuing},
+		{"persons", subscribers.Mount, identity},
+		{"credentials", credentials.Mount(subscribers), identity},
+		{"match", matching.Mount(subscribers), identity},
+		{signin.Name, signin.Mount(subscribers), identity},
 	}
 }
 

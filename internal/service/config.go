@@ -6,16 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -23,8 +20,7 @@ import (
 // Config is the configuration file of a service. docs/reference/configuration.md describes each field. A relative path is relative
 // to Dir. A key is a path or a KMS URI.
 type Config struct {
-	// Dir is the directory of the file.
-	Dir string `json:"-"`
+	daemon.Settings
 
 	Organisation OrganisationConfig `json:"organisation"`
 	Ledger       LedgerConfig       `json:"ledger"`
@@ -87,27 +83,18 @@ func (d *Duration) UnmarshalText(text []byte) error {
 
 // ReadConfig reads and checks a configuration file.
 func ReadConfig(path string) (*Config, error) {
-	data, err := input.ReadSmall(path, 1<<20)
-	if err != nil {
-		return nil, err
-	}
 	c := new(Config)
-	if c.Dir, err = filepath.Abs(filepath.Dir(path)); err != nil {
+	if err := daemon.ReadConfig(path, c); err != nil {
 		return nil, err
-	}
-	if err = input.StrictJSON(data, c); err == nil {
-		err = c.check()
-	}
-	if err != nil {
-		return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
 	}
 	return c, nil
 }
 
 // Save writes the configuration to ConfigName in Dir. The mode is 0600, because a URI in it may have a password.
-func (c *Config) Save() error { return writeJSON(c.path(ConfigName), c) }
+func (c *Config) Save() error { return writeJSON(c.Path(ConfigName), c) }
 
-func (c *Config) check() error {
+// Check implements daemon.File.
+func (c *Config) Check() error {
 	for _, field := range [][2]string{{"organisation.name", c.Organisation.Name}, {"ledger.nodes", strings.Join(c.Ledger.Nodes, "")},
 		{"ledger.policy", c.Ledger.Policy}, {"ledger.service_key", c.Ledger.ServiceKey}, {"database", c.Database},
 		{"admin_file", c.AdminFile}, {"ca.chain", c.CA.Chain}, {"ca.key", c.CA.Key}} {
@@ -131,7 +118,7 @@ func (c *Config) check() error {
 }
 
 func checkEndpoint(e component.Endpoint, scheme string) error {
-	if _, _, err := net.SplitHostPort(e.Listen); err != nil {
+	if daemon.CheckAddress(e.Listen) != nil {
 		return fmt.Errorf("the %s listen address %q is not HOST:PORT", scheme, e.Listen)
 	}
 	if u, err := url.Parse(e.URL); err != nil || u.Hostname() == "" || e.URL != scheme+"://"+u.Host {
@@ -148,17 +135,9 @@ func (c *Config) organisation() (component.Organisation, error) {
 	return component.Organisation{ID: ledger.OrgID(id), Name: c.Organisation.Name}, nil
 }
 
-// path resolves a path or a key name.
-func (c *Config) path(name string) string {
-	if filepath.IsAbs(name) || keystore.IsURI(name) {
-		return name
-	}
-	return filepath.Join(c.Dir, name)
-}
-
 func (c *Config) databaseSource() string {
 	if strings.Contains(c.Database, "://") {
 		return c.Database
 	}
-	return c.path(c.Database)
+	return c.Path(c.Database)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
@@ -72,7 +73,7 @@ func Init(ctx context.Context, ic InitConfig) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := in.cfg.check(); err != nil {
+	if err := in.cfg.Check(); err != nil {
 		return nil, input.Usage(err)
 	}
 	if len(ic.Admins) > 0 && ic.Offer == nil { // Fail before any key is generated.
@@ -96,8 +97,8 @@ func Init(ctx context.Context, ic InitConfig) (*Config, error) {
 		return nil, err
 	}
 	root := encodeChain(chain[len(chain)-1])
-	if err := errors.Join(durable.WriteFile(in.cfg.path(RootName), root, 0o644),
-		durable.WriteFile(in.cfg.path(ChainName), encodeChain(chain...), 0o644)); err != nil {
+	if err := errors.Join(durable.WriteFile(in.cfg.Path(RootName), root, 0o644),
+		durable.WriteFile(in.cfg.Path(ChainName), encodeChain(chain...), 0o644)); err != nil {
 		return nil, err
 	}
 	if err := in.registrar.register(ctx, chain[0], caKey, serviceKey); err != nil {
@@ -121,7 +122,7 @@ func WriteCSR(ctx context.Context, ic InitConfig) error {
 	if err != nil {
 		return input.Usage(err)
 	}
-	return durable.WriteFile(in.cfg.path(CSRName), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), 0o644)
+	return durable.WriteFile(in.cfg.Path(CSRName), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), 0o644)
 }
 
 // An initializer is an Init in progress.
@@ -145,11 +146,12 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 			return nil, err
 		}
 	}
-	cfg := &Config{Dir: ic.Dir, HTTPS: ic.HTTPS, HTTP: ic.HTTP, Database: cmp.Or(ic.Database, "service.db"), AdminFile: AdminName,
-		Ledger: LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
-		CA:     CAConfig{Chain: ChainName, Key: cmp.Or(ic.CAKey, "ca.key"), Country: ic.Country, CRLShards: defaultShards}}
-	if _, err := os.Stat(cfg.path(ConfigName)); err == nil {
-		return nil, input.Usage(fmt.Errorf("%s exists already; run quorate serve with it, or choose another directory", cfg.path(ConfigName)))
+	cfg := &Config{Settings: daemon.Settings{Dir: ic.Dir}, HTTPS: ic.HTTPS, HTTP: ic.HTTP, AdminFile: AdminName,
+		Database: cmp.Or(ic.Database, "service.db"),
+		Ledger:   LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
+		CA:       CAConfig{Chain: ChainName, Key: cmp.Or(ic.CAKey, "ca.key"), Country: ic.Country, CRLShards: defaultShards}}
+	if _, err := os.Stat(cfg.Path(ConfigName)); err == nil {
+		return nil, input.Usage(fmt.Errorf("%s exists already; run quorate serve with it, or choose another directory", cfg.Path(ConfigName)))
 	}
 	c, err := LedgerClient(ic.Nodes, ic.Policy, nil, ic.Now)
 	if err != nil {
@@ -176,7 +178,7 @@ func (in *initializer) key(name string) (crypto.Signer, error) {
 	if err := os.MkdirAll(in.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	name = in.cfg.path(name)
+	name = in.cfg.Path(name)
 	if key, err := keystore.Open(name); err == nil {
 		return key, nil
 	}
@@ -192,12 +194,12 @@ func (in *initializer) chain(caKey crypto.Signer) ([]*x509.Certificate, error) {
 	if in.Chain != "" {
 		return readChain(in.Chain)
 	}
-	if _, err := os.Stat(in.cfg.path(ChainName)); err == nil {
-		return readChain(in.cfg.path(ChainName))
+	if _, err := os.Stat(in.cfg.Path(ChainName)); err == nil {
+		return readChain(in.cfg.Path(ChainName))
 	}
-	if _, err := os.Stat(in.cfg.path(CSRName)); err == nil {
+	if _, err := os.Stat(in.cfg.Path(CSRName)); err == nil {
 		return nil, input.Usage(fmt.Errorf("%s is waiting for its certificate; pass that with --chain, or delete the request",
-			in.cfg.path(CSRName)))
+			in.cfg.Path(CSRName)))
 	}
 	rootKey, err := in.key(cmp.Or(in.RootKey, "root.key"))
 	if err != nil {
@@ -226,10 +228,10 @@ func (in *initializer) finish(rootPEM []byte) error {
 		return err
 	}
 	in.cfg.Ledger.Policy = "policy"
-	if err := durable.WriteFile(in.cfg.path(in.cfg.Ledger.Policy), policy, 0o644); err != nil {
+	if err := durable.WriteFile(in.cfg.Path(in.cfg.Ledger.Policy), policy, 0o644); err != nil {
 		return err
 	}
-	if err := writeJSON(in.cfg.path(AdminName), admin.File{URL: in.HTTPS.URL, CA: string(rootPEM), Token: rand.Text()}); err != nil {
+	if err := writeJSON(in.cfg.Path(AdminName), admin.File{URL: in.HTTPS.URL, CA: string(rootPEM), Token: rand.Text()}); err != nil {
 		return err
 	}
 	return in.cfg.Save()

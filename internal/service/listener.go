@@ -7,25 +7,27 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
+	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // listenerValidity is the lifetime of the service's TLS certificate. It is short because nobody can revoke it.
 const listenerValidity = 24 * time.Hour
 
-type listener struct {
-	net.Listener
-	server *http.Server
+// A host implements component.Host.
+type host struct {
+	*daemon.Daemon
+	certificate *listenerCertificate
 }
 
 // Listen implements component.Host.
@@ -34,31 +36,37 @@ func (h *host) Listen(at component.Endpoint, handler http.Handler) error {
 	if err != nil || u.Hostname() == "" {
 		return fmt.Errorf("%q is not a URL", at.URL)
 	}
-	l, err := h.listen(at.Listen)
-	if err != nil {
-		return fmt.Errorf("listening for %s: %w", at.URL, err)
-	}
+	l := daemon.Listener{Name: at.URL, Address: at.Listen, Probes: true, Refuse: refuse}
 	if u.Scheme == "https" {
 		h.certificate.addHost(u.Hostname())
-		l = tls.NewListener(l, &tls.Config{
-			MinVersion:     tls.VersionTLS12,
-			GetCertificate: h.certificate.get,
+		l.TLS = &tls.Config{
+			GetCertificate: h.chooseCertificate,
 			// The ledger decides which client certificates count, so the handshake verifies only possession of the key.
 			ClientAuth: tls.RequestClientCert,
 			// strongSwan's pki fails if a response spans several records.
 			DynamicRecordSizingDisabled: true,
-		})
+		}
 	}
-	h.listeners = append(h.listeners, listener{l, &http.Server{
-		Handler:           promhttp.InstrumentHandlerCounter(h.requests.MustCurryWith(prometheus.Labels{"listener": at.URL}), handler),
-		ReadHeaderTimeout: 10 * time.Second,
-		ReadTimeout:       30 * time.Second,
-		WriteTimeout:      time.Minute,
-		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    32 << 10,
-		ErrorLog:          slog.NewLogLogger(h.log.Handler(), slog.LevelInfo),
-	}})
-	return nil
+	_, err = h.Daemon.Listen(l, handler)
+	return err
+}
+
+// refuse answers a client that is over a limit. ACME clients retry only after an error of their own format.
+func refuse(w http.ResponseWriter, r *http.Request, refusal *reason.Error) {
+	if strings.HasPrefix(r.URL.Path, "/acme/") {
+		acme.WriteRateLimited(w, refusal)
+		return
+	}
+	problem.Write(w, refusal)
+}
+
+// chooseCertificate returns the certificate of the setting "tls" if it has the name that the client asks for. Otherwise
+// it returns the one from the service's own CA, which devices trust.
+func (h *host) chooseCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if c := h.Certificate(); c != nil && c.Leaf.VerifyHostname(hello.ServerName) == nil {
+		return c, nil
+	}
+	return h.certificate.get()
 }
 
 // A listenerCertificate is the service's TLS certificate. It is replaced, with a new key, after half of its life.
@@ -81,7 +89,7 @@ func (c *listenerCertificate) addHost(host string) {
 	}
 }
 
-func (c *listenerCertificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (c *listenerCertificate) get() (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()

@@ -27,5 +27,6 @@ func (s *Service) openMirror(cfg *Config, ca *issuingCA) error {
 	env.Mirror = m
 	s.OnClose(m.Close)
 	s.Go(m.Run)
+	s.Follows(m)
 	return nil
 }

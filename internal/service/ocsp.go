@@ -14,6 +14,7 @@ import (
 	xocsp "golang.org/x/crypto/ocsp"
 
 	"github.com/quorate-pki/quorate/ca/responders"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/service/component"
 )
 
@@ -24,8 +25,9 @@ const (
 
 	// renewalInterval is far shorter than the life of a responder certificate, so that a new member soon gets one.
 	renewalInterval = time.Hour
-	// quickRetries is how often a renewal is repeated at once. A node may be a block behind the CA's registration.
-	quickRetries = 5
+	// quickRetries is how often a renewal is repeated before the service is ready without all nodes. A node may be a
+	// block behind the CA's registration.
+	quickRetries = 4
 )
 
 // An ocspRelay passes OCSP requests on to the nodes. Certificates name the relay and not a node, so they outlive
@@ -121,7 +123,8 @@ func (ca *issuingCA) mountResponders(_ context.Context, env *component.Env) erro
 	})
 	cfg := responders.Config{Client: env.Ledger, Nodes: ca.cfg.Ledger.Nodes, CA: ca.cert, Key: ca.key, Now: env.Now}
 	env.Go(func(ctx context.Context) {
-		for failures := 0; ctx.Err() == nil; {
+		failures := 0
+		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates", renewalInterval, func(ctx context.Context) error {
 			report, err := responders.Renew(ctx, cfg)
 			if err == nil {
 				err = report.Err()
@@ -129,26 +132,11 @@ func (ca *issuingCA) mountResponders(_ context.Context, env *component.Env) erro
 					until.Store(report.NotAfter.Unix())
 				}
 			}
-			wait := renewalInterval
-			if err == nil {
+			if failures++; err == nil {
 				failures = 0
-			} else {
-				if failures == quickRetries && ctx.Err() == nil {
-					env.Logger.Warn("cannot renew all OCSP responder certificates; retrying", "error", err)
-				}
-				wait = min(50*time.Millisecond<<min(failures, 16), time.Minute)
-				failures++
 			}
-			sleep(ctx, wait)
-		}
+			return err
+		})
 	})
 	return nil
-}
-
-// sleep returns after a time, or earlier if ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -6,19 +6,24 @@ import (
 	"encoding/base64"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/crypto/ocsp"
 
 	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -37,8 +42,10 @@ func TestService(t *testing.T) {
 			status      int
 			body        string
 		}{
-			{"GET", op.Env.HTTPURL + "/healthz", 200, `"healthy":true`},
-			{"GET", op.Env.URL + "/metrics", 200, `quorate_service_issue_duration_seconds_count{result="issued"} 1`},
+			{"GET", op.Env.HTTPURL + "/readyz", 200, `"ready":true`},
+			{"GET", op.Env.URL + "/readyz/acme", 200, `{"database":"ok","ledger":"ok"}`},
+			{"GET", op.Env.URL + "/metrics", 404, ""},
+			{"GET", op.Env.HTTPURL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/ca/root.pem", 200, "BEGIN CERTIFICATE"},
 			{"POST", op.Env.URL + "/admin/acme/credentials", 401, "admin-token-refused"},
 			{"POST", op.Env.HTTPURL + "/admin/acme/credentials", 404, ""},
@@ -51,6 +58,14 @@ func TestService(t *testing.T) {
 		err := op.Admin.Call(t.Context(), "POST", "/admin/acme/credentials", map[string]int{"unknown": 1}, nil)
 		if code, _ := reason.CodeOf(err); code != reason.BadRequest {
 			t.Errorf("an unknown field got %v", err)
+		}
+	})
+
+	t.Run("metrics", func(t *testing.T) {
+		w := httptest.NewRecorder()
+		promhttp.HandlerFor(op.Metrics, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+		if want := `quorate_service_issue_duration_seconds_count{result="issued"} 1`; !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%s is missing in:\n%s", want, w.Body)
 		}
 	})
 
@@ -91,20 +106,48 @@ func TestService(t *testing.T) {
 		cfg.Ledger.Nodes, cfg.Disabled = []string{"http://127.0.0.1:1"}, []string{"est"}
 		var ahead atomic.Int64
 		now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-		s, err := service.Start(t.Context(), &cfg, service.Options{Now: now})
+		s, err := service.Start(t.Context(), &cfg, daemon.Options{Now: now})
 		check(t, err)
 		defer func() { check(t, s.Stop()) }()
 		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: op.Roots, Time: now}}}
 		for _, test := range []struct {
 			url    string
 			status int
-		}{{cert.CRLDistributionPoints[0], 200}, {cfg.HTTPS.URL + "/healthz", 503}, {cfg.HTTPS.URL + "/.well-known/est/cacerts", 404}} {
+		}{{cert.CRLDistributionPoints[0], 200}, {cfg.HTTPS.URL + "/healthz", 200}, {cfg.HTTPS.URL + "/readyz", 503},
+			{cfg.HTTP.URL + "/readyz/crl", 200}, {cfg.HTTP.URL + "/readyz/acme", 503}, {cfg.HTTPS.URL + "/.well-known/est/cacerts", 404}} {
 			if status, body := fetch(t, client, "GET", test.url); status != test.status {
 				t.Errorf("%s: %d %s", test.url, status, body)
 			}
 		}
 		ahead.Store(int64(72 * time.Hour)) // The first TLS certificate has expired by then.
 		fetch(t, client, "GET", cfg.HTTPS.URL+"/acme/directory")
+	})
+
+	t.Run("a flood, and a certificate from another CA", func(t *testing.T) {
+		cfg := *op.Config
+		cfg.Limits.ClientRate, cfg.TLS = 1, &daemon.TLSFiles{Certificate: "public.pem", Key: "public.key"}
+		openssl := exec.Command(testtier.Peer(t, "openssl"), "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=public",
+			"-addext", "subjectAltName=DNS:login.example", "-out", cfg.Path("public.pem"), "-keyout", cfg.Path("public.key"))
+		check(t, openssl.Run())
+		s, err := service.Start(t.Context(), &cfg, daemon.Options{})
+		check(t, err)
+		defer func() { check(t, s.Stop()) }()
+		for name, public := range map[string]bool{"login.example": true, "pki.example": false, "": false} {
+			conn, err := tls.Dial("tcp", cfg.HTTPS.Listen, &tls.Config{ServerName: name, InsecureSkipVerify: true})
+			check(t, err)
+			if got := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; (got == "public") != public {
+				t.Errorf("for the name %q, the service presents %q", name, got)
+			}
+			conn.Close()
+		}
+		op.HTTP.CloseIdleConnections()
+		status, body := 0, ""
+		for i := 0; i < 1000 && status != http.StatusTooManyRequests; i++ {
+			status, body = fetch(t, op.HTTP, "GET", cfg.HTTPS.URL+"/acme/directory")
+		}
+		if !strings.Contains(body, "urn:ietf:params:acme:error:rateLimited") {
+			t.Errorf("the flood got %d %s", status, body)
+		}
 	})
 }
 

@@ -3,19 +3,17 @@
 package gateways
 
 import (
-	"errors"
 	"fmt"
-	"log/slog"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/gateway"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/daemon"
 )
 
 // New returns the command "gateway".
 func New() *cobra.Command {
-	var file string
 	cmd := &cobra.Command{
 		Use:   "gateway --config FILE",
 		Short: "Make nginx, strongSwan and others refuse revoked devices",
@@ -26,24 +24,13 @@ terminates strongSwan's IKE SAs and runs a hook. docs/guides/gateway has the con
 The command prints "ready" once the view is fresh and the files are written. It starts even if no node is reachable,
 and uses the stored view until that is older than max_age. It logs each refusal to standard error.`,
 		Example: "  quorate gateway --config /etc/quorate/gateway.json",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cli.Needs(map[string]string{"config": file}); err != nil {
-				return err
-			}
-			return runGateway(cmd, file)
-		},
 	}
-	cmd.Flags().StringVar(&file, "config", "", "configuration file")
+	cli.RunDaemon(cmd, gateway.ReadConfig, runGateway)
 	return cmd
 }
 
-func runGateway(cmd *cobra.Command, file string) error {
-	cfg, err := gateway.ReadConfig(file)
-	if err != nil {
-		return err
-	}
-	g, err := gateway.Start(cfg, gateway.Options{Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))})
+func runGateway(cmd *cobra.Command, cfg *gateway.Config) error {
+	g, err := gateway.Start(cfg, daemon.Options{Log: cfg.Logger(cmd.ErrOrStderr())})
 	if err != nil {
 		return err
 	}
@@ -58,9 +45,5 @@ func runGateway(cmd *cobra.Command, file string) error {
 		}
 		fmt.Fprintln(cmd.OutOrStdout(), line)
 	}
-	select {
-	case <-ctx.Done():
-	case err = <-g.Failed:
-	}
-	return errors.Join(err, g.Stop())
+	return g.Wait(ctx)
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/server"
@@ -140,7 +141,7 @@ func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operato
 	if err != nil {
 		return nil, err
 	}
-	s, err := service.Start(ctx, cfg, service.Options{Logger: l.log.With("operator", org.Name), Now: server.Clock, Listen: reserved.listen})
+	s, err := service.Start(ctx, cfg, daemon.Options{Log: l.log.With("operator", org.Name), Now: server.Clock, Listen: reserved.listen})
 	if err != nil {
 		return nil, err
 	}

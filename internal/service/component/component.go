@@ -58,7 +58,7 @@ type Host interface {
 	Go(work func(ctx context.Context))
 	// Listen serves a handler on a listener of its own. It uses the service's TLS certificate if the URL is https.
 	Listen(at Endpoint, handler http.Handler) error
-	// Check adds a check to /healthz. Anyone can read the text of its error.
+	// Check adds a check to /readyz and /readyz/NAME. Anyone can read the text of its error.
 	Check(name string, check func(ctx context.Context) error)
 	// OnClose registers a function that runs after all requests and background work have ended.
 	OnClose(release func() error)
