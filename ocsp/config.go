@@ -56,10 +56,6 @@ type Config struct {
 	// One client (see share.Client) may use a quarter of the rate. The default is 200.
 	UnknownRate int
 
-	// Proxied indicates that all clients connect through a proxy that enforces its own per-client limits. One address
-	// may then use all of UnknownRate and all concurrency slots for proof requests.
-	Proxied bool
-
 	// Answers is the number of signed answers that the cache can hold. Each takes about 220 bytes with a P-256 key. If
 	// clients ask about more certificates than this, some answers are signed repeatedly. The default is 1,048,576.
 	Answers int
@@ -153,10 +149,6 @@ func New(cfg Config) (*Responder, error) {
 		cfg.Log.Warn("the OCSP responder certificate is outside its validity period: most clients will refuse its answers",
 			"notBefore", own.NotBefore, "notAfter", own.NotAfter)
 	}
-	part := 0.25 // one client's fraction of the rate
-	if cfg.Proxied {
-		part = 1
-	}
 	return &Responder{
 		cfg:         cfg,
 		signer:      s,
@@ -165,8 +157,8 @@ func New(cfg Config) (*Responder, error) {
 		certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cfg.Certificate}),
 		answers:     newAnswerCache(cfg.Answers, s.algorithm.size),
 		recent:      newResponseCache(),
-		unknowns:    newRateLimiter(cfg.UnknownRate, part),
-		provers:     share.NewDividedSlots(maxProvers, 4, cfg.Proxied),
+		unknowns:    newRateLimiter(cfg.UnknownRate, 0.25),
+		provers:     share.NewDividedSlots(maxProvers, 4),
 		signQueue:   newSigningQueue(signingSlots(cfg.Key)),
 	}, nil
 }

@@ -50,25 +50,18 @@ func TestUnknownLimited(t *testing.T) {
 }
 
 // TestUnknownShares: who asks without end about what nobody published has a quarter of such answers, by whatever port
-// and whichever address of its network; others have the rest. Behind a proxy that bounds its clients one address may
-// have all.
+// and whichever address of its network; others have the rest.
 func TestUnknownShares(t *testing.T) {
 	unknown := newRequest(t, nil, certID(t, crypto.SHA1, device(t, "e", 2)))
-	scenes := map[bool]*scene{}
-	for _, proxied := range []bool{false, true} {
-		scenes[proxied] = newScene(t, func(c *Config) { c.UnknownRate, c.Proxied = 8, proxied })
-	}
+	s := newScene(t, func(c *Config) { c.UnknownRate = 8 })
 	for _, c := range []struct {
-		proxied bool
-		remote  string
-		want    int
+		remote string
+		want   int
 	}{
-		{false, "192.0.2.1:1000", 20}, {false, "192.0.2.1:1001", 0}, {false, "[::ffff:192.0.2.1]:1", 0},
-		{false, "[2001:db8::1]:1", 20}, {false, "[2001:db8::ffff:1]:1", 0}, {false, "192.0.2.2:1", 20}, {false, "[2001:db8:1::1]:1", 20},
-		{false, "192.0.2.3:1", 0}, // all is taken
-		{true, "192.0.2.1:1000", 80}, {true, "192.0.2.2:1", 0},
+		{"192.0.2.1:1000", 20}, {"192.0.2.1:1001", 0}, {"[::ffff:192.0.2.1]:1", 0},
+		{"[2001:db8::1]:1", 20}, {"[2001:db8::ffff:1]:1", 0}, {"192.0.2.2:1", 20}, {"[2001:db8:1::1]:1", 20},
+		{"192.0.2.3:1", 0}, // all is taken
 	} {
-		s := scenes[c.proxied]
 		got := 0
 		for range 100 {
 			if _, status := replyTo(t, s.Responder, c.remote, unknown); status == successful {
@@ -76,7 +69,7 @@ func TestUnknownShares(t *testing.T) {
 			}
 		}
 		if got != c.want {
-			t.Errorf("%s, proxied %v: %d answers, want %d", c.remote, c.proxied, got, c.want)
+			t.Errorf("%s: %d answers, want %d", c.remote, got, c.want)
 		}
 	}
 }

@@ -35,7 +35,7 @@ var edge = []Reason{
 	{Timeout, "timeout", "The request timed out before the ledger decided. It is safe to send it again."},
 	{RateLimited, "rate-limited", "This key or address sent too many requests. Retry later."},
 	{Diverged, "diverged", "This node's log diverged from the quorum's. It serves only earlier, final data."},
-	{Starting, "starting", "The node is starting; see its /healthz. Use another node, or retry after Retry-After."},
+	{Starting, "starting", "The node is starting; see its /readyz. Use another node, or retry after Retry-After."},
 	{DelegationForm, "delegation-form", "An OCSP responder certificate needs OCSPSigning and id-pkix-ocsp-nocheck, and must not be a CA certificate."},
 	{DelegationKey, "delegation-key", "The responder certificate does not contain this member's responder key."},
 	{DelegationIssuer, "delegation-issuer", "No CA that is registered on this channel issued the responder certificate."},

@@ -229,9 +229,9 @@ func (b *ocspBench) startPlain() error {
 		get[name] = value
 	}
 	post["Cache-Control"] = []string{"no-store"}
-	own := m.Listeners.All[0].Server
-	b.plain = &http.Server{ReadHeaderTimeout: own.ReadHeaderTimeout, ReadTimeout: own.ReadTimeout, WriteTimeout: own.WriteTimeout,
-		IdleTimeout: own.IdleTimeout, MaxHeaderBytes: own.MaxHeaderBytes,
+	// The limits are those of a node.
+	b.plain = &http.Server{ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 20 * time.Second, WriteTimeout: 2 * time.Minute,
+		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			h, from := w.Header(), get
 			if req.Method == http.MethodPost {

@@ -43,7 +43,7 @@ func newServe() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cfg.Limits.Exempt = []string{"127.0.0.1"} // All simulated clients have this address.
+			cfg.Limits.ClientRate = 1_000_000 // All simulated clients have one address.
 			s, err := service.Start(cmd.Context(), cfg, daemon.Options{Log: bootstrap.QuietLog()})
 			if err != nil {
 				return err

@@ -97,7 +97,7 @@ func (b *ocspBench) signed(requests [][]byte, key crypto.Signer) (sides [3]loade
 	}); err != nil {
 		return sides, err
 	}
-	handler := b.running[0].Listeners.All[0].Server.Handler
+	handler := b.running[0].Listeners.All[0]
 	for i, asked := range [][]*http.Request{first, fresh} {
 		if sides[i+1], err = onAllCores(len(asked), func(i int) error {
 			w := &sink{header: http.Header{}}

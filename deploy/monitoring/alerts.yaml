@@ -15,13 +15,13 @@ groups:
         for: 1m
         annotations:
           summary: The node is unhealthy on {{ $labels.channel }}
-          description: Read /healthz, and check the other alerts.
+          description: Read /readyz, and check the other alerts.
       - alert: QuorateStarting
         expr: quorate_starting == 1
         for: 1m
         annotations:
           summary: The node is not serving {{ $labels.channel }} yet
-          description: Start the members that /healthz lists as unreached, or check the network.
+          description: Start the members that /readyz lists as unreached, or check the network.
       - alert: QuorateDiverged
         expr: quorate_diverged == 1
         annotations:
@@ -47,7 +47,7 @@ groups:
         expr: quorate_height == quorate_height offset 1m and quorate_orderer_pool_bytes > 0 and quorate_orderer_pool_bytes offset 1m > 0
         annotations:
           summary: Transactions on {{ $labels.channel }} are waiting for a block
-          description: Read orderer.trouble in /healthz, and compare the leader that each member reports.
+          description: Read orderer.trouble in /readyz, and compare the leader that each member reports.
       - alert: QuorateLeadersChange
         expr: quorate_orderer_view - quorate_orderer_view offset 1m > 10
         annotations:
@@ -107,7 +107,7 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $value }} members want the log of {{ $labels.channel }} sealed"
-          description: Contact the members that /healthz lists under recovery.wants. A quorum of such requests seals the log.
+          description: Contact the members that /readyz lists under recovery.wants. A quorum of such requests seals the log.
       - alert: QuorateVotesMissing
         expr: quorate_voted_blocks > 4
         for: 1m

@@ -146,7 +146,7 @@ func neverPublished(t *testing.T) []byte {
 func (c *processes) askedAlone(ctx context.Context, i int, unpublished []byte) error {
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, question := range []struct{ method, path, body string }{
-		{"GET", "/healthz", ""}, {"GET", "/v1/main/checkpoint", ""}, {"GET", "/log/main/0/tile/entries/000.p/1", ""}, {"GET", "/v1/main/status/1", ""}, {"GET", "/v1/main/explain/1", ""},
+		{"GET", "/readyz", ""}, {"GET", "/v1/main/checkpoint", ""}, {"GET", "/log/main/0/tile/entries/000.p/1", ""}, {"GET", "/v1/main/status/1", ""}, {"GET", "/v1/main/explain/1", ""},
 		{"POST", "/v1/main/judge", "no transaction"}, {"POST", "/v1/main/status", `{"leaves": [1]}`}, {"GET", "/ocsp/responder.pem", ""},
 		{"POST", "/ocsp", string(unpublished)},
 	} {

@@ -126,6 +126,7 @@ func newProcesses(t *testing.T, ctx context.Context, n int) *processes {
 		p.cfg = server.Config{Member: m.Name, Genesis: filepath.Join(c.dir, bootstrap.GenesisName), Data: filepath.Join(c.dir, "nodes", m.Name),
 			Keys: filepath.Join(c.dir, "orgs", m.Name), Responder: filepath.Join(t.TempDir(), "responder.pem"),
 			Listen: ports[i], ListenPeers: peers[m.Name], Peers: peers}
+		p.cfg.Limits.Exempt = []string{"127.0.0.1"} // The load comes from here, and abuse from another address.
 		if err := p.configure(); err != nil {
 			t.Fatal(err)
 		}
@@ -282,7 +283,7 @@ func (c *processes) depose() {
 func (c *processes) health(i int) (h wire.Health, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 5*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.members[i].url+"/healthz", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.members[i].url+"/readyz", nil)
 	if err != nil {
 		return h, err
 	}

@@ -153,10 +153,10 @@ func scriptStarted(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // launch starts `quorate up` and reads its ready lines until there are enough; each sets $NODE of ca-a, $NODE_B of
-// ca-b, ...
+// ca-b, ... It also sets $MONITOR, $MONITOR_B, ... to the URLs of their monitors.
 func launch(ts *testscript.TestScript, args []string, enough func(member string) bool) {
 	r := background(ts)
-	cmd := exec.Command("quorate", append([]string{"up", "--no-services", "--listen", "127.0.0.1:0", "--dir"}, args...)...)
+	cmd := exec.Command("quorate", append([]string{"up", "--no-services", "--monitor", "--listen", "127.0.0.1:0", "--dir"}, args...)...)
 	cmd.Dir, cmd.Stderr = ts.MkAbs("."), &r.stderr
 	out, err := cmd.StdoutPipe()
 	ts.Check(err)
@@ -183,6 +183,9 @@ func launch(ts *testscript.TestScript, args []string, enough func(member string)
 			name += "_" + strings.ToUpper(letter)
 		}
 		ts.Setenv(name, words[1])
+		if words[len(words)-2] == "monitor" {
+			ts.Setenv(strings.Replace(name, "NODE", "MONITOR", 1), words[len(words)-1])
+		}
 		if enough(words[3]) {
 			return
 		}

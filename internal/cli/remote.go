@@ -80,10 +80,10 @@ func (r *Remote) Client() (*client.Client, error) {
 	return c.Of(f)
 }
 
-// FetchHealth fetches a node's /healthz, which is unverified. below is "" for all channels, or "/NAME" for one.
+// FetchHealth fetches a node's /readyz, which is unverified. below is "" for all channels, or "/NAME" for one.
 func FetchHealth(ctx context.Context, node, below string) (*wire.HealthPage, error) {
 	// An unhealthy node sends the same page with status 503.
-	data, _, err := FetchPage(ctx, node, "/healthz"+below, 4<<20)
+	data, _, err := FetchPage(ctx, node, "/readyz"+below, 4<<20)
 	if err != nil {
 		return nil, err
 	}

@@ -85,7 +85,7 @@ func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.C
 	if r.Channel == "" {
 		if served, err := servedAt(ctx, node); err == nil {
 			names = served
-		} // Otherwise use the client's default channel. A proxy may hide /healthz.
+		} // Otherwise use the client's default channel. A proxy may hide /readyz.
 	}
 	var all sync.WaitGroup
 	for _, name := range names {

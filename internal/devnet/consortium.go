@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger"
@@ -38,6 +39,7 @@ type Consortium struct {
 	GenesisBlock []byte
 	Now          func() time.Time // the members' clock; it may be replaced before Start
 	NoConsole    bool             // turns the members' consoles off; it may be set before Start
+	Monitor      bool             // gives each member a monitor on a free port; it may be set before Start
 	founders     *ledger.MemberSet
 	Set          *ledger.MemberSet       // the newest member set that is active on a local node
 	local        []ledger.Member         // the members of Set that run in this process
@@ -214,10 +216,15 @@ func (c *Consortium) startMember(ctx context.Context, m ledger.Member, listen st
 	if err != nil {
 		return nil, err
 	}
+	// All services, commands and load generators share the loopback address, so the default rate would be too low.
+	settings := daemon.Settings{Limits: daemon.Limits{ClientRate: 1_000_000}}
+	if c.Monitor {
+		settings.Monitor = "127.0.0.1:0"
+	}
 	return server.Start(ctx, server.MemberConfig{Name: m.Name, Data: filepath.Join(c.Dir, "nodes", m.Name), GenesisBlock: c.GenesisBlock, Keys: keys,
 		Certificate: func(now time.Time, key crypto.Signer) ([]byte, error) { return c.certificate(m.Name, now, key) },
 		Listen:      listen, Channels: filepath.Join(c.Dir, server.ChannelsName, m.Name), Peers: peers, Addresses: c.addresses, Now: c.Now, Log: c.log,
-		NoConsole: c.NoConsole})
+		Settings: settings, NoConsole: c.NoConsole})
 }
 
 // certificate returns a member's responder certificate for key. If one certificate needs renewal, all are renewed.

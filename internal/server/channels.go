@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -424,7 +425,7 @@ func ReadChannel(dir, name string, first *Channel, self string) (*Channel, error
 	}
 	c.tag = ledger.Sum(c.GenesisBlock)
 	var s ChannelSettings
-	switch data, err := input.ReadSmall(filepath.Join(dir, ChannelConfig), maxNodeConfig); {
+	switch data, err := input.ReadSmall(filepath.Join(dir, ChannelConfig), 64<<10); {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return nil, err
@@ -433,7 +434,7 @@ func ReadChannel(dir, name string, first *Channel, self string) (*Channel, error
 			return nil, fmt.Errorf("%s: %w", ChannelConfig, err)
 		}
 		if s.Listen != "" {
-			if err := checkAddress(s.Listen, 0); err != nil {
+			if err := daemon.CheckAddress(s.Listen); err != nil {
 				return nil, fmt.Errorf("%s: listen: %w", ChannelConfig, err)
 			}
 		}

@@ -2,23 +2,24 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -27,6 +28,9 @@ import (
 // Config is the configuration file of one member's node, which docs/reference/configuration.md documents. Paths are relative
 // to the file's directory. Unknown fields are rejected. A field without a default is required.
 type Config struct {
+	// Settings are those of every daemon. The default log level of a node is warn.
+	daemon.Settings
+
 	// Member is this member's name. Only one node may run under a name at a time.
 	Member string `json:"member"`
 
@@ -51,7 +55,8 @@ type Config struct {
 	// OCSP holds the settings of the OCSP responder.
 	OCSP OCSPConfig `json:"ocsp,omitzero"`
 
-	// Listen is the host:port for clients. It serves plain HTTP without authentication. Port 0 picks a free port.
+	// Listen is the host:port for clients. It serves HTTP, or HTTPS with the setting tls, without authentication.
+	// Port 0 picks a free port.
 	Listen string `json:"listen"`
 
 	// ListenPeers is the host:port for the other members, which connect by mutual TLS 1.3 with the keys of the current
@@ -67,89 +72,57 @@ type Config struct {
 	Channels string `json:"channels,omitempty"`
 
 	// FollowersPerAddress limits the concurrent change feed followers from one address. The default is 64, and the node
-	// allows 512 in total. Clients behind a proxy share one address.
+	// allows 512 in total.
 	FollowersPerAddress int `json:"followers_per_address,omitempty"`
-
-	// Proxied turns off the per-address limits on connections and concurrent requests. The default is false. Set it
-	// only behind a proxy that limits each client, or one client can lock out all others.
-	Proxied bool `json:"proxied,omitempty"`
 
 	// NoConsole turns off the web console, its index and "quorate device list" on this node. The default is false.
 	NoConsole bool `json:"no_console,omitempty"`
-
-	// Log is the lowest level that is logged to standard error: debug, info, warn or error. The default is warn.
-	Log string `json:"log,omitempty"`
 
 	// ReadConfig derives the remaining fields from the files named above.
 	GenesisBlock []byte            `json:"-"`
 	Set          *ledger.MemberSet `json:"-"`
 	ChannelID    ledger.Hash       `json:"-"`
 	keys         *nodeKeys
-	level        slog.Level
 }
-
-const maxNodeConfig = 64 << 10 // bytes
 
 // ReadConfig reads and validates a configuration file and the files that it names. It writes nothing.
 func ReadConfig(path string) (*Config, error) {
-	data, err := input.ReadSmall(path, maxNodeConfig)
-	if err != nil {
+	c := new(Config)
+	if err := daemon.ReadConfig(path, c); err != nil {
 		return nil, err
-	}
-	c, err := parseConfig(data, filepath.Dir(path))
-	if err != nil {
-		return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
 	}
 	return c, nil
 }
 
-func parseConfig(data []byte, dir string) (*Config, error) {
-	var c Config
-	if err := input.StrictJSON(data, &c); err != nil {
-		return nil, err
-	}
+// Check implements daemon.File. It also resolves the paths, and reads the genesis block and the keys.
+func (c *Config) Check() error {
 	for _, f := range []struct {
 		name  string
 		value *string
 	}{{"genesis", &c.Genesis}, {"data", &c.Data}, {"keys", &c.Keys}, {"responder", &c.Responder}} {
 		if *f.value == "" {
-			return nil, fmt.Errorf("%s is missing", f.name)
+			return fmt.Errorf("%s is missing", f.name)
 		}
-		if !filepath.IsAbs(*f.value) {
-			*f.value = filepath.Join(dir, *f.value)
-		}
-		*f.value = filepath.Clean(*f.value)
+		*f.value = filepath.Clean(c.Path(*f.value))
 	}
-	if c.Channels != "" && !filepath.IsAbs(c.Channels) {
-		c.Channels = filepath.Join(dir, c.Channels)
-	}
+	c.Channels, c.Log = c.Path(c.Channels), cmp.Or(c.Log, "warn")
 	for _, f := range []struct {
 		name  string
 		check func() error
-	}{{"log", c.checkLog}, {"genesis", c.checkGenesis}, {"channel", c.checkChannel}, {"member", c.checkMember}, {"data", c.checkData},
-		{"keys", c.checkKeys}, {"listen", func() error { return checkAddress(c.Listen, 0) }}, {"listen_peers", c.checkListenPeers},
-		{"peers", c.checkPeers}, {"followers_per_address", c.checkFollowers}, {"ocsp", func() error { return c.OCSP.check(dir) }}} {
+	}{{"genesis", c.checkGenesis}, {"channel", c.checkChannel}, {"member", c.checkMember}, {"data", c.checkData},
+		{"keys", c.checkKeys}, {"listen", func() error { return daemon.CheckAddress(c.Listen) }}, {"listen_peers", c.checkListenPeers},
+		{"peers", c.checkPeers}, {"followers_per_address", c.checkFollowers}, {"ocsp", func() error { return c.OCSP.check(c.Dir) }}} {
 		if err := f.check(); err != nil {
-			return nil, fmt.Errorf("%s: %w", f.name, err)
+			return fmt.Errorf("%s: %w", f.name, err)
 		}
 	}
-	return &c, nil
+	return nil
 }
 
 func (c *Config) checkFollowers() error {
 	if c.FollowersPerAddress < 0 || c.FollowersPerAddress > api.MaxFollowers {
 		return fmt.Errorf("%d is out of range: use 1 to %d", c.FollowersPerAddress, api.MaxFollowers)
 	}
-	return nil
-}
-
-func (c *Config) checkLog() error {
-	levels := map[string]slog.Level{"": slog.LevelWarn, "debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}
-	level, ok := levels[c.Log]
-	if !ok {
-		return fmt.Errorf("unknown level %q: use debug, info, warn or error", c.Log)
-	}
-	c.level = level
 	return nil
 }
 
@@ -236,7 +209,7 @@ func (c *Config) SoleMember() bool { return len(c.Set.Members) == 1 }
 
 func (c *Config) checkListenPeers() error {
 	if !c.SoleMember() {
-		return checkAddress(c.ListenPeers, 1)
+		return checkPeerAddress(c.ListenPeers)
 	}
 	if c.ListenPeers != "" {
 		return errors.New("remove it, because the consortium has one member")
@@ -253,7 +226,7 @@ func (c *Config) checkPeers() error {
 		if addr == "" && slices.Contains(names, name) {
 			continue // an initial member that has left
 		}
-		if err := checkAddress(addr, 1); err != nil {
+		if err := checkPeerAddress(addr); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		if host, _, _ := net.SplitHostPort(addr); host == "" {
@@ -268,19 +241,12 @@ func (c *Config) checkPeers() error {
 	return nil
 }
 
-// checkAddress checks that addr has the form host:port, with a port of at least least.
-func checkAddress(addr string, least uint64) error {
-	if addr == "" {
-		return errors.New("host:port is missing")
-	}
-	_, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return err
-	}
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n < least {
+// checkPeerAddress checks that addr has the form host:port, with a port that other members can know.
+func checkPeerAddress(addr string) error {
+	if _, port, err := net.SplitHostPort(addr); err == nil && strings.Trim(port, "0") == "" {
 		return fmt.Errorf("address %s: invalid port %q", addr, port)
 	}
-	return nil
+	return daemon.CheckAddress(addr)
 }
 
 // certificate returns this member's responder certificate for key, and renews it if necessary. It never replaces a
@@ -348,8 +314,8 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		return cfg, input.Usage(err)
 	}
 	cfg = MemberConfig{Name: c.Member, Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
-		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, proxied: c.Proxied, NoConsole: c.NoConsole, logWaiting: true,
-		Addresses: c.Peers, Now: Clock, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.level}))}
+		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, NoConsole: c.NoConsole, logWaiting: true,
+		Addresses: c.Peers, Now: Clock, Settings: c.Settings, Log: c.Logger(os.Stderr)}
 	if !c.SoleMember() {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)

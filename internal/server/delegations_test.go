@@ -63,7 +63,7 @@ func TestDelegationsTold(t *testing.T) {
 		t.Helper()
 		c.time = c.time.Add(after)
 		w := httptest.NewRecorder()
-		metrics(func() []*Channel { return nil }, c.responder, c.now, false).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+		metricsOf(c.responder, c.now).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 		got, own := "nothing", 0.0
 		for line := range strings.Lines(w.Body.String()) {
 			name, value, _ := strings.Cut(strings.TrimSpace(line), "} ")

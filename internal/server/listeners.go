@@ -2,10 +2,7 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -14,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/identity/did"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
@@ -29,6 +27,7 @@ type listeners struct {
 	capacity *api.Capacity  // shared by all channels and addresses
 	pages    *share.Slots   // of the consoles
 	indexing sync.WaitGroup // the consoles' indexes
+	answered ocsp.Answered  // OCSP counters, which outlive each responder
 
 	mu  sync.Mutex
 	All []*listener // the member's own address comes first
@@ -39,41 +38,39 @@ type listener struct {
 	m        *Member
 	address  string // as configured
 	url      string
-	Server   *http.Server
-	stopping context.Context
 	routes   atomic.Pointer[routes]
 	channels atomic.Pointer[[]*Channel]
 	apis     map[*Channel]http.Handler // the API of each running channel
 	consoles map[*Channel]http.Handler
-	answered ocsp.Answered // OCSP counters, which outlive each responder
 
 	delegating sync.Mutex // guards answers; held while a CA uploads a responder certificate
 	answers    *responder // nil while no channel is running at this address
 }
 
-// open starts an HTTP server at an address, without any routes.
+// open starts an HTTP server at an address, without any routes. The caller holds the lock.
 func (fs *listeners) open(address string) (*listener, error) {
-	l, err := net.Listen("tcp", address)
-	if err != nil {
-		return nil, fmt.Errorf("listen: %w", err)
-	}
-	l = share.Listener(l, share.NewDividedSlots(MaxConnections, 8, fs.m.cfg.proxied))
-	f := &listener{m: fs.m, address: address, url: "http://" + l.Addr().String(), apis: map[*Channel]http.Handler{},
-		consoles: map[*Channel]http.Handler{}}
+	f := &listener{m: fs.m, address: address, apis: map[*Channel]http.Handler{}, consoles: map[*Channel]http.Handler{}}
 	f.routes.Store(&routes{})
 	f.channels.Store(&[]*Channel{})
-	var stop context.CancelFunc
-	f.stopping, stop = context.WithCancel(context.Background())
-	f.Server = &http.Server{Handler: f, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 20 * time.Second,
-		WriteTimeout: 120 * time.Second, IdleTimeout: 120 * time.Second, MaxHeaderBytes: 64 << 10,
-		ErrorLog: slog.NewLogLogger(fs.m.cfg.Log.Handler(), slog.LevelWarn)}
-	f.Server.RegisterOnShutdown(stop)
-	go func() { fs.m.fail(f.Server.Serve(l)) }()
+	l := daemon.Listener{Name: "listen", Address: address, TLS: fs.m.Daemon.TLSConfig(), Probes: true, Ready: health(f.allChannels),
+		Limits: daemon.Limits{Connections: MaxConnections, ClientConnections: MaxConnections / 8, ClientRate: clientRate},
+		Tune:   func(s *http.Server) { s.ReadTimeout = 20 * time.Second }}
+	at, err := fs.m.Daemon.Listen(l, f)
+	if err != nil {
+		return nil, err
+	}
+	if f.url = "http://" + at.String(); l.TLS != nil {
+		f.url = "https://" + at.String()
+	}
 	fs.All = append(fs.All, f)
 	return f, nil
 }
 
-// MaxConnections limits the open connections at each address. One client may have an eighth of them. An idle connection
+// clientRate is the default for one client's requests per second. One client may be an operator's service, which
+// relays the OCSP requests of all its devices.
+const clientRate = 5000
+
+// MaxConnections is the default limit of connections at each address. One client may have an eighth. An idle connection
 // costs about 10 KiB and a file descriptor, which the node also needs for its own files.
 const MaxConnections = 4096
 
@@ -82,6 +79,31 @@ const maxResolutions = 1024
 
 // ServeHTTP dispatches a request by the current routes.
 func (f *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) { f.routes.Load().ServeHTTP(w, r) }
+
+// allChannels returns the channels of this address, whether or not they are running.
+func (f *listener) allChannels() []*Channel { return *f.channels.Load() }
+
+// channels returns the channels of all addresses, with the main channel first.
+func (fs *listeners) channels() (out []*Channel) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for _, f := range fs.All {
+		out = append(out, f.allChannels()...)
+	}
+	return out
+}
+
+// responders returns the OCSP responder of each address that has one.
+func (fs *listeners) responders() (out []*responder) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for _, f := range fs.All {
+		if f.answers != nil { // rebuildRoutes sets it with fs.mu held.
+			out = append(out, f.answers)
+		}
+	}
+	return out
+}
 
 // forChannel returns the listener for a channel's address, or nil if that address is not open yet.
 func (fs *listeners) forChannel(c *Channel) *listener {
@@ -168,7 +190,7 @@ func (f *listener) rebuildRoutes() error {
 		out = append(out, route{"/v1/" + c.Name, h}, route{"/log/" + c.Name, h}, route{console.Prefix + "/" + c.Name, f.console(c, n)})
 		if c == f.m.first {
 			resolver := did.NewHandler(did.Config{Ledger: n, Now: f.m.cfg.Now, Logger: f.m.cfg.Log})
-			out = append(out, route{did.Prefix, limitConcurrency(maxResolutions, f.m.cfg.proxied, resolver)})
+			out = append(out, route{did.Prefix, limitConcurrency(maxResolutions, resolver)})
 		}
 	}
 	var answers *responder
@@ -179,17 +201,15 @@ func (f *listener) rebuildRoutes() error {
 		}
 		f.delegating.Lock()
 		defer f.delegating.Unlock()
-		if answers, err = newResponder(cfg, from, cfg.Now, &f.answered); err != nil {
+		if answers, err = newResponder(cfg, from, cfg.Now, &f.m.Listeners.answered); err != nil {
 			return err
 		}
 		f.answers = answers
 		// The first channel's API rejects requests for unknown channels.
 		out = append(out, route{"/v1", first}, route{"/log", first}, route{OCSPPrefix, answers})
 	}
-	all := func() []*Channel { return *f.channels.Load() }
-	out = append(out, route{HealthPrefix, health(all, f.m.cfg.proxied)}, route{"/metrics", metrics(all, answers, f.m.cfg.Now, f.m.cfg.proxied)})
 	if first == nil {
-		out = append(out, route{"", notYet(all)})
+		out = append(out, route{"", notYet(f.allChannels)})
 	} else {
 		out = append(out, route{"", withHomePage(home, ocspAnywhere(answers))})
 	}
@@ -205,7 +225,7 @@ func (f *listener) api(c *Channel, n *node.Node) (http.Handler, error) {
 	}
 	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, AbsenceSigner: signer, Settler: n,
 		Delegations: &delegations{f, c.Data, n}, Submissions: &c.submissions, Logger: f.m.cfg.Log, Changed: n.Changed,
-		Stopping: f.stopping.Done(), Capacity: f.m.Listeners.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}), nil
+		Stopping: f.m.Daemon.Stopping().Done(), Capacity: f.m.Listeners.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}), nil
 }
 
 // ocspStatus returns the OCSP status that this address gives for a certificate.
@@ -216,25 +236,13 @@ func (f *listener) ocspStatus(ctx context.Context, certificate []byte) (string, 
 	return answers.refreshed().DescribeStatus(ctx, certificate)
 }
 
-// stop stops accepting requests, and waits up to 10 seconds for those in progress.
+// stop stops accepting requests, and waits for those in progress and for the consoles' indexes.
 func (fs *listeners) stop() error {
+	err := fs.m.Daemon.Stop()
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	errs := make([]error, len(fs.All))
-	var wg sync.WaitGroup
-	for i, f := range fs.All {
-		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-			defer cancel()
-			if errs[i] = f.Server.Shutdown(ctx); errs[i] != nil {
-				// Close the remaining connections. Otherwise a slow client would keep the node from closing.
-				errs[i] = f.Server.Close()
-			}
-		})
-	}
-	wg.Wait()
 	fs.indexing.Wait()
-	return errors.Join(errs...)
+	return err
 }
 
 // withResponderKey returns a copy of cfg whose responder key matches the member's entry in a member set.

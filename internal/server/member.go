@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
@@ -110,7 +111,7 @@ type MemberConfig struct {
 	Peers       net.Listener      // accepts peer connections; nil for a sole member
 	Addresses   map[string]string // peer addresses, by member name
 	followers   int               // change feed followers per address; 0 means the default
-	proxied     bool              // turns off the per-address limits
+	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
 	logWaiting  bool              // log the members that the node is waiting for
 	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's clock, for everything except timeouts
@@ -125,13 +126,13 @@ type Member struct {
 	first     *Channel   // the main channel, which creates the others
 	Node      *node.Node // the main channel's node
 	Listeners *listeners
-	further   *further   // nil until Attend is called
-	URL       string     // base URL of the main channel for clients
-	Done      chan error // receives the first fatal error of a server, the peer port or the main node
+	further   *further       // nil until Attend is called
+	URL       string         // base URL of the main channel for clients
+	Daemon    *daemon.Daemon // the client listeners and the monitor; it fails with the peer port or the main node
 }
 
 // Start starts a member's main channel and returns once it serves clients. While the node waits for a quorum, the
-// client address answers only health checks and metrics. Call [Member.WatchChannels] to start the further channels.
+// client address answers only /healthz and /readyz. Call [Member.WatchChannels] to start the further channels.
 func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	cfg.Log = cfg.Log.With("member", cfg.Name)
 	first, err := NewChannelOf(cfg.GenesisBlock)
@@ -139,28 +140,35 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 		return nil, err
 	}
 	first.Data = cfg.Data
-	m := &Member{cfg: cfg, Name: cfg.Name, Done: make(chan error, 1), first: first}
-	m.Listeners = &listeners{m: m, capacity: api.NewCapacity(cfg.followers, cfg.proxied), pages: share.NewDividedSlots(maxConsolePages, 4, cfg.proxied)}
+	m := &Member{cfg: cfg, Name: cfg.Name, first: first}
+	m.Listeners = &listeners{m: m, capacity: api.NewCapacity(cfg.followers), pages: share.NewDividedSlots(maxConsolePages, 4)}
+	if m.Daemon, err = daemon.New(cfg.Settings, daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: health(m.Listeners.channels)}); err != nil {
+		return nil, err
+	}
+	m.Daemon.Metrics.MustRegister(collectors(m.Listeners.channels, m.Listeners.responders, cfg.Now)...)
+	m.Daemon.Start()
 	if cfg.Peers != nil {
 		m.port = peer.NewPort(cfg.Now, cfg.Log)
-		go func() { m.fail(m.port.Serve(cfg.Peers)) }()
+		go func() { m.Daemon.Fail(m.port.Serve(cfg.Peers)) }()
 	}
 	m.first.setStarting(starting{member: m.Name})
+	m.Listeners.mu.Lock()
 	own, err := m.Listeners.open(cfg.Listen)
+	m.Listeners.mu.Unlock()
 	if err != nil {
-		return nil, errors.Join(err, m.closePort())
+		return nil, errors.Join(err, m.Listeners.stop(), m.closePort())
 	}
 	m.URL = own.url
 	if err := m.Listeners.addChannel(m.first); err != nil {
 		return nil, errors.Join(err, m.Listeners.stop(), m.closePort())
 	}
 	if cfg.logWaiting {
-		go m.logWaiting(own.stopping)
+		go m.logWaiting(m.Daemon.Stopping())
 	}
 	if m.Node, err = m.startChannel(ctx, m.first, cfg.Log); err != nil {
 		return nil, errors.Join(err, m.Listeners.stop(), m.closePort())
 	}
-	if err := m.serve(ctx, own); err != nil {
+	if err := m.serve(ctx); err != nil {
 		return nil, errors.Join(err, m.Listeners.stop(), m.Node.Close(), m.closePort())
 	}
 	return m, nil
@@ -174,7 +182,7 @@ func (m *Member) closePort() error {
 }
 
 // serve starts to serve the main channel at the member's own address.
-func (m *Member) serve(ctx context.Context, own *listener) error {
+func (m *Member) serve(ctx context.Context) error {
 	row, err := awaitRow(ctx, m.Node, m.Name)
 	if err != nil {
 		return err
@@ -183,10 +191,10 @@ func (m *Member) serve(ctx context.Context, own *listener) error {
 	if err := m.Listeners.updateRoutes(m.first); err != nil {
 		return err
 	}
-	go m.followResponderKey(own.stopping, m.first, m.Node)
+	go m.followResponderKey(m.Daemon.Stopping(), m.first, m.Node)
 	go func() {
-		if err := m.Node.Failure(own.stopping); err != nil {
-			m.fail(err)
+		if err := m.Node.Failure(m.Daemon.Stopping()); err != nil {
+			m.Daemon.Fail(err)
 		}
 	}()
 	return nil
@@ -250,16 +258,9 @@ func rowNow(ctx context.Context, n *node.Node, name string) (*ledger.Member, err
 	return nil, nil
 }
 
-// fail reports a fatal error on m.Done. Only the first error is kept.
-func (m *Member) fail(err error) {
-	select {
-	case m.Done <- err:
-	default:
-	}
-}
-
 // Stop stops accepting requests, waits for those in progress, and then closes the nodes.
 func (m *Member) Stop() error {
+	m.Daemon.Fail(nil) // wakes a caller that waits for the member to end
 	err := m.Listeners.stop()
 	if m.further != nil {
 		err = errors.Join(err, m.further.close())

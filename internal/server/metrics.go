@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/share"
@@ -127,16 +126,16 @@ func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prome
 	counted(ch, m.submits, map[string]*atomic.Uint64{"accepted": &s.Accepted, "refused": &s.Refused, "busy": &s.Busy, "late": &s.Late}, c.Name)
 }
 
-// responderMetrics exports the OCSP counters of an address and the remaining lifetime of its responder certificates.
+// responderMetrics exports the OCSP counters of all addresses and the remaining lifetime of their responder certificates.
 type responderMetrics struct {
-	answers  *responder // nil while no channel is running at the address
-	now      func() time.Time
-	ends     *prometheus.Desc
-	answered *prometheus.Desc
+	responders func() []*responder // they share their counters
+	now        func() time.Time
+	ends       *prometheus.Desc
+	answered   *prometheus.Desc
 }
 
-func newResponderMetrics(answers *responder, now func() time.Time) *responderMetrics {
-	return &responderMetrics{answers, now,
+func newResponderMetrics(responders func() []*responder, now func() time.Time) *responderMetrics {
+	return &responderMetrics{responders, now,
 		prometheus.NewDesc("quorate_responder_certificate_seconds", "Seconds until the OCSP responder certificate for a CA expires.", []string{"ca"}, nil),
 		prometheus.NewDesc("quorate_ocsp_answers_total", "OCSP answers, by outcome.", []string{"outcome"}, nil)}
 }
@@ -149,13 +148,22 @@ func (m *responderMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *responderMetrics) Collect(ch chan<- prometheus.Metric) {
-	if m.answers == nil {
+	responders := m.responders()
+	if len(responders) == 0 {
 		return
 	}
-	for ca, end := range m.answers.expiries() {
+	earliest := map[string]time.Time{}
+	for _, r := range responders {
+		for ca, end := range r.expiries() {
+			if other, ok := earliest[ca]; !ok || end.Before(other) {
+				earliest[ca] = end
+			}
+		}
+	}
+	for ca, end := range earliest {
 		ch <- prometheus.MustNewConstMetric(m.ends, prometheus.GaugeValue, end.Sub(m.now()).Seconds(), ca)
 	}
-	a := m.answers.answered
+	a := responders[0].answered
 	counted(ch, m.answered, map[string]*atomic.Uint64{"good": &a.Good, "revoked": &a.Revoked, "unknown": &a.Unknown, "tryLater": &a.TryLater,
 		"unauthorized": &a.Unauthorized, "malformed": &a.Malformed, "failed": &a.Failed})
 }
@@ -167,24 +175,14 @@ func counted(ch chan<- prometheus.Metric, d *prometheus.Desc, by map[string]*ato
 	}
 }
 
-// maxScrapes limits concurrent scrapes, each of which queries all nodes. One client may have a quarter of them.
-const maxScrapes = 16
-
-// collectors returns the metrics of an address. answers is nil while no channel is running there.
-func collectors(channels func() []*Channel, answers *responder, now func() time.Time) []prometheus.Collector {
-	return []prometheus.Collector{newHealthMetrics(channels, now), newResponderMetrics(answers, now)}
+// collectors returns the metrics of a member.
+func collectors(channels func() []*Channel, responders func() []*responder, now func() time.Time) []prometheus.Collector {
+	return []prometheus.Collector{newHealthMetrics(channels, now), newResponderMetrics(responders, now)}
 }
 
-// metrics serves the Prometheus text format.
-func metrics(channels func() []*Channel, answers *responder, now func() time.Time, proxied bool) http.Handler {
-	r := prometheus.NewRegistry()
-	r.MustRegister(collectors(channels, answers, now)...)
-	return limitConcurrency(maxScrapes, proxied, promhttp.HandlerFor(r, promhttp.HandlerOpts{}))
-}
-
-// limitConcurrency limits a handler to total concurrent requests. Unless proxied is set, one client may have a quarter of them.
-func limitConcurrency(total int, proxied bool, page http.Handler) http.Handler {
-	places := share.NewDividedSlots(total, 4, proxied)
+// limitConcurrency limits a handler to total concurrent requests. One client may have a quarter of them.
+func limitConcurrency(total int, page http.Handler) http.Handler {
+	places := share.NewDividedSlots(total, 4)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		leave, err := problem.Admit(places, w, req)
 		if no, refused := errors.AsType[*reason.Error](err); refused {

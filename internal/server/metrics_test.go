@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
@@ -58,68 +59,47 @@ func metricsServed(t *testing.T) map[string]bool {
 	return served
 }
 
-// TestScrapesShared: who scrapes, or probes, without end has a quarter of the places, and others are answered meanwhile. Behind a proxy that bounds its clients one
-// address may have all. There are more places for probes: a load balancer that is refused takes the member for broken.
-func TestScrapesShared(t *testing.T) {
-	scraped := func(channels func() []*Channel, proxied bool) http.Handler {
-		return metrics(channels, nil, time.Now, proxied)
-	}
-	t.Run("metrics", func(t *testing.T) { shared(t, scraped, 16, http.StatusOK) })
-	t.Run("healthz", func(t *testing.T) { shared(t, health, 256, http.StatusNotFound) }) // of no channel
+// metricsOf serves the metrics of one responder.
+func metricsOf(r *responder, now func() time.Time) http.Handler {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(newResponderMetrics(func() []*responder { return []*responder{r} }, now))
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 }
 
-func shared(t *testing.T, page func(channels func() []*Channel, proxied bool) http.Handler, total, answer int) {
-	type asks struct { // until it is refused
-		from            string
-		places, refused int
+// TestProbesShared checks that a client whose probes hang gets a quarter of the slots, and that others get the rest.
+func TestProbesShared(t *testing.T) {
+	begun, end, statuses := make(chan struct{}), make(chan struct{}), make(chan int, maxProbes)
+	defer close(end)
+	h := health(func() []*Channel {
+		begun <- struct{}{}
+		<-end
+		return nil
+	})
+	// probe returns 0 if the probe is in progress.
+	probe := func(from string) (status int) {
+		go func() {
+			req, w := httptest.NewRequest("GET", HealthPrefix, nil), httptest.NewRecorder()
+			req.RemoteAddr = from
+			h.ServeHTTP(w, req)
+			statuses <- w.Code
+		}()
+		select {
+		case <-begun:
+		case status = <-statuses:
+		}
+		return status
 	}
-	for proxied, all := range map[bool][]asks{
-		false: {{"192.0.2.1:1000", total / 4, 429}, {"192.0.2.2:1000", total / 4, 429}, {"[2001:db8::1]:1", total / 4, 429}, {"[2001:db8:1::1]:1", total / 4, 429},
-			{"192.0.2.3:1000", 0, 503}},
-		true: {{"192.0.2.1:1000", total, 429}, {"192.0.2.2:1000", 0, 503}},
-	} {
-		begun, end := make(chan struct{}), make(chan struct{})
-		h := page(func() []*Channel {
-			begun <- struct{}{}
-			<-end
-			return nil
-		}, proxied)
-		codes := make(chan int)
-		scrape := func(from string) (refused int) { // 0: it is under way
-			go func() {
-				req, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
-				req.RemoteAddr = from
-				h.ServeHTTP(w, req)
-				codes <- w.Code
-			}()
-			select {
-			case <-begun:
-				return 0
-			case code := <-codes:
-				return code
-			}
+	for _, c := range []struct {
+		from          string
+		slots, status int
+	}{{"192.0.2.1:1", maxProbes / 4, 429}, {"192.0.2.2:1", maxProbes / 4, 429}, {"[2001:db8::1]:1", maxProbes / 4, 429},
+		{"[2001:db8:1::1]:1", maxProbes / 4, 429}, {"192.0.2.3:1", 0, 503}} {
+		slots, status := 0, probe(c.from)
+		for ; status == 0 && slots < maxProbes; status = probe(c.from) {
+			slots++
 		}
-		under := 0
-		for _, x := range all {
-			places, code := 0, scrape(x.from)
-			for ; code == 0 && places < total; code = scrape(x.from) {
-				places++
-			}
-			if places != x.places || code != x.refused {
-				t.Errorf("proxied %v: %s has %d places, then %d; want %d, %d", proxied, x.from, places, code, x.places, x.refused)
-			}
-			under += places
+		if slots != c.slots || status != c.status {
+			t.Errorf("%s got %d slots and then %d; want %d and %d", c.from, slots, status, c.slots, c.status)
 		}
-		close(end)
-		for range under {
-			if code := <-codes; code != answer {
-				t.Errorf("who had a place was answered %d", code)
-			}
-		}
-		if code := scrape(all[0].from); code != 0 {
-			t.Errorf("when all have left: %d", code)
-			continue
-		}
-		<-codes
 	}
 }

@@ -35,17 +35,17 @@ func (rs routes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	problem.Write(w, reason.New(reason.NotFound, ""))
 }
 
-// HealthPrefix is the path of the health check.
-const HealthPrefix = "/healthz"
+// HealthPrefix is the path of the readiness check, whose body is the health report.
+const HealthPrefix = "/readyz"
 
 // maxProbes limits concurrent health checks. One client may have a quarter of them. The limit is generous, because a
 // load balancer treats a refusal as a failure, and many load balancers may share one address.
 const maxProbes = 256
 
-// health serves /healthz. It answers 200 if the first channel is healthy and 503 otherwise, with a [wire.HealthPage] as the
-// body. /healthz/CHANNEL does the same for one channel.
-func health(channels func() []*Channel, proxied bool) http.Handler {
-	return limitConcurrency(maxProbes, proxied, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// health serves /readyz. It answers 200 if the first channel is healthy and 503 otherwise, with a [wire.HealthPage] as the
+// body. /readyz/CHANNEL does the same for one channel.
+func health(channels func() []*Channel) http.Handler {
+	return limitConcurrency(maxProbes, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var page wire.HealthPage
 		name, one := strings.CutPrefix(r.URL.Path, HealthPrefix+"/")
 		found := false
@@ -70,12 +70,15 @@ func health(channels func() []*Channel, proxied bool) http.Handler {
 			}
 			page.Channels[c.Name] = h
 		}
+		if !found && !one { // The address has only just opened.
+			problem.Write(w, reason.New(reason.Starting, ""))
+			return
+		}
 		if !found {
 			problem.Write(w, reason.New(reason.UnknownChannel, "%q", name))
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set("Cache-Control", "no-store")
 		if !page.OK {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}

@@ -1,6 +1,6 @@
-// Package share limits concurrent requests and connections, in total and per client. A client is an IPv4 address or an
-// IPv6 /56 network, because one subscriber usually has several /64 networks (RFC 6177). Behind a proxy, all clients
-// have the proxy's address.
+// Package share limits concurrent requests and handshakes, in total and per client. A client is an IPv4 address or an
+// IPv6 /56 network, because one subscriber usually has several /64 networks (RFC 6177). Behind a trusted proxy, package
+// daemon supplies the client's real address.
 //
 // When all slots are in use, clients that hold fewer slots have priority. They can wait for a free slot, and a
 // long-running request can be evicted for them. This prevents a few slow or very busy clients from holding every slot.
@@ -10,7 +10,6 @@ package share
 import (
 	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -67,14 +66,8 @@ func NewSlots(total, each int) *Slots {
 	return &Slots{total: total, each: each, by: map[string][]*slot{}}
 }
 
-// NewDividedSlots returns a pool of total slots, of which one client may hold total/parts. If proxied is set, one address may
-// hold all of them, and the proxy must enforce per-client limits.
-func NewDividedSlots(total, parts int, proxied bool) *Slots {
-	if proxied {
-		parts = 1
-	}
-	return NewSlots(total, total/parts)
-}
+// NewDividedSlots returns a pool of total slots, of which one client may hold total/parts.
+func NewDividedSlots(total, parts int) *Slots { return NewSlots(total, total/parts) }
 
 // WithEviction configures Occupy and returns p. When all slots are in use, Occupy waits for up to wait, and may evict a
 // request that has held its slot for longer than patience. A patience of zero disables eviction.
@@ -210,38 +203,4 @@ func (p *Slots) remove(x *slot) {
 		return
 	}
 	p.by[x.client] = held
-}
-
-// Listener wraps l so that each connection holds a slot of p. It immediately closes connections that get no slot.
-func Listener(l net.Listener, p *Slots) net.Listener { return &listener{l, p} }
-
-type listener struct {
-	net.Listener
-	places *Slots
-}
-
-func (l *listener) Accept() (net.Conn, error) {
-	for {
-		c, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		leave, err := l.places.Take(Client(c.RemoteAddr().String()))
-		if err != nil {
-			_ = c.Close() // it was never used
-			continue
-		}
-		return &conn{Conn: c, leave: sync.OnceFunc(leave)}, nil
-	}
-}
-
-// conn releases its slot when it is closed.
-type conn struct {
-	net.Conn
-	leave func()
-}
-
-func (c *conn) Close() error {
-	defer c.leave()
-	return c.Conn.Close()
 }

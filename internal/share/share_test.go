@@ -3,8 +3,6 @@ package share
 import (
 	"context"
 	"errors"
-	"io"
-	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -111,49 +109,6 @@ func TestShared(t *testing.T) {
 			t.Errorf("%d places are taken by %d clients, and %d were given away and not left", p.taken, len(p.by), p.evicting)
 		}
 	})
-}
-
-// TestListener: who has its share is closed at once, whoever else is served, and a place that was left is had again.
-func TestListener(t *testing.T) {
-	inner, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := Listener(inner, NewSlots(10, 1))
-	defer l.Close()
-	accepted := make(chan net.Conn, 3)
-	go func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				close(accepted)
-				return
-			}
-			_, _ = c.Write([]byte{1})
-			accepted <- c
-		}
-	}()
-	served := func(from string) bool {
-		d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
-		c, err := d.Dial("tcp", inner.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
-		_, err = io.ReadFull(c, make([]byte, 1))
-		return err == nil
-	}
-	if !served("127.0.0.2") || served("127.0.0.2") || !served("127.0.0.3") {
-		t.Fatal("one place each was not kept")
-	}
-	c := <-accepted
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
-	_ = c.Close() // a second time gives nothing back
-	if !served("127.0.0.2") || served("127.0.0.2") {
-		t.Fatal("the place that was left was not given away once")
-	}
 }
 
 // TestBucket: it begins full, fills as time passes, never beyond its size, and a clock that is set back gives nothing.

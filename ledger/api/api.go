@@ -70,7 +70,7 @@ func New(cfg Config) http.Handler {
 		cfg.Now = time.Now
 	}
 	if cfg.Capacity == nil {
-		cfg.Capacity = NewCapacity(0, false)
+		cfg.Capacity = NewCapacity(0)
 	}
 	if cfg.Submissions == nil {
 		cfg.Submissions = new(Submissions)

@@ -47,17 +47,11 @@ const snapshotWait = time.Minute
 
 // NewCapacity returns a Capacity with all slots free. The followers argument limits the concurrent change feed requests
 // per client address, and 0 means 64.
-//
-// Behind a proxy, all clients share one address. Setting proxied turns the per-address limits off. Set it only if the
-// proxy enforces its own limits, because otherwise one client can take every slot.
-func NewCapacity(followers int, proxied bool) *Capacity {
+func NewCapacity(followers int) *Capacity {
 	if followers == 0 {
 		followers = 64
 	}
-	if proxied {
-		followers = MaxFollowers
-	}
-	of := func(total int) *share.Slots { return share.NewDividedSlots(total, 4, proxied) }
+	of := func(total int) *share.Slots { return share.NewDividedSlots(total, 4) }
 	return &Capacity{
 		bodies: of(maxBodies).WithEviction(evictAfter, slotWait), urgent: of(maxUrgent), dryRuns: of(maxDryRuns).WithEviction(evictAfter, slotWait),
 		batches: of(maxBatches).WithEviction(evictAfter, slotWait), pages: of(maxPages).WithEviction(evictAfter, slotWait),

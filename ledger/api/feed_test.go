@@ -305,7 +305,7 @@ func TestSlowFollower(t *testing.T) {
 	testtier.Soak(t)
 	s := serve(t, 300)
 	network, gone := newPipes(), make(chan net.Conn, 1)
-	web := s.again(t, api.Config{Slow: time.Second, Capacity: api.NewCapacity(1, false)}, func(h *httptest.Server) {
+	web := s.again(t, api.Config{Slow: time.Second, Capacity: api.NewCapacity(1)}, func(h *httptest.Server) {
 		h.Listener = network
 		h.Config.ConnState = func(c net.Conn, state http.ConnState) {
 			if state == http.StateClosed {
@@ -418,7 +418,7 @@ func TestManyFollowers(t *testing.T) {
 	testtier.Soak(t)
 	s := serve(t, 300)
 	reader := &counting{Reader: s.node, broken: true}
-	h := api.New(api.Config{Channel: "main", Reader: reader, Submit: s.node, Capacity: api.NewCapacity(300, false), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	h := api.New(api.Config{Channel: "main", Reader: reader, Submit: s.node, Capacity: api.NewCapacity(300), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 	ask := func() int {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/main/events?from=0", nil))

@@ -75,7 +75,7 @@ func FuzzBodies(f *testing.F) {
 	for _, s := range []string{`{"leaves":[1,2]}`, `{"leaves":[1,1]}`, `{"leaves":[-1]} x`, `{"certificates":[{` + name + `}]}`, `{"certificates":[{` + name + `},{` + name + `}]}`, `[]`} {
 		f.Add([]byte(s))
 	}
-	a := &api{slots: NewCapacity(0, false)}
+	a := &api{slots: NewCapacity(0)}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		refused := func(err error) bool {
 			code, ok := reason.CodeOf(err)

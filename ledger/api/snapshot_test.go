@@ -98,7 +98,7 @@ func (e epochs) Snapshot(_ context.Context, begin func(int64) io.Writer) error {
 
 // withEpochs is a node of two channels, main and other.
 func withEpochs(snapshot func(begin func(int64) io.Writer) error) http.Handler {
-	mux, capacity := http.NewServeMux(), api.NewCapacity(0, false)
+	mux, capacity := http.NewServeMux(), api.NewCapacity(0)
 	for _, channel := range []string{"main", "other"} {
 		mux.Handle("/v1/"+channel+"/", api.New(api.Config{Channel: channel, Capacity: capacity, Epochs: epochs{snapshot: snapshot}, Logger: slog.New(slog.DiscardHandler)}))
 	}

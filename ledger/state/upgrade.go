@@ -19,7 +19,7 @@ const (
 	StageDecided              // it is approved and waits for its activation delay
 )
 
-// String returns the name that /healthz uses for the stage.
+// String returns the name that /readyz uses for the stage.
 func (s Stage) String() string { return [...]string{"in-force", "proposed", "decided"}[s] }
 
 // Upgrade returns the newest protocol version that is active, approved or proposed. Nodes whose build does not know

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"os"
 	"path/filepath"
 
@@ -22,7 +21,7 @@ import (
 func newUp() *cobra.Command {
 	var dir, listen, genesis string
 	var members int
-	var noServices bool
+	var noServices, monitor bool
 	cmd := &cobra.Command{
 		Use:   "up --dir DIR [--members 4] [--listen 127.0.0.1:8440] [--genesis FILE] [--no-services]",
 		Short: "Run a consortium on this machine until Ctrl-C",
@@ -61,6 +60,7 @@ removed when the command stops. The last line, "console URL", is the address of 
 			if err != nil {
 				return err
 			}
+			c.Monitor = monitor
 			running, err := c.Start(cmd.Context(), listen)
 			if err != nil {
 				return err
@@ -83,6 +83,7 @@ removed when the command stops. The last line, "console URL", is the address of 
 	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "address of the first member; the others use the following ports")
 	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file, see docs/guides/member/genesis.md (default: built in)")
 	cmd.Flags().BoolVar(&noServices, "no-services", false, "run only the members, without the operators' services")
+	cmd.Flags().BoolVar(&monitor, "monitor", false, "serve each member's /metrics on a free port, which its ready line names")
 	return cmd
 }
 
@@ -90,7 +91,11 @@ removed when the command stops. The last line, "console URL", is the address of 
 func serve(cmd *cobra.Command, dir string, running []*server.Member) error {
 	ends := make(chan ended, len(running))
 	for _, m := range running {
-		fmt.Fprintf(cmd.OutOrStdout(), "ready %s member %s policy %s\n", m.URL, m.Name, filepath.Join(dir, bootstrap.PolicyName))
+		line := fmt.Sprintf("ready %s member %s policy %s", m.URL, m.Name, filepath.Join(dir, bootstrap.PolicyName))
+		if at := m.Daemon.MonitorAddr; at != nil {
+			line += " monitor http://" + at.String()
+		}
+		fmt.Fprintln(cmd.OutOrStdout(), line)
 		go func() { ends <- endOf(m) }()
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "console %s/\n", running[0].URL)
@@ -117,8 +122,8 @@ func serve(cmd *cobra.Command, dir string, running []*server.Member) error {
 type ended struct{ err error }
 
 func endOf(m *server.Member) ended {
-	err := <-m.Done
-	if err == nil || errors.Is(err, node.ErrRemoved) || errors.Is(err, http.ErrServerClosed) {
+	err := <-m.Daemon.Failed()
+	if err == nil || errors.Is(err, node.ErrRemoved) {
 		return ended{}
 	}
 	return ended{fmt.Errorf("member %s: %w", m.Name, err)}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strings"
 
@@ -22,7 +21,6 @@ import (
 const configHelp = "the node's configuration file, see docs/guides/member/node.md"
 
 func newNode() *cobra.Command {
-	var config string
 	var initialise bool
 	cmd := &cobra.Command{
 		Use:   "node --config FILE [--init]",
@@ -35,28 +33,22 @@ The data directory must exist. Create it once with --init or quorate init, or wi
 Never run two nodes for one member. Exit code 2 means that the configuration or the data directory is unusable, so a
 restart will not help.`,
 		Example: "  quorate node --config /etc/quorate/node.json",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := readConfig(config)
-			if err != nil {
-				return err
-			}
-			if initialise {
-				if entries, _ := os.ReadDir(c.Data); len(entries) > 0 {
-					return input.Usage(fmt.Errorf("%s already exists; start the node without --init", c.Data))
-				}
-				if err := initData(cmd.OutOrStdout(), c, false); err != nil {
-					return err
-				}
-			}
-			cfg, err := c.MemberConfig()
-			if err != nil {
-				return err
-			}
-			return runMember(cmd.Context(), cfg, cmd.OutOrStdout())
-		},
 	}
-	cmd.Flags().StringVar(&config, "config", "", configHelp)
+	cli.RunDaemon(cmd, server.ReadConfig, func(cmd *cobra.Command, c *server.Config) error {
+		if initialise {
+			if entries, _ := os.ReadDir(c.Data); len(entries) > 0 {
+				return input.Usage(fmt.Errorf("%s already exists; start the node without --init", c.Data))
+			}
+			if err := initData(cmd.OutOrStdout(), c, false); err != nil {
+				return err
+			}
+		}
+		cfg, err := c.MemberConfig()
+		if err != nil {
+			return err
+		}
+		return runMember(cmd.Context(), cfg, cmd.OutOrStdout())
+	})
 	cmd.Flags().BoolVar(&initialise, "init", false, "run quorate init first; only for a member's very first start")
 	return cmd
 }
@@ -132,10 +124,7 @@ func runMember(ctx context.Context, cfg server.MemberConfig, out io.Writer) erro
 	select {
 	case <-ctx.Done():
 		return m.Stop()
-	case err := <-m.Done:
-		if errors.Is(err, http.ErrServerClosed) {
-			err = nil
-		}
+	case err := <-m.Daemon.Failed():
 		return errors.Join(server.ExplainOpen(err), m.Stop())
 	}
 }
