@@ -77,6 +77,9 @@ func (f *Follower) Close() error { return f.ledger.Close() }
 // View returns the newest view.
 func (f *Follower) View() *View { return f.current.Load() }
 
+// Err returns why the last attempt to follow the log failed, or nil. It is safe for concurrent use.
+func (f *Follower) Err() error { return f.ledger.Err() }
+
 // Update reads the log to its end once.
 func (f *Follower) Update(ctx context.Context) error {
 	return errors.Join(f.ledger.Sync(ctx), f.refresh())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/responders"
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/service/component"
 )
 
@@ -35,11 +36,12 @@ const (
 type ocspRelay struct {
 	nodes  []string
 	client *http.Client
-	last   atomic.Int64 // index of the node that answered last
+	state  *failover.Nodes
 }
 
 func (ca *issuingCA) mountOCSP(_ context.Context, env *component.Env) error {
-	relay := &ocspRelay{nodes: ca.cfg.Ledger.Nodes, client: newNodeClient(relayTimeout)}
+	relay := &ocspRelay{nodes: ca.cfg.Ledger.Nodes, state: failover.New(len(ca.cfg.Ledger.Nodes), 0),
+		client: newNodeClient(relayTimeout)}
 	env.OnClose(func() error { relay.client.CloseIdleConnections(); return nil })
 	env.HTTP.Handle(ocspPath, relay)
 	env.HTTP.Handle(ocspPath+"/", relay)
@@ -67,11 +69,11 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	answer := xocsp.TryLaterErrorResponse
-	first := int(o.last.Load())
-	for i := range o.nodes {
-		at := (first + i) % len(o.nodes)
-		header, got, err := o.ask(r, o.nodes[at], body)
-		if err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse) {
+	for a := range failover.Ask(r.Context(), o.state, 0, func(ctx context.Context, node int) (relayed, error) {
+		return o.ask(r.WithContext(ctx), o.nodes[node], body)
+	}) {
+		header, got := a.Value.header, a.Value.body
+		if a.Err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse) {
 			continue
 		}
 		if answer = got; bytes.Equal(got, xocsp.UnauthorizedErrorResponse) {
@@ -82,32 +84,38 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set(name, value)
 			}
 		}
-		o.last.Store(int64(at))
+		o.state.Prefer(a.Node)
 		break
 	}
 	_, _ = w.Write(answer) // The client may be gone.
 }
 
-func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (http.Header, []byte, error) {
+// relayed is a node's OCSP response.
+type relayed struct {
+	header http.Header
+	body   []byte
+}
+
+func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (relayed, error) {
 	path := ocspPath
 	if r.Method == http.MethodGet {
 		path = r.URL.EscapedPath()
 	}
 	req, err := http.NewRequestWithContext(r.Context(), r.Method, strings.TrimSuffix(node, "/")+path, bytes.NewReader(body))
 	if err != nil {
-		return nil, nil, err
+		return relayed{}, err
 	}
 	req.Header.Set("Content-Type", "application/ocsp-request")
 	resp, err := o.client.Do(req)
 	if err != nil {
-		return nil, nil, err
+		return relayed{}, err
 	}
 	defer resp.Body.Close()
 	if resp.Header.Get("Content-Type") != "application/ocsp-response" {
-		return nil, nil, errors.New(resp.Status)
+		return relayed{}, errors.New(resp.Status)
 	}
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxOCSPResponse))
-	return resp.Header, answer, err
+	return relayed{resp.Header, answer}, err
 }
 
 // mountResponders keeps the nodes supplied with delegated OCSP responder certificates.

@@ -140,7 +140,6 @@ func LedgerClient(nodes []string, policyFile string, via *http.Client, now func(
 		return nil, err
 	}
 	channel := path.Base(path.Dir(policy.Origin)) // An origin is CONSORTIUM/CHANNEL/NUMBER.
-	// Patience is short, so that a read moves on from a node that hangs before the client's request times out.
 	return client.New(client.Config{Nodes: slices.Clone(nodes), Channel: channel, Policy: policy,
-		HTTP: via, Now: now, Patience: 1500 * time.Millisecond, MaxAge: time.Minute})
+		HTTP: via, Now: now, MaxAge: time.Minute})
 }

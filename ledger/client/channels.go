@@ -2,13 +2,11 @@ package client
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -41,52 +39,32 @@ type ChannelInfo struct {
 
 // Channels returns the additional channels, sorted by name. The client must be for the main channel. It merges the
 // answers of all nodes, because a single node could omit a channel, but it cannot verify that the list is complete.
-// After the first answer, it waits up to Config.Patience for the others.
+// It leaves out a node that is much slower than the others.
 func (c *Client) Channels(ctx context.Context) ([]ChannelInfo, error) {
 	nodes, err := c.PerNode()
 	if err != nil {
 		return nil, err
 	}
-	type answer struct {
-		all []ChannelInfo
-		err error
-	}
-	answers := make(chan answer, len(nodes))
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // abandon the requests that are still running
-	for _, one := range nodes {
-		wg.Go(func() {
-			all, err := one.channels(ctx)
-			answers <- answer{all, err}
-		})
-	}
-	known := map[string]ChannelInfo{}
-	var first error
-	var enough <-chan time.Time
-	for range nodes {
-		select {
-		case a := <-answers:
-			switch {
-			case a.err == nil && enough == nil:
-				enough = time.After(c.cfg.Patience)
-			// A rejection is more informative than no answer.
-			case a.err != nil && (first == nil || errors.Is(first, ErrNoNode)):
-				first = a.err
-			}
-			for _, s := range a.all {
-				if !known[s.Name].Proved {
-					known[s.Name] = s
-				}
-			}
+	var known map[string]ChannelInfo // nil until a node has answered
+	var failure error
+	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) ([]ChannelInfo, error) {
+		return nodes[node].channels(ctx)
+	}) {
+		if a.Err != nil {
+			failure = moreInformative(failure, a.Err)
 			continue
-		case <-enough:
 		}
-		break
+		if known == nil {
+			known = map[string]ChannelInfo{}
+		}
+		for _, s := range a.Value {
+			if !known[s.Name].Proved {
+				known[s.Name] = s
+			}
+		}
 	}
-	if enough == nil {
-		return nil, first
+	if known == nil {
+		return nil, failure
 	}
 	return slices.SortedFunc(maps.Values(known), func(a, b ChannelInfo) int { return strings.Compare(a.Name, b.Name) }), nil
 }
@@ -184,7 +162,7 @@ func (c *Client) of(name string, f *verify.Further) (*Client, error) {
 	}
 	out, err := New(cfg)
 	if err == nil {
-		out.last.Store(c.last.Load()) // start with the same node, to avoid those that failed
+		out.nodes.Prefer(c.nodes.First()) // start with the same node, to avoid those that failed
 	}
 	return out, err
 }

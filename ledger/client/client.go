@@ -13,8 +13,8 @@
 //
 // # Failover and errors
 //
-// The client tries the next node if one is unreachable, busy or behind. Verifying methods also do so if a proof is
-// invalid. [ErrNoNode] means that no node answered. Rejections and failed verifications carry a reason code, such as
+// The client tries the next node if one is unreachable, silent, busy or behind. Verifying methods also do so if a proof
+// is invalid or old. [ErrNoNode] means that no node answered. Rejections and failed verifications carry a reason code, such as
 // reason.AnswerNotTrusted for a response that is malformed or contradicts its proof.
 package client
 
@@ -25,7 +25,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"net/http"
 	"net/url"
@@ -34,7 +33,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -52,13 +51,12 @@ type Config struct {
 	Policy  *tlog.Policy     // trust policy, required for verifying methods; must not be expired
 	Now     func() time.Time // default time.Now; used for expiry and the age of proofs
 	HTTP    *http.Client     // default: a client with a timeout of 60 s
-	// Patience is how long a read waits for one node before it tries the next. If no node answers in that time, the
-	// client tries them again with only the HTTP timeout. The default is 5 s.
+	// Patience is how long a read waits for one node before it also asks the next. The default is 400 ms.
 	Patience time.Duration
 	Wait     time.Duration // how long to retry while the ledger is busy or slow; default 5 min
-	// MaxAge is the age from which a status proof or checkpoint makes the client ask the next node for a newer one. If
-	// all are older, the client returns the newest, so the caller must still check its age. The default, 0, accepts the
-	// first valid proof.
+	// MaxAge is the age from which a status proof or checkpoint makes the client ask the next node for a newer one. The
+	// client always does so from an age of one minute, or if it has followed the log to a clearly later time. If all are
+	// too old, it returns the newest, so the caller must still check its age.
 	MaxAge time.Duration
 }
 
@@ -67,8 +65,9 @@ type Client struct {
 	cfg Config
 	*memberState
 
-	names      sync.Map     // verified short names, by ledger.OrgID
-	last       atomic.Int64 // index of the node that answered last
+	names      sync.Map // verified short names, by ledger.OrgID
+	nodes      *failover.Nodes
+	doubts     atomic.Int64 // calls that are looking for a better answer than one that failed verification
 	maxListing int          // limit on the bytes of a paged listing
 	minSize    uint64       // minimum tree size for status and absence proofs; see Newest
 }
@@ -104,13 +103,10 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Wait == 0 {
 		cfg.Wait = 5 * time.Minute
 	}
-	if cfg.Patience == 0 {
-		cfg.Patience = 5 * time.Second
-	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	c := &Client{cfg: cfg, memberState: &memberState{}, maxListing: maxListing}
+	c := &Client{cfg: cfg, memberState: &memberState{}, maxListing: maxListing, nodes: failover.New(len(cfg.Nodes), cfg.Patience)}
 	if cfg.Policy != nil {
 		trust, err := verify.NewTrust(cfg.Policy, cfg.Now())
 		if err != nil {
@@ -119,145 +115,6 @@ func New(cfg Config) (*Client, error) {
 		c.known.Store(trust)
 	}
 	return c, nil
-}
-
-// maxAnswer limits the size of a response body. It is ample for 1,024 receipts.
-const maxAnswer = 32 << 20
-
-// do sends a request to the nodes in turn, until one succeeds or rejects it conclusively. It tries the next node after
-// a network error, a 5xx or 429 status, or "not found", because a node may be a block behind. The next request starts
-// with the node that answered, so that the client reads its own writes.
-func (c *Client) do(ctx context.Context, method, path, contentType string, body []byte) ([]byte, error) {
-	return c.ask(ctx, method, path, contentType, body, func([]byte) error { return nil })
-}
-
-// ask is like do, but also tries the next node if a response fails check.
-func (c *Client) ask(ctx context.Context, method, path, contentType string, body []byte, check func([]byte) error) (data []byte, err error) {
-	slow := false // a node exceeded Config.Patience
-	round := func(patience time.Duration) error {
-		return c.each(func(node string) (refused bool, err error) {
-			own := ctx
-			if patience > 0 {
-				var cancel context.CancelFunc
-				own, cancel = context.WithTimeout(ctx, patience)
-				defer cancel()
-			}
-			req, err := http.NewRequestWithContext(own, method, node+path, bytes.NewReader(body))
-			if err != nil {
-				return true, err
-			}
-			if contentType != "" {
-				req.Header.Set("Content-Type", contentType)
-			}
-			if data, err = c.send(req); err != nil {
-				slow = slow || own.Err() != nil && ctx.Err() == nil
-				return true, err
-			}
-			return false, check(data)
-		})
-	}
-	submits := path == c.v1("/transactions") || path == c.v1("/evidence") // these requests block until the result is final
-	if !submits && len(c.cfg.Nodes) > 1 {
-		err := round(c.cfg.Patience)
-		if _, halted := errors.AsType[Halt](err); err == nil || !slow || halted || conclusive(err) {
-			return data, err
-		}
-	}
-	err = round(0)
-	return data, err
-}
-
-// each calls ask for the nodes in turn, starting with the last that answered. The callback sets refused if the request
-// itself failed, and clears it if the client rejected the response.
-func (c *Client) each(ask func(node string) (refused bool, err error)) error {
-	var last error
-	first, n := int(c.last.Load()), len(c.cfg.Nodes)
-	for i := range n {
-		at := (first + i) % n
-		refused, err := ask(c.cfg.Nodes[at])
-		if err == nil {
-			c.last.Store(int64(at))
-			return nil
-		}
-		if halt, ok := errors.AsType[Halt](err); ok {
-			return halt
-		}
-		// Stop only if every node would give the same rejection.
-		if refused && conclusive(err) {
-			return err
-		}
-		if last == nil || errorRank(err) >= errorRank(last) {
-			last = err
-		}
-	}
-	if _, ok := reason.CodeOf(last); ok {
-		return last
-	}
-	return fmt.Errorf("%w: %w", ErrNoNode, last)
-}
-
-// errorRank ranks inconclusive errors, so that the most informative one is returned. From highest to lowest they are:
-// not found or pending, busy, any other reason code, no response, and an unknown channel.
-func errorRank(err error) int {
-	switch code, ok := reason.CodeOf(err); {
-	case !ok:
-		return 1
-	case code == reason.UnknownChannel:
-		return 0
-	case code == reason.NotFound, code == reason.Held:
-		return 4
-	case code == reason.Busy, code == reason.RateLimited, code == reason.Timeout:
-		return 3
-	}
-	return 2
-}
-
-// conclusive reports whether an error is a conclusive rejection, which any other node would give too.
-func conclusive(err error) bool {
-	code, ok := reason.CodeOf(err)
-	if !ok || code == reason.NotFound || code == reason.UnknownChannel || code == reason.Held {
-		return false
-	}
-	status := problem.Status(code)
-	return status < 500 && status != http.StatusTooManyRequests
-}
-
-func (c *Client) send(req *http.Request) ([]byte, error) {
-	resp, err := c.cfg.HTTP.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, problem.Read(resp)
-	}
-	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
-	if err == nil && len(data) > maxAnswer {
-		err = errors.New("the answer is too large")
-	}
-	return data, err
-}
-
-// translate wraps a node's error with the matching sentinel error, if there is one.
-func translate(err error) error {
-	switch code, _ := reason.CodeOf(err); code {
-	case reason.NotFound:
-		return fmt.Errorf("%w: %w", ledger.ErrNotFound, err)
-	case reason.Busy, reason.RateLimited:
-		return fmt.Errorf("%w: %w", ledger.ErrBusy, err)
-	case reason.Held:
-		return fmt.Errorf("%w: %w", ledger.ErrHeld, err)
-	case reason.Stopping:
-		return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
-	case reason.Starting: // the node cannot answer yet
-		return fmt.Errorf("%w: %w", ErrNoNode, err)
-	}
-	return err
-}
-
-func (c *Client) get(ctx context.Context, path string) ([]byte, error) {
-	data, err := c.do(ctx, http.MethodGet, path, "", nil)
-	return data, translate(err)
 }
 
 func (c *Client) v1(format string, args ...any) string {
@@ -373,7 +230,7 @@ const tileWait = 20 * time.Second
 // Submit sends an encoded [ledger.Submission] and waits until it is final. The result is unverified; see
 // [Client.Transact].
 func (c *Client) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
-	raw, err := c.do(ctx, http.MethodPost, c.v1("/transactions"), "application/cbor", submission)
+	raw, err := c.post(ctx, c.v1("/transactions"), submission)
 	if err != nil {
 		return ledger.Result{}, translate(err)
 	}

@@ -191,3 +191,21 @@ func TestChannelsOfSlowNode(t *testing.T) {
 		t.Errorf("a dead node and one that refuses: %v", err)
 	}
 }
+
+// TestSubmitPassesSilentNode checks that a submission, which may take long, is not sent to a node that answers nothing.
+func TestSubmitPassesSilentNode(t *testing.T) {
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			t.Error("the silent node received the submission")
+		}
+		<-r.Context().Done()
+	}))
+	t.Cleanup(silent.Close)
+	c, err := client.New(client.Config{Nodes: []string{silent.URL, newAnswers(t, reason.Malformed).URL}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Submit(t.Context(), nil); codeOf(err) != reason.Malformed {
+		t.Errorf("got %v, want the second node's answer", err)
+	}
+}

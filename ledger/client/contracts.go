@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -26,7 +27,7 @@ func (c *Client) contractPath(name, route string, values url.Values) string {
 
 func getJSON[T any](ctx context.Context, c *Client, path string) (*T, error) {
 	var raw []byte
-	err := c.retryBusy(ctx, c.cfg.Patience, func() (err error) {
+	err := c.retryBusy(ctx, failover.Long, func() (err error) {
 		raw, err = c.get(ctx, path)
 		return err
 	})
@@ -72,7 +73,7 @@ func (c *Client) Query(ctx context.Context, name, query string, arguments map[st
 		values.Set("page.limit", strconv.Itoa(page.Limit))
 	}
 	var raw []byte
-	err = c.retryBusy(ctx, c.cfg.Patience, func() error {
+	err = c.retryBusy(ctx, failover.Long, func() error {
 		raw, err = c.do(ctx, http.MethodPost, c.contractPath(name, "/queries/"+url.PathEscape(query), values), "application/cbor", encoded)
 		return translate(err)
 	})

@@ -14,18 +14,24 @@ import (
 // conclusive. A dishonest node therefore costs only time. If every node fails, it returns the first result.
 // Submitting the same bytes to several nodes is safe.
 func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
-	at := c.last.Load() // concurrent calls may change c.last
+	at := c.nodes.First() // concurrent calls may change it
 	first, err := ask()
 	if err == nil {
 		return first, nil
 	}
-	asked := 1
+	asked, doubting := 1, false
 	for last := err; ; {
 		if _, over := errors.AsType[retriesExhausted](last); over || asked == len(c.cfg.Nodes) || errors.Is(last, ErrNoNode) || errors.Is(last, ledger.ErrBusy) ||
 			errors.Is(last, context.Canceled) || errors.Is(last, context.DeadlineExceeded) {
 			break // every node was tried, or the wait has ended
 		}
-		c.last.Store((at + int64(asked)) % int64(len(c.cfg.Nodes)))
+		// A node that sends false answers quickly must not win every race against slower, honest ones.
+		if !doubting && !rejected(last) && !errors.Is(last, ledger.ErrNotFound) {
+			doubting = true
+			c.doubts.Add(1)
+			defer c.doubts.Add(-1)
+		}
+		c.nodes.Prefer(at + asked)
 		var v T
 		if v, last = ask(); last == nil {
 			return v, nil
@@ -35,26 +41,24 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 	return first, err
 }
 
-// NextNode makes the client start with the next node. Use it if the current node answers correctly but too slowly.
-func (c *Client) NextNode() { c.last.Store((c.last.Load() + 1) % int64(len(c.cfg.Nodes))) }
+func (c *Client) nextNode() { c.nodes.Prefer(c.nodes.First() + 1) }
 
 // fork returns a client that starts at the same node, and chooses its nodes separately from then on.
 func (c *Client) fork() *Client {
-	out := &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize}
-	out.last.Store(c.last.Load())
-	return out
+	return &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize, nodes: c.nodes.Fork()}
 }
 
-// withFreshest is like withFailover, but also moves on if a result is older than Config.MaxAge. A partitioned or
+// withFreshest is like withFailover, but also moves on if a result is old; see Config.MaxAge. A partitioned or
 // dishonest node can serve a valid old proof forever. If all results are too old, it returns the newest.
 func withFreshest[T any](c *Client, asOf func(T) time.Time, ask func() (T, error)) (T, error) {
 	var old []T
 	v, err := withFailover(c, func() (T, error) {
 		v, err := ask()
-		if err != nil || c.cfg.MaxAge == 0 {
+		if err != nil {
 			return v, err
 		}
-		if age := c.cfg.Now().Sub(asOf(v)); age > c.cfg.MaxAge {
+		now := c.cfg.Now()
+		if age := now.Sub(asOf(v)); c.nodes.Behind(asOf(v), now) || c.cfg.MaxAge > 0 && age > c.cfg.MaxAge {
 			old, err = append(old, v), reason.New(reason.Stale, "as of %s ago", age.Round(time.Second))
 		}
 		return v, err

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"net/http"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -45,7 +44,7 @@ func (c *Client) accuse(ctx context.Context, evidence []byte) (*Finding, error) 
 	}
 	var raw []byte
 	err = c.retryBusy(ctx, c.cfg.Wait, func() error {
-		raw, err = c.do(ctx, http.MethodPost, c.v1("/evidence"), "application/cbor", evidence)
+		raw, err = c.post(ctx, c.v1("/evidence"), evidence)
 		return translate(err)
 	})
 	if code, _ := reason.CodeOf(err); code == reason.EvidenceKnown {

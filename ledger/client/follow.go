@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -46,7 +47,7 @@ func (c *Client) Follow(ctx context.Context, from uint64, root *ledger.Hash) (*F
 }
 
 // NextNode makes the follower continue at the next node. It does not affect the client's other requests.
-func (f *Follower) NextNode() { f.c.NextNode() }
+func (f *Follower) NextNode() { f.c.nextNode() }
 
 func (c *Client) follow(ctx context.Context, from uint64, root *ledger.Hash) (*Follower, error) {
 	tree, err := tlog.OpenTileTree(tiles{ctx, c}, from)
@@ -75,7 +76,7 @@ func (t tiles) ReadTile(tile tlog.Tile) ([]byte, error) { return t.c.Tile(t.ctx,
 // log is. After an error, the Follower's position is unchanged.
 func (f *Follower) Next(ctx context.Context, wait time.Duration) (*Followed, error) {
 	again := false
-	s, err := withFreshest(f.c, func(s *feedStep) time.Time { return s.AsOf }, func() (*feedStep, error) {
+	s, err := withFreshest(f.c, (*feedStep).merit, func() (*feedStep, error) {
 		if again && !f.begun { // the starting tree came from the node that just failed, so fetch it again
 			other, err := f.c.follow(ctx, f.edge.Size(), nil)
 			if err != nil {
@@ -104,10 +105,28 @@ type feedStep struct {
 	origin string
 }
 
+// merit returns the time by which a page is compared with those of other nodes. An honest node ends a page early only
+// at the end of an entry bundle, or when the page is large. Any other short page counts as older than all.
+func (s *feedStep) merit() time.Time {
+	const large = 64 << 10 // bytes of entries
+	size := 0
+	for _, e := range s.Events {
+		size += len(e.Entry)
+	}
+	if end := s.edge.Size(); end < s.Size && end%tlog.TileWidth != 0 && size < large {
+		return time.Time{}
+	}
+	return s.AsOf
+}
+
+// pageTime is how long a node may take to send a page before the next node is asked too.
+const pageTime = time.Second
+
 func (f *Follower) next(ctx context.Context, wait time.Duration, out *feedStep) error {
-	raw, err := f.c.get(ctx, f.c.v1("/events?from=%d&wait=%d", f.edge.Size(), wait/time.Second))
+	path := f.c.v1("/events?from=%d&wait=%d", f.edge.Size(), wait/time.Second)
+	raw, err := f.c.ask(ctx, request{method: http.MethodGet, path: path, takes: wait + pageTime})
 	if err != nil {
-		return err
+		return translate(err)
 	}
 	var page wire.Events
 	if err := json.Unmarshal(raw, &page); err != nil {
@@ -159,6 +178,7 @@ func (f *Follower) take(ctx context.Context, page *wire.Events, out *feedStep) e
 		out.LastBlock = tlog.Checkpoint{Origin: v.Origin, Size: lastBlock.Size(), Root: lastBlock.Root()}
 	}
 	out.edge, out.origin, out.Size, out.Log, out.AsOf = edge, v.Origin, v.Size, v.Log(), time.Unix(int64(v.Time), 0).UTC()
+	f.c.nodes.Saw(out.AsOf, f.c.cfg.Now())
 	return nil
 }
 

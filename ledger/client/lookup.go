@@ -1,16 +1,15 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
-	"time"
+	"sync/atomic"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -31,16 +30,29 @@ type LookupResult struct {
 // honest.
 func (p *LookupResult) Unknown() bool { return p.Found == nil && len(p.Absent) >= p.Needed }
 
-// addAbsence records a member's absence statement. If the member set changes during a lookup, the higher threshold
-// applies.
-func (p *LookupResult) addAbsence(member string, of *ledger.MemberSet) {
-	needed := of.Policy(0).F() + 1
-	if len(p.Absent) == 0 {
-		p.Needed = needed
-	}
-	p.Needed = max(p.Needed, needed)
-	if !slices.Contains(p.Absent, member) {
-		p.Absent = append(p.Absent, member)
+// A nodeResult is what one node showed about a certificate. One of its fields is set.
+type nodeResult struct {
+	found      *Found
+	absent     *absenceStatement
+	doubt, err error // see LookupResult
+}
+
+// add merges one node's result. If the member set changes during a lookup, the higher threshold applies.
+func (p *LookupResult) add(r *nodeResult) {
+	switch {
+	case r.doubt != nil:
+		p.Doubt = r.doubt
+	case r.absent == nil:
+		p.Found, p.Err = r.found, r.err
+	default:
+		needed := r.absent.set.Policy(0).F() + 1
+		if len(p.Absent) == 0 {
+			p.Needed = needed
+		}
+		p.Needed = max(p.Needed, needed)
+		if member := r.absent.Member.Name; !slices.Contains(p.Absent, member) {
+			p.Absent = append(p.Absent, member)
+		}
 	}
 }
 
@@ -51,8 +63,7 @@ func (p *LookupResult) addAbsence(member string, of *ledger.MemberSet) {
 // members have signed that the certificate is not published, each at an epoch for which fresh returns nil. With fewer
 // signatures, the [LookupResult] is neither found nor unknown.
 //
-// Lookup skips a node that exceeds Config.Patience, and returns to it only if the other answers are not enough. It
-// returns [ErrNoNode] if no node answered.
+// Lookup returns [ErrNoNode] if no node answered.
 func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) ([]LookupResult, error) {
 	out := make([]LookupResult, len(ders))
 	names := make([]ledger.CertificateName, len(ders))
@@ -70,47 +81,55 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 	if len(pending) == 0 {
 		return out, nil
 	}
-	answered, last := false, error(nil)
-	turns, patience := c.inTurn(), c.cfg.Patience
-	if len(turns) == 1 {
-		patience = 0
+	answered, failure := false, error(nil)
+	for part := range slices.Chunk(pending, ledger.MaxOperations) {
+		if err := c.lookupPart(ctx, nodeLookup{ders: ders, names: names, fresh: fresh}, part, out); err != nil {
+			failure = err
+		} else {
+			answered = true
+		}
 	}
-	for len(turns) > 0 {
-		var slow []int // nodes that exceeded Config.Patience
-		for _, at := range turns {
-			one, err := c.only(c.cfg.Nodes[at])
-			if err != nil {
-				return nil, err
-			}
-			a := nodeLookup{c: one, ders: ders, names: names, out: out, fresh: fresh, patience: patience}
-			for part := range slices.Chunk(pending, ledger.MaxOperations) {
-				if err := a.lookup(ctx, part); err == nil {
-					answered = true
-				} else {
-					last = err
-				}
-				if a.slow {
-					break
-				}
-			}
-			pending = slices.DeleteFunc(pending, func(i int) bool { return out[i].Found != nil || out[i].Unknown() })
-			if len(pending) == 0 {
-				c.last.Store(int64(at))
-				return out, nil
-			}
-			if a.slow {
-				slow = append(slow, at)
+	if !answered {
+		return nil, translate(orNoNode(failure))
+	}
+	return out, nil
+}
+
+// lookupPart looks up the certificates with the given indexes, and merges the nodes' answers into out. It fails if no
+// node answers.
+func (c *Client) lookupPart(ctx context.Context, query nodeLookup, which []int, out []LookupResult) (failure error) {
+	var pending atomic.Pointer[[]int]
+	pending.Store(&which)
+	answered := false
+	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) (_ map[int]*nodeResult, err error) {
+		one := query
+		if one.c, err = c.only(c.cfg.Nodes[node]); err != nil {
+			return nil, err
+		}
+		one.out = map[int]*nodeResult{}
+		return one.out, one.lookup(ctx, *pending.Load())
+	}) {
+		if a.Err != nil {
+			failure = moreInformative(failure, a.Err)
+			continue
+		}
+		answered = true
+		var left []int
+		for _, i := range *pending.Load() {
+			if out[i].add(a.Value[i]); out[i].Found == nil && !out[i].Unknown() {
+				left = append(left, i)
 			}
 		}
-		turns, patience = slow, 0
+		if len(left) == 0 {
+			c.nodes.Prefer(a.Node)
+			break
+		}
+		pending.Store(&left)
 	}
 	if answered {
-		return out, nil
+		return nil
 	}
-	if _, ok := reason.CodeOf(last); ok {
-		return nil, translate(last)
-	}
-	return nil, fmt.Errorf("%w: %w", ErrNoNode, last)
+	return failure
 }
 
 // LookupAgain is like [Client.Lookup], but retries for up to Config.Wait while the nodes are busy.
@@ -132,53 +151,21 @@ func (c *Client) LookupAgain(ctx context.Context, ders [][]byte, fresh func(*ver
 	return nil, err
 }
 
-// inTurn returns the indexes of the nodes, starting with the last that answered.
-func (c *Client) inTurn() (out []int) {
-	first, n := int(c.last.Load()), len(c.cfg.Nodes)
-	for i := range n {
-		out = append(out, (first+i)%n)
-	}
-	return out
-}
-
 // nodeLookup is the state of a lookup at one node.
 type nodeLookup struct {
 	c     *Client // uses only this node, also for member sets, so that a stale or dishonest node affects no other
 	ders  [][]byte
 	names []ledger.CertificateName
-	out   []LookupResult
+	out   map[int]*nodeResult // by index in ders
 	fresh func(*verify.Epoch) error
-
-	patience time.Duration // timeout per request; 0 leaves only the HTTP timeout
-	slow     bool          // a request exceeded that timeout
 }
 
 func (a *nodeLookup) post(ctx context.Context, path string, q, answer any) error {
-	return a.withTimeout(ctx, func(ctx context.Context) error { return a.send(ctx, path, q, answer) })
-}
-
-func (a *nodeLookup) withTimeout(ctx context.Context, ask func(context.Context) error) error {
-	if a.patience == 0 {
-		return ask(ctx)
-	}
-	own, cancel := context.WithTimeout(ctx, a.patience)
-	defer cancel()
-	err := ask(own)
-	a.slow = a.slow || err != nil && own.Err() != nil && ctx.Err() == nil
-	return err
-}
-
-func (a *nodeLookup) send(ctx context.Context, path string, q, answer any) error {
 	body, err := json.Marshal(q)
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, a.c.cfg.Nodes[0]+a.c.v1("%s", path), bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	req.Header.Set("Content-Type", "application/json")
-	raw, err := a.c.send(req)
+	raw, err := a.c.send(ctx, a.c.cfg.Nodes[0], request{method: http.MethodPost, path: a.c.v1("%s", path), contentType: "application/json", body: body})
 	if err != nil {
 		return err
 	}
@@ -189,11 +176,12 @@ func (a *nodeLookup) send(ctx context.Context, path string, q, answer any) error
 }
 
 // lookup looks up the certificates with the given indexes. It returns an error if the lookup request fails, and records
-// invalid proofs in each certificate's LookupResult.
+// invalid proofs in each certificate's nodeResult.
 func (a *nodeLookup) lookup(ctx context.Context, which []int) error {
 	q := wire.Certificates{Least: a.c.minSize} // a node that is behind waits
 	for _, i := range which {
 		q.Certificates = append(q.Certificates, wire.Name(a.names[i]))
+		a.out[i] = new(nodeResult)
 	}
 	var got wire.Places
 	if err := a.post(ctx, "/certificates", q, &got); err != nil {
@@ -210,15 +198,12 @@ func (a *nodeLookup) lookup(ctx context.Context, which []int) error {
 			absent = append(absent, i)
 		default:
 			at[*leaf] = i // if two certificates get the same index, at most one is verified
-			a.out[i].Err = untrusted("no proof that it is at log index %d", *leaf)
+			a.out[i].err = untrusted("no proof that it is at log index %d", *leaf)
 		}
 	}
 	if err := a.prove(ctx, at); err != nil {
-		if _, hasCode := reason.CodeOf(err); !hasCode {
-			err = fmt.Errorf("%w: %w", ErrNoNode, err)
-		}
 		for _, i := range at {
-			a.out[i].Err = err
+			a.out[i].err = orNoNode(err)
 		}
 	}
 	if len(absent) > 0 {
@@ -258,34 +243,25 @@ func (a *nodeLookup) prove(ctx context.Context, at map[uint64]int) error {
 	if len(got.Receipts) != len(leaves) {
 		return untrusted("asked for %d receipts, got %d", len(leaves), len(got.Receipts))
 	}
-	_ = a.withTimeout(ctx, func(ctx context.Context) (last error) { // each LookupResult records its own error
-		trust := tlog.CachingVerifier(a.c.Following(ctx))
-		for k, leaf := range leaves {
-			i := at[leaf]
-			if a.out[i].Found, a.out[i].Err = check(trust, []byte(got.Receipts[k]), leaf, a.ders[i]); a.out[i].Err != nil {
-				last = a.out[i].Err
-			}
-		}
-		return last
-	})
+	trust := tlog.CachingVerifier(a.c.Following(ctx))
+	for k, leaf := range leaves {
+		i := at[leaf]
+		a.out[i].found, a.out[i].err = check(trust, []byte(got.Receipts[k]), leaf, a.ders[i])
+	}
 	return nil
 }
 
 // absent verifies and records the member's statement that certificates are not published.
 func (a *nodeLookup) absent(ctx context.Context, which []int, got wire.Places) {
-	var hasCode *absenceStatement
-	err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
-		hasCode, err = a.absence(ctx, got)
-		return err
-	})
+	statement, err := a.absence(ctx, got)
 	for _, i := range which {
 		switch {
 		case err != nil:
-			a.out[i].Doubt = err
-		case !hasCode.Contains(a.names[i]):
-			a.out[i].Doubt = untrusted("the absence statement of %s does not cover this certificate", hasCode.Member.Name)
+			a.out[i].doubt = err
+		case !statement.Contains(a.names[i]):
+			a.out[i].doubt = untrusted("the absence statement of %s does not cover this certificate", statement.Member.Name)
 		default:
-			a.out[i].addAbsence(hasCode.Member.Name, hasCode.set)
+			a.out[i].absent = statement
 		}
 	}
 }
@@ -312,9 +288,9 @@ func (a *nodeLookup) absence(ctx context.Context, got wire.Places) (*absenceStat
 	if err != nil {
 		return nil, err
 	}
-	hasCode, err := verify.Absence(epoch, set, got.Absence)
+	statement, err := verify.Absence(epoch, set, got.Absence)
 	if err != nil {
 		return nil, err
 	}
-	return &absenceStatement{hasCode, epoch, set}, nil
+	return &absenceStatement{statement, epoch, set}, nil
 }

@@ -145,7 +145,7 @@ func (c *Client) retryBusy(ctx context.Context, wait time.Duration, send func() 
 		case <-enough:
 			return retriesExhausted{err}
 		case <-time.After(retryPause):
-			c.last.Store((c.last.Load() + 1) % int64(len(c.cfg.Nodes))) // a dishonest node could report "pending" forever
+			c.nextNode() // a dishonest node could report "pending" forever
 		}
 	}
 }
@@ -268,7 +268,7 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 func (p *Publisher) findEarlier(ctx context.Context, out []Outcome) (lost, err error) {
 	lost = markPublished(ctx, out, p.Client.LookupAgain, func(c reason.Code) bool { return c == reason.AlreadyPublished })
 	// Absence needs no confirmation here, so the node that answered last is enough.
-	one, err := p.Client.only(p.Client.cfg.Nodes[p.Client.last.Load()])
+	one, err := p.Client.only(p.Client.cfg.Nodes[p.Client.nodes.First()])
 	if err == nil {
 		err = markPublished(ctx, out, one.LookupAgain, unrelatedToCertificate)
 	}

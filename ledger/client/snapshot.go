@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -37,46 +38,63 @@ func (c *Client) Snapshot(ctx context.Context, take func(trust tlog.NoteVerifier
 
 func (c *Client) snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {
 	patient := *c.cfg.HTTP
-	patient.Timeout = 0 // snapshotTime applies instead
-	slow := false       // a node exceeded Config.Patience
-	round := func(patience time.Duration) error {
-		return c.each(func(node string) (refused bool, err error) {
-			own, cancel := context.WithTimeout(ctx, snapshotTime)
-			defer cancel()
-			req, err := http.NewRequestWithContext(own, http.MethodGet, node+c.v1("/snapshot"), nil)
-			if err != nil {
-				return true, err
-			}
-			silent := time.AfterFunc(patience, cancel)
-			resp, err := patient.Do(req)
-			if !silent.Stop() {
-				slow = true
-			}
-			if err != nil {
-				return true, err
-			}
-			defer resp.Body.Close()
-			if resp.StatusCode != http.StatusOK {
-				return false, problem.Read(resp) // try the next node after any rejection
-			}
-			one, err := c.only(node) // fetch member sets from the same node, so that a dishonest node affects no other
-			if err != nil {
-				return false, err
-			}
-			body, err := one.portable(own, resp.Body)
-			if err != nil {
-				return false, err
-			}
-			return false, take(one, body)
-		})
-	}
-	if len(c.cfg.Nodes) > 1 {
-		err := round(c.cfg.Patience)
-		if _, halted := errors.AsType[Halt](err); err == nil || !slow || halted {
-			return translate(err)
+	patient.Timeout = snapshotTime
+	open := func(ctx context.Context, node int) (*http.Response, error) {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.cfg.Nodes[node]+c.v1("/snapshot"), nil)
+		if err != nil {
+			return nil, err
 		}
+		resp, err := patient.Do(req)
+		if err == nil && resp.StatusCode != http.StatusOK {
+			defer resp.Body.Close()
+			return nil, problem.Read(resp)
+		}
+		return resp, err
 	}
-	return translate(round(snapshotTime))
+	var failure error
+	for a := range failover.Ask(ctx, c.nodes, c.prepare(ctx, failover.Long), open) {
+		if a.Err == nil {
+			a.Err = c.readSnapshot(ctx, a.Node, a.Value.Body, take)
+		}
+		if _, halted := errors.AsType[Halt](a.Err); halted || a.Err == nil {
+			c.nodes.Prefer(a.Node)
+			return a.Err
+		}
+		failure = moreInformative(failure, a.Err)
+	}
+	return translate(orNoNode(failure))
+}
+
+// readSnapshot passes one node's snapshot to take, and closes it.
+func (c *Client) readSnapshot(ctx context.Context, node int, body io.ReadCloser, take func(tlog.NoteVerifier, io.Reader) error) error {
+	defer body.Close()
+	one, err := c.only(c.cfg.Nodes[node]) // fetch member sets from the same node, so that a dishonest node affects no other
+	if err != nil {
+		return err
+	}
+	var in io.Reader = body
+	if len(c.cfg.Nodes) > 1 {
+		in = &pacedReader{body, failover.Long}
+	}
+	snapshot, err := one.portable(ctx, in)
+	if err != nil {
+		return err
+	}
+	return take(one, snapshot)
+}
+
+// A pacedReader closes a response that arrives at less than 16 KiB per second, so that the next node can be asked.
+type pacedReader struct {
+	body   io.ReadCloser
+	credit time.Duration // how long the next Read may block
+}
+
+func (r *pacedReader) Read(p []byte) (int, error) {
+	start := time.Now()
+	defer time.AfterFunc(r.credit, func() { r.body.Close() }).Stop()
+	n, err := r.body.Read(p)
+	r.credit = min(r.credit-time.Since(start)+time.Duration(n)*time.Second/(16<<10), failover.Long)
+	return n, err
 }
 
 // portable verifies a snapshot's receipt, and returns the snapshot with the member set chain added to that receipt.

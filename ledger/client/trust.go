@@ -170,7 +170,7 @@ func (c *Client) memberLinks(ctx context.Context, after []byte) ([]ledger.Member
 
 // foundingMembers returns the first member-set document from log index 1, unverified.
 func (c *Client) foundingMembers(ctx context.Context) (document []byte, err error) {
-	_, err = c.ask(ctx, http.MethodGet, c.v1("/entries/1"), "", nil, func(raw []byte) error {
+	check := func(raw []byte) error {
 		entry, err := ledger.ParseEntry(raw)
 		if err != nil || entry.Op == nil || len(entry.Op.Body) > ledger.MaxBody {
 			return untrusted("entry 1 does not bootstrap a consortium")
@@ -182,7 +182,8 @@ func (c *Client) foundingMembers(ctx context.Context) (document []byte, err erro
 		}
 		document = founding.MemberSet
 		return nil
-	})
+	}
+	_, err = c.ask(ctx, request{method: http.MethodGet, path: c.v1("/entries/1"), check: check})
 	return document, err
 }
 

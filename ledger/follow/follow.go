@@ -213,7 +213,7 @@ func (f *Follower) readPage(ctx context.Context, r request) (outcome, error) {
 		asking, cancel = context.WithTimeout(ctx, r.timeout)
 		defer cancel()
 	}
-	// The first request to a node does not wait for entries, so that the client soon notices if the node is dead.
+	// The first request to a node does not wait for entries, so that the follower soon learns whether it is behind.
 	if f.feed == nil {
 		if err := f.resume(asking); err != nil {
 			return outcome{}, err

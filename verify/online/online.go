@@ -12,6 +12,7 @@ package online
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -21,10 +22,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -45,8 +46,7 @@ type Config struct {
 	Now     func() time.Time // the clock; required
 	HTTP    *http.Client     // default: a client with a timeout of 10 seconds
 
-	// Patience is how long the client waits for a node before it also asks the next one. It applies only if the context
-	// has no deadline. The default is 5 seconds.
+	// Patience is how long the client waits for a node before it also asks the next one. The default is 400 ms.
 	Patience time.Duration
 
 	// Issuers lists the DER certificates of the CAs whose certificates will be checked. They are needed to build OCSP
@@ -60,7 +60,7 @@ type Client struct {
 	cfg     Config
 	ledger  *client.Client
 	perNode []*client.Client // one client per node, so that member sets are fetched from the node that answered
-	last    atomic.Int64     // index of the node whose response was last accepted
+	nodes   *failover.Nodes
 }
 
 var _ verify.Source = (*Client)(nil)
@@ -79,15 +79,13 @@ func New(cfg Config) (*Client, error) {
 	if cfg.HTTP == nil {
 		cfg.HTTP = &http.Client{Timeout: 10 * time.Second}
 	}
-	if cfg.Patience == 0 {
-		cfg.Patience = 5 * time.Second
-	}
 	if cfg.Channel == "" {
 		cfg.Channel = "main"
 	}
 	nodes := make([]string, len(cfg.Nodes)) // copy, so that the caller's slice is not modified
 	copy(nodes, cfg.Nodes)
-	c, err := client.New(client.Config{Nodes: nodes, Channel: cfg.Channel, Policy: cfg.Policy, Now: cfg.Now, HTTP: cfg.HTTP})
+	c, err := client.New(client.Config{Nodes: nodes, Channel: cfg.Channel, Policy: cfg.Policy, Now: cfg.Now, HTTP: cfg.HTTP,
+		Patience: cfg.Patience})
 	if err != nil {
 		return nil, fmt.Errorf("online: %w", err)
 	}
@@ -96,7 +94,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("online: %w", err)
 	}
 	cfg.Nodes = nodes
-	return &Client{cfg: cfg, ledger: c, perNode: apart}, nil
+	return &Client{cfg: cfg, ledger: c, perNode: apart, nodes: failover.New(len(nodes), cfg.Patience)}, nil
 }
 
 // Check fetches and verifies the status of the DER certificate der. It returns a nil error only if the certificate is
@@ -117,8 +115,8 @@ func (c *Client) weigh(ctx context.Context, e *verify.Evidence, der []byte) (*ve
 // Trust returns a verifier that accepts checkpoints from the policy's member set or its verified successors. The method
 // is meant to be assigned to [verify.Peers.Trust].
 //
-// If the known member set does not verify a checkpoint, the verifier asks each node in turn for newer sets. Each node
-// gets a share of the time left in ctx, so an unresponsive or dishonest node only causes a delay.
+// If the known member set does not verify a checkpoint, the verifier asks the nodes for newer sets. An unresponsive or
+// dishonest node only causes a delay.
 func (c *Client) Trust(ctx context.Context) tlog.NoteVerifier { return contextVerifier{ctx, c} }
 
 // contextVerifier is a tlog.NoteVerifier that binds a Client to the context of one call.
@@ -133,27 +131,14 @@ func (t contextVerifier) Verify(note []byte) (*tlog.Verified, error) {
 	if code, _ := reason.CodeOf(err); code != reason.QuorumNotReached && code != reason.NoLogSignature {
 		return v, err
 	}
-	for i, one := range t.c.perNode {
-		ctx, cancel := t.c.share(t.ctx, len(t.c.perNode)-i+1) // reserve one share for the caller's next request
-		v, again := one.Following(ctx).Verify(note)
-		cancel()
-		if again == nil {
-			return v, nil
+	for a := range failover.Ask(t.ctx, t.c.nodes, 0, func(ctx context.Context, node int) (*tlog.Verified, error) {
+		return t.c.perNode[node].Following(ctx).Verify(note)
+	}) {
+		if a.Err == nil {
+			return a.Value, nil
 		}
 	}
 	return nil, err
-}
-
-// share returns a context that expires after 1/parts of the time left in ctx. If ctx has no deadline, the context
-// expires after Config.Patience, except that the last part has no limit.
-func (c *Client) share(ctx context.Context, parts int) (context.Context, context.CancelFunc) {
-	if end, ok := ctx.Deadline(); ok {
-		return context.WithTimeout(ctx, time.Until(end)/time.Duration(parts))
-	}
-	if parts > 1 {
-		return context.WithTimeout(ctx, c.cfg.Patience)
-	}
-	return context.WithCancel(ctx)
 }
 
 // Evidence implements [verify.Source]. It returns proofs that it has verified, even if they show that the certificate
@@ -190,6 +175,7 @@ type response struct {
 	member   uint64 // number of the responding member; not set if revoked
 	needed   int    // f+1 for the current member set
 	node     int
+	asOf     time.Time // of the status proof; not set if revoked
 }
 
 // holdReports collects responses after a member has reported a pending revocation. The report is confirmed when f+1
@@ -226,74 +212,47 @@ func (h *holdReports) result() *response {
 	return nil
 }
 
-// ask queries the nodes in turn until it has a response that it can accept. Each node gets a share of the time left in
-// ctx before ask also queries the next one. A dishonest, stale or unresponsive node therefore only causes a delay, and
-// a slow node can still answer.
+// ask queries the nodes until it has a response that it can accept. A dishonest, stale or unresponsive node only causes
+// a delay. The response of a node that is behind counts only if the others settle nothing.
 //
 // If a node reports a pending revocation or an unknown certificate, ask seeks confirmation from the other nodes. If no
-// response is usable, it returns the error of the first node that failed, in the order of the requests.
+// response is usable, it returns the error of the first node that failed.
 func (c *Client) ask(ctx context.Context, der []byte) (*response, error) {
 	q, err := c.question(der)
 	if err != nil {
 		return nil, err
 	}
-	type answer struct {
-		*response
-		err error
-		i   int
+	var reports holdReports
+	var behind []*response
+	var failure error
+	unknown := false
+	believe := func(a *response) (*response, error) {
+		c.nodes.Prefer(a.node)
+		return a, nil
 	}
-	asked, end := context.WithCancel(ctx)
-	defer end()
-	nodes, begin := len(c.cfg.Nodes), int(c.last.Load())
-	answers, errs := make(chan answer, nodes), make([]error, nodes)
-	unknown, reports := false, holdReports{}
-	believe := func(a *response) *response {
-		c.last.Store(int64(a.node))
-		return a
+	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) (*response, error) { return c.queryNode(ctx, node, q) }) {
+		if a.Err != nil {
+			code, _ := reason.CodeOf(a.Err)
+			unknown, failure = unknown || code == reason.UnknownCertificate, cmp.Or(failure, fmt.Errorf("%s: %w", c.cfg.Nodes[a.Node], a.Err))
+		} else if r := a.Value; !r.revoked && !r.evidence.Held && c.nodes.Behind(r.asOf, c.cfg.Now()) {
+			behind = append(behind, r)
+		} else if settled := reports.add(r); settled != nil {
+			return believe(settled)
+		}
 	}
-	for next, open := 0, 0; next < nodes || open > 0; {
-		if next < nodes {
-			go func(i int) {
-				a, err := c.queryNode(asked, (begin+i)%nodes, q)
-				answers <- answer{a, err, i}
-			}(next)
-			next, open = next+1, open+1
+	slices.SortStableFunc(behind, func(a, b *response) int { return b.asOf.Compare(a.asOf) })
+	for _, r := range behind {
+		if settled := reports.add(r); settled != nil {
+			return believe(settled)
 		}
-		parts := nodes - next + 1
-		if unknown || len(reports.held) > 0 {
-			parts++ // reserve time for the confirmation, and never wait without a limit
-		}
-		patience, cancel := c.share(ctx, parts)
-		select {
-		case a := <-answers:
-			if open--; a.err == nil {
-				if settled := reports.add(a.response); settled != nil {
-					cancel()
-					return believe(settled), nil
-				}
-				break
-			}
-			code, _ := reason.CodeOf(a.err)
-			unknown, errs[a.i] = unknown || code == reason.UnknownCertificate, a.err
-		case <-patience.Done():
-			if next == nodes {
-				open = 0
-			}
-		}
-		cancel()
 	}
 	if a := reports.result(); a != nil {
-		return believe(a), nil
+		return believe(a)
 	}
 	if unknown {
 		return nil, c.confirmUnknown(ctx, der)
 	}
-	for i, err := range errs {
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", c.cfg.Nodes[(begin+i)%nodes], err)
-		}
-	}
-	return nil, fmt.Errorf("%s: %w", c.cfg.Nodes[begin], context.Cause(ctx))
+	return nil, failure
 }
 
 // question builds the Question for a certificate. If a CA issued the certificate, that CA must be in Config.Issuers.
@@ -367,7 +326,8 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 	if err != nil {
 		return nil, err
 	}
-	out.member, out.needed = member.Number, set.Policy(0).F()+1
+	c.nodes.Saw(standing.AsOf, c.cfg.Now())
+	out.member, out.needed, out.asOf = member.Number, set.Policy(0).F()+1, standing.AsOf
 	out.evidence.Held = a.Reported == verify.OCSPRevoked && standing.Status == ledger.Good
 	return out, nil
 }

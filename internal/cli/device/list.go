@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/reason"
@@ -75,15 +76,16 @@ The command prints one page. If there are more, it prints the value of --before 
 // fetchInventory returns the answer of the first node that has one.
 func fetchInventory(ctx context.Context, nodes []string, path string) (*console.Inventory, error) {
 	var errs []error
-	for _, node := range nodes {
-		page, err := inventoryAt(ctx, strings.TrimRight(node, "/")+path)
-		if err == nil {
-			return page, nil
+	for a := range failover.Ask(ctx, failover.New(len(nodes), 0), 0, func(ctx context.Context, node int) (*console.Inventory, error) {
+		return inventoryAt(ctx, strings.TrimRight(nodes[node], "/")+path)
+	}) {
+		if a.Err == nil {
+			return a.Value, nil
 		}
-		if code, _ := reason.CodeOf(err); code == reason.BadFilter {
-			return nil, input.Usage(err)
+		if code, _ := reason.CodeOf(a.Err); code == reason.BadFilter {
+			return nil, input.Usage(a.Err)
 		}
-		errs = append(errs, fmt.Errorf("%s: %w", node, err))
+		errs = append(errs, fmt.Errorf("%s: %w", nodes[a.Node], a.Err))
 	}
 	return nil, errors.Join(errs...)
 }

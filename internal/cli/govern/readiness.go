@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -30,8 +31,10 @@ func (s *session) ready(version uint64) (*readiness, error) {
 		return nil, err
 	}
 	r := &readiness{version: version, set: set, err: errors.New("no node was asked")}
-	for _, at := range s.nodes {
-		if r.builds, r.err = reportedBuilds(s.cmd.Context(), at, channel.Name); r.err == nil {
+	for a := range failover.Ask(s.cmd.Context(), failover.New(len(s.nodes), 0), 0, func(ctx context.Context, node int) (map[string]uint64, error) {
+		return reportedBuilds(ctx, s.nodes[node], channel.Name)
+	}) {
+		if r.builds, r.err = a.Value, a.Err; r.err == nil {
 			break
 		}
 	}

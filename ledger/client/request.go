@@ -1,0 +1,179 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/failover"
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// maxAnswer limits the size of a response body. It is ample for 1,024 receipts.
+const maxAnswer = 32 << 20
+
+// A request is an HTTP request that any node can answer.
+type request struct {
+	method, path, contentType string
+	body                      []byte
+	// takes is how long a healthy node may need, if that is more than a moment.
+	takes time.Duration
+	// check, if it is set, rejects a response, so that the next node is asked.
+	check func([]byte) error
+}
+
+func (c *Client) get(ctx context.Context, path string) ([]byte, error) {
+	data, err := c.do(ctx, http.MethodGet, path, "", nil)
+	return data, translate(err)
+}
+
+func (c *Client) do(ctx context.Context, method, path, contentType string, body []byte) ([]byte, error) {
+	return c.ask(ctx, request{method: method, path: path, contentType: contentType, body: body})
+}
+
+// post sends a CBOR body that the node answers only when its result is final.
+func (c *Client) post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	return c.ask(ctx, request{method: http.MethodPost, path: path, contentType: "application/cbor", body: body, takes: failover.Long})
+}
+
+// ask sends a request to the nodes by the rule of package failover, until one succeeds or rejects it conclusively. It
+// tries the next node after a network error, a 5xx or 429 status, or "not found", because a node may be a block behind.
+// The next request starts with the node that answered, so that the client reads its own writes.
+func (c *Client) ask(ctx context.Context, r request) ([]byte, error) {
+	var failure error
+	for a := range failover.Ask(ctx, c.nodes, c.prepare(ctx, r.takes), func(ctx context.Context, node int) ([]byte, error) {
+		return c.send(ctx, c.cfg.Nodes[node], r)
+	}) {
+		if a.Err == nil && r.check != nil {
+			a.Err = r.check(a.Value)
+		}
+		if a.Err == nil {
+			c.nodes.Prefer(a.Node)
+			return a.Value, nil
+		}
+		if failure = moreInformative(failure, a.Err); a.Alone && conclusive(failure) {
+			break
+		}
+	}
+	return nil, orNoNode(failure)
+}
+
+// prepare returns the extra time that each node gets for a request that takes a while. Silence says little during such
+// a request, so prepare first finds a live node with a cheap one, unless a node has just answered.
+func (c *Client) prepare(ctx context.Context, takes time.Duration) time.Duration {
+	if c.doubts.Load() > 0 {
+		return max(takes, failover.Long)
+	}
+	if takes > 0 && len(c.cfg.Nodes) > 1 && !c.nodes.Alive() {
+		for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) ([]byte, error) {
+			return c.send(ctx, c.cfg.Nodes[node], request{method: http.MethodGet, path: c.v1("/checkpoint")})
+		}) {
+			if _, coded := reason.CodeOf(a.Err); a.Err == nil || coded {
+				c.nodes.Prefer(a.Node)
+				break
+			}
+		}
+	}
+	return takes
+}
+
+// send sends a request to one node.
+func (c *Client) send(ctx context.Context, node string, r request) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, r.method, node+r.path, bytes.NewReader(r.body))
+	if err != nil {
+		return nil, err
+	}
+	if r.contentType != "" {
+		req.Header.Set("Content-Type", r.contentType)
+	}
+	resp, err := c.cfg.HTTP.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, rejection{problem.Read(resp)}
+	}
+	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
+	if err == nil && len(data) > maxAnswer {
+		err = errors.New("the answer is too large")
+	}
+	return data, err
+}
+
+// A rejection is an error that a node sent, as opposed to one that the client found in a response.
+type rejection struct{ error }
+
+func (r rejection) Unwrap() error { return r.error }
+
+func rejected(err error) bool {
+	_, ok := errors.AsType[rejection](err)
+	return ok
+}
+
+// conclusive reports whether an error is a conclusive rejection, which any other node would give too.
+func conclusive(err error) bool {
+	code, ok := reason.CodeOf(err)
+	if !ok || !rejected(err) || code == reason.NotFound || code == reason.UnknownChannel || code == reason.Held {
+		return false
+	}
+	status := problem.Status(code)
+	return status < 500 && status != http.StatusTooManyRequests
+}
+
+// moreInformative returns the error with the higher errorRank, or the later one if they are equal. earlier may be nil.
+func moreInformative(earlier, later error) error {
+	if earlier != nil && errorRank(earlier) > errorRank(later) {
+		return earlier
+	}
+	return later
+}
+
+// errorRank ranks errors. From highest to lowest they are: a conclusive rejection, not found or pending, busy, any
+// other reason code, no response, and an unknown channel.
+func errorRank(err error) int {
+	switch code, ok := reason.CodeOf(err); {
+	case !ok:
+		return 1
+	case conclusive(err):
+		return 5
+	case code == reason.UnknownChannel:
+		return 0
+	case code == reason.NotFound, code == reason.Held:
+		return 4
+	case code == reason.Busy, code == reason.RateLimited, code == reason.Timeout:
+		return 3
+	}
+	return 2
+}
+
+// orNoNode wraps an error in ErrNoNode unless it has a reason code.
+func orNoNode(err error) error {
+	if _, ok := reason.CodeOf(err); ok {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrNoNode, err)
+}
+
+// translate wraps a node's error with the matching sentinel error, if there is one.
+func translate(err error) error {
+	switch code, _ := reason.CodeOf(err); code {
+	case reason.NotFound:
+		return fmt.Errorf("%w: %w", ledger.ErrNotFound, err)
+	case reason.Busy, reason.RateLimited:
+		return fmt.Errorf("%w: %w", ledger.ErrBusy, err)
+	case reason.Held:
+		return fmt.Errorf("%w: %w", ledger.ErrHeld, err)
+	case reason.Stopping:
+		return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
+	case reason.Starting: // the node cannot answer yet
+		return fmt.Errorf("%w: %w", ErrNoNode, err)
+	}
+	return err
+}
