@@ -43,7 +43,7 @@ type BatchSlice struct {
 type Transaction struct {
 	ID       string    `json:"id"`      // hex
 	Signers  []string  `json:"signers"` // key ids, hex
-	Verdicts []Verdict `json:"Verdicts"`
+	Verdicts []Verdict `json:"verdicts"`
 }
 
 // Publication describes the log entry of a published certificate, including its endorser, namespaces and evidence.

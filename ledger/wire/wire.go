@@ -29,7 +29,7 @@ type Verdict struct {
 
 // Verdicts is the response to a dry run.
 type Verdicts struct {
-	Verdicts []Verdict `json:"Verdicts"`
+	Verdicts []Verdict `json:"verdicts"`
 }
 
 // Result is the outcome of a final transaction.
@@ -37,7 +37,7 @@ type Result struct {
 	ID       string    `json:"id"` // hex
 	Leaf     uint64    `json:"leaf"`
 	Height   uint64    `json:"height"`
-	Verdicts []Verdict `json:"Verdicts"`
+	Verdicts []Verdict `json:"verdicts"`
 }
 
 func DescribeVerdicts(in []ledger.Verdict) []Verdict {
