@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/failover"
@@ -23,39 +22,35 @@ const maxAnswer = 16 << 20
 
 // A Client resolves DIDs at nodes that it does not trust. It is safe for concurrent use if Trust is.
 type Client struct {
-	Nodes  []string          // base URLs, asked in this order, starting with the last that answered; required
+	Nodes  []string          // base URLs, asked in this order; required
 	Trust  tlog.NoteVerifier // such as the result of [client.Client.Following]; required
 	Now    func() time.Time  // required
 	MaxAge time.Duration     // of status proofs; default DefaultMaxAge
 	HTTP   *http.Client      // default: a client with a timeout of 10 seconds
-
-	once  sync.Once
-	state *failover.Nodes
 }
 
 // Resolve returns the first recent answer that passes [Verify], or else the newest that does. If none does, it returns
 // the most informative error. The code reason.DIDNotFound is reported by the nodes and is unverified, because the log
 // has no proofs of absence.
 func (c *Client) Resolve(ctx context.Context, u URL) (*Result, error) {
-	c.once.Do(func() { c.state = failover.New(len(c.Nodes), 0) })
+	nodes, order := c.Nodes, failover.New(len(c.Nodes), 0)
 	var newest *Result
 	failure := client.ErrNoNode
-	for a := range failover.Ask(ctx, c.state, 0, func(ctx context.Context, node int) ([]byte, error) { return c.fetch(ctx, c.Nodes[node], u) }) {
+	for a := range failover.Ask(ctx, order, 0, func(ctx context.Context, node int) ([]byte, error) { return c.fetch(ctx, nodes[node], u) }) {
 		var result *Result
 		if a.Err == nil {
 			result, a.Err = Verify(c.Trust, u, a.Value, c.Now(), cmp.Or(c.MaxAge, DefaultMaxAge))
 		}
 		if a.Err != nil {
 			if rank(a.Err) >= rank(failure) {
-				failure = fmt.Errorf("%s: %w", c.Nodes[a.Node], a.Err)
+				failure = fmt.Errorf("%s: %w", nodes[a.Node], a.Err)
 			}
 			continue
 		}
 		if newest == nil || result.Metadata.AsOf.After(newest.Metadata.AsOf) {
 			newest = result
-			c.state.Prefer(a.Node)
 		}
-		if !c.state.Behind(result.Metadata.AsOf, c.Now()) {
+		if !order.Behind(result.Metadata.AsOf, c.Now()) {
 			break
 		}
 	}

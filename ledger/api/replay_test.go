@@ -53,7 +53,7 @@ func TestOldNodeIsPassedOver(t *testing.T) {
 		{"before", []string{old}, time.Minute, true, ledger.Good},
 		{"alone", []string{old}, time.Minute, false, ledger.Good},
 		{"beside another", []string{old, s.server.URL}, time.Minute, false, ledger.Suspended},
-		{"where any age will do", []string{old, s.server.URL}, 0, false, ledger.Good},
+		{"with the default age", []string{old, s.server.URL}, 0, false, ledger.Suspended},
 	} {
 		c := func() *client.Client { // a new one for each question: it begins with the first node
 			c, err := client.New(client.Config{Nodes: x.nodes, Policy: s.c.Set.PolicyUntil(0, ledgertest.Start.Add(24*time.Hour).Unix()), Now: s.clock.Now, MaxAge: x.maxAge})
