@@ -67,6 +67,7 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 		}
 	}
 	g.metrics = newMetrics(d.Metrics, g.view)
+	daemon.ReportFollowing(d.Metrics, g.view.Err)
 	d.Start()
 	return g, nil
 }
