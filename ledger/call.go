@@ -25,7 +25,7 @@ const (
 const (
 	MaxCallSignatures = 4
 	MinCallWork       = 500             // the lowest work limit that a transaction may declare
-	DailyWork         = 100_000_000_000 // the work that an organisation may declare in one UTC day
+	DailyWork         = 100_000_000_000 // the work that an organisation or a member's governance key may declare in one UTC day
 	AppointmentWork   = 10_000          // charged against DailyWork for each role or call right that is given
 )
 
@@ -169,15 +169,18 @@ func ParseCallFile(data []byte) (*CallFile, error) {
 	return f, nil
 }
 
-// TotalWork returns the work that the transaction declares. Its organisation is charged this much whatever the verdicts
-// are, because the bodies of refused calls are not on the log.
+// TotalWork returns the work that the transaction declares. Its organisation or member is charged this much whatever
+// the verdicts are, because the bodies of refused operations are not on the log.
 func (t *Tx) TotalWork() uint64 { return t.Work * uint64(len(t.Bodies)) }
+
+// CallWork returns the work limit of each of the transaction's calls. Only a proposal can use more than MaxCallWork.
+func (t *Tx) CallWork() uint64 { return min(t.Work, contract.MaxCallWork) }
 
 func (t *Tx) checkWork() error {
 	switch {
 	case t.Work == 0:
-	case t.Work < MinCallWork || t.Work > contract.MaxCallWork:
-		return fmt.Errorf("the work limit must be %d to %d", MinCallWork, contract.MaxCallWork)
+	case t.Work < MinCallWork || t.Work > contract.MaxBlockWork:
+		return fmt.Errorf("the work limit must be %d to %d", MinCallWork, contract.MaxBlockWork)
 	case t.TotalWork() > contract.MaxBlockWork:
 		return fmt.Errorf("the transaction declares %d units of work, at most %d", t.TotalWork(), contract.MaxBlockWork)
 	case len(t.Signers) != 1:

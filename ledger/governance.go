@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/quorate-pki/quorate/ledger/contract"
+
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -34,6 +36,32 @@ type Propose struct {
 	Hold    Millis   `cbor:"4,keyasint,omitempty"` // activation delay between approval and effect
 	// Nonce is random. Record ids are derived from it, so a body can refer to a record that an earlier body creates.
 	Nonce [16]byte `cbor:"5,keyasint"`
+}
+
+// Work returns the work of loading the contracts and admission rules in a proposal. It is the worst case for their
+// sizes, so it does not depend on the state or on a cache. The proposal's transaction must declare at least this much.
+func (p *Propose) Work() (work uint64) {
+	for _, raw := range p.Bodies {
+		_, args, _ := ParseBody(raw)
+		if d, ok := args.(*Deploy); ok && len(d.Parts) > 0 {
+			work += uint64(len(d.Parts)*MaxSourcePart*contract.SourceByteWork + contract.MaxCallWork)
+		}
+		if r, ok := args.(*RuleChange); ok && r.Text != "" {
+			work += uint64(len(r.Text)*contract.SourceByteWork + contract.MaxRuleWork)
+		}
+	}
+	return work
+}
+
+// ProposalWork returns the work limit that a transaction needs for the proposals among its operation bodies. It is 0
+// if none of them has a contract or an admission rule.
+func ProposalWork(bodies [][]byte) (limit uint64) {
+	for _, raw := range bodies {
+		if p, ok := parseCutOffOrProposal(raw).(*Propose); ok {
+			limit = max(limit, p.Work())
+		}
+	}
+	return limit
 }
 
 // Choice is a member's vote on a proposal.

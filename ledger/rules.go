@@ -102,6 +102,8 @@ type RuleEngine interface {
 	// Compile compiles text, whose TextHash is digest. An error is a *reason.Error that explains why the text is
 	// invalid.
 	Compile(digest Hash, text string) (Rule, error)
+	// Check returns the error that Compile would return. It caches nothing, so a proposal cannot displace active rules.
+	Check(text string) error
 }
 
 // A Rule is a compiled admission rule. It must be a pure function of the candidate, so that all members get the same

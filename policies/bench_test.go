@@ -16,11 +16,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// bound is what a certificate may cost, in microseconds.
-const bound = 10
-
-// BenchmarkJudge prints what a rule of seven checks costs a certificate, next to the bound of 10 us, and as a part of
-// one P-256 verification on the same machine.
+// BenchmarkJudge measures what a rule with seven checks costs for each certificate, and compares that with one P-256
+// verification on the same machine.
 func BenchmarkJudge(b *testing.B) {
 	text, err := os.ReadFile("testdata/rules/small-cells.star")
 	if err != nil {
@@ -55,7 +52,6 @@ func BenchmarkJudge(b *testing.B) {
 	}
 	each := float64(processor(b)-begun) / float64(b.N)
 	b.ReportMetric(each/1000, "us/certificate")
-	b.ReportMetric(bound, "us/certificate-bound")
 	b.ReportMetric(verify/1000, "us/P-256-verification")
 	b.ReportMetric(each/verify, "verifications/certificate")
 }

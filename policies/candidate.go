@@ -1,7 +1,6 @@
 package policies
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -10,48 +9,6 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 )
-
-// candidate is the argument of a rule's admit function. It converts each fact about the certificate to a Starlark value
-// on demand.
-type candidate struct {
-	facts *ledger.Candidate
-	cache []cachedFact // lists, dicts and numbers that were already converted
-}
-
-// reset clears c for the next certificate.
-func (c *candidate) reset() {
-	clear(c.cache)
-	c.facts, c.cache = nil, c.cache[:0]
-}
-
-type cachedFact struct {
-	name  string
-	value starlark.Value
-}
-
-var _ starlark.HasAttrs = (*candidate)(nil)
-
-func (*candidate) String() string        { return "certificate" }
-func (*candidate) Type() string          { return "certificate" }
-func (*candidate) Freeze()               {}
-func (*candidate) Truth() starlark.Bool  { return true }
-func (*candidate) Hash() (uint32, error) { return 0, fmt.Errorf("a certificate cannot be a dict key") }
-func (*candidate) AttrNames() []string   { return Facts() }
-
-// Attr implements starlark.HasAttrs.
-func (c *candidate) Attr(name string) (starlark.Value, error) {
-	for _, m := range c.cache {
-		if m.name == name {
-			return m.value, nil
-		}
-	}
-	v := factOf(c.facts, name)
-	switch v.(type) {
-	case *starlark.List, *starlark.Dict, starlark.Int:
-		c.cache = append(c.cache, cachedFact{name, v})
-	}
-	return v, nil
-}
 
 // Facts returns the names of the facts that rules can read, as docs/guides/member/rules.md lists them. Adding one
 // changes the protocol. No fact has the name of a Starlark method, so attribute access can never yield a method value.

@@ -4,37 +4,28 @@ import (
 	"slices"
 	"strings"
 
-	"go.starlark.net/starlark"
 	"go.starlark.net/syntax"
 
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// checker validates a rule's syntax tree and rewrites it for metering (see rewrite.go). It accepts only the constructs
-// that it knows, so it also rejects any syntax that a newer Starlark version adds.
+// checker keeps a rule within a small subset of Starlark. It accepts only the constructs that it knows, so it also
+// rejects any syntax that a newer Starlark version adds.
 type checker struct {
 	title     string
 	bound     map[string]bool // every name that the rule binds anywhere
 	functions map[string]int  // parameter counts of the functions defined so far
 	declared  map[string]bool // all functions that the rule defines, including later ones
-	builtins  map[string]function
-	inside    bool // whether a function body is being checked
-	nodes     int  // number of nodes visited so far
+	inside    bool            // whether a function body is being checked
 	depth     int
-	lists     int // current nesting depth of list literals
 }
 
 func newChecker() *checker {
-	c := &checker{bound: map[string]bool{}, functions: map[string]int{}, declared: map[string]bool{}, builtins: map[string]function{}}
-	for _, f := range builtinFunctions() {
-		c.builtins[f.name] = f
-	}
-	return c
+	return &checker{bound: map[string]bool{}, functions: map[string]int{}, declared: map[string]bool{}}
 }
 
-// enter counts a node and enforces maxNesting.
+// enter enforces maxNesting.
 func (c *checker) enter(n syntax.Node) error {
-	c.nodes++
 	if c.depth++; c.depth > maxNesting {
 		start, _ := n.Span()
 		return at(start, "nested more than %d deep", maxNesting)
@@ -61,7 +52,7 @@ func (c *checker) file(f *syntax.File) error {
 			if _, ok := s.LHS.(*syntax.Ident); !ok || s.Op != syntax.EQ {
 				return at(s.OpPos, "a constant must be assigned once, to a single name")
 			}
-			if err := c.expr(&s.RHS); err != nil {
+			if err := c.expr(s.RHS); err != nil {
 				return err
 			}
 		case *syntax.DefStmt:
@@ -124,9 +115,7 @@ func (c *checker) bindings(stmts []syntax.Stmt) (err error) {
 
 // reserved reports whether name is predeclared by this package or by Starlark.
 func (c *checker) reserved(name string) bool {
-	_, function := c.builtins[name]
-	_, constant := constants()[name]
-	return function || constant || slices.Contains(universe, name)
+	return name == "DAY" || name == "within" || slices.Contains(universe, name)
 }
 
 // universe lists Starlark's predeclared names. A rule cannot bind any of them, and can reach none of Starlark's own
@@ -154,25 +143,12 @@ func (c *checker) function(d *syntax.DefStmt) error {
 		return at(d.Def, "%s is defined twice", d.Name.Name)
 	}
 	c.inside = true
-	body, err := c.body(d.Body)
-	if err != nil {
+	if err := c.stmts(d.Body); err != nil {
 		return err
 	}
-	d.Body = body
 	c.inside = false
 	c.functions[d.Name.Name] = len(d.Params) // Register the function only now, so that it cannot call itself.
 	return nil
-}
-
-// body checks the body of a function or loop. It inserts a first statement that charges for all nodes in the body each
-// time it runs.
-func (c *checker) body(stmts []syntax.Stmt) ([]syntax.Stmt, error) {
-	before := c.nodes
-	if err := c.stmts(stmts); err != nil {
-		return nil, err
-	}
-	charge := &syntax.ExprStmt{X: c.chargeCall(syntax.Start(stmts[0]), c.nodes-before)}
-	return slices.Insert(stmts, 0, syntax.Stmt(charge)), nil
 }
 
 func (c *checker) stmts(stmts []syntax.Stmt) error {
@@ -191,21 +167,16 @@ func (c *checker) stmt(s syntax.Stmt) error {
 	defer c.leave()
 	switch s := s.(type) {
 	case *syntax.ReturnStmt:
-		if s.Result == nil {
-			return nil
-		}
-		return c.expr(&s.Result)
+		return c.exprs(s.Result)
 	case *syntax.BranchStmt: // pass, break, continue
 		return nil
 	case *syntax.IfStmt:
 		return c.branches(s)
 	case *syntax.ForStmt:
-		if err := c.expr(&s.X); err != nil {
+		if err := c.expr(s.X); err != nil {
 			return err
 		}
-		body, err := c.body(s.Body)
-		s.Body = body
-		return err
+		return c.stmts(s.Body)
 	case *syntax.AssignStmt:
 		return c.assign(s)
 	case *syntax.ExprStmt:
@@ -222,7 +193,7 @@ func (c *checker) stmt(s syntax.Stmt) error {
 // branches checks an if statement. The parser nests elif branches, but they do not count towards the nesting limit.
 func (c *checker) branches(s *syntax.IfStmt) error {
 	for {
-		if err := c.expr(&s.Cond); err != nil {
+		if err := c.expr(s.Cond); err != nil {
 			return err
 		}
 		if err := c.stmts(s.True); err != nil {
@@ -236,38 +207,15 @@ func (c *checker) branches(s *syntax.IfStmt) error {
 		if !ok || !isIf {
 			return c.stmts(s.False)
 		}
-		c.nodes++
 		s = elif
 	}
 }
 
-// assign checks an assignment and rewrites x += y to x = x + y. Starlark's += would modify a list in place, so += on a
-// list fails at run time.
+// assign checks an assignment. The method bindings has checked its left side.
 func (c *checker) assign(s *syntax.AssignStmt) error {
-	if s.Op == syntax.EQ {
-		return c.expr(&s.RHS)
+	switch s.Op {
+	case syntax.EQ, syntax.PLUS_EQ, syntax.MINUS_EQ, syntax.STAR_EQ, syntax.SLASHSLASH_EQ, syntax.PERCENT_EQ:
+		return c.expr(s.RHS)
 	}
-	name, ok := s.LHS.(*syntax.Ident)
-	if ok && s.Op == syntax.PLUS_EQ {
-		s.Op, s.RHS = syntax.EQ, call("+=", s.OpPos, &syntax.Ident{NamePos: name.NamePos, Name: name.Name}, s.RHS)
-		return c.arguments(s.RHS)
-	}
-	op, known := map[syntax.Token]syntax.Token{syntax.MINUS_EQ: syntax.MINUS, syntax.STAR_EQ: syntax.STAR,
-		syntax.SLASHSLASH_EQ: syntax.SLASHSLASH, syntax.PERCENT_EQ: syntax.PERCENT}[s.Op]
-	if !ok || !known {
-		return at(s.OpPos, "the operator %s is not allowed in rules", s.Op)
-	}
-	s.RHS = &syntax.BinaryExpr{X: &syntax.Ident{NamePos: name.NamePos, Name: name.Name}, OpPos: s.OpPos, Op: op, Y: s.RHS}
-	s.Op = syntax.EQ
-	return c.expr(&s.RHS)
-}
-
-// predeclared returns the constants and functions that a rule can use without defining them. The functions charge their
-// cost to m.
-func predeclared(m *meter) starlark.StringDict {
-	out := constants()
-	for _, f := range builtinFunctions() {
-		out[f.name] = f.builtin(m)
-	}
-	return out
+	return at(s.OpPos, "the operator %s is not allowed in rules", s.Op)
 }

@@ -4,14 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"unicode/utf8"
 
-	"go.starlark.net/resolve"
 	"go.starlark.net/starlark"
 	"go.starlark.net/syntax"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -20,9 +19,8 @@ const entry = "admit"
 
 // Program is a compiled rule. It is immutable and safe for concurrent use.
 type Program struct {
-	program *starlark.Program
-	title   string
-	idle    sync.Pool // of *interpreter
+	rule  *contract.Rule
+	title string
 }
 
 var _ ledger.Rule = (*Program)(nil)
@@ -36,26 +34,12 @@ func Compile(text string) (*Program, error) {
 	if err := checkText(text); err != nil {
 		return nil, err
 	}
-	options := &syntax.FileOptions{} // no sets, no while, no recursion, no control flow at the top, no reassignment of globals
-	f, err := options.Parse("rule", text, 0)
-	if err != nil {
-		return nil, notCompiled(err)
-	}
 	c := newChecker()
-	if err := c.file(f); err != nil {
-		return nil, err
-	}
-	program, err := starlark.FileProgram(f, predeclared(nil).Has)
-	if err != nil {
-		return nil, notCompiled(err)
-	}
-	j, err := newInterpreter(program)
+	rule, err := contract.LoadRule(text, c.file)
 	if err != nil {
 		return nil, err
 	}
-	p := &Program{program: program, title: c.title}
-	p.idle.Put(j)
-	return p, nil
+	return &Program{rule: rule, title: c.title}, nil
 }
 
 // checkText requires UTF-8 of limited size without control or formatting characters. Such characters could make a rule
@@ -96,53 +80,26 @@ func hidden(r rune) bool {
 	return false
 }
 
-// notCompiled converts a Starlark syntax or resolver error to a *reason.Error with the line number.
-func notCompiled(err error) error {
-	if e, ok := errors.AsType[syntax.Error](err); ok {
-		return at(e.Pos, "%s", e.Msg)
-	}
-	if list, ok := errors.AsType[resolve.ErrorList](err); ok && len(list) > 0 {
-		return at(list[0].Pos, "%s", list[0].Msg)
-	}
-	return reason.New(reason.RuleNotCompiled, "%v", err)
-}
-
 func at(pos syntax.Position, format string, args ...any) *reason.Error {
 	return reason.New(reason.RuleNotCompiled, "line %d: %s", pos.Line, fmt.Sprintf(format, args...))
 }
 
 // Judge implements ledger.Rule. If the rule fails at run time, the certificate is rejected.
 func (p *Program) Judge(c *ledger.Candidate) ledger.RuleVerdict {
-	v, _ := p.judge(c)
+	v, _ := p.Measure(c)
 	return v
 }
 
 // Cost is the cost of one evaluation, in the units of MaxWork and MaxSize.
-type Cost struct{ Work, Size int }
+type Cost = contract.Cost
 
 // Measure is like Judge, but also returns the cost.
 func (p *Program) Measure(c *ledger.Candidate) (ledger.RuleVerdict, Cost) {
-	v, m := p.judge(c)
-	return v, Cost{m.work, m.size}
-}
-
-func (p *Program) judge(c *ledger.Candidate) (ledger.RuleVerdict, meter) {
-	j, _ := p.idle.Get().(*interpreter)
-	if j == nil {
-		var err error
-		if j, err = newInterpreter(p.program); err != nil {
-			return failed(err), meter{} // unreachable: the same call succeeded in Compile
-		}
-	}
-	v, err := j.judge(c)
-	m := j.meter
-	if !j.broken {
-		p.idle.Put(j)
-	}
+	v, cost, err := p.rule.Call(entry, func(name string) starlark.Value { return factOf(c, name) })
 	if err != nil {
-		return failed(err), m
+		return failed(err), cost
 	}
-	return verdictOf(v), m
+	return verdictOf(v), cost
 }
 
 // verdictOf converts a rule's return value to a verdict.

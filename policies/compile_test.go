@@ -65,6 +65,7 @@ func expressions() []string {
 		`within("x.acme.example", "acme.example") and within("acme.example", "acme.example") and not within("xacme.example", "acme.example") and not within("a.", "")`,
 		`(1 if True else 2) == 1 and (1, 2) == (1, 2) and (1, 2) != (1, 3) and "a" < "b" and 2 >= 2 and not (3 < 2)`,
 		`{"a": ["x", "y"]}["a"][1] == "y"`,
+		`[c.roles, c.roles][1] == ["vendor"] and [1] < [2] and "abc"[0] == "a" and "abc".count("") == 4`,
 		`DAY == 24 * 60 * 60 * 1000`,
 	}
 }
@@ -82,7 +83,7 @@ func TestExpressions(t *testing.T) {
 // Starlark means.
 func TestSameAsStarlark(t *testing.T) {
 	env := plain()
-	env["c"] = &candidate{facts: cell()}
+	env["c"] = plainCertificate(cell())
 	thread := &starlark.Thread{}
 	for _, e := range expressions() {
 		if strings.Contains(e, `"aÄZ".lower()`) {
@@ -160,7 +161,7 @@ func TestRefusedTexts(t *testing.T) {
 		{"call of a call", "def f():\n    return 1\n" + body("return f()()"), "only by name"},
 		{"wrong number", "def f(x):\n    return 1\n" + body("return f()"), "f takes 1 arguments, not 0"},
 		{"wrong number for ours", body("return len()"), "len cannot be called with 0 arguments"},
-		{"wrong number for a method", body("return c.serial.startswith()"), "startswith cannot be called with 1 arguments"},
+		{"wrong number for a method", body("return c.serial.startswith()"), "startswith cannot be called with 0 arguments"},
 		{"star", body("return max(*[[1]])"), "** arguments are not allowed"},
 		{"keyword", body("return len(x=1)"), "named arguments"},
 		{"default", "def f(x=1):\n    return x\n" + top, "only names"},
@@ -186,7 +187,8 @@ func TestRefusedTexts(t *testing.T) {
 		{"unknown name", body("return y"), "y is not defined"},
 		{"unknown fact", body("return c.secret"), "line 2: a certificate has no field secret"},
 		{"letters that look alike", body("с = 1\nreturn True"), "a name must have at most"}, // Cyrillic
-		{"list of a name in a literal", strings.Repeat("X = [[[[[1]]]]]\n", 1) + top, "nested more than 4"},
+		{"repeated key", "X = {\"a\": 1, (\"a\"): 2}\n" + top, "this key twice"},
+		{"deep comprehensions", "X = " + strings.Repeat("[", 9) + "1" + strings.Repeat(" for x in []]", 9) + "\n" + top, "nested more than 8"},
 		{"deep", body("return " + strings.Repeat("(", 70) + "1" + strings.Repeat(")", 70)), "nested more than 64"},
 		{"very deep", body("return " + strings.Repeat("(", 7000) + "1" + strings.Repeat(")", 7000)), "nest"},
 		{"deep not", body("return " + strings.Repeat("not ", 3900) + "1"), "nest"},
@@ -236,11 +238,11 @@ func TestFailures(t *testing.T) {
 		{`return "two\nlines"`, reason.RuleResult, "on one line"},
 		{`return "ä"[:1]`, reason.RuleResult, "UTF-8"},
 		{`return ".".join([c.serial for x in "` + strings.Repeat(" ", 60) + `".split(" ")])`, reason.RuleResult, "message of 304 bytes"},
-		{`return [1][1]`, reason.RuleFailed, "line 2: the list has no such index"},
-		{`return {"a": 1}["b"]`, reason.RuleFailed, "line 2: the dict has no such key"},
-		{`return {"a": 1}[[1]]`, reason.RuleFailed, "a list cannot be a dict key"},
+		{`return [1][1]`, reason.RuleFailed, "line 2: list index 1 out of range"},
+		{`return {"a": 1}["b"]`, reason.RuleFailed, `line 2: key "b" not in dict`},
+		{`return {"a": 1}[[1]]`, reason.RuleFailed, "a dict's key must be"},
 		{`return 1 // 0`, reason.RuleFailed, "division by zero"},
-		{`return 1 % 0`, reason.RuleFailed, "division by zero"},
+		{`return 1 % 0`, reason.RuleFailed, "modulo by zero"},
 		{`return 9223372036854775807 + 1`, reason.RuleFailed, "beyond 64 bits"},
 		{`return -9223372036854775807 - 2`, reason.RuleFailed, "beyond 64 bits"},
 		{`return 4611686018427387904 * 2`, reason.RuleFailed, "beyond 64 bits"},
@@ -249,21 +251,16 @@ func TestFailures(t *testing.T) {
 		{`return "a" * 1000000000`, reason.RuleFailed, "a string where a whole number is needed"},
 		{`return [1] * 1000000000`, reason.RuleFailed, "a list where a whole number is needed"},
 		{`return "%s" % "a"`, reason.RuleFailed, "a string where a whole number is needed"},
-		{`return "a" + 1`, reason.RuleFailed, "a int where a string is needed"},
+		{`return "a" + 1`, reason.RuleFailed, "unknown binary op: string + int"},
 		{"x = [1]\nx += [2]\nreturn True", reason.RuleFailed, "lists are immutable"},
-		{`return "a" < 1`, reason.RuleFailed, "not implemented"},
-		{`return [1] < [2]`, reason.RuleFailed, "have no order"},
-		{`return c.serial.serial`, reason.RuleFailed, "no .serial field"},
-		{`return c.keys()`, reason.RuleFailed, "a certificate where a dict is needed"},
-		{`return len(1)`, reason.RuleFailed, "a int where a list is needed"},
-		{`return c.dns_names.lower()`, reason.RuleFailed, "a list where a string is needed"},
-		{`return min([])`, reason.RuleFailed, "not empty"},
-		{`return sorted([1, "a"])`, reason.RuleFailed, "not implemented"},
-		{`return "abc".count("")`, reason.RuleFailed, "to search for is empty"},
-		{`return "abc".split("")`, reason.RuleFailed, "an empty separator"},
-		{"x = [1]\ny = [x]\nreturn True", reason.RuleFailed, "computed list in a list"},
-		{"x = [1]\nreturn [x for y in [1, 2]]", reason.RuleFailed, "computed list in a list"},
-		{"x = [1]\ny = {\"a\": x}\nreturn True", reason.RuleFailed, "computed list in a list"},
+		{`return "a" < 1`, reason.RuleFailed, "cannot order"},
+		{`return c.serial.serial`, reason.RuleFailed, "string has no attribute serial"},
+		{`return c.keys()`, reason.RuleFailed, "a certificate has no field keys"},
+		{`return len(1)`, reason.RuleFailed, "int has no len"},
+		{`return c.dns_names.lower()`, reason.RuleFailed, "list has no attribute lower"},
+		{`return min([])`, reason.RuleFailed, "an empty sequence"},
+		{`return sorted([1, "a"])`, reason.RuleFailed, "cannot order"},
+		{`return "abc".split("")`, reason.RuleFailed, "empty separator"},
 		{"a, b = [1]\nreturn True", reason.RuleFailed, "too few values"},
 		{"for x in 5:\n    pass\nreturn True", reason.RuleFailed, "not iterable"},
 		{"for x in c.serial:\n    pass\nreturn True", reason.RuleFailed, "not iterable"},

@@ -30,12 +30,12 @@ func TestExamples(t *testing.T) {
 	}
 	var verdicts []string
 	for _, b := range blocks {
-		v, m := compile(t, b[1]).judge(cell())
+		v, m := compile(t, b[1]).Measure(cell())
 		if v.Code != reason.Accepted && v.Code != reason.RuleRefused {
 			t.Errorf("%s: %s %s", b[1], v.Code, v.Text)
 		}
-		if m.work > UsualWork {
-			t.Errorf("%s: %d units of work, at most %d", b[1], m.work, UsualWork)
+		if m.Work > UsualWork {
+			t.Errorf("%s: %d units of work, at most %d", b[1], m.Work, UsualWork)
 		}
 		verdicts = append(verdicts, v.Text)
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Engine implements ledger.RuleEngine. It caches compiled rules and compilation errors. It is safe for concurrent use.
+// Engine implements ledger.RuleEngine. It caches the rules that Compile is asked for. It is safe for concurrent use.
 type Engine struct {
 	mu       sync.Mutex // guards the fields below
 	new, old map[ledger.Hash]compiled
@@ -24,6 +24,12 @@ var _ ledger.RuleEngine = (*Engine)(nil)
 
 // NewEngine returns an Engine with an empty cache.
 func NewEngine() *Engine { return new(Engine) }
+
+// Check implements ledger.RuleEngine.
+func (e *Engine) Check(text string) error {
+	_, err := Compile(text)
+	return err
+}
 
 // Compile implements ledger.RuleEngine.
 func (e *Engine) Compile(digest ledger.Hash, text string) (ledger.Rule, error) {

@@ -68,7 +68,7 @@ func TestHostile(t *testing.T) {
 		p := compile(t, row.text)
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		v, m := p.judge(crowded())
+		v, m := p.Measure(crowded())
 		runtime.ReadMemStats(&after)
 		if v.Code != row.code {
 			t.Errorf("%s: %s %s, want %s", row.name, v.Code, v.Text, row.code)
@@ -77,10 +77,10 @@ func TestHostile(t *testing.T) {
 	}
 }
 
-func withinLimits(t *testing.T, name string, m meter, allocated uint64) {
+func withinLimits(t *testing.T, name string, m Cost, allocated uint64) {
 	t.Helper()
-	if m.steps >= backstop || m.work > MaxWork || m.size > MaxSize || allocated > 16<<20 {
-		t.Errorf("%s took %d steps of the library, %d work, %d size, %d bytes", name, m.steps, m.work, m.size, allocated)
+	if m.Work > MaxWork || m.Size > MaxSize || allocated > 16<<20 {
+		t.Errorf("%s took %d work, %d size, %d bytes", name, m.Work, m.Size, allocated)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestHostileConstants(t *testing.T) {
 	}{
 		{"doubling a string", double(`"a"`, "X%d = X%[2]d + X%[2]d", 60), reason.RuleSizeLimit},
 		{"doubling a list", double(`[1]`, "X%d = X%[2]d + X%[2]d", 60), reason.RuleWorkLimit},
-		{"tuples of tuples that share, which freezing goes through", double(`("a", "b")`, "X%d = (X%[2]d, X%[2]d)", 60), reason.RuleFailed},
+		{"tuples of tuples that share, which freezing goes through", double(`("a", "b")`, "X%d = (X%[2]d, X%[2]d)", 60), reason.RuleWorkLimit},
 		{"lists of large tuples, which freezing goes through", double("[("+strings.Repeat("1,", 3000)+")]", "X%d = X%[2]d + X%[2]d", 20), reason.RuleWorkLimit},
 		{"squaring", double(`3`, "X%d = X%[2]d * X%[2]d", 60), reason.RuleFailed},
 		{"loops", "X = [x for x in \"" + strings.Repeat(",", 500) + "\".split(\",\")]\nY = len([1 for a in X for b in X for c in X])\n" + body("return True"), reason.RuleWorkLimit},
@@ -137,24 +137,24 @@ func TestLargeTexts(t *testing.T) {
 // limits.
 func TestLargestCertificate(t *testing.T) {
 	p := compile(t, body("for n in c.dns_names:\n    if not within(n, \"a.example\") and not n.endswith(\".acme-cells.example\"):\n        return n\n    if len(n) > 64:\n        return n\nreturn True"))
-	v, m := p.judge(crowded())
+	v, m := p.Measure(crowded())
 	if v.Code != reason.Accepted {
 		t.Errorf("%+v", v)
 	}
-	t.Logf("%d names: %d work, %d size, %d steps of the library", len(crowded().DNSNames), m.work, m.size, m.steps)
+	t.Logf("%d names: %d work, %d size", len(crowded().DNSNames), m.Work, m.Size)
 }
 
 // TestFailingIsCheap: a rule that fails does not pay for its constants again.
 func TestFailingIsCheap(t *testing.T) {
 	p := compile(t, "X = [x for x in \""+strings.Repeat(",", 500)+"\".split(\",\") for y in [1, 2]]\n"+body("return {\"a\": True}[c.serial]"))
 	for range 3 {
-		v, m := p.judge(cell())
-		if v.Code != reason.RuleFailed || m.work > 100 {
-			t.Errorf("%+v with %d units of work", v, m.work)
+		v, m := p.Measure(cell())
+		if v.Code != reason.RuleFailed || m.Work > 100 {
+			t.Errorf("%+v with %d units of work", v, m.Work)
 		}
 	}
-	// Its constants are 4,000 of them. The race detector has pools forget one of four interpreters.
-	if n := testing.AllocsPerRun(100, func() { p.judge(cell()) }); n > 2500 {
+	// Evaluating its constants takes thousands of allocations.
+	if n := testing.AllocsPerRun(100, func() { p.Measure(cell()) }); n > 100 {
 		t.Errorf("%v allocations", n)
 	}
 }

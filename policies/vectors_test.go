@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"go.starlark.net/starlark"
+	"go.starlark.net/starlarkstruct"
 	"go.starlark.net/syntax"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -29,8 +30,8 @@ func TestVectors(t *testing.T) {
 			fmt.Fprintf(&b, "%s: does not compile: %d\n", name, code)
 			return
 		}
-		v, m := p.judge(c)
-		fmt.Fprintf(&b, "%s: %d %q work %d size %d\n", name, v.Code, v.Text, m.work, m.size)
+		v, m := p.Measure(c)
+		fmt.Fprintf(&b, "%s: %d %q work %d size %d\n", name, v.Code, v.Text, m.Work, m.Size)
 	}
 	files, err := filepath.Glob("testdata/rules/*.star")
 	if err != nil || len(files) == 0 {
@@ -108,9 +109,9 @@ func FuzzRule(f *testing.F) {
 		}
 		c := cell()
 		c.DeviceSerial, c.DNSNames = name, append(c.DNSNames, name)
-		v, m := p.judge(c)
-		if m.steps >= backstop || m.work > MaxWork || m.size > MaxSize {
-			t.Fatalf("%d steps of the library, %d work, %d size", m.steps, m.work, m.size)
+		v, m := p.Measure(c)
+		if m.Work > MaxWork || m.Size > MaxSize {
+			t.Fatalf("%d work, %d size", m.Work, m.Size)
 		}
 		if v.Code != reason.Accepted && (v.Code < reason.RuleRefused || v.Code > reason.RuleFailed) || (v.Text == "") != (v.Code == reason.Accepted) {
 			t.Fatalf("%+v", v)
@@ -120,7 +121,7 @@ func FuzzRule(f *testing.F) {
 			t.Fatal(err)
 		}
 		for _, q := range []*Program{again, p} {
-			if w, n := q.judge(c); w != v || n != m {
+			if w, n := q.Measure(c); w != v || n != m {
 				t.Fatalf("%+v after %+v, then %+v after %+v", v, m, w, n)
 			}
 		}
@@ -136,16 +137,18 @@ func sameAsStarlark(t *testing.T, text string, c *ledger.Candidate, v ledger.Rul
 	if v.Code != reason.Accepted && v.Code != reason.RuleRefused {
 		return
 	}
+	if strings.Contains(v.Text, "<certificate>") {
+		return // plain Starlark prints its stand-in differently
+	}
 	if strings.ContainsFunc(text+c.DeviceSerial, func(r rune) bool { return r > 0x7e }) || strings.Contains(text, `\`) {
 		return // upper, lower and isdigit are of ASCII alone, on purpose
 	}
-	answer, err := run(&interpreter{}, func(thread *starlark.Thread) (starlark.Value, error) {
-		globals, err := starlark.ExecFileOptions(&syntax.FileOptions{}, thread, "rule", text, plain())
-		if err != nil {
-			return nil, err
-		}
-		return starlark.Call(thread, globals[entry], starlark.Tuple{&candidate{facts: c}}, nil)
-	})
+	thread := new(starlark.Thread)
+	var answer starlark.Value
+	globals, err := starlark.ExecFileOptions(&syntax.FileOptions{}, thread, "rule", text, plain())
+	if err == nil {
+		answer, err = starlark.Call(thread, globals[entry], starlark.Tuple{plainCertificate(c)}, nil)
+	}
 	if err != nil || verdictOf(answer) != v {
 		t.Fatalf("a rule says %+v, plain Starlark %v %v, of\n%s", v, answer, err, text)
 	}
@@ -153,8 +156,21 @@ func sameAsStarlark(t *testing.T, text string, c *ledger.Candidate, v ledger.Rul
 
 // plain is what rules have besides Starlark's own.
 func plain() starlark.StringDict {
-	all := predeclared(&meter{})
-	return starlark.StringDict{"DAY": all["DAY"], "within": all["within"]}
+	within := func(_ *starlark.Thread, _ *starlark.Builtin, args starlark.Tuple, _ []starlark.Tuple) (starlark.Value, error) {
+		var name, suffix string
+		err := starlark.UnpackPositionalArgs("within", args, nil, 2, &name, &suffix)
+		return starlark.Bool(name == suffix || suffix != "" && strings.HasSuffix(name, "."+suffix)), err
+	}
+	return starlark.StringDict{"DAY": starlark.MakeInt(86_400_000), "within": starlark.NewBuiltin("within", within)}
+}
+
+// plainCertificate returns the facts of a candidate for plain Starlark.
+func plainCertificate(c *ledger.Candidate) starlark.Value {
+	facts := starlark.StringDict{}
+	for _, name := range Facts() {
+		facts[name] = factOf(c, name)
+	}
+	return &starlarkstruct.Module{Name: "certificate", Members: facts}
 }
 
 // TestVerdictsOfStarlark does so for the rules of the tests.

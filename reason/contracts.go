@@ -40,7 +40,7 @@ var contracts = []Reason{
 	{ContractPaused, "contract-paused", "The members have paused the contract. Its values and queries are still available."},
 	{UnknownCommand, "unknown-command", "The contract has no such command or query. See quorate contract show."},
 	{BadArguments, "bad-arguments", "The arguments or parameters do not match the contract's declaration."},
-	{OutOfWork, "out-of-work", "The call or query needs more work than its limit allows."},
+	{OutOfWork, "out-of-work", "The call, query or proposal needs more work than its limit allows."},
 	{ContractFailed, "contract-failed", "The contract stopped with a run-time error or exceeded a limit."},
 	{NotASigner, "not-a-signer", "A signer of the call is a registered key that cannot call contracts, or a device that is revoked, suspended, retired or expired."},
 	{BadCallSignature, "bad-call-signature", "A detached signature does not match the call."},

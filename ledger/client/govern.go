@@ -48,7 +48,7 @@ func (c *Client) operation(ctx context.Context, bodies [][]byte, mode ledger.Mod
 	if err != nil {
 		return nil, ledger.Hash{}, err
 	}
-	tx := ledger.Tx{Channel: channel, Mode: mode, Expiry: expiry}
+	tx := ledger.Tx{Channel: channel, Mode: mode, Expiry: expiry, Work: ledger.ProposalWork(bodies)}
 	rand.Read(tx.Nonce[:])
 	return signed(tx, bodies, purpose, signers...)
 }

@@ -448,8 +448,14 @@ func (f *facts) Transaction(spki []byte, s ledger.Signature) bool {
 	return f.check(key, func() bool { return state.Direct{}.Transaction(spki, s) })
 }
 
-func (f *facts) Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
-	return state.Direct{}.Contract(hash, source)
+func (f *facts) Contract(name string, hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
+	return state.Direct{}.Contract(name, hash, source)
+}
+
+func (f *facts) CheckRule(text string) error { return f.rules.Check(text) }
+
+func (f *facts) CheckContract(source []byte) (contract.Contract, error) {
+	return state.Direct{}.CheckContract(source)
 }
 
 func (f *facts) Issued(spki []byte, cert *profile.Certificate) bool {

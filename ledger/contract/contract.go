@@ -40,6 +40,14 @@ const (
 	WriteWork     = 500 // for each key that is written and each event
 	WriteByteWork = 4   // for each byte of those
 	SignatureWork = 2_000
+
+	SourceByteWork = 20 // for compiling each byte of a proposed contract or admission rule
+)
+
+// Limits of an admission rule. They apply to its top level, and to each evaluation.
+const (
+	MaxRuleWork   = 60_000
+	MaxRuleMemory = 512 << 10 // bytes
 )
 
 // Errors of a call or query. Each is a deterministic outcome, and changes nothing.
@@ -60,7 +68,8 @@ func (r *Refusal) Error() string { return fmt.Sprintf("refused with code %d: %s"
 
 // A Runtime compiles contracts. It is safe for concurrent use.
 type Runtime interface {
-	// Load compiles a source text in bounded time. The outcome depends on nothing but the text.
+	// Load compiles a source text, with at most SourceByteWork for each byte and MaxCallWork for its top level. The
+	// outcome depends on nothing but the text.
 	Load(source []byte) (Contract, error)
 }
 

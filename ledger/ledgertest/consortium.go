@@ -3,6 +3,7 @@
 package ledgertest
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ed25519"
 	"crypto/sha256"
@@ -213,12 +214,12 @@ type TxOptions struct {
 	Channel *ledger.Hash // default: the consortium's
 	Expiry  time.Time    // default: an hour after now
 	Purpose ledger.Purpose
-	Work    uint64 // the work limit of each contract call
+	Work    uint64 // the work limit of each operation; default: what the proposals need
 }
 
 // Tx returns an encoded transaction, signed by the named keys.
 func (c *Consortium) Tx(now time.Time, o TxOptions, bodies [][]byte, signers ...string) []byte {
-	tx := ledger.Tx{Channel: c.Channel, Expiry: ledger.MillisOf(now.Add(time.Hour)), Mode: o.Mode, Work: o.Work}
+	tx := ledger.Tx{Channel: c.Channel, Expiry: ledger.MillisOf(now.Add(time.Hour)), Mode: o.Mode, Work: cmp.Or(o.Work, ledger.ProposalWork(bodies))}
 	binary.BigEndian.PutUint64(tx.Nonce[:], o.Nonce)
 	if o.Channel != nil {
 		tx.Channel = *o.Channel

@@ -103,8 +103,13 @@ func (p *parseCache) work(raw []byte) uint64 {
 }
 
 // Contract implements state.Facts.
-func (f *factCache) Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
-	return f.contracts.Load(hash, source)
+func (f *factCache) Contract(name string, hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
+	return f.contracts.Load(name, hash, source)
+}
+
+// CheckContract implements state.Facts.
+func (f *factCache) CheckContract(source []byte) (contract.Contract, error) {
+	return f.contracts.Compile(source)
 }
 
 // warmCall verifies the detached signatures of a call in advance, if its work limit pays for them.

@@ -171,6 +171,9 @@ func (f *factCache) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
 	return f.rules.Compile(digest, text)
 }
 
+// CheckRule implements state.Facts.
+func (f *factCache) CheckRule(text string) error { return f.rules.Check(text) }
+
 // done evicts the operations of a final transaction, to save work for the garbage collector.
 func (f *factCache) done(tx *ledger.Parsed) {
 	f.mu.Lock()

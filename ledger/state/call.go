@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// checkPayer checks that a transaction with a work limit is signed by a service key that may call contracts, and that
-// its organisation has that much work left today. An error means that the store failed.
+// checkPayer checks that a transaction with a work limit is signed by a service key that may call contracts or by a
+// governance key, and that its account has that much work left today. An error means that the store failed.
 func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, error) {
 	if tx.Work == 0 {
 		return nil, nil
@@ -23,14 +23,25 @@ func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, err
 	if k == nil {
 		return reason.New(reason.NotAuthorised, "only a service key can call contracts"), nil
 	}
-	if no := s.usableService(tx.Signers[0], k.Owner, now); no != nil {
-		return no, nil
+	if k.Role != ledger.KeyRoleGovernance {
+		if no := s.usableService(tx.Signers[0], k.Owner, now); no != nil {
+			return no, nil
+		}
 	}
-	u, err := s.usage(k.Owner[:], now.Day())
+	u, err := s.usage(workAccount(tx, k), now.Day())
 	if err == nil && u.Work+tx.TotalWork() > ledger.DailyWork {
 		return reason.New(reason.WorkQuota, "%d of %d units are used", u.Work, uint64(ledger.DailyWork)), nil
 	}
 	return nil, err
+}
+
+// workAccount returns the key of the usage record that pays for a transaction whose signer is k. A governance key has
+// its own record, so that the calls of a member's organisation cannot keep the member from proposing.
+func workAccount(tx *ledger.Tx, k *ledger.RegisteredKey) []byte {
+	if k.Role == ledger.KeyRoleGovernance {
+		return tx.Signers[0][:]
+	}
+	return k.Owner[:]
 }
 
 // usableService checks that a key is a service key of an active organisation that may call contracts now.
@@ -49,7 +60,7 @@ func (s *State) active(org ledger.OrgID) bool {
 	return o != nil && o.State == ledger.OrgActive
 }
 
-// chargeWork adds the work that a transaction declares to its organisation's daily count.
+// chargeWork adds the work that a transaction declares to its account's daily count.
 func (f *folder) chargeWork(tx *ledger.Tx) error {
 	if tx.Work == 0 {
 		return nil
@@ -58,17 +69,17 @@ func (f *folder) chargeWork(tx *ledger.Tx) error {
 	if k == nil {
 		return fmt.Errorf("%w: no organisation pays for the transaction", ErrBadLeaves)
 	}
-	return f.addWork(k.Owner, tx.TotalWork())
+	return f.addWork(workAccount(tx, k), tx.TotalWork())
 }
 
-// addWork adds work to an organisation's daily count.
-func (f *folder) addWork(org ledger.OrgID, work uint64) error {
-	u, err := f.st.usage(org[:], f.head.Time.Day())
+// addWork adds work to the daily count of an organisation or a governance key.
+func (f *folder) addWork(account []byte, work uint64) error {
+	u, err := f.st.usage(account, f.head.Time.Day())
 	if err != nil {
 		return err
 	}
 	u.Work += work
-	f.st.setUsage(org[:], u)
+	f.st.setUsage(account, u)
 	return nil
 }
 
@@ -76,7 +87,7 @@ func (f *folder) addWork(org ledger.OrgID, work uint64) error {
 // leaves the write entries in val.writes and the rest of the result in val.called.
 func (val *validator) call(tx *ledger.Parsed, x *Examined, leaf *ledger.OpLeaf, at uint64) ([]byte, *outcome, error) {
 	c := x.Args.(*ledger.Call)
-	h := &host{st: val.fold.st, limit: tx.Tx.Work,
+	h := &host{st: val.fold.st, limit: tx.Tx.CallWork(),
 		context: contract.Context{Contract: c.Contract, Business: c.Business, Time: val.header.Time.Time()}}
 	effect, no := val.run(h, &tx.Tx, c)
 	if h.failure != nil {
@@ -111,6 +122,9 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 	payer := h.st.registry.signer(tx.Signers[0])
 	if tx.Work == 0 || payer == nil {
 		return nil, reason.New(reason.OutOfWork, "the transaction declares no work limit")
+	}
+	if payer.Role == ledger.KeyRoleGovernance {
+		return nil, reason.New(reason.NotAuthorised, "only a service key can call contracts")
 	}
 	record, no := h.open()
 	if no != nil {
@@ -201,7 +215,7 @@ func (h *host) refusal(err error) *reason.Error {
 // call applies the log entry of a call. It runs no contract code.
 func (f *folder) call(l *ledger.OpLeaf, c *ledger.Call, at uint64) error {
 	e := l.Effects.Call
-	if e == nil || e.Work > f.tx.Tx.Work || f.tx.Tx.Work == 0 {
+	if e == nil || e.Work > f.tx.Tx.CallWork() || f.tx.Tx.Work == 0 {
 		return fmt.Errorf("%w: a call without effects, or beyond its work limit", ErrBadLeaves)
 	}
 	if c.Signed != nil {

@@ -55,7 +55,7 @@ func (f *folder) changeCallRight(c *ledger.CallRightChange) error {
 	if c.Remove {
 		return nil
 	}
-	return f.addWork(k.Owner, ledger.AppointmentWork)
+	return f.addWork(k.Owner[:], ledger.AppointmentWork)
 }
 
 func (f *folder) putCallRight(key ledger.Hash, r ledger.CallRight, granted bool) {

@@ -89,7 +89,7 @@ func (s *State) compileContracts(p *ledger.Propose, facts Facts) (*reason.Error,
 		if err != nil {
 			return nil, err
 		}
-		code, err := facts.Contract(ledger.Sum(source), func() ([]byte, error) { return source, nil })
+		code, err := facts.CheckContract(source)
 		if errors.Is(err, contract.ErrCompile) {
 			return reason.New(reason.BadContract, "%v", err), nil
 		}

@@ -22,9 +22,13 @@ type Facts interface {
 	// Rule compiles an admission rule. digest is the SHA-256 of its text. A *reason.Error means that the text is
 	// invalid. Any other error means that no rule engine is available, and execution must stop.
 	Rule(digest ledger.Hash, text string) (ledger.Rule, error)
-	// Contract compiles the contract whose source has this SHA-256. An error that wraps contract.ErrCompile means that
-	// the source is invalid. After any other error, execution must stop.
-	Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error)
+	// Contract compiles the deployed contract whose source has this SHA-256. An error that wraps contract.ErrCompile
+	// means that the source is invalid. After any other error, execution must stop.
+	Contract(name string, hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error)
+	// CheckRule and CheckContract are like Rule and Contract, for the texts in a proposal. They must not cache them,
+	// because one member could otherwise fill the memory, or displace the code that is in use.
+	CheckRule(text string) error
+	CheckContract(source []byte) (contract.Contract, error)
 }
 
 // Direct implements Facts by computing each result on demand.
@@ -58,15 +62,34 @@ func (d Direct) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
 	return d.Rules.Compile(digest, text)
 }
 
-// Contract implements Facts.
-func (d Direct) Contract(hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
-	if d.Contracts == nil {
-		return nil, errors.New("no contract runtime is configured")
+// CheckRule implements Facts.
+func (d Direct) CheckRule(text string) error {
+	if d.Rules == nil {
+		return errNoEngine
 	}
-	return d.Contracts.Load(hash, source)
+	return d.Rules.Check(text)
 }
 
-var errNoEngine = errors.New("the channel has admission rules, but no rule engine is configured")
+// Contract implements Facts.
+func (d Direct) Contract(name string, hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
+	if d.Contracts == nil {
+		return nil, errNoRuntime
+	}
+	return d.Contracts.Load(name, hash, source)
+}
+
+// CheckContract implements Facts.
+func (d Direct) CheckContract(source []byte) (contract.Contract, error) {
+	if d.Contracts == nil {
+		return nil, errNoRuntime
+	}
+	return d.Contracts.Compile(source)
+}
+
+var (
+	errNoEngine  = errors.New("the channel has admission rules, but no rule engine is configured")
+	errNoRuntime = errors.New("no contract runtime is configured")
+)
 
 // Examined is a parsed operation body, including the certificate of a publication. It must not be modified. It is safe
 // for concurrent use.

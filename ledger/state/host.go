@@ -46,7 +46,7 @@ func (h *host) open() (*ledger.ContractRecord, *reason.Error) {
 
 // load compiles a deployed contract. Only a contract from genesis can fail to compile.
 func (h *host) load(record *ledger.ContractRecord, facts Facts) (contract.Contract, *reason.Error) {
-	code, err := facts.Contract(record.Code, func() ([]byte, error) {
+	code, err := facts.Contract(record.Name, record.Code, func() ([]byte, error) {
 		source, err := ledger.ReadSource(h.st.raw, record.Parts)
 		if err == nil && source == nil {
 			err = fmt.Errorf("%w: the source of contract %s is missing", ledger.ErrBadRecord, record.Name)

@@ -73,6 +73,9 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 	case need.grants && p.Hold < s.channel.Hold:
 		return refuse(reason.New(reason.HoldTooShort, "%d ms", s.channel.Hold)), nil
 	}
+	if p.Work() > tx.Tx.Work { // The dry run already reads the sources.
+		return refuse(reason.New(reason.OutOfWork, "")), nil
+	}
 	attempt := val.fold.fork(len(p.Bodies)) // a dry run
 	attempt.dryRun = true
 	no, err := attempt.enact(&ledger.ProposalRecord{Propose: *p, Member: by[0]}, provenance{leaf: at, decision: at})

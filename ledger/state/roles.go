@@ -117,7 +117,7 @@ func (f *folder) appoint(l *ledger.OpLeaf, a *ledger.Appoint) error {
 	if a.Withdraw {
 		return nil
 	}
-	return f.addWork(a.Organisation, ledger.AppointmentWork)
+	return f.addWork(a.Organisation[:], ledger.AppointmentWork)
 }
 
 // appointed returns a key's roles from one organisation after an appointment or a withdrawal, or why it is refused. Only

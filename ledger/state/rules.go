@@ -110,7 +110,7 @@ func compile(p *ledger.Propose, facts Facts) (*reason.Error, error) {
 		if err != nil || !ok || a.Text == "" {
 			continue
 		}
-		_, err = facts.Rule(ledger.TextHash(a.Text), a.Text)
+		err = facts.CheckRule(a.Text)
 		if no, ok := errors.AsType[*reason.Error](err); ok {
 			return no, nil
 		}

@@ -283,6 +283,11 @@ func TestNoEngine(t *testing.T) {
 // refusing is an engine of another build, which reads no text.
 type refusing struct{}
 
+func (r refusing) Check(text string) error {
+	_, err := r.Compile(ledger.Hash{}, text)
+	return err
+}
+
 func (refusing) Compile(ledger.Hash, string) (ledger.Rule, error) {
 	return nil, reason.New(reason.RuleNotCompiled, "")
 }

@@ -3,6 +3,7 @@ package contract
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"iter"
 	"slices"
 
 	"go.starlark.net/starlark"
@@ -103,9 +104,26 @@ func listOrTuple(m *machine, a arguments) starlark.Value {
 	return starlark.NewList(elements)
 }
 
+// iterate yields the elements of a list, tuple or range, or the keys of a dict, and charges for each.
+func (m *machine) iterate(v starlark.Value) iter.Seq[starlark.Value] {
+	iterable, ok := v.(starlark.Iterable)
+	if !ok {
+		m.failf("%s is not iterable", v.Type())
+	}
+	return func(yield func(starlark.Value) bool) {
+		it := iterable.Iterate()
+		defer it.Done()
+		for x := starlark.Value(nil); it.Next(&x); {
+			if m.charge(elementWork); !yield(x) {
+				return
+			}
+		}
+	}
+}
+
 func anyOrAll(m *machine, a arguments) starlark.Value {
 	decisive := starlark.Bool(a.function == "any")
-	for _, v := range m.elements(a.one()) {
+	for v := range m.iterate(a.one()) {
 		if v.Truth() == decisive {
 			return decisive
 		}
@@ -155,17 +173,12 @@ func sum(m *machine, a arguments) starlark.Value {
 
 type keyed struct{ key, value starlark.Value }
 
-// withKeys pairs the elements of x with the results of the function key, or with themselves if key is None.
-func (m *machine) withKeys(x, key starlark.Value) []keyed {
-	elements := m.elements(x)
-	m.allocateList(len(elements))
-	out := make([]keyed, len(elements))
-	for i, v := range elements {
-		if out[i] = (keyed{v, v}); key != starlark.None {
-			out[i].key = m.call(key, v)
-		}
+// withKey pairs v with the result of the function key, or with itself if key is None.
+func (m *machine) withKey(v, key starlark.Value) keyed {
+	if key == starlark.None {
+		return keyed{v, v}
 	}
-	return out
+	return keyed{m.call(key, v), v}
 }
 
 func extreme(m *machine, a arguments) starlark.Value {
@@ -175,18 +188,17 @@ func extreme(m *machine, a arguments) starlark.Value {
 	}
 	a.positional = nil
 	a.unpack("key?", &key, "default?", &fallback)
-	items := m.withKeys(x, key)
-	if len(items) == 0 {
-		if fallback == nil {
-			m.failf("%s of an empty sequence", a.function)
-		}
-		return fallback
-	}
-	best := items[0]
-	for _, item := range items[1:] {
-		if order := m.compare(item.key, best.key, 0); order != 0 && (order > 0) == (a.function == "max") {
+	best := keyed{value: fallback}
+	for v := range m.iterate(x) {
+		item := m.withKey(v, key)
+		if best.key == nil {
+			best = item
+		} else if order := m.compare(item.key, best.key, 0); order != 0 && (order > 0) == (a.function == "max") {
 			best = item
 		}
+	}
+	if best.value == nil {
+		m.failf("%s of an empty sequence", a.function)
 	}
 	return best.value
 }
@@ -196,9 +208,12 @@ func sorted(m *machine, a arguments) starlark.Value {
 	var x, key starlark.Value = nil, starlark.None
 	var reverse bool
 	a.unpack("x", &x, "key?", &key, "reverse?", &reverse)
-	items := m.withKeys(x, key)
-	m.allocateList(2 * len(items))
-	merged := make([]keyed, len(items))
+	elements := m.elements(x)
+	m.allocateList(3 * len(elements))
+	items, merged := make([]keyed, len(elements)), make([]keyed, len(elements))
+	for i, v := range elements {
+		items[i] = m.withKey(v, key)
+	}
 	outOfOrder := func(left, right keyed) bool {
 		order := m.compare(left.key, right.key, 0)
 		return order != 0 && (order > 0) != reverse
@@ -277,25 +292,19 @@ func (m *machine) extend(list *starlark.List, from starlark.Value) {
 	}
 }
 
-func listMethod(name string) builtinFunc {
-	switch name {
-	case "append":
-		return func(m *machine, a arguments) starlark.Value {
+func listMethods() map[string]builtinFunc {
+	return map[string]builtinFunc{
+		"index": findInList, "remove": findInList, "clear": shiftList, "insert": shiftList, "pop": shiftList,
+		"append": func(m *machine, a arguments) starlark.Value {
 			m.allocate(elementSize)
 			m.check(a.receiver.(*starlark.List).Append(a.one()))
 			return starlark.None
-		}
-	case "extend":
-		return func(m *machine, a arguments) starlark.Value {
+		},
+		"extend": func(m *machine, a arguments) starlark.Value {
 			m.extend(a.receiver.(*starlark.List), a.one())
 			return starlark.None
-		}
-	case "index", "remove":
-		return findInList
-	case "clear", "insert", "pop":
-		return shiftList
+		},
 	}
-	return nil
 }
 
 // shiftList calls a method of the library that may move all elements of a list.

@@ -82,7 +82,7 @@ func (m *machine) chargeKey(v starlark.Value, depth int) starlark.Value {
 		}
 	}
 	if depth > 0 {
-		m.allocate(elementSize + size) // The parts of a tuple are copied into its dictKey.
+		m.allocate(elementSize + 2*size) // The parts of a tuple are copied into a buffer, and then into its dictKey.
 	}
 	return v
 }
@@ -116,12 +116,23 @@ func (d *dict) checkMutable() error {
 	return nil
 }
 
+// maxShownKey is the size of the largest key that an error message shows.
+const maxShownKey = 128
+
+// Get evaluates d[key]. It returns an error for a missing key, because the interpreter's own message would format the
+// whole key without a charge.
 func (d *dict) Get(key starlark.Value) (starlark.Value, bool, error) {
 	id, err := keyOf(key)
-	if i := d.find(id); err == nil && i >= 0 {
+	if err != nil {
+		return nil, false, err
+	}
+	if i := d.find(id); i >= 0 {
 		return d.entries[i].value, true, nil
 	}
-	return starlark.None, false, err
+	if len(id.text) > maxShownKey {
+		return nil, false, fmt.Errorf("key of %d bytes not in dict", len(id.text))
+	}
+	return nil, false, fmt.Errorf("key %s not in dict", key)
 }
 
 func (d *dict) SetKey(key, value starlark.Value) error {
@@ -192,9 +203,12 @@ func (m *machine) newDict() *dict {
 }
 
 func (m *machine) lookup(d *dict, key starlark.Value) (starlark.Value, bool) {
-	v, found, err := d.Get(m.chargeKey(key, 0))
+	id, err := keyOf(m.chargeKey(key, 0))
 	m.check(err)
-	return v, found
+	if i := d.find(id); i >= 0 {
+		return d.entries[i].value, true
+	}
+	return starlark.None, false
 }
 
 func (m *machine) insert(d *dict, key, value starlark.Value) {
@@ -235,27 +249,22 @@ func (m *machine) updateFrom(d *dict, a arguments) *dict {
 	return d
 }
 
-func dictMethod(name string) builtinFunc {
-	switch name {
-	case "get", "setdefault", "pop":
-		return dictAccess
-	case "keys", "values", "items":
-		return dictList
-	case "update":
-		return func(m *machine, a arguments) starlark.Value {
+func dictMethods() map[string]builtinFunc {
+	return map[string]builtinFunc{
+		"get": dictAccess, "setdefault": dictAccess, "pop": dictAccess,
+		"keys": dictList, "values": dictList, "items": dictList,
+		"update": func(m *machine, a arguments) starlark.Value {
 			m.updateFrom(a.receiver.(*dict), a)
 			return starlark.None
-		}
-	case "clear":
-		return func(m *machine, a arguments) starlark.Value {
+		},
+		"clear": func(m *machine, a arguments) starlark.Value {
 			a.unpack()
 			d := a.receiver.(*dict)
 			m.check(d.checkMutable())
 			*d = dict{}
 			return starlark.None
-		}
+		},
 	}
-	return nil
 }
 
 func dictAccess(m *machine, a arguments) starlark.Value {

@@ -30,7 +30,7 @@ const (
 	objectSize  = 64
 )
 
-// A machine is one execution of contract code, with its meter.
+// A machine is one execution of a contract or an admission rule, with its meter.
 //
 // Built-in functions charge before they act. They end the execution by panicking with an abort, which run recovers.
 // Starlark cannot catch errors, so returning one would have the same effect.
@@ -77,11 +77,14 @@ func (m *machine) run(f func()) (err error) {
 	return nil
 }
 
-var errInterpreter = fmt.Errorf("%w: internal error in the interpreter", contract.ErrFailed)
+var (
+	errInterpreter = fmt.Errorf("%w: internal error in the interpreter", contract.ErrFailed)
+	errOutOfMemory = fmt.Errorf("%w", contract.ErrFailed) // The ledger reports it like any other failure.
+)
 
 // A failure is a run-time error at a line of the contract.
 type failure struct {
-	kind  error // ErrFailed or ErrOutOfWork
+	kind  error // ErrFailed, ErrOutOfWork or errOutOfMemory
 	text  string
 	lines []int // the innermost call first
 }
@@ -153,7 +156,7 @@ func (m *machine) read(n int) { m.charge(1 + n/bytesPerWork) }
 // allocate charges for n bytes of new memory.
 func (m *machine) allocate(n int) {
 	if n < 0 || n > m.memory {
-		m.failf("the memory limit is exhausted")
+		panic(abort{&failure{errOutOfMemory, "the memory limit is exhausted", sourceLines(m.thread.CallStack())}})
 	}
 	m.memory -= n
 	m.charge(n / bytesPerWork)

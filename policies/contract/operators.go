@@ -290,15 +290,22 @@ func slice(m *machine, a arguments) starlark.Value {
 	}
 	length := (ends[1]-ends[0])/step + 1
 	if m.allocateLike(x, length); step != 1 {
+		m.allocateLike(x, length) // The library grows the result step by step.
 		m.charge(length / 4)
 	}
 	return x.(starlark.Sliceable).Slice(ends[0], ends[1], step)
 }
 
+// methods lists the methods of each type by name. Nothing else of a value's attributes is reachable. It is read-only.
+var methods = map[string]map[string]builtinFunc{
+	"string": stringMethods(), "bytes": bytesMethods(), "list": listMethods(), "dict": dictMethods(),
+}
+
 func getAttribute(m *machine, a arguments) starlark.Value {
 	x, name := a.positional[0], string(a.positional[1].(starlark.String))
-	var method builtinFunc
 	switch x := x.(type) {
+	case *certificate:
+		return m.fact(x, name)
 	case *object:
 		if x.kind == parametersKind {
 			return m.parameter(x, name)
@@ -311,18 +318,12 @@ func getAttribute(m *machine, a arguments) starlark.Value {
 			names = append(names, a.name)
 		}
 		m.failf("%s has no attribute %s; it has %s", x.kind, name, strings.Join(names, ", "))
-	case *dict:
-		if method = dictMethod(name); method == nil {
+	}
+	method := methods[x.Type()][name]
+	if method == nil {
+		if _, ok := x.(*dict); ok {
 			m.failf("dict has no method %s; write [%q] to read an entry", name, name)
 		}
-	case *starlark.List:
-		method = listMethod(name)
-	case starlark.String:
-		method = stringMethod(name)
-	case starlark.Bytes:
-		method = bytesMethod(name)
-	}
-	if method == nil {
 		m.failf("%s has no attribute %s", x.Type(), name)
 	}
 	m.allocate(objectSize)

@@ -14,6 +14,7 @@ import (
 // Limits of the source text, which bound the time to compile it.
 const (
 	maxSyntaxDepth = 200
+	maxScopeDepth  = 8 // The resolver records a name in every function and comprehension around its use.
 	maxIdentifier  = 64
 	maxParameters  = 32
 )
@@ -27,6 +28,8 @@ type rewriter struct {
 	cost        cost // of the block being rewritten
 	nodes       int  // rewritten so far
 	depth       int
+	maxDepth    int
+	scopes      int // functions and comprehensions around the current node
 	temporaries int
 	firstUse    map[string]syntax.Position
 }
@@ -43,8 +46,8 @@ func rejectf(pos syntax.Position, format string, args ...any) {
 func (r *rewriter) enter(n syntax.Node) {
 	r.cost.work++
 	r.nodes++
-	if r.depth++; r.depth > maxSyntaxDepth {
-		rejectf(syntax.Start(n), "the code is nested more than %d levels deep", maxSyntaxDepth)
+	if r.depth++; r.depth > r.maxDepth {
+		rejectf(syntax.Start(n), "the code is nested more than %d levels deep", r.maxDepth)
 	}
 }
 
@@ -58,6 +61,15 @@ func (r *rewriter) measure(f func()) cost {
 	inner := r.cost
 	r.cost = outer
 	return inner
+}
+
+// scope is like measure, for the inside of a function or comprehension.
+func (r *rewriter) scope(pos syntax.Position, f func()) cost {
+	if r.scopes++; r.scopes > maxScopeDepth {
+		rejectf(pos, "functions and comprehensions are nested more than %d levels deep", maxScopeDepth)
+	}
+	defer func() { r.scopes-- }()
+	return r.measure(f)
 }
 
 func (r *rewriter) add(c cost) { r.cost = cost{r.cost.work + c.work, r.cost.memory + c.memory} }
@@ -168,7 +180,7 @@ func (r *rewriter) function(pos syntax.Position, params []syntax.Expr, body func
 			r.expr(p)
 		}
 	}
-	c := r.measure(body)
+	c := r.scope(pos, body)
 	size := r.nodes - before // bounds the numbers of local and captured variables
 	r.add(cost{memory: 2*objectSize + size*elementSize})
 	c.work += builtinWork + len(params) + size/4
@@ -357,7 +369,7 @@ func (r *rewriter) comprehension(e *syntax.Comprehension) syntax.Expr {
 	first := e.Clauses[0].(*syntax.ForClause)
 	first.X = r.expr(first.X)
 	r.add(cost{builtinWork, objectSize})
-	c := r.measure(func() {
+	c := r.scope(e.Lbrack, func() {
 		r.add(cost{memory: elementSize})
 		e.Body = r.expr(e.Body)
 		for _, clause := range e.Clauses {

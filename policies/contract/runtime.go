@@ -5,7 +5,10 @@
 // only on the source text and the values, never on the library's compiler or on the machine.
 //
 // [New] returns the runtime for the ledger. [RunTests] runs a contract's own tests, and [Evaluate] runs one of its
-// functions on local data.
+// functions on local data. [LoadRule] runs an admission rule on the same meter.
+//
+// A new operator, function or method needs a line in testdata/vectors.txt, which pins its result and its cost. The tests
+// find it by themselves, and call it with extreme arguments.
 package contract
 
 import (
@@ -88,10 +91,12 @@ func (r *runtime) load(filename string, source []byte, withTests bool) (*program
 		return r.library, nil
 	}
 	err := m.run(func() {
-		compiled, doc := r.compile(filename, source, withTests)
-		globals, err := compiled.Init(&m.thread, r.predeclared)
-		m.check(err)
-		m.freeze(globals)
+		file := parse(filename, source)
+		if !withTests {
+			file.Stmts = slices.DeleteFunc(file.Stmts, isTest)
+		}
+		doc, _ := docstring(file.Stmts)
+		globals := m.runFile(file, r.predeclared, maxSyntaxDepth)
 		functions := starlark.StringDict{}
 		for name, f := range d.functions {
 			functions[name] = f
@@ -114,32 +119,41 @@ func (m *machine) freeze(values starlark.StringDict) {
 	values.Freeze()
 }
 
-// compile returns the metered program and the file's docstring. It aborts if the source is not a valid contract.
-func (r *runtime) compile(filename string, source []byte, withTests bool) (*starlark.Program, string) {
+// parse returns the syntax tree of a source text. It aborts if the text is not Starlark.
+func parse(filename string, source []byte) *syntax.File {
 	if source == nil {
 		source = []byte{} // Without a source, the parser would read the named file.
 	}
 	file, err := (&syntax.FileOptions{While: true}).Parse(filename, source, 0)
 	rejectError(err)
-	if !withTests {
-		file.Stmts = slices.DeleteFunc(file.Stmts, func(s syntax.Stmt) bool {
-			def, ok := s.(*syntax.DefStmt)
-			return ok && strings.HasPrefix(def.Name.Name, testPrefix)
-		})
-	}
-	doc, _ := docstring(file.Stmts)
-	w := rewriter{firstUse: map[string]syntax.Position{}}
+	return file
+}
+
+func isTest(s syntax.Stmt) bool {
+	def, ok := s.(*syntax.DefStmt)
+	return ok && strings.HasPrefix(def.Name.Name, testPrefix)
+}
+
+// runFile rewrites a file so that it meters itself, compiles it and runs its top level. It returns the frozen globals.
+//
+// The machine charges only for running. The time to compile is linear in the size of the source, and the ledger charges
+// contract.SourceByteWork for it.
+func (m *machine) runFile(file *syntax.File, predeclared starlark.StringDict, maxDepth int) starlark.StringDict {
+	w := rewriter{maxDepth: maxDepth, firstUse: map[string]syntax.Position{}}
 	file.Stmts = w.block(file.Stmts) // The top level runs once, so the size of the source bounds its constant cost.
 
 	// Rejecting an unknown name here keeps out the library's own functions, which are not metered.
 	compiled, err := starlark.FileProgram(file, func(name string) bool {
-		if !r.predeclared.Has(name) {
+		if !predeclared.Has(name) {
 			rejectf(w.firstUse[name], "undefined: %s", name)
 		}
 		return true
 	})
 	rejectError(err)
-	return compiled, doc
+	globals, err := compiled.Init(&m.thread, predeclared)
+	m.check(err)
+	m.freeze(globals)
+	return globals
 }
 
 func rejectError(err error) {

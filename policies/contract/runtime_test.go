@@ -92,16 +92,17 @@ func TestLoadRejects(t *testing.T) {
 		"x = 1 / 2":                           "no floats",
 		"x = dict(**{})":                      "** is not available",
 		"x = 1" + strings.Repeat("+1", 30000): "nested more than",
-		strings.Repeat("#", contract.MaxSource+1): "larger than",
-		"load('os', 'x')":                         `only "lib.star"`,
-		"x = now()":                               "only while a command or query runs",
-		"def f(a): pass\ncommand(f)":              "line 2: the argument a of f has no type",
-		"def f(): pass\ncommand(f, a = int)":      "f has no parameter a",
-		"def f(a): pass\ncommand(f, a = len)":     "the type of a must be",
-		"def f(): pass\ncommand(f)\nquery(f)":     "declared twice",
-		"def test_f(): pass\ncommand(test_f)":     "undefined: test_f",
-		"x = [i for i in range(1 << 40)]":         "work limit",
-		"t = []\nt.append(t)\nparameters(a = t)":  "too deeply nested",
+		strings.Repeat("#", contract.MaxSource+1):    "larger than",
+		"load('os', 'x')":                            `only "lib.star"`,
+		"x = now()":                                  "only while a command or query runs",
+		"def f(a): pass\ncommand(f)":                 "line 2: the argument a of f has no type",
+		"def f(): pass\ncommand(f, a = int)":         "f has no parameter a",
+		"def f(a): pass\ncommand(f, a = len)":        "the type of a must be",
+		"def f(): pass\ncommand(f)\nquery(f)":        "declared twice",
+		"def test_f(): pass\ncommand(test_f)":        "undefined: test_f",
+		"x = [i for i in range(1 << 40)]":            "work limit",
+		"x = " + strings.Repeat("lambda: ", 9) + "0": "nested more than 8",
+		"t = []\nt.append(t)\nparameters(a = t)":     "too deeply nested",
 
 		"def f():\n def g(): return g\n return g\nx = f()":                      "contains itself",
 		"def f():\n x = 0\n for _ in range(30): x = (x, x)\n return x\nx = f()": "work limit",
@@ -195,7 +196,7 @@ func TestWorkIsFixed(t *testing.T) {
 		wg.Go(func() {
 			l, call := deployCode(t, code)
 			call.Command, call.Arguments = "book", map[string]any{"bay": 12, "hours": 2}
-			if out, err := l.Call(call); err != nil || out.Work != 2189 {
+			if out, err := l.Call(call); err != nil || out.Work != 2201 {
 				t.Errorf("got %d units of work, %v", out.Work, err)
 			}
 		})

@@ -26,11 +26,9 @@ func (p *printer) value(v starlark.Value, depth int) {
 	p.m.descend(depth)
 	switch v := v.(type) {
 	case starlark.String:
-		p.m.charge(len(v))
-		p.write(strconv.QuoteToASCII(string(v)))
+		p.quote("", string(v))
 	case starlark.Bytes:
-		p.m.charge(len(v))
-		p.write("b" + strconv.QuoteToASCII(string(v)))
+		p.quote("b", string(v))
 	case starlark.Int:
 		p.m.chargeDigits(v)
 		p.write(v.String())
@@ -58,6 +56,14 @@ func (p *printer) value(v starlark.Value, depth int) {
 	default:
 		p.write("<" + v.Type() + ">")
 	}
+}
+
+// quote writes a string literal. An escape sequence takes at most four bytes for each byte of s.
+func (p *printer) quote(prefix, s string) {
+	size := len(prefix) + 4*len(s) + 2
+	p.m.charge(len(s))
+	p.m.allocate(size)
+	p.write(string(strconv.AppendQuoteToASCII(append(make([]byte, 0, size), prefix...), s)))
 }
 
 func (p *printer) sequence(start, end string, n int, element func(int)) {
@@ -105,6 +111,7 @@ func (m *machine) interpolate(format string, x starlark.Value) starlark.Value {
 	if !ok {
 		values = starlark.Tuple{x}
 	}
+	m.chargeSearch(len(format), 0)
 	p := printer{m: m}
 	for {
 		text, rest, found := strings.Cut(format, "%")
@@ -205,50 +212,85 @@ func formatField(m *machine, a arguments, field string) starlark.Value {
 	return nil
 }
 
-func stringMethod(name string) builtinFunc {
-	switch name {
-	case "count", "endswith", "find", "index", "lstrip", "partition", "removeprefix", "removesuffix", "replace", "rfind",
-		"rindex", "rpartition", "rsplit", "rstrip", "split", "splitlines", "startswith", "strip":
-		return searchString
-	case "isalnum", "isalpha", "isdigit":
-		return classifyString
-	case "lower", "upper":
-		return changeCase
-	case "elems":
-		return elems
-	case "format":
-		return formatString
-	case "join":
-		return join
+func stringMethods() map[string]builtinFunc {
+	return map[string]builtinFunc{
+		"startswith": matchAffix, "endswith": matchAffix, "removeprefix": matchAffix, "removesuffix": matchAffix,
+		"count": searchString, "find": searchString, "rfind": searchString, "index": searchString, "rindex": searchString,
+		"partition": searchString, "rpartition": searchString,
+		"split": splitString, "rsplit": splitString, "splitlines": splitString,
+		"strip": stripString, "lstrip": stripString, "rstrip": stripString,
+		"isalnum": classifyString, "isalpha": classifyString, "isdigit": classifyString,
+		"lower": changeCase, "upper": changeCase,
+		"elems": elems, "format": formatString, "join": join, "replace": replace,
 	}
-	return nil
 }
 
-// searchString charges for the worst case of a string method of the library, and calls it.
-func searchString(m *machine, a arguments) starlark.Value {
-	s := a.receiver.(starlark.String)
-	m.chargeSearch(len(s), 0)
+// delegateString calls a string method of the library. The caller has charged for it.
+func (m *machine) delegateString(a arguments) starlark.Value {
+	return m.delegate(m.must(a.receiver.(starlark.String).Attr(a.function)), a)
+}
+
+// matchAffix implements the methods that compare one end of a string with a string or a tuple of strings.
+func matchAffix(m *machine, a arguments) starlark.Value {
 	for _, v := range a.all() {
-		m.chargeKey(v, 0)
-		if pattern, ok := v.(starlark.String); ok {
-			m.chargeSearch(len(s), len(pattern))
+		alternatives, ok := v.(starlark.Tuple)
+		if !ok {
+			alternatives = starlark.Tuple{v}
+		}
+		for _, x := range alternatives {
+			affix, _ := x.(starlark.String)
+			m.read(len(affix))
 		}
 	}
+	return m.delegateString(a)
+}
+
+// chargePattern charges for searching a method's receiver for its first argument, and for a small result. It returns
+// the lengths of both.
+func (m *machine) chargePattern(a arguments) (text, pattern int) {
+	text = len(a.receiver.(starlark.String))
+	if args := a.all(); len(args) > 0 {
+		s, _ := args[0].(starlark.String)
+		pattern = len(s)
+	}
+	m.read(pattern)
+	m.chargeSearch(2*text, pattern) // Some methods count the matches before they search for them.
 	m.allocate(2 * objectSize)
-	switch a.function {
-	case "split", "rsplit", "splitlines":
-		m.allocateList(len(s) + 1)
-	case "strip", "lstrip", "rstrip":
-		if len(a.positional) > 0 {
-			m.charge(len(s) * max(starlark.Len(a.positional[0]), 0) / 8)
-		}
-	case "replace":
-		var from, to string
+	return text, pattern
+}
+
+func searchString(m *machine, a arguments) starlark.Value {
+	m.chargePattern(a)
+	return m.delegateString(a)
+}
+
+// splitString lowers maxsplit to the length of the text, because the library reserves room for that many parts.
+func splitString(m *machine, a arguments) starlark.Value {
+	n, _ := m.chargePattern(a)
+	m.allocateList(n + 1)
+	if len(a.positional) == 2 {
 		var limit int
-		a.unpack("old", &from, "new", &to, "count?", &limit)
-		m.allocate(len(s) + strings.Count(string(s), from)*len(to))
+		m.check(starlark.AsInt(a.positional[1], &limit))
+		a.positional = starlark.Tuple{a.positional[0], starlark.MakeInt(max(min(limit, n), -1))}
 	}
-	return m.delegate(m.must(s.Attr(a.function)), a)
+	return m.delegateString(a)
+}
+
+// stripString charges for looking up every byte of the text in the set of characters.
+func stripString(m *machine, a arguments) starlark.Value {
+	text, characters := m.chargePattern(a)
+	m.charge(text * characters / 8)
+	return m.delegateString(a)
+}
+
+func replace(m *machine, a arguments) starlark.Value {
+	var from, to string
+	var limit int
+	m.chargePattern(a)
+	a.unpack("old", &from, "new", &to, "count?", &limit)
+	s := string(a.receiver.(starlark.String))
+	m.allocate(len(s) + strings.Count(s, from)*len(to))
+	return m.delegateString(a)
 }
 
 // classifyString and changeCase know only ASCII, because Go's Unicode tables change between releases.
@@ -310,17 +352,14 @@ func elems(m *machine, a arguments) starlark.Value {
 	return starlark.NewList(out)
 }
 
-func bytesMethod(name string) builtinFunc {
-	switch name {
-	case "elems":
-		return elems
-	case "hex":
-		return func(m *machine, a arguments) starlark.Value {
+func bytesMethods() map[string]builtinFunc {
+	return map[string]builtinFunc{
+		"elems": elems,
+		"hex": func(m *machine, a arguments) starlark.Value {
 			a.unpack()
 			b := a.receiver.(starlark.Bytes)
 			m.allocate(elementSize + 4*len(b))
 			return starlark.String(hex.EncodeToString([]byte(b)))
-		}
+		},
 	}
-	return nil
 }
