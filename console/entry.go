@@ -162,10 +162,10 @@ func (r *request) describeChange(c *ledger.StatusChange, effects *ledger.Effects
 	switch {
 	case c.Scope == ledger.ScopeCustody:
 		subject = r.T("Activation")
-	case effects.Profile == ledger.OperatorProfile:
-		subject = r.T("Operator certificate")
 	case c.Scope == ledger.ScopeKey:
 		subject = r.T("Key")
+	case effects.Profile == ledger.OperatorProfile:
+		subject = r.T("Operator certificate")
 	}
 	by := r.T([]string{"", "by the key itself", "by a line or service key", "by the holder", "by the owner", "by the consortium"}[min(effects.Authority, ledger.ByQuorum)])
 	switch c.Action {

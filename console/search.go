@@ -124,11 +124,9 @@ func (r *request) findCertificate(der []byte) string {
 		r.ok(reason.New(reason.BadSearch, "it is not a certificate that the ledger can read"))
 		return ""
 	}
-	if key, err := ledger.ReadKey(r.get, ledger.Sum(cert.SPKI)); r.ok(err) && key != nil {
-		for _, c := range key.Certificates {
-			if c.DER == hash {
-				return r.certificatePath(key.Device, c.Leaf)
-			}
+	if key, err := ledger.ReadKeyOf(r.get, ledger.CertificateName{Key: ledger.Sum(cert.SPKI), Certificate: hash}); r.ok(err) && key != nil {
+		if c := key.Certificate(hash); c != nil {
+			return r.certificatePath(key.Device, c.Leaf)
 		}
 	}
 	return ""
@@ -181,8 +179,13 @@ func (r *request) findExact(s search) (matches []fact) {
 	if len(s.id) == len(ledger.Hash{}) {
 		if r.record(ledger.RecordDevice, s.id, new(ledger.DeviceRecord)) {
 			match("Device", r.devicePath(ledger.Hash(s.id)))
-		} else if key, err := ledger.ReadKey(r.get, ledger.Hash(s.id)); r.ok(err) && key != nil {
-			match("Device", r.devicePath(key.Device))
+		}
+		unproven, err := ledger.UnprovenIDs(r.get, ledger.Hash(s.id))
+		r.ok(err)
+		for _, id := range append([]ledger.Hash{ledger.Hash(s.id)}, unproven...) {
+			if key, err := ledger.ReadKey(r.get, id); r.ok(err) && key != nil {
+				match("Device", r.devicePath(key.Device))
+			}
 		}
 	}
 	return matches

@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -28,7 +29,7 @@ func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate) (*Cl
 		}
 	}
 	id := ledger.Sum(cert.RawSubjectPublicKeyInfo)
-	d, err := s.identity(ctx, id)
+	d, err := s.deviceWith(ctx, id, cert.Raw)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +52,7 @@ func (s *Service) AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*C
 	if err != nil {
 		return nil, err
 	}
-	d, err := s.identity(ctx, id)
+	d, err := s.deviceWith(ctx, id, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -91,13 +92,37 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 	return c, nil
 }
 
-// identity returns the device whose current identity key has the given id.
-func (s *Service) identity(ctx context.Context, key ledger.Hash) (*client.Device, error) {
-	d, err := s.device(ctx, key)
-	if err == nil && d.Key != key {
-		return nil, reason.New(reason.ClientRevoked, "the device has replaced this key")
+// deviceWith returns the device whose identity key has the given key id. Several organisations may have published an
+// unproven key, so deviceWith prefers the device that has the DER certificate der. If der is nil, it prefers a device
+// that the operator holds.
+func (s *Service) deviceWith(ctx context.Context, key ledger.Hash, der []byte) (*client.Device, error) {
+	d, err := read(ctx, s.devices, key)
+	if err != nil {
+		return nil, err
 	}
-	return d, err
+	if d == nil || der != nil && d.Certificate(der) == nil || der == nil && d.Holder != s.cfg.Operator {
+		unproven, err := s.unprovenDevice(ctx, key, der)
+		if err != nil {
+			return nil, err
+		}
+		d = cmp.Or(unproven, d)
+	}
+	if d == nil || d.KeyID != key {
+		return nil, reason.New(reason.ClientNotPublished, "no published device has the key %x", key)
+	}
+	return d, s.checkAge(d.AsOf)
+}
+
+// unprovenDevice is the part of deviceWith for unproven keys. It returns nil if there is no such device.
+func (s *Service) unprovenDevice(ctx context.Context, key ledger.Hash, der []byte) (*client.Device, error) {
+	if der != nil {
+		return read(ctx, s.devices, ledger.Sum(der))
+	}
+	d, err := s.cfg.Ledger.HeldDevice(ctx, key, s.cfg.Operator)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	return d, nil
 }
 
 // device returns a published device by its id or by the id of a key.

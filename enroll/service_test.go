@@ -220,6 +220,39 @@ func TestIssueAndRenew(t *testing.T) {
 	}
 }
 
+// A rival has published the key first, and another operator holds the rival's copy.
+func TestUnprovenDeviceEnrols(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	key := newKey(t, elliptic.P256())
+	copied := f.net.PublishUnproven(t, "bolt-sensors", "iot", "BOLT-1", key, "op-two")
+	own := f.net.PublishUnproven(t, "acme-cells", "small-cell", "ACME-1", key, "op-one")
+	certificate := func(d *client.Device) *x509.Certificate {
+		cert, err := x509.ParseCertificate(d.Certificates[0].DER)
+		check(t, err)
+		return cert
+	}
+	byKey, err := f.AuthenticateKey(t.Context(), key)
+	check(t, err)
+	var issued []*x509.Certificate
+	for _, c := range []*enroll.Client{f.authenticate(certificate(own)), byKey} {
+		req := f.request(c)
+		req.PublicKey = key
+		issued = append(issued, f.issue(req))
+	}
+	_, err = f.Authenticate(t.Context(), certificate(copied))
+	if code, _ := reason.CodeOf(err); code != reason.DeviceNotHeld {
+		t.Errorf("the rival's certificate: got %v, want device-not-held", err)
+	}
+	blocklist := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: copied.Key, Reason: ledger.KeyCompromise}
+	f.net.Operate(t, ledger.OpStatus, blocklist, f.net.Admins(t, "bolt-sensors")...)
+	for _, cert := range append(issued, f.issue(f.request(f.authenticate(issued[0])))) {
+		if cert.Subject.SerialNumber != "ACME-1" || f.status(cert) != ledger.Good {
+			t.Errorf("got a certificate for %s that is %s", cert.Subject, f.status(cert))
+		}
+	}
+}
+
 func TestRefusalsSignNothing(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

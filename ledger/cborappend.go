@@ -146,6 +146,10 @@ func (w *keyWire) append(b []byte) []byte {
 			b = appendUint(b, leaf)
 		}
 	}
+	if w.KeyID != nil {
+		pair(10)
+		b = appendBytes(b, w.KeyID[:])
+	}
 	b[start] |= pairs
 	return b
 }
@@ -244,6 +248,10 @@ func (e *Effects) append(b []byte) []byte {
 	if e.ServiceKey != nil {
 		pairs++
 		b = appendBytes(appendUint(b, 26), e.ServiceKey[:])
+	}
+	if e.Unproven {
+		pairs++
+		b = append(appendUint(b, 27), simpleTrue)
 	}
 	b[start] |= pairs
 	return b

@@ -464,8 +464,6 @@ func TestLifeForm(t *testing.T) {
 	long(ledger.OpClaim, map[uint64]any{1: none[:], 3: []byte{}})
 	long(ledger.OpClaim, map[uint64]any{5: make([]byte, 1025)})
 	long(ledger.OpRekey, map[uint64]any{6: make([]byte, 1025)})
-	long(ledger.OpClaim, map[uint64]any{3: []byte{9}}) // of another key than the target
-	long(ledger.OpRekey, map[uint64]any{7: []byte{9}})
 }
 
 // TestProofMessage: every part of what a proof of possession is for changes it, and none can stand for another.

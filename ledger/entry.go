@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/fxamacker/cbor/v2"
+
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -115,6 +116,9 @@ type Effects struct {
 
 	Call       *CallEffect `cbor:"22,keyasint,omitempty"` // set for a contract call
 	ServiceKey *Hash       `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
+
+	// Unproven is set for a publication whose certificate is in an unproven KeyRecord. See [Effects.TargetOf].
+	Unproven bool `cbor:"27,keyasint,omitempty"`
 }
 
 // A Run sets the status of Count consecutive log entries, starting at index First.

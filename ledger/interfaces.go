@@ -38,7 +38,7 @@ type Head struct {
 type RecordKind byte
 
 const (
-	RecordKey         RecordKind = 'k' // SHA-256(SPKI) -> see ReadKey
+	RecordKey         RecordKind = 'k' // key id or UnprovenID -> see ReadKey
 	RecordPublication RecordKind = 'b' // u64 log index -> PublicationRecord
 	RecordDevice      RecordKind = 'd' // device hash -> DeviceRecord
 	RecordInstance    RecordKind = 'f' // instance id of a network function, 16 bytes -> InstanceRecord
@@ -86,7 +86,7 @@ func (k RecordKind) Known() bool {
 	switch k {
 	case RecordContract, RecordValue, RecordRoles, RecordBusiness, RecordSource, RecordSignedCall, RecordCallRight:
 		return true
-	case RecordBatch, RecordOperator, RecordOperatorDER, RecordAttestedKey:
+	case RecordBatch, RecordOperator, RecordOperatorDER, RecordUnprovenKey, RecordUnprovenDER:
 		return true
 	case RecordKey, RecordPublication, RecordDevice, RecordInstance, RecordCertID, RecordTx, RecordOrg, RecordNamespace, RecordRegistry, RecordUsage, RecordChunk, RecordChange, RecordLife,
 		RecordRefusal, RecordProposal, RecordRule, RecordRun, RecordMemberSet, RecordFurther, RecordCA, RecordOpening, RecordFinding, RecordStanding, RecordHeight, RecordChannel:

@@ -11,7 +11,7 @@ import (
 // Each step names the device's current key and the log index of its previous lifecycle event. If two steps are signed
 // concurrently, only one of them can therefore succeed. The first step names the device's first publication instead.
 type LifeStep interface {
-	// Follows returns the id of the device's key and the log index of its previous lifecycle event.
+	// Follows returns the id of the device's KeyRecord and the log index of its previous lifecycle event.
 	Follows() (target Hash, previous uint64)
 	// Op returns the operation's number.
 	Op() Op
@@ -24,7 +24,7 @@ type LifeStep interface {
 type Rekey struct {
 	Profile     uint64 `cbor:"1,keyasint"`
 	Certificate []byte `cbor:"2,keyasint"` // DER certificate for the new key
-	Target      Hash   `cbor:"3,keyasint"` // key id of the old key
+	Target      Hash   `cbor:"3,keyasint"` // id of the old key's KeyRecord
 	Previous    uint64 `cbor:"4,keyasint"`
 	Alg         int64  `cbor:"5,keyasint"`           // COSE algorithm of Proof
 	Proof       []byte `cbor:"6,keyasint"`           // signature by the new key over ProofMessage for the device's owner
@@ -106,8 +106,8 @@ func (a *Rekey) check() error {
 	if len(a.Certificate) == 0 {
 		return errors.New("no certificate")
 	}
-	if len(a.SPKI) > maxSPKI || len(a.SPKI) > 0 && Sum(a.SPKI) != a.Target {
-		return fmt.Errorf("the public key (%d bytes) does not match the target key id", len(a.SPKI))
+	if len(a.SPKI) > maxSPKI {
+		return fmt.Errorf("the public key is too large: %d bytes", len(a.SPKI))
 	}
 	return checkProof(a.Proof)
 }
@@ -122,8 +122,8 @@ func (a *Claim) check() error {
 	if a.Alg == 0 {
 		return errors.New("the proof of possession has no algorithm")
 	}
-	if len(a.SPKI) == 0 || len(a.SPKI) > maxSPKI || Sum(a.SPKI) != a.Target {
-		return fmt.Errorf("the public key (%d bytes) does not match the target key id", len(a.SPKI))
+	if len(a.SPKI) == 0 || len(a.SPKI) > maxSPKI {
+		return fmt.Errorf("invalid size of the public key: %d bytes", len(a.SPKI))
 	}
 	return checkProof(a.Proof)
 }

@@ -90,7 +90,7 @@ const (
 type StatusChange struct {
 	Action     Action  `cbor:"1,keyasint"`
 	Scope      Scope   `cbor:"2,keyasint"`
-	Target     Hash    `cbor:"3,keyasint"`           // SHA-256 of the SPKI, for the certificate, key and custody scopes
+	Target     Hash    `cbor:"3,keyasint"`           // id of a KeyRecord, or the key id of an operator certificate
 	Leaf       *uint64 `cbor:"4,keyasint,omitempty"` // log index of the certificate; only for ScopeCertificate
 	Reason     uint64  `cbor:"5,keyasint"`           // RFC 5280 code; CertificateHold to suspend, RemoveFromCRL to resume
 	Invalidity *Millis `cbor:"6,keyasint,omitempty"` // when the signer believes the key was compromised; unverified

@@ -15,7 +15,7 @@ type Issue struct {
 	CA          Hash   `cbor:"1,keyasint"`           // SHA-256 of the registered CA certificate
 	Certificate []byte `cbor:"2,keyasint"`           // DER
 	Evidence    Hash   `cbor:"3,keyasint"`           // SHA-256 of the protocol message that proved possession
-	Device      *Hash  `cbor:"4,keyasint,omitempty"` // id of the device's identity key; nil for the operator's own names
+	Device      *Hash  `cbor:"4,keyasint,omitempty"` // id of the device's KeyRecord; nil for the operator's own names
 }
 
 func (a *Issue) check() error {
@@ -38,7 +38,6 @@ const MaxOperatorCertificates = 16
 const (
 	RecordOperator    RecordKind = 'O' // u64 log index -> OperatorCertificate
 	RecordOperatorDER RecordKind = 'P' // SHA-256 of the certificate -> CertIDRecord
-	RecordAttestedKey RecordKind = 'Q' // SHA-256 of the SPKI -> AttestedKey
 )
 
 // OperatorCertificate is the state of an operator certificate.
@@ -51,20 +50,12 @@ type OperatorCertificate struct {
 	Issuer   Hash   // id of the service key
 	Device   Hash   // device hash; zero for the operator's own names
 	NotAfter int64  // seconds since 1970
-	Previous uint64 // log index of the previous operator certificate for the same key, or 0
+	Previous uint64 // log index of the operator's previous certificate for the same key, or 0
 	Standing
 
 	// The certificate is suspended while either of these is set.
 	SuspendedBy     Authority // the authority that suspended the certificate itself, or 0
 	DeviceSuspended bool      // its device, or the device's activation, is suspended
-}
-
-// AttestedKey is the state of a key that has operator certificates.
-type AttestedKey struct {
-	// Newest is the log index of the key's newest operator certificate that blocklisting has not yet revoked. Older
-	// ones are linked through OperatorCertificate.Previous.
-	Newest uint64 `cbor:"1,keyasint,omitempty"`
-	Barred bool   `cbor:"2,keyasint,omitempty"` // the key is blocklisted
 }
 
 // ReadOperatorCertificate returns the operator certificate at a log index, or nil if there is none. It applies the bulk

@@ -16,7 +16,7 @@ import (
 type PublicationRecord struct {
 	_         struct{} `cbor:",toarray"`
 	Leaf      uint64
-	Key       Hash // SHA-256(SPKI)
+	Key       Hash // id of its KeyRecord; the key id for an operator certificate
 	Owner     OrgID
 	Device    Hash
 	TBS       Hash
@@ -40,10 +40,12 @@ type DeviceRecord struct {
 // A KeyRecord describes the certificates of one public key and the lifecycle of its device. [ReadKey] assembles it from
 // the key's stored record and its publication records.
 type KeyRecord struct {
+	ID           Hash // the id that operations name: KeyID, or an [UnprovenID]
+	KeyID        Hash // SHA-256(SPKI)
 	Owner        OrgID
 	Device       Hash
 	Custodian    OrgID             // zero if the owner holds the device
-	Barred       bool              // the key itself is revoked and can never be published again
+	Barred       bool              // the key is blocklisted, and this record can never take another certificate
 	Certificates []CertificateInfo // oldest first
 
 	Life      uint64 // log index of the device's last lifecycle event, or 0
@@ -54,6 +56,19 @@ type KeyRecord struct {
 	// Issued lists the log indexes of the device's operator certificates, oldest first. It includes all that are still
 	// valid, and has at most MaxOperatorCertificates elements.
 	Issued []uint64
+}
+
+// Unproven reports whether the key was first published without proof of possession.
+func (k *KeyRecord) Unproven() bool { return k.ID != k.KeyID }
+
+// Certificate returns the record's certificate whose SHA-256 is der, or nil.
+func (k *KeyRecord) Certificate(der Hash) *CertificateInfo {
+	for i := range k.Certificates {
+		if k.Certificates[i].DER == der {
+			return &k.Certificates[i]
+		}
+	}
+	return nil
 }
 
 // Holder returns the organisation that holds the device: the custodian if there is one, and otherwise the owner.
@@ -116,6 +131,7 @@ type keyWire struct {
 	Successor    *Hash        `cbor:"7,keyasint,omitempty"`
 	Denied       []OrgID      `cbor:"8,keyasint,omitempty"`
 	Issued       []uint64     `cbor:"9,keyasint,omitempty"`
+	KeyID        *Hash        `cbor:"10,keyasint,omitempty"` // set only in an unproven record
 }
 
 // statusWire is the stored status of a certificate. Cause and Since are 0 until the status first changes.
@@ -129,6 +145,9 @@ type statusWire struct {
 func (k *KeyRecord) Encode() []byte {
 	w := keyWire{Custodian: k.Custodian, Barred: k.Barred, Certificates: make([]statusWire, len(k.Certificates)),
 		Life: k.Life, Use: k.Use, Retired: k.Retired, Successor: k.Successor, Denied: k.Denied, Issued: k.Issued}
+	if k.Unproven() {
+		w.KeyID = &k.KeyID
+	}
 	for i, c := range k.Certificates {
 		s := statusWire{Leaf: c.Leaf, Standing: c.Standing}
 		if c.Cause == c.Leaf && c.Since == c.Published {
@@ -197,15 +216,18 @@ func ReadPublication(get GetRecord, leaf uint64) (*PublicationRecord, error) {
 	return &p, err
 }
 
-// ReadKey returns the record of the key with the given id, or nil if the key has no published certificates. Call
-// [KeyRecord.CutOff] on the result before reading a status.
+// ReadKey returns the KeyRecord with the given id, or nil if there is none. A key id finds only a proven record; use
+// [ReadKeyOf] to find the record of a certificate. Call [KeyRecord.CutOff] on the result before reading a status.
 func ReadKey(get GetRecord, key Hash) (*KeyRecord, error) {
 	var w keyWire
 	if found, err := get.Into(RecordKey, key[:], &w); err != nil || !found {
 		return nil, err
 	}
-	k := &KeyRecord{Custodian: w.Custodian, Barred: w.Barred, Certificates: make([]CertificateInfo, len(w.Certificates)),
+	k := &KeyRecord{ID: key, KeyID: key, Custodian: w.Custodian, Barred: w.Barred, Certificates: make([]CertificateInfo, len(w.Certificates)),
 		Life: w.Life, Use: w.Use, Retired: w.Retired, Successor: w.Successor, Denied: w.Denied, Issued: w.Issued}
+	if w.KeyID != nil {
+		k.KeyID = *w.KeyID
+	}
 	for i, s := range w.Certificates {
 		p, err := ReadPublication(get, s.Leaf)
 		if err != nil {

@@ -146,6 +146,10 @@ type RegisteredKey struct {
 	Leaf     uint64   `cbor:"6,keyasint"`           // log index of the operation or proposal that registered it
 	Decision uint64   `cbor:"7,keyasint,omitempty"`
 	Cuts     []Cut    `cbor:"8,keyasint,omitempty"` // bulk revocations of a line key or CA, oldest first
+
+	// Unproven is set for an admin key that an organisation named when it was admitted, without proof of possession.
+	// Another organisation can take the key over by proving possession.
+	Unproven bool `cbor:"12,keyasint,omitempty"`
 }
 
 // Usage holds the counters of a key, organisation or batch that quotas are checked against.

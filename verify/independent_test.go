@@ -99,16 +99,40 @@ console.log(JSON.stringify(wrong));
 `
 
 // javaScript asks the verifier in JavaScript; it skips the test where there is no Node, but not in CI.
-func javaScript(t *testing.T, vectors []vector) (wrong [][2]string) {
+func javaScript(t *testing.T, vectors []vector) [][2]string {
+	t.Helper()
+	return runNode(t, jsDriver, inJavaScript, vectors)
+}
+
+// inBrowser is the console's verifier, which checks only receipts.
+const inBrowser = "../console/assets/receipt.js"
+
+const browserDriver = `
+import fs from "node:fs";
+const source = fs.readFileSync(new URL(process.argv[2]));
+const { Refused, verifyReceipt } = await import("data:text/javascript;base64," + source.toString("base64"));
+const wrong = [];
+for (const v of JSON.parse(fs.readFileSync(process.argv[3]))) {
+  const [policy, receipt, cert] = [v.Policy, v.Receipt, v.Cert].map((x) => Buffer.from(x, "base64"));
+  const index = BigInt(/^index (.*)$/m.exec(receipt.toString())[1]);
+  const got = await verifyReceipt(policy.toString(), receipt.toString(), cert, index, 1000 * v.Now)
+    .then(() => "published", (e) => e instanceof Refused ? e.message : "exception: " + e.stack);
+  if (got !== v.Want) wrong.push([v.Name, got]);
+}
+console.log(JSON.stringify(wrong));
+`
+
+// runNode runs a driver script on a verifier's module, and returns the names and results of the vectors that failed.
+func runNode(t *testing.T, script, verifier string, vectors []vector) (wrong [][2]string) {
 	t.Helper()
 	node := testtier.Peer(t, "node")
 	in, err := json.Marshal(vectors)
 	must(t, err)
-	module, err := filepath.Abs(inJavaScript)
+	module, err := filepath.Abs(verifier)
 	must(t, err)
 	dir := t.TempDir()
 	driver, questions := filepath.Join(dir, "driver.mjs"), filepath.Join(dir, "vectors.json")
-	must(t, os.WriteFile(driver, []byte(jsDriver), 0o600))
+	must(t, os.WriteFile(driver, []byte(script), 0o600))
 	must(t, os.WriteFile(questions, in, 0o600))
 	cmd := exec.Command(node, driver, "file://"+filepath.ToSlash(module), questions)
 	cmd.Stderr = os.Stderr
@@ -134,6 +158,20 @@ func TestIndependent(t *testing.T) {
 	t.Run("JavaScript", func(t *testing.T) {
 		for _, w := range javaScript(t, all) {
 			t.Errorf("%s: %s, want %s", w[0], w[1], named(t, w[0]).Want)
+		}
+	})
+	// The console's verifier does not check that an entry is canonical, because a quorum has cosigned it.
+	t.Run("browser", func(t *testing.T) {
+		var receipts []vector
+		for _, v := range all {
+			if strings.HasPrefix(v.Name, "kind: ") || strings.HasPrefix(v.Name, "entry: ") && v.Want == "good" {
+				v.PublishedOnly = true
+				v.Want = v.ask()
+				receipts = append(receipts, v)
+			}
+		}
+		for _, w := range runNode(t, browserDriver, inBrowser, receipts) {
+			t.Errorf("%s: %s, which differs from the Go verifier", w[0], w[1])
 		}
 	})
 }
@@ -288,9 +326,14 @@ var rules = [][2]string{
 	{"(m[1], int(m[2]))", "(m[1], 2**64)"},
 	{`origin + "\n", 0`, "origin, 0"},
 	{"channel == ours", "True"},
-	{"number > 0 or ", ""},
-	{" or epoch[4] >= 4", ""},
-	{"HEADER = table({1: uint(1, 2)", "HEADER = table({1: uint()"},
+	{"HEADER = table({1: uint(2, 2)", "HEADER = table({1: uint()"},
+	{"lambda v: type(v) is str", "lambda v: True"},
+	{"lambda v: v is TRUE", "lambda v: True"},
+	{"4: uint(1, 65535)", "4: uint(1)"},
+	{"3: bstr(0, 128)", "3: bstr()"},
+	{"{4: bstr(1, 16384), 5: uint(1)}", "{4: bstr(1), 5: uint(1)}"},
+	{"row(uint(1, 1), uint(5, 5)", "row(uint(), uint(5, 5)"},
+	{"8: HASH, 9: HASH}", "8: HASH, 9: bstr()}"},
 	{"<= 100", "<= 101"},
 	{"<= 300", "<= 301"},
 	{"(?i)[ ", "[ "},

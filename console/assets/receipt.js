@@ -148,7 +148,7 @@ function publishedIn(entry) {
   need(version === 1 && kind === 2, "not-a-publication");
   const [number, args] = decodeCBOR(operation.get(3));
   need([1, 3, 9].includes(number), "not-a-publication");
-  return hex(args.get(2));
+  return hex(args.get(2) ?? []); // A commitment has no certificate.
 }
 
 // verifyReceipt checks that a receipt proves the publication of a DER certificate at a log index, under a trust policy.

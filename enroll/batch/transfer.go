@@ -73,20 +73,22 @@ type offered struct {
 }
 
 func (cfg *OfferConfig) transfers(ctx context.Context, items []Item) ([]offered, error) {
-	keys := make([]ledger.Hash, len(items)) // zero for an unreadable certificate, and no device has that key
+	ders := make([][]byte, len(items))
 	for i, it := range items {
-		if cert, err := profile.Read(it.DER); err == nil {
-			keys[i] = ledger.Sum(cert.SPKI)
-		}
+		ders[i] = it.DER
 	}
-	devices, err := lookUp(ctx, cfg.Client, keys)
+	var devices []*client.Device
+	err := cfg.Client.Retry(ctx, func() (err error) {
+		devices, err = cfg.Client.DevicesOf(ctx, ders)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
 	out := make([]offered, len(items))
 	for i, d := range devices {
 		switch out[i].Serial = items[i].Serial; {
-		case d == nil || d.Certificate(items[i].DER) == nil:
+		case d == nil:
 			out[i].Code = reason.UnknownCertificate
 		case d.Status == ledger.Revoked:
 			out[i].Code = reason.RevokedCertificate

@@ -53,6 +53,15 @@ func DescribeNewKey(ctx context.Context, c *client.Client, key ledger.Hash, at u
 	return ""
 }
 
+// HistoryOfCertificate returns the verified history of the device that has or had the key of a DER certificate.
+func HistoryOfCertificate(ctx context.Context, c *client.Client, der []byte) (*client.VerifiedHistory, error) {
+	key, err := c.TargetOf(ctx, der)
+	if err != nil {
+		return nil, err
+	}
+	return HistoryOfKey(ctx, c, key, 0)
+}
+
 // HistoryOfKey returns the verified history of the device that has or had a key. The answer must come from a log that
 // includes index at.
 func HistoryOfKey(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) (*client.VerifiedHistory, error) {

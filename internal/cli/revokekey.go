@@ -41,6 +41,21 @@ func (w KeyRevocationResult) From() string {
 	return w.Node + " (channel " + w.Channel + ")"
 }
 
+// describeRekeyed is like [DescribeNewKey], but takes a key id, and looks at the key's unproven records too.
+func describeRekeyed(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
+	get := ledger.RecordsOf(ctx, c)
+	records, err := ledger.UnprovenIDs(get, key)
+	if proven, failed := ledger.ReadKey(get, key); proven != nil || failed != nil || err != nil || len(records) == 0 {
+		records = append([]ledger.Hash{key}, records...)
+	}
+	for _, id := range records {
+		if more := DescribeNewKey(ctx, c, id, at); more != "" {
+			return more
+		}
+	}
+	return ""
+}
+
 // A KeyRevoker sends a key's revocation to one node, and calls say with the answer for each channel.
 type KeyRevoker func(ctx context.Context, report func(KeyRevocationResult))
 
@@ -56,7 +71,7 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 			out = append(out, func(ctx context.Context, report func(KeyRevocationResult)) {
 				w := KeyRevocationResult{Node: r.Nodes[i]}
 				if w.Verdict, w.Err = c.RevokeKey(ctx, of); w.Took() {
-					w.Device = DescribeNewKey(ctx, c, key, w.Leaf)
+					w.Device = describeRekeyed(ctx, c, key, w.Leaf)
 				}
 				report(w)
 			})

@@ -69,14 +69,17 @@ func (x *deviceProver) device(id ledger.Hash) (wire.DeviceState, error) {
 	return out, err
 }
 
-// keyOrDevice returns the record of the key with an id, or of the current key of the device with that hash, or nil.
+// keyOrDevice returns the key record with an id, the current one of the device with that hash, or the unproven one that
+// lists the certificate with that hash. It returns nil if there is none.
 func keyOrDevice(get ledger.GetRecord, id ledger.Hash) (*ledger.KeyRecord, error) {
 	if k, err := ledger.ReadKey(get, id); k != nil || err != nil {
 		return k, err
 	}
 	var d ledger.DeviceRecord
-	if found, err := get.Into(ledger.RecordDevice, id[:], &d); err != nil || !found {
+	if found, err := get.Into(ledger.RecordDevice, id[:], &d); err != nil {
 		return nil, err
+	} else if !found {
+		return ledger.ReadUnprovenKeyOf(get, id)
 	}
 	p, err := ledger.ReadPublication(get, d.Leaf)
 	if err != nil {
@@ -139,11 +142,11 @@ func (x explainer) findOperator(out *wire.Explanation, der ledger.Hash) (*ledger
 	if err != nil || c == nil {
 		return nil, err
 	}
-	var key ledger.AttestedKey
-	if _, err := get.Into(ledger.RecordAttestedKey, c.Key[:], &key); err != nil {
+	identity, err := ledger.ReadKey(get, c.Key)
+	if err != nil {
 		return nil, err
 	}
-	out.Barred = key.Barred
+	out.Barred = out.Barred || identity != nil && identity.Barred
 	out.Life, out.MoreLife, err = x.lifecycle(c.Device)
 	return &ledger.CertificateInfo{Leaf: leaf, DER: der, Standing: c.Standing}, err
 }

@@ -136,17 +136,23 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*wire.Expl
 func (x explainer) find(out *wire.Explanation, cert *profile.Certificate, sum ledger.Hash) (info *ledger.CertificateInfo, err error) {
 	key := ledger.Sum(cert.SPKI)
 	out.Key = hex.EncodeToString(key[:])
+	get := ledger.RecordsOf(x.ctx, x.reader)
+	unproven, err := ledger.ReadUnprovenKey(get, key)
+	if err != nil {
+		return nil, err
+	}
+	out.Barred = unproven.Barred
 	if info, err := x.findOperator(out, sum); info != nil || err != nil {
 		return info, err
 	}
-	k, err := ledger.ReadKey(ledger.RecordsOf(x.ctx, x.reader), key)
+	k, err := ledger.ReadKeyOf(get, ledger.CertificateName{Key: key, Certificate: sum})
 	if err != nil || k == nil {
 		return nil, err
 	}
 	if err := k.CutOff(x.cuts); err != nil {
 		return nil, err
 	}
-	out.Barred = k.Barred
+	out.Barred = out.Barred || k.Barred
 	if out.Life, out.MoreLife, err = x.lifecycle(k.Device); err != nil {
 		return nil, err
 	}

@@ -121,15 +121,13 @@ func (a *api) wait(w http.ResponseWriter, r *http.Request, until func(context.Co
 // findLeaf returns the log index of a certificate, or nil if it is not published.
 func (a *api) findLeaf(ctx context.Context, n ledger.CertificateName) (*uint64, error) {
 	get := ledger.RecordsOf(ctx, a.cfg.Reader)
-	k, err := ledger.ReadKey(get, n.Key)
+	k, err := ledger.ReadKeyOf(get, n)
 	if err != nil {
 		return nil, err
 	}
 	if k != nil {
-		for _, c := range k.Certificates {
-			if c.DER == n.Certificate {
-				return &c.Leaf, nil
-			}
+		if c := k.Certificate(n.Certificate); c != nil {
+			return &c.Leaf, nil
 		}
 	}
 	leaf, found, err := ledger.FindOperatorCertificate(get, n.Certificate)

@@ -22,7 +22,8 @@ import (
 // held the device at AsOf, because every change of holder revokes the activation.
 type Device struct {
 	ID      ledger.Hash // the device hash, which stays the same across rekeys
-	Key     ledger.Hash // SHA-256 of the identity key's SPKI
+	Key     ledger.Hash // the id by which operations name the identity key: KeyID, or a ledger.UnprovenID
+	KeyID   ledger.Hash // SHA-256 of the identity key's SPKI
 	Owner   ledger.OrgID
 	Holder  ledger.OrgID
 	Vendor  string // the owner's short name
@@ -32,7 +33,7 @@ type Device struct {
 	// Status is Suspended if any identity certificate is suspended, otherwise Good if any is good, otherwise Revoked.
 	// The key of a retired device and a key that a rekey replaced are Revoked. Expiry is not considered: see Valid.
 	Status       ledger.Status
-	Certificates []DeviceCertificate // the identity certificates over Key, oldest first
+	Certificates []DeviceCertificate // the identity certificates for the key, oldest first
 	Activation   ledger.Status       // of the holder's activation; NoStatus if there is none
 	LastEvent    uint64              // log index that the device's next lifecycle step must follow
 	AsOf         time.Time           // the time of the oldest status proof; the caller must check its age
@@ -62,23 +63,69 @@ func (d *Device) Valid(now time.Time) bool {
 
 // DeviceOf returns the device that has a published identity certificate, or ledger.ErrNotFound.
 func (c *Client) DeviceOf(ctx context.Context, der []byte) (*Device, error) {
-	cert, err := profile.Read(der)
-	if err != nil {
-		return nil, ledger.ErrNotFound // the ledger publishes nothing that it cannot parse
-	}
-	found, err := c.Devices(ctx, []ledger.Hash{ledger.Sum(cert.SPKI)})
+	found, err := c.DevicesOf(ctx, [][]byte{der})
 	if err != nil {
 		return nil, err
 	}
-	if found[0] == nil || found[0].Certificate(der) == nil {
+	if found[0] == nil {
 		return nil, ledger.ErrNotFound
 	}
 	return found[0], nil
 }
 
-// Devices looks devices up and verifies the answers, with one request for up to wire.MaxDevices. Each id is the id of an
-// identity key, or a Device.ID, which stands for the device's current key. The result has the order of ids. A nil
-// element means that one node reports no such device, which is not verified.
+// DevicesOf is like [Client.Devices], but finds each device by one of its published DER identity certificates.
+func (c *Client) DevicesOf(ctx context.Context, ders [][]byte) ([]*Device, error) {
+	keys := make([]ledger.Hash, len(ders)) // zero for an unreadable certificate, and no device has that key
+	for i, der := range ders {
+		if cert, err := profile.Read(der); err == nil {
+			keys[i] = ledger.Sum(cert.SPKI)
+		}
+	}
+	out, err := c.Devices(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+	// A key id finds only proven keys. The others are found by the certificate's hash.
+	var missing []int
+	var hashes []ledger.Hash
+	for i, d := range out {
+		if d == nil || d.Certificate(ders[i]) == nil {
+			missing, hashes = append(missing, i), append(hashes, ledger.Sum(ders[i]))
+		}
+	}
+	unproven, err := c.Devices(ctx, hashes)
+	if err != nil {
+		return nil, err
+	}
+	for k, d := range unproven {
+		if d != nil && d.Certificate(ders[missing[k]]) == nil {
+			d = nil
+		}
+		out[missing[k]] = d
+	}
+	return out, nil
+}
+
+// HeldDevice returns the device that an organisation holds and whose unproven identity key has the given key id; see
+// [ledger.HeldID]. A nil result means that one node reports no such device, which is not verified.
+func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
+	id, found, err := ledger.HeldID(ledger.RecordsOf(ctx, c), key, holder)
+	if err != nil || !found {
+		return nil, err
+	}
+	devices, err := c.Devices(ctx, []ledger.Hash{id})
+	if err != nil {
+		return nil, err
+	}
+	if d := devices[0]; d != nil && d.KeyID == key && d.Holder == holder {
+		return d, nil
+	}
+	return nil, nil
+}
+
+// Devices looks devices up and verifies the answers, with one request for up to wire.MaxDevices. Each id is a
+// Device.Key, a Device.ID, which stands for the device's current key, or the SHA-256 of a certificate for an unproven
+// key. The result has the order of ids. A nil element means that one node reports no such device, which is not verified.
 func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
 	oldest := func(devices []*Device) time.Time {
 		t := c.cfg.Now()
@@ -160,7 +207,8 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 			return nil, err
 		}
 	}
-	if id != d.Key && id != d.ID {
+	listed := slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool { return ledger.Sum(c.DER) == id })
+	if id != d.Key && id != d.ID && !listed {
 		return nil, untrusted("asked for device %x, got another", id)
 	}
 	d.Holder, d.LastEvent = d.Owner, d.Certificates[0].Leaf
@@ -196,7 +244,7 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *wire.ProvedEn
 	if err != nil || pub.Profile == ledger.OperatorProfile || e.Device == nil || e.Owner == nil {
 		return untrusted("entry %d is not an identity certificate", pub.Leaf)
 	}
-	key := ledger.Sum(cert.SPKI)
+	key := e.TargetOf(cert.SPKI)
 	if n := len(d.Certificates); n > 0 && (key != d.Key || pub.Leaf <= d.Certificates[n-1].Leaf) {
 		return untrusted("entry %d is for a different key or out of order", pub.Leaf)
 	}
@@ -205,6 +253,7 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *wire.ProvedEn
 		return err
 	}
 	d.ID, d.Key, d.Owner, d.Serial, d.Profile = *e.Device, key, *e.Owner, cert.DeviceSerial, pub.Profile
+	d.KeyID = ledger.Sum(cert.SPKI)
 	d.Certificates = append(d.Certificates, DeviceCertificate{DER: reported.Certificate, Leaf: pub.Leaf, Status: status})
 	if status != ledger.Revoked && d.Status != ledger.Suspended {
 		d.Status = status

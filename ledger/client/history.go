@@ -23,7 +23,7 @@ type VerifiedHistory struct {
 	Owner        string             // organisation id
 	Holder       string             // id of the organisation that has custody
 	Retired      bool               // the device is permanently retired
-	Keys         []string           // key ids, oldest first; the last is the current key
+	Keys         []string           // ids of the key records, oldest first; the last is the current key
 	Next         uint64             // log index that the next lifecycle step must follow
 	Certificates []*verify.Standing // statuses, parallel to History.Certificates
 	Claims       []*verify.Standing // statuses, parallel to History.Claims
@@ -38,8 +38,8 @@ func (c *Client) History(ctx context.Context, device ledger.Hash, at uint64) (*V
 	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) { return c.history(ctx, device, at) })
 }
 
-// HistoryOf is like [Client.History], but finds the device by the id of its current or an earlier key. It returns
-// [ledger.ErrNotFound], unverified, if the key has no published certificate.
+// HistoryOf is like [Client.History], but finds the device by the id of its current or an earlier key record (see
+// [Client.TargetOf]). It returns [ledger.ErrNotFound], unverified, if there is no such record.
 func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*VerifiedHistory, error) {
 	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) {
 		device, err := c.deviceOf(ctx, key)
@@ -229,7 +229,11 @@ func keyOf(entry []byte) (string, error) {
 	if err != nil {
 		return "", untrusted("%v", err)
 	}
-	id := ledger.Sum(cert.SPKI)
+	e, err := ledger.ParseEntry(entry)
+	if err != nil {
+		return "", untrusted("%v", err)
+	}
+	id := e.Op.Effects.TargetOf(cert.SPKI)
 	return hex.EncodeToString(id[:]), nil
 }
 
@@ -275,7 +279,7 @@ func (l *VerifiedHistory) Fresh(now time.Time, maxAge time.Duration) error {
 
 // deviceOf returns the hash of the device that has or had a key, unverified.
 func (c *Client) deviceOf(ctx context.Context, key ledger.Hash) (ledger.Hash, error) {
-	k, err := c.keyRecord(ctx, key)
+	k, err := keyRecord(ledger.ReadKey(ledger.RecordsOf(ctx, c), key))
 	if err != nil {
 		return ledger.Hash{}, err
 	}

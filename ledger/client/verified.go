@@ -57,21 +57,35 @@ func (c *Client) find(ctx context.Context, der []byte) (*Found, error) {
 			return c.Published(ctx, leaf, der)
 		}
 	}
-	k, err := c.keyRecord(ctx, spki)
+	k, err := keyRecord(ledger.ReadKeyOf(ledger.RecordsOf(ctx, c), ledger.CertificateName{Key: spki, Certificate: want}))
 	if err != nil {
 		return nil, err
 	}
-	for _, info := range k.Certificates {
-		if info.DER == want {
-			return c.Published(ctx, info.Leaf, der)
-		}
+	if info := k.Certificate(want); info != nil {
+		return c.Published(ctx, info.Leaf, der)
 	}
 	return nil, ledger.ErrNotFound
 }
 
-// keyRecord returns the record of a key's certificates, unverified.
-func (c *Client) keyRecord(ctx context.Context, key ledger.Hash) (*ledger.KeyRecord, error) {
-	k, err := ledger.ReadKey(ledger.RecordsOf(ctx, c), key)
+// TargetOf returns the id by which operations name the key of a DER certificate. The id is verified if the certificate
+// is published. Otherwise it is the key id, which names the key's proven record if there is one.
+func (c *Client) TargetOf(ctx context.Context, der []byte) (ledger.Hash, error) {
+	cert, err := profile.Read(der)
+	if err != nil {
+		return ledger.Hash{}, err
+	}
+	f, err := c.Find(ctx, der)
+	switch {
+	case errors.Is(err, ledger.ErrNotFound):
+		return ledger.Sum(cert.SPKI), nil
+	case err != nil:
+		return ledger.Hash{}, err
+	}
+	return f.Effects.TargetOf(cert.SPKI), nil
+}
+
+// keyRecord translates the result of reading a key record from a node into the client's errors.
+func keyRecord(k *ledger.KeyRecord, err error) (*ledger.KeyRecord, error) {
 	switch {
 	case errors.Is(err, ledger.ErrBadRecord):
 		return nil, untrusted("%v", err)

@@ -207,6 +207,26 @@ func TestSigners(t *testing.T) {
 	}
 }
 
+func TestUnprovenDeviceSignsForItsHolder(t *testing.T) {
+	n := start(t)
+	key := devnettest.NewKey(t)
+	n.PublishUnproven(t, "bolt-sensors", "iot", "BOLT-1", key.Public(), "")
+	own := n.PublishUnproven(t, "acme-cells", "small-cell", "ACME-1", key.Public(), "op-one")
+	check(t, n.Client.Appoint(t.Context(), []ledger.Appoint{{Contract: "store", Key: own.Key, Role: "sensor"}}, n.AdminKeys(t, "op-one")...))
+	for submitter, want := range map[string]string{
+		"op-one": "[service op-one  device op-one op-one:sensor:]",
+		"op-two": "[service op-two  key None ]",
+	} {
+		if who, err := n.Call(t, submitter, "store", "who", nil, key); err != nil || fmt.Sprint(who) != want {
+			t.Errorf("got signers %v, %v; want %s", who, err, want)
+		}
+	}
+	got, _, err := n.Client.Query(t.Context(), "store", "inspect", args{"der": own.Certificates[0].DER, "plmn": "001-01"}, contract.Page{})
+	if err != nil || fmt.Sprint(got) != "[acme-cells true true]" {
+		t.Errorf("got %v, %v; want the vendor's good device", got, err)
+	}
+}
+
 func TestSignedCallCountsOnce(t *testing.T) {
 	n := start(t)
 	channel, err := n.Client.Channel(t.Context())

@@ -331,7 +331,8 @@ func pebbleFile(base string) bool {
 
 // kinds has the display names of the record kinds.
 var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordPublication: "publication", ledger.RecordDevice: "device", ledger.RecordInstance: "instance", ledger.RecordCertID: "CertID",
-	ledger.RecordBatch: "batch", ledger.RecordOperator: "operator certificate", ledger.RecordOperatorDER: "operator certificate hash", ledger.RecordAttestedKey: "attested key",
+	ledger.RecordBatch: "batch", ledger.RecordOperator: "operator certificate", ledger.RecordOperatorDER: "operator certificate hash",
+	ledger.RecordUnprovenKey: "unproven key", ledger.RecordUnprovenDER: "unproven certificate hash",
 	ledger.RecordTx: "transaction", ledger.RecordOrg: "organisation", ledger.RecordNamespace: "namespace", ledger.RecordRegistry: "registered key",
 	ledger.RecordUsage: "usage", ledger.RecordChunk: "status chunk", ledger.RecordChange: "status change", ledger.RecordLife: "lifecycle event", ledger.RecordRefusal: "refusal",
 	ledger.RecordProposal: "proposal", ledger.RecordRule: "rule", ledger.RecordRun: "endorsed run", ledger.RecordCA: "CA", ledger.RecordFinding: "misbehaviour report", ledger.RecordStanding: "member status",

@@ -148,7 +148,11 @@ func (h *pendingRevocations) rekeysRevokedKey(tx *ledger.Parsed) bool {
 	return slices.ContainsFunc(tx.Bodies, func(b []byte) bool {
 		_, args, err := ledger.ParseBody(b)
 		step, ok := args.(*ledger.Rekey)
-		return err == nil && ok && len(step.SPKI) > 0 && len(h.cuts[string(step.Target[:])]) > 0
+		if err != nil || !ok || len(step.SPKI) == 0 {
+			return false
+		}
+		key := ledger.Sum(step.SPKI) // it differs from the target if the record is unproven
+		return len(h.cuts[string(step.Target[:])])+len(h.cuts[string(key[:])]) > 0
 	})
 }
 

@@ -87,7 +87,7 @@ func (s *State) authorities(signers []ledger.Hash, k *ledger.KeyRecord, c *ledge
 	if c.Leaf != nil && s.signedByEndorser(signers, k, *c.Leaf) {
 		out = append(out, ledger.ByLineKey)
 	}
-	if slices.Contains(signers, c.Target) {
+	if slices.Contains(signers, k.KeyID) {
 		out = append(out, ledger.BySelf)
 	}
 	return out

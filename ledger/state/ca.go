@@ -32,7 +32,7 @@ func (val *validator) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effe
 	if no := s.registry.newCA(a, ca); no != nil {
 		return refuse(no), nil
 	}
-	if no, err := s.checkUnpublished(ca.SPKI); err != nil {
+	if no, err := s.checkUnpublished(a.Owner, ca.SPKI); err != nil {
 		return nil, err
 	} else if no != nil {
 		return refuse(no), nil
@@ -52,7 +52,7 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
 		return reason.New(reason.CARegistered, "")
 	case known && owner != a.Owner:
 		return reason.New(reason.CAOfAnotherOwner, "key %x", id)
-	case !known && r.keyInUse(id):
+	case !known && r.reserves(id, a.Owner):
 		return reason.New(reason.KeyTaken, "key %x", id)
 	case len(r.cuts(id[:])) > 0:
 		return reason.New(reason.CACutOff, "")
@@ -90,7 +90,7 @@ func (f *folder) addCA(a *ledger.CA, at uint64) error {
 	id := ledger.Sum(a.Certificate)
 	rec := &ledger.CARecord{Owner: a.Owner, Key: ca.Key.ID(), Name: ca.Subject, KeyBits: ca.KeyBits, Namespaces: a.Namespaces, NotAfter: ca.NotAfter, Leaf: at}
 	rec.SPKI, rec.KeyID, rec.NotBefore = ca.SPKI, ca.KeyID(), ca.NotBefore
-	if f.st.registry.keys[rec.Key] == nil {
+	if k := f.st.registry.keys[rec.Key]; k == nil || k.Unproven {
 		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, Leaf: at})
 	}
 	f.st.registry.putCA(id, rec)

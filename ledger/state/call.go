@@ -177,10 +177,11 @@ func (val *validator) detached(h *host, c *ledger.Call, submitter string) *reaso
 	}
 	for _, s := range c.Signed.Signatures {
 		signature := s.Over(message)
-		if slices.ContainsFunc(h.signers, func(s contract.Signer) bool { return s.KeyID == signature.KeyID }) {
+		key := h.signsAs(signature.KeyID, submitter)
+		if slices.ContainsFunc(h.signers, func(s contract.Signer) bool { return s.KeyID == key }) {
 			return reason.New(reason.NotASigner, "key %x has signed twice", signature.KeyID)
 		}
-		signer, no := h.signer(signature.KeyID, c)
+		signer, no := h.signer(key, c)
 		if no != nil {
 			return no
 		}

@@ -14,7 +14,7 @@ import (
 // that key. A CA's key never signs a transaction.
 //
 // If the device's key is not available, a line key of the CA's owner signs the transaction instead. The log entry then
-// records that possession was not proved.
+// records that possession was not proved, and the key gets a record that binds only that owner. See unproven.go.
 
 // An endorser is the line key, CA or group of admins that takes responsibility for a publication.
 type endorser struct {
@@ -128,20 +128,6 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 		return nil, refuse(no)
 	}
 	return v, nil
-}
-
-// needsPossession refuses to make the key of an operator certificate a device's key unless that key signed. Anyone can
-// copy such a key from the log, and a device's owner can blocklist the device's key, which would revoke every operator
-// certificate for it. known is the key's record, or nil.
-func (val *validator) needsPossession(v *endorser, known *ledger.KeyRecord, key ledger.Hash) (*outcome, error) {
-	if v.submitter == nil || known != nil {
-		return nil, nil
-	}
-	attested, err := val.fold.st.attestedKey(key)
-	if attested == nil || err != nil {
-		return nil, err
-	}
-	return refuse(reason.New(reason.KeyOfAnotherOwner, "key %x has an operator certificate, so it must sign", key)), nil
 }
 
 // quotaKey returns the id of the line key whose quota applies in addition to the organisation's, or nil. A CA has no

@@ -142,7 +142,7 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 		if no := r.organisation(id, a); no != nil {
 			return no, nil
 		}
-		if no, err := e.st.checkUnpublished(a.AdminKeys...); no != nil || err != nil {
+		if no, err := e.st.checkUnpublished(id, a.AdminKeys...); no != nil || err != nil {
 			return no, err
 		}
 		e.addOrganisation(id, a, e.by)
@@ -224,11 +224,12 @@ func (e *enactment) setRules(a *ledger.Rules) *reason.Error {
 	return nil
 }
 
-// checkUnpublished checks that none of the keys belongs to a published certificate. Each key has only one purpose.
-func (s *State) checkUnpublished(spkis ...[]byte) (*reason.Error, error) {
+// checkUnpublished checks that none of the keys that an organisation registers is a device's identity. Each key has
+// only one purpose. Other organisations' unproven records do not count.
+func (s *State) checkUnpublished(owner ledger.OrgID, spkis ...[]byte) (*reason.Error, error) {
 	for _, spki := range spkis {
 		id := ledger.Sum(spki)
-		k, err := s.KeyRecord(id)
+		k, err := s.keyRecordFor(owner, id)
 		if err != nil {
 			return nil, err
 		}

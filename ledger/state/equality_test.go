@@ -76,6 +76,7 @@ type met struct {
 	steps     map[ledger.Op]int            // of devices' lives
 	kinds     map[ledger.Op]int            // of operations on the log
 	chained   int                          // publications that a CA vouched for
+	unproven  int                          // publications in an unproven record
 	cutCAs    int
 	cut       uint64 // publications cut off
 	now       int    // of them, at the end
@@ -113,6 +114,9 @@ func covers(t *testing.T, m met) {
 	}
 	if m.chained == 0 || m.cutCAs == 0 {
 		t.Errorf("%d publications by chain, %d cut-offs of CAs", m.chained, m.cutCAs)
+	}
+	if m.unproven == 0 {
+		t.Error("no key was published without proof of possession")
 	}
 	if m.now == 0 || m.cut == 0 {
 		t.Errorf("%d certificates are cut off, %d were", m.now, m.cut)
@@ -270,6 +274,9 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 			m.kinds[op]++
 			if e.Op.Effects.Evidence == ledger.EvidenceChain {
 				m.chained++
+			}
+			if e.Op.Effects.Unproven {
+				m.unproven++
 			}
 			for _, c := range e.Op.Effects.Cuts {
 				m.cut += c.Leaves

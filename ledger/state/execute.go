@@ -406,15 +406,9 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 		if err != nil {
 			continue // it authenticates no signer, and is refused later
 		}
-		if spki := ownKey(args); len(spki) > 0 && ledger.Sum(spki) == id {
-			r, err := s.KeyRecord(id)
-			if err != nil {
+		if spki, target := ownKey(args); len(spki) > 0 && ledger.Sum(spki) == id {
+			if ok, err := s.maySign(id, target, body); err != nil || !ok {
 				return nil, nil, err
-			}
-			if r == nil { // the key of an operator certificate may only revoke
-				if k, err := s.attestedKey(id); err != nil || k == nil || !ledger.IsRevocation(body) {
-					return nil, nil, err
-				}
 			}
 			return spki, nil, nil
 		}
@@ -437,15 +431,28 @@ func (s *State) missingBodyMayAuthenticate(tx *ledger.Parsed, id ledger.Hash) bo
 	return missing && len(tx.Bodies) <= maxSelfSigned && !s.Registered(id)
 }
 
-// ownKey returns the SPKI that an operation carries when the key of a published certificate signs it.
-func ownKey(args any) []byte {
+// ownKey returns the SPKI that an operation carries when the key of a published certificate signs it, and the
+// operation's target.
+func ownKey(args any) (spki []byte, target ledger.Hash) {
 	switch a := args.(type) {
 	case *ledger.StatusChange:
-		return a.SPKI
+		return a.SPKI, a.Target
 	case *ledger.Rekey:
-		return a.SPKI
+		return a.SPKI, a.Target
 	}
-	return nil
+	return nil, target
+}
+
+// maySign reports whether an unregistered key may sign an operation that carries it. A proven identity may sign any. An
+// unproven identity may sign those that name its record. Any other published key may only revoke.
+func (s *State) maySign(key, target ledger.Hash, body []byte) (bool, error) {
+	for _, id := range []ledger.Hash{key, target} {
+		if k, err := s.KeyRecord(id); err != nil || k != nil && k.KeyID == key {
+			return err == nil, err
+		}
+	}
+	u, err := s.unprovenKey(key)
+	return len(u.Users) > 0 && ledger.IsRevocation(body), err
 }
 
 // Try returns the results that a transaction would have in a block with the given time. It changes nothing. A
@@ -485,8 +492,16 @@ func Revocations(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) (r
 		case *ledger.Vote:
 			continue
 		case *ledger.StatusChange:
-			if blocklists(a) && e.Op.Effects.Profile != ledger.OperatorProfile {
+			key, err := s.keyIDOf(a.Target)
+			if err != nil {
+				return nil, nil, err
+			}
+			named := blocklists(a) && e.Op.Effects.Profile != ledger.OperatorProfile
+			if named {
 				cuts = append(cuts, ledger.CutOff{Scope: ledger.ScopeKey, Target: a.Target[:], Reason: a.Reason})
+			}
+			if (!named || key != a.Target) && reportsCompromise(a, key, tx.Tx.Signers) {
+				cuts = append(cuts, ledger.CutOff{Scope: ledger.ScopeKey, Target: key[:], Reason: a.Reason})
 			}
 		}
 		for _, r := range e.Op.Effects.Runs {

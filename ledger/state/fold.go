@@ -221,10 +221,12 @@ func (f *folder) publish(l *ledger.OpLeaf, p *ledger.Publish, x *Examined, at ui
 		return err
 	}
 	issuer := f.st.registry.issuerBits(p, cert)
-	spki := x.SPKI
-	k, err := f.st.KeyRecord(spki)
+	k, err := f.st.keyRecordFor(*e.Owner, x.SPKI)
 	if err != nil {
 		return err
+	}
+	if e.Unproven != startsUnproven(k, e) {
+		return fmt.Errorf("%w: the publication names the wrong kind of key record", ErrBadLeaves)
 	}
 	if k != nil || p.CA != nil {
 		taken, err := f.st.certIDTaken(cert, issuer)
@@ -236,7 +238,9 @@ func (f *folder) publish(l *ledger.OpLeaf, p *ledger.Publish, x *Examined, at ui
 		}
 	}
 	if k == nil {
-		k = &ledger.KeyRecord{Owner: *e.Owner, Device: *e.Device}
+		if k, err = f.newKeyRecord(x.SPKI, e); err != nil {
+			return err
+		}
 		f.st.write(ledger.RecordDevice, e.Device[:], ledger.DeviceRecord{Leaf: at}.Encode())
 	}
 	switch {
@@ -261,8 +265,11 @@ func (f *folder) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, is
 		info.Voucher, counted = *e.Voucher, [][]byte{e.Voucher[:], e.Owner[:]}
 	}
 	k.Certificates = append(k.Certificates, info)
-	f.st.write(ledger.RecordKey, x.SPKI[:], k.Encode())
-	rec := ledger.PublicationRecord{Leaf: at, Key: x.SPKI, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
+	f.st.write(ledger.RecordKey, k.ID[:], k.Encode())
+	if k.Unproven() {
+		f.st.put(ledger.RecordUnprovenDER, info.DER[:], k.ID)
+	}
+	rec := ledger.PublicationRecord{Leaf: at, Key: k.ID, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
 		Voucher: info.Voucher, Published: e.Time, NotAfter: info.NotAfter, Issuer: cert.Issuer, KeyBits: issuer}
 	if e.Batch != nil {
 		rec.Batch = e.Batch[:]
@@ -340,11 +347,26 @@ func (f *folder) statusChange(l *ledger.OpLeaf, c *ledger.StatusChange, at uint6
 	if err := checkRuns(l.Effects.Runs, k, c); err != nil {
 		return err
 	}
+	f.applyChange(k, c, &l.Effects, at)
+	f.changed(l.Effects.Runs, at)
+	if l.Effects.Authority == ledger.ByLineKey && l.Effects.Voucher != nil {
+		u, err := f.st.usage(l.Effects.Voucher[:], l.Effects.Time.Day())
+		if err != nil {
+			return err
+		}
+		u.Suspended++
+		f.st.setUsage(l.Effects.Voucher[:], u)
+	}
+	return nil
+}
+
+// applyChange writes the statuses that e.Runs lists into a key's record.
+func (f *folder) applyChange(k *ledger.KeyRecord, c *ledger.StatusChange, e *ledger.Effects, at uint64) {
 	if blocklists(c) {
 		k.Barred = true
 	}
 	for _, t := range targets(k, c) {
-		for _, r := range l.Effects.Runs {
+		for _, r := range e.Runs {
 			if t.leaf < r.First || t.leaf-r.First >= r.Count {
 				continue
 			}
@@ -358,30 +380,20 @@ func (f *folder) statusChange(l *ledger.OpLeaf, c *ledger.StatusChange, at uint6
 				t.Cause, t.Reason = at, c.Reason
 				continue
 			}
-			by := l.Effects.Authority
+			by := e.Authority
 			switch {
 			case keepsQuorum(k, t, r.Status):
 				by = ledger.ByQuorum
 			case endsWithKey(k, t, c):
 				by = ledger.BySelf
 			}
-			*t.Standing = ledger.Standing{Status: r.Status, Cause: at, Since: l.Effects.Time, Reason: c.Reason, Authority: by}
+			*t.Standing = ledger.Standing{Status: r.Status, Cause: at, Since: e.Time, Reason: c.Reason, Authority: by}
 			if r.Status == ledger.Good {
 				t.Reason, t.Authority = 0, 0
 			}
 		}
 	}
-	f.changed(l.Effects.Runs, at)
-	f.st.write(ledger.RecordKey, c.Target[:], k.Encode())
-	if l.Effects.Authority == ledger.ByLineKey && l.Effects.Voucher != nil {
-		u, err := f.st.usage(l.Effects.Voucher[:], l.Effects.Time.Day())
-		if err != nil {
-			return err
-		}
-		u.Suspended++
-		f.st.setUsage(l.Effects.Voucher[:], u)
-	}
-	return nil
+	f.st.write(ledger.RecordKey, k.ID[:], k.Encode())
 }
 
 // keepsQuorum reports whether the end of an activation is attributed to the quorum, because the quorum had suspended

@@ -287,6 +287,27 @@ func (h *history) byChain() []byte {
 	return raw
 }
 
+// unproven has either vendor publish one of the devices' keys without proof of possession, or blocklists such a record.
+func (h *history) unproven() []byte {
+	v := []caVendor{victim(), rival()}[h.rng.IntN(2)]
+	ca := h.c.Authority(v.name + "/ca")
+	number := len(h.past)/25 + 10 + h.rng.IntN(4) // mostly keys that nobody has proved yet
+	key := fmt.Sprintf("ACME-%d", number)
+	body, who := blocklist(h.unprovenID(v, key), h.c.SPKI("device/"+key)), v.admins
+	switch n := h.rng.IntN(8); {
+	case h.head.CA(ledger.Sum(ca.DER)) == nil:
+		_, namespaces := h.ids()
+		body = h.c.Register(ca, v.name+"/ca", h.orgs[v.name], namespaces[v.prefix], namespaces[v.name+".example"])
+	case n == 0:
+		who = "device/" + key
+	case n > 1:
+		body, who = ca.PublishBy(h.c.Issue(ca, int64(len(h.past)), fmt.Sprint(v.prefix, number), v.name+".example", "device/"+key)), v.name+"/line"
+	}
+	raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64()}, [][]byte{body}, strings.Fields(who)...)
+	h.past = append(h.past, raw)
+	return raw
+}
+
 // note remembers the proposals that a block brought.
 func (h *history) note(leaves [][]byte) {
 	h.t.Helper()
@@ -326,6 +347,9 @@ func (h *history) tx() []byte {
 	}
 	if h.rng.IntN(6) == 0 {
 		return h.byChain()
+	}
+	if h.rng.IntN(10) == 0 {
+		return h.unproven()
 	}
 	who := actors[h.rng.IntN(len(actors))]
 	n := 1

@@ -201,6 +201,9 @@ func (h *host) Certificate(der []byte) *contract.Device {
 		return nil
 	}
 	id, hash := ledger.Sum(cert.SPKI), ledger.Sum(der)
+	if _, err := h.st.get(ledger.RecordUnprovenDER, hash[:], &id); h.failed(err) {
+		return nil
+	}
 	k := h.identity(id)
 	if k == nil {
 		return nil

@@ -49,10 +49,10 @@ func (val *validator) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
-	if refusal, err := s.attestable(a, x.SPKI); refusal != nil || err != nil {
+	if refusal, err := s.attestable(x.SPKI, v.ca.Owner, device); refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
-	if no, err := val.checkKeyAndCertID(nil, pub, x); no != nil || err != nil {
+	if no, err := val.checkKeyAndCertID(v.ca.Owner, nil, pub, x); no != nil || err != nil {
 		return no, err
 	}
 	if no, err := val.quota(&service, s.registry.keys[service], v.org); no != nil || err != nil {
@@ -132,12 +132,16 @@ func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator le
 	return nil, reason.New(code, ""), nil
 }
 
-// attestable refuses a key that is the identity of anything but the certificate's own device.
-func (s *State) attestable(a *ledger.Issue, key ledger.Hash) (*reason.Error, error) {
-	if a.Device != nil && *a.Device == key {
+// attestable refuses a key that is the identity of anything but the certificate's own device, which may be nil. An
+// unproven identity counts only if the operator or the device's owner published it.
+func (s *State) attestable(key ledger.Hash, operator ledger.OrgID, device *ledger.KeyRecord) (*reason.Error, error) {
+	if device != nil && device.KeyID == key {
 		return nil, nil // enrolled has checked it
 	}
-	k, err := s.KeyRecord(key)
+	k, err := s.keyRecordFor(operator, key)
+	if err == nil && k == nil && device != nil {
+		k, err = s.keyRecordFor(device.Owner, key)
+	}
 	switch {
 	case err != nil || k == nil:
 		return nil, err
@@ -147,27 +151,6 @@ func (s *State) attestable(a *ledger.Issue, key ledger.Hash) (*reason.Error, err
 		return reason.New(reason.KeySuperseded, ""), nil
 	}
 	return reason.New(reason.KeyOfAnotherDevice, ""), nil
-}
-
-// attestedKey returns the record of a key that has operator certificates, or nil.
-func (s *State) attestedKey(key ledger.Hash) (*ledger.AttestedKey, error) {
-	if !s.filter.MayHave(key[:]) {
-		return nil, nil
-	}
-	k := new(ledger.AttestedKey)
-	if found, err := s.get(ledger.RecordAttestedKey, key[:], k); err != nil || !found {
-		return nil, err
-	}
-	return k, nil
-}
-
-// checkBlocklist refuses a key that has operator certificates and is blocklisted.
-func (s *State) checkBlocklist(key ledger.Hash) (*reason.Error, error) {
-	k, err := s.attestedKey(key)
-	if err != nil || k == nil || !k.Barred {
-		return nil, err
-	}
-	return reason.New(reason.KeyBarred, ""), nil
 }
 
 // OperatorCertificate returns the operator certificate at a log index with bulk revocations applied, or nil.
@@ -257,20 +240,19 @@ func (f *folder) indexOperator(rec *ledger.OperatorCertificate, cert *profile.Ce
 	} else if taken {
 		return fmt.Errorf("%w: a CertID is published twice", ErrBadLeaves)
 	}
-	key, err := f.st.attestedKey(rec.Key)
+	key, err := f.st.unprovenKey(rec.Key)
 	if err != nil {
 		return err
 	}
-	if key != nil {
-		rec.Previous = key.Newest
-	}
+	user := userOf(&key, rec.Owner)
+	rec.Previous, user.Newest = user.Newest, rec.Leaf
 	der, leaf := ledger.Sum(cert.Raw), ledger.PublicationKey(rec.Leaf)
 	pub := ledger.PublicationRecord{Leaf: rec.Leaf, Key: rec.Key, Owner: rec.Owner, Device: rec.Device, TBS: cert.TBSHash, DER: der,
 		Voucher: rec.CAKey, Published: rec.Since, NotAfter: notAfter(cert), Issuer: cert.Issuer, KeyBits: issuer}
 	f.st.write(ledger.RecordPublication, leaf, pub.Encode())
 	f.st.put(ledger.RecordOperator, leaf, rec)
 	f.st.write(ledger.RecordOperatorDER, der[:], ledger.CertIDRecord{Leaf: rec.Leaf}.Encode())
-	f.st.put(ledger.RecordAttestedKey, rec.Key[:], ledger.AttestedKey{Newest: rec.Leaf, Barred: key != nil && key.Barred})
+	f.st.put(ledger.RecordUnprovenKey, rec.Key[:], key)
 	return f.certIDs(cert, issuer, rec.Leaf)
 }
 

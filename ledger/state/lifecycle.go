@@ -29,8 +29,21 @@ func (s *State) currentDevice(step ledger.LifeStep) (*ledger.KeyRecord, *reason.
 		return nil, reason.New(reason.DeviceRetired, ""), nil
 	case k.LastEvent() != previous:
 		return nil, reason.New(reason.LifeChanged, "by log entry %d", k.LastEvent()), nil
+	case len(keyIn(step)) > 0 && ledger.Sum(keyIn(step)) != k.KeyID:
+		return nil, reason.New(reason.BadBody, "the public key is not the target's"), nil
 	}
 	return k, nil, nil
+}
+
+// keyIn returns the device's current public key if a lifecycle step includes it.
+func keyIn(step ledger.LifeStep) []byte {
+	switch a := step.(type) {
+	case *ledger.Rekey:
+		return a.SPKI
+	case *ledger.Claim:
+		return a.SPKI
+	}
+	return nil
 }
 
 // stepAuthority returns the authority with which the signers may take a lifecycle step, or the reason why they may not.
@@ -74,8 +87,8 @@ func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifeStep, k *le
 	case *ledger.Rekey:
 		// The operation carries the old key exactly when that key signs, so the log entry shows which kind of rekey it
 		// is.
-		switch target := a.Target; {
-		case slices.Contains(signers, target) != (len(a.SPKI) > 0):
+		switch {
+		case slices.Contains(signers, k.KeyID) != (len(a.SPKI) > 0):
 			return 0, reason.New(reason.WrongSigners, "the old key must sign if and only if the rekey includes it")
 		case s.enoughAdmins(k.Owner, signers):
 			return ledger.ByOwner, nil
@@ -337,7 +350,7 @@ func (f *folder) rekey(l *ledger.OpLeaf, a *ledger.Rekey, p *stepResult, x *Exam
 	if x.Certificate == nil {
 		return fmt.Errorf("%w: %w", ErrBadLeaves, x.NoParse)
 	}
-	known, err := f.st.KeyRecord(x.SPKI)
+	known, err := f.st.keyRecordFor(p.key.Owner, x.SPKI)
 	if err != nil {
 		return err
 	}
@@ -358,7 +371,7 @@ func (f *folder) rekey(l *ledger.OpLeaf, a *ledger.Rekey, p *stepResult, x *Exam
 		}
 	}
 	next := x.SPKI
-	p.key.Successor = &next
+	p.key.Successor, p.next.ID, p.next.KeyID = &next, next, next
 	f.st.put(ledger.RecordDevice, p.key.Device[:], ledger.DeviceRecord{Leaf: at})
 	return f.certify(p.next, &l.Effects, x, issuer, at)
 }

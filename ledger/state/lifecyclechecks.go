@@ -55,7 +55,7 @@ func (val *validator) possession(step ledger.LifeStep, org ledger.OrgID, spki []
 }
 
 // rekey validates the new certificate of a rekey. It applies the checks of a publication, except that the device must
-// be that of the old key and the new key must never have been published.
+// be that of the old key and the new key must have neither a proven record nor one of this owner.
 func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *ledger.Effects) (*outcome, error) {
 	s, pub := val.fold.st, ledger.PublicationOf(a)
 	v, no := val.rekeyEndorser(tx, pub, x, *e.Owner)
@@ -67,7 +67,7 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 	if cert == nil {
 		return refuseError(x.NoParse), nil
 	}
-	known, err := s.KeyRecord(x.SPKI)
+	known, err := s.keyRecordFor(*e.Owner, x.SPKI)
 	switch {
 	case err != nil:
 		return nil, err
@@ -90,7 +90,7 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 	if no, err := val.instance(*e.Owner, prof, cert); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := val.checkKeyAndCertID(nil, pub, x); no != nil || err != nil {
+	if no, err := val.checkKeyAndCertID(*e.Owner, nil, pub, x); no != nil || err != nil {
 		return no, err
 	}
 	if no, err := val.quota(v.quotaKey(), line, org); no != nil || err != nil {

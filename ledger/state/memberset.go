@@ -77,7 +77,7 @@ func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
 		if s.registry.keys[key.ID()] != nil || ca {
 			return reason.New(reason.MemberKeyReused, "key %d of %q is registered", p, m.Name), nil
 		}
-		k, err := s.KeyRecord(key.ID())
+		k, err := s.keyRecordFor(m.Org, key.ID())
 		if err != nil {
 			return nil, err
 		}

@@ -257,15 +257,15 @@ func TestApprovedByFewer(t *testing.T) {
 // TestKeysOfNextMembers: one key has one purpose from the transaction on that decides it, not from the next block on.
 func TestKeysOfNextMembers(t *testing.T) {
 	x := governed(t)
-	acme := x.org("acme-cells")
 	document := x.c.After(x.members(), x.c.Joins("ca-e"))
 	body := x.c.ProposeMembers(document, x.c.SignSet(document, "ca-e/governance"), x.now, 1)
 	p := x.one(body, govA).Leaf
-	x.c.SPKI("ca-e/tls")
-	key := ledger.EncodeBody(ledger.OpLineKey, lineOf(x, acme, "ca-e/tls", x.namespaces("acme-cells")...))
+	key := orgChange(x, "ca-e", func(c *ledger.OrganisationChange) {
+		c.Admins, c.AdminM = []ledger.Admin{x.admin(x.org("ca-e"), "ca-e/tls")}, 1
+	})
 	voters := []string{govA, govB, govC}
 	yes := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: p, Choice: ledger.Approve, Digest: ledger.Sum(body), Signatures: x.c.SignSet(document, voters...)})
-	e := x.block(x.tx([][]byte{yes}, voters...), x.tx([][]byte{key}, adminOne, adminTwo))
+	e := x.block(x.tx([][]byte{yes}, voters...), x.tx([][]byte{key}, "ca-e/admin-1"))
 	if x.members().Number != 2 {
 		t.Fatal("the set is not decided")
 	}

@@ -426,19 +426,14 @@ func (x *operatorChain) randomStep(rng *rand.Rand, key, fresh string) string {
 	return key
 }
 
-// An operator certificate's key is public. A vendor that could publish it as a device could then blocklist it, and so
-// revoke the operator's certificate.
-func TestAttestedKeyNeedsPossession(t *testing.T) {
-	x := startOperators(t, nil)
-	x.mustIssue("", "ACME-2")
-	ca := x.acmeCA("acme-ca")
-	body := byCA(x.issueBy(ca, "acme-ca", "ACME-2", dns, nil), ca)
-	expect(t, x.one(body, "acme-cells/line"), reason.KeyOfAnotherOwner)
-	expect(t, x.one(x.change("ACME-2", onKey(ledger.Revoke, ledger.KeyCompromise)), adminOne, adminTwo), reason.NotAuthorised)
-	x.expect("good")
-
-	// Whoever holds the key may still publish it. After that, the line key may add certificates.
-	x.accepted(body, "device/ACME-2")
-	renewed := x.issueBy(ca, "acme-ca", "ACME-2", dns, func(c *x509.Certificate) { c.SerialNumber = big.NewInt(1) })
-	x.accepted(byCA(renewed, ca), "acme-cells/line")
+// An operator certificate's key is public. A vendor that publishes it as a device and blocklists it must not revoke the
+// operator's certificate.
+func TestVendorCannotBlocklistAttestedKey(t *testing.T) {
+	x := startRivals(t)
+	x.mustIssue("", "7")
+	x.unproven(rival(), "7")
+	x.answered(reason.NotAuthorised, x.change("7", onKey(ledger.Revoke, ledger.KeyCompromise)), reseller)
+	x.accepted(blocklist(x.unprovenID(rival(), "7"), nil), reseller)
+	x.mustIssue("", "7")
+	x.expect("good good")
 }

@@ -8,12 +8,9 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// The status runs of operator certificates come last in an entry's effects, and only the folder computes them. The
-// validator appends the folder's result to the entry, and the reader compares it with the entry.
-
-// maxBlocklisted is the maximum number of operator certificates that one blocklisting of a key visits. Repeating the
-// operation visits the next ones.
-const maxBlocklisted = 512
+// An entry's effects first list the status runs of the record that its operation names. The runs of operator
+// certificates and of the key's other records come last, and only the folder computes them. The validator appends the
+// folder's result to the entry, and the reader compares it with the entry.
 
 // withOperators applies an operation whose effects have no runs of operator certificates yet, and returns those runs.
 func (f *folder) withOperators(l *ledger.OpLeaf, x *Examined, at uint64) (runs []ledger.Run, err error) {
@@ -30,7 +27,7 @@ func (f *folder) withOperators(l *ledger.OpLeaf, x *Examined, at uint64) (runs [
 		runs, err = f.operatorChange(change, &l.Effects, at)
 	default:
 		if err = f.operation(l, x, at); err == nil {
-			runs, err = f.followDevice(x.Args, &l.Effects, at)
+			runs, err = f.consequences(x.Args, &l.Effects, at)
 		}
 	}
 	if err != nil {
@@ -48,19 +45,9 @@ func (f *folder) withOperators(l *ledger.OpLeaf, x *Examined, at uint64) (runs [
 // logged applies an operation from the log, and checks that it changes the operator certificates that its effects list.
 func (f *folder) logged(l *ledger.OpLeaf, x *Examined, at uint64) error {
 	all := l.Effects.Runs
-	own := len(all)
-	if _, issue := x.Args.(*ledger.Issue); issue {
-		own = 0
-	}
-	for own > 0 && ledger.ChangeOf(x.Args) != nil {
-		raw, err := f.st.raw(ledger.RecordOperator, ledger.PublicationKey(all[own-1].First))
-		if err != nil {
-			return err
-		}
-		if raw == nil {
-			break
-		}
-		own--
+	own, err := f.st.ownRuns(x.Args, &l.Effects, at)
+	if err != nil {
+		return err
 	}
 	rest := *l
 	rest.Effects.Runs = all[:own]
@@ -69,6 +56,44 @@ func (f *folder) logged(l *ledger.OpLeaf, x *Examined, at uint64) error {
 		err = fmt.Errorf("%w: entry %d lists the wrong operator certificates", ErrBadLeaves, at)
 	}
 	return err
+}
+
+// ownRuns returns the number of leading runs in an entry's effects that belong to the entry itself or to the record
+// that its operation names.
+func (s *State) ownRuns(args any, e *ledger.Effects, at uint64) (int, error) {
+	if e.Profile == ledger.OperatorProfile {
+		return 0, nil
+	}
+	c := ledger.ChangeOf(args)
+	if c == nil {
+		return len(e.Runs), nil
+	}
+	k, err := s.KeyRecord(c.Target)
+	if err != nil || k == nil {
+		return len(e.Runs), err
+	}
+	record := targets(k, compromiseOf(k.ID)) // all its certificates and its activation
+	for i, r := range e.Runs {
+		if r.First != at && !slices.ContainsFunc(record, func(t target) bool { return t.leaf == r.First }) {
+			return i, nil
+		}
+	}
+	return len(e.Runs), nil
+}
+
+// consequences applies what an operation means for entries outside the record that it names, and returns their runs.
+func (f *folder) consequences(args any, e *ledger.Effects, at uint64) ([]ledger.Run, error) {
+	runs, err := f.followDevice(args, e, at)
+	c, direct := args.(*ledger.StatusChange)
+	if err != nil || !direct || !blocklists(c) {
+		return runs, err
+	}
+	key, err := f.st.keyIDOf(c.Target)
+	if err != nil || !reportsCompromise(c, key, f.tx.Tx.Signers) {
+		return runs, err
+	}
+	elsewhere, err := f.blocklistEverywhere(key, *e, at)
+	return append(runs, elsewhere...), err
 }
 
 // setOperator gives an operator certificate a status, and returns the run for it.
@@ -97,6 +122,7 @@ func (f *folder) followDevice(args any, e *ledger.Effects, at uint64) (runs []le
 		return nil, err
 	}
 	_, rekey := args.(*ledger.Rekey)
+	old := k.KeyID
 	if rekey {
 		if k, err = f.st.KeyRecord(*k.Successor); err != nil {
 			return nil, err
@@ -108,7 +134,7 @@ func (f *folder) followDevice(args any, e *ledger.Effects, at uint64) (runs []le
 			return nil, err
 		}
 		device := deviceStatus(k)
-		if rekey && cert.Key == c.Target {
+		if rekey && cert.Key == old {
 			device = ledger.Revoked
 		}
 		switch before, after := *cert, follow(cert, device, c.Action); {
@@ -118,11 +144,7 @@ func (f *folder) followDevice(args any, e *ledger.Effects, at uint64) (runs []le
 			f.st.put(ledger.RecordOperator, ledger.PublicationKey(leaf), cert)
 		}
 	}
-	if _, direct := args.(*ledger.StatusChange); !direct || !blocklists(c) {
-		return runs, nil
-	}
-	barred, err := f.blocklistAttested(c, e, at)
-	return append(runs, barred...), err
+	return runs, nil
 }
 
 // deviceStatus is the status that a device allows its operator certificates. Every change of holder ends the
@@ -154,29 +176,8 @@ func follow(c *ledger.OperatorCertificate, device ledger.Status, action ledger.A
 	return ledger.Good
 }
 
-// blocklistAttested blocklists a key that has operator certificates, and revokes them, newest first.
-func (f *folder) blocklistAttested(c *ledger.StatusChange, e *ledger.Effects, at uint64) (runs []ledger.Run, err error) {
-	key, err := f.st.attestedKey(c.Target)
-	if err != nil || key == nil {
-		return nil, err
-	}
-	for n := 0; key.Newest != 0 && n < maxBlocklisted; n++ {
-		cert, err := f.st.listed(key.Newest)
-		if err != nil {
-			return nil, err
-		}
-		if cert.Status != ledger.Revoked {
-			runs = append(runs, f.setOperator(cert, standingBy(ledger.Revoked, c, e, at)))
-		}
-		key.Newest = cert.Previous
-	}
-	key.Barred = true
-	f.st.put(ledger.RecordAttestedKey, c.Target[:], key)
-	return runs, nil
-}
-
-// operatorChange validates a status change that names an operator certificate, or a key that has only such
-// certificates. cert is nil in the second case.
+// operatorChange validates a status change that names an operator certificate, or the id of a key that has
+// only unproven uses. cert is nil in the second case.
 func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, cert *ledger.OperatorCertificate, e *ledger.Effects) (*outcome, error) {
 	s := val.fold.st
 	e.Profile = ledger.OperatorProfile
@@ -184,17 +185,10 @@ func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChan
 		return refuse(reason.New(reason.TargetMismatch, "")), nil
 	}
 	if blocklists(c) && slices.Contains(signers, c.Target) {
-		key, err := s.attestedKey(c.Target)
-		switch {
-		case err != nil:
-			return nil, err
-		case c.Reason != ledger.KeyCompromise:
+		if c.Reason != ledger.KeyCompromise {
 			return refuse(reason.New(reason.BadReason, "%d", c.Reason)), nil
-		case key.Barred && key.Newest == 0:
-			return refuse(reason.New(reason.AlreadyRevoked, "")), nil
 		}
-		e.Authority = ledger.BySelf
-		return nil, nil
+		return val.compromiseElsewhere(c.Target, e)
 	}
 	if cert == nil {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
@@ -264,7 +258,11 @@ func operatorStep(cert *ledger.OperatorCertificate, c *ledger.StatusChange, by l
 // operatorChange applies a change that validator.operatorChange accepted, and returns its runs.
 func (f *folder) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at uint64) ([]ledger.Run, error) {
 	if blocklists(c) && e.Authority == ledger.BySelf {
-		return f.blocklistAttested(c, e, at)
+		key, err := f.st.keyIDOf(c.Target)
+		if err != nil {
+			return nil, err
+		}
+		return f.blocklistEverywhere(key, *e, at)
 	}
 	var cert *ledger.OperatorCertificate
 	if c.Leaf != nil {
@@ -287,7 +285,7 @@ func (f *folder) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at ui
 }
 
 // operatorTarget reports whether a status change is aimed at operator certificates, and returns the one that it names,
-// if any. k is the record of the change's target key, or nil if that key is no identity.
+// if any. k is the record that the change names, or nil if there is none.
 func (s *State) operatorTarget(c *ledger.StatusChange, k *ledger.KeyRecord) (cert *ledger.OperatorCertificate, ok bool, err error) {
 	if c.Leaf != nil {
 		if k != nil && slices.ContainsFunc(k.Certificates, func(t ledger.CertificateInfo) bool { return t.Leaf == *c.Leaf }) {
@@ -299,6 +297,6 @@ func (s *State) operatorTarget(c *ledger.StatusChange, k *ledger.KeyRecord) (cer
 	if k != nil || c.Scope != ledger.ScopeKey {
 		return nil, false, nil
 	}
-	key, err := s.attestedKey(c.Target)
-	return nil, key != nil, err
+	u, err := s.unprovenKey(c.Target)
+	return nil, len(u.Users) > 0, err
 }

@@ -123,7 +123,7 @@ func (r *registry) newAdmins(c *ledger.OrganisationChange, o *ledger.OrgRecord) 
 			}
 			continue
 		}
-		if no := r.newKey(a.SPKI); no != nil {
+		if no := r.newKey(a.SPKI, c.Organisation, true); no != nil {
 			return no
 		}
 		key, err := profile.ParseSPKI(a.SPKI)
@@ -149,7 +149,7 @@ func (s *State) checkOrganisationChange(c *ledger.OrganisationChange) (*reason.E
 	if no := s.registry.organisationChange(c, s.isMember); no != nil {
 		return no, nil
 	}
-	return s.checkUnpublished(addedAdmins(s.registry.orgs[c.Organisation], c)...)
+	return s.checkUnpublished(c.Organisation, addedAdmins(s.registry.orgs[c.Organisation], c)...)
 }
 
 // isMember reports whether an organisation is a member, or will be from the next height on.
@@ -244,8 +244,8 @@ func (f *folder) changeOrganisation(c *ledger.OrganisationChange, by provenance)
 	next := changed(old, c)
 	if c.Admins != nil {
 		for _, spki := range old.AdminKeys {
-			if !slices.ContainsFunc(next.AdminKeys, func(k []byte) bool { return bytes.Equal(k, spki) }) {
-				k := *f.st.registry.keys[ledger.Sum(spki)]
+			k := *f.st.registry.keys[ledger.Sum(spki)] // another organisation may have taken an unproven key over
+			if k.Owner == c.Organisation && !slices.ContainsFunc(next.AdminKeys, func(k []byte) bool { return bytes.Equal(k, spki) }) {
 				k.Role = ledger.KeyRoleRetired
 				f.addKey(&k)
 			}

@@ -193,7 +193,7 @@ func (val *validator) registerLine(tx *ledger.Parsed, l *ledger.LineKey, e *ledg
 	if no := s.checkKeyLimit(l.Owner, 1); no != nil {
 		return refuse(no), nil
 	}
-	if no, err := s.checkUnpublished(l.SPKI); err != nil {
+	if no, err := s.checkUnpublished(l.Owner, l.SPKI); err != nil {
 		return nil, err
 	} else if no != nil {
 		return refuse(no), nil

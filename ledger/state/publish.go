@@ -23,7 +23,7 @@ func (val *validator) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined,
 	if cert == nil {
 		return refuseError(x.NoParse), nil
 	}
-	known, err := s.KeyRecord(x.SPKI)
+	known, err := s.keyRecordFor(owner, x.SPKI)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (val *validator) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined,
 			return refuse(refusal), nil
 		}
 	}
-	if known == nil && v.ca == nil && s.ambiguousOwner(owner, cert) {
+	if (known == nil || known.Unproven()) && v.ca == nil && s.ambiguousOwner(owner, cert) {
 		return refuse(reason.New(reason.SerialNotOwned, "%q also lies in another organisation's serial namespace", cert.DeviceSerial)), nil
 	}
 	if no, err := val.instance(owner, prof, cert); no != nil || err != nil {
@@ -54,10 +54,7 @@ func (val *validator) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined,
 	if no, err := val.unique(known, device); no != nil || err != nil {
 		return no, err
 	}
-	if no, err := val.checkKeyAndCertID(known, p, x); no != nil || err != nil {
-		return no, err
-	}
-	if no, err := val.needsPossession(v, known, x.SPKI); no != nil || err != nil {
+	if no, err := val.checkKeyAndCertID(owner, known, p, x); no != nil || err != nil {
 		return no, err
 	}
 	if no, err := val.quota(v.quotaKey(), v.line, v.org); no != nil || err != nil {
@@ -72,7 +69,7 @@ func (val *validator) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined,
 		return no, nil
 	}
 	e.Runs = []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
-	e.Profile, e.Device = p.Profile, &device
+	e.Profile, e.Device, e.Unproven = p.Profile, &device, startsUnproven(known, e)
 	if known != nil && !known.Custodian.IsZero() {
 		e.Custodian = &known.Custodian
 	}
@@ -218,15 +215,18 @@ func (val *validator) otherKey(published uint64) (*outcome, error) {
 // one CertID would share an OCSP response, so publishing the second would undo a revocation of the first. Self-issued
 // certificates can collide only if they have the same key, so a new key needs no lookup.
 //
-// It also refuses a key that is registered in the consortium, and the blocklisted key of an operator certificate.
-func (val *validator) checkKeyAndCertID(known *ledger.KeyRecord, p *ledger.Publish, x *Examined) (*outcome, error) {
-	if val.fold.st.registry.keyInUse(x.SPKI) {
+// It also refuses a key that is registered in the consortium, and one that has reported its own compromise.
+func (val *validator) checkKeyAndCertID(owner ledger.OrgID, known *ledger.KeyRecord, p *ledger.Publish, x *Examined) (*outcome, error) {
+	if val.fold.st.registry.reserves(x.SPKI, owner) {
 		return refuse(reason.New(reason.KeyOfTheConsortium, "")), nil
 	}
-	if no, err := val.fold.st.checkBlocklist(x.SPKI); no != nil || err != nil {
-		return orRefuse(no, err)
-	}
-	if known == nil && p.CA == nil {
+	elsewhere, err := val.fold.st.unprovenKey(x.SPKI)
+	switch {
+	case err != nil:
+		return nil, err
+	case elsewhere.Barred:
+		return refuse(reason.New(reason.KeyBarred, "")), nil
+	case known == nil && len(elsewhere.Users) == 0 && p.CA == nil:
 		return nil, nil
 	}
 	taken, err := val.fold.st.certIDTaken(x.Certificate, val.fold.st.registry.issuerBits(p, x.Certificate))

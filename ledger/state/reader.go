@@ -124,6 +124,9 @@ func (r *reader) expected(l *ledger.OpLeaf) (*Examined, error) {
 	if l.Effects.Batch != nil && x.Op != ledger.OpPublish && x.Op != ledger.OpBatch {
 		return nil, fmt.Errorf("an operation that cannot be part of a batch")
 	}
+	if l.Effects.Unproven && x.Op != ledger.OpPublish {
+		return nil, fmt.Errorf("an operation that cannot publish an unproven key")
+	}
 	return x, r.checkPosition(x, l.Position)
 }
 

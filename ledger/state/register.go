@@ -69,7 +69,8 @@ type provenance struct {
 func (f *folder) addOrganisation(id ledger.OrgID, o *ledger.Organisation, by provenance) {
 	f.putOrganisation(id, &ledger.OrgRecord{Organisation: *o, Leaf: by.leaf, Decision: by.decision})
 	for _, spki := range o.AdminKeys {
-		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleAdmin, Owner: id, SPKI: spki, Leaf: by.leaf, Decision: by.decision})
+		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleAdmin, Owner: id, SPKI: spki, Leaf: by.leaf, Decision: by.decision,
+			Unproven: f.head.Height > 0})
 	}
 }
 
@@ -149,7 +150,7 @@ func load[T any](store Loader, kind ledger.RecordKind, size int, add func(key []
 }
 
 func (s *State) loadFilter(store Loader) error {
-	for _, kind := range []ledger.RecordKind{ledger.RecordKey, ledger.RecordDevice, ledger.RecordCertID, ledger.RecordAttestedKey, ledger.RecordOperatorDER} {
+	for _, kind := range []ledger.RecordKind{ledger.RecordKey, ledger.RecordDevice, ledger.RecordCertID, ledger.RecordUnprovenKey, ledger.RecordOperatorDER} {
 		for rec, err := range store.Records(kind, nil) {
 			if err != nil {
 				return err

@@ -31,7 +31,7 @@ func (r *registry) organisation(id ledger.OrgID, o *ledger.Organisation) *reason
 		}
 	}
 	for i, spki := range o.AdminKeys {
-		if no := r.newKey(spki); no != nil {
+		if no := r.newKey(spki, id, false); no != nil {
 			return no
 		}
 		// Each key counts once, so a duplicate could make the threshold unreachable.
@@ -51,13 +51,14 @@ func knownProfiles(ids []uint64) *reason.Error {
 	return nil
 }
 
-// newKey checks that a key parses and is not yet used for any purpose.
-func (r *registry) newKey(spki []byte) *reason.Error {
+// newKey checks that a key that an organisation registers parses and has no other purpose. If the caller requires a
+// proof of possession, another organisation's unproven registration does not count.
+func (r *registry) newKey(spki []byte, owner ledger.OrgID, proven bool) *reason.Error {
 	k, err := profile.ParseSPKI(spki)
 	if err != nil {
 		return reason.New(reason.RegistrationForm, "invalid key: %v", err)
 	}
-	if r.keyInUse(k.ID()) {
+	if r.reserves(k.ID(), owner) || !proven && r.keys[k.ID()] != nil {
 		return reason.New(reason.KeyTaken, "key %x", k.ID())
 	}
 	return nil
@@ -141,7 +142,7 @@ func (r *registry) checkNoOverlap(n *ledger.Namespace) *reason.Error {
 
 // lineKey checks a new line key. It does not check the signers.
 func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
-	if no := r.newKey(l.SPKI); no != nil {
+	if no := r.newKey(l.SPKI, l.Owner, true); no != nil {
 		return no
 	}
 	key, err := profile.ParseSPKI(l.SPKI)

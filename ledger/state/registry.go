@@ -73,12 +73,6 @@ func (r *registry) addMemberSet(m *memberSet) {
 // newestSet returns the current member set.
 func (r *registry) newestSet() *memberSet { return r.sets[len(r.sets)-1] }
 
-// keyInUse reports whether a key already has a purpose in the consortium. Each key may have only one.
-func (r *registry) keyInUse(id ledger.Hash) bool {
-	_, ca := r.caKeys[id]
-	return ca || r.keys[id] != nil || r.memberKey(id)
-}
-
 // memberKey reports whether a key belongs to a past, current or announced member.
 func (r *registry) memberKey(id ledger.Hash) bool {
 	return r.past.Has(id) || r.announced != nil && r.announced.Has(id)

@@ -44,13 +44,13 @@ func (h *host) isBare(id ledger.Hash) bool {
 			return s.Kind == contract.BareKey
 		}
 	}
-	return h.st.registry.keys[id] == nil && h.identity(id) == nil
+	return h.st.registry.provenKey(id) == nil && h.identity(id) == nil
 }
 
 // signer describes the key of a detached signature on a call, or returns why it may not sign. Any bare key may sign,
 // because only the contract knows whose appointments count.
 func (h *host) signer(id ledger.Hash, c *ledger.Call) (contract.Signer, *reason.Error) {
-	if k := h.st.registry.keys[id]; k != nil {
+	if k := h.st.registry.provenKey(id); k != nil {
 		if h.st.usableService(id, k.Owner, h.now()) != nil {
 			return contract.Signer{}, reason.New(reason.NotASigner, "key %x is not a valid service key with the right call", id)
 		}
@@ -142,7 +142,7 @@ func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Mil
 	if err != nil {
 		return nil, nil, err
 	}
-	registered := s.registry.keys[a.Key]
+	registered := s.registry.provenKey(a.Key)
 	role := ledger.Appointment{Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil}
 	switch {
 	case !s.active(a.Organisation):

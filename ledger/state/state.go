@@ -120,7 +120,7 @@ func Uint64Key(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 // filtered reports whether the Filter covers a record. It covers those that publications look up and rarely find.
 func filtered(kind ledger.RecordKind, key []byte) bool {
 	switch kind {
-	case ledger.RecordKey, ledger.RecordDevice, ledger.RecordAttestedKey, ledger.RecordOperatorDER:
+	case ledger.RecordKey, ledger.RecordDevice, ledger.RecordUnprovenKey, ledger.RecordOperatorDER:
 		return true
 	case ledger.RecordCertID:
 		return len(key) == len(ledger.Hash{}) // only the keys from ledger.SerialKey
@@ -200,12 +200,13 @@ func (s *State) setStatuses(first, end uint64, st ledger.Status) error {
 	return nil
 }
 
-// KeyRecord returns the record of a published key with bulk revocations applied, or nil if the key is unknown.
-func (s *State) KeyRecord(spki ledger.Hash) (*ledger.KeyRecord, error) {
-	if !s.filter.MayHave(spki[:]) {
+// KeyRecord returns the key record with the given id, with bulk revocations applied, or nil if there is none. A key id
+// finds only a proven record.
+func (s *State) KeyRecord(id ledger.Hash) (*ledger.KeyRecord, error) {
+	if !s.filter.MayHave(id[:]) {
 		return nil, nil // fast path that avoids the allocations below
 	}
-	k, err := ledger.ReadKey(s.raw, spki)
+	k, err := ledger.ReadKey(s.raw, id)
 	if err == nil && k != nil {
 		err = k.CutOff(s.cuts)
 	}
@@ -228,17 +229,27 @@ func (s *State) CA(id ledger.Hash) *ledger.CARecord { return s.registry.cas[id] 
 // Registered reports whether a key id belongs to a registered line, service, admin or governance key.
 func (s *State) Registered(id ledger.Hash) bool { return s.registry.signer(id) != nil }
 
-// ResponsibleFor returns the organisation that is responsible for a key: the owner of a registered key, or the owner of the
-// device that has the key. It returns zero if there is none.
+// ResponsibleFor returns the organisation that is responsible for a key: the owner of the device that has proved the
+// key, the only organisation that has published it without proof, or the owner of a registered key. It returns zero if
+// there is none. If several organisations have published the key without proof, nothing shows which of them has it.
 func (s *State) ResponsibleFor(id ledger.Hash) (ledger.OrgID, error) {
-	if k := s.registry.signer(id); k != nil {
+	registered := s.registry.signer(id)
+	if registered != nil && !registered.Unproven {
+		return registered.Owner, nil
+	}
+	if k, err := s.KeyRecord(id); err != nil {
+		return ledger.OrgID{}, err
+	} else if k != nil {
 		return k.Owner, nil
 	}
-	k, err := s.KeyRecord(id)
-	if err != nil || k == nil {
+	switch u, err := s.unprovenKey(id); {
+	case err == nil && registered != nil && len(u.Users) == 0:
+		return registered.Owner, nil
+	case err == nil && registered == nil && len(u.Users) == 1:
+		return u.Users[0].Owner, nil
+	default:
 		return ledger.OrgID{}, err
 	}
-	return k.Owner, nil
 }
 
 // Entitled reports whether a key is registered and can be used in the next block. It is false for a line key that is

@@ -59,6 +59,9 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 		}
 	}
 	runs, no := transition(k, targets, c, by)
+	if no != nil && reportsCompromise(c, k.KeyID, tx.Tx.Signers) {
+		return val.compromiseElsewhere(k.KeyID, e)
+	}
 	if no != nil {
 		return no, nil
 	}

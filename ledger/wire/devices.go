@@ -5,8 +5,8 @@ const MaxDevices = 256
 
 // DeviceIDs asks for the current state of devices.
 type DeviceIDs struct {
-	// IDs has 1 to MaxDevices hashes in hex. Each is the id of an identity key, or a device hash. A device hash stands
-	// for the key that the device has now.
+	// IDs has 1 to MaxDevices hashes in hex. Each is the id of a key record, a device hash, or the SHA-256 of a
+	// certificate in an unproven key record. A device hash stands for the key that the device has now.
 	IDs []string `json:"ids"`
 }
 

@@ -70,7 +70,7 @@ type Publication struct {
 type StatusChange struct {
 	Action string      `json:"action"` // revoke, suspend, resume
 	Scope  string      `json:"scope"`
-	Key    string      `json:"key"`    // key id of the certificates' key
+	Key    string      `json:"key"`    // the operation's target: a key id, or the id of an unproven key record
 	Reason string      `json:"reason"` // RFC 5280 section 5.3.1
 	By     string      `json:"by"`
 	Leaves []StatusRun `json:"leaves"`
@@ -84,7 +84,7 @@ type StatusChange struct {
 type LifeEvent struct {
 	Step        string    `json:"step"`              // rekey, transfer, claim, retire, return
 	Device      string    `json:"device"`            // device hash
-	Key         string    `json:"key"`               // id of the device's key before the event
+	Key         string    `json:"key"`               // id of the device's key record before the event
 	Previous    uint64    `json:"previous"`          // log index of the previous event, or of the first publication
 	Owner       string    `json:"owner"`             // organisation id
 	Holder      string    `json:"holder"`            // id of the organisation that has custody after the event

@@ -95,11 +95,13 @@ const many = (type, low = 0, high = 1025) => (v) => Array.isArray(v) && v.length
 const row = (...types) => (v) => Array.isArray(v) && v.length === types.length && types.every((t, i) => t(v[i]));
 const table = (must, may = {}) => (v) => v instanceof Map && Object.keys(must).every((k) => v.has(Number(k))) &&
   [...v].every(([k, x]) => (must[k] ?? may[k] ?? (() => false))(x));
-const hash = bstr(32, 32), id = bstr(16, 16);
+const hash = bstr(32, 32), id = bstr(16, 16), tstr = (v) => typeof v === "string", flag = (v) => v === true;
+const CALL = table({ 1: uint(), 2: tstr, 3: uint() }, { 4: uint(1, 65535), 5: bstr(1), 6: many(row(tstr, bstr()), 1) });
+const WRITE = row(uint(1, 1), uint(5, 5), table({ 1: uint(), 2: tstr, 3: bstr(0, 128), 6: uint() }, { 4: bstr(1, 16384), 5: uint(1) }));
 const CUT_EFFECT = row(uint(), bstr(), uint(), uint(), uint(), uint(), hash);
 const EFFECTS = table({ 10: uint(), 13: uint() }, {
   1: id, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: hash, 7: many(id, 1), 8: uint(1), 9: hash,
-  11: bstr(20, 20), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 26: hash });
+  11: bstr(20, 20), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 21: flag, 22: CALL, 26: hash, 27: flag });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) }, { 7: hash }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
@@ -107,8 +109,8 @@ const published = table({ 1: uint() }, { 2: bstr(1, 16384), 3: hash, 4: hash });
 // operation matches an operation that has one of these operation numbers. either matches any of several types.
 const operation = (type, ...numbers) => (v) => Array.isArray(v) && v.length === 2 && numbers.some((n) => v[0] === BigInt(n)) && type(v[1]);
 const either = (...types) => (v) => types.some((t) => t(v));
-const rekeyed = table({ 1: uint(), 2: bstr(1, 16384), 3: hash, 4: uint(), 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 1024) }, { 7: bstr(1, 2048), 8: hash });
-const REKEY = operation((v) => rekeyed(v) && (!v.has(7) || sha256(v.get(7)).equals(v.get(3))), 3);
+const rekeyed = table({ 1: uint(), 2: bstr(1, 16384), 3: hash, 4: uint(), 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 1024) }, { 7: bstr(1, 2048), 8: hash, 9: hash });
+const REKEY = operation(rekeyed, 3);
 const issued = table({ 1: hash, 2: bstr(1, 16384), 3: hash }, { 4: hash });
 const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) && !(v.has(3) && v.has(4)), 1), REKEY, operation(issued, 9));
 const changed = table({ 1: uint(1, 3), 2: uint(1, 6), 3: hash, 5: uint() }, { 4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048) });
@@ -318,7 +320,12 @@ function status(policy, file, leaf) {
   }
   const [at, entry, path] = x.get(6);
   need(included(path, at, p.size, leafHash(entry), p.root), "bad-cause");
-  const op = decode(entry, OPERATION, "bad-cause")[2];
+  const [, kind, op] = decode(entry, either(OPERATION, WRITE), "bad-cause");
+  if (kind === 5n) { // A contract's write revokes the write that it replaces.
+    need((op.get(5) ?? 0n) === leaf, "bad-cause");
+    need(bits === 3, "cause-status-mismatch");
+    return { bits, time: p.time, cuts: [] };
+  }
   const body = decode(op.get(3), (v) => CHANGE(v) || VOTE(v) || CUT(v), "bad-cause", 16384), changes = body[0] < 69n;
   need(at !== leaf, "bad-cause");
   const runs = (op.get(4).get(5) ?? []).filter(([first, count]) => changes && first <= leaf && leaf - first < count);
@@ -353,6 +360,17 @@ function snapshot(policy, file, leaf) {
   return { bits, time: p.time, cuts: [] };
 }
 
+// targetOf returns the id that a bulk revocation of a scope must name to cover the publication with these effects.
+function targetOf(effects, scope) {
+  const byCA = effects.get(2) === 2n;
+  switch (scope) {
+    case 4n: return effects.get(11);
+    case 5n: return effects.get(26) ?? (byCA ? undefined : effects.get(6));
+    case 6n: return byCA ? effects.get(6) : undefined;
+    case 7n: return effects.get(1);
+  }
+}
+
 // verdict returns "good", "published" or the slug of the first failed check. It takes the contents of the files, the
 // certificate in DER, and times in seconds. statusFile is null if there is no status proof.
 export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publishedOnly) {
@@ -366,8 +384,7 @@ export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publ
     if (publishedOnly) return "published";
     need(statusFile !== null, "status-not-checked");
     const { bits, time, cuts } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
-    const vouched = (cut) => (cut[0] === (op.get(4).get(2) === 2n ? 6n : 5n) ? op.get(4).get(6) : cut[0] === 7n ? op.get(4).get(1) : cut[0] === 4n ? op.get(4).get(11) : undefined)?.equals(cut[1]);
-    need(cuts.length === 0 || cuts.some(vouched), "bad-cause");
+    need(cuts.length === 0 || cuts.some((cut) => targetOf(op.get(4), cut[0])?.equals(cut[1])), "bad-cause");
     need(bits !== 3, "revoked");
     need(BigInt(now) - time <= BigInt(maxAge), "stale");
     need(time - BigInt(now) <= 300n, "from-the-future");

@@ -21,25 +21,30 @@ def otherwise(slug):
     try: yield
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError, exceptions.InvalidSignature):
         raise Refused(slug)
-# --- CBOR. A verifier needs only integers, byte strings, arrays and maps.
+# --- CBOR. A verifier needs only integers, strings, arrays, maps and true.
+TRUE = object()  # Python's True would equal the map key 1.
 def item(b, at):
     """Decodes one item leniently. Returns the value and the offset of its end."""
+    if b[at] == 0xf5: return TRUE, at + 1
     major, n, at = b[at] >> 5, b[at] & 31, at + 1
     size = {24: 1, 25: 2, 26: 4, 27: 8}[n] if n >= 24 else 0
     n, at = int.from_bytes(b[at:at + size], "big") if size else n, at + size
-    if major < 3: return (b[at:at + n], at + n) if major == 2 else (-1 - n if major else n, at)
+    if major < 2: return -1 - n if major else n, at
+    if major < 4: return b[at:at + n] if major == 2 else b[at:at + n].decode(), at + n
     items = []
     for _ in range({4: n, 5: 2 * n}[major]):
         value, at = item(b, at)
         items.append(value)
     return (items if major == 4 else dict(zip(items[::2], items[1::2]))), at
 def encode(v):
-    major, n = {int: 0, bytes: 2, list: 4, dict: 5}[type(v)], v if type(v) is int else len(v)
+    if v is TRUE: return b"\xf5"
+    major, v = {int: 0, bytes: 2, str: 3, list: 4, dict: 5}[type(v)], v.encode() if type(v) is str else v
+    n = len(v) if major else v
     if major == 0 and v < 0: major, n = 1, -1 - v
     size = next(size for size in (0, 1, 2, 4, 8) if n < (2 ** (8 * size) if size else 24))
     head = bytes([major << 5 | {0: n, 1: 24, 2: 25, 4: 26, 8: 27}[size]]) + n.to_bytes(8, "big")[8 - size:]
     pairs = sorted(encode(k) + encode(x) for k, x in v.items()) if major == 5 else map(encode, v) if major == 4 else ()
-    return head + (v if major == 2 else b"".join(pairs))
+    return head + (v if major in (2, 3) else b"".join(pairs))
 def decode(b, rule, slug):
     """Decodes b, which must be canonical and match the rule. The file size limits and the rules bound all sizes."""
     with otherwise(slug):
@@ -52,12 +57,14 @@ bstr = lambda low=0, high=2**32: lambda v: type(v) is bytes and low <= len(v) <=
 many = lambda rule, low=0, high=1025: lambda v: type(v) is list and low <= len(v) <= high and all(map(rule, v))
 row = lambda *rules: lambda v: type(v) is list and len(v) == len(rules) and all(r(x) for r, x in zip(rules, v))
 table = lambda must, may: lambda v: must.keys() <= v.keys() and all({**must, **may}[k](x) for k, x in v.items())
-HASH, ID = bstr(32, 32), bstr(16, 16)
+HASH, ID, TEXT, FLAG = bstr(32, 32), bstr(16, 16), lambda v: type(v) is str, lambda v: v is TRUE
+CALL = table({1: uint(), 2: TEXT, 3: uint()}, {4: uint(1, 65535), 5: bstr(1), 6: many(row(TEXT, bstr()), 1)})
+WRITE = row(uint(1, 1), uint(5, 5), table({1: uint(), 2: TEXT, 3: bstr(0, 128), 6: uint()}, {4: bstr(1, 16384), 5: uint(1)}))
 OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 16384), 4: table(
     {10: uint(), 13: uint()}, {
         1: ID, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: HASH,
         7: many(ID, 1), 8: uint(1), 9: HASH, 11: bstr(20, 20), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
-        20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 26: HASH})}, {}))
+        20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 21: FLAG, 22: CALL, 26: HASH, 27: FLAG})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)}, {7: HASH}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
@@ -67,8 +74,8 @@ def body(rule, *ops):
     whole = lambda v: type(v) is list and len(v) == 2 and type(v[0]) is int and v[0] in ops and rule(v[1])
     whole.ops = ops
     return whole
-REKEY = body(lambda v: table({1: uint(), 2: bstr(1, 16384), 3: HASH, 4: uint(), 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 1024)}, {
-    7: bstr(1, 2048), 8: HASH})(v) and sha256(v.get(7, b"")) in (v[3], sha256()), 3)
+REKEY = body(table({1: uint(), 2: bstr(1, 16384), 3: HASH, 4: uint(), 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 1024)}, {
+    7: bstr(1, 2048), 8: HASH, 9: HASH}), 3)
 ISSUE = table({1: HASH, 2: bstr(1, 16384), 3: HASH}, {4: HASH})
 PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 16384), 3: HASH, 4: HASH})(v)
     and (2 in v) != (3 in v) and not {3, 4} <= v.keys(), 1), REKEY, body(ISSUE, 9))
@@ -211,8 +218,11 @@ def status(policy, file, leaf):
     need(bits != 0, "no-status")  # check
     need(bits == 1 or 6 in x, "bad-cause")  # check
     cuts = []
-    if 6 in x:
-        need(included(x[6][0], size, sha256(b"\0", x[6][1]), x[6][2], root), "bad-cause")  # check
+    need(6 not in x or included(x[6][0], size, sha256(b"\0", x[6][1]), x[6][2], root), "bad-cause")  # check
+    if 6 in x and x[6][1][2:3] == b"\5":  # A contract's write revokes the write that it replaces.
+        need(decode(x[6][1], WRITE, "bad-cause")[2].get(5, 0) == leaf, "bad-cause")  # check
+        need(bits == 3, "cause-status-mismatch")  # check
+    elif 6 in x:
         change = decode(x[6][1], OPERATION, "bad-cause")[2]
         changes = decode(change[3], lambda v: CHANGE(v) or VOTE(v) or CUT(v), "bad-cause")[0] < 69  # check
         need(x[6][0] != leaf, "bad-cause")  # check
@@ -255,6 +265,7 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
         kind = snapshot if status_file.startswith(b"quorate/snapshot/") else status
         bits, when, cuts = kind(policy, status_file, leaf)
         who = {6 if published[4].get(2) == 2 else 5: published[4].get(6), 7: published[4].get(1), 4: published[4].get(11)}
+        if 26 in published[4]: who[5] = published[4][26]  # check
         need(cuts == [] or any(cut[1] == who.get(cut[0]) for cut in cuts), "bad-cause")  # check
         need(bits != 3, "revoked")  # check
         need(now - when <= max_age, "stale")  # check

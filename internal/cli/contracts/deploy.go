@@ -190,8 +190,8 @@ func keyID(ctx context.Context, devices *cli.Resolver, name string) (ledger.Hash
 		return ledger.Hash{}, err
 	}
 	if err == nil {
-		if cert, err := profile.Read(der); err == nil {
-			return ledger.Sum(cert.SPKI), nil
+		if _, err := profile.Read(der); err == nil {
+			return devices.Client.TargetOf(ctx, der)
 		}
 	}
 	return cli.KeyNamed(name)

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // changing is one run of "quorate revoke", "suspend" or "resume".
@@ -36,18 +37,18 @@ type changing struct {
 	shortfall  string // caches the message about missing admin signatures
 }
 
-// changeOf returns the status change for the certificate at a log index.
-func (x *changing) changeOf(it client.Item, leaf uint64) (client.StatusChange, error) {
-	out := client.StatusChange{StatusChange: x.changeFor(it.Name), Of: leaf}
+// changeOf returns the status change for a certificate that was published as p.
+func (x *changing) changeOf(it client.Item, p *verify.Published) (client.StatusChange, error) {
+	out := client.StatusChange{StatusChange: x.changeFor(it.Name), Of: p.Leaf}
 	cert, err := profile.Read(it.DER)
 	if err != nil {
 		return out, fmt.Errorf("%s: %w", it.Name, err)
 	}
-	out.Target = ledger.Sum(cert.SPKI)
+	out.Target = p.Effects.TargetOf(cert.SPKI)
 	if out.Scope == ledger.ScopeCertificate {
-		out.Leaf = &leaf
+		out.Leaf = &p.Leaf
 	}
-	if x.s.Signs(out.Target) {
+	if x.s.Signs(ledger.Sum(cert.SPKI)) {
 		out.SPKI = cert.SPKI
 	}
 	return out, nil
@@ -59,24 +60,24 @@ func (x *changing) one(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	it, leaf, operator := client.Item{Name: name, DER: der}, uint64(0), false
+	it, published := client.Item{Name: name, DER: der}, new(verify.Published)
 	var parties []ledger.OrgID
 	if x.change.Scope != ledger.ScopeCustody {
 		f, err := rely.Find(ctx, x.c, name, der)
 		if err != nil {
 			return err
 		}
-		leaf, operator = f.Leaf, f.Profile == ledger.OperatorProfile
+		published = f.Published
 		if owner := f.Effects.Owner; owner != nil {
 			parties = append(parties, *owner)
 		}
 	}
-	change, err := x.changeOf(it, leaf)
+	change, err := x.changeOf(it, published)
 	if err != nil {
 		return err
 	}
 	if x.change.Scope == ledger.ScopeCustody {
-		if err := x.targetActivation(ctx, &change); err != nil {
+		if err := x.targetActivation(ctx, &change, der); err != nil {
 			return err
 		}
 	}
@@ -101,7 +102,7 @@ func (x *changing) one(ctx context.Context, name string) error {
 		fmt.Fprintf(x.out, "already %s\n", standing.Status)
 	}
 	standing.Print(x.out)
-	if !offer.Blocklists(&change.StatusChange) || operator {
+	if !offer.Blocklists(&change.StatusChange) || published.Profile == ledger.OperatorProfile {
 		return nil
 	}
 	more := cli.DescribeNewKey(ctx, x.c, change.Target, done[0].Standing.Size-1)
@@ -130,8 +131,8 @@ func (x *changing) incomplete(name, more string) error {
 
 // targetActivation points a change at the device's newest activation. It uses the device's current key, whichever of
 // its certificates was given.
-func (x *changing) targetActivation(ctx context.Context, change *client.StatusChange) error {
-	life, err := cli.HistoryOfKey(ctx, x.c, change.Target, 0)
+func (x *changing) targetActivation(ctx context.Context, change *client.StatusChange, der []byte) error {
+	life, err := cli.HistoryOfCertificate(ctx, x.c, der)
 	if err != nil {
 		return err
 	}
@@ -173,7 +174,7 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		if p.Found == nil {
 			continue
 		}
-		change, err := x.changeOf(client.Item{Name: items[slices.Index(at, i)].Name, DER: ders[i]}, p.Found.Leaf)
+		change, err := x.changeOf(client.Item{Name: items[slices.Index(at, i)].Name, DER: ders[i]}, p.Found.Published)
 		if err != nil {
 			return err
 		}

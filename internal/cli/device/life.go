@@ -45,7 +45,7 @@ func (v *lifeStep) evidenceFlag(cmd *cobra.Command, what string) {
 type device struct {
 	name string
 	life *client.VerifiedHistory
-	key  ledger.Hash // the id of the device's current key
+	key  ledger.Hash // the id by which operations name the device's current key
 	spki []byte      // that key, or nil if the given certificate is for an older one
 }
 
@@ -76,7 +76,7 @@ func (v *lifeStep) device(ctx context.Context, arg string) (d *device, err error
 		return nil, err
 	}
 	if life == nil {
-		if life, err = cli.HistoryOfKey(ctx, v.c, ledger.Sum(cert.SPKI), 0); err != nil {
+		if life, err = cli.HistoryOfCertificate(ctx, v.c, der); err != nil {
 			return nil, fmt.Errorf("%s: %w", arg, err)
 		}
 	}
@@ -84,7 +84,11 @@ func (v *lifeStep) device(ctx context.Context, arg string) (d *device, err error
 	if d.key, err = ledger.ParseHash(life.Keys[len(life.Keys)-1]); err != nil {
 		return nil, err
 	}
-	if ledger.Sum(cert.SPKI) == d.key {
+	owner, err := cli.OrgID(life.Owner)
+	if err != nil {
+		return nil, err
+	}
+	if id := ledger.Sum(cert.SPKI); d.key == id || d.key == ledger.UnprovenID(owner, id) {
 		d.spki = cert.SPKI
 	}
 	return d, nil

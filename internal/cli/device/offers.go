@@ -46,11 +46,11 @@ func (x *changing) offered(ctx context.Context, it client.Item) (change ledger.S
 	if found.Effects.Owner != nil {
 		party = *found.Effects.Owner
 	}
-	c, err := x.changeOf(it, found.Leaf)
+	c, err := x.changeOf(it, found.Published)
 	if err != nil || c.Scope != ledger.ScopeCustody {
 		return c.StatusChange, party, err
 	}
-	if err := x.targetActivation(ctx, &c); err != nil {
+	if err := x.targetActivation(ctx, &c, it.DER); err != nil {
 		return change, party, err
 	}
 	life, err := cli.HistoryOfKey(ctx, x.c, c.Target, 0)

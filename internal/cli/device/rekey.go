@@ -81,7 +81,7 @@ func (v *lifeStep) rekey(cmd *cobra.Command, old, next, issuer string, as uint64
 	if step.Evidence, err = v.document(); err != nil {
 		return err
 	}
-	if v.s != nil && v.s.Signs(d.key) {
+	if v.s != nil && v.s.Signs(ledger.Sum(d.spki)) {
 		step.SPKI = d.spki
 	}
 	message, err := v.message(step, d.life.Owner)

@@ -106,7 +106,7 @@ func historyOf(ctx context.Context, c *client.Client, arg, org string) (*client.
 			return c.History(ctx, *f.Effects.Device, f.Leaf)
 		}
 	}
-	history, err := cli.HistoryOfKey(ctx, c, ledger.Sum(cert.SPKI), 0)
+	history, err := cli.HistoryOfCertificate(ctx, c, der)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", arg, err)
 	}

@@ -1,0 +1,234 @@
+package verify_test
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// operationSamples returns arguments for every operation. The samples of an operation that verifiers read must be valid,
+// and must together set every field. The others only need the right type.
+func operationSamples(der []byte) map[ledger.Op][]any {
+	h, proof := ledger.Hash{1}, make([]byte, 64)
+	return map[ledger.Op][]any{
+		ledger.OpPublish: {&ledger.Publish{Profile: 1, Certificate: der, CA: &h}, &ledger.Publish{Profile: 1, Commitment: &h}},
+		ledger.OpStatus: {&ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: h, Leaf: new(uint64(1)),
+			Reason: ledger.Superseded, Invalidity: new(ledger.Millis(1)), Previous: new(uint64(1)), SPKI: []byte{1}}},
+		ledger.OpRekey: {&ledger.Rekey{Profile: 1, Certificate: der, Target: h, Previous: 1, Alg: -8, Proof: proof, SPKI: []byte{1},
+			Evidence: &h, CA: &h}},
+		ledger.OpTransfer: {&ledger.Transfer{Target: h, Previous: 1, To: ledger.OrgID{1}, Evidence: &h}},
+		ledger.OpClaim:    {&ledger.Claim{Target: h, Previous: 1, Attested: &h}},
+		ledger.OpRetire:   {&ledger.Retire{Target: h, Previous: 1, Evidence: &h}},
+		ledger.OpReturn:   {&ledger.Return{Target: h, Previous: 1, Evidence: &h}},
+		ledger.OpIssue:    {&ledger.Issue{CA: h, Certificate: der, Evidence: h, Device: &h}, &ledger.Issue{CA: h, Certificate: der}},
+		ledger.OpVote:     {&ledger.Vote{Proposal: 1, Choice: ledger.Approve, Digest: h, Signatures: []ledger.MemberSignature{{Key: h, Signature: proof}}}},
+		ledger.OpCutOff:   {&ledger.CutOff{Scope: ledger.ScopeLineKey, Target: h[:], From: 1, Reason: ledger.Superseded}},
+
+		ledger.OpBatch:              {&ledger.Manifest{}},
+		ledger.OpConsortium:         {&ledger.Consortium{}},
+		ledger.OpOrganisation:       {&ledger.Organisation{}},
+		ledger.OpNamespace:          {&ledger.Namespace{}},
+		ledger.OpLineKey:            {&ledger.LineKey{}},
+		ledger.OpPropose:            {&ledger.Propose{}},
+		ledger.OpWithdraw:           {&ledger.Withdraw{}},
+		ledger.OpRules:              {&ledger.Rules{}},
+		ledger.OpRule:               {&ledger.RuleChange{}},
+		ledger.OpOrganisationChange: {&ledger.OrganisationChange{}},
+		ledger.OpNamespaceChange:    {&ledger.NamespaceChange{}},
+		ledger.OpMemberSet:          {&ledger.MemberSetChange{}},
+		ledger.OpChannel:            {&ledger.Channel{}},
+		ledger.OpCA:                 {&ledger.CA{}},
+		ledger.OpFinding:            {&ledger.Finding{}},
+		ledger.OpCall:               {&ledger.Call{}},
+		ledger.OpAppoint:            {&ledger.Appoint{}},
+		ledger.OpCallRight:          {&ledger.CallRightChange{}},
+		ledger.OpDeploy:             {&ledger.Deploy{}},
+		ledger.OpSource:             {&ledger.Source{}},
+		ledger.OpStanding:           {&ledger.StandingChange{}},
+	}
+}
+
+// writeSample returns a write that contains a certificate and replaces the entry at a log index.
+func writeSample(der []byte, replaces uint64) *ledger.WriteLeaf {
+	return &ledger.WriteLeaf{Call: 1, Contract: "größe", Key: []byte("k"), Value: der, Previous: replaces, Time: 1}
+}
+
+// entrySamples returns an entry of every kind but operations. Each contains the certificate.
+func entrySamples(der []byte, revoked uint64) map[ledger.Kind][]byte {
+	return map[ledger.Kind][]byte{
+		ledger.KindTx:      (&ledger.TxLeaf{Envelope: der, Codes: []reason.Code{0}, Writes: []uint16{1}}).Encode(),
+		ledger.KindEpoch:   (&ledger.Epoch{Header: ledger.SignedHeader{Header: der}}).Encode(),
+		ledger.KindOpening: (&ledger.OpeningLeaf{BlockOpening: ledger.BlockOpening{Raw: der}}).Encode(),
+		ledger.KindWrite:   writeSample(der, revoked).Encode(),
+	}
+}
+
+// effectsSample returns effects with every field set. They contain the certificate, and revoke the entry at a log index
+// both directly and by a bulk revocation of its owner.
+func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effects {
+	h := ledger.Hash{1}
+	return ledger.Effects{Owner: &owner, Evidence: 1, Protection: new(uint64(1)), Possession: 1, Voucher: &h, Namespaces: []ledger.OrgID{owner},
+		Runs: []ledger.Run{{First: revoked, Count: 1, Status: ledger.Revoked}}, Profile: 1, Device: &h, Time: 1, Batch: &ledger.BatchID{1},
+		Custodian: &owner, Rules: 1, Authority: ledger.ByOwner, Members: []uint64{1}, Decision: ledger.Approved, Suspension: true,
+		Cuts:       []ledger.CutEffect{{Scope: ledger.ScopeOrganisation, Target: owner[:]}},
+		Call:       &ledger.CallEffect{Version: 1, Submitter: "op-one", Work: 1, Writes: 1, Result: der, Events: []ledger.CallEvent{{Name: "e"}}},
+		ServiceKey: &h, Unproven: true}
+}
+
+// isCause reports whether an operation can be the cause of a status.
+func isCause(args any) bool {
+	switch args.(type) {
+	case *ledger.CutOff, *ledger.Vote:
+		return true
+	}
+	return ledger.ChangeOf(args) != nil
+}
+
+// kinds presents every kind of entry and every operation as a certificate's publication, and as the cause of a
+// revocation.
+func (s *suite) kinds() {
+	der, revoked := s.vectors[0].Cert, s.four.leafOf["ACME-K"]
+	for kind, entry := range entrySamples(der, revoked) {
+		s.entry(fmt.Sprintf("kind: entry %d as a publication", kind), "not-a-publication", entry)
+		s.causeEntry(fmt.Sprintf("kind: entry %d as a cause", kind), either(kind == ledger.KindWrite, "revoked", "bad-cause"), entry)
+	}
+	for op, samples := range operationSamples(der) {
+		for i, args := range samples {
+			leaf := &ledger.OpLeaf{Tx: 7, Body: ledger.EncodeBody(op, args), Effects: effectsSample(der, revoked, s.four.c.Org("acme-cells"))}
+			want := "not-a-publication"
+			if p := ledger.PublicationOf(args); p != nil {
+				want = either(bytes.Equal(p.Certificate, der), "good", "wrong-certificate")
+			}
+			name := fmt.Sprintf("kind: operation %d, sample %d,", op, i)
+			s.entry(name+" as a publication", want, leaf.Encode())
+			s.causeEntry(name+" as a cause", either(isCause(args), "revoked", "bad-cause"), leaf.Encode())
+		}
+	}
+	call := func(key uint64, v any) map[uint64]any {
+		return withKey(map[uint64]any{1: 1, 2: "op-one", 3: 1}, key, v)
+	}
+	for name, effects := range map[string]map[uint64]any{
+		"unproven is false":         withKey(s.effects(), 27, false),
+		"unproven is 1":             withKey(s.effects(), 27, 1),
+		"a submitter of bytes":      withKey(s.effects(), 22, call(2, []byte("op-one"))),
+		"a submitter that is wrong": withKey(s.effects(), 22, call(2, "\xff")),
+		"65,536 writes":             withKey(s.effects(), 22, call(4, 1<<16)),
+	} {
+		s.entry("entry, effects: "+name, "not-a-publication", opLeaf(ledgertest.Publish(der), effects))
+	}
+}
+
+func either(condition bool, yes, no string) string {
+	if condition {
+		return yes
+	}
+	return no
+}
+
+func withKey(m map[uint64]any, key uint64, v any) map[uint64]any {
+	m[key] = v
+	return m
+}
+
+// endorsers applies bulk revocations to a certificate from a CA, and to an operator certificate.
+func (s *suite) endorsers() {
+	w := s.four
+	der, leaf, at := w.certs["ACME-K"], w.leafOf["ACME-K"], w.leafOf["change/1/ACME-K"]
+	ca, service, batch := ledger.Hash{1}, ledger.Hash{2}, ledger.BatchID{3}
+	issued := ledger.Effects{Evidence: ledger.EvidenceChain, Voucher: &ca, Batch: &batch}
+	operator := ledger.Effects{Evidence: ledger.EvidenceChain, Voucher: &ca, ServiceKey: &service}
+	for name, c := range map[string]struct {
+		want      string
+		published ledger.Effects
+		scope     ledger.Scope
+		target    []byte
+	}{
+		"its CA":                           {"revoked", issued, ledger.ScopeCA, ca[:]},
+		"its batch":                        {"revoked", issued, ledger.ScopeBatch, batch[:]},
+		"its CA as a line key":             {"bad-cause", issued, ledger.ScopeLineKey, ca[:]},
+		"its service key":                  {"revoked", operator, ledger.ScopeLineKey, service[:]},
+		"its operator's CA":                {"revoked", operator, ledger.ScopeCA, ca[:]},
+		"its service key as a CA":          {"bad-cause", operator, ledger.ScopeCA, service[:]},
+		"its operator's CA as service key": {"bad-cause", operator, ledger.ScopeLineKey, ca[:]},
+	} {
+		publication := &ledger.OpLeaf{Body: ledgertest.Publish(der), Effects: c.published}
+		cut := &ledger.OpLeaf{Body: ledger.EncodeBody(ledger.OpCutOff, ledger.CutOff{Scope: c.scope, Target: c.target}),
+			Effects: ledger.Effects{Cuts: []ledger.CutEffect{{Scope: c.scope, Target: c.target}}}}
+		other := w.with(map[uint64][]byte{leaf: publication.Encode(), at: cut.Encode()})
+		s.add("bulk revocation of "+name, c.want, func(v *vector) {
+			v.Cert, v.Receipt, v.Status = der, other.receiptOf(leaf, w.size(), der).file(), other.statusOf(leaf, w.size(), at).file()
+		})
+	}
+}
+
+// writes presents invalid writes as the cause of a status.
+func (s *suite) writes() {
+	w := s.four
+	leaf, at := w.leafOf["ACME-K"], w.leafOf["change/1/ACME-K"]
+	longKey := writeSample(nil, leaf)
+	longKey.Key = make([]byte, contract.MaxKey+1)
+	s.causeEntry("write: a deletion", "revoked", writeSample(nil, leaf).Encode())
+	for name, entry := range map[string][]byte{
+		"replaces nothing":       writeSample(nil, 0).Encode(),
+		"replaces another entry": writeSample(nil, leaf+1).Encode(),
+		"a key over the limit":   longKey.Encode(),
+		"a value over the limit": writeSample(make([]byte, contract.MaxValue+1), leaf).Encode(),
+		"version 2":              append([]byte{0x83, 2}, writeSample(nil, leaf).Encode()[2:]...),
+	} {
+		s.causeEntry("write: "+name, "bad-cause", entry)
+	}
+	good := w.leafOf["ACME-A"]
+	other := w.with(map[uint64][]byte{at: writeSample(nil, good).Encode()})
+	s.add("write: replaces an entry that is good", "cause-status-mismatch", func(v *vector) {
+		v.Status = other.statusOf(good, w.size(), at).file()
+	})
+}
+
+// TestEveryKindHasAVector fails when the ledger gains a kind of entry, an operation or a field that verifiers read, until
+// the samples above have it. TestIndependent then shows whether the other verifiers must change.
+func TestEveryKindHasAVector(t *testing.T) {
+	der := []byte{1}
+	entries, operations := entrySamples(der, 1), operationSamples(der)
+	for n := range uint64(256) {
+		_, err := ledger.ParseEntry(ledger.Encode([]any{1, n, map[uint64]any{}}))
+		known := err == nil || !strings.Contains(err.Error(), "unknown entry kind")
+		if kind := ledger.Kind(n); known && kind != ledger.KindOp && entries[kind] == nil {
+			t.Errorf("entrySamples has no entry of kind %d", n)
+		}
+		_, _, err = ledger.ParseBody(ledger.EncodeBody(ledger.Op(n), map[uint64]any{}))
+		if code, _ := reason.CodeOf(err); code != reason.UnknownOperation && operations[ledger.Op(n)] == nil {
+			t.Errorf("operationSamples has no operation %d", n)
+		}
+	}
+	for _, samples := range operations {
+		if ledger.PublicationOf(samples[0]) != nil || isCause(samples[0]) {
+			wantEveryField(t, samples...)
+		}
+	}
+	effects := effectsSample(der, 1, ledger.OrgID{1})
+	wantEveryField(t, &effects)
+	wantEveryField(t, effects.Call)
+	wantEveryField(t, writeSample(der, 1))
+}
+
+// wantEveryField checks that each field is set in at least one of the samples, which point to structs of one type.
+func wantEveryField(t *testing.T, samples ...any) {
+	t.Helper()
+	typ := reflect.TypeOf(samples[0]).Elem()
+	for i := range typ.NumField() {
+		set := false
+		for _, sample := range samples {
+			set = set || !reflect.ValueOf(sample).Elem().Field(i).IsZero()
+		}
+		if !set {
+			t.Errorf("no sample sets %s.%s", typ.Name(), typ.Field(i).Name)
+		}
+	}
+}
