@@ -244,7 +244,7 @@ func (f *Follower) resume(ctx context.Context) error {
 	}
 	f.advance(at.Size, time.Time{})
 	var root *ledger.Hash
-	if at.Root != (ledger.Hash{}) {
+	if at != (tlog.Checkpoint{Size: at.Size}) {
 		root = &at.Root
 	}
 	f.tail = nil
