@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/slicing"
@@ -121,6 +122,7 @@ func (f *gateForm) run(parent context.Context) error {
 	}
 	defer follower.Close()
 	registry := prometheus.NewRegistry()
+	daemon.ReportFollowing(registry, follower.Err)
 	cfg.View, cfg.Log, cfg.Metrics = follower.View, f.log, registry
 	g, err := gate.New(cfg)
 	if err != nil {
