@@ -42,6 +42,9 @@ const (
 // AdminTokenRefused is the refusal of a request to the service's admin API.
 const AdminTokenRefused Code = 650
 
+// AddressRefused means that a URL from another party leads to an address that is not public.
+const AddressRefused Code = 655
+
 var enrolment = []Reason{
 	{RequestMalformed, "request-malformed", "The request does not follow its protocol."},
 	{RequestTooLarge, "request-too-large", "The request exceeds the service's size limit."},
@@ -75,4 +78,5 @@ var enrolment = []Reason{
 	{ACMENamesDiffer, "acme-names-differ", "The names in the CSR differ from the identifiers of the order."},
 	{ACMEAlreadyReplaced, "acme-already-replaced", "Another order replaces this certificate already."},
 	{AdminTokenRefused, "admin-token-refused", "The request lacks the service's admin token. Check the file that --service names."},
+	{AddressRefused, "address-refused", "Another party's URL leads to an address that is not public. If that is intended, allow its network."},
 }

@@ -34,7 +34,7 @@ func Main(m *testing.M, programs ...string) int {
 		return 1
 	}
 	// A developer may have sourced the env file of a running consortium. The tests must not talk to it.
-	for _, name := range []string{"QUORATE_NODE", "QUORATE_POLICY", "QUORATE_SERVICE"} {
+	for _, name := range []string{"QUORATE_NODE", "QUORATE_POLICY", "QUORATE_SERVICE", "QUORATE_ALLOW_NETWORK"} {
 		os.Unsetenv(name)
 	}
 	// They must not use the developer's saved contexts either.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -45,7 +46,7 @@ type Config struct {
 	// BaseURL is the URL under which clients reach the service, such as "https://ca.op-one.example". The directory is
 	// at BaseURL + "/acme/directory". Instances that share a database have the same BaseURL.
 	BaseURL string
-	// Network says how challenges are validated. The zero value suits production.
+	// Network says how challenges are validated. The zero value reaches public addresses only.
 	Network Network
 	// Logger receives internal failures and failed challenges. Nil discards them.
 	Logger *slog.Logger
@@ -77,6 +78,9 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	s := &Server{issuer: cfg.Issuer, db: newDatabase(cfg.DB), base: strings.TrimSuffix(cfg.BaseURL, "/"),
 		network: cfg.Network, log: cfg.Logger, now: cfg.Now, mux: http.NewServeMux()}
+	if s.network.Dial == nil {
+		s.network.Dial = outbound.Policy{}.Dial
+	}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
@@ -123,6 +125,23 @@ func TestChallenges(t *testing.T) {
 		}
 		if got := s.verify(certs[0].ChainPEM).DNSNames; !slices.Equal(got, []string{name}) {
 			t.Errorf("%s: the certificate has the names %q, want %q", kind, got, name)
+		}
+	}
+}
+
+func TestChallengeRedirects(t *testing.T) {
+	s := newService(t)
+	for target, want := range map[string]string{
+		"http://169.254.169.254/":   outbound.Setting,
+		"https://[::ffff:10.0.0.1]": outbound.Setting,
+		"http://" + other + ":22/":  "could not fetch",
+		"/again":                    "could not fetch",
+	} {
+		s.serveHTTP01(http.RedirectHandler(target, http.StatusFound))
+		c := s.account()
+		failed := c.answer(c.order(www), "http-01", object{}).want(t, "invalid")
+		if !strings.Contains(failed.Error.Detail, want) {
+			t.Errorf("a redirect to %s: got %q, want %q", target, failed.Error.Detail, want)
 		}
 	}
 }

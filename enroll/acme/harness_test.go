@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -94,7 +95,10 @@ func newService(t testing.TB, dbs ...*sql.DB) *service {
 }
 
 func (s *service) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	_, port, _ := net.SplitHostPort(address)
+	host, port, _ := net.SplitHostPort(address)
+	if net.ParseIP(host) != nil { // the target of a redirect
+		return outbound.Policy{}.Dial(ctx, network, address)
+	}
 	target, ok := s.ports.Load(port)
 	if !ok {
 		return nil, net.UnknownNetworkError(address)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto"
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	stepacme "github.com/smallstep/certificates/acme"
 
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -22,9 +25,8 @@ const validationTimeout = 10 * time.Second
 type Network struct {
 	// LookupTXT finds the records of dns-01, as [net.Resolver.LookupTXT] does. Nil means the system's resolver.
 	LookupTXT func(ctx context.Context, name string) ([]string, error)
-	// Dial connects to "name:80" for http-01 and to "name:443" for tls-alpn-01. Tests set it to reach other addresses
-	// and ports, and redirects are then not followed. Nil means smallstep's client, which follows redirects to those
-	// two ports only and refuses the addresses of cloud metadata services.
+	// Dial connects to "name:80" for http-01, to the targets of its redirects, and to "name:443" for tls-alpn-01. It is
+	// usually [outbound.Policy.Dial]. Nil allows public addresses only.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
@@ -34,19 +36,10 @@ func (s *Server) validate(ctx context.Context, kind string, a authorization, acc
 	defer cancel()
 	name := a.Identifier.Value
 	ch := &stepacme.Challenge{Type: stepacme.ChallengeType(kind), Status: stepacme.StatusPending, Value: name, Token: a.Token}
-	client := &validationClient{Client: stepacme.NewClient(), ctx: ctx, network: s.network}
-	done := make(chan error, 1)
-	go func() { // smallstep's client takes no context, and gives up only after 30 seconds.
-		done <- ch.Validate(stepacme.NewClientContext(ctx, client), discardUpdates{}, &jose.JSONWebKey{Key: accountKey}, nil)
-	}()
-	var cause error
-	select {
-	case <-ctx.Done():
-		cause = ctx.Err()
-	case cause = <-done:
-		if cause == nil && ch.Status == stepacme.StatusValid {
-			return nil
-		}
+	cause := ch.Validate(stepacme.NewClientContext(ctx, &validationClient{ctx, s.network}), discardUpdates{},
+		&jose.JSONWebKey{Key: accountKey}, nil)
+	if cause == nil && ch.Status == stepacme.StatusValid {
+		return nil
 	}
 	// The client learns only the kind of failure. The cause can quote what an internal host has answered.
 	errorType, detail := "connection", "the server could not fetch a response"
@@ -60,6 +53,9 @@ func (s *Server) validate(ctx context.Context, kind string, a authorization, acc
 			errorType, detail = "incorrectResponse", "the response is not the expected key authorisation"
 		}
 	}
+	if code, _ := reason.CodeOf(cause); code == reason.AddressRefused {
+		errorType, detail = "connection", "the name or a redirect leads to an address that is not public; the operator can add its network to "+outbound.Setting
+	}
 	s.log.Info("an ACME challenge failed", "type", kind, "name", name, "error", cause)
 	return newProblem(http.StatusForbidden, errorType, reason.ACMEChallengeFailed, "%s for %s: %s", kind, name, detail)
 }
@@ -70,9 +66,8 @@ type discardUpdates struct{ stepacme.DB }
 // UpdateChallenge does nothing.
 func (discardUpdates) UpdateChallenge(context.Context, *stepacme.Challenge) error { return nil }
 
-// validationClient is smallstep's client with the overrides of a Network.
+// validationClient implements smallstep's Client for one challenge.
 type validationClient struct {
-	stepacme.Client
 	ctx     context.Context
 	network Network
 }
@@ -86,20 +81,28 @@ func (c *validationClient) LookupTxt(name string) ([]string, error) {
 }
 
 func (c *validationClient) Get(url string) (*http.Response, error) {
-	if c.network.Dial == nil {
-		return c.Client.Get(url)
-	}
 	req, err := http.NewRequestWithContext(c.ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}
-	return (&http.Transport{DialContext: c.network.Dial, DisableKeepAlives: true}).RoundTrip(req)
+	req.Close = true
+	// The target of a redirect may have no valid certificate yet, and the key authorisation is the proof.
+	return outbound.New(outbound.Config{Dial: c.network.Dial, Timeout: validationTimeout, MaxBody: 64 << 10,
+		Redirect: checkRedirect, TLS: &tls.Config{InsecureSkipVerify: true}}).Do(req)
+}
+
+// checkRedirect allows ten redirects to the ports of HTTP and HTTPS (RFC 8555 sections 8.3 and 10.4).
+func checkRedirect(next *http.Request, via []*http.Request) error {
+	if port := next.URL.Port(); port != "" && port != "80" && port != "443" {
+		return fmt.Errorf("a redirect leads to port %s", port)
+	}
+	if next.Close = true; len(via) > 10 {
+		return errors.New("there are more than 10 redirects")
+	}
+	return nil
 }
 
 func (c *validationClient) TLSDial(network, address string, config *tls.Config) (*tls.Conn, error) {
-	if c.network.Dial == nil {
-		return c.Client.TLSDial(network, address, config)
-	}
 	raw, err := c.network.Dial(c.ctx, network, address)
 	if err != nil {
 		return nil, err

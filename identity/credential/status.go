@@ -14,6 +14,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/reason"
@@ -114,7 +115,10 @@ type IssuerProof struct {
 
 // Fetch downloads an operator's status list from its service, and the proof of the list's hash from the nodes. The error
 // wraps ledger.ErrNotFound if the operator has never issued a credential.
-func Fetch(ctx context.Context, nodes *client.Client, web *http.Client, operator string) (*IssuerProof, error) {
+func Fetch(ctx context.Context, nodes *client.Client, policy outbound.Policy, operator string) (*IssuerProof, error) {
+	// A token has the list in base64 twice.
+	web := outbound.New(outbound.Config{Policy: policy, Timeout: time.Minute, MaxBody: MaxListSize / 4})
+	defer web.CloseIdleConnections()
 	const attempts, pause = 8, 250 * time.Millisecond
 	_, a, err := fetchAnchor(ctx, nodes, operator)
 	if err != nil {
@@ -170,7 +174,7 @@ func downloadList(ctx context.Context, web *http.Client, url string) (string, er
 	if resp.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("%s answers with status %d", url, resp.StatusCode)
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, MaxListSize/4)) // The list is in base64 twice.
+	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return "", err
 	}

@@ -9,13 +9,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
 	"filippo.io/age"
 
 	"github.com/quorate-pki/quorate/identity/endpoints"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -117,7 +117,7 @@ func Approval(ctx context.Context, c *client.Client, r *Request, operator string
 
 // Fetch asks the app's operator for the result of a request, decrypts it, and checks that the operator that it names
 // has recorded it on the ledger. While an approval is missing, it fails with reason.DisclosureNotApproved.
-func Fetch(ctx context.Context, c *client.Client, web *http.Client, o Opening, key *age.X25519Identity) (*Result, error) {
+func Fetch(ctx context.Context, c *client.Client, policy outbound.Policy, o Opening, key *age.X25519Identity) (*Result, error) {
 	r, err := Get(ctx, c, o.ID)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func Fetch(ctx context.Context, c *client.Client, web *http.Client, o Opening, k
 	if err != nil {
 		return nil, err
 	}
-	answer, err := post(ctx, web, services.Service("login")+Path, o)
+	answer, err := post(ctx, policy, services.Service("login")+Path, o)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func Fetch(ctx context.Context, c *client.Client, web *http.Client, o Opening, k
 	return result, nil
 }
 
-func post(ctx context.Context, web *http.Client, url string, o Opening) (answer Answer, err error) {
+func post(ctx context.Context, policy outbound.Policy, url string, o Opening) (answer Answer, err error) {
 	body, err := json.Marshal(o)
 	if err != nil {
 		return answer, err
@@ -160,7 +160,9 @@ func post(ctx context.Context, web *http.Client, url string, o Opening) (answer 
 		return answer, err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := web.Do(req)
+	req.Close = true
+	// The operator may have to search all of its subjects.
+	resp, err := outbound.New(outbound.Config{Policy: policy, Timeout: 5 * time.Minute, MaxBody: maxAnswer}).Do(req)
 	if err != nil {
 		return answer, fmt.Errorf("cannot reach the app's operator: %w", err)
 	}
@@ -171,7 +173,7 @@ func post(ctx context.Context, web *http.Client, url string, o Opening) (answer 
 	if resp.StatusCode != http.StatusOK {
 		return answer, fmt.Errorf("%s answers %s", url, resp.Status)
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&answer); err != nil {
+	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
 		return answer, fmt.Errorf("reading the answer of the app's operator: %w", err)
 	}
 	return answer, nil

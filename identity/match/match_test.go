@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,6 +25,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
@@ -96,7 +98,7 @@ func newWorld(t *testing.T, ownerDB *sql.DB) *world {
 	join := func(name string, db *sql.DB) *Service {
 		l := w.ledger.Operator(name)
 		s := New(Config{DB: db, Ledger: l, Persons: must(person.New(person.Config{DB: db, Ledger: l, Consortium: "test"})),
-			URL: server.URL, Root: server.Certificate(), Now: w.clock, Operators: func(context.Context) (names []string, _ error) {
+			Outbound: outbound.Loopback(), URL: server.URL, Root: server.Certificate(), Now: w.clock, Operators: func(context.Context) (names []string, _ error) {
 				w.locked(func() { names = append(names, w.active...) })
 				return names, nil
 			}})
@@ -282,14 +284,28 @@ func TestRotation(t *testing.T) {
 	})
 }
 
+func TestOversizedList(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "480000000")
+	}))
+	defer server.Close()
+	p := must(New(Config{Outbound: outbound.Loopback()}).newPeer(&member{URL: server.URL, Root: server.Certificate().Raw},
+		"op-one", ed25519.NewKeyFromSeed(newSeed())))
+	if _, err := p.list(t.Context()); err == nil || !strings.Contains(err.Error(), "match.max_entries") {
+		t.Errorf("got %v, want a refusal that names the setting", err)
+	}
+}
+
 func TestOnlyMembersAreAnswered(t *testing.T) {
 	w, ctx, q := newWorld(t, storetest.SQLite(t)), t.Context(), Query{Phone: alice}
 	record := must(w.asker.member("op-two"))
-	impostor := must(newPeer(record, "op-one", ed25519.NewKeyFromSeed(newSeed())))
+	impostor := must(w.owner.newPeer(record, "op-one", ed25519.NewKeyFromSeed(newSeed())))
 	expect(t, "a key that is not on the ledger", errOf(impostor.list(ctx)), reason.NotMatching)
-	anonymous := must(newPeer(record, "op-one", impostor.key))
-	anonymous.http.Transport.(*http.Transport).TLSClientConfig.Certificates = nil
+	anonymous := must(w.owner.newPeer(record, "op-one", impostor.key))
+	anonymous.http = outbound.New(outbound.Config{Policy: outbound.Loopback(), TLS: &tls.Config{InsecureSkipVerify: true}})
 	expect(t, "no certificate", errOf(anonymous.evaluate(ctx, "", [][]byte{{1}})), reason.NotMatching)
+	public := must(New(Config{}).newPeer(record, "op-one", impostor.key))
+	expect(t, "a loopback address", errOf(public.list(ctx)), reason.AddressRefused)
 
 	w.expect(q, false)
 	w.locked(func() { w.active = []string{"op-two"} })

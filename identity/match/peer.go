@@ -8,15 +8,16 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"sort"
 	"sync"
-	"time"
 
 	"github.com/cloudflare/circl/oprf"
 
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -47,7 +48,7 @@ func (s *Service) peer(name string, record *member, key ed25519.PrivateKey) (*pe
 		}
 		old.http.CloseIdleConnections()
 	}
-	p, err := newPeer(record, s.cfg.Ledger.Operator(), key)
+	p, err := s.newPeer(record, s.cfg.Ledger.Operator(), key)
 	if err == nil {
 		s.peers.byName[name] = p
 	}
@@ -63,7 +64,7 @@ func (s *Service) closePeers() {
 }
 
 // newPeer returns a client that trusts only the record's root, and presents a self-signed certificate in the name of self.
-func newPeer(record *member, self string, key ed25519.PrivateKey) (*peer, error) {
+func (s *Service) newPeer(record *member, self string, key ed25519.PrivateKey) (*peer, error) {
 	root, err := x509.ParseCertificate(record.Root)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the root certificate on the ledger: %w", err)
@@ -76,10 +77,8 @@ func newPeer(record *member, self string, key ed25519.PrivateKey) (*peer, error)
 	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool(),
 		Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: key}}}
 	config.RootCAs.AddCert(root)
-	return &peer{record: record, key: key, http: &http.Client{
-		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}, nil
+	return &peer{record: record, key: key, http: outbound.New(outbound.Config{Policy: s.cfg.Outbound, TLS: config,
+		Timeout: checkTimeout, MaxBody: max(s.cfg.MaxEntries*entrySize, maxElements*elementSize)})}, nil
 }
 
 // send sends a request with one header, and turns a refusal into an error.
@@ -90,6 +89,10 @@ func (p *peer) send(ctx context.Context, method, path, header, value string, bod
 	}
 	req.Header.Set(header, value)
 	resp, err := p.http.Do(req)
+	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return nil, reason.New(reason.BadMatchAnswer, "the answer has more than %d entries; to accept it, raise match.max_entries",
+			tooLarge.Limit/entrySize)
+	}
 	if err != nil || resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusNotModified {
 		return resp, err
 	}
@@ -121,12 +124,12 @@ func (p *peer) list(ctx context.Context) (download, error) {
 }
 
 func readList(r io.Reader) (tagList, error) {
-	data, err := io.ReadAll(io.LimitReader(r, maxEntries*entrySize+1))
+	data, err := io.ReadAll(r)
 	if err != nil {
 		return nil, err
 	}
 	if len(data)%entrySize != 0 || !sort.IsSorted(tagList(data)) {
-		return nil, reason.New(reason.BadMatchAnswer, "the tag list is not a sorted list of at most %d entries", maxEntries)
+		return nil, reason.New(reason.BadMatchAnswer, "the tag list is not a sorted list of whole entries")
 	}
 	return data, nil
 }

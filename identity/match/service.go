@@ -30,6 +30,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -56,10 +57,14 @@ type Config struct {
 	// Operators returns the short names of the active operators.
 	Operators func(context.Context) ([]string, error)
 	// URL is the https base URL of the listener that serves Handler, and Root verifies that listener's certificate.
-	URL    string
-	Root   *x509.Certificate
-	Logger *slog.Logger     // may be nil
-	Now    func() time.Time // the default is time.Now
+	URL  string
+	Root *x509.Certificate
+	// Outbound says where the other operators' URLs may lead.
+	Outbound outbound.Policy
+	// MaxEntries limits the list of each other operator, which stays in memory. The default is 4,000,000, or 96 MB.
+	MaxEntries int64
+	Logger     *slog.Logger     // may be nil
+	Now        func() time.Time // the default is time.Now
 }
 
 // A Service is one operator's side of the exchange. It does nothing until Join is called. It is safe for concurrent use,
@@ -91,6 +96,7 @@ func New(cfg Config) *Service {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
+	cfg.MaxEntries = cmp.Or(cfg.MaxEntries, 4_000_000)
 	s := &Service{cfg: cfg, wake: make(chan struct{}, 1)}
 	s.peers.byName = map[string]*peer{}
 	return s

@@ -10,7 +10,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -314,7 +313,7 @@ func (p *Provider) post(ctx context.Context, address, sealed string) (string, er
 		return "", err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := p.cfg.HTTP.Do(req)
+	resp, err := p.web.Do(req)
 	if err != nil {
 		return "", err
 	}
@@ -323,7 +322,7 @@ func (p *Provider) post(ctx context.Context, address, sealed string) (string, er
 		return "", problem.Read(resp)
 	}
 	var out envelope
-	err = json.NewDecoder(io.LimitReader(resp.Body, 2*login.MaxProof)).Decode(&out)
+	err = json.NewDecoder(resp.Body).Decode(&out)
 	return out.JWT, err
 }
 

@@ -33,9 +33,11 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // Lifetimes.
@@ -61,9 +63,9 @@ type Config struct {
 	Ledger    registry.Ledger
 	Directory Directory
 
-	HTTP   *http.Client     // reaches other operators; the default has a timeout of ten seconds
-	Logger *slog.Logger     // may be nil
-	Now    func() time.Time // the default is time.Now
+	Outbound outbound.Policy  // where the back channel to other operators may lead
+	Logger   *slog.Logger     // may be nil
+	Now      func() time.Time // the default is time.Now
 }
 
 // A Provider serves OpenID Connect, the sign-in and account pages, the API for phones and the CAMARA APIs. It must
@@ -79,6 +81,7 @@ type Provider struct {
 	pages    *pages.Renderer
 	passkeys *webauthn.WebAuthn // nil if the issuer's host cannot be a relying party id
 	handler  http.Handler
+	web      *http.Client // for URLs that other operators or apps chose
 
 	targetKey []byte // hides phone numbers in the database
 	keys      atomic.Pointer[keyRing]
@@ -95,13 +98,12 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 		return nil, fmt.Errorf("the issuer %q must be https://HOST[:PORT] or http://localhost[:PORT]", cfg.Issuer)
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	cfg.HTTP = cmp.Or(cfg.HTTP, &http.Client{Timeout: 10 * time.Second,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }})
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
 	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https",
-		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB)}
+		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
+		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
 	p.sessions = &sessions{db: p.reader, writer: p.writer, now: cfg.Now}
 	if p.targetKey, err = store.Secret(ctx, cfg.DB, "oidc-target"); err != nil {
 		return nil, err

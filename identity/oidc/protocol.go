@@ -109,6 +109,8 @@ func (pr *protocol) clientOptions() []provider.Option {
 	return []provider.Option{
 		// The library reads clients from a store only if it has dynamic registration. mount leaves that endpoint out.
 		provider.WithDCR(pr),
+		// No registration has a URL for the library to fetch. This keeps a future one away from http.DefaultClient.
+		provider.WithHTTPClientFunc(func(context.Context) *http.Client { return pr.web }),
 		provider.WithSecretBasicAuthn(),
 		provider.WithSecretPostAuthn(),
 		provider.WithPrivateKeyJWTAuthn(goidc.SigAlgRS256, goidc.SigAlgPS256, goidc.SigAlgES256),

@@ -31,6 +31,8 @@ func variableFor(flag string) string {
 		return "QUORATE_POLICY"
 	case "service":
 		return "QUORATE_SERVICE"
+	case "allow-network":
+		return "QUORATE_ALLOW_NETWORK"
 	}
 	return ""
 }

@@ -51,7 +51,8 @@ func componentNames() (names []string) {
 }
 
 func mountACME(ctx context.Context, env *component.Env) error {
-	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, DB: env.DB, BaseURL: env.URL, Logger: env.Logger, Now: env.Now})
+	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, DB: env.DB, BaseURL: env.URL,
+		Network: acme.Network{Dial: env.Outbound.Dial}, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -31,6 +32,8 @@ type Config struct {
 	ExtraHosts []string `json:"extra_hosts,omitempty"`
 	AdminFile  string   `json:"admin_file"` // has the token of the admin API
 	CA         CAConfig `json:"ca"`
+	// Outbound says where URLs from other parties may lead: ACME challenges and other operators' services.
+	Outbound outbound.Policy `json:"outbound,omitzero"`
 	// Disabled names the components that do not run.
 	Disabled []string `json:"disabled,omitempty"`
 	// Components has the settings of components, by name.
@@ -114,7 +117,7 @@ func (c *Config) Check() error {
 			return fmt.Errorf("there is no component %q; the components are %s", name, strings.Join(componentNames(), ", "))
 		}
 	}
-	return cmp.Or(checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"))
+	return cmp.Or(c.Outbound.Validate(), checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"))
 }
 
 func checkEndpoint(e component.Endpoint, scheme string) error {

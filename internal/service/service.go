@@ -51,7 +51,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 		return fmt.Errorf("opening the CA: %w", err)
 	}
 	h := &host{s.Daemon, &listenerCertificate{ca: ca, now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
-	s.Env = component.Env{Host: h, Dir: cfg.Dir, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
+	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
 		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux(), Admin: http.NewServeMux()}
 	file, err := admin.ReadFile(cfg.Path(cfg.AdminFile))
 	if err != nil {

@@ -88,6 +88,7 @@ func TestCredentials(t *testing.T) {
 	net := operatorstest.Start(t, 1)
 	t.Setenv("QUORATE_NODE", net.Nodes[0])
 	t.Setenv("QUORATE_POLICY", net.Policy)
+	t.Setenv("QUORATE_ALLOW_NETWORK", "127.0.0.0/8")
 	t.Setenv("QUORATE_SERVICE", net.OpOne.AdminFile())
 	t.Run("npm", func(t *testing.T) { testPeer(newGate(t, net, "+8613800000001")) })
 	t.Run("presentation", func(t *testing.T) { testPresentation(newGate(t, net, "+8613800000002")) })

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -51,11 +51,16 @@ keeps that operator's earlier proof and exits with 3.`,
 		Args:    cli.Args(cobra.NoArgs),
 	}
 	remote.Flags(cmd)
+	outboundPolicy := cli.OutboundFlags(cmd)
 	file := cmd.Flags().String("issuers", "", "the file to create or update")
 	only := cmd.Flags().StringSlice("operator", nil, "fetch only this operator; may be repeated")
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := cli.Needs(map[string]string{"issuers": *file}); err != nil {
+			return err
+		}
+		policy, err := outboundPolicy()
+		if err != nil {
 			return err
 		}
 		nodes, err := remote.Client()
@@ -66,7 +71,7 @@ keeps that operator's earlier proof and exits with 3.`,
 		if err != nil {
 			return err
 		}
-		results, err := updateIssuers(cmd.Context(), nodes, names, *file)
+		results, err := updateIssuers(cmd.Context(), nodes, policy, names, *file)
 		if err != nil {
 			return err
 		}
@@ -97,17 +102,16 @@ type fetched struct {
 }
 
 // updateIssuers replaces a file with the named operators' proofs. It keeps an old proof if it cannot fetch a new one.
-func updateIssuers(ctx context.Context, nodes *client.Client, names []string, file string) (results []fetched, err error) {
+func updateIssuers(ctx context.Context, nodes *client.Client, policy outbound.Policy, names []string, file string) (results []fetched, err error) {
 	var old issuers
 	if _, err := os.Stat(file); err == nil {
 		if old, err = readIssuers(file); err != nil {
 			return nil, err
 		}
 	}
-	proofs, web := issuers{}, &http.Client{Timeout: time.Minute}
-	defer web.CloseIdleConnections()
+	proofs := issuers{}
 	for _, name := range names {
-		proof, err := credential.Fetch(ctx, nodes, web, name)
+		proof, err := credential.Fetch(ctx, nodes, policy, name)
 		switch {
 		case err == nil:
 			results = append(results, fetched{name, "ok", ""})

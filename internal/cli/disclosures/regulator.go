@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"net/http"
 	"os"
 	"slices"
 	"time"
@@ -129,6 +128,7 @@ fetch again after its admins have approved. The ledger records every fetch that 
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
 	remote.Flags(cmd)
+	outboundPolicy := cli.OutboundFlags(cmd)
 	cmd.Flags().StringVar(&keyFile, "key", "", "the age key that the request names")
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -144,7 +144,11 @@ fetch again after its admins have approved. The ledger records every fetch that 
 		if err != nil {
 			return err
 		}
-		result, err := disclosure.Fetch(cmd.Context(), c, &http.Client{Timeout: 5 * time.Minute}, opening, key)
+		policy, err := outboundPolicy()
+		if err != nil {
+			return err
+		}
+		result, err := disclosure.Fetch(cmd.Context(), c, policy, opening, key)
 		if err != nil {
 			return err
 		}

@@ -59,7 +59,7 @@ func testServices(p *personTest) {
 	if refreshed["error"] != "invalid_grant" {
 		t.Errorf("after porting, a refresh through op-two gives %v", refreshed)
 	}
-	s.quorate("", 0, "home operator   op-one", "disclosure", "fetch", request, "--key", p.file("regulator.age"))
+	s.quorate("", 0, "home operator   op-one", "disclosure", "fetch", request, "--allow-network", "127.0.0.0/8", "--key", p.file("regulator.age"))
 	s.signInAfterPorting(&pin)
 	s.searchNodes()
 }
@@ -99,7 +99,7 @@ func (s *servicesTest) approve(code int, want, request, org string, keys ...stri
 
 func (s *servicesTest) fetch(code int, want, request string) string {
 	s.t.Helper()
-	return s.quorate("", code, want, "disclosure", "fetch", request, "--key", s.file("regulator.age"))
+	return s.quorate("", code, want, "disclosure", "fetch", request, "--allow-network", "127.0.0.0/8", "--key", s.file("regulator.age"))
 }
 
 // refuseUnknownSub checks that only an approved request shows whether a sub exists.

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/service/component"
@@ -57,6 +58,7 @@ func Variables(operators []*Operator) map[string]string {
 	for i, o := range operators {
 		if i == 0 {
 			variables["QUORATE_SERVICE"] = o.AdminFile()
+			variables["QUORATE_ALLOW_NETWORK"] = "127.0.0.0/8,::1/128"
 		}
 		prefix := strings.ToUpper(strings.ReplaceAll(o.Name, "-", "_"))
 		if prefix[0] <= '9' { // A shell variable cannot start with a digit.
@@ -165,6 +167,9 @@ func (l *launcher) configure(ctx context.Context, org client.Organisation, reser
 	// Relative paths let the consortium's directory be moved.
 	cfg.Ledger = service.LedgerConfig{Nodes: l.nodes, Policy: filepath.Join("..", "..", bootstrap.PolicyName),
 		ServiceKey: filepath.Join("..", "..", "orgs", org.Name, "service.key")}
+	if cfg.Outbound.Allow == nil {
+		cfg.Outbound.Allow = outbound.Loopback().Allow
+	}
 	if err := enableLogin(cfg, reserved); err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
@@ -37,6 +38,8 @@ type Env struct {
 	Mirror     *mirror.Mirror
 	ServiceKey ledger.Signer
 	Issuer     enroll.Issuer
+	// Outbound is the policy for URLs that another party chose.
+	Outbound outbound.Policy
 	// Dir is the directory of the configuration file. It belongs to this instance, and a component may write to it.
 	Dir string
 	// Settings is the JSON of the component's section under "components" in the configuration, or nil.

@@ -32,13 +32,17 @@ type Changed struct {
 // Mount returns the component. It must be mounted after subscribers, and does nothing if that is disabled.
 func Mount(subscribers *persons.Component) component.Mount {
 	return func(_ context.Context, env *component.Env) error {
-		if err := env.Decode(&struct{}{}); err != nil || subscribers.Service == nil {
+		var settings struct {
+			MaxEntries uint32 `json:"max_entries"`
+		}
+		if err := env.Decode(&settings); err != nil || subscribers.Service == nil {
 			return err
 		}
 		chain := env.Issuer.Chain()
 		s := match.New(match.Config{DB: env.DB, Ledger: subscribers.Ledger, Persons: subscribers.Service,
 			Operators: func(ctx context.Context) ([]string, error) { return registry.ActiveOperators(ctx, env.Ledger) },
-			URL:       env.URL, Root: chain[len(chain)-1], Logger: env.Logger, Now: env.Now})
+			URL:       env.URL, Root: chain[len(chain)-1], Outbound: env.Outbound, MaxEntries: int64(settings.MaxEntries),
+			Logger: env.Logger, Now: env.Now})
 		env.Go(s.Run)
 		env.HTTPS.Handle(match.Path, s.Handler())
 		mountAdmin(env, s)

@@ -62,7 +62,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 		}
 		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
 		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Persons: subscribers.Service,
-			Ledger: subscribers.Ledger, Directory: dir, Logger: env.Logger, Now: env.Now})
+			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, Logger: env.Logger, Now: env.Now})
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,78 @@
+// Package outbound has the HTTP client for URLs that another party chose, such as URLs on the ledger and the redirects
+// of an ACME challenge. The client limits the time and the size of a response. It connects only to public addresses
+// and to the networks that its Policy allows, so that the other party cannot use it to reach internal hosts.
+package outbound
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Config configures a client. All fields are optional.
+type Config struct {
+	Policy Policy
+	// Timeout limits a request, including its redirects and the reading of its body. The default is 10 seconds.
+	Timeout time.Duration
+	// MaxBody limits a response's body, in bytes. The error for a larger one wraps *http.MaxBytesError. The default is
+	// 1 MiB.
+	MaxBody int64
+	TLS     *tls.Config
+	// Redirect is as http.Client.CheckRedirect. By default, the client returns a redirect without following it.
+	Redirect func(next *http.Request, via []*http.Request) error
+	// Dial replaces Policy.Dial. It must enforce a policy itself.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// New returns a client. A request to an address that the policy does not allow fails with reason.AddressRefused.
+func New(cfg Config) *http.Client {
+	t := &transport{maxBody: cmp.Or(cfg.MaxBody, 1<<20), Transport: &http.Transport{DialContext: cfg.Policy.Dial,
+		TLSClientConfig: cfg.TLS, DisableCompression: true, MaxResponseHeaderBytes: 32 << 10,
+		MaxIdleConns: 256, MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: 10 * time.Second}}
+	if cfg.Dial != nil {
+		t.DialContext = cfg.Dial
+	} else if cfg.Policy.Proxy != "" { // The user chose the proxy, so it may have any address.
+		t.DialContext, t.Proxy = (&net.Dialer{Timeout: 10 * time.Second}).DialContext, cfg.Policy.proxyFor
+	}
+	if cfg.Redirect == nil {
+		cfg.Redirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	}
+	return &http.Client{Transport: t, Timeout: cmp.Or(cfg.Timeout, 10*time.Second), CheckRedirect: cfg.Redirect}
+}
+
+// proxyFor returns the proxy, unless the request's host has an address that the policy does not allow.
+func (p Policy) proxyFor(r *http.Request) (*url.URL, error) {
+	// Behind a proxy, this machine may be unable to resolve public names.
+	addresses, _ := net.DefaultResolver.LookupNetIP(r.Context(), "ip", r.URL.Hostname())
+	for _, a := range addresses {
+		if err := p.check(a); err != nil {
+			return nil, err
+		}
+	}
+	return p.proxyURL()
+}
+
+// A transport limits the size of response bodies.
+type transport struct {
+	*http.Transport
+	maxBody int64
+}
+
+func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := t.Transport.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	if resp.ContentLength > t.maxBody {
+		resp.Body.Close()
+		return nil, fmt.Errorf("the response has %d bytes, and the limit is %d: %w", resp.ContentLength, t.maxBody,
+			&http.MaxBytesError{Limit: t.maxBody})
+	}
+	resp.Body = http.MaxBytesReader(nil, resp.Body, t.maxBody)
+	return resp, nil
+}
