@@ -12,6 +12,7 @@ const (
 	BadApp            Code = 867
 	UntrustedOperator Code = 868
 	HomeUnavailable   Code = 869
+	AddressFlood      Code = 875
 )
 
 var logins = []Reason{
@@ -25,4 +26,5 @@ var logins = []Reason{
 	{BadApp, "bad-app", "The app's name, redirect URIs or keys are not acceptable."},
 	{UntrustedOperator, "untrusted-operator", "The ledger does not support a message from another operator."},
 	{HomeUnavailable, "home-unavailable", "The person's home operator does not answer."},
+	{AddressFlood, "address-flood", "Too many unapproved logins have come from this network address. Wait ten minutes, or use another network."},
 }

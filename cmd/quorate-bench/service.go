@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -28,6 +29,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -44,6 +46,14 @@ func newServe() *cobra.Command {
 				return err
 			}
 			cfg.Limits.ClientRate = 1_000_000 // All simulated clients have one address.
+			var login signin.Settings
+			if err := json.Unmarshal(cfg.Components[signin.Name], &login); err != nil {
+				return err
+			}
+			login.MaxUnapproved = 1000
+			if cfg.Components[signin.Name], err = json.Marshal(login); err != nil {
+				return err
+			}
 			s, err := service.Start(cmd.Context(), cfg, daemon.Options{Log: bootstrap.QuietLog()})
 			if err != nil {
 				return err

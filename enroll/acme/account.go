@@ -1,6 +1,7 @@
 package acme
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"encoding/json"
@@ -50,8 +51,14 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	if err := r.parse(&in); err != nil {
 		return err
 	}
-	if found, err := s.writeExistingAccount(ctx, w, r.key); found || err != nil {
+	switch existing, err := s.accountOf(ctx, r.key); {
+	case err != nil:
 		return err
+	case existing != nil:
+		if err := s.useNonce(ctx, r); err != nil {
+			return err
+		}
+		return s.writeAccount(w, http.StatusOK, existing)
 	}
 	if in.OnlyReturnExisting {
 		return refuse(reason.ACMEAccountUnknown, "this key has no account")
@@ -67,6 +74,9 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	} else {
 		a.rights, err = s.deviceRights(ctx, r.key)
 	}
+	if err == nil {
+		err = s.useNonce(ctx, r)
+	}
 	if err != nil {
 		return err
 	}
@@ -77,21 +87,26 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	if created {
 		return s.writeAccount(w, http.StatusCreated, a)
 	}
-	if found, err := s.writeExistingAccount(ctx, w, r.key); found || err != nil { // A parallel request was first.
-		return err
+	if a, err = s.accountOf(ctx, r.key); a == nil { // A parallel request was first.
+		return cmp.Or[error](err, credentialUsed())
 	}
+	return s.writeAccount(w, http.StatusOK, a)
+}
+
+func credentialUsed() *problem {
 	return refuse(reason.ACMECredentialRefused, "the credential has created an account already, or is revoked; ask for a new one")
 }
 
-func (s *Server) writeExistingAccount(ctx context.Context, w http.ResponseWriter, key crypto.PublicKey) (bool, error) {
+// accountOf returns the account of a key, or nil if it has none. A deactivated account is an error.
+func (s *Server) accountOf(ctx context.Context, key crypto.PublicKey) (*account, error) {
 	a, err := s.db.accountByKey(ctx, key)
-	if a == nil || err != nil {
-		return false, err
+	if err != nil {
+		return nil, err
 	}
-	if a.status != statusValid {
-		return true, deactivated()
+	if a != nil && a.status != statusValid {
+		return nil, deactivated()
 	}
-	return true, s.writeAccount(w, http.StatusOK, a)
+	return a, nil
 }
 
 // deviceRights returns the rights of a new account without a credential, whose key must be a device's identity key.

@@ -76,6 +76,9 @@ func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) 
 		return notFound("certificate")
 	}
 	client, err := s.authorizeRevocation(ctx, r, cert)
+	if err == nil && r.account == nil && !issued.Revoked { // Revoke refuses a revoked certificate, whose key may be public.
+		err = s.useNonce(ctx, r)
+	}
 	if err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ type rights struct {
 type credential struct {
 	secret []byte
 	rights rights
+	usedBy string // the thumbprint of its account, if it has one
 }
 
 // NewCredential creates a credential. A refusal is a *reason.Error.
@@ -117,6 +118,9 @@ func (s *Server) verifyBinding(ctx context.Context, r *request, binding []byte) 
 	var bound jose.JSONWebKey
 	if json.Unmarshal(payload, &bound) != nil || !sameKey(r.key, bound.Key) {
 		return "", rights{}, refuse(reason.ACMECredentialRefused, "the binding is for another account key")
+	}
+	if c.usedBy != "" && c.usedBy != thumbprint(r.key) {
+		return "", rights{}, credentialUsed()
 	}
 	return m.header.KeyID, c.rights, nil
 }

@@ -85,8 +85,9 @@ func (d *database) credential(ctx context.Context, id string) (*credential, erro
 	}
 	var c credential
 	var rights []byte
-	row := d.sql.QueryRowContext(ctx, `SELECT secret, rights FROM acme_credentials WHERE id = $1`, id)
-	if ok, err := scanOne(row, &c.secret, &rights); !ok {
+	row := d.sql.QueryRowContext(ctx, `SELECT secret, rights, COALESCE((SELECT thumbprint FROM acme_accounts WHERE credential_id = $1), '')
+		FROM acme_credentials WHERE id = $1`, id)
+	if ok, err := scanOne(row, &c.secret, &rights, &c.usedBy); !ok {
 		return nil, err
 	}
 	return &c, json.Unmarshal(rights, &c.rights)

@@ -30,11 +30,13 @@ const (
 	byKey                            // with "jwk"
 )
 
-// A request is a POST whose signature, URL and nonce have been checked.
+// A request is a POST whose signature, URL and nonce have been checked. Anyone can sign with a key of their own, so
+// the nonce of a request without an account is not recorded yet. Its handler calls useNonce once it accepts the key.
 type request struct {
 	http    *http.Request
 	url     string
 	payload []byte // empty for POST-as-GET
+	nonce   []byte
 	key     crypto.PublicKey
 	account *account // nil if the request carries its key
 }
@@ -143,7 +145,10 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request, signers si
 	if req.account != nil && req.account.status != statusValid {
 		return nil, deactivated()
 	}
-	return req, s.useNonce(r.Context(), m.header.Nonce)
+	if req.nonce, err = s.checkNonce(m.header.Nonce); err != nil || req.account == nil {
+		return req, err
+	}
+	return req, s.useNonce(r.Context(), req)
 }
 
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {

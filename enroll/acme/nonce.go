@@ -38,17 +38,22 @@ func (s *Server) newNonce() string {
 	return encode(append(body, s.nonceMAC(body)...))
 }
 
-// useNonce accepts a nonce once. It returns after the use is durable, so that a restart does not allow a replay.
-func (s *Server) useNonce(ctx context.Context, nonce string) error {
+// checkNonce returns the part of a valid nonce that useNonce records.
+func (s *Server) checkNonce(nonce string) ([]byte, error) {
 	raw, err := decode(nonce)
 	if err != nil || len(raw) != nonceBodySize+nonceMACSize ||
 		!hmac.Equal(raw[nonceBodySize:], s.nonceMAC(raw[:nonceBodySize])) {
-		return refuse(reason.RequestReplayed, "the request has no nonce from this service")
+		return nil, refuse(reason.RequestReplayed, "the request has no nonce from this service")
 	}
 	if created := time.UnixMilli(int64(binary.BigEndian.Uint64(raw))); s.now().Sub(created) > nonceLifetime {
-		return refuse(reason.RequestReplayed, "the nonce has expired")
+		return nil, refuse(reason.RequestReplayed, "the nonce has expired")
 	}
-	fresh, err := s.db.insertNonce(ctx, raw[:nonceBodySize])
+	return raw[:nonceBodySize], nil
+}
+
+// useNonce accepts a request's nonce once. It returns after the use is durable, so that a restart does not allow a replay.
+func (s *Server) useNonce(ctx context.Context, r *request) error {
+	fresh, err := s.db.insertNonce(ctx, r.nonce)
 	if err == nil && !fresh {
 		return refuse(reason.RequestReplayed, "the nonce has been used before")
 	}

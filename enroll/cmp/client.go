@@ -118,8 +118,9 @@ func (c *Client) verify(m *message) error {
 	if signer.Equal(c.server.Load()) {
 		return nil
 	}
-	// Devices have certificates under the same roots, so a valid chain alone does not identify the server.
-	if c.Roots == nil || !signer.IsCA {
+	// Devices have certificates under the same roots, so a valid chain alone does not identify the server. Only an
+	// error message may come from its delegate.
+	if c.Roots == nil || !signer.IsCA && m.Body.Tag != bodyError {
 		return errors.New("the signer is not a trusted CA")
 	}
 	opts := x509.VerifyOptions{Roots: c.Roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
@@ -131,7 +132,9 @@ func (c *Client) verify(m *message) error {
 	if _, err := signer.Verify(opts); err != nil {
 		return err
 	}
-	c.server.Store(signer)
+	if signer.IsCA {
+		c.server.Store(signer)
+	}
 	return nil
 }
 

@@ -125,6 +125,8 @@ type message struct {
 	pkiMessage
 	header header
 	der    []byte
+	// authenticated is set once the signer is known to be a client of this CA.
+	authenticated bool
 }
 
 func parseMessage(der []byte) (*message, error) {

@@ -2,8 +2,8 @@
 // 33.310 clause 9. It also has a minimal [Client].
 //
 // A client signs its requests with a device's published identity key or with the key of an operator certificate.
-// MAC-based protection is not supported. The handler keeps no state, so any instance of the service can answer any
-// message of a transaction. docs/guides/operator/cmp.md describes the protocol for device engineers.
+// MAC-based protection is not supported. The handler keeps no state of a transaction, so any instance of the service can
+// answer any of its messages. docs/guides/operator/cmp.md describes the protocol for device engineers.
 package cmp
 
 import (
@@ -48,6 +48,9 @@ type Config struct {
 	// Chain has the certificate of Signer first, followed by its issuers. Clients accept that certificate only if its
 	// key usage includes digitalSignature.
 	Chain []*x509.Certificate
+	// Delegate returns the key and the chain that protect the error messages to unauthenticated clients, so that they
+	// cannot make Signer sign. If it is nil, Signer protects those too.
+	Delegate func() (crypto.Signer, []*x509.Certificate, error)
 	// Wait is how long a request waits for the ledger. A client whose certificate is not published by then is told to
 	// poll. The default is 10 seconds.
 	Wait time.Duration
@@ -64,7 +67,10 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-type server struct{ Config }
+type server struct {
+	Config
+	repeats repeatCounter
+}
 
 // NewHandler returns a handler for Path and the paths below it that RFC 9483 section 6.1 defines. The body of a message
 // selects the operation; the profile name and the operation label in the path have no effect.
@@ -73,7 +79,7 @@ func NewHandler(cfg Config) (http.Handler, error) {
 		return nil, fmt.Errorf("cmp: %w", err)
 	}
 	cfg.setDefaults()
-	s, mux := &server{cfg}, http.NewServeMux()
+	s, mux := &server{Config: cfg}, http.NewServeMux()
 	for _, base := range []string{Path, Path + "/p/{profile}"} {
 		for _, operation := range []string{"", "/{$}", "/initialization", "/certification", "/keyupdate", "/pkcs10",
 			"/revocation", "/getcacerts"} {
@@ -190,6 +196,9 @@ func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
 		return nil, err
 	}
 	client, err := s.Issuer.Authenticate(ctx, cert)
+	if err == nil {
+		err = s.repeats.admit(m)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -234,7 +243,14 @@ func (s *server) encode(request *message, rep *reply) ([]byte, error) {
 		h.Recipient = request.header.Sender
 		h.TransactionID, h.RecipNonce = request.header.TransactionID, request.header.SenderNonce
 	}
-	return protect(h, rep.bodyType, rep.body, s.Signer, slices.Concat(s.Chain, rep.chain))
+	if s.Delegate == nil || request != nil && request.authenticated {
+		return protect(h, rep.bodyType, rep.body, s.Signer, slices.Concat(s.Chain, rep.chain))
+	}
+	key, chain, err := s.Delegate()
+	if err != nil {
+		return nil, err
+	}
+	return protect(h, rep.bodyType, rep.body, key, chain)
 }
 
 // revoke processes an rr (RFC 9483 section 4.2).

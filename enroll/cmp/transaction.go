@@ -131,8 +131,9 @@ func (s *server) resume(ctx context.Context, m *message) (*reply, error) {
 	if !t.sent(m.header.RecipNonce) {
 		return nil, refuse(badRecipientNonce, reason.RequestMalformed, "recipNonce is not from a response in this transaction")
 	}
-	var err error
+	err := s.repeats.admit(m)
 	switch {
+	case err != nil:
 	case m.Body.Tag == bodyPollReq:
 		return s.poll(ctx, m, t, issued, outcome)
 	case m.Body.Tag == bodyError:

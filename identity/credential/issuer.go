@@ -61,6 +61,7 @@ type Config struct {
 type Issuer struct {
 	cfg        Config
 	publishing chan struct{} // holds a token while publish runs
+	tokens     *store.Batcher[struct{}, string]
 	current    atomic.Pointer[snapshot]
 }
 
@@ -78,7 +79,9 @@ func NewIssuer(cfg Config) (*Issuer, error) {
 	case cfg.ListSize < 1 || cfg.ListSize > MaxListSize:
 		return nil, fmt.Errorf("the size of the status list is %d; want 1 to %d", cfg.ListSize, MaxListSize)
 	}
-	return &Issuer{cfg: cfg, publishing: make(chan struct{}, 1)}, nil
+	i := &Issuer{cfg: cfg, publishing: make(chan struct{}, 1)}
+	i.tokens = store.NewBatcher(i.signToken)
+	return i, nil
 }
 
 // A Batch has one credential for each key of a request, in order.

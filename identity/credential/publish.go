@@ -2,10 +2,13 @@ package credential
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ecdsa"
+	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/registry"
@@ -151,26 +154,31 @@ func (i *Issuer) readList(ctx context.Context) (list statusList, revoked tally, 
 
 // ServeHTTP answers with the status list as a signed token. It publishes pending revocations first.
 func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	// Run logs a failure. Clients that rely on the token's signature need the list also while the ledger is unreachable.
-	err := i.publish(r.Context())
-	s := i.current.Load()
-	switch {
-	case s == nil && err == nil:
-		problem.Write(w, reason.New(reason.NotFound, "the operator has issued no credentials"))
-		return
-	case s == nil:
-		problem.Write(w, reason.New(reason.ServiceFailed, "the status list is unavailable"))
-		return
-	}
-	now := i.cfg.Now()
-	claims := statusToken{Subject: i.cfg.StatusURL, IssuedAt: now.Unix(), Expiry: now.Add(tokenLifetime).Unix()}
-	claims.StatusList.Bits, claims.StatusList.List = 1, s.compressed
-	token, err := signJWT(s.key, statusListJWT, claims)
+	token, err := i.tokens.Do(r.Context(), struct{}{})
 	if err != nil {
-		problem.Write(w, reason.New(reason.ServiceFailed, "signing the status list: %v", err))
+		refusal, _ := errors.AsType[*reason.Error](err)
+		problem.Write(w, cmp.Or(refusal, reason.New(reason.ServiceFailed, "the status list is unavailable")))
 		return
 	}
 	w.Header().Set("Content-Type", "application/"+statusListJWT)
 	w.Header().Set("Cache-Control", "no-cache")
 	_, _ = io.WriteString(w, token) // The client may be gone.
+}
+
+// signToken returns the same token for each waiting request. Anyone can ask, so requests share the work.
+func (i *Issuer) signToken(ctx context.Context, requests []struct{}) ([]string, error) {
+	// Run logs a failure. Clients that rely on the token's signature need the list also while the ledger is unreachable.
+	err := i.publish(ctx)
+	s := i.current.Load()
+	switch {
+	case s == nil && err == nil:
+		return nil, reason.New(reason.NotFound, "the operator has issued no credentials")
+	case s == nil:
+		return nil, errors.New("the status list has not been read")
+	}
+	now := i.cfg.Now()
+	claims := statusToken{Subject: i.cfg.StatusURL, IssuedAt: now.Unix(), Expiry: now.Add(tokenLifetime).Unix()}
+	claims.StatusList.Bits, claims.StatusList.List = 1, s.compressed
+	token, err := signJWT(s.key, statusListJWT, claims)
+	return slices.Repeat([]string{token}, len(requests)), err
 }

@@ -31,6 +31,7 @@ func (p *Provider) target(number string) string { return keyedHash(p.targetKey, 
 func (p *Provider) askPerson(ctx context.Context, s *session, method, number string, offered []string) error {
 	now := p.cfg.Now()
 	s.Method, s.AskedAt, s.Offered, s.purgeAt = method, now, offered, now.Add(pageLifetime)
+	s.sender = cmp.Or(s.sender, "app:"+s.Ask.ClientID)
 	s.advance(stateWaiting, now.Add(answerLifetime))
 	if method == methodPhone {
 		s.target = p.target(number)
@@ -199,7 +200,7 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	if s.Subject, err = p.subject(ctx, who.DID, true, s.Ask.ClientID); err != nil {
 		return err
 	}
-	s.DID, s.target, s.Offered = who.DID, "", nil
+	s.DID, s.target, s.sender, s.Offered = who.DID, "", "", nil
 	s.advance(stateApproved, now.Add(answerLifetime))
 	return p.sessions.save(ctx, s)
 }

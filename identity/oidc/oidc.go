@@ -2,8 +2,8 @@
 // passkey, and subscribers of other operators sign in through their home operator.
 //
 // The library github.com/luikyv/go-oidc speaks the protocol to apps, and only protocol.go and grants.go use it. All state
-// is in SQL, where one row follows a login from its first request to the end of its refresh token. Every change of that
-// row is conditional on its version, so each step happens once even if several instances share the database.
+// is in SQL, where one row follows a login from the choice of a method to the end of its refresh token. Every change of
+// that row is conditional on its version, so each step happens once even if several instances share the database.
 //
 // The provider stores no attributes. Each token or userinfo request reads them from the home operator's records, after
 // checking the person, the key and the consent against the ledger. A withdrawal therefore takes effect at once.
@@ -63,6 +63,10 @@ type Config struct {
 	Ledger    registry.Ledger
 	Directory Directory
 
+	// MaxUnapproved is how many logins one client address may begin within ten minutes without an approval. The default
+	// is 200. The address is that of http.Request.RemoteAddr.
+	MaxUnapproved int
+
 	Outbound outbound.Policy  // where the back channel to other operators may lead
 	Logger   *slog.Logger     // may be nil
 	Now      func() time.Time // the default is time.Now
@@ -83,7 +87,8 @@ type Provider struct {
 	handler  http.Handler
 	web      *http.Client // for URLs that other operators or apps chose
 
-	targetKey []byte // hides phone numbers in the database
+	targetKey []byte // hides phone numbers and addresses in the database
+	cookieKey []byte // authenticates the sessions that browsers hold
 	keys      atomic.Pointer[keyRing]
 	clients   sync.Map // from id to *clientRecord; a client's row never changes
 }
@@ -104,7 +109,10 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https",
 		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
 		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
-	p.sessions = &sessions{db: p.reader, writer: p.writer, now: cfg.Now}
+	p.sessions = &sessions{db: p.reader, writer: p.writer, now: cfg.Now, perAddress: cmp.Or(cfg.MaxUnapproved, defaultPerAddress)}
+	if p.cookieKey, err = store.Secret(ctx, cfg.DB, "oidc-cookie"); err != nil {
+		return nil, err
+	}
 	if p.targetKey, err = store.Secret(ctx, cfg.DB, "oidc-target"); err != nil {
 		return nil, err
 	}

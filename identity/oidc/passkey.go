@@ -232,7 +232,9 @@ func (p *Provider) finishRegistration(w http.ResponseWriter, r *http.Request, a 
 	if a.key.Kind == login.Passkey {
 		method = methodPasskey
 	}
-	p.bind(w, s)
+	if err := p.bind(w, s); err != nil {
+		return err
+	}
 	if err := p.askPerson(r.Context(), s, method, a.person.Phone, nil); err != nil {
 		return err
 	}

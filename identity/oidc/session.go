@@ -7,15 +7,13 @@ import (
 	"crypto/subtle"
 	"encoding/json"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
-
-// maxUnapproved is how many requests one phone number can receive within pageLifetime without approving them.
-const maxUnapproved = 5
 
 // A flow says which party started a session.
 type flow string
@@ -39,6 +37,7 @@ const (
 	stateApproved state = "approved" // the browser has yet to collect the result
 	stateIssued   state = "issued"   // the secret that collects the result has been sent
 	stateRedeemed state = "redeemed" // the app has its tokens
+	stateEnded    state = "ended"    // only the id remains
 )
 
 // Methods by which a person answers.
@@ -53,13 +52,13 @@ type session struct {
 	id      string
 	version int64
 	target  string // see Provider.target
+	sender  string // see limits.go
 	purgeAt time.Time
 
 	Flow     flow      `json:"flow"`
 	State    state     `json:"state"`
 	Deadline time.Time `json:"deadline"` // of the current state
 	Ask      ask       `json:"ask"`
-	Browser  []byte    `json:"browser,omitempty"` // hash of the cookie of the browser that began the login
 
 	Method  string    `json:"method,omitempty"`
 	AskedAt time.Time `json:"asked_at,omitzero"`
@@ -90,7 +89,7 @@ type ask struct {
 
 	RedirectURI   string `json:"redirect_uri,omitempty"`
 	ResponseMode  string `json:"response_mode,omitempty"`
-	State         string `json:"state,omitempty"`
+	State         string `json:"-"` // only the browser's cookie has it
 	CodeChallenge string `json:"code_challenge,omitempty"`
 
 	// These fields are set if the app belongs to another operator.
@@ -141,6 +140,11 @@ type sessions struct {
 	db     *store.Statements
 	writer *store.Writer
 	now    func() time.Time
+
+	perAddress int // see Config.MaxUnapproved
+	mu         sync.Mutex
+	anonymous  int       // the unapproved requests of all addresses
+	counted    time.Time // when they were counted
 }
 
 // draft returns a session that is not stored yet.
@@ -152,42 +156,46 @@ func (t *sessions) draft(f flow, a ask) *session {
 
 func (t *sessions) expired(s *session) bool { return !t.now().Before(s.Deadline) }
 
-// save stores a draft, or changes a session unless another request has changed it first (reason.LoginNotPending). It
-// refuses to add a request for a number that has too many (reason.LoginFlood).
+const insertSession = `INSERT INTO oidc_sessions (id, version, target, did, data, purge_at, sender)
+	SELECT $1, CAST($2 AS BIGINT) + 1, $3, $4, $5, CAST($6 AS BIGINT), $7 WHERE TRUE`
+
+// save stores a draft or changes a session, unless another request has done so first (reason.LoginNotPending).
 func (t *sessions) save(ctx context.Context, s *session) error {
 	data, err := json.Marshal(s)
 	if err != nil {
 		return err
 	}
-	query := `UPDATE oidc_sessions SET version = $2 + 1, target = $3, did = $4, data = $5, purge_at = $6 WHERE id = $1 AND version = $2`
-	if s.version == 0 {
-		query = `INSERT INTO oidc_sessions (id, version, target, did, data, purge_at)
-			SELECT $1, CAST($2 AS BIGINT) + 1, $3, $4, $5, CAST($6 AS BIGINT) WHERE TRUE`
+	columns := []any{s.id, s.version, store.Nullable(s.target), store.Nullable(s.DID), string(data), s.purgeAt.UnixMilli(),
+		store.Nullable(s.sender)}
+	saved := true
+	switch {
+	case s.version > 0:
+		saved, err = t.writer.Exec(ctx, `UPDATE oidc_sessions SET version = $2 + 1, target = $3, did = $4, data = $5, purge_at = $6,
+			sender = $7 WHERE id = $1 AND version = $2`, columns...)
+	case s.State == stateWaiting:
+		err = t.insertWaiting(ctx, s, columns)
+	default:
+		saved, err = t.writer.Exec(ctx, insertSession+` ON CONFLICT DO NOTHING`, columns...)
 	}
-	args := []any{s.id, s.version, store.Nullable(s.target), store.Nullable(s.DID), string(data), s.purgeAt.UnixMilli()}
-	limited := s.target != "" && s.State == stateWaiting
-	if limited {
-		query += ` AND (SELECT count(*) FROM oidc_sessions WHERE target = $3 AND purge_at > $7) < $8`
-		args = append(args, t.now().UnixMilli(), maxUnapproved)
-	}
-	switch changed, err := t.writer.Exec(ctx, query, args...); {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("storing a login: %w", err)
-	case !changed && limited:
-		return reason.New(reason.LoginFlood, "")
-	case !changed:
+	}
+	if !saved {
 		return reason.New(reason.LoginNotPending, "")
 	}
 	s.version++
 	return nil
 }
 
+// delete erases a session. Its id remains for as long as the browser's cookie could begin the session again.
 func (t *sessions) delete(ctx context.Context, s *session) error {
-	_, err := t.writer.Exec(ctx, `DELETE FROM oidc_sessions WHERE id = $1`, s.id)
+	_, err := t.writer.Exec(ctx, `UPDATE oidc_sessions SET version = version + 1, target = NULL, sender = NULL, did = NULL,
+		data = $2, purge_at = $3 WHERE id = $1`, s.id, `{"state":"`+string(stateEnded)+`"}`, t.now().Add(pageLifetime).UnixMilli())
 	return err
 }
 
-const selectSessions = `SELECT id, version, COALESCE(target, ''), data, purge_at FROM oidc_sessions WHERE purge_at > $1 AND `
+const selectSessions = `SELECT id, version, COALESCE(target, ''), COALESCE(sender, ''), data, purge_at
+	FROM oidc_sessions WHERE purge_at > $1 AND `
 
 // get returns a session, or reason.LoginNotPending.
 func (t *sessions) get(ctx context.Context, id string) (*session, error) {
@@ -225,5 +233,5 @@ func (t *sessions) sentTo(ctx context.Context, target string) ([]*session, error
 func newSession(into **session) []any {
 	s := new(session)
 	*into = s
-	return []any{&s.id, &s.version, &s.target, store.JSON(s), store.Millis(&s.purgeAt)}
+	return []any{&s.id, &s.version, &s.target, &s.sender, store.JSON(s), store.Millis(&s.purgeAt)}
 }

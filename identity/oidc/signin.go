@@ -1,7 +1,6 @@
 package oidc
 
 import (
-	"crypto/rand"
 	"net/http"
 	"slices"
 	"strings"
@@ -16,7 +15,7 @@ import (
 
 // Names of cookies.
 const (
-	browserCookie  = "quorate-login"     // binds a login to a browser; its path is that of the login
+	browserCookie  = "quorate-login-"    // followed by a number; see cookie.go
 	hintCookie     = "quorate-hint"      // the app's login_hint, which stays out of the database
 	declinedCookie = "quorate-declined-" // followed by a client id: what the person declined last time
 )
@@ -80,15 +79,9 @@ func (p *Provider) script(h handler) http.Handler {
 // inBrowser calls a handler with the session in the path, but only for the browser that began the session.
 func (p *Provider) inBrowser(h func(http.ResponseWriter, *http.Request, *session) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		s, err := p.sessions.get(r.Context(), r.PathValue("id"))
+		s, err := p.resume(r)
 		if err != nil {
 			return err
-		}
-		if !matches(s.Browser, cookie(r, browserCookie)) {
-			return reason.New(reason.WrongBrowser, "")
-		}
-		if s.State == stateIssued || s.State == stateRedeemed {
-			return reason.New(reason.LoginNotPending, "")
 		}
 		return h(w, r, s)
 	}
@@ -107,17 +100,9 @@ func (p *Provider) setCookie(w http.ResponseWriter, name, value, path string, li
 		HttpOnly: true, Secure: p.secure, SameSite: http.SameSiteLaxMode})
 }
 
-// bind ties a session to the browser that receives the response.
-func (p *Provider) bind(w http.ResponseWriter, s *session) {
-	secret := rand.Text()
-	s.Browser = digest(secret)
-	p.setCookie(w, browserCookie, secret, signInPath(s.id), 2*pageLifetime)
-}
-
-// begin stores a new session and sends the browser to its page. The locales are as in the parameter ui_locales.
+// begin gives a new session to the browser and sends it to its page. The locales are as in the parameter ui_locales.
 func (p *Provider) begin(w http.ResponseWriter, r *http.Request, s *session, locales string) error {
-	p.bind(w, s)
-	if err := p.sessions.save(r.Context(), s); err != nil {
+	if err := p.bind(w, s); err != nil {
 		return err
 	}
 	location := signInPath(s.id)
@@ -207,9 +192,15 @@ func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) err
 		return p.showConsent(w, r, s, method, number)
 	}
 	offered := intersect(asked, r.PostForm["claim"])
-	if err := p.askPerson(r.Context(), s, method, number, offered); is(err, reason.LoginFlood) {
+	s.sender = p.senderOf(r)
+	switch err := p.askPerson(r.Context(), s, method, number, offered); {
+	case is(err, reason.LoginFlood):
 		return p.showMethods(w, r, s, http.StatusTooManyRequests, number, "flood")
-	} else if err != nil {
+	case is(err, reason.AddressFlood):
+		return p.showMethods(w, r, s, http.StatusTooManyRequests, number, "address-flood")
+	case is(err, reason.LoginNotPending):
+		return p.moveOn(w, r, s)
+	case err != nil:
 		return err
 	}
 	if declined := slices.DeleteFunc(asked, func(c string) bool { return slices.Contains(offered, c) }); len(declined) > 0 {
@@ -248,8 +239,16 @@ func (p *Provider) restart(w http.ResponseWriter, r *http.Request, s *session) e
 	return p.begin(w, r, p.sessions.draft(s.Flow, s.Ask), "")
 }
 
-func (p *Provider) cancel(w http.ResponseWriter, r *http.Request, s *session) error {
-	if err := p.deny(r.Context(), s); err != nil {
+// cancel denies a session. If it has not been stored, only the browser's copy changes.
+func (p *Provider) cancel(w http.ResponseWriter, r *http.Request, s *session) (err error) {
+	switch {
+	case s.version == 0:
+		s.State = stateDenied
+		err = p.bind(w, s)
+	case s.State != stateDenied:
+		err = p.deny(r.Context(), s)
+	}
+	if err != nil {
 		return err
 	}
 	return p.moveOn(w, r, s)

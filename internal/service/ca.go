@@ -6,7 +6,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -28,8 +30,19 @@ const (
 type issuingCA struct {
 	*authority.Authority
 	cert *x509.Certificate
-	key  crypto.Signer
+	key  *countingSigner
 	cfg  *Config
+}
+
+// A countingSigner counts the signatures of a key.
+type countingSigner struct {
+	crypto.Signer
+	signatures atomic.Int64
+}
+
+func (s *countingSigner) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
+	s.signatures.Add(1)
+	return s.Signer.Sign(random, digest, opts)
 }
 
 func openCA(cfg *Config, now func() time.Time) (*issuingCA, error) {
@@ -45,7 +58,7 @@ func openCA(cfg *Config, now func() time.Time) (*issuingCA, error) {
 }
 
 func newCA(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now func() time.Time) (*issuingCA, error) {
-	ca := &issuingCA{cert: chain[0], key: key, cfg: cfg}
+	ca := &issuingCA{cert: chain[0], key: &countingSigner{Signer: key}, cfg: cfg}
 	ocspURLs := cfg.CA.OCSPURLs
 	if len(ocspURLs) == 0 {
 		ocspURLs = []string{cfg.HTTP.URL + ocspPath}
@@ -55,7 +68,7 @@ func newCA(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now func()
 		validity[template] = time.Duration(d)
 	}
 	var err error
-	ca.Authority, err = authority.New(authority.Config{Chain: chain, Key: key, Organization: cfg.CA.Organisation,
+	ca.Authority, err = authority.New(authority.Config{Chain: chain, Key: ca.key, Organization: cfg.CA.Organisation,
 		Country: cfg.CA.Country, HomeDomain: cfg.CA.HomeDomain, DeviceDomain: cfg.CA.DeviceDomain, OCSPURLs: ocspURLs,
 		IssuerURL: cfg.HTTP.URL + issuerPath, CRL: ca.layout(), Validity: validity, AllowRSA2048: cfg.CA.AllowRSA2048, Now: now})
 	return ca, err

@@ -2,7 +2,10 @@ package service
 
 import (
 	"context"
+	"crypto"
+	"crypto/x509"
 	"errors"
+	"net/url"
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
@@ -79,7 +82,23 @@ func retryable[In, Out any](do func(context.Context, In) (Out, error)) func(cont
 }
 
 func (ca *issuingCA) mountCMP(_ context.Context, env *component.Env) error {
-	handler, err := cmp.NewHandler(cmp.Config{Issuer: env.Issuer, Signer: ca.key, Chain: ca.Chain(),
+	u, err := url.Parse(env.URL)
+	if err != nil {
+		return err
+	}
+	// The delegate has the same kind of short-lived certificate as the listeners, but a key of its own.
+	own := &listenerCertificate{ca: ca, now: env.Now, log: env.Logger, hosts: []string{u.Hostname()}}
+	delegate := func() (crypto.Signer, []*x509.Certificate, error) {
+		cert, err := own.get()
+		if err != nil {
+			return nil, nil, err
+		}
+		return cert.PrivateKey.(crypto.Signer), append([]*x509.Certificate{cert.Leaf}, ca.Chain()...), nil
+	}
+	if _, _, err := delegate(); err != nil {
+		return err
+	}
+	handler, err := cmp.NewHandler(cmp.Config{Issuer: env.Issuer, Signer: ca.key, Chain: ca.Chain(), Delegate: delegate,
 		Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err

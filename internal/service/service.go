@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
@@ -122,6 +124,8 @@ func (s *Service) startIssuer(ca *issuingCA) error {
 	if err != nil {
 		return err
 	}
+	env.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "quorate_service_ca_signatures_total",
+		Help: "Signatures by the issuing CA's key."}, func() float64 { return float64(ca.key.signatures.Load()) }))
 	env.Issuer = meter(issuer, env.Metrics)
 	s.Go(issuer.Run)
 	return nil

@@ -41,7 +41,7 @@ type Login struct {
 type SignIn struct {
 	Login
 	Phone     string   // fills the field
-	Problem   string   // "bad-number", "flood" (too many requests for the number) or empty
+	Problem   string   // "bad-number", "flood" (too many requests for the number), "address-flood" or empty
 	Operators []string // names of the operators to which a visiting subscriber can switch
 }
 

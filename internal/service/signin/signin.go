@@ -36,6 +36,8 @@ type Settings struct {
 	component.Endpoint
 	// Issuer is the public URL if a reverse proxy is in front of the listener. The default is the listener's URL.
 	Issuer string `json:"issuer,omitempty"`
+	// MaxUnapproved is as in oidc.Config.
+	MaxUnapproved uint32 `json:"max_unapproved,omitempty"`
 }
 
 // IssuerURL returns the OpenID Connect issuer.
@@ -62,7 +64,8 @@ func Mount(subscribers *persons.Component) component.Mount {
 		}
 		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
 		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Persons: subscribers.Service,
-			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, Logger: env.Logger, Now: env.Now})
+			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, MaxUnapproved: int(s.MaxUnapproved),
+			Logger: env.Logger, Now: env.Now})
 		if err != nil {
 			return err
 		}

@@ -22,16 +22,18 @@ CREATE TABLE oidc_subjects (
 );
 CREATE INDEX oidc_subjects_by_person ON oidc_subjects (person);
 
--- One row follows a login from the first request to the end of its refresh token.
+-- One row follows a login from the choice of a method to the end of its refresh token.
 CREATE TABLE oidc_sessions (
     id       TEXT PRIMARY KEY,
     version  BIGINT NOT NULL,
     target   TEXT, -- a keyed hash of the phone number that was asked, until the person approves
+    sender   TEXT, -- the app that asked, or a keyed hash of the browser's address, until the person approves
     did      TEXT REFERENCES oidc_subjects ON DELETE CASCADE,
     data     TEXT NOT NULL, -- JSON
     purge_at BIGINT NOT NULL
 );
 CREATE INDEX oidc_sessions_by_target ON oidc_sessions (target) WHERE target IS NOT NULL;
+CREATE INDEX oidc_sessions_by_sender ON oidc_sessions (sender, purge_at) WHERE sender IS NOT NULL;
 CREATE INDEX oidc_sessions_by_did ON oidc_sessions (did) WHERE did IS NOT NULL;
 CREATE INDEX oidc_sessions_by_purge ON oidc_sessions (purge_at);
 

@@ -1,0 +1,37 @@
+package cmp
+
+import (
+	"crypto/sha256"
+	"slices"
+	"sync"
+
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const (
+	maxRepeats    = 5       // how often an instance answers the same message; a client repeats one if it loses the response
+	maxRemembered = 1 << 16 // messages in each generation of a repeatCounter
+)
+
+// A repeatCounter counts how often recent messages have arrived. CMP often travels over plain HTTP, so anyone on the
+// path could otherwise replay one authenticated message to make the CA's key sign without end.
+type repeatCounter struct {
+	mu              sync.Mutex
+	current, former map[[sha256.Size]byte]uint8
+}
+
+// admit counts an authenticated message. Unless it has arrived too often, admit marks it as one that the CA's key answers.
+func (c *repeatCounter) admit(m *message) error {
+	id := sha256.Sum256(slices.Concat(m.Header.FullBytes, m.Body.FullBytes)) // An attacker can change the other parts.
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == nil || len(c.current) >= maxRemembered {
+		c.current, c.former = map[[sha256.Size]byte]uint8{}, c.current
+	}
+	seen := max(c.current[id], c.former[id])
+	if c.current[id] = min(seen+1, maxRepeats); seen == maxRepeats {
+		return reason.New(reason.RequestReplayed, "the service has answered this message %d times", maxRepeats)
+	}
+	m.authenticated = true
+	return nil
+}

@@ -1,0 +1,91 @@
+package oidc
+
+// A login is stored when the person chooses a method, which needs no credential. This file has the limits on logins
+// that nobody has approved. Each one counts for pageLifetime, or until it is approved.
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const (
+	// maxUnapproved is how many requests a phone number receives from anyone. Beyond that, it receives one from each
+	// further sender, up to maxSenders in all. One sender therefore cannot lock a person out.
+	maxUnapproved = 5
+	maxSenders    = 20
+
+	// defaultPerAddress is the default of Config.MaxUnapproved.
+	defaultPerAddress = 200
+	// maxAnonymous limits the requests of all addresses together.
+	maxAnonymous = 100_000
+	// freeShares is the number of addresses for which an address must leave as much room as it takes.
+	freeShares = 100
+)
+
+// addressPrefix starts the sender of a request from a browser. Other senders have authenticated.
+const addressPrefix = "address:"
+
+// senderOf returns the name under which a browser's requests count. The database does not get the address itself.
+func (p *Provider) senderOf(r *http.Request) string {
+	return addressPrefix + keyedHash(p.targetKey, share.Client(r.RemoteAddr))
+}
+
+// allowance returns how many requests one address may have while all addresses have this many. It shrinks as the table
+// fills, so that filling it takes several hundred addresses.
+func allowance(perAddress, total int) int {
+	return min(perAddress, (maxAnonymous-total+freeShares-1)/freeShares)
+}
+
+// currentAllowance returns the allowance of an address. It counts the requests of all addresses once a second.
+func (t *sessions) currentAllowance(ctx context.Context) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now := t.now(); now.Sub(t.counted).Abs() >= time.Second {
+		err := t.db.QueryRowContext(ctx, `SELECT count(*) FROM oidc_sessions WHERE sender IS NOT NULL AND sender LIKE $1 AND purge_at > $2`,
+			addressPrefix+"%", now.UnixMilli()).Scan(&t.anonymous)
+		if err != nil {
+			return 0, err
+		}
+		t.counted = now
+	}
+	return allowance(t.perAddress, t.anonymous), nil
+}
+
+// insertWaiting stores a new request, given the columns that save has prepared. It fails with reason.AddressFlood or
+// reason.LoginFlood if that would exceed a limit. The statement checks the limits, so they hold for all instances.
+func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any) error {
+	query := insertSession + ` AND ((SELECT count(*) FROM oidc_sessions WHERE target = $3 AND purge_at > $8) <
+		CASE WHEN EXISTS (SELECT 1 FROM oidc_sessions WHERE target = $3 AND purge_at > $8 AND sender || '' = $7)
+		THEN CAST($9 AS BIGINT) ELSE CAST($10 AS BIGINT) END)` // The concatenation keeps the lookup on the target's index.
+	now := t.now().UnixMilli()
+	args := append(columns, now, maxUnapproved, maxSenders)
+	allowed, anonymous := 0, strings.HasPrefix(s.sender, addressPrefix)
+	if anonymous {
+		var err error
+		if allowed, err = t.currentAllowance(ctx); err != nil {
+			return err
+		}
+		query, args = query+` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $11`, append(args, allowed)
+	}
+	if stored, err := t.writer.Exec(ctx, query+` ON CONFLICT DO NOTHING`, args...); stored || err != nil {
+		return err
+	}
+	var exists bool
+	var used int
+	err := t.db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM oidc_sessions WHERE id = $1),
+		(SELECT count(*) FROM oidc_sessions WHERE sender = $2 AND purge_at > $3)`, s.id, s.sender, now).Scan(&exists, &used)
+	switch {
+	case err != nil:
+		return err
+	case exists: // The browser has sent its form twice.
+		return reason.New(reason.LoginNotPending, "")
+	case s.target == "" || anonymous && used >= allowed:
+		return reason.New(reason.AddressFlood, "")
+	}
+	return reason.New(reason.LoginFlood, "")
+}

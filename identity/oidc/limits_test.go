@@ -1,0 +1,104 @@
+package oidc
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"path"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// tabAt returns a browser whose address is 127.0.0.N.
+func tabAt(n byte) *tab {
+	b := newTab()
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, n)}}
+	b.Transport = &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
+	return b
+}
+
+func TestOneAddressCannotLockOthersOut(t *testing.T) {
+	o, alice, shop := setup(t)
+	o.sessions.perAddress = maxUnapproved + 2
+	flood := func(number string) *tab { return tabAt(2).open(shop.authorizeURL("openid")).enter(number) }
+	for range maxUnapproved {
+		flood(aliceNumber).shows(t, http.StatusOK, `id="code"`)
+	}
+	flood(aliceNumber).shows(t, http.StatusTooManyRequests, "This number")
+	for i := range 2 {
+		flood(fmt.Sprint("+861390000000", i)).shows(t, http.StatusOK, `id="code"`)
+	}
+	flood("+8613900000009").shows(t, http.StatusTooManyRequests, "your network")
+	s := o.sessions.draft(flowCode, ask{ClientID: shop.ID})
+	s.sender = o.senderOf(&http.Request{RemoteAddr: "127.0.0.2:1"})
+	expect(t, o.askPerson(t.Context(), s, methodQR, "", nil), reason.AddressFlood)
+
+	for range 2 * o.sessions.perAddress { // Approved logins do not count.
+		b := tabAt(3).open(shop.authorizeURL("openid")).enter(aliceNumber)
+		alice.approve()
+		shop.claims(shop.redeem(b.result("code")))
+	}
+	for n := range byte(maxSenders) {
+		tabAt(10 + n).open(shop.authorizeURL("openid")).enter(aliceNumber)
+	}
+	if n := len(must(alice.Pending(t.Context()))); n != maxSenders {
+		t.Errorf("the phone has %d requests, want %d", n, maxSenders)
+	}
+	o.skip(pageLifetime)
+	flood(aliceNumber).shows(t, http.StatusOK, `id="code"`)
+}
+
+func TestAllowance(t *testing.T) {
+	for perAddress, want := range map[int]int{defaultPerAddress: 900, maxAnonymous: 700} {
+		addresses, total := 0, 0
+		for ; allowance(perAddress, total) > 0; addresses++ {
+			for used := 0; used < allowance(perAddress, total); used++ {
+				total++
+			}
+		}
+		if total != maxAnonymous || addresses < want {
+			t.Errorf("with %d each, %d addresses stored %d requests", perAddress, addresses, total)
+		}
+	}
+}
+
+func TestLoginInCookie(t *testing.T) {
+	o, alice, shop := setup(t)
+	state := strings.Repeat("<", 4096)
+	address := must(url.Parse(shop.authorizeURL("openid")))
+	query := address.Query()
+	query.Set("state", state)
+	address.RawQuery = query.Encode()
+
+	b := newTab().open(address.String())
+	o.restart()
+	newTab().open(address.String()).submit("cancel")
+	if rows := must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT id FROM oidc_sessions`)); rows != nil {
+		t.Errorf("%d logins are stored before anyone has chosen a method", len(rows))
+	}
+	r := httptest.NewRequest(http.MethodGet, b.url, nil)
+	for _, c := range b.Jar.Cookies(r.URL) {
+		if r.AddCookie(c); len(c.String()) > 4096 {
+			t.Errorf("a browser would drop a cookie of %d bytes", len(c.String()))
+		}
+	}
+	if o.bound(r, path.Base(b.url)) == nil || o.bound(r, o.sessions.draft(flowCode, ask{}).id) != nil {
+		t.Error("the cookie does not fit exactly one login")
+	}
+
+	b.enter(aliceNumber)
+	alice.approve()
+	if b.result("state") != state {
+		t.Error("the app did not get its state back")
+	}
+	// The second use of the code ends the login. The cookie, which is still valid, must not begin it again.
+	code := b.next.Query().Get("code")
+	shop.redeem(code)
+	has(t, shop.redeem(code), "error", "invalid_grant")
+	b.open(b.url).shows(t, http.StatusBadRequest, "login-not-pending")
+}
