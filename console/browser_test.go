@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
-	"crypto/sha256"
 	"encoding/pem"
 	"flag"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -127,7 +125,7 @@ func (c *chromium) verifiesReceipts(w *world, s story) {
 		}
 	}
 	policy := string(must(os.ReadFile(w.Policy)))
-	fingerprint := fmt.Sprintf("%x", sha256.Sum256([]byte(regexp.MustCompile(`(?m)^#.*\n`).ReplaceAllString(policy, ""))))
+	fingerprint := fmt.Sprintf("%x", must(tlog.ParsePolicy([]byte(policy))).Fingerprint())
 	device := "/console/main" + w.devicePath("ACME-0001")
 	c.open(fmt.Sprint(w.base, "/entries/", must(w.Client.Find(c.t.Context(), s.operatorCertificate)).Leaf))
 	expect("an operator certificate", "Publication verified")

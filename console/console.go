@@ -230,6 +230,13 @@ func (r *request) showRefusal(e *reason.Error) int {
 
 // policy serves the trust policy of the current member set, as this node reports it.
 func (r *request) policy() error {
-	r.media, r.body = "text/plain; charset=utf-8", r.members.Policy(r.channel.Log).Format()
+	var suspended *ledger.SuspendedMembers
+	for _, m := range r.members.Members {
+		if standing := new(ledger.MemberStanding); r.record(ledger.RecordStanding, uint64Key(m.Number), standing) {
+			suspended = suspended.Add(m.Number, standing)
+		}
+	}
+	p := r.members.PolicyUntil(r.channel.Log, r.now.Add(ledger.PolicyLife).Unix()).Without(r.members.Suspension(suspended))
+	r.media, r.body = "text/plain; charset=utf-8", p.Format()
 	return nil
 }

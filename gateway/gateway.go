@@ -11,14 +11,12 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"path"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
-	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 )
@@ -96,13 +94,9 @@ func (g *Gateway) addParts() error {
 }
 
 func (g *Gateway) openView() error {
-	policy, err := input.ReadPolicy(g.cfg.Path(g.cfg.Policy))
-	if err != nil {
-		return err
-	}
-	// An origin is CONSORTIUM/CHANNEL/NUMBER. The client skips a node whose checkpoint is a minute old.
-	c, err := client.New(client.Config{Nodes: slices.Clone(g.cfg.Nodes), Channel: path.Base(path.Dir(policy.Origin)),
-		Policy: policy, Now: g.Now, MaxAge: time.Minute})
+	// The client skips a node whose checkpoint is a minute old.
+	policy, err := trustpolicy.Open(trustpolicy.Config{File: g.cfg.Path(g.cfg.Policy), Copy: filepath.Join(g.cfg.Path(g.cfg.State), trustpolicy.CopyName),
+		Client: client.Config{Nodes: g.cfg.Nodes, Now: g.Now, MaxAge: time.Minute}, Log: g.Log})
 	if err != nil {
 		return err
 	}
@@ -110,13 +104,15 @@ func (g *Gateway) openView() error {
 	if err != nil {
 		return err
 	}
-	g.view, err = mirror.Open(mirror.Config{Client: c, Dir: filepath.Join(g.cfg.Path(g.cfg.State), "view"), MaxAge: maxAge,
+	g.view, err = mirror.Open(mirror.Config{Client: policy.Client(), Dir: filepath.Join(g.cfg.Path(g.cfg.State), "view"), MaxAge: maxAge,
 		Hooks: []mirror.Hook{{Name: hookName, Apply: index}}, Log: g.Log})
 	if err != nil {
 		return err
 	}
 	g.OnClose(g.view.Close)
 	g.Go(g.view.Run)
+	g.Go(policy.Run)
+	policy.Monitor(g.Daemon)
 	g.Follows(g.view)
 	g.Check("view", func(context.Context) error {
 		return cmp.Or(g.view.Fresh(g.Now()), daemon.CheckRecent(g.view.AsOf(), g.Now()))

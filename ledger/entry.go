@@ -131,13 +131,34 @@ type Run struct {
 
 // An Epoch is the last log entry of a block. It commits to the block's header and to the status of all earlier entries.
 type Epoch struct {
-	Header     SignedHeader `cbor:"1,keyasint"`
-	First      uint64       `cbor:"2,keyasint"` // log index of the block's first entry
-	StatusRoot Hash         `cbor:"3,keyasint"` // root of the status chunks for all entries before this one
-	Rules      uint64       `cbor:"4,keyasint"`
-	MemberSet  Hash         `cbor:"5,keyasint"`
-	Leafless   []Leafless   `cbor:"6,keyasint"`           // transactions of the block that have no log entry
-	Keys       *Hash        `cbor:"7,keyasint,omitempty"` // reserved: key dictionary root
+	Header     SignedHeader      `cbor:"1,keyasint"`
+	First      uint64            `cbor:"2,keyasint"` // log index of the block's first entry
+	StatusRoot Hash              `cbor:"3,keyasint"` // root of the status chunks for all entries before this one
+	Rules      uint64            `cbor:"4,keyasint"`
+	MemberSet  Hash              `cbor:"5,keyasint"`
+	Leafless   []Leafless        `cbor:"6,keyasint"`           // transactions of the block that have no log entry
+	Keys       *Hash             `cbor:"7,keyasint,omitempty"` // reserved: key dictionary root
+	Suspended  *SuspendedMembers `cbor:"8,keyasint,omitempty"` // nil if no member of MemberSet is suspended after this block
+}
+
+// SuspendedMembers lists the suspended members of a member set. Every epoch repeats the list, so that a node cannot hide a
+// suspension from a client that renews its trust policy.
+type SuspendedMembers struct {
+	_       struct{} `cbor:",toarray"`
+	Height  uint64   // the block in which the latest of these suspensions took effect
+	Members []uint64 // member numbers, ascending
+}
+
+// Add appends a member if its standing is suspended, and returns the list. s and st may be nil.
+func (s *SuspendedMembers) Add(member uint64, st *MemberStanding) *SuspendedMembers {
+	if st == nil || !st.Suspended {
+		return s
+	}
+	if s == nil {
+		s = new(SuspendedMembers)
+	}
+	s.Height, s.Members = max(s.Height, st.Height), append(s.Members, member)
+	return s
 }
 
 // Leafless identifies a transaction that is in a block but has no log entry.
@@ -260,6 +281,8 @@ func (e *Entry) check() error {
 		return fmt.Errorf("too many status runs: %d", len(e.Op.Effects.Runs))
 	case e.Op != nil && len(e.Op.Effects.Cuts) > MaxProposalBodies:
 		return fmt.Errorf("too many bulk revocations: %d", len(e.Op.Effects.Cuts))
+	case e.Epoch != nil && e.Epoch.Suspended != nil && (len(e.Epoch.Suspended.Members) == 0 || len(e.Epoch.Suspended.Members) > MaxMembers):
+		return fmt.Errorf("invalid number of suspended members: %d", len(e.Epoch.Suspended.Members))
 	case e.Epoch != nil && len(e.Epoch.Leafless) > MaxLeafless:
 		return errors.New("too many transactions without a log entry")
 	}

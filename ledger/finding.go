@@ -97,7 +97,8 @@ func (a StandingAction) String() string {
 }
 
 // StandingChange suspends or restores a member by vote. A suspended member cannot lead blocks or take part in
-// governance decisions. It remains in the member set, and its cosignatures still count.
+// governance decisions. It remains in the member set, but a trust policy that is issued during the suspension does not
+// count its cosignatures.
 type StandingChange struct {
 	Member uint64         `cbor:"1,keyasint"` // the member's number
 	Action StandingAction `cbor:"2,keyasint"`

@@ -40,6 +40,7 @@ const (
 	PolicyExpired       Code = 442
 	PolicyUnnamed       Code = 443
 	MemberSetNotInForce Code = 444
+	PolicyNotConfirmed  Code = 445
 	BadSnapshotFile     Code = 450
 	WrongStatusRoot     Code = 451
 	BadAbsence          Code = 452
@@ -90,6 +91,7 @@ var verification = []Reason{
 	{PolicyExpired, "policy-expired", "The trust policy has expired. Run quorate policy fetch with a fingerprint that two members have confirmed."},
 	{PolicyUnnamed, "policy-unnamed", "The trust policy does not name its member set, so it cannot be updated. Run quorate policy fetch."},
 	{MemberSetNotInForce, "member-set-not-in-force", "There is no proof that the last member set took effect. Run quorate policy update --members to get one."},
+	{PolicyNotConfirmed, "policy-not-confirmed", "The trust policy is not the one that was confirmed."},
 	{BadSnapshotFile, "bad-snapshot-file", "The status snapshot is malformed or truncated."},
 	{WrongStatusRoot, "wrong-status-root", "The snapshot's chunks do not match its status root."},
 	{BadAbsence, "bad-absence", "The statement of absence is malformed, refers to another tree, or has an invalid signature."},

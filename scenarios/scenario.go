@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
@@ -38,7 +39,8 @@ type Scenario struct {
 // A CLI builds an adapter's commands.
 type CLI struct {
 	// Connect adds the flags for reaching nodes to a command. It returns a function that connects by those flags.
-	Connect func(*cobra.Command) func() (*client.Client, error)
+	// The Keeper renews the client's trust policy; it may be nil.
+	Connect func(*cobra.Command) func() (*client.Client, *trustpolicy.Keeper, error)
 }
 
 // A Session is one run of an adapter's command.
@@ -47,6 +49,8 @@ type Session struct {
 	Client *client.Client // nil in an offline command
 	Ledger Ledger         // nil in an offline command; only a submitting command can call Submit
 	JSON   bool           // whether --json is set
+
+	policy *trustpolicy.Keeper // may be nil
 }
 
 // An Action is what a command does.
@@ -74,7 +78,7 @@ func (CLI) Offline(cmd *cobra.Command, run Action) *cobra.Command {
 func (c CLI) Reading(cmd *cobra.Command, run Action) *cobra.Command {
 	connect := c.Connect(cmd)
 	return c.Offline(cmd, func(s *Session, args []string) (err error) {
-		if s.Client, err = connect(); err != nil {
+		if s.Client, s.policy, err = connect(); err != nil {
 			return err
 		}
 		s.Ledger = &Remote{Caller: client.Caller{Client: s.Client}}

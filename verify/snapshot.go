@@ -21,7 +21,9 @@ type Epoch struct {
 	Root       ledger.Hash
 	AsOf       time.Time // the (f+1)-th latest cosignature time, which Fresh checks
 	StatusRoot ledger.Hash
-	MemberSet  ledger.Hash // hash of the active member-set document
+	MemberSet  ledger.Hash              // hash of the active member-set document
+	Height     uint64                   // height of the epoch's block
+	Suspended  *ledger.SuspendedMembers // the suspended members; nil if there are none
 }
 
 // Fresh checks the age of the epoch, as [Standing.Fresh] does for a status.
@@ -43,7 +45,12 @@ func LastEpoch(p tlog.NoteVerifier, receipt []byte) (*Epoch, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Epoch{Origin: v.Origin, Leaf: proof.Index, Size: v.Size, Root: v.Root, AsOf: unix(v.Time), StatusRoot: e.StatusRoot, MemberSet: e.MemberSet}, nil
+	h, err := ledger.ParseHeader(e.Header.Header)
+	if err != nil {
+		return nil, reason.New(reason.NotAnEpoch, "entry %d: invalid block header: %v", proof.Index, err)
+	}
+	return &Epoch{Origin: v.Origin, Leaf: proof.Index, Size: v.Size, Root: v.Root, AsOf: unix(v.Time), StatusRoot: e.StatusRoot,
+		MemberSet: e.MemberSet, Height: h.Height, Suspended: e.Suspended}, nil
 }
 
 // A Snapshot is a verified status snapshot, which gives the status of every log entry before its epoch. It keeps only

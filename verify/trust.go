@@ -57,10 +57,21 @@ func (t *Trust) Usable(now time.Time) error {
 // Signatures alone do not prove that a set took effect. Members sign a set when they vote for it, and the proposal can
 // still be withdrawn or fail afterwards. The chain's epoch must therefore name the last set, unless that is the policy
 // file's own set.
+//
+// If the policy file leaves out suspended members, their cosignatures count again only once the other members have
+// cosigned an epoch that shows them restored. Follow never leaves out further members; only a new policy does.
 func (t *Trust) Follow(way *ledger.ProvenChain) (*Trust, error) {
 	next, err := t.FollowValidated(way.Links)
-	if err != nil || len(next.links) == 1 {
-		return next, err
+	if err != nil {
+		return nil, err
+	}
+	everyone, suspended := next.newest, t.file.Suspended
+	next.newest = everyone.Without(suspended)
+	if next.before != nil {
+		next.before = next.before.Without(suspended)
+	}
+	if len(next.links) == 1 && (suspended == nil || len(way.Epoch) == 0) {
+		return next, nil
 	}
 	if len(way.Epoch) == 0 {
 		return nil, reason.New(reason.MemberSetNotInForce, "the chain has no epoch to prove that member set %d took effect", next.set.Number)
@@ -72,8 +83,34 @@ func (t *Trust) Follow(way *ledger.ProvenChain) (*Trust, error) {
 	if e.MemberSet != ledger.Sum(next.links[len(next.links)-1].Document) {
 		return nil, reason.New(reason.MemberSetNotInForce, "the epoch at index %d does not name this chain's member set %d", e.Leaf, next.set.Number)
 	}
+	if suspended != nil {
+		if e.Height < suspended.Height {
+			return nil, reason.New(reason.Stale, "height %d is before the suspension at height %d", e.Height, suspended.Height)
+		}
+		next.newest = everyone.Without(stillSuspended(suspended, next.set.Suspension(e.Suspended)))
+	}
 	next.epoch = way.Epoch
 	return next, nil
+}
+
+// stillSuspended returns the members of before that are also in now, which may be nil.
+func stillSuspended(before, now *tlog.PolicySuspension) *tlog.PolicySuspension {
+	if now == nil {
+		return nil
+	}
+	restored := func(name string) bool { return !slices.Contains(now.Members, name) }
+	return &tlog.PolicySuspension{Height: before.Height, Members: slices.DeleteFunc(slices.Clone(before.Members), restored)}
+}
+
+// Supersedes reports whether t knows more than old, which must have the same policy file. That is so if t has followed
+// a later member set or seen a member restored. A chain that bypasses old's newest set never supersedes it, because
+// former members could have signed that chain.
+func (t *Trust) Supersedes(old *Trust) bool {
+	known := old.newest.Set
+	if known == nil || !slices.ContainsFunc(t.links, func(l ledger.MemberSetLink) bool { return ledger.Sum(l.Document) == known.Hash }) {
+		return false
+	}
+	return t.set.Number > known.Number || len(t.newest.Witnesses) > len(old.newest.Witnesses)
 }
 
 // handover verifies the epoch of a chain. It also accepts the previous member set, because that set cosigns the first
@@ -83,7 +120,8 @@ type handover struct{ t *Trust }
 func (h handover) Verify(note []byte) (*tlog.Verified, error) { return h.t.VerifyHandover(note) }
 
 // FollowValidated is like [Trust.Follow], but does not require proof that the last set took effect. The caller must
-// already know that it did, as an auditor does after validating the log.
+// already know that it did, as an auditor does after validating the log. The result counts the cosignatures of all
+// members, including suspended ones.
 func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 	base := t.file
 	if base.Set == nil {
@@ -94,7 +132,7 @@ func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 		return nil, no
 	}
 	log, ok := sets[0].LogOf(base.Origin)
-	if !ok || sets[0].Number != base.Set.Number || !base.Same(sets[0].Policy(log)) {
+	if !ok || sets[0].Number != base.Set.Number || !base.Same(sets[0].Policy(log).Without(base.Suspended)) {
 		return nil, reason.New(reason.BadPolicy, "the policy's keys do not match the member set that it names")
 	}
 	last := sets[len(sets)-1]
@@ -104,6 +142,9 @@ func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 	}
 	return out, out.newest.Check()
 }
+
+// File returns the policy that t started from.
+func (t *Trust) File() *tlog.Policy { return t.file }
 
 // Policy returns the policy of the newest member set. It has the same expiry as the policy file.
 func (t *Trust) Policy() *tlog.Policy { return t.newest }
@@ -197,7 +238,7 @@ func followEmbedded(p tlog.NoteVerifier, extra *ledger.ReceiptExtra) (tlog.NoteV
 		return nil, reason.New(reason.BadExtra, "%v", err)
 	}
 	next, err := t.Follow(way)
-	if err != nil || next.set.Number <= t.newest.Set.Number {
+	if err != nil || !next.Supersedes(t) {
 		return nil, err // err is nil if the chain is valid but has nothing newer
 	}
 	return next, nil

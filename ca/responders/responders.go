@@ -105,7 +105,7 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 			err = cfg.confirm(ctx, cfg.Nodes[i], cert.DER)
 		}
 		if err != nil {
-			report.Failures = append(report.Failures, Failure{cfg.Nodes[i], err})
+			report.Failures = append(report.Failures, Failure{client.RedactURL(cfg.Nodes[i]), err})
 			continue
 		}
 		cert.Installed = true

@@ -35,9 +35,19 @@ export async function supported() {
   }
 }
 
-// fingerprint returns the SHA-256 of a policy without its comment lines, which differ between copies of one policy.
-export async function fingerprint(policy) {
-  return hex(await sha256(utf8(policy.replace(/^#.*\n/gm, ""))));
+// fingerprint returns the fingerprint of a policy, as quorate policy show prints it. It hashes the values that
+// verifyReceipt trusts, not the file's text. It throws Refused if the policy does not parse.
+export async function fingerprint(policyText) {
+  const { origin, terms, logs, witnesses, needed } = parsing("bad-policy", () => parsePolicy(policyText));
+  const lines = [
+    "quorate/policy/1",
+    `origin ${origin.replace(/\/\d+$/, "/0")}`,
+    ...["member-set", "suspended"].filter((name) => terms.has(name)).map((name) => [name, ...terms.get(name)].join(" ")),
+    ...logs.map(({ key }) => `log ${hex(key)}`),
+    ...Array.from(witnesses, ([member, { name, key }]) => `witness ${member} ${name} ${hex(key)}`),
+    `quorum ${needed}`,
+  ];
+  return hex(await sha256(utf8(lines.join("\n") + "\n")));
 }
 
 const LOG_KEY = 1, COSIGNING_KEY = 4;
@@ -49,9 +59,9 @@ function parseKey(text, type) {
 }
 
 // parsePolicy reads a policy whose quorum is one witness, or one group of all its witnesses.
-function parsePolicy(text, now) {
+function parsePolicy(text) {
   need(text.length <= 65536, "bad-policy");
-  const logs = [], witnesses = new Map(), groups = new Map();
+  const logs = [], witnesses = new Map(), groups = new Map(), terms = new Map();
   let quorum;
   for (const line of text.split("\n")) {
     const [word, ...args] = line.trim().split(/\s+/);
@@ -63,14 +73,17 @@ function parsePolicy(text, now) {
       const [name, k, ...members] = args;
       groups.set(name, { needed: k === "all" ? members.length : k === "any" ? 1 : Number(k), members });
     } else if (word === "quorum") quorum = groups.get(args[0]);
-    else if (word === "#" && args[0] === "quorate:" && args[1] === "expires") need(now < Date.parse(args[2]), "policy-expired");
-    else need(word === "" || word.startsWith("#"), "bad-policy");
+    else if (word === "#" && args[0] === "quorate:") {
+      need(["member-set", "suspended", "expires"].includes(args[1]) && !terms.has(args[1]), "bad-policy");
+      terms.set(args[1], args.slice(2));
+    } else need(word === "" || word.startsWith("#"), "bad-policy");
   }
   const keys = new Set([...witnesses.values()].map((w) => hex(w.key)));
   need(logs.length > 0 && quorum && keys.size === witnesses.size && quorum.members.length === witnesses.size &&
     [...witnesses.keys()].every((name) => quorum.members.includes(name)), "bad-policy");
-  need(3 * quorum.needed > 2 * witnesses.size, "policy-breaks-quorum");
-  return { origin: logs[0].name, logs, witnesses, needed: quorum.needed };
+  const suspended = terms.get("suspended")?.slice(1) ?? [];
+  need(3 * quorum.needed > 2 * (witnesses.size + suspended.length), "policy-breaks-quorum");
+  return { origin: logs[0].name, terms, logs, witnesses, needed: quorum.needed };
 }
 
 function parseProof(text) {
@@ -154,7 +167,8 @@ function publishedIn(entry) {
 // verifyReceipt checks that a receipt proves the publication of a DER certificate at a log index, under a trust policy.
 // now is in milliseconds since 1970. It returns the names of the cosigners, or throws Refused.
 export async function verifyReceipt(policyText, receiptText, certificate, index, now) {
-  const policy = parsing("bad-policy", () => parsePolicy(policyText, now));
+  const policy = parsing("bad-policy", () => parsePolicy(policyText));
+  need(!policy.terms.has("expires") || now < Date.parse(policy.terms.get("expires")[0]), "policy-expired");
   const proof = parsing("bad-proof-file", () => parseProof(receiptText));
   const entry = parsing("bad-extra", () => {
     const extra = decodeCBOR(proof.extra);

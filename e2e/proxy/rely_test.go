@@ -38,7 +38,7 @@ func (w *world) confirmed(path string) []string {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return []string{"--confirmed", fmt.Sprintf("ca-a=%x", p.Set.Hash), "--confirmed", fmt.Sprintf("ca-b=%x", p.Set.Hash), "--out", w.gone(path)}
+	return []string{"--confirmed", fmt.Sprintf("ca-a=%x", p.Fingerprint()), "--confirmed", fmt.Sprintf("ca-b=%x", p.Fingerprint()), "--out", w.gone(path)}
 }
 
 // ownPolicy is a copy of the policy, for who brings it up to date.

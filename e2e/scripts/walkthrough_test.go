@@ -17,7 +17,7 @@ import (
 )
 
 // TestWalkThrough follows docs/guides/member/README.md, with a directory for each machine. It runs the page's commands,
-// writes its JSON file and copies the files that it lists. Only the addresses and INDEX are replaced.
+// writes its JSON file and copies the files that it lists. Only the addresses, INDEX and FINGERPRINT are replaced.
 func TestWalkThrough(t *testing.T) {
 	harness.Uses(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -43,8 +43,8 @@ func TestWalkThrough(t *testing.T) {
 			}
 		}
 	}
-	if w.commands > 20 || written != 1 {
-		t.Errorf("the page has %d commands and %d hand-written files, want at most 20 and exactly 1", w.commands, written)
+	if w.commands > 25 || written != 1 {
+		t.Errorf("the page has %d commands and %d hand-written files, want at most 25 and exactly 1", w.commands, written)
 	}
 	w.run("new-cells", "quorate verify --policy policy --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
 }
@@ -70,11 +70,12 @@ func pageWithFreePorts(t *testing.T, path string) string {
 
 // walkThrough is the state of a reader who follows the page.
 type walkThrough struct {
-	t        *testing.T
-	ctx      context.Context
-	root     string
-	commands int    // commands taken from the page so far
-	index    string // log index of the proposal
+	t           *testing.T
+	ctx         context.Context
+	root        string
+	commands    int    // commands taken from the page so far
+	index       string // log index of the proposal
+	fingerprint string // of the trust policy, as the first command printed it
 }
 
 // dir returns the working directory of a machine.
@@ -102,7 +103,10 @@ func (w *walkThrough) runBlock(block string) {
 		}
 		w.commands++
 		if !background {
-			out := w.run(machine, strings.ReplaceAll(command, "INDEX", w.index))
+			out := w.run(machine, strings.NewReplacer("INDEX", w.index, "FINGERPRINT", w.fingerprint).Replace(command))
+			if m := regexp.MustCompile(`(?m)^fingerprint +(\w+)`).FindStringSubmatch(out); m != nil && w.fingerprint == "" {
+				w.fingerprint = m[1]
+			}
 			if m := regexp.MustCompile(`(?mi)^proposed\D+(\d+)`).FindStringSubmatch(out); m != nil && w.index == "" {
 				w.index = m[1]
 			}

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -179,5 +180,18 @@ func (f *File) slice(p place) (*slice, error) {
 	if err == io.EOF || errors.Is(err, errDamaged) || err == nil && ledger.Sum(frame) != p.digest {
 		return nil, reason.New(reason.BadBatchFile, "the file changed while it was being read")
 	}
+	for i, it := range s.Items {
+		s.Items[i].Serial = certifiedSerial(it.DER, it.Serial)
+	}
 	return &s, err
+}
+
+// certifiedSerial returns the serial in a DER certificate. It returns label if the certificate has none or does not
+// parse. Files label each certificate with a serial, but whoever wrote the file chose that label.
+func certifiedSerial(der []byte, label string) string {
+	cert, err := profile.Read(der)
+	if err != nil {
+		return label
+	}
+	return cmp.Or(serialOf(cert), label)
 }

@@ -222,6 +222,21 @@ func TestCheck(t *testing.T) {
 }
 
 // FuzzFiles gives the same bytes to every parser of the package.
+func TestSerialsComeFromTheCertificates(t *testing.T) {
+	it := item("ACME-1", newKey())
+	it.Serial = "ACME-2"
+	for got, err := range open(encode(t, signedBy(newKey()), []Item{it})).Items() {
+		if err != nil || got.Serial != "ACME-1" {
+			t.Errorf("a mislabelled item has the serial %q, error %v", got.Serial, err)
+		}
+	}
+	rec := record{Results: []Result{{Serial: it.Serial}}}
+	check(t, rec.pack([]Receipt{{Certificate: it.DER}}))
+	if err := rec.find(map[string]bool{it.Serial: true}, func(string, Receipt) error { return nil }); err == nil {
+		t.Error("the receipt of ACME-1 was returned for ACME-2")
+	}
+}
+
 func FuzzFiles(f *testing.F) {
 	it := item("ACME-1", newKey())
 	rec := &record{Results: []Result{{Serial: "ACME-1"}}}

@@ -163,6 +163,9 @@ func (r *record) find(wanted map[string]bool, found func(string, Receipt) error)
 				return err
 			}
 		}
+		if certifiedSerial(receipts[i].Certificate, res.Serial) != res.Serial {
+			return errDamaged
+		}
 		delete(wanted, res.Serial)
 		if err := found(res.Serial, receipts[i]); err != nil {
 			return err

@@ -43,7 +43,7 @@ func (c *Client) Resolve(ctx context.Context, u URL) (*Result, error) {
 		}
 		if a.Err != nil {
 			if rank(a.Err) >= rank(failure) {
-				failure = fmt.Errorf("%s: %w", nodes[a.Node], a.Err)
+				failure = fmt.Errorf("%s: %w", client.RedactURL(nodes[a.Node]), a.Err)
 			}
 			continue
 		}

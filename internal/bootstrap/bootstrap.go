@@ -104,12 +104,9 @@ func (g *genesisFile) members() (n int) {
 	return n
 }
 
-// PolicyLife is the default validity period of a trust policy.
-const PolicyLife = 366 * 24 * time.Hour
-
-// FirstPolicy returns the trust policy file for a channel's initial member set, valid for [PolicyLife] from now.
+// FirstPolicy returns the trust policy file for a channel's initial member set, valid for [ledger.PolicyLife] from now.
 func FirstPolicy(set *ledger.MemberSet, now time.Time) []byte {
-	return set.PolicyUntil(0, now.Add(PolicyLife).Unix()).Format()
+	return set.PolicyUntil(0, now.Add(ledger.PolicyLife).Unix()).Format()
 }
 
 // Names of the public files in a consortium's directory.

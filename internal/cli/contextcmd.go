@@ -1,15 +1,18 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -38,7 +41,11 @@ func newContextAdd() *cobra.Command {
 		Use:   "add NAME [--node URL]... [--policy FILE] [--service FILE]",
 		Short: "Save a context",
 		Long: `Save a context. It becomes the current context if there is none. The context stores the paths of the files, not
-their contents, so leave the files where they are.`,
+their contents, so leave the files where they are.
+
+Commands that use the context's nodes renew its trust policy once a day. They keep the renewed policy in the directory
+policies, next to the configuration file, and leave your file unchanged. If you replace your file with a newer policy,
+they use that.`,
 		Example:     "  quorate context add prod --node https://ca-a.example,https://ca-b.example --policy policy",
 		Args:        Args(cobra.ExactArgs(1)),
 		Annotations: map[string]string{ignoresContext: "true"},
@@ -47,7 +54,7 @@ their contents, so leave the files where they are.`,
 			if !ledger.ValidName(name) {
 				return input.Usage(fmt.Errorf("invalid context name %q: use 1 to 32 lower-case letters, digits and hyphens", name))
 			}
-			if err := saved.resolve(); err != nil {
+			if err := saved.resolve(cmd.Context()); err != nil {
 				return input.Usage(err)
 			}
 			return updateUserConfig(cmd, func(c *userConfig) (string, error) {
@@ -74,7 +81,7 @@ their contents, so leave the files where they are.`,
 }
 
 // resolve validates a new context and makes its paths absolute. It does not contact any server.
-func (c *savedContext) resolve() (err error) {
+func (c *savedContext) resolve(ctx context.Context) (err error) {
 	if len(c.Nodes) == 0 && c.Policy == "" && c.Service == "" {
 		return errors.New("the context would be empty; pass --node, --policy or --service")
 	}
@@ -84,10 +91,10 @@ func (c *savedContext) resolve() (err error) {
 		}
 	}
 	if c.Policy != "" {
-		if _, err := input.ReadPolicy(c.Policy); err != nil {
+		if c.Policy, err = filepath.Abs(c.Policy); err != nil {
 			return err
 		}
-		if c.Policy, err = filepath.Abs(c.Policy); err != nil {
+		if _, err := trustpolicy.InEffect(c.Policy, defaultPolicyCopy(ctx, c.Policy), time.Now()); err != nil {
 			return err
 		}
 	}
@@ -126,8 +133,11 @@ func newContextRemove() *cobra.Command {
 		ValidArgsFunction: completeContexts,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return updateUserConfig(cmd, func(c *userConfig) (string, error) {
-				_, err := c.named(args[0])
+				removed, err := c.named(args[0])
 				delete(c.Contexts, args[0])
+				if err == nil {
+					err = c.removePolicyCopy(removed.Policy)
+				}
 				if c.Current != args[0] {
 					return fmt.Sprintf("Removed context %s.", args[0]), err
 				}
@@ -177,6 +187,9 @@ func newContextList() *cobra.Command {
 		rows, table := []row{}, NewTable("NAME", "CURRENT", "NODES", "POLICY", "SERVICE")
 		for _, name := range c.names() {
 			r, mark := row{name, name == c.Current, c.Contexts[name]}, ""
+			for i, node := range r.Nodes {
+				r.Nodes[i] = client.RedactURL(node)
+			}
 			if r.Current {
 				mark = "yes"
 			}

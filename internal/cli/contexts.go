@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 )
 
@@ -50,16 +51,22 @@ func withUserConfigDir(ctx context.Context) context.Context {
 	return context.WithValue(ctx, configDirKey{}, dir)
 }
 
-// readUserConfig reads the file that QUORATE_CONFIG names, or else quorate/config.json in the user's configuration
-// directory. A missing file is an empty configuration.
+// userConfigPath returns the file that QUORATE_CONFIG names, or else quorate/config.json in the user's configuration
+// directory. It returns "" if there is neither.
+func userConfigPath(ctx context.Context) string {
+	path := os.Getenv("QUORATE_CONFIG")
+	if dir, ok := ctx.Value(configDirKey{}).(string); ok && path == "" {
+		return filepath.Join(dir, "quorate", "config.json")
+	}
+	return path
+}
+
+// readUserConfig reads the user's configuration. A missing file is an empty configuration.
 func readUserConfig(ctx context.Context) (*userConfig, error) {
-	c := &userConfig{path: os.Getenv("QUORATE_CONFIG")}
-	if dir, ok := ctx.Value(configDirKey{}).(string); ok && c.path == "" {
-		c.path = filepath.Join(dir, "quorate", "config.json")
-		// A service that runs under sudo or runuser may inherit a home directory that it cannot enter.
-		if _, err := os.Stat(c.path); err != nil {
-			return c, nil
-		}
+	c := &userConfig{path: userConfigPath(ctx)}
+	// A service that runs under sudo or runuser may inherit a home directory that it cannot enter.
+	if _, err := os.Stat(c.path); err != nil && os.Getenv("QUORATE_CONFIG") == "" {
+		return c, nil
 	}
 	data, err := input.ReadSmall(c.path, maxUserConfig)
 	if errors.Is(err, os.ErrNotExist) {
@@ -74,7 +81,7 @@ func readUserConfig(ctx context.Context) (*userConfig, error) {
 	return c, nil
 }
 
-// write replaces the configuration file atomically.
+// write replaces the configuration file atomically. Only its owner can read it, because a node's URL may have a password.
 func (c *userConfig) write() error {
 	if c.path == "" {
 		return input.Usage(errors.New("there is no user configuration directory; set HOME or QUORATE_CONFIG"))
@@ -86,7 +93,14 @@ func (c *userConfig) write() error {
 	if err := os.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
 		return input.Usage(err)
 	}
-	return input.WriteNamed(c.path, append(data, '\n'))
+	path := c.path
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	if err := durable.WriteFile(path, append(data, '\n'), 0o600); err != nil {
+		return input.Usage(err)
+	}
+	return nil
 }
 
 // names returns the names of the contexts in alphabetical order.

@@ -55,6 +55,7 @@ func applyDefaults(cmd *cobra.Command) error {
 			return err
 		}
 	}
+	policyFromContext := false
 	for _, f := range unset {
 		variable := variableFor(f.Name)
 		value := cmp.Or(os.Getenv(variable), saved.valueFor(f.Name))
@@ -67,6 +68,10 @@ func applyDefaults(cmd *cobra.Command) error {
 		if err := setDefault(f, value); err != nil {
 			return input.Usage(fmt.Errorf("default of --%s: %w", f.Name, err))
 		}
+		policyFromContext = policyFromContext || f.Name == "policy" && os.Getenv(variable) == ""
+	}
+	if policyFromContext {
+		return useContextPolicy(cmd, saved)
 	}
 	return nil
 }

@@ -33,6 +33,7 @@ func (r *Remote) Flags(cmd *cobra.Command) {
 	r.Cmd = cmd
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, nodeHelp)
 	cmd.Flags().StringVar(&r.Policy, "policy", "", policyHelp)
+	_ = cmd.Flags().SetAnnotation("policy", asksNodes, nil) // It fails only if the flag is missing.
 	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel to use, verified through the main channel if the trust policy is for that (default: the policy's channel)")
 	cmd.Flags().StringVar(&r.Proof, "channel-proof", "", "proof of the channel, from quorate channel proof (default: fetch it from the nodes)")
 	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long to retry while the nodes are busy; the last attempt can take another 30s per node")
@@ -41,43 +42,51 @@ func (r *Remote) Flags(cmd *cobra.Command) {
 // Client returns a client for the channel that the flags select. If that is not the trust policy's own channel, Client
 // first verifies the channel's proof.
 func (r *Remote) Client() (*client.Client, error) {
-	first := ""
-	if len(r.Nodes) > 0 {
-		first = r.Nodes[0]
-	}
-	if err := Needs(map[string]string{"node": first, "policy": r.Policy}); err != nil {
-		return nil, err
-	}
-	p, err := input.ReadPolicy(r.Policy)
+	cfg, err := r.clientConfig()
 	if err != nil {
 		return nil, err
 	}
-	own := ChannelOf(p.Origin)
-	maxAge := r.MaxAge
-	if r.Cmd != nil && r.Cmd.Flags().Lookup("max-age") != nil {
-		if maxAge, err = r.Cmd.Flags().GetDuration("max-age"); err != nil {
-			return nil, err
-		}
+	if cfg.Policy, err = input.ReadPolicy(r.Policy); err != nil {
+		return nil, err
 	}
-	c, err := client.New(client.Config{Nodes: r.Nodes, Channel: own, Policy: p, Wait: r.wait, MaxAge: maxAge})
+	cfg.Channel = ChannelOf(cfg.Policy.Origin)
+	c, err := client.New(cfg)
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	var f *verify.Further
+	f, err := r.furtherChannel(c)
+	if err != nil {
+		return nil, err
+	}
+	if f == nil {
+		return c, nil
+	}
+	return c.Of(f)
+}
+
+// clientConfig returns the client's settings from the flags, without the trust policy and the channel.
+func (r *Remote) clientConfig() (cfg client.Config, err error) {
+	if err := Needs(map[string]string{"node": strings.Join(r.Nodes, ""), "policy": r.Policy}); err != nil {
+		return cfg, err
+	}
+	cfg = client.Config{Nodes: r.Nodes, Wait: r.wait, MaxAge: r.MaxAge}
+	if r.Cmd != nil && r.Cmd.Flags().Lookup("max-age") != nil {
+		cfg.MaxAge, err = r.Cmd.Flags().GetDuration("max-age")
+	}
+	return cfg, err
+}
+
+// furtherChannel verifies the channel that the flags select. It returns nil if that is the channel of c.
+func (r *Remote) furtherChannel(c *client.Client) (f *verify.Further, err error) {
 	switch {
 	case r.Proof != "":
 		if f, err = ReadChannelProof(r.Proof, c.Trust()); err == nil && r.Channel != "" && r.Channel != f.Name {
 			err = input.Usage(fmt.Errorf("%s proves channel %q, not %q", r.Proof, f.Name, r.Channel))
 		}
-	case r.Channel == "" || r.Channel == own:
-		return c, nil
-	default:
+	case r.Channel != "" && r.Channel != c.Name():
 		_, f, err = c.ChannelProof(r.Cmd.Context(), r.Channel)
 	}
-	if err != nil {
-		return nil, err
-	}
-	return c.Of(f)
+	return f, err
 }
 
 // FetchHealth fetches a node's /readyz, which is unverified. below is "" for all channels, or "/NAME" for one.
@@ -89,7 +98,7 @@ func FetchHealth(ctx context.Context, node, below string) (*wire.HealthPage, err
 	}
 	var h wire.HealthPage
 	if err := json.Unmarshal(data, &h); err != nil {
-		return nil, fmt.Errorf("decoding the health report of %s: %w", node, err)
+		return nil, fmt.Errorf("decoding the health report of %s: %w", client.RedactURL(node), err)
 	}
 	return &h, nil
 }
@@ -100,7 +109,7 @@ func FetchPage(ctx context.Context, node, path string, most int64) (data []byte,
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(node, "/")+path, nil)
 	if err != nil {
-		return nil, 0, err
+		return nil, 0, fmt.Errorf("%q is not the URL of a node", client.RedactURL(node))
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

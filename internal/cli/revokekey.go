@@ -69,7 +69,7 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 		nodes, err := c.PerNode()
 		for i, c := range nodes {
 			out = append(out, func(ctx context.Context, report func(KeyRevocationResult)) {
-				w := KeyRevocationResult{Node: r.Nodes[i]}
+				w := KeyRevocationResult{Node: client.RedactURL(r.Nodes[i])}
 				if w.Verdict, w.Err = c.RevokeKey(ctx, of); w.Took() {
 					w.Device = describeRekeyed(ctx, c, key, w.Leaf)
 				}
@@ -105,7 +105,7 @@ func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.C
 	var all sync.WaitGroup
 	for _, name := range names {
 		all.Go(func() {
-			w := KeyRevocationResult{Node: node}
+			w := KeyRevocationResult{Node: client.RedactURL(node)}
 			if len(names) > 1 {
 				w.Channel = name
 			}

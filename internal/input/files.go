@@ -16,6 +16,18 @@ import (
 
 // ReadPolicy reads a trust policy file and checks that it can be used now.
 func ReadPolicy(path string) (*tlog.Policy, error) {
+	p, err := ParsePolicyFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := verify.NewTrust(p, time.Now()); err != nil {
+		return nil, fmt.Errorf("policy %s: %w", path, err)
+	}
+	return p, nil
+}
+
+// ParsePolicyFile reads a trust policy file, which may have expired.
+func ParsePolicyFile(path string) (*tlog.Policy, error) {
 	data, err := ReadSmall(path, tlog.MaxPolicy)
 	if err != nil {
 		return nil, fmt.Errorf("policy: %w", err)
@@ -23,9 +35,6 @@ func ReadPolicy(path string) (*tlog.Policy, error) {
 	p, err := tlog.ParsePolicy(data)
 	if err != nil {
 		return nil, Usage(fmt.Errorf("policy %s: %w", path, err))
-	}
-	if _, err := verify.NewTrust(p, time.Now()); err != nil {
-		return nil, fmt.Errorf("policy %s: %w", path, err)
 	}
 	return p, nil
 }

@@ -81,7 +81,9 @@ func Read(resp *http.Response) error {
 	var d Details
 	err := json.NewDecoder(io.LimitReader(resp.Body, maxBody)).Decode(&d)
 	if err != nil || resp.Header.Get("Content-Type") != ContentType || d.Code == reason.Accepted {
-		return fmt.Errorf("%s returned %s, which is not a response from a Quorate node; check the URL", resp.Request.URL, resp.Status)
+		at := *resp.Request.URL
+		at.User = nil // It may have a password.
+		return fmt.Errorf("%s returned %s, which is not a response from a Quorate node; check the URL", &at, resp.Status)
 	}
 	return &reason.Error{Code: d.Code, Detail: d.Detail}
 }

@@ -223,12 +223,12 @@ func (in *initializer) caConfig(key crypto.Signer, kind string, validity time.Du
 
 // finish writes the trust policy, the admin file and the configuration.
 func (in *initializer) finish(rootPEM []byte) error {
-	policy, err := os.ReadFile(in.Policy)
+	policy, err := input.ReadPolicy(in.Policy) // Formatting it again drops comments, which nothing checks.
 	if err != nil {
 		return err
 	}
 	in.cfg.Ledger.Policy = "policy"
-	if err := durable.WriteFile(in.cfg.Path(in.cfg.Ledger.Policy), policy, 0o644); err != nil {
+	if err := durable.WriteFile(in.cfg.Path(in.cfg.Ledger.Policy), policy.Format(), 0o644); err != nil {
 		return err
 	}
 	if err := writeJSON(in.cfg.Path(AdminName), admin.File{URL: in.HTTPS.URL, CA: string(rootPEM), Token: rand.Text()}); err != nil {

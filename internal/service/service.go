@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -98,9 +99,14 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	}
 	nodes := newNodeClient(time.Minute)
 	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
-	if env.Ledger, err = LedgerClient(cfg.Ledger.Nodes, cfg.Path(cfg.Ledger.Policy), nodes, env.Now); err != nil {
+	policy, err := trustpolicy.Open(trustpolicy.Config{File: cfg.Path(cfg.Ledger.Policy), Copy: cfg.Path(trustpolicy.CopyName),
+		Client: ledgerConfig(cfg.Ledger.Nodes, nodes, env.Now), Log: env.Logger})
+	if err != nil {
 		return err
 	}
+	env.Ledger = policy.Client()
+	s.Go(policy.Run)
+	policy.Monitor(s.Daemon)
 	s.Check("ledger", func(ctx context.Context) error { return checkLedger(ctx, env.Ledger, env.Now()) })
 
 	if env.DB, err = servicedb.Open(ctx, cfg.databaseSource()); err != nil {
@@ -143,7 +149,12 @@ func LedgerClient(nodes []string, policyFile string, via *http.Client, now func(
 	if err != nil {
 		return nil, err
 	}
-	channel := path.Base(path.Dir(policy.Origin)) // An origin is CONSORTIUM/CHANNEL/NUMBER.
-	return client.New(client.Config{Nodes: slices.Clone(nodes), Channel: channel, Policy: policy,
-		HTTP: via, Now: now, MaxAge: time.Minute})
+	cfg := ledgerConfig(nodes, via, now)
+	cfg.Policy, cfg.Channel = policy, path.Base(path.Dir(policy.Origin)) // An origin is CONSORTIUM/CHANNEL/NUMBER.
+	return client.New(cfg)
+}
+
+// ledgerConfig returns the settings of a service's client, without the trust policy and the channel.
+func ledgerConfig(nodes []string, via *http.Client, now func() time.Time) client.Config {
+	return client.Config{Nodes: slices.Clone(nodes), HTTP: via, Now: now, MaxAge: time.Minute}
 }

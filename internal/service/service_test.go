@@ -22,8 +22,10 @@ import (
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -121,6 +123,30 @@ func TestService(t *testing.T) {
 		}
 		ahead.Store(int64(72 * time.Hour)) // The first TLS certificate has expired by then.
 		fetch(t, client, "GET", cfg.HTTPS.URL+"/acme/directory")
+	})
+
+	t.Run("a trust policy that expires tomorrow", func(t *testing.T) {
+		cfg := *op.Config
+		policy, err := input.ReadPolicy(n.Policy)
+		check(t, err)
+		policy.Expires, cfg.Ledger.Policy = time.Now().Add(24*time.Hour).Unix(), "short"
+		check(t, os.WriteFile(cfg.Path("short"), policy.Format(), 0o644))
+		check(t, trustpolicy.RemoveCopy(cfg.Path(trustpolicy.CopyName)))
+		var ahead atomic.Int64
+		s, err := service.Start(t.Context(), &cfg, daemon.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
+		check(t, err)
+		defer func() { check(t, s.Stop()) }()
+		for deadline := time.Now().Add(time.Minute); s.Env.Ledger.Trust().File().Expires == policy.Expires; time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal("the service did not renew its policy")
+			}
+		}
+		ahead.Store(int64(48 * time.Hour))
+		_, _, err = s.Env.Ledger.Checkpoint(t.Context())
+		check(t, err)
+		if status, body := fetch(t, op.HTTP, "GET", cfg.HTTP.URL+"/readyz/policy"); status != 200 {
+			t.Errorf("/readyz/policy: %d %s", status, body)
+		}
 	})
 
 	t.Run("a flood, and a certificate from another CA", func(t *testing.T) {

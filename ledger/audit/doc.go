@@ -76,8 +76,9 @@ type Auditor struct {
 
 // node is a client for one member's node.
 type node struct {
-	url    string
-	client *client.Client
+	url       string // without credentials, because alarms and reports name it
+	secretURL string // as configured
+	client    *client.Client
 }
 
 // Open opens the copy in cfg.Dir, or creates an empty one.
@@ -114,9 +115,9 @@ func (a *Auditor) Renew(p *tlog.Policy) error {
 	for _, url := range a.cfg.Nodes {
 		c, err := client.New(client.Config{Nodes: []string{url}, Channel: a.cfg.Channel, Policy: p, HTTP: a.cfg.HTTP, Now: a.cfg.Now})
 		if err != nil {
-			return fmt.Errorf("auditing %s: %w", url, err)
+			return fmt.Errorf("auditing %s: %w", client.RedactURL(url), err)
 		}
-		nodes = append(nodes, &node{url: url, client: c})
+		nodes = append(nodes, &node{url: client.RedactURL(url), secretURL: url, client: c})
 	}
 	a.cfg.Policy, a.nodes = p, nodes
 	return nil

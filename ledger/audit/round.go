@@ -404,7 +404,9 @@ func (r *round) checkAges(context.Context) error {
 	if m, err := c.state.Members(); err == nil {
 		names := []string{}
 		for _, x := range m.Members {
-			names = append(names, x.Name)
+			if !c.state.Suspended(x.Number) { // The nodes finalise without waiting for its cosignatures.
+				names = append(names, x.Name)
+			}
 		}
 		found = append(found, checkCosigners(names, c.Members, time.Unix(c.Begun, 0), r.limits(), r.now)...)
 	}

@@ -147,7 +147,7 @@ func (r *round) sampleNode(ctx context.Context, n *node, s nodeCheckpoint, set *
 // checkOCSP requests one certificate's status from one responder, and checks the response.
 func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s nodeCheckpoint, set *ledger.MemberSet) error {
 	c, n := r.copy, tiles.n
-	raw, a, err := online.Ask(ctx, r.cfg.HTTP, n.url, online.Question{Certificate: x.der, Issuer: x.issuer, Channel: r.cfg.Channel})
+	raw, a, err := online.Ask(ctx, r.cfg.HTTP, n.secretURL, online.Question{Certificate: x.der, Issuer: x.issuer, Channel: r.cfg.Channel})
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

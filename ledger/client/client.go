@@ -38,7 +38,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify"
 )
 
 // ErrNoNode reports that no node answered, so the result is unknown.
@@ -90,7 +89,7 @@ func New(cfg Config) (*Client, error) {
 	for i, n := range cfg.Nodes {
 		u, err := url.Parse(n)
 		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
-			return nil, fmt.Errorf("%q is not the URL of a node: want http://HOST:PORT, or https://HOST", n)
+			return nil, fmt.Errorf("%q is not the URL of a node: want http://HOST:PORT, or https://HOST", RedactURL(n))
 		}
 		cfg.Nodes[i] = strings.TrimSuffix(n, "/")
 	}
@@ -107,12 +106,11 @@ func New(cfg Config) (*Client, error) {
 		cfg.Now = time.Now
 	}
 	c := &Client{cfg: cfg, memberState: &memberState{}, maxListing: maxListing, nodes: failover.New(len(cfg.Nodes), cfg.Patience)}
+	c.cfg.Policy = nil // The policy lives in memberState, where SetPolicy replaces it for derived clients too.
 	if cfg.Policy != nil {
-		trust, err := verify.NewTrust(cfg.Policy, cfg.Now())
-		if err != nil {
+		if err := c.SetPolicy(cfg.Policy); err != nil {
 			return nil, err
 		}
-		c.known.Store(trust)
 	}
 	return c, nil
 }
@@ -213,8 +211,8 @@ func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, af
 // Tile returns a tile of the channel's Merkle tree, unverified. All logs of a channel share the same tiles.
 func (c *Client) Tile(ctx context.Context, t tlog.Tile) (data []byte, err error) {
 	number := uint64(0)
-	if c.cfg.Policy != nil {
-		_, number, _ = tlog.LogNumber(c.cfg.Policy.Origin)
+	if trust := c.Trust(); trust != nil {
+		_, number, _ = tlog.LogNumber(trust.File().Origin)
 	}
 	err = c.retryBusy(ctx, tileWait, func() error {
 		data, err = c.get(ctx, fmt.Sprintf("/log/%s/%d/%s", url.PathEscape(c.cfg.Channel), number, t.Path()))

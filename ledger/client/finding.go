@@ -174,7 +174,8 @@ func (c *Client) accusations(ctx context.Context) (*evidenceChecker, error) {
 // memberSets returns all member sets, newest first. The client trusts the newest, and verifies each earlier one by the
 // hash in its successor.
 func (c *Client) memberSets(ctx context.Context) (out []*ledger.MemberSet, err error) {
-	if err := c.FollowMembers(ctx); err != nil {
+	trust, err := c.followMembers(ctx)
+	if err != nil {
 		return nil, err
 	}
 	links, err := c.memberLinks(ctx, nil)
@@ -187,7 +188,7 @@ func (c *Client) memberSets(ctx context.Context) (out []*ledger.MemberSet, err e
 			return nil, untrusted("member set: %v", err)
 		}
 		if len(out) == 0 {
-			if now := ledger.Encode(c.Trust().Members()); !bytes.Equal(now, links[i].Document) {
+			if now := ledger.Encode(trust.Members()); !bytes.Equal(now, links[i].Document) {
 				continue // newer than the trusted set
 			}
 		} else if ledger.Sum(links[i].Document) != out[len(out)-1].Previous {

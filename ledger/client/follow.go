@@ -60,7 +60,7 @@ func (c *Client) follow(ctx context.Context, from uint64, root *ledger.Hash) (*F
 	if root != nil && tree.Root() != *root {
 		return nil, untrusted("the log's first %d entries differ from those followed before", from)
 	}
-	return &Follower{c: c, edge: tree.Frontier(), origin: c.cfg.Policy.Origin, begun: root != nil}, nil
+	return &Follower{c: c, edge: tree.Frontier(), origin: c.Trust().File().Origin, begun: root != nil}, nil
 }
 
 // tiles reads unverified tiles from the nodes. The caller checks the resulting tree against a root.

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // Operate signs encoded operations as one transaction, submits it and waits until it is final. It returns the verdicts,
@@ -265,21 +266,22 @@ func (c *Client) event(ctx context.Context, leaf uint64) (wire.Event, error) {
 // policy's set. It does not verify the rest of the record, or that no newer set exists; [Client.CurrentMembers]
 // verifies the latter.
 func (c *Client) Members(ctx context.Context) (*ledger.MemberSet, *ledger.ChannelRecord, error) {
+	var trust *verify.Trust
 	ch, err := withFailover(c, func() (*ledger.ChannelRecord, error) {
 		ch, err := c.channelRecord(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if err := c.FollowMembers(ctx); err != nil {
+		if trust, err = c.followMembers(ctx); err != nil {
 			return nil, err
 		}
-		ch.MemberSet = ledger.Encode(c.Trust().Members())
+		ch.MemberSet = ledger.Encode(trust.Members())
 		return ch, nil
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	return c.Trust().Members(), ch, nil
+	return trust.Members(), ch, nil
 }
 
 func (c *Client) channelRecord(ctx context.Context) (*ledger.ChannelRecord, error) {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -102,47 +103,64 @@ func (c *Client) Trust() *verify.Trust { return c.known.Load() }
 // FollowMembers fetches the member sets that follow the trust policy's set. The client trusts the last one from then
 // on, if an epoch proves that it took effect.
 func (c *Client) FollowMembers(ctx context.Context) error {
-	if err := c.Trust().Usable(c.cfg.Now()); err != nil {
-		return err
+	_, err := c.followMembers(ctx)
+	return err
+}
+
+// followMembers is like FollowMembers, and returns a Trust that knows its member set. The result of Client.Trust may
+// not, because SetPolicy can run at any time.
+func (c *Client) followMembers(ctx context.Context) (*verify.Trust, error) {
+	base := c.Trust()
+	if err := base.Usable(c.cfg.Now()); err != nil {
+		return nil, err
 	}
-	next, err := c.fetchTrust(ctx)
+	next, err := c.fetchTrust(ctx, base)
 	if code, _ := reason.CodeOf(err); code == reason.MemberSetNotInForce {
-		next, err = c.fetchTrust(ctx) // retry once, because the members may have changed between the two requests
+		next, err = c.fetchTrust(ctx, base) // retry once, because the members may have changed between the two requests
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for {
-		known := c.known.Load()
-		if m := known.Members(); m != nil && m.Number >= next.Members().Number || c.known.CompareAndSwap(known, next) {
-			return nil
+		switch known := c.known.Load(); {
+		case known.File() != base.File():
+			return c.followMembers(ctx) // The policy was replaced meanwhile.
+		case known.Members() != nil && !next.Supersedes(known):
+			return known, nil
+		case c.known.CompareAndSwap(known, next):
+			return next, nil
 		}
 	}
 }
 
-// fetchTrust fetches and verifies the chain to the current member set, and the epoch that names that set.
-func (c *Client) fetchTrust(ctx context.Context) (*verify.Trust, error) {
+// fetchTrust fetches and verifies the chain from base to the current member set, and the epoch that names that set.
+func (c *Client) fetchTrust(ctx context.Context, base *verify.Trust) (*verify.Trust, error) {
 	way := &ledger.ProvenChain{}
 	var err error
-	if way.Links, err = c.MemberLinks(ctx); err != nil {
+	if way.Links, err = c.memberLinks(ctx, beforeSetOf(base)); err != nil {
 		return nil, err
 	}
-	if len(way.Links) > 1 { // the policy's own set needs no proof
+	// The policy's own set needs no proof, but only an epoch shows that a suspension has ended.
+	if len(way.Links) > 1 || base.File().Suspended != nil {
 		if way.Epoch, err = c.get(ctx, c.v1("/epoch")); err != nil {
 			return nil, err
 		}
 	}
-	return c.Trust().Follow(way)
+	return base.Follow(way)
 }
 
 // MemberLinks returns the channel's member sets, oldest first. It starts with the trust policy's set if the policy
 // names one. The result is unverified; check it with [verify.Trust] or [ledger.Walk].
 func (c *Client) MemberLinks(ctx context.Context) ([]ledger.MemberSetLink, error) {
-	var after []byte
-	if c.cfg.Policy != nil && c.cfg.Policy.Set != nil {
-		after = binary.BigEndian.AppendUint64(nil, c.cfg.Policy.Set.Number-1)
+	return c.memberLinks(ctx, beforeSetOf(c.Trust()))
+}
+
+// beforeSetOf returns the record key that precedes the member set of a trust policy, or nil if t names no set.
+func beforeSetOf(t *verify.Trust) []byte {
+	if t == nil || t.File().Set == nil {
+		return nil
 	}
-	return c.memberLinks(ctx, after)
+	return binary.BigEndian.AppendUint64(nil, t.File().Set.Number-1)
 }
 
 // memberLinks returns the member sets whose record keys are greater than after.
@@ -218,7 +236,8 @@ func (c *Client) CurrentMembers(ctx context.Context) (*ledger.MemberSet, *verify
 		epoch *verify.Epoch
 	}
 	f, err := withFreshest(c, func(f found) time.Time { return f.epoch.AsOf }, func() (found, error) {
-		if err := c.FollowMembers(ctx); err != nil {
+		trust, err := c.followMembers(ctx)
+		if err != nil {
 			return found{}, err
 		}
 		raw, err := c.get(ctx, c.v1("/epoch"))
@@ -229,7 +248,7 @@ func (c *Client) CurrentMembers(ctx context.Context) (*ledger.MemberSet, *verify
 		if err != nil {
 			return found{}, err
 		}
-		set := c.Trust().Members()
+		set := cmp.Or(c.Trust().Members(), trust.Members())
 		if ledger.Sum(ledger.Encode(set)) != epoch.MemberSet {
 			return found{}, untrusted("the epoch at entry %d does not name member set %d", epoch.Leaf, set.Number)
 		}

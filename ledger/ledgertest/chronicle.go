@@ -90,6 +90,9 @@ func (x *Chronicle) AppendUnchecked(leaves ...[]byte) {
 // Elect selects the member set whose keys cosign from now on.
 func (x *Chronicle) Elect(m *ledger.MemberSet) { x.set = m }
 
+// Reopen makes the members cosign under another log number from now on, as they do after sealing a log.
+func (x *Chronicle) Reopen(log uint64) { x.origin = x.set.Origin(log) }
+
 // WithRecordsOf returns a log that serves the entries and signatures of x, but the records and newest epoch of y.
 func (x *Chronicle) WithRecordsOf(y *Chronicle) *Chronicle {
 	z := *x

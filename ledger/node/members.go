@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -72,6 +73,11 @@ func membershipOf(final, head *state.State) (*membership, error) {
 		}
 	}
 	return s, nil
+}
+
+// isSuspended reports whether the named member is suspended from the next height.
+func (s *membership) isSuspended(member string) bool {
+	return slices.Contains(slices.Collect(maps.Values(s.suspended)), member)
 }
 
 // members returns the active member set, according to the final state.

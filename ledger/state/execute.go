@@ -132,7 +132,7 @@ func (val *validator) finish(b *ledger.Block) (*Executed, error) {
 		return nil, err
 	}
 	epoch := &ledger.Epoch{Header: b.Signed, First: val.fold.first, StatusRoot: status, Rules: st.channel.Rules,
-		MemberSet: ledger.Sum(st.announced()), Leafless: val.leafless}
+		MemberSet: ledger.Sum(st.announced()), Leafless: val.leafless, Suspended: st.registry.suspendedAfterBlock()}
 	if epoch.Leafless == nil {
 		epoch.Leafless = []ledger.Leafless{}
 	}

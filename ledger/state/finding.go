@@ -13,9 +13,9 @@ import (
 // matter and Fold verifies it again. A finding also opens a proposal to suspend the member, on which the members then
 // vote.
 //
-// A suspended member cannot propose blocks, make proposals or vote on them. It stays in the member set and its
-// cosignatures still count, because offline verifiers know only the member set. At most f members are suspended at a
-// time, so the remaining members always form a quorum.
+// A suspended member cannot propose blocks, make proposals or vote on them. It stays in the member set, and its
+// cosignatures can still make a block final. Every epoch lists the suspended members, so that new trust policies leave
+// them out. At most f members are suspended at a time, so the remaining members always form a quorum.
 
 // reporter returns the SPKI of the member's block key with the given id, if the transaction contains only findings. A
 // node has no other key with which it could sign a transaction, and reporting evidence needs no authority. A missing
@@ -156,6 +156,21 @@ func (r *registry) suspended(member uint64) bool {
 
 // Suspended reports whether the member with the given number is suspended as of the next height.
 func (s *State) Suspended(member uint64) bool { return s.registry.suspended(member) }
+
+// suspendedAfterBlock lists the suspended members of the set that is active after the current block.
+func (r *registry) suspendedAfterBlock() (out *ledger.SuspendedMembers) {
+	if len(r.standing) == 0 {
+		return nil
+	}
+	set := r.newestSet()
+	if r.next != nil {
+		set = r.next
+	}
+	for _, m := range set.Members {
+		out = out.Add(m.Number, r.standing[m.Number])
+	}
+	return out
+}
 
 // checkNotSuspended checks that none of the given members is suspended.
 func (r *registry) checkNotSuspended(by []uint64) *reason.Error {

@@ -3,6 +3,7 @@ package state
 import (
 	"bytes"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -203,6 +204,8 @@ func (r *reader) end(e *ledger.Epoch) error {
 		return bad("the status root does not match")
 	case e.First != r.first:
 		return bad("the index of the first entry does not match")
+	case !reflect.DeepEqual(e.Suspended, r.st.registry.suspendedAfterBlock()):
+		return bad("the list of suspended members does not match")
 	case e.Rules != r.st.channel.Rules || e.MemberSet != ledger.Sum(r.st.announced()):
 		return bad("the protocol version or member set does not match")
 	case len(r.st.channel.MemberSet) == 0:

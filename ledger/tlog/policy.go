@@ -35,8 +35,9 @@ type Policy struct {
 	Quorum    int // how many of the witnesses must cosign
 
 	// These fields come from "# quorate:" comment lines, which other tools ignore. See policyterms.go.
-	Set     *PolicySet // the member set that the policy represents; if nil, later sets cannot be verified
-	Expires int64      // expiry in seconds since 1970; 0 means never
+	Set       *PolicySet        // the member set that the policy represents; if nil, later sets cannot be verified
+	Expires   int64             // expiry in seconds since 1970; 0 means never
+	Suspended *PolicySuspension // the members of Set that are not witnesses; nil if there are none
 }
 
 // A PolicyLog is a "log" line of a policy.
@@ -52,14 +53,19 @@ type PolicyWitness struct {
 	URL  string // optional; http or https
 }
 
-// N returns the number of members.
-func (p *Policy) N() int { return len(p.Witnesses) }
+// N returns the number of members, including suspended ones.
+func (p *Policy) N() int {
+	if p.Suspended == nil {
+		return len(p.Witnesses)
+	}
+	return len(p.Witnesses) + len(p.Suspended.Members)
+}
 
 // F returns the number of members that may be dishonest or unavailable, which is N minus the quorum.
-func (p *Policy) F() int { return len(p.Witnesses) - p.Quorum }
+func (p *Policy) F() int { return p.N() - p.Quorum }
 
 // Same reports whether two policies have the same origin, quorum, keys and witness names, in the same order. It ignores
-// URLs, Set and Expires.
+// URLs and terms.
 func (p *Policy) Same(o *Policy) bool {
 	logs := func(a, b PolicyLog) bool { return a.Key.String() == b.Key.String() }
 	witnesses := func(a, b PolicyWitness) bool { return a.Name == b.Name && a.Key.String() == b.Key.String() }
@@ -67,13 +73,13 @@ func (p *Policy) Same(o *Policy) bool {
 }
 
 // Check checks that p is a policy that [ParsePolicy] could have returned. The error has the code
-// reason.PolicyBreaksQuorum if the quorum is not more than two thirds of the witnesses, and reason.BadPolicy otherwise.
+// reason.PolicyBreaksQuorum if the quorum is not more than two thirds of the members, and reason.BadPolicy otherwise.
 // [Policy.Verify] calls Check.
 func (p *Policy) Check() error {
 	if err := p.check(); err != nil {
 		return reason.New(reason.BadPolicy, "%v", err)
 	}
-	if n := len(p.Witnesses); 3*p.Quorum <= 2*n {
+	if n := p.N(); 3*p.Quorum <= 2*n {
 		return reason.New(reason.PolicyBreaksQuorum, "%d of %d", p.Quorum, n)
 	}
 	return nil

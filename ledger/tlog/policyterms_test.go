@@ -1,6 +1,8 @@
 package tlog_test
 
 import (
+	"bytes"
+	"crypto/ed25519"
 	"strings"
 	"testing"
 
@@ -50,5 +52,61 @@ func TestPolicyTerms(t *testing.T) {
 	p, err := tlog.ParsePolicy([]byte("# quorate: member-set 3 " + hash + "\n# quorate: expires 2027-11-28T00:00:00Z\n" + base))
 	if err != nil || p.Set == nil || p.Set.Number != 3 || p.Expires != 1827360000 || p.ExpiredAt(p.Expires-1) || !p.ExpiredAt(p.Expires) {
 		t.Errorf("%+v %v", p, err)
+	}
+}
+
+func TestFingerprint(t *testing.T) {
+	key := func(name string, typ, seed byte) tlog.VKey {
+		return tlog.VKey{Name: name, Type: typ, Public: ed25519.NewKeyFromSeed(bytes.Repeat([]byte{seed}, 32)).Public().(ed25519.PublicKey)}
+	}
+	policy := func() *tlog.Policy {
+		p := &tlog.Policy{Origin: "c.example/main/0", Quorum: 3, Set: &tlog.PolicySet{Number: 1}, Expires: 1 << 32}
+		for i, name := range []string{"a", "b", "c", "d"} {
+			p.Logs = append(p.Logs, tlog.PolicyLog{Key: key(p.Origin, tlog.TypeLog, byte(i))})
+			p.Witnesses = append(p.Witnesses, tlog.PolicyWitness{Name: name, Key: key("c.example/"+name, tlog.TypeCosignature, byte(10+i))})
+		}
+		return p
+	}
+	suspend := func(height uint64, name string) func(*tlog.Policy) {
+		return func(p *tlog.Policy) { *p = *p.Without(&tlog.PolicySuspension{Height: height, Members: []string{name}}) }
+	}
+	for name, change := range map[string]func(*tlog.Policy){
+		"the expiry":     func(p *tlog.Policy) { p.Expires++ },
+		"the log number": func(p *tlog.Policy) { p.Origin = "c.example/main/7" },
+		"a URL":          func(p *tlog.Policy) { p.Witnesses[0].URL = "https://a.example" },
+	} {
+		p := policy()
+		if change(p); p.Fingerprint() != policy().Fingerprint() {
+			t.Errorf("%s changes the fingerprint", name)
+		}
+	}
+	seen := map[tlog.Hash]string{policy().Fingerprint(): "nothing"}
+	for name, change := range map[string]func(*tlog.Policy){
+		"the channel":         func(p *tlog.Policy) { p.Origin = "c.example/b2b/0" },
+		"the quorum":          func(p *tlog.Policy) { p.Quorum = 4 },
+		"a log key":           func(p *tlog.Policy) { p.Logs[3].Key = key(p.Origin, tlog.TypeLog, 99) },
+		"a cosigning key":     func(p *tlog.Policy) { p.Witnesses[3].Key = key("c.example/d", tlog.TypeCosignature, 99) },
+		"a key's name":        func(p *tlog.Policy) { p.Witnesses[3].Key.Name = "c.example/e" },
+		"a member's name":     func(p *tlog.Policy) { p.Witnesses[3].Name = "e" },
+		"the set's number":    func(p *tlog.Policy) { p.Set.Number++ },
+		"the set's hash":      func(p *tlog.Policy) { p.Set.Hash[0]++ },
+		"no set":              func(p *tlog.Policy) { p.Set = nil },
+		"a suspension":        suspend(5, "d"),
+		"its height":          suspend(6, "d"),
+		"a hidden suspension": func(p *tlog.Policy) { suspend(5, "d")(p); p.Suspended = nil },
+	} {
+		p := policy()
+		change(p)
+		if other, ok := seen[p.Fingerprint()]; ok {
+			t.Errorf("changing %s gives the same fingerprint as changing %s", name, other)
+		}
+		seen[p.Fingerprint()] = name
+	}
+
+	p := policy()
+	suspend(5, "d")(p)
+	again, err := tlog.ParsePolicy(p.Format())
+	if err != nil || again.Fingerprint() != p.Fingerprint() || len(again.Witnesses) != 3 || again.F() != 1 {
+		t.Errorf("a policy with a suspended member parses as %+v, error %v", again, err)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/scenarios/circulation"
@@ -64,8 +65,10 @@ func (d *desk) write(name, content string) string {
 
 func (d *desk) run(ctx context.Context, scenario scenarios.Scenario, out io.Writer, args ...string) error {
 	root := &cobra.Command{SilenceUsage: true, SilenceErrors: true}
-	root.AddCommand(scenario.Commands(scenarios.CLI{Connect: func(*cobra.Command) func() (*client.Client, error) {
-		return func() (*client.Client, error) { return d.World.(*scenarios.Consortium).Client, nil }
+	root.AddCommand(scenario.Commands(scenarios.CLI{Connect: func(*cobra.Command) func() (*client.Client, *trustpolicy.Keeper, error) {
+		return func() (*client.Client, *trustpolicy.Keeper, error) {
+			return d.World.(*scenarios.Consortium).Client, nil, nil
+		}
 	}})...)
 	root.SetOut(out)
 	root.SetArgs(args)

@@ -103,7 +103,8 @@ const EFFECTS = table({ 10: uint(), 13: uint() }, {
   1: id, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: hash, 7: many(id, 1), 8: uint(1), 9: hash,
   11: bstr(20, 20), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 21: flag, 22: CALL, 26: hash, 27: flag });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
-const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) }, { 7: hash }));
+const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
+  { 7: hash, 8: row(uint(), many(uint(), 1, 16)) }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
 const published = table({ 1: uint() }, { 2: bstr(1, 16384), 3: hash, 4: hash });
 // operation matches an operation that has one of these operation numbers. either matches any of several types.
@@ -146,12 +147,17 @@ function numbered(origin) {
   const m = /^([^/]+\/[^/]+\/)(0|[1-9][0-9]{0,19})$/s.exec(origin);
   return m !== null && BigInt(m[2]) <= MAX64 ? { channel: m[1], number: BigInt(m[2]) } : { channel: origin + "\n", number: 0n };
 }
-// term parses a "# quorate:" comment line of a trust policy into terms. The line gives either the policy's member set
-// or the time at which the policy expires.
+// term parses a "# quorate:" comment line of a trust policy into terms. The line gives the policy's member set, its
+// suspended members, or the time at which the policy expires.
 function term(words, terms) {
-  const m = /^# quorate: (?:member-set ([0-9]+) ([0-9a-f]{64})|expires (.*))$/.exec(words.join(" "));
-  const name = m[3] === undefined ? "set" : "expires";
+  const m = /^# quorate: (?:member-set ([0-9]+) ([0-9a-f]{64})|expires (.*)|suspended ([0-9]+)((?: [a-z0-9-]{1,32})+))$/.exec(words.join(" "));
+  const name = words[2] === "member-set" ? "set" : words[2];
   need(!(name in terms), "twice");
+  if (name === "suspended") {
+    need(decimal(m[4], MAX64) > 0n, "number");
+    terms.suspended = words.length - 4;
+    return;
+  }
   if (name === "set") {
     need(decimal(m[1], MAX64) > 0n, "number");
     terms.set = m[2];
@@ -200,9 +206,9 @@ function parsePolicy(raw, now) {
     if (quorum.k > 0) need(quorum.members.length === witnesses.length && (group === null || group === quorum), "some are no members");
     need(logs.length >= 1 && logs.length <= 32 && witnesses.length <= 16 && logs.every((l) => l.name === logs[0].name), "number");
     need(distinct([...logs, ...witnesses].map((k) => text(k.key))) && distinct(witnesses.map((k) => k.name)), "twice");
-    return { origin: logs[0].name, logs, witnesses, quorum: quorum.k };
+    return { origin: logs[0].name, logs, witnesses, quorum: quorum.k, n: witnesses.length + (terms.suspended ?? 0) };
   });
-  need(3 * p.quorum > 2 * p.witnesses.length, "policy-breaks-quorum");
+  need(3 * p.quorum > 2 * p.n, "policy-breaks-quorum");
   need(terms.expires === undefined || now < terms.expires, "policy-expired");
   return p;
 }
@@ -256,7 +262,7 @@ function trust(policy, note) {
   }
   need(times.length >= policy.quorum, "quorum-not-reached");
   times.sort((a, b) => (a > b ? -1 : a < b ? 1 : 0));
-  return times[policy.witnesses.length - policy.quorum];
+  return times[policy.n - policy.quorum];
 }
 
 function included(path, index, size, h, root) {

@@ -66,7 +66,8 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
         7: many(ID, 1), 8: uint(1), 9: HASH, 11: bstr(20, 20), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
         20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 21: FLAG, 22: CALL, 26: HASH, 27: FLAG})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
-                                           6: many(row(uint(), HASH), 0, 256)}, {7: HASH}))
+                                           6: many(row(uint(), HASH), 0, 256)},
+                                          {7: HASH, 8: row(uint(), many(uint(), 1, 16))}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
 either = lambda *rules: lambda v: any(r(v) for r in rules if v[0] in r.ops)
 def body(rule, *ops):
@@ -95,10 +96,11 @@ def numbered(origin):
     return (m[1], int(m[2])) if m and int(m[2]) < 2**64 else (origin + "\n", 0)
 note_key_id = lambda name, typed: sha256(name.encode(), b"\n", typed)[:4]
 URL = r"(?=.{1,512}$)https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?([/?][!\"$-~]*)?"
-ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) ([0-9a-f]{64})|expires (.{20}))"
+ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) ([0-9a-f]{64})|expires (.{20})|%s)"
+TERM %= "suspended ([1-9][0-9]{0,19})((?: [a-z0-9-]{1,32})+)"
 @otherwise("bad-policy")
 def parse_policy(data, now, bad="bad-policy"):
-    """Returns the log keys, the cosigner keys and the quorum size. A key is (name, note key id, public key)."""
+    """Returns the log keys, the cosigner keys, the quorum size and f. A key is (name, note key id, public key)."""
     def vkey(text, kind):
         name, id, key = text.split("+", 2)
         key = unb64(key)
@@ -109,9 +111,9 @@ def parse_policy(data, now, bad="bad-policy"):
     terms = {3: 2**63}
     for line in filter(re.compile(rb"(?i)[ \t]*#[# \t]*quorate:").match, data.split(b"\n")):
         term = re.fullmatch(TERM, " ".join(re.findall("[^ \t]+", line.decode())))
-        need(int(term[1] or 1) < 2**64 and terms.get(term.lastindex, 2**63) == 2**63, bad)  # check
-        terms[term.lastindex] = term[2] or calendar.timegm(time.strptime(term[3], ISO))
-        need(term[2] or terms[3] > 0 and time.strftime(ISO, time.gmtime(terms[3])) == term[3], bad)  # check
+        need(int(term[1] or term[4] or 1) < 2**64 and terms.get(term.lastindex, 2**63) == 2**63, bad)  # check
+        terms[term.lastindex] = term[2] or term[5] or calendar.timegm(time.strptime(term[3], ISO))
+        need(not term[3] or terms[3] > 0 and time.strftime(ISO, time.gmtime(terms[3])) == term[3], bad)  # check
     logs, witnesses, groups, chosen, keywords = [], [], [], [], "log witness group quorum all any none".split()
     quorums = {**dict.fromkeys(keywords), "none": (0, [])}
     for line in filter(re.compile(rb"[ \t]*[^ \t#]").match, data.split(b"\n")):
@@ -137,9 +139,10 @@ def parse_policy(data, now, bad="bad-policy"):
     need(q == 0 or len(members) == n and groups in ([], chosen), bad)  # check
     need(len({x[0] for x in logs}) == 1, bad)  # check
     need(len({x[0] for x in witnesses}) == n and len({x[2] for x in keys}) == len(keys), bad)  # check
+    n += len(terms.get(5, "").split())  # Suspended members are not witnesses.
     need(3 * q > 2 * n, "policy-breaks-quorum")  # check
     need(now < terms[3], "policy-expired")  # check
-    return logs, witnesses, q
+    return logs, witnesses, q, n - q
 @otherwise("bad-checkpoint")
 def parse_note(data, bad="bad-checkpoint"):
     """Returns the body, origin, size, root and signatures. A signature is (name, note key id + signature bytes)."""
@@ -181,7 +184,7 @@ def signed(keys, sig, data):
     raise Refused("bad-checkpoint")
 def proof(policy, file, rule, entry):
     """Verifies a tlog-proof. Returns its extra data and index, and the checkpoint's size, root, log number and time."""
-    (logs, witnesses, q), (extra, index, path, note), times = policy, parse_proof(file), []
+    (logs, witnesses, q, f), (extra, index, path, note), times = policy, parse_proof(file), []
     (body, origin, size, root, sigs), extra = note, decode(extra, rule, "bad-extra")
     of = lambda key: [sig[4:] for name, sig in sigs if (name, sig[:4]) == key[:2]]
     (channel, number), (ours, _) = numbered(origin), numbered(logs[0][0])
@@ -199,7 +202,7 @@ def proof(policy, file, rule, entry):
             signed([key[2]], sig[8:], b"cosignature/v1\ntime %d\n" % times[-1] + body)  # check
     need(len(times) >= q, "quorum-not-reached")  # check
     need(included(index, size, sha256(b"\0", entry(extra)), path, root), "not-included")  # check
-    return extra, index, size, root, number, sorted(times, reverse=True)[len(witnesses) - q]
+    return extra, index, size, root, number, sorted(times, reverse=True)[f]
 def last_epoch(entry, index, size, number):
     need(index == size - 1, "epoch-not-last")  # check
     epoch = decode(entry, EPOCH, "not-an-epoch")[2]

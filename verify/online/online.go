@@ -233,7 +233,7 @@ func (c *Client) ask(ctx context.Context, der []byte) (*response, error) {
 	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) (*response, error) { return c.queryNode(ctx, node, q) }) {
 		if a.Err != nil {
 			code, _ := reason.CodeOf(a.Err)
-			unknown, failure = unknown || code == reason.UnknownCertificate, cmp.Or(failure, fmt.Errorf("%s: %w", c.cfg.Nodes[a.Node], a.Err))
+			unknown, failure = unknown || code == reason.UnknownCertificate, cmp.Or(failure, fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err))
 		} else if r := a.Value; !r.revoked && !r.evidence.Held && c.nodes.Behind(r.asOf, c.cfg.Now()) {
 			behind = append(behind, r)
 		} else if settled := reports.add(r); settled != nil {

@@ -1,7 +1,6 @@
 package auditor
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -18,7 +17,9 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/audit"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -105,24 +106,29 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 	if a.cfg.MaxAge <= 0 || a.cfg.MaxLag <= 0 || a.interval <= 0 {
 		return input.Usage(errors.New("--max-age, --max-lag and --interval must be greater than zero"))
 	}
-	p, err := input.ReadPolicy(a.Policy)
+	a.cfg.Now, a.cfg.Random, a.cfg.Log = time.Now, rand.Reader, slog.New(slog.NewTextHandler(warn, nil))
+	keeper, err := trustpolicy.Open(trustpolicy.Config{File: a.Policy, Copy: filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
+		Client: client.Config{Nodes: a.Nodes}, CountSuspended: true,
+		Log: slog.New(slog.NewTextHandler(warn, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	if err != nil {
 		return err
 	}
+	p := keeper.Policy()
 	if a.cfg.Samples == 0 {
 		a.cfg.Samples = -1
 	}
 	a.cfg.FS, a.cfg.Policy, a.cfg.Channel, a.cfg.Nodes = vfs.Default, p, cli.ChannelOf(p.Origin), a.Nodes
-	a.cfg.Now, a.cfg.Random, a.cfg.Log = time.Now, rand.Reader, slog.New(slog.NewTextHandler(warn, nil))
 	auditor, err := audit.Open(a.cfg)
 	if err != nil {
 		return usageUnlessCoded(err)
 	}
 	if a.once {
-		err = auditor.Round(ctx)
+		if err = auditor.Round(ctx); err == nil {
+			_ = keeper.RenewDaily(ctx) // for the next run; an alarm announces the expiry
+		}
 	} else {
 		err = auditor.Run(ctx, a.interval, func() error {
-			a.reloadPolicy(auditor)
+			a.renewPolicy(ctx, keeper, auditor)
 			return a.writeReport(auditor)
 		})
 	}
@@ -144,14 +150,11 @@ func usageUnlessCoded(err error) error {
 	return input.Usage(err)
 }
 
-// reloadPolicy reads the trust policy again, because it may have been updated. If the file is invalid, for example
-// while it is being written, the auditor keeps the old policy and raises an alarm when that expires.
-func (a *auditRun) reloadPolicy(auditor *audit.Auditor) {
-	p, err := input.ReadPolicy(a.Policy)
-	if err != nil || bytes.Equal(p.Format(), a.cfg.Policy.Format()) {
-		return
-	}
-	if auditor.Renew(p) == nil {
+// renewPolicy gives the auditor the renewed trust policy. It runs after a round, so that the auditor has compared the
+// nodes under the old one. If the renewal keeps failing, the auditor raises an alarm before the policy expires.
+func (a *auditRun) renewPolicy(ctx context.Context, keeper *trustpolicy.Keeper, auditor *audit.Auditor) {
+	_ = keeper.Renew(ctx)
+	if p := keeper.Policy(); p != a.cfg.Policy && auditor.Renew(p) == nil {
 		a.cfg.Policy = p
 	}
 }

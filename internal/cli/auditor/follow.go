@@ -62,7 +62,11 @@ with 3. If no node answers, it exits with 4.`,
 			if s.state != "" && cmd.Flags().Changed("from") {
 				return input.Usage(errors.New("--from cannot be combined with --state"))
 			}
-			c, err := r.Client()
+			renewed := ""
+			if s.state != "" {
+				renewed = s.state + ".policy"
+			}
+			c, _, err := r.RenewingClient(renewed, nil)
 			if err != nil {
 				return err
 			}

@@ -28,7 +28,12 @@ func online(cmd *cobra.Command, run func(s *session, args []string) error) *cobr
 	remote.Flags(cmd)
 	cmd.Flags().BoolVar(&s.asJSON, "json", false, "print JSON, one object on each line")
 	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
-		if s.client, err = remote.Client(); err != nil {
+		if follows, _ := cmd.Flags().GetBool("follow"); follows {
+			s.client, _, err = remote.RenewingClient("", nil)
+		} else {
+			s.client, err = remote.Client()
+		}
+		if err != nil {
 			return err
 		}
 		s.out = cmd.OutOrStdout()

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -85,7 +86,7 @@ func fetchInventory(ctx context.Context, nodes []string, path string) (*console.
 		if code, _ := reason.CodeOf(a.Err); code == reason.BadFilter {
 			return nil, input.Usage(a.Err)
 		}
-		errs = append(errs, fmt.Errorf("%s: %w", nodes[a.Node], a.Err))
+		errs = append(errs, fmt.Errorf("%s: %w", client.RedactURL(nodes[a.Node]), a.Err))
 	}
 	return nil, errors.Join(errs...)
 }

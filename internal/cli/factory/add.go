@@ -111,7 +111,7 @@ and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --
 				return err
 			}
 			return withBatch(args[0], func(f *batch.File) error {
-				cli.PrintLine(textOut(cmd), "batch %s  of %s  signed by line key %x", f.ID(), f.Organisation(), f.LineKey())
+				cli.PrintLine(textOut(cmd), "batch %s  of %s (unverified)  signed by line key %x", f.ID(), f.Organisation(), f.LineKey())
 				r, err := newReport(cmd, reportPath, "valid", f.Len())
 				if err != nil {
 					return err

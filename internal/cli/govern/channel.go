@@ -14,10 +14,10 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/rely"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
@@ -83,7 +83,7 @@ func (m *mainChannel) read() (*server.Channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := rely.CurrentMembership(m.Cmd, c, time.Hour)
+	now, err := c.Membership(m.Cmd.Context(), time.Hour, trustpolicy.CommandWait)
 	if err != nil {
 		return nil, err
 	}
@@ -167,9 +167,8 @@ func printDraft(w io.Writer, d *ledger.ChannelDraft, file string) (object, error
 	cli.PrintLine(w, "id           %x", d.ID())
 	if d.Main != (ledger.Hash{}) {
 		cli.PrintLine(w, "created by   channel %x", d.Main)
-	} else {
-		cli.PrintLine(w, "fingerprint  %x", ledger.Sum(ledger.Encode(set)))
 	}
+	cli.PrintLine(w, "fingerprint  %x", set.Fingerprint())
 	for _, m := range set.Members {
 		cli.PrintLine(w, "member       %d %s", m.Number, m.Name)
 		printKeys(w, width, memberKeys(m))
@@ -206,7 +205,7 @@ func printDraft(w io.Writer, d *ledger.ChannelDraft, file string) (object, error
 		all = append(all, keys...)
 	}
 	return object{"file": file, "name": set.Channel, "channel": fmt.Sprintf("%x", d.ID()), "members": bootstrap.MemberNames(set),
-		"quorum": set.Quorum, "keys": all, "summary": summary.String()}, nil
+		"fingerprint": fmt.Sprintf("%x", set.Fingerprint()), "quorum": set.Quorum, "keys": all, "summary": summary.String()}, nil
 }
 
 // readDraft reads a draft and checks that its members have the same numbers, names and keys on the main channel. It also

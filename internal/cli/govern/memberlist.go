@@ -1,10 +1,9 @@
 package govern
 
 import (
-	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,8 +11,6 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 func newMemberList() *cobra.Command {
@@ -23,8 +20,8 @@ func newMemberList() *cobra.Command {
 		Short: "List the current members, their keys and the quorum",
 		Long: `List the current members with their status and the first eight digits of each key id. --json prints the full key ids.
 
-The members, their keys and the quorum are verified as of the time shown, starting from the trust policy. The node
-reports, unverified, whether a member is active or suspended. The status does not say whether its node is online.`,
+The list is verified as of the time shown, starting from the trust policy. A member is active or suspended; the status
+does not say whether its node is online. The fingerprint is that of a trust policy that is issued now.`,
 		Example: "  quorate member list --node http://127.0.0.1:8440 --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
 	}
@@ -37,14 +34,11 @@ reports, unverified, whether a member is active or suspended. The status does no
 		if err != nil {
 			return nil, err
 		}
-		suspended, err := suspendedMembers(cmd.Context(), c)
-		if err != nil {
-			return nil, err
-		}
 		shown := describeMemberSet(set)
 		shown.AsOf = epoch.AsOf.UTC()
+		shown.Fingerprint = fmt.Sprintf("%x", set.PolicyUntil(0, 0).Without(set.Suspension(epoch.Suspended)).Fingerprint())
 		for i, m := range shown.Members {
-			if shown.Members[i].Status = "active"; suspended[m.Number] {
+			if shown.Members[i].Status = "active"; epoch.Suspended != nil && slices.Contains(epoch.Suspended.Members, m.Number) {
 				shown.Members[i].Status = "suspended"
 			}
 		}
@@ -54,26 +48,10 @@ reports, unverified, whether a member is active or suspended. The status does no
 	return cmd
 }
 
-// suspendedMembers returns the numbers of the members that a node reports as suspended. The result is unverified.
-func suspendedMembers(ctx context.Context, c *client.Client) (map[uint64]bool, error) {
-	suspended := map[uint64]bool{}
-	for rec, err := range c.Records(ctx, ledger.RecordStanding, nil, nil) {
-		if err != nil {
-			return nil, err
-		}
-		var status ledger.MemberStanding
-		if err := ledger.Decode(rec.Value, &status); err != nil || len(rec.Key) != 8 {
-			return nil, reason.New(reason.AnswerNotTrusted, "the node returned a malformed member status for key %x", rec.Key)
-		}
-		suspended[binary.BigEndian.Uint64(rec.Key)] = status.Suspended
-	}
-	return suspended, nil
-}
-
 // A shownMemberSet is a member set in the output of a command.
 type shownMemberSet struct {
 	Number      uint64        `json:"member_set"`
-	Fingerprint string        `json:"fingerprint"` // SHA-256 of the member set, in hex
+	Fingerprint string        `json:"fingerprint"` // of the set's trust policy, in hex
 	Quorum      uint64        `json:"quorum"`
 	Members     []shownMember `json:"members"`
 	AsOf        time.Time     `json:"as_of,omitzero"` // zero for a set that is not yet in effect
@@ -82,12 +60,12 @@ type shownMemberSet struct {
 type shownMember struct {
 	Number uint64     `json:"number"`
 	Name   string     `json:"name"`
-	Status string     `json:"status,omitempty"` // "active" or "suspended"; unverified
+	Status string     `json:"status,omitempty"` // "active" or "suspended"
 	Keys   []shownKey `json:"keys"`
 }
 
 func describeMemberSet(set *ledger.MemberSet) *shownMemberSet {
-	shown := &shownMemberSet{Number: set.Number, Fingerprint: fmt.Sprintf("%x", ledger.Sum(ledger.Encode(set))), Quorum: set.Quorum}
+	shown := &shownMemberSet{Number: set.Number, Fingerprint: fmt.Sprintf("%x", set.Fingerprint()), Quorum: set.Quorum}
 	for _, m := range set.Members {
 		shown.Members = append(shown.Members, shownMember{Number: m.Number, Name: m.Name, Keys: memberKeys(m)})
 	}
@@ -117,6 +95,6 @@ func (s *shownMemberSet) printTable(w io.Writer) error {
 	}
 	fmt.Fprintln(w)
 	s.printSummary(w)
-	_, err := fmt.Fprintf(w, "Verified as of %s, except for the status.\n", s.AsOf.Format(time.RFC3339))
+	_, err := fmt.Fprintf(w, "Verified as of %s.\n", s.AsOf.Format(time.RFC3339))
 	return err
 }

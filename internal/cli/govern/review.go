@@ -146,7 +146,7 @@ func describeOperation(o wire.Operation, name nameFunc) string {
 		for _, m := range x.Members {
 			names = append(names, m.Name)
 		}
-		return fmt.Sprintf("member set %d, fingerprint %s: %d of %s", x.Number, x.Hash, x.Quorum, strings.Join(names, ", "))
+		return fmt.Sprintf("member set %d, SHA-256 %s: %d of %s", x.Number, x.Hash, x.Quorum, strings.Join(names, ", "))
 	case o.OrganisationChange != nil:
 		return describeOrgChange(o.OrganisationChange, name)
 	case o.NamespaceChange != nil:

@@ -27,7 +27,7 @@ func newBootstrap() *cobra.Command {
 member with quorate node --config DIR/members/NAME/node.json. The nodes listen on 127.0.0.1, from port 8440, unless the
 genesis file has addresses.
 
-The command prints the channel id and the fingerprint of the member set, which clients need for quorate policy fetch.
+The command prints the channel id and the fingerprint of the trust policy, which clients need for quorate policy verify.
 
 In production, the members bootstrap together, so that no private key leaves its machine
 (docs/guides/member/README.md):
@@ -100,7 +100,7 @@ func bootstrapTrial(dir, genesis string, members int) (*newConsortium, error) {
 // newConsortium is the result of bootstrapping. The hashes are in hex.
 type newConsortium struct {
 	Channel     string   `json:"channel"`     // channel id
-	Fingerprint string   `json:"fingerprint"` // SHA-256 of the member set
+	Fingerprint string   `json:"fingerprint"` // of the trust policy
 	Block       string   `json:"block"`       // SHA-256 of the genesis block
 	Configs     []string `json:"configs"`     // paths of the node configurations
 }
@@ -121,7 +121,7 @@ func (c *newConsortium) print(w io.Writer, asJSON bool) error {
 func writeMemberDirs(dir string, channel *server.Channel, addresses map[string]bootstrap.Addresses, adjust func(*server.Config)) (*newConsortium, error) {
 	result := &newConsortium{
 		Channel:     fmt.Sprintf("%x", channel.ID),
-		Fingerprint: fmt.Sprintf("%x", ledger.Sum(ledger.Encode(channel.Set))),
+		Fingerprint: fmt.Sprintf("%x", channel.Set.Fingerprint()),
 		Block:       fmt.Sprintf("%x", ledger.Sum(channel.GenesisBlock)),
 		Configs:     []string{},
 	}

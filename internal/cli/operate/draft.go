@@ -91,7 +91,7 @@ func printDraft(w io.Writer, d *ledger.ChannelDraft, file string, asJSON bool) e
 	return cli.PrintJSON(w, map[string]any{
 		"file":        file,
 		"channel":     fmt.Sprintf("%x", d.ID()),
-		"fingerprint": fmt.Sprintf("%x", ledger.Sum(ledger.Encode(d.Members()))),
+		"fingerprint": fmt.Sprintf("%x", d.Members().Fingerprint()),
 		"members":     bootstrap.MemberNames(d.Members()),
 		"quorum":      d.Members().Quorum,
 		"summary":     summary.String(),
@@ -281,7 +281,7 @@ func writeGenesis(dir string, genesis, policy []byte) error {
 	if _, err := os.Lstat(file); err == nil {
 		old, err1 := input.ReadPolicy(file)
 		own, err2 := tlog.ParsePolicy(policy)
-		if err1 != nil || err2 != nil || old.Set == nil || *old.Set != *own.Set {
+		if err1 != nil || err2 != nil || old.Fingerprint() != own.Fingerprint() {
 			return input.Usage(fmt.Errorf("%s exists and belongs to another consortium", file))
 		}
 	} else if err := input.WriteNamed(file, policy); err != nil {

@@ -74,7 +74,7 @@ func (f *DirectoryCheck) genesis() (*expectedFiles, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &expectedFiles{members, b.Header.Time.Time().Add(bootstrap.PolicyLife).Unix(), genesisKeys(b, members)}, nil
+	return &expectedFiles{members, b.Header.Time.Time().Add(ledger.PolicyLife).Unix(), genesisKeys(b, members)}, nil
 }
 
 // genesisKeys returns the public keys that the genesis block registers, by the paths at which bootstrapping stores
@@ -138,7 +138,7 @@ func (f *DirectoryCheck) policy(founded *ledger.MemberSet, expires int64) {
 		f.differs(bootstrap.PolicyName, "has the initial member set, but gives it the number %d", p.Set.Number)
 	case p.Set != nil && p.Set.Number > founded.Number:
 		f.note(bootstrap.PolicyName, fmt.Sprintf("is for member set %d, which was not checked", p.Set.Number))
-	case !bytes.Equal(raw, founded.PolicyUntil(log, p.Expires).Format()):
+	case !bytes.Equal(raw, founded.PolicyUntil(log, p.Expires).Without(p.Suspended).Format()):
 		f.differs(bootstrap.PolicyName, "is not the policy of the member set")
 	case p.Expires != expires:
 		f.note(bootstrap.PolicyName, "expires at another time than the initial policy, so it was renewed or edited")

@@ -90,7 +90,10 @@ func (d *responderIssuer) run(ctx context.Context, file string) error {
 			return input.Usage(err)
 		}
 	}
-	c, err := d.read(file)
+	if err := d.read(file); err != nil {
+		return err
+	}
+	c, _, err := d.RenewingClient("", nil)
 	if err != nil {
 		return err
 	}
@@ -114,28 +117,27 @@ func (d *responderIssuer) run(ctx context.Context, file string) error {
 		case <-ctx.Done():
 			return nil
 		}
-		c, err = d.read(file)
+		err = d.read(file)
 	}
 }
 
-// read reads the CA's certificate and the trust policy. It runs before each round, because the files may have been
-// renewed.
-func (d *responderIssuer) read(file string) (*client.Client, error) {
+// read reads the CA's certificate. It runs before each round, because the file may have been renewed.
+func (d *responderIssuer) read(file string) error {
 	der, err := input.ReadCertificate(file)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if d.issuer, err = ca.ParseIssuer(der); err != nil {
-		return nil, input.Usage(fmt.Errorf("%s: %w", file, err))
+		return input.Usage(fmt.Errorf("%s: %w", file, err))
 	}
 	if d.signer == nil {
-		return d.Client()
+		return nil
 	}
 	spki, err := ca.SPKI(d.signer.Public())
 	if err != nil || string(spki) != string(d.issuer.RawSubjectPublicKeyInfo) {
-		return nil, input.Usage(fmt.Errorf("%s is not the key of %s", keystore.Redact(d.key), file))
+		return input.Usage(fmt.Errorf("%s is not the key of %s", keystore.Redact(d.key), file))
 	}
-	return d.Client()
+	return nil
 }
 
 // exportKeys writes the public responder key of each member to a file.

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
@@ -84,7 +85,11 @@ func (c *crlCommand) run(ctx context.Context, out io.Writer, file string) error 
 	if err != nil {
 		return input.Usage(err)
 	}
-	nodes, err := c.Client()
+	renewed := ""
+	if c.state != "" {
+		renewed = filepath.Join(c.state, trustpolicy.CopyName)
+	}
+	nodes, _, err := c.RenewingClient(renewed, nil)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 func newPolicyResponders() *cobra.Command {
@@ -44,7 +46,7 @@ the member keeps that key. GnuTLS needs the current certificate.`,
 			if err != nil {
 				return err
 			}
-			now, err := CurrentMembership(cmd, c, maxAge)
+			now, err := c.Membership(cmd.Context(), maxAge, trustpolicy.CommandWait)
 			if err != nil {
 				return err
 			}
@@ -53,11 +55,11 @@ the member keeps that key. GnuTLS needs the current certificate.`,
 			for _, node := range r.Nodes {
 				cert, err := responderOf(cmd.Context(), node)
 				if err != nil {
-					return fmt.Errorf("%s: %w", node, err)
+					return fmt.Errorf("%s: %w", client.RedactURL(node), err)
 				}
 				member := respondsFor(now.Set, cert)
 				if member == "" {
-					return fmt.Errorf("%s returned a certificate that is not signed by any member's responder key", node)
+					return fmt.Errorf("%s returned a certificate that is not signed by any member's responder key", client.RedactURL(node))
 				}
 				file.Write(ca.EncodeCertificate(cert.Raw))
 				responders = append(responders, shownResponder{member, fmt.Sprintf("%x", sha256.Sum256(cert.Raw)), cert.NotAfter.UTC()})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/scenarios/catalog"
@@ -19,10 +20,10 @@ import (
 
 // Group returns the scenario command.
 func Group() cli.Group {
-	builder := scenarios.CLI{Connect: func(cmd *cobra.Command) func() (*client.Client, error) {
+	builder := scenarios.CLI{Connect: func(cmd *cobra.Command) func() (*client.Client, *trustpolicy.Keeper, error) {
 		var remote cli.Remote
 		remote.Flags(cmd)
-		return remote.Client
+		return func() (*client.Client, *trustpolicy.Keeper, error) { return remote.RenewingClient("", nil) }
 	}}
 	root := parent("scenario", "Use the ready-made applications", "  quorate scenario equipment contract > equipment.star")
 	for _, s := range catalog.All() {

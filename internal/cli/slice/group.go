@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/slicing"
 )
 
@@ -100,6 +102,7 @@ type following struct {
 	plmns  []string
 	maxAge time.Duration
 	log    *slog.Logger
+	policy *trustpolicy.Keeper // set by open
 }
 
 const (
@@ -139,7 +142,7 @@ func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error)
 	remote.Cmd, remote.MaxAge = new(cobra.Command), min(lag, f.maxAge/2)
 	remote.Cmd.SetContext(ctx)
 	var err error
-	if cfg.Client, err = remote.Client(); err != nil {
+	if cfg.Client, f.policy, err = remote.RenewingClient(filepath.Join(string(f.store), trustpolicy.CopyName), f.log); err != nil {
 		return nil, err
 	}
 	follower, err := slicing.OpenFollower(cfg)

@@ -1,0 +1,199 @@
+package client
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// A Membership is the verified state of a channel's members.
+type Membership struct {
+	Set   *ledger.MemberSet
+	Epoch *verify.Epoch       // names Set, and its suspended members
+	Chain *ledger.ProvenChain // leads from the client's trust policy to Set
+}
+
+// Policy returns the trust policy for the current members and log. It does not count the cosignatures of suspended
+// members. expires is in seconds since 1970.
+func (m *Membership) Policy(expires int64) *tlog.Policy {
+	return m.Set.PolicyUntil(m.Epoch.Tree().Log(), expires).Without(m.Set.Suspension(m.Epoch.Suspended))
+}
+
+// Membership returns the evidence for renewing a trust policy. It succeeds only if a quorum of the current members, not
+// counting suspended ones, attested to the state within maxAge. Otherwise the error usually has the code reason.Stale
+// or reason.QuorumNotReached.
+//
+// Membership asks all nodes, so that one node cannot hide a change, not even with the keys of former members. After the
+// first valid answer, it gives the others the time wait.
+func (c *Client) Membership(ctx context.Context, maxAge, wait time.Duration) (*Membership, error) {
+	nodes, err := c.PerNode()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	receipts, errs := make([][]byte, len(nodes)), make([]error, len(nodes))
+	var wg sync.WaitGroup
+	var first sync.Once
+	for i, one := range nodes {
+		wg.Go(func() {
+			if receipts[i], errs[i] = one.currentEpoch(ctx, maxAge); errs[i] == nil {
+				first.Do(func() { time.AfterFunc(wait, cancel) })
+			}
+		})
+	}
+	wg.Wait()
+	// The answers are verified again, because a later one may have proved a newer member set.
+	trust := c.Trust()
+	var newest *Membership
+	for i, receipt := range receipts {
+		if receipt == nil {
+			continue
+		}
+		var m *Membership
+		if m, errs[i] = membershipAt(trust, receipt, c.cfg.Now(), maxAge); errs[i] == nil && (newest == nil || m.after(newest)) {
+			newest = m
+		}
+	}
+	if newest != nil {
+		return newest, nil
+	}
+	for _, err := range errs {
+		if !errors.Is(err, ErrNoNode) { // A node's answer explains more than another node's silence.
+			return nil, err
+		}
+	}
+	return nil, errs[0]
+}
+
+// A checkpoint lacks the new quorum for a moment after a change of members or a suspension.
+const (
+	settleAttempts = 5
+	settlePause    = 300 * time.Millisecond
+)
+
+// currentEpoch follows the member sets and fetches the receipt of the newest epoch. It returns the receipt even if that
+// does not show the members to be current.
+func (c *Client) currentEpoch(ctx context.Context, maxAge time.Duration) (receipt []byte, err error) {
+	if err := c.FollowMembers(ctx); err != nil {
+		return nil, err
+	}
+	for attempt := 1; ; attempt++ {
+		if receipt, err = c.get(ctx, c.v1("/epoch")); err != nil {
+			return nil, err
+		}
+		_, err = membershipAt(c.Trust(), receipt, c.cfg.Now(), maxAge)
+		if code, _ := reason.CodeOf(err); code != reason.QuorumNotReached && code != reason.NoLogSignature || attempt == settleAttempts {
+			return receipt, err
+		}
+		if _, invalid := verify.LastEpoch(c, receipt); invalid != nil { // The earlier quorum has not cosigned it either.
+			return receipt, err
+		}
+		select {
+		case <-time.After(settlePause):
+		case <-ctx.Done():
+			return receipt, err
+		}
+	}
+}
+
+// after reports whether m describes a later state of the channel than o.
+func (m *Membership) after(o *Membership) bool {
+	if m.Epoch.Size != o.Epoch.Size {
+		return m.Epoch.Size > o.Epoch.Size
+	}
+	return m.Epoch.Tree().Log() > o.Epoch.Tree().Log()
+}
+
+// membershipAt verifies that the receipt of an epoch shows the newest member set of trust to be current.
+func membershipAt(trust *verify.Trust, receipt []byte, now time.Time, maxAge time.Duration) (*Membership, error) {
+	set := trust.Members()
+	if set == nil {
+		return nil, errPolicyReplaced
+	}
+	// The plain policy accepts neither the previous member set nor a chain that the receipt brings along.
+	epoch, err := verify.LastEpoch(trust.Policy(), receipt)
+	if err != nil {
+		return nil, err
+	}
+	if epoch.MemberSet != trust.Policy().Set.Hash {
+		return nil, untrusted("the epoch at entry %d does not name member set %d", epoch.Leaf, set.Number)
+	}
+	if s := trust.File().Suspended; s != nil && epoch.Height < s.Height {
+		return nil, reason.New(reason.Stale, "height %d is before the suspension at height %d", epoch.Height, s.Height)
+	}
+	m := &Membership{Set: set, Epoch: epoch, Chain: trust.Chain()}
+	if m.Epoch, err = verify.LastEpoch(m.Policy(0), receipt); err != nil {
+		return nil, fmt.Errorf("without the suspended members: %w", err)
+	}
+	return m, m.Epoch.Fresh(now, maxAge)
+}
+
+// errPolicyReplaced reports that SetPolicy ran while a request was verifying member sets.
+var errPolicyReplaced = errors.New("the trust policy was replaced during the request; try again")
+
+// SetPolicy replaces the trust policy with another one for the same channel. The change also applies to the followers
+// and the clients that were derived from c for that channel. The client forgets the member sets that it has followed.
+// SetPolicy fails if p has expired.
+func (c *Client) SetPolicy(p *tlog.Policy) error {
+	trust, err := verify.NewTrust(p, c.cfg.Now())
+	if err != nil {
+		return err
+	}
+	if old := c.Trust(); old != nil && !old.File().Covers(p.Origin) {
+		return reason.New(reason.WrongOrigin, "the new trust policy is for %s, but the one in use is for %s", p.Origin, old.File().Origin)
+	}
+	c.known.Store(trust)
+	c.handover.Store(nil)
+	return nil
+}
+
+// PolicyWithFingerprint builds the trust policy that has the given fingerprint from the member sets that the nodes
+// report. The client needs no policy of its own. The result has no expiry; renew it with [Client.Membership] before
+// storing it.
+//
+// A fingerprint that covers suspended members is found only while they are suspended. If there is no match, the error
+// has the code reason.MemberSetUnknown.
+func (c *Client) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.Hash) (*tlog.Policy, error) {
+	return withFailover(c, func() (*tlog.Policy, error) {
+		links, err := c.memberLinks(ctx, nil)
+		if err != nil {
+			return nil, err
+		}
+		var set *ledger.MemberSet
+		for _, l := range links {
+			if set, err = ledger.ParseMemberSet(l.Document); err != nil {
+				return nil, untrusted("member set: %v", err)
+			}
+			if set.Fingerprint() == fingerprint {
+				return set.PolicyUntil(0, 0), nil
+			}
+		}
+		var suspended *ledger.SuspendedMembers
+		for rec, err := range c.Records(ctx, ledger.RecordStanding, nil, nil) {
+			if err != nil {
+				return nil, err
+			}
+			var standing ledger.MemberStanding
+			if err := ledger.Decode(rec.Value, &standing); err != nil || len(rec.Key) != 8 {
+				return nil, untrusted("malformed status of member %x", rec.Key)
+			}
+			if number := binary.BigEndian.Uint64(rec.Key); set.ByNumber(number) != nil {
+				suspended = suspended.Add(number, &standing)
+			}
+		}
+		if p := set.PolicyUntil(0, 0).Without(set.Suspension(suspended)); p.Fingerprint() == fingerprint {
+			return p, nil
+		}
+		return nil, reason.New(reason.MemberSetUnknown, "the nodes report no members of channel %s with the fingerprint %x; ask for the current one",
+			c.cfg.Channel, fingerprint)
+	})
+}
