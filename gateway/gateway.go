@@ -65,7 +65,6 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 		}
 	}
 	g.metrics = newMetrics(d.Metrics, g.view)
-	daemon.ReportFollowing(d.Metrics, g.view.Err)
 	d.Start()
 	return g, nil
 }
@@ -120,14 +119,13 @@ func (g *Gateway) openView() error {
 	return nil
 }
 
-// listen opens the forward-auth listener. Its only client is the proxy next to it, so a limit for each client would
-// let one device's flood lock all others out.
+// listen opens the forward-auth listener.
 func (g *Gateway) listen() (err error) {
 	if g.cfg.ForwardAuth == nil {
 		return nil
 	}
 	g.ForwardAuthAddr, err = g.Listen(daemon.Listener{Name: "forward_auth", Address: g.cfg.ForwardAuth.Listen, TLS: g.TLSConfig(),
-		Limits: daemon.Limits{ClientConnections: daemon.Unlimited, ClientRequests: daemon.Unlimited, ClientRate: daemon.Unlimited},
+		Limits: daemon.ForOneClient(),
 		// The handler reads no body and writes none, and the proxy should be the one that closes an idle connection.
 		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout, s.IdleTimeout = 0, 0, 5*time.Minute },
 	}, http.HandlerFunc(g.forwardAuth))

@@ -146,7 +146,7 @@ func TestForwardAuthAndHook(t *testing.T) {
 		t.Errorf("the hook received more than one notice:\n%s", notices)
 	}
 	eventually(t, "it reports that it cannot follow the log", func() bool {
-		return strings.Contains(g.monitor("/metrics"), "quorate_view_following 0") && strings.Contains(g.file("log"), "cannot follow the log")
+		return strings.Contains(g.monitor("/metrics"), "quorate_log_following 0") && strings.Contains(g.file("log"), "cannot follow the log")
 	})
 	wantIn(t, g.monitor("/readyz/view"), "200 ")
 

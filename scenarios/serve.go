@@ -5,80 +5,90 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 )
 
-// An Endpoint holds the flags of an adapter that serves HTTP.
+// An Endpoint holds the flags and the settings of an adapter that serves HTTP.
 type Endpoint struct {
+	daemon.Settings
+
 	// DeviceTLS makes TLS and a client certificate mandatory. The handshake proves only that the client has the key, so
 	// the handler must check DeviceCertificate against the ledger.
-	DeviceTLS bool
+	DeviceTLS bool `json:"-"`
 
-	Listen, Certificate, Key string
+	Listen string `json:"-"`
 }
 
-// Flags adds --listen, --tls-cert and --tls-key to a command.
+// Check implements daemon.File. The file has only the settings that all daemons share.
+func (e *Endpoint) Check() error { return nil }
+
+// Flags adds --listen, --tls-cert, --tls-key and --config to a command, which fills e in before it runs.
 func (e *Endpoint) Flags(cmd *cobra.Command, listen string) {
+	var files daemon.TLSFiles
 	cmd.Flags().StringVar(&e.Listen, "listen", listen, "the address to listen on")
-	cmd.Flags().StringVar(&e.Certificate, "tls-cert", "", "the server's certificate chain, in PEM")
-	cmd.Flags().StringVar(&e.Key, "tls-key", "", "the server's private key, in PEM")
+	cmd.Flags().StringVar(&files.Certificate, "tls-cert", "", "the server's certificate chain, in PEM")
+	cmd.Flags().StringVar(&files.Key, "tls-key", "", "the server's private key, in PEM")
+	config := cmd.Flags().String("config", "", "a file with the settings of every daemon, such as limits; see docs/reference/configuration.md")
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		if *config != "" {
+			if files != (daemon.TLSFiles{}) {
+				return input.Usage(errors.New("with --config, name the certificate and the key in its setting tls"))
+			}
+			return daemon.ReadConfig(*config, e)
+		}
+		if files != (daemon.TLSFiles{}) {
+			e.TLS = &files
+		}
+		return nil
+	}
 }
 
 // Serve prints the URL at which it listens, and serves until the command is interrupted.
 func (s *Session) Serve(e Endpoint, h http.Handler) error {
-	config, scheme := (*tls.Config)(nil), "http"
-	if e.DeviceTLS || e.Certificate != "" || e.Key != "" {
-		pair, err := tls.LoadX509KeyPair(e.Certificate, e.Key)
-		if err != nil {
-			return input.Usage(fmt.Errorf("reading --tls-cert and --tls-key: %w", err))
-		}
-		config, scheme = &tls.Config{Certificates: []tls.Certificate{pair}}, "https"
-		if e.DeviceTLS {
-			config.ClientAuth = tls.RequireAnyClientCert
-		}
+	if e.TLS == nil && e.DeviceTLS || e.TLS != nil && (e.TLS.Certificate == "" || e.TLS.Key == "") {
+		return input.Usage(errors.New("the server needs --tls-cert and --tls-key"))
 	}
-	listener, err := net.Listen("tcp", e.Listen)
+	d, err := daemon.New(e.Settings, daemon.Options{Log: s.Log(e)})
 	if err != nil {
 		return err
 	}
-	defer listener.Close()
-	url := scheme + "://" + listener.Addr().String()
-	if err := s.Print(map[string]string{"url": url}, "Listening on %s", url); err != nil {
-		return err
+	config := d.TLSConfig()
+	if e.DeviceTLS {
+		config.ClientAuth = tls.RequireAnyClientCert
 	}
-	return serve(s.Cmd.Context(), listener, config, h)
+	url, err := serve(d, e.Listen, config, h)
+	if err == nil {
+		err = s.Print(map[string]string{"url": url}, "Listening on %s", url)
+	}
+	if err != nil {
+		return errors.Join(err, d.Stop())
+	}
+	return d.Wait(s.Cmd.Context())
 }
 
-// Log returns a logger that writes to the command's standard error.
-func (s *Session) Log() *slog.Logger { return slog.New(slog.NewTextHandler(s.Cmd.ErrOrStderr(), nil)) }
+// Log returns a logger that writes to the command's standard error, with the endpoint's level and format.
+func (s *Session) Log(e Endpoint) *slog.Logger { return e.Logger(s.Cmd.ErrOrStderr()) }
 
-// serve answers requests until ctx ends, and then gives those in progress some time to finish.
-func serve(ctx context.Context, listener net.Listener, config *tls.Config, h http.Handler) error {
+// serve starts a daemon with one listener, and returns its URL.
+func serve(d *daemon.Daemon, address string, config *tls.Config, h http.Handler) (url string, err error) {
+	at, err := d.Listen(daemon.Listener{Name: "listen", Address: address, TLS: config, Probes: true,
+		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout = time.Minute, time.Hour }}, h) // for large downloads
+	if err != nil {
+		return "", err
+	}
+	d.Start()
 	if config != nil {
-		listener = tls.NewListener(listener, config)
+		return "https://" + at.String(), nil
 	}
-	server := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: time.Minute, WriteTimeout: time.Hour,
-		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10}
-	defer server.Close()
-	failed := make(chan error, 1)
-	go func() { failed <- server.Serve(listener) }()
-	select {
-	case err := <-failed:
-		return err
-	case <-ctx.Done():
-	}
-	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-	defer cancel()
-	return server.Shutdown(grace)
+	return "http://" + at.String(), nil
 }
 
 // DeviceCertificate returns the DER certificate whose key the client has proved, or nil.
@@ -100,14 +110,13 @@ type Server struct {
 
 // Serve starts a server that presents the certificate of host. The caller must close it.
 func (s *Stage) Serve(host *Device, h http.Handler) *Server {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	d, err := daemon.New(daemon.Settings{}, daemon.Options{})
 	s.Check(err)
-	ctx, cancel := context.WithCancel(s.Ctx)
-	done := make(chan error, 1)
-	go func() {
-		done <- serve(ctx, listener, &tls.Config{Certificates: host.keyPair(), ClientAuth: tls.RequestClientCert}, h)
-	}()
-	return &Server{URL: "https://" + listener.Addr().String(), Close: func() { cancel(); <-done }, stage: s, certificate: host.Certificate}
+	url, err := serve(d, "127.0.0.1:0", &tls.Config{Certificates: host.keyPair(), ClientAuth: tls.RequestClientCert}, h)
+	s.Check(err)
+	stop := func() { _ = d.Stop() } // It has nothing to close that could fail.
+	context.AfterFunc(s.Ctx, stop)
+	return &Server{URL: url, Close: stop, stage: s, certificate: host.Certificate}
 }
 
 func (d *Device) keyPair() []tls.Certificate {

@@ -42,7 +42,7 @@ type FollowerConfig struct {
 	Now    func() time.Time
 }
 
-// A Follower keeps a View current. Only its method View is safe for concurrent use.
+// A Follower keeps a View current. Only its methods View, AsOf and Err are safe for concurrent use.
 type Follower struct {
 	cfg     FollowerConfig
 	ledger  *mirror.Mirror
@@ -77,7 +77,10 @@ func (f *Follower) Close() error { return f.ledger.Close() }
 // View returns the newest view.
 func (f *Follower) View() *View { return f.current.Load() }
 
-// Err returns why the last attempt to follow the log failed, or nil. It is safe for concurrent use.
+// AsOf returns the time of the ledger state that the newest view shows.
+func (f *Follower) AsOf() time.Time { return f.View().AsOf }
+
+// Err returns why the last attempt to follow the log failed, or nil if it succeeded.
 func (f *Follower) Err() error { return f.ledger.Err() }
 
 // Update reads the log to its end once.

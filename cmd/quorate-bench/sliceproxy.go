@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -22,7 +23,9 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/roaming"
+	"github.com/quorate-pki/quorate/slicing/gate"
 )
 
 // A proxyProcess is the gate or the bare proxy.
@@ -59,10 +62,14 @@ func (b *sliceBench) startProxies() (stop func(), err error) {
 	if err == nil {
 		b.bare, err = b.startProxy("bare", certFile, keyFile, partnerFile, core.Addr)
 	}
-	if err == nil {
-		b.gate, err = b.startProxy("slice", "gate", "--node", b.running[len(b.running)-1].URL, "--dir", string(b.home.Store),
-			"--policy", filepath.Join(b.dir, "consortium", bootstrap.PolicyName), "--plmn", string(b.home.PLMN),
-			"--cert", certFile, "--key", keyFile, "--listen", "127.0.0.1:0", "--upstream", "http://"+core.Addr)
+	config := gate.File{Nodes: []string{b.running[len(b.running)-1].URL}, Policy: filepath.Join(b.dir, "consortium", bootstrap.PolicyName),
+		State: string(b.home.Store), PLMNs: []string{string(b.home.PLMN)}, Listen: "127.0.0.1:0", Upstream: "http://" + core.Addr}
+	// All simulated partners have one address.
+	config.Limits = daemon.Limits{ClientConnections: 10_000, ClientRequests: 10_000, ClientRate: 1_000_000}
+	config.TLS = &daemon.TLSFiles{Certificate: certFile, Key: keyFile}
+	data, errJSON := json.Marshal(config)
+	if err = errors.Join(err, errJSON, os.WriteFile(filepath.Join(b.dir, "gate.json"), data, 0o600)); err == nil {
+		b.gate, err = b.startProxy("slice", "gate", "--config", filepath.Join(b.dir, "gate.json"))
 	}
 	return stop, err
 }

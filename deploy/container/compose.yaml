@@ -9,6 +9,8 @@ x-node: &node
   cap_drop: [ALL]
   volumes: ["data:/data"]
 
+x-probe: &probe {interval: 10s, timeout: 10s, start_period: 1m}
+
 services:
   # The command line, for "docker compose run".
   quorate:
@@ -22,18 +24,22 @@ services:
   ca-a:
     <<: *node
     command: [node, --config, q/members/ca-a/node.json]
+    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, node, --probe, --config, q/members/ca-a/node.json]}
     ports: ["127.0.0.1:8440:8440"]
   ca-b:
     <<: *node
     command: [node, --config, q/members/ca-b/node.json]
+    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, node, --probe, --config, q/members/ca-b/node.json]}
     ports: ["127.0.0.1:8441:8440"]
   ca-c:
     <<: *node
     command: [node, --config, q/members/ca-c/node.json]
+    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, node, --probe, --config, q/members/ca-c/node.json]}
     ports: ["127.0.0.1:8442:8440"]
   ca-d:
     <<: *node
     command: [node, --config, q/members/ca-d/node.json]
+    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, node, --probe, --config, q/members/ca-d/node.json]}
     ports: ["127.0.0.1:8443:8440"]
 
 volumes:

@@ -1,4 +1,4 @@
-# Prometheus alert rules for a member's node. Add this file to rule_files, and scrape /metrics at least once a minute.
+# Prometheus alert rules for a member's node. Add this file to rule_files, and scrape each monitor at least once a minute.
 # Alerts that can wait for working hours have the label "severity: ticket".
 # The descriptions refer to docs/guides/member/operations.md.
 groups:

@@ -68,7 +68,7 @@ func TestDebianPackage(t *testing.T) {
 	if out := run(t, binary, "demo"); !strings.Contains(out, "revoked") {
 		t.Errorf("the demo revoked nothing:\n%s", out)
 	}
-	for _, program := range []string{"node", "serve", "gateway"} {
+	for _, program := range []string{"node", "serve", "gateway", "slice-gate"} {
 		t.Run(program, func(t *testing.T) { checkUnit(t, root, program) })
 	}
 }

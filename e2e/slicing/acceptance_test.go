@@ -79,7 +79,7 @@ func (s *story) firstLink() {
 	s.run(`call one /oauth2/token --data-urlencode 'requesterPlmn={"mcc":"001","mnc":"01"}' --data-urlencode 'targetSnssaiList=[{"sst":9}]'`, "SLICE_NOT_LINKED")
 	s.run("as two; quorate slice list --dir two; quorate slice explain --dir two --plmn $PLMN --path /nausf-auth/v1/x one.pem",
 		`001-01 +001-02 +active +1-000001`, "allow: link "+s.link[:12])
-	s.run("curl -sS "+s.home.await(s.t, `metrics=(\S+)`)+"/metrics", `reason="slice-not-linked",subject="request"} 2`)
+	s.run("curl -sS "+s.home.await(s.t, `monitor=(\S+)`)+"/metrics", `reason="slice-not-linked",subject="request"} 2`)
 }
 
 // free5GC is a soak test because it downloads and compiles the client.
@@ -120,7 +120,7 @@ func (s *story) impersonation() {
 	s.run(create("forged", video), noHandshake)
 
 	// A gate that has dialled operator three does not talk to operator two.
-	wrong := s.start("as one; exec quorate slice gate --dir wrong --plmn $PLMN --cert one.chain --key one.key --outbound 127.0.0.1:0 --route 001-03=" + s.home.address)
+	wrong := s.start(`as one; gate wrong one '"outbound": "127.0.0.1:0", "routes": {"001-03": "` + s.home.address + `"}'`)
 	s.run("curl -sS --http2-prior-knowledge -H 'Host: sepp.5gc.mnc003.mcc001.3gppnetwork.org' "+wrong.await(s.t, `outbound=(\S+)`)+n32c, "WRONG_PLMN")
 
 	// The control: with a merged CA file, the forged certificate passes.
@@ -136,7 +136,7 @@ func (s *story) badInput() {
 }
 
 func (s *story) observe() {
-	gate := s.homeGate("observer", "--observe one-root.pem")
+	gate := s.homeGate("observer", "", `"observe_ca": "one-root.pem"`)
 	s.run("sepp unpublished one 1")
 	s.run("GATE="+gate.address+"; "+create("one", factory)+"; "+create("unpublished", video)+"; "+create("forged", video), " 201.* 201.*"+noHandshake)
 	gate.await(s.t, "would have refused a request.*slice-not-linked")
@@ -241,8 +241,8 @@ func (s *story) withholding() {
 	id := s.run("link one " + factory)
 	var gates []*process
 	liars := []*withholder{s.withholder(), s.withholder()}
-	for i, flags := range []string{"", " --node $QUORATE_NODE"} {
-		gates = append(gates, s.homeGate(fmt.Sprint("lied-to-", i), "--max-age 5s --node "+liars[i].URL+flags))
+	for i, honest := range []string{"", ",$QUORATE_NODE"} {
+		gates = append(gates, s.homeGate(fmt.Sprint("lied-to-", i), liars[i].URL+honest, `"max_age": "5s"`))
 		s.until("GATE="+gates[i].address+"; "+create("one", factory), " 201$")
 		liars[i].frozen.Store(true)
 	}
@@ -291,7 +291,7 @@ func (s *story) outage() {
 	s.run("quorate slice resume --local --dir two " + s.link)
 	s.until(create("one-acme", video), " 201$")
 	s.home.stop()
-	s.home = s.homeGate("two", "--max-age 1ms")
+	s.home = s.homeGate("two", "", `"max_age": "1ms"`)
 	s.run(create("one-acme", video), noHandshake)
 	s.home.await(s.t, "slice-view-stale")
 }

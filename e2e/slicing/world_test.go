@@ -3,6 +3,7 @@ package slicing
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -78,20 +79,20 @@ func newWorld(t *testing.T) *world {
 		t.FailNow()
 	}
 	w.run("cp one.chain gate-one.chain; cp one.key gate-one.key; cp two.chain gate-two.chain; cp two.key gate-two.key")
-	w.home = w.homeGate("two", "--metrics 127.0.0.1:0")
-	w.visited = w.start("as one; exec quorate slice gate --dir one --plmn $PLMN --cert gate-one.chain --key gate-one.key " +
-		"--outbound 127.0.0.1:0 --route 001-02=" + w.home.address)
+	w.home = w.homeGate("two", "", `"monitor": "127.0.0.1:0"`)
+	w.visited = w.start(`as one; gate one gate-one '"outbound": "127.0.0.1:0", "routes": {"001-02": "` + w.home.address + `"}'`)
 	w.visited.address = w.visited.await(t, `outbound=(\S+)`)
 	return w
 }
 
-// homeGate starts a gate of operator two. A directory other than "two" shares the terms of that one.
-func (w *world) homeGate(dir, flags string) *process {
+// homeGate starts a gate of operator two. A directory other than "two" shares the terms of that one. If nodes
+// is not empty, it replaces $QUORATE_NODE. The settings are further members of the configuration.
+func (w *world) homeGate(dir, nodes string, settings ...string) *process {
 	if dir != "two" {
 		w.run(fmt.Sprintf("[ -e %s ] || { mkdir %[1]s; ln -s ../two/terms %[1]s/; }", dir))
 	}
-	p := w.start(fmt.Sprintf("as two; exec quorate slice gate --dir %s --plmn $PLMN --cert gate-two.chain --key gate-two.key "+
-		"--listen 127.0.0.1:0 --upstream http://%s %s", dir, w.core, flags))
+	settings = append(settings, `"listen": "127.0.0.1:0"`, `"upstream": "http://`+w.core+`"`)
+	p := w.start(fmt.Sprintf("as two; QUORATE_NODE=%s; gate %s gate-two '%s'", cmp.Or(nodes, "$QUORATE_NODE"), dir, strings.Join(settings, ", ")))
 	p.address = p.await(w.t, `listen=(\S+)`)
 	return p
 }

@@ -1,16 +1,21 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 )
 
-// RunDaemon makes cmd run a daemon, and adds the flags --config and --check. It passes the configuration that read
-// returns to run.
-func RunDaemon[Config any](cmd *cobra.Command, read func(path string) (Config, error), run func(*cobra.Command, Config) error) {
+// A daemonConfig is a configuration that embeds daemon.Settings.
+type daemonConfig interface{ Probe(context.Context) error }
+
+// RunDaemon makes cmd run a daemon, and adds the flags --config, --check and --probe. It passes the configuration
+// that read returns to run.
+func RunDaemon[Config daemonConfig](cmd *cobra.Command, read func(path string) (Config, error), run func(*cobra.Command, Config) error) {
 	file := cmd.Flags().String("config", "", "configuration file; see docs/reference/configuration.md")
 	checkOnly := cmd.Flags().Bool("check", false, "only check the configuration file, and exit with 2 if it is invalid")
+	probe := cmd.Flags().Bool("probe", false, "only ask the running daemon's monitor for /readyz, and exit with 0 if it is ready")
 	cmd.Args = Args(cobra.NoArgs)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := Needs(map[string]string{"config": *file}); err != nil {
@@ -19,6 +24,9 @@ func RunDaemon[Config any](cmd *cobra.Command, read func(path string) (Config, e
 		cfg, err := read(*file)
 		if err != nil {
 			return err
+		}
+		if *probe {
+			return cfg.Probe(cmd.Context())
 		}
 		if *checkOnly {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s is valid\n", *file)

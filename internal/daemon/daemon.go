@@ -98,14 +98,14 @@ func New(settings Settings, opts Options) (*Daemon, error) {
 	return d, nil
 }
 
-// openMonitor opens the private listener. It ignores the configured proxies and limits, which describe the public side.
+// openMonitor opens the private listener.
 func (d *Daemon) openMonitor(ready http.Handler) error {
 	if d.settings.Monitor == "" {
 		return nil
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(d.Metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}))
-	port, err := d.open(Listener{Name: "monitor", Address: d.settings.Monitor, Probes: true, Ready: ready}, Limits{}, nil)
+	port, err := d.open(Listener{Name: "monitor", Address: d.settings.Monitor, Private: true, Probes: true, Ready: ready})
 	if err != nil {
 		return err
 	}

@@ -143,6 +143,7 @@ func TestProbesAndMetrics(t *testing.T) {
 	d.Check("database", func(context.Context) error { pings.Add(1); return errors.New("it is down") })
 	d.Check("crl", func(context.Context) error { return nil })
 	d.Needs("acme", "database")
+	same := Settings{Monitor: d.MonitorAddr.String()}
 
 	wantIn(t, get("127.0.0.1", "http://"+address+"/readyz/crl"), `200 {"ready":true,"checks":{"crl":"ok"}}`)
 	if pings.Load() != 0 {
@@ -158,6 +159,7 @@ func TestProbesAndMetrics(t *testing.T) {
 			wantIn(t, get("127.0.0.1", "http://"+at+path), want)
 		}
 	}
+	wantIn(t, fmt.Sprint(same.Probe(t.Context())), "not ready: ", "it is down")
 	wantIn(t, get("127.0.0.1", "http://"+address+"/metrics"), "404 ")
 	wantIn(t, scrape(d), `quorate_ready{check="crl"} 1`, `quorate_ready{check="database"} 0`, "process_open_fds", "go_goroutines",
 		`quorate_http_requests_total{code="404",listener="public"} 1`, `quorate_http_request_duration_seconds_count{listener="public"} 1`)

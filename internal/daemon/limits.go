@@ -34,6 +34,12 @@ type Limits struct {
 	Exempt []string `json:"exempt,omitempty"`
 }
 
+// ForOneClient returns the limits of a listener whose only client is a program next to the daemon, such as a proxy. A
+// limit on that client would let one of its own clients lock all the others out.
+func ForOneClient() Limits {
+	return Limits{ClientConnections: Unlimited, ClientRequests: Unlimited, ClientRate: Unlimited}
+}
+
 func (l Limits) validate() error {
 	if n := min(l.Connections, l.ClientConnections, l.ClientRequests, l.ClientRate); n < Unlimited {
 		return fmt.Errorf("%d is not a limit: use a positive number, or -1 for no limit", n)

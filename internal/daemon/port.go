@@ -30,6 +30,8 @@ type Listener struct {
 	TLS *tls.Config
 	// Limits are the defaults that suit this listener. Settings.Limits override them. Exempt is ignored.
 	Limits Limits
+	// Private makes the listener ignore Settings.TrustedProxies and Settings.Limits, which describe the public side.
+	Private bool
 	// Probes makes the listener answer /healthz, /readyz and /readyz/COMPONENT.
 	Probes bool
 	// Ready, if not nil, answers /readyz and the paths below it in place of the daemon's checks.
@@ -51,7 +53,8 @@ type Port struct {
 	limiter *limiter
 	metrics portMetrics
 
-	server   *http.Server       // nil if the caller of Open serves the port
+	server   *http.Server       // nil if Accept opened the port
+	accepted sync.WaitGroup     // the goroutines of Accept
 	requests context.Context    // the base of each request's context
 	abort    context.CancelFunc // ends requests
 	handling sync.RWMutex       // read-locked by each request, and locked for good by shutDown
@@ -59,35 +62,47 @@ type Port struct {
 
 // Listen opens a listener, and serves handler there once the daemon has started.
 func (d *Daemon) Listen(l Listener, handler http.Handler) (net.Addr, error) {
-	p, err := d.add(l, handler)
-	if err != nil {
-		return nil, err
-	}
-	return p.Addr(), nil
+	return d.add(l, func(p *Port) { p.serve(handler) })
 }
 
-// Open opens a listener for a caller that accepts the connections and runs their TLS handshakes itself. The caller
-// serves them with [Port.NewServer]. Stop closes the port, and the caller must then close its connections.
-func (d *Daemon) Open(l Listener) (*Port, error) { return d.add(l, nil) }
+// Accept is like Listen, for a program that needs a TLS configuration and a server for each connection. It calls serve
+// in a new goroutine for each connection. Serve uses [Port.NewServer], and must close the connection and return soon
+// after the context of [Daemon.Stopping] ends.
+func (d *Daemon) Accept(l Listener, serve func(*Port, net.Conn)) (net.Addr, error) {
+	return d.add(l, func(p *Port) {
+		p.accepted.Go(func() {
+			for running := d.awaitStart(); running; running = d.stopping.Err() == nil {
+				if c, err := p.Accept(); err == nil {
+					p.accepted.Go(func() { serve(p, c) })
+				} else if sleep(d.stopping, 100*time.Millisecond) { // The error may pass, like a lack of file descriptors.
+					d.Log.Error("cannot accept a connection", "listener", l.Name, "error", err)
+				}
+			}
+		})
+	})
+}
 
-// add opens a public listener that Stop will close. It serves handler there, unless that is nil.
-func (d *Daemon) add(l Listener, handler http.Handler) (*Port, error) {
+// add opens a listener that Stop will close, and passes it to serve.
+func (d *Daemon) add(l Listener, serve func(*Port)) (net.Addr, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.stopping.Err() != nil {
 		return nil, errors.New("the daemon is stopping")
 	}
-	p, err := d.open(l, d.settings.Limits, d.proxies)
+	p, err := d.open(l)
 	if err != nil {
 		return nil, err
 	}
-	if d.ports = append(d.ports, p); handler != nil {
-		p.serve(handler)
-	}
-	return p, nil
+	d.ports = append(d.ports, p)
+	serve(p)
+	return p.Addr(), nil
 }
 
-func (d *Daemon) open(l Listener, configured Limits, trusted proxies) (p *Port, err error) {
+func (d *Daemon) open(l Listener) (p *Port, err error) {
+	configured, trusted := d.settings.Limits, d.proxies
+	if l.Private {
+		configured, trusted = Limits{}, nil
+	}
 	p = &Port{daemon: d, cfg: l, proxies: trusted, limiter: newLimiter(configured, l.Limits), metrics: d.traffic.of(l.Name)}
 	if socket, ok := strings.CutPrefix(l.Address, unixPrefix); ok {
 		p.Listener, err = listenUnix(d.settings.Path(socket))
@@ -147,6 +162,7 @@ func (p *Port) shutDown(grace time.Duration) {
 		_ = p.server.Close() // It can only fail to close the listener again.
 	}
 	_ = p.Close() // The server has closed it, unless it never ran.
+	p.accepted.Wait()
 	p.handling.Lock()
 	p.abort()
 }

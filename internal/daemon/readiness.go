@@ -3,7 +3,10 @@ package daemon
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -163,4 +167,33 @@ func (p *Port) probe(w http.ResponseWriter, r *http.Request) bool {
 		p.daemon.readiness.ServeHTTP(w, r)
 	}
 	return true
+}
+
+// Probe asks a running daemon with these settings for /readyz on its monitor. It returns nil if the daemon is ready.
+func (s *Settings) Probe(ctx context.Context) error {
+	if s.Monitor == "" {
+		return input.Usage(errors.New("the configuration has no monitor to ask"))
+	}
+	network, address := "tcp", s.Monitor
+	if socket, ok := strings.CutPrefix(address, unixPrefix); ok {
+		network, address = "unix", s.Path(socket)
+	}
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 2 * checkTimeout}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://monitor/readyz", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		report, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10)) // A part of the report is better than none.
+		return fmt.Errorf("not ready: %s", strings.Join(strings.Fields(string(report)), " "))
+	}
+	return nil
 }

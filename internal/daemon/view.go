@@ -24,7 +24,7 @@ func (d *Daemon) Follows(v View) {
 	gauge := func(name, help string, value func() float64) {
 		d.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
 	}
-	gauge("quorate_view_following", "1 unless the last attempt to follow the log failed.",
+	gauge("quorate_log_following", "1 unless the last attempt to follow the log failed.",
 		func() float64 { return oneIf(v.Err() == nil) })
 	gauge("quorate_view_timestamp_seconds", "The time of the ledger state that the daemon's view shows, or 0.",
 		func() float64 { return float64(max(v.AsOf().Unix(), 0)) })

@@ -30,7 +30,7 @@ func TestAlerts(t *testing.T) {
 		}
 	}
 	promtool := testtier.Peer(t, "promtool")
-	for _, args := range [][]string{{"check", "rules", file}, {"test", "rules", "testdata/alerts.yaml"}} {
+	for _, args := range [][]string{{"check", "config", "../../deploy/monitoring/prometheus.yaml"}, {"test", "rules", "testdata/alerts.yaml"}} {
 		if out, err := exec.Command(promtool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}

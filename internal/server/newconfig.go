@@ -11,7 +11,8 @@ import (
 
 // NewConfig returns the initial configuration of a member of a new consortium, for writing to a file. addresses has an
 // entry for every member. The configuration expects the genesis block and the directory "keys" next to the file, and
-// keeps the node's data there too. A member without a client address serves clients on 127.0.0.1:8440.
+// keeps the node's data there too. A member without a client address serves clients on 127.0.0.1:8440. A member
+// that clients reach from other machines gets a monitor on 127.0.0.1:8449. The others may share a machine, so they do not.
 func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstrap.Addresses) *Config {
 	c := &Config{
 		Member:    member,
@@ -23,7 +24,9 @@ func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstra
 		Listen:    "127.0.0.1:8440",
 	}
 	if own := addresses[member].Client; own != "" {
-		c.Listen = listenAddress(own)
+		if c.Listen = listenAddress(own); c.Listen != own {
+			c.Monitor = "127.0.0.1:8449"
+		}
 	}
 	if len(addresses) > 1 {
 		c.ListenPeers, c.Peers = listenAddress(addresses[member].Peer), map[string]string{}

@@ -15,6 +15,9 @@ func TestNewConfig(t *testing.T) {
 	}
 	for member, want := range map[string][2]string{"a": {":1", ":2"}, "b": {"[::1]:3", "localhost:4"}, "c": {":5", "127.0.0.1:8440"}} {
 		c := NewConfig(member, ledger.Hash{}, addresses)
+		if (c.Monitor != "") != (member == "a") {
+			t.Errorf("%s has the monitor %q", member, c.Monitor)
+		}
 		if got := [2]string{c.ListenPeers, c.Listen}; got != want || c.Peers["a"] != "a.example:1" {
 			t.Errorf("%s listens on %v, want %v; peers %v", member, got, want, c.Peers)
 		}

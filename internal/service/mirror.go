@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/service/persons"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 )
@@ -26,7 +25,6 @@ func (s *Service) openMirror(cfg *Config, ca *issuingCA) error {
 		return err
 	}
 	env.Mirror = m
-	daemon.ReportFollowing(env.Metrics, m.Err)
 	s.OnClose(m.Close)
 	s.Go(m.Run)
 	s.Follows(m)

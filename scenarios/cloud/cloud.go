@@ -57,7 +57,7 @@ commitment. The order itself stays in the directory --orders. Any address but th
 	dir := cmd.Flags().String("orders", "", "the directory that keeps the orders")
 	tokenFile := cmd.Flags().String("token-file", "", "a file with the bearer token that clients must send")
 	return cli.Submitting(cmd, func(s *scenarios.Session, _ []string) (err error) {
-		cfg := Config{Ledger: s.Ledger, Dir: *dir, Log: s.Log()}
+		cfg := Config{Ledger: s.Ledger, Dir: *dir, Log: s.Log(endpoint)}
 		if cfg.Meter, err = hex.DecodeString(*meter); err != nil || len(cfg.Meter) != len(ledger.Hash{}) || *dir == "" {
 			return input.Usage(errors.New("give --orders, and --meter as 64 hexadecimal digits"))
 		}
@@ -71,7 +71,7 @@ commitment. The order itself stays in the directory --orders. Any address but th
 			}
 		}
 		host, _, _ := net.SplitHostPort(endpoint.Listen)
-		if host != "localhost" && !net.ParseIP(host).IsLoopback() && (cfg.Token == "" || endpoint.Certificate == "") {
+		if host != "localhost" && !net.ParseIP(host).IsLoopback() && (cfg.Token == "" || endpoint.TLS == nil) {
 			return input.Usage(fmt.Errorf("--listen %s is not a loopback address, so it needs --token-file and --tls-cert", endpoint.Listen))
 		}
 		portal, err := NewPortal(cfg)

@@ -40,6 +40,6 @@ certificate. The answers follow the leases on the ledger, and nothing is written
 	}
 	endpoint.Flags(cmd, "127.0.0.1:9443")
 	return []*cobra.Command{cli.Reading(cmd, func(s *scenarios.Session, _ []string) error {
-		return s.Serve(endpoint, NewSAS(Config{Ledger: s.Ledger, Now: time.Now, Log: s.Log()}))
+		return s.Serve(endpoint, NewSAS(Config{Ledger: s.Ledger, Now: time.Now, Log: s.Log(endpoint)}))
 	})}
 }

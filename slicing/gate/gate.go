@@ -6,6 +6,7 @@ package gate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -23,6 +25,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/slicing"
 )
@@ -32,35 +35,38 @@ const (
 	readTimeout      = 30 * time.Second // for a request's body
 	answerTimeout    = time.Minute      // for the next SEPP's response header
 	idleTimeout      = time.Hour
-	grace            = time.Second // between GOAWAY and closing the connection
+	grace            = time.Second     // between GOAWAY and closing the connection
+	stopGrace        = 5 * time.Second // the same, when the gate stops
 	maxHeader        = 64 << 10
 	maxStreams       = 128 // on one connection; each may hold a body of slicing.MaxBody
 )
 
 // Config configures a Gate.
 type Config struct {
-	// View returns the newest view.
-	View func() *slicing.View
+	// Follower supplies the views. The gate runs it, and the caller closes it after the daemon has stopped.
+	Follower *slicing.Follower
+	// Listen is the address for other operators' SEPPs, and Outbound is the one for the operator's own. Either may be "".
+	Listen, Outbound string
 	// Certificate returns the operator's SEPP certificate, which the gate shows in both directions. It returns
 	// the same pointer until the certificate is renewed.
 	Certificate func() *tls.Certificate
-	// Upstream is the operator's own SEPP. The scheme http means HTTP/2 without TLS. Only ServeInbound needs it.
+	// Upstream is the operator's own SEPP. The scheme http means HTTP/2 without TLS. Only Listen needs it.
 	Upstream *url.URL
-	// Inside, if not nil, holds the CAs that verify the operator's own SEPP, as the upstream and as a client of ServeOutbound.
+	// Inside, if not nil, holds the CAs that verify the operator's own SEPP, as the upstream and as a client of Outbound.
 	Inside *x509.CertPool
-	// Routes maps each partner to the host and port of its SEPP. Only ServeOutbound needs them.
+	// Routes maps each partner to the host and port of its SEPP. Only Outbound needs them.
 	Routes map[slicing.PLMN]string
 	// Observe, if not nil, makes the gate log and pass what it would refuse. The pool holds the CAs that the SEPP has
 	// trusted so far. A peer that neither they nor the ledger authenticate is still refused, and so is a malformed request.
 	Observe *x509.CertPool
-	// Metrics may be nil.
-	Metrics prometheus.Registerer
-	Log     *slog.Logger
-	Now     func() time.Time
 }
 
 // A Gate is safe for concurrent use.
 type Gate struct {
+	// InboundAddr and OutboundAddr are the addresses of the listeners, or nil.
+	InboundAddr, OutboundAddr net.Addr
+
+	daemon    *daemon.Daemon
 	cfg       Config
 	upstream  *http.Transport
 	routes    map[slicing.Network]*route
@@ -87,9 +93,9 @@ type connection struct {
 	leaving, retired bool
 }
 
-// New returns a gate. The caller serves it, and calls Enforce whenever the view changes or time has passed.
-func New(cfg Config) (*Gate, error) {
-	g := &Gate{cfg: cfg, routes: map[slicing.Network]*route{}, connections: map[*connection]struct{}{}}
+// New adds a gate's listeners, checks and background work to a daemon. The caller starts and stops the daemon.
+func New(d *daemon.Daemon, cfg Config) (*Gate, error) {
+	g := &Gate{daemon: d, cfg: cfg, routes: map[slicing.Network]*route{}, connections: map[*connection]struct{}{}}
 	g.upstream = &http.Transport{Protocols: http2Only(), ResponseHeaderTimeout: answerTimeout, DisableCompression: true,
 		TLSHandshakeTimeout: handshakeTimeout, DialContext: dialer().DialContext, HTTP2: pings(),
 		TLSClientConfig: &tls.Config{RootCAs: cfg.Inside, GetClientCertificate: g.clientCertificate}}
@@ -98,12 +104,20 @@ func New(cfg Config) (*Gate, error) {
 	}
 	g.decisions = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_slice_decisions_total",
 		Help: "Requests and refused connections, by reason. In observe-only mode most refusals are not enforced."}, []string{"subject", "reason"})
-	if cfg.Metrics == nil {
-		return g, nil
-	}
-	age := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_slice_view_age_seconds", Help: "Age of the view of the ledger."},
-		func() float64 { return cfg.Now().Sub(cfg.View().AsOf).Seconds() })
-	return g, errors.Join(cfg.Metrics.Register(g.decisions), cfg.Metrics.Register(age))
+	d.Metrics.MustRegister(g.decisions)
+	d.Follows(cfg.Follower)
+	d.Check("view", func(context.Context) error {
+		return cmp.Or(cfg.Follower.View().Fresh(d.Now()), daemon.CheckRecent(cfg.Follower.AsOf(), d.Now()))
+	})
+	d.Go(func(ctx context.Context) { cfg.Follower.Run(ctx, g.Enforce) })
+	d.OnClose(func() error {
+		g.upstream.CloseIdleConnections()
+		for _, r := range g.routes {
+			r.close()
+		}
+		return nil
+	})
+	return g, errors.Join(g.listenInbound(), g.listenOutbound())
 }
 
 func http2Only() *http.Protocols {
@@ -131,14 +145,14 @@ func (g *Gate) serverCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error)
 func (g *Gate) admit(c *connection, chain []*x509.Certificate, usage x509.ExtKeyUsage, dialled slicing.Network) error {
 	c.peer = slicing.NewPeer(chain)
 	if g.cfg.Observe != nil && len(chain) > 0 {
-		options := x509.VerifyOptions{Roots: g.cfg.Observe, Intermediates: x509.NewCertPool(), CurrentTime: g.cfg.Now(), KeyUsages: []x509.ExtKeyUsage{usage}}
+		options := x509.VerifyOptions{Roots: g.cfg.Observe, Intermediates: x509.NewCertPool(), CurrentTime: g.daemon.Now(), KeyUsages: []x509.ExtKeyUsage{usage}}
 		for _, issuer := range chain[1:] {
 			options.Intermediates.AddCert(issuer)
 		}
 		_, err := chain[0].Verify(options)
 		c.legacy = err == nil
 	}
-	d := slicing.Decide(g.cfg.View(), c.peer, nil, g.cfg.Now())
+	d := slicing.Decide(g.cfg.Follower.View(), c.peer, nil, g.daemon.Now())
 	if dialled != "" && !slices.Contains(c.peer.Networks, dialled) {
 		d = slicing.Decision{Verdict: slicing.Abort, Code: reason.WrongPLMN, Detail: "the peer's certificate has no name in " + dialled.Domain()}
 	}
@@ -158,7 +172,7 @@ func (g *Gate) tolerates(c *connection, d slicing.Decision) bool {
 
 // decide decides on a request. It returns the partner's PLMN if a link allows the request.
 func (g *Gate) decide(c *connection, r *slicing.Request) (slicing.PLMN, error) {
-	d := slicing.Decide(g.cfg.View(), c.peer, r, g.cfg.Now())
+	d := slicing.Decide(g.cfg.Follower.View(), c.peer, r, g.daemon.Now())
 	if d.Verdict == slicing.Allow && !g.matchesN32c(c.peer, r) {
 		d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.WrongPLMN, Detail: "the certificate names a PLMN that the one of N32-c did not"}
 	}
@@ -200,7 +214,7 @@ func (g *Gate) report(subject string, c *connection, err error, enforced bool, a
 	if !enforced {
 		verb = "would have refused a "
 	}
-	g.cfg.Log.Warn(verb+subject, append(attributes, "reason", err)...)
+	g.daemon.Log.Warn(verb+subject, append(attributes, "reason", err)...)
 }
 
 func (g *Gate) track(c *connection) {
@@ -221,7 +235,7 @@ func (g *Gate) Enforce(v *slicing.View) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for c := range g.connections {
-		switch d := slicing.Decide(v, c.peer, nil, g.cfg.Now()); {
+		switch d := slicing.Decide(v, c.peer, nil, g.daemon.Now()); {
 		case d.Verdict == slicing.Abort && !g.tolerates(c, d):
 			g.report("connection", c, d.Err(), true)
 			delete(g.connections, c)
@@ -270,11 +284,11 @@ func (g *Gate) proxy(target *url.URL, transport http.RoundTripper) http.Handler 
 		},
 		Transport:  transport,
 		BufferPool: &g.buffers,
-		ErrorLog:   slog.NewLogLogger(g.cfg.Log.Handler(), slog.LevelDebug),
+		ErrorLog:   slog.NewLogLogger(g.daemon.Log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			if _, refused := reason.CodeOf(err); !refused {
 				if !errors.Is(err, context.Canceled) {
-					g.cfg.Log.Warn("cannot pass a request on", "to", target.Host, "error", err)
+					g.daemon.Log.Warn("cannot pass a request on", "to", target.Host, "error", err)
 				}
 				err = &reason.Error{Code: reason.SEPPNotReachable}
 			}
@@ -317,6 +331,8 @@ func writeProblem(w http.ResponseWriter, err error) {
 		p.Status = http.StatusBadRequest
 	case reason.SBITooLarge:
 		p.Status = http.StatusRequestEntityTooLarge
+	case reason.RateLimited:
+		p.Status = http.StatusTooManyRequests
 	case reason.SEPPNotReachable:
 		p.Status = http.StatusGatewayTimeout
 	}
@@ -325,10 +341,10 @@ func writeProblem(w http.ResponseWriter, err error) {
 	_ = json.NewEncoder(w).Encode(p) // the client may have gone
 }
 
-// server returns an HTTP/2 server with the gate's limits.
-func (g *Gate) server(handler http.HandlerFunc) *http.Server {
-	return &http.Server{Handler: handler, Protocols: http2Only(), HTTP2: pings(), MaxHeaderBytes: maxHeader,
-		ReadTimeout: readTimeout, IdleTimeout: idleTimeout, ErrorLog: slog.NewLogLogger(g.cfg.Log.Handler(), slog.LevelDebug)}
+// tune makes a server speak only HTTP/2, with timeouts that suit the long-lived connections of N32.
+func tune(s *http.Server) {
+	s.Protocols, s.HTTP2, s.MaxHeaderBytes = http2Only(), pings(), maxHeader
+	s.ReadTimeout, s.WriteTimeout, s.IdleTimeout = readTimeout, 0, idleTimeout
 }
 
 // shutDown sends GOAWAY, and closes the connections that are still open after the grace period.

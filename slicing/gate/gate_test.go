@@ -1,12 +1,16 @@
 package gate_test
 
 import (
+	"context"
 	"crypto/tls"
 	"net/http"
 	"net/url"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/roaming"
 	"github.com/quorate-pki/quorate/ledger"
@@ -68,5 +72,26 @@ func TestTwoGates(t *testing.T) {
 	operate(ledger.EncodeBody(ledger.OpVote, vote), net.Governors(t)...)
 	if cause := must(session.Await(ctx, as(visited), target, http.StatusForbidden)); cause != "NO_ANCHOR" {
 		t.Errorf("after the PLMN has changed hands, the cause is %s", cause)
+	}
+}
+
+func TestNotReadyWithAnOldView(t *testing.T) {
+	net := devnettest.Start(t, 1)
+	var ahead atomic.Int64
+	d := must(daemon.New(daemon.Settings{}, daemon.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}))
+	defer d.Stop()
+	follower := must(slicing.OpenFollower(slicing.FollowerConfig{Client: net.Client, Store: slicing.Store(t.TempDir()), Name: "gate",
+		MaxAge: slicing.DefaultMaxAge, Log: d.Log, Now: d.Now}))
+	d.OnClose(follower.Close)
+	must(gate.New(d, gate.Config{Follower: follower}))
+	d.Start()
+	if err := d.WaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	ahead.Store(int64(daemon.MaxReadyAge + time.Minute))
+	once, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := d.WaitReady(once); err == nil || !strings.Contains(err.Error(), "the limit for readiness is 5m0s") {
+		t.Errorf("with an old view, the gate reports %v", err)
 	}
 }

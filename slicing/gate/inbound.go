@@ -4,25 +4,23 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"net"
 	"net/http"
-	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/slicing"
 )
 
-// ServeInbound passes requests from other operators' SEPPs to Config.Upstream. When ctx ends, it closes the listener and
-// its connections, and returns nil.
-func (g *Gate) ServeInbound(ctx context.Context, listener net.Listener) error {
-	defer g.upstream.CloseIdleConnections()
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	context.AfterFunc(ctx, func() { listener.Close() })
+// partnerRate is the default for one address's requests per second. One SEPP carries all of a partner's roaming.
+const partnerRate = 20000
 
+// listenInbound passes requests from other operators' SEPPs to Config.Upstream.
+func (g *Gate) listenInbound() (err error) {
+	if g.cfg.Listen == "" {
+		return nil
+	}
 	// Each connection has a configuration of its own, and all of them use the session ticket keys of this one.
 	config := &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c := hello.Context().Value(connectionKey{}).(*connection)
@@ -32,26 +30,18 @@ func (g *Gate) ServeInbound(ctx context.Context, listener net.Listener) error {
 			}}, nil
 	}}
 	next := g.proxy(g.cfg.Upstream, g.upstream)
-	for {
-		conn, err := listener.Accept()
-		switch {
-		case err == nil:
-			wg.Go(func() { g.serveConnection(ctx, tls.Server(conn, config), next) })
-		case ctx.Err() != nil:
-			return nil
-		case errors.Is(err, net.ErrClosed):
-			return err
-		default: // such as too many open files
-			g.cfg.Log.Warn("cannot accept a connection", "error", err)
-			time.Sleep(100 * time.Millisecond)
-		}
-	}
+	l := daemon.Listener{Name: "listen", Address: g.cfg.Listen, Tune: tune, Limits: daemon.Limits{ClientConnections: 256, ClientRate: partnerRate},
+		Refuse: func(w http.ResponseWriter, _ *http.Request, refusal *reason.Error) { writeProblem(w, refusal) }}
+	g.InboundAddr, err = g.daemon.Accept(l, func(port *daemon.Port, conn net.Conn) {
+		g.serveConnection(g.daemon.Stopping(), port, tls.Server(conn, config), next)
+	})
+	return err
 }
 
 type connectionKey struct{}
 
 // serveConnection gives a connection an http.Server of its own, because net/http sends GOAWAY only for a whole server.
-func (g *Gate) serveConnection(ctx context.Context, conn *tls.Conn, next http.Handler) {
+func (g *Gate) serveConnection(ctx context.Context, port *daemon.Port, conn *tls.Conn, next http.Handler) {
 	defer conn.Close()
 	c := &connection{address: conn.RemoteAddr().String(), own: g.cfg.Certificate()}
 	handshake, cancel := context.WithTimeout(context.WithValue(ctx, connectionKey{}, c), handshakeTimeout)
@@ -59,7 +49,7 @@ func (g *Gate) serveConnection(ctx context.Context, conn *tls.Conn, next http.Ha
 	if conn.HandshakeContext(handshake) != nil || conn.ConnectionState().NegotiatedProtocol != "h2" {
 		return
 	}
-	server := g.server(func(w http.ResponseWriter, h *http.Request) {
+	server := port.NewServer(http.HandlerFunc(func(w http.ResponseWriter, h *http.Request) {
 		r := g.read(w, h, c)
 		if r == nil {
 			return
@@ -74,7 +64,7 @@ func (g *Gate) serveConnection(ctx context.Context, conn *tls.Conn, next http.Ha
 			h.Header[slicing.HeaderOrigin] = []string{string(partner)}
 		}
 		next.ServeHTTP(w, h)
-	})
+	}))
 	closed := make(chan struct{})
 	server.ConnState = func(_ net.Conn, state http.ConnState) {
 		if state == http.StateClosed {
@@ -89,7 +79,7 @@ func (g *Gate) serveConnection(ctx context.Context, conn *tls.Conn, next http.Ha
 	_ = server.Serve(&oneConnection{conn: conn, address: conn.LocalAddr()}) // it returns once the connection is being served
 	g.track(c)
 	defer g.forget(c)
-	defer context.AfterFunc(ctx, func() { c.goAway(grace) })()
+	defer context.AfterFunc(ctx, func() { c.goAway(stopGrace) })()
 	<-closed
 }
 

@@ -13,32 +13,26 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/slicing"
 )
 
-// ServeOutbound passes requests from the operator's own SEPP to the partner that 3gpp-Sbi-Target-apiRoot or the authority
+// listenOutbound passes requests from the operator's own SEPP to the partner that 3gpp-Sbi-Target-apiRoot or the authority
 // names. Whoever reaches this listener acts as the operator. With Config.Inside, clients therefore need a certificate
 // from those CAs. Without it they speak HTTP/2 without TLS, and the listener must be on the loopback interface.
-// When ctx ends, ServeOutbound closes the listener and its connections, and returns nil.
-func (g *Gate) ServeOutbound(ctx context.Context, listener net.Listener) error {
+func (g *Gate) listenOutbound() (err error) {
+	if g.cfg.Outbound == "" {
+		return nil
+	}
+	l := daemon.Listener{Name: "outbound", Address: g.cfg.Outbound, Private: true, Limits: daemon.ForOneClient(), Tune: tune}
 	if g.cfg.Inside != nil {
-		listener = tls.NewListener(listener, &tls.Config{GetCertificate: g.serverCertificate, NextProtos: []string{"h2"},
-			ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: g.cfg.Inside})
-	} else if address, ok := listener.Addr().(*net.TCPAddr); ok && !address.IP.IsLoopback() {
-		return errors.Join(errors.New("the outbound listener needs a loopback address, or the CAs that authenticate the SEPP"), listener.Close())
+		l.TLS = &tls.Config{GetCertificate: g.serverCertificate, NextProtos: []string{"h2"},
+			ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: g.cfg.Inside}
 	}
-	server := g.server(g.serveOutbound)
-	failed := make(chan error, 1)
-	go func() { failed <- server.Serve(listener) }()
-	var err error
-	select {
-	case err = <-failed:
-	case <-ctx.Done():
-	}
-	shutDown(server, grace)
-	for _, r := range g.routes {
-		r.close()
+	g.OutboundAddr, err = g.daemon.Listen(l, http.HandlerFunc(g.serveOutbound))
+	if address, ok := g.OutboundAddr.(*net.TCPAddr); ok && l.TLS == nil && !address.IP.IsLoopback() {
+		return errors.New("the outbound listener needs a loopback address, or the CAs that authenticate the SEPP")
 	}
 	return err
 }
@@ -53,7 +47,7 @@ func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {
 	r.Outbound = true
 	// A SEPP that has the gate as its next hop may put the gate's own name into the authority.
 	own := func(n slicing.Network) bool {
-		return slices.ContainsFunc(g.cfg.View().Local, func(p slicing.PLMN) bool { return p.Network() == n })
+		return slices.ContainsFunc(g.cfg.Follower.View().Local, func(p slicing.PLMN) bool { return p.Network() == n })
 	}
 	if len(r.To.Networks) == 2 && own(r.To.Networks[0]) {
 		r.To.Networks, h.Host = r.To.Networks[1:], ""

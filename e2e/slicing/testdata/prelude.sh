@@ -12,6 +12,16 @@ as() {
 	LINK="$SIGNER --dir $1"
 }
 
+# gate DIR NAME MEMBERS runs the current operator's gate with NAME.chain and NAME.key. MEMBERS are further JSON members.
+gate() {
+	local comma='", "'
+	cat >"$1.json" <<-EOF
+		{"nodes": ["${QUORATE_NODE//,/$comma}"], "policy": "$QUORATE_POLICY", "state": "$1", "plmns": ["$PLMN"],
+		 "tls": {"certificate": "$2.chain", "key": "$2.key"}, $3}
+	EOF
+	exec quorate slice gate --config "$1.json"
+}
+
 # issue NAME ISSUER SUBJECT DAYS EXTENSION... writes NAME.key and NAME.pem. The issuer may be NAME itself.
 issue() {
 	local name=$1 issuer=$2 subject=$3 days=$4 signer

@@ -2,6 +2,7 @@
 package slice
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -121,7 +122,7 @@ func (f *following) flags(cmd *cobra.Command) {
 
 // open returns a follower that is up to date if a node is reachable. It fails if it has never reached one.
 func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error) {
-	f.log = slog.New(slog.NewTextHandler(f.Cmd.ErrOrStderr(), nil))
+	f.log = cmp.Or(f.log, slog.New(slog.NewTextHandler(f.Cmd.ErrOrStderr(), nil)))
 	cfg := slicing.FollowerConfig{Store: f.store, Name: name, MaxAge: f.maxAge, Log: f.log, Now: time.Now}
 	if needsPLMN && len(f.plmns) == 0 {
 		return nil, cli.Needs(map[string]string{"plmn": ""})

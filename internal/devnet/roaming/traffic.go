@@ -8,56 +8,41 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/slicing"
 	"github.com/quorate-pki/quorate/slicing/gate"
 )
 
 // A Gate is an operator's running gate.
 type Gate struct {
+	*daemon.Daemon
 	Inbound, Outbound string // its addresses
-	Stop              func() error
 }
 
-// StartGate runs a gate on the loopback interface. It fills in the view, the certificate, the logger and the clock of cfg.
+// StartGate runs a gate on the loopback interface. It fills in the follower, the certificate and the addresses of cfg.
 func (o *Operator) StartGate(ctx context.Context, cfg gate.Config) (*Gate, error) {
-	log := slog.New(slog.DiscardHandler)
-	follower, err := slicing.OpenFollower(slicing.FollowerConfig{Client: o.Client, Store: o.Store, Name: "gate",
-		Local: []slicing.PLMN{o.PLMN}, MaxAge: slicing.DefaultMaxAge, Log: log, Now: time.Now})
+	d, err := daemon.New(daemon.Settings{}, daemon.Options{})
 	if err != nil {
 		return nil, err
 	}
-	cfg.View, cfg.Log, cfg.Now = follower.View, log, time.Now
-	cfg.Certificate = func() *tls.Certificate { return o.Certificate }
-	g, err := gate.New(cfg)
-	if err = errors.Join(err, follower.Update(ctx)); err != nil {
-		return nil, errors.Join(err, follower.Close())
-	}
-	inbound, err := net.Listen("tcp", "127.0.0.1:0")
+	cfg.Follower, err = slicing.OpenFollower(slicing.FollowerConfig{Client: o.Client, Store: o.Store, Name: "gate",
+		Local: []slicing.PLMN{o.PLMN}, MaxAge: slicing.DefaultMaxAge, Log: d.Log, Now: d.Now})
 	if err != nil {
-		return nil, errors.Join(err, follower.Close())
+		return nil, errors.Join(err, d.Stop())
 	}
-	outbound, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, errors.Join(err, inbound.Close(), follower.Close())
+	d.OnClose(cfg.Follower.Close)
+	cfg.Listen, cfg.Outbound, cfg.Certificate = "127.0.0.1:0", "127.0.0.1:0", func() *tls.Certificate { return o.Certificate }
+	g, err := gate.New(d, cfg)
+	if err = errors.Join(err, cfg.Follower.Update(ctx)); err != nil {
+		return nil, errors.Join(err, d.Stop())
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	var errIn, errOut error
-	wg.Go(func() { follower.Run(ctx, g.Enforce) })
-	wg.Go(func() { errIn = g.ServeInbound(ctx, inbound) })
-	wg.Go(func() { errOut = g.ServeOutbound(ctx, outbound) })
-	return &Gate{inbound.Addr().String(), outbound.Addr().String(), func() error {
-		cancel()
-		wg.Wait()
-		return errors.Join(errIn, errOut, follower.Close())
-	}}, nil
+	d.Start()
+	return &Gate{d, g.InboundAddr.String(), g.OutboundAddr.String()}, nil
 }
 
 // HTTP2 returns the protocols of N32: HTTP/2, with or without TLS.
