@@ -3,6 +3,7 @@ package daemon
 import (
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -110,5 +111,18 @@ func TestConnections(t *testing.T) {
 				t.Error("a closed connection still counts")
 			}
 		})
+	}
+}
+
+// BenchmarkRequest measures what the frame adds to each request.
+func BenchmarkRequest(b *testing.B) {
+	d := must(New(Settings{Limits: Limits{ClientRate: 1 << 30}}, Options{}))
+	defer d.Stop()
+	port := must(d.open(Listener{Name: "public", Address: "127.0.0.1:0", Probes: true}))
+	defer port.Close()
+	handler := port.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).Handler
+	w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/ocsp", nil)
+	for b.Loop() {
+		handler.ServeHTTP(w, r)
 	}
 }
