@@ -60,6 +60,9 @@ func (s *Session) Serve(e Endpoint, h http.Handler) error {
 	if err != nil {
 		return err
 	}
+	if s.policy != nil {
+		s.policy.Monitor(d)
+	}
 	config := d.TLSConfig()
 	if e.DeviceTLS {
 		config.ClientAuth = tls.RequireAnyClientCert
