@@ -11,9 +11,10 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/veraison/go-cose"
+
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/veraison/go-cose"
 )
 
 // coseKey is a key with its names on both sides.

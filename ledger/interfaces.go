@@ -86,6 +86,8 @@ func (k RecordKind) Known() bool {
 	switch k {
 	case RecordContract, RecordValue, RecordRoles, RecordBusiness, RecordSource, RecordSignedCall, RecordCallRight:
 		return true
+	case RecordCrash, RecordQuarantine:
+		return true
 	case RecordBatch, RecordOperator, RecordOperatorDER, RecordUnprovenKey, RecordUnprovenDER:
 		return true
 	case RecordKey, RecordPublication, RecordDevice, RecordInstance, RecordCertID, RecordTx, RecordOrg, RecordNamespace, RecordRegistry, RecordUsage, RecordChunk, RecordChange, RecordLife,

@@ -290,6 +290,10 @@ func ParseBody(raw []byte) (Op, any, error) {
 		args = new(Source)
 	case OpStanding:
 		args = new(StandingChange)
+	case OpCrashStatement:
+		args = new(CrashStatement)
+	case OpRelease:
+		args = new(Release)
 	default:
 		return w.Op, nil, reason.New(reason.UnknownOperation, "%d", w.Op)
 	}
@@ -378,6 +382,8 @@ func checkBody(args any) error {
 	case *Channel:
 		return a.check()
 	case *Finding:
+		return a.check()
+	case *CrashStatement:
 		return a.check()
 	case *StandingChange:
 		return a.check()

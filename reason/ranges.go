@@ -24,7 +24,7 @@ var ranges = []Range{
 	{350, 359, "Admission rules", "A rule that fails rejects the certificate. See docs/guides/member/rules.md.", rules},
 	{360, 369, "Channels", "See docs/guides/member/channels.md.", channels},
 	{370, 379, "CA certificates of organisations", "The codes for certificates apply as well. See docs/reference/profiles.md.", authorities},
-	{380, 389, "Recovery from a dishonest leader", "See ledger/commit/DESIGN.md.", recovery},
+	{380, 389, "Recovery from a dishonest leader or a crashing block", "See docs/guides/member/operations.md.", recovery},
 	{390, 399, "Misbehaviour of members", "Evidence of contradicting signatures. See docs/guides/member/governance.md.", findings},
 	{400, 469, "Offline verification", "Errors from verifying receipts and status proofs.", verification},
 	{470, 489, "Audits", "Alarms raised by `quorate audit`. See docs/guides/auditor/README.md.", audit},

@@ -27,6 +27,11 @@ groups:
         annotations:
           summary: This member's log of {{ $labels.channel }} differs from a signed checkpoint
           description: Stop it and keep its data. Then follow "A member diverged" in operations.md.
+      - alert: QuorateHalted
+        expr: quorate_halted == 1
+        annotations:
+          summary: This node crashed twice in one block of {{ $labels.channel }} and does not execute it again
+          description: /healthz and quorate_halted_transaction name the transaction. Follow "A block crashes the nodes" in operations.md.
       - alert: QuorateMemberAway
         expr: quorate_cosignature_age_seconds > 120 or quorate_cosignature_age_seconds < -10
         annotations:

@@ -78,6 +78,8 @@ func (d *Directory) describe(op any) (*Description, error) {
 		return d.cutOff(op), nil
 	case *ledger.CallRightChange:
 		return d.callRight(op), nil
+	case *ledger.CrashStatement:
+		return describeCrash(op), nil
 	case *ledger.Appoint:
 		return d.appointment(op), nil
 	case *ledger.Namespace:

@@ -2,6 +2,8 @@ package main
 
 // nodeBugs are the bugs planted in ledger/node.
 var nodeBugs = []bug{
+	{"statement-of-a-few", "only a quorum can refuse a transaction", "ledger/state/crash.go",
+		[]edit{{"n < m.Quorum {", "n < m.Quorum-1 {"}}, "ledger/node", "TestStatementResumesHaltedMembers"},
 	{"forget-who-stalled", "the leader of a sealed log is skipped, even if the orderer switches logs late", "ledger/node/recovery.go",
 		[]edit{{"case o.None && s.log == open:", "case o.None:"}}, "ledger/node", "TestStalled$"},
 	{"start-before-it-is-durable", "the next log starts only after its opening is durable", "ledger/node/orderers.go",

@@ -35,7 +35,7 @@ func Status(c reason.Code) int {
 		return http.StatusNotFound
 	case reason.EvidenceKnown:
 		return http.StatusConflict
-	case reason.Busy, reason.Stopping, reason.Diverged, reason.Starting, reason.LedgerUnavailable,
+	case reason.Busy, reason.Stopping, reason.Diverged, reason.Halted, reason.Starting, reason.LedgerUnavailable,
 		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable:
 		return http.StatusServiceUnavailable
 	case reason.RateLimited:

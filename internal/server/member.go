@@ -129,6 +129,8 @@ type Member struct {
 	further   *further       // nil until Attend is called
 	URL       string         // base URL of the main channel for clients
 	Daemon    *daemon.Daemon // the client listeners and the monitor; it fails with the peer port or the main node
+
+	executions node.ExecutionLock // shared by the nodes of all channels
 }
 
 // Start starts a member's main channel and returns once it serves clients. While the node waits for a quorum, the

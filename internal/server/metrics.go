@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +23,7 @@ type healthMetrics struct {
 	ok       *prometheus.Desc
 	starting *prometheus.Desc
 	info     *prometheus.Desc
+	halt     *prometheus.Desc
 	age      *prometheus.Desc
 	submits  *prometheus.Desc
 	gauges   []healthGauge
@@ -40,6 +42,7 @@ func newHealthMetrics(channels func() []*Channel, now func() time.Time) *healthM
 		ok:       desc("ok", "1 while the node is healthy."),
 		starting: desc("starting", "1 while the node is starting and does not serve clients yet."),
 		info:     desc("info", "Always 1. The labels identify the member and its ordering engine.", "member", "origin", "engine", "tolerates"),
+		halt:     desc("halted_transaction", "Always 1, and present only while the node is halted. The labels say where it crashed.", "height", "transaction"),
 		age:      desc("cosignature_age_seconds", "Age of a member's newest cosignature, or this node's uptime if it has received none.", "member"),
 		submits:  desc("submissions_total", "Transactions submitted to this node, by outcome.", "outcome"),
 	}
@@ -64,6 +67,7 @@ func newHealthMetrics(channels func() []*Channel, now func() time.Time) *healthM
 	add("held_revocations", "Pending revocations on this node that are not yet in a final block.", func(h wire.Health) float64 { return float64(h.Held.Revocations) })
 	add("held_oldest_seconds", "Age of the oldest pending revocation, or 0 if there is none.", func(h wire.Health) float64 { return h.Held.Oldest })
 	add("diverged", "1 once this node's log differs from one that it or a quorum signed.", func(h wire.Health) float64 { return boolGauge(h.Diverged != "") })
+	add("halted", "1 while this node does not execute a block in which it crashed twice.", func(h wire.Health) float64 { return boolGauge(h.Halted != nil) })
 	add("rules", "Protocol version that applies to the next block.", func(h wire.Health) float64 { return float64(h.Rules) })
 	add("newest_rules", "Newest protocol version that this build knows.", func(h wire.Health) float64 { return float64(h.Newest) })
 	add("newer_build", "A newer build is needed: 1 when members vote on a protocol version that this build does not support, 2 when it is approved, 3 when it is active.", newerBuild)
@@ -89,6 +93,7 @@ func (m *healthMetrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.ok
 	ch <- m.starting
 	ch <- m.info
+	ch <- m.halt
 	ch <- m.age
 	ch <- m.submits
 	for _, g := range m.gauges {
@@ -118,6 +123,9 @@ func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prome
 	gauge(m.info, 1, h.Member, h.Origin, h.Orderer.Engine, h.Orderer.Tolerates)
 	for _, g := range m.gauges {
 		gauge(g.desc, g.value(h))
+	}
+	if h.Halted != nil {
+		gauge(m.halt, 1, strconv.FormatUint(h.Halted.Height, 10), h.Halted.Transaction)
 	}
 	for member, at := range h.Cosigned {
 		gauge(m.age, m.now().Sub(at).Seconds(), member)

@@ -34,7 +34,7 @@ func (a *api) contractRoutes(r routes) {
 	reading := []reason.Code{reason.UnknownContract, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited}
 	querying := slices.Concat(reading, running, []reason.Code{reason.TooLarge, reason.Timeout})
 	calling := slices.Concat(querying, paying, []reason.Code{reason.Malformed, reason.Expired, reason.ExpiryTooFar, reason.BadSignature,
-		reason.NotAuthenticated, reason.Diverged, reason.WrongChannel, reason.ContractPaused, reason.NotASigner, reason.CallNotAllowed, reason.BadCallSignature,
+		reason.NotAuthenticated, reason.Diverged, reason.Halted, reason.WrongChannel, reason.ContractPaused, reason.NotASigner, reason.CallNotAllowed, reason.BadCallSignature,
 		reason.CallExpired, reason.CallRepeated, reason.WrongSubmitter})
 	r.get("/contracts", a.listContracts)
 	r.get("/contracts/{contract}", a.showContract, reason.UnknownContract, reason.BadContract)

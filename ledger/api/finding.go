@@ -39,4 +39,4 @@ func (a *api) accuse(w http.ResponseWriter, r *http.Request) error {
 // accusing lists the reasons for which evidence can be rejected.
 var accusing = []reason.Code{reason.TooLarge, reason.BadRequest, reason.BadEvidence, reason.EvidenceOfNobody, reason.EvidenceProvesNothing,
 	reason.EvidenceKnown, reason.TooManyFindings, reason.UnknownOperation, reason.NotAuthenticated, reason.BadSignature, reason.Expired, reason.Replayed,
-	reason.Diverged, reason.Busy, reason.RateLimited, reason.Timeout}
+	reason.Diverged, reason.Halted, reason.Busy, reason.RateLimited, reason.Timeout}

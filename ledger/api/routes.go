@@ -20,7 +20,7 @@ func (a *api) v1(r routes) {
 	r.get("/", a.head)
 	r.get("/checkpoint", a.checkpoint)
 	r.post("/transactions", a.submit, slices.Concat(paying, []reason.Code{reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
-		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Diverged, reason.Busy, reason.RateLimited, reason.Timeout, reason.Held})...)
+		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.BadStatement, reason.NotAMember, reason.Diverged, reason.Halted, reason.Busy, reason.RateLimited, reason.Timeout, reason.Held})...)
 	r.get("/transactions/{id}", a.result, reason.BadRequest, reason.NotFound)
 	r.post("/judge", a.judge, slices.Concat(paying, []reason.Code{reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
 		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Busy, reason.RateLimited})...)

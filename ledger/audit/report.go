@@ -159,7 +159,11 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 	if err := c.listAlarms(out); err != nil {
 		return nil, err
 	}
-	out.Unchecked = unchecked(out)
+	for _, crash := range c.state.AwaitedCrashes() {
+		out.Unchecked = append(out.Unchecked, fmt.Sprintf("The members refused the transaction in entry %d as crashing their nodes, "+
+			"but the quorum's statement is not in the log yet.", crash.Leaf))
+	}
+	out.Unchecked = append(out.Unchecked, unchecked(out)...)
 	return out, nil
 }
 

@@ -108,6 +108,9 @@ func (m *Machine) replacePending(from int, path []*ledger.Block) ([]Output, erro
 			return out, nil // only a newer build can continue
 		}
 		more, err := execute(b, 0)
+		if errors.Is(err, ErrDeferred) {
+			return out, nil
+		}
 		if err != nil || m.diverged != nil {
 			return append(out, more...), err
 		}
@@ -146,7 +149,7 @@ func (m *Machine) execute(b *ledger.Block, index uint64) ([]Output, error) {
 // executeAnyLog is like execute, but does not check which log the block belongs to.
 func (m *Machine) executeAnyLog(b *ledger.Block, index uint64) ([]Output, error) {
 	head := m.Head()
-	x, err := state.Execute(head, b, m.cfg.Facts)
+	x, err := m.cfg.Execute(head, b)
 	if errors.Is(err, state.ErrInvalidBlock) {
 		return []Output{Repool{Header: b.Hash, Txs: b.Txs, Why: err}}, nil
 	}

@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -28,6 +29,8 @@ type Config struct {
 	Seen          Traces           // from the previous machine, if this one replaces it
 	RenewInterval ledger.Millis    // interval at which the last cosignature is renewed; default 30 s
 	Facts         state.Facts
+	// Execute executes a block, or returns ErrDeferred. The default is state.Execute with Facts.
+	Execute func(parent *state.State, b *ledger.Block) (*state.Executed, error)
 
 	// The remaining fields concern recovery from a dishonest leader.
 	FinalLog       uint64                 // log in which Cosigners signed; the final state's log is used if it is later
@@ -39,6 +42,10 @@ type Config struct {
 	OpenAfter      ledger.Millis          // time allowed for an opening, doubled after each failure; default 5 s
 	ResendInterval ledger.Millis          // interval for resending votes, seals and openings; default 2 s
 }
+
+// ErrDeferred is what Config.Execute returns for a block that the driver does not execute yet. The machine keeps the
+// block and tries again at each Step, so to its peers the member is only slow.
+var ErrDeferred = errors.New("the block's execution is deferred")
 
 // maxSettled is the number of earlier final checkpoints that are kept to detect conflicting cosignatures.
 const maxSettled = 256
@@ -72,6 +79,11 @@ type Machine struct {
 
 // New returns a machine that starts at cfg.Final.
 func New(cfg Config) (*Machine, error) {
+	if cfg.Execute == nil {
+		cfg.Execute = func(parent *state.State, b *ledger.Block) (*state.Executed, error) {
+			return state.Execute(parent, b, cfg.Facts)
+		}
+	}
 	if cfg.RenewInterval == 0 {
 		cfg.RenewInterval = 30_000
 	}

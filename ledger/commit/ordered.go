@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -56,8 +57,13 @@ func (m *Machine) advance() (out []Output, err error) {
 				return out, nil
 			}
 		}
+		queue := m.ordered
 		m.ordered = m.ordered[1:]
 		more, err := m.executeAnyLog(next.Block, next.Index)
+		if errors.Is(err, ErrDeferred) {
+			m.ordered = queue
+			return out, nil
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -29,6 +29,9 @@ func (m *Machine) onTick(in Tick, now ledger.Millis) {
 		passed = 0
 	}
 	m.stuck.ticked, m.stuck.heard = now, in.Heard
+	if in.Halted {
+		return // the next log would start with the same block
+	}
 	if !m.votable(m.final) || m.Apart() {
 		return
 	}

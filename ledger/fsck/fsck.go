@@ -282,6 +282,13 @@ func (c *checker) checkOtherFiles() {
 			c.checkPendingRevocation(name)
 		case dir == layout.Delegations && !strings.HasSuffix(name, layout.Temporary):
 			c.checkDelegation(name)
+		case dir == layout.Statements && !strings.HasSuffix(name, layout.Temporary):
+			c.checkStatement(name)
+		case name == layout.Executing:
+			raw, _ := c.read(name, layout.MaxAttempt)
+			if a := layout.ParseAttempt(raw); a.Count > 1 {
+				c.note(name, "the node crashed twice at height %d, in transaction %x", a.Height, a.Transaction)
+			}
 		case name == layout.Rejoin:
 			c.note(name, "the member has not signed anything since it joined or recovered from data loss")
 		case name == layout.Diverged:
@@ -306,6 +313,17 @@ func (c *checker) checkPendingRevocation(name string) {
 	}
 }
 
+// checkStatement checks the file of a crash statement that is not in the final log yet.
+func (c *checker) checkStatement(name string) {
+	raw, ok := c.read(name, ledger.MaxSubmission)
+	if !ok {
+		return
+	}
+	if _, err := layout.ParseStatement(name, raw); err != nil {
+		c.differs(name, "is invalid: %v; copy the file from another member", err)
+	}
+}
+
 // checkDelegation checks the file of a delegated OCSP responder certificate.
 func (c *checker) checkDelegation(name string) {
 	raw, ok := c.read(name, layout.MaxDelegation)
@@ -319,13 +337,13 @@ func (c *checker) checkDelegation(name string) {
 
 // isReplaceable reports whether a node writes the named file with durablefs.Replace, which can leave a temporary file.
 func (c *checker) isReplaceable(name string) bool {
-	if name == layout.Genesis || name == layout.Signer || name == layout.Opened || name == layout.Diverged || name == layout.Rejoin {
+	if name == layout.Genesis || name == layout.Signer || name == layout.Opened || name == layout.Diverged || name == layout.Rejoin || name == layout.Executing {
 		return true
 	}
 	if _, ok := logOf(name); ok {
 		return true
 	}
-	if path.Dir(name) == layout.Holds || path.Dir(name) == layout.Delegations {
+	if path.Dir(name) == layout.Holds || path.Dir(name) == layout.Delegations || path.Dir(name) == layout.Statements {
 		return true
 	}
 	rest, ok := strings.CutPrefix(name, layout.Log(0)+"/")

@@ -238,7 +238,7 @@ func TestFlippedBit(t *testing.T) {
 	kinds := map[string]bool{}
 	for name, data := range contents(t, d.fs, "node") {
 		rel := strings.TrimPrefix(name, "node/")
-		if strings.HasPrefix(rel, "index/") || rel == "LOCK" {
+		if strings.HasPrefix(rel, "index/") || rel == "LOCK" || rel == "executing" {
 			continue
 		}
 		if len(data) == 0 {
@@ -273,7 +273,7 @@ func TestMissing(t *testing.T) {
 	d := build(t)
 	for name, data := range contents(t, d.fs, "node") {
 		rel := strings.TrimPrefix(name, "node/")
-		if strings.HasPrefix(rel, "index/") || strings.HasPrefix(rel, "orderer/") || rel == "LOCK" {
+		if strings.HasPrefix(rel, "index/") || strings.HasPrefix(rel, "orderer/") || rel == "LOCK" || rel == "executing" {
 			continue
 		}
 		if err := d.fs.Remove(name); err != nil {

@@ -5,6 +5,8 @@
 //	signer                      the record of what this member has signed (ledger/cosign)
 //	rejoin                      exists until a new or wiped member signs for the first time
 //	diverged                    explains why this member stopped signing, if its log differs from the quorum's
+//	executing                   the block that the node is executing, or did not finish (Attempt)
+//	statements/<block>          a ledger.CrashStatement that is not in the final log yet
 //	LOCK                        locked while a node runs
 //	opened                      the opening of the latest log, if that is not log 0 (OpenedLog)
 //	log/<n>/checkpoint          the latest cosigned checkpoint of log n
@@ -47,6 +49,8 @@ const (
 	Holds    = "holds" // see HoldOf
 
 	Delegations = "delegations" // see DelegationOf
+	Executing   = "executing"   // see Attempt
+	Statements  = "statements"  // see StatementOf
 )
 
 // MaxDiverged is the maximum size of the Diverged file, in bytes.

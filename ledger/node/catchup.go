@@ -81,11 +81,14 @@ func (n *Node) catchUpIfStalled() {
 		n.standstill = standstill{size, now}
 		return
 	}
-	if now.Sub(n.standstill.since) < maxLagTime || n.tooOld.Load() || n.diverged.Load() || !n.catchingUp.CompareAndSwap(false, true) {
+	halted := n.halted() // the orderer cannot help such a member, so it does not wait
+	if !halted && now.Sub(n.standstill.since) < maxLagTime || n.tooOld.Load() || n.diverged.Load() || !n.catchingUp.CompareAndSwap(false, true) {
 		return
 	}
 	n.standstill.since = now
-	n.cfg.Log.Warn("other members are ahead and the orderer delivers no blocks; catching up from peers", "size", size)
+	if !halted {
+		n.cfg.Log.Warn("other members are ahead and the orderer delivers no blocks; catching up from peers", "size", size)
+	}
 	n.exchange.wg.Go(func() {
 		defer n.catchingUp.Store(false)
 		n.catchUpOnce(n.running)

@@ -53,6 +53,8 @@ func (n *Node) besideLoop(ctx context.Context, slots chan struct{}, f func(snaps
 		return err
 	}
 	defer v.release()
+	n.cfg.Executions.mu.RLock()
+	defer n.cfg.Executions.mu.RUnlock()
 	return f(snapshot{ctx, v})
 }
 

@@ -345,7 +345,7 @@ func (x *exchange) noteWant(peer string, want *uint64) bool {
 // unable to accept the transaction.
 func (x *exchange) forward(ctx context.Context, leader string, tx []byte) error {
 	_, err := x.post(ctx, leader, pathSubmit, tx, 1<<10)
-	if code, ok := reason.CodeOf(err); ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.RateLimited) || err != nil && !ok {
+	if code, ok := reason.CodeOf(err); ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted || code == reason.RateLimited) || err != nil && !ok {
 		return fmt.Errorf("the leader %s did not accept the transaction (%v): %w", leader, err, order.ErrBusy)
 	}
 	return err

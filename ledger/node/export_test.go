@@ -287,3 +287,36 @@ func (n *Node) PartOf(ctx context.Context, other *Node, until time.Time) (leaves
 	}
 	return len(p.leaves), nil
 }
+
+// WrapFacts changes the facts with which a node executes blocks.
+func WrapFacts(cfg *Config, wrap func(state.Facts) state.Facts) { cfg.facts = wrap }
+
+// Failed reports whether the node has stopped because of an error.
+func (n *Node) Failed() bool { return n.failed() != nil }
+
+// Accept checks a transaction as Submit does, but does not pass it to the orderer.
+func (n *Node) Accept(ctx context.Context, raw []byte) error {
+	tx, err := n.parsed.submission(raw)
+	if err != nil {
+		return err
+	}
+	return n.accept(ctx, tx)
+}
+
+// ProposeOnly makes a leader propose exactly the given transactions when its pool starts with trigger.
+func ProposeOnly(cfg *Config, trigger []byte, txs [][]byte) {
+	cfg.orders = func(a order.App) order.App { return fixedBlock{a, trigger, txs} }
+}
+
+type fixedBlock struct {
+	order.App
+	trigger []byte
+	txs     [][]byte
+}
+
+func (f fixedBlock) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+	if slices.Equal(txs[0], f.trigger) {
+		txs = f.txs
+	}
+	return f.App.Assemble(ctx, prev, view, txs)
+}

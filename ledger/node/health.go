@@ -101,6 +101,9 @@ func (n *Node) loopHealth() (h wire.Health) {
 			h.Trouble = fmt.Sprintf("this member has sealed log %d, but after a membership change that log needs every member; wipe this node's directory and recover the member", h.Recovery.Log)
 		}
 	}
+	if h.Halted = n.haltReport(); h.Halted != nil {
+		h.Trouble = h.Halted.String()
+	}
 	return h
 }
 

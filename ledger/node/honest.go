@@ -1,6 +1,6 @@
-//go:build !equivocates
+//go:build !equivocates && !crashes
 
 package node
 
-// applyBuildTags returns cfg unchanged. The test build in equivocates.go replaces it.
+// applyBuildTags returns cfg unchanged. The test builds in equivocates.go and crashes.go replace it.
 func applyBuildTags(cfg Config) Config { return cfg }

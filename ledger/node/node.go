@@ -87,11 +87,15 @@ type Config struct {
 	Resign time.Duration // interval for renewing the last cosignature; default 30 s
 	Tick   time.Duration // interval for periodic work; default 1 s
 
+	// Executions must be the same for all nodes of a process. It may be nil if there is only one.
+	Executions *ExecutionLock
+
 	// WrapExchange wraps the transport for requests to peers, so that tests can alter them.
 	WrapExchange func(http.RoundTripper) http.RoundTripper
 
 	dial   func(log uint64, dial dialFunc) dialFunc // lets tests alter the leader's Raft traffic
 	orders func(order.App) order.App                // lets tests alter how the leader builds blocks
+	facts  func(state.Facts) state.Facts            // lets tests break the execution of blocks
 
 	intBits int // lets tests pretend to be a 32-bit build
 }
@@ -166,8 +170,10 @@ type Node struct {
 	ticked  chan struct{} // wakes a waiting Assemble
 
 	machine        *commit.Machine
-	opened         *ledger.OpeningMessage // opening of the newest log; nil in log 0
-	fetchingBlock  bool                   // a block that a quorum voted for is being fetched
+	attempts       attempts
+	statements     map[ledger.Hash]*statement // crash statements that the final log lacks, by block
+	opened         *ledger.OpeningMessage     // opening of the newest log; nil in log 0
+	fetchingBlock  bool                       // a block that a quorum voted for is being fetched
 	keys           *limiter
 	lastNote       []byte
 	lastOrigin     string            // origin of lastNote
@@ -223,6 +229,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Resign == 0 {
 		cfg.Resign = 30 * time.Second
 	}
+	if cfg.Executions == nil {
+		cfg.Executions = new(ExecutionLock)
+	}
 	if cfg.Tick == 0 {
 		cfg.Tick = time.Second
 	}
@@ -268,6 +277,9 @@ func (n *Node) release() error {
 	n.views.Wait()
 	if n.tiles != nil {
 		errs = append(errs, n.tiles.Close())
+	}
+	if n.attempts.file != nil {
+		errs = append(errs, n.attempts.file.Close())
 	}
 	if n.signer != nil {
 		errs = append(errs, n.signer.Close())
@@ -341,6 +353,11 @@ func (n *Node) loop() {
 
 // onTick performs the node's periodic work.
 func (n *Node) onTick() {
+	if n.failed() == nil {
+		if err := errors.Join(n.noticeRetry(), n.forwardStatements()); err != nil {
+			n.cfg.Log.Error("the node has failed and is stopping", "err", n.fail(err))
+		}
+	}
 	if !n.maySign {
 		n.retryPendingRevocations() // revocations are resent and expire even before the node may sign
 		return

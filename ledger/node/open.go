@@ -126,6 +126,9 @@ func (n *Node) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := errors.Join(n.openAttempts(), n.loadStatements()); err != nil {
+		return err
+	}
 	if err := n.readEvidence(); err != nil {
 		return err
 	}
@@ -162,6 +165,7 @@ func (n *Node) open(ctx context.Context) error {
 		n.machine.Diverge(diverged)
 	}
 	n.diverged.Store(n.machine.Divergence() != nil)
+	n.logHalt()
 	n.looping = true
 	go n.loop()
 	if n.exchange != nil {
@@ -343,7 +347,7 @@ func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Sign
 		ContestedAfter: millis(n.cfg.ContestedAfter), StuckAfter: millis(n.cfg.StuckAfter), OpenAfter: millis(n.cfg.OpenAfter),
 		Final: st, Cosigners: cosigners, Keys: n.signer.VKeys(),
 		Self: n.members().CosignerName(n.cfg.Member), Memory: memory, RenewInterval: ledger.Millis(n.cfg.Resign.Milliseconds()),
-		Facts: n.facts, MinSize: n.minSignSize, Seen: seen})
+		Execute: n.execute, MinSize: n.minSignSize, Seen: seen})
 	if err != nil {
 		return err
 	}

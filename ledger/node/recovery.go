@@ -89,7 +89,7 @@ func (n *Node) announceWant(o commit.Want) {
 
 // tick returns the periodic input for the commit machine.
 func (n *Node) tick() commit.Tick {
-	t := commit.Tick{Heard: 1}
+	t := commit.Tick{Heard: 1, Halted: n.halted()}
 	if n.exchange != nil {
 		t.Heard += n.exchange.countReachable(n.members(), n.cfg.Now())
 	}

@@ -139,6 +139,12 @@ func (n *Node) acceptable(tx *ledger.Parsed) error {
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, why) // another member may accept it
 	}
 	head := n.machine.Head()
+	switch a := ledger.CrashStatementOf(tx); {
+	case a != nil && a.Height > head.Channel().Height:
+		return n.acceptStatement(tx, a)
+	case a == nil && n.halted() && !ledger.Revokes(tx):
+		return reason.New(reason.Halted, "%s halted at height %d", n.cfg.Member, n.unfinished().Height)
+	}
 	no, err := state.CheckTransaction(head, tx, n.now(head), n.facts)
 	switch {
 	case err != nil:

@@ -165,6 +165,15 @@ func (c *Cluster) Begin(ctx context.Context, names ...string) {
 	}
 }
 
+// TryStart starts a member once, as a supervisor does, and returns the error if it does not start.
+func (c *Cluster) TryStart(ctx context.Context, name string) error {
+	n, err := c.open(ctx, name)
+	if err == nil {
+		c.runs(name, n)
+	}
+	return err
+}
+
 // Refused starts a member that must fail to start, and returns the error.
 func (c *Cluster) Refused(ctx context.Context, name string) error {
 	c.t.Helper()

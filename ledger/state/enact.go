@@ -68,6 +68,8 @@ func (r *registry) kindOf(args any, m *ledger.MemberSet, c *ledger.ChannelRecord
 			return kind{quorum, removesPrivileges}, true
 		}
 		return kind{quorum, grantsPrivileges}, true
+	case *ledger.Release: // it only restores what the organisation had, and an innocent one should not have to wait
+		return kind{quorum, neutral}, true
 	case *ledger.Withdraw:
 		return kind{quorum, removesPrivileges}, true
 	case *ledger.Channel: // clients that trust the main channel may also trust the new one
@@ -181,6 +183,8 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 		return e.setStanding(a), nil
 	case *ledger.Channel:
 		return e.createChannel(a), nil
+	case *ledger.Release:
+		return e.release(a), nil
 	case *ledger.Withdraw:
 		return e.stop(a)
 	default:

@@ -73,6 +73,11 @@ func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
 // parsed the block with ledger.ParseBlock and verified the proposer's signature. An error other than ErrInvalidBlock or
 // ErrNewerRules means that the store or facts failed.
 func Execute(parent *State, b *ledger.Block, facts Facts) (*Executed, error) {
+	return ExecuteSupervised(parent, b, facts, Supervision{})
+}
+
+// ExecuteSupervised is like Execute, but reports its progress and refuses transactions as watch says.
+func ExecuteSupervised(parent *State, b *ledger.Block, facts Facts, watch Supervision) (*Executed, error) {
 	if err := parent.CheckHeader(b.Header, b.Opening); err != nil {
 		return nil, err
 	}
@@ -96,9 +101,15 @@ func Execute(parent *State, b *ledger.Block, facts Facts) (*Executed, error) {
 			return nil, err
 		}
 		for i, tx := range b.Txs {
-			if err := val.transaction(i, tx); err != nil {
+			if err := watch.running(tx.ID); err != nil {
 				return nil, err
 			}
+			if err := val.transaction(i, tx, slices.Contains(watch.Refuse, tx.ID)); err != nil {
+				return nil, err
+			}
+		}
+		if err := watch.running(ledger.Hash{}); err != nil {
+			return nil, err
 		}
 	}
 	if len(val.leafless) > ledger.MaxLeafless {
@@ -144,7 +155,11 @@ func (val *validator) finish(b *ledger.Block) (*Executed, error) {
 }
 
 // transaction validates and applies one transaction. It has no effect unless it is authenticated, unexpired and new.
-func (val *validator) transaction(position int, tx *ledger.Parsed) error {
+// If crashes is set, its operations are refused without being read.
+func (val *validator) transaction(position int, tx *ledger.Parsed, crashes bool) error {
+	if crashes {
+		tx = withoutBodies(tx)
+	}
 	refusal, err := CheckTransaction(val.fold.st, tx, val.header.Time, val.facts)
 	if err != nil {
 		return err
@@ -157,8 +172,11 @@ func (val *validator) transaction(position int, tx *ledger.Parsed) error {
 	if err := val.fold.chargeWork(&tx.Tx); err != nil {
 		return err
 	}
-	verdicts, leaves, err := val.operations(tx)
-	if err != nil {
+	var verdicts []ledger.Verdict
+	var leaves [][]byte
+	if crashes {
+		verdicts = slices.Repeat([]ledger.Verdict{{Code: reason.Crashed}}, len(tx.Bodies))
+	} else if verdicts, leaves, err = val.operations(tx); err != nil {
 		return err
 	}
 	base := val.fold.st.Size()
@@ -240,6 +258,9 @@ func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, tx
 	if x.Err != nil {
 		return nil, refuseError(x.Err), nil
 	}
+	if no := val.fold.st.registry.checkQuarantine(tx.Tx.Signers, body, x.Args); no != nil {
+		return nil, refuse(no), nil
+	}
 	leaf := &ledger.OpLeaf{Tx: txLeaf, Position: uint64(position), Body: body}
 	leaf.Effects.Time, leaf.Effects.Rules = val.header.Time, val.fold.st.channel.Rules
 	var no *outcome
@@ -289,6 +310,8 @@ func (val *validator) governed(tx *ledger.Parsed, x *Examined, at uint64, positi
 	switch a := x.Args.(type) {
 	case *ledger.Finding:
 		return val.finding(a, e)
+	case *ledger.CrashStatement:
+		return val.crashStatement(tx, a, e), nil
 	case *ledger.Propose:
 		return val.propose(tx, a, at, e)
 	case *ledger.Vote:
@@ -328,6 +351,7 @@ func (s *State) checkTransaction(tx *ledger.Parsed, now ledger.Millis, facts Fac
 	switch {
 	case tx.Tx.Channel != s.channel.Channel:
 		return reason.New(reason.WrongChannel, "%x", tx.Tx.Channel), nil, nil
+	case s.neverExpires(tx):
 	case tx.Tx.Expiry <= now:
 		return reason.New(reason.Expired, "at %s", tx.Tx.Expiry.Time().Format("2006-01-02T15:04:05.000Z")), nil, nil
 	case tx.Tx.Expiry > now+ledger.MaxExpiryAhead:

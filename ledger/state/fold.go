@@ -136,6 +136,9 @@ func (f *folder) transaction(env *ledger.Envelope, codes []reason.Code, raw []by
 			f.st.put(ledger.RecordRefusal, ledger.RefusalKey(env.Tx.Bodies[i], f.st.Size(), uint16(i)), ledger.Refusal{Code: c})
 		}
 	}
+	if crashed(codes) {
+		f.quarantine(env)
+	}
 	f.append(raw)
 }
 
@@ -165,6 +168,8 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 		err = f.statusChange(l, a, at)
 	case *ledger.Propose, *ledger.Vote, *ledger.Withdraw:
 		err = f.governed(l, x.Args, at)
+	case *ledger.CrashStatement:
+		err = f.crashStatement(l, a, at)
 	case *ledger.Finding:
 		err = f.finding(l, a, at)
 	case *ledger.OrganisationChange:

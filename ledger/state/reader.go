@@ -91,6 +91,8 @@ func (r *reader) begin(env *ledger.Envelope, codes []reason.Code) error {
 		return fmt.Errorf("a transaction of another channel")
 	case len(codes) != len(env.Tx.Bodies):
 		return fmt.Errorf("%d results for %d operations", len(codes), len(env.Tx.Bodies))
+	case slices.Contains(codes, reason.Crashed) && !crashed(codes):
+		return fmt.Errorf("a statement can refuse only a whole transaction")
 	}
 	for i, c := range codes {
 		if c == reason.Accepted {
@@ -150,7 +152,7 @@ func (r *reader) checkPosition(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
 	switch x.Args.(type) {
 	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
-		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, ledger.LifeStep:
+		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, *ledger.CrashStatement, ledger.LifeStep:
 		if genesis {
 			return fmt.Errorf("the operation is not allowed in genesis")
 		}

@@ -116,7 +116,7 @@ func Load(store Loader, frontier tlog.Frontier) (*State, error) {
 		}),
 		load(store, ledger.RecordStanding, 8, func(k []byte, v *ledger.MemberStanding) { s.registry.standing[binary.BigEndian.Uint64(k)] = v }),
 		load(store, ledger.RecordFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) { s.registry.channels[v.Name] = v }),
-		s.loadRules(store), s.loadFilter(store), s.loadChunks(store))
+		s.loadRules(store), s.loadCrashes(store), s.loadFilter(store), s.loadChunks(store))
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
 	}

@@ -28,6 +28,7 @@ type registry struct {
 	book       ruleBook                          // admission rules
 	channels   map[string]*ledger.FurtherChannel // by name
 	standing   map[uint64]*ledger.MemberStanding // by member number
+	crashes    crashBook
 }
 
 // A memberSet is a parsed member set with its record.
@@ -52,12 +53,12 @@ func newMemberSet(r ledger.MemberSetRecord) (*memberSet, error) {
 func newRegistry() *registry {
 	return &registry{map[ledger.OrgID]*ledger.OrgRecord{}, map[ledger.OrgID]*ledger.NamespaceRecord{},
 		map[ledger.Hash]*ledger.RegisteredKey{}, map[uint64]*ledger.ProposalRecord{}, map[ledger.Hash]*ledger.CARecord{}, map[ledger.Hash]ledger.OrgID{}, map[ledger.OrgID][]ledger.OrgID{}, nil, nil, ledger.NewMemberHistory(), nil, ruleBook{},
-		map[string]*ledger.FurtherChannel{}, map[uint64]*ledger.MemberStanding{}}
+		map[string]*ledger.FurtherChannel{}, map[uint64]*ledger.MemberStanding{}, newCrashBook()}
 }
 
 func (r *registry) clone() *registry {
 	return &registry{maps.Clone(r.orgs), maps.Clone(r.namespaces), maps.Clone(r.keys), maps.Clone(r.proposals), maps.Clone(r.cas), maps.Clone(r.caKeys), maps.Clone(r.delegated), r.sets, r.next, r.past, r.announced, r.book.clone(),
-		maps.Clone(r.channels), maps.Clone(r.standing)}
+		maps.Clone(r.channels), maps.Clone(r.standing), r.crashes.clone()}
 }
 
 // addMemberSet makes m the current member set.

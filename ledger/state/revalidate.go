@@ -134,6 +134,7 @@ func (a *revalidator) end(r *reader, e *ledger.Epoch) error {
 		return nil
 	}
 	a.out.Leafless += uint64(len(e.Leafless))
+	a.overdueStatements(r)
 	if err := a.refusedBefore(r, len(a.codes)); err != nil {
 		return err
 	}
@@ -158,7 +159,7 @@ func (a *revalidator) transaction(r *reader, l *ledger.TxLeaf, rest [][]byte) er
 	}
 	tx := &ledger.Parsed{Envelope: env, Bodies: make([][]byte, len(l.Codes))}
 	for i, code := range l.Codes {
-		if code != reason.Accepted {
+		if code != reason.Accepted && code != reason.Crashed { // an operation that crashed the members must not run here
 			tx.Bodies[i] = a.bodies(env.Tx.Bodies[i])
 		}
 	}

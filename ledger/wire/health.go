@@ -27,6 +27,7 @@ type Health struct {
 	Recovery  RecoveryHealth    `json:"recovery"`
 	Held      HeldHealth        `json:"held"`
 	Diverged  string            `json:"diverged,omitempty"`
+	Halted    *Halt             `json:"halted,omitempty"`
 	Trouble   string            `json:"trouble,omitempty"`
 	Freshness time.Time         `json:"freshness"`
 	Rules     uint64            `json:"rules"`             // protocol version of the next block

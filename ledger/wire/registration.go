@@ -25,6 +25,8 @@ type Registered struct {
 	MemberSet          *MemberSet          `json:"member_set,omitempty"`
 	Standing           *StandingChange     `json:"standing,omitempty"`
 	Withdrawal         *Withdrawal         `json:"withdrawal,omitempty"` // of a proposal
+	CrashStatement     *CrashStatement     `json:"crash_statement,omitempty"`
+	Release            *Release            `json:"release,omitempty"`
 
 	Deployment  *Deployment      `json:"deployment,omitempty"`
 	Source      *SourcePart      `json:"source,omitempty"`
@@ -193,6 +195,10 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 		kind, r.MemberSet = "member-set", describeMemberSet(a.Document)
 	case *ledger.StandingChange:
 		kind, r.Standing = "standing", &StandingChange{a.Member, a.Action.String()}
+	case *ledger.CrashStatement:
+		kind, r.CrashStatement = "crash-statement", &CrashStatement{a.Height, hex.EncodeToString(a.Block[:]), HexIDs(a.Transactions)}
+	case *ledger.Release:
+		kind, r.Release = "release", &Release{a.Organisation.String()}
 	case *ledger.Withdraw:
 		kind, r.Withdrawal = "withdraw", &Withdrawal{Proposal: a.Proposal}
 	case *ledger.Channel:

@@ -251,7 +251,7 @@ func eventLine(e wire.Event, name func(id string) string) string {
 		return fmt.Sprintf("%s %s  owner %s  until %s", head, e.CA.Certificate, name(e.CA.Owner), e.CA.Until.Format(time.RFC3339))
 	case e.Finding != nil:
 		return fmt.Sprintf("%s member %d: %s", head, e.Finding.Member, e.Finding.What)
-	case e.Proposal != nil, e.Vote != nil, e.Withdrawal != nil:
+	case e.Proposal != nil, e.Vote != nil, e.Withdrawal != nil, e.CrashStatement != nil:
 		return fmt.Sprintf("%s %s", head, decision(e, nil))
 	case e.Opening != nil:
 		return fmt.Sprintf("%s log %d  continues from height %d of log %d, sealed by %d keys", head, e.Opening.Log, e.Opening.Height, e.Opening.From, len(e.Opening.Sealed))

@@ -177,6 +177,8 @@ func decision(e wire.Event, names map[uint64]string) string {
 		return "contract " + e.Deployment.Name + " was deployed in genesis"
 	case e.Opening != nil:
 		return fmt.Sprintf("log %d was sealed by %d members, and log %d continues from height %d", e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
+	case e.CrashStatement != nil:
+		return fmt.Sprintf("a quorum refused transactions that crashed the nodes at height %d: %s", e.CrashStatement.Height, strings.Join(e.CrashStatement.Transactions, ", "))
 	case e.Finding != nil:
 		line := fmt.Sprintf("%s  evidence against %s: %s", e.Finding.Time.Format(time.RFC3339), member(e.Finding.Member), e.Finding.What)
 		if e.Finding.Suspends {

@@ -28,7 +28,7 @@ docs/guides/member/governance.md describes proposal files.`,
 	}
 	cmd.AddCommand(newGovPropose(), newGovVote("approve", ledger.Approve, "Vote for a proposal"),
 		newGovVote("reject", ledger.Reject, "Vote against a proposal"), newGovVote("abstain", ledger.Abstain, "Retract your vote on a proposal"),
-		newGovWithdraw(), newGovList(), newGovShow())
+		newGovWithdraw(), newGovList(), newGovShow(), newGovRefuse(), newGovQuarantined())
 	return cmd
 }
 

@@ -46,6 +46,7 @@ func (f *OperationEncoder) forms() map[string]func(position uint16, raw []byte) 
 		"namespace-change":    f.namespaceChange,
 		"cut-off":             f.cutOff,
 		"withdrawal":          f.withdrawal,
+		"release":             f.release,
 	}
 }
 

@@ -161,6 +161,8 @@ func describeOperation(o wire.Operation, name nameFunc) string {
 		return fmt.Sprintf("bulk revocation of %s %s from log index %d on, reason %s", x.Scope, name(x.Target), x.From, x.Reason)
 	case o.Standing != nil:
 		return fmt.Sprintf("%s member %d", o.Standing.Action, o.Standing.Member)
+	case o.Release != nil:
+		return "release of organisation " + name(o.Release.Organisation) + " from quarantine"
 	case o.Withdrawal != nil:
 		return fmt.Sprintf("withdrawal of proposal %d", o.Withdrawal.Proposal)
 	case o.Channel != nil:

@@ -1,0 +1,84 @@
+package ledger
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Operations that deal with a transaction whose execution crashes the members' nodes.
+const (
+	OpCrashStatement Op = 90 // the only operation of a transaction that a quorum of governance keys signs
+	OpRelease        Op = 91 // only in a proposal
+)
+
+// Records of refused transactions and their signers.
+const (
+	RecordCrash      RecordKind = 'H' // transaction id -> CrashRecord
+	RecordQuarantine RecordKind = 'J' // organisation id or key id -> Quarantine
+)
+
+// MaxStatementDelay is the number of blocks within which a [CrashStatement] must follow the block that it names. An
+// audit reports a refusal that has no statement by then.
+const MaxStatementDelay = 1000
+
+// A CrashStatement tells the members that have halted at a block to execute it without running some transactions. Each
+// operation of those transactions gets the result reason.Crashed, and their signers are quarantined.
+//
+// The block's entries do not contain the statement, because each signer can make many valid signatures and members with
+// different copies would compute different logs. The statement enters the log afterwards, as an ordinary transaction.
+type CrashStatement struct {
+	Height       uint64 `cbor:"1,keyasint"`
+	Block        Hash   `cbor:"2,keyasint"` // see SignedHeader.Hash
+	Transactions []Hash `cbor:"3,keyasint"` // ids of all refused transactions of the block, in ascending order
+}
+
+func (a *CrashStatement) check() error {
+	if a.Height == 0 || len(a.Transactions) == 0 || len(a.Transactions) > MaxLeafless {
+		return fmt.Errorf("a statement cannot refuse %d transactions at height %d", len(a.Transactions), a.Height)
+	}
+	for i := 1; i < len(a.Transactions); i++ {
+		if bytes.Compare(a.Transactions[i-1][:], a.Transactions[i][:]) >= 0 {
+			return errors.New("the statement's transactions are not sorted or not distinct")
+		}
+	}
+	return nil
+}
+
+// Covers reports whether a refuses every transaction that b refuses.
+func (a *CrashStatement) Covers(b *CrashStatement) bool {
+	return a.Block == b.Block && !slices.ContainsFunc(b.Transactions, func(id Hash) bool { return !slices.Contains(a.Transactions, id) })
+}
+
+// CrashStatementOf returns the statement that is the only operation of tx, or nil.
+func CrashStatementOf(tx *Parsed) *CrashStatement {
+	raw := tx.Bodies[0]
+	if len(tx.Bodies) > 1 || len(raw) < 3 || raw[0] != majorArray|2 || raw[1] != 0x18 || Op(raw[2]) != OpCrashStatement {
+		return nil
+	}
+	_, args, _ := ParseBody(raw) // a body that does not parse is refused in its turn
+	a, _ := args.(*CrashStatement)
+	return a
+}
+
+// A CrashRecord describes a transaction that was refused because it crashed the members' nodes.
+type CrashRecord struct {
+	Height    uint64 `cbor:"1,keyasint"`
+	Block     Hash   `cbor:"2,keyasint"`
+	Leaf      uint64 `cbor:"3,keyasint"`           // log index of the transaction
+	Statement uint64 `cbor:"4,keyasint,omitempty"` // log index of the statement; 0 until it is in the log
+}
+
+// A Quarantine restricts the signers of a transaction that crashed the members' nodes, so that they cannot do it again.
+// A quarantined organisation can neither call contracts nor make proposals, except for a [Release]. A quarantined key
+// can only revoke.
+type Quarantine struct {
+	Leaf     uint64 `cbor:"1,keyasint"`           // log index of the refused transaction
+	Released uint64 `cbor:"2,keyasint,omitempty"` // log index of the vote that ended it; 0 while it applies
+}
+
+// Release ends the [Quarantine] of an organisation and of its keys.
+type Release struct {
+	Organisation OrgID `cbor:"1,keyasint"`
+}

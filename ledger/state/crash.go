@@ -1,0 +1,264 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// This file refuses transactions that crash the members' nodes, and quarantines their signers.
+// docs/decisions/15-crashing-blocks.md explains the design.
+
+// Supervision lets a node watch and restrict the execution of a block.
+type Supervision struct {
+	// Refuse lists transactions that must not run, by id. It must come from a statement that CheckCrashStatement has
+	// accepted.
+	Refuse []ledger.Hash
+	// Running is called with each transaction's id before it runs, and with the zero id after the last one. An error
+	// stops the execution. It may be nil.
+	Running func(id ledger.Hash) error
+}
+
+func (s Supervision) running(id ledger.Hash) error {
+	if s.Running == nil {
+		return nil
+	}
+	return s.Running(id)
+}
+
+// A crashBook holds the crash records that validation needs.
+type crashBook struct {
+	awaited     map[ledger.Hash]ledger.CrashRecord // refusals whose statement is not in the log yet, by transaction id
+	quarantined map[string]ledger.Quarantine       // by organisation id or key id; without the released ones
+}
+
+func newCrashBook() crashBook {
+	return crashBook{map[ledger.Hash]ledger.CrashRecord{}, map[string]ledger.Quarantine{}}
+}
+
+func (b crashBook) clone() crashBook {
+	return crashBook{maps.Clone(b.awaited), maps.Clone(b.quarantined)}
+}
+
+func (b crashBook) setCrash(id ledger.Hash, r ledger.CrashRecord) {
+	if b.awaited[id] = r; r.Statement != 0 {
+		delete(b.awaited, id)
+	}
+}
+
+func (b crashBook) setQuarantine(subject []byte, q ledger.Quarantine) {
+	if b.quarantined[string(subject)] = q; q.Released != 0 {
+		delete(b.quarantined, string(subject))
+	}
+}
+
+func (b crashBook) isQuarantined(subject []byte) bool {
+	_, ok := b.quarantined[string(subject)]
+	return ok
+}
+
+func (s *State) loadCrashes(store Loader) error {
+	book := s.registry.crashes
+	for rec, err := range store.Records(ledger.RecordQuarantine, nil) {
+		var q ledger.Quarantine
+		if err == nil {
+			err = ledger.Decode(rec.Value, &q)
+		}
+		if err != nil {
+			return fmt.Errorf("a quarantine record: %w", err)
+		}
+		book.setQuarantine(rec.Key, q)
+	}
+	return load(store, ledger.RecordCrash, len(ledger.Hash{}), func(k []byte, v *ledger.CrashRecord) { book.setCrash(ledger.Hash(k), *v) })
+}
+
+// withoutBodies returns a copy of a transaction whose operations are all missing. A refused transaction is checked in
+// this form, because parsing an operation may be what crashes the node.
+func withoutBodies(tx *ledger.Parsed) *ledger.Parsed {
+	return &ledger.Parsed{Envelope: tx.Envelope, Bodies: make([][]byte, len(tx.Bodies))}
+}
+
+// crashed reports whether the results of a transaction say that a statement refused it.
+func crashed(codes []reason.Code) bool {
+	return !slices.ContainsFunc(codes, func(c reason.Code) bool { return c != reason.Crashed })
+}
+
+// quarantine records the refusal of a transaction whose log entry comes next, and quarantines the organisations of its
+// signers. That stops calls and proposals. If the transaction was neither, the keys are quarantined too. Unregistered
+// signers are left alone, because their signatures were not verified.
+func (f *folder) quarantine(env *ledger.Envelope) {
+	r, at := f.cloneRegistry(), f.st.Size()
+	f.putCrash(env.ID, ledger.CrashRecord{Height: f.head.Height, Block: f.headHash, Leaf: at})
+	for _, id := range env.Tx.Signers {
+		k := r.signer(id)
+		if k == nil {
+			continue
+		}
+		f.putQuarantine(k.Owner[:], ledger.Quarantine{Leaf: at})
+		if env.Tx.Work == 0 && k.Role != ledger.KeyRoleGovernance {
+			f.putQuarantine(id[:], ledger.Quarantine{Leaf: at})
+		}
+	}
+}
+
+// putCrash writes a crash record. The caller must have called cloneRegistry.
+func (f *folder) putCrash(id ledger.Hash, r ledger.CrashRecord) {
+	f.st.registry.crashes.setCrash(id, r)
+	f.st.put(ledger.RecordCrash, id[:], r)
+}
+
+// putQuarantine writes a quarantine record. The caller must have called cloneRegistry.
+func (f *folder) putQuarantine(subject []byte, q ledger.Quarantine) {
+	f.st.registry.crashes.setQuarantine(subject, q)
+	f.st.put(ledger.RecordQuarantine, subject, q)
+}
+
+// checkQuarantine refuses an operation that one of its signers may not make during a quarantine.
+func (r *registry) checkQuarantine(signers []ledger.Hash, body []byte, args any) *reason.Error {
+	if len(r.crashes.quarantined) == 0 {
+		return nil
+	}
+	for _, id := range signers {
+		k := r.keys[id]
+		if k != nil && (r.crashes.isQuarantined(k.Owner[:]) && mayRunCode(args) || r.crashes.isQuarantined(id[:]) && !ledger.IsRevocation(body)) {
+			return reason.New(reason.Quarantined, "key %x", id)
+		}
+	}
+	return nil
+}
+
+// mayRunCode reports whether an operation is a call or a proposal. A proposal that only ends quarantines does not count,
+// or the members could all be locked out.
+func mayRunCode(args any) bool {
+	switch a := args.(type) {
+	case *ledger.Call:
+		return true
+	case *ledger.Propose:
+		return slices.ContainsFunc(a.Bodies, func(raw []byte) bool {
+			op, _, _ := ledger.ParseBody(raw)
+			return op != ledger.OpRelease
+		})
+	}
+	return false
+}
+
+// release ends the quarantine of an organisation and of its keys.
+func (e *enactment) release(a *ledger.Release) *reason.Error {
+	r := e.st.registry
+	if !r.crashes.isQuarantined(a.Organisation[:]) {
+		return reason.New(reason.NothingChanges, "organisation %s is not quarantined", a.Organisation)
+	}
+	for subject, q := range r.crashes.quarantined {
+		id := []byte(subject)
+		if subject == string(a.Organisation[:]) || len(id) == len(ledger.Hash{}) && r.keys[ledger.Hash(id)].Owner == a.Organisation {
+			q.Released = e.by.decision
+			e.putQuarantine(id, q)
+		}
+	}
+	return nil
+}
+
+// checkStatementSigners checks that the signers are the governance keys of a quorum, and returns the members' numbers.
+func (s *State) checkStatementSigners(signers []ledger.Hash) ([]uint64, *reason.Error) {
+	by, m, ok := s.voters(signers)
+	if !ok {
+		return nil, reason.New(reason.NotAMember, "only governance keys can sign a statement")
+	}
+	if n := s.registry.countMembers(signers); n < m.Quorum {
+		return nil, reason.New(reason.NotAuthorised, "a statement needs the governance keys of %d members, but has %d", m.Quorum, n)
+	}
+	return by, nil
+}
+
+// CheckCrashStatement checks that a quorum has signed the statement in tx, and that it fits b, the block that follows
+// this state. An error means that the store failed.
+func (s *State) CheckCrashStatement(tx *ledger.Parsed, b *ledger.Block, facts Facts) (*reason.Error, error) {
+	a := ledger.CrashStatementOf(tx)
+	if a == nil || a.Block != b.Hash || a.Height != b.Header.Height || b.Header.Previous != s.channel.Header {
+		return reason.New(reason.BadStatement, "it does not name block %x at height %d", b.Hash, b.Header.Height), nil
+	}
+	for _, id := range a.Transactions {
+		if !slices.ContainsFunc(b.Txs, func(t *ledger.Parsed) bool { return t.ID == id }) {
+			return reason.New(reason.BadStatement, "the block does not contain transaction %x", id), nil
+		}
+	}
+	return s.CheckStatementSignatures(tx, facts)
+}
+
+// CheckStatementSignatures checks that a quorum of this channel has signed tx. It ignores the expiry: once some members
+// have used a statement, the others must be able to use it too. An error means that the store failed.
+func (s *State) CheckStatementSignatures(tx *ledger.Parsed, facts Facts) (*reason.Error, error) {
+	if _, no := s.checkStatementSigners(tx.Tx.Signers); no != nil {
+		return no, nil
+	}
+	return CheckTransaction(s, tx, max(tx.Tx.Expiry, 1)-1, facts)
+}
+
+// Awaits reports whether the log has a refusal that the statement justifies, and no statement for it yet.
+func (s *State) Awaits(a *ledger.CrashStatement) bool {
+	return slices.ContainsFunc(a.Transactions, func(id ledger.Hash) bool { return s.awaitsFor(id, a) })
+}
+
+func (s *State) awaitsFor(id ledger.Hash, a *ledger.CrashStatement) bool {
+	r, ok := s.registry.crashes.awaited[id]
+	return ok && r.Block == a.Block && r.Height == a.Height
+}
+
+// AwaitedCrashes returns the refusals whose statement is not in the log yet, oldest first.
+func (s *State) AwaitedCrashes() []ledger.CrashRecord {
+	return slices.SortedFunc(maps.Values(s.registry.crashes.awaited), func(a, b ledger.CrashRecord) int { return cmp.Compare(a.Leaf, b.Leaf) })
+}
+
+// neverExpires reports whether tx is a quorum's statement that the log awaits. It must get into the log however long
+// the members took to resume.
+func (s *State) neverExpires(tx *ledger.Parsed) bool {
+	a := ledger.CrashStatementOf(tx)
+	if a == nil || !s.Awaits(a) {
+		return false
+	}
+	_, no := s.checkStatementSigners(tx.Tx.Signers)
+	return no == nil
+}
+
+// crashStatement validates a statement that justifies an earlier refusal. It cannot cause one.
+func (val *validator) crashStatement(tx *ledger.Parsed, a *ledger.CrashStatement, e *ledger.Effects) *outcome {
+	by, no := val.fold.st.checkStatementSigners(tx.Tx.Signers)
+	if no != nil {
+		return refuse(no)
+	}
+	if len(tx.Bodies) > 1 || !val.fold.st.Awaits(a) {
+		return refuse(reason.New(reason.BadStatement, ""))
+	}
+	e.Members = by
+	return nil
+}
+
+// crashStatement applies a statement.
+func (f *folder) crashStatement(l *ledger.OpLeaf, a *ledger.CrashStatement, at uint64) error {
+	if by, no := f.st.checkStatementSigners(f.tx.Tx.Signers); no != nil || !slices.Equal(by, l.Effects.Members) || !f.st.Awaits(a) {
+		return fmt.Errorf("%w: the statement lacks a quorum or matches no refusal", ErrBadLeaves)
+	}
+	book := f.cloneRegistry().crashes
+	for _, id := range a.Transactions {
+		if f.st.awaitsFor(id, a) {
+			r := book.awaited[id]
+			r.Statement = at
+			f.putCrash(id, r)
+		}
+	}
+	return nil
+}
+
+// overdueStatements reports the refusals whose statement had to be in the log by the current block.
+func (a *revalidator) overdueStatements(r *reader) {
+	for _, c := range r.st.AwaitedCrashes() {
+		if r.head.Height == c.Height+ledger.MaxStatementDelay {
+			a.differs(Difference{Code: reason.RefusedAgainstRules, Leaf: c.Leaf, Logged: reason.Crashed, Ruled: reason.BadStatement,
+				Detail: fmt.Sprintf("no statement of a quorum follows within %d blocks", ledger.MaxStatementDelay)})
+		}
+	}
+}
