@@ -30,7 +30,7 @@ var (
 
 // A Device is a device whose identity is published and has the status good, and which is in this operator's custody.
 type Device struct {
-	KeyID   ledger.Hash // SHA-256 of the SubjectPublicKeyInfo of its identity key
+	KeyID   ledger.Hash // the id by which ledger operations name its identity key; see client.Device.Key
 	Vendor  string      // the vendor's short name on the ledger
 	Serial  string
 	DNSName string // the name that its operator certificates get, in the subdomain reserved for devices
