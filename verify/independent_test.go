@@ -235,9 +235,9 @@ func conjuncts(condition string) []string {
 
 // edits are checks that are no statements of their own: what to write in place of what.
 var edits = [][2]string{
-	{"[len(witnesses) - q]", "[0]"},
-	{"[len(witnesses) - q]", "[len(witnesses) - q - 1]"},
-	{"[len(witnesses) - q]", "[-1]"},
+	{"reverse=True)[f]", "reverse=True)[0]"},
+	{"reverse=True)[f]", "reverse=True)[f - 1]"},
+	{"reverse=True)[f]", "reverse=True)[-1]"},
 	{"(name, sig[:4]) == key[:2]", "sig[:4] == key[1]"},
 	{"(name, sig[:4]) == key[:2]", "name == key[0]"},
 	{" if other[1] == key[1]]", "]"},
@@ -291,7 +291,9 @@ var rules = [][2]string{
 	{"1: row(bstr(), bstr())", "1: many(bstr())"},
 	{"3: HASH, 4: uint(), 5", "3: bstr(), 4: uint(), 5"},
 	{"0, 256)}", "0)}"},
-	{"{7: HASH}", "{7: bstr()}"},
+	{"{7: HASH, 8", "{7: bstr(), 8"},
+	{"many(uint(), 1, 16)", "many(uint(), 0, 16)"},
+	{"many(uint(), 1, 16)", "many(uint(), 1)"},
 	{"and (2 in v) != (3 in v)", ""},
 	{"1: uint(1, 3), 2: uint(1, 6)", "1: uint(0, 3), 2: uint(1, 6)"},
 	{"1: uint(1, 3), 2: uint(1, 6)", "1: uint(1), 2: uint(1, 6)"},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,6 +50,8 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpCall:               {&ledger.Call{}},
 		ledger.OpAppoint:            {&ledger.Appoint{}},
 		ledger.OpCallRight:          {&ledger.CallRightChange{}},
+		ledger.OpCrashStatement:     {&ledger.CrashStatement{}},
+		ledger.OpRelease:            {&ledger.Release{}},
 		ledger.OpDeploy:             {&ledger.Deploy{}},
 		ledger.OpSource:             {&ledger.Source{}},
 		ledger.OpStanding:           {&ledger.StandingChange{}},
@@ -82,6 +85,13 @@ func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effect
 		ServiceKey: &h, Unproven: true}
 }
 
+// epochSample returns an epoch with its optional fields set. It lists a number of suspended members.
+func epochSample(e ledger.Epoch, suspended int) *ledger.Epoch {
+	e.Leafless, e.Keys = []ledger.Leafless{{}}, &ledger.Hash{1}
+	e.Suspended = &ledger.SuspendedMembers{Members: slices.Repeat([]uint64{4}, suspended)}
+	return &e
+}
+
 // isCause reports whether an operation can be the cause of a status.
 func isCause(args any) bool {
 	switch args.(type) {
@@ -110,6 +120,11 @@ func (s *suite) kinds() {
 			s.entry(name+" as a publication", want, leaf.Encode())
 			s.causeEntry(name+" as a cause", either(isCause(args), "revoked", "bad-cause"), leaf.Encode())
 		}
+	}
+	last, err := ledger.ParseEntry(s.four.leaves[s.four.size()-1])
+	must(s.four.t, err)
+	for suspended, want := range map[int]string{0: "not-an-epoch", 1: "good", ledger.MaxMembers + 1: "not-an-epoch"} {
+		s.epoch(fmt.Sprintf("epoch: %d suspended members", suspended), want, epochSample(*last.Epoch, suspended).Encode())
 	}
 	call := func(key uint64, v any) map[uint64]any {
 		return withKey(map[uint64]any{1: 1, 2: "op-one", 3: 1}, key, v)
@@ -213,6 +228,8 @@ func TestEveryKindHasAVector(t *testing.T) {
 		}
 	}
 	effects := effectsSample(der, 1, ledger.OrgID{1})
+	required := ledger.Epoch{Header: ledger.SignedHeader{Header: der}, First: 1, StatusRoot: ledger.Hash{1}, Rules: 1, MemberSet: ledger.Hash{1}}
+	wantEveryField(t, epochSample(required, 1))
 	wantEveryField(t, &effects)
 	wantEveryField(t, effects.Call)
 	wantEveryField(t, writeSample(der, 1))
