@@ -5,7 +5,6 @@ package node
 import (
 	"strings"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -18,10 +17,10 @@ func applyBuildTags(cfg Config) Config {
 
 type exhausting struct{ state.Facts }
 
-// Rule implements state.Facts.
-func (f exhausting) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
+// CheckRule implements state.Facts.
+func (f exhausting) CheckRule(text string) error {
 	if strings.Contains(text, "exhaust the memory") {
 		text = string(make([]byte, 1<<47)) // no machine has this much, and the runtime's error cannot be recovered
 	}
-	return f.Facts.Rule(digest, text)
+	return f.Facts.CheckRule(text)
 }

@@ -34,11 +34,11 @@ type fragile struct {
 	dies func() bool
 }
 
-func (f fragile) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
+func (f fragile) CheckRule(text string) error {
 	if text == fatalRule && f.dies() {
-		return nil, errOutOfMemory
+		return errOutOfMemory
 	}
-	return f.Facts.Rule(digest, text)
+	return f.Facts.CheckRule(text)
 }
 
 // A fragileCluster is a cluster whose members die of fatalRule, except for those in sturdy.
