@@ -94,11 +94,14 @@ def lease(id, offer, mhz, window):
     require(window[0] >= now(), IN_THE_PAST, "the lease starts in the past")
     bucket = "current/leases/" + offered["licence"]
     current = [other for other in state.get(bucket, []) if other[2][1] > now()]
-    for other, other_mhz, other_window in current:
+    for other, other_mhz, other_window, _ in current:
         if overlaps(window, other_window) and overlaps(mhz, other_mhz):
             refuse(LEASES_OVERLAP, "the lease overlaps lease " + other)
-    require(len(current) < MAX_CURRENT, TOO_MANY, "the licence has too many current leases")
-    state.put(bucket, current + [[id, mhz, window]])
+
+    # A tenant may hold no more places in the list than are still free, so that it cannot shut its rivals out.
+    own = [other for other in current if other[3] == tenant]
+    require(len(own) < MAX_CURRENT - len(current), TOO_MANY, "the tenant has too many current leases of this licence")
+    state.put(bucket, current + [[id, mhz, window, tenant]])
     emit("leased", lease = id)
     return save_lease({"id": id, "offer": offer, "licence": offered["licence"], "owner": offered["owner"], "tenant": tenant,
                        "mhz": mhz, "window": window, "price": offered["price"]})
@@ -133,8 +136,8 @@ def may_transmit(certificate, latitude, longitude, mhz, eirp):
     for licence, _, latitudes, longitudes, _ in state.get("current/licences/%d" % (mhz[0] // BAND), []):
         if not contains(latitudes, latitude) or not contains(longitudes, longitude):
             continue
-        for id, leased, window in state.get("current/leases/" + licence, []):
-            if contains(window, now()) and inside(mhz, leased) and find("lease", id)["tenant"] == radio.user:
+        for id, leased, window, tenant in state.get("current/leases/" + licence, []):
+            if contains(window, now()) and inside(mhz, leased) and tenant == radio.user:
                 if eirp > find("licence", licence)["max_eirp"]:
                     return {"verdict": "eirp-too-high"}
                 return {"verdict": "allowed", "lease": id, "until": window[1]}
@@ -230,9 +233,17 @@ def test_only_the_tenant_transmits_and_only_during_the_lease(t):
         t.update_device(radio, user = user)
         t.equal(verdict(), want)
 
+def test_one_tenant_cannot_fill_the_list(t):
+    _, _, b, _ = market(t)
+    terms = {"offer": "O", "mhz": [3620, 3640]}
+    for i in range(MAX_CURRENT // 2):
+        t.call("lease", b, terms, id = str(i), window = hours(i + 1, i + 2))
+    t.refused(TOO_MANY, "lease", b, terms, id = "more", window = hours(200, 201))
+    t.call("lease", t.service_key(t.organisation("rival", "operator"), "trader"), terms, id = "more", window = hours(200, 201))
+
 def test_full_lists_fit_in_a_call(t):
     regulator, _, b, terms = market(t)
-    t.put("current/leases/L", [["%032d" % i, [3620, 3640], hours(i, i + 1)] for i in range(MAX_CURRENT - 1)])
+    t.put("current/leases/L", [["%032d" % i, [3620, 3640], hours(i, i + 1), "%032d" % i] for i in range(MAX_CURRENT - 1)])
     t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3640], window = hours(200, 201))
     t.refused(TOO_MANY, "lease", b, id = "2", offer = "O", mhz = [3620, 3640], window = hours(201, 202))
     t.put("current/licences/37", [["%032d" % i, [3700, 3800], [0, 1 << 26], [1 << 26, 1 << 27], hours(0, 9)] for i in range(MAX_CURRENT - 1)])
