@@ -7,8 +7,9 @@ import "github.com/quorate-pki/quorate/ledger"
 // or governance key. The transaction must have been authenticated. An error means that the store failed.
 func (s *State) Sender(tx *ledger.Parsed) (org ledger.OrgID, admin bool, err error) {
 	id := tx.Tx.Signers[0]
-	if k := s.registry.signer(id); k != nil {
-		return k.Owner, k.Role != ledger.KeyRoleLine, nil
+	registered := s.registry.signer(id)
+	if registered != nil && !registered.Unproven {
+		return registered.Owner, registered.Role != ledger.KeyRoleLine, nil
 	}
 	k, err := s.KeyRecord(id)
 	if err != nil {
@@ -24,5 +25,10 @@ func (s *State) Sender(tx *ledger.Parsed) (org ledger.OrgID, admin bool, err err
 			return s.registry.cas[*p.CA].Owner, false, nil
 		}
 	}
-	return org, false, nil
+	// Unproven claims come last, so that a rival cannot draw another's transactions into its own share.
+	if registered != nil {
+		return registered.Owner, true, nil
+	}
+	org, err = s.ResponsibleFor(id)
+	return org, false, err
 }
