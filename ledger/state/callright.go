@@ -7,10 +7,23 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
+// allCommands is the encoded record of the usual right, [true, []]. Every call reads a right, and decoding it would add
+// several per cent to the time of a small call.
+const allCommands = "\x82\xf5\x80"
+
 // callRight returns a service key's right to call a contract. It is the zero record if the key never had one.
 func (s *State) callRight(key ledger.Hash, name string) (r ledger.CallRightRecord, err error) {
-	_, err = s.get(ledger.RecordCallRight, ledger.CallRightKey(key, name), &r)
-	return r, err
+	raw, err := s.raw(ledger.RecordCallRight, ledger.CallRightKey(key, name))
+	if err != nil || raw == nil {
+		return r, err
+	}
+	if string(raw) == allCommands {
+		return ledger.CallRightRecord{Granted: true}, nil
+	}
+	if err := ledger.Decode(raw, &r); err != nil {
+		return r, fmt.Errorf("reading a call right: %w: %w", ledger.ErrBadRecord, err)
+	}
+	return r, nil
 }
 
 // checkCallRight checks that a service key may submit or cosign a call.
