@@ -3,6 +3,7 @@ package contracts
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -125,7 +126,8 @@ func newWithdraw() *cobra.Command {
 		Use:   "withdraw --signer KEY... [--role ROLE] [--scope SCOPE] CONTRACT KEY...",
 		Short: "Take roles in a contract away from keys",
 		Long: `Withdraw roles that the signers' organisation has given. Without --role, all of them end. Without --scope, the role
-ends in every scope. Keys and signers are those of "quorate contract appoint".`,
+ends in every scope. Keys and signers are those of "quorate contract appoint".
+The organisation's own service keys need --role.`,
 		Example: "  quorate contract withdraw parking sensor.pem --role sensor --signer admin-1.key --signer admin-2.key",
 	})
 }
@@ -172,6 +174,11 @@ func appoint(s *signing.Session, a ledger.Appoint, names []string, notes io.Writ
 		if a.Key, err = keyID(s.Ctx, devices, name); err != nil {
 			return err
 		}
+		if a.Withdraw && a.Role == "" {
+			if err := checkNotOwnService(s, a); err != nil {
+				return err
+			}
+		}
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint, a))
 	}
 	verdicts, err := s.Transact(bodies, ledger.AllOrNothing)
@@ -179,6 +186,17 @@ func appoint(s *signing.Session, a ledger.Appoint, names []string, notes io.Writ
 		if v.Code != reason.Accepted && v.Code != reason.NotApplied {
 			return &reason.Error{Code: v.Code, Detail: s.Shortfall(v.Code, a.Organisation)}
 		}
+	}
+	return err
+}
+
+// checkNotOwnService refuses to withdraw all roles of the organisation's own service key. That would also take away a
+// role that the key got with its registration, which the admins may not know of, and stop their service.
+func checkNotOwnService(s *signing.Session, a ledger.Appoint) error {
+	var k ledger.RegisteredKey
+	found, err := ledger.RecordsOf(s.Ctx, s.Client).Into(ledger.RecordRegistry, a.Key[:], &k)
+	if found && k.Owner == a.Organisation && k.Line != nil {
+		return input.Usage(fmt.Errorf("key %x is your own service key, which may need its roles; name one with --role (see quorate contract roles)", a.Key))
 	}
 	return err
 }
