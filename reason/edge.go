@@ -45,5 +45,5 @@ var edge = []Reason{
 	{DelegationTooLong, "delegation-too-long", "The responder certificate is valid for more than 14 days. It cannot be revoked, so issue a shorter one."},
 	{DelegationEndsSooner, "delegation-ends-sooner", "This node has a responder certificate from the same CA that expires later."},
 	{Held, "held", "The revocation is pending until a quorum is online, and the target is reported as suspended. Send it again to get the result."},
-	{Halted, "halted", "This node crashed twice in one block, and accepts only revocations until it resumes. See its /healthz, or use another node."},
+	{Halted, "halted", "This node crashed twice in one block, and accepts only revocations until it resumes. See its /readyz, or use another node."},
 }

@@ -31,7 +31,7 @@ groups:
         expr: quorate_halted == 1
         annotations:
           summary: This node crashed twice in one block of {{ $labels.channel }} and does not execute it again
-          description: /healthz and quorate_halted_transaction name the transaction. Follow "A block crashes the nodes" in operations.md.
+          description: /readyz and quorate_halted_transaction name the transaction. Follow "A block crashes the nodes" in operations.md.
       - alert: QuorateMemberAway
         expr: quorate_cosignature_age_seconds > 120 or quorate_cosignature_age_seconds < -10
         annotations:

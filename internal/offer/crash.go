@@ -64,6 +64,6 @@ func describeCrash(op *ledger.CrashStatement) *Description {
 		x.add("transaction", "%x", id)
 	}
 	x.add("effect", "the signers of these transactions are quarantined until the members release them")
-	x.add("warning", "sign only if your own node's /healthz names this block; halted nodes accept the statement even after it expires")
+	x.add("warning", "sign only if your own node's /readyz names this block; halted nodes accept the statement even after it expires")
 	return x
 }

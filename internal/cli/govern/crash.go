@@ -34,7 +34,7 @@ quorate sign, and anyone submits it to a halted node. The nodes then execute the
 quarantine its signers until the members vote on a "release" operation.
 
 Pass every member's node. The command stops if one of them has executed the block, or if they name different
-transactions. Their reports are unverified, so each member must compare the statement with its own node's /healthz.
+transactions. Their reports are unverified, so each member must compare the statement with its own node's /readyz.
 With --height, --block and --transaction, the command does not ask the nodes.
 
 Read "A block crashes the nodes" in docs/guides/member/operations.md first.`,
@@ -47,7 +47,7 @@ Read "A block crashes the nodes" in docs/guides/member/operations.md first.`,
 	x := cmd.Flags()
 	x.StringArrayVar(&f.members, "member", nil, "with --offer: a member whose governance key signs later; repeat it for a quorum")
 	x.Uint64Var(&f.named.Height, "height", 0, "height of the block")
-	x.StringVar(&f.named.Block, "block", "", "hash of the block, as /healthz shows it")
+	x.StringVar(&f.named.Block, "block", "", "hash of the block, as /readyz shows it")
 	x.StringArrayVar(&f.named.Refused, "transaction", nil, "id of a transaction to refuse; may be repeated")
 	cmd.MarkFlagsRequiredTogether("height", "block", "transaction")
 	return cmd

@@ -42,7 +42,7 @@ A node whose peers make the block final catches up by itself, and does not need 
 		}
 		height, err := node.Retry(vfs.Default, dir)
 		if errors.Is(err, node.ErrNotHalted) {
-			return input.Usage(fmt.Errorf("%s: %w; /healthz shows which channel has", dir, err))
+			return input.Usage(fmt.Errorf("%s: %w; /readyz shows which channel has", dir, err))
 		}
 		if err != nil {
 			return fmt.Errorf("resetting the attempts in %s: %w", dir, err)

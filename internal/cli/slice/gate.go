@@ -42,7 +42,6 @@ func runGate(cmd *cobra.Command, file *gate.File) error {
 		return errors.Join(err, d.Stop())
 	}
 	d.OnClose(follower.Close)
-	f.policy.Monitor(d)
 	d.Go(f.policy.Run)
 	f.policy.Monitor(d)
 	cfg := file.Config
