@@ -38,3 +38,16 @@ func FuzzParseSearch(f *testing.F) {
 		}
 	})
 }
+
+func TestRefusedSearches(t *testing.T) {
+	for input, want := range map[string]reason.Code{
+		"-----BEGIN EC PRIVATE KEY-----": reason.SearchPrivateKey,
+		"a\u202eb":                       reason.BadSearch,
+		strings.Repeat("x", maxSearch+1): reason.BadSearch,
+	} {
+		_, err := parseSearch(input)
+		if code, _ := reason.CodeOf(err); code != want {
+			t.Errorf("%.40q: got %v, want %v", input, err, want)
+		}
+	}
+}

@@ -262,6 +262,8 @@ func TestRefusalsSignNothing(t *testing.T) {
 	f.change(suspended, ledger.Suspend, ledger.CertificateHold)
 	forged := *good
 	forged.Raw = append([]byte{0}, good.Raw...)
+	expired := *good
+	expired.NotAfter = good.NotBefore.Add(-time.Second)
 	used := f.request(nil, "www.op-one.example")
 	f.issue(used)
 
@@ -280,6 +282,7 @@ func TestRefusalsSignNothing(t *testing.T) {
 	}{
 		"unpublished key":         {second(f.AuthenticateKey(ctx, newKey(t, elliptic.P256()))), reason.ClientNotPublished},
 		"unpublished certificate": {authenticate(&forged), reason.ClientNotPublished},
+		"expired certificate":     {authenticate(&expired), reason.ClientExpired},
 		"revoked device":          {authenticate(revoked), reason.ClientRevoked},
 		"revoked device's key":    {second(f.AuthenticateKey(ctx, revoked.PublicKey)), reason.ClientRevoked},
 		"its old certificate":     {authenticate(ofRevoked), reason.ClientRevoked},

@@ -133,3 +133,10 @@ func TestDecide(t *testing.T) {
 		}
 	}
 }
+
+func TestAnchorMustBeACA(t *testing.T) {
+	err := new(Orchestrator).Anchor(t.Context(), "001-01", []*x509.Certificate{{}})
+	if code, _ := reason.CodeOf(err); code != reason.AnchorInvalid {
+		t.Errorf("got %v, want anchor-invalid", err)
+	}
+}

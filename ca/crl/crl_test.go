@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func must[T any](v T, err error) T {
@@ -69,6 +71,9 @@ func TestHandler(t *testing.T) {
 			t.Error(err)
 		}
 		return list
+	}
+	if body := get("0.crl").Body.String(); !strings.Contains(body, reason.CRLNotReady.String()) {
+		t.Errorf("before the first state: got %q", body)
 	}
 	for name, want := range map[string]int{"0.crl": 503, "2.crl": 404, "-1.crl": 404, "01.crl": 404, "1": 404} {
 		if got := get(name).Code; got != want {

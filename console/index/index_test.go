@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A source is a ledger that always looks changed, and counts the entry bundles that are read.
@@ -175,5 +176,13 @@ func TestBulkRevocationAcrossTransactions(t *testing.T) {
 		if got := x.list(index.Filter{Status: c.status}, c.now); got != c.want+" <nil>" {
 			t.Errorf("%s devices at %s: got %s, want %s", c.status, c.now, got, c.want)
 		}
+	}
+}
+
+func TestQueryBeforeTheIndexIsOpen(t *testing.T) {
+	x := index.New(index.Config{Path: filepath.Join(t.TempDir(), "index")})
+	_, err := x.Devices(t.Context(), index.Filter{}, time.Now(), 0, 10)
+	if code, _ := reason.CodeOf(err); code != reason.IndexUnavailable {
+		t.Errorf("got %v, want index-unavailable", err)
 	}
 }

@@ -207,6 +207,8 @@ func TestProxyHidesChannel(t *testing.T) {
 	for name, lie := range lies {
 		ask(cli.ExitYes, "good on the main one, told "+name, lie)
 	}
+	w.must("line register", append([]string{"--channel", channel, "--org", "acme-cells", "--namespace", "serial:ACME-",
+		"--namespace", "dns:acme-cells.example"}, w.admins(filepath.Join(w.dir, "orgs/acme-cells/line.key"))...)...)
 	w.must("submit", append([]string{"--channel", channel}, w.line(cert)...)...)
 	w.must("revoke", append([]string{"--channel", channel}, w.admins(cert)...)...)
 	for name, lie := range lies {

@@ -237,6 +237,9 @@ func TestHTTPBinding(t *testing.T) {
 			t.Errorf("%s, Accept %q: HTTP %d, %s: %.200s", tt.path, tt.accept, resp.Code, got, resp.Body)
 		}
 	}
+	if body := w.get(cell, "text/csv").Body.String(); !strings.Contains(body, reason.DIDMediaTypeNotSupported.String()) {
+		t.Errorf("an unsupported media type: got %s", body)
+	}
 	w.now = w.now.Add(did.DefaultMaxAge + time.Second)
 	if resp := w.get(cell, ""); resp.Code != http.StatusServiceUnavailable {
 		t.Errorf("a node with an old checkpoint answers with HTTP %d", resp.Code)

@@ -1,9 +1,13 @@
 package disclosure
 
 import (
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func TestContract(t *testing.T) {
@@ -43,5 +47,19 @@ func TestResultCountsOnlyForItsAuthor(t *testing.T) {
 	}
 	if r.recorded("op-one", Answer{[]byte("other")}) {
 		t.Error("a result passes without a receipt")
+	}
+}
+
+func TestUnknownAndExpiredRequests(t *testing.T) {
+	c := registrytest.New(t)
+	c.Deploy(t, Contract, Source)
+	operator, now := c.Operator("op-one"), time.Now()
+	_, err := Lookup(t.Context(), operator, strings.Repeat("0", 32))
+	if code, _ := reason.CodeOf(err); code != reason.UnknownDisclosure {
+		t.Errorf("a request that nobody filed: got %v", err)
+	}
+	err = Confirm(t.Context(), operator, &Request{Expiry: now.Unix()}, now)
+	if code, _ := reason.CodeOf(err); code != reason.DisclosureExpired {
+		t.Errorf("an expired request: got %v", err)
 	}
 }

@@ -72,6 +72,7 @@ type world struct {
 	active   []string
 	received [][]byte // the bodies of the requests to evaluate
 	before   func()   // runs once, before the next evaluation
+	garbled  bool     // the owner answers every request with the same few bytes
 }
 
 // locked runs f while no request reads the world.
@@ -119,6 +120,11 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		if before != nil {
 			before()
 		}
+	}
+	var garbled bool
+	if w.locked(func() { garbled = w.garbled }); garbled {
+		io.WriteString(out, "?")
+		return
 	}
 	New(w.owner.cfg).Handler().ServeHTTP(out, r)
 }
@@ -347,4 +353,19 @@ func FuzzTagList(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestUnusableAnswers(t *testing.T) {
+	w := newWorld(t, storetest.SQLite(t))
+	var rotate func()
+	rotate = func() {
+		expect(t, "rotating", w.owner.Rotate(t.Context()), reason.Accepted)
+		w.publish(w.owner)
+		w.locked(func() { w.before = rotate })
+	}
+	w.locked(func() { w.before = rotate })
+	w.expectFailure("a new key before every evaluation", reason.MatchKeyRotated, Query{Phone: crook})
+
+	w.locked(func() { w.before, w.garbled = nil, true })
+	w.expectFailure("a garbled list", reason.BadMatchAnswer, Query{Phone: crook})
 }

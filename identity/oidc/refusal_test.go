@@ -211,7 +211,7 @@ func TestFloodOfRequests(t *testing.T) {
 	if n := len(must(alice.Pending(t.Context()))); n != maxUnapproved-1 {
 		t.Errorf("the phone has %d requests", n)
 	}
-	has(t, shop.ask(aliceNumber, "openid"), "error", "slow_down")
+	has(t, shop.ask(aliceNumber, "openid"), "error", "slow_down", "error_description", reason.Of(reason.LoginFlood).Sentence)
 	b := newTab().open(shop.authorizeURL("openid"))
 	b.enter(aliceNumber).shows(t, http.StatusTooManyRequests, "too many requests")
 	b.submit("start", "method", "qr").shows(t, http.StatusOK, "qr.png")
@@ -247,7 +247,7 @@ func TestAnotherBrowser(t *testing.T) {
 	other := newTab().open(shop.authorizeURL("openid"))
 	other.open(b.url).shows(t, http.StatusForbidden, "another browser")
 	alice.approve()
-	other.open(b.url).shows(t, http.StatusForbidden, "another browser")
+	other.open(b.url).shows(t, http.StatusForbidden, reason.WrongBrowser.String())
 	other.open(strings.Replace(b.url, "/login/", "/authorize/", 1)).shows(t, http.StatusNotFound, "")
 
 	forged := must(http.NewRequest(http.MethodPost, b.url+"/cancel", nil))

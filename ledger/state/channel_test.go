@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -220,4 +221,20 @@ func TestDraft(t *testing.T) {
 			t.Fatalf("byte %d changed, the id did not", i)
 		}
 	}
+}
+
+func TestTooManyChannels(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	for i := range ledger.MaxChannels {
+		_, c := x.drafted(fmt.Sprint("channel-", i), 1, 1)
+		x.decide(x.proposal(1, channelBody(c)))
+	}
+	_, c := x.drafted("one-more", 1, 1)
+	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(2, channelBody(c))), govA), reason.TooManyChannels)
+}
+
+func TestDeploymentOfAnUnknownSource(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	deploy := ledger.EncodeBody(ledger.OpDeploy, ledger.Deploy{Name: "absent", Version: 1, Parts: []ledger.Hash{{1}}})
+	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, deploy)), govA), reason.UnknownSource)
 }

@@ -51,6 +51,15 @@ func TestTwoGates(t *testing.T) {
 	if status, _, err := session.Post(ctx, as(home), target); err == nil {
 		t.Errorf("the outbound listener answered a stranger with status %d", status)
 	}
+	plain := &http.Transport{Protocols: roaming.HTTP2()}
+	defer plain.CloseIdleConnections()
+	if _, cause, err := session.Post(ctx, plain, "http://"+far.Outbound+roaming.SessionsPath); cause != "NO_ROUTE_TO_PLMN" {
+		t.Errorf("a gate without routes gave the cause %q and the error %v", cause, err)
+	}
+	core.Close()
+	if cause := must(session.Await(ctx, as(visited), target, http.StatusGatewayTimeout)); cause != "SEPP_NOT_REACHABLE" {
+		t.Errorf("after the home SEPP has stopped, the cause is %s", cause)
+	}
 
 	operate := func(body []byte, keys ...ledger.Signer) uint64 {
 		v := must(net.Client.Operate(ctx, [][]byte{body}, ledger.EachAlone, time.Now(), keys...)).Verdicts[0]

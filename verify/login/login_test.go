@@ -12,6 +12,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -139,4 +140,12 @@ func FuzzProof(f *testing.F) {
 			t.Error("accepted a forged proof")
 		}
 	})
+}
+
+func TestMalformedProof(t *testing.T) {
+	for _, data := range []string{"", "[]", "{}" + strings.Repeat(" ", MaxProof)} {
+		if _, err := ParseProof([]byte(data)); codeOf(err) != reason.BadLoginProof {
+			t.Errorf("%.10q: got %v, want bad-login-proof", data, err)
+		}
+	}
 }
