@@ -98,8 +98,8 @@ func scriptAsks(ts *testscript.TestScript, neg bool, args []string) {
 		return c
 	}
 	first, of := read("q/"+bootstrap.GenesisName), read(args[3])
-	if !slices.Contains(bootstrap.MemberNames(of.Set), name) {
-		of.Set.Members = append(of.Set.Members, first.Set.Members[slices.Index(bootstrap.MemberNames(first.Set), name)])
+	if !slices.Contains(of.Set.Names(), name) {
+		of.Set.Members = append(of.Set.Members, first.Set.Members[slices.Index(first.Set.Names(), name)])
 	}
 	key, err := ca.ReadSigner(ts.MkAbs("q/orgs/" + name + "/tls.key"))
 	ts.Check(err)

@@ -160,7 +160,7 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := RenewResponders(tmp, MemberNames(members), keys, now); err != nil {
+	if err := RenewResponders(tmp, members.Names(), keys, now); err != nil {
 		return err
 	}
 	// The files are already synced. Sync their directories before the rename.
@@ -231,9 +231,9 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		switch member := org.Roles&ledger.RoleMember != 0; {
 		case !member:
 		case from.main != nil:
-			i := slices.Index(MemberNames(from.main), o.Name)
+			i := slices.Index(from.main.Names(), o.Name)
 			if i < 0 {
-				return nil, nil, nil, fmt.Errorf("organisation %q is not a member of the main channel; its members are %v", o.Name, MemberNames(from.main))
+				return nil, nil, nil, fmt.Errorf("organisation %q is not a member of the main channel; its members are %v", o.Name, from.main.Names())
 			}
 			row := from.main.Members[i]
 			f.Members = append(f.Members, ledger.FoundingMember{Name: row.Name, Number: row.Number, Keys: row.Keys})
@@ -479,9 +479,6 @@ func ReadResponders(path string) (ders [][]byte, err error) {
 	}
 	return ders, nil
 }
-
-// MemberNames returns the names of a set's members, in the set's order.
-func MemberNames(set *ledger.MemberSet) []string { return NamesOf(set.Members) }
 
 // NamesOf returns the names of the given members.
 func NamesOf(members []ledger.Member) (out []string) {

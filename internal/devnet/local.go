@@ -76,7 +76,7 @@ func CheckLocalMember(dir, name string, founders *ledger.MemberSet) error {
 	}
 	joined, err := hasKeys(dir, name)
 	if err == nil && !joined {
-		err = fmt.Errorf("%q is not a member; the members are %v", name, bootstrap.MemberNames(founders))
+		err = fmt.Errorf("%q is not a member; the members are %v", name, founders.Names())
 	}
 	if err != nil {
 		return input.Usage(err)

@@ -446,12 +446,12 @@ func ReadChannel(dir, name string, first *Channel, self string) (*Channel, error
 // checkMembership checks that self is an initial member of the channel, or is in one of the verified member sets in the file
 // sets. The node later waits until the channel's log shows that such a set is active.
 func (c *Channel) checkMembership(self, sets string) error {
-	if slices.Contains(bootstrap.MemberNames(c.Set), self) {
+	if slices.Contains(c.Set.Names(), self) {
 		return nil
 	}
 	raw, err := input.ReadSmall(sets, ledger.MaxMemberChain)
 	if _, missing := os.Stat(sets); errors.Is(missing, os.ErrNotExist) {
-		return fmt.Errorf("%s is not among its initial members %v; a member that joined later must pass --members", self, bootstrap.MemberNames(c.Set))
+		return fmt.Errorf("%s is not among its initial members %v; a member that joined later must pass --members", self, c.Set.Names())
 	}
 	if err != nil {
 		return err

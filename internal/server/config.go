@@ -154,7 +154,7 @@ func (c *Config) checkMember() error {
 		return fmt.Errorf("%q is not a valid member name", c.Member)
 	}
 	if c.SoleMember() && c.Set.Members[0].Name != c.Member {
-		return fmt.Errorf("%q is not among the members %v", c.Member, bootstrap.MemberNames(c.Set))
+		return fmt.Errorf("%q is not among the members %v", c.Member, c.Set.Names())
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func (c *Config) checkListenPeers() error {
 }
 
 func (c *Config) checkPeers() error {
-	names := bootstrap.MemberNames(c.Set)
+	names := c.Set.Names()
 	for name, addr := range c.Peers {
 		if !ledger.ValidName(name) {
 			return fmt.Errorf("%q is not a valid member name", name)

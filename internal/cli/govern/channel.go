@@ -204,7 +204,7 @@ func printDraft(w io.Writer, d *ledger.ChannelDraft, file string) (object, error
 		printKeys(w, width, keys)
 		all = append(all, keys...)
 	}
-	return object{"file": file, "name": set.Channel, "channel": fmt.Sprintf("%x", d.ID()), "members": bootstrap.MemberNames(set),
+	return object{"file": file, "name": set.Channel, "channel": fmt.Sprintf("%x", d.ID()), "members": set.Names(),
 		"fingerprint": fmt.Sprintf("%x", set.Fingerprint()), "quorum": set.Quorum, "keys": all, "summary": summary.String()}, nil
 }
 
@@ -338,7 +338,7 @@ If the main channel's members have changed since its genesis block, give --node 
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "channel %s of %s has id %x; its genesis block has SHA-256 %x\n", c.Name, memberNames(d.Members()), c.ID, c.Genesis)
 		return object{"directory": out, "name": c.Name, "channel": fmt.Sprintf("%x", c.ID), "block": fmt.Sprintf("%x", c.Genesis),
-			"members": bootstrap.MemberNames(d.Members())}, nil
+			"members": d.Members().Names()}, nil
 	})
 	main.flags(cmd)
 	cmd.Flags().StringVar(&path, "draft", "", "file from quorate channel draft")

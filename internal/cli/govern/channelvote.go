@@ -5,7 +5,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
@@ -159,7 +158,7 @@ At least one --node must serve the main channel, and at least one the additional
 			return nil, err
 		}
 		cli.PrintChannel(cmd.OutOrStdout(), f)
-		return object{"file": out, "name": f.Name, "channel": fmt.Sprintf("%x", f.ID), "members": bootstrap.MemberNames(f.Set), "leaf": f.Leaf}, nil
+		return object{"file": out, "name": f.Name, "channel": fmt.Sprintf("%x", f.ID), "members": f.Set.Names(), "leaf": f.Leaf}, nil
 	})
 	r.Flags(cmd)
 	cmd.Flags().StringVar(&out, "out", "", "file to write")

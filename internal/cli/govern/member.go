@@ -281,7 +281,7 @@ to the governance key and in each --keys directory. It then prints every member 
 	return cmd
 }
 
-func memberNames(set *ledger.MemberSet) string { return strings.Join(bootstrap.MemberNames(set), ", ") }
+func memberNames(set *ledger.MemberSet) string { return strings.Join(set.Names(), ", ") }
 
 // writeChange writes a member set that is not yet proposed, as a chain with one link.
 func writeChange(path string, l ledger.MemberSetLink) error {

@@ -90,7 +90,7 @@ func bootstrapTrial(dir, genesis string, members int) (*newConsortium, error) {
 	}
 	addresses := g.Addresses()
 	if len(addresses) == 0 {
-		addresses = bootstrap.LoopbackAddresses(bootstrap.MemberNames(channel.Set))
+		addresses = bootstrap.LoopbackAddresses(channel.Set.Names())
 	}
 	return writeMemberDirs(dir, channel, addresses, func(c *server.Config) {
 		c.Keys, c.Data = "../../orgs/"+c.Member, "../../nodes/"+c.Member
@@ -129,7 +129,7 @@ func writeMemberDirs(dir string, channel *server.Channel, addresses map[string]b
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range bootstrap.MemberNames(channel.Set) {
+	for _, name := range channel.Set.Names() {
 		if _, ok := addresses[name]; !ok {
 			continue
 		}

@@ -92,7 +92,7 @@ func printDraft(w io.Writer, d *ledger.ChannelDraft, file string, asJSON bool) e
 		"file":        file,
 		"channel":     fmt.Sprintf("%x", d.ID()),
 		"fingerprint": fmt.Sprintf("%x", d.Members().Fingerprint()),
-		"members":     bootstrap.MemberNames(d.Members()),
+		"members":     d.Members().Names(),
 		"quorum":      d.Members().Quorum,
 		"summary":     summary.String(),
 	})
@@ -259,7 +259,7 @@ func readAddresses(genesis string, set *ledger.MemberSet) (map[string]bootstrap.
 	if err != nil {
 		return nil, err
 	}
-	addresses, members := g.Addresses(), bootstrap.MemberNames(set)
+	addresses, members := g.Addresses(), set.Names()
 	slices.Sort(members)
 	if names := slices.Sorted(maps.Keys(addresses)); !slices.Equal(names, members) {
 		return nil, fmt.Errorf("%s has addresses for %v, but the draft's members are %v; give each a peer_address", genesis, names, members)

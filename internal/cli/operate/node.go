@@ -103,7 +103,7 @@ func initData(out io.Writer, c *server.Config, asJSON bool) error {
 	fmt.Fprintf(out, "genesis block with SHA-256 %x: all members must have the same\n", block)
 	if !initial {
 		fmt.Fprintf(out, "%s is not one of the initial members (%s). Its node waits until the members admit it by vote (docs/guides/member/members.md).\n",
-			c.Member, strings.Join(bootstrap.MemberNames(c.Set), ", "))
+			c.Member, strings.Join(c.Set.Names(), ", "))
 	}
 	return nil
 }
