@@ -254,7 +254,8 @@ func TestVectors(t *testing.T) {
 		reason.UnknownCertificate: "told by a node", reason.AnswerNotTrusted: "of ledger/client", reason.BadMemberSet: "TestAbsence", reason.BadAbsence: "TestAbsence",
 		reason.ReceiptMismatch: "TestMixedUp", reason.PolicyUnnamed: "TestTrustRefuses", reason.MemberSetNotInForce: "TestWithdrawnMembers",
 		reason.BadOCSPAnswer: "TestOCSPReads", reason.OCSPNotAnswered: "TestPeers", reason.NotAResponder: "TestOCSPSigner",
-		reason.NoEvidence: "TestPeers", reason.PeerCertificate: "TestPeers", reason.PeerName: "TestPeersNames", reason.PeerUsage: "TestPeersNames"}
+		reason.NoEvidence: "TestPeers", reason.PeerCertificate: "TestPeers", reason.PeerName: "TestPeersNames", reason.PeerUsage: "TestPeersNames",
+		reason.PolicyNotConfirmed: "policy.txtar"}
 	for _, r := range reason.All() {
 		audits := r.Code >= reason.SplitView && r.Code <= reason.CopyDamaged // ledger/audit has tests of these
 		if r.Code >= 400 && r.Code < 500 && !audits && seen[r.Slug] == 0 && elsewhere[r.Code] == "" {

@@ -126,6 +126,9 @@ func (s *suite) kinds() {
 	for suspended, want := range map[int]string{0: "not-an-epoch", 1: "good", ledger.MaxMembers + 1: "not-an-epoch"} {
 		s.epoch(fmt.Sprintf("epoch: %d suspended members", suspended), want, epochSample(*last.Epoch, suspended).Encode())
 	}
+	e := last.Epoch
+	s.epoch("epoch: a signed header with a third element", "not-an-epoch", ledger.Encode([]any{1, ledger.KindEpoch, map[uint64]any{
+		1: [][]byte{e.Header.Header, e.Header.Signature, {}}, 2: e.First, 3: e.StatusRoot, 4: e.Rules, 5: e.MemberSet, 6: []any{}}}))
 	call := func(key uint64, v any) map[uint64]any {
 		return withKey(map[uint64]any{1: 1, 2: "op-one", 3: 1}, key, v)
 	}
