@@ -15,7 +15,8 @@ import (
 // ownClients lists the code that may create an HTTP client without internal/outbound, by the origin of its URLs. An
 // entry is a file or a package pattern. Test helpers, whose names end in "test", need no entry.
 var ownClients = map[string][]string{
-	"it is the shared client": {"internal/outbound"},
+	"it is the shared client":             {"internal/outbound"},
+	"it probes the daemon's own listener": {"internal/daemon/readiness.go"},
 	"the user names the nodes": {"ledger/client", "ledger/audit", "verify/online", "ca/responders", "identity/did/client.go",
 		"internal/cli/remote.go", "internal/cli/device/list.go", "internal/service/service.go"},
 	"the user names the service":                                                    {"enroll/cmp/client.go", "identity/oidc/phone", "internal/service/admin"},

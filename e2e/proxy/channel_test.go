@@ -78,7 +78,7 @@ func (w *world) signed(spec string) (out []string) {
 // draftedSo compares drafts, of which each has an id of its own.
 func (w *world) draftedSo(spec, out string) bool {
 	code, honest := w.run(w.node, "channel draft", "--main", filepath.Join(w.dir, bootstrap.GenesisName), "--genesis", spec, "--keys", filepath.Join(w.dir, "orgs"), "--out", spec+".new")
-	id := regexp.MustCompile(`(?m)^id .*$`)
+	id := regexp.MustCompile(`(?m)^(id|fingerprint) .*$`)
 	return code == cli.ExitYes && id.ReplaceAllString(out, "") == id.ReplaceAllString(honest, "")
 }
 

@@ -21,7 +21,7 @@ func relyVerbs() []verb {
 			[]string{"certificates", "many receipts", "many statuses"}, true, stands(cli.ExitYes)},
 		{"explain", "explain", (*world).published, plain, []string{"explain"}, false, stands(cli.ExitYes)},
 		{"explain by a CA", "explain", (*world).vouched, plain, []string{"explain"}, true, stands(cli.ExitYes)},
-		{"history", "history", (*world).published, plain, []string{"records", "history"}, false, stands(cli.ExitYes)},
+		{"history", "history", (*world).published, plain, []string{"records", "receipts", "history"}, false, stands(cli.ExitYes)},
 		{"policy fetch", "policy fetch", (*world).place, (*world).confirmed, []string{"records", "entries", "epoch"}, false, trusts},
 		{"policy update", "policy update", (*world).ownPolicy, func(w *world, path string) []string { return []string{"--policy", path} },
 			[]string{"records", "entries", "epoch"}, true, trusts},

@@ -154,23 +154,21 @@ func (c *demoClient) call(payload string) (a Answer) {
 func publishIssued(s *scenarios.Stage, c *scenarios.Consortium, authority tls.Certificate, certs []tls.Certificate) (devices []*scenarios.Device) {
 	const vendor = "acme-cells"
 	registerCA(s, c, vendor, authority)
-	line, err := c.Keys(vendor, "line.key")
-	s.Check(err)
 	channel, err := c.Client.Channel(s.Ctx)
 	s.Check(err)
-	var items []client.Item
 	for _, cert := range certs {
-		items = append(items, client.Item{Name: cert.Leaf.Subject.CommonName, DER: cert.Leaf.Raw})
-	}
-	publisher := &client.Publisher{Client: c.Client, Signer: line[0], Profile: uint64(profile.IoT),
-		CA: new(ledger.Sum(authority.Leaf.Raw)), Now: c.Now}
-	outcomes, err := publisher.Publish(s.Ctx, channel, items)
-	s.Check(err)
-	for i, o := range outcomes {
+		// Each device signs its own publication. That proves possession, so it signs calls as a device whoever submits them.
+		signer, _, err := input.SignerOf(keyOf(cert), nil)
+		s.Check(err)
+		publisher := &client.Publisher{Client: c.Client, Signer: signer, Profile: uint64(profile.IoT),
+			CA: new(ledger.Sum(authority.Leaf.Raw)), Now: c.Now}
+		outcomes, err := publisher.Publish(s.Ctx, channel, []client.Item{{Name: cert.Leaf.Subject.CommonName, DER: cert.Leaf.Raw}})
+		s.Check(err)
+		o := outcomes[0]
 		if o.Found == nil {
 			s.Check(fmt.Errorf("publishing %s: %w", o.Name, errors.Join(&reason.Error{Code: o.Code}, o.Err)))
 		}
-		devices = append(devices, &scenarios.Device{Signer: keyOf(certs[i]), Certificate: o.DER, Leaf: o.Found.Leaf})
+		devices = append(devices, &scenarios.Device{Signer: keyOf(cert), Certificate: o.DER, Leaf: o.Found.Leaf})
 	}
 	return devices
 }
