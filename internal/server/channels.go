@@ -374,7 +374,7 @@ func (f *further) close() error {
 	return errors.Join(errs...)
 }
 
-// ChannelsName is the directory in which "quorate up" keeps further channels. It has a subdirectory for each member.
+// ChannelsName is the usual directory of further channels. Under "quorate up", it has a subdirectory for each member.
 const ChannelsName = "channels"
 
 // Names in the directory of a further channel.

@@ -85,7 +85,7 @@ func findChannelDirectory(config, dir, name string) (*channelDirectory, error) {
 			return nil, err
 		}
 		if c.Channels == "" {
-			return nil, input.Usage(fmt.Errorf("%s has no \"channels\" setting; set it to the directory for additional channels", config))
+			return nil, input.Usage(fmt.Errorf("%s has no \"channels\" setting; set it to the directory for additional channels, and restart the node", config))
 		}
 		return &channelDirectory{c.Channels, &server.Channel{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set}, c.Member}, nil
 	}

@@ -45,19 +45,23 @@ command generates your admin key and a first line key (a factory's signing key) 
 		if err := cli.Needs(map[string]string{"org": a.form.Name, "legal-name": a.form.LegalName}); err != nil {
 			return err
 		}
-		keys, proposal, err := a.write(dir)
+		keys, admins, proposal, err := a.write(dir)
 		if err != nil {
 			return err
 		}
 		if *asJSON {
-			return cli.PrintJSON(cmd.OutOrStdout(), map[string]any{"keys": keys, "proposal": proposal})
+			return cli.PrintJSON(cmd.OutOrStdout(), map[string]any{"keys": keys, "admin_key_ids": admins, "proposal": proposal})
 		}
 		if len(keys) > 0 {
 			if err := cli.PrintKeys(cmd.OutOrStdout(), keys); err != nil {
 				return err
 			}
 		}
+		for i, id := range admins {
+			cli.PrintLine(cmd.OutOrStdout(), "admin %d has the key id %s", i+1, id)
+		}
 		cli.PrintLine(cmd.OutOrStdout(), "Send the directory %s to a member. It contains no private keys.", filepath.Dir(proposal))
+		cli.PrintLine(cmd.OutOrStdout(), "Give the members each admin's key id by telephone or in person, before they vote.")
 		return nil
 	}
 	f := cmd.Flags()
@@ -74,36 +78,38 @@ command generates your admin key and a first line key (a factory's signing key) 
 	return cmd
 }
 
-// write writes the application below dir. It returns the keys that it generated and the path of the proposal file.
-func (a *application) write(dir string) (keys []cli.GeneratedKey, path string, _ error) {
+// write writes the application below dir. It returns the keys that it generated, the key ids of all admins in hex,
+// and the path of the proposal file.
+func (a *application) write(dir string) (keys []cli.GeneratedKey, ids []string, path string, _ error) {
 	proposal, err := a.proposal(max(len(a.admins), 1))
 	if err != nil {
-		return nil, "", input.Usage(err)
+		return nil, nil, "", input.Usage(err)
 	}
 	files, keys := a.admins, []cli.GeneratedKey{}
 	if len(files) == 0 {
 		keys, err = cli.GenerateKeys(cli.NewKeyFile{Name: filepath.Join(dir, "keys", "admin-1"), Kind: profile.P256},
 			cli.NewKeyFile{Name: filepath.Join(dir, "keys", "line"), Kind: profile.P256})
 		if err != nil {
-			return nil, "", err
+			return nil, nil, "", err
 		}
 		files = []string{keys[0].Public}
 	}
 	admins, err := readAdmins(files)
 	if err != nil {
-		return nil, "", err
+		return nil, nil, "", err
 	}
 	out := filepath.Join(dir, "application")
 	if err := os.MkdirAll(out, 0o755); err != nil {
-		return nil, "", input.Usage(err)
+		return nil, nil, "", input.Usage(err)
 	}
 	for i, spki := range admins {
 		if err := input.WriteNamed(filepath.Join(out, adminFile(i)), input.EncodePublic(spki)); err != nil {
-			return nil, "", err
+			return nil, nil, "", err
 		}
+		ids = append(ids, fmt.Sprintf("%x", ledger.Sum(spki)))
 	}
 	path = filepath.Join(out, "proposal.json")
-	return keys, path, input.WriteNamed(path, proposal)
+	return keys, ids, path, input.WriteNamed(path, proposal)
 }
 
 // readAdmins reads the public keys of an organisation's admins, which must all differ.

@@ -2,8 +2,10 @@ package org
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -13,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -60,6 +63,9 @@ standard contracts for those roles, and the role "identity" in the identity cont
 			if key.Rights&ledger.RightCall != 0 && len(key.Calls) == 0 {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning: the key can call no contract until quorate service-key update --call names one")
 			}
+			if err := warnOfUnknownCalls(s.Ctx, cmd.ErrOrStderr(), s.Client.Contract, calls); err != nil {
+				return err
+			}
 			return registerKey(cmd, s, "service key", key, args[0])
 		},
 	}
@@ -96,6 +102,31 @@ func setServiceRights(key *ledger.LineKey, rights, calls []string, roles uint64)
 	return key.CheckCalls()
 }
 
+// warnOfUnknownCalls warns of each value of --call that names no deployed contract or command. The ledger accepts such a
+// right, because admins may give it ahead of a deployment, but it is more often a typing error.
+func warnOfUnknownCalls(ctx context.Context, out io.Writer, lookUp func(context.Context, string) (*wire.Contract, error), calls []string) error {
+	for _, text := range calls {
+		right, err := ledger.ParseCallRight(text)
+		if err != nil {
+			return input.Usage(err)
+		}
+		deployed, err := lookUp(ctx, right.Contract)
+		if code, _ := reason.CodeOf(err); code == reason.UnknownContract {
+			cli.PrintLine(out, "warning: no contract %s is deployed; see quorate contract list", right.Contract)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		for _, command := range right.Commands {
+			if deployed.Declaration.Command(command) == nil {
+				cli.PrintLine(out, "warning: contract %s has no command %s; see quorate contract show", right.Contract, command)
+			}
+		}
+	}
+	return nil
+}
+
 func newServiceKeyUpdate() *cobra.Command {
 	var f signing.Flags
 	var calls, removed []string
@@ -120,6 +151,9 @@ A contract may also require a role, which "quorate contract appoint" gives. The 
 			}
 			s, err := f.Open(cmd)
 			if err != nil {
+				return err
+			}
+			if err := warnOfUnknownCalls(s.Ctx, cmd.ErrOrStderr(), s.Client.Contract, calls); err != nil {
 				return err
 			}
 			return changeCallRights(cmd, s, key, changes)
