@@ -89,7 +89,7 @@ func TestCommands(t *testing.T) {
 	rotated, next := filepath.Join(dir, "rotated"), filepath.Join(dir, "next")
 	decode(local(cli.ExitYes, "member", "keys", "--only", "cosigning", "--json", rotated), &generated)
 	run(cli.ExitYes, "member", "change", "--rotate", "ca-b", "--keys", rotated, "--out", next)
-	contains(local(cli.ExitYes, "member", "sign", signer("ca-b"), next), "cosigning of ca-b: Ed25519, key id "+generated.Keys[0].ID)
+	contains(local(cli.ExitYes, "member", "sign", signer("ca-b"), "--keys", rotated, next), "cosigning of ca-b: Ed25519, key id "+generated.Keys[0].ID)
 
 	// member list shows the members' real keys, and a suspension.
 	if err := os.WriteFile(file, []byte(`{"operations": [{"standing": {"member": "ca-d", "action": "suspend"}}]}`), 0o644); err != nil {
