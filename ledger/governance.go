@@ -38,6 +38,10 @@ type Propose struct {
 	Nonce [16]byte `cbor:"5,keyasint"`
 }
 
+// MaxDailyTexts is the number of proposals and parts of contract sources that one governance key may store in a UTC
+// day. They need no vote, and every member keeps them for ever.
+const MaxDailyTexts = 1024
+
 // Work returns the work of loading the contracts and admission rules in a proposal. It is the worst case for their
 // sizes, so it does not depend on the state or on a cache. The proposal's transaction must declare at least this much.
 func (p *Propose) Work() (work uint64) {

@@ -155,7 +155,7 @@ type RegisteredKey struct {
 // Usage holds the counters of a key, organisation or batch that quotas are checked against.
 type Usage struct {
 	Day       uint32 `cbor:"1,keyasint"` // UTC day of the daily counts
-	Published uint64 `cbor:"2,keyasint"` // publications on that day
+	Published uint64 `cbor:"2,keyasint"` // publications on that day; for a governance key, proposals and parts of sources
 	Suspended uint64 `cbor:"3,keyasint"` // suspensions on that day
 	Total     uint64 `cbor:"4,keyasint"`
 	Work      uint64 `cbor:"12,keyasint,omitempty"` // work that an organisation declared for contract calls on that day

@@ -132,6 +132,7 @@ func (b BrokenRule) Judge(*Candidate) RuleVerdict { return b.Why }
 type Candidate struct {
 	Kind string // kind of operation, such as "publish" or "rekey"
 	Time Millis // block time
+	Size int    // bytes of the certificate, which limit a rule's work; zero means the largest size
 
 	Profile        string
 	Organisation   string // short name of the owner

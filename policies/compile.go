@@ -95,7 +95,7 @@ type Cost = contract.Cost
 
 // Measure is like Judge, but also returns the cost.
 func (p *Program) Measure(c *ledger.Candidate) (ledger.RuleVerdict, Cost) {
-	v, cost, err := p.rule.Call(entry, func(name string) starlark.Value { return factOf(c, name) })
+	v, cost, err := p.rule.Call(entry, workLimit(c), func(name string) starlark.Value { return factOf(c, name) })
 	if err != nil {
 		return failed(err), cost
 	}

@@ -1,6 +1,8 @@
 package policies
 
 import (
+	"cmp"
+
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 )
@@ -12,7 +14,7 @@ const (
 
 	// MaxWork is the maximum number of work units for one evaluation, or for evaluating the rule's top level. The unit
 	// is that of contracts. A rule with seven checks takes 300 to 500 units. A loop over as many names as fit in a
-	// certificate takes about 40,000.
+	// certificate takes about 40,000. A small certificate has a lower limit; see [contract.RuleByteWork].
 	MaxWork = contract.MaxRuleWork
 
 	// MaxSize is the maximum total size in bytes of the values that one evaluation creates, including temporary ones.
@@ -23,6 +25,11 @@ const (
 
 	maxNesting = 64 // maximum depth of nested expressions and statements
 )
+
+// workLimit returns the work that a rule may use for a certificate.
+func workLimit(c *ledger.Candidate) int {
+	return min(MaxWork, contract.RuleByteWork*cmp.Or(c.Size, ledger.MaxCertificate))
+}
 
 // UsualWork is the recommended maximum work per certificate. It is not enforced. The recommendation is in units because
 // they are the same on every machine.

@@ -48,6 +48,10 @@ const (
 const (
 	MaxRuleWork   = 60_000
 	MaxRuleMemory = 512 << 10 // bytes
+
+	// RuleByteWork further limits an evaluation to this much work for each byte of the certificate. The size of a block
+	// therefore bounds the work of its admission rules, whatever certificates a vendor chooses.
+	RuleByteWork = 10
 )
 
 // Errors of a call or query. Each is a deterministic outcome, and changes nothing.

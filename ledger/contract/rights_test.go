@@ -51,6 +51,9 @@ func TestCallRights(t *testing.T) {
 		return ledger.CallRightChange{Key: id, Right: ledger.CallRight{Contract: "store", Commands: commands}, Remove: remove}
 	}
 	const yes, no = reason.Accepted, reason.CallNotAllowed
+	check(t, n.Client.Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Role: "person"}}, admins...))
+	err := n.Client.Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Withdraw: true}}, caller.Signer)
+	wantCode(t, "withdrawing in a contract that the key could never call", err, no)
 	for _, step := range []struct {
 		what             string
 		change           ledger.CallRightChange

@@ -117,18 +117,36 @@ func (f *folder) putQuarantine(subject []byte, q ledger.Quarantine) {
 	f.st.put(ledger.RecordQuarantine, subject, q)
 }
 
-// checkQuarantine refuses an operation that one of its signers may not make during a quarantine.
-func (r *registry) checkQuarantine(signers []ledger.Hash, body []byte, args any) *reason.Error {
-	if len(r.crashes.quarantined) == 0 {
+// checkQuarantine refuses an operation that one of its signers may not make during a quarantine. Revocations are always
+// allowed.
+//
+// A refused transaction's operations were never read, so a work limit does not show that they were calls. A quarantined
+// organisation therefore cannot declare work at all. If it repeats the crash without a work limit, its key is
+// quarantined, and that restricts all its line keys and admin keys, because it may have a thousand of them.
+func (r *registry) checkQuarantine(tx *ledger.Tx, body []byte, args any) *reason.Error {
+	if len(r.crashes.quarantined) == 0 || ledger.IsRevocation(body) {
 		return nil
 	}
-	for _, id := range signers {
+	for _, id := range tx.Signers {
 		k := r.keys[id]
-		if k != nil && (r.crashes.isQuarantined(k.Owner[:]) && mayRunCode(args) || r.crashes.isQuarantined(id[:]) && !ledger.IsRevocation(body)) {
+		if k == nil || !r.crashes.isQuarantined(k.Owner[:]) {
+			continue
+		}
+		if tx.Work > 0 || mayRunCode(args) || k.Role != ledger.KeyRoleGovernance && r.hasQuarantinedKey(k.Owner) {
 			return reason.New(reason.Quarantined, "key %x", id)
 		}
 	}
 	return nil
+}
+
+// hasQuarantinedKey reports whether one of an organisation's keys is quarantined.
+func (r *registry) hasQuarantinedKey(org ledger.OrgID) bool {
+	for subject := range r.crashes.quarantined {
+		if len(subject) == len(ledger.Hash{}) && r.keys[ledger.Hash([]byte(subject))].Owner == org {
+			return true
+		}
+	}
+	return false
 }
 
 // mayRunCode reports whether an operation is a call or a proposal. A proposal that only ends quarantines does not count,

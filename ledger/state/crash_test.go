@@ -17,6 +17,7 @@ type crashLog struct {
 	st      *state.State
 	now     time.Time
 	nonce   uint64
+	work    uint64 // the work limit of the next transactions
 	differs []state.Difference
 }
 
@@ -42,7 +43,7 @@ func newCrashLog(t *testing.T) *crashLog {
 func (l *crashLog) block(refuse bool, body []byte, signers ...string) ledger.Result {
 	l.t.Helper()
 	l.now, l.nonce = l.now.Add(time.Second), l.nonce+1
-	b, _, err := l.c.Block(l.st.Channel(), l.now, 1, l.c.Tx(l.now, ledgertest.TxOptions{Nonce: l.nonce}, [][]byte{body}, signers...))
+	b, _, err := l.c.Block(l.st.Channel(), l.now, 1, l.c.Tx(l.now, ledgertest.TxOptions{Nonce: l.nonce, Work: l.work}, [][]byte{body}, signers...))
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -84,6 +85,10 @@ func TestQuarantineOfALineKey(t *testing.T) {
 	l.expect("the statement", reason.Accepted, statement, quorum...)
 	l.expect("the statement again", reason.BadStatement, statement, quorum...)
 	l.expect("a publication", reason.Quarantined, l.publication("ACME-2"), "acme-cells/line")
+	l.expect("a publication by another vendor", reason.Accepted, ledgertest.Publish(l.c.Device("OTHER-1", other, 0)), "other-cells/line")
+	l.expect("a change by the admins", reason.Quarantined, end(ledger.OrgID{1}), adminOne, adminTwo)
+	revocation := ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: ledger.Hash{1}, Reason: ledger.KeyCompromise})
+	l.expect("a revocation by the admins", reason.UnknownTarget, revocation, adminOne, adminTwo)
 
 	// The members can propose a release even if they are quarantined themselves.
 	l.block(true, l.publication("ACME-3"), quorum[0])
@@ -100,6 +105,20 @@ func TestQuarantineOfALineKey(t *testing.T) {
 	if len(l.differs) > 0 {
 		t.Errorf("an audit reports %v", l.differs)
 	}
+}
+
+// TestWorkLimitDoesNotEvadeQuarantine sends a fatal publication with a work limit, so that it looks like a call.
+func TestWorkLimitDoesNotEvadeQuarantine(t *testing.T) {
+	l := newCrashLog(t)
+	x, acme := &chain{t: t, c: l.c}, l.c.Org("acme-cells")
+	key := lineOf(x, acme, "acme-cells/caller")
+	key.Rights, key.Profiles, key.Calls = ledger.RightCall, nil, []ledger.CallRight{{Contract: "apps"}}
+	l.expect("a service key", reason.Accepted, ledger.EncodeBody(ledger.OpLineKey, key), adminOne, adminTwo)
+	l.work = ledger.MinCallWork
+	l.block(true, l.publication("ACME-1"), "acme-cells/caller")
+	l.expect("the same again", reason.Quarantined, l.publication("ACME-1"), "acme-cells/caller")
+	l.work = 0
+	l.expect("a publication without a work limit", reason.Accepted, l.publication("ACME-2"), "acme-cells/line")
 }
 
 func TestAuditReportsRefusalWithoutStatement(t *testing.T) {

@@ -192,21 +192,14 @@ func (f *folder) putNamespace(id ledger.OrgID, rec *ledger.NamespaceRecord) {
 	f.st.put(ledger.RecordNamespace, id[:], rec)
 }
 
-// add adds a namespace to the registry and updates its parent's list of delegations.
+// add adds a namespace to the registry, and updates the index of names and its parent's list of delegations.
 func (r *registry) add(id ledger.OrgID, rec *ledger.NamespaceRecord) {
 	r.namespaces[id] = rec
-	if rec.Parent == nil {
-		return
+	for _, key := range nameKeys(&rec.Namespace) {
+		setListed(r.named, key, id, rec.Ended == 0)
 	}
-	// Other states share the list, so copy it. Sort it, so that a state loaded from disk has the same order.
-	list := slices.DeleteFunc(slices.Clone(r.delegated[*rec.Parent]), func(x ledger.OrgID) bool { return x == id })
-	if rec.Ended == 0 {
-		list = append(list, id)
-		slices.SortFunc(list, func(a, b ledger.OrgID) int { return slices.Compare(a[:], b[:]) })
-	}
-	r.delegated[*rec.Parent] = list
-	if len(list) == 0 {
-		delete(r.delegated, *rec.Parent)
+	if rec.Parent != nil {
+		setListed(r.delegated, *rec.Parent, id, rec.Ended == 0)
 	}
 }
 

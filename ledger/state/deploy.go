@@ -10,21 +10,52 @@ import (
 )
 
 // source validates an operation that stores part of a contract's source. Only members may store one.
-func (val *validator) source(tx *ledger.Parsed, e *ledger.Effects) *outcome {
+func (val *validator) source(tx *ledger.Parsed, e *ledger.Effects) (*outcome, error) {
 	by, _, ok := val.fold.st.voters(tx.Tx.Signers)
 	if !ok {
-		return refuse(reason.New(reason.NotAMember, ""))
+		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
 	if no := val.fold.st.registry.checkNotSuspended(by); no != nil {
-		return refuse(no)
+		return refuse(no), nil
 	}
 	e.Members = by
-	return nil
+	return val.checkTextQuota(tx)
 }
 
-func (f *folder) source(a *ledger.Source) {
+func (f *folder) source(a *ledger.Source) error {
 	id := ledger.Sum(a.Text)
 	f.st.put(ledger.RecordSource, id[:], a)
+	if f.head.Height == 0 {
+		return nil
+	}
+	return f.countText()
+}
+
+// checkTextQuota checks that each signer may store another proposal or part of a source today.
+func (val *validator) checkTextQuota(tx *ledger.Parsed) (*outcome, error) {
+	for _, id := range tx.Tx.Signers {
+		u, err := val.fold.st.usage(id[:], val.header.Time.Day())
+		if err != nil {
+			return nil, err
+		}
+		if u.Published >= ledger.MaxDailyTexts {
+			return refuse(reason.New(reason.QuotaDay, "")), nil
+		}
+	}
+	return nil, nil
+}
+
+// countText counts a proposal or a part of a source for each signer of the current transaction.
+func (f *folder) countText() error {
+	for _, id := range f.tx.Tx.Signers {
+		u, err := f.st.usage(id[:], f.head.Time.Day())
+		if err != nil {
+			return err
+		}
+		u.Published++
+		f.st.setUsage(id[:], u)
+	}
+	return nil
 }
 
 // deployKind returns how members decide on a deployment. A pause takes effect at once.

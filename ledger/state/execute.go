@@ -258,7 +258,7 @@ func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, tx
 	if x.Err != nil {
 		return nil, refuseError(x.Err), nil
 	}
-	if no := val.fold.st.registry.checkQuarantine(tx.Tx.Signers, body, x.Args); no != nil {
+	if no := val.fold.st.registry.checkQuarantine(&tx.Tx, body, x.Args); no != nil {
 		return nil, refuse(no), nil
 	}
 	leaf := &ledger.OpLeaf{Tx: txLeaf, Position: uint64(position), Body: body}
@@ -273,7 +273,7 @@ func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, tx
 	case *ledger.CallRightChange:
 		no, err = val.changeCallRight(tx, a, &leaf.Effects)
 	case *ledger.Source:
-		no = val.source(tx, &leaf.Effects)
+		no, err = val.source(tx, &leaf.Effects)
 	case *ledger.Manifest:
 		no = val.manifest(a, position, &leaf.Effects)
 	case *ledger.Publish:

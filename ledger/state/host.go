@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -223,21 +222,15 @@ func (h *host) Owns(organisation, kind, name string) bool {
 	if !h.Charge(contract.ReadWork) || o == nil || len(name) > 253 {
 		return false
 	}
-	covers := func(n *ledger.Namespace) bool {
-		switch kind {
-		case "serial":
-			return n.Type == ledger.NamespaceSerial && strings.HasPrefix(name, n.Value)
-		case "dns":
-			return (n.Type == ledger.NamespaceDNS || n.Type == ledger.NamespacePLMN) && inDomain(name, n)
-		case "plmn":
-			return n.Type == ledger.NamespacePLMN && n.Value == plmnDigits(name)
-		}
-		return false
-	}
-	for id, n := range r.namespaces {
-		if n.Owner == owner && r.activeNamespace(id) != nil && covers(&n.Namespace) && !r.delegatedAway(id, covers) {
-			return true
-		}
+	isOwner := func(id ledger.OrgID) bool { return id == owner }
+	switch kind {
+	case "serial":
+		return r.anySerialOwner(name, isOwner)
+	case "dns":
+		_, n := r.dnsNamespace(name)
+		return n != nil && n.Owner == owner
+	case "plmn":
+		return r.anyOwner(nameKey{ledger.NamespacePLMN, plmnDigits(name)}, isOwner)
 	}
 	return false
 }

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"bytes"
-	"maps"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -145,10 +143,11 @@ func (val *validator) rekeyEndorser(tx *ledger.Parsed, pub *ledger.Publish, x *E
 		return nil, refuse(reason.New(reason.ProfileNotGranted, "%d", pub.Profile))
 	}
 	all := &ledger.LineKey{Owner: owner}
-	for _, id := range slices.SortedFunc(maps.Keys(r.namespaces), func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) }) {
-		if r.namespaces[id].Owner == owner {
+	for id, n := range r.namespaces {
+		if n.Owner == owner {
 			all.Namespaces = append(all.Namespaces, id)
 		}
 	}
+	slices.SortFunc(all.Namespaces, compareIDs)
 	return &endorser{line: &ledger.RegisteredKey{Owner: owner, Line: all}, org: org}, nil
 }

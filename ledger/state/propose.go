@@ -64,6 +64,9 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 	if own >= ledger.MaxOwnProposals || all >= ledger.MaxLiveProposals && own > 0 {
 		return refuse(reason.New(reason.TooManyProposals, "")), nil
 	}
+	if no, err := val.checkTextQuota(tx); no != nil || err != nil {
+		return no, err
+	}
 	need, no := s.registry.ballotOf(p, m, &s.channel)
 	switch {
 	case no != nil:
@@ -221,7 +224,7 @@ func (f *folder) governed(l *ledger.OpLeaf, args any, at uint64) error {
 		}
 		f.putProposal(at, &ledger.ProposalRecord{Propose: *a, Member: by[0], Digest: ledger.Sum(l.Body), Proposed: l.Effects.Time,
 			State: ledger.ProposalOpen, Votes: []ledger.MemberVote{}, Needed: need.threshold})
-		return nil
+		return f.countText()
 	case *ledger.Withdraw:
 		p := f.st.registry.proposals[a.Proposal]
 		if p == nil {

@@ -89,7 +89,7 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 	}
 	switch n.Type {
 	case ledger.NamespaceSerial:
-		if n.Value == "" || len(n.Value) > 32 || !profile.ValidSerial(n.Value) {
+		if n.Value == "" || len(n.Value) > maxSerialPrefix || !profile.ValidSerial(n.Value) {
 			return form()
 		}
 		// Serials are unique per organisation, so two vendors may use the same prefix. Their certificates must then

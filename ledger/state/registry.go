@@ -21,6 +21,7 @@ type registry struct {
 	cas        map[ledger.Hash]*ledger.CARecord  // by SHA-256 of the certificate
 	caKeys     map[ledger.Hash]ledger.OrgID      // the owner of each CA key, by key id
 	delegated  map[ledger.OrgID][]ledger.OrgID   // the active delegations of each namespace
+	named      map[nameKey][]ledger.OrgID        // the active namespaces by name
 	sets       []*memberSet                      // past and current sets, oldest first; copied on write
 	next       *memberSet                        // the set that the current block introduces, or nil
 	past       *ledger.MemberHistory             // history of sets
@@ -52,12 +53,14 @@ func newMemberSet(r ledger.MemberSetRecord) (*memberSet, error) {
 
 func newRegistry() *registry {
 	return &registry{map[ledger.OrgID]*ledger.OrgRecord{}, map[ledger.OrgID]*ledger.NamespaceRecord{},
-		map[ledger.Hash]*ledger.RegisteredKey{}, map[uint64]*ledger.ProposalRecord{}, map[ledger.Hash]*ledger.CARecord{}, map[ledger.Hash]ledger.OrgID{}, map[ledger.OrgID][]ledger.OrgID{}, nil, nil, ledger.NewMemberHistory(), nil, ruleBook{},
+		map[ledger.Hash]*ledger.RegisteredKey{}, map[uint64]*ledger.ProposalRecord{}, map[ledger.Hash]*ledger.CARecord{}, map[ledger.Hash]ledger.OrgID{}, map[ledger.OrgID][]ledger.OrgID{},
+		map[nameKey][]ledger.OrgID{}, nil, nil, ledger.NewMemberHistory(), nil, ruleBook{},
 		map[string]*ledger.FurtherChannel{}, map[uint64]*ledger.MemberStanding{}, newCrashBook()}
 }
 
 func (r *registry) clone() *registry {
-	return &registry{maps.Clone(r.orgs), maps.Clone(r.namespaces), maps.Clone(r.keys), maps.Clone(r.proposals), maps.Clone(r.cas), maps.Clone(r.caKeys), maps.Clone(r.delegated), r.sets, r.next, r.past, r.announced, r.book.clone(),
+	return &registry{maps.Clone(r.orgs), maps.Clone(r.namespaces), maps.Clone(r.keys), maps.Clone(r.proposals), maps.Clone(r.cas), maps.Clone(r.caKeys), maps.Clone(r.delegated),
+		maps.Clone(r.named), r.sets, r.next, r.past, r.announced, r.book.clone(),
 		maps.Clone(r.channels), maps.Clone(r.standing), r.crashes.clone()}
 }
 
@@ -112,15 +115,18 @@ func (r *registry) countMembers(signers []ledger.Hash) (n uint64) {
 // hardware type. A namespace does not cover names that were delegated from it.
 func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
 	var used []ledger.OrgID
+	use := func(id ledger.OrgID) {
+		if !slices.Contains(used, id) {
+			used = append(used, id)
+		}
+	}
 	claim := func(kind uint64, covers func(*ledger.Namespace) bool) bool {
 		for _, id := range line.Namespaces {
 			ns := r.activeNamespace(id)
 			if ns == nil || ns.Owner != line.Owner || ns.Type != kind || !covers(&ns.Namespace) || r.delegatedAway(id, covers) {
 				continue
 			}
-			if !slices.Contains(used, id) {
-				used = append(used, id)
-			}
+			use(id)
 			return true
 		}
 		return false
@@ -134,8 +140,12 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 		}
 	}
 	ownDNS := func(name string) bool {
-		covers := func(n *ledger.Namespace) bool { return inDomain(name, n) }
-		return (claim(ledger.NamespaceDNS, covers) || claim(ledger.NamespacePLMN, covers)) && !r.matchesForeign(name, line.Owner)
+		id, ns := r.dnsNamespace(name)
+		if ns == nil || ns.Owner != line.Owner || !slices.Contains(line.Namespaces, id) {
+			return false
+		}
+		use(id)
+		return !r.matchesForeign(name, line.Owner)
 	}
 	for _, name := range cert.DNSNames {
 		if !ownDNS(name) {
@@ -164,15 +174,7 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 // matchesForeign reports whether name is a wildcard that matches a domain of an organisation other than owner.
 func (r *registry) matchesForeign(name string, owner ledger.OrgID) bool {
 	base, wildcard := strings.CutPrefix(name, "*.")
-	if !wildcard {
-		return false
-	}
-	for _, n := range r.namespaces {
-		if _, parent, _ := strings.Cut(n.Value, "."); parent == base && n.Type == ledger.NamespaceDNS && n.Ended == 0 && n.Owner != owner {
-			return true
-		}
-	}
-	return false
+	return wildcard && r.anyOwner(nameKey{wildcardBase, base}, func(other ledger.OrgID) bool { return other != owner })
 }
 
 // ambiguousOwner reports whether another organisation could also publish a self-issued certificate. DNS names and
@@ -182,12 +184,7 @@ func (s *State) ambiguousOwner(owner ledger.OrgID, cert *profile.Certificate) bo
 	if _, typed := cert.HardwareType(); typed || len(cert.DNSNames) > 0 {
 		return false
 	}
-	for _, n := range s.registry.namespaces {
-		if n.Type == ledger.NamespaceSerial && n.Ended == 0 && n.Owner != owner && strings.HasPrefix(cert.DeviceSerial, n.Value) {
-			return true
-		}
-	}
-	return false
+	return s.registry.anySerialOwner(cert.DeviceSerial, func(other ledger.OrgID) bool { return other != owner })
 }
 
 // domains returns the DNS domains of a namespace. The value of a PLMN namespace is six digits, the MCC and the padded

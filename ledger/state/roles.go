@@ -80,19 +80,33 @@ func (val *validator) appoint(tx *ledger.Parsed, a *ledger.Appoint, e *ledger.Ef
 	}
 	if _, no, err := s.appointed(a, e.Authority, now); no != nil {
 		return refuse(no), nil
-	} else if err != nil || a.Withdraw { // Taking a role away needs neither a call right nor work.
+	} else if err != nil {
 		return nil, err
 	}
 	if e.Authority == ledger.ByLineKey {
-		right, err := s.callRight(service, a.Contract)
-		if err != nil {
-			return nil, err
-		}
-		if !right.Granted {
-			return refuse(reason.New(reason.CallNotAllowed, "")), nil
+		if no, err := s.checkAppointingKey(service, a); no != nil || err != nil {
+			return no, err
 		}
 	}
+	if a.Withdraw {
+		return nil, nil // Taking a role away needs no work.
+	}
 	return s.checkAppointmentWork(a.Organisation, now)
+}
+
+// checkAppointingKey checks that a service key may change roles in a contract. It needs the right to call the contract.
+// A right that it has lost is enough for a withdrawal, so that it can still suspend the keys that it appointed.
+func (s *State) checkAppointingKey(key ledger.Hash, a *ledger.Appoint) (*outcome, error) {
+	right, err := s.callRight(key, a.Contract)
+	if err != nil || right.Granted {
+		return nil, err
+	}
+	if a.Withdraw {
+		if lost, err := s.raw(ledger.RecordCallRight, ledger.CallRightKey(key, a.Contract)); lost != nil || err != nil {
+			return nil, err
+		}
+	}
+	return refuse(reason.New(reason.CallNotAllowed, "")), nil
 }
 
 // checkAppointmentWork checks that an organisation has enough work left today to give a role or a call right.

@@ -193,7 +193,7 @@ func evaluateRule(r ruleFrom, c *ledger.Candidate, facts Facts) (ledger.RuleVerd
 // candidate returns the input to the admission rules for a publication with the effects e.
 func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Profile, cert *profile.Certificate, e *ledger.Effects) *ledger.Candidate {
 	c := &ledger.Candidate{
-		Kind: kind, Time: e.Time, Profile: prof.Name, Organisation: org.Name, OrganisationID: e.Owner.String(), Roles: ledger.RoleNames(org.Roles),
+		Kind: kind, Time: e.Time, Size: len(cert.Raw), Profile: prof.Name, Organisation: org.Name, OrganisationID: e.Owner.String(), Roles: ledger.RoleNames(org.Roles),
 		NameEvidence: ledger.EvidenceName(e.Evidence), Possession: ledger.PossessionName(e.Possession),
 		Protection: ledger.ProtectionName(*e.Protection), Serial: hex.EncodeToString(cert.Serial), DeviceSerial: cert.DeviceSerial, DNSNames: cert.DNSNames,
 		NFTypes: cert.NFTypes(), KeyKind: cert.Key.Kind.String(), KeyBits: cert.Key.Bits, Signature: cert.SigAlg.String(),
@@ -264,7 +264,11 @@ func Candidate(v Endorsement, rekey bool, id uint64, cert *profile.Certificate, 
 		return nil, no
 	}
 	r := newRegistry()
-	r.namespaces = v.Namespaces
+	for id, n := range v.Namespaces {
+		if n != nil {
+			r.add(id, n)
+		}
+	}
 	namespaces, no := r.ownNames(v.Line, prof, cert)
 	if no != nil {
 		return nil, no

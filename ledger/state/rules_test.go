@@ -231,8 +231,16 @@ func TestRuleThatFails(t *testing.T) {
 	x.want("ACME-2", reason.RuleResult)
 	x.want("ACME-3", reason.RuleWorkLimit)
 	x.want("ACME-4", reason.RuleWorkLimit)
-	x.want("ACME-5", reason.RuleSizeLimit)
+	x.want("ACME-5", reason.RuleWorkLimit) // A small certificate runs out of work before it runs out of memory.
 	x.want("ACME-6", reason.Accepted)
+}
+
+// TestRuleWorkFollowsCertificateSize checks that a block of small certificates cannot use the full limit for each.
+func TestRuleWorkFollowsCertificateSize(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	x.decide(x.proposal(1, ruleBody(0, nil, admit(`s = c.device_serial.split("-")`, `return len([1 for a in s for b in s]) > 0`), "")))
+	x.want("ACME-1-2", reason.Accepted)
+	x.want("ACME"+strings.Repeat("-1", 25), reason.RuleWorkLimit)
 }
 
 // TestTooManyRules: so many, and no more; removing one makes room.
@@ -352,7 +360,7 @@ func TestCandidate(t *testing.T) {
 	if no != nil {
 		t.Fatal(no)
 	}
-	want := &ledger.Candidate{Kind: "publish", Time: now, Profile: "small-cell", Organisation: "acme-cells", OrganisationID: acme.String(),
+	want := &ledger.Candidate{Kind: "publish", Time: now, Size: len(cert.Raw), Profile: "small-cell", Organisation: "acme-cells", OrganisationID: acme.String(),
 		Roles: ledger.RoleNames(v.Organisation.Roles), Voucher: fmt.Sprintf("%x", voucher), Namespaces: []string{"serial:ACME-", "dns:" + dns}, NameEvidence: "line-key",
 		Possession: "self-signature", Protection: "unknown", Subject: []ledger.Attribute{{Type: "serialNumber", Value: "ACME-1"}}, Serial: fmt.Sprintf("%x", cert.Serial),
 		DeviceSerial: "ACME-1", DNSNames: cert.DNSNames, KeyKind: "Ed25519", KeyBits: 256, Signature: "Ed25519", NotBefore: 1000 * cert.NotBefore,

@@ -34,23 +34,23 @@ func LoadRule(text string, check func(*syntax.File) error) (*Rule, error) {
 		r.globals = m.runFile(file, ruleNames(), maxRuleDepth)
 	})
 	if err != nil {
-		return nil, ruleError(err)
+		return nil, ruleError(err, contract.MaxRuleWork)
 	}
 	return r, nil
 }
 
 // Call calls one of the rule's functions with a certificate. The function facts returns an attribute of the certificate,
-// or nil if there is none. The error is a *reason.Error.
-func (r *Rule) Call(function string, facts func(name string) starlark.Value) (result starlark.Value, c Cost, err error) {
-	m := newMachine(contract.MaxRuleWork, contract.MaxRuleMemory)
+// or nil if there is none. The call may use at most the given work. The error is a *reason.Error.
+func (r *Rule) Call(function string, work int, facts func(name string) starlark.Value) (result starlark.Value, c Cost, err error) {
+	m := newMachine(work, contract.MaxRuleMemory)
 	if err = m.run(func() { result = m.call(r.globals[function], &certificate{facts: facts}) }); err != nil {
-		err = ruleError(err)
+		err = ruleError(err, work)
 	}
-	return result, Cost{contract.MaxRuleWork - max(m.work, 0), contract.MaxRuleMemory - m.memory}, err
+	return result, Cost{work - max(m.work, 0), contract.MaxRuleMemory - m.memory}, err
 }
 
-// ruleError gives an error of the machine the reason code that it has in a rule.
-func ruleError(err error) *reason.Error {
+// ruleError gives an error of the machine the reason code that it has in a rule. work is the limit that applied.
+func ruleError(err error, work int) *reason.Error {
 	if e, ok := errors.AsType[*reason.Error](err); ok {
 		return e
 	}
@@ -67,7 +67,7 @@ func ruleError(err error) *reason.Error {
 	}
 	switch f.kind {
 	case contract.ErrOutOfWork:
-		return reason.New(reason.RuleWorkLimit, "%smore than %d units of work", line, contract.MaxRuleWork)
+		return reason.New(reason.RuleWorkLimit, "%smore than %d units of work", line, work)
 	case errOutOfMemory:
 		return reason.New(reason.RuleSizeLimit, "%smore than %d bytes of strings and lists", line, contract.MaxRuleMemory)
 	}

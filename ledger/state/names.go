@@ -1,0 +1,79 @@
+package state
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// This file finds the active namespaces that cover a name. One organisation can delegate a thousand namespaces without a
+// vote, so the cost of a search must depend only on the name.
+
+// A nameKey is a key of the index of active namespaces. Its kind is a type of namespace, or wildcardBase.
+type nameKey struct {
+	kind  uint64
+	value string
+}
+
+// wildcardBase is the kind of key that lists the DNS namespaces one label below a domain.
+const wildcardBase = 1 << 32
+
+// nameKeys returns the keys under which the index lists a namespace.
+func nameKeys(n *ledger.Namespace) []nameKey {
+	keys := []nameKey{{n.Type, n.Value}}
+	switch n.Type {
+	case ledger.NamespaceDNS:
+		_, base, _ := strings.Cut(n.Value, ".")
+		keys = append(keys, nameKey{wildcardBase, base})
+	case ledger.NamespacePLMN:
+		for _, domain := range domains(n) {
+			keys = append(keys, nameKey{ledger.NamespaceDNS, domain})
+		}
+	}
+	return keys
+}
+
+// setListed adds an id to the list under a key, or removes it. Other states share the list, so setListed copies it. It
+// sorts it, so that a state loaded from disk has the same order.
+func setListed[K comparable](lists map[K][]ledger.OrgID, key K, id ledger.OrgID, listed bool) {
+	list := slices.DeleteFunc(slices.Clone(lists[key]), func(x ledger.OrgID) bool { return x == id })
+	if listed {
+		list = append(list, id)
+		slices.SortFunc(list, compareIDs)
+	}
+	if lists[key] = list; len(list) == 0 {
+		delete(lists, key)
+	}
+}
+
+func compareIDs(a, b ledger.OrgID) int { return slices.Compare(a[:], b[:]) }
+
+// dnsNamespace returns the most specific active namespace that covers a DNS name, which decides who owns the name. The
+// record is nil if there is none.
+func (r *registry) dnsNamespace(name string) (ledger.OrgID, *ledger.NamespaceRecord) {
+	for more := true; more; _, name, more = strings.Cut(name, ".") {
+		if ids := r.named[nameKey{ledger.NamespaceDNS, name}]; len(ids) > 0 {
+			return ids[0], r.namespaces[ids[0]] // a domain has one active namespace at most
+		}
+	}
+	return ledger.OrgID{}, nil
+}
+
+// anyOwner reports whether match is true for the owner of an active namespace that is listed under a key.
+func (r *registry) anyOwner(key nameKey, match func(owner ledger.OrgID) bool) bool {
+	return slices.ContainsFunc(r.named[key], func(id ledger.OrgID) bool { return match(r.namespaces[id].Owner) })
+}
+
+// anySerialOwner reports whether match is true for the owner of an active prefix of a serial.
+func (r *registry) anySerialOwner(serial string, match func(owner ledger.OrgID) bool) bool {
+	for n := range min(len(serial), maxSerialPrefix) {
+		if r.anyOwner(nameKey{ledger.NamespaceSerial, serial[:n+1]}, match) {
+			return true
+		}
+	}
+	return false
+}
+
+// maxSerialPrefix is the maximum length of a serial namespace, in bytes.
+const maxSerialPrefix = 32
