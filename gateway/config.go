@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 )
 
 // DefaultMaxAge is the default of Config.MaxAge.
@@ -100,6 +102,13 @@ func (c *Config) Check() error {
 	_, err := c.maxAge()
 	return errors.Join(err, c.Rules.Check(), c.ForwardAuth.check(), c.Files.check())
 }
+
+// CheckFiles checks the nodes' URLs, the trust policy and the TLS certificate.
+func (c *Config) CheckFiles() error {
+	return errors.Join(c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes))
+}
+
+func (c *Config) policyCopy() string { return filepath.Join(c.Path(c.State), trustpolicy.CopyName) }
 
 func (c *ForwardAuthConfig) check() error {
 	if c == nil {

@@ -3,12 +3,21 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
+	"log/slog"
 
 	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/input"
 )
 
 // A daemonConfig is a configuration that embeds daemon.Settings.
-type daemonConfig interface{ Probe(context.Context) error }
+type daemonConfig interface {
+	Probe(context.Context) error
+	CheckFiles() error
+	LogsJSON() bool
+	Logger(io.Writer) *slog.Logger
+}
 
 // RunDaemon makes cmd run a daemon, and adds the flags --config, --check and --probe. It passes the configuration
 // that read returns to run.
@@ -29,9 +38,19 @@ func RunDaemon[Config daemonConfig](cmd *cobra.Command, read func(path string) (
 			return cfg.Probe(cmd.Context())
 		}
 		if *checkOnly {
+			if err := cfg.CheckFiles(); err != nil {
+				return input.Usage(fmt.Errorf("%s: %w", *file, err))
+			}
 			fmt.Fprintf(cmd.OutOrStdout(), "%s is valid\n", *file)
 			return nil
 		}
-		return run(cmd, cfg)
+		err = run(cmd, cfg)
+		code, text := exitStatus(err, cmd.Context().Err() != nil)
+		if text == "" || !cfg.LogsJSON() {
+			return err
+		}
+		// A log collector would drop a last line that is not JSON.
+		cfg.Logger(cmd.ErrOrStderr()).Error("exiting", "error", text, "exit_code", code)
+		return Exit(code)
 	}
 }

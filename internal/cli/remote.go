@@ -12,8 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -76,17 +78,52 @@ func (r *Remote) clientConfig() (cfg client.Config, err error) {
 	return cfg, err
 }
 
-// furtherChannel verifies the channel that the flags select. It returns nil if that is the channel of c.
-func (r *Remote) furtherChannel(c *client.Client) (f *verify.Further, err error) {
-	switch {
-	case r.Proof != "":
-		if f, err = ReadChannelProof(r.Proof, c.Trust()); err == nil && r.Channel != "" && r.Channel != f.Name {
-			err = input.Usage(fmt.Errorf("%s proves channel %q, not %q", r.Proof, f.Name, r.Channel))
-		}
-	case r.Channel != "" && r.Channel != c.Name():
-		_, f, err = c.ChannelProof(r.Cmd.Context(), r.Channel)
+// selectedChannel returns the name of the channel that the flags select, which may be empty. With a proof, it also returns
+// the channel's id. Neither is verified.
+func (r *Remote) selectedChannel() (name string, id ledger.Hash, err error) {
+	if r.Proof == "" {
+		return r.Channel, id, nil
 	}
-	return f, err
+	raw, err := input.ReadSmall(r.Proof, ledger.MaxChannelProof)
+	if err != nil {
+		return "", id, err
+	}
+	proof, err := ledger.ParseChannelProof(raw)
+	if err != nil {
+		return "", id, reason.New(reason.ChannelProof, "%v", err)
+	}
+	id, founding, err := proof.Genesis()
+	if err != nil {
+		return "", id, reason.New(reason.ChannelProof, "%v", err)
+	}
+	if r.Channel != "" && r.Channel != founding.Channel {
+		return "", id, input.Usage(fmt.Errorf("%s proves channel %q, not %q", r.Proof, founding.Channel, r.Channel))
+	}
+	return founding.Channel, id, nil
+}
+
+// furtherChannel verifies the channel that the flags select. It returns nil if that is the channel of c.
+func (r *Remote) furtherChannel(c *client.Client) (*verify.Further, error) {
+	name, id, err := r.selectedChannel()
+	if err != nil {
+		return nil, err
+	}
+	if r.Proof == "" {
+		if name == "" || name == c.Name() {
+			return nil, nil
+		}
+		_, f, err := c.ChannelProof(r.Cmd.Context(), name)
+		return f, err
+	}
+	f, err := ReadChannelProof(r.Proof, c.Trust())
+	if err == nil {
+		return f, nil
+	}
+	// A trust policy that renews itself outlives the members who signed the proof.
+	if _, f, fetchErr := c.ChannelProof(r.Cmd.Context(), name); fetchErr == nil && f.ID == id {
+		return f, nil
+	}
+	return nil, fmt.Errorf("%s: %w; if the main channel's members have changed, replace the file with quorate channel proof", r.Proof, err)
 }
 
 // FetchHealth fetches a node's /readyz, which is unverified. below is "" for all channels, or "/NAME" for one.

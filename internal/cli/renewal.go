@@ -44,11 +44,7 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 	if err != nil {
 		return nil, nil, err
 	}
-	c := k.Client()
-	f, err := r.furtherChannel(c)
-	if err == nil && f != nil {
-		c, err = k.Further(f)
-	}
+	c, err := r.keptChannel(k)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -61,6 +57,25 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 		}
 	}()
 	return c, k, nil
+}
+
+// keptChannel returns the client for the channel that the flags select, and makes k keep that channel's policy.
+func (r *Remote) keptChannel(k *trustpolicy.Keeper) (*client.Client, error) {
+	name, id, err := r.selectedChannel()
+	if err != nil {
+		return nil, err
+	}
+	if c, err := k.Resume(name, id); c != nil || err != nil {
+		return c, err
+	}
+	f, err := r.furtherChannel(k.Client())
+	if err != nil {
+		return nil, err
+	}
+	if f == nil {
+		return k.Client(), nil
+	}
+	return k.Further(f)
 }
 
 func renewDaily(ctx context.Context, k *trustpolicy.Keeper) {

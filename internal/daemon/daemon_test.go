@@ -209,6 +209,16 @@ func withTLS(t *testing.T, s Settings) Settings {
 	return s
 }
 
+func TestCheckFiles(t *testing.T) {
+	s := withTLS(t, Settings{})
+	if err := s.CheckFiles(); err != nil {
+		t.Fatal(err)
+	}
+	_, key := newPair(2)
+	os.WriteFile(s.Path("tls.key"), key, 0o600)
+	wantIn(t, fmt.Sprint(s.CheckFiles()), "is not the key of")
+}
+
 func TestCertificateReloads(t *testing.T) {
 	s := withTLS(t, Settings{})
 	d, address := start(t, s, echoClient)

@@ -101,6 +101,18 @@ func (s *Settings) validate() error {
 	return nil
 }
 
+// CheckFiles reads the files that the settings name, as a start would. It changes nothing, so it can run beside the
+// daemon. A configuration that names more files has its own method, which calls this one.
+func (s *Settings) CheckFiles() error {
+	if s.TLS == nil {
+		return nil
+	}
+	if _, err := (TLSFiles{s.Path(s.TLS.Certificate), s.Path(s.TLS.Key)}).read(); err != nil {
+		return fmt.Errorf("tls: %w", err)
+	}
+	return nil
+}
+
 // CheckAddress checks that an address to listen on has the form host:port. The host may be empty and the port may be 0.
 func CheckAddress(address string) error {
 	if address == "" {
@@ -130,11 +142,14 @@ func (s *Settings) level() (slog.Level, bool) {
 	return level, ok
 }
 
+// LogsJSON reports whether the log has the format json.
+func (s *Settings) LogsJSON() bool { return s.LogFormat == "json" }
+
 // Logger returns a logger that writes to w with the configured level and format.
 func (s *Settings) Logger(w io.Writer) *slog.Logger {
 	level, _ := s.level()
 	options := &slog.HandlerOptions{Level: level}
-	if s.LogFormat == "json" {
+	if s.LogsJSON() {
 		return slog.New(slog.NewJSONHandler(w, options))
 	}
 	return slog.New(slog.NewTextHandler(w, options))

@@ -13,8 +13,11 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -118,6 +121,20 @@ func (c *Config) Check() error {
 		}
 	}
 	return cmp.Or(c.Outbound.Validate(), checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"))
+}
+
+// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA, the service key and the admin file.
+func (c *Config) CheckFiles() error {
+	if _, err := openCA(c, time.Now); err != nil {
+		return fmt.Errorf("ca: %w", err)
+	}
+	if _, err := keystore.Open(c.Path(c.Ledger.ServiceKey)); err != nil {
+		return fmt.Errorf("ledger.service_key: %w", err)
+	}
+	if _, err := admin.ReadFile(c.Path(c.AdminFile)); err != nil {
+		return fmt.Errorf("admin_file: %w", err)
+	}
+	return errors.Join(c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Ledger.Policy), c.Path(trustpolicy.CopyName), c.Ledger.Nodes))
 }
 
 func checkEndpoint(e component.Endpoint, scheme string) error {

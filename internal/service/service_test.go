@@ -63,6 +63,24 @@ func TestService(t *testing.T) {
 		}
 	})
 
+	t.Run("files", func(t *testing.T) {
+		good, err := service.ReadConfig(filepath.Join(op.Env.Dir, service.ConfigName))
+		check(t, err)
+		check(t, good.CheckFiles())
+		for i, spoil := range []func(*service.Config){
+			func(c *service.Config) { c.CA.Key = c.Ledger.ServiceKey },
+			func(c *service.Config) { c.Ledger.ServiceKey = "missing" },
+			func(c *service.Config) { c.Ledger.Nodes = []string{"node"} },
+			func(c *service.Config) { c.AdminFile = "missing" },
+			func(c *service.Config) { c.TLS = &daemon.TLSFiles{Certificate: "missing", Key: "missing"} },
+		} {
+			bad := *good
+			if spoil(&bad); bad.CheckFiles() == nil {
+				t.Errorf("fault %d was not found", i)
+			}
+		}
+	})
+
 	t.Run("metrics", func(t *testing.T) {
 		w := httptest.NewRecorder()
 		promhttp.HandlerFor(op.Metrics, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))

@@ -28,7 +28,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify"
 )
 
 // CommandWait is how long a command waits for the other nodes once one has shown the current members.
@@ -94,28 +93,10 @@ func Open(cfg Config) (*Keeper, error) {
 	return k, nil
 }
 
-// Further makes k also keep the policy of a further channel, and returns the client for that channel. f must have been
-// verified with k's client. Call it at most once, before any other method.
-func (k *Keeper) Further(f *verify.Further) (*client.Client, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	sub := &Keeper{cfg: k.cfg}
-	if sub.cfg.Copy != "" {
-		sub.cfg.Copy += "-" + f.Name
-	}
-	// The channel starts again from its first members only when the admin installs another main policy.
-	sub.installed = func() (sourced, error) {
-		return sourced{f.Set.PolicyUntil(0, k.held.policy.Expires), fmt.Sprintf("%s %x", k.held.source, f.ID)}, nil
-	}
-	err := sub.load()
-	if err != nil {
-		return nil, err
-	}
-	if sub.client, err = k.client.Of(f); err != nil {
-		return nil, err
-	}
-	k.further = sub
-	return sub.client, sub.client.SetPolicy(sub.held.policy)
+// Check reports whether [Open] would succeed with the given files and nodes.
+func Check(file, copy string, nodes []string) error {
+	_, err := Open(Config{File: file, Copy: copy, Client: client.Config{Nodes: nodes}})
+	return err
 }
 
 // InEffect returns the path of the policy that [Open] would use at the given time: file or copy.
@@ -310,6 +291,9 @@ func (k *Keeper) checkExpiry(p *tlog.Policy) error {
 	node := "URL"
 	if nodes := k.cfg.Client.Nodes; len(nodes) > 0 {
 		node = client.RedactURL(nodes[0])
+		for _, other := range nodes[1:] { // After a year, the first node may be gone.
+			node += "," + client.RedactURL(other)
+		}
 	}
 	channel := channelOf(p)
 	if installed, err := readInstalled(k.cfg.File); err == nil {

@@ -52,8 +52,10 @@ type world struct {
 	shows [2]*ledgertest.Chronicle // by node; nil while the node is down
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{t: t, c: ledgertest.FoundGoverned(3, 4, 1)}
+func newWorld(t *testing.T) *world { return worldOf(t, ledgertest.FoundGoverned(3, 4, 1)) }
+
+func worldOf(t *testing.T, c *ledgertest.Consortium) *world {
+	w := &world{t: t, c: c}
 	w.log, w.set = ledgertest.NewChronicle(w.c), w.c.Set
 	dir := t.TempDir()
 	w.cfg = trustpolicy.Config{File: filepath.Join(dir, "policy"), Copy: filepath.Join(dir, "state", "policy"),
@@ -67,7 +69,7 @@ func newWorld(t *testing.T) *world {
 				rw.WriteHeader(http.StatusBadGateway)
 				return
 			}
-			api.New(api.Config{Channel: "main", Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler)}).ServeHTTP(rw, r)
+			api.New(api.Config{Channel: c.Set.Channel, Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler)}).ServeHTTP(rw, r)
 		}))
 		t.Cleanup(node.Close)
 		w.cfg.Client.Nodes = append(w.cfg.Client.Nodes, strings.Replace(node.URL, "//", "//admin:secret@", 1))
@@ -188,6 +190,39 @@ func TestDay400(t *testing.T) {
 	}
 	if path := must(trustpolicy.InEffect(w.cfg.File, w.cfg.Copy, w.clock.Now())); path != w.cfg.Copy {
 		t.Errorf("the policy in effect is %s", path)
+	}
+}
+
+func TestFurtherChannelOnDay400(t *testing.T) {
+	w, c := newWorld(t), ledgertest.Unfounded(4)
+	founding, signers := c.Founding(4, ledgertest.Quotas{Day: 1, Total: 1})
+	founding.Channel = "b2b"
+	w.want(c.Use(founding, signers), reason.Accepted)
+	b2b := worldOf(t, c)
+	w.cfg.Client.Nodes = append(w.cfg.Client.Nodes, b2b.cfg.Client.Nodes...)
+
+	k := w.open()
+	running := must(k.Further(&verify.Further{Channel: ledger.Channel{Name: "b2b", ID: c.Channel}, Set: c.Set}))
+	b2b.changeMembers(c.Rotates("ca-b", 2, ledger.KeyCosigning))
+	for range 4 {
+		w.pass(100 * day)
+		b2b.pass(100 * day)
+		w.renew(k)
+	}
+	restarted := must(w.open().Resume("b2b", c.Channel))
+	for _, c := range []*client.Client{running, restarted} {
+		if c == nil || c.Trust().File().Fingerprint() != b2b.set.Fingerprint() {
+			t.Fatal("a client lacks the channel's current members")
+		}
+		w.want(w.read(c), reason.Accepted)
+	}
+
+	if must(w.open().Resume("b2b", ledger.Hash{1})) != nil || must(w.open().Resume("other", ledger.Hash{})) != nil {
+		t.Error("a channel that was never verified is trusted")
+	}
+	w.install(w.issue())
+	if must(w.open().Resume("b2b", c.Channel)) != nil {
+		t.Error("a channel is trusted that the new configured policy has not verified")
 	}
 }
 
@@ -318,7 +353,7 @@ func TestWarnsAndExpires(t *testing.T) {
 		{335 * day, "", true},
 		{2 * day, "level=WARN msg=\"the trust policy expires soon", true},
 		{time.Minute, "", true},
-		{63 * day, "--confirmed MEMBER=FINGERPRINT --out " + w.cfg.File, false},
+		{63 * day, client.RedactURL(w.cfg.Client.Nodes[1]) + " --channel main --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out " + w.cfg.File, false},
 	} {
 		w.said.Reset()
 		w.clock.Advance(step.after)

@@ -93,7 +93,8 @@ func Open(cfg Config) (*Mirror, error) {
 		return nil, err
 	}
 	if m.db, err = openDatabase(cfg.Dir, cfg.Log); err != nil {
-		return nil, fmt.Errorf("opening the mirror in %s, which only one process can use at a time: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("opening the mirror in %s: %w; stop any other process that uses that directory, "+
+			"or delete it if it is damaged, so that the log is read again", cfg.Dir, err)
 	}
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err), m.db.Close())

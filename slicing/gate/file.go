@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"path/filepath"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/slicing"
 )
 
@@ -76,6 +78,12 @@ func (f *File) Check() (err error) {
 		return fmt.Errorf("observe_ca: %w", err)
 	}
 	return nil
+}
+
+// CheckFiles checks the nodes' URLs, the trust policy and the TLS certificate.
+func (f *File) CheckFiles() error {
+	return errors.Join(f.Settings.CheckFiles(),
+		trustpolicy.Check(f.Path(f.Policy), filepath.Join(f.Path(f.State), trustpolicy.CopyName), f.Nodes))
 }
 
 // checkSides checks the addresses of the inbound and the outbound side, and copies them to Config.

@@ -12,8 +12,12 @@ func TestFile(t *testing.T) {
 	const good = `{"nodes": ["http://node"], "policy": "policy", "state": "slices", "plmns": ["001-02"],
 		"tls": {"certificate": "sepp.pem", "key": "sepp.key"},
 		"listen": ":443", "upstream": "http://sepp:7777", "outbound": "127.0.0.1:7778", "routes": {"001-01": "partner:443"}}`
-	if err := daemon.ParseConfig([]byte(good), t.TempDir(), new(gate.File)); err != nil {
+	var file gate.File
+	if err := daemon.ParseConfig([]byte(good), t.TempDir(), &file); err != nil {
 		t.Fatal(err)
+	}
+	if err := file.CheckFiles(); err == nil || !strings.Contains(err.Error(), "sepp.pem") || !strings.Contains(err.Error(), file.Path("policy")) {
+		t.Errorf("without the certificate and the policy: got %v", err)
 	}
 	for _, c := range []struct{ old, new, want string }{
 		{`"state": "slices",`, ``, "are required"},
