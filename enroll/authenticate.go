@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -113,11 +114,22 @@ func (s *Service) deviceWith(ctx context.Context, key ledger.Hash, der []byte) (
 	return d, s.checkAge(d.AsOf)
 }
 
+// newSearches returns the slots of the searches for an unproven key. Anyone can cause one, and they are not batched. At
+// most 800 a second reach the nodes, which limit the service as one client.
+func newSearches() *share.Slots {
+	return share.NewSlots(32, 1024).WithEviction(0, readTimeout).WithPace(40 * time.Millisecond)
+}
+
 // unprovenDevice is the part of deviceWith for unproven keys. It returns nil if there is no such device.
 func (s *Service) unprovenDevice(ctx context.Context, key ledger.Hash, der []byte) (*client.Device, error) {
 	if der != nil {
 		return read(ctx, s.devices, ledger.Sum(der))
 	}
+	leave, err := s.searches.Occupy(ctx, "", nil)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	defer leave()
 	d, err := s.cfg.Ledger.HeldDevice(ctx, key, s.cfg.Operator)
 	if err != nil {
 		return nil, unavailable(err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -66,6 +67,7 @@ type Service struct {
 
 	devices       *store.Batcher[ledger.Hash, *client.Device]
 	statuses      *store.Batcher[uint64, *client.Standing]
+	searches      *share.Slots
 	requests      *store.Batcher[*order, outcome]
 	confirmations *store.Batcher[string, bool]
 }
@@ -91,6 +93,7 @@ func New(cfg Config) (*Service, error) {
 	s.names.turn = make(chan struct{}, 1)
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)
+	s.searches = newSearches()
 	s.requests = store.NewBatcher(s.issueBatch)
 	s.confirmations = store.NewBatcher(s.journal.confirm)
 	return s, nil

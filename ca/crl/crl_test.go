@@ -4,12 +4,15 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
+	"errors"
+	"io"
 	"maps"
 	"math/big"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
@@ -107,4 +110,42 @@ func TestHandler(t *testing.T) {
 	if first.Number.Cmp(second.Number) >= 0 || second.Number.Cmp(third.Number) >= 0 || !third.ThisUpdate.Equal(source.state.AsOf) {
 		t.Errorf("CRL numbers %v, %v, %v; the last is of %v", first.Number, second.Number, third.Number, third.ThisUpdate)
 	}
+}
+
+// A flakyKey counts its calls, and fails while it is broken.
+type flakyKey struct {
+	crypto.Signer
+	broken bool
+	calls  int
+}
+
+func (k *flakyKey) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
+	if k.calls++; k.broken {
+		return nil, errors.New("the HSM does not answer")
+	}
+	return k.Signer.Sign(random, digest, opts)
+}
+
+func TestHandlerPausesAfterFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key := &flakyKey{Signer: newKey(), broken: true}
+		h := crl.NewHandler(must(crl.NewSigner(crl.SignerConfig{CA: newCA(key.Signer), Key: key,
+			Layout: crl.Layout{BaseURL: "http://pki.example/crl", Shards: 4}})), &fixedSource{&crl.State{Size: 1, AsOf: time.Now()}}, nil)
+		get := func(shard int) int {
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/crl/"+crl.FileName(shard), nil))
+			return w.Code
+		}
+		for i := range 100 {
+			get(i % 4)
+		}
+		if key.calls != 1 {
+			t.Errorf("100 requests caused %d attempts to sign, want 1", key.calls)
+		}
+		key.broken = false
+		time.Sleep(5 * time.Second)
+		if status := get(0); status != http.StatusOK {
+			t.Errorf("after the key has recovered: status %d", status)
+		}
+	})
 }

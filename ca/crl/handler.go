@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/reason"
@@ -36,7 +37,11 @@ type handler struct {
 	source Source
 	log    *slog.Logger
 	shards []cachedShard
+	failed atomic.Pointer[time.Time] // when reading the state or signing last failed
 }
+
+// retryPause is how long the handler leaves its signer alone after a failure, because anyone can ask for a CRL.
+const retryPause = 5 * time.Second
 
 type cachedShard struct {
 	mu      sync.Mutex
@@ -75,8 +80,12 @@ func (h *handler) current(shard int) (der []byte, etag string) {
 	c := &h.shards[shard]
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if failed := h.failed.Load(); failed != nil && time.Since(*failed) < retryPause {
+		return c.der, c.etag
+	}
 	state, err := h.source.State()
 	if err != nil {
+		h.failed.Store(new(time.Now()))
 		h.log.Error("cannot read the revoked certificates", "error", err)
 	}
 	if state == nil || c.checked != nil && state.Size == c.checked.Size && state.AsOf.Equal(c.checked.AsOf) {
@@ -86,6 +95,7 @@ func (h *handler) current(shard int) (der []byte, etag string) {
 	if c.checked == nil || state.AsOf.Sub(c.asOf) >= refresh || !slices.EqualFunc(state.Entries, c.checked.Entries, sameEntry) {
 		der, err := h.signer.Sign(state, shard)
 		if err != nil {
+			h.failed.Store(new(time.Now()))
 			h.log.Error("cannot sign a CRL", "shard", shard, "error", err)
 			return c.der, c.etag
 		}

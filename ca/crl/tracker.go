@@ -3,6 +3,7 @@ package crl
 import (
 	"cmp"
 	"maps"
+	"math/big"
 	"slices"
 	"sync"
 	"time"
@@ -16,9 +17,10 @@ import (
 type Tracker struct {
 	mirror *mirror.Mirror
 
-	mu     sync.Mutex
-	state  State
-	listed map[uint64]Entry // by Index
+	mu      sync.Mutex
+	state   State
+	listed  map[uint64]Entry // by Index
+	serials map[string]bool  // of listed, in hexadecimal
 }
 
 // NewTracker returns a Tracker for a mirror that is limited to one CA with [mirror.Config.CAs].
@@ -39,6 +41,14 @@ func (t *Tracker) State() (*State, error) {
 	return new(t.state), nil
 }
 
+// Lists reports whether the newest state has a certificate with the serial number.
+func (t *Tracker) Lists(serial *big.Int) (bool, error) {
+	_, err := t.State()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.serials[serial.Text(16)], err
+}
+
 // update applies the changes since the last update. It forgets the certificates that no Signer would list any more.
 func (t *Tracker) update(s *mirror.State, asOf time.Time) error {
 	if s.LastChange >= t.state.Size {
@@ -56,6 +66,10 @@ func (t *Tracker) update(s *mirror.State, asOf time.Time) error {
 		if changed {
 			maps.DeleteFunc(t.listed, func(_ uint64, e Entry) bool { return e.NotAfter.Add(MaxLifetime).Before(asOf) })
 			t.state.Entries = slices.SortedFunc(maps.Values(t.listed), func(a, b Entry) int { return cmp.Compare(a.Index, b.Index) })
+			t.serials = make(map[string]bool, len(t.listed))
+			for _, e := range t.listed {
+				t.serials[e.Serial.Text(16)] = true
+			}
 		}
 	}
 	t.state.Size, t.state.AsOf = s.Size, asOf

@@ -2,6 +2,7 @@ package cmp
 
 import (
 	"crypto/sha256"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -21,17 +22,29 @@ type repeatCounter struct {
 }
 
 // admit counts an authenticated message. Unless it has arrived too often, admit marks it as one that the CA's key answers.
-func (c *repeatCounter) admit(m *message) error {
+//
+// A transaction whose request has ended gets only a few different messages of each type. Its key may have been revoked
+// since, and could sign new ones without end. Repeats do not count there, because anyone on the path can send them.
+func (c *repeatCounter) admit(m *message, ended bool) error {
 	id := sha256.Sum256(slices.Concat(m.Header.FullBytes, m.Body.FullBytes)) // An attacker can change the other parts.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current == nil || len(c.current) >= maxRemembered {
 		c.current, c.former = map[[sha256.Size]byte]uint8{}, c.current
 	}
-	seen := max(c.current[id], c.former[id])
-	if c.current[id] = min(seen+1, maxRepeats); seen == maxRepeats {
+	if ended && c.current[id] == 0 && c.former[id] == 0 && !c.count(sha256.Sum256(fmt.Appendf(nil, "%s %d", requestID(m), m.Body.Tag))) {
+		return reason.New(reason.RequestReplayed, "the service has answered %d such messages in this transaction", maxRepeats)
+	}
+	if !c.count(id) {
 		return reason.New(reason.RequestReplayed, "the service has answered this message %d times", maxRepeats)
 	}
 	m.authenticated = true
 	return nil
+}
+
+// count counts one arrival, and reports whether it is within the limit. The caller must hold c.mu.
+func (c *repeatCounter) count(id [sha256.Size]byte) bool {
+	seen := max(c.current[id], c.former[id])
+	c.current[id] = min(seen+1, maxRepeats)
+	return seen < maxRepeats
 }

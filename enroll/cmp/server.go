@@ -197,7 +197,7 @@ func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
 	}
 	client, err := s.Issuer.Authenticate(ctx, cert)
 	if err == nil {
-		err = s.repeats.admit(m)
+		err = s.repeats.admit(m, false)
 	}
 	if err != nil {
 		return nil, err

@@ -294,6 +294,29 @@ func TestAbandonedWhilePolling(t *testing.T) {
 	wantRefusal(t, f.send(ir.then(ip, bodyPollReq, []pollRequest{{}})), reason.RequestAbandoned, systemUnavail)
 }
 
+// TestOldTransaction checks that the key of a revoked device gets only a few answers from the CA's key, and that replays
+// by others do not use them up.
+func TestOldTransaction(t *testing.T) {
+	f := newFixture(t)
+	server := httptest.NewServer(f.handler)
+	defer server.Close()
+	f.client.URL = server.URL + Path
+	device := f.issuer.AddDevice(enrolltest.Good)
+	ir := newIR(device)
+	ip := f.send(ir)
+	f.issuer.SetStatus(device, enrolltest.Revoked)
+	for i := range 2 * maxRepeats {
+		poll := ir.then(ip, bodyPollReq, []pollRequest{{}})
+		for repeat := range maxRepeats + 1 {
+			if m := f.send(poll); i >= maxRepeats || repeat == maxRepeats {
+				wantRefusal(t, m, reason.RequestReplayed, transactionIDInUse)
+			} else if m.Body.Tag != bodyIP {
+				t.Fatalf("poll %d: %v", i, statusOf(m).err())
+			}
+		}
+	}
+}
+
 func TestCACertificates(t *testing.T) {
 	f := newFixture(t)
 	d := newIR(f.issuer.AddDevice(enrolltest.Good))

@@ -131,7 +131,7 @@ func (s *server) resume(ctx context.Context, m *message) (*reply, error) {
 	if !t.sent(m.header.RecipNonce) {
 		return nil, refuse(badRecipientNonce, reason.RequestMalformed, "recipNonce is not from a response in this transaction")
 	}
-	err := s.repeats.admit(m)
+	err := s.repeats.admit(m, !errors.Is(outcome, enroll.ErrPending))
 	switch {
 	case err != nil:
 	case m.Body.Tag == bodyPollReq:

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/failover"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -78,7 +79,7 @@ func (c *Client) fetch(ctx context.Context, node string, u URL) ([]byte, error) 
 		return nil, err
 	}
 	req.Header.Set("Accept", MediaResolution)
-	resp, err := cmp.Or(c.HTTP, &http.Client{Timeout: 10 * time.Second}).Do(req)
+	resp, err := outbound.WithoutRedirects(cmp.Or(c.HTTP, &http.Client{Timeout: 10 * time.Second})).Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", client.ErrNoNode, err)
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"strings"
@@ -48,7 +50,9 @@ func TestClientSkipsBadNodes(t *testing.T) {
 	net.Publish(t, "ACME-000001")
 	net.Publish(t, "ACME-000002")
 	id := did.Device("quorate.example", "acme-cells", "ACME-000001")
-	liar := httptest.NewServer(http.RedirectHandler(net.Nodes[0]+did.Prefix+"/"+strings.ReplaceAll(id.String(), "01", "02"), http.StatusFound))
+	liar := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.Out.URL, _ = url.Parse(net.Nodes[0] + did.Prefix + "/" + strings.ReplaceAll(id.String(), "01", "02"))
+	}})
 	defer liar.Close()
 	broken := httptest.NewServer(http.NotFoundHandler())
 	defer broken.Close()

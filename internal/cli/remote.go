@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -148,7 +149,7 @@ func FetchPage(ctx context.Context, node, path string, most int64) (data []byte,
 	if err != nil {
 		return nil, 0, fmt.Errorf("%q is not the URL of a node", client.RedactURL(node))
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := outbound.WithoutRedirects(http.DefaultClient).Do(req)
 	if err != nil {
 		return nil, 0, err
 	}

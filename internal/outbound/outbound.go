@@ -39,10 +39,19 @@ func New(cfg Config) *http.Client {
 	} else if cfg.Policy.Proxy != "" { // The user chose the proxy, so it may have any address.
 		t.DialContext, t.Proxy = (&net.Dialer{Timeout: 10 * time.Second}).DialContext, cfg.Policy.proxyFor
 	}
-	if cfg.Redirect == nil {
-		cfg.Redirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return WithoutRedirects(&http.Client{Transport: t, Timeout: cmp.Or(cfg.Timeout, 10*time.Second), CheckRedirect: cfg.Redirect})
+}
+
+// WithoutRedirects returns a client like c that does not follow redirects, unless c has its own rule for them. It is for
+// a server whose URL the user chose but which another party runs, such as a node. That party chooses the target of a
+// redirect, which may be an internal host.
+func WithoutRedirects(c *http.Client) *http.Client {
+	if c.CheckRedirect != nil {
+		return c
 	}
-	return &http.Client{Transport: t, Timeout: cmp.Or(cfg.Timeout, 10*time.Second), CheckRedirect: cfg.Redirect}
+	out := *c
+	out.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return &out
 }
 
 // proxyFor returns the proxy, unless the request's host has an address that the policy does not allow.

@@ -32,6 +32,8 @@ type issuingCA struct {
 	cert *x509.Certificate
 	key  *countingSigner
 	cfg  *Config
+
+	revoked *crl.Tracker // set by openMirror
 }
 
 // A countingSigner counts the signatures of a key.
@@ -106,7 +108,7 @@ func (ca *issuingCA) mountCRLs(_ context.Context, env *component.Env) error {
 	if err != nil {
 		return err
 	}
-	env.HTTP.Handle(crlPath+"/", crl.NewHandler(signer, crl.NewTracker(env.Mirror), env.Logger))
+	env.HTTP.Handle(crlPath+"/", crl.NewHandler(signer, ca.revoked, env.Logger))
 	timestamp(env, "crl_this_update", "The time of the ledger state that the CRLs show.", env.Mirror.AsOf)
 	env.Check("crl", func(context.Context) error {
 		switch t := env.Mirror.AsOf(); {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/internal/service/persons"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 )
@@ -24,7 +25,7 @@ func (s *Service) openMirror(cfg *Config, ca *issuingCA) error {
 	if err != nil {
 		return err
 	}
-	env.Mirror = m
+	env.Mirror, ca.revoked = m, crl.NewTracker(m)
 	s.OnClose(m.Close)
 	s.Go(m.Run)
 	s.Follows(m)

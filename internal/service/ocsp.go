@@ -17,12 +17,19 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/share"
 )
 
 const (
 	maxOCSPRequest  = 64 << 10
 	maxOCSPResponse = 1 << 20
 	relayTimeout    = 3 * time.Second // for each node
+
+	// A node limits the service as one client, so the relay must leave room for enrolments. It has at most 128 requests
+	// open at a node and sends at most 2,560 a second. A node's defaults are 512 and 5,000.
+	relaySlots     = 128
+	relayPace      = 50 * time.Millisecond
+	relayPerClient = 256 // including the requests that wait
 
 	// renewalInterval is far shorter than the life of a responder certificate, so that a new member soon gets one.
 	renewalInterval = time.Hour
@@ -37,11 +44,14 @@ type ocspRelay struct {
 	nodes  []string
 	client *http.Client
 	state  *failover.Nodes
+	slots  *share.Slots
+	judge  *ocspJudge
 }
 
 func (ca *issuingCA) mountOCSP(_ context.Context, env *component.Env) error {
 	relay := &ocspRelay{nodes: ca.cfg.Ledger.Nodes, state: failover.New(len(ca.cfg.Ledger.Nodes), 0),
-		client: newNodeClient(relayTimeout)}
+		client: newNodeClient(relayTimeout), judge: &ocspJudge{ca: ca.cert, revoked: ca.revoked, now: env.Now},
+		slots: share.NewSlots(relaySlots, relayPerClient).WithEviction(0, relayTimeout).WithPace(relayPace)}
 	env.OnClose(func() error { relay.client.CloseIdleConnections(); return nil })
 	env.HTTP.Handle(ocspPath, relay)
 	env.HTTP.Handle(ocspPath+"/", relay)
@@ -68,26 +78,42 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(xocsp.MalformedRequestErrorResponse)
 		return
 	}
-	answer := xocsp.TryLaterErrorResponse
+	answer := o.relay(r, body)
+	for _, name := range []string{"Cache-Control", "Expires", "Last-Modified"} {
+		if value := answer.header.Get(name); value != "" {
+			w.Header().Set(name, value)
+		}
+	}
+	_, _ = w.Write(answer.body) // The client may be gone.
+}
+
+// relay returns the first credible answer of a node. If there is none, it returns another answer without its header.
+func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
+	fallback := relayed{body: xocsp.TryLaterErrorResponse}
+	leave, err := o.slots.Occupy(r.Context(), share.Client(r.RemoteAddr), nil)
+	if err != nil {
+		return fallback
+	}
+	defer leave()
+	serial := o.judge.subject(r, body)
 	for a := range failover.Ask(r.Context(), o.state, 0, func(ctx context.Context, node int) (relayed, error) {
 		return o.ask(r.WithContext(ctx), o.nodes[node], body)
 	}) {
-		header, got := a.Value.header, a.Value.body
+		got := a.Value.body
 		if a.Err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse) {
 			continue
 		}
-		if answer = got; bytes.Equal(got, xocsp.UnauthorizedErrorResponse) {
-			continue // Another node may have a responder certificate.
+		// After "unauthorized", another node may have a responder certificate.
+		unauthorized := bytes.Equal(got, xocsp.UnauthorizedErrorResponse)
+		if !unauthorized && (serial == nil || o.judge.credible(got, serial)) {
+			o.state.Prefer(a.Node)
+			return a.Value
 		}
-		for _, name := range []string{"Cache-Control", "Expires", "Last-Modified"} {
-			if value := header.Get(name); value != "" {
-				w.Header().Set(name, value)
-			}
+		if !unauthorized || bytes.Equal(fallback.body, xocsp.TryLaterErrorResponse) {
+			fallback.body = got
 		}
-		o.state.Prefer(a.Node)
-		break
 	}
-	_, _ = w.Write(answer) // The client may be gone.
+	return fallback
 }
 
 // relayed is a node's OCSP response.

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
@@ -140,7 +141,7 @@ func (s *Service) startIssuer(ca *issuingCA) error {
 func newNodeClient(timeout time.Duration) *http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = 32
-	return &http.Client{Transport: transport, Timeout: timeout}
+	return outbound.WithoutRedirects(&http.Client{Transport: transport, Timeout: timeout})
 }
 
 // LedgerClient returns a client, as a service uses it, for the channel of a trust policy file. The HTTP client may be nil.

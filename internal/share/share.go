@@ -43,7 +43,8 @@ func Client(remote string) string {
 // Slots is a pool of concurrency slots with a total limit and a per-client limit. It is safe for concurrent use.
 type Slots struct {
 	total, each    int
-	patience, wait time.Duration // see Shared
+	patience, wait time.Duration // see WithEviction
+	pace           time.Duration // see WithPace
 
 	mu       sync.Mutex
 	taken    int
@@ -73,6 +74,13 @@ func NewDividedSlots(total, parts int) *Slots { return NewSlots(total, total/par
 // request that has held its slot for longer than patience. A patience of zero disables eviction.
 func (p *Slots) WithEviction(patience, wait time.Duration) *Slots {
 	p.patience, p.wait = patience, wait
+	return p
+}
+
+// WithPace makes each request hold its slot for at least d, and returns p. The pool then also limits the rate of requests,
+// to its total in each period d, and shares that rate fairly among the clients that wait.
+func (p *Slots) WithPace(d time.Duration) *Slots {
+	p.pace = d
 	return p
 }
 
@@ -183,6 +191,13 @@ func (p *Slots) leave(x *slot) {
 	if x.evicted {
 		p.evicting--
 		return
+	}
+	if p.pace > 0 {
+		if rest := p.pace - time.Since(x.since); rest > 0 {
+			x.end = nil
+			time.AfterFunc(rest, func() { p.leave(x) })
+			return
+		}
 	}
 	p.remove(x)
 	if len(p.waiting) == 0 {

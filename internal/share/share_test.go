@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,4 +129,30 @@ func TestBucket(t *testing.T) {
 			t.Errorf("step %d: %d, want %d", i, got, c.want)
 		}
 	}
+}
+
+// TestPace checks that a flood gets no more than the pool's rate, and that another client passes it.
+func TestPace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, start := NewSlots(2, 100).WithEviction(0, time.Hour).WithPace(time.Second), time.Now()
+		request := func(client string) {
+			leave, err := p.Occupy(t.Context(), client, nil)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			leave()
+		}
+		var flood sync.WaitGroup
+		for range 41 {
+			flood.Go(func() { request("flooder") })
+		}
+		synctest.Wait()
+		if request("other"); time.Since(start) > 2*time.Second {
+			t.Errorf("the other client waited %v", time.Since(start))
+		}
+		if flood.Wait(); time.Since(start) != 20*time.Second {
+			t.Errorf("42 requests took %v, want 20s", time.Since(start))
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,8 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -104,7 +107,7 @@ func TestLookupFromLiars(t *testing.T) {
 					_, _ = w.Write(c.answer)
 					return
 				}
-				http.Redirect(w, r, s.server.URL+r.URL.Path, http.StatusTemporaryRedirect)
+				forward(w, r, s.server.URL)
 			}))
 			defer liar.Close()
 			cl, err := client.New(client.Config{Nodes: []string{liar.URL}, Policy: s.c.Policy()})
@@ -206,14 +209,20 @@ func TestLookupPassesOver(t *testing.T) {
 	lookup(20*time.Millisecond, slow, slow+"/")
 }
 
+// forward answers a request as the node at an http URL does.
+func forward(w http.ResponseWriter, r *http.Request, node string) {
+	httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(node, "http://")}).ServeHTTP(w, r)
+}
+
 // hanging is the URL of a node that hangs until it answers as another one.
 func hanging(t *testing.T, as string) (url string, answers func()) {
 	hangs := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // or nobody sees that the client goes away
+		body, _ := io.ReadAll(r.Body) // or nobody sees that the client goes away
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		select {
 		case <-hangs:
-			http.Redirect(w, r, as+r.URL.Path, http.StatusTemporaryRedirect)
+			forward(w, r, as)
 		case <-r.Context().Done():
 		}
 	}))

@@ -34,6 +34,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/failover"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -49,7 +50,7 @@ type Config struct {
 	Channel string           // channel name; default "main"
 	Policy  *tlog.Policy     // trust policy, required for verifying methods; must not be expired
 	Now     func() time.Time // default time.Now; used for expiry and the age of proofs
-	HTTP    *http.Client     // default: a client with a timeout of 60 s
+	HTTP    *http.Client     // default: a timeout of 60 s; redirects are followed only if it has a CheckRedirect
 	// Patience is how long a read waits for one node before it also asks the next. The default is 400 ms.
 	Patience time.Duration
 	Wait     time.Duration // how long to retry while the ledger is busy or slow; default 5 min
@@ -99,6 +100,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.HTTP == nil {
 		cfg.HTTP = &http.Client{Timeout: 60 * time.Second}
 	}
+	cfg.HTTP = outbound.WithoutRedirects(cfg.HTTP)
 	if cfg.Wait == 0 {
 		cfg.Wait = 5 * time.Minute
 	}
@@ -166,46 +168,65 @@ func (c *Client) Result(ctx context.Context, id ledger.Hash) (ledger.Result, err
 	return parseResult(raw)
 }
 
+// listingTurn is how long a listing waits for the pages of one node before it continues at the next. A node could
+// otherwise hold a reader for minutes, with pages that each arrive just in time.
+const listingTurn = time.Second
+
 // Records yields the state records of one kind whose keys start with prefix, in key order. If after is not nil, it
 // starts after that key. The records are unverified. It yields an error if the listing goes on beyond 256 MiB or
 // Config.Wait.
 func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
 	return func(yield func(ledger.Record, error) bool) {
-		after, size, waited := after, 0, time.Duration(0)
+		after, size, waited, turnEnds := after, 0, time.Duration(0), listingTurn
 		for {
+			var records []ledger.Record
+			var more bool
 			asked := time.Now()
-			raw, err := c.get(ctx, c.v1("/records/%c?prefix=%x&after=%x", kind, prefix, after))
+			raw, err := c.ask(ctx, request{method: http.MethodGet, path: c.v1("/records/%c?prefix=%x&after=%x", kind, prefix, after),
+				check: func(raw []byte) (err error) {
+					records, more, err = parseRecords(raw, prefix, after)
+					return err
+				}})
 			size, waited = size+len(raw), waited+time.Since(asked)
-			var page wire.Records
+			if err == nil && more && (size > c.maxListing || waited > c.cfg.Wait) {
+				err = untrusted("the list of records did not end after %d bytes and %v", size, waited.Round(time.Second))
+			}
 			if err != nil {
-				yield(ledger.Record{}, err)
+				yield(ledger.Record{}, translate(err))
 				return
 			}
-			if err := json.Unmarshal(raw, &page); err != nil || page.Records == nil {
-				yield(ledger.Record{}, untrusted("malformed list of records: %v", err))
-				return
-			}
-			if page.More && (size > c.maxListing || waited > c.cfg.Wait) {
-				yield(ledger.Record{}, untrusted("the list of records did not end after %d bytes and %v", size, waited.Round(time.Second)))
-				return
-			}
-			for _, r := range page.Records {
-				k, err1 := hex.DecodeString(r.Key)
-				v, err2 := hex.DecodeString(r.Value)
-				if err1 != nil || err2 != nil || !bytes.HasPrefix(k, prefix) || (after != nil && bytes.Compare(k, after) <= 0) {
-					yield(ledger.Record{}, untrusted("the records do not match the request or are out of order"))
+			for _, r := range records {
+				if !yield(r, nil) {
 					return
 				}
-				if !yield(ledger.Record{Key: k, Value: v}, nil) {
-					return
-				}
-				after = k
+				after = r.Key
 			}
-			if !page.More || len(page.Records) == 0 {
+			if !more || len(records) == 0 {
 				return
+			}
+			if waited > turnEnds {
+				c.nextNode()
+				turnEnds = waited + listingTurn
 			}
 		}
 	}
+}
+
+// parseRecords decodes one page of a listing, and checks that it matches the request.
+func parseRecords(raw, prefix, after []byte) (records []ledger.Record, more bool, err error) {
+	var page wire.Records
+	if err := json.Unmarshal(raw, &page); err != nil || page.Records == nil {
+		return nil, false, untrusted("malformed list of records: %v", err)
+	}
+	for _, r := range page.Records {
+		k, err1 := hex.DecodeString(r.Key)
+		v, err2 := hex.DecodeString(r.Value)
+		if err1 != nil || err2 != nil || !bytes.HasPrefix(k, prefix) || (after != nil && bytes.Compare(k, after) <= 0) {
+			return nil, false, untrusted("the records do not match the request or are out of order")
+		}
+		records, after = append(records, ledger.Record{Key: k, Value: v}), k
+	}
+	return records, page.More, nil
 }
 
 // Tile returns a tile of the channel's Merkle tree, unverified. All logs of a channel share the same tiles.

@@ -125,8 +125,50 @@ func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.
 
 // Devices looks devices up and verifies the answers, with one request for up to wire.MaxDevices. Each id is a
 // Device.Key, a Device.ID, which stands for the device's current key, or the SHA-256 of a certificate for an unproven
-// key. The result has the order of ids. A nil element means that one node reports no such device, which is not verified.
+// key. The result has the order of ids. A nil element means that no node that was asked reports such a device. That
+// cannot be verified, so Devices asks f+1 nodes if it has that many.
 func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
+	var out []*Device
+	for part := range slices.Chunk(ids, wire.MaxDevices) {
+		some, err := c.freshDevices(ctx, part)
+		if err != nil {
+			return nil, err
+		}
+		c.findMissing(ctx, part, some)
+		out = append(out, some...)
+	}
+	return out, nil
+}
+
+// findMissing asks f further nodes for the devices that are nil, so that one node cannot deny that they exist. The client
+// stays with a node that knows more.
+func (c *Client) findMissing(ctx context.Context, ids []ledger.Hash, devices []*Device) {
+	if c.Trust() == nil {
+		return
+	}
+	other := c.fork()
+	for range min(c.Trust().Policy().F(), len(c.cfg.Nodes)-1) {
+		var missing []ledger.Hash
+		var at []int
+		for i, d := range devices {
+			if d == nil {
+				missing, at = append(missing, ids[i]), append(at, i)
+			}
+		}
+		if len(missing) == 0 {
+			return
+		}
+		other.nextNode()
+		found, _ := other.freshDevices(ctx, missing) // After a failure, the first answer stands.
+		for i, d := range found {
+			if devices[at[i]] = d; d != nil {
+				c.nodes.Prefer(other.nodes.First())
+			}
+		}
+	}
+}
+
+func (c *Client) freshDevices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
 	oldest := func(devices []*Device) time.Time {
 		t := c.cfg.Now()
 		for _, d := range devices {
@@ -136,15 +178,11 @@ func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 		}
 		return t
 	}
-	var out []*Device
-	for part := range slices.Chunk(ids, wire.MaxDevices) {
-		some, err := withFreshest(c, oldest, func() ([]*Device, error) { return c.devices(ctx, part) })
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, some...)
+	devices, err := withFreshest(c, oldest, func() ([]*Device, error) { return c.devices(ctx, ids) })
+	if err != nil {
+		return nil, err
 	}
-	return out, nil
+	return devices, nil
 }
 
 func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {

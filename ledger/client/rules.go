@@ -88,8 +88,12 @@ func (c *Client) Vouching(ctx context.Context, key ledger.Hash) (*EndorserRegist
 }
 
 // VouchingCA returns the registrations that apply to a CA's publications. The id is the SHA-256 of the CA certificate.
-// It returns [ledger.ErrNotFound] if the CA is not registered.
+// It returns [ledger.ErrNotFound] if no node reports the CA as registered.
 func (c *Client) VouchingCA(ctx context.Context, id ledger.Hash) (*EndorserRegistration, error) {
+	return withFailover(c, func() (*EndorserRegistration, error) { return c.vouchingCA(ctx, id) })
+}
+
+func (c *Client) vouchingCA(ctx context.Context, id ledger.Hash) (*EndorserRegistration, error) {
 	var ca ledger.CARecord
 	if err := c.record(ctx, ledger.RecordCA, id[:], &ca); err != nil {
 		return nil, err

@@ -26,6 +26,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/failover"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -386,7 +387,7 @@ func post(ctx context.Context, client *http.Client, url string, body []byte) ([]
 		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/ocsp-request")
-	resp, err := client.Do(req)
+	resp, err := outbound.WithoutRedirects(client).Do(req)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -98,7 +99,7 @@ func inventoryAt(ctx context.Context, address string) (*console.Inventory, error
 	if err != nil {
 		return nil, err
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := outbound.WithoutRedirects(http.DefaultClient).Do(req)
 	if err != nil {
 		return nil, err
 	}

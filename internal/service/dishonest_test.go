@@ -1,0 +1,133 @@
+package service_test
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/crypto/ocsp"
+
+	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/wire"
+)
+
+// TestDishonestNode runs a service whose first node misbehaves at one path.
+func TestDishonestNode(t *testing.T) {
+	n := operatorstest.Start(t, 4)
+	op, ctx := n.OpOne, t.Context()
+	device, issuer := n.Deliver(t, "ACME-1", op), op.Env.Issuer.Chain()[0]
+	enroller := &cmp.Client{URL: op.Env.HTTPURL + cmp.Path, Roots: op.Roots}
+	cert := must(enroller.Enroll(ctx, must(x509.ParseCertificate(device.DER)), device.Key, device.Key))
+	request := must(ocsp.CreateRequest(cert, issuer, nil))
+	post := func(base string) []byte {
+		resp := must(op.HTTP.Post(base+"/ocsp", "application/ocsp-request", bytes.NewReader(request)))
+		defer resp.Body.Close()
+		return must(io.ReadAll(resp.Body))
+	}
+	get := func(base string) []byte {
+		_, body := fetch(t, op.HTTP, "GET", base+"/ocsp/"+url.QueryEscape(base64.StdEncoding.EncodeToString(request)))
+		return []byte(body)
+	}
+	statusIn := func(response []byte) int {
+		answer, err := ocsp.ParseResponseForCert(response, cert, issuer)
+		if err != nil {
+			return ocsp.ServerFailed
+		}
+		return answer.Status
+	}
+	await := func(node string, status int) []byte {
+		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+			if response := post(node); statusIn(response) == status {
+				return response
+			}
+		}
+		t.Fatalf("%s does not report the status %d", node, status)
+		return nil
+	}
+	good := await(n.Nodes[0], ocsp.Good)
+	check(t, op.Env.Issuer.Revoke(ctx, nil, cert.SerialNumber, ocsp.Superseded))
+	for _, node := range n.Nodes {
+		await(node, ocsp.Revoked)
+	}
+	forged := bytes.Clone(await(n.Nodes[0], ocsp.Revoked))
+	forged[bytes.Index(forged, must(ocsp.ParseResponse(forged, issuer)).Signature)+10] ^= 1
+	check(t, op.Stop())
+
+	withFirstNode := func(t *testing.T, path string, h http.HandlerFunc) *service.Service {
+		proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(n.Nodes[0])))
+		first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasPrefix(r.URL.Path, path) {
+				h(w, r)
+			} else {
+				proxy.ServeHTTP(w, r)
+			}
+		}))
+		t.Cleanup(first.Close)
+		cfg := *op.Config
+		cfg.Ledger.Nodes, cfg.Disabled = slices.Concat([]string{first.URL}, n.Nodes[1:]), []string{"responders"}
+		s := must(service.Start(ctx, &cfg, daemon.Options{}))
+		t.Cleanup(func() { op.HTTP.CloseIdleConnections(); check(t, s.Stop()) })
+		check(t, s.Env.Mirror.Await(ctx, must(n.Client.Head(ctx)).Size))
+		return s
+	}
+	answer := func(body []byte) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/ocsp-response")
+			w.Write(body)
+		}
+	}
+	internal := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the relay followed a redirect") }))
+	defer internal.Close()
+	for _, test := range []struct {
+		name string
+		node http.HandlerFunc
+		ask  func(base string) []byte
+	}{
+		{"old answer", answer(good), post},
+		{"old answer to GET", answer(good), get},
+		{"bad signature", answer(forged), post},
+		{"error", answer(ocsp.InternalErrorErrorResponse), post},
+		{"redirect", http.RedirectHandler(internal.URL, http.StatusTemporaryRedirect).ServeHTTP, post},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			s := withFirstNode(t, "/ocsp", test.node)
+			if status := statusIn(test.ask(s.Env.HTTPURL)); status != ocsp.Revoked {
+				t.Errorf("the relay reports the status %d, want revoked", status)
+			}
+		})
+	}
+
+	t.Run("denied CA", func(t *testing.T) {
+		first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"records": []}`) }))
+		defer first.Close()
+		_, err := must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[1]}})).VouchingCA(ctx, ledger.Sum(issuer.Raw))
+		check(t, err)
+	})
+
+	t.Run("denied device", func(t *testing.T) {
+		first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			json.NewEncoder(w).Encode(wire.Devices{Devices: make([]wire.DeviceState, 1)})
+		}))
+		defer first.Close()
+		c := must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[1]}, Policy: n.Client.Trust().File()}))
+		key := ledger.Sum(must(x509.ParseCertificate(device.DER)).RawSubjectPublicKeyInfo)
+		if must(c.Devices(ctx, []ledger.Hash{key}))[0] == nil {
+			t.Error("one node has hidden a device")
+		}
+	})
+}
