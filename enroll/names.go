@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
@@ -24,7 +25,7 @@ type zone struct {
 
 type namespaceCache struct {
 	turn   chan struct{} // a lock for the fields below: it contains a value while a caller uses them
-	zones  []zone
+	lists  [][]zone      // as several nodes report them, because a node can leave a namespace out
 	loaded time.Time
 }
 
@@ -52,12 +53,12 @@ func systemRequest(template string, names Names) authority.Request {
 }
 
 func (s *Service) checkOwned(ctx context.Context, names ...string) error {
-	zones, err := s.zones(ctx)
+	lists, err := s.zones(ctx)
 	if err != nil {
 		return unavailable(err)
 	}
 	for _, name := range names {
-		if !owns(zones, name) {
+		if !slices.ContainsFunc(lists, func(zones []zone) bool { return owns(zones, name) }) {
 			return reason.New(reason.NameNotAllowed, "%s is outside the namespaces of this operator's CA", name)
 		}
 	}
@@ -79,7 +80,8 @@ func owns(zones []zone, name string) bool {
 	return best.ours
 }
 
-func (s *Service) zones(ctx context.Context) ([]zone, error) {
+// zones returns the list of zones from each source that has one. It fails if none has.
+func (s *Service) zones(ctx context.Context) ([][]zone, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	c := &s.names
@@ -90,9 +92,24 @@ func (s *Service) zones(ctx context.Context) ([]zone, error) {
 		return nil, ctx.Err()
 	}
 	if s.cfg.Now().Sub(c.loaded) < namespaceLifetime {
-		return c.zones, nil
+		return c.lists, nil
 	}
-	authorities, err := s.cfg.Ledger.Authorities(ctx)
+	sources := s.cfg.Ledger.Sources()
+	lists, errs := make([][]zone, len(sources)), make([]error, len(sources))
+	var wg sync.WaitGroup
+	for i, source := range sources {
+		wg.Go(func() { lists[i], errs[i] = s.readZones(ctx, source) })
+	}
+	wg.Wait()
+	if !slices.Contains(errs, nil) {
+		return nil, errs[0]
+	}
+	c.lists, c.loaded = lists, s.cfg.Now()
+	return c.lists, nil
+}
+
+func (s *Service) readZones(ctx context.Context, source *client.Client) ([]zone, error) {
+	authorities, err := source.Authorities(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -101,12 +118,11 @@ func (s *Service) zones(ctx context.Context) ([]zone, error) {
 	if i < 0 {
 		return nil, errors.New("the issuing CA is not registered; run quorate ca register")
 	}
-	all, err := s.cfg.Ledger.Namespaces(ctx)
+	all, err := source.Namespaces(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c.zones, c.loaded = zonesOf(all, s.cfg.Operator, authorities[i].Namespaces), s.cfg.Now()
-	return c.zones, nil
+	return zonesOf(all, s.cfg.Operator, authorities[i].Namespaces), nil
 }
 
 // zonesOf returns the operator's zones, and the zones of others that lie inside them.

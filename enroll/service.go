@@ -30,8 +30,7 @@ type Ledger interface {
 	Devices(ctx context.Context, ids []ledger.Hash) ([]*client.Device, error)
 	HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*client.Device, error)
 	Standings(ctx context.Context, leaves []uint64, at uint64) (map[uint64]*client.Standing, error)
-	Namespaces(ctx context.Context) ([]client.Namespace, error)
-	Authorities(ctx context.Context) ([]client.Authority, error)
+	Sources() []*client.Client
 }
 
 // Publisher writes to the ledger with the operator's service key. A [client.Operator] is a Publisher.

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -17,8 +18,10 @@ import (
 
 	"golang.org/x/crypto/ocsp"
 
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/ledger"
@@ -112,8 +115,27 @@ func TestDishonestNode(t *testing.T) {
 		})
 	}
 
+	empty := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"records": []}`) }
+	t.Run("denied namespaces", func(t *testing.T) {
+		s := withFirstNode(t, fmt.Sprintf("/v1/main/records/%c", ledger.RecordNamespace), empty)
+		check(t, s.Env.Issuer.CheckNames(ctx, "", enroll.Names{DNS: []string{"www.op-one.example"}}))
+	})
+
+	t.Run("denied holder", func(t *testing.T) {
+		first := httptest.NewServer(http.HandlerFunc(empty))
+		defer first.Close()
+		own := n.PublishUnproven(t, "acme-cells", "small-cell", "ACME-2", devnettest.NewKey(t).Public(), "op-one")
+		c := must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[0]}, Policy: n.Client.Trust().File()}))
+		// The honest node may be a block behind the one that published the device.
+		for deadline := time.Now().Add(time.Minute); must(c.HeldDevice(ctx, own.KeyID, own.Holder)) == nil; {
+			if time.Now().After(deadline) {
+				t.Fatal("one node has hidden an unproven device")
+			}
+		}
+	})
+
 	t.Run("denied CA", func(t *testing.T) {
-		first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"records": []}`) }))
+		first := httptest.NewServer(http.HandlerFunc(empty))
 		defer first.Close()
 		_, err := must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[1]}})).VouchingCA(ctx, ledger.Sum(issuer.Raw))
 		check(t, err)

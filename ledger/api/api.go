@@ -136,7 +136,8 @@ func (a *api) head(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, wire.Head{hex.EncodeToString(h.Channel[:]), h.Origin, h.Height, h.Size, hex.EncodeToString(h.Root[:]), h.Time})
+	return writeJSON(w, wire.Head{Channel: hex.EncodeToString(h.Channel[:]), Origin: h.Origin, Height: h.Height, Size: h.Size,
+		Root: hex.EncodeToString(h.Root[:]), Time: h.Time})
 }
 
 func (a *api) checkpoint(w http.ResponseWriter, r *http.Request) error {
@@ -195,7 +196,8 @@ func (a *api) submission(w http.ResponseWriter, r *http.Request) (raw []byte, le
 }
 
 func writeResult(w http.ResponseWriter, res ledger.Result) error {
-	return writeJSON(w, wire.Result{hex.EncodeToString(res.ID[:]), res.Leaf, res.Height, wire.DescribeVerdicts(res.Verdicts)})
+	return writeJSON(w, wire.Result{ID: hex.EncodeToString(res.ID[:]), Leaf: res.Leaf, Height: res.Height,
+		Verdicts: wire.DescribeVerdicts(res.Verdicts)})
 }
 
 func (a *api) result(w http.ResponseWriter, r *http.Request) error {
@@ -224,7 +226,7 @@ func (a *api) judge(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, wire.Verdicts{wire.DescribeVerdicts(v)})
+	return writeJSON(w, wire.Verdicts{Verdicts: wire.DescribeVerdicts(v)})
 }
 
 func index(r *http.Request) (uint64, error) {
@@ -332,7 +334,7 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 			defer leave()
 			placed = true
 		}
-		out.Records = append(out.Records, wire.Record{hex.EncodeToString(rec.Key), hex.EncodeToString(rec.Value)})
+		out.Records = append(out.Records, wire.Record{Key: hex.EncodeToString(rec.Key), Value: hex.EncodeToString(rec.Value)})
 	}
 	return writeJSON(w, out)
 }

@@ -83,7 +83,7 @@ func (a *api) command(w http.ResponseWriter, r *http.Request) error {
 	if v.Code != reason.Accepted {
 		return &reason.Error{Code: v.Code, Detail: cmp.Or(v.Call, new(ledger.CallOutcome)).Message}
 	}
-	return writeJSON(w, wire.CommandResult{hex.EncodeToString(res.ID[:]), v.Leaf, wire.DescribeOutcome(v.Call)})
+	return writeJSON(w, wire.CommandResult{Transaction: hex.EncodeToString(res.ID[:]), Leaf: v.Leaf, CallOutcome: wire.DescribeOutcome(v.Call)})
 }
 
 func readCommand(w http.ResponseWriter, r *http.Request) (*wire.Command, error) {

@@ -130,7 +130,7 @@ func (a *api) query(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if r.Header.Get("Content-Type") != mediaCBOR {
-		return writeJSON(w, wire.QueryResult{wire.ValueJSON(result), next})
+		return writeJSON(w, wire.QueryResult{Result: wire.ValueJSON(result), Next: next})
 	}
 	w.Header().Set("Content-Type", mediaCBOR)
 	_, _ = w.Write(ledger.Encode(wire.EncodedQueryResult{Result: result, Next: next})) // the client may be gone
@@ -238,7 +238,7 @@ func (a *api) value(w http.ResponseWriter, r *http.Request) error {
 		if entry.Write == nil {
 			return ledger.ErrBadRecord
 		}
-		return writeJSON(w, wire.Value{*entry.Write, leaf, entry.Receipt, string(status.Proof)})
+		return writeJSON(w, wire.Value{Write: *entry.Write, Leaf: leaf, Receipt: entry.Receipt, StatusProof: string(status.Proof)})
 	}
 	return ledger.ErrBusy
 }

@@ -350,5 +350,5 @@ func (x explainer) prove(leaf uint64) (wire.Proved, error) {
 		return wire.Proved{}, err
 	}
 	receipt, err := x.reader.Receipt(x.ctx, leaf)
-	return wire.Proved{event, string(receipt)}, err
+	return wire.Proved{Event: event, Receipt: string(receipt)}, err
 }

@@ -33,7 +33,7 @@ func (a *api) accuse(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, wire.Reported{leaf})
+	return writeJSON(w, wire.Reported{Leaf: leaf})
 }
 
 // accusing lists the reasons for which evidence can be rejected.

@@ -109,6 +109,18 @@ func (c *Client) DevicesOf(ctx context.Context, ders [][]byte) ([]*Device, error
 // HeldDevice returns the device that an organisation holds and whose unproven identity key has the given key id; see
 // [ledger.HeldID]. A nil result means that one node reports no such device, which is not verified.
 func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
+	sources := c.Sources()
+	d, err := c.heldDevice(ctx, key, holder)
+	for _, other := range sources[1:] {
+		if d != nil || err != nil {
+			break
+		}
+		d, _ = other.heldDevice(ctx, key, holder) // After a failure, the first answer stands.
+	}
+	return d, err
+}
+
+func (c *Client) heldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
 	id, found, err := ledger.HeldID(ledger.RecordsOf(ctx, c), key, holder)
 	if err != nil || !found {
 		return nil, err
@@ -143,11 +155,10 @@ func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 // findMissing asks f further nodes for the devices that are nil, so that one node cannot deny that they exist. The client
 // stays with a node that knows more.
 func (c *Client) findMissing(ctx context.Context, ids []ledger.Hash, devices []*Device) {
-	if c.Trust() == nil {
+	if !slices.Contains(devices, nil) {
 		return
 	}
-	other := c.fork()
-	for range min(c.Trust().Policy().F(), len(c.cfg.Nodes)-1) {
+	for _, other := range c.Sources()[1:] {
 		var missing []ledger.Hash
 		var at []int
 		for i, d := range devices {
@@ -158,7 +169,6 @@ func (c *Client) findMissing(ctx context.Context, ids []ledger.Hash, devices []*
 		if len(missing) == 0 {
 			return
 		}
-		other.nextNode()
 		found, _ := other.freshDevices(ctx, missing) // After a failure, the first answer stands.
 		for i, d := range found {
 			if devices[at[i]] = d; d != nil {

@@ -48,6 +48,18 @@ func (c *Client) fork() *Client {
 	return &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize, nodes: c.nodes.Fork()}
 }
 
+// Sources returns clients that start at different nodes, of which at least one is honest: f+1, or as many as there are
+// nodes. The first is c. Ask them in turn for something that a node could leave out unnoticed, such as a list's item.
+func (c *Client) Sources() []*Client {
+	sources := []*Client{c}
+	for trust := c.Trust(); trust != nil && len(sources) < min(trust.Policy().F()+1, len(c.cfg.Nodes)); {
+		next := sources[len(sources)-1].fork()
+		next.nextNode()
+		sources = append(sources, next)
+	}
+	return sources
+}
+
 // withFreshest is like withFailover, but also moves on if a result is old; see Config.MaxAge. A partitioned or
 // dishonest node can serve a valid old proof forever. If all results are too old, it returns the newest.
 func withFreshest[T any](c *Client, asOf func(T) time.Time, ask func() (T, error)) (T, error) {
