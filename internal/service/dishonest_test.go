@@ -127,7 +127,7 @@ func TestDishonestNode(t *testing.T) {
 		own := n.PublishUnproven(t, "acme-cells", "small-cell", "ACME-2", devnettest.NewKey(t).Public(), "op-one")
 		c := must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[0]}, Policy: n.Client.Trust().File()}))
 		// The honest node may be a block behind the one that published the device.
-		for deadline := time.Now().Add(time.Minute); must(c.HeldDevice(ctx, own.KeyID, own.Holder)) == nil; {
+		for deadline := time.Now().Add(time.Minute); must(c.HeldDevice(ctx, own.KeyID, op.Env.Organisation.ID)) == nil; {
 			if time.Now().After(deadline) {
 				t.Fatal("one node has hidden an unproven device")
 			}
