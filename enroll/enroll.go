@@ -12,6 +12,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"math/big"
+	"net/netip"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -46,13 +47,16 @@ type Client struct {
 	Device *Device
 	// Certificate is set if the client authenticated with a good certificate from this operator's CA.
 	Certificate *x509.Certificate
+	// Credential is the id of the credential that the client authenticated with, or empty. KeyID is then a hash of it.
+	Credential string
 }
 
 // Names are the names of a certificate for one of the operator's own systems.
 type Names struct {
-	DNS          []string // lower-case A-labels
-	NFInstanceID string   // the UUID of a 5G network function (3GPP TS 33.310 clause 6.1.3c); empty otherwise
-	NFTypes      []string // for example "AMF"; only with NFInstanceID
+	DNS          []string     // lower-case A-labels
+	NFInstanceID string       // the UUID of a 5G network function (3GPP TS 33.310 clause 6.1.3c); empty otherwise
+	NFTypes      []string     // for example "AMF"; only with NFInstanceID
+	IP           []netip.Addr // private addresses only
 }
 
 // A Request asks for one certificate. The protocol has already verified proof of possession of PublicKey.
@@ -61,7 +65,9 @@ type Request struct {
 	// "cmp/<transaction id in hex>". A second request with the same ID is refused with reason.RequestReplayed.
 	ID string
 	// Client is the authenticated requester. A device gets a device template and its name from the ledger, and Template
-	// and Names are ignored. Any other client is refused. Client is nil if the protocol itself has authorised Template
+	// and Names are ignored. A client with a credential gets the credential's template, and those Names that the
+	// credential's policy allows. A system that authenticated with its certificate gets the same names again, as long as
+	// the credential behind that certificate is not revoked. Client is nil if the protocol itself has authorised Template
 	// and Names.
 	Client *Client
 	// Template names a template of the CA: "server", "gateway", "nf" or "sepp". Empty means "nf" if Names has an
@@ -102,6 +108,9 @@ type Issuer interface {
 	Authenticate(ctx context.Context, cert *x509.Certificate) (*Client, error)
 	// AuthenticateKey is Authenticate for a device's bare identity key.
 	AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*Client, error)
+	// AuthenticateCredential identifies the holder of a credential. The function proves reports whether the client has
+	// shown that it knows the secret, which is printable ASCII. An unknown id and a wrong secret get the same refusal.
+	AuthenticateCredential(ctx context.Context, id string, proves func(secret string) bool) (*Client, error)
 	// CheckNames reports whether Issue would accept a template and names. It refuses names outside the operator's
 	// namespaces and names in the subdomain reserved for devices.
 	CheckNames(ctx context.Context, template string, names Names) error

@@ -24,6 +24,8 @@ const (
 	TransactionUnknown        Code = 620
 	CertificateNotIssued      Code = 621
 	ServiceFailed             Code = 622
+	KeyRevokedAsCompromised   Code = 623
+	IssuanceLimitReached      Code = 624
 )
 
 // Refusals that only ACME has.
@@ -68,6 +70,8 @@ var enrolment = []Reason{
 	{TransactionUnknown, "transaction-unknown", "The message continues a CMP transaction that the service does not know."},
 	{CertificateNotIssued, "certificate-not-issued", "This CA has not issued the certificate that the request names."},
 	{ServiceFailed, "service-failed", "The service failed to process the request. The operator's log has the cause."},
+	{KeyRevokedAsCompromised, "key-revoked-as-compromised", "A certificate of this key was revoked for key compromise. Generate a new key."},
+	{IssuanceLimitReached, "issuance-limit-reached", "This device, key, account or credential has had too many certificates in the last day. Retry later."},
 	{ACMECredentialRefused, "acme-credential-refused", "The external account binding is unknown, wrong or used already. Ask the operator for a new one."},
 	{ACMEAccountUnknown, "acme-account-unknown", "The service has no such ACME account."},
 	{ACMEAccountDeactivated, "acme-account-deactivated", "The ACME account is deactivated. Create another one with a new key."},

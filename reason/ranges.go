@@ -45,6 +45,11 @@ var ranges = []Range{
 	{1500, 1549, "Number porting and lawful disclosure", "See docs/guides/operator/identity-services.md.", disclosures},
 	{1550, 1579, "Credentials", "See docs/guides/operator/identity-services.md.", credentials},
 	{1580, 1599, "Fraud warnings", "See docs/guides/operator/identity-services.md.", matching},
+	{1600, 1619, "Admins and secrets of a service", "See docs/guides/operator/admins.md.", admins},
+	{1620, 1639, "The audit trail and backups of a service", "See docs/guides/operator/audit.md.", trail},
+	{1640, 1659, "Backups of a node, and lost quorums", "See docs/guides/member/backups.md.", restoration},
+	{1660, 1679, "Templates and the inventory", "See docs/guides/operator/templates.md.", templates},
+	{1680, 1699, "Enrolment credentials", "See docs/guides/operator/credentials.md.", enrolmentCredentials},
 }
 
 // Ranges returns a copy of the table, in order of code.

@@ -48,6 +48,8 @@ type Daemon struct {
 	// MonitorAddr is the address of the monitor, or nil.
 	MonitorAddr net.Addr
 
+	expiries expiries
+
 	settings    Settings
 	listen      func(address string) (net.Listener, error)
 	proxies     proxies

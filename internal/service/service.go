@@ -56,7 +56,8 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	}
 	h := &host{s.Daemon, &listenerCertificate{ca: ca, now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
 	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
-		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux(), Admin: http.NewServeMux()}
+		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux(),
+		Admin: &admin.API{ServeMux: http.NewServeMux(), Log: s.Log}}
 	file, err := admin.ReadFile(cfg.Path(cfg.AdminFile))
 	if err != nil {
 		return err

@@ -15,8 +15,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
@@ -51,8 +53,8 @@ type Env struct {
 	// HTTPS and HTTP are the routes of the two listeners, which clients reach at URL and HTTPURL.
 	HTTPS, HTTP  *http.ServeMux
 	URL, HTTPURL string
-	// Admin has the routes that need the admin token. Patterns start with /admin/. See admin.Handle.
-	Admin *http.ServeMux
+	// Admin has the routes that need the admin token. Patterns start with /admin/. See admin.Add.
+	Admin *admin.API
 }
 
 // Host has the things that a component can ask the service to do. Call its methods only from a Mount function.
@@ -63,6 +65,8 @@ type Host interface {
 	Listen(at Endpoint, handler http.Handler) error
 	// Check adds a check to /readyz and /readyz/NAME. Anyone can read the text of its error.
 	Check(name string, check func(ctx context.Context) error)
+	// Expires adds things to the metric that lists everything that expires.
+	Expires(list func(ctx context.Context) []daemon.Expiry)
 	// OnClose registers a function that runs after all requests and background work have ended.
 	OnClose(release func() error)
 }
