@@ -81,6 +81,6 @@ var enrolment = []Reason{
 	{ACMEOrderNotReady, "acme-order-not-ready", "The order has open challenges, has failed or is finalised already."},
 	{ACMENamesDiffer, "acme-names-differ", "The names in the CSR differ from the identifiers of the order."},
 	{ACMEAlreadyReplaced, "acme-already-replaced", "Another order replaces this certificate already."},
-	{AdminTokenRefused, "admin-token-refused", "The request lacks the service's admin token. Check the file that --service names."},
+	{AdminTokenRefused, "admin-token-refused", "The admin's token is missing, unknown or expired. Check the file that --service names."},
 	{AddressRefused, "address-refused", "Another party's URL leads to an address that is not public. If that is intended, allow its network."},
 }
