@@ -36,7 +36,7 @@ func Status(c reason.Code) int {
 	case reason.EvidenceKnown:
 		return http.StatusConflict
 	case reason.Busy, reason.Stopping, reason.Diverged, reason.Halted, reason.Starting, reason.LedgerUnavailable,
-		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable:
+		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable, reason.DatabaseRestored:
 		return http.StatusServiceUnavailable
 	case reason.RateLimited:
 		return http.StatusTooManyRequests
