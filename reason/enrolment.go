@@ -72,7 +72,7 @@ var enrolment = []Reason{
 	{ServiceFailed, "service-failed", "The service failed to process the request. The operator's log has the cause."},
 	{KeyRevokedAsCompromised, "key-revoked-as-compromised", "A certificate of this key was revoked for key compromise. Generate a new key."},
 	{IssuanceLimitReached, "issuance-limit-reached", "This device, key, account or credential has had too many certificates in the last day. Retry later."},
-	{ACMECredentialRefused, "acme-credential-refused", "The external account binding is unknown, wrong or used already. Ask the operator for a new one."},
+	{ACMECredentialRefused, "acme-credential-refused", "The external account binding is for another account key."},
 	{ACMEAccountUnknown, "acme-account-unknown", "The service has no such ACME account."},
 	{ACMEAccountDeactivated, "acme-account-deactivated", "The ACME account is deactivated. Create another one with a new key."},
 	{ACMEAccountKeyInUse, "acme-account-key-in-use", "The new key belongs to an ACME account already."},
