@@ -28,7 +28,8 @@ type Config struct {
 
 	Organisation OrganisationConfig `json:"organisation"`
 	Ledger       LedgerConfig       `json:"ledger"`
-	Database     string             `json:"database"` // an SQLite file or a postgres:// URL
+	Database     string             `json:"database"`   // an SQLite file or a postgres:// URL
+	SecretKey    string             `json:"secret_key"` // the file with the keys that encrypt the secrets in the database
 	HTTPS        component.Endpoint `json:"https"`
 	HTTP         component.Endpoint `json:"http"`
 	// ExtraHosts are more names or IP addresses for the TLS certificate, besides the hosts of the https URLs.
@@ -103,7 +104,7 @@ func (c *Config) Save() error { return writeJSON(c.Path(ConfigName), c) }
 func (c *Config) Check() error {
 	for _, field := range [][2]string{{"organisation.name", c.Organisation.Name}, {"ledger.nodes", strings.Join(c.Ledger.Nodes, "")},
 		{"ledger.policy", c.Ledger.Policy}, {"ledger.service_key", c.Ledger.ServiceKey}, {"database", c.Database},
-		{"admin_file", c.AdminFile}, {"ca.chain", c.CA.Chain}, {"ca.key", c.CA.Key}} {
+		{"secret_key", c.SecretKey}, {"admin_file", c.AdminFile}, {"ca.chain", c.CA.Chain}, {"ca.key", c.CA.Key}} {
 		if field[1] == "" {
 			return fmt.Errorf("%s is missing", field[0])
 		}

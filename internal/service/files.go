@@ -12,11 +12,12 @@ import (
 
 // The files that Init writes to a service's directory.
 const (
-	ConfigName = "service.json"
-	AdminName  = "admin.json"
-	RootName   = "root.pem"
-	ChainName  = "chain.pem"
-	CSRName    = "ca.csr"
+	ConfigName    = "service.json"
+	AdminName     = "admin.json"
+	SecretKeyName = "secret.key"
+	RootName      = "root.pem"
+	ChainName     = "chain.pem"
+	CSRName       = "ca.csr"
 )
 
 // readChain reads the certificates in a PEM file.

@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -147,9 +148,9 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 		}
 	}
 	cfg := &Config{Settings: daemon.Settings{Dir: ic.Dir}, HTTPS: ic.HTTPS, HTTP: ic.HTTP, AdminFile: AdminName,
-		Database: cmp.Or(ic.Database, "service.db"),
-		Ledger:   LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
-		CA:       CAConfig{Chain: ChainName, Key: cmp.Or(ic.CAKey, "ca.key"), Country: ic.Country, CRLShards: defaultShards}}
+		Database: cmp.Or(ic.Database, "service.db"), SecretKey: SecretKeyName,
+		Ledger: LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
+		CA:     CAConfig{Chain: ChainName, Key: cmp.Or(ic.CAKey, "ca.key"), Country: ic.Country, CRLShards: defaultShards}}
 	if _, err := os.Stat(cfg.Path(ConfigName)); err == nil {
 		return nil, input.Usage(fmt.Errorf("%s exists already; run quorate serve with it, or choose another directory", cfg.Path(ConfigName)))
 	}
@@ -229,6 +230,9 @@ func (in *initializer) finish(rootPEM []byte) error {
 	}
 	in.cfg.Ledger.Policy = "policy"
 	if err := durable.WriteFile(in.cfg.Path(in.cfg.Ledger.Policy), policy.Format(), 0o644); err != nil {
+		return err
+	}
+	if err := secrets.CreateFile(in.cfg.Path(in.cfg.SecretKey)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	if err := writeJSON(in.cfg.Path(AdminName), admin.File{URL: in.HTTPS.URL, CA: string(rootPEM), Token: rand.Text()}); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
@@ -115,6 +116,9 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		return err
 	}
 	s.OnClose(env.DB.Close)
+	if env.Secrets, err = secrets.Open(ctx, secrets.Config{DB: env.DB, File: cfg.Path(cfg.SecretKey)}); err != nil {
+		return err
+	}
 	s.Check("database", func(ctx context.Context) error {
 		if env.DB.PingContext(ctx) != nil {
 			return errors.New("the database does not answer") // The cause may name a user or a host.

@@ -42,28 +42,6 @@ a number is on your blocklist or is your subscriber, for up to %d numbers a day.
 	return cmd
 }
 
-// matchCommand completes a command that calls the admin API. It prints the result of run as JSON or with show.
-func matchCommand[T any](cmd *cobra.Command, run func(context.Context, *admin.Client, []string) (T, error), show func(io.Writer, T) error) *cobra.Command {
-	var svc cli.Service
-	svc.Flags(cmd)
-	asJSON := cli.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		api, err := svc.Client()
-		if err != nil {
-			return err
-		}
-		result, err := run(cmd.Context(), api, args)
-		if err != nil {
-			return err
-		}
-		if *asJSON {
-			return cli.PrintJSON(cmd.OutOrStdout(), result)
-		}
-		return show(cmd.OutOrStdout(), result)
-	}
-	return cmd
-}
-
 func callForStatus(ctx context.Context, api *admin.Client, route string) (match.Status, error) {
 	return matching.Call[match.Status](ctx, api, route, nil)
 }
@@ -71,7 +49,7 @@ func callForStatus(ctx context.Context, api *admin.Client, route string) (match.
 // newMatchRoute returns a command that calls the route with its name and prints the status.
 func newMatchRoute(name string, call func(context.Context, *admin.Client, string) (match.Status, error), short, long string) *cobra.Command {
 	cmd := &cobra.Command{Use: name + " [--json]", Short: short, Long: long, Example: "  quorate match " + name, Args: cli.Args(cobra.NoArgs)}
-	return matchCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) (match.Status, error) {
+	return adminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) (match.Status, error) {
 		return call(ctx, api, name)
 	}, printMatchStatus)
 }
@@ -107,7 +85,7 @@ with a name and an ID number. A quota of 0 refuses all requests.`,
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
 	operator := cmd.Flags().String("operator", "", "set the quota of this operator only")
-	return matchCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (match.Quota, error) {
+	return adminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (match.Quota, error) {
 		elements, err := strconv.ParseUint(args[0], 10, 62)
 		if err != nil {
 			return match.Quota{}, input.Usage(fmt.Errorf("the quota is %q; want a whole number", args[0]))

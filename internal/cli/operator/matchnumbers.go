@@ -83,7 +83,7 @@ without warnings. It is 3 if an operator did not answer.`,
 		}
 		return nil
 	}
-	return matchCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (*match.Report, error) {
+	return adminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (*match.Report, error) {
 		queries, err := readNumbers(args, *file)
 		if err != nil {
 			return nil, err
@@ -179,7 +179,7 @@ func newMatchAdd() *cobra.Command {
 	file := cmd.Flags().String("file", "", "file with one number on each line")
 	why := cmd.Flags().String("reason", "", "one of "+strings.Join(match.Reasons(), ", "))
 	days := cmd.Flags().Int("days", 90, "days until the entries expire")
-	return matchCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (none matching.Changed, _ error) {
+	return adminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (none matching.Changed, _ error) {
 		if !slices.Contains(match.Reasons(), *why) {
 			return none, input.Usage(fmt.Errorf("--reason is %q; want one of %s", *why, strings.Join(match.Reasons(), ", ")))
 		}
@@ -204,7 +204,7 @@ func newMatchRemove() *cobra.Command {
 		Example: "  quorate match remove +8613900000666",
 	}
 	file := cmd.Flags().String("file", "", "file with one number on each line")
-	return matchCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (matching.Changed, error) {
+	return adminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (matching.Changed, error) {
 		numbers, err := readNumbers(args, *file)
 		if err != nil {
 			return matching.Changed{}, err
@@ -215,7 +215,7 @@ func newMatchRemove() *cobra.Command {
 
 func newMatchList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list [--json]", Short: "List the operator's blocklist", Example: "  quorate match list", Args: cli.Args(cobra.NoArgs)}
-	return matchCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) ([]match.Block, error) {
+	return adminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) ([]match.Block, error) {
 		all := []match.Block{}
 		for after := ""; ; after = all[len(all)-1].Phone {
 			page, err := matching.Call[[]match.Block](ctx, api, "list", matching.Change{After: after})

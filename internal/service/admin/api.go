@@ -24,6 +24,8 @@ type Route struct {
 	Role    Role   // the role that the caller needs
 	Action  string // the name in the audit trail, as NOUN.VERB
 	Summary string // one sentence for the OpenAPI description
+	// Revokes says that the operation takes access away, so that the audit trail goes to the ledger at once.
+	Revokes bool
 }
 
 // An API collects the routes of the admin API.

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
@@ -34,7 +35,9 @@ type Env struct {
 
 	Organisation Organisation
 	DB           *sql.DB // from servicedb.Open; other instances may share it
-	Ledger       *client.Client
+	// Secrets encrypts the secrets in DB.
+	Secrets *secrets.Store
+	Ledger  *client.Client
 	// Mirror is the service's only copy of the log. It has the issuing CA's certificates and the records of the hooks in
 	// internal/service/mirror.go.
 	Mirror     *mirror.Mirror

@@ -1,0 +1,35 @@
+package admin
+
+// MaxPage is the largest number of items in a Page.
+const MaxPage = 1000
+
+// A PageRequest asks for one page of a list. The input of a list route is or embeds it.
+type PageRequest struct {
+	After string `json:"after,omitempty"` // Next of the previous page, or empty for the first page
+	Limit int    `json:"limit,omitempty"` // the default and the maximum are MaxPage
+}
+
+// Size returns the number of items to put on the page.
+func (r PageRequest) Size() int {
+	if r.Limit <= 0 {
+		return MaxPage
+	}
+	return min(r.Limit, MaxPage)
+}
+
+// Paging returns r. It lets a client page through any input that embeds a PageRequest.
+func (r *PageRequest) Paging() *PageRequest { return r }
+
+// A Page is the output of a list route.
+type Page[T any] struct {
+	Items []T    `json:"items"`
+	Next  string `json:"next,omitempty"` // empty on the last page
+}
+
+// NewPage returns the page of at most r.Size() items. cursor returns the value of After that continues behind an item.
+func NewPage[T any](r PageRequest, items []T, cursor func(T) string) Page[T] {
+	if n := r.Size(); len(items) >= n {
+		return Page[T]{items[:n], cursor(items[n-1])}
+	}
+	return Page[T]{Items: append([]T{}, items...)}
+}
