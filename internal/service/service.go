@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
@@ -116,6 +117,9 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		return err
 	}
 	s.OnClose(env.DB.Close)
+	if env.Trail, err = audittrail.New(ctx, audittrail.Config{DB: env.DB, Logger: env.Logger, Now: env.Now}); err != nil {
+		return err
+	}
 	if env.Secrets, err = secrets.Open(ctx, secrets.Config{DB: env.DB, File: cfg.Path(cfg.SecretKey)}); err != nil {
 		return err
 	}

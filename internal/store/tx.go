@@ -8,9 +8,17 @@ import (
 // A Tx is a transaction whose methods Exec, Row and QueryContext prepare each statement only once.
 type Tx struct {
 	*sql.Tx
+	// Committer, if it is set, ends the transaction once everything else in it has succeeded.
+	Committer Committer
+
 	ctx      context.Context
 	prepared map[string]*sql.Stmt // closed with the transaction
 	err      error                // the first failure of Exec
+}
+
+// A Committer adds the last statements to a transaction, commits it, and so learns the outcome.
+type Committer interface {
+	Commit(*Tx) error
 }
 
 // Transact runs f in a transaction. It commits unless f or one of its calls of Tx.Exec has failed.
@@ -26,6 +34,9 @@ func Transact(ctx context.Context, db *sql.DB, f func(*Tx) error) error {
 	}
 	if tx.err != nil {
 		return tx.err
+	}
+	if tx.Committer != nil {
+		return tx.Committer.Commit(tx)
 	}
 	return begun.Commit()
 }

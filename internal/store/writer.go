@@ -21,6 +21,7 @@ type Writer struct {
 type statement struct {
 	prepared *sql.Stmt
 	args     []any
+	then     func(*Tx) // may be nil
 }
 
 type outcome struct {
@@ -38,11 +39,16 @@ func NewWriter(db *sql.DB) *Writer {
 // Exec runs a statement and reports whether it changed a row. It returns once the change is durable. Cancelling the
 // context does not stop it once it is queued, so that a client that disconnects leaves no doubt about the outcome.
 func (w *Writer) Exec(ctx context.Context, query string, args ...any) (bool, error) {
+	return w.ExecThen(ctx, nil, query, args...)
+}
+
+// ExecThen is like Exec. If the statement changes a row, it also calls then in the same transaction.
+func (w *Writer) ExecThen(ctx context.Context, then func(*Tx), query string, args ...any) (bool, error) {
 	prepared, err := w.statements.prepare(ctx, query)
 	if err != nil {
 		return false, err
 	}
-	out, err := w.batcher.Do(context.WithoutCancel(ctx), statement{prepared, args})
+	out, err := w.batcher.Do(context.WithoutCancel(ctx), statement{prepared, args, then})
 	return out.changed, cmp.Or(err, out.err)
 }
 
@@ -64,17 +70,26 @@ func (w *Writer) flush(ctx context.Context, batch []statement) ([]outcome, error
 	defer cancel()
 	ctx = w.statements.detach(ctx)
 	out := make([]outcome, len(batch))
-	together := func(tx *Tx) (err error) {
-		for i, st := range batch {
-			if out[i].changed, err = Changed(tx.StmtContext(ctx, st.prepared).ExecContext(ctx, st.args...)); err != nil {
-				return err
+	transact := func(from, to int) error {
+		return Transact(ctx, w.statements.db, func(tx *Tx) (err error) {
+			for i := from; i < to && err == nil; i++ {
+				st := batch[i]
+				out[i].changed, err = Changed(tx.StmtContext(ctx, st.prepared).ExecContext(ctx, st.args...))
+				if out[i].changed && st.then != nil {
+					st.then(tx)
+				}
 			}
-		}
-		return nil
+			return err
+		})
 	}
-	if len(batch) == 1 || Transact(ctx, w.statements.db, together) != nil {
-		for i, st := range batch {
+	if len(batch) > 1 && transact(0, len(batch)) == nil {
+		return out, nil
+	}
+	for i, st := range batch {
+		if st.then == nil {
 			out[i].changed, out[i].err = Changed(st.prepared.ExecContext(ctx, st.args...))
+		} else if err := transact(i, i+1); err != nil {
+			out[i] = outcome{err: err}
 		}
 	}
 	return out, nil

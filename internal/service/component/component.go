@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
@@ -43,6 +44,8 @@ type Env struct {
 	Mirror     *mirror.Mirror
 	ServiceKey ledger.Signer
 	Issuer     enroll.Issuer
+	// Trail is the audit trail. The admin API records its requests by itself.
+	Trail *audittrail.Trail
 	// Outbound is the policy for URLs that another party chose.
 	Outbound outbound.Policy
 	// Dir is the directory of the configuration file. It belongs to this instance, and a component may write to it.

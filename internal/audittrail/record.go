@@ -1,0 +1,118 @@
+package audittrail
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// OK is the Result of an action that succeeded.
+const OK = "ok"
+
+// maxField is the length in bytes at which each field of an Event is cut.
+const maxField = 1024
+
+// An Event says who did what, to what, and with which result. It must contain no secret and no personal data. A
+// subscriber appears only as "person:" and their DID.
+type Event struct {
+	// Actor is KIND:ID, such as "admin:alice" or "device:ID". Empty means the actor of the context; see [WithActor].
+	Actor string `json:"actor"`
+	// Action is NOUN.VERB, such as "certificate.revoke".
+	Action string `json:"action"`
+	// Target is KIND:ID, or empty.
+	Target string `json:"target,omitempty"`
+	// Result is OK or the name of a reason code; see [ResultOf]. Empty means OK.
+	Result string `json:"result"`
+	// Detail has further facts as NAME=VALUE, separated by spaces.
+	Detail string `json:"detail,omitempty"`
+}
+
+// ResultOf returns the Result of an action that ended with err, which may be nil. It never includes the error's text.
+func ResultOf(err error) string {
+	if err == nil {
+		return OK
+	}
+	code, refused := reason.CodeOf(err)
+	if !refused {
+		code = reason.ServiceFailed
+	}
+	return reason.Of(code).Slug
+}
+
+type actorKey struct{}
+
+// WithActor returns a context whose events are attributed to an actor, unless they name their own.
+func WithActor(ctx context.Context, actor string) context.Context {
+	return context.WithValue(ctx, actorKey{}, actor)
+}
+
+// ActorOf returns the actor of a context, or "service" if it has none.
+func ActorOf(ctx context.Context) string {
+	actor, _ := ctx.Value(actorKey{}).(string)
+	return cmp.Or(actor, "service")
+}
+
+// complete fills in the defaults. It also makes every field a text that SQL, JSON and a terminal leave unchanged.
+func (e Event) complete(ctx context.Context) Event {
+	clean := func(text string) string {
+		return strings.Map(func(r rune) rune {
+			if r < ' ' || r > '~' {
+				return '?'
+			}
+			return r
+		}, text[:min(len(text), maxField)])
+	}
+	return Event{clean(cmp.Or(e.Actor, ActorOf(ctx))), clean(e.Action), clean(e.Target), clean(cmp.Or(e.Result, OK)), clean(e.Detail)}
+}
+
+// A Record is an event at its place in a chain.
+type Record struct {
+	Chain    string    `json:"chain"`
+	Sequence int64     `json:"sequence"` // 1 for a chain's first record
+	Time     time.Time `json:"time"`     // in whole milliseconds
+	Event
+	Previous Hash `json:"previous"` // of the record before this one, or zero
+	Hash     Hash `json:"hash"`
+}
+
+// sum returns the hash of a record. docs/guides/operator/audit.md defines it.
+func (r *Record) sum() Hash {
+	b := append(make([]byte, 0, 512), "quorate audit record\n"...)
+	b = append(b, r.Previous[:]...)
+	b = binary.BigEndian.AppendUint64(b, uint64(r.Sequence))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.Time.UnixMilli()))
+	for _, field := range []string{r.Chain, r.Actor, r.Action, r.Target, r.Result, r.Detail} {
+		b = append(binary.BigEndian.AppendUint32(b, uint32(len(field))), field...)
+	}
+	return sha256.Sum256(b)
+}
+
+// A Hash is a SHA-256 hash. JSON shows it in hex.
+type Hash [sha256.Size]byte
+
+func (h Hash) String() string { return hex.EncodeToString(h[:]) }
+
+// MarshalText implements encoding.TextMarshaler.
+func (h Hash) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, h[:]), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (h *Hash) UnmarshalText(text []byte) error {
+	parsed, err := ledger.ParseHash(string(text))
+	*h = Hash(parsed)
+	return err
+}
+
+// Scan implements sql.Scanner. A damaged column becomes a wrong hash, which verification reports.
+func (h *Hash) Scan(value any) error {
+	b, _ := value.([]byte)
+	*h = Hash{}
+	copy(h[:], b)
+	return nil
+}

@@ -1,0 +1,159 @@
+// Package audittrail keeps the audit trail of an operator's service: who did what, to what, and with which result.
+package audittrail
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/store"
+)
+
+const sqlTimeout = 15 * time.Second
+
+// Config configures a Trail.
+type Config struct {
+	DB     *sql.DB          // from servicedb.Open; other instances may share it
+	Logger *slog.Logger     // receives every record; may be nil
+	Now    func() time.Time // the default is time.Now
+}
+
+// A Trail is one process's access to the audit trail. It is safe for concurrent use. A nil Trail records nothing.
+type Trail struct {
+	cfg                   Config
+	insert, begin, extend *sql.Stmt
+	writes                *store.Batcher[Event, struct{}]
+
+	appending sync.Mutex // held from a transaction's first record to its commit
+	head      Record     // the newest committed record of this process's chain, or zero
+}
+
+// New returns a Trail. It needs only the database.
+func New(ctx context.Context, cfg Config) (*Trail, error) {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	t := &Trail{cfg: cfg}
+	t.writes = store.NewBatcher(t.writeBatch)
+	var err1, err2, err3 error
+	t.insert, err1 = cfg.DB.PrepareContext(ctx, `INSERT INTO audit_records (chain, sequence, time, actor, action, target, result,
+		detail, previous, hash) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`)
+	t.begin, err2 = cfg.DB.PrepareContext(ctx, `INSERT INTO audit_chains (id, size, hash, time) VALUES ($1, $2, $3, $4)`)
+	t.extend, err3 = cfg.DB.PrepareContext(ctx, `UPDATE audit_chains SET size = $2, hash = $3, time = $4 WHERE id = $1 AND hash = $5`)
+	if err := cmp.Or(err1, err2, err3); err != nil {
+		return nil, fmt.Errorf("opening the audit trail: %w", err)
+	}
+	return t, nil
+}
+
+// Record adds an event to a transaction of store.Transact. The event is recorded if and only if the transaction commits,
+// and the transaction fails if the event cannot be stored.
+func (t *Trail) Record(tx *store.Tx, e Event) {
+	if t == nil {
+		return
+	}
+	p, ok := tx.Committer.(*pending)
+	if !ok {
+		p = &pending{trail: t}
+		tx.Committer = p
+	}
+	p.events = append(p.events, e.complete(tx.Context()))
+}
+
+// Write records an event that has no transaction of its own, and returns once it is durable. Concurrent calls share a
+// commit. Cancelling ctx does not stop it. The caller must not be in a transaction.
+func (t *Trail) Write(ctx context.Context, e Event) error {
+	if t == nil {
+		return nil
+	}
+	if _, err := t.writes.Do(context.WithoutCancel(ctx), e.complete(ctx)); err != nil {
+		return fmt.Errorf("writing the audit trail: %w", err)
+	}
+	return nil
+}
+
+func (t *Trail) writeBatch(ctx context.Context, events []Event) ([]struct{}, error) {
+	ctx, cancel := context.WithTimeout(ctx, sqlTimeout)
+	defer cancel()
+	return make([]struct{}, len(events)), store.Transact(ctx, t.cfg.DB, func(tx *store.Tx) error {
+		tx.Committer = &pending{t, events}
+		return nil
+	})
+}
+
+// pending has the events of a transaction. They are stored last, so that a transaction that holds the chain waits for
+// no other lock.
+type pending struct {
+	trail  *Trail
+	events []Event
+}
+
+// Commit implements store.Committer.
+func (p *pending) Commit(tx *store.Tx) error {
+	records, err := p.trail.commit(tx, p.events)
+	for _, r := range records {
+		p.trail.cfg.Logger.LogAttrs(tx.Context(), slog.LevelInfo, "audit", slog.String("actor", r.Actor),
+			slog.String("action", r.Action), slog.String("target", r.Target), slog.String("result", r.Result),
+			slog.String("detail", r.Detail), slog.String("chain", r.Chain), slog.Int64("sequence", r.Sequence),
+			slog.String("hash", r.Hash.String()))
+	}
+	return err
+}
+
+// commit appends events to this process's chain, and commits the transaction. The chain continues from the head in
+// memory, so a change to the database never becomes part of it.
+func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
+	t.appending.Lock()
+	defer t.appending.Unlock()
+	ctx := context.WithoutCancel(tx.Context()) // The transaction ends with its context.
+	old := t.head
+	records := link(old, events, time.UnixMilli(t.cfg.Now().UnixMilli()))
+	head := records[len(records)-1]
+	move, args := t.begin, []any{head.Chain, head.Sequence, head.Hash[:], head.Time.UnixMilli()}
+	if old.Sequence > 0 {
+		move, args = t.extend, append(args, old.Hash[:])
+	}
+	moved, err := store.Changed(tx.StmtContext(ctx, move).ExecContext(ctx, args...))
+	if err != nil {
+		return nil, err
+	}
+	if !moved {
+		t.head = Record{}
+		return nil, errors.New("the database has lost records of the audit trail")
+	}
+	insert := tx.StmtContext(ctx, t.insert)
+	for _, r := range records {
+		_, err := insert.ExecContext(ctx, r.Chain, r.Sequence, r.Time.UnixMilli(), r.Actor, r.Action, r.Target, r.Result, r.Detail,
+			r.Previous[:], r.Hash[:])
+		if err != nil {
+			return nil, err
+		}
+	}
+	if err := tx.Commit(); err != nil {
+		t.head = Record{} // The commit may have happened, so the next record begins a new chain.
+		return nil, err
+	}
+	t.head = head
+	return records, nil
+}
+
+// link returns the records that follow head. After the zero head, they begin a new chain.
+func link(head Record, events []Event, now time.Time) []Record {
+	if head.Sequence == 0 {
+		head.Chain = rand.Text()[:16]
+	}
+	records := make([]Record, len(events))
+	for i, e := range events {
+		head = Record{Chain: head.Chain, Sequence: head.Sequence + 1, Time: now, Event: e, Previous: head.Hash}
+		head.Hash = head.sum()
+		records[i] = head
+	}
+	return records
+}
