@@ -20,7 +20,7 @@ import (
 
 // Authenticate implements [Issuer].
 func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate) (*Client, error) {
-	if bytes.Equal(cert.RawIssuer, s.chain[0].RawSubject) {
+	if s.cfg.CAs().named(cert.RawIssuer) {
 		e, err := s.journal.bySerial(ctx, cert.SerialNumber)
 		if err == nil && bytes.Equal(e.der, cert.Raw) {
 			return s.authenticateOwn(ctx, cert, e)
@@ -153,7 +153,7 @@ func (s *Service) deviceClient(key ledger.Hash, d *client.Device) (*Client, erro
 	if err := checkDevice(d, s.cfg.Operator, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	name, err := s.cfg.Authority.DeviceName(d.Vendor, d.Serial)
+	name, err := s.defaultCA().DeviceName(d.Vendor, d.Serial)
 	if err != nil {
 		return nil, err
 	}

@@ -89,7 +89,7 @@ type Request struct {
 type Issued struct {
 	// Certificate is nil until a quorum has published it.
 	Certificate *x509.Certificate
-	// Chain has the issuing CA first and the root last.
+	// Chain has the CA that issued the certificate first and the root last.
 	Chain []*x509.Certificate
 	// Requester is the request's Client.KeyID, or zero if it had no client.
 	Requester ledger.Hash
@@ -128,6 +128,8 @@ type Issuer interface {
 	// A device may revoke its own certificates, and any other client only the one it authenticated with. A nil client
 	// means that the protocol has authorised the revocation. A second revocation is reason.CertificateAlreadyRevoked.
 	Revoke(ctx context.Context, client *Client, serial *big.Int, crlReason int) error
-	// Chain returns the CA certificates, with the issuing CA first and the root last.
+	// Chain returns the chain of the default issuing CA, with that CA first and the root last. It can change at any time.
 	Chain() []*x509.Certificate
+	// Trust returns all current CA certificates and the replacements of roots. It can change at any time.
+	Trust() Trust
 }

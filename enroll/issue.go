@@ -68,7 +68,7 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 		return nil, err
 	}
 	o.template, o.request.PublicKey = string(o.request.Template), req.PublicKey
-	if err := s.cfg.Authority.CheckKey(o.request.Template, req.PublicKey); err != nil {
+	if err := s.defaultCA().CheckKey(o.request.Template, req.PublicKey); err != nil {
 		return nil, err
 	}
 	return o, s.checkKeyOwner(ctx, o)
@@ -147,7 +147,8 @@ func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, e
 
 // sign signs an order's certificate and sets the state that the journal is to record.
 func (s *Service) sign(o *order) {
-	cert, err := s.cfg.Authority.Sign(o.request)
+	ca := s.defaultCA()
+	cert, err := ca.Sign(o.request)
 	if err != nil {
 		s.cfg.Logger.Error("cannot sign a certificate", "request", o.id, "error", err)
 		code, refused := reason.CodeOf(err)
@@ -157,7 +158,7 @@ func (s *Service) sign(o *order) {
 		o.next, o.refusal = stateRefused, code
 		return
 	}
-	o.next, o.cert, o.der = stateSigned, cert, cert.Raw
+	o.next, o.cert, o.der, o.issuer = stateSigned, cert, cert.Raw, ledger.Sum(ca.Chain()[0].Raw)
 }
 
 // publish sends the signed certificates among the entries to the ledger and records the results. It is safe to send a
@@ -169,7 +170,8 @@ func (s *Service) publish(ctx context.Context, entries []*entry, seen map[ledger
 	}
 	items := make([]client.Issuance, len(entries))
 	for i, e := range entries {
-		items[i] = client.Issuance{Certificate: e.der, Evidence: ledger.Sum(e.evidence), Device: e.deviceKey, Seen: seen[e.device]}
+		items[i] = client.Issuance{Certificate: e.der, CA: e.issuer, Evidence: ledger.Sum(e.evidence), Device: e.deviceKey,
+			Seen: seen[e.device]}
 	}
 	attempt, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()
@@ -210,7 +212,7 @@ func (s *Service) outcomeOf(e *entry) (*Issued, error) {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
 	}
-	out.Chain, out.Revoked = s.chain, e.revoked || e.revokeFor != 0
+	out.Chain, out.Revoked = s.cfg.CAs().Chains[e.issuer], e.revoked || e.revokeFor != 0
 	return out, nil
 }
 

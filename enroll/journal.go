@@ -44,6 +44,7 @@ type entry struct {
 	confirmWithin     time.Duration
 	der               []byte
 	cert              *x509.Certificate // der, if this process has signed it
+	issuer            ledger.Hash       // SHA-256 of the certificate of the CA that signed der
 	logIndex          uint64
 	refusal           reason.Code
 	revoked           bool
@@ -116,8 +117,9 @@ func (e *entry) move(t *store.Tx, from state, now time.Time) bool {
 	args := func(more ...any) []any { return append([]any{e.id, string(from), string(e.next)}, more...) }
 	switch e.next {
 	case stateSigned:
-		return t.Change(update+`serial = $4, certificate = $5, not_after = $6, retry_at = $7`+where,
-			args(e.cert.SerialNumber.Text(16), e.der, e.cert.NotAfter.UnixMilli(), now.Add(publishingLease).UnixMilli())...)
+		return t.Change(update+`serial = $4, certificate = $5, not_after = $6, retry_at = $7, issuer = $8`+where,
+			args(e.cert.SerialNumber.Text(16), e.der, e.cert.NotAfter.UnixMilli(), now.Add(publishingLease).UnixMilli(),
+				hashText(e.issuer))...)
 	case statePublished:
 		var confirmBy int64
 		if e.confirmWithin > 0 {
@@ -169,7 +171,7 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
 	entries, err := store.Collect(ctx, j.db, newEntry, fmt.Sprintf(`SELECT id, state, requester, protocol_state, evidence,
 		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
-		revoke_for FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
+		revoke_for, issuer FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
 	return entries, unavailable(err)
 }
 
@@ -179,7 +181,7 @@ func newEntry(into **entry) []any {
 	*into = e
 	return []any{&e.id, &e.state, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template, store.JSON(&e.names),
 		(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
-		&e.revokeFor}
+		&e.revokeFor, (*hashColumn)(&e.issuer)}
 }
 
 // hashText returns a hash in hex, or an empty string for the zero hash.

@@ -35,7 +35,7 @@ func (s *Service) CheckNames(ctx context.Context, template string, names Names) 
 	if req.Template.IsDevice() {
 		return reason.New(reason.TemplateNotAllowed, "template %q is only for devices", template)
 	}
-	if err := s.cfg.Authority.CheckNames(req); err != nil {
+	if err := s.defaultCA().CheckNames(req); err != nil {
 		return err
 	}
 	return s.checkOwned(ctx, names.DNS...)
@@ -113,7 +113,7 @@ func (s *Service) readZones(ctx context.Context, source *client.Client) ([]zone,
 	if err != nil {
 		return nil, err
 	}
-	id := ledger.Sum(s.chain[0].Raw)
+	id := ledger.Sum(s.Chain()[0].Raw)
 	i := slices.IndexFunc(authorities, func(a client.Authority) bool { return a.ID == id })
 	if i < 0 {
 		return nil, errors.New("the issuing CA is not registered; run quorate ca register")

@@ -2,7 +2,6 @@ package enroll
 
 import (
 	"context"
-	"crypto/x509"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
@@ -42,10 +40,10 @@ type Publisher interface {
 // Config configures a Service. The fields up to DB are required.
 type Config struct {
 	Operator  ledger.OrgID
-	Authority *authority.Authority // its issuing CA must be registered for Operator
+	CAs       func() *CAs // returns the current issuing CAs; it must be fast
 	Ledger    Ledger
 	Publisher Publisher
-	// Mirror shows which certificates are revoked. It must be limited to the issuing CA. The caller runs and closes it.
+	// Mirror shows which certificates are revoked. It must be limited to the operator. The caller runs and closes it.
 	Mirror *mirror.Mirror
 	// DB is a database from servicedb.Open. Several instances with the same CA may share it.
 	DB *sql.DB
@@ -60,7 +58,6 @@ type Config struct {
 // A Service is the [Issuer] of an operator. Its methods fail once [Service.Run] has returned.
 type Service struct {
 	cfg     Config
-	chain   []*x509.Certificate
 	journal journal
 	names   namespaceCache
 
@@ -75,9 +72,9 @@ var _ Issuer = (*Service)(nil)
 
 // New returns a Service. It contacts neither the ledger nor the database.
 func New(cfg Config) (*Service, error) {
-	if cfg.Operator == (ledger.OrgID{}) || cfg.Authority == nil || cfg.Ledger == nil || cfg.Publisher == nil ||
+	if cfg.Operator == (ledger.OrgID{}) || cfg.CAs == nil || cfg.Ledger == nil || cfg.Publisher == nil ||
 		cfg.Mirror == nil || cfg.DB == nil {
-		return nil, errors.New("enroll: the configuration needs Operator, Authority, Ledger, Publisher, Mirror and DB")
+		return nil, errors.New("enroll: the configuration needs Operator, CAs, Ledger, Publisher, Mirror and DB")
 	}
 	if cfg.MaxAge == 0 {
 		cfg.MaxAge = 15 * time.Minute
@@ -88,7 +85,7 @@ func New(cfg Config) (*Service, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	s := &Service{cfg: cfg, chain: cfg.Authority.Chain(), journal: journal{cfg.DB}}
+	s := &Service{cfg: cfg, journal: journal{cfg.DB}}
 	s.names.turn = make(chan struct{}, 1)
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)
@@ -110,9 +107,6 @@ func (s *Service) Run(ctx context.Context) {
 	s.statuses.Stop()
 	s.confirmations.Stop()
 }
-
-// Chain implements [Issuer].
-func (s *Service) Chain() []*x509.Certificate { return s.chain }
 
 // unavailable turns a failure of the ledger or the database into ErrUnavailable. It does not wrap the cause, because a
 // node's reason code would then look like a refusal of the client's request.

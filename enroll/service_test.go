@@ -105,7 +105,7 @@ func newFixture(t *testing.T) *fixture {
 	check(t, err)
 	l := faultyLedger{f.net.Client, &client.Operator{Client: f.net.Client, Signer: op.Env.ServiceKey, CA: ledger.Sum(chain[0].Raw),
 		Now: time.Now}, f}
-	f.cfg = enroll.Config{Operator: op.Env.Organisation.ID, Authority: ca, Ledger: l, Publisher: l, Mirror: op.Env.Mirror, DB: f.db,
+	f.cfg = enroll.Config{Operator: op.Env.Organisation.ID, CAs: enroll.OneCA(ca), Ledger: l, Publisher: l, Mirror: op.Env.Mirror, DB: f.db,
 		Now: func() time.Time { return time.Now().Add(time.Duration(f.ahead.Load())) }}
 	f.start()
 	return f

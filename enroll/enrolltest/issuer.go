@@ -31,6 +31,8 @@ type Issuer struct {
 	Root *x509.Certificate
 	CA   *x509.Certificate // the issuing CA; its key usage includes digitalSignature
 	Key  crypto.Signer     // the key of CA
+	// RootUpdates is empty unless a test sets it.
+	RootUpdates []enroll.RootUpdate
 
 	t           testing.TB
 	mu          sync.Mutex
@@ -111,6 +113,11 @@ func (i *Issuer) Record(cert *x509.Certificate) Record {
 
 // Chain returns the issuing CA and the root.
 func (i *Issuer) Chain() []*x509.Certificate { return []*x509.Certificate{i.CA, i.Root} }
+
+// Trust returns the chain and RootUpdates.
+func (i *Issuer) Trust() enroll.Trust {
+	return enroll.Trust{Certificates: i.Chain(), RootUpdates: i.RootUpdates}
+}
 
 // Authenticate accepts the certificate of a good device, and a good certificate from Issue.
 func (i *Issuer) Authenticate(_ context.Context, cert *x509.Certificate) (*enroll.Client, error) {

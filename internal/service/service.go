@@ -24,7 +24,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
@@ -134,8 +133,8 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 
 func (s *Service) startIssuer(ca *issuingCA) error {
 	env := &s.Env
-	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, CA: ledger.Sum(ca.cert.Raw), Now: env.Now}
-	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, Authority: ca.Authority, Ledger: env.Ledger,
+	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, Now: env.Now}
+	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: enroll.OneCA(ca.Authority), Ledger: env.Ledger,
 		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, MaxAge: maxLedgerAge, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err

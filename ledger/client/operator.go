@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -12,12 +13,12 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// An Operator publishes and revokes operator certificates with a service key. All exported fields are required. It is
+// An Operator publishes and revokes operator certificates with a service key. Client, Signer and Now are required. It is
 // safe for concurrent use, and several processes may use the same key at once.
 type Operator struct {
 	Client *Client
 	Signer ledger.Signer // a service key with ledger.RightIssue, and with ledger.RightActivate to activate devices
-	CA     ledger.Hash   // SHA-256 of the DER of the registered issuing CA certificate
+	CA     ledger.Hash   // SHA-256 of the DER of the registered CA certificate, for an Issuance that names none
 	Now    func() time.Time
 
 	channel atomic.Pointer[ledger.Hash]
@@ -26,6 +27,7 @@ type Operator struct {
 // An Issuance is an operator certificate to publish.
 type Issuance struct {
 	Certificate []byte      // DER
+	CA          ledger.Hash // overrides Operator.CA, unless it is zero
 	Evidence    ledger.Hash // SHA-256 of the protocol message that proved possession of its key
 	Device      ledger.Hash // the device's Key; zero for the operator's own names
 	// Seen is the lookup of the device that the request was authorised with. It is optional. Without it, a device's first
@@ -115,7 +117,7 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 		}
 	}
 	for _, it := range items {
-		issue := ledger.Issue{CA: o.CA, Certificate: it.Certificate, Evidence: it.Evidence}
+		issue := ledger.Issue{CA: cmp.Or(it.CA, o.CA), Certificate: it.Certificate, Evidence: it.Evidence}
 		if it.Device != (ledger.Hash{}) {
 			issue.Device = &it.Device
 		}

@@ -14,6 +14,7 @@ CREATE TABLE enroll_requests (
     confirm_within BIGINT NOT NULL,            -- milliseconds; 0 if no confirmation is needed
     serial         TEXT,                       -- hex
     certificate    BYTEA,
+    issuer         TEXT NOT NULL DEFAULT '',   -- SHA-256 of the issuing CA's certificate in hex
     not_after      BIGINT NOT NULL DEFAULT 0,
     log_index      BIGINT,
     refusal        BIGINT NOT NULL DEFAULT 0,  -- reason code
