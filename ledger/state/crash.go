@@ -88,11 +88,15 @@ func crashed(codes []reason.Code) bool {
 }
 
 // quarantine records the refusal of a transaction whose log entry comes next, and quarantines the organisations of its
-// signers. That stops calls and proposals. If the transaction was neither, the keys are quarantined too. Unregistered
-// signers are left alone, because their signatures were not verified.
+// signers. That stops calls and proposals. If the transaction was neither, the keys are quarantined too. The
+// signatures of unregistered keys were not verified, so nobody can be blamed for a transaction that has no others. All
+// such transactions are then restricted.
 func (f *folder) quarantine(env *ledger.Envelope) {
 	r, at := f.cloneRegistry(), f.st.Size()
 	f.putCrash(env.ID, ledger.CrashRecord{Height: f.head.Height, Block: f.headHash, Leaf: at})
+	if !r.hasRegisteredSigner(&env.Tx) {
+		f.putQuarantine(unregisteredKeys(), ledger.Quarantine{Leaf: at})
+	}
 	for _, id := range env.Tx.Signers {
 		k := r.signer(id)
 		if k == nil {
@@ -103,6 +107,13 @@ func (f *folder) quarantine(env *ledger.Envelope) {
 			f.putQuarantine(id[:], ledger.Quarantine{Leaf: at})
 		}
 	}
+}
+
+// unregisteredKeys returns the subject of the quarantine that covers transactions without a registered signer.
+func unregisteredKeys() []byte { return new(ledger.OrgID)[:] }
+
+func (r *registry) hasRegisteredSigner(tx *ledger.Tx) bool {
+	return slices.ContainsFunc(tx.Signers, func(id ledger.Hash) bool { return r.signer(id) != nil })
 }
 
 // putCrash writes a crash record. The caller must have called cloneRegistry.
@@ -126,6 +137,9 @@ func (f *folder) putQuarantine(subject []byte, q ledger.Quarantine) {
 func (r *registry) checkQuarantine(tx *ledger.Tx, body []byte, args any) *reason.Error {
 	if len(r.crashes.quarantined) == 0 || ledger.IsRevocation(body) {
 		return nil
+	}
+	if r.crashes.isQuarantined(unregisteredKeys()) && !r.hasRegisteredSigner(tx) {
+		return reason.New(reason.Quarantined, "a registered key must also sign")
 	}
 	for _, id := range tx.Signers {
 		k := r.keys[id]

@@ -131,3 +131,29 @@ func TestAuditReportsRefusalWithoutStatement(t *testing.T) {
 		t.Errorf("an audit reports %v", l.differs)
 	}
 }
+
+// A vendor can make any number of device keys, so a crash by one of them restricts all of them.
+func TestQuarantineOfUnregisteredKeys(t *testing.T) {
+	l, quorum := newCrashLog(t), []string{"ca-a/governance", "ca-b/governance", "ca-c/governance"}
+	rekey := func(serial string, previous uint64) []byte {
+		spki := l.c.SPKI("device/" + serial)
+		r := &ledger.Rekey{Profile: 1, Certificate: l.c.DeviceKey(serial, "acme-cells.example", "device/next/"+serial, 0),
+			Target: ledger.Sum(spki), Previous: previous, SPKI: spki}
+		r.Alg, r.Proof = l.c.Prove(r, "next/"+serial, l.c.Org("acme-cells"))
+		return ledger.EncodeBody(ledger.OpRekey, r)
+	}
+	first := l.expect("a publication", reason.Accepted, l.publication("ACME-1"), "acme-cells/line")
+	second := l.expect("a publication", reason.Accepted, l.publication("ACME-2"), "acme-cells/line")
+	l.block(true, rekey("ACME-1", first), "device/ACME-1")
+	l.expect("the same by another device", reason.Quarantined, rekey("ACME-2", second), "device/ACME-2")
+	l.expect("a publication with a line key", reason.Accepted, l.publication("ACME-3"), "acme-cells/line")
+	spki := l.c.SPKI("device/ACME-1")
+	l.expect("a device's revocation", reason.Accepted, ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey,
+		Target: ledger.Sum(spki), Reason: ledger.KeyCompromise, SPKI: spki}), "device/ACME-1")
+
+	release := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: "test", Expires: ledger.MillisOf(l.now.Add(time.Hour)),
+		Bodies: [][]byte{ledger.EncodeBody(ledger.OpRelease, ledger.Release{})}})
+	leaf := l.expect("a release", reason.Accepted, release, quorum[0])
+	l.expect("the vote", reason.Accepted, ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: leaf, Choice: ledger.Approve, Digest: ledger.Sum(release)}), quorum...)
+	l.expect("the usual result after the release", reason.NotAPublisher, rekey("ACME-2", second), "device/ACME-2")
+}

@@ -56,6 +56,9 @@ func (n *namer) lookUp(id string) (string, error) {
 	if err != nil || len(raw) != len(ledger.OrgID{}) {
 		return id, nil
 	}
+	if ledger.OrgID(raw) == (ledger.OrgID{}) {
+		return unregisteredKeys, nil
+	}
 	org, err := n.client.OrganisationOf(n.ctx, ledger.OrgID(raw))
 	if err == nil {
 		return org.Name, nil
