@@ -42,22 +42,22 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 	if err != nil || state.Size <= from {
 		return err
 	}
-	var revoked []uint64
+	var revoked []*mirror.Certificate
 	for c, err := range state.Changes(from) {
 		if err != nil {
 			return err
 		}
 		if c.Status == ledger.Revoked {
-			revoked = append(revoked, c.Index)
+			revoked = append(revoked, c)
 		}
 	}
 	for ; len(revoked) > maxRevocations; revoked = revoked[maxRevocations:] { // Repeating these is harmless.
-		if err := s.journal.write(ctx, func(t *store.Tx) { markRevoked(t, revoked[:maxRevocations]) }); err != nil {
+		if err := s.journal.write(ctx, func(t *store.Tx) { s.markRevoked(t, revoked[:maxRevocations]) }); err != nil {
 			return err
 		}
 	}
 	return s.journal.write(ctx, func(t *store.Tx) {
-		markRevoked(t, revoked)
+		s.markRevoked(t, revoked)
 		// A bulk revocation of devices leaves their operator certificates good, so every live one is checked again.
 		if bulk := state.LastBulkRevocation(); bulk > 0 && bulk >= from {
 			t.Change(`UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
@@ -68,9 +68,9 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 	})
 }
 
-func markRevoked(t *store.Tx, indexes []uint64) {
-	for _, index := range indexes {
-		t.Change(setRevoked+`log_index = $1`, int64(index))
+func (s *Service) markRevoked(t *store.Tx, certificates []*mirror.Certificate) {
+	for _, c := range certificates {
+		s.journal.markRevoked(t, c.Index, certificateTarget(c.SerialNumber))
 	}
 }
 
@@ -94,7 +94,8 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 		for _, e := range entries {
 			switch {
 			case statuses[e.logIndex].Status == ledger.Revoked:
-				t.Change(setRevoked+`id = $1`, e.id)
+				s.journal.markRevoked(t, e.logIndex, e.target())
+				t.Change(setRevoked+`id = $1`, e.id) // This also ends the check of a certificate that was marked before.
 			case e.isDevice() && devices[e.device].Status == ledger.Revoked:
 				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`, e.id, reasonDeviceRevoked)
 			default: // A mark from a later bulk revocation stays.

@@ -36,6 +36,7 @@ func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
 	if err != nil {
 		return nil, err
 	}
+	o.actor = actorOf(ctx, req.Client)
 	out, err := s.requests.Do(ctx, o)
 	if errors.Is(err, store.ErrInProgress) {
 		return nil, ErrPending

@@ -10,6 +10,7 @@ import (
 	"math/big"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
@@ -36,6 +37,7 @@ type entry struct {
 	state             state // as the database has it
 	next              state // for journal.advance
 	requester         ledger.Hash
+	actor             string // the requester as the audit trail names it
 	protocolState     []byte
 	evidence          []byte
 	template          string
@@ -55,7 +57,10 @@ type entry struct {
 func (e *entry) isDevice() bool { return e.device != ledger.Hash{} }
 
 // A journal stores requests in SQL. Its methods report every failure of the database as ErrUnavailable.
-type journal struct{ db *sql.DB }
+type journal struct {
+	db    *sql.DB
+	trail *audittrail.Trail
+}
 
 // write commits the statements of fill in one transaction.
 func (j journal) write(ctx context.Context, fill func(*store.Tx)) error {
@@ -74,11 +79,12 @@ func (j journal) accept(ctx context.Context, entries []*entry, now time.Time) ([
 		for i, e := range entries {
 			names, _ := json.Marshal(e.names) // strings cannot fail
 			isNew[i] = t.Change(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
-				names, device, device_key, confirm_within, retry_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+				names, device, device_key, confirm_within, retry_at, actor)
+				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)
 				ON CONFLICT (id) DO NOTHING`,
 				e.id, string(stateAccepted), now.UnixMilli(), hashText(e.requester), e.protocolState, e.evidence, e.template,
 				string(names), hashText(e.device), hashText(e.deviceKey), e.confirmWithin.Milliseconds(),
-				now.Add(signingLease).UnixMilli())
+				now.Add(signingLease).UnixMilli(), e.actor)
 		}
 	})
 }
@@ -92,7 +98,9 @@ func (j journal) advance(ctx context.Context, entries []*entry, from state, now 
 	moved := make([]bool, len(entries))
 	err := j.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
-			moved[i] = e.move(t, from, now)
+			if moved[i] = e.move(t, from, now); moved[i] {
+				j.recordIssuance(t, e)
+			}
 		}
 	})
 	if err != nil {
@@ -169,7 +177,7 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 
 // list returns at most store.MaxBatch entries that meet a condition.
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
-	entries, err := store.Collect(ctx, j.db, newEntry, fmt.Sprintf(`SELECT id, state, requester, protocol_state, evidence,
+	entries, err := store.Collect(ctx, j.db, newEntry, fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
 		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
 		revoke_for, issuer FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
 	return entries, unavailable(err)
@@ -179,7 +187,8 @@ func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry,
 func newEntry(into **entry) []any {
 	e := new(entry)
 	*into = e
-	return []any{&e.id, &e.state, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template, store.JSON(&e.names),
+	return []any{&e.id, &e.state, &e.actor, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template,
+		store.JSON(&e.names),
 		(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
 		&e.revokeFor, (*hashColumn)(&e.issuer)}
 }

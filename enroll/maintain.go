@@ -81,3 +81,17 @@ func (s *Service) submitRevocations(ctx context.Context) (int, error) {
 		}
 	})
 }
+
+// Purge deletes the requests whose certificate expired, or that were refused, more than Config.Retention ago. It counts
+// from the ledger's time if that is earlier, so a clock that jumps ahead deletes nothing. Run calls it.
+func (s *Service) Purge(ctx context.Context) error {
+	if s.cfg.Retention == 0 {
+		return nil
+	}
+	before := min(s.cfg.Now().UnixMilli(), s.cfg.Mirror.AsOf().UnixMilli()) - s.cfg.Retention.Milliseconds()
+	drain := func(where string) error {
+		return s.purges.Drain(ctx, `DELETE FROM enroll_requests WHERE id IN (SELECT id FROM enroll_requests WHERE `+where+` LIMIT 200)`,
+			before)
+	}
+	return errors.Join(drain(`not_after > 0 AND not_after < $1 AND state = 'published'`), drain(`refusal > 0 AND created < $1`))
+}

@@ -9,6 +9,7 @@ import (
 	"math/big"
 	"slices"
 
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -36,6 +37,7 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
 	}
 	e.revokeFor = uint64(crlReason)
+	ctx = audittrail.WithActor(context.WithoutCancel(ctx), actorOf(ctx, c)) // A client cannot avoid its record by disconnecting.
 	codes, err := s.revoke(ctx, []*entry{e})
 	switch {
 	case err != nil:
@@ -77,6 +79,7 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, 
 	}
 	return codes, s.journal.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
+			s.journal.recordRevocation(t, e, codes[i])
 			if isRevoked(codes[i]) {
 				t.Change(setRevoked+`id = $1`, e.id)
 			}

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
@@ -49,6 +51,11 @@ type Config struct {
 	DB *sql.DB
 	// MaxAge is how old a node's proof of a client's status may be. Zero means 15 minutes.
 	MaxAge time.Duration
+	// Retention is how long the journal keeps a request after its certificate has expired, or after its refusal. Zero
+	// means for ever.
+	Retention time.Duration
+	// Trail records every issuance and revocation. It may be nil.
+	Trail *audittrail.Trail
 	// Logger receives the failures of background work. Nil discards them.
 	Logger *slog.Logger
 	// Now is the clock. Nil means time.Now.
@@ -59,6 +66,7 @@ type Config struct {
 type Service struct {
 	cfg     Config
 	journal journal
+	purges  *store.Writer
 	names   namespaceCache
 
 	devices       *store.Batcher[ledger.Hash, *client.Device]
@@ -85,7 +93,7 @@ func New(cfg Config) (*Service, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	s := &Service{cfg: cfg, journal: journal{cfg.DB}}
+	s := &Service{cfg: cfg, journal: journal{cfg.DB, cfg.Trail}, purges: store.NewWriter(cfg.DB)}
 	s.names.turn = make(chan struct{}, 1)
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)
@@ -101,6 +109,7 @@ func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.maintain(ctx) })
 	wg.Go(func() { s.follow(ctx) })
+	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "purge the journal", time.Minute, s.Purge) })
 	wg.Wait()
 	s.requests.Stop()
 	s.devices.Stop()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -82,11 +83,19 @@ func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) 
 	if err != nil {
 		return err
 	}
-	if err := s.issuer.Revoke(ctx, client, cert.SerialNumber, in.Reason); err != nil {
+	if err := s.issuer.Revoke(r.attribute(ctx), client, cert.SerialNumber, in.Reason); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusOK)
 	return nil
+}
+
+// attribute names the signer of a request for the audit trail.
+func (r *request) attribute(ctx context.Context) context.Context {
+	if r.account == nil {
+		return audittrail.WithActor(ctx, "certificate-key")
+	}
+	return audittrail.WithActor(ctx, "acme-account:"+r.account.id)
 }
 
 // authorizeRevocation checks that the signer of a request may revoke a certificate. For a device's account it returns

@@ -57,7 +57,7 @@ func (s *Server) finalize(ctx context.Context, w http.ResponseWriter, r *request
 	if err != nil {
 		return err
 	}
-	if err := s.issue(ctx, o, req); err != nil {
+	if err := s.issue(r.attribute(ctx), o, req); err != nil {
 		return err
 	}
 	if o.Error != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -150,7 +151,7 @@ func (p *Provider) removeKey(w http.ResponseWriter, r *http.Request, a *account)
 	if id == a.key.ID() {
 		return reason.New(reason.PersonKeyLimit, "")
 	}
-	if _, err := p.cfg.Persons.RemoveKey(r.Context(), a.person.DID, id); err != nil {
+	if _, err := p.cfg.Persons.RemoveKey(audittrail.WithActor(r.Context(), "person:"+a.person.DID), a.person.DID, id); err != nil {
 		return err
 	}
 	http.Redirect(w, r, accountPath, http.StatusSeeOther)

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -159,8 +160,10 @@ func (p *Provider) answerFromPhone(ctx context.Context, a phone.Answer) (none st
 	case s.Method != methodQR && s.target != p.target(who.Phone):
 		return none, reason.New(reason.WrongPerson, "")
 	case a.Deny:
+		s.conclude(who.DID, "denied", "key="+a.KeyID)
 		return none, p.deny(ctx, s)
 	case a.Code != s.Code:
+		s.conclude(who.DID, reason.Of(reason.WrongMatchingCode).Slug, "key="+a.KeyID)
 		return none, cmp.Or[error](p.deny(ctx, s), reason.New(reason.WrongMatchingCode, ""))
 	}
 	return none, p.approve(ctx, s, r, who, a)
@@ -202,6 +205,7 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	}
 	s.DID, s.target, s.sender, s.Offered = who.DID, "", "", nil
 	s.advance(stateApproved, now.Add(answerLifetime))
+	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" key="+a.KeyID)
 	return p.sessions.save(ctx, s)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
@@ -214,6 +215,7 @@ func (p *Provider) welcomeBack(w http.ResponseWriter, r *http.Request, s *sessio
 		}
 		s.DID, s.Scopes = released.DID, grantedScopes(s.Ask.Scopes, released.Claims)
 		s.advance(stateApproved, p.cfg.Now().Add(answerLifetime))
+		s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator)
 	}
 	p.protocol.finish(w, r, s) // This stores the session together with the code.
 	return nil

@@ -32,6 +32,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/problem"
@@ -67,9 +68,10 @@ type Config struct {
 	// is 200. The address is that of http.Request.RemoteAddr.
 	MaxUnapproved int
 
-	Outbound outbound.Policy  // where the back channel to other operators may lead
-	Logger   *slog.Logger     // may be nil
-	Now      func() time.Time // the default is time.Now
+	Trail    *audittrail.Trail // records every login; may be nil
+	Outbound outbound.Policy   // where the back channel to other operators may lead
+	Logger   *slog.Logger      // may be nil
+	Now      func() time.Time  // the default is time.Now
 }
 
 // A Provider serves OpenID Connect, the sign-in and account pages, the API for phones and the CAMARA APIs. It must
@@ -109,7 +111,8 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https",
 		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
 		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
-	p.sessions = &sessions{db: p.reader, writer: p.writer, now: cfg.Now, perAddress: cmp.Or(cfg.MaxUnapproved, defaultPerAddress)}
+	p.sessions = &sessions{db: p.reader, writer: p.writer, trail: cfg.Trail, now: cfg.Now,
+		perAddress: cmp.Or(cfg.MaxUnapproved, defaultPerAddress)}
 	if p.cookieKey, err = store.Secret(ctx, cfg.DB, "oidc-cookie"); err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -290,6 +291,7 @@ func (p *Provider) addPasskey(ctx context.Context, s *session, who *person.Perso
 	if who.DID != s.DID {
 		return reason.New(reason.WrongPerson, "")
 	}
+	ctx = audittrail.WithActor(ctx, "person:"+s.DID)
 	_, err := p.cfg.Persons.AddKey(ctx, s.DID, person.NewKey{Passkey: &s.NewKey.Passkey, Endorsement: &e})
 	return err
 }

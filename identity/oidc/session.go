@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -54,6 +55,7 @@ type session struct {
 	target  string // see Provider.target
 	sender  string // see limits.go
 	purgeAt time.Time
+	outcome *audittrail.Event // for the audit trail, with the next save
 
 	Flow     flow      `json:"flow"`
 	State    state     `json:"state"`
@@ -135,10 +137,17 @@ func (s *session) advance(to state, deadline time.Time) {
 	}
 }
 
+// conclude makes the next save record a person's answer in the audit trail.
+func (s *session) conclude(did, result, detail string) {
+	s.outcome = &audittrail.Event{Actor: "person:" + did, Action: "person.login", Target: "app:" + s.Ask.ClientID, Result: result,
+		Detail: "flow=" + string(s.Flow) + " " + detail}
+}
+
 // sessions is the table oidc_sessions.
 type sessions struct {
 	db     *store.Statements
 	writer *store.Writer
+	trail  *audittrail.Trail
 	now    func() time.Time
 
 	perAddress int // see Config.MaxUnapproved
@@ -167,15 +176,19 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	}
 	columns := []any{s.id, s.version, store.Nullable(s.target), store.Nullable(s.DID), string(data), s.purgeAt.UnixMilli(),
 		store.Nullable(s.sender)}
+	var record func(*store.Tx)
+	if outcome := s.outcome; outcome != nil && t.trail != nil {
+		record = func(tx *store.Tx) { t.trail.Record(tx, *outcome) }
+	}
 	saved := true
 	switch {
 	case s.version > 0:
-		saved, err = t.writer.Exec(ctx, `UPDATE oidc_sessions SET version = $2 + 1, target = $3, did = $4, data = $5, purge_at = $6,
-			sender = $7 WHERE id = $1 AND version = $2`, columns...)
+		saved, err = t.writer.ExecThen(ctx, record, `UPDATE oidc_sessions SET version = $2 + 1, target = $3, did = $4, data = $5,
+			purge_at = $6, sender = $7 WHERE id = $1 AND version = $2`, columns...)
 	case s.State == stateWaiting:
 		err = t.insertWaiting(ctx, s, columns)
 	default:
-		saved, err = t.writer.Exec(ctx, insertSession+` ON CONFLICT DO NOTHING`, columns...)
+		saved, err = t.writer.ExecThen(ctx, record, insertSession+` ON CONFLICT DO NOTHING`, columns...)
 	}
 	if err != nil {
 		return fmt.Errorf("storing a login: %w", err)
@@ -183,7 +196,7 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	if !saved {
 		return reason.New(reason.LoginNotPending, "")
 	}
-	s.version++
+	s.version, s.outcome = s.version+1, nil
 	return nil
 }
 

@@ -1,11 +1,13 @@
 package person
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -78,7 +80,7 @@ func (s *Service) addKey(ctx context.Context, p *Person, n NewKey) (_ *Person, e
 	if key.Kind == login.Card {
 		p.SIMChangedAt = key.AddedAt
 	}
-	return s.replaceKeys(ctx, p, append(p.Keys, key))
+	return s.replaceKeys(ctx, p, append(p.Keys, key), keyChange(p.DID, "person.add-key", key.ID()))
 }
 
 // endorse checks an endorsement and returns the chain of endorsements that leads to the added key.
@@ -114,25 +116,37 @@ func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, er
 	case len(p.Keys) == 1:
 		return nil, reason.New(reason.PersonKeyLimit, "add another key first")
 	}
-	if p, err = s.replaceKeys(ctx, p, slices.DeleteFunc(p.Keys, func(k Key) bool { return k.ID() == keyID })); err != nil {
+	others := slices.DeleteFunc(p.Keys, func(k Key) bool { return k.ID() == keyID })
+	if p, err = s.replaceKeys(ctx, p, others, keyChange(did, "person.remove-key", keyID)); err != nil {
 		return nil, err
 	}
 	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, did)
 	return p, err
 }
 
+// keyChange returns the audit event of a change to a person's keys. It is recorded as "submitted" together with the
+// person's new record, before the ledger sees it, so that no interruption can leave a change unrecorded.
+func keyChange(did, action, keyID string) audittrail.Event {
+	event := audittrail.Event{Action: action, Target: "person:" + did, Result: "submitted"}
+	if keyID != "" {
+		event.Detail = "key=" + keyID
+	}
+	return event
+}
+
 // replaceKeys publishes a person's record with other keys and without a link.
-func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key) (*Person, error) {
+func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key, change audittrail.Event) (*Person, error) {
 	next := p.Record
 	next.Keys, next.KeyChangedAt, next.Link = keys, s.now(), nil
-	return s.publish(ctx, p, next)
+	return s.publish(ctx, p, next, change)
 }
 
 // publish makes next the person's record. The contract accepts only one of several concurrent versions.
-func (s *Service) publish(ctx context.Context, p *Person, next Record) (*Person, error) {
+func (s *Service) publish(ctx context.Context, p *Person, next Record, change audittrail.Event) (*Person, error) {
 	next.Version = p.Version + 1
 	var commitment []byte
 	err := store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) (err error) {
+		s.cfg.Trail.Record(tx, change)
 		commitment, err = storeRecord(ctx, tx, p.DID, next)
 		return err
 	})
@@ -142,9 +156,13 @@ func (s *Service) publish(ctx context.Context, p *Person, next Record) (*Person,
 	call := personCall("update", idOf(p.DID))
 	call.Arguments["version"], call.Arguments["commitment"] = next.Version, commitment
 	if err = registry.One(s.cfg.Ledger.Call(ctx, call)); registry.Refused(err, refusedChanged) {
-		return nil, reason.New(reason.PersonChanged, "")
+		err = reason.New(reason.PersonChanged, "")
 	} else if err != nil {
-		return nil, fmt.Errorf("publishing the commitment: %w", err)
+		err = fmt.Errorf("publishing the commitment: %w", err)
+	}
+	change.Result = audittrail.ResultOf(err)
+	if err := cmp.Or(err, s.cfg.Trail.Write(ctx, change)); err != nil {
+		return nil, err
 	}
 	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_records WHERE did = $1 AND version <= $2 AND commitment <> $3`,
 		p.DID, int64(next.Version), commitment)

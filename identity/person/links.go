@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -36,7 +37,7 @@ func (s *Service) NewLink(ctx context.Context, did string) (token string, expiry
 	token = idOf(did) + "-" + rand.Text()
 	hash, next := sha256.Sum256([]byte(token)), p.Record
 	next.Link = &Link{Hash: hash[:], Expiry: s.now().Add(LinkLifetime), Suspended: p.Status != login.Active}
-	if _, err := s.publish(ctx, p, next); err != nil {
+	if _, err := s.publish(ctx, p, next, keyChange(did, "person.add-link", "")); err != nil {
 		return "", expiry, err
 	}
 	return token, next.Link.Expiry, nil
@@ -70,5 +71,5 @@ func (s *Service) UseLink(ctx context.Context, token string, passkey *Passkey) (
 	if err != nil {
 		return nil, err
 	}
-	return s.addKey(ctx, p, NewKey{Passkey: passkey})
+	return s.addKey(audittrail.WithActor(ctx, "passkey-link"), p, NewKey{Passkey: passkey})
 }

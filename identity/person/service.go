@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -50,8 +51,9 @@ type Config struct {
 	Consortium string
 	// CoolingOff is how long a key that no existing key endorsed is less trusted. The default is DefaultCoolingOff.
 	CoolingOff time.Duration
-	Logger     *slog.Logger     // may be nil
-	Now        func() time.Time // the default is time.Now
+	Trail      *audittrail.Trail // records every change of a person's keys; may be nil
+	Logger     *slog.Logger      // may be nil
+	Now        func() time.Time  // the default is time.Now
 }
 
 // A Service manages the subscribers of one operator. It is safe for concurrent use, and several instances may share a

@@ -59,7 +59,7 @@ func (c *Component) Mount(_ context.Context, env *component.Env) error {
 		Contracts: contracts(), Mirror: env.Mirror, MaxAge: maxAge, Now: env.Now})
 	consortium, _, _ := strings.Cut(env.Ledger.Trust().Policy().Origin, "/") // An origin is CONSORTIUM/CHANNEL/NUMBER.
 	service, err := person.New(person.Config{DB: env.DB, Ledger: ledger, Consortium: consortium, CoolingOff: coolingOff,
-		Logger: env.Logger, Now: env.Now})
+		Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ CREATE TABLE enroll_requests (
     state          TEXT NOT NULL,
     created        BIGINT NOT NULL,
     requester      TEXT NOT NULL,              -- key id of the client in hex, or empty
+    actor          TEXT NOT NULL DEFAULT '',   -- the requester as the audit trail names it
     protocol_state BYTEA,
     evidence       BYTEA,                      -- the message that proved possession of the key
     template       TEXT NOT NULL,
@@ -29,6 +30,8 @@ CREATE INDEX enroll_log_index ON enroll_requests (log_index) WHERE log_index IS 
 CREATE INDEX enroll_unfinished ON enroll_requests (retry_at) WHERE log_index IS NULL AND refusal = 0;
 CREATE INDEX enroll_confirm_by ON enroll_requests (confirm_by) WHERE confirm_by > 0;
 CREATE INDEX enroll_revoke_for ON enroll_requests (revoke_for) WHERE revoke_for > 0;
+CREATE INDEX enroll_expiry ON enroll_requests (not_after) WHERE not_after > 0;
+CREATE INDEX enroll_refused ON enroll_requests (created) WHERE refusal > 0;
 CREATE INDEX enroll_recheck ON enroll_requests (recheck) WHERE recheck > 0;
 
 -- How far the journal reflects the log. The table has at most one row.
