@@ -89,7 +89,7 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 			return nil, err
 		}
 	}
-	c.Certificate = cert
+	c.Certificate, c.own = cert, e
 	return c, nil
 }
 

@@ -49,6 +49,8 @@ type Client struct {
 	Certificate *x509.Certificate
 	// Credential is the id of the credential that the client authenticated with, or empty. KeyID is then a hash of it.
 	Credential string
+
+	own *entry // the request that produced Certificate
 }
 
 // Names are the names of a certificate for one of the operator's own systems.
@@ -70,6 +72,8 @@ type Request struct {
 	// the credential behind that certificate is not revoked. Client is nil if the protocol itself has authorised Template
 	// and Names.
 	Client *Client
+	// Account is the id of the ACME account that asks, or empty.
+	Account string
 	// Template names a template of the CA: "server", "gateway", "nf" or "sepp". Empty means "nf" if Names has an
 	// NFInstanceID, and "server" otherwise.
 	Template string
@@ -125,8 +129,10 @@ type Issuer interface {
 	// Certificate returns a published certificate of this CA by its serial number, or ErrNotFound.
 	Certificate(ctx context.Context, serial *big.Int) (*Issued, error)
 	// Revoke revokes a certificate of this CA with a CRLReason of RFC 5280 section 5.3.1, and returns once that is final.
-	// A device may revoke its own certificates, and any other client only the one it authenticated with. A nil client
-	// means that the protocol has authorised the revocation. A second revocation is reason.CertificateAlreadyRevoked.
+	// A device's identity key may revoke all its certificates. Any other key may revoke only its own and their
+	// predecessors. A nil client means that the protocol has authorised the revocation. A second revocation is
+	// reason.CertificateAlreadyRevoked. After keyCompromise, the service also revokes the key's other certificates and
+	// their renewals, and refuses the key for ever. With a nil client it does so even if the certificate was revoked before.
 	Revoke(ctx context.Context, client *Client, serial *big.Int, crlReason int) error
 	// Chain returns the chain of the default issuing CA, with that CA first and the root last. It can change at any time.
 	Chain() []*x509.Certificate

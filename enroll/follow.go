@@ -68,9 +68,14 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 	})
 }
 
-func (s *Service) markRevoked(t *store.Tx, certificates []*mirror.Certificate) {
-	for _, c := range certificates {
+// markRevoked records revocations. It ignores the reason keyCompromise for an expired certificate, because the key
+// itself may have reported it, and a discarded key must not end its successors.
+func (s *Service) markRevoked(t *store.Tx, revoked []*mirror.Certificate) {
+	for _, c := range revoked {
 		s.journal.markRevoked(t, c.Index, certificateTarget(c.SerialNumber))
+		if c.Reason == reasonKeyCompromise && c.Since.Before(c.NotAfter) {
+			recordCompromise(t, c.Index, s.cfg.Now())
+		}
 	}
 }
 
@@ -97,7 +102,7 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 				s.journal.markRevoked(t, e.logIndex, e.target())
 				t.Change(setRevoked+`id = $1`, e.id) // This also ends the check of a certificate that was marked before.
 			case e.isDevice() && devices[e.device].Status == ledger.Revoked:
-				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`, e.id, reasonDeviceRevoked)
+				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`, e.id, reasonPrivilegeWithdrawn)
 			default: // A mark from a later bulk revocation stays.
 				t.Change(`UPDATE enroll_requests SET recheck = 0 WHERE id = $1 AND recheck <= $2`, e.id, int64(mark))
 			}

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -72,7 +73,22 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	if err := s.defaultCA().CheckKey(o.request.Template, req.PublicKey); err != nil {
 		return nil, err
 	}
+	o.attribute(req)
 	return o, s.checkKeyOwner(ctx, o)
+}
+
+// attribute records whose limits an authorised request counts towards, and which certificate it renews.
+func (e *entry) attribute(req Request) {
+	switch c := req.Client; {
+	case c != nil && c.own != nil:
+		e.party, e.parent, e.family = c.own.party, c.own.id, cmp.Or(c.own.family, c.own.id)
+	case e.isDevice():
+		e.party = "device:" + hashText(e.device)
+	case req.Account != "":
+		e.party = "account:" + req.Account
+	case c != nil:
+		e.party = "credential:" + c.Credential
+	}
 }
 
 func (s *Service) authorizeSystem(ctx context.Context, o *order) error {
@@ -99,7 +115,7 @@ func (s *Service) authorizeDevice(ctx context.Context, o *order, device *Device)
 // shows that the ledger is reachable, so that nothing is signed while it is down.
 func (s *Service) checkKeyOwner(ctx context.Context, o *order) error {
 	key, err := keyID(o.request.PublicKey)
-	if err != nil || key == o.deviceKey {
+	if o.key, o.certifiesIdentity = key, o.seen != nil && key == o.seen.KeyID; err != nil || key == o.deviceKey {
 		return err
 	}
 	owner, err := read(ctx, s.devices, key)
@@ -115,14 +131,14 @@ func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, e
 	for i, o := range orders {
 		all[i] = o.entry
 	}
-	isNew, err := s.journal.accept(ctx, all, s.cfg.Now())
+	refusals, err := s.journal.accept(ctx, all, s.cfg.Limits.withDefaults(), s.cfg.Now())
 	if err != nil {
 		return nil, err
 	}
 	var accepted []*entry
 	seen := map[ledger.Hash]*client.Device{}
 	for i, o := range orders {
-		if isNew[i] {
+		if refusals[i] == nil {
 			s.sign(o)
 			accepted, seen[o.device] = append(accepted, o.entry), o.seen
 		}
@@ -137,10 +153,8 @@ func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, e
 	}
 	out := make([]outcome, len(orders))
 	for i, o := range orders {
-		if isNew[i] {
+		if out[i].err = refusals[i]; out[i].err == nil {
 			out[i].issued, out[i].err = s.outcomeOf(o.entry)
-		} else {
-			out[i].err = reason.New(reason.RequestReplayed, "a request with this id was received before")
 		}
 	}
 	return out, nil

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"database/sql"
@@ -43,6 +44,10 @@ type entry struct {
 	template          string
 	names             Names
 	device, deviceKey ledger.Hash
+	key               ledger.Hash
+	certifiesIdentity bool // for journal.accept: key is the device's identity key
+	party             string
+	parent, family    string
 	confirmWithin     time.Duration
 	der               []byte
 	cert              *x509.Certificate // der, if this process has signed it
@@ -72,21 +77,47 @@ func (j journal) write(ctx context.Context, fill func(*store.Tx)) error {
 	}))
 }
 
-// accept records new requests. It reports for each whether its id was unused.
-func (j journal) accept(ctx context.Context, entries []*entry, now time.Time) ([]bool, error) {
-	isNew := make([]bool, len(entries))
-	return isNew, j.write(ctx, func(t *store.Tx) {
+// accept records new requests. It returns nil or a refusal for each.
+func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, now time.Time) ([]error, error) {
+	refusals := make([]error, len(entries))
+	return refusals, j.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
+			if refusals[i] = e.admit(t, limits, now); refusals[i] != nil {
+				continue
+			}
 			names, _ := json.Marshal(e.names) // strings cannot fail
-			isNew[i] = t.Change(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
-				names, device, device_key, confirm_within, retry_at, actor)
-				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)
+			isNew := t.Change(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
+				names, device, device_key, confirm_within, retry_at, key_id, party, parent, family, actor)
+				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17)
 				ON CONFLICT (id) DO NOTHING`,
 				e.id, string(stateAccepted), now.UnixMilli(), hashText(e.requester), e.protocolState, e.evidence, e.template,
 				string(names), hashText(e.device), hashText(e.deviceKey), e.confirmWithin.Milliseconds(),
-				now.Add(signingLease).UnixMilli(), e.actor)
+				now.Add(signingLease).UnixMilli(), hashText(e.key), e.party, e.parent, e.family, e.actor)
+			if !isNew {
+				refusals[i] = replayed()
+			}
 		}
 	})
+}
+
+// admit makes the checks that depend on earlier requests. A replay is refused as such, whatever else is wrong with it,
+// because the protocols then return the first request's result.
+func (e *entry) admit(t *store.Tx, limits Limits, now time.Time) error {
+	refusal := cmp.Or(e.checkKeys(t), e.checkLimits(t, limits, now))
+	if refusal == nil && e.parent == "" {
+		return nil
+	}
+	if known, _ := t.Row(`SELECT 1 FROM enroll_requests WHERE id = $1`, []any{e.id}, new(int)); known {
+		return replayed()
+	}
+	if refusal != nil {
+		return refusal
+	}
+	return e.makeRoom(t, now)
+}
+
+func replayed() error {
+	return reason.New(reason.RequestReplayed, "a request with this id was received before")
 }
 
 // advance moves entries from their current state to their next one. If another instance has moved an entry first,
@@ -179,7 +210,7 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
 	entries, err := store.Collect(ctx, j.db, newEntry, fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
 		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
-		revoke_for, issuer FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
+		revoke_for, issuer, key_id, party, family FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
 	return entries, unavailable(err)
 }
 
@@ -190,7 +221,7 @@ func newEntry(into **entry) []any {
 	return []any{&e.id, &e.state, &e.actor, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template,
 		store.JSON(&e.names),
 		(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
-		&e.revokeFor, (*hashColumn)(&e.issuer)}
+		&e.revokeFor, (*hashColumn)(&e.issuer), (*hashColumn)(&e.key), &e.party, &e.family}
 }
 
 // hashText returns a hash in hex, or an empty string for the zero hash.

@@ -1,8 +1,44 @@
 package enroll
 
 import (
+	"cmp"
 	"errors"
 	"time"
+
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Limits bound the requests of each client in any 24 hours, so that none can use up the operator's quota on the ledger.
+// Zero means the default, and a negative number means no limit.
+//
+// Renewals that a certificate's key signs are counted apart from other requests. A stolen key therefore cannot keep a
+// device from enrolling with its identity.
+type Limits struct {
+	// Device is the limit of each device. The default is 20.
+	Device int `json:"device,omitempty"`
+	// Account is the limit of each ACME account and each credential. The default is 100.
+	Account int `json:"account,omitempty"`
+	// Renewals is the limit of the renewals that go back to one enrolment. The default is 10.
+	Renewals int `json:"renewals,omitempty"`
+}
+
+func (l Limits) withDefaults() Limits {
+	return Limits{cmp.Or(l.Device, 20), cmp.Or(l.Account, 100), cmp.Or(l.Renewals, 10)}
+}
+
+const (
+	limitWindow = 24 * time.Hour
+	// refusalWindow is how long a request counts after the ledger has refused it. The cause may be the operator's, and the
+	// whole fleet should not wait a day once that is fixed.
+	refusalWindow = time.Hour
+
+	// A device's family is one enrolment and the renewals that go back to it. The ledger revokes a device's oldest
+	// certificate beyond ledger.MaxOperatorCertificates, so a family gets only a part of those.
+	familySize = ledger.MaxOperatorCertificates / 2
+	// familySlack is the number of superseded certificates that may still wait for their revocation.
+	familySlack = 2
 )
 
 // A limitError is a refusal with reason.IssuanceLimitReached that ends by itself.
@@ -21,3 +57,64 @@ func RetryAfter(err error) time.Duration {
 	}
 	return time.Hour
 }
+
+// checkLimits returns the refusal of a new request that exceeds a limit, or nil. Instances do not wait for each other,
+// so each may admit one request more.
+func (e *entry) checkLimits(t *store.Tx, limits Limits, now time.Time) error {
+	limit, who := limits.Account, "this account or credential"
+	if e.isDevice() {
+		limit, who = limits.Device, "this device"
+	}
+	if e.party == "" {
+		return nil
+	}
+	if e.parent == "" {
+		return checkRate(t, `party = $3 AND family = ''`, e.party, limit, who+" has had %d certificates", now)
+	}
+	return cmp.Or(checkRate(t, `family = $3 AND family <> ''`, e.family, limits.Renewals, "this enrolment has had %d renewals", now),
+		checkRate(t, `party = $3 AND family <> ''`, e.party, limit, who+" has had %d renewals", now))
+}
+
+// checkRate counts the recent requests that meet a condition, in which $3 stands for value.
+func checkRate(t *store.Tx, where, value string, limit int, format string, now time.Time) error {
+	if limit < 0 {
+		return nil
+	}
+	var count int
+	var oldest time.Time // as if each request counted for limitWindow
+	_, err := t.Row(`SELECT COUNT(*), COALESCE(MIN(CASE WHEN refusal = 0 THEN created ELSE created - $2 + $1 END), 0)
+		FROM enroll_requests WHERE `+where+` AND created > $1 AND (refusal = 0 OR created > $2)`,
+		[]any{now.Add(-limitWindow).UnixMilli(), now.Add(-refusalWindow).UnixMilli(), value}, &count, store.Millis(&oldest))
+	if err != nil || count < limit {
+		return unavailable(err)
+	}
+	end := oldest.Add(limitWindow)
+	return limitError{reason.New(reason.IssuanceLimitReached, format+" in 24 hours; retry after %s", count,
+		end.UTC().Format(time.RFC3339)), end.Sub(now)}
+}
+
+// makeRoom keeps a device's renewal from pushing out a certificate that the renewing key does not descend from. If the
+// family is full, it schedules the revocation of the oldest predecessor. If there is none, it returns a refusal.
+func (e *entry) makeRoom(t *store.Tx, now time.Time) error {
+	if e.parent == "" || !e.isDevice() {
+		return nil
+	}
+	var live int
+	_, err := t.Row(`SELECT COUNT(*) FROM enroll_requests WHERE (id = $1 OR family = $1 AND family <> '') AND refusal = 0
+		AND revoked = 0 AND (not_after = 0 OR not_after > $2)`, []any{e.family, now.UnixMilli()}, &live)
+	if err != nil || live < familySize {
+		return unavailable(err)
+	}
+	if live < familySize+familySlack && t.Change(predecessors+`UPDATE enroll_requests SET revoke_for = $3 WHERE id = (
+		SELECT r.id FROM predecessors JOIN enroll_requests r USING (id) WHERE r.revoked = 0 AND r.revoke_for = 0 AND r.not_after > $2
+		ORDER BY r.log_index LIMIT 1)`, e.parent, now.UnixMilli(), reasonSuperseded) {
+		return nil
+	}
+	return reason.New(reason.IssuanceLimitReached, "%d valid certificates go back to the same enrolment; renew the newest, "+
+		"or enrol with the device's identity", live)
+}
+
+// predecessors starts a statement. It selects the requests whose certificates were renewed, step by step, into that of
+// the request $1.
+const predecessors = `WITH RECURSIVE predecessors (id) AS (SELECT parent FROM enroll_requests WHERE id = $1
+	UNION SELECT r.parent FROM predecessors JOIN enroll_requests r USING (id)) `

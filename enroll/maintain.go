@@ -20,7 +20,7 @@ const (
 func (s *Service) maintain(ctx context.Context) {
 	daemon.Every(ctx, s.cfg.Logger, "finish the work in the journal", maintenancePause, func(ctx context.Context) error {
 		return errors.Join(s.expireConfirmations(ctx), drain(ctx, s.finishRequests), drain(ctx, s.recheckCertificates),
-			drain(ctx, s.submitRevocations))
+			s.sweepAgain(ctx), drain(ctx, s.submitRevocations))
 	})
 }
 
@@ -64,7 +64,7 @@ func (s *Service) expireConfirmations(ctx context.Context) error {
 // submitRevocations sends the scheduled revocations to the ledger.
 func (s *Service) submitRevocations(ctx context.Context) (int, error) {
 	now := s.cfg.Now()
-	entries, err := s.journal.list(ctx, `revoke_for > 0 AND retry_at <= $1`, now.UnixMilli())
+	entries, err := s.journal.list(ctx, `revoke_for > 0 AND state = 'published' AND retry_at <= $1`, now.UnixMilli())
 	if err != nil || len(entries) == 0 {
 		return 0, err
 	}

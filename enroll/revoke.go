@@ -1,7 +1,6 @@
 package enroll
 
 import (
-	"bytes"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -18,21 +17,27 @@ import (
 
 // The CRLReasons (RFC 5280 section 5.3.1) of the revocations that the service makes by itself.
 const (
-	reasonUnconfirmed   = 5 // cessationOfOperation
-	reasonDeviceRevoked = 9 // privilegeWithdrawn
+	reasonKeyCompromise      = 1
+	reasonSuperseded         = 4
+	reasonUnconfirmed        = 5 // cessationOfOperation
+	reasonPrivilegeWithdrawn = 9
 )
 
 // Revoke implements [Issuer]. It accepts the reasons unspecified, keyCompromise, affiliationChanged, superseded,
 // cessationOfOperation and privilegeWithdrawn.
 func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlReason int) error {
 	e, err := s.journal.bySerial(ctx, serial)
+	if err == nil && c != nil {
+		err = s.checkMayRevoke(ctx, c, e)
+	}
 	switch {
 	case err != nil:
 		return err
-	case c != nil && !e.belongsTo(c):
-		return reason.New(reason.NotOwnCertificate, "the certificate belongs to another client")
 	case !slices.Contains([]int{0, 1, 3, 4, 5, 9}, crlReason):
 		return reason.New(reason.RevocationReasonRefused, "CRL reason %d is not accepted; use 0, 1, 3, 4, 5 or 9", crlReason)
+	case e.revoked && c == nil && crlReason == reasonKeyCompromise:
+		// A thief may have renewed the certificate and then revoked it for a harmless reason.
+		return s.journal.write(ctx, func(t *store.Tx) { recordCompromise(t, e.logIndex, s.cfg.Now()) })
 	case e.revoked:
 		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
 	}
@@ -50,11 +55,26 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	return reason.New(codes[0], "the ledger refused to revoke certificate %x", serial)
 }
 
-func (e *entry) belongsTo(c *Client) bool {
-	if c.Device != nil {
-		return c.Device.record != nil && c.Device.record.ID == e.device
+// checkMayRevoke refuses a client that may not revoke a certificate. A certificate's key may be stolen, so it has no
+// say over the device's other certificates, and none at all once its certificate has expired.
+func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry) error {
+	if c.Certificate != nil {
+		if err := checkValidity(c.Certificate, s.cfg.Now()); err != nil {
+			return err
+		}
 	}
-	return c.Certificate != nil && bytes.Equal(c.Certificate.Raw, e.der)
+	switch {
+	case c.KeyID == e.key:
+		return nil
+	case c.Device != nil && c.Device.record.ID == e.device && c.KeyID == c.Device.record.KeyID:
+		return s.journal.checkNotCompromised(ctx, c.KeyID)
+	case c.own != nil:
+		row := s.cfg.DB.QueryRowContext(ctx, predecessors+`SELECT 1 FROM predecessors WHERE id = $2`, c.own.id, e.id)
+		if found, err := store.Found(row, new(int)); found || err != nil {
+			return unavailable(err)
+		}
+	}
+	return reason.New(reason.NotOwnCertificate, "the certificate has another key, and the client's certificate does not renew it")
 }
 
 // revoke revokes certificates for their revokeFor reasons, records that, and returns the ledger's result for each.
@@ -82,6 +102,9 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, 
 			s.journal.recordRevocation(t, e, codes[i])
 			if isRevoked(codes[i]) {
 				t.Change(setRevoked+`id = $1`, e.id)
+				if e.revokeFor == reasonKeyCompromise {
+					recordCompromise(t, e.logIndex, s.cfg.Now())
+				}
 			}
 		}
 	})

@@ -49,6 +49,8 @@ type Config struct {
 	Mirror *mirror.Mirror
 	// DB is a database from servicedb.Open. Several instances with the same CA may share it.
 	DB *sql.DB
+	// Limits bound the requests of each client.
+	Limits Limits
 	// MaxAge is how old a node's proof of a client's status may be. Zero means 15 minutes.
 	MaxAge time.Duration
 	// Retention is how long the journal keeps a request after its certificate has expired, or after its refusal. Zero

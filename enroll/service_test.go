@@ -93,8 +93,10 @@ func (l faultyLedger) Revoke(ctx context.Context, items []client.Revocation) ([]
 	return l.operator.Revoke(ctx, items)
 }
 
-func newFixture(t *testing.T) *fixture {
-	f := &fixture{t: t, net: operatorstest.Start(t, 1), db: storetest.SQLite(t)}
+func newFixture(t *testing.T) *fixture { return newFixtureOn(t, storetest.SQLite(t)) }
+
+func newFixtureOn(t *testing.T, db *sql.DB) *fixture {
+	f := &fixture{t: t, net: operatorstest.Start(t, 1), db: db}
 	op := f.net.OpOne
 	chain := op.Env.Issuer.Chain()
 	key, err := keystore.Open(op.Env.Path(op.Config.CA.Key))

@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
@@ -45,7 +46,8 @@ func newServe() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cfg.Limits.ClientRate = 1_000_000 // All simulated clients have one address.
+			cfg.Limits.ClientRate = 1_000_000                                    // All simulated clients have one address.
+			cfg.CA.Limits = enroll.Limits{Device: -1, Account: -1, Renewals: -1} // A few clients stand for a fleet.
 			var login signin.Settings
 			if err := json.Unmarshal(cfg.Components[signin.Name], &login); err != nil {
 				return err

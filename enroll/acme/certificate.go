@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -76,8 +77,11 @@ func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) 
 	if !cert.Equal(issued.Certificate) { // Anyone can create a certificate with this serial number and their own key.
 		return notFound("certificate")
 	}
-	client, err := s.authorizeRevocation(ctx, r, cert)
-	if err == nil && r.account == nil && !issued.Revoked { // Revoke refuses a revoked certificate, whose key may be public.
+	client, err := s.authorizeRevocation(ctx, r, cert, in.Reason)
+	if err == nil && issued.Revoked { // The key of a revoked certificate may be public, so this request causes no write.
+		err = refuse(reason.CertificateAlreadyRevoked, "certificate %x", cert.SerialNumber)
+	}
+	if err == nil && r.account == nil {
 		err = s.useNonce(ctx, r)
 	}
 	if err != nil {
@@ -98,14 +102,14 @@ func (r *request) attribute(ctx context.Context) context.Context {
 	return audittrail.WithActor(ctx, "acme-account:"+r.account.id)
 }
 
-// authorizeRevocation checks that the signer of a request may revoke a certificate. For a device's account it returns
-// the device instead, and leaves the decision to the issuer.
-func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509.Certificate) (*enroll.Client, error) {
+// authorizeRevocation checks that the signer of a request may revoke a certificate. For a device's account and for the
+// certificate's key it returns the client instead, and leaves the decision to the issuer.
+func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509.Certificate, crlReason int) (*enroll.Client, error) {
 	if r.account == nil {
 		if !sameKey(r.key, cert.PublicKey) {
 			return nil, refuse(reason.NotOwnCertificate, "the request is not signed by the certificate's key")
 		}
-		return nil, nil
+		return &enroll.Client{KeyID: ledger.Sum(cert.RawSubjectPublicKeyInfo), Certificate: cert}, nil
 	}
 	if r.account.isDevice() {
 		return s.authenticateDevice(ctx, r.key)
@@ -121,6 +125,9 @@ func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509
 	ids := certificateIdentifiers(cert)
 	if len(ids) == 0 || slices.ContainsFunc(ids, func(id identifier) bool { return !held[id] }) {
 		return nil, refuse(reason.NotOwnCertificate, "the account did not order the certificate and is not authorised for all its names")
+	}
+	if crlReason == ledger.KeyCompromise { // That would also end the key's certificates for other names.
+		return nil, refuse(reason.RevocationReasonRefused, "only the certificate's key or its own account can report keyCompromise")
 	}
 	return nil, nil
 }

@@ -170,6 +170,13 @@ func (d *database) insertOrder(ctx context.Context, o *order, replaces string, n
 		o.id, o.accountID, o.Status, toJSON(o), store.Nullable(replaces), o.Expires.UnixMilli(), o.purgeTime().UnixMilli())
 }
 
+// openOrders counts an account's recent orders that have no certificate.
+func (d *database) openOrders(ctx context.Context, accountID string, now time.Time) (n int, err error) {
+	_, err = scanOne(d.sql.QueryRowContext(ctx, `SELECT COUNT(*) FROM acme_orders WHERE account_id = $1 AND serial IS NULL
+		AND expires_at > $2`, accountID, now.Add(orderLifetime-openOrderWindow).UnixMilli()), &n)
+	return n, err
+}
+
 // updateOrder stores an order, unless it has changed since it was read.
 func (d *database) updateOrder(ctx context.Context, o *order) (bool, error) {
 	ok, err := d.exec(ctx, `UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
@@ -38,7 +39,7 @@ func (s *Server) finalize(ctx context.Context, w http.ResponseWriter, r *request
 	if err != nil {
 		return err
 	}
-	req := enroll.Request{ID: o.requestID(), PublicKey: csr.PublicKey, Evidence: csr.Raw}
+	req := enroll.Request{ID: o.requestID(), Account: r.account.id, PublicKey: csr.PublicKey, Evidence: csr.Raw}
 	if r.account.isDevice() {
 		if req.Client, err = s.authorize(ctx, r.account, o.names()); err != nil {
 			return err
@@ -113,7 +114,8 @@ func (s *Server) issue(ctx context.Context, o *order, req enroll.Request) error 
 		return nil
 	case code == reason.RequestReplayed: // An earlier attempt reached the journal, although it seemed to fail.
 		return s.resume(ctx, o)
-	case err == nil, refused && code != reason.KeyNotAccepted && code != reason.LedgerUnavailable:
+	case err == nil, refused && !slices.Contains([]reason.Code{reason.KeyNotAccepted, reason.KeyRevokedAsCompromised,
+		reason.IssuanceLimitReached, reason.LedgerUnavailable}, code):
 		return s.conclude(ctx, o, issued, err)
 	}
 	// The client can try again, later or with another key.

@@ -1,6 +1,7 @@
 package acme
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"net/http"
@@ -25,6 +26,9 @@ const (
 
 const (
 	orderLifetime = 24 * time.Hour
+	// An account can have maxOpenOrders orders without a certificate that are younger than openOrderWindow.
+	maxOpenOrders   = 300
+	openOrderWindow = 3 * time.Hour
 	// orderRetention is how long an order without a certificate is kept after it expires.
 	orderRetention = 24 * time.Hour
 	// certificateRetention is how long an order is kept after its certificate expires. Until then, a new order can name
@@ -146,6 +150,9 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 	o := makeOrder(r.account, ids, s.now())
 	if _, err := s.authorize(ctx, r.account, o.names()); err != nil {
 		return err
+	}
+	if n, err := s.db.openOrders(ctx, r.account.id, s.now()); err != nil || n >= maxOpenOrders {
+		return cmp.Or[error](err, refuse(reason.IssuanceLimitReached, "the account has %d recent orders without a certificate", n))
 	}
 	var replaced string
 	if o.Replaces = in.Replaces; o.Replaces != "" {

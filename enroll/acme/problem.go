@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 
 	"github.com/go-jose/go-jose/v4"
 
@@ -60,8 +61,10 @@ func classify(code reason.Code) (status int, kind string) {
 		return http.StatusConflict, "malformed"
 	case reason.RequestReplayed:
 		return http.StatusBadRequest, "badNonce"
-	case reason.BadProofOfPossession, reason.KeyNotAccepted, reason.ACMENamesDiffer:
+	case reason.BadProofOfPossession, reason.KeyNotAccepted, reason.KeyRevokedAsCompromised, reason.ACMENamesDiffer:
 		return http.StatusBadRequest, "badCSR"
+	case reason.IssuanceLimitReached:
+		return http.StatusTooManyRequests, "rateLimited"
 	case reason.NameNotAllowed:
 		return http.StatusBadRequest, "rejectedIdentifier"
 	case reason.CertificateAlreadyRevoked:
@@ -108,6 +111,9 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	if p.Status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "5")
+	}
+	if p.Code == reason.IssuanceLimitReached {
+		w.Header().Set("Retry-After", strconv.Itoa(int(enroll.RetryAfter(err).Seconds())))
 	}
 	p.write(w)
 }

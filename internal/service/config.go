@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/outbound"
@@ -69,6 +70,7 @@ type CAConfig struct {
 	CRLShards    int                             `json:"crl_shards"`
 	CRLLifetime  Duration                        `json:"crl_lifetime,omitempty"`
 	Validity     map[authority.Template]Duration `json:"validity,omitempty"`
+	Limits       enroll.Limits                   `json:"limits,omitzero"`
 	AllowRSA2048 bool                            `json:"allow_rsa_2048,omitempty"`
 }
 

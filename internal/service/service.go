@@ -135,7 +135,7 @@ func (s *Service) startIssuer(ca *issuingCA) error {
 	env := &s.Env
 	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, Now: env.Now}
 	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: enroll.OneCA(ca.Authority), Ledger: env.Ledger,
-		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, MaxAge: maxLedgerAge,
+		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge,
 		Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err

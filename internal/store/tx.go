@@ -73,13 +73,16 @@ func (t *Tx) Change(query string, args ...any) bool {
 	return n > 0
 }
 
-// Row scans the first row of a query, and reports whether there is one.
+// Row scans the first row of a query, and reports whether there is one. A failure has the same effect as one of Exec.
 func (t *Tx) Row(query string, args []any, into ...any) (found bool, err error) {
-	stmt, err := t.prepare(query)
-	if err != nil {
-		return false, err
+	var stmt *sql.Stmt
+	if t.err == nil {
+		stmt, t.err = t.prepare(query)
 	}
-	return Found(stmt.QueryRowContext(t.ctx, args...), into...)
+	if t.err == nil {
+		found, t.err = Found(stmt.QueryRowContext(context.WithoutCancel(t.ctx), args...), into...)
+	}
+	return found, t.err
 }
 
 // QueryContext is like sql.Tx.QueryContext.

@@ -12,6 +12,10 @@ CREATE TABLE enroll_requests (
     names          TEXT NOT NULL,              -- JSON
     device         TEXT NOT NULL,              -- the ledger's device id in hex, or empty
     device_key     TEXT NOT NULL,              -- key id of the device's identity at the time, or empty
+    key_id         TEXT NOT NULL DEFAULT '',   -- key id of the key to certify, in hex
+    party          TEXT NOT NULL DEFAULT '',   -- the device, account or credential whose limit the request counts towards
+    parent         TEXT NOT NULL DEFAULT '',   -- for a renewal, the request of the certificate that authenticated it
+    family         TEXT NOT NULL DEFAULT '',   -- for a renewal, the first request of the chain of parents
     confirm_within BIGINT NOT NULL,            -- milliseconds; 0 if no confirmation is needed
     serial         TEXT,                       -- hex
     certificate    BYTEA,
@@ -33,6 +37,18 @@ CREATE INDEX enroll_revoke_for ON enroll_requests (revoke_for) WHERE revoke_for 
 CREATE INDEX enroll_expiry ON enroll_requests (not_after) WHERE not_after > 0;
 CREATE INDEX enroll_refused ON enroll_requests (created) WHERE refusal > 0;
 CREATE INDEX enroll_recheck ON enroll_requests (recheck) WHERE recheck > 0;
+CREATE INDEX enroll_key ON enroll_requests (key_id);
+CREATE INDEX enroll_party ON enroll_requests (party, created);
+CREATE INDEX enroll_parent ON enroll_requests (parent) WHERE parent <> '';
+CREATE INDEX enroll_family ON enroll_requests (family, created) WHERE family <> '';
+
+-- Keys that the service never certifies or accepts again.
+CREATE TABLE enroll_compromised_keys (
+    key_id   TEXT PRIMARY KEY,
+    created  BIGINT NOT NULL,
+    sweep_at BIGINT NOT NULL  -- when to search for the key's certificates again; 0 once a search has found none
+);
+CREATE INDEX enroll_sweep ON enroll_compromised_keys (sweep_at) WHERE sweep_at > 0;
 
 -- How far the journal reflects the log. The table has at most one row.
 CREATE TABLE enroll_position (

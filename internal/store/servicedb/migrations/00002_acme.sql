@@ -36,6 +36,7 @@ CREATE TABLE acme_orders (
     purge_at   BIGINT NOT NULL
 );
 CREATE INDEX acme_orders_account ON acme_orders (account_id, id);
+CREATE INDEX acme_orders_open ON acme_orders (account_id, expires_at) WHERE serial IS NULL;
 CREATE INDEX acme_orders_purge ON acme_orders (purge_at);
 CREATE INDEX acme_orders_serial ON acme_orders (serial) WHERE serial IS NOT NULL;
 CREATE UNIQUE INDEX acme_orders_replaces ON acme_orders (replaces) WHERE replaces IS NOT NULL;

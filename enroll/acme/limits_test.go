@@ -1,0 +1,48 @@
+package acme_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+func TestLimitLeavesTheOrderReady(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	order := c.order(www)
+	s.ca.issue = func(context.Context, enroll.Request) (*enroll.Issued, error) {
+		return nil, reason.New(reason.IssuanceLimitReached, "too many")
+	}
+	r := c.finalize(order, www)
+	r.wantProblem(t, 429, "rateLimited", reason.IssuanceLimitReached)
+	if r.http.Header().Get("Retry-After") == "" {
+		t.Error("the answer has no Retry-After")
+	}
+	s.ca.issue = nil
+	c.download(c.finalize(order, www))
+}
+
+func TestOpenOrdersAreLimited(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	for range 300 {
+		c.order(www).want(t, "ready")
+	}
+	c.order(www).wantProblem(t, 429, "rateLimited", reason.IssuanceLimitReached)
+	s.account(www).order(www).want(t, "ready")
+	s.advance(3 * time.Hour)
+	c.order(www).want(t, "ready")
+}
+
+func TestOnlyTheOwnerReportsACompromise(t *testing.T) {
+	s := newService(t)
+	owner := s.account(www)
+	cert := owner.obtain(www)
+	s.account(www).revoke(cert, 1).wantProblem(t, 400, "badRevocationReason", reason.RevocationReasonRefused)
+	if r := owner.revoke(cert, 1); r.http.Code != 200 {
+		t.Errorf("the owner got %s", r.http.Body)
+	}
+}

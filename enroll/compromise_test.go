@@ -1,0 +1,164 @@
+package enroll_test
+
+import (
+	"crypto"
+	"crypto/x509"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
+	"github.com/quorate-pki/quorate/internal/store/storetest"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+func TestOneClientCannotHarmOthers(t *testing.T) {
+	t.Parallel()
+	run := func(t *testing.T, f *fixture) {
+		for _, test := range []func(*fixture){testCompromise, testRevokedBeforeTheReport, testRevocationRights, testFamilySize, testLimits} {
+			test(f)
+		}
+	}
+	t.Run("SQLite", func(t *testing.T) {
+		t.Parallel()
+		run(t, newFixture(t))
+	})
+	t.Run("PostgreSQL", func(t *testing.T) {
+		t.Parallel()
+		db, err := servicedb.Open(t.Context(), storetest.Postgres(t))
+		check(t, err)
+		t.Cleanup(func() { db.Close() })
+		run(t, newFixtureOn(t, db))
+	})
+}
+
+// next returns a certificate for a new key, which the holder of cert requests.
+func (f *fixture) next(cert *x509.Certificate) *x509.Certificate {
+	f.t.Helper()
+	return f.issue(f.request(f.authenticate(cert)))
+}
+
+func (f *fixture) requestFor(c *enroll.Client, key crypto.PublicKey, names ...string) enroll.Request {
+	req := f.request(c, names...)
+	req.PublicKey = key
+	return req
+}
+
+func (f *fixture) wantCode(what string, err error, want reason.Code) {
+	f.t.Helper()
+	if code, refused := reason.CodeOf(err); code != want || err != nil && !refused {
+		f.t.Errorf("%s: got %v, want %s", what, err, want)
+	}
+}
+
+func (f *fixture) awaitRevoked(certs ...*x509.Certificate) {
+	f.t.Helper()
+	for _, cert := range certs {
+		f.eventually("a certificate is revoked", func() bool { return f.status(cert) == ledger.Revoked })
+	}
+}
+
+// The operator's admins report the key on the ledger, without asking the service.
+func testCompromise(f *fixture) {
+	ctx, identity := f.t.Context(), f.device("ACME-1")
+	device := f.authenticate(identity)
+	stolen, genuine := f.next(identity), f.next(identity)
+	sameKey := f.issue(f.requestFor(device, stolen.PublicKey))
+	child := f.next(sameKey)
+	grandchild := f.next(child)
+	late := f.request(f.authenticate(grandchild))
+
+	found, err := f.net.Client.Find(ctx, stolen.Raw)
+	check(f.t, err)
+	f.net.Operate(f.t, ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Leaf: &found.Leaf,
+		Target: ledger.Sum(stolen.RawSubjectPublicKeyInfo), Reason: ledger.KeyCompromise}, f.net.Admins(f.t, "op-one")...)
+	f.awaitRevoked(sameKey, child, grandchild)
+	if f.status(genuine) != ledger.Good {
+		f.t.Error("a certificate that the identity requested was revoked")
+	}
+	f.wantCode("a renewal that authenticated before", second(f.Issue(ctx, late)), reason.ClientRevoked)
+	f.wantCode("the key again", second(f.Issue(ctx, f.requestFor(device, stolen.PublicKey))), reason.KeyRevokedAsCompromised)
+	f.wantCode("the key for a server", second(f.Issue(ctx, f.requestFor(nil, stolen.PublicKey, "www.op-one.example"))),
+		reason.KeyRevokedAsCompromised)
+
+	// A compromised identity key takes with it what it has requested.
+	overIdentity := f.issue(f.requestFor(device, identity.PublicKey))
+	check(f.t, f.Revoke(ctx, nil, overIdentity.SerialNumber, ledger.KeyCompromise))
+	f.wantCode("a request by the identity key", second(f.Issue(ctx, f.request(device))), reason.KeyRevokedAsCompromised)
+	f.awaitRevoked(genuine)
+}
+
+// The thief renews, and then hides the trace by revoking the stolen certificate.
+func testRevokedBeforeTheReport(f *fixture) {
+	stolen := f.next(f.device("ACME-2"))
+	child := f.next(stolen)
+	check(f.t, f.Revoke(f.t.Context(), f.authenticate(child), stolen.SerialNumber, ledger.Superseded))
+	check(f.t, f.Revoke(f.t.Context(), nil, stolen.SerialNumber, ledger.KeyCompromise))
+	f.awaitRevoked(child)
+}
+
+func testRevocationRights(f *fixture) {
+	ctx, identity := f.t.Context(), f.device("ACME-3")
+	stolen, genuine := f.next(identity), f.next(identity)
+	renewed, ofThief := f.next(stolen), f.next(stolen)
+	for _, thief := range []*x509.Certificate{stolen, ofThief} {
+		for _, target := range []*x509.Certificate{genuine, renewed} {
+			f.wantCode("a stolen key revokes", f.Revoke(ctx, f.authenticate(thief), target.SerialNumber, 0), reason.NotOwnCertificate)
+		}
+	}
+	copier := f.authenticate(f.device("ACME-4"))
+	f.wantCode("a copied request", second(f.Issue(ctx, f.requestFor(copier, genuine.PublicKey))), reason.KeyNotAccepted)
+	f.wantCode("the identity revokes", f.Revoke(ctx, f.authenticate(identity), ofThief.SerialNumber, 0), reason.Accepted)
+}
+
+func testFamilySize(f *fixture) {
+	identity := f.device("ACME-5")
+	genuine, stolen := f.next(identity), f.next(identity)
+	renewed, last := f.next(stolen), stolen
+	for range 6 {
+		last = f.next(last)
+	}
+	f.wantCode("a renewal without predecessors", second(f.Issue(f.t.Context(), f.request(f.authenticate(stolen)))),
+		reason.IssuanceLimitReached)
+	f.next(last)
+	f.awaitRevoked(stolen)
+	if f.status(genuine) != ledger.Good || f.status(renewed) != ledger.Good {
+		f.t.Error("the thief's renewals pushed out a certificate of the device")
+	}
+}
+
+func testLimits(f *fixture) {
+	f.stop()
+	f.cfg.Limits, f.cfg.MaxAge = enroll.Limits{Device: 3, Account: 1, Renewals: 2}, 48*time.Hour
+	f.start()
+	ctx, identity := f.t.Context(), f.device("ACME-6")
+	refused := func(what string, req enroll.Request) {
+		f.t.Helper()
+		before := f.signatures.Load()
+		_, err := f.Issue(ctx, req)
+		f.wantCode(what, err, reason.IssuanceLimitReached)
+		if wait := enroll.RetryAfter(err); wait < 23*time.Hour || wait > 24*time.Hour || f.signatures.Load() != before {
+			f.t.Errorf("%s: the client should wait %s, after %d signatures", what, wait, f.signatures.Load()-before)
+		}
+	}
+	first := f.next(identity)
+	refused("a third renewal", f.request(f.authenticate(f.next(f.next(first)))))
+	refused("a fourth renewal of the device", f.request(f.authenticate(f.next(f.next(identity)))))
+	last := f.request(f.authenticate(identity))
+	f.issue(last)
+	refused("a fourth enrolment", f.request(f.authenticate(identity)))
+	f.wantCode("a replay", second(f.Issue(ctx, last)), reason.RequestReplayed)
+	f.next(f.device("ACME-7"))
+
+	ofAccount := func(id string) enroll.Request {
+		req := f.request(nil, "www.op-one.example")
+		req.Account = id
+		return req
+	}
+	f.issue(ofAccount("a"))
+	refused("a second certificate of an account", ofAccount("a"))
+	f.issue(ofAccount("b"))
+	f.ahead.Add(int64(24 * time.Hour))
+	f.issue(ofAccount("a"))
+}
