@@ -198,6 +198,12 @@ func (r *request) certificateSection(title, class string, c *certificate) *secti
 		r.fact(s, "Issuer", text(formatName(c.Issuer)))
 	}
 	r.fact(s, "DNS names", mono(strings.Join(c.DNSNames, "\n")))
+	if uris := c.URIs(); len(uris) > 0 {
+		r.fact(s, "URIs", mono(strings.Join(uris, "\n")))
+	}
+	if addresses := c.Addresses(); len(addresses) > 0 {
+		r.fact(s, "Private IP addresses (not endorsed)", mono(strings.Join(addresses, "\n")))
+	}
 	r.fact(s, "Valid from", timestamp(time.Unix(c.NotBefore, 0)))
 	r.fact(s, "Valid until", timestamp(time.Unix(c.NotAfter, 0)))
 	r.fact(s, "Log index", text("#"+strconv.FormatUint(c.entry.Leaf, 10)))

@@ -70,6 +70,7 @@ func TestDecideSA(t *testing.T) {
 		return cell(func(c *mirror.Certificate) { c.Status, c.Since = ledger.Revoked, noon.Add(-ago) })
 	}
 	expired := cell(func(c *mirror.Certificate) { c.NotAfter = noon.Add(-time.Second) })
+	rival := cell(func(c *mirror.Certificate) { c.Serial, c.Holder, c.Operator = "OTHER", "op-two", "op-two" })
 	for name, tc := range map[string]struct {
 		age   time.Duration
 		certs certs
@@ -80,6 +81,7 @@ func TestDecideSA(t *testing.T) {
 		"unknown, but perhaps just issued": {time.Second, nil, reason.Accepted},
 		"revoked long ago":                 {time.Second, certs{revoked(time.Hour)}, reason.PeerRevoked},
 		"expired":                          {time.Minute, certs{expired}, reason.PeerOutsideValidity},
+		"a rival has the same address":     {time.Minute, certs{good, rival}, reason.PeerNotAllowed},
 		"expired and renewed":              {time.Minute, certs{good, expired}, reason.Accepted},
 		"one of two revoked since":         {time.Minute, certs{good, revoked(time.Second)}, reason.PeerRevoked},
 		"one of two revoked long before":   {time.Minute, certs{revoked(time.Hour), good}, reason.Accepted},

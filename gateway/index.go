@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,7 +37,7 @@ func index(tx *mirror.Tx, e *mirror.Entry) error {
 		return nil
 	}
 	hash, notAfter := ledger.Sum(c.Raw), binary.BigEndian.AppendUint64(nil, uint64(c.NotAfter))
-	for _, identity := range append([]string{subjectIdentity(c.Subject)}, c.DNSNames...) {
+	for _, identity := range slices.Concat([]string{subjectIdentity(c.Subject)}, c.DNSNames, c.Addresses()) {
 		if err := tx.Set(append(nameKey(identity), hash[:]...), notAfter); err != nil {
 			return err
 		}
@@ -52,8 +53,8 @@ func caKey(der []byte) []byte {
 // attributeType matches the type of an attribute in a distinguished name as strongSwan prints it.
 var attributeType = regexp.MustCompile(`(^|, )[^,=]+=`)
 
-// nameKey returns the prefix of the records of an IKE identity: a DNS name, or a distinguished name as strongSwan prints
-// it. It drops the attributes' types, because their spelling differs between versions of strongSwan.
+// nameKey returns the prefix of the records of an IKE identity: a DNS name, an IP address, or a distinguished name as
+// strongSwan prints it. It drops the attributes' types, because their spelling differs between versions of strongSwan.
 func nameKey(identity string) []byte {
 	if strings.Contains(identity, "=") {
 		identity = attributeType.ReplaceAllString(identity, "$1=")

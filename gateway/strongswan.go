@@ -64,6 +64,9 @@ func (h saHistory) forget(now time.Time) {
 //
 // VICI does not say which of them the peer used. So the SA ends if none is admitted. It also ends if it may have been
 // established with one that has since been suspended or revoked. A peer that has a good certificate then reconnects.
+//
+// Subjects and private addresses have no owner, so several parties can have one identity. The SA then also ends if one
+// of them has a good certificate and is not admitted, because it must not pass for another.
 func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, now time.Time) *reason.Error {
 	if len(certs) == 0 && now.Sub(sa.established) < viewLag {
 		return nil
@@ -75,11 +78,20 @@ func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, now time.Time
 			(sa.established.Before(c.Since) || sa.established.Before(lag) && now.After(lag)) {
 			return own
 		}
+		if own != nil && (own.Code == reason.PeerNotAllowed || own.Code == reason.PeerDeactivated) &&
+			!slices.ContainsFunc(certs, func(o *mirror.Certificate) bool { return sameParty(c, o) && rules.Decide(o, now) == nil }) {
+			return own
+		}
 		if refusal != nil {
 			refusal = own
 		}
 	}
 	return refusal
+}
+
+// sameParty reports whether two certificates are for one device, or for the own systems of one operator.
+func sameParty(a, b *mirror.Certificate) bool {
+	return a.Vendor == b.Vendor && a.Serial == b.Serial && (a.Vendor != "" || a.Operator == b.Operator)
 }
 
 // read returns the authenticated SAs of the named connections in a list-sa, ike-updown or ike-rekey message.

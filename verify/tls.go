@@ -66,12 +66,13 @@ type Peers struct {
 	// [Evidence.Verify].
 	Standing func(leaf uint64) (*Standing, error)
 
-	// Name is the name that a server's certificate must match. It defaults to tls.Config.ServerName. Set it when the
-	// client connects to an IP address.
+	// Name is the DNS name that a server's certificate must match. It defaults to tls.Config.ServerName. Set it when the
+	// client connects to an IP address. An address never matches, because the ledger does not endorse addresses.
 	Name string
 }
 
-// A Peer is a TLS peer whose certificate has passed verification.
+// A Peer is a TLS peer whose certificate has passed verification. The ledger endorses its DNS names, the hosts of its
+// URIs and its device serial. The issuer alone chose its IP addresses and the rest of its subject.
 type Peer struct {
 	Certificate *x509.Certificate
 	Published   *Published
@@ -161,7 +162,10 @@ func (p *Peers) verifyPeer(cs *tls.ConnectionState, usage x509.ExtKeyUsage) erro
 		if name == "" {
 			name = cs.ServerName
 		}
-		if name == "" || cert.VerifyHostname(name) != nil {
+		// Any operator can put any private address into a certificate, so only the DNS names identify a server.
+		endorsed := *cert
+		endorsed.IPAddresses = nil
+		if name == "" || endorsed.VerifyHostname(name) != nil {
 			return reason.New(reason.PeerName, "%q", name)
 		}
 	}

@@ -349,6 +349,18 @@ func TestPeersNames(t *testing.T) {
 	}
 }
 
+// Any operator can certify any private address, so an address must not identify a server.
+func TestPeersIgnoreAddresses(t *testing.T) {
+	p := newTLSWorld(t).peers()
+	p.Name = "10.0.0.1"
+	client, err := p.Client(&tls.Config{})
+	must(t, err)
+	cert := &x509.Certificate{IPAddresses: []net.IP{net.ParseIP(p.Name)}}
+	if err := client.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}}); slug(err) != "peer-name" {
+		t.Errorf("got %v, want peer-name", err)
+	}
+}
+
 // TestPeersBothSides: two devices that believe each other by their staples alone, and again: no session is resumed. A
 // client without a certificate is refused by crypto/tls.
 func TestPeersBothSides(t *testing.T) {

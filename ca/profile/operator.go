@@ -1,6 +1,7 @@
 package profile
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -38,13 +39,13 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 		KeyUsageMust: DigitalSignature,
 		KeyUsageMay:  KeyEncipherment | KeyAgreement,
 		EKUs:         []OID{EKUClientAuth, EKUServerAuth, EKUIPsecIKE, EKUIKEIntermediate},
-		SANs:         []SANKind{SANDNS},
+		SANs:         []SANKind{SANDNS, sanIP, SANURI},
 		SANRequired:  true,
 		Wildcards:    c.serial == nil,
 		NotCA:        true,
 	}
 	if slices.Contains(c.Extensions, extNFTypes) { // a network function or SEPP (3GPP TS 33.310 clause 6.1.3c)
-		p.Extensions, p.SANs = append(p.Extensions, extNFTypes), append(p.SANs, SANURI)
+		p.Extensions = append(p.Extensions, extNFTypes)
 		p.HomeDomain, p.Instance, p.NFTypes = true, true, true
 	}
 	if err := p.checkStrictly(c, int64(blockTime/1000), Grant{}); err != nil {
@@ -54,10 +55,77 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 	if name := string(c.common); mayBeHost(name) && !slices.Contains(c.DNSNames, name) {
 		return nil, reason.New(reason.CommonName, "%q", name)
 	}
-	if len(c.hosts) > 0 {
-		return nil, reason.New(reason.CommonName, "%q", c.hosts[0])
+	if err := c.operatorNames(); err != nil {
+		return nil, err
 	}
 	return p, nil
+}
+
+// operatorNames checks the alternative names that are not DNS names. No organisation owns an address, so an address must
+// be private, and the certificate must also have a name that its operator owns. A URI must have a host, whose owner the
+// ledger checks. Otherwise a URN or a DID could name another organisation's network function or device.
+func (c *Certificate) operatorNames() *reason.Error {
+	var hosts []string
+	for _, n := range c.otherNames {
+		switch addr, _ := netip.AddrFromSlice(n.content); {
+		case n.tag != tagContext|byte(n.kind):
+			return reason.New(reason.SANKind, "%s has the tag %#02x", n, n.tag)
+		case n.kind == sanIP && !PrivateAddress(addr):
+			return reason.New(reason.SANKind, "%s is not a private address", n)
+		case n.kind == SANURI && !c.isNF():
+			host, ok := URIHost(string(n.content))
+			if !ok {
+				return reason.New(reason.SANKind, "%s is not of the form scheme://host/path", n)
+			}
+			hosts = append(hosts, host)
+		}
+	}
+	for _, host := range c.hosts {
+		if !slices.Contains(hosts, host) {
+			return reason.New(reason.CommonName, "%q", host)
+		}
+	}
+	if len(c.DNSNames) == 0 && !c.isNF() {
+		return reason.New(reason.DNSNameMissing, "")
+	}
+	return nil
+}
+
+// Addresses returns the IP addresses among the alternative names, as text. The ledger does not endorse them.
+func (c *Certificate) Addresses() (out []string) {
+	for _, n := range c.otherNames {
+		if addr, ok := netip.AddrFromSlice(n.content); ok && n.kind == sanIP {
+			out = append(out, addr.String())
+		}
+	}
+	return out
+}
+
+// URIs returns the URIs among the alternative names.
+func (c *Certificate) URIs() (out []string) {
+	for _, n := range c.otherNames {
+		if n.kind == SANURI {
+			out = append(out, string(n.content))
+		}
+	}
+	return out
+}
+
+// PrivateAddress reports whether an operator certificate may have an IP address. It may have those of RFC 1918, the
+// shared address space of RFC 6598, and the unique local addresses of RFC 4193.
+func PrivateAddress(addr netip.Addr) bool {
+	return addr.Zone() == "" && slices.ContainsFunc([]string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"},
+		func(prefix string) bool { return netip.MustParsePrefix(prefix).Contains(addr) })
+}
+
+// URIHost returns the host of a URI that an operator certificate may have, or false for any other URI. The form is
+// scheme://host[:port][/path] with a lower-case scheme and host name. Parsers agree about the host of such a URI.
+func URIHost(uri string) (host string, ok bool) {
+	scheme, rest, _ := strings.Cut(uri, "://")
+	authority, path, _ := strings.Cut(rest, "/")
+	host, port, _ := strings.Cut(authority, ":")
+	return host, scheme != "" && only(scheme[:1], lower) && only(scheme, lower+digits+"+-.") && ValidDNSName(host) &&
+		only(port, digits) && only(path, letters+digits+"-._~%!$&'()*+,;=:@/")
 }
 
 // isWildcard reports whether a name is "*." followed by a valid DNS name (RFC 9525 section 6.3).

@@ -9,6 +9,8 @@ import (
 	"maps"
 	"math/big"
 	"math/rand/v2"
+	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -150,6 +152,12 @@ func TestOperatorProfileID(t *testing.T) {
 
 func TestIssueChecksTheCertificate(t *testing.T) {
 	names := func(n ...string) func(*x509.Certificate) { return func(c *x509.Certificate) { c.DNSNames = n } }
+	address := func(a string) func(*x509.Certificate) {
+		return func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.ParseIP(a)} }
+	}
+	uri := func(u string) func(*x509.Certificate) {
+		return func(c *x509.Certificate) { c.URIs = []*url.URL{{Opaque: u}} }
+	}
 	x := startOperators(t, nil)
 	_, namespaces := x.ids()
 	x.accepted(within(namespaces["op-one.example"], x.org("op-two"), "partner.lent.op-one.example"), one)
@@ -167,6 +175,16 @@ func TestIssueChecksTheCertificate(t *testing.T) {
 		{"wildcard above the namespace", "", "server", names("*.example.com"), reason.NameNotOwned},
 		{"wildcard for a device", "ACME-1", "new", names("*.op-one.example"), reason.DNSName},
 		{"another operator's name", "", "server", names("a.op-one.example", "a.op-two.example"), reason.NameNotOwned},
+		{"private address", "ACME-1", "new", address("10.1.2.3"), reason.Accepted},
+		{"unique local address", "", "server", address("fd00::1"), reason.Accepted},
+		{"public address", "", "server", address("192.0.2.1"), reason.SANKind},
+		{"loopback address", "", "server", address("127.0.0.1"), reason.SANKind},
+		{"only an address", "", "server", func(c *x509.Certificate) { address("10.1.2.3")(c); c.DNSNames = nil }, reason.DNSNameMissing},
+		{"own URI", "ACME-1", "new", uri("spiffe://op-one.example/cell/1"), reason.Accepted},
+		{"another operator's URI", "", "server", uri("spiffe://op-two.example/cell/1"), reason.NameNotOwned},
+		{"URI with a user", "", "server", uri("https://op-two.example@op-one.example/"), reason.SANKind},
+		{"an instance id outside an NF", "", "server", uri("urn:uuid:4947a69a-f61b-4bc1-b9da-47c9c5d14b64"), reason.SANKind},
+		{"a DID", "", "server", uri("did:quorate:main:op-two"), reason.SANKind},
 		{"no name", "", "server", names(), reason.SANMissing},
 		{"foreign commonName", "", "server", func(c *x509.Certificate) { c.Subject.CommonName = "bank.example" }, reason.CommonName},
 		{"another serial", "ACME-1", "new", func(c *x509.Certificate) { c.Subject.SerialNumber = "ACME-2" }, reason.NotTheDevice},
