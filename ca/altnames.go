@@ -4,6 +4,8 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"fmt"
+	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -14,6 +16,7 @@ const (
 	tagOtherName = 0
 	tagDNSName   = 2
 	tagURI       = 6
+	tagIPAddress = 7
 )
 
 var (
@@ -36,10 +39,14 @@ type otherName struct {
 
 // altNames returns the subjectAltName extension for the cases that crypto/x509 cannot encode: a critical extension, a
 // hardwareModuleName or an instance id.
-func (cfg *SelfIssueConfig) altNames() (pkix.Extension, error) {
+func (cfg *SelfIssueConfig) altNames(addresses ...net.IP) (pkix.Extension, error) {
 	var names []asn1.RawValue
 	for _, name := range cfg.DNSNames {
 		names = append(names, asn1.RawValue{Class: asn1.ClassContextSpecific, Tag: tagDNSName, Bytes: []byte(name)})
+	}
+	for _, ip := range addresses {
+		addr, _ := netip.AddrFromSlice(ip)
+		names = append(names, asn1.RawValue{Class: asn1.ClassContextSpecific, Tag: tagIPAddress, Bytes: addr.Unmap().AsSlice()})
 	}
 	if cfg.HardwareType != "" {
 		oid, ok := profile.ParseOID(cfg.HardwareType)
@@ -71,12 +78,12 @@ func (cfg *SelfIssueConfig) nfTypes() (pkix.Extension, error) {
 }
 
 // extensions returns the extensions that crypto/x509 cannot generate from a template.
-func (cfg *SelfIssueConfig) extensions() (out []pkix.Extension, err error) {
+func (cfg *SelfIssueConfig) extensions(addresses ...net.IP) (out []pkix.Extension, err error) {
 	for _, x := range []struct {
 		needed bool
 		make   func() (pkix.Extension, error)
 	}{
-		{cfg.HardwareType != "" || cfg.Instance != "" || cfg.Profile.SANCritical, cfg.altNames},
+		{cfg.HardwareType != "" || cfg.Instance != "" || cfg.Profile.SANCritical, func() (pkix.Extension, error) { return cfg.altNames(addresses...) }},
 		{len(cfg.NFTypes) > 0, cfg.nfTypes},
 	} {
 		if !x.needed {
@@ -92,9 +99,9 @@ func (cfg *SelfIssueConfig) extensions() (out []pkix.Extension, err error) {
 }
 
 // NFExtensions returns the two extensions that identify a 5G network function (3GPP TS 33.310 clause 6.1.3c.3): a
-// critical subjectAltName with the DNS names and the instance id, and nfTypes (RFC 9310). It does not validate them.
-func NFExtensions(dnsNames []string, instance string, types []string) ([]pkix.Extension, error) {
+// critical subjectAltName with the names and the instance id, and nfTypes (RFC 9310). It does not validate them.
+func NFExtensions(dnsNames []string, addresses []net.IP, instance string, types []string) ([]pkix.Extension, error) {
 	nf, _ := profile.ByID(profile.NF)
 	cfg := SelfIssueConfig{Profile: nf, DNSNames: dnsNames, Instance: instance, NFTypes: types}
-	return cfg.extensions()
+	return cfg.extensions(addresses...)
 }

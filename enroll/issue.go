@@ -70,7 +70,7 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 		return nil, err
 	}
 	o.template, o.request.PublicKey = string(o.request.Template), req.PublicKey
-	if err := s.defaultCA().CheckKey(o.request.Template, req.PublicKey); err != nil {
+	if err := s.defaultCA().CheckKey(o.request); err != nil {
 		return nil, err
 	}
 	o.attribute(req)

@@ -49,7 +49,7 @@ func systemRequest(template string, names Names) authority.Request {
 			t = authority.NF
 		}
 	}
-	return authority.Request{Template: t, DNSNames: names.DNS, NFInstanceID: names.NFInstanceID, NFTypes: names.NFTypes}
+	return authority.Request{Template: t, DNSNames: names.DNS, IPs: names.IP, NFInstanceID: names.NFInstanceID, NFTypes: names.NFTypes}
 }
 
 func (s *Service) checkOwned(ctx context.Context, names ...string) error {

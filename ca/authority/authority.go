@@ -1,12 +1,11 @@
 // Package authority is an operator's issuing CA. It creates CA certificates and signs end-entity certificates from
-// fixed templates, through smallstep's cas interface.
+// templates, through smallstep's cas interface.
 //
 // The package knows neither the ledger nor a database. The caller authenticates the client, verifies proof of
 // possession, decides which names the client may have, and publishes the certificate before it hands it out.
 package authority
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -18,9 +17,9 @@ import (
 	"maps"
 	"math/big"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
-	"text/template"
 	"time"
 
 	casapi "github.com/smallstep/certificates/cas/apiv1"
@@ -66,11 +65,19 @@ type Config struct {
 
 // A Request asks for one certificate. The caller has checked that the requester may have everything in it.
 type Request struct {
-	Template  Template
+	Template Template
+	// Program is the operator's own template, whose kind must be Template. Nil means the built-in one.
+	Program   *Program
 	PublicKey crypto.PublicKey
-	// Vendor and Serial identify a device on the ledger. They are required for a device template, whose only DNS name
-	// is their DeviceName, and are refused for the others.
+	// Vendor and Serial identify a device on the ledger. They are required for a device template, and are refused for
+	// the others.
 	Vendor, Serial string
+	// Profile is the name of the device's profile on the ledger, and Inventory has the operator's attributes for it. The
+	// attributes AttributeDNS and AttributeIP are its names. Without the former, its name is its DeviceName.
+	Profile   string
+	Inventory map[string]string
+	// IPs are private addresses, for templates other than those of devices.
+	IPs []netip.Addr
 	// DNSNames are lower-case host names outside the device domain, for templates other than those of devices. At least
 	// one is required, except for NF. Only Server allows wildcards, such as "*.example.com".
 	DNSNames []string
@@ -86,7 +93,7 @@ type Request struct {
 type Authority struct {
 	cfg      Config
 	cas      casapi.CertificateAuthorityService
-	template *template.Template
+	builtins map[Template]*Program
 	notAfter time.Time // the earliest expiry in the chain
 	keyID    [32]byte  // of the issuing CA
 }
@@ -109,8 +116,11 @@ func New(cfg Config) (*Authority, error) {
 		return nil, fmt.Errorf("opening the CA: %w", err)
 	}
 	a.keyID = sha256.Sum256(cfg.Chain[0].RawSubjectPublicKeyInfo)
-	if a.template, err = parseTemplate(); err != nil {
-		return nil, fmt.Errorf("parsing the certificate template: %w", err)
+	a.builtins = map[Template]*Program{}
+	for _, t := range Templates() {
+		if a.builtins[t], err = a.Compile(a.builtin(t), string(t)); err != nil {
+			return nil, fmt.Errorf("parsing a built-in template: %w", err)
+		}
 	}
 	return a, nil
 }
@@ -153,32 +163,33 @@ func (a *Authority) DeviceName(vendor, serial string) (string, error) {
 	return DeviceName(vendor, serial, a.cfg.DeviceDomain)
 }
 
-// Sign signs a certificate with a random serial number. It refuses what CheckNames or CheckKey refuses. Once the CA
+// Sign signs a certificate with a random serial number. It refuses what Draft or CheckKey refuses. Once the CA
 // has expired, the error has the code reason.CANotUsable.
 func (a *Authority) Sign(req Request) (*x509.Certificate, error) {
-	if err := a.CheckNames(req); err != nil {
+	if err := a.CheckKey(req); err != nil {
 		return nil, err
 	}
-	if err := a.CheckKey(req.Template, req.PublicKey); err != nil {
-		return nil, err
-	}
-	k, _ := req.Template.kind()
-	cert, err := a.render(k, req)
+	d, err := a.Draft(req)
 	if err != nil {
-		return nil, fmt.Errorf("applying template %q: %w", req.Template, err)
+		return nil, err
 	}
+	return a.sign(a.withURLs(d.Certificate), d.validity, d.NotAfter)
+}
+
+// withURLs gives a certificate its serial number and the URLs at which its status and its issuer are found.
+func (a *Authority) withURLs(cert *x509.Certificate) *x509.Certificate {
 	cert.SerialNumber = newSerial()
 	cert.OCSPServer = a.cfg.OCSPURLs
 	cert.IssuingCertificateURL = []string{a.cfg.IssuerURL}
 	cert.CRLDistributionPoints = []string{a.cfg.CRL.URL(a.cfg.CRL.Shard(cert.SerialNumber))}
-	return a.sign(cert, cmp.Or(a.cfg.Validity[req.Template], k.validity), req.NotAfter)
+	return cert
 }
 
 // SignListener signs a TLS server certificate for the service's own listener. The hosts come from its configuration and
 // may be IP addresses or "localhost", which nobody owns on the ledger. The certificate therefore is not meant to be
 // published and names no OCSP responder or CRL, so keep its validity short.
 func (a *Authority) SignListener(key crypto.PublicKey, hosts []string, validity time.Duration) (*x509.Certificate, error) {
-	if err := a.CheckKey(Server, key); err != nil {
+	if err := a.CheckKey(Request{Template: Server, PublicKey: key}); err != nil {
 		return nil, err
 	}
 	if len(hosts) == 0 || validity <= 0 {
@@ -197,18 +208,26 @@ func (a *Authority) SignListener(key crypto.PublicKey, hosts []string, validity 
 	return a.sign(cert, validity, time.Time{})
 }
 
-// sign sets the certificate's dates and signs it. It ends no later than limit, unless that is zero.
-func (a *Authority) sign(cert *x509.Certificate, validity time.Duration, limit time.Time) (*x509.Certificate, error) {
+// setDates sets a certificate's validity. It ends no later than limit, unless that is zero.
+func (a *Authority) setDates(cert *x509.Certificate, validity time.Duration, limit time.Time) error {
 	now := a.cfg.Now()
 	if !now.Before(a.notAfter) {
-		return nil, reason.New(reason.CANotUsable, "the CA expired at %s", a.notAfter.UTC().Format(time.RFC3339))
+		return reason.New(reason.CANotUsable, "the CA expired at %s", a.notAfter.UTC().Format(time.RFC3339))
 	}
 	cert.NotBefore, cert.NotAfter = now.Add(-backdate), earlier(now.Add(validity), a.notAfter)
 	if !limit.IsZero() {
 		if !limit.After(now) {
-			return nil, reason.New(reason.RequestMalformed, "the requested notAfter %s is in the past", limit.UTC().Format(time.RFC3339))
+			return reason.New(reason.RequestMalformed, "the requested notAfter %s is in the past", limit.UTC().Format(time.RFC3339))
 		}
 		cert.NotAfter = earlier(cert.NotAfter, limit)
+	}
+	return nil
+}
+
+// sign sets the certificate's dates as setDates does, and signs it.
+func (a *Authority) sign(cert *x509.Certificate, validity time.Duration, limit time.Time) (*x509.Certificate, error) {
+	if err := a.setDates(cert, validity, limit); err != nil {
+		return nil, err
 	}
 	cert.SignatureAlgorithm = signatureAlgorithm(a.cfg.Key)
 	res, err := a.cas.CreateCertificate(&casapi.CreateCertificateRequest{Template: cert, Lifetime: validity})

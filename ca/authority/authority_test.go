@@ -174,7 +174,7 @@ func TestRefusals(t *testing.T) {
 		wantCode(t, c.name, err, c.want)
 	}
 	cfg.AllowRSA2048 = true
-	if err := must(authority.New(cfg)).CheckKey(authority.SmallCell, rsa2048); err != nil {
+	if err := must(authority.New(cfg)).CheckKey(R{Template: authority.SmallCell, PublicKey: rsa2048}); err != nil {
 		t.Errorf("RSA 2048 was allowed: %v", err)
 	}
 }

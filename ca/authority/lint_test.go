@@ -66,7 +66,7 @@ func TestLint(t *testing.T) {
 		a := must(authority.New(newConfig(profile.P256)))
 		certificate(fmt.Sprint(kind, " listener"), must(a.SignListener(key.Public(), []string{"localhost", "127.0.0.1"}, day)).Raw)
 		for _, template := range authority.Templates() {
-			if a.CheckKey(template, key.Public()) != nil {
+			if a.CheckKey(request(template, key)) != nil {
 				continue
 			}
 			req := request(template, key)

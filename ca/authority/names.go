@@ -3,6 +3,7 @@ package authority
 import (
 	"encoding/base32"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"unicode"
@@ -56,8 +57,9 @@ func DeviceName(vendor, serial, domain string) (string, error) {
 
 func consistsOf(s, alphabet string) bool { return strings.Trim(s, alphabet) == "" }
 
-// CheckNames reports whether Sign would accept a request's template and names. It ignores the key, and it does not know
-// which names the operator owns. The error has the code reason.TemplateNotAllowed or reason.NameNotAllowed.
+// CheckNames reports whether Sign would accept a request's kind and names. It ignores the key and the template's text, and it
+// does not know which names the operator owns. The error has the code
+// reason.TemplateNotAllowed or reason.NameNotAllowed.
 func (a *Authority) CheckNames(req Request) error {
 	t := req.Template
 	switch {
@@ -67,8 +69,8 @@ func (a *Authority) CheckNames(req Request) error {
 		return reason.New(reason.TemplateNotAllowed, "template %q needs a home domain, and this CA has none", t)
 	case !t.isNF() && (req.NFInstanceID != "" || len(req.NFTypes) > 0):
 		return reason.New(reason.NameNotAllowed, "template %q has no NF instance id or NF types", t)
-	case t.IsDevice() && len(req.DNSNames) > 0:
-		return reason.New(reason.NameNotAllowed, "a device cannot choose its DNS names")
+	case t.IsDevice() && len(req.DNSNames)+len(req.IPs) > 0:
+		return reason.New(reason.NameNotAllowed, "a device cannot choose its names")
 	case t.IsDevice():
 		_, err := a.DeviceName(req.Vendor, req.Serial)
 		return err
@@ -77,13 +79,25 @@ func (a *Authority) CheckNames(req Request) error {
 	case len(req.DNSNames) == 0 && t != NF:
 		return reason.New(reason.NameNotAllowed, "template %q needs a DNS name", t)
 	}
-	if err := a.checkDNSNames(t, req.DNSNames); err != nil || !t.isNF() {
+	if i := slices.IndexFunc(req.IPs, func(ip netip.Addr) bool { return !profile.PrivateAddress(ip) }); i >= 0 {
+		return reason.New(reason.NameNotAllowed, "%s is not a private address", req.IPs[i])
+	}
+	if err := a.checkDNSNames(t, req.DNSNames, ""); err != nil || !t.isNF() {
 		return err
 	}
 	return checkNF(req)
 }
 
-func (a *Authority) checkDNSNames(t Template, names []string) error {
+// reserved reports whether a name in the device domain is closed to the holder of a certificate. own is the holder's
+// DeviceName, or empty for a system. A device may have the names below its own, and those directly below the device
+// domain, which are never another's DeviceName.
+func (a *Authority) reserved(name, own string) bool {
+	_, parent, _ := strings.Cut(name, ".")
+	return strings.HasSuffix("."+name, "."+a.cfg.DeviceDomain) &&
+		(own == "" || parent != a.cfg.DeviceDomain && !strings.HasSuffix("."+name, "."+own))
+}
+
+func (a *Authority) checkDNSNames(t Template, names []string, own string) error {
 	if len(names) > MaxDNSNames || len(strings.Join(names, "")) > maxNameBytes {
 		return reason.New(reason.NameNotAllowed, "a certificate holds at most %d DNS names of %d characters in total", MaxDNSNames, maxNameBytes)
 	}
@@ -93,8 +107,8 @@ func (a *Authority) checkDNSNames(t Template, names []string) error {
 			return reason.New(reason.NameNotAllowed, "%q is not a lower-case host name", name)
 		case wildcard && t != Server:
 			return reason.New(reason.NameNotAllowed, "%s is a wildcard, which only the template %q allows", name, Server)
-		case strings.HasSuffix("."+name, "."+a.cfg.DeviceDomain):
-			return reason.New(reason.NameNotAllowed, "%s is in %s, which is reserved for devices", name, a.cfg.DeviceDomain)
+		case a.reserved(name, own):
+			return reason.New(reason.NameNotAllowed, "%s is in %s, which is reserved for the default names of devices", name, a.cfg.DeviceDomain)
 		case slices.Contains(names[:i], name):
 			return reason.New(reason.NameNotAllowed, "%s is requested twice", name)
 		}

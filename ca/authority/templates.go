@@ -1,25 +1,20 @@
 package authority
 
 import (
-	"bytes"
 	"cmp"
-	"crypto"
-	"crypto/rsa"
-	"crypto/x509"
-	_ "embed"
+	"fmt"
 	"slices"
-	"text/template"
+	"strings"
 	"time"
-
-	"go.step.sm/crypto/x509util"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Template is a kind of certificate. It takes its key types and extended key usages from the ledger's profile of the
-// same name (docs/reference/profiles.md).
+// A Template is a kind of certificate, and the name of the built-in template for that kind. It takes its key types and
+// extended key usages from the ledger's profile of the same name (docs/reference/profiles.md). An operator's own template
+// is a [Program] of one of these kinds.
 type Template string
 
 const (
@@ -33,7 +28,7 @@ const (
 
 const year = 365 * 24 * time.Hour
 
-// Templates returns all templates.
+// Templates returns all kinds.
 func Templates() []Template { return []Template{SmallCell, IoT, Server, Gateway, NF, SEPP} }
 
 // IsDevice reports whether the template is for devices.
@@ -73,16 +68,71 @@ func (t Template) kind() (kind, bool) {
 	return kind{p, validity}, ok
 }
 
-// CheckKey reports whether Sign would certify a key under a template. It refuses keys that the template's profile lacks
-// and keys that are known to be breakable with reason.KeyNotAccepted.
-func (a *Authority) CheckKey(t Template, key crypto.PublicKey) error {
-	k, ok := t.kind()
-	if !ok {
-		return reason.New(reason.TemplateNotAllowed, "there is no template %q", t)
+// builtin returns the definition of the built-in template.
+func (a *Authority) builtin(t Template) Definition {
+	k, _ := t.kind()
+	def := Definition{Name: string(t), Kind: t, Validity: int64(cmp.Or(a.cfg.Validity[t], k.validity) / time.Second)}
+	for _, rule := range k.profile.Keys {
+		if t == Server && rule.Kind == profile.RSA { // the default of Apache's mod_md and of other ACME clients
+			rule.MinBits = 2048
+		} else if a.cfg.AllowRSA2048 {
+			rule.MinBits = cmp.Or(rule.LegacyBits, rule.MinBits)
+		}
+		for name, known := range keyTypes() {
+			if known.Kind == rule.Kind && known.MinBits == rule.MinBits {
+				def.Keys = append(def.Keys, name)
+			}
+		}
 	}
-	spki, err := ca.SPKI(key)
+	usage := `"keyUsage": ["digitalSignature"],`
+	// Only a server has a use for RSA key transport (RFC 5280 section 4.2.1.12).
+	if k.profile.KeyUsageMay&profile.KeyEncipherment != 0 && slices.Contains(k.profile.EKUs, profile.EKUServerAuth) {
+		usage = `"keyUsage": ["digitalSignature"{{ if typeIs "*rsa.PublicKey" .Insecure.CR.PublicKey }}, "keyEncipherment"{{ end }}],`
+	}
+	purposes := `"extKeyUsage": ["serverAuth", "clientAuth"]`
+	switch t {
+	case IoT:
+		purposes = `"extKeyUsage": ["clientAuth"]`
+	case SmallCell:
+		purposes += fmt.Sprintf(",\n\t\"unknownExtKeyUsage\": [%q]", profile.EKUIPsecIKE.String())
+	case Gateway:
+		purposes += fmt.Sprintf(",\n\t\"unknownExtKeyUsage\": [%q, %q]", profile.EKUIPsecIKE.String(), profile.EKUIKEIntermediate.String())
+	}
+	def.Text = "{\n\t\"subject\": {{ toJson .Subject }},\n\t\"sans\": {{ toJson .SANs }},\n\t" + usage + "\n\t" + purposes + "\n}\n"
+	return def
+}
+
+// Builtin returns a built-in template, or nil if there is none of that name.
+func (a *Authority) Builtin(t Template) *Program { return a.builtins[t] }
+
+// keyTypes returns the values of Definition.Keys.
+func keyTypes() map[string]profile.KeyRule {
+	return map[string]profile.KeyRule{
+		"p256": {Kind: profile.P256, MinBits: 256}, "p384": {Kind: profile.P384, MinBits: 384},
+		"ed25519": {Kind: profile.Ed25519, MinBits: 256}, "rsa2048": {Kind: profile.RSA, MinBits: 2048},
+		"rsa3072": {Kind: profile.RSA, MinBits: 3072}, "rsa4096": {Kind: profile.RSA, MinBits: 4096},
+	}
+}
+
+// program returns the template that a request uses.
+func (a *Authority) program(req Request) (*Program, error) {
+	p := cmp.Or(req.Program, a.builtins[req.Template])
+	if p == nil || p.Kind != req.Template {
+		return nil, reason.New(reason.TemplateNotAllowed, "there is no template %q", req.Template)
+	}
+	return p, nil
+}
+
+// CheckKey reports whether Sign would certify a request's key. It refuses keys that the template does not list and keys
+// that are known to be breakable with reason.KeyNotAccepted.
+func (a *Authority) CheckKey(req Request) error {
+	p, err := a.program(req)
 	if err != nil {
-		return reason.New(reason.KeyNotAccepted, "unsupported key type %T", key)
+		return err
+	}
+	spki, err := ca.SPKI(req.PublicKey)
+	if err != nil {
+		return reason.New(reason.KeyNotAccepted, "unsupported key type %T", req.PublicKey)
 	}
 	parsed, err := profile.ParseSPKI(spki)
 	if err != nil {
@@ -91,88 +141,21 @@ func (a *Authority) CheckKey(t Template, key crypto.PublicKey) error {
 	if parsed.ID() == a.keyID {
 		return reason.New(reason.KeyNotAccepted, "this is the CA's own key")
 	}
-	for _, rule := range k.profile.Keys {
-		if rule.Kind != parsed.Kind {
-			continue
+	keys := a.Effective(p).Keys
+	for _, name := range keys {
+		if rule := keyTypes()[name]; rule.Kind == parsed.Kind && parsed.Bits >= rule.MinBits {
+			return nil
 		}
-		least := rule.MinBits
-		if a.cfg.AllowRSA2048 {
-			least = cmp.Or(rule.LegacyBits, least)
-		}
-		if parsed.Bits < least {
-			return reason.New(reason.KeyNotAccepted, "the %s key has %d bits; template %q needs at least %d", parsed.Kind, parsed.Bits, t, least)
-		}
-		return nil
 	}
-	return reason.New(reason.KeyNotAccepted, "template %q does not accept %s keys; use P-256", t, parsed.Kind)
+	return reason.New(reason.KeyNotAccepted, "the key is %s with %d bits; template %q accepts %s", parsed.Kind, parsed.Bits, p.Name,
+		strings.Join(keys, ", "))
 }
 
-// leafTemplate is the x509util template of all end-entity certificates. Its data is a templateData.
-//
-//go:embed leaf.tmpl
-var leafTemplate string
-
-type templateData struct {
-	Country, Organization, Vendor, Serial, CommonName string
-	DNSNames                                          []string
-	Extensions                                        []x509util.Extension
-	KeyUsage, ExtKeyUsage                             []string
-}
-
-// parseTemplate parses the template once. x509util.WithTemplate would parse it again for every certificate.
-func parseTemplate() (*template.Template, error) {
-	return template.New("leaf").Funcs(x509util.GetFuncMap()).Parse(leafTemplate)
-}
-
-// render returns the unsigned certificate of a checked request, without serial number, dates and URLs.
-func (a *Authority) render(k kind, req Request) (*x509.Certificate, error) {
-	data, err := a.templateData(k, req)
-	if err != nil {
-		return nil, err
+// Effective returns a template's definition with the validity and the key types of its kind, where it sets none.
+func (a *Authority) Effective(p *Program) Definition {
+	def, base := p.Definition, a.builtins[p.Kind]
+	if def.Validity = cmp.Or(def.Validity, base.Validity); len(def.Keys) == 0 {
+		def.Keys = base.Keys
 	}
-	cert, err := x509util.NewCertificateFromX509(&x509.Certificate{PublicKey: req.PublicKey},
-		func(_ *x509.CertificateRequest, o *x509util.Options) error {
-			o.CertBuffer = new(bytes.Buffer)
-			return a.template.Execute(o.CertBuffer, data)
-		})
-	if err != nil {
-		return nil, err
-	}
-	return cert.GetCertificate(), nil
-}
-
-func (a *Authority) templateData(k kind, req Request) (*templateData, error) {
-	data := &templateData{Country: a.cfg.Country, Organization: a.cfg.Organization, Vendor: req.Vendor, Serial: req.Serial,
-		DNSNames: req.DNSNames, KeyUsage: []string{"digitalSignature"}}
-	// Only a server has a use for RSA key transport (RFC 5280 section 4.2.1.12).
-	_, isRSA := req.PublicKey.(*rsa.PublicKey)
-	if isRSA && k.profile.KeyUsageMay&profile.KeyEncipherment != 0 && slices.Contains(k.profile.EKUs, profile.EKUServerAuth) {
-		data.KeyUsage = append(data.KeyUsage, "keyEncipherment")
-	}
-	for _, usage := range k.profile.EKUs {
-		data.ExtKeyUsage = append(data.ExtKeyUsage, usage.String())
-	}
-	if req.Template.IsDevice() {
-		name, err := a.DeviceName(req.Vendor, req.Serial)
-		if err != nil {
-			return nil, err
-		}
-		data.DNSNames = []string{name}
-	}
-	if i := slices.IndexFunc(data.DNSNames, func(name string) bool { return len(name) <= maxAttribute }); i >= 0 {
-		data.CommonName = data.DNSNames[i]
-	}
-	if !req.Template.isNF() {
-		return data, nil
-	}
-	if req.Template == SEPP {
-		req.NFTypes = []string{typeSEPP}
-	}
-	// x509util cannot mark the alternative names critical, so they are passed in as an encoded extension.
-	extensions, err := ca.NFExtensions(req.DNSNames, req.NFInstanceID, req.NFTypes)
-	for _, e := range extensions {
-		data.Extensions = append(data.Extensions, x509util.Extension{ID: x509util.ObjectIdentifier(e.Id), Critical: e.Critical, Value: e.Value})
-	}
-	data.Country, data.Organization, data.DNSNames = cmp.Or(a.cfg.Country, "XX"), a.cfg.HomeDomain, nil
-	return data, err
+	return def
 }

@@ -146,7 +146,7 @@ func TestEveryTemplate(t *testing.T) {
 			{Template: authority.NF, NFTypes: []string{"SMF", "AMF"}},
 			{Template: authority.SEPP, DNSNames: []string{"sepp." + homeDomain}},
 		} {
-			if req.PublicKey = key; w.ca.CheckKey(req.Template, key) != nil {
+			if req.PublicKey = key; w.ca.CheckKey(req) != nil {
 				continue
 			}
 			it := client.Issuance{}
