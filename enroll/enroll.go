@@ -1,4 +1,4 @@
-// Package enroll is the issuing path that ACME, CMP and EST share. It authenticates a client, authorises the request
+// Package enroll is the issuing path that ACME, CMP, EST and SCEP share. It authenticates a client, authorises the request
 // against the ledger, journals it, signs the certificate, publishes it and only then returns it.
 //
 // [New] returns the implementation. The protocols are in the subpackages. Each declares the methods of [Issuer] that it
@@ -98,6 +98,8 @@ type Issued struct {
 	// Requester is the request's Client.KeyID, or zero if it had no client.
 	Requester ledger.Hash
 	State     []byte
+	// Evidence is that of the request. It is set together with Certificate.
+	Evidence []byte
 	// Revoked is set once the service knows that the certificate is revoked.
 	Revoked bool
 }

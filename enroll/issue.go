@@ -227,6 +227,7 @@ func (s *Service) outcomeOf(e *entry) (*Issued, error) {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
 	}
+	out.Evidence = e.evidence
 	out.Chain, out.Revoked = s.cfg.CAs().Chains[e.issuer], e.revoked || e.revokeFor != 0
 	return out, nil
 }

@@ -34,6 +34,7 @@ const (
 	bodyRR       = 11
 	bodyRP       = 12
 	bodyPKIConf  = 19
+	bodyNested   = 20
 	bodyGenM     = 21
 	bodyGenP     = 22
 	bodyError    = 23
@@ -46,8 +47,8 @@ const tagDirectoryName = 4 // in GeneralName
 
 var (
 	oidImplicitConfirm = asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 4, 13}
-	oidCACerts         = asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 4, 17}
 	oidOldCertID       = asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 5, 1, 5}
+	oidSubjectAltName  = asn1.ObjectIdentifier{2, 5, 29, 17}
 	oidCRLReason       = asn1.ObjectIdentifier{2, 5, 29, 21}
 )
 
@@ -127,6 +128,8 @@ type message struct {
 	der    []byte
 	// authenticated is set once the signer is known to be a client of this CA.
 	authenticated bool
+	// mac is set once a MAC has been verified. It then protects the response.
+	mac *macKey
 }
 
 func parseMessage(der []byte) (*message, error) {

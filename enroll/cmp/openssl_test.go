@@ -156,3 +156,44 @@ func TestOpenSSLShowsRefusals(t *testing.T) {
 		}
 	}
 }
+
+// TestOpenSSLCredential enrols a gateway that has no trust anchor yet. The gateway then renews and revokes its certificate.
+func TestOpenSSLCredential(t *testing.T) {
+	for name, find := range map[string]func(testing.TB) string{
+		"system": func(t testing.TB) string { return testtier.Peer(t, "openssl") }, "4": testtier.OpenSSL4,
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, dir := newFixture(t, publishAfterOnePoll), t.TempDir()
+			first, second, root := filepath.Join(dir, "first.pem"), filepath.Join(dir, "second.pem"), filepath.Join(dir, "root.pem")
+			run := func(args ...string) string {
+				t.Helper()
+				args = append([]string{"cmp", "-server", f.client.URL, "-no_proxy", "127.0.0.1"}, args...)
+				out, err := exec.CommandContext(t.Context(), find(t), args...).CombinedOutput()
+				if err != nil {
+					t.Fatalf("openssl %v: %v\n%s", args, err, out)
+				}
+				return string(out)
+			}
+			key := enrolltest.KeyFile(t, enrolltest.NewKey(t))
+			f.issuer.SetPending(true)
+			out := run("-cmd", "ir", "-ref", enrolltest.CredentialID, "-secret", "pass:"+enrolltest.CredentialSecret, "-newkey", key,
+				"-subject", "/CN=mine", "-sans", hostName, "-days", "900", "-certout", first, "-cacertsout", root)
+			if !strings.Contains(out, "differs from the request in: validity, subject\"") {
+				t.Errorf("the response does not list the differences:\n%s", out)
+			}
+			cert := readCertificates(t, first)[0]
+			if !f.issuer.Record(cert).Confirmed || cert.DNSNames[0] != hostName || !readCertificates(t, root)[0].Equal(f.issuer.Root) {
+				t.Errorf("the certificate for %v is not confirmed, or caPubs is not the root", cert.DNSNames)
+			}
+			own := []string{"-trusted", root, "-cert", first, "-key", key}
+			for _, command := range []string{"kur", "cr"} {
+				if out := run(append(own, "-cmd", command, "-certout", second)...); strings.Contains(out, "differs") {
+					t.Errorf("%s got a modified certificate:\n%s", command, out)
+				}
+			}
+			if run(append(own, "-cmd", "rr", "-oldcert", first)...); !f.issuer.Record(cert).Revoked {
+				t.Error("rr did not revoke the certificate")
+			}
+		})
+	}
+}

@@ -114,6 +114,12 @@ func protect(h header, bodyType int, body any, key crypto.Signer, certs []*x509.
 	}
 	h.Sender, h.SenderKID = tagged(tagDirectoryName, certs[0].RawSubject), certs[0].SubjectKeyId
 	h.ProtectionAlg = alg.identifier()
+	return encodeMessage(h, bodyType, body, certs, func(data []byte) (asn1.BitString, error) { return alg.sign(key, data) })
+}
+
+// encodeMessage encodes a message with the protection that a function computes from its protected part.
+func encodeMessage(h header, bodyType int, body any, certs []*x509.Certificate,
+	protection func([]byte) (asn1.BitString, error)) (der []byte, err error) {
 	m := pkiMessage{ExtraCerts: rawCertificates(certs)}
 	if m.Header.FullBytes, err = asn1.Marshal(h); err != nil {
 		return nil, err
@@ -127,7 +133,7 @@ func protect(h header, bodyType int, body any, key crypto.Signer, certs []*x509.
 	if err != nil {
 		return nil, err
 	}
-	if m.Protection, err = alg.sign(key, signed); err != nil {
+	if m.Protection, err = protection(signed); err != nil {
 		return nil, err
 	}
 	return asn1.Marshal(m)
@@ -136,7 +142,11 @@ func protect(h header, bodyType int, body any, key crypto.Signer, certs []*x509.
 // protectionAlgorithm returns the algorithm that signed the message.
 func (m *message) protectionAlgorithm() (algorithm, error) {
 	if m.Protection.BitLength == 0 {
-		return algorithm{}, reason.New(reason.ClientUnauthenticated, "the message is not signed")
+		return algorithm{}, reason.New(reason.ClientUnauthenticated, "the message has no protection")
+	}
+	if m.hasMAC() {
+		return algorithm{}, refuse(wrongIntegrity, reason.ClientUnauthenticated,
+			"this message must be signed with a certificate's key; a credential is not enough")
 	}
 	return findAlgorithm(m.header.ProtectionAlg)
 }

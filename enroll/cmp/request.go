@@ -7,6 +7,8 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"math/big"
+	"slices"
+	"time"
 
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -25,13 +27,21 @@ type certRequest struct {
 }
 
 type certTemplate struct {
-	Version    asn1.RawValue `asn1:"optional,tag:0"`
-	Serial     *big.Int      `asn1:"optional,tag:1"`
-	SigningAlg asn1.RawValue `asn1:"optional,tag:2"`
-	Issuer     asn1.RawValue `asn1:"optional,tag:3"`
-	Validity   asn1.RawValue `asn1:"optional,tag:4"`
-	Subject    asn1.RawValue `asn1:"optional,tag:5"`
-	PublicKey  asn1.RawValue `asn1:"optional,tag:6"`
+	Version    asn1.RawValue    `asn1:"optional,tag:0"`
+	Serial     *big.Int         `asn1:"optional,tag:1"`
+	SigningAlg asn1.RawValue    `asn1:"optional,tag:2"`
+	Issuer     asn1.RawValue    `asn1:"optional,tag:3"`
+	Validity   asn1.RawValue    `asn1:"optional,tag:4"`
+	Subject    asn1.RawValue    `asn1:"optional,tag:5"`
+	PublicKey  asn1.RawValue    `asn1:"optional,tag:6"`
+	IssuerUID  asn1.RawValue    `asn1:"optional,tag:7"`
+	SubjectUID asn1.RawValue    `asn1:"optional,tag:8"`
+	Extensions []pkix.Extension `asn1:"optional,tag:9"`
+}
+
+type optionalValidity struct {
+	NotBefore time.Time `asn1:"optional,explicit,tag:0"`
+	NotAfter  time.Time `asn1:"optional,explicit,tag:1"`
 }
 
 const tagSignatureProof = 1 // in ProofOfPossession
@@ -55,18 +65,22 @@ type certID struct {
 // p10CertReqID is the certReqId in the response to a p10cr, which has none itself (RFC 9810 section 5.3.4).
 const p10CertReqID = -1
 
-// A keyRequest is what the service takes from an ir, cr, kur or p10cr. The CA chooses names, validity and extensions.
+// A keyRequest is the content of an ir, cr, kur or p10cr.
 type keyRequest struct {
 	id      int
 	key     crypto.PublicKey
 	oldCert *certID // the certificate that a kur updates, if it names one
+
+	// The client may leave out any of the following.
+	issuer, subject []byte // DER
+	validity        optionalValidity
+	extensions      []pkix.Extension
 }
 
 // parseKeyRequest decodes a certificate request and verifies its proof of possession. The id is set even on error.
 func parseKeyRequest(m *message) (keyRequest, error) {
 	if m.Body.Tag == bodyP10CR {
-		key, err := parseCSR(m.Body.Bytes)
-		return keyRequest{id: p10CertReqID, key: key}, err
+		return parseCSR(m.Body.Bytes)
 	}
 	msg, err := unmarshalOne[certReqMsg](m.Body.Bytes, "CertReqMessages")
 	if err != nil {
@@ -76,14 +90,20 @@ func parseKeyRequest(m *message) (keyRequest, error) {
 	if err := unmarshal(msg.Request.FullBytes, &req, "CertRequest"); err != nil {
 		return keyRequest{}, err
 	}
-	out := keyRequest{id: req.ID}
+	t := req.Template
+	out := keyRequest{id: req.ID, issuer: t.Issuer.Bytes, subject: t.Subject.Bytes, extensions: t.Extensions}
+	if der := asSequence(t.Validity); der != nil {
+		if err := unmarshal(der, &out.validity, "OptionalValidity"); err != nil {
+			return out, err
+		}
+	}
 	if value, ok := findType(req.Controls, oidOldCertID); ok {
 		out.oldCert = new(certID)
 		if err := unmarshal(value.FullBytes, out.oldCert, "oldCertID"); err != nil {
 			return out, err
 		}
 	}
-	spki := asSequence(req.Template.PublicKey)
+	spki := asSequence(t.PublicKey)
 	if spki == nil {
 		return out, refuse(badCertTemplate, reason.RequestUnsupported, "the request has no public key; the CA generates none")
 	}
@@ -122,20 +142,71 @@ func (msg *certReqMsg) verifyProof(key crypto.PublicKey, spki []byte, sender asn
 	return nil
 }
 
-// parseCSR returns the key of a PKCS #10 request after verifying its signature.
-func parseCSR(der []byte) (crypto.PublicKey, error) {
+// parseCSR decodes a PKCS #10 request and verifies its signature.
+func parseCSR(der []byte) (keyRequest, error) {
+	out := keyRequest{id: p10CertReqID}
 	csr, err := x509.ParseCertificateRequest(der)
 	if err != nil {
-		return nil, reason.New(reason.RequestMalformed, "the PKCS #10 request is not valid DER")
+		return out, reason.New(reason.RequestMalformed, "the PKCS #10 request is not valid DER")
 	}
-	key, err := parseKey(csr.RawSubjectPublicKeyInfo)
-	if err != nil {
-		return nil, err
+	out.subject, out.extensions = csr.RawSubject, csr.Extensions
+	if out.key, err = parseKey(csr.RawSubjectPublicKeyInfo); err != nil {
+		return out, err
 	}
 	if csr.CheckSignature() != nil {
-		return nil, reason.New(reason.BadProofOfPossession, "the signature of the PKCS #10 request is invalid")
+		return out, reason.New(reason.BadProofOfPossession, "the signature of the PKCS #10 request is invalid")
 	}
-	return key, nil
+	return out, nil
+}
+
+// parseName decodes a DER Name. It returns the empty name if der is empty or malformed.
+func parseName(der []byte) (name pkix.Name) {
+	var sequence pkix.RDNSequence
+	if unmarshal(der, &sequence, "Name") == nil {
+		name.FillFromRDNSequence(&sequence)
+	}
+	return name
+}
+
+// differences lists what the client asked for and the certificate does not have. What the CA adds to a request is not a
+// difference, except within the subject or an extension.
+func (r *keyRequest) differences(cert *x509.Certificate) (fields []string) {
+	note := func(field string, differs bool) {
+		if differs {
+			fields = append(fields, field)
+		}
+	}
+	otherName := func(der []byte, got pkix.Name) bool {
+		asked := parseName(der)
+		return len(asked.Names) > 0 && asked.String() != got.String()
+	}
+	otherTime := func(asked, got time.Time) bool { return !asked.IsZero() && !asked.Equal(got) }
+	note("issuer", otherName(r.issuer, cert.Issuer))
+	note("validity", otherTime(r.validity.NotBefore, cert.NotBefore) || otherTime(r.validity.NotAfter, cert.NotAfter))
+	note("subject", otherName(r.subject, cert.Subject))
+	for _, asked := range r.extensions {
+		granted := slices.ContainsFunc(cert.Extensions, func(got pkix.Extension) bool {
+			return got.Id.Equal(asked.Id) && (got.Critical || !asked.Critical) && sameValue(asked, got)
+		})
+		if asked.Id.Equal(oidSubjectAltName) {
+			note("subjectAltName", !granted)
+		} else {
+			note("extension "+asked.Id.String(), !granted)
+		}
+	}
+	return fields
+}
+
+// sameValue compares two extensions of one type. The order of alternative names does not count.
+func sameValue(a, b pkix.Extension) bool {
+	var x, y []asn1.RawValue
+	if !a.Id.Equal(oidSubjectAltName) || unmarshal(a.Value, &x, "") != nil || unmarshal(b.Value, &y, "") != nil {
+		return bytes.Equal(a.Value, b.Value)
+	}
+	order := func(p, q asn1.RawValue) int { return bytes.Compare(p.FullBytes, q.FullBytes) }
+	slices.SortFunc(x, order)
+	slices.SortFunc(y, order)
+	return slices.CompareFunc(x, y, order) == 0
 }
 
 // newCertReqMsg returns a request for a key, with proof of possession. The subject is a DER Name.

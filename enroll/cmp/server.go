@@ -1,9 +1,10 @@
 // Package cmp serves the Certificate Management Protocol (RFC 9810) over HTTP, as profiled by RFC 9483 and 3GPP TS
 // 33.310 clause 9. It also has a minimal [Client].
 //
-// A client signs its requests with a device's published identity key or with the key of an operator certificate.
-// MAC-based protection is not supported. The handler keeps no state of a transaction, so any instance of the service can
-// answer any of its messages. docs/guides/operator/cmp.md describes the protocol for device engineers.
+// A client signs its requests with a device's published identity key or with the key of an operator certificate. One
+// of the operator's systems may instead protect its first request with a MAC under a credential's secret. The handler
+// keeps no state of a transaction, so any instance of the service can answer any of its messages.
+// docs/guides/operator/cmp.md describes the protocol for device engineers.
 package cmp
 
 import (
@@ -32,12 +33,14 @@ const Path = "/.well-known/cmp"
 // Issuer is the part of [enroll.Issuer] that CMP needs.
 type Issuer interface {
 	Authenticate(ctx context.Context, cert *x509.Certificate) (*enroll.Client, error)
+	AuthenticateCredential(ctx context.Context, id string, proves func(secret string) bool) (*enroll.Client, error)
 	Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error)
 	Result(ctx context.Context, id string) (*enroll.Issued, error)
 	Confirm(ctx context.Context, id string) error
 	Certificate(ctx context.Context, serial *big.Int) (*enroll.Issued, error)
 	Revoke(ctx context.Context, client *enroll.Client, serial *big.Int, crlReason int) error
 	Chain() []*x509.Certificate
+	Trust() enroll.Trust
 }
 
 // Config configures the handler. Issuer, Signer and Chain are required.
@@ -51,6 +54,8 @@ type Config struct {
 	// Delegate returns the key and the chain that protect the error messages to unauthenticated clients, so that they
 	// cannot make Signer sign. If it is nil, Signer protects those too.
 	Delegate func() (crypto.Signer, []*x509.Certificate, error)
+	// CRL returns the DER CRL of a distribution point. A client chooses the URL. If CRL is nil, clients cannot ask for CRLs.
+	CRL func(ctx context.Context, url string) ([]byte, error)
 	// Wait is how long a request waits for the ledger. A client whose certificate is not published by then is told to
 	// poll. The default is 10 seconds.
 	Wait time.Duration
@@ -82,7 +87,7 @@ func NewHandler(cfg Config) (http.Handler, error) {
 	s, mux := &server{Config: cfg}, http.NewServeMux()
 	for _, base := range []string{Path, Path + "/p/{profile}"} {
 		for _, operation := range []string{"", "/{$}", "/initialization", "/certification", "/keyupdate", "/pkcs10",
-			"/revocation", "/getcacerts"} {
+			"/revocation", "/getcacerts", "/getrootupdate", "/getcertreqtemplate", "/getcrls", "/nested"} {
 			mux.Handle("POST "+base+operation, s)
 		}
 	}
@@ -140,6 +145,9 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m, status, err := readMessage(w, r)
 	ctx, cancel := context.WithTimeout(r.Context(), s.Wait)
 	defer cancel()
+	for err == nil && m.Body.Tag == bodyNested {
+		m, err = s.unwrap(ctx, m)
+	}
 	var rep *reply
 	if err == nil {
 		rep, err = s.answer(ctx, m)
@@ -191,11 +199,7 @@ func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
 	default:
 		return nil, reason.New(reason.RequestUnsupported, "PKIBody type %d is not supported", m.Body.Tag)
 	}
-	cert, err := m.signer()
-	if err != nil {
-		return nil, err
-	}
-	client, err := s.Issuer.Authenticate(ctx, cert)
+	cert, client, err := s.authenticate(ctx, m)
 	if err == nil {
 		err = s.repeats.admit(m, false)
 	}
@@ -210,9 +214,52 @@ func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
 		}
 		return &reply{bodyType: bodyRP, body: revRepContent{[]statusInfo{status}}}, nil
 	case bodyGenM:
-		return s.caCertificates(m)
+		return s.general(ctx, m, client)
 	}
 	return s.begin(ctx, m, cert, client), nil
+}
+
+// authenticate identifies the sender of a transaction's first message. The certificate is nil if the message has a MAC.
+// Only a certificate can update or revoke a certificate (RFC 9483 sections 4.1.3 and 4.2).
+func (s *server) authenticate(ctx context.Context, m *message) (*x509.Certificate, *enroll.Client, error) {
+	if tag := m.Body.Tag; m.hasMAC() && tag != bodyKUR && tag != bodyRR && tag != bodyNested {
+		client, err := s.verifyMAC(ctx, m, m.credentialID())
+		return nil, client, err
+	}
+	cert, err := m.signer()
+	if err != nil {
+		return nil, nil, err
+	}
+	client, err := s.Issuer.Authenticate(ctx, cert)
+	return cert, client, err
+}
+
+// unwrap returns the request in a nested message, by which a registration authority adds its own signature (RFC 9483
+// section 5.2.2.1). That signature grants nothing: the request must still authenticate by itself. With an error, unwrap
+// returns the nested message.
+func (s *server) unwrap(ctx context.Context, m *message) (*message, error) {
+	if err := m.header.check(s.Now(), s.MaxClockSkew); err != nil {
+		return m, err
+	}
+	_, client, err := s.authenticate(ctx, m)
+	if err != nil {
+		return m, err
+	}
+	if client.Device != nil {
+		return m, refuse(notAuthorized, reason.RequestUnsupported, "only one of the operator's systems may send a nested message")
+	}
+	raw, err := unmarshalOne[asn1.RawValue](m.Body.Bytes, "NestedMessageContent")
+	if err != nil {
+		return m, err
+	}
+	inner, err := parseMessage(raw.FullBytes)
+	if err != nil {
+		return m, err
+	}
+	if !slices.Equal(inner.header.TransactionID, m.header.TransactionID) {
+		return m, reason.New(reason.RequestUnsupported, "a nested message must have the transactionID of the request in it")
+	}
+	return inner, nil
 }
 
 // check validates the header of a request (RFC 9483 section 3.5). TS 33.310 allows a transactionID of 8 bytes. A device
@@ -232,7 +279,7 @@ func (h *header) check(now time.Time, maxSkew time.Duration) error {
 	return nil
 }
 
-// encode addresses and signs the reply to a request. The request is nil if it could not be parsed.
+// encode addresses and protects the reply to a request. The request is nil if it could not be parsed.
 func (s *server) encode(request *message, rep *reply) ([]byte, error) {
 	h := header{Version: cmp2000, Recipient: nullDN(), MessageTime: s.Now().UTC(), SenderNonce: rep.nonce, GeneralInfo: rep.info}
 	if h.SenderNonce == nil {
@@ -243,14 +290,26 @@ func (s *server) encode(request *message, rep *reply) ([]byte, error) {
 		h.Recipient = request.header.Sender
 		h.TransactionID, h.RecipNonce = request.header.TransactionID, request.header.SenderNonce
 	}
+	if request != nil && request.mac != nil {
+		return request.mac.protect(h, rep.bodyType, rep.body, slices.Concat(s.Chain, rep.chain))
+	}
 	if s.Delegate == nil || request != nil && request.authenticated {
-		return protect(h, rep.bodyType, rep.body, s.Signer, slices.Concat(s.Chain, rep.chain))
+		return protect(h, rep.bodyType, rep.body, s.Signer, slices.Concat(s.linked(s.Chain), rep.chain))
 	}
 	key, chain, err := s.Delegate()
 	if err != nil {
 		return nil, err
 	}
-	return protect(h, rep.bodyType, rep.body, key, chain)
+	return protect(h, rep.bodyType, rep.body, key, s.linked(chain))
+}
+
+// linked adds the certificates with which a client that trusts a replaced root can verify a chain. They come before the
+// root, because OpenSSL takes the first issuer that it finds.
+func (s *server) linked(chain []*x509.Certificate) []*x509.Certificate {
+	for _, update := range s.Issuer.Trust().RootUpdates {
+		chain = slices.Insert(slices.Clone(chain), max(1, len(chain)-1), update.NewWithOld)
+	}
+	return chain
 }
 
 // revoke processes an rr (RFC 9483 section 4.2).
@@ -278,20 +337,4 @@ func (s *server) revoke(ctx context.Context, m *message, client *enroll.Client) 
 		return err
 	}
 	return s.Issuer.Revoke(ctx, client, serial, int(crlReason))
-}
-
-// caCertificates answers a genm (RFC 9483 section 4.3.1). An empty genm asks for whatever the CA offers.
-func (s *server) caCertificates(m *message) (*reply, error) {
-	var asked []typeAndValue
-	if err := unmarshal(m.Body.Bytes, &asked, "GenMsgContent"); err != nil {
-		return nil, err
-	}
-	if _, ok := findType(asked, oidCACerts); !ok && len(asked) > 0 {
-		return nil, reason.New(reason.RequestUnsupported, "infoType %v is not supported; only id-it-caCerts is", asked[0].Type)
-	}
-	certs, err := asn1.Marshal(rawCertificates(s.Issuer.Chain()))
-	if err != nil {
-		return nil, err
-	}
-	return &reply{bodyType: bodyGenP, body: []typeAndValue{{oidCACerts, asn1.RawValue{FullBytes: certs}}}}, nil
 }

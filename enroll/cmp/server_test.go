@@ -96,6 +96,14 @@ func (d *draft) encode() []byte {
 
 func (f *fixture) send(d *draft) *message { return must(f.client.exchange(f.t.Context(), d.encode())) }
 
+// post is like send, but does not verify the response.
+func (f *fixture) post(der []byte) *message {
+	r, w := httptest.NewRequest("POST", Path, bytes.NewReader(der)), httptest.NewRecorder()
+	r.Header.Set("Content-Type", contentType)
+	f.handler.ServeHTTP(w, r)
+	return must(parseMessage(w.Body.Bytes()))
+}
+
 func responseOf(m *message) certResponse {
 	var content certRepMessage
 	must(asn1.Unmarshal(m.Body.Bytes, &content))
@@ -168,7 +176,7 @@ func TestRefusals(t *testing.T) {
 		{"two requests", func(d *draft) { d.body = []certReqMsg{*d.request(), *d.request()} }, reason.RequestUnsupported, badRequest},
 		{"malformed body", func(d *draft) { d.body = 7 }, reason.RequestMalformed, badDataFormat},
 		{"oversized", func(d *draft) { d.body = make([]byte, maxMessageSize) }, reason.RequestTooLarge, badRequest},
-		{"nested message", func(d *draft) { d.bodyType = 20 }, reason.RequestUnsupported, badRequest},
+		{"key recovery", func(d *draft) { d.bodyType = 9 }, reason.RequestUnsupported, badRequest},
 		{"kur by the identity", func(d *draft) { d.bodyType = bodyKUR }, reason.CertificateNotIssued, badCertID},
 		{"unknown genm", func(d *draft) { d.bodyType, d.body = bodyGenM, []typeAndValue{{Type: oidCRLReason}} },
 			reason.RequestUnsupported, badRequest},
@@ -374,7 +382,12 @@ func TestConfigIsChecked(t *testing.T) {
 
 // FuzzHandler sends each input as a whole message, and as a correctly signed body so that it reaches the body parsers.
 func FuzzHandler(f *testing.F) {
-	fx := newFixture(f)
+	fx := newFixture(f, func(c *Config) {
+		c.CRL = func(context.Context, string) ([]byte, error) { return nil, reason.New(reason.RequestUnsupported, "") }
+	})
+	source := tagged(0, must(asn1.Marshal(tagged(0, []byte("\x86\x01u")))))
+	f.Add(uint8(bodyGenM), must(asn1.Marshal([]typeAndValue{{oidCRLStatusList,
+		asn1.RawValue{FullBytes: must(asn1.Marshal([]crlStatus{{Source: source}}))}}})))
 	device := fx.issuer.AddDevice(enrolltest.Good)
 	ir := newIR(device)
 	ip := fx.send(ir)
@@ -391,14 +404,7 @@ func FuzzHandler(f *testing.F) {
 		d := ir.then(ip, int(bodyType), asn1.RawValue{FullBytes: data})
 		d.tamper = nil
 		for _, der := range [][]byte{data, d.encode()} {
-			r, w := httptest.NewRequest("POST", Path, bytes.NewReader(der)), httptest.NewRecorder()
-			r.Header.Set("Content-Type", contentType)
-			fx.handler.ServeHTTP(w, r)
-			m, err := parseMessage(w.Body.Bytes())
-			if err != nil {
-				t.Fatalf("status %d without a CMP message: %v", w.Code, err)
-			}
-			if code, _ := reason.CodeOf(statusOf(m).err()); code == reason.ServiceFailed {
+			if code, _ := reason.CodeOf(statusOf(fx.post(der)).err()); code == reason.ServiceFailed {
 				t.Fatal("the input caused an internal failure")
 			}
 		}

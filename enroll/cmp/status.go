@@ -31,6 +31,7 @@ const (
 	badDataFormat      failBit = 5
 	badPOP             failBit = 9
 	certRevoked        failBit = 10
+	wrongIntegrity     failBit = 12
 	badRecipientNonce  failBit = 13
 	badSenderNonce     failBit = 18
 	badCertTemplate    failBit = 19
@@ -71,53 +72,43 @@ func failBitOf(code reason.Code) failBit {
 		return badDataFormat
 	case reason.RequestReplayed:
 		return transactionIDInUse
-	case reason.ClientUnauthenticated:
+	case reason.ClientUnauthenticated, reason.CredentialRefused:
 		return badMessageCheck
 	case reason.BadProofOfPossession:
 		return badPOP
-	case reason.KeyNotAccepted, reason.NameNotAllowed, reason.TemplateNotAllowed:
+	case reason.KeyNotAccepted, reason.KeyRevokedAsCompromised, reason.NameNotAllowed, reason.TemplateNotAllowed,
+		reason.DeviceNameTaken:
 		return badCertTemplate
 	case reason.ClientNotPublished, reason.ClientSuspended, reason.ClientExpired:
 		return signerNotTrusted
 	case reason.ClientRevoked, reason.CertificateAlreadyRevoked:
 		return certRevoked
-	case reason.DeviceNotHeld, reason.NotOwnCertificate:
+	case reason.DeviceNotHeld, reason.NotOwnCertificate, reason.CredentialSpent, reason.NotInInventory:
 		return notAuthorized
 	case reason.CertificateNotIssued:
 		return badCertID
-	case reason.LedgerUnavailable, reason.RequestAbandoned:
+	case reason.LedgerUnavailable, reason.RequestAbandoned, reason.IssuanceLimitReached:
 		return systemUnavail
-	case reason.ServiceFailed:
+	case reason.ServiceFailed, reason.TemplateInvalid, reason.ChainInvalid, reason.CANotUsable:
 		return systemFailure
 	}
 	return badRequest
 }
 
-// rejection turns an error into the status for the client. The text of an internal failure goes only to the log.
+// rejection turns an error into the status for the client.
 func (s *server) rejection(ctx context.Context, err error) statusInfo {
-	refusal, ok := errors.AsType[*reason.Error](err)
-	switch {
-	case errors.Is(err, enroll.ErrUnavailable), errors.Is(err, enroll.ErrPending), !ok && ctx.Err() != nil:
-		refusal = &reason.Error{Code: reason.LedgerUnavailable}
-	case !ok:
-		s.Logger.ErrorContext(ctx, "CMP request failed", "error", err)
-		refusal = &reason.Error{Code: reason.ServiceFailed}
-	}
-	s.Logger.DebugContext(ctx, "CMP request refused", "reason", refusal.Code.String())
-
-	bit := failBitOf(refusal.Code)
+	code, text := enroll.Explain(ctx, s.Logger, err)
+	bit := failBitOf(code)
 	if f, ok := errors.AsType[*failure](err); ok {
 		bit = f.bit
 	}
 	failInfo := asn1.BitString{Bytes: make([]byte, bit/8+1), BitLength: int(bit) + 1}
 	failInfo.Bytes[bit/8] = 0x80 >> (bit % 8)
+	return statusInfo{statusRejection, freeText(text), failInfo}
+}
 
-	detail := refusal.Detail
-	if detail == "" {
-		detail = reason.Of(refusal.Code).Sentence
-	}
-	text := fmt.Sprintf("%s (%d): %s", refusal.Code, refusal.Code, strings.ToValidUTF8(detail, "?"))
-	return statusInfo{statusRejection, []asn1.RawValue{{Tag: asn1.TagUTF8String, Bytes: []byte(text)}}, failInfo}
+func freeText(text string) []asn1.RawValue {
+	return []asn1.RawValue{{Tag: asn1.TagUTF8String, Bytes: []byte(text)}}
 }
 
 // err is the inverse of rejection. It returns a *reason.Error if the status string starts with a reason code.

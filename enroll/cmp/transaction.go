@@ -10,6 +10,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
@@ -23,7 +24,9 @@ const cessationOfOperation = 5
 type transaction struct {
 	// ClientKey is the SubjectPublicKeyInfo that signed the request. It verifies the later messages, which may come
 	// without extraCerts (RFC 9483 section 3.3).
-	ClientKey       []byte
+	ClientKey []byte
+	// Credential is the id of the credential whose secret protects the messages instead, or empty.
+	Credential      string `asn1:"utf8"`
 	NonceKey        []byte
 	ResponseType    int
 	CertReqID       int
@@ -46,9 +49,12 @@ func (t *transaction) sent(nonce []byte) bool {
 
 func requestID(m *message) string { return "cmp/" + hex.EncodeToString(m.header.TransactionID) }
 
-// begin answers an ir, cr, p10cr or kur that the holder of signer has signed.
+// begin answers an ir, cr, p10cr or kur from an authenticated client. The signer is nil if the message has a MAC.
 func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate, client *enroll.Client) *reply {
-	t := &transaction{ClientKey: signer.RawSubjectPublicKeyInfo, NonceKey: randomBytes(16), ResponseType: bodyCP}
+	t := &transaction{Credential: client.Credential, NonceKey: randomBytes(16), ResponseType: bodyCP}
+	if signer != nil {
+		t.ClientKey, t.Credential = signer.RawSubjectPublicKeyInfo, ""
+	}
 	switch m.Body.Tag {
 	case bodyIR:
 		t.ResponseType = bodyIP
@@ -56,23 +62,29 @@ func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate
 		t.ResponseType = bodyKUP
 	}
 	_, t.ImplicitConfirm = findType(m.header.GeneralInfo, oidImplicitConfirm)
-	issued, err := s.issue(ctx, m, t, client)
-	return s.certReply(ctx, t, issued, err)
-}
-
-// issue checks a certificate request, sets t.CertReqID and passes the request to the issuer.
-func (s *server) issue(ctx context.Context, m *message, t *transaction, client *enroll.Client) (*enroll.Issued, error) {
 	asked, err := parseKeyRequest(m)
 	t.CertReqID = asked.id
-	if err != nil {
-		return nil, err
+	var issued *enroll.Issued
+	if err == nil {
+		issued, err = s.issue(ctx, m, &asked, t, client)
 	}
+	return s.certReply(ctx, t, &asked, issued, err)
+}
+
+// issue passes a certificate request to the issuer.
+func (s *server) issue(ctx context.Context, m *message, asked *keyRequest, t *transaction,
+	client *enroll.Client) (_ *enroll.Issued, err error) {
 	if m.Body.Tag == bodyKUR {
 		if err := checkUpdate(client.Certificate, asked.oldCert); err != nil {
 			return nil, err
 		}
 	}
 	req := enroll.Request{ID: requestID(m), Client: client, PublicKey: asked.key, Evidence: m.der}
+	if t.Credential != "" {
+		if req.Names, err = enroll.RequestedNames(parseName(asked.subject), asked.extensions); err != nil {
+			return nil, err
+		}
+	}
 	if !t.ImplicitConfirm {
 		req.ConfirmWithin = s.ConfirmWithin
 	}
@@ -94,9 +106,10 @@ func checkUpdate(signer *x509.Certificate, old *certID) error {
 }
 
 // certReply returns the ip, cp or kup for the outcome of a request.
-func (s *server) certReply(ctx context.Context, t *transaction, issued *enroll.Issued, err error) *reply {
+func (s *server) certReply(ctx context.Context, t *transaction, asked *keyRequest, issued *enroll.Issued, err error) *reply {
 	rep := &reply{bodyType: t.ResponseType, nonce: t.newNonce()}
 	response := certResponse{CertReqID: t.CertReqID}
+	var roots []asn1.RawValue
 	switch {
 	case errors.Is(err, enroll.ErrPending):
 		response.Status.Status = statusWaiting
@@ -105,11 +118,19 @@ func (s *server) certReply(ctx context.Context, t *transaction, issued *enroll.I
 	default:
 		response.KeyPair.Certificate = tagged(0, issued.Certificate.Raw)
 		rep.chain = issued.Chain
+		if fields := asked.differences(issued.Certificate); len(fields) > 0 {
+			text := "the certificate differs from the request in: " + strings.Join(fields, ", ")
+			response.Status = statusInfo{Status: statusGrantedWithMods, Text: freeText(text)}
+		}
+		if t.Credential != "" {
+			// The MAC authenticates the root to a client that has no trust anchor yet (RFC 9483 section 4.1.5).
+			roots = rawCertificates(issued.Chain[len(issued.Chain)-1:])
+		}
 		if t.ImplicitConfirm {
 			rep.info = []typeAndValue{{oidImplicitConfirm, asn1.NullRawValue}}
 		}
 	}
-	rep.body = certRepMessage{Responses: []certResponse{response}}
+	rep.body = certRepMessage{CAPubs: roots, Responses: []certResponse{response}}
 	return rep
 }
 
@@ -125,7 +146,7 @@ func (s *server) resume(ctx context.Context, m *message) (*reply, error) {
 	if _, err := asn1.Unmarshal(issued.State, t); err != nil {
 		return nil, fmt.Errorf("decoding the state of %s: %w", requestID(m), err)
 	}
-	if err := m.verify(t.ClientKey); err != nil {
+	if err := s.verifyContinuation(ctx, m, t); err != nil {
 		return nil, err
 	}
 	if !t.sent(m.header.RecipNonce) {
@@ -152,6 +173,15 @@ func (s *server) resume(ctx context.Context, m *message) (*reply, error) {
 	return &reply{bodyType: bodyPKIConf, body: asn1.NullRawValue}, nil
 }
 
+// verifyContinuation checks that a message has the same protection as the first message of its transaction.
+func (s *server) verifyContinuation(ctx context.Context, m *message, t *transaction) error {
+	if t.Credential == "" {
+		return m.verify(t.ClientKey)
+	}
+	_, err := s.verifyMAC(ctx, m, t.Credential)
+	return err
+}
+
 // poll answers a pollReq (RFC 9483 section 4.4), given what Result returned.
 func (s *server) poll(ctx context.Context, m *message, t *transaction, issued *enroll.Issued, outcome error) (*reply, error) {
 	asked, err := unmarshalOne[pollRequest](m.Body.Bytes, "PollReqContent")
@@ -165,7 +195,17 @@ func (s *server) poll(ctx context.Context, m *message, t *transaction, issued *e
 	if issued.Revoked {
 		outcome = errRevokedMeanwhile()
 	}
-	return s.certReply(ctx, t, issued, outcome), nil
+	var request keyRequest
+	if outcome == nil {
+		first, err := parseMessage(issued.Evidence)
+		if err == nil {
+			request, err = parseKeyRequest(first)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("decoding the request of %s: %v", requestID(m), err)
+		}
+	}
+	return s.certReply(ctx, t, &request, issued, outcome), nil
 }
 
 // confirm processes a certConf. One without a CertStatus rejects the certificate (RFC 9810 section 5.3.18).

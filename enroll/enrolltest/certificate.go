@@ -90,7 +90,7 @@ func leafTemplate(req enroll.Request, now time.Time) (*x509.Certificate, error) 
 	template := baseTemplate(pkix.Name{Organization: []string{"op-one"}}, now)
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	switch client := req.Client; {
-	case client == nil:
+	case client == nil, client.Credential != "":
 		if err := checkNames(req.Template, req.Names); err != nil {
 			return nil, err
 		}
@@ -101,7 +101,7 @@ func leafTemplate(req enroll.Request, now time.Time) (*x509.Certificate, error) 
 	case client.Device != nil:
 		template.DNSNames = []string{client.Device.DNSName}
 	default:
-		return nil, reason.New(reason.TemplateNotAllowed, "only a device can renew with its certificate")
+		template.DNSNames, template.URIs = client.Certificate.DNSNames, client.Certificate.URIs
 	}
 	if len(template.DNSNames) > 0 {
 		template.Subject.CommonName = template.DNSNames[0]

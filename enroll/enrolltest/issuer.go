@@ -40,6 +40,7 @@ type Issuer struct {
 	records     map[string]*Record
 	unavailable bool
 	pending     bool
+	refusal     error
 }
 
 var _ enroll.Issuer = (*Issuer)(nil)
@@ -81,6 +82,13 @@ func (i *Issuer) SetPending(on bool) {
 	for _, r := range i.records {
 		r.Pending = r.Pending && on
 	}
+}
+
+// Refuse makes Issue fail with an error, or ends that if the error is nil.
+func (i *Issuer) Refuse(err error) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.refusal = err
 }
 
 // Abandon ends all pending requests with reason.RequestAbandoned.
@@ -191,6 +199,8 @@ func (i *Issuer) Issue(_ context.Context, req enroll.Request) (*enroll.Issued, e
 	switch {
 	case i.unavailable:
 		return nil, enroll.ErrUnavailable
+	case i.refusal != nil:
+		return nil, i.refusal
 	case req.ID == "" || len(req.State) > 1024:
 		return nil, errors.New("enrolltest: the request has no ID or too much state")
 	case i.records[req.ID] != nil:
@@ -300,6 +310,7 @@ func (i *Issuer) outcome(r *Record) (*enroll.Issued, error) {
 	case r.Abandoned:
 		return out, reason.New(reason.RequestAbandoned, "the certificate was not published in time")
 	}
+	out.Evidence = r.Request.Evidence
 	out.Certificate, out.Chain, out.Revoked = r.Certificate, i.Chain(), r.Revoked
 	return out, nil
 }

@@ -1,7 +1,9 @@
 // Package est serves Enrollment over Secure Transport (RFC 7030, as clarified by RFC 8951).
 //
-// A client authenticates with a TLS client certificate: a device's published identity, or an operator certificate. The
-// listener must use tls.RequestClientCert, because the ledger decides which certificates are trusted. It should also
+// A client authenticates with a TLS client certificate: a device's published identity, or an operator certificate. One of
+// the operator's systems may instead send a credential's id and secret by HTTP Basic authentication.
+//
+// The listener must use tls.RequestClientCert, because the ledger decides which certificates are trusted. It should also
 // set DynamicRecordSizingDisabled, because strongSwan's pki fails at random if a response spans several TLS records.
 //
 // docs/guides/operator/est.md describes the protocol for device engineers.
@@ -35,9 +37,10 @@ const maxRequestSize = 16 << 10
 // Issuer is the part of [enroll.Issuer] that EST needs.
 type Issuer interface {
 	Authenticate(ctx context.Context, cert *x509.Certificate) (*enroll.Client, error)
+	AuthenticateCredential(ctx context.Context, id string, proves func(secret string) bool) (*enroll.Client, error)
 	Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error)
 	Result(ctx context.Context, id string) (*enroll.Issued, error)
-	Chain() []*x509.Certificate
+	Trust() enroll.Trust
 }
 
 // Config configures the handler. Only Issuer is required.
@@ -85,13 +88,24 @@ func NewHandler(cfg Config) (http.Handler, error) {
 	return mux, nil
 }
 
+// serveCACerts returns the current CA certificates, and those that link a root to its replacement (RFC 7030 section
+// 4.1.3).
 func (s *server) serveCACerts(w http.ResponseWriter, r *http.Request) {
-	if err := writeCertificates(w, r, "application/pkcs7-mime", s.Issuer.Chain()...); err != nil {
+	trust := s.Issuer.Trust()
+	certs := slices.Clone(trust.Certificates)
+	for _, u := range trust.RootUpdates {
+		for _, cert := range []*x509.Certificate{u.NewWithNew, u.NewWithOld, u.OldWithNew, u.OldWithOld} {
+			if cert != nil && s.Now().Before(cert.NotAfter) && !slices.ContainsFunc(certs, cert.Equal) {
+				certs = append(certs, cert)
+			}
+		}
+	}
+	if err := writeCertificates(w, r, "application/pkcs7-mime", certs...); err != nil {
 		s.writeError(r.Context(), w, err)
 	}
 }
 
-// serveCSRAttrs says that the CA wants no attributes (RFC 7030 section 4.5.2). It takes only the key from a request.
+// serveCSRAttrs says that the CA wants no attributes (RFC 7030 section 4.5.2). The template decides them.
 func serveCSRAttrs(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
 
 func (s *server) serveEnroll(w http.ResponseWriter, r *http.Request) {
@@ -100,7 +114,7 @@ func (s *server) serveEnroll(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	var cert *x509.Certificate
 	if err == nil {
-		cert, err = s.enroll(ctx, r, body)
+		cert, err = s.issue(ctx, r, body)
 	}
 	if err == nil {
 		err = writeCertificates(w, r, "application/pkcs7-mime; smime-type=certs-only", cert)
@@ -108,22 +122,6 @@ func (s *server) serveEnroll(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		s.writeError(ctx, w, err)
 	}
-}
-
-func (s *server) enroll(ctx context.Context, r *http.Request, body []byte) (*x509.Certificate, error) {
-	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		return nil, reason.New(reason.ClientUnauthenticated, "the request needs a TLS client certificate")
-	}
-	peer := r.TLS.PeerCertificates[0]
-	client, err := s.Issuer.Authenticate(ctx, peer)
-	if err != nil {
-		return nil, err
-	}
-	csr, err := parseCSR(body)
-	if err != nil {
-		return nil, err
-	}
-	return s.issueOnce(ctx, peer, client, csr)
 }
 
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
@@ -169,37 +167,34 @@ func writeCertificates(w http.ResponseWriter, r *http.Request, contentType strin
 	return nil
 }
 
-// writeError answers a request that has no certificate. The text of an internal failure goes only to the log.
+// writeError answers a request that has no certificate.
 func (s *server) writeError(ctx context.Context, w http.ResponseWriter, err error) {
-	retryAfter := strconv.Itoa(max(1, int(s.RetryAfter/time.Second)))
-	refusal, ok := errors.AsType[*reason.Error](err)
-	switch {
-	case errors.Is(err, enroll.ErrPending):
-		w.Header().Set("Retry-After", retryAfter)
+	retryAfter := func(d time.Duration) { w.Header().Set("Retry-After", strconv.Itoa(max(1, int(d/time.Second)))) }
+	if errors.Is(err, enroll.ErrPending) {
+		retryAfter(s.RetryAfter)
 		w.WriteHeader(http.StatusAccepted)
 		return
-	case errors.Is(err, enroll.ErrUnavailable), !ok && ctx.Err() != nil:
-		refusal = &reason.Error{Code: reason.LedgerUnavailable}
-	case !ok:
-		s.Logger.ErrorContext(ctx, "EST request failed", "error", err)
-		refusal = &reason.Error{Code: reason.ServiceFailed}
 	}
-	s.Logger.DebugContext(ctx, "EST request refused", "reason", refusal.Code.String())
-	status := httpStatus(refusal.Code)
-	if status == http.StatusServiceUnavailable {
-		w.Header().Set("Retry-After", retryAfter)
+	code, text := enroll.Explain(ctx, s.Logger, err)
+	status := httpStatus(code)
+	switch status {
+	case http.StatusUnauthorized:
+		w.Header().Set("WWW-Authenticate", `Basic realm="est"`)
+	case http.StatusTooManyRequests:
+		retryAfter(enroll.RetryAfter(err))
+	case http.StatusServiceUnavailable:
+		retryAfter(s.RetryAfter)
 	}
-	detail := refusal.Detail
-	if detail == "" {
-		detail = reason.Of(refusal.Code).Sentence
-	}
-	http.Error(w, fmt.Sprintf("%s (%d): %s", refusal.Code, refusal.Code, detail), status)
+	http.Error(w, text, status)
 }
 
-// httpStatus never returns 401, which would ask the client for a password.
 func httpStatus(code reason.Code) int {
 	switch code {
-	case reason.RequestMalformed, reason.BadProofOfPossession, reason.KeyNotAccepted:
+	case reason.ClientUnauthenticated, reason.CredentialRefused:
+		return http.StatusUnauthorized
+	case reason.IssuanceLimitReached:
+		return http.StatusTooManyRequests
+	case reason.RequestMalformed, reason.BadProofOfPossession, reason.KeyNotAccepted, reason.KeyRevokedAsCompromised:
 		return http.StatusBadRequest
 	case reason.RequestTooLarge:
 		return http.StatusRequestEntityTooLarge

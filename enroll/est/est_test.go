@@ -41,9 +41,12 @@ func newCSR(key crypto.Signer) []byte {
 func encode(der []byte) string { return base64.StdEncoding.EncodeToString(der) }
 
 // post sends a simpleenroll to a new handler, as if each request reached another instance.
-func post(cfg Config, peer *x509.Certificate, body string) *httptest.ResponseRecorder {
+func post(cfg Config, peer *x509.Certificate, body string, userAndPassword ...string) *httptest.ResponseRecorder {
 	r, w := httptest.NewRequest("POST", Path+"/simpleenroll", strings.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("Content-Type", "application/pkcs10")
+	if len(userAndPassword) == 2 {
+		r.SetBasicAuth(userAndPassword[0], userAndPassword[1])
+	}
 	if peer != nil {
 		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{peer}}
 	}
@@ -79,7 +82,7 @@ func TestRefusals(t *testing.T) {
 		status int
 		code   reason.Code
 	}{
-		{"no client certificate", nil, csr, 403, reason.ClientUnauthenticated},
+		{"no client certificate", nil, csr, 401, reason.ClientUnauthenticated},
 		{"unpublished", device(enrolltest.Unpublished), csr, 403, reason.ClientNotPublished},
 		{"revoked", device(enrolltest.Revoked), csr, 403, reason.ClientRevoked},
 		{"suspended", device(enrolltest.Suspended), csr, 403, reason.ClientSuspended},
@@ -97,6 +100,33 @@ func TestRefusals(t *testing.T) {
 				t.Errorf("%d certificates were signed", n)
 			}
 		})
+	}
+}
+
+func TestPassword(t *testing.T) {
+	issuer := enrolltest.New(t)
+	csr := encode(newCSR(enrolltest.NewKey(t)))
+	send := func(peer *x509.Certificate, password string) *httptest.ResponseRecorder {
+		return post(Config{Issuer: issuer}, peer, csr, enrolltest.CredentialID, password)
+	}
+	w := send(nil, "wrong")
+	if wantRefusal(t, w, 401, reason.CredentialRefused); w.Header().Get("WWW-Authenticate") == "" {
+		t.Error("the refusal does not ask for a password")
+	}
+	issuer.Refuse(reason.New(reason.IssuanceLimitReached, ""))
+	w = send(nil, enrolltest.CredentialSecret)
+	if wantRefusal(t, w, 429, reason.IssuanceLimitReached); w.Header().Get("Retry-After") != "3600" {
+		t.Errorf("Retry-After = %q, want 3600", w.Header().Get("Retry-After"))
+	}
+	issuer.Refuse(reason.New(reason.KeyRevokedAsCompromised, ""))
+	wantRefusal(t, send(nil, enrolltest.CredentialSecret), 400, reason.KeyRevokedAsCompromised)
+	issuer.Refuse(nil)
+
+	// An unknown certificate does not spoil a good password, and a stale password does not spoil a good certificate.
+	first := decodeCertificates(t, send(issuer.AddDevice(enrolltest.Unpublished).Certificate, enrolltest.CredentialSecret).Body.String())[0]
+	second := decodeCertificates(t, send(first, "stale").Body.String())[0]
+	if first.Equal(second) || first.DNSNames[0] != "www.op-one.example" || second.DNSNames[0] != first.DNSNames[0] {
+		t.Errorf("got certificates for %v and %v, want two for the requested name", first.DNSNames, second.DNSNames)
 	}
 }
 
@@ -152,7 +182,7 @@ func TestRepeatedRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("after revocation", 200, 3)
-	now = now.Add(repeatWindow + time.Second)
+	now = now.Add(enroll.RepeatWindow + time.Second)
 	expect("renewal with the same key", 200, 4)
 	expect("repeated renewal", 200, 4)
 

@@ -4,20 +4,17 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"crypto/subtle"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
-	"errors"
 	"fmt"
+	"net/http"
 	"slices"
-	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/reason"
 )
-
-// repeatWindow is how long after a request a repetition gets the same answer.
-const repeatWindow = time.Hour
 
 // parseCSR decodes a PKCS #10 request and verifies its signature. The body is base64 with any white space (RFC 8951
 // section 3.1), or PEM.
@@ -43,51 +40,47 @@ func parseCSR(body []byte) (*x509.CertificateRequest, error) {
 	return csr, nil
 }
 
-// issueOnce returns the certificate for a request, and signs one only if the request is not a repetition.
-//
-// EST has no transaction id: a client polls by sending its request again (RFC 7030 section 4.2.3). So the client's
-// certificate and the requested key identify a request. A device may also send the same pair much later to renew, so
-// the id ends in a counter, and issueOnce skips the ids whose outcome is obsolete.
-func (s *server) issueOnce(ctx context.Context, peer *x509.Certificate, client *enroll.Client,
-	csr *x509.CertificateRequest) (*x509.Certificate, error) {
-	now := s.Now()
-	state, err := now.UTC().MarshalBinary()
+// issue returns the certificate for a request. The client's certificate or credential and the requested key identify a
+// request, because EST has no transaction id.
+func (s *server) issue(ctx context.Context, r *http.Request, body []byte) (*x509.Certificate, error) {
+	client, identity, err := s.authenticate(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	pair := sha256.Sum256(slices.Concat(peer.Raw, csr.RawSubjectPublicKeyInfo))
-	for n := 0; ctx.Err() == nil; n++ {
-		id := fmt.Sprintf("est/%x/%d", pair, n)
-		issued, err := s.Issuer.Result(ctx, id)
-		if errors.Is(err, enroll.ErrNotFound) {
-			req := enroll.Request{ID: id, Client: client, PublicKey: csr.PublicKey, Evidence: csr.Raw, State: state}
-			issued, err = s.Issuer.Issue(ctx, req)
-			if code, _ := reason.CodeOf(err); code == reason.RequestReplayed {
-				return nil, enroll.ErrPending // a concurrent copy of the request came first
-			}
-		} else if obsolete(issued, err, now) {
-			continue
-		}
-		if err != nil {
+	csr, err := parseCSR(body)
+	if err != nil {
+		return nil, err
+	}
+	req := enroll.Request{Client: client, PublicKey: csr.PublicKey, Evidence: csr.Raw}
+	if client.Credential != "" {
+		if req.Names, err = enroll.RequestedNames(csr.Subject, csr.Extensions); err != nil {
 			return nil, err
 		}
-		return issued.Certificate, nil
 	}
-	return nil, ctx.Err()
+	name := fmt.Sprintf("est/%x", sha256.Sum256(slices.Concat(identity, csr.RawSubjectPublicKeyInfo)))
+	issued, err := enroll.Series{Issuer: s.Issuer, Name: name, Now: s.Now()}.Issue(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return issued.Certificate, nil
 }
 
-// obsolete reports whether the outcome of an earlier request, as Result returned it, no longer answers a repetition.
-func obsolete(issued *enroll.Issued, outcome error, now time.Time) bool {
-	code, refused := reason.CodeOf(outcome)
-	if issued == nil || outcome != nil && !refused {
-		return false
+// authenticate returns the client, and the certificate or the credential's id that identifies it. A good certificate
+// comes first, because clients keep sending their first password when they renew.
+func (s *server) authenticate(ctx context.Context, r *http.Request) (*enroll.Client, []byte, error) {
+	id, password, hasPassword := r.BasicAuth()
+	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		peer := r.TLS.PeerCertificates[0]
+		client, err := s.Issuer.Authenticate(ctx, peer)
+		if _, refused := reason.CodeOf(err); !refused || !hasPassword {
+			return client, peer.Raw, err
+		}
 	}
-	var requested time.Time
-	if requested.UnmarshalBinary(issued.State) != nil || now.Sub(requested) > repeatWindow {
-		return true
+	if !hasPassword {
+		return nil, nil, reason.New(reason.ClientUnauthenticated, "the request needs a TLS client certificate or a password")
 	}
-	if refused {
-		return code == reason.RequestAbandoned
-	}
-	return issued.Revoked || now.After(issued.Certificate.NotAfter)
+	client, err := s.Issuer.AuthenticateCredential(ctx, id, func(secret string) bool {
+		return subtle.ConstantTimeCompare([]byte(secret), []byte(password)) == 1
+	})
+	return client, []byte(id), err
 }

@@ -39,6 +39,7 @@ func components(ca *issuingCA) []namedComponent {
 		{"acme", mountACME, issuing},
 		{"cmp", ca.mountCMP, issuing},
 		{"est", mountEST, issuing},
+		{"scep", ca.mountSCEP, issuing},
 		{"persons", subscribers.Mount, identity},
 		{"credentials", credentials.Mount(subscribers), identity},
 		{"match", matching.Mount(subscribers), identity},
@@ -99,7 +100,7 @@ func (ca *issuingCA) mountCMP(_ context.Context, env *component.Env) error {
 		return err
 	}
 	handler, err := cmp.NewHandler(cmp.Config{Issuer: env.Issuer, Signer: ca.key, Chain: ca.Chain(), Delegate: delegate,
-		Logger: env.Logger, Now: env.Now})
+		CRL: ownCRLs(env), Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 func newServe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --config FILE",
-		Short: "Run an operator's CA with ACME, CMP and EST",
-		Long: `Run an operator's service until Ctrl-C. It issues certificates by ACME, CMP and EST, publishes each on the ledger
-before it returns it, and serves CRLs and OCSP. Create the configuration with "quorate serve init".
+		Short: "Run an operator's CA with ACME, CMP, EST and SCEP",
+		Long: `Run an operator's service until Ctrl-C. It issues certificates by ACME, CMP, EST and SCEP, publishes each on the
+ledger before it returns it, and serves CRLs and OCSP. Create the configuration with "quorate serve init".
 docs/guides/operator/README.md describes it.
 
 The command prints "listening" once it accepts connections, and "ready" once all checks of /readyz pass. It starts

@@ -31,6 +31,8 @@ func columns() map[string]string {
 		"oidc_clients.data":           "id",
 		"oidc_keys.jwks":              "generation",
 		"oidc_subjects.secret":        "did",
+
+		"scep_authorities.private_key": "serial",
 	}
 }
 
