@@ -121,10 +121,10 @@ func TestTwoInstances(t *testing.T) {
 	cfg, err := service.ReadConfig(s.path("svc2/service.json"))
 	check(t, err)
 	s.serve()
-	free, err := freeport.Find(2)
+	free, err := freeport.Find(3)
 	check(t, err)
 	instances := []string{cfg.HTTPS.Listen, free[0]}
-	cfg.HTTPS.Listen, cfg.HTTP.Listen = free[0], free[1]
+	cfg.HTTPS.Listen, cfg.HTTP.Listen, cfg.Admin.Listen = free[0], free[1], free[2]
 	check(t, cfg.Save())
 	s.start("quorate", "serve", "--config", "svc2/service.json")
 

@@ -22,7 +22,7 @@ func TestExistingCA(t *testing.T) {
 	s.fails(`quorate $INIT --signer q/orgs/op-one/admin-1.key --chain chain.pem`, `op-one requires 2 admin signatures; 1 was given`)
 	s.run(`quorate $INIT $OPERATOR --chain chain.pem; test ! -e svc/root.key`)
 	s.fails(`quorate $INIT $OPERATOR --chain chain.pem`, `exists already`)
-	s.run(`stat -c %a svc/{service.json,admin.json,ca.key,service.key} | sort -u`, `^600$`)
+	s.run(`stat -c %a svc/{service.json,admin.json,admin-tls.key,secret.key,ca.key,service.key} | sort -u`, `^600$`)
 
 	service := s.serve()
 	s.setenv("CA", "corp.pem")

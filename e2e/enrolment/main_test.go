@@ -185,13 +185,14 @@ func (p *process) stop() {
 // useOwnService points the scripts at a service of op-one in the directory svc, and sets INIT to the arguments of
 // quorate that create it.
 func (s *shell) useOwnService() {
-	addresses, err := freeport.Find(2)
+	addresses, err := freeport.Find(3)
 	check(s.t, err)
 	s.setenv("URL", "https://"+addresses[0])
 	s.setenv("HTTP", "http://"+addresses[1])
 	s.setenv("CA", "svc/root.pem")
 	s.setenv("QUORATE_SERVICE", "svc/admin.json")
-	s.setenv("INIT", fmt.Sprintf("serve init --dir svc --org op-one --url https://%s --http-url http://%s", addresses[0], addresses[1]))
+	s.setenv("INIT", fmt.Sprintf("serve init --dir svc --org op-one --url https://%s --http-url http://%s --admin-listen %s",
+		addresses[0], addresses[1], addresses[2]))
 }
 
 func (s *shell) serve() *process { return s.start("quorate", "serve", "--config", "svc/service.json") }

@@ -24,7 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/outbound"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -38,11 +38,13 @@ type Issuer interface {
 	Revoke(ctx context.Context, client *enroll.Client, serial *big.Int, crlReason int) error
 }
 
-// Config configures a [Server]. Issuer, DB and BaseURL are required.
+// Config configures a [Server]. Issuer, DB, Secrets and BaseURL are required.
 type Config struct {
 	Issuer Issuer
 	// DB is a database from servicedb.Open.
 	DB *sql.DB
+	// Secrets encrypts the keys in DB.
+	Secrets *secrets.Store
 	// BaseURL is the URL under which clients reach the service, such as "https://ca.op-one.example". The directory is
 	// at BaseURL + "/acme/directory". Instances that share a database have the same BaseURL.
 	BaseURL string
@@ -63,7 +65,7 @@ type Server struct {
 	log      *slog.Logger
 	now      func() time.Time
 	nonceKey []byte
-	tokenKey []byte
+	secrets  *secrets.Store
 	mux      *http.ServeMux
 }
 
@@ -76,7 +78,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if u, err := url.Parse(cfg.BaseURL); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return nil, fmt.Errorf("acme: the base URL %q is not an absolute HTTP URL", cfg.BaseURL)
 	}
-	s := &Server{issuer: cfg.Issuer, db: newDatabase(cfg.DB), base: strings.TrimSuffix(cfg.BaseURL, "/"),
+	s := &Server{issuer: cfg.Issuer, db: newDatabase(cfg.DB), secrets: cfg.Secrets, base: strings.TrimSuffix(cfg.BaseURL, "/"),
 		network: cfg.Network, log: cfg.Logger, now: cfg.Now, mux: http.NewServeMux()}
 	if s.network.Dial == nil {
 		s.network.Dial = outbound.Policy{}.Dial
@@ -88,10 +90,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		s.now = time.Now
 	}
 	var err error
-	if s.nonceKey, err = store.Secret(ctx, cfg.DB, "acme-nonce"); err != nil {
-		return nil, err
-	}
-	if s.tokenKey, err = store.Secret(ctx, cfg.DB, "acme-token"); err != nil {
+	if s.nonceKey, err = cfg.Secrets.Key(ctx, "acme-nonce"); err != nil {
 		return nil, err
 	}
 	s.route()

@@ -155,7 +155,11 @@ func (s *Server) attempt(ctx context.Context, r *request, o *order, index int, k
 	var nfTypes []string
 	var failure *problem
 	if a := o.Authorizations[index]; kind == challengeToken {
-		nfTypes, failure = s.verifyToken(in.Token, a.Identifier.Value, r.key)
+		key, err := s.secrets.Key(ctx, tokenKeyName)
+		if err != nil {
+			return unavailable(err)
+		}
+		nfTypes, failure = s.verifyToken(key, in.Token, a.Identifier.Value, r.key)
 	} else {
 		failure = s.validate(ctx, kind, a, r.key)
 	}

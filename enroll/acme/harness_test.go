@@ -27,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -77,7 +78,8 @@ func newService(t testing.TB, dbs ...*sql.DB) *service {
 	s.web = httptest.NewUnstartedServer(s.balancer)
 	for _, db := range dbs {
 		instance, err := acme.New(t.Context(), acme.Config{
-			Issuer: s.ca, DB: db, BaseURL: "https://" + s.web.Listener.Addr().String(),
+			Issuer: s.ca, DB: db, Secrets: secretstest.Open(t, db),
+			BaseURL: "https://" + s.web.Listener.Addr().String(),
 			Network: acme.Network{Dial: s.dial, LookupTXT: s.lookupTXT},
 			Logger:  slog.Default(),
 			Now:     func() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) },

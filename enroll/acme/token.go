@@ -86,7 +86,11 @@ func (s *Server) NewToken(ctx context.Context, req TokenRequest) (Token, error) 
 	if err := s.issuer.CheckNames(ctx, "", enroll.Names{NFInstanceID: atc.Value, NFTypes: atc.NFTypes}); err != nil {
 		return Token{}, err
 	}
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: s.tokenKey}, new(jose.SignerOptions).WithType("JWT"))
+	key, err := s.secrets.Key(ctx, tokenKeyName)
+	if err != nil {
+		return Token{}, unavailable(err)
+	}
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: key}, new(jose.SignerOptions).WithType("JWT"))
 	if err != nil {
 		return Token{}, err
 	}
@@ -96,11 +100,19 @@ func (s *Server) NewToken(ctx context.Context, req TokenRequest) (Token, error) 
 	return Token{Token: token, Expires: expires}, err
 }
 
+// tokenKeyName names the key of the tokens among the secrets. It is read for each token, because it may be replaced.
+const tokenKeyName = "acme-token"
+
+// ReplaceTokenKey makes all tokens invalid, on every instance.
+func (s *Server) ReplaceTokenKey(ctx context.Context) error {
+	return s.secrets.DeleteKey(ctx, tokenKeyName)
+}
+
 // verifyToken checks the answer to a tkauth-01 challenge, and returns the NF types that the token grants.
-func (s *Server) verifyToken(token, instance string, accountKey crypto.PublicKey) ([]string, *problem) {
+func (s *Server) verifyToken(key []byte, token, instance string, accountKey crypto.PublicKey) ([]string, *problem) {
 	var claims tokenClaims
 	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.HS256})
-	if err != nil || parsed.Claims(s.tokenKey, &claims) != nil {
+	if err != nil || parsed.Claims(key, &claims) != nil {
 		return nil, refuse(reason.ACMEChallengeFailed, `"tkauth" is not a token from this service`)
 	}
 	if !s.now().Before(claims.Expiry.Time()) {

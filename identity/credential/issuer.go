@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -39,6 +40,7 @@ const oneDay = 24 * time.Hour
 // Config configures an Issuer.
 type Config struct {
 	DB      *sql.DB         // from servicedb.Open; it must be the database of Persons
+	Secrets *secrets.Store  // for DB
 	Ledger  registry.Ledger // its local copy must include Contract
 	Persons *person.Service
 	ID      string // from IssuerID
@@ -205,18 +207,13 @@ func (i *Issuer) Revoke(ctx context.Context, did string) (int64, error) {
 
 // publishedKey returns the issuer's key once it is on the ledger. It generates the key if there is none.
 func (i *Issuer) publishedKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
-	if s := i.current.Load(); s != nil && i.anchored(s) {
-		return s.key, nil
+	key, err := i.readKey(ctx) // Another instance may have replaced it.
+	if s := i.current.Load(); key != nil && s != nil && s.key.Equal(key) && i.anchored(s) {
+		return key, nil
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = i.storeNewKey(ctx, `INSERT INTO credential_key (id, private_key) VALUES (1, $1) ON CONFLICT DO NOTHING`)
 	}
-	scalar, err := key.Bytes()
-	if err != nil {
-		return nil, err
-	}
-	_, err = i.cfg.DB.ExecContext(ctx, `INSERT INTO credential_key (id, private_key) VALUES (1, $1) ON CONFLICT DO NOTHING`, scalar)
 	if err != nil {
 		return nil, err
 	}
@@ -226,12 +223,40 @@ func (i *Issuer) publishedKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
 	return i.current.Load().key, nil
 }
 
+// ReplaceKey replaces the issuer's key, if it has one, here and on the ledger. All earlier credentials become invalid.
+func (i *Issuer) ReplaceKey(ctx context.Context) error {
+	if err := i.storeNewKey(ctx, `UPDATE credential_key SET private_key = $1`); err != nil {
+		return err
+	}
+	return i.publish(ctx)
+}
+
+// storeNewKey runs a statement whose argument is a new, encrypted key.
+func (i *Issuer) storeNewKey(ctx context.Context, statement string) error {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return err
+	}
+	scalar, err := key.Bytes()
+	if err != nil {
+		return err
+	}
+	if scalar, err = i.cfg.Secrets.Encrypt(ctx, i.cfg.DB, "credential_key.private_key", 1, scalar); err != nil {
+		return err
+	}
+	_, err = i.cfg.DB.ExecContext(ctx, statement, scalar)
+	return err
+}
+
 // readKey returns the issuer's key, or nil if it has none yet.
 func (i *Issuer) readKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
 	var scalar []byte
 	err := i.cfg.DB.QueryRowContext(ctx, `SELECT private_key FROM credential_key`).Scan(&scalar)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil, nil
+	}
+	if err == nil {
+		scalar, err = i.cfg.Secrets.Decrypt("credential_key.private_key", 1, scalar)
 	}
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
+	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/policies/contract"
@@ -38,7 +39,8 @@ type world struct {
 func newWorld(t *testing.T, db *sql.DB, listSize int64) *world {
 	w := &world{t: t, ledger: registrytest.New(t)}
 	w.ledger.Deploy(t, Contract, Source)
-	cfg := Config{DB: db, Ledger: w.ledger.Operator("op-one"), ID: "issuer", StatusURL: "http://op-one.example/status", ListSize: listSize, Now: noon}
+	cfg := Config{DB: db, Secrets: secretstest.Open(t, db),
+		Ledger: w.ledger.Operator("op-one"), ID: "issuer", StatusURL: "http://op-one.example/status", ListSize: listSize, Now: noon}
 	w.persons = must(person.New(person.Config{DB: db, Ledger: cfg.Ledger, Consortium: "test"}))
 	cfg.Persons = w.persons
 	w.one, w.two = must(NewIssuer(cfg)), must(NewIssuer(cfg))

@@ -64,11 +64,11 @@ func (s *Service) maintain(ctx context.Context) error {
 	if stored, err := s.build(ctx); err != nil || !stored {
 		return err
 	}
-	if err := s.announce(ctx, m); err != nil {
+	if err := s.announce(ctx); err != nil {
 		return fmt.Errorf("announcing the operator on the ledger: %w", err)
 	}
 	_, err = s.cfg.DB.ExecContext(ctx, `UPDATE match_membership SET completed = $1, built_at = $2 WHERE completed <= $1 AND client_key = $3`,
-		m.requested, s.cfg.Now().UnixMilli(), m.seed)
+		m.requested, s.cfg.Now().UnixMilli(), m.encrypted)
 	return err
 }
 
@@ -86,14 +86,19 @@ func (s *Service) currentKey(ctx context.Context, rotate bool) (key epochKey, er
 		return key, err
 	}
 	if now := s.cfg.Now(); rotate || now.Sub(time.UnixMilli(key.epoch)) >= keyLifetime {
-		_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO match_keys (epoch, membership, seed) VALUES ($1, 1, $2) ON CONFLICT DO NOTHING`,
-			max(now.UnixMilli(), key.epoch+1), newSeed())
+		epoch := max(now.UnixMilli(), key.epoch+1)
+		if seed, err = s.cfg.Secrets.Encrypt(ctx, s.cfg.DB, "match_keys.seed", epoch, newSeed()); err != nil {
+			return key, err
+		}
+		_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO match_keys (epoch, membership, seed) VALUES ($1, 1, $2) ON CONFLICT DO NOTHING`, epoch, seed)
 		if err != nil {
 			return key, err
 		}
 		return s.currentKey(ctx, false)
 	}
-	key.Server, err = newEvaluator(seed)
+	if seed, err = s.cfg.Secrets.Decrypt("match_keys.seed", key.epoch, seed); err == nil {
+		key.Server, err = newEvaluator(seed)
+	}
 	return key, err
 }
 
@@ -108,7 +113,10 @@ func (s *Service) listHead(ctx context.Context) (h listHead, err error) {
 	err = s.cfg.DB.QueryRowContext(ctx, `SELECT l.version, l.epoch, l.size, l.digest, k.seed FROM match_lists l
 		JOIN match_keys k ON k.epoch = l.epoch ORDER BY l.version DESC LIMIT 1`).Scan(&h.version, &h.epoch, &h.size, &h.digest, &h.seed)
 	if errors.Is(err, sql.ErrNoRows) {
-		err = nil
+		return h, nil
+	}
+	if err == nil {
+		h.seed, err = s.cfg.Secrets.Decrypt("match_keys.seed", h.epoch, h.seed)
 	}
 	return h, err
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/policies/contract"
@@ -98,7 +99,8 @@ func newWorld(t *testing.T, ownerDB *sql.DB) *world {
 	t.Cleanup(server.Close)
 	join := func(name string, db *sql.DB) *Service {
 		l := w.ledger.Operator(name)
-		s := New(Config{DB: db, Ledger: l, Persons: must(person.New(person.Config{DB: db, Ledger: l, Consortium: "test"})),
+		s := New(Config{DB: db, Secrets: secretstest.Open(t, db),
+			Ledger: l, Persons: must(person.New(person.Config{DB: db, Ledger: l, Consortium: "test"})),
 			Outbound: outbound.Loopback(), URL: server.URL, Root: server.Certificate(), Now: w.clock, Operators: func(context.Context) (names []string, _ error) {
 				w.locked(func() { names = append(names, w.active...) })
 				return names, nil

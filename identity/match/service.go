@@ -32,6 +32,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -52,6 +53,7 @@ const (
 // Config configures a Service.
 type Config struct {
 	DB      *sql.DB         // from servicedb.Open; it must be the database of Persons
+	Secrets *secrets.Store  // for DB
 	Ledger  registry.Ledger // its local copy must include Contract
 	Persons *person.Service
 	// Operators returns the short names of the active operators.
@@ -104,11 +106,31 @@ func New(cfg Config) *Service {
 
 // Join makes the operator take part. Run then builds its first list and announces it on the ledger.
 func (s *Service) Join(ctx context.Context) error {
-	_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO match_membership (id, client_key) VALUES (1, $1) ON CONFLICT DO NOTHING`, newSeed())
+	err := s.storeNewClientKey(ctx, `INSERT INTO match_membership (id, client_key) VALUES (1, $1) ON CONFLICT DO NOTHING`)
 	if err != nil {
 		return err
 	}
 	return s.Publish(ctx)
+}
+
+// storeNewClientKey runs a statement whose argument is a new, encrypted seed.
+func (s *Service) storeNewClientKey(ctx context.Context, statement string) error {
+	seed, err := s.cfg.Secrets.Encrypt(ctx, s.cfg.DB, "match_membership.client_key", 1, newSeed())
+	if err == nil {
+		_, err = s.cfg.DB.ExecContext(ctx, statement, seed)
+	}
+	return err
+}
+
+// ReplaceKeys replaces the client key, here and on the ledger, and calls Rotate. It does nothing unless the operator has joined.
+func (s *Service) ReplaceKeys(ctx context.Context) error {
+	if err := s.storeNewClientKey(ctx, `UPDATE match_membership SET client_key = $1`); err != nil {
+		return err
+	}
+	if err := cmp.Or(s.Rotate(ctx), s.announce(ctx)); !isCode(err, reason.NotMatching) {
+		return err
+	}
+	return nil
 }
 
 // Leave deletes the operator's keys and tag list, and removes it from the contract. The blocklist and the quotas stay.
@@ -193,7 +215,7 @@ func (s *Service) Status(ctx context.Context) (status Status, err error) {
 
 // A membership is the row of match_membership.
 type membership struct {
-	seed                          []byte
+	seed, encrypted               []byte
 	requested, completed, builtAt int64
 }
 
@@ -202,9 +224,12 @@ func (m membership) clientKey() ed25519.PrivateKey { return ed25519.NewKeyFromSe
 // membership returns reason.NotMatching unless the operator has joined.
 func (s *Service) membership(ctx context.Context) (m membership, err error) {
 	err = s.cfg.DB.QueryRowContext(ctx, `SELECT client_key, requested, completed, built_at FROM match_membership`).
-		Scan(&m.seed, &m.requested, &m.completed, &m.builtAt)
+		Scan(&m.encrypted, &m.requested, &m.completed, &m.builtAt)
 	if errors.Is(err, sql.ErrNoRows) {
 		err = s.notJoined()
+	}
+	if err == nil {
+		m.seed, err = s.cfg.Secrets.Decrypt("match_membership.client_key", 1, m.encrypted)
 	}
 	return m, err
 }
@@ -238,7 +263,11 @@ func (s *Service) member(name string) (*member, error) {
 }
 
 // announce publishes the operator's record, unless the ledger has it already.
-func (s *Service) announce(ctx context.Context, m membership) error {
+func (s *Service) announce(ctx context.Context) error {
+	m, err := s.membership(ctx)
+	if err != nil {
+		return err
+	}
 	own := &member{URL: s.cfg.URL, Root: s.cfg.Root.Raw, Key: m.clientKey().Public().(ed25519.PublicKey)}
 	if old, err := s.member(s.cfg.Ledger.Operator()); err != nil || own.equal(old) {
 		return err

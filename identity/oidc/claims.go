@@ -194,11 +194,17 @@ func (p *Provider) subject(ctx context.Context, did string, local bool, clientID
 	}
 	err := read()
 	if errors.Is(err, sql.ErrNoRows) {
+		if secret, err = p.cfg.Secrets.Encrypt(ctx, p.reader, "oidc_subjects.secret", did, login.NewSalt()); err != nil {
+			return "", err
+		}
 		_, err = p.writer.Exec(ctx, `INSERT INTO oidc_subjects (did, person, secret) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
-			did, sql.NullString{String: did, Valid: local}, login.NewSalt())
+			did, sql.NullString{String: did, Valid: local}, secret)
 		if err == nil {
 			err = read()
 		}
+	}
+	if err == nil {
+		secret, err = p.cfg.Secrets.Decrypt("oidc_subjects.secret", did, secret)
 	}
 	return keyedHash(secret, clientID), err
 }

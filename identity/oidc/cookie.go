@@ -32,7 +32,7 @@ func (p *Provider) bind(w http.ResponseWriter, s *session) error {
 		return err
 	}
 	content := base64.RawURLEncoding.EncodeToString(append(append(data, '\n'), s.Ask.State...))
-	value := content + "." + keyedHash(p.cookieKey, s.id+content)
+	value := content + "." + keyedHash(p.keys.Load().cookie, s.id+content)
 	for part, chunk := range slices.Collect(slices.Chunk([]byte(value), cookieSize)) {
 		p.setCookie(w, loginCookie(part), string(chunk), signInPath(s.id), cookieLifetime)
 	}
@@ -46,7 +46,7 @@ func (p *Provider) bound(r *http.Request, id string) *session {
 		value += cookie(r, loginCookie(part))
 	}
 	content, mac, _ := strings.Cut(value, ".")
-	if !matches(digest(keyedHash(p.cookieKey, id+content)), mac) {
+	if !matches(digest(keyedHash(p.keys.Load().cookie, id+content)), mac) {
 		return nil
 	}
 	data, err := base64.RawURLEncoding.DecodeString(content)

@@ -73,6 +73,9 @@ func (p *Provider) findSubject(ctx context.Context, clientID, sub string) (did s
 			return "", nil, cmp.Or[error](err, reason.New(reason.UnknownSubject, ""))
 		}
 		for _, r := range rows {
+			if r.secret, err = p.cfg.Secrets.Decrypt("oidc_subjects.secret", r.did, r.secret); err != nil {
+				return "", nil, err
+			}
 			if subtle.ConstantTimeCompare([]byte(keyedHash(r.secret, clientID)), []byte(sub)) == 1 {
 				return r.did, r.secret, nil
 			}

@@ -115,7 +115,7 @@ func TestOnlyTheHomeOperatorSpeaksForAPerson(t *testing.T) {
 	one, two, _, shop := setupTwo(t)
 	alice := one.enrol(aliceNumber, "Alice")
 	b := newTab().open(shop.authorizeURL("openid"))
-	two.current.Store(&Provider{handler: serveJSON(two.Provider, func(_ context.Context, in envelope) (envelope, error) {
+	two.current.Store(&Provider{keyChecks: two.keyChecks, handler: serveJSON(two.Provider, func(_ context.Context, in envelope) (envelope, error) {
 		var q inquiry
 		must(two.open(typeInquiry, in.JWT, &q))
 		lie := &release{DID: alice.did, RequestID: path.Base(b.url), Consent: login.Consent{ClientID: shop.ID}}

@@ -29,6 +29,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -103,7 +104,8 @@ func (w *world) operatorOn(name, database string) *operator {
 	db, ledger := must(servicedb.Open(ctx, database)), w.ledger.Operator(name)
 	o.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { o.current.Load().ServeHTTP(w, r) }))
 	w.t.Cleanup(func() { o.server.Close(); db.Close() })
-	o.Provider = must(New(ctx, Config{Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Ledger: ledger,
+	o.Provider = must(New(ctx, Config{Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Secrets: secretstest.Open(w.t, db),
+		Ledger:  ledger,
 		Persons: must(person.New(person.Config{DB: db, Ledger: ledger, Consortium: "test", Now: w.now})), Directory: w,
 		Outbound: outbound.Loopback(), Now: w.now}))
 	o.current.Store(o.Provider)

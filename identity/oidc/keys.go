@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -18,6 +19,9 @@ import (
 // KeyIDPrefix starts the id of every token key. The rest is the key's thumbprint (RFC 7638).
 const KeyIDPrefix = "oidc-"
 
+// cookieKeyName names the key of the cookies among the secrets.
+const cookieKeyName = "oidc-cookie"
+
 const (
 	keyLifetime = 30 * 24 * time.Hour // how long a generation of token keys signs
 	keyOverlap  = 24 * time.Hour      // how long it is also published before and after that
@@ -31,7 +35,11 @@ type generation struct {
 }
 
 // A keyRing has the published keys. The keys that sign come first.
-type keyRing struct{ private, public []jose.JSONWebKey }
+type keyRing struct {
+	private, public []jose.JSONWebKey
+	oldest          int64  // the number of its oldest generation
+	cookie          []byte // authenticates the sessions that browsers hold
+}
 
 // newKeyRing returns the ring for generations in ascending order, and the number of the oldest one that it uses.
 func newKeyRing(generations []generation, now time.Time) (ring *keyRing, oldest int64) {
@@ -46,7 +54,7 @@ func newKeyRing(generations []generation, now time.Time) (ring *keyRing, oldest 
 	if active > 0 && now.Before(generations[active].activeFrom.Add(keyOverlap)) {
 		published, oldest = append(published, generations[active-1]), generations[active-1].number
 	}
-	ring = new(keyRing)
+	ring = &keyRing{oldest: oldest}
 	for _, g := range published {
 		for _, key := range g.keys {
 			ring.private, ring.public = append(ring.private, key), append(ring.public, key.Public())
@@ -80,6 +88,9 @@ func (p *Provider) loadKeys(ctx context.Context) error {
 		}
 	}
 	ring, oldest := newKeyRing(generations, now)
+	if ring.cookie, err = p.cfg.Secrets.Key(ctx, cookieKeyName); err != nil {
+		return err
+	}
 	p.keys.Store(ring)
 	if oldest > generations[0].number {
 		_, err = p.writer.Exec(ctx, `DELETE FROM oidc_keys WHERE generation < $1`, oldest)
@@ -98,6 +109,9 @@ func (p *Provider) readGenerations(ctx context.Context) (generations []generatio
 		var encoded []byte
 		var set jose.JSONWebKeySet
 		if err := rows.Scan(&number, &activeFrom, &encoded); err != nil {
+			return nil, err
+		}
+		if encoded, err = p.cfg.Secrets.Decrypt("oidc_keys.jwks", number, encoded); err != nil {
 			return nil, err
 		}
 		if err := json.Unmarshal(encoded, &set); err != nil {
@@ -135,7 +149,54 @@ func (p *Provider) addGeneration(ctx context.Context, number int64, activeFrom t
 	if err != nil {
 		return err
 	}
+	if encoded, err = p.cfg.Secrets.Encrypt(ctx, p.reader, "oidc_keys.jwks", number, encoded); err != nil {
+		return err
+	}
 	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_keys (generation, active_from, jwks) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
-		number, activeFrom.UnixMilli(), string(encoded))
+		number, activeFrom.UnixMilli(), encoded)
 	return err
+}
+
+// ReplaceKeys replaces the keys of tokens and cookies without an overlap, and withdraws the old ones from the ledger.
+// Every instance notices before it answers its next request.
+func (p *Provider) ReplaceKeys(ctx context.Context) error {
+	var next int64
+	if err := p.reader.QueryRowContext(ctx, `SELECT coalesce(max(generation), 0) + 1 FROM oidc_keys`).Scan(&next); err != nil {
+		return err
+	}
+	if err := cmp.Or(p.cfg.Secrets.DeleteKey(ctx, cookieKeyName), p.addGeneration(ctx, next, p.cfg.Now())); err != nil {
+		return err
+	}
+	if _, err := p.writer.Exec(ctx, `DELETE FROM oidc_keys WHERE generation < $1`, next); err != nil {
+		return err
+	}
+	if err := p.loadKeys(ctx); err != nil {
+		return err
+	}
+	return p.publishKeys(ctx)
+}
+
+// noticeReplacement loads the keys again if one of them has left the database. Concurrent requests share one check.
+func (p *Provider) noticeReplacement(ctx context.Context, requests []struct{}) ([]struct{}, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	var oldest int64
+	err := p.reader.QueryRowContext(ctx, `SELECT coalesce(min(generation), 0) FROM oidc_keys`).Scan(&oldest)
+	if err == nil && oldest > p.keys.Load().oldest {
+		err = p.loadKeys(ctx)
+	}
+	return requests, err
+}
+
+// publishKeys puts the keys on the ledger. It repeats that if another instance has replaced them in the meantime.
+func (p *Provider) publishKeys(ctx context.Context) error {
+	for {
+		ring := p.keys.Load()
+		if err := p.cfg.Directory.Sync(ctx, Operator{Name: p.cfg.Ledger.Operator(), Issuer: p.cfg.Issuer, Keys: ring.public}); err != nil {
+			return err
+		}
+		if _, err := p.keyChecks.Do(ctx, struct{}{}); err != nil || p.keys.Load().oldest == ring.oldest {
+			return err
+		}
+	}
 }

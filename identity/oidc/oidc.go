@@ -37,6 +37,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -59,7 +60,8 @@ type Config struct {
 	// Issuer is the provider's public URL, without a path. It must be https, except on localhost and 127.0.0.1. Passkeys
 	// need a host name instead of an address.
 	Issuer    string
-	DB        *sql.DB // from servicedb.Open; the same database as that of Persons
+	DB        *sql.DB        // from servicedb.Open; the same database as that of Persons
+	Secrets   *secrets.Store // for DB
 	Persons   *person.Service
 	Ledger    registry.Ledger
 	Directory Directory
@@ -90,15 +92,15 @@ type Provider struct {
 	web      *http.Client // for URLs that other operators or apps chose
 
 	targetKey []byte // hides phone numbers and addresses in the database
-	cookieKey []byte // authenticates the sessions that browsers hold
 	keys      atomic.Pointer[keyRing]
-	clients   sync.Map // from id to *clientRecord; a client's row never changes
+	keyChecks *store.Batcher[struct{}, struct{}] // see noticeReplacement
+	clients   sync.Map                           // from id to *clientRecord; a client's row never changes
 }
 
 // New returns a provider. It needs only the database. The caller should also start Run.
 func New(ctx context.Context, cfg Config) (*Provider, error) {
-	if cfg.DB == nil || cfg.Persons == nil || cfg.Ledger == nil || cfg.Directory == nil {
-		return nil, errors.New("the provider needs a database, the person service, a ledger and a directory")
+	if cfg.DB == nil || cfg.Secrets == nil || cfg.Persons == nil || cfg.Ledger == nil || cfg.Directory == nil {
+		return nil, errors.New("the provider needs a database with its secrets, the person service, a ledger and a directory")
 	}
 	u, err := url.Parse(cfg.Issuer)
 	if err != nil || originOf(u) != cfg.Issuer {
@@ -113,10 +115,8 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
 	p.sessions = &sessions{db: p.reader, writer: p.writer, trail: cfg.Trail, now: cfg.Now,
 		perAddress: cmp.Or(cfg.MaxUnapproved, defaultPerAddress)}
-	if p.cookieKey, err = store.Secret(ctx, cfg.DB, "oidc-cookie"); err != nil {
-		return nil, err
-	}
-	if p.targetKey, err = store.Secret(ctx, cfg.DB, "oidc-target"); err != nil {
+	p.keyChecks = store.NewBatcher(p.noticeReplacement)
+	if p.targetKey, err = cfg.Secrets.Key(ctx, "oidc-target"); err != nil {
 		return nil, err
 	}
 	if err := p.loadKeys(ctx); err != nil {
@@ -160,7 +160,11 @@ func (p *Provider) routes() http.Handler {
 }
 
 // ServeHTTP implements http.Handler.
-func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.handler.ServeHTTP(w, r) }
+func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	// A failure leaves the JWKS available. Whatever uses a key needs the database too, and reports the failure.
+	_, _ = p.keyChecks.Do(r.Context(), struct{}{})
+	p.handler.ServeHTTP(w, r)
+}
 
 // Run rotates the token keys, publishes them and deletes what has expired, until ctx ends.
 func (p *Provider) Run(ctx context.Context) {
@@ -186,7 +190,7 @@ func (p *Provider) Maintain(ctx context.Context) error {
 			return fmt.Errorf("deleting expired logins: %w", err)
 		}
 	}
-	return p.cfg.Directory.Sync(ctx, Operator{Name: p.cfg.Ledger.Operator(), Issuer: p.cfg.Issuer, Keys: p.keys.Load().public})
+	return p.publishKeys(ctx)
 }
 
 // originOf returns the origin of a URL, or "" unless it is https or on the local machine.

@@ -35,6 +35,9 @@ func (p *Provider) identify(ctx context.Context, q phone.Query) (*phone.Identity
 // PortIn takes over another operator's subscriber, who has signed the request. See person.Service.PortIn. It returns
 // the old operator's refusal as it is, and reason.HomeUnavailable if that operator does not answer.
 func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Person, error) {
+	if _, err := p.keyChecks.Do(ctx, struct{}{}); err != nil {
+		return nil, err
+	}
 	return p.cfg.Persons.PortIn(ctx, r, func(operator string) ([]byte, error) {
 		var answer handover
 		err := p.askHome(ctx, operator, question{portingPath, typePorting, typeHandover}, r, &answer,

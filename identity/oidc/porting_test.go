@@ -96,7 +96,7 @@ func TestOldOperatorNoLongerSpeaksForAPerson(t *testing.T) {
 	alice, shop := one.enrol(aliceNumber, "Alice"), three.register(Registration{})
 	tokens := shop.signInVia(one, alice)
 	stale := must(three.releaseFromHome(t.Context(), must(three.sessions.named(t.Context(), tokens.text("refresh_token"))), false))
-	liar := &Provider{handler: serveJSON(one.Provider, func(_ context.Context, in envelope) (envelope, error) {
+	liar := &Provider{keyChecks: one.keyChecks, handler: serveJSON(one.Provider, func(_ context.Context, in envelope) (envelope, error) {
 		var q inquiry
 		must(one.open(typeInquiry, in.JWT, &q))
 		return envelope{must(one.seal(typeRelease, "op-three", releaseResponse{q.Challenge, stale}))}, nil

@@ -16,7 +16,7 @@ import (
 const (
 	nodeHelp    = "URL of a node; may be repeated"
 	policyHelp  = "trust policy file, against which the nodes' answers are verified"
-	serviceHelp = "admin file of the operator's service, from quorate serve init"
+	serviceHelp = "admin file of the operator's service, from quorate serve init or serve admin add"
 )
 
 // ignoresContext is the annotation of a command that takes no defaults from a saved context.

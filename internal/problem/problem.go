@@ -50,7 +50,7 @@ func Status(c reason.Code) int {
 		return http.StatusUnauthorized
 	case reason.Internal, reason.ServiceFailed:
 		return http.StatusInternalServerError
-	case reason.BadSignature, reason.NotAuthenticated:
+	case reason.AdminRoleMissing, reason.BadSignature, reason.NotAuthenticated:
 		return http.StatusForbidden
 	case reason.Malformed, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate,
 		reason.BadFilter, reason.BadSearch, reason.SearchPrivateKey:

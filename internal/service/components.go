@@ -55,18 +55,27 @@ func componentNames() (names []string) {
 }
 
 func mountACME(ctx context.Context, env *component.Env) error {
-	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, DB: env.DB, BaseURL: env.URL,
+	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, DB: env.DB, Secrets: env.Secrets, BaseURL: env.URL,
 		Network: acme.Network{Dial: env.Outbound.Dial}, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}
 	env.HTTPS.Handle("/acme/", server)
-	env.Admin.Handle("POST /admin/acme/credentials", admin.Handle(env.Logger, retryable(server.NewCredential)))
+	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/credentials", Role: admin.RoleCA, Action: "credential.add",
+		Summary: "Create a credential for one ACME account."}, retryable(server.NewCredential))
 	revoke := func(ctx context.Context, c acme.Credential) (struct{}, error) {
+		admin.Target(ctx, "credential:"+c.KID)
 		return struct{}{}, server.RevokeCredential(ctx, c.KID)
 	}
-	env.Admin.Handle("POST /admin/acme/credentials/revoke", admin.Handle(env.Logger, retryable(revoke)))
-	env.Admin.Handle("POST /admin/acme/tokens", admin.Handle(env.Logger, retryable(server.NewToken)))
+	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/credentials/revoke", Role: admin.RoleCA, Action: "credential.revoke",
+		Summary: "Revoke a credential and deactivate its ACME account.", Revokes: true}, retryable(revoke))
+	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/tokens", Role: admin.RoleCA, Action: "acme-token.issue",
+		Summary: "Issue a token with which a network function proves its instance id."},
+		retryable(func(ctx context.Context, r acme.TokenRequest) (acme.Token, error) {
+			admin.Target(ctx, "nf:"+r.NFInstanceID)
+			return server.NewToken(ctx, r)
+		}))
+	env.ReplaceKeys["acme"] = server.ReplaceTokenKey
 	env.Go(server.Run)
 	return nil
 }

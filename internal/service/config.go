@@ -16,7 +16,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/outbound"
-	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
@@ -33,9 +32,9 @@ type Config struct {
 	SecretKey    string             `json:"secret_key"` // the file with the keys that encrypt the secrets in the database
 	HTTPS        component.Endpoint `json:"https"`
 	HTTP         component.Endpoint `json:"http"`
+	Admin        AdminConfig        `json:"admin"`
 	// ExtraHosts are more names or IP addresses for the TLS certificate, besides the hosts of the https URLs.
 	ExtraHosts []string `json:"extra_hosts,omitempty"`
-	AdminFile  string   `json:"admin_file"` // has the token of the admin API
 	CA         CAConfig `json:"ca"`
 	// Outbound says where URLs from other parties may lead: ACME challenges and other operators' services.
 	Outbound outbound.Policy `json:"outbound,omitzero"`
@@ -106,7 +105,7 @@ func (c *Config) Save() error { return writeJSON(c.Path(ConfigName), c) }
 func (c *Config) Check() error {
 	for _, field := range [][2]string{{"organisation.name", c.Organisation.Name}, {"ledger.nodes", strings.Join(c.Ledger.Nodes, "")},
 		{"ledger.policy", c.Ledger.Policy}, {"ledger.service_key", c.Ledger.ServiceKey}, {"database", c.Database},
-		{"secret_key", c.SecretKey}, {"admin_file", c.AdminFile}, {"ca.chain", c.CA.Chain}, {"ca.key", c.CA.Key}} {
+		{"secret_key", c.SecretKey}, {"admin.key", c.Admin.Key}, {"ca.chain", c.CA.Chain}, {"ca.key", c.CA.Key}} {
 		if field[1] == "" {
 			return fmt.Errorf("%s is missing", field[0])
 		}
@@ -123,10 +122,11 @@ func (c *Config) Check() error {
 			return fmt.Errorf("there is no component %q; the components are %s", name, strings.Join(componentNames(), ", "))
 		}
 	}
-	return cmp.Or(c.Outbound.Validate(), checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"))
+	return cmp.Or(c.Outbound.Validate(), checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"),
+		checkAdminEndpoint(c.Admin.Endpoint))
 }
 
-// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA, the service key and the admin file.
+// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys.
 func (c *Config) CheckFiles() error {
 	if _, err := openCA(c, time.Now); err != nil {
 		return fmt.Errorf("ca: %w", err)
@@ -134,10 +134,20 @@ func (c *Config) CheckFiles() error {
 	if _, err := keystore.Open(c.Path(c.Ledger.ServiceKey)); err != nil {
 		return fmt.Errorf("ledger.service_key: %w", err)
 	}
-	if _, err := admin.ReadFile(c.Path(c.AdminFile)); err != nil {
-		return fmt.Errorf("admin_file: %w", err)
+	if _, _, err := adminCertificate(c); err != nil {
+		return err
+	}
+	if err := c.checkSecretKey(); err != nil {
+		return err
 	}
 	return errors.Join(c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Ledger.Policy), c.Path(trustpolicy.CopyName), c.Ledger.Nodes))
+}
+
+func checkAdminEndpoint(e component.Endpoint) error {
+	if err := checkEndpoint(e, "https"); err != nil {
+		return fmt.Errorf("admin: %w", err)
+	}
+	return nil
 }
 
 func checkEndpoint(e component.Endpoint, scheme string) error {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto"
-	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -20,7 +19,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
-	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/ledger"
@@ -53,6 +51,10 @@ type InitConfig struct {
 
 	// The fields below are optional.
 
+	// Admin is the listener of the admin API. The default is DefaultAdminAddress.
+	Admin component.Endpoint
+	// FirstAdmin names the admin who gets all roles and the file AdminName. The default is "admin".
+	FirstAdmin string
 	// RootKey, CAKey and ServiceKey are paths or KMS URIs. A key that does not exist is generated. The defaults are
 	// root.key, ca.key and service.key in Dir.
 	RootKey, CAKey, ServiceKey string
@@ -105,7 +107,7 @@ func Init(ctx context.Context, ic InitConfig) (*Config, error) {
 	if err := in.registrar.register(ctx, chain[0], caKey, serviceKey); err != nil {
 		return nil, err
 	}
-	return in.cfg, in.finish(root)
+	return in.cfg, in.finish(ctx)
 }
 
 // WriteCSR is the first half of Init for an operator that has a CA already. It generates the issuing CA's key and writes
@@ -147,7 +149,8 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 			return nil, err
 		}
 	}
-	cfg := &Config{Settings: daemon.Settings{Dir: ic.Dir}, HTTPS: ic.HTTPS, HTTP: ic.HTTP, AdminFile: AdminName,
+	cfg := &Config{Settings: daemon.Settings{Dir: ic.Dir}, HTTPS: ic.HTTPS, HTTP: ic.HTTP,
+		Admin:    AdminConfig{cmp.Or(ic.Admin, component.Endpoint{Listen: DefaultAdminAddress, URL: "https://" + DefaultAdminAddress}), "admin-tls.key"},
 		Database: cmp.Or(ic.Database, "service.db"), SecretKey: SecretKeyName,
 		Ledger: LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
 		CA:     CAConfig{Chain: ChainName, Key: cmp.Or(ic.CAKey, "ca.key"), Country: ic.Country, CRLShards: defaultShards}}
@@ -222,8 +225,8 @@ func (in *initializer) caConfig(key crypto.Signer, kind string, validity time.Du
 		Country: in.Country, Now: in.Now(), Validity: validity}
 }
 
-// finish writes the trust policy, the admin file and the configuration.
-func (in *initializer) finish(rootPEM []byte) error {
+// finish writes the trust policy, creates the database with its first admin, and writes the configuration.
+func (in *initializer) finish(ctx context.Context) error {
 	policy, err := input.ReadPolicy(in.Policy) // Formatting it again drops comments, which nothing checks.
 	if err != nil {
 		return err
@@ -235,7 +238,14 @@ func (in *initializer) finish(rootPEM []byte) error {
 	if err := secrets.CreateFile(in.cfg.Path(in.cfg.SecretKey)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := writeJSON(in.cfg.Path(AdminName), admin.File{URL: in.HTTPS.URL, CA: string(rootPEM), Token: rand.Text()}); err != nil {
+	if _, err := in.key(in.cfg.Admin.Key); err != nil {
+		return err
+	}
+	file, err := RecoverAdmin(ctx, in.cfg, cmp.Or(in.FirstAdmin, "admin"), in.Now)
+	if err != nil {
+		return fmt.Errorf("creating the first admin: %w", err)
+	}
+	if err := file.Write(in.cfg.Path(AdminName)); err != nil {
 		return err
 	}
 	return in.cfg.Save()

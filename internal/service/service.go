@@ -19,7 +19,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/outbound"
-	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
@@ -57,14 +56,11 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	}
 	h := &host{s.Daemon, &listenerCertificate{ca: ca, now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
 	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
-		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux(),
-		Admin: &admin.API{ServeMux: http.NewServeMux(), Log: s.Log}}
-	file, err := admin.ReadFile(cfg.Path(cfg.AdminFile))
-	if err != nil {
+		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux()}
+	if err := s.connect(ctx, cfg); err != nil {
 		return err
 	}
-	s.Env.HTTPS.Handle("/admin/", admin.RequireToken(file.Token, s.Env.Admin))
-	if err := s.connect(ctx, cfg); err != nil {
+	if err := s.openAdminAPI(cfg); err != nil {
 		return err
 	}
 	if err := s.openMirror(cfg, ca); err != nil {
@@ -125,6 +121,9 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	s.Check("database", func(ctx context.Context) error {
 		if env.DB.PingContext(ctx) != nil {
 			return errors.New("the database does not answer") // The cause may name a user or a host.
+		}
+		if env.Secrets.Check(ctx) != nil {
+			return errors.New("this instance lacks the key for the database's secrets; see quorate serve --check")
 		}
 		return nil
 	})

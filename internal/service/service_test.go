@@ -49,7 +49,7 @@ func TestService(t *testing.T) {
 			{"GET", op.Env.URL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/ca/root.pem", 200, "BEGIN CERTIFICATE"},
-			{"POST", op.Env.URL + "/admin/acme/credentials", 401, "admin-token-refused"},
+			{"POST", op.Env.URL + "/admin/acme/credentials", 404, ""},
 			{"POST", op.Env.HTTPURL + "/admin/acme/credentials", 404, ""},
 			{"GET", op.Env.HTTPURL + "/ocsp/a//../../metrics", 200, string(ocsp.MalformedRequestErrorResponse)},
 		} {
@@ -71,7 +71,8 @@ func TestService(t *testing.T) {
 			func(c *service.Config) { c.CA.Key = c.Ledger.ServiceKey },
 			func(c *service.Config) { c.Ledger.ServiceKey = "missing" },
 			func(c *service.Config) { c.Ledger.Nodes = []string{"node"} },
-			func(c *service.Config) { c.AdminFile = "missing" },
+			func(c *service.Config) { c.Admin.Key = "missing" },
+			func(c *service.Config) { c.SecretKey = "missing" },
 			func(c *service.Config) { c.TLS = &daemon.TLSFiles{Certificate: "missing", Key: "missing"} },
 		} {
 			bad := *good

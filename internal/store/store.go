@@ -4,7 +4,6 @@ package store
 
 import (
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"encoding/json"
 	"errors"
@@ -89,18 +88,4 @@ func Affected(result sql.Result, err error) (int64, error) {
 func Changed(result sql.Result, err error) (bool, error) {
 	n, err := Affected(result, err)
 	return n > 0, err
-}
-
-// Secret returns a random key of 32 bytes that all instances of a service share. The first caller creates it.
-func Secret(ctx context.Context, db *sql.DB, name string) ([]byte, error) {
-	secret := make([]byte, 32)
-	rand.Read(secret)
-	_, err := db.ExecContext(ctx, `INSERT INTO secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, secret)
-	if err == nil {
-		err = db.QueryRowContext(ctx, `SELECT secret FROM secrets WHERE name = $1`, name).Scan(&secret)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("loading the secret %s: %w", name, err)
-	}
-	return secret, nil
 }

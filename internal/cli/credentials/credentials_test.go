@@ -188,6 +188,7 @@ func testPeer(g *gate) {
 	if err := g.OpOne.Env.DB.QueryRow(`SELECT private_key FROM credential_key`).Scan(&scalar); err != nil {
 		g.t.Fatal(err)
 	}
+	scalar = must(g.OpOne.Env.Secrets.Decrypt("credential_key.private_key", 1, scalar))
 	key := jose.JSONWebKey{Key: must(ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar))}
 
 	g.present("n-1", "--qr", g.file("qr.png"))

@@ -62,10 +62,13 @@ again with --chain. A key is a file or a KMS URI, and is generated if it does no
 	cli.JSONFlag(cmd)
 	f.StringSliceVar(&ic.Nodes, "node", nil, "URL of a node; name the node of every member")
 	f.StringVar(&ic.Policy, "policy", "", "trust policy file")
-	f.StringVar(&ic.HTTPS.URL, "url", "", "HTTPS URL at which clients reach ACME, EST and the admin API")
+	f.StringVar(&ic.HTTPS.URL, "url", "", "HTTPS URL at which clients reach ACME and EST")
 	f.StringVar(&ic.HTTP.URL, "http-url", "", "plain HTTP URL at which clients reach CMP, OCSP and CRLs")
 	f.StringVar(&ic.HTTPS.Listen, "listen", "", "address of the HTTPS listener; default: the port of --url")
 	f.StringVar(&ic.HTTP.Listen, "http-listen", "", "address of the plain HTTP listener; default: the port of --http-url")
+	f.StringVar(&ic.Admin.Listen, "admin-listen", service.DefaultAdminAddress, "address of the admin API's listener")
+	f.StringVar(&ic.Admin.URL, "admin-url", "", "HTTPS URL at which admins reach that listener; default: its address")
+	f.StringVar(&ic.FirstAdmin, "admin", "admin", "name of the service's first admin, who has all roles")
 	f.StringVar(&ic.Database, "database", "", "postgres:// URL, or SQLite file in DIR; default: service.db")
 	f.StringVar(&ic.RootKey, "root-key", "", "key of the root CA; default: DIR/root.key")
 	f.StringVar(&ic.CAKey, "ca-key", "", "key of the issuing CA; default: DIR/ca.key")
@@ -102,6 +105,7 @@ func initService(cmd *cobra.Command, ic service.InitConfig, admins *signing.Flag
 		return err
 	}
 	ic.HTTPS, ic.HTTP = withDefaults(ic.HTTPS, "443"), withDefaults(ic.HTTP, "80")
+	ic.Admin.URL = strings.TrimSuffix(cmp.Or(ic.Admin.URL, "https://"+ic.Admin.Listen), "/")
 	cfg, err := service.Init(cmd.Context(), ic)
 	if err != nil {
 		return err
@@ -114,6 +118,7 @@ func initService(cmd *cobra.Command, ic service.InitConfig, admins *signing.Flag
 	fmt.Fprintf(out, "Registered the issuing CA and the service key of %s.\n\n", cfg.Organisation.Name)
 	fmt.Fprintf(out, "  configuration     %s\n", config)
 	fmt.Fprintf(out, "  admin file        %s (secret)\n", filepath.Join(ic.Dir, service.AdminName))
+	fmt.Fprintf(out, "  database key      %s (secret; back it up apart from the database)\n", filepath.Join(ic.Dir, service.SecretKeyName))
 	fmt.Fprintf(out, "  root certificate  %s\n", filepath.Join(ic.Dir, service.RootName))
 	fmt.Fprintf(out, "  device domain     %s\n\n", cfg.CA.DeviceDomain)
 	if ic.Chain == "" && ic.RootKey == "" {

@@ -64,6 +64,7 @@ func readNumbers(args []string, file string) (queries []match.Query, err error) 
 func newMatchCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [NUMBER]... [--name NAME --id-number ID] [--file CSV] [--source OPERATOR]... [--json]",
+		Args:  cobra.ArbitraryArgs,
 		Short: "Check numbers against the other operators' lists",
 		Long: `Ask the other operators whether a number is on their blocklist or is their subscriber. With a name and an ID number, also
 ask whether they have registered the number to someone else. They do not learn the number, the name or the ID number.
@@ -172,6 +173,7 @@ func printChanged(format string) func(io.Writer, matching.Changed) error {
 func newMatchAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "add [NUMBER]... [--file FILE] --reason REASON [--days 90] [--json]",
+		Args:    cobra.ArbitraryArgs,
 		Short:   "Put numbers on the operator's blocklist",
 		Long:    "Put numbers on the blocklist, or replace their entries. Other operators that check such a number get its reason and expiry.",
 		Example: "  quorate match add +8613900000666 --reason fraud --days 30",
@@ -200,6 +202,7 @@ func newMatchAdd() *cobra.Command {
 func newMatchRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "remove [NUMBER]... [--file FILE] [--json]",
+		Args:    cobra.ArbitraryArgs,
 		Short:   "Take numbers off the operator's blocklist",
 		Example: "  quorate match remove +8613900000666",
 	}

@@ -25,6 +25,7 @@ even if no node is reachable.`,
 	cli.RunDaemon(cmd, service.ReadConfig, serve)
 	cmd.AddCommand(newInit())
 	// Each noun has a file of its own and one line here. See frame.go.
+	cmd.AddCommand(newAdmin(), newSecret())
 	return cmd
 }
 

@@ -208,6 +208,9 @@ func (l *launcher) create(ctx context.Context, org client.Organisation, dir stri
 	if ic.HTTP, err = reserved.endpoint("http://127.0.0.1"); err != nil {
 		return err
 	}
+	if ic.Admin, err = reserved.endpoint("https://127.0.0.1"); err != nil {
+		return err
+	}
 	_, err = service.Init(ctx, ic)
 	return err
 }

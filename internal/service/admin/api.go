@@ -1,9 +1,15 @@
+// Package admin has both ends of the admin API of an operator's service. The API takes and returns JSON over HTTPS,
+// needs a bearer token, and reports errors as problem details (RFC 9457) with a reason code.
 package admin
 
 import (
 	"context"
 	"log/slog"
 	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
 )
 
 // A Role is a part of the admin API that an admin may use.
@@ -18,42 +24,128 @@ const (
 	RoleAdmins      Role = "admins"      // admins, backups and the service's own keys
 )
 
+// AnyRole marks a route that every admin may use.
+const AnyRole Role = "any"
+
+// Roles returns all roles that an admin can have, in alphabetical order.
+func Roles() []Role { return []Role{RoleAdmins, RoleApps, RoleAudit, RoleCA, RoleSubscribers} }
+
+// An Admin is a person or a program that may use the admin API.
+type Admin struct {
+	Name    string    `json:"name"`
+	Roles   []Role    `json:"roles"`
+	Expires time.Time `json:"expires"` // when the admin's token stops working
+}
+
+// Has reports whether the admin has a role.
+func (a Admin) Has(role Role) bool { return role == AnyRole || slices.Contains(a.Roles, role) }
+
 // A Route describes one operation of the admin API.
 type Route struct {
 	Pattern string // a method and a path below /admin/, as for http.ServeMux
 	Role    Role   // the role that the caller needs
-	Action  string // the name in the audit trail, as NOUN.VERB
+	// Action is the name in the audit trail, as NOUN.VERB. The verbs list, show, status, search, export and verify promise
+	// that the operation changes nothing.
+	Action  string
 	Summary string // one sentence for the OpenAPI description
 	// Revokes says that the operation takes access away, so that the audit trail goes to the ledger at once.
 	Revokes bool
 }
 
-// An API collects the routes of the admin API.
+func (r Route) reads() bool {
+	verb := r.Action[strings.LastIndex(r.Action, ".")+1:]
+	return slices.Contains([]string{"list", "show", "status", "search", "export", "verify"}, verb)
+}
+
+// An Event is one step of an admin's request.
+type Event struct {
+	Admin, Action, Target, Detail string
+	// Started marks the intent to change something. The result follows in another event, unless the process dies.
+	Started bool
+	Err     error // the result
+	Revokes bool  // whether the request may have taken access away
+}
+
+// Config configures an API.
+type Config struct {
+	// Authenticate returns the admin who sent a request. Its context replaces that of the request.
+	Authenticate func(*http.Request) (context.Context, Admin, error)
+	// Record stores an event durably. If it fails, the API neither makes a change nor answers a query.
+	Record func(context.Context, Event) error
+	Log    *slog.Logger
+}
+
+// An API is the handler of the admin API.
 type API struct {
-	*http.ServeMux
-	Log *slog.Logger
+	cfg        Config
+	mux        *http.ServeMux
+	operations []operation
+}
+
+// An operation is a route with the types of its input and output.
+type operation struct {
+	Route
+	in, out reflect.Type
+}
+
+// New returns an API that serves only its own description.
+func New(cfg Config) *API {
+	api := &API{cfg: cfg, mux: http.NewServeMux()}
+	api.mux.HandleFunc("/", api.serveUnknown)
+	Add(api, Route{Pattern: "GET " + OpenAPIPath, Role: AnyRole, Action: "openapi.show", Summary: "Describe this API."},
+		func(context.Context, struct{}) (object, error) { return api.describe(), nil })
+	return api
+}
+
+// Routes returns the routes in the order in which they were added.
+func (api *API) Routes() (routes []Route) {
+	for _, op := range api.operations {
+		routes = append(routes, op.Route)
+	}
+	return routes
 }
 
 // Add adds a route. The JSON body of a request is decoded into In, which is zero if there is no body. The client receives
 // a *reason.Error as it is. Any other error goes only to the log.
 func Add[In, Out any](api *API, route Route, do func(context.Context, In) (Out, error)) {
-	api.Handle(route.Pattern, Handle(api.Log, func(ctx context.Context, in In) (Out, error) {
-		return do(context.WithValue(ctx, callKey{}, &call{route: route}), in)
-	}))
+	api.operations = append(api.operations, operation{route, reflect.TypeFor[In](), reflect.TypeFor[Out]()})
+	api.mux.HandleFunc(route.Pattern, func(w http.ResponseWriter, r *http.Request) {
+		var in In
+		api.serve(w, r, route, &in, func(ctx context.Context) (any, error) { return do(ctx, in) })
+	})
 }
 
-// A call is what the audit trail learns about one request.
+// A call is a request in progress.
 type call struct {
-	route  Route
-	target string
+	api    *API
+	caller Admin
+	event  Event
+	cancel context.CancelCauseFunc
 }
 
 type callKey struct{}
 
-// Target tells the audit trail what the request of ctx acts on, as KIND:ID. It must contain no secret and no personal
-// data.
-func Target(ctx context.Context, target string) {
+// Caller returns the admin who sent the request of ctx.
+func Caller(ctx context.Context) Admin {
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
-		c.target = target
+		return c.caller
+	}
+	return Admin{}
+}
+
+// Target tells the audit trail what the request of ctx acts on, as KIND:ID. Details are NAME=VALUE. Neither may contain
+// a secret or personal data.
+//
+// Call it before the change, and outside any transaction: it stores the intent, and cancels ctx if it cannot.
+func Target(ctx context.Context, target string, details ...string) {
+	c, ok := ctx.Value(callKey{}).(*call)
+	if !ok {
+		return
+	}
+	c.event.Target, c.event.Detail = target, strings.Join(details, " ")
+	if c.event.Started {
+		if err := c.api.cfg.Record(ctx, c.event); err != nil {
+			c.cancel(err)
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/problem"
 )
@@ -23,13 +24,14 @@ const (
 
 // A File is the content of an admin file. It has all that a client needs, so it can be copied to another machine.
 type File struct {
-	URL   string `json:"url"`   // the service's HTTPS base URL
-	CA    string `json:"ca"`    // PEM of the root that verifies URL
-	Token string `json:"token"` // secret
+	URL   string `json:"url"`          // the HTTPS base URL of the admin listener
+	CA    string `json:"ca,omitempty"` // PEM of the CA that verifies URL; empty for the system's roots
+	Token string `json:"token"`        // secret
 }
 
 // A Client calls the admin API of one service.
 type Client struct {
+	path string
 	file File
 	http *http.Client
 }
@@ -50,6 +52,12 @@ func ReadFile(path string) (File, error) {
 	return f, nil
 }
 
+// Write replaces an admin file, which only its owner can read.
+func (f File) Write(path string) error {
+	data, _ := json.MarshalIndent(f, "", "  ") // It has only strings.
+	return durable.WriteFile(path, append(data, '\n'), 0o600)
+}
+
 // Open returns a client for the service that an admin file describes.
 func Open(path string) (*Client, error) {
 	f, err := ReadFile(path)
@@ -57,13 +65,21 @@ func Open(path string) (*Client, error) {
 		return nil, err
 	}
 	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM([]byte(f.CA)) {
+	if f.CA == "" {
+		roots = nil
+	} else if !roots.AppendCertsFromPEM([]byte(f.CA)) {
 		return nil, input.Usage(fmt.Errorf("%s has no CA certificate", path))
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots},
 		IdleConnTimeout: 30 * time.Second}
-	return &Client{f, &http.Client{Transport: transport, Timeout: time.Minute}}, nil
+	return &Client{path, f, &http.Client{Transport: transport, Timeout: time.Minute}}, nil
 }
+
+// File returns the content of the client's admin file.
+func (c *Client) File() File { return c.file }
+
+// Path returns the path of the client's admin file.
+func (c *Client) Path() string { return c.path }
 
 // Call sends in as JSON to a path such as "/admin/acme/credentials", and decodes the answer into out. Either may be nil.
 // A refusal is a *reason.Error.
@@ -89,7 +105,7 @@ func (c *Client) Call(ctx context.Context, method, path string, in, out any) err
 	case resp.Header.Get("Content-Type") == problem.ContentType:
 		return problem.Read(resp)
 	case resp.StatusCode/100 != 2:
-		return fmt.Errorf("the service answers %s to %s %s; check that the component is enabled", resp.Status, method, req.URL.Path)
+		return fmt.Errorf("the service answers %s to %s %s; check the URL in the admin file", resp.Status, method, req.URL.Path)
 	case out == nil:
 		return nil
 	}

@@ -1,11 +1,7 @@
-// Package admin has both ends of the admin API of an operator's service. The API takes and returns JSON over HTTPS,
-// needs a bearer token, and reports errors as problem details (RFC 9457) with a reason code.
 package admin
 
 import (
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
 	"encoding/json"
 	"errors"
 	"io"
@@ -21,38 +17,60 @@ import (
 // maxRequest is the largest request body, in bytes.
 const maxRequest = 1 << 20
 
-// RequireToken passes on only the requests that have the header "Authorization: Bearer " + token.
-func RequireToken(token string, next http.Handler) http.Handler {
-	want := sha256.Sum256([]byte("Bearer " + token))
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		got := sha256.Sum256([]byte(r.Header.Get("Authorization")))
-		if subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
-			w.Header().Set("WWW-Authenticate", "Bearer")
-			problem.Write(w, reason.New(reason.AdminTokenRefused, "the bearer token is missing or wrong"))
-			return
-		}
-		next.ServeHTTP(w, r)
+// ServeHTTP implements http.Handler.
+func (api *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ctx, caller, err := api.cfg.Authenticate(r)
+	if err != nil {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		problem.Write(w, refusal(api.cfg.Log, r, err))
+		return
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	api.mux.ServeHTTP(w, r.WithContext(context.WithValue(ctx, callKey{}, &call{api: api, caller: caller, cancel: cancel})))
+}
+
+// serveUnknown records a request for a route that does not exist. The path stays out of the record, because a mistaken
+// client may have put personal data in it.
+func (api *API) serveUnknown(w http.ResponseWriter, r *http.Request) {
+	api.serve(w, r, Route{Role: AnyRole, Action: "route.show"}, new(any), func(context.Context) (any, error) {
+		return nil, reason.New(reason.NotFound, "the service has no route %s %.200s; check that its component is enabled", r.Method, r.URL.Path)
 	})
 }
 
-// Handle turns a function into a handler. The request body is decoded into In, which is zero if there is no body. The
-// client receives a *reason.Error as it is. Any other error goes only to the log.
-func Handle[In, Out any](log *slog.Logger, do func(context.Context, In) (Out, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var in In
-		var out Out
-		err := decode(w, r, &in)
-		if err == nil {
-			out, err = do(r.Context(), in)
+// serve answers an authenticated request. It records the intent before a change, and the result before the answer.
+func (api *API) serve(w http.ResponseWriter, r *http.Request, route Route, in any, do func(context.Context) (any, error)) {
+	ctx := r.Context()
+	c := ctx.Value(callKey{}).(*call)
+	c.event = Event{Admin: c.caller.Name, Action: route.Action}
+	var out any
+	var err error = reason.New(reason.AdminRoleMissing, "%s needs the role %s", c.caller.Name, route.Role)
+	if c.caller.Has(route.Role) {
+		err = decode(w, r, in)
+	}
+	if err == nil && !route.reads() {
+		c.event.Started = true
+		err = api.cfg.Record(ctx, c.event)
+	}
+	if err == nil {
+		out, err = do(ctx)
+	}
+	result := c.event
+	result.Started, result.Err, result.Revokes = false, err, route.Revokes && c.event.Started
+	if lost := api.cfg.Record(context.WithoutCancel(ctx), result); lost != nil {
+		// The intent of a change is on record, and its answer may have a secret that the caller cannot get again.
+		api.cfg.Log.Error("cannot record the result of an admin request", "admin", result.Admin, "action", result.Action, "error", lost)
+		if err == nil && route.reads() {
+			err = lost
 		}
-		if err != nil {
-			problem.Write(w, refusal(log, r, err))
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set("Cache-Control", "no-store")
-		_ = json.NewEncoder(w).Encode(out) // The client may be gone.
-	})
+	}
+	if err != nil {
+		problem.Write(w, refusal(api.cfg.Log, r, err))
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	_ = json.NewEncoder(w).Encode(out) // The client may be gone.
 }
 
 func decode(w http.ResponseWriter, r *http.Request, v any) error {

@@ -59,8 +59,11 @@ type Env struct {
 	// HTTPS and HTTP are the routes of the two listeners, which clients reach at URL and HTTPURL.
 	HTTPS, HTTP  *http.ServeMux
 	URL, HTTPURL string
-	// Admin has the routes that need the admin token. Patterns start with /admin/. See admin.Add.
+	// Admin has the routes that only admins may use. Patterns start with /admin/. See admin.Add.
 	Admin *admin.API
+	// ReplaceKeys has a function for each component that keeps signing keys in DB. After a leak, it replaces the keys and
+	// withdraws the old ones, for all instances.
+	ReplaceKeys map[string]func(context.Context) error
 }
 
 // Host has the things that a component can ask the service to do. Call its methods only from a Mount function.

@@ -50,7 +50,8 @@ func Mount(subscribers *persons.Component) component.Mount {
 		if err := env.Decode(&s); err != nil || subscribers.Service == nil {
 			return err
 		}
-		issuer, err := credential.NewIssuer(credential.Config{DB: env.DB, Ledger: subscribers.Ledger, Persons: subscribers.Service,
+		issuer, err := credential.NewIssuer(credential.Config{DB: env.DB, Secrets: env.Secrets,
+			Ledger: subscribers.Ledger, Persons: subscribers.Service,
 			ID:        credential.IssuerID(env.Ledger.Trust().Policy().Origin, env.Organisation.Name),
 			StatusURL: env.HTTPURL + StatusPath, ValidityDays: s.ValidityDays, ListSize: s.ListSize, Logger: env.Logger, Now: env.Now})
 		if err != nil {
@@ -58,20 +59,23 @@ func Mount(subscribers *persons.Component) component.Mount {
 		}
 		env.Go(issuer.Run)
 		env.HTTP.Handle("GET "+StatusPath, issuer)
-		env.Admin.Handle("POST "+IssuePath, admin.Handle(env.Logger, func(ctx context.Context, r IssueRequest) (*credential.Batch, error) {
+		env.ReplaceKeys["credentials"] = issuer.ReplaceKey
+		issue := persons.Route(IssuePath, "offline-credential.issue", "Issue offline credentials to a subscriber.", false)
+		revoke := persons.Route(RevokePath, "offline-credential.revoke", "Revoke a subscriber's offline credentials.", true)
+		admin.Add(env.Admin, issue, func(ctx context.Context, r IssueRequest) (*credential.Batch, error) {
 			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
 			if err != nil {
 				return nil, err
 			}
 			return issuer.Issue(ctx, did, r.Keys, r.Claims)
-		}))
-		env.Admin.Handle("POST "+RevokePath, admin.Handle(env.Logger, func(ctx context.Context, r RevokeRequest) (out Revocation, err error) {
+		})
+		admin.Add(env.Admin, revoke, func(ctx context.Context, r RevokeRequest) (out Revocation, err error) {
 			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
 			if err == nil {
 				out.Revoked, err = issuer.Revoke(ctx, did)
 			}
 			return out, err
-		}))
+		})
 		return nil
 	}
 }

@@ -2,6 +2,7 @@
 package matching
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -39,12 +40,13 @@ func Mount(subscribers *persons.Component) component.Mount {
 			return err
 		}
 		chain := env.Issuer.Chain()
-		s := match.New(match.Config{DB: env.DB, Ledger: subscribers.Ledger, Persons: subscribers.Service,
+		s := match.New(match.Config{DB: env.DB, Secrets: env.Secrets, Ledger: subscribers.Ledger, Persons: subscribers.Service,
 			Operators: func(ctx context.Context) ([]string, error) { return registry.ActiveOperators(ctx, env.Ledger) },
 			URL:       env.URL, Root: chain[len(chain)-1], Outbound: env.Outbound, MaxEntries: int64(settings.MaxEntries),
 			Logger: env.Logger, Now: env.Now})
 		env.Go(s.Run)
 		env.HTTPS.Handle(match.Path, s.Handler())
+		env.ReplaceKeys["match"] = s.ReplaceKeys
 		mountAdmin(env, s)
 		return nil
 	}
@@ -62,19 +64,30 @@ func mountAdmin(env *component.Env, s *match.Service) {
 		})
 	}
 	handle(env, "check", s.Check)
-	handle(env, "quota", func(ctx context.Context, q match.Quota) (match.Quota, error) { return q, s.SetQuota(ctx, q) })
+	handle(env, "quota", func(ctx context.Context, q match.Quota) (match.Quota, error) {
+		admin.Target(ctx, "operator:"+cmp.Or(q.Operator, "*"), fmt.Sprint("elements=", q.Elements))
+		return q, s.SetQuota(ctx, q)
+	})
 	handle(env, "list", func(ctx context.Context, c Change) ([]match.Block, error) { return s.Blocklist(ctx, c.After) })
 	handle(env, "add", func(ctx context.Context, c Change) (Changed, error) {
+		admin.Target(ctx, "", fmt.Sprint("count=", len(c.Entries)))
 		return Changed{int64(len(c.Entries))}, s.Block(ctx, c.Entries)
 	})
 	handle(env, "remove", func(ctx context.Context, c Change) (Changed, error) {
+		admin.Target(ctx, "", fmt.Sprint("count=", len(c.Phones)))
 		n, err := s.Unblock(ctx, c.Phones)
 		return Changed{n}, err
 	})
 }
 
 func handle[In, Out any](env *component.Env, route string, do func(context.Context, In) (Out, error)) {
-	env.Admin.Handle("POST "+Path+route, admin.Handle(env.Logger, do))
+	summary := map[string]string{
+		"join": "Start to exchange fraud warnings.", "leave": "Stop exchanging fraud warnings.", "publish": "Rebuild the tag list.",
+		"rotate": "Replace the key of the tag list.", "status": "Show the tag list and today's query counts.",
+		"check": "Check numbers with other operators.", "quota": "Set how much another operator may ask.",
+		"list": "List the blocklist.", "add": "Add numbers to the blocklist.", "remove": "Remove numbers from the blocklist.",
+	}[route]
+	admin.Add(env.Admin, persons.Route(Path+route, "match."+route, summary, route == "leave"), do)
 }
 
 // Call calls a route of the admin API, such as "check".

@@ -3,6 +3,7 @@ package persons
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/quorate-pki/quorate/identity/person"
@@ -68,30 +69,45 @@ type View struct {
 
 type api struct{ service *person.Service }
 
+// Route describes a route that manages subscribers.
+func Route(path, action, summary string, revokes bool) admin.Route {
+	return admin.Route{Pattern: "POST " + path, Role: admin.RoleSubscribers, Action: action, Summary: summary, Revokes: revokes}
+}
+
 func (a api) mount(env *component.Env) {
-	env.Admin.Handle("POST "+Path+"enrol", admin.Handle(env.Logger, a.enrol))
-	env.Admin.Handle("POST "+Path+"erase", admin.Handle(env.Logger, a.erase))
-	for _, route := range []string{"show", "suspend", "resume", "add-key", "remove-key", "add-pseudonym", "remove-pseudonym"} {
-		env.Admin.Handle("POST "+Path+route, admin.Handle(env.Logger, func(ctx context.Context, r Request) (*View, error) {
+	admin.Add(env.Admin, Route(Path+"enrol", "person.enrol", "Enrol subscribers.", false), a.enrol)
+	admin.Add(env.Admin, Route(Path+"erase", "person.erase", "Erase a subscriber.", true), a.erase)
+	for verb, summary := range map[string]string{
+		"show": "Show a subscriber.", "suspend": "Stop a subscriber's logins.", "resume": "End a subscriber's suspension.",
+		"add-key": "Add a login key.", "remove-key": "Remove a login key.",
+		"add-pseudonym": "Add a pseudonym for a contract.", "remove-pseudonym": "Remove a pseudonym.",
+	} {
+		route := Route(Path+verb, "person."+verb, summary, verb == "suspend" || strings.HasPrefix(verb, "remove"))
+		admin.Add(env.Admin, route, func(ctx context.Context, r Request) (*View, error) {
 			did, err := Resolve(ctx, a.service, r.Person)
 			if err != nil {
 				return nil, err
 			}
-			if err := a.change(ctx, route, did, r); err != nil {
+			if err := a.change(ctx, verb, did, r); err != nil {
 				return nil, err
 			}
 			return a.view(ctx, did)
-		}))
+		})
 	}
 }
 
-// Resolve returns the DID of a person who is named by a DID or a phone number.
+// Resolve returns the DID of a person who is named by a DID or a phone number, and makes it the request's target.
 func Resolve(ctx context.Context, service *person.Service, subject string) (did string, err error) {
-	if strings.HasPrefix(subject, "did:") {
-		_, err := login.PersonID(subject)
-		return subject, err
+	if did = subject; strings.HasPrefix(subject, "did:") {
+		_, err = login.PersonID(subject)
+	} else {
+		did, err = service.DID(ctx, subject)
 	}
-	return service.DID(ctx, subject)
+	if err != nil {
+		return "", err
+	}
+	admin.Target(ctx, "person:"+did)
+	return did, ctx.Err()
 }
 
 func (a api) change(ctx context.Context, route, did string, r Request) (err error) {
@@ -136,6 +152,7 @@ func (a api) erase(ctx context.Context, r Request) (*View, error) {
 }
 
 func (a api) enrol(ctx context.Context, r EnrolRequest) (*EnrolResponse, error) {
+	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Persons))) // The trail also gets a record for each person.
 	results, err := a.service.Enrol(ctx, r.Persons...)
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/service/persons"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // Name is the component's name in the configuration.
@@ -48,12 +49,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 	return func(ctx context.Context, env *component.Env) error {
 		var s Settings
 		if env.Settings == nil {
-			off := admin.Handle(env.Logger, func(context.Context, any) (any, error) {
-				return nil, reason.New(reason.BadRequest, "login is switched off; %s", HowToEnable)
-			})
-			env.Admin.Handle(AppsPath, off)
-			env.Admin.Handle(LinksPath, off)
-			env.Admin.Handle(PortInPath, off)
+			mountAdmin(env.Admin, nil, nil)
 			return nil
 		}
 		if err := env.Decode(&s); err != nil {
@@ -63,7 +59,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 			return input.Usage(errors.New(`it needs the settings "listen" and "url", and the component persons`))
 		}
 		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
-		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Persons: subscribers.Service,
+		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Secrets: env.Secrets, Persons: subscribers.Service,
 			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, MaxUnapproved: int(s.MaxUnapproved),
 			Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 		if err != nil {
@@ -71,24 +67,51 @@ func Mount(subscribers *persons.Component) component.Mount {
 		}
 		env.Go(provider.Run)
 		env.Check(Name, dir.check)
-		env.Admin.Handle("POST "+AppsPath, admin.Handle(env.Logger, provider.RegisterApp))
-		env.Admin.Handle("GET "+AppsPath, admin.Handle(env.Logger, func(ctx context.Context, _ struct{}) ([]oidc.Client, error) {
-			return provider.Apps(ctx)
-		}))
-		env.Admin.Handle("POST "+LinksPath, admin.Handle(env.Logger, func(ctx context.Context, r persons.Request) (*oidc.PasskeyLink, error) {
-			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
+		env.ReplaceKeys[Name] = provider.ReplaceKeys
+		mountAdmin(env.Admin, provider, subscribers.Service)
+		return env.Listen(s.Endpoint, provider)
+	}
+}
+
+// mountAdmin adds the admin routes. Without a provider, they explain how to switch login on.
+func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Service) {
+	on := provider != nil
+	add(api, on, admin.Route{Pattern: "POST " + AppsPath, Role: admin.RoleApps, Action: "app.register", Summary: "Register an app."},
+		func(ctx context.Context, r oidc.Registration) (*oidc.Client, error) {
+			app, err := provider.RegisterApp(ctx, r)
+			if err == nil {
+				admin.Target(ctx, "app:"+app.ID, "origin="+app.Origin)
+			}
+			return app, err
+		})
+	add(api, on, admin.Route{Pattern: "GET " + AppsPath, Role: admin.RoleApps, Action: "app.list", Summary: "List the apps."},
+		func(ctx context.Context, _ struct{}) ([]oidc.Client, error) { return provider.Apps(ctx) })
+	add(api, on, persons.Route(LinksPath, "person.passkey-link", "Create a link with which a subscriber adds a passkey.", false),
+		func(ctx context.Context, r persons.Request) (*oidc.PasskeyLink, error) {
+			did, err := persons.Resolve(ctx, subscribers, r.Person)
 			if err != nil {
 				return nil, err
 			}
 			return provider.NewPasskeyLink(ctx, did)
-		}))
-		env.Admin.Handle("POST "+PortInPath, admin.Handle(env.Logger, func(ctx context.Context, r person.Porting) (*persons.View, error) {
+		})
+	add(api, on, persons.Route(PortInPath, "person.port-in", "Take a subscriber over from another operator.", false),
+		func(ctx context.Context, r person.Porting) (*persons.View, error) {
+			if _, err := login.PersonID(r.DID); err == nil {
+				admin.Target(ctx, "person:"+r.DID)
+			}
 			p, err := provider.PortIn(ctx, &r)
 			if err != nil {
 				return nil, err
 			}
 			return &persons.View{DID: p.DID, Status: p.Status, Record: &p.Record}, nil
-		}))
-		return env.Listen(s.Endpoint, provider)
+		})
+}
+
+func add[In, Out any](api *admin.API, on bool, route admin.Route, do func(context.Context, In) (Out, error)) {
+	if !on {
+		do = func(context.Context, In) (none Out, _ error) {
+			return none, reason.New(reason.BadRequest, "login is switched off; %s", HowToEnable)
+		}
 	}
+	admin.Add(api, route, do)
 }

@@ -27,11 +27,13 @@ type key struct {
 	aead cipher.AEAD
 }
 
-func newLine() string {
+func randomKey() []byte {
 	raw := make([]byte, keySize)
 	rand.Read(raw)
-	return base64.StdEncoding.EncodeToString(raw) + "\n"
+	return raw
 }
+
+func newLine() string { return base64.StdEncoding.EncodeToString(randomKey()) + "\n" }
 
 // CreateFile writes a key file with one new key. It fails with fs.ErrExist if the file exists.
 func CreateFile(path string) error { return durable.Create(path, []byte(newLine()), 0o600) }

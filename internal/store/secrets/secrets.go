@@ -7,7 +7,6 @@ package secrets
 
 import (
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -25,10 +24,10 @@ func columns() map[string]string {
 
 		"acme_credentials.secret": "id",
 
+		"admins.list":                 "id",
 		"credential_key.private_key":  "id",
 		"match_keys.seed":             "epoch",
 		"match_membership.client_key": "id",
-		"oidc_clients.data":           "id",
 		"oidc_keys.jwks":              "generation",
 		"oidc_subjects.secret":        "did",
 
@@ -64,6 +63,15 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, err
 	}
 	return s, s.Check(ctx)
+}
+
+// Verify is like Open, but changes nothing. If cfg.DB is nil, it checks only the file.
+func Verify(ctx context.Context, cfg Config) error {
+	s := &Store{cfg: cfg}
+	if _, err := s.reload(); err != nil || cfg.DB == nil {
+		return err
+	}
+	return s.Check(ctx)
 }
 
 func (s *Store) reload() ([]key, error) {
@@ -138,17 +146,26 @@ func (s *Store) Decrypt(column string, row any, value []byte) (secret []byte, er
 
 // Key returns a random key of 32 bytes that all instances of a service share. The first caller creates it.
 func (s *Store) Key(ctx context.Context, name string) ([]byte, error) {
-	secret := make([]byte, 32)
-	rand.Read(secret)
-	value, err := s.Encrypt(ctx, s.cfg.DB, "secrets.secret", name, secret)
-	if err == nil {
-		_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, value)
+	for {
+		var value []byte
+		found, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM secrets WHERE name = $1`, name), &value)
+		if found {
+			return s.Decrypt("secrets.secret", name, value)
+		}
+		if err == nil {
+			value, err = s.Encrypt(ctx, s.cfg.DB, "secrets.secret", name, randomKey())
+		}
+		if err == nil {
+			_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, value)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("loading the secret %s: %w", name, err)
+		}
 	}
-	if err == nil {
-		err = s.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM secrets WHERE name = $1`, name).Scan(&value)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("loading the secret %s: %w", name, err)
-	}
-	return s.Decrypt("secrets.secret", name, value)
+}
+
+// DeleteKey makes the next call of Key create a new key.
+func (s *Store) DeleteKey(ctx context.Context, name string) error {
+	_, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM secrets WHERE name = $1`, name)
+	return err
 }

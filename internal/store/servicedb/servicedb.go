@@ -31,18 +31,35 @@ var migrations embed.FS
 // An SQLite database has a single connection. A caller must therefore close its rows or end its transaction before it
 // starts another statement.
 func Open(ctx context.Context, source string) (*sql.DB, error) {
-	open, dialect := openSQLite, goose.DialectSQLite3
-	if strings.HasPrefix(source, "postgres://") || strings.HasPrefix(source, "postgresql://") {
-		open, dialect = openPostgres, goose.DialectPostgres
-	}
-	db, err := open(source)
+	db, err := Connect(source)
 	if err != nil {
-		return nil, fmt.Errorf("opening the database: %w", err)
+		return nil, err
+	}
+	dialect := goose.DialectSQLite3
+	if isPostgres(source) {
+		dialect = goose.DialectPostgres
 	}
 	if err := migrate(ctx, db, dialect); err != nil {
 		return nil, errors.Join(fmt.Errorf("preparing the database: %w", err), db.Close())
 	}
 	return db, nil
+}
+
+// Connect is like Open, but leaves the schema as it is.
+func Connect(source string) (*sql.DB, error) {
+	open := openSQLite
+	if isPostgres(source) {
+		open = openPostgres
+	}
+	db, err := open(source)
+	if err != nil {
+		return nil, fmt.Errorf("opening the database: %w", err)
+	}
+	return db, nil
+}
+
+func isPostgres(source string) bool {
+	return strings.HasPrefix(source, "postgres://") || strings.HasPrefix(source, "postgresql://")
 }
 
 func openSQLite(path string) (*sql.DB, error) {

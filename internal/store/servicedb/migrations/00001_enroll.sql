@@ -56,7 +56,7 @@ CREATE TABLE enroll_position (
     size BIGINT NOT NULL
 );
 
--- Random keys that all instances share (store.Secret).
+-- Random keys that all instances share (secrets.Store.Key). Package secrets lists all encrypted columns.
 CREATE TABLE secrets (
     name   TEXT PRIMARY KEY,
     secret BYTEA NOT NULL

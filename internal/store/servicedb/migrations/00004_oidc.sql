@@ -11,7 +11,7 @@ CREATE TABLE oidc_clients (
 CREATE TABLE oidc_keys (
     generation  BIGINT PRIMARY KEY,
     active_from BIGINT NOT NULL,
-    jwks        TEXT NOT NULL -- the private keys, one for each algorithm
+    jwks        BYTEA NOT NULL -- the private keys, one for each algorithm; encrypted
 );
 
 -- The secrets from which pairwise subject identifiers are derived.

@@ -1,0 +1,69 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
+)
+
+func newSecret() *cobra.Command {
+	list := callCommand(&cobra.Command{Use: "list", Short: "List the keys that encrypt the database's secrets",
+		Example: "  quorate serve secret list"}, service.SecretsPath+"list", nil, nil, printSecretKeys)
+	rotate := callCommand(&cobra.Command{
+		Use:   "rotate",
+		Short: "Encrypt the database's secrets under the newest key",
+		Long: `Encrypt all secrets under the last key of the key file. First run "quorate serve secret add", and copy the key file
+to every instance. If the command is interrupted, run it again. See docs/guides/operator/admins.md.`,
+		Example: "  quorate serve secret rotate",
+	}, service.SecretsPath+"rotate", nil, nil, printSecretKeys)
+	replace := callCommand(&cobra.Command{
+		Use:   "replace-signing-keys",
+		Short: "Replace all signing keys in the database after a leak",
+		Long: `Replace the keys that sign login tokens, offline credentials and ACME tokens, and the keys for fraud warnings. The old
+keys leave the JWKS and the ledger at once, so everything that they signed becomes invalid. Pairwise subject identifiers
+stay the same. The CA's key and the service key are not in the database, and do not change.`,
+		Example: "  quorate serve secret replace-signing-keys",
+	}, service.SecretsPath+"replace-signing-keys", nil, nil, func(w io.Writer, r service.ReplacedKeys) error {
+		cli.PrintLine(w, "Replaced the keys of these components: %s.", strings.Join(r.Components, ", "))
+		return nil
+	})
+	return noun("secret", "The keys that protect the secrets in the database", list, newSecretAdd(), rotate, newSecretRemove(), replace)
+}
+
+func printSecretKeys(w io.Writer, list service.SecretKeys) error {
+	table := cli.NewTable("KEY", "CURRENT", "VALUES")
+	for _, k := range list.Keys {
+		table.Add(k.ID, k.Current, k.Values)
+	}
+	return table.Print(w)
+}
+
+func newSecretAdd() *cobra.Command {
+	cmd := &cobra.Command{Use: "add --config FILE", Short: "Add a new key to this instance's key file",
+		Example: "  quorate serve secret add --config svc/service.json", Args: cli.Args(cobra.NoArgs)}
+	return localCommand(cmd, func(ctx context.Context, cfg *service.Config, _ []string) (any, string, error) {
+		id, err := service.AddSecretKey(ctx, cfg)
+		return map[string]string{"id": id}, fmt.Sprintf("Added the key %s to %s.\n"+
+			"Back that file up, and copy it to every other instance. Then run: quorate serve secret rotate", id, cfg.Path(cfg.SecretKey)), err
+	})
+}
+
+func newSecretRemove() *cobra.Command {
+	cmd := &cobra.Command{Use: "remove --config FILE", Short: "Remove the old keys from this instance's key file",
+		Example: "  quorate serve secret remove --config svc/service.json", Args: cli.Args(cobra.NoArgs)}
+	return localCommand(cmd, func(ctx context.Context, cfg *service.Config, _ []string) (any, string, error) {
+		ids, err := service.RemoveSecretKeys(ctx, cfg)
+		text := "The key file has no old key."
+		if len(ids) > 0 {
+			text = fmt.Sprintf("Moved %s to %s, which only older backups need.", cli.Count(len(ids), "key"), cfg.Path(cfg.SecretKey)+secrets.RetiredSuffix)
+		}
+		return map[string][]string{"removed": ids}, text, err
+	})
+}

@@ -1,0 +1,168 @@
+// Package accounts keeps the admins of an operator's service, authenticates their requests, and has the routes that
+// manage them. Every request reads the database, so a change takes effect at once on all instances.
+package accounts
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// tokenPrefix starts every token, so that secret scanners can recognise one.
+const tokenPrefix = "quorate_admin_"
+
+// Config configures a Store. All fields are required.
+type Config struct {
+	DB      *sql.DB // from servicedb.Open
+	Secrets *secrets.Store
+	Logger  *slog.Logger
+	Now     func() time.Time
+}
+
+// A Store has the admins of a service. It is safe for concurrent use.
+type Store struct {
+	cfg     Config
+	refused prometheus.Counter
+	logged  atomic.Int64 // the Unix second of the last log line about a bad token
+	newest  atomic.Int64 // the highest version of the list that this process has read
+}
+
+// New returns a store.
+func New(cfg Config) *Store {
+	return &Store{cfg: cfg, refused: prometheus.NewCounter(prometheus.CounterOpts{Name: "quorate_service_admin_bad_tokens_total",
+		Help: "Requests to the admin API whose token was missing, unknown or expired."})}
+}
+
+// A list is the content of the table admins.
+type list struct {
+	Version  int64     `json:"version"`
+	Accounts []account `json:"accounts"` // in order of name
+}
+
+type account struct {
+	admin.Admin
+	TokenHash []byte `json:"token_hash"`
+}
+
+func hashOf(token string) []byte {
+	sum := sha256.Sum256([]byte(token))
+	return sum[:]
+}
+
+// newToken replaces the account's token.
+func (a *account) newToken() Credential {
+	token := tokenPrefix + rand.Text()
+	a.TokenHash = hashOf(token)
+	return Credential{a.Admin, token}
+}
+
+// read returns the list, which is empty if the table is, and the value of the column version.
+func (s *Store) read(ctx context.Context) (l list, version int64, err error) {
+	seen := s.newest.Load()
+	var data []byte
+	if found, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT version, list FROM admins WHERE id = 1`), &version, &data); !found {
+		return l, 0, err
+	}
+	if data, err = s.cfg.Secrets.Decrypt("admins.list", 1, data); err != nil {
+		return l, 0, err
+	}
+	if err := json.Unmarshal(data, &l); err != nil {
+		return l, 0, err
+	}
+	if l.Version < seen {
+		return l, 0, errors.New("an older list of admins has replaced the current one in the database")
+	}
+	for seen < l.Version && !s.newest.CompareAndSwap(seen, l.Version) {
+		seen = s.newest.Load()
+	}
+	return l, version, nil
+}
+
+// change applies edit to the list. It calls edit again if somebody else changed the list in the meantime.
+func (s *Store) change(ctx context.Context, edit func(*list) error) error {
+	for {
+		l, version, err := s.read(ctx)
+		if err != nil {
+			return err
+		}
+		if err := edit(&l); err != nil {
+			return err
+		}
+		slices.SortFunc(l.Accounts, func(a, b account) int { return strings.Compare(a.Name, b.Name) })
+		l.Version = max(l.Version+1, s.cfg.Now().UnixMilli()) // It also grows after the row was lost.
+		data, err := json.Marshal(l)
+		if err != nil {
+			return err
+		}
+		if data, err = s.cfg.Secrets.Encrypt(ctx, s.cfg.DB, "admins.list", 1, data); err != nil {
+			return err
+		}
+		stored, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO admins (id, version, list) VALUES (1, $1, $2)
+			ON CONFLICT (id) DO UPDATE SET version = $1, list = $2 WHERE admins.version = $3`, l.Version, data, version))
+		if stored {
+			_, _, _ = s.read(ctx) // This only remembers the new version.
+		}
+		if stored || err != nil {
+			return err
+		}
+	}
+}
+
+// Authenticate implements admin.Config.Authenticate. It counts bad tokens, and logs at most one a second.
+func (s *Store) Authenticate(r *http.Request) (context.Context, admin.Admin, error) {
+	var found account
+	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		l, _, err := s.read(r.Context())
+		if err != nil {
+			return nil, admin.Admin{}, err
+		}
+		hash := hashOf(token) // The time of a comparison of hashes reveals nothing about a token.
+		if i := slices.IndexFunc(l.Accounts, func(a account) bool { return bytes.Equal(a.TokenHash, hash) }); i >= 0 {
+			found = l.Accounts[i]
+		}
+	}
+	now := s.cfg.Now()
+	if now.Before(found.Expires) {
+		return audittrail.WithActor(r.Context(), "admin:"+found.Name), found.Admin, nil
+	}
+	refusal := reason.New(reason.AdminTokenRefused, "the bearer token is missing or unknown")
+	if found.Name != "" {
+		refusal = reason.New(reason.AdminTokenRefused, "the token of %s expired at %s", found.Name, found.Expires.Format(time.RFC3339))
+	}
+	s.refused.Inc()
+	if s.logged.Swap(now.Unix()) != now.Unix() {
+		s.cfg.Logger.Warn("refused a request to the admin API", "client", r.RemoteAddr, "cause", refusal.Detail)
+	}
+	return nil, admin.Admin{}, refusal
+}
+
+// Metric returns the counter of bad tokens.
+func (s *Store) Metric() prometheus.Collector { return s.refused }
+
+// Expiries returns the times at which the admins' tokens expire.
+func (s *Store) Expiries(ctx context.Context) (all []daemon.Expiry) {
+	l, _, _ := s.read(ctx) // The check of the database reports a failure.
+	for _, a := range l.Accounts {
+		all = append(all, daemon.Expiry{Kind: "admin_credential", Name: a.Name, At: a.Expires})
+	}
+	return all
+}
