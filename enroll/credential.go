@@ -1,12 +1,356 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
 
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// AuthenticateCredential implements [Issuer].
-func (s *Service) AuthenticateCredential(context.Context, string, func(string) bool) (*Client, error) {
-	return nil, reason.New(reason.CredentialRefused, "the credential is unknown or the secret is wrong")
+const (
+	// DefaultCredentialLifetime is how long a credential can be used if its settings have no expiry.
+	DefaultCredentialLifetime = 30 * 24 * time.Hour
+
+	maxLabel     = 200 // bytes
+	secretColumn = "enroll_credentials.secret"
+)
+
+// The states of a credential. Only an active one can be used. What came from an expired or used one keeps working.
+const (
+	CredentialActive  = "active"
+	CredentialUsed    = "used"
+	CredentialExpired = "expired"
+	CredentialRevoked = "revoked"
+)
+
+// CredentialSettings say what the holder of a credential can get. A change also applies to the credential's ACME accounts
+// and to the renewals of its certificates.
+type CredentialSettings struct {
+	Label  string `json:"label,omitempty"` // a note for admins
+	Policy Policy `json:"policy,omitempty"`
+	// Wildcards lets a pattern in the policy also grant the wildcard certificate of the same name.
+	Wildcards bool `json:"wildcards,omitempty"`
+	// Template is the template of the certificates, as in [Request].
+	Template string `json:"template,omitempty"`
+	// NFInstanceID and NFTypes, if set, are put into every certificate (3GPP TS 33.310 clause 6.1.3c).
+	NFInstanceID string   `json:"nfInstanceId,omitempty"`
+	NFTypes      []string `json:"nfTypes,omitempty"`
+	// Uses is how often the secret can be used in all. Zero means once. A use is a new ACME account, or a certificate by
+	// another protocol. An account's orders and renewals by certificate are not uses.
+	Uses int `json:"uses,omitempty"`
+	// Expires is when the secret can no longer be used. Zero means DefaultCredentialLifetime from now.
+	Expires time.Time `json:"expires,omitzero"`
+}
+
+// A Credential lets one of the operator's own systems enrol. Its ID and Secret are an external account binding in ACME
+// (RFC 8555 section 7.3.4), a shared secret in CMP, a user name and password in EST, and a challenge in SCEP.
+type Credential struct {
+	ID string `json:"id"` // lower-case letters and digits
+	// Secret is set only by Add and Rotate. It has 44 letters and digits. ACME reads them as base64url.
+	Secret string `json:"secret,omitempty"`
+	CredentialSettings
+	Status  string    `json:"status"`
+	Used    int       `json:"used"`
+	Created time.Time `json:"created"`
+	Revoked time.Time `json:"revoked,omitzero"`
+
+	encrypted []byte
+}
+
+// CredentialsConfig configures [Credentials]. All fields but Hosts are required.
+type CredentialsConfig struct {
+	DB      *sql.DB // from servicedb.Open
+	Secrets *secrets.Store
+	// CheckNames is [Issuer.CheckNames].
+	CheckNames func(ctx context.Context, template string, names Names) error
+	// Hosts returns the service's own host names and addresses. Only a rule for exactly such a name grants it.
+	Hosts func() []string
+	Now   func() time.Time
+}
+
+// Credentials stores credentials and decides what they grant. Its methods are safe for concurrent use, and may return
+// ErrUnavailable. Those that an admin calls refuse an unknown id with reason.CredentialNotFound.
+type Credentials struct {
+	cfg     CredentialsConfig
+	journal journal
+}
+
+// NewCredentials returns the credentials in a database. A [Service] has its own; see [Service.Credentials].
+func NewCredentials(cfg CredentialsConfig) *Credentials {
+	if cfg.Hosts == nil {
+		cfg.Hosts = func() []string { return nil }
+	}
+	return &Credentials{cfg, journal{db: cfg.DB}}
+}
+
+// Add creates a credential and returns it with its secret.
+func (c *Credentials) Add(ctx context.Context, settings CredentialSettings) (*Credential, error) {
+	now := c.cfg.Now()
+	if !settings.Expires.IsZero() && !settings.Expires.After(now) {
+		return nil, invalidSettings("the expiry %s is in the past", settings.Expires.Format(time.RFC3339))
+	}
+	if err := c.check(ctx, &settings); err != nil {
+		return nil, err
+	}
+	id := fmt.Sprintf("%011x%s", now.UnixMilli(), strings.ToLower(rand.Text()[:9]))
+	return c.withNewSecret(ctx, id, func(t *store.Tx, encrypted []byte) {
+		t.Change(`INSERT INTO enroll_credentials (id, secret, settings, label, template, uses, expires, created)
+			VALUES ($1, $2, '', '', '', 0, 0, $3)`, id, encrypted, now.UnixMilli())
+		settings.save(t, id)
+	})
+}
+
+// Rotate replaces a credential's secret, and returns the credential with the new one. It changes nothing else.
+func (c *Credentials) Rotate(ctx context.Context, id string) (*Credential, error) {
+	if _, err := c.unrevoked(ctx, id); err != nil {
+		return nil, err
+	}
+	return c.withNewSecret(ctx, id, func(t *store.Tx, encrypted []byte) {
+		t.Change(`UPDATE enroll_credentials SET secret = $2 WHERE id = $1 AND revoked = 0`, id, encrypted)
+	})
+}
+
+// withNewSecret generates a secret, lets save store it, and returns the credential with it.
+func (c *Credentials) withNewSecret(ctx context.Context, id string, save func(t *store.Tx, encrypted []byte)) (*Credential, error) {
+	secret := (rand.Text() + rand.Text())[:44] // ACME decodes this to 33 bytes, and HS256 needs 32.
+	encrypted, err := c.cfg.Secrets.Encrypt(ctx, c.cfg.DB, secretColumn, id, []byte(secret))
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	if err := c.journal.write(ctx, func(t *store.Tx) { save(t, encrypted) }); err != nil {
+		return nil, err
+	}
+	credential, err := c.unrevoked(ctx, id)
+	if err == nil {
+		credential.Secret = secret
+	}
+	return credential, err
+}
+
+// Update replaces all settings of a credential that is not revoked.
+func (c *Credentials) Update(ctx context.Context, id string, settings CredentialSettings) (*Credential, error) {
+	if _, err := c.unrevoked(ctx, id); err != nil {
+		return nil, err
+	}
+	if err := c.check(ctx, &settings); err != nil {
+		return nil, err
+	}
+	if err := c.journal.write(ctx, func(t *store.Tx) { settings.save(t, id) }); err != nil {
+		return nil, err
+	}
+	return c.unrevoked(ctx, id)
+}
+
+func (s *CredentialSettings) save(t *store.Tx, id string) {
+	data, _ := json.Marshal(s) // check has limited the year, so this cannot fail
+	if !t.Change(`UPDATE enroll_credentials SET settings = $2, label = $3, template = $4, uses = $5, expires = $6
+		WHERE id = $1 AND revoked = 0`, id, string(data), s.Label, s.Template, s.Uses, s.Expires.UnixMilli()) {
+		return
+	}
+	const insert = `INSERT INTO enroll_credential_names (credential, name) VALUES ($1, $2) ON CONFLICT DO NOTHING`
+	t.Change(`DELETE FROM enroll_credential_names WHERE credential = $1`, id)
+	for _, r := range s.Policy {
+		if r.Action != Deny && r.isExact() {
+			t.Change(insert, id, r.Name)
+		}
+	}
+	if s.NFInstanceID != "" {
+		t.Change(insert, id, s.NFInstanceID)
+	}
+}
+
+// Revoke revokes a credential for ever. That deactivates its ACME accounts and ends the renewal of its certificates. If
+// certificates is set, Revoke also schedules the revocation of those that have not expired, and returns their number. A
+// running [Service] then revokes them with the reason privilegeWithdrawn. Revoke can be repeated.
+func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) (scheduled int64, err error) {
+	if _, err := c.Get(ctx, id); err != nil {
+		return 0, err
+	}
+	now := c.cfg.Now().UnixMilli()
+	err = c.journal.write(ctx, func(t *store.Tx) {
+		// This waits for the transactions that have locked the credential, so the next statements see their rows.
+		t.Change(`UPDATE enroll_credentials SET revoked = $2, secret = NULL WHERE id = $1 AND revoked = 0`, id, now)
+		t.Change(`UPDATE acme_accounts SET status = 'deactivated', contact = 'null' WHERE credential_id = $1`, id)
+		if certificates {
+			scheduled, _ = t.Exec(`UPDATE enroll_requests SET revoke_for = $2 WHERE credential <> '' AND credential = $1 AND refusal = 0
+				AND revoked = 0 AND revoke_for = 0 AND (state <> 'published' OR not_after > $3)`, id, reasonPrivilegeWithdrawn, now)
+		}
+	})
+	return scheduled, err
+}
+
+// check refuses settings under which the CA would issue nothing, and puts them into canonical form.
+func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err error) {
+	if s.Expires.IsZero() {
+		s.Expires = c.cfg.Now().Add(DefaultCredentialLifetime)
+	}
+	s.Uses, s.Expires, s.NFInstanceID = cmp.Or(s.Uses, 1), s.Expires.UTC().Truncate(time.Second), strings.ToLower(s.NFInstanceID)
+	s.NFTypes = slices.Compact(slices.Sorted(slices.Values(s.NFTypes)))
+	switch {
+	case s.Uses < 0:
+		return invalidSettings("the number of uses is %d; want at least 1", s.Uses)
+	case s.Expires.Year() < 1970 || s.Expires.Year() > 9999:
+		return invalidSettings("the expiry is in the year %d", s.Expires.Year())
+	case len(s.Label) > maxLabel || strings.ContainsFunc(s.Label, unicode.IsControl):
+		return invalidSettings("the label must be one line of at most %d bytes", maxLabel)
+	case s.NFInstanceID == "" && len(s.NFTypes) > 0:
+		return invalidSettings("NF types need an NF instance id")
+	case s.NFInstanceID == "" && !slices.ContainsFunc(s.Policy, func(r Rule) bool { return r.Action != Deny }):
+		return invalidSettings("the credential grants no name; add an allow rule or a challenge rule")
+	}
+	if s.Policy, err = s.Policy.normalize(); err != nil {
+		return err
+	}
+	if err := c.checkWithCA(ctx, s); err != nil {
+		return err
+	}
+	for i := range s.Policy {
+		s.Policy[i].Source = ""
+	}
+	return nil
+}
+
+// checkWithCA asks the CA about one name from each rule that grants DNS names, or about the rest if there is no such rule.
+func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) error {
+	rest, asked := Names{NFInstanceID: s.NFInstanceID, NFTypes: s.NFTypes}, false
+	for _, r := range s.Policy {
+		if network, isIP := r.network(); r.Action == Deny {
+			continue
+		} else if isIP {
+			rest.IP = append(rest.IP[:0], network.Addr())
+			continue
+		}
+		names := Names{DNS: []string{strings.Replace(r.Name, "*", "any-name", 1)}, NFInstanceID: s.NFInstanceID, NFTypes: s.NFTypes}
+		err := c.cfg.CheckNames(ctx, s.Template, names)
+		if code, _ := reason.CodeOf(err); code == reason.NameNotAllowed && s.Template != "" && s.NFInstanceID == "" {
+			// The template may be for network functions that bring their instance id in an ACME authority token.
+			names.NFInstanceID, names.NFTypes = "00000000-0000-4000-8000-000000000000", []string{"SEPP"}
+			if c.cfg.CheckNames(ctx, s.Template, names) == nil {
+				err = nil
+			}
+		}
+		if refusal, ok := errors.AsType[*reason.Error](err); ok && refusal.Code == reason.NameNotAllowed {
+			return reason.New(refusal.Code, "%s%s", r.prefix(), refusal.Detail)
+		}
+		if asked = true; err != nil {
+			return err
+		}
+	}
+	if asked {
+		return nil
+	}
+	return c.cfg.CheckNames(ctx, s.Template, rest)
+}
+
+// Get returns a credential without its secret.
+func (c *Credentials) Get(ctx context.Context, id string) (*Credential, error) {
+	var where store.Where
+	where.AndIf(`id = ?`, cmp.Or(id, "-"))
+	found, err := c.query(ctx, &where, "id", 1)
+	if err != nil {
+		return nil, err
+	}
+	if len(found) == 0 {
+		return nil, reason.New(reason.CredentialNotFound, "there is no credential %.64q", id)
+	}
+	return found[0], nil
+}
+
+// unrevoked is like Get, but refuses a revoked credential.
+func (c *Credentials) unrevoked(ctx context.Context, id string) (*Credential, error) {
+	credential, err := c.Get(ctx, id)
+	if err == nil && credential.Status == CredentialRevoked {
+		return nil, reason.New(reason.CredentialRefused, "credential %s is revoked", id)
+	}
+	return credential, err
+}
+
+// A CredentialFilter selects credentials. Its zero value selects all.
+type CredentialFilter struct {
+	Name          string    `json:"name,omitempty"`  // a name, address or NF instance id that the credential lists exactly
+	Label         string    `json:"label,omitempty"` // a part of the label; the case of ASCII letters is ignored
+	Template      string    `json:"template,omitempty"`
+	Status        string    `json:"status,omitempty"`
+	ExpiresBefore time.Time `json:"expiresBefore,omitzero"`
+}
+
+// List returns up to limit credentials, oldest first, starting after the one with the id after.
+func (c *Credentials) List(ctx context.Context, f CredentialFilter, after string, limit int) ([]*Credential, error) {
+	where, err := f.where(c.cfg.Now())
+	if err != nil {
+		return nil, err
+	}
+	where.AndIf(`id > ?`, after)
+	return c.query(ctx, where, "id", limit)
+}
+
+// Expiring returns up to limit active credentials that expire within a given time, the earliest first.
+func (c *Credentials) Expiring(ctx context.Context, within time.Duration, limit int) ([]*Credential, error) {
+	now := c.cfg.Now()
+	where, _ := CredentialFilter{Status: CredentialActive, ExpiresBefore: now.Add(within)}.where(now)
+	return c.query(ctx, where, "expires", limit)
+}
+
+func (f CredentialFilter) where(now time.Time) (*store.Where, error) {
+	w := new(store.Where)
+	switch f.Status {
+	case "":
+	case CredentialActive:
+		w.And(`revoked = 0 AND used < uses AND expires > ?`, now.UnixMilli())
+	case CredentialExpired:
+		w.And(`revoked = 0 AND used < uses AND expires <= ?`, now.UnixMilli())
+	case CredentialUsed:
+		w.And(`revoked = 0 AND used >= uses`)
+	case CredentialRevoked:
+		w.And(`revoked > 0`)
+	default:
+		return nil, reason.New(reason.BadRequest, "the status %q is not active, used, expired or revoked", f.Status)
+	}
+	w.AndIf(`id IN (SELECT credential FROM enroll_credential_names WHERE name = ?)`, canonicalName(f.Name))
+	w.AndIf(`REPLACE(LOWER(label), LOWER(?), '') <> LOWER(label)`, f.Label) // Unlike LIKE, this needs no escapes.
+	w.AndIf(`template = ?`, f.Template)
+	if !f.ExpiresBefore.IsZero() {
+		w.And(`expires < ?`, f.ExpiresBefore.UnixMilli())
+	}
+	return w, nil
+}
+
+func (c *Credentials) query(ctx context.Context, where *store.Where, order string, limit int) ([]*Credential, error) {
+	columns := func(into **Credential) []any {
+		cr := new(Credential)
+		*into = cr
+		return []any{&cr.ID, &cr.encrypted, store.JSON(&cr.CredentialSettings), &cr.Used, store.Millis(&cr.Created), store.Millis(&cr.Revoked)}
+	}
+	found, err := store.Collect(ctx, c.cfg.DB, columns, fmt.Sprintf(`SELECT id, secret, settings, used, created, revoked
+		FROM enroll_credentials WHERE %s ORDER BY %s LIMIT %d`, where, order, limit), where.Args...)
+	for _, cr := range found {
+		if cr.Created, cr.Revoked = cr.Created.UTC(), cr.Revoked.UTC(); cr.Revoked.UnixMilli() == 0 {
+			cr.Revoked = time.Time{}
+		}
+		cr.Status = cr.status(c.cfg.Now())
+	}
+	return found, unavailable(err)
+}
+
+func (c *Credential) status(now time.Time) string {
+	switch {
+	case !c.Revoked.IsZero():
+		return CredentialRevoked
+	case c.Used >= c.Uses:
+		return CredentialUsed
+	case !now.Before(c.Expires):
+		return CredentialExpired
+	}
+	return CredentialActive
 }

@@ -67,13 +67,19 @@ type Request struct {
 	// "cmp/<transaction id in hex>". A second request with the same ID is refused with reason.RequestReplayed.
 	ID string
 	// Client is the authenticated requester. A device gets a device template and its name from the ledger, and Template
-	// and Names are ignored. A client with a credential gets the credential's template, and those Names that the
-	// credential's policy allows. A system that authenticated with its certificate gets the same names again, as long as
-	// the credential behind that certificate is not revoked. Client is nil if the protocol itself has authorised Template
-	// and Names.
+	// and Names are ignored. A client with a credential gets the credential's template and NF instance id, and is refused
+	// unless the credential's policy allows all Names. A system that authenticated with its certificate gets the same names
+	// again, as long as the credential behind that certificate is not revoked and allows them. A certificate from an ACME
+	// account cannot renew itself. Client is nil if the protocol itself has authorised Template and Names.
 	Client *Client
-	// Account is the id of the ACME account that asks, or empty.
+	// Account is the id of the ACME account that asks, or empty. Its request is not a use of the credential.
 	Account string
+	// Proven lists the DNS names and the NF instance id for which Account has passed a challenge.
+	Proven []string
+	// CommonName is the common name in the request's subject. It counts only for a client with a credential and without
+	// DNS names or IP addresses. That client gets the common name if it is a host name or an IP address, and otherwise
+	// all names that the credential allows exactly.
+	CommonName string
 	// Template names a template of the CA: "server", "gateway", "nf" or "sepp". Empty means "nf" if Names has an
 	// NFInstanceID, and "server" otherwise.
 	Template string
@@ -116,6 +122,8 @@ type Issuer interface {
 	AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*Client, error)
 	// AuthenticateCredential identifies the holder of a credential. The function proves reports whether the client has
 	// shown that it knows the secret, which is printable ASCII. An unknown id and a wrong secret get the same refusal.
+	// A credential that is expired or used up still authenticates, so that its last exchange can finish. Issue refuses it
+	// with reason.CredentialSpent.
 	AuthenticateCredential(ctx context.Context, id string, proves func(secret string) bool) (*Client, error)
 	// CheckNames reports whether Issue would accept a template and names. It refuses names outside the operator's
 	// namespaces and names in the subdomain reserved for devices.

@@ -54,7 +54,7 @@ func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
 // authorize decides which certificate a request gets, and makes every check that is possible before signing.
 func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	o := &order{entry: &entry{id: req.ID, state: stateAccepted, protocolState: req.State, evidence: req.Evidence,
-		confirmWithin: req.ConfirmWithin, names: req.Names, template: req.Template}}
+		confirmWithin: req.ConfirmWithin, names: req.Names, template: req.Template, account: req.Account}}
 	var err error
 	switch c := req.Client; {
 	case c == nil:
@@ -62,9 +62,12 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	case c.Device != nil:
 		o.requester = c.KeyID
 		err = s.authorizeDevice(ctx, o, c.Device)
+	case c.Credential != "":
+		o.requester = c.KeyID
+		err = s.authorizeCredential(ctx, o, req)
 	default:
-		// Otherwise a name that was proved once could be kept for ever, even after its credential is revoked.
-		err = reason.New(reason.TemplateNotAllowed, "only a device can renew with its certificate; order this one again by ACME")
+		o.requester = c.KeyID
+		err = s.authorizeRenewal(ctx, o, c)
 	}
 	if err != nil {
 		return nil, err

@@ -48,6 +48,9 @@ type entry struct {
 	certifiesIdentity bool // for journal.accept: key is the device's identity key
 	party             string
 	parent, family    string
+	account           string
+	credential        string
+	credentialUses    int64
 	confirmWithin     time.Duration
 	der               []byte
 	cert              *x509.Certificate // der, if this process has signed it
@@ -81,20 +84,25 @@ func (j journal) write(ctx context.Context, fill func(*store.Tx)) error {
 func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, now time.Time) ([]error, error) {
 	refusals := make([]error, len(entries))
 	return refusals, j.write(ctx, func(t *store.Tx) {
+		revoked := lockCredentials(t, entries)
 		for i, e := range entries {
 			if refusals[i] = e.admit(t, limits, now); refusals[i] != nil {
 				continue
 			}
 			names, _ := json.Marshal(e.names) // strings cannot fail
 			isNew := t.Change(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
-				names, device, device_key, confirm_within, retry_at, key_id, party, parent, family, actor)
-				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17)
+				names, device, device_key, confirm_within, retry_at, key_id, party, parent, family, actor, account, credential,
+				credential_uses)
+				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20)
 				ON CONFLICT (id) DO NOTHING`,
 				e.id, string(stateAccepted), now.UnixMilli(), hashText(e.requester), e.protocolState, e.evidence, e.template,
 				string(names), hashText(e.device), hashText(e.deviceKey), e.confirmWithin.Milliseconds(),
-				now.Add(signingLease).UnixMilli(), hashText(e.key), e.party, e.parent, e.family, e.actor)
+				now.Add(signingLease).UnixMilli(), hashText(e.key), e.party, e.parent, e.family, e.actor, e.account, e.credential,
+				e.credentialUses)
 			if !isNew {
 				refusals[i] = replayed()
+			} else {
+				refusals[i] = e.charge(t, revoked, now)
 			}
 		}
 	})
@@ -131,6 +139,11 @@ func (j journal) advance(ctx context.Context, entries []*entry, from state, now 
 		for i, e := range entries {
 			if moved[i] = e.move(t, from, now); moved[i] {
 				j.recordIssuance(t, e)
+				if e.next == stateRefused {
+					e.refund(t)
+				} else if e.next == stateSigned {
+					e.index(t)
+				}
 			}
 		}
 	})
@@ -169,7 +182,7 @@ func (e *entry) move(t *store.Tx, from state, now time.Time) bool {
 		}
 		return t.Change(update+`log_index = $4, confirm_by = $5, retry_at = 0`+where, args(int64(e.logIndex), confirmBy)...)
 	}
-	return t.Change(update+`refusal = $4`+where, args(int64(e.refusal))...)
+	return t.Change(update+`refusal = $4, revoke_for = 0`+where, args(int64(e.refusal))...)
 }
 
 // confirm cancels the confirmation deadlines of requests. It reports for each whether its certificate is still good.
@@ -210,7 +223,7 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
 	entries, err := store.Collect(ctx, j.db, newEntry, fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
 		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
-		revoke_for, issuer, key_id, party, family FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
+		revoke_for, issuer, key_id, party, family, account, credential, credential_uses FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
 	return entries, unavailable(err)
 }
 
@@ -221,7 +234,8 @@ func newEntry(into **entry) []any {
 	return []any{&e.id, &e.state, &e.actor, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template,
 		store.JSON(&e.names),
 		(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
-		&e.revokeFor, (*hashColumn)(&e.issuer), (*hashColumn)(&e.key), &e.party, &e.family}
+		&e.revokeFor, (*hashColumn)(&e.issuer), (*hashColumn)(&e.key), &e.party, &e.family, &e.account, &e.credential,
+		&e.credentialUses}
 }
 
 // hashText returns a hash in hex, or an empty string for the zero hash.

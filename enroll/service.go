@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
@@ -47,10 +48,14 @@ type Config struct {
 	Publisher Publisher
 	// Mirror shows which certificates are revoked. It must be limited to the operator. The caller runs and closes it.
 	Mirror *mirror.Mirror
+	// Secrets encrypts the secrets of credentials.
+	Secrets *secrets.Store
 	// DB is a database from servicedb.Open. Several instances with the same CA may share it.
 	DB *sql.DB
 	// Limits bound the requests of each client.
 	Limits Limits
+	// Hosts is as in [CredentialsConfig]. It may be nil.
+	Hosts func() []string
 	// MaxAge is how old a node's proof of a client's status may be. Zero means 15 minutes.
 	MaxAge time.Duration
 	// Retention is how long the journal keeps a request after its certificate has expired, or after its refusal. Zero
@@ -71,6 +76,8 @@ type Service struct {
 	purges  *store.Writer
 	names   namespaceCache
 
+	credentials *Credentials
+
 	devices       *store.Batcher[ledger.Hash, *client.Device]
 	statuses      *store.Batcher[uint64, *client.Standing]
 	searches      *share.Slots
@@ -83,8 +90,8 @@ var _ Issuer = (*Service)(nil)
 // New returns a Service. It contacts neither the ledger nor the database.
 func New(cfg Config) (*Service, error) {
 	if cfg.Operator == (ledger.OrgID{}) || cfg.CAs == nil || cfg.Ledger == nil || cfg.Publisher == nil ||
-		cfg.Mirror == nil || cfg.DB == nil {
-		return nil, errors.New("enroll: the configuration needs Operator, CAs, Ledger, Publisher, Mirror and DB")
+		cfg.Mirror == nil || cfg.Secrets == nil || cfg.DB == nil {
+		return nil, errors.New("enroll: the configuration needs Operator, CAs, Ledger, Publisher, Mirror, Secrets and DB")
 	}
 	if cfg.MaxAge == 0 {
 		cfg.MaxAge = 15 * time.Minute
@@ -96,6 +103,7 @@ func New(cfg Config) (*Service, error) {
 		cfg.Now = time.Now
 	}
 	s := &Service{cfg: cfg, journal: journal{cfg.DB, cfg.Trail}, purges: store.NewWriter(cfg.DB)}
+	s.credentials = NewCredentials(CredentialsConfig{DB: cfg.DB, Secrets: cfg.Secrets, CheckNames: s.CheckNames, Hosts: cfg.Hosts, Now: cfg.Now})
 	s.names.turn = make(chan struct{}, 1)
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)

@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -108,6 +109,7 @@ func newFixtureOn(t *testing.T, db *sql.DB) *fixture {
 	l := faultyLedger{f.net.Client, &client.Operator{Client: f.net.Client, Signer: op.Env.ServiceKey, CA: ledger.Sum(chain[0].Raw),
 		Now: time.Now}, f}
 	f.cfg = enroll.Config{Operator: op.Env.Organisation.ID, CAs: enroll.OneCA(ca), Ledger: l, Publisher: l, Mirror: op.Env.Mirror, DB: f.db,
+		Secrets: secretstest.Open(t, f.db), Hosts: func() []string { return []string{"ca.op-one.example"} },
 		Now: func() time.Time { return time.Now().Add(time.Duration(f.ahead.Load())) }}
 	f.start()
 	return f

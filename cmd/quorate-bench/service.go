@@ -21,7 +21,6 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
@@ -179,11 +178,12 @@ func (s *serviceProcess) orders(ctx context.Context, clients int) (requestFunc, 
 	accounts := make([]*acmeAccount, clients)
 	for i := range accounts {
 		name := fmt.Sprintf("host-%d.op-one.example", i)
-		var c acme.Credential
-		if err := api.Call(ctx, http.MethodPost, "/admin/acme/credentials", acme.CredentialRequest{Names: []string{name}}, &c); err != nil {
+		var c enroll.Credential
+		settings := enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, name)}
+		if err := api.Call(ctx, http.MethodPost, "/admin/enrolment/credentials/add", settings, &c); err != nil {
 			return nil, err
 		}
-		if accounts[i], err = newACMEAccount(ctx, s.web, s.url+"/acme/directory", &acmez.EAB{KeyID: c.KID, MACKey: c.HMAC}); err != nil {
+		if accounts[i], err = newACMEAccount(ctx, s.web, s.url+"/acme/directory", &acmez.EAB{KeyID: c.ID, MACKey: c.Secret}); err != nil {
 			return nil, err
 		}
 		accounts[i].name = name

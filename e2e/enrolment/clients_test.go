@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
@@ -23,14 +23,14 @@ func TestClients(t *testing.T) {
 		pki --est --url $URL --cacert ca.pem --cacert ca-1.pem --cert B/cert.pem --key B/key.pem --in B/csr.der --outform pem > B/op.pem`)
 	s.eventually(`statuses B/op.pem`, good)
 
-	var credential acme.Credential
-	check(t, json.Unmarshal([]byte(s.run(`quorate acme credential --name www.op-one.example --json`)), &credential))
+	var credential enroll.Credential
+	check(t, json.Unmarshal([]byte(s.run(`quorate serve credential add --allow www.op-one.example --json`)), &credential))
 	s.setenv("CERTBOT", "-n --config-dir cb --work-dir cb --logs-dir cb")
 	// The name needs no challenge, so certbot never opens the port.
 	s.run(`REQUESTS_CA_BUNDLE=$CA certbot certonly $CERTBOT --server $URL/acme/directory --agree-tos --register-unsafely-without-email \
-		--standalone -d www.op-one.example --eab-kid=` + credential.KID + ` --eab-hmac-key=` + credential.HMAC)
+		--standalone -d www.op-one.example --eab-kid=` + credential.ID + ` --eab-hmac-key=` + credential.Secret)
 	s.eventually(`statuses cb/live/www.op-one.example/cert.pem`, good)
-	s.fails(`quorate acme credential --name www.op-two.example`, `name-not-allowed`)
+	s.fails(`quorate serve credential add --allow www.op-two.example`, `name-not-allowed`)
 	s.run(`quorate acme token --nf-instance-id 4ace9d34-2c69-4f99-92d5-a73a3fe8e23b --nf-type AMF \
 		--fingerprint NzbLsXh8uDCcd-6MNwXF4W_7noWXFZAfHkxZsRGC9Xs`, `^ey[\w-]+\.[\w-]+\.[\w-]+$`)
 
@@ -38,7 +38,7 @@ func TestClients(t *testing.T) {
 	s.up()
 	s.run(`REQUESTS_CA_BUNDLE=$CA certbot revoke $CERTBOT --cert-name www.op-one.example --no-delete-after-revoke`)
 	s.eventually(`statuses cb/live/www.op-one.example/cert.pem`, revoked)
-	s.run(`quorate acme revoke ` + credential.KID)
+	s.run(`quorate serve credential revoke ` + credential.ID)
 	// Only certbot's log has the refusal, because version 2.1 crashes while it reports an ACME error.
 	s.run(`REQUESTS_CA_BUNDLE=$CA certbot certonly $CERTBOT --server $URL/acme/directory --standalone -d www.op-one.example \
 		--force-renewal || grep acme-account-deactivated cb/letsencrypt.log`, `acme-account-deactivated`)

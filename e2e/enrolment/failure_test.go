@@ -24,7 +24,7 @@ import (
 
 	xacme "golang.org/x/crypto/acme"
 
-	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service"
@@ -128,13 +128,13 @@ func TestTwoInstances(t *testing.T) {
 	check(t, cfg.Save())
 	s.start("quorate", "serve", "--config", "svc2/service.json")
 
-	var credential acme.Credential
-	check(t, json.Unmarshal([]byte(s.run(`quorate acme credential --name www.op-one.example --json`)), &credential))
-	secret, err := base64.RawURLEncoding.DecodeString(credential.HMAC)
+	var credential enroll.Credential
+	check(t, json.Unmarshal([]byte(s.run(`quorate serve credential add --allow www.op-one.example --json`)), &credential))
+	secret, err := base64.RawURLEncoding.DecodeString(credential.Secret)
 	check(t, err)
 	ctx := t.Context()
 	client := &xacme.Client{Key: newKey(t), DirectoryURL: cfg.HTTPS.URL + "/acme/directory", HTTPClient: alternating(s, instances)}
-	account := &xacme.Account{ExternalAccountBinding: &xacme.ExternalAccountBinding{KID: credential.KID, Key: secret}}
+	account := &xacme.Account{ExternalAccountBinding: &xacme.ExternalAccountBinding{KID: credential.ID, Key: secret}}
 	_, err = client.Register(ctx, account, xacme.AcceptTOS)
 	check(t, err)
 	order, err := client.AuthorizeOrder(ctx, xacme.DomainIDs("www.op-one.example"))

@@ -31,12 +31,12 @@ func TestStrongSwan(t *testing.T) {
 	s.up("--members", "1")
 	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
 
-	var credential struct{ KID, HMAC string }
-	check(t, json.Unmarshal([]byte(s.run(`quorate acme credential --name segw.op-one.example --template gateway --json`)), &credential))
+	var credential struct{ ID, Secret string }
+	check(t, json.Unmarshal([]byte(s.run(`quorate serve credential add --allow segw.op-one.example --template gateway --json`)), &credential))
 	s.install("strongswan/swanctl.conf", "segw/swanctl.conf")
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
 	s.run(`LEGO_CA_CERTIFICATES=$OP_ONE_CA lego --server $OP_ONE_URL/acme/directory --email ops@op-one.example --accept-tos \
-			--eab --kid=` + credential.KID + ` --hmac=` + credential.HMAC + ` --http -d segw.op-one.example run --no-bundle
+			--eab --kid=` + credential.ID + ` --hmac=` + credential.Secret + ` --http -d segw.op-one.example run --no-bundle
 		openssl x509 -in .lego/certificates/segw.op-one.example.crt -out segw/x509/segw.pem
 		cp .lego/certificates/segw.op-one.example.key segw/private/segw.key
 		for host in segw cell; do

@@ -21,6 +21,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/enroll"
 	ours "github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
 	"github.com/quorate-pki/quorate/internal/devnet/roaming"
@@ -126,10 +127,10 @@ func (w *world) enrol(operator string, plmn slicing.PLMN) {
 	defer transport.CloseIdleConnections()
 	c := &acme.Client{Directory: w.run("echo "+prefix+"_URL") + "/acme/directory", HTTPClient: &http.Client{Transport: transport}}
 
-	var credential ours.Credential
-	must(0, json.Unmarshal([]byte(w.run(as+"quorate acme credential --template sepp --json --name "+host)), &credential))
+	var credential enroll.Credential
+	must(0, json.Unmarshal([]byte(w.run(as+"quorate serve credential add --template sepp --json --allow "+host)), &credential))
 	account := acme.Account{PrivateKey: enrolltest.NewKey(w.t), TermsOfServiceAgreed: true}
-	must(0, account.SetExternalAccountBinding(ctx, c, acme.EAB{KeyID: credential.KID, MACKey: credential.HMAC}))
+	must(0, account.SetExternalAccountBinding(ctx, c, acme.EAB{KeyID: credential.ID, MACKey: credential.Secret}))
 	account = must(c.NewAccount(ctx, account))
 	order := must(c.NewOrder(ctx, account, acme.Order{Identifiers: []acme.Identifier{{Type: "NfInstanceId", Value: instance}, {Type: "dns", Value: host}}}))
 	challenge := must(c.GetAuthorization(ctx, account, order.Authorizations[0])).Challenges[0]

@@ -18,14 +18,15 @@ import (
 const maxContacts = 10
 
 type account struct {
-	id      string
-	key     crypto.PublicKey
-	status  string
-	contact []string
-	rights  rights
+	id         string
+	key        crypto.PublicKey
+	status     string
+	contact    []string
+	credential string // empty for a device
+	deviceName string // the DNS name of a device
 }
 
-func (a *account) isDevice() bool { return a.rights.Device != "" }
+func (a *account) isDevice() bool { return a.deviceName != "" }
 
 func deactivated() *problem {
 	return refuse(reason.ACMEAccountDeactivated, "the account is deactivated")
@@ -38,7 +39,7 @@ func (s *Server) writeAccount(w http.ResponseWriter, status int, a *account) err
 		Contact    []string `json:"contact,omitempty"`
 		Orders     string   `json:"orders"`
 		DeviceName string   `json:"deviceName,omitempty"` // an extension: the one name that a device can order
-	}{a.status, a.contact, s.url("account", a.id, "orders"), a.rights.Device})
+	}{a.status, a.contact, s.url("account", a.id, "orders"), a.deviceName})
 }
 
 // newAccount creates an account, or finds the account of the request's key (RFC 8555 section 7.3).
@@ -68,11 +69,10 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 		return err
 	}
 	a := &account{id: newID(s.now()), key: r.key, status: statusValid, contact: in.Contact}
-	var credentialID string
 	if in.Binding != nil {
-		credentialID, a.rights, err = s.verifyBinding(ctx, r, *in.Binding)
+		a.credential, err = s.verifyBinding(ctx, r, *in.Binding)
 	} else {
-		a.rights, err = s.deviceRights(ctx, r.key)
+		a.deviceName, err = s.deviceName(ctx, r.key)
 	}
 	if err == nil {
 		err = s.useNonce(ctx, r)
@@ -80,7 +80,7 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	if err != nil {
 		return err
 	}
-	created, err := s.db.insertAccount(ctx, a, credentialID, s.now())
+	created, err := s.db.insertAccount(ctx, a, s.credentials, s.now())
 	if err != nil {
 		return err
 	}
@@ -88,13 +88,37 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 		return s.writeAccount(w, http.StatusCreated, a)
 	}
 	if a, err = s.accountOf(ctx, r.key); a == nil { // A parallel request was first.
-		return cmp.Or[error](err, credentialUsed())
+		return cmp.Or[error](err, refuse(reason.ACMEAccountUnknown, "the account has changed its key"))
 	}
 	return s.writeAccount(w, http.StatusOK, a)
 }
 
-func credentialUsed() *problem {
-	return refuse(reason.ACMECredentialRefused, "the credential has created an account already, or is revoked; ask for a new one")
+// verifyBinding checks the external account binding of a new-account request (RFC 8555 section 7.3.4), and returns the
+// id of its credential.
+func (s *Server) verifyBinding(ctx context.Context, r *request, binding []byte) (string, error) {
+	m, err := parseMessage(binding, []jose.SignatureAlgorithm{jose.HS256})
+	if err != nil {
+		return "", err
+	}
+	if m.header.Nonce != "" {
+		return "", malformed("an external account binding must not have a nonce")
+	}
+	var payload []byte
+	client, err := s.credentials.Authenticate(ctx, m.header.KeyID, func(secret string) bool {
+		key, err := decode(secret)
+		if err == nil {
+			payload, err = m.verify(key, r.url)
+		}
+		return err == nil
+	})
+	if err != nil {
+		return "", err
+	}
+	var bound jose.JSONWebKey
+	if json.Unmarshal(payload, &bound) != nil || !sameKey(r.key, bound.Key) {
+		return "", refuse(reason.ACMECredentialRefused, "the binding is for another account key")
+	}
+	return client.Credential, nil
 }
 
 // accountOf returns the account of a key, or nil if it has none. A deactivated account is an error.
@@ -109,17 +133,17 @@ func (s *Server) accountOf(ctx context.Context, key crypto.PublicKey) (*account,
 	return a, nil
 }
 
-// deviceRights returns the rights of a new account without a credential, whose key must be a device's identity key.
-func (s *Server) deviceRights(ctx context.Context, key crypto.PublicKey) (rights, error) {
+// deviceName returns the DNS name of a new account without a credential, whose key must be a device's identity key.
+func (s *Server) deviceName(ctx context.Context, key crypto.PublicKey) (string, error) {
 	client, err := s.authenticateDevice(ctx, key)
 	if code, _ := reason.CodeOf(err); code == reason.ClientNotPublished {
-		return rights{}, newProblem(http.StatusForbidden, "externalAccountRequired", code,
+		return "", newProblem(http.StatusForbidden, "externalAccountRequired", code,
 			"the account key is not a published device key, so the request needs an external account binding")
 	}
 	if err != nil {
-		return rights{}, err
+		return "", err
 	}
-	return rights{Device: client.Device.DNSName}, nil
+	return client.Device.DNSName, nil
 }
 
 // authenticateDevice checks that a key is the identity key of a good device that the operator holds at this moment.

@@ -1,6 +1,6 @@
 // Package acme is an ACME server (RFC 8555) in front of the issuing path of package enroll.
 //
-// An account is created with an external account binding ([Server.NewCredential]), or with the published identity key
+// An account is created with an external account binding ([enroll.Credential]), or with the published identity key
 // of a device that the operator holds. The server supports the challenges http-01, dns-01 and tls-alpn-01 (RFC 8737),
 // renewal information (RFC 9773), and tkauth-01 for 5G network functions (RFC 9447; 3GPP TS 33.310 Annex J).
 //
@@ -38,9 +38,11 @@ type Issuer interface {
 	Revoke(ctx context.Context, client *enroll.Client, serial *big.Int, crlReason int) error
 }
 
-// Config configures a [Server]. Issuer, DB, Secrets and BaseURL are required.
+// Config configures a [Server]. Issuer, Credentials, DB, Secrets and BaseURL are required.
 type Config struct {
 	Issuer Issuer
+	// Credentials must be stored in DB.
+	Credentials *enroll.Credentials
 	// DB is a database from servicedb.Open.
 	DB *sql.DB
 	// Secrets encrypts the keys in DB.
@@ -58,28 +60,29 @@ type Config struct {
 
 // A Server is an http.Handler for the paths below /acme/. Its methods are safe for concurrent use.
 type Server struct {
-	issuer   Issuer
-	db       *database
-	base     string
-	network  Network
-	log      *slog.Logger
-	now      func() time.Time
-	nonceKey []byte
-	secrets  *secrets.Store
-	mux      *http.ServeMux
+	issuer      Issuer
+	credentials *enroll.Credentials
+	db          *database
+	base        string
+	network     Network
+	log         *slog.Logger
+	now         func() time.Time
+	nonceKey    []byte
+	secrets     *secrets.Store
+	mux         *http.ServeMux
 }
 
 // New returns a server. The context covers only the loading of its keys from the database. The caller should also run
 // [Server.Run].
 func New(ctx context.Context, cfg Config) (*Server, error) {
-	if cfg.Issuer == nil || cfg.DB == nil {
-		return nil, errors.New("acme: the configuration needs an issuer and a database")
+	if cfg.Issuer == nil || cfg.Credentials == nil || cfg.DB == nil {
+		return nil, errors.New("acme: the configuration needs an issuer, credentials and a database")
 	}
 	if u, err := url.Parse(cfg.BaseURL); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return nil, fmt.Errorf("acme: the base URL %q is not an absolute HTTP URL", cfg.BaseURL)
 	}
-	s := &Server{issuer: cfg.Issuer, db: newDatabase(cfg.DB), secrets: cfg.Secrets, base: strings.TrimSuffix(cfg.BaseURL, "/"),
-		network: cfg.Network, log: cfg.Logger, now: cfg.Now, mux: http.NewServeMux()}
+	s := &Server{issuer: cfg.Issuer, credentials: cfg.Credentials, db: newDatabase(cfg.DB), secrets: cfg.Secrets,
+		base: strings.TrimSuffix(cfg.BaseURL, "/"), network: cfg.Network, log: cfg.Logger, now: cfg.Now, mux: http.NewServeMux()}
 	if s.network.Dial == nil {
 		s.network.Dial = outbound.Policy{}.Dial
 	}

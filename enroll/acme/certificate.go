@@ -124,7 +124,7 @@ func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509
 	}
 	ids := certificateIdentifiers(cert)
 	if len(ids) == 0 || slices.ContainsFunc(ids, func(id identifier) bool { return !held[id] }) {
-		return nil, refuse(reason.NotOwnCertificate, "the account did not order the certificate and is not authorised for all its names")
+		return nil, refuse(reason.NotOwnCertificate, "the account did not order the certificate and has not passed a challenge for each of its names")
 	}
 	if crlReason == ledger.KeyCompromise { // That would also end the key's certificates for other names.
 		return nil, refuse(reason.RevocationReasonRefused, "only the certificate's key or its own account can report keyCompromise")
@@ -132,12 +132,10 @@ func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509
 	return nil, nil
 }
 
-// authorizedIdentifiers returns the names of an account's credential and the identifiers of its valid authorisations.
+// authorizedIdentifiers returns the identifiers whose challenge an account has passed. A name that its credential merely
+// allows does not count, because other credentials may allow it too.
 func (s *Server) authorizedIdentifiers(ctx context.Context, a *account) (map[identifier]bool, error) {
 	held := map[identifier]bool{}
-	for _, name := range a.rights.Names {
-		held[identifier{identifierDNS, name}] = true
-	}
 	for after := ""; ; {
 		orders, err := s.db.liveOrders(ctx, a.id, after, s.now())
 		if len(orders) == 0 || err != nil {
@@ -146,7 +144,7 @@ func (s *Server) authorizedIdentifiers(ctx context.Context, a *account) (map[ide
 		for _, o := range orders {
 			after = o.id
 			for _, authz := range o.Authorizations {
-				if authz.Status == statusValid {
+				if authz.Status == statusValid && authz.Attempted != "" {
 					held[authz.Identifier] = true
 				}
 			}

@@ -19,7 +19,7 @@ import (
 	"github.com/mholt/acmez/v3"
 	zacme "github.com/mholt/acmez/v3/acme"
 
-	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testtier"
@@ -49,7 +49,7 @@ func TestCertbot(t *testing.T) {
 	cred := s.credential(www)
 	common := []string{"-n", "--server", s.url("directory"), "--config-dir", dir, "--work-dir", dir, "--logs-dir", dir}
 	s.runClient("certbot", append(common, "certonly", "--agree-tos", "--register-unsafely-without-email",
-		"--eab-kid", cred.KID, "--eab-hmac-key="+cred.HMAC, "--webroot", "-w", s.webroot(), "-d", www, "-d", other)...)
+		"--eab-kid", cred.ID, "--eab-hmac-key="+cred.Secret, "--webroot", "-w", s.webroot(), "-d", www, "-d", other)...)
 	chain := filepath.Join(dir, "live", www, "fullchain.pem")
 	cert := s.verify(must(os.ReadFile(chain)))
 	if !slices.Equal(cert.DNSNames, []string{www, other}) {
@@ -66,7 +66,7 @@ func TestLego(t *testing.T) {
 	s, dir := newService(t), t.TempDir()
 	cred := s.credential(other)
 	common := []string{"--server", s.url("directory"), "--path", dir, "--accept-tos", "--email", "ops@op-one.example",
-		"--eab", "--kid", cred.KID, "--hmac=" + cred.HMAC, "--http", "--http.webroot", s.webroot(), "-d", www, "-d", other}
+		"--eab", "--kid", cred.ID, "--hmac=" + cred.Secret, "--http", "--http.webroot", s.webroot(), "-d", www, "-d", other}
 	s.runClient("lego", append(common, "run")...)
 	cert := s.verify(must(os.ReadFile(filepath.Join(dir, "certificates", www+".crt"))))
 	s.runClient("lego", append(common[:len(common)-2], "revoke")...) // lego takes each -d for a certificate.
@@ -108,7 +108,7 @@ func (s *service) acmez(names ...string) (*acmez.Client, zacme.Account) {
 	c := &acmez.Client{Client: &zacme.Client{Directory: s.url("directory"), HTTPClient: web, PollInterval: time.Millisecond}}
 	cred := s.credential(names...)
 	account := zacme.Account{PrivateKey: enrolltest.NewKey(s.t), TermsOfServiceAgreed: true}
-	if err := account.SetExternalAccountBinding(s.t.Context(), c.Client, zacme.EAB{KeyID: cred.KID, MACKey: cred.HMAC}); err != nil {
+	if err := account.SetExternalAccountBinding(s.t.Context(), c.Client, zacme.EAB{KeyID: cred.ID, MACKey: cred.Secret}); err != nil {
 		s.t.Fatal(err)
 	}
 	return c, must(c.NewAccount(s.t.Context(), account))
@@ -167,17 +167,17 @@ func TestNetworkFunction(t *testing.T) {
 func testRevokedCredential(t *testing.T, s *service) {
 	ctx := t.Context()
 	c, bystander := s.acmez(www)
-	register := func(cred acme.Credential) (zacme.Account, error) {
+	register := func(cred *enroll.Credential) (zacme.Account, error) {
 		account := zacme.Account{PrivateKey: enrolltest.NewKey(t)}
-		if err := account.SetExternalAccountBinding(ctx, c.Client, zacme.EAB{KeyID: cred.KID, MACKey: cred.HMAC}); err != nil {
+		if err := account.SetExternalAccountBinding(ctx, c.Client, zacme.EAB{KeyID: cred.ID, MACKey: cred.Secret}); err != nil {
 			t.Fatal(err)
 		}
 		return c.NewAccount(ctx, account)
 	}
 	used, unused := s.credential(www), s.credential(www)
 	account := must(c.AccountKeyRollover(ctx, must(register(used)), enrolltest.NewKey(t)))
-	for _, kid := range []string{used.KID, unused.KID, unused.KID} {
-		if err := s.RevokeCredential(ctx, kid); err != nil {
+	for _, kid := range []string{used.ID, unused.ID, unused.ID} {
+		if _, err := s.credentials.Revoke(ctx, kid, false); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -188,9 +188,6 @@ func testRevokedCredential(t *testing.T, s *service) {
 	}
 	if _, err := register(unused); err == nil {
 		t.Error("a revoked credential created an account")
-	}
-	if s.RevokeCredential(ctx, "unknown") == nil {
-		t.Error("an unknown credential was revoked")
 	}
 }
 

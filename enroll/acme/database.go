@@ -73,48 +73,31 @@ func (d *database) purge(ctx context.Context, noncesBefore []byte, now time.Time
 		d.writer.Drain(ctx, `DELETE FROM acme_orders WHERE id IN (SELECT id FROM acme_orders WHERE purge_at < $1 LIMIT 500)`, now.UnixMilli()))
 }
 
-func (d *database) insertCredential(ctx context.Context, id string, c *credential, now time.Time) error {
-	_, err := d.exec(ctx, `INSERT INTO acme_credentials (id, secret, rights, created_at) VALUES ($1, $2, $3, $4)`,
-		id, c.secret, toJSON(c.rights), now.UnixMilli())
-	return err
-}
-
-func (d *database) credential(ctx context.Context, id string) (*credential, error) {
-	if !plausibleID(id) {
-		return nil, nil
-	}
-	var c credential
-	var rights []byte
-	row := d.sql.QueryRowContext(ctx, `SELECT secret, rights, COALESCE((SELECT thumbprint FROM acme_accounts WHERE credential_id = $1), '')
-		FROM acme_credentials WHERE id = $1`, id)
-	if ok, err := scanOne(row, &c.secret, &rights, &c.usedBy); !ok {
-		return nil, err
-	}
-	return &c, json.Unmarshal(rights, &c.rights)
-}
-
-// revokeCredential deactivates a credential's account. If there is none yet, it inserts a deactivated account without a
-// key, so that a parallel registration cannot use the credential either.
-func (d *database) revokeCredential(ctx context.Context, id string, now time.Time) error {
-	_, err := d.exec(ctx, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status, contact, rights, created_at)
-		VALUES ($1, $1, $2, $3, 'deactivated', 'null', '{}', $4)
-		ON CONFLICT (credential_id) DO UPDATE SET status = 'deactivated', contact = 'null'`,
-		newID(now), []byte{0}, id, now.UnixMilli())
-	return err
-}
-
-// insertAccount does nothing if the key or the credential has an account already.
-func (d *database) insertAccount(ctx context.Context, a *account, credentialID string, now time.Time) (bool, error) {
+// insertAccount stores an account and counts it as a use of its credential. It does nothing if the key has an account.
+func (d *database) insertAccount(ctx context.Context, a *account, credentials *enroll.Credentials, now time.Time) (bool, error) {
 	der, err := x509.MarshalPKIXPublicKey(a.key)
 	if err != nil {
 		return false, err
 	}
-	return d.exec(ctx, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status, contact, rights, created_at)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
-		a.id, thumbprint(a.key), der, store.Nullable(credentialID), a.status, toJSON(a.contact), toJSON(a.rights), now.UnixMilli())
+	var refusal error
+	use := func(t *store.Tx) {
+		if a.isDevice() {
+			return
+		}
+		if refusal = credentials.Use(t, a.credential); refusal != nil {
+			t.Change(`DELETE FROM acme_accounts WHERE id = $1`, a.id)
+		}
+	}
+	created, err := d.writer.ExecThen(ctx, use, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status,
+		contact, device_name, created_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
+		a.id, thumbprint(a.key), der, a.credential, a.status, toJSON(a.contact), a.deviceName, now.UnixMilli())
+	if !created || err != nil {
+		return false, unavailable(err)
+	}
+	return refusal == nil, refusal
 }
 
-const selectAccount = `SELECT id, public_key, status, contact, rights FROM acme_accounts `
+const selectAccount = `SELECT id, public_key, status, contact, credential_id, device_name FROM acme_accounts `
 
 func (d *database) account(ctx context.Context, id string) (*account, error) {
 	if !plausibleID(id) {
@@ -129,13 +112,13 @@ func (d *database) accountByKey(ctx context.Context, key crypto.PublicKey) (*acc
 
 func scanAccount(row *sql.Row) (*account, error) {
 	var a account
-	var der, contact, rights []byte
-	ok, err := scanOne(row, &a.id, &der, &a.status, &contact, &rights)
+	var der []byte
+	ok, err := scanOne(row, &a.id, &der, &a.status, store.JSON(&a.contact), &a.credential, &a.deviceName)
 	if !ok {
 		return nil, err
 	}
 	a.key, err = x509.ParsePKIXPublicKey(der)
-	return &a, errors.Join(err, json.Unmarshal(contact, &a.contact), json.Unmarshal(rights, &a.rights))
+	return &a, err
 }
 
 // updateAccount stores an account's status and contacts, unless it is deactivated.

@@ -35,18 +35,16 @@ func (s *Server) finalize(ctx context.Context, w http.ResponseWriter, r *request
 	if err := o.checkReady(s.now()); err != nil {
 		return err
 	}
-	csr, err := parseCSR(r, o.names())
+	grant, err := s.authorize(ctx, r.account, o.names())
 	if err != nil {
 		return err
 	}
-	req := enroll.Request{ID: o.requestID(), Account: r.account.id, PublicKey: csr.PublicKey, Evidence: csr.Raw}
-	if r.account.isDevice() {
-		if req.Client, err = s.authorize(ctx, r.account, o.names()); err != nil {
-			return err
-		}
-	} else {
-		req.Template, req.Names = r.account.rights.Template, o.names()
+	csr, err := parseCSR(r, grant.Names)
+	if err != nil {
+		return err
 	}
+	req := enroll.Request{ID: o.requestID(), Client: grant.Client, Account: r.account.id, Template: grant.Template, Names: grant.Names,
+		Proven: o.proven(), PublicKey: csr.PublicKey, Evidence: csr.Raw}
 	keyHash := sha256.Sum256(csr.RawSubjectPublicKeyInfo)
 	err = s.changeOrder(ctx, o, func() error {
 		if err := o.checkReady(s.now()); err != nil {

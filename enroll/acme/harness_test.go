@@ -44,6 +44,7 @@ type service struct {
 	t            testing.TB
 	db           *sql.DB
 	ca           *hookedIssuer
+	credentials  *enroll.Credentials
 	web          *httptest.Server
 	balancer     http.Handler
 	ahead        atomic.Int64 // how far the service's clock is ahead, as a time.Duration
@@ -76,13 +77,15 @@ func newService(t testing.TB, dbs ...*sql.DB) *service {
 		instances[int(turn.Add(1))%len(instances)].ServeHTTP(w, r)
 	})
 	s.web = httptest.NewUnstartedServer(s.balancer)
+	now := func() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) }
 	for _, db := range dbs {
+		s.credentials = enroll.NewCredentials(enroll.CredentialsConfig{DB: db, Secrets: secretstest.Open(t, db), CheckNames: s.ca.CheckNames, Now: now})
 		instance, err := acme.New(t.Context(), acme.Config{
-			Issuer: s.ca, DB: db, Secrets: secretstest.Open(t, db),
+			Issuer: s.ca, Credentials: s.credentials, DB: db, Secrets: secretstest.Open(t, db),
 			BaseURL: "https://" + s.web.Listener.Addr().String(),
 			Network: acme.Network{Dial: s.dial, LookupTXT: s.lookupTXT},
 			Logger:  slog.Default(),
-			Now:     func() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) },
+			Now:     now,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -127,8 +130,10 @@ func (s *service) advance(d time.Duration) { s.ahead.Add(int64(d)) }
 
 func (s *service) url(path string) string { return s.web.URL + "/acme/" + path }
 
-func (s *service) credential(names ...string) acme.Credential {
-	return must(s.NewCredential(s.t.Context(), acme.CredentialRequest{Names: names}))
+// credential returns a credential that allows some names, and grants the other names of these tests after a challenge.
+func (s *service) credential(names ...string) *enroll.Credential {
+	policy := append(enroll.Rules(enroll.Allow, names...), enroll.Rules(enroll.Challenge, www, other, "*."+www)...)
+	return must(s.credentials.Add(s.t.Context(), enroll.CredentialSettings{Policy: policy, Wildcards: true}))
 }
 
 func (s *service) token(key crypto.Signer, instance string) object {
@@ -156,7 +161,7 @@ type reply struct {
 	Status         any // a number in a problem document
 	Authorizations []string
 	Orders         []string
-	Challenges     []struct{ Type, URL string }
+	Challenges     []struct{ Type, URL, Token string }
 	Finalize       string
 	Certificate    string
 	DeviceName     string
@@ -234,9 +239,11 @@ type client struct {
 func (s *service) stranger() *client { return &client{service: s, key: enrolltest.NewKey(s.t)} }
 
 // account returns a client whose credential is bound to the names.
-func (s *service) account(names ...string) *client {
+func (s *service) account(names ...string) *client { return s.accountOf(s.credential(names...)) }
+
+func (s *service) accountOf(cred *enroll.Credential) *client {
 	c := s.stranger()
-	c.kid = c.register(s.credential(names...), c.key).want(s.t, "valid").location
+	c.kid = c.register(cred, c.key).want(s.t, "valid").location
 	return c
 }
 
@@ -251,9 +258,9 @@ func (c *client) post(url string, payload any) *reply {
 	return c.send(url, sign(c.key, c.kid, url, c.nonce(), payload))
 }
 
-func (c *client) register(cred acme.Credential, bound crypto.Signer) *reply {
-	secret := must(base64.RawURLEncoding.DecodeString(cred.HMAC))
-	binding := sign(secret, cred.KID, c.url("new-account"), "", jose.JSONWebKey{Key: bound.Public()})
+func (c *client) register(cred *enroll.Credential, bound crypto.Signer) *reply {
+	secret := must(base64.RawURLEncoding.DecodeString(cred.Secret))
+	binding := sign(secret, cred.ID, c.url("new-account"), "", jose.JSONWebKey{Key: bound.Public()})
 	return c.post(c.url("new-account"), object{"externalAccountBinding": binding})
 }
 

@@ -2,8 +2,12 @@ package acme_test
 
 import (
 	"context"
+	"crypto"
 	"testing"
 	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	zacme "github.com/mholt/acmez/v3/acme"
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/reason"
@@ -41,7 +45,13 @@ func TestOnlyTheOwnerReportsACompromise(t *testing.T) {
 	s := newService(t)
 	owner := s.account(www)
 	cert := owner.obtain(www)
-	s.account(www).revoke(cert, 1).wantProblem(t, 400, "badRevocationReason", reason.RevocationReasonRefused)
+	c := s.account()
+	order := c.order(www)
+	challenge := zacme.Challenge{KeyAuthorization: c.post(order.Authorizations[0], nil).Challenges[0].Token + "." +
+		encode(must((&jose.JSONWebKey{Key: c.key.Public()}).Thumbprint(crypto.SHA256)))}
+	s.txt.Store("_acme-challenge."+www, challenge.DNS01KeyAuthorization())
+	c.answer(order, "dns-01", object{}).want(t, "valid")
+	c.revoke(cert, 1).wantProblem(t, 400, "badRevocationReason", reason.RevocationReasonRefused)
 	if r := owner.revoke(cert, 1); r.http.Code != 200 {
 		t.Errorf("the owner got %s", r.http.Body)
 	}

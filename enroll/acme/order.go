@@ -112,21 +112,35 @@ func (o *order) purgeTime() time.Time {
 	return o.Expires.Add(orderRetention)
 }
 
-// makeOrder returns a new order. The names that the account has a right to are authorised from the start. That
-// is every name for a device, because [Server.authorize] lets it order only its own.
+// proven returns the identifiers whose challenge the account has passed.
+func (o *order) proven() (values []string) {
+	for _, a := range o.Authorizations {
+		if a.Status == statusValid && a.Attempted != "" {
+			values = append(values, a.Identifier.Value)
+		}
+	}
+	return values
+}
+
+// makeOrder returns a new order, in which no identifier needs a challenge yet.
 func makeOrder(a *account, ids []identifier, now time.Time) *order {
-	o := &order{id: newID(now), accountID: a.id, Status: statusPending, Expires: now.Add(orderLifetime).UTC().Truncate(time.Second)}
+	o := &order{id: newID(now), accountID: a.id, Status: statusReady, Expires: now.Add(orderLifetime).UTC().Truncate(time.Second)}
 	for _, id := range ids {
-		authz := authorization{Identifier: id, Status: statusValid}
-		if id.Type != identifierDNS || !a.isDevice() && !slices.Contains(a.rights.Names, id.Value) {
+		o.Authorizations = append(o.Authorizations, authorization{Identifier: id, Status: statusValid})
+	}
+	return o
+}
+
+// challenge makes a new order wait for a challenge of each identifier with one of the given values.
+func (o *order) challenge(values []string) {
+	for i := range o.Authorizations {
+		if a := &o.Authorizations[i]; slices.Contains(values, a.Identifier.Value) {
 			token := make([]byte, 32)
 			rand.Read(token)
-			authz.Status, authz.Token = statusPending, encode(token)
+			a.Status, a.Token = statusPending, encode(token)
 		}
-		o.Authorizations = append(o.Authorizations, authz)
 	}
 	o.followAuthorizations()
-	return o
 }
 
 // newOrder creates an order (RFC 8555 section 7.4).
@@ -148,12 +162,14 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 		return err
 	}
 	o := makeOrder(r.account, ids, s.now())
-	if _, err := s.authorize(ctx, r.account, o.names()); err != nil {
+	grant, err := s.authorize(ctx, r.account, o.names())
+	if err != nil {
 		return err
 	}
 	if n, err := s.db.openOrders(ctx, r.account.id, s.now()); err != nil || n >= maxOpenOrders {
 		return cmp.Or[error](err, refuse(reason.IssuanceLimitReached, "the account has %d recent orders without a certificate", n))
 	}
+	o.challenge(grant.Unproven)
 	var replaced string
 	if o.Replaces = in.Replaces; o.Replaces != "" {
 		if replaced, err = s.checkReplaces(ctx, o); err != nil {
@@ -170,15 +186,18 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 	return s.writeOrder(w, http.StatusCreated, o)
 }
 
-// authorize checks that an account may have a certificate for some names, provided that it passes their challenges. For
-// a device's account it returns the device.
-func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) (*enroll.Client, error) {
+// authorize returns the certificate that an account gets for some names, provided that it passes their challenges.
+func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) (*enroll.Grant, error) {
 	if !a.isDevice() {
-		if names.NFInstanceID != "" && len(names.NFTypes) == 0 {
+		grant, err := s.credentials.Grant(ctx, a.credential, names)
+		if err != nil {
+			return nil, err
+		}
+		if names = grant.Names; len(names.NFTypes) == 0 && slices.Contains(grant.Unproven, names.NFInstanceID) {
 			// The token brings the real types later. This type suits both NF templates, so the issuer can check the rest.
 			names.NFTypes = []string{"SEPP"}
 		}
-		return nil, s.issuer.CheckNames(ctx, a.rights.Template, names)
+		return grant, s.issuer.CheckNames(ctx, grant.Template, names)
 	}
 	client, err := s.authenticateDevice(ctx, a.key)
 	if err != nil {
@@ -187,7 +206,7 @@ func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) 
 	if name := client.Device.DNSName; names.NFInstanceID != "" || !slices.Equal(names.DNS, []string{name}) {
 		return nil, refuse(reason.NameNotAllowed, "this device can order only the name %s", name)
 	}
-	return client, nil
+	return &enroll.Grant{Client: client, Names: names}, nil
 }
 
 // loadOrder returns the order in the request's path, if it belongs to the request's account.

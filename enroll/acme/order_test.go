@@ -4,12 +4,14 @@ import (
 	"context"
 	"database/sql"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/mholt/acmez/v3"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
@@ -25,6 +27,7 @@ func TestDatabases(t *testing.T) {
 		t.Run("acmez", func(t *testing.T) { testLifecycle(t, newService(t, dbs...)) })
 		t.Run("parallel", func(t *testing.T) { testParallel(t, newService(t, dbs...)) })
 		t.Run("purge", func(t *testing.T) { testPurge(t, newService(t, dbs...)) })
+		t.Run("accounts", func(t *testing.T) { testAccounts(t, newService(t, dbs...)) })
 		t.Run("revoked credential", func(t *testing.T) { testRevokedCredential(t, newService(t, dbs...)) })
 	}
 	t.Run("SQLite", func(t *testing.T) { run(t, storetest.SQLite(t)) })
@@ -67,7 +70,7 @@ func testParallel(t *testing.T, s *service) {
 	}
 
 	cred := s.credential()
-	race(t, reason.ACMECredentialRefused, func() *reply {
+	race(t, reason.CredentialSpent, func() *reply {
 		c := s.stranger()
 		return c.register(cred, c.key)
 	}).want(t, "valid")
@@ -199,17 +202,60 @@ func TestDevice(t *testing.T) {
 	}
 }
 
-func TestCredentialTemplate(t *testing.T) {
+func TestCredentialFixesNetworkFunction(t *testing.T) {
 	s := newService(t)
-	c := s.stranger()
-	cred := must(s.NewCredential(t.Context(), acme.CredentialRequest{Names: []string{strings.ToUpper(www)}, Template: "gateway"}))
-	c.kid = c.register(cred, c.key).location
-	cert := c.obtain(www)
-	if template := s.ca.Record(cert).Request.Template; template != "gateway" {
-		t.Errorf("the request has the template %q, want gateway", template)
+	cred := must(s.credentials.Add(t.Context(), enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, strings.ToUpper(www)),
+		Template: "nf", NFInstanceID: nfID, NFTypes: []string{"AMF"}}))
+	c := s.accountOf(cred)
+	s.advance(2 * enroll.DefaultCredentialLifetime) // The account outlives the secret.
+	req := s.ca.Record(c.obtain(www)).Request
+	if req.Template != "nf" || req.Names.NFInstanceID != nfID || req.Client.Credential != cred.ID || req.Account != path.Base(c.kid) {
+		t.Errorf("a plain order led to the request %+v", req)
 	}
-	// Another account that holds all names of a certificate may revoke it.
-	if r := s.account(www).revoke(cert, 0); r.http.Code != http.StatusOK || !s.ca.Record(cert).Revoked {
-		t.Errorf("revoking: %d %s", r.http.Code, r.http.Body)
+	newOrder := s.url("new-order")
+	c.post(newOrder, identifiers("NfInstanceId", nfID)).want(t, "ready")
+	c.post(newOrder, identifiers("NfInstanceId", "f"+nfID[1:])).wantProblem(t, 400, "rejectedIdentifier", reason.NameNotAllowed)
+	s.account().post(newOrder, identifiers("NfInstanceId", nfID)).wantProblem(t, 400, "rejectedIdentifier", reason.NameNotAllowed)
+
+	open := c.order(www)
+	cred.Policy = enroll.Rules(enroll.Allow, other)
+	must(s.credentials.Update(t.Context(), cred.ID, cred.CredentialSettings))
+	c.finalize(open, www).wantProblem(t, 400, "rejectedIdentifier", reason.NameNotAllowed)
+}
+
+// An account that has passed a challenge for all names of a certificate may revoke it (RFC 8555 section 7.6).
+func TestRevocationAfterChallenge(t *testing.T) {
+	s := newService(t)
+	cert := s.account(www).obtain(www)
+	c, account := s.acmez()
+	c.ChallengeSolvers = map[string]acmez.Solver{"http-01": solver{service: s}}
+	second := must(c.ObtainCertificateForSANs(t.Context(), account, enrolltest.NewKey(t), []string{www}))
+	if proven := s.ca.Record(s.verify(second[0].ChainPEM)).Request.Proven; !slices.Equal(proven, []string{www}) {
+		t.Errorf("the request has the proven names %q", proven)
+	}
+	if err := c.RevokeCertificate(t.Context(), account, cert, account.PrivateKey, 0); err != nil || !s.ca.Record(cert).Revoked {
+		t.Errorf("revoking: %v", err)
+	}
+}
+
+// testAccounts lists and deactivates the accounts of a credential with two uses.
+func testAccounts(t *testing.T, s *service) {
+	ctx := t.Context()
+	cred := must(s.credentials.Add(ctx, enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, www), Uses: 2}))
+	first, second := s.accountOf(cred), s.accountOf(cred)
+	(&client{service: s, key: first.key}).register(cred, first.key).want(t, "valid") // Finding an account is not a use.
+	if err := s.DeactivateAccount(ctx, path.Base(first.kid)); err != nil {
+		t.Fatal(err)
+	}
+	first.order(www).wantProblem(t, 403, "unauthorized", reason.ACMEAccountDeactivated)
+	second.obtain(www)
+	page := must(s.Accounts(ctx, acme.AccountFilter{Credential: cred.ID}, "", 1))
+	page = append(page, must(s.Accounts(ctx, acme.AccountFilter{Credential: cred.ID}, page[0].ID, 5))...)
+	valid := must(s.Accounts(ctx, acme.AccountFilter{Credential: cred.ID, Status: "valid"}, "", 5))
+	if len(page) != 2 || len(valid) != 1 || valid[0].ID != path.Base(second.kid) {
+		t.Errorf("the credential has the accounts %+v, of which %+v are valid", page, valid)
+	}
+	if code, _ := reason.CodeOf(s.DeactivateAccount(ctx, "unknown")); code != reason.ACMEAccountUnknown {
+		t.Errorf("deactivating an unknown account: got %s", code)
 	}
 }

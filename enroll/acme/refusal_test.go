@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
 	"github.com/quorate-pki/quorate/reason"
@@ -76,14 +77,14 @@ func TestRefusals(t *testing.T) {
 			return c.post(c.kid, object{"contact": []string{"mailto:a@example.com,b@example.com"}})
 		}},
 
-		{"used credential", 403, "unauthorized", reason.ACMECredentialRefused, func(c *client) *reply {
+		{"used credential", 403, "unauthorized", reason.CredentialSpent, func(c *client) *reply {
 			cred, first, second := s.credential(), newKey(), newKey()
 			first.register(cred, first.key).want(c.t, "valid")
 			return second.register(cred, second.key)
 		}},
-		{"wrong HMAC key", 403, "unauthorized", reason.ACMECredentialRefused, func(*client) *reply {
+		{"wrong HMAC key", 403, "unauthorized", reason.CredentialRefused, func(*client) *reply {
 			c := newKey()
-			return c.register(acme.Credential{KID: s.credential().KID, HMAC: s.credential().HMAC}, c.key)
+			return c.register(&enroll.Credential{ID: s.credential().ID, Secret: s.credential().Secret}, c.key)
 		}},
 		{"binding of another key", 403, "unauthorized", reason.ACMECredentialRefused, func(c *client) *reply {
 			return newKey().register(s.credential(), c.key)
@@ -113,6 +114,7 @@ func TestRefusals(t *testing.T) {
 		}},
 
 		{"foreign name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("www.op-two.example") }},
+		{"name outside the policy", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("mail.op-one.example") }},
 		{"device's name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("a." + enrolltest.DeviceDomain) }},
 		{"URL as a name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("evil.example/." + www) }},
 		{"IP address", 400, "unsupportedIdentifier", reason.RequestUnsupported, func(c *client) *reply {
@@ -174,6 +176,11 @@ func TestRefusals(t *testing.T) {
 			c.order(www).want(c.t, "pending")
 			return c.revoke(cert, 0)
 		}},
+		{"revocation by an account that is allowed the same name", 403, "unauthorized", reason.NotOwnCertificate, func(*client) *reply {
+			c := s.account(www)
+			c.order(www).want(c.t, "ready")
+			return c.revoke(cert, 0)
+		}},
 		{"revocation by another key", 403, "unauthorized", reason.NotOwnCertificate, func(*client) *reply { return newKey().revoke(cert, 0) }},
 		{"revocation by a device", 403, "unauthorized", reason.NotOwnCertificate, func(*client) *reply {
 			c, _ := s.deviceAccount()
@@ -205,10 +212,6 @@ func TestRefusals(t *testing.T) {
 
 func TestAdminRefusals(t *testing.T) {
 	s := newService(t)
-	credential := func(req acme.CredentialRequest) error {
-		_, err := s.NewCredential(t.Context(), req)
-		return err
-	}
 	token := func(id, fingerprint string, types ...string) error {
 		_, err := s.NewToken(t.Context(), acme.TokenRequest{NFInstanceID: id, NFTypes: types, Fingerprint: fingerprint})
 		return err
@@ -219,8 +222,6 @@ func TestAdminRefusals(t *testing.T) {
 		err  error
 		want reason.Code
 	}{
-		{"foreign name", credential(acme.CredentialRequest{Names: []string{www, "op-two.example"}}), reason.NameNotAllowed},
-		{"device template", credential(acme.CredentialRequest{Template: "iot"}), reason.TemplateNotAllowed},
 		{"not a UUID", token("amf-1", thumbprint, "AMF"), reason.NameNotAllowed},
 		{"short fingerprint", token(nfID, "SHA256 00:11", "AMF"), reason.RequestMalformed},
 		{"no NF type", token(nfID, thumbprint), reason.RequestMalformed},

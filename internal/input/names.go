@@ -64,6 +64,11 @@ func ProfileIDs(names []string) ([]uint64, error) {
 	return out, nil
 }
 
+// RevocationReasons maps the names of the reasons of RFC 5280 section 5.3.1 that apply to an end entity to their codes.
+var RevocationReasons = map[string]uint64{"unspecified": ledger.Unspecified, "keyCompromise": ledger.KeyCompromise,
+	"affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded, "cessationOfOperation": ledger.Cessation,
+	"privilegeWithdrawn": ledger.PrivilegeWithdrawn}
+
 // BulkRevocationReasons maps the names of the reasons that a bulk revocation may give to their RFC 5280 codes.
 var BulkRevocationReasons = map[string]uint64{"unspecified": ledger.Unspecified, "affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded,
 	"cessationOfOperation": ledger.Cessation, "privilegeWithdrawn": ledger.PrivilegeWithdrawn}

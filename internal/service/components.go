@@ -55,20 +55,13 @@ func componentNames() (names []string) {
 }
 
 func mountACME(ctx context.Context, env *component.Env) error {
-	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, DB: env.DB, Secrets: env.Secrets, BaseURL: env.URL,
+	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, Credentials: env.Credentials, DB: env.DB, Secrets: env.Secrets, BaseURL: env.URL,
 		Network: acme.Network{Dial: env.Outbound.Dial}, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}
 	env.HTTPS.Handle("/acme/", server)
-	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/credentials", Role: admin.RoleCA, Action: "credential.add",
-		Summary: "Create a credential for one ACME account."}, retryable(server.NewCredential))
-	revoke := func(ctx context.Context, c acme.Credential) (struct{}, error) {
-		admin.Target(ctx, "credential:"+c.KID)
-		return struct{}{}, server.RevokeCredential(ctx, c.KID)
-	}
-	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/credentials/revoke", Role: admin.RoleCA, Action: "credential.revoke",
-		Summary: "Revoke a credential and deactivate its ACME account.", Revokes: true}, retryable(revoke))
+	mountAccounts(env, server)
 	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/tokens", Role: admin.RoleCA, Action: "acme-token.issue",
 		Summary: "Issue a token with which a network function proves its instance id."},
 		retryable(func(ctx context.Context, r acme.TokenRequest) (acme.Token, error) {

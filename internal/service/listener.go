@@ -28,6 +28,7 @@ const listenerValidity = 24 * time.Hour
 type host struct {
 	*daemon.Daemon
 	certificate *listenerCertificate
+	hosts       []string // of all listeners; see ownHosts
 }
 
 // Listen implements component.Host.
@@ -36,6 +37,7 @@ func (h *host) Listen(at component.Endpoint, handler http.Handler) error {
 	if err != nil || u.Hostname() == "" {
 		return fmt.Errorf("%q is not a URL", at.URL)
 	}
+	h.hosts = append(h.hosts, u.Hostname())
 	l := daemon.Listener{Name: at.URL, Address: at.Listen, Probes: true, Refuse: refuse}
 	if u.Scheme == "https" {
 		h.certificate.addHost(u.Hostname())

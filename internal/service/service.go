@@ -54,7 +54,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err != nil {
 		return fmt.Errorf("opening the CA: %w", err)
 	}
-	h := &host{s.Daemon, &listenerCertificate{ca: ca, now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
+	h := &host{Daemon: s.Daemon, certificate: &listenerCertificate{ca: ca, now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
 	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
 		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux()}
 	if err := s.connect(ctx, cfg); err != nil {
@@ -66,7 +66,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := s.openMirror(cfg, ca); err != nil {
 		return err
 	}
-	if err := s.startIssuer(ca); err != nil {
+	if err := s.startIssuer(ca, h.ownHosts(cfg)); err != nil {
 		return err
 	}
 	for _, c := range components(ca) {
@@ -130,11 +130,11 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	return nil
 }
 
-func (s *Service) startIssuer(ca *issuingCA) error {
+func (s *Service) startIssuer(ca *issuingCA, hosts func() []string) error {
 	env := &s.Env
 	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, Now: env.Now}
 	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: enroll.OneCA(ca.Authority), Ledger: env.Ledger,
-		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge,
+		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge, Secrets: env.Secrets, Hosts: hosts,
 		Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
@@ -142,6 +142,9 @@ func (s *Service) startIssuer(ca *issuingCA) error {
 	env.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "quorate_service_ca_signatures_total",
 		Help: "Signatures by the issuing CA's key."}, func() float64 { return float64(ca.key.signatures.Load()) }))
 	env.Issuer = meter(issuer, env.Metrics)
+	env.Credentials = issuer.Credentials()
+	mountCredentials(env)
+	mountCertificateSearch(env, issuer)
 	s.Go(issuer.Run)
 	return nil
 }

@@ -49,15 +49,15 @@ func TestService(t *testing.T) {
 			{"GET", op.Env.URL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/ca/root.pem", 200, "BEGIN CERTIFICATE"},
-			{"POST", op.Env.URL + "/admin/acme/credentials", 404, ""},
-			{"POST", op.Env.HTTPURL + "/admin/acme/credentials", 404, ""},
+			{"POST", op.Env.URL + "/admin/enrolment/credentials/add", 404, ""},
+			{"POST", op.Env.HTTPURL + "/admin/enrolment/credentials/add", 404, ""},
 			{"GET", op.Env.HTTPURL + "/ocsp/a//../../metrics", 200, string(ocsp.MalformedRequestErrorResponse)},
 		} {
 			if status, body := fetch(t, op.HTTP, test.method, test.url); status != test.status || !strings.Contains(body, test.body) {
 				t.Errorf("%s %s: %d %.200q", test.method, test.url, status, body)
 			}
 		}
-		err := op.Admin.Call(t.Context(), "POST", "/admin/acme/credentials", map[string]int{"unknown": 1}, nil)
+		err := op.Admin.Call(t.Context(), "POST", "/admin/enrolment/credentials/add", map[string]int{"unknown": 1}, nil)
 		if code, _ := reason.CodeOf(err); code != reason.BadRequest {
 			t.Errorf("an unknown field got %v", err)
 		}

@@ -12,11 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// reasonNames are the revocation reasons of RFC 5280 section 5.3.1 that apply to a device's certificate.
-var reasonNames = map[string]uint64{"unspecified": ledger.Unspecified, "keyCompromise": ledger.KeyCompromise,
-	"affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded, "cessationOfOperation": ledger.Cessation,
-	"privilegeWithdrawn": ledger.PrivilegeWithdrawn}
-
 var scopeNames = map[string]ledger.Scope{"certificate": ledger.ScopeCertificate, "key": ledger.ScopeKey, "custody": ledger.ScopeCustody,
 	"batch": ledger.ScopeBatch, "line-key": ledger.ScopeLineKey, "ca": ledger.ScopeCA}
 
@@ -127,7 +122,7 @@ func parseChange(action ledger.Action, why, scope string) (c ledger.StatusChange
 	case ledger.Resume:
 		c.Reason = ledger.RemoveFromCRL
 	default:
-		if c.Reason, err = input.Named("reason", why, reasonNames); err != nil {
+		if c.Reason, err = input.Named("reason", why, input.RevocationReasons); err != nil {
 			return c, err
 		}
 	}

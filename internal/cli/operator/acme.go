@@ -2,6 +2,7 @@ package operator
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 
@@ -9,84 +10,42 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/service"
 )
 
 func newACME() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "acme",
-		Short:   "ACME credentials, and tokens for network functions",
-		Example: "  quorate acme credential --name www.op-one.example",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newCredential(), newRevokeCredential(), newToken())
-	return cmd
+	return noun("acme", "ACME accounts, and tokens for network functions",
+		noun("account", "List and deactivate ACME accounts", newAccountList(), newAccountDeactivate()), newToken())
 }
 
-func newCredential() *cobra.Command {
-	var svc cli.Service
-	var req acme.CredentialRequest
-	var asJSON bool
-	cmd := &cobra.Command{
-		Use:   "credential [--name NAME]... [--template TEMPLATE] [--json]",
-		Short: "Create a credential for one ACME account",
-		Long: `Create an external account binding: a key id and a secret with which an ACME client creates one account. The
-account gets certificates for the given names without a challenge, and for the operator's other names by passing one.
-See docs/guides/operator/acme.md.`,
-		Example: "  quorate acme credential --name www.op-one.example --json",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := svc.Client()
-			if err != nil {
-				return err
-			}
-			var credential acme.Credential
-			if err := c.Call(cmd.Context(), http.MethodPost, "/admin/acme/credentials", req, &credential); err != nil {
-				return err
-			}
-			if asJSON {
-				return cli.PrintJSON(cmd.OutOrStdout(), credential)
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "kid   %s\nhmac  %s\n", credential.KID, credential.HMAC)
-			return nil
-		},
-	}
-	svc.Flags(cmd)
-	cmd.Flags().StringSliceVar(&req.Names, "name", nil, "DNS name that needs no challenge; may be repeated")
-	cmd.Flags().StringVar(&req.Template, "template", "", "server, gateway, nf or sepp; default: server, or nf for a network function")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
-	return cmd
+func newAccountList() *cobra.Command {
+	cmd := &cobra.Command{Use: "list [--credential ID] [--device-name NAME] [--status STATUS] [--json]", Short: "List and search ACME accounts",
+		Example: "  quorate acme account list --status valid"}
+	var in service.AccountQuery
+	cmd.Flags().StringVar(&in.ID, "id", "", "id of the account, which is the last part of its URL")
+	cmd.Flags().StringVar(&in.Credential, "credential", "", "id of the credential that created the account")
+	cmd.Flags().StringVar(&in.DeviceName, "device-name", "", "DNS name of the account's device")
+	cmd.Flags().StringVar(&in.Status, "status", "", "valid or deactivated")
+	return listCommand(cmd, "/admin/acme/accounts/list", &in, []string{"ID", "STATUS", "CREATED", "CREDENTIAL", "DEVICE", "CONTACT"},
+		func(a acme.Account) []any {
+			return []any{a.ID, a.Status, timeText(a.Created), a.Credential, a.DeviceName, abridge(a.Contact)}
+		})
 }
 
-func newRevokeCredential() *cobra.Command {
-	var svc cli.Service
-	var asJSON bool
+func newAccountDeactivate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "revoke KID",
-		Short: "Revoke a credential and deactivate its ACME account",
-		Long: `Revoke a credential permanently, and deactivate the account that it has created. The account's certificates stay
-valid until you revoke them too. See docs/guides/operator/acme.md.`,
-		Example: "  quorate acme revoke \"$KID\"",
+		Use:   "deactivate ID [--json]",
+		Short: "Deactivate an ACME account",
+		Long: `Deactivate an ACME account permanently. Its certificates stay valid. Its key cannot create another account, so a
+device can use ACME again only after a rekey.`,
+		Example: `  quorate acme account deactivate "$ID"`,
 		Args:    cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := svc.Client()
-			if err != nil {
-				return err
-			}
-			err = c.Call(cmd.Context(), http.MethodPost, "/admin/acme/credentials/revoke", acme.Credential{KID: args[0]}, new(struct{}))
-			if err != nil {
-				return err
-			}
-			if asJSON {
-				return cli.PrintJSON(cmd.OutOrStdout(), map[string]string{"kid": args[0], "status": "revoked"})
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "revoked  %s\n", args[0])
-			return nil
-		},
 	}
-	svc.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
-	return cmd
+	var in service.IDRequest
+	return callCommand(cmd, "/admin/acme/accounts/deactivate", &in, firstArgument(&in.ID), func(w io.Writer, r service.IDRequest) error {
+		cli.PrintLine(w, "deactivated  %s", r.ID)
+		return nil
+	})
 }
 
 func newToken() *cobra.Command {

@@ -26,6 +26,8 @@ even if no node is reachable.`,
 	cmd.AddCommand(newInit())
 	// Each noun has a file of its own and one line here. See frame.go.
 	cmd.AddCommand(newAdmin(), newSecret())
+	cmd.AddCommand(newEnrolmentCredential())
+	cmd.AddCommand(newCertificate())
 	return cmd
 }
 

@@ -81,7 +81,7 @@ func (c *Client) File() File { return c.file }
 // Path returns the path of the client's admin file.
 func (c *Client) Path() string { return c.path }
 
-// Call sends in as JSON to a path such as "/admin/acme/credentials", and decodes the answer into out. Either may be nil.
+// Call sends in as JSON to a path such as "/admin/acme/tokens", and decodes the answer into out. Either may be nil.
 // A refusal is a *reason.Error.
 func (c *Client) Call(ctx context.Context, method, path string, in, out any) error {
 	var body bytes.Buffer

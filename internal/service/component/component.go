@@ -44,6 +44,8 @@ type Env struct {
 	Mirror     *mirror.Mirror
 	ServiceKey ledger.Signer
 	Issuer     enroll.Issuer
+	// Credentials are those with which the operator's own systems enrol.
+	Credentials *enroll.Credentials
 	// Trail is the audit trail. The admin API records its requests by itself.
 	Trail *audittrail.Trail
 	// Outbound is the policy for URLs that another party chose.

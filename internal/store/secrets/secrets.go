@@ -22,7 +22,7 @@ func columns() map[string]string {
 	return map[string]string{
 		"secrets.secret": "name",
 
-		"acme_credentials.secret": "id",
+		"enroll_credentials.secret": "id",
 
 		"admins.list":                 "id",
 		"credential_key.private_key":  "id",

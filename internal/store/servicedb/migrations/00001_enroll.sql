@@ -6,6 +6,9 @@ CREATE TABLE enroll_requests (
     created        BIGINT NOT NULL,
     requester      TEXT NOT NULL,              -- key id of the client in hex, or empty
     actor          TEXT NOT NULL DEFAULT '',   -- the requester as the audit trail names it
+    account        TEXT NOT NULL DEFAULT '',   -- the ACME account that asked
+    credential     TEXT NOT NULL DEFAULT '',   -- the credential that the request goes back to, also through renewals
+    credential_uses BIGINT NOT NULL DEFAULT 0, -- 1 if the request has counted as a use of it
     protocol_state BYTEA,
     evidence       BYTEA,                      -- the message that proved possession of the key
     template       TEXT NOT NULL,

@@ -6,23 +6,18 @@ CREATE TABLE acme_nonces (
     nonce BYTEA PRIMARY KEY
 );
 
-CREATE TABLE acme_credentials (
-    id         TEXT PRIMARY KEY,
-    secret     BYTEA NOT NULL,
-    rights     TEXT NOT NULL, -- JSON: the names and the template
-    created_at BIGINT NOT NULL
-);
-
 CREATE TABLE acme_accounts (
     id            TEXT PRIMARY KEY,
     thumbprint    TEXT NOT NULL UNIQUE, -- of the key, RFC 7638
     public_key    BYTEA NOT NULL,       -- SubjectPublicKeyInfo
-    credential_id TEXT UNIQUE,          -- NULL for a device
+    credential_id TEXT NOT NULL,        -- empty for a device
     status        TEXT NOT NULL,
     contact       TEXT NOT NULL,        -- JSON array
-    rights        TEXT NOT NULL,        -- JSON: the credential's rights, or the device's name
+    device_name   TEXT NOT NULL,        -- the DNS name of a device, or empty
     created_at    BIGINT NOT NULL
 );
+CREATE INDEX acme_accounts_credential ON acme_accounts (credential_id, id);
+CREATE INDEX acme_accounts_device ON acme_accounts (device_name, id);
 
 CREATE TABLE acme_orders (
     id         TEXT PRIMARY KEY,

@@ -1,0 +1,261 @@
+package enroll
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Credentials returns the service's credentials.
+func (s *Service) Credentials() *Credentials { return s.credentials }
+
+// AuthenticateCredential implements [Issuer].
+func (s *Service) AuthenticateCredential(ctx context.Context, id string, proves func(string) bool) (*Client, error) {
+	return s.credentials.Authenticate(ctx, id, proves)
+}
+
+// Authenticate is [Issuer.AuthenticateCredential].
+func (c *Credentials) Authenticate(ctx context.Context, id string, proves func(secret string) bool) (*Client, error) {
+	refusal := reason.New(reason.CredentialRefused, "the credential is unknown or revoked, or the secret is wrong")
+	credential, err := c.unrevoked(ctx, id)
+	if _, refused := reason.CodeOf(err); refused {
+		return nil, refusal
+	}
+	if err != nil {
+		return nil, err
+	}
+	secret, err := c.cfg.Secrets.Decrypt(secretColumn, id, credential.encrypted)
+	if err != nil {
+		return nil, err
+	}
+	if !proves(string(secret)) {
+		return nil, refusal
+	}
+	return credential.client(), nil
+}
+
+func (c *Credential) client() *Client {
+	return &Client{KeyID: ledger.Sum([]byte("credential " + c.ID)), Credential: c.ID}
+}
+
+// Use counts one use of a credential in the caller's transaction. It refuses a credential that is not active.
+func (c *Credentials) Use(t *store.Tx, id string) error {
+	if err := lockCredential(t, id); err != nil {
+		return err
+	}
+	return useCredential(t, id, c.cfg.Now())
+}
+
+// lockCredential refuses a revoked credential, and keeps any other from being revoked until t ends. If the database
+// fails, so does t.
+func lockCredential(t *store.Tx, id string) error {
+	if !t.Change(`UPDATE enroll_credentials SET used = used WHERE id = $1 AND revoked = 0`, id) {
+		return reason.New(reason.CredentialRefused, "credential %s is revoked", id)
+	}
+	return nil
+}
+
+func useCredential(t *store.Tx, id string, now time.Time) error {
+	if !t.Change(`UPDATE enroll_credentials SET used = used + 1 WHERE id = $1 AND used < uses AND expires > $2`, id, now.UnixMilli()) {
+		return reason.New(reason.CredentialSpent, "credential %s has expired or has no uses left", id)
+	}
+	return nil
+}
+
+// lockCredentials locks the credentials of new requests, and returns the refusal of each that is revoked. All instances
+// lock in the same order, so they cannot deadlock.
+func lockCredentials(t *store.Tx, entries []*entry) map[string]error {
+	refusals := map[string]error{}
+	for _, e := range entries {
+		refusals[e.credential] = nil
+	}
+	delete(refusals, "")
+	for _, id := range slices.Sorted(maps.Keys(refusals)) {
+		refusals[id] = lockCredential(t, id)
+	}
+	return refusals
+}
+
+// charge counts the use of a credential by a request that t has inserted, or deletes the request and returns its
+// refusal. revoked is the result of lockCredentials.
+func (e *entry) charge(t *store.Tx, revoked map[string]error, now time.Time) error {
+	refusal := revoked[e.credential]
+	if refusal == nil && e.credentialUses > 0 {
+		refusal = useCredential(t, e.credential, now)
+	}
+	if refusal != nil {
+		t.Change(`DELETE FROM enroll_requests WHERE id = $1`, e.id)
+	}
+	return refusal
+}
+
+// refund gives back the use of a credential by a request that t refuses.
+func (e *entry) refund(t *store.Tx) {
+	if e.credentialUses > 0 {
+		t.Change(`UPDATE enroll_credentials SET used = used - 1 WHERE id = $1`, e.credential)
+	}
+}
+
+// A Grant is the certificate that a credential gives to a client which asks for some names.
+type Grant struct {
+	Client   *Client
+	Template string
+	Names    Names // those that the client asked for, with the credential's NF instance id and NF types
+	// Unproven lists the DNS names and the NF instance id that the client gets only by passing an ACME challenge.
+	Unproven []string
+}
+
+// Grant applies a credential's settings to the names of a request. It refuses a revoked credential, but not one that
+// is expired or used. It does not ask the CA about the names.
+func (c *Credentials) Grant(ctx context.Context, id string, asked Names) (*Grant, error) {
+	credential, err := c.unrevoked(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return c.grant(ctx, credential, asked)
+}
+
+func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*Grant, error) {
+	g := &Grant{Client: cr.client(), Template: cr.Template}
+	if len(asked.DNS)+len(asked.IP) > authority.MaxDNSNames {
+		return nil, reason.New(reason.NameNotAllowed, "a certificate holds at most %d names", authority.MaxDNSNames)
+	}
+	for _, name := range asked.DNS {
+		if !isHostName(strings.TrimPrefix(strings.ToLower(name), "*.")) {
+			return nil, reason.New(reason.NameNotAllowed, "%.255q is not a host name", name)
+		}
+	}
+	for _, name := range asked.all() {
+		action := cr.Policy.decide(name)
+		if action == Deny || strings.HasPrefix(name, "*.") && !cr.Wildcards {
+			return nil, reason.New(reason.NameNotAllowed, "the policy of credential %s does not allow %s", cr.ID, name)
+		}
+		if !cr.Policy.lists(name) {
+			if err := c.checkUnclaimed(ctx, name); err != nil {
+				return nil, err
+			}
+		}
+		if g.Names.add(name); action == Challenge {
+			g.Unproven = append(g.Unproven, name)
+		}
+	}
+	switch instance := strings.ToLower(asked.NFInstanceID); {
+	case instance == "" || instance == cr.NFInstanceID:
+		g.Names.NFInstanceID, g.Names.NFTypes = cr.NFInstanceID, cr.NFTypes
+	case cr.NFInstanceID != "":
+		return nil, reason.New(reason.NameNotAllowed, "credential %s is for the NF instance %s", cr.ID, cr.NFInstanceID)
+	default:
+		g.Names.NFInstanceID, g.Names.NFTypes, g.Unproven = instance, asked.NFTypes, append(g.Unproven, instance)
+		return g, c.checkUnclaimed(ctx, instance)
+	}
+	return g, nil
+}
+
+// checkUnclaimed refuses a name that belongs to the service or that a credential lists exactly. Patterns, networks and
+// tokens do not reach such a name, so that a broad credential cannot impersonate the holder of a narrow one.
+func (c *Credentials) checkUnclaimed(ctx context.Context, name string) error {
+	if slices.ContainsFunc(c.cfg.Hosts(), func(host string) bool { return covers(name, canonicalName(host)) }) {
+		return reason.New(reason.NameNotAllowed, "a certificate for %s would be valid for the service itself", name)
+	}
+	var where store.Where
+	where.AndIf(`name = ? AND revoked = 0`, name)
+	claimed, err := store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM enroll_credential_names
+		JOIN enroll_credentials ON id = credential WHERE `+where.String()+` LIMIT 1`, where.Args...), new(int))
+	if claimed {
+		return reason.New(reason.NameNotAllowed, "another credential lists %s", name)
+	}
+	return unavailable(err)
+}
+
+// all returns the DNS names and IP addresses in canonical form, each once.
+func (n Names) all() (all []string) {
+	names := slices.Clone(n.DNS)
+	for _, addr := range n.IP {
+		names = append(names, addr.String())
+	}
+	for _, name := range names {
+		if name = canonicalName(name); !slices.Contains(all, name) {
+			all = append(all, name)
+		}
+	}
+	return all
+}
+
+// add adds a DNS name or an IP address.
+func (n *Names) add(name string) {
+	if addr, err := netip.ParseAddr(name); err == nil {
+		n.IP = append(n.IP, addr)
+	} else {
+		n.DNS = append(n.DNS, name)
+	}
+}
+
+// implied returns the names of a request that has no alternative names. That is its common name if that is a host name
+// or an IP address. Otherwise it is every name that the policy allows exactly.
+func (c *Credential) implied(asked Names, commonName string) Names {
+	commonName = canonicalName(commonName)
+	if _, err := netip.ParseAddr(commonName); err == nil || isHostName(strings.TrimPrefix(commonName, "*.")) {
+		asked.add(commonName)
+		return asked
+	}
+	for _, r := range c.Policy {
+		if r.isExact() && c.Policy.decide(r.Name) == Allow {
+			asked.add(r.Name)
+		}
+	}
+	return asked
+}
+
+// authorizeCredential authorises a request by the holder of a credential, or by an ACME account that it has created.
+func (s *Service) authorizeCredential(ctx context.Context, o *order, req Request) error {
+	credential, err := s.credentials.unrevoked(ctx, req.Client.Credential)
+	if err != nil {
+		return err
+	}
+	if req.Account == "" {
+		if o.credentialUses = 1; len(req.Names.DNS)+len(req.Names.IP) == 0 {
+			req.Names = credential.implied(req.Names, req.CommonName)
+		}
+	}
+	return s.authorizeGrant(ctx, o, credential, req.Names, req.Proven)
+}
+
+// authorizeRenewal authorises a request by a system that has authenticated with its certificate.
+func (s *Service) authorizeRenewal(ctx context.Context, o *order, c *Client) error {
+	old := c.own
+	if old == nil {
+		return errors.New("enroll: the client was not authenticated by this service")
+	}
+	if old.credential == "" || old.account != "" {
+		// Otherwise the certificate's key could keep its names after the account is deactivated.
+		return reason.New(reason.TemplateNotAllowed, "this certificate cannot renew itself; order it again by ACME")
+	}
+	credential, err := s.credentials.unrevoked(ctx, old.credential)
+	if err != nil {
+		return err
+	}
+	return s.authorizeGrant(ctx, o, credential, old.names, nil)
+}
+
+func (s *Service) authorizeGrant(ctx context.Context, o *order, credential *Credential, asked Names, proven []string) error {
+	g, err := s.credentials.grant(ctx, credential, asked)
+	if err != nil {
+		return err
+	}
+	for _, name := range g.Unproven {
+		if !slices.Contains(proven, name) {
+			return reason.New(reason.NameNotAllowed, "credential %s grants %.255q only after an ACME challenge", credential.ID, name)
+		}
+	}
+	o.credential, o.template, o.names = credential.ID, g.Template, g.Names
+	return s.authorizeSystem(ctx, o)
+}

@@ -1,0 +1,79 @@
+package operator
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/service"
+)
+
+func newCertificate() *cobra.Command {
+	return noun("certificate", "Search and revoke the certificates that the service has issued",
+		newCertificateList(), newCertificateShow(), newCertificateRevoke())
+}
+
+func newCertificateList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list [--name NAME] [--device DEVICE] [--status STATUS] [--expires-before TIME] [--json]",
+		Short: "List and search issued certificates",
+		Long: `List the certificates that match all given flags, in the order of their expiry. The status is what the service has
+recorded, and does not show whether a device is suspended. See docs/guides/operator/credentials.md.`,
+		Example: "  quorate serve certificate list --status valid --expires-before 30d",
+	}
+	var in service.CertificateQuery
+	f := cmd.Flags()
+	f.StringVar(&in.Name, "name", "", "DNS name, IP address, URI or NF instance id in the certificate")
+	f.StringVar(&in.Serial, "serial", "", "serial number of the certificate, in hex")
+	f.StringVar(&in.Device, "device", "", "serial number or id of a device")
+	f.StringVar(&in.Credential, "credential", "", "id of the credential that the certificate goes back to")
+	f.StringVar(&in.Account, "account", "", "id of the ACME account that ordered the certificate")
+	f.StringVar(&in.Template, "template", "", "template of the certificate")
+	f.StringVar(&in.Status, "status", "", "valid, expired or revoked")
+	f.Var(moment{&in.ExpiresBefore}, "expires-before", "latest expiry"+momentHelp)
+	f.Var(moment{&in.ExpiresAfter}, "expires-after", "earliest expiry"+momentHelp)
+	return listCommand(cmd, "/admin/certificates/list", &in, []string{"SERIAL", "STATUS", "EXPIRES", "TEMPLATE", "NAMES", "DEVICE", "CREDENTIAL"},
+		func(r enroll.Record) []any {
+			return []any{r.Serial, r.Status, timeText(r.NotAfter), r.Template, abridge(r.Names), r.DeviceSerial, r.Credential}
+		})
+}
+
+func newCertificateShow() *cobra.Command {
+	cmd := &cobra.Command{Use: "show SERIAL [--json]", Short: "Show an issued certificate, also in PEM",
+		Example: `  quorate serve certificate show "$SERIAL"`, Args: cli.Args(cobra.ExactArgs(1))}
+	var in service.SerialRequest
+	return callCommand(cmd, "/admin/certificates/show", &in, firstArgument(&in.Serial), func(w io.Writer, r enroll.Record) error {
+		printFields(w, "serial", r.Serial, "status", r.Status, "names", strings.Join(r.Names, " "), "template", r.Template,
+			"valid from", timeText(r.NotBefore), "expires", timeText(r.NotAfter), "device", r.DeviceSerial, "device id", r.Device,
+			"credential", r.Credential, "account", r.Account, "log index", fmt.Sprint(r.LogIndex))
+		_, err := io.WriteString(w, r.PEM)
+		return err
+	})
+}
+
+func newCertificateRevoke() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke SERIAL [--reason REASON] [--json]",
+		Short: "Revoke an issued certificate",
+		Long: `Revoke a certificate, and wait until the ledger has made that final. Its device or ACME account can still get a new
+one.`,
+		Example: `  quorate serve certificate revoke "$SERIAL" --reason keyCompromise`,
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	why := cmd.Flags().String("reason", "unspecified",
+		"RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
+	var in service.CertificateRevocation
+	return callCommand(cmd, "/admin/certificates/revoke", &in, func(args []string) error {
+		code, err := input.Named("reason", *why, input.RevocationReasons)
+		in.Serial, in.Reason = args[0], int(code)
+		return err
+	}, func(w io.Writer, r enroll.Record) error {
+		cli.PrintLine(w, "revoked  %s", r.Serial)
+		return nil
+	})
+}
