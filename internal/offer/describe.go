@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -80,6 +81,8 @@ func (d *Directory) describe(op any) (*Description, error) {
 		return d.callRight(op), nil
 	case *ledger.CrashStatement:
 		return describeCrash(op), nil
+	case *layout.Plan:
+		return describePlan(op), nil
 	case *ledger.Appoint:
 		return d.appointment(op), nil
 	case *ledger.Namespace:

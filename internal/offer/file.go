@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -116,6 +117,10 @@ func (f *File) add(part *ledger.Offer) error {
 		return reason.New(reason.OfferUnsupported, "the transaction pays for contract calls")
 	}
 	for _, body := range part.Bodies {
+		if plan := layout.ParsePlan(body); plan != nil {
+			f.Operations = append(f.Operations, plan)
+			continue
+		}
 		_, op, err := ledger.ParseBody(body)
 		if err != nil {
 			return err
@@ -174,6 +179,9 @@ func CheckWindow(expiry, now time.Time) error {
 // Submit submits a completely signed offer and returns the verified result of each operation. It may be called again
 // after an error, because the ledger executes each transaction only once.
 func (f *File) Submit(ctx context.Context, c *client.Client, now time.Time) ([]ledger.Verdict, error) {
+	if f.Plan() != nil {
+		return nil, reason.New(reason.OfferUnsupported, "a recovery plan is not submitted; each member runs quorate recover apply")
+	}
 	if missing := len(f.Missing()); missing > 0 {
 		return nil, reason.New(reason.OfferIncomplete, "%d of %d keys have signed", len(f.Signers)-missing, len(f.Signers))
 	}

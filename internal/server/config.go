@@ -41,7 +41,7 @@ type Config struct {
 	Channel string `json:"channel,omitempty"`
 
 	// Data is the node's data directory, which "quorate init" or "quorate recover" creates. Its parent must exist on
-	// the same file system. Never restore it from a copy, because the member could then contradict what it has signed.
+	// the same file system. Never copy an old one back, because the member could then contradict what it has signed.
 	Data string `json:"data"`
 
 	// Keys is the directory of log.key, cosigning.key, block.key, tls.key and responder.key, each with mode 0600.
@@ -68,7 +68,7 @@ type Config struct {
 	Peers map[string]string `json:"peers,omitempty"`
 
 	// Channels is the directory in which "quorate channel join" creates a subdirectory for each further channel. By
-	// default the node runs no further channels. As with Data, never restore it from a copy.
+	// default the node runs no further channels. As with Data, never copy an old one back.
 	Channels string `json:"channels,omitempty"`
 
 	// FollowersPerAddress limits the concurrent change feed followers from one address. The default is 64, and the node

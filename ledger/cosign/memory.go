@@ -176,6 +176,15 @@ func Parse(raw []byte, channel ledger.Hash, origin func(log uint64) string, key 
 	return m, nil
 }
 
+// ParsePromises returns the promises in a signer memory file, or nil if it has none. It verifies no signature.
+func ParsePromises(raw []byte) (*commit.Promises, error) {
+	r, err := read(raw)
+	if err != nil {
+		return nil, err
+	}
+	return r.Promises, nil
+}
+
 // read returns the current record of a signer memory file.
 func read(raw []byte) (*record, error) {
 	if isSlots(raw) {

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
@@ -60,7 +61,13 @@ type Config struct {
 	Pause time.Duration
 	// Log receives the first failure of a series, and the recovery. It may be nil.
 	Log *slog.Logger
+	// Reset tells a person how to empty the sink, as in "delete /var/lib/mirror". It is part of an [ErrAbandoned].
+	Reset string
 }
+
+// ErrAbandoned means that the sink has entries that the channel has lost: the members lost their data, and continued in
+// a later log from an older copy. The follower cannot advance until a person empties the sink.
+var ErrAbandoned = errors.New("the members lost their data and continued the log from an older copy")
 
 // State describes the progress of a [Follower] since it was created.
 type State struct {
@@ -73,7 +80,8 @@ type State struct {
 type Follower struct {
 	cfg Config
 
-	reading   chan struct{}    // holds a token while a goroutine reads the log; it guards the next four fields
+	reading   chan struct{}    // holds a token while a goroutine reads the log; it guards the next five fields
+	at        tlog.Checkpoint  // the sink's position
 	feed      *client.Follower // positioned after tail, or nil
 	tail      []wire.Event     // verified entries of a block whose end has not arrived yet
 	latest    bool             // the last page reached the end of the log
@@ -177,10 +185,35 @@ func (f *Follower) step(ctx context.Context, r request) (outcome, error) {
 		f.feed = nil
 	}
 	got, err := f.readPage(ctx, r)
+	if err != nil && !errors.Is(err, client.ErrNoNode) {
+		err = cmp.Or(f.checkAbandoned(ctx), err)
+	}
 	if f.latest = got.latest; ctx.Err() == nil { // A caller that gave up says nothing about the nodes.
 		f.report(err)
 	}
 	return got, err
+}
+
+// checkAbandoned returns an ErrAbandoned if a later log does not continue the sink's position. A node that merely lags
+// cannot cause that, because every checkpoint of a log contains all that was final in the earlier ones.
+func (f *Follower) checkAbandoned(ctx context.Context) error {
+	if f.at.Origin == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	_, v, err := f.cfg.Client.Checkpoint(ctx)
+	if err != nil || v.Log() <= f.at.Log() {
+		return nil
+	}
+	f.feed = nil // It may have read abandoned entries that the sink does not have.
+	if v.Size >= f.at.Size {
+		if code, _ := reason.CodeOf(f.cfg.Client.Continues(ctx, f.at, v.Checkpoint)); code != reason.AnswerNotTrusted {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: log %d lacks some of the %d entries that were read from log %d; report the lost entries to the members, "+
+		"then stop this program and %s (see docs/guides/member/backups.md)", ErrAbandoned, v.Log(), f.at.Size, f.at.Log(), cmp.Or(f.cfg.Reset, "delete its stored position"))
 }
 
 // acquire takes the token for reading. It returns false if ctx ends or the sink reaches the size enough first.
@@ -247,7 +280,7 @@ func (f *Follower) resume(ctx context.Context) error {
 	if at != (tlog.Checkpoint{Size: at.Size}) {
 		root = &at.Root
 	}
-	f.tail = nil
+	f.at, f.tail = at, nil
 	f.feed, err = f.cfg.Client.Follow(ctx, at.Size, root)
 	return err
 }
@@ -271,6 +304,7 @@ func (f *Follower) deliver(ctx context.Context, page *client.Followed) error {
 	if b.Latest {
 		asOf = b.AsOf
 	}
+	f.at = b.End
 	f.advance(b.End.Size, asOf)
 	return nil
 }
@@ -294,6 +328,8 @@ func (f *Follower) report(err error) {
 	f.state.Err = err
 	f.mu.Unlock()
 	switch {
+	case errors.Is(err, ErrAbandoned) && !errors.Is(before.Err, ErrAbandoned):
+		f.cfg.Log.Error("cannot follow the log until it is reset", "entries", before.Size, "error", err)
 	case err != nil && before.Err == nil:
 		f.cfg.Log.Warn("cannot follow the log; retrying", "entries", before.Size, "error", err)
 	case err == nil && before.Err != nil:

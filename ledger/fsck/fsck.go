@@ -289,6 +289,11 @@ func (c *checker) checkOtherFiles() {
 			if a := layout.ParseAttempt(raw); a.Count > 1 {
 				c.note(name, "the node crashed twice at height %d, in transaction %x", a.Height, a.Transaction)
 			}
+		case name == layout.Continued:
+			raw, _ := c.read(name, layout.MaxContinued)
+			if _, err := layout.ParseContinued(raw); err != nil {
+				c.differs(name, "is invalid: %v", err)
+			}
 		case name == layout.Rejoin:
 			c.note(name, "the member has not signed anything since it joined or recovered from data loss")
 		case name == layout.Diverged:

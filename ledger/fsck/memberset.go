@@ -1,6 +1,7 @@
 package fsck
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -13,33 +14,46 @@ import (
 // MemberSet reads the current member set from a stopped node's index. It does not verify the set against the log. It
 // returns an error if the directory is in use (ErrInUse) or cannot be read.
 func MemberSet(fsys vfs.FS, dir string) (*ledger.MemberSet, error) {
+	var channel ledger.ChannelRecord
+	if err := readRecord(fsys, dir, []byte{byte(ledger.RecordChannel)}, &channel); err != nil {
+		return nil, fmt.Errorf("reading the member set in %s: %w", dir, err)
+	}
+	return ledger.ParseMemberSet(channel.MemberSet)
+}
+
+// Final reads the final record from a stopped node's index, without verifying it. Its errors are those of [MemberSet].
+func Final(fsys vfs.FS, dir string) (*layout.Final, error) {
+	var f layout.Final
+	if err := readRecord(fsys, dir, []byte(layout.FinalKey), &f); err != nil {
+		return nil, fmt.Errorf("reading the final record in %s: %w", dir, err)
+	}
+	return &f, nil
+}
+
+// readRecord decodes one record of a stopped node's index into v.
+func readRecord(fsys vfs.FS, dir string, key []byte, v any) error {
 	c := &checker{cfg: Config{FS: fsys, Dir: dir}, fs: readOnly{fsys}}
 	if _, err := c.fs.Stat(c.path(layout.Genesis)); err != nil {
-		return nil, fmt.Errorf("reading the member set in %s: %w", dir, err)
+		return err
 	}
 	unlock, err := c.lock()
 	if err != nil {
-		return nil, fmt.Errorf("reading the member set in %s: %w: %w", dir, ErrInUse, err)
+		return fmt.Errorf("%w: %w", ErrInUse, err)
 	}
 	defer unlock()
 	defer c.index.close()
-	var channel ledger.ChannelRecord
-	err = guard(func() error {
+	return guard(func() error {
 		db, err := pebble.Open(c.path(layout.Index), &pebble.Options{FS: c.fs, ReadOnly: true, Logger: quiet{}, Lock: c.index.lock,
 			ErrorIfNotExists: true, FormatMajorVersion: pebble.FormatNewest, DisableTableStats: true})
 		if err != nil {
 			return err
 		}
 		c.index.db = db
-		raw, closer, err := db.Get([]byte{byte(ledger.RecordChannel)})
+		raw, closer, err := db.Get(key)
 		if err != nil {
 			return err
 		}
 		defer closer.Close()
-		return ledger.Decode(raw, &channel)
+		return ledger.Decode(bytes.Clone(raw), v)
 	})
-	if err != nil {
-		return nil, fmt.Errorf("reading the member set in %s: %w", dir, err)
-	}
-	return ledger.ParseMemberSet(channel.MemberSet)
 }

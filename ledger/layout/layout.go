@@ -9,6 +9,7 @@
 //	statements/<block>          a ledger.CrashStatement that is not in the final log yet
 //	LOCK                        locked while a node runs
 //	opened                      the opening of the latest log, if that is not log 0 (OpenedLog)
+//	continued                   the plan by which the channel continued after a lost quorum (AppliedPlan)
 //	log/<n>/checkpoint          the latest cosigned checkpoint of log n
 //	log/0/tile/...              full entry bundles and hash tiles at their C2SP paths; all logs share this tree
 //	log/0/edge                  the incomplete bundle: its u64 number, followed by its entries
@@ -51,6 +52,7 @@ const (
 	Delegations = "delegations" // see DelegationOf
 	Executing   = "executing"   // see Attempt
 	Statements  = "statements"  // see StatementOf
+	Continued   = "continued"   // see AppliedPlan
 )
 
 // MaxDiverged is the maximum size of the Diverged file, in bytes.

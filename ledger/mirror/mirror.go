@@ -100,7 +100,8 @@ func Open(cfg Config) (*Mirror, error) {
 		return nil, errors.Join(fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err), m.db.Close())
 	}
 	m.state, m.asOf = newState(m.db.NewSnapshot(), &m.at, nil), m.at.asOf()
-	m.follower = follow.New(follow.Config{Client: cfg.Client, Sink: sink{m}, Turn: cfg.Turn, Pause: cfg.Pause, Log: cfg.Log})
+	m.follower = follow.New(follow.Config{Client: cfg.Client, Sink: sink{m}, Turn: cfg.Turn, Pause: cfg.Pause, Log: cfg.Log,
+		Reset: "delete " + cfg.Dir})
 	return m, nil
 }
 
@@ -226,7 +227,7 @@ func (s sink) Position(context.Context) (tlog.Checkpoint, error) {
 		s.m.show()
 		return nil
 	})
-	return tlog.Checkpoint{Size: s.m.at.Size, Root: s.m.at.Root}, err
+	return tlog.Checkpoint{Origin: s.m.at.Origin, Size: s.m.at.Size, Root: s.m.at.Root}, err
 }
 
 func (s sink) Apply(ctx context.Context, b *follow.Batch) error {
@@ -236,7 +237,7 @@ func (s sink) Apply(ctx context.Context, b *follow.Batch) error {
 // store applies whole blocks in one transaction, which is durable before any reader sees it.
 func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	next := m.at
-	next.Size, next.Root = b.End.Size, b.End.Root
+	next.Origin, next.Size, next.Root = b.End.Origin, b.End.Size, b.End.Root
 	if b.Latest {
 		next.AsOf = max(next.AsOf, b.AsOf.Unix()) // A node that is behind must not turn the time back.
 	}

@@ -32,6 +32,7 @@ const (
 // progress is the mirror's position in the log, with the few records that every lookup needs.
 type progress struct {
 	Contents      string      // the hooks and CAs that the mirror was built for
+	Origin        string      // of the checkpoint that proved the last entry
 	Size          uint64      // number of applied log entries
 	Root          ledger.Hash // tree hash of those entries
 	AsOf          int64       // Unix seconds; 0 until the end of the log is first reached

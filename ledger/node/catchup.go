@@ -171,7 +171,10 @@ func (n *Node) catchUp(ctx context.Context, peer string) (done bool, err error) 
 		return false, err
 	}
 	src := &source{note: note}
-	if src.target, err = n.verifyAhead(ctx, peer, note); err != nil {
+	if src.target, err = n.verifyAhead(ctx, peer, note); err == nil {
+		err = n.checkNotAbandoned(src.target.Checkpoint)
+	}
+	if err != nil {
 		return false, fmt.Errorf("verifying the peer's checkpoint: %w", err)
 	}
 	return n.catchPart(ctx, peer, src)
@@ -217,6 +220,15 @@ func (t peerTiles) ReadTile(tile tlog.Tile) ([]byte, error) {
 
 // next reads the part that follows the state from. The part has about most entries, or defaultPart if most is 0.
 func (s *source) next(from *state.State, most int) (*part, error) {
+	leaves, err := s.read(from, most)
+	if err != nil {
+		return nil, err
+	}
+	return s.upTo(&part{from: from, leaves: leaves}, len(leaves))
+}
+
+// read returns the entries of the next part, without a proof.
+func (s *source) read(from *state.State, most int) ([][]byte, error) {
 	if most == 0 {
 		most = defaultPart
 	}
@@ -247,7 +259,7 @@ func (s *source) next(from *state.State, most int) (*part, error) {
 	if whole == 0 {
 		return nil, errors.New("the log entries do not end at a block boundary")
 	}
-	return s.upTo(&part{from: from, leaves: leaves}, whole)
+	return leaves[:whole], nil
 }
 
 // upTo truncates p to the given number of entries and proves the result. The last entry must end a block.

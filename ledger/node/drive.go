@@ -130,6 +130,9 @@ func (n *Node) perform(o commit.Output) (commit.Input, error) {
 		n.announceWant(o)
 		return nil, nil
 	case commit.FetchBlock:
+		if b := n.continued.blocks[o.Header]; b != nil {
+			return commit.Fetched{Block: b}, nil
+		}
 		n.fetchMissingBlock(o)
 		return nil, nil
 	case commit.SendVote:

@@ -160,7 +160,8 @@ type Node struct {
 	outgoing  []string      // leaders of sealed logs; owned by the goroutine that starts orderers
 	warming   chan struct{} // concurrency slots for warmAhead
 
-	healthy atomic.Pointer[wire.Health] // last result of loopHealth
+	healthy   atomic.Pointer[wire.Health] // last result of loopHealth
+	continued continued                   // does not change after Open
 
 	work chan func() // functions to run on the loop, which owns the fields below
 	quit chan struct{}

@@ -126,7 +126,7 @@ func (n *Node) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(n.openAttempts(), n.loadStatements()); err != nil {
+	if err := errors.Join(n.openAttempts(), n.loadStatements(), n.readContinued()); err != nil {
 		return err
 	}
 	if err := n.readEvidence(); err != nil {

@@ -170,6 +170,9 @@ func (n *Node) order(ctx context.Context) error {
 	if err := n.run(ctx, func() error { return n.step(commit.Begun{Log: log}) }); err != nil {
 		return err
 	}
+	if log < n.continued.Log {
+		return nil // As a leader in this log, the member could sign a header that conflicts with one that it has lost.
+	}
 	next, start, err := n.newOrdering(ctx, log)
 	if errors.Is(err, errOpeningUnknown) {
 		n.cfg.Log.Info("waiting for a peer to send the log's opening", "log", log)

@@ -107,7 +107,8 @@ func (r *rollbackCheck) ask(ctx context.Context) (enough bool, err error) {
 			continue
 		}
 		s, err := n.fetchOwnCosignature(ctx, peer)
-		if s != nil && (r.own == nil || newerThan(s, r.own) || s.Log == r.own.Log && s.Size == r.own.Size && s.Root != r.own.Root) {
+		// Signatures in the logs that a plan has sealed no longer bind this member.
+		if s != nil && s.Log >= n.continued.Log && (r.own == nil || newerThan(s, r.own) || s.Log == r.own.Log && s.Size == r.own.Size && s.Root != r.own.Root) {
 			return false, fmt.Errorf("%s has this member's cosignature for tree size %d: %w", peer, s.Size, ErrRolledBack)
 		}
 		if err == nil {
@@ -174,6 +175,9 @@ func (n *Node) raiseMinSignSize(ctx context.Context, peer string) error {
 		return err
 	}
 	v, err := n.verifyAhead(ctx, peer, note)
+	if err == nil {
+		err = n.checkNotAbandoned(v.Checkpoint)
+	}
 	if err != nil {
 		return fmt.Errorf("verifying the peer's checkpoint: %w", err)
 	}

@@ -50,7 +50,7 @@ restart will not help.`,
 		return runMember(cmd.Context(), cfg, cmd.OutOrStdout())
 	})
 	cmd.Flags().BoolVar(&initialise, "init", false, "run quorate init first; only for a member's very first start")
-	cmd.AddCommand(newRetry())
+	cmd.AddCommand(newBackup(), newRestore(), newRetry())
 	return cmd
 }
 

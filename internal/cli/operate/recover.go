@@ -26,7 +26,9 @@ until a quorum has reported what its keys signed and it has caught up.
 
 First make sure that no other copy of the member is running, for example on the old machine or from a restored disk.
 This command cannot detect one, and two nodes with the same keys contradict each other. The data directory must be
-empty or absent.`,
+empty or absent.
+
+If a quorum has lost its data, this is not enough. Use quorate recover plan then.`,
 		Example: "  quorate recover --config node.json && quorate node --config node.json\n  quorate recover --dir /tmp/q --member ca-d && quorate up --dir /tmp/q",
 		Args:    cli.Args(cobra.NoArgs),
 	}
@@ -52,6 +54,7 @@ empty or absent.`,
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of a consortium that quorate up runs")
 	cmd.Flags().StringVar(&name, "member", "", "with --dir: name of the member")
+	cmd.AddCommand(newRecoverPlan(), newRecoverCheck(), newRecoverApply())
 	return cmd
 }
 

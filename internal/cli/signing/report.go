@@ -25,6 +25,8 @@ type report struct {
 	Signers      []signer            `json:"signers"`
 	Verified     bool                `json:"signatures_verified,omitempty"`
 	Results      []result            `json:"results,omitempty"` // one for each operation, once the offer is submitted
+
+	plan bool // the offer is a recovery plan, which is applied and not submitted
 }
 
 type signer struct {
@@ -92,10 +94,12 @@ func (r *report) printProgress(w io.Writer) {
 	}
 	if len(missing) > 0 {
 		cli.PrintLine(w, "Pass the file from one signer to the next. Each runs: quorate sign --signer KEY %s", r.Offer)
+	} else if r.plan {
+		cli.PrintLine(w, "All keys have signed. Each member now runs: quorate recover apply %s", r.Offer)
 	} else {
 		cli.PrintLine(w, "All keys have signed. Anyone can now run: quorate sign --submit %s", r.Offer)
 	}
-	if time.Now().Before(r.NotBefore) {
+	if !r.plan && time.Now().Before(r.NotBefore) {
 		cli.PrintLine(w, "The offer cannot be submitted before %s.", r.NotBefore.Format(time.RFC3339))
 	}
 }

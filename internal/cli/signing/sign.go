@@ -159,7 +159,7 @@ func OpenReview(cmd *cobra.Command, c *client.Client, path string) (*Review, err
 
 func (r *Review) report() *report {
 	x := newReport(r.path, r.File.Terms, r.File.Missing(), r.Names)
-	x.Operations = r.File.Describe(r.Names)
+	x.Operations, x.plan = r.File.Describe(r.Names), r.File.Plan() != nil
 	if r.client != nil {
 		x.Verified, x.ChannelName = true, r.client.Name()
 	}

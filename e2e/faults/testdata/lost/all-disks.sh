@@ -1,0 +1,88 @@
+# All four members lose their disks. Only an auditor's copy survives, and it lacks the newest entries.
+
+# gateway NAME INDEX starts a gateway that listens on ADDRESS[INDEX].
+gateway() {
+	cat >"$1.json" <<END
+{"nodes": ["${QUORATE_NODE//,/\", \"}"], "policy": "$QUORATE_POLICY", "state": "$1-state",
+ "rules": [{"vendors": ["acme"]}], "forward_auth": {"listen": "${ADDRESS[$2]}"}}
+END
+	spawn "$1" quorate gateway --config "$1.json"
+}
+ask() { curl -si "http://${ADDRESS[$1]}" -H "X-Client-Certificate: $(openssl x509 -in "$2/cert.pem" -outform DER | openssl base64 -A)"; }
+admits() { await says '^HTTP/1.1 200' ask "$@"; }
+
+# service NAME INDEX creates and starts an operator's service that listens on ADDRESS[INDEX] and the next one.
+service() {
+	quorate serve init --dir "$1" --org op --url "https://${ADDRESS[$2]}" --http-url "http://${ADDRESS[$2 + 1]}" --signer q/orgs/op/admin-1.key
+	spawn "$1" quorate serve --config "$1/service.json"
+	serves "$2"
+}
+serves() { await curl -sf "http://${ADDRESS[$1 + 1]}/readyz"; }
+
+# enrol NAME gets an operator certificate for a new device from the service.
+enrol() {
+	publish "$1"
+	quorate device transfer --to op --offer "$1/offer" --signer q/orgs/acme/admin-1.key "$1/cert.pem"
+	quorate device accept --signer q/orgs/op/admin-1.key "$1/offer"
+	openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1/op.key"
+	await openssl cmp -cmd ir -server "http://${ADDRESS[11]}/.well-known/cmp" -cert "$1/cert.pem" -key "$1/key.pem" -extracerts "$1/cert.pem" \
+		-newkey "$1/op.key" -subject /CN=anything -trusted service/root.pem -certout "$1/op.pem"
+	says good quorate status "$1/op.pem"
+}
+
+# lose_all plans and applies the recovery from the auditor's copy.
+lose_all() {
+	lose a b c d
+	quorate recover plan "$(config a)" --from copy "${QUORUM[@]}" main.plan
+	approve main.plan a b c
+	for m in a b c d; do quorate recover apply "$(config $m)" --from copy main.plan; done
+	start a b c d
+	ready a b c d
+}
+audit() { await quorate audit follow --dir copy --once; }
+
+gateway current 8
+gateway ahead 9
+service service 10
+enrol kept
+publish stolen
+revoke stolen
+admits 8 kept
+
+# The auditor has everything, so the running programs continue without help.
+kill -STOP "${PID[service]}" # It must not write to the log after the audit.
+audit
+lose_all
+kill -CONT "${PID[service]}"
+enrol next
+admits 8 next
+admits 9 next
+await says peer-revoked ask 8 stolen
+quorate verify --published-only --receipt kept/cert.pem.tlog-proof kept/cert.pem
+if grep 'until it is reset' ./*.log; then exit 1; fi
+
+# The second time, one gateway and the service have read entries that the auditor lacks.
+crash current
+audit
+enrol lost
+admits 9 lost
+lose_all
+gateway current 8
+publish last
+admits 8 last
+refuses unknown quorate status lost/cert.pem
+await grep -q 'older copy.*delete .*ahead-state/view' ahead.log
+await grep -q 'older copy.*delete .*mirror' service.log
+says '^HTTP/1.1 403' ask 9 last
+
+crash ahead service
+rm -r ahead-state/view "$(sed -n 's/.*and delete \([^ ]*mirror\).*/\1/p' service.log | tail -n 1)"
+gateway ahead 9
+spawn service quorate serve --config service/service.json
+admits 9 last
+serves 10
+enrol after
+
+audit
+await quorate audit follow --dir new-copy --once
+clean

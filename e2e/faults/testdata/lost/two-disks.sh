@@ -1,0 +1,45 @@
+# Two of four members lose their disks. All keys and two complete logs survive.
+publish first
+says 'backed up channel main' quorate node backup "$(config a)" stale.zip
+[ "$(stat -c %a stale.zip)" = 600 ]
+publish second
+publish late
+revoke first
+await refuses 'verdict: revoked' quorate status --node "${URL[b]}" first/cert.pem
+lose c d
+
+# A survivor accepts a revocation as pending.
+spawn revocation quorate revoke --node "${URL[a]}" --signer q/orgs/acme/admin-1.key late/cert.pem
+await says '^[0-9a-f]{64}$' ls q/nodes/ca-a/holds
+crash revocation
+
+# The ordinary recovery of one member cannot succeed, and leaves a directory that the plan replaces.
+quorate recover "$(config c)"
+refuses 'stop this member.s node first' quorate recover plan "$(config a)" "${QUORUM[@]}" main.plan
+
+# A plan from a stale backup is refused by a member, or with a source, that knows more.
+quorate recover plan "$(config d)" --from stale.zip "${QUORUM[@]}" stale.plan
+refuses stale-copy quorate recover check "$(config d)" --from stale.zip --from "${URL[b]}" stale.plan
+crash a b
+refuses stale-copy quorate recover check "$(config b)" stale.plan
+
+for m in a b; do quorate node backup "$(config $m)" $m.zip; done
+SOURCES=(--from a.zip --from b.zip --from stale.zip)
+refuses bad-approval quorate recover plan "$(config a)" --member ca-a --member ca-b main.plan
+quorate recover plan "$(config a)" "${SOURCES[@]}" "${QUORUM[@]}" main.plan
+says 'No source knows more' quorate recover check "$(config c)" "${SOURCES[@]}" main.plan
+approve main.plan a b
+refuses '2 of 3 governance keys' quorate recover apply "$(config c)" "${SOURCES[@]}" main.plan
+says 'quorate recover apply' approve main.plan c
+for m in a b c d; do quorate recover apply "$(config $m)" "${SOURCES[@]}" main.plan; done
+start a b c d
+ready a b c d
+
+# The old trust policy verifies the old receipts and the new log.
+publish third
+await says 'cells.example/main/[456]' curl -sf "${URL[a]}/v1/main/checkpoint"
+for device in first second third; do quorate verify --published-only --receipt $device/cert.pem.tlog-proof $device/cert.pem; done
+says good quorate status second/cert.pem
+refuses revoked quorate status first/cert.pem
+await refuses 'verdict: revoked' quorate status late/cert.pem
+clean

@@ -1,0 +1,108 @@
+package operate
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/recovery"
+)
+
+func newBackup() *cobra.Command {
+	var config string
+	cmd := &cobra.Command{
+		Use:   "backup --config FILE BACKUP",
+		Short: "Back up the logs of all of a member's channels",
+		Long: `Write the log of every channel of this member to one file, and check it against the channel's checkpoint. Run the
+command on the node's machine, as a user who can read its files. The node may be running. An existing file is replaced
+only when the new backup is complete.
+
+The backup has no private keys and no configuration file. See docs/guides/member/backups.md.`,
+		Example: "  quorate node backup --config /etc/quorate/node.json /backups/ca-a.zip",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := readConfig(config)
+		if err != nil {
+			return err
+		}
+		if c.SoleMember() {
+			return input.Usage(fmt.Errorf("a backup could not be restored: %w", bootstrap.ErrSoleMember))
+		}
+		channels, err := recovery.Channels(c)
+		if err != nil {
+			return err
+		}
+		if err := input.CheckNotPrivateKey(args[0]); err != nil {
+			return err
+		}
+		var done []recovery.Copied
+		err = durable.Write(args[0], 0o600, func(w io.Writer) (err error) {
+			done, err = recovery.Backup(cmd.Context(), w, channels)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return printCopied(cmd.OutOrStdout(), "backed up", done, *asJSON)
+	}
+	cmd.Flags().StringVar(&config, "config", "", configHelp)
+	return cmd
+}
+
+func newRestore() *cobra.Command {
+	var config string
+	cmd := &cobra.Command{
+		Use:   "restore --config FILE BACKUP",
+		Short: "Create a member's lost data directories from a backup",
+		Long: `Validate the logs in a backup, and create the data directory of each channel that has none. The backup may be old, and
+may be another member's. Then start the node while a quorum of the others is running. It signs nothing until they have
+reported what its keys signed after the backup, and it fetches the newer entries from them.
+
+First make sure that no other copy of the member is running. If a quorum has lost its data, use quorate recover plan.`,
+		Example: "  quorate node restore --config /etc/quorate/node.json /backups/ca-a.zip",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := readConfig(config)
+		if err != nil {
+			return err
+		}
+		if c.SoleMember() {
+			return input.Usage(bootstrap.ErrSoleMember)
+		}
+		done, err := recovery.Restore(cmd.Context(), c, args[0])
+		if err == nil && !slices.ContainsFunc(done, func(x recovery.Copied) bool { return x.Skipped == "" }) {
+			err = input.Usage(errors.New("nothing was restored; move the existing data away first"))
+		}
+		if err != nil && *asJSON {
+			return err
+		}
+		return errors.Join(printCopied(cmd.OutOrStdout(), "restored", done, *asJSON), err)
+	}
+	cmd.Flags().StringVar(&config, "config", "", configHelp)
+	return cmd
+}
+
+func printCopied(out io.Writer, verb string, done []recovery.Copied, asJSON bool) error {
+	if asJSON {
+		return cli.PrintJSON(out, done)
+	}
+	for _, c := range done {
+		if c.Skipped != "" {
+			cli.PrintLine(out, "skipped channel %s: %s", c.Channel, c.Skipped)
+		} else {
+			cli.PrintLine(out, "%s channel %s: %d entries, log %d", verb, c.Channel, c.Entries, c.Log)
+		}
+	}
+	return nil
+}

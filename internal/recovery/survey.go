@@ -1,0 +1,210 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// A Survey is the latest position that a channel's surviving copies prove. It holds a validated copy of the log in a
+// scratch directory, and keeps the member's node from starting, until it is closed.
+type Survey struct {
+	Sources []Finding // the member's own directory first, if it has a checkpoint
+
+	channel  Channel
+	own      *source
+	sources  []*source // in the order of Sources
+	lock     io.Closer
+	building bool // the scratch directory belongs to this survey
+	best     *node.Rebuilt
+	from     string // the source of best's position
+}
+
+// A Finding says what one source claims, and whether that counts.
+type Finding struct {
+	Source  string `json:"source"`
+	Log     uint64 `json:"log"`
+	Entries uint64 `json:"entries"`
+	Ignored string `json:"ignored,omitempty"` // why the claim does not count
+}
+
+// NewSurvey examines the member's own data directory and the named sources. A source is a backup, an auditor's
+// directory, a node's data directory or a node's URL. The member's node must be stopped.
+//
+// NewSurvey ignores what no quorum has signed. It fails with reason.BadCopy if nothing remains. It fails with
+// reason.StaleCopy if a source proves a position that cannot be reached from the best valid copy.
+func NewSurvey(ctx context.Context, c Channel, sources []string) (_ *Survey, err error) {
+	s := &Survey{channel: c}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, s.Close())
+		}
+	}()
+	if err := s.open(ctx, sources); err != nil {
+		return nil, err
+	}
+	if err := s.rebuildBest(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.compareCheckpoints(); err != nil {
+		return nil, err
+	}
+	if err := s.followCertificates(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// open locks the member's own directory and opens all sources.
+func (s *Survey) open(ctx context.Context, names []string) error {
+	if s.own = openDirectory(s.channel.Data); s.own.running {
+		return fmt.Errorf("%s is in use; stop this member's node first", s.channel.Data)
+	}
+	if s.own.note != nil {
+		s.add(s.own)
+	}
+	for _, name := range names {
+		x, err := openSource(ctx, name, s.channel.Name)
+		if err != nil {
+			return err
+		}
+		if s.add(x); x.note == nil {
+			return reason.New(reason.BadCopy, "%s has no checkpoint; name a backup, an auditor's directory or a node's data directory", name)
+		}
+	}
+	if _, err := fs.Stat(s.own.files, layout.Genesis); err != nil {
+		return nil // No node can start here.
+	}
+	lock, err := vfs.Default.Lock(filepath.Join(s.channel.Data, layout.Lock))
+	if err != nil {
+		return fmt.Errorf("locking %s: %w", s.channel.Data, err)
+	}
+	s.lock = lock
+	return nil
+}
+
+func (s *Survey) add(x *source) {
+	cp := checkpointOf(x.note)
+	s.sources, s.Sources = append(s.sources, x), append(s.Sources, Finding{Source: x.name, Log: cp.Log(), Entries: cp.Size})
+}
+
+// Close removes the scratch directory and releases the sources.
+func (s *Survey) Close() (err error) {
+	if s.best != nil {
+		err = s.best.Close()
+	}
+	for _, x := range s.sources {
+		err = errors.Join(err, x.close())
+	}
+	if s.building {
+		err = errors.Join(err, os.RemoveAll(s.channel.scratch()))
+	}
+	if s.lock != nil {
+		err = errors.Join(err, s.lock.Close())
+	}
+	return err
+}
+
+// rebuildBest validates the sources' logs, starting with the one that claims most, until one is valid.
+func (s *Survey) rebuildBest(ctx context.Context) error {
+	s.building = true
+	candidates := slices.Clone(s.sources)
+	slices.SortStableFunc(candidates, func(a, b *source) int { return compareNotes(b.note, a.note) })
+	reasons := []string{"no source has a valid copy of channel " + s.channel.Name}
+	for _, x := range candidates {
+		r, err := s.channel.rebuild(ctx, x, false)
+		if err == nil || !isSourceFault(ctx, err) {
+			s.best, s.from = r, x.name
+			return err
+		}
+		s.Sources[slices.Index(s.sources, x)].Ignored = err.Error()
+		reasons = append(reasons, fmt.Sprintf("%s: %v", x.name, err))
+	}
+	return reason.New(reason.BadCopy, "%s", strings.Join(reasons, "; "))
+}
+
+// isSourceFault reports whether an error of Channel.rebuild is due to the source, and not to this machine or build.
+func isSourceFault(ctx context.Context, err error) bool {
+	return ctx.Err() == nil && !errors.Is(err, bootstrap.ErrSoleMember) && !errors.Is(err, state.ErrNewerRules) &&
+		!errors.Is(err, syscall.ENOSPC)
+}
+
+// compareCheckpoints checks that the best copy contains every checkpoint that a quorum has cosigned.
+func (s *Survey) compareCheckpoints() error {
+	for i, x := range s.sources {
+		if !s.best.Cosigned(x.note) && s.Sources[i].Ignored == "" {
+			s.Sources[i].Ignored = "no quorum of this channel has cosigned its checkpoint"
+		}
+		for _, note := range [][]byte{x.note, x.target} {
+			if !s.best.Cosigned(note) {
+				continue
+			}
+			cp := checkpointOf(note)
+			contained, err := s.best.Contains(cp)
+			if err != nil {
+				return err
+			}
+			if !contained {
+				return s.unreachable(x, fmt.Sprintf("cosigned %d entries in log %d", cp.Size, cp.Log()), s.Sources[i].Ignored)
+			}
+		}
+	}
+	return nil
+}
+
+// followCertificates extends the best copy to the highest block that a quorum has voted for.
+func (s *Survey) followCertificates() error {
+	blocks := map[ledger.Hash]*ledger.Block{}
+	for _, x := range s.sources {
+		for _, raw := range x.certified.Blocks {
+			if b, err := ledger.ParseBlock(raw); err == nil {
+				blocks[b.Hash] = b
+			}
+		}
+	}
+	var highest *source
+	for _, x := range s.sources {
+		c := x.certified.Certificate
+		if c != nil && s.best.Later(c) && (highest == nil || c.Position().Compare(highest.certified.Certificate.Position()) > 0) {
+			highest = x
+		}
+	}
+	if highest == nil {
+		return nil
+	}
+	c := highest.certified.Certificate
+	if err := s.best.Extend(c, blocks); err != nil {
+		return s.unreachable(highest, fmt.Sprintf("voted for height %d in log %d", c.Height, c.Log), err.Error())
+	}
+	s.from = highest.name
+	return nil
+}
+
+// unreachable returns the error for a source that proves what the best copy lacks.
+func (s *Survey) unreachable(x *source, proof, why string) error {
+	if why != "" {
+		why = " (" + why + ")"
+	}
+	advice := "leave that source out"
+	if x == s.own {
+		advice = "move that directory away"
+	}
+	return reason.New(reason.StaleCopy, "%s proves that a quorum %s, which the valid copy in %s does not reach%s; find a better copy, or %s to accept the loss",
+		x.name, proof, s.from, why, advice)
+}

@@ -1,0 +1,211 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/cosign"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+)
+
+// Rebuilt is a data directory that [Rebuild] has filled from a copy of the log. No node may run on it until it is
+// closed.
+type Rebuilt struct {
+	n           *Node
+	finalLog    uint64       // the log in which a quorum cosigned the final state
+	final, head *state.State // head is above final after Extend
+	position    ledger.Position
+	certificate *ledger.QuorumCertificate // of position, unless that is final
+	blocks      [][]byte                  // from final to head
+}
+
+// rebuildLayers is the number of blocks that Rebuild validates before it stores them. Each one slows reads of the state.
+const rebuildLayers = 64
+
+// Rebuild creates cfg.Dir as [Init] does, and fills it from an untrusted copy of the log: a checkpoint (note) and the
+// entry bundles below it. Unlike [Restore], it validates every block again, and so learns which member set must have
+// cosigned the checkpoint. After an error, the caller must remove the directory.
+//
+// The directory has no signer memory. Either set cfg.Rejoin, or call [Rebuilt.Seal].
+func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileReader) (*Rebuilt, error) {
+	cp, _, err := tlog.ParseNote(note)
+	if err != nil {
+		return nil, err
+	}
+	if err := Init(cfg); err != nil {
+		return nil, err
+	}
+	r := &Rebuilt{n: &Node{cfg: cfg, facts: newFactCache()}, finalLog: cp.Log()}
+	src := &source{note: note, target: &tlog.Verified{Checkpoint: cp}, tiles: bundles}
+	if r.final, _, err = r.n.openDirectory(); err == nil {
+		err = r.replay(ctx, src)
+	}
+	if err == nil {
+		err = r.finish(ctx, src)
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+// replay validates and stores the entries of src.
+func (r *Rebuilt) replay(ctx context.Context, src *source) error {
+	for r.final.Size() < src.target.Size {
+		leaves, err := src.read(r.final, r.n.cfg.Part)
+		for err == nil && len(leaves) > 0 {
+			if err = ctx.Err(); err == nil {
+				leaves, err = r.storeValid(src, leaves)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storeValid validates and stores the first blocks of leaves, which end with a block. It returns the other entries.
+func (r *Rebuilt) storeValid(src *source, leaves [][]byte) ([][]byte, error) {
+	var blocks []*commit.Pending
+	st, done := r.final, 0
+	for done < len(leaves) && len(blocks) < rebuildLayers {
+		block := leaves[done : done+slices.IndexFunc(leaves[done:], ledger.IsEpoch)+1]
+		next, again, err := state.Rejudge(st, block, r.n.facts, nil)
+		if err == nil && len(again.Differs) > 0 {
+			err = errors.New(again.Differs[0].String())
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the block at log index %d is invalid: %w", st.Size(), err)
+		}
+		blocks = append(blocks, &commit.Pending{Executed: &state.Executed{State: next, Leaves: block}})
+		st, done = next, done+len(block)
+	}
+	r.final = st
+	return leaves[done:], r.n.persist(blocks, leaves[:done], src.final(st))
+}
+
+// finish verifies the checkpoint against the replayed state, and stores it.
+func (r *Rebuilt) finish(ctx context.Context, src *source) error {
+	n, st := r.n, r.final
+	if st.Size() != src.target.Size || st.Root() != src.target.Root || r.finalLog < st.Channel().Log {
+		return errors.New("the entries do not match the checkpoint")
+	}
+	_, err := verified(src.note, st)
+	if err == nil {
+		src.note, err = stripForeignSignatures(src.note, st)
+	}
+	if err != nil {
+		return fmt.Errorf("verifying the checkpoint: %w", err)
+	}
+	sets, err := membershipOf(st, st)
+	if err != nil {
+		return err
+	}
+	n.membership.Store(sets)
+	r.head, r.position = st, ledger.Position{Log: r.finalLog, Height: st.Channel().Height, Header: st.Channel().Header}
+	n.lastOrigin, n.unwritten = src.target.Origin, src.note
+	return errors.Join(n.store.commit(nil, src.final(st)), n.writeCheckpoint(), n.store.merge(ctx))
+}
+
+// Close closes the directory. Later calls do nothing.
+func (r *Rebuilt) Close() error {
+	if r.n.closing {
+		return nil
+	}
+	return r.n.release()
+}
+
+// Members returns the member set that is active after the newest block.
+func (r *Rebuilt) Members() (*ledger.MemberSet, error) { return r.head.Members() }
+
+// Plan returns the plan to continue from the newest block in the given log.
+func (r *Rebuilt) Plan(log uint64) layout.Plan {
+	return layout.Plan{Start: r.position, Size: r.head.Size(), Root: r.head.Root(), Time: r.head.Channel().Time, Log: log}
+}
+
+// FinalLog returns the number of the log in which a quorum cosigned the copy.
+func (r *Rebuilt) FinalLog() uint64 { return r.finalLog }
+
+// Cosigned reports whether a quorum of any of the channel's member sets has cosigned a checkpoint.
+func (r *Rebuilt) Cosigned(note []byte) bool {
+	return slices.ContainsFunc(r.n.membership.Load().known, func(set *ledger.MemberSet) bool {
+		_, err := verifiedBy(set, note)
+		return err == nil
+	})
+}
+
+// Contains reports whether the final log begins with a checkpoint's tree.
+func (r *Rebuilt) Contains(cp tlog.Checkpoint) (bool, error) {
+	if cp.Size > r.final.Size() || cp.Log() > r.finalLog {
+		return false, nil
+	}
+	root, err := tlog.TreeRoot(r.n.tiles, cp.Size)
+	return root == cp.Root, err
+}
+
+// Later reports whether a quorum has voted for the certificate, and its position is above the newest one here.
+func (r *Rebuilt) Later(c *ledger.QuorumCertificate) bool {
+	set := r.n.members()
+	return c.Position().Compare(r.position) > 0 && c.Among(set).Check(r.final.Channel().Channel, set, set) == nil
+}
+
+// Extend executes the blocks from the final state to a certificate for which [Rebuilt.Later] is true, and makes that
+// the newest position. The blocks are looked up by hash. They do not become final.
+func (r *Rebuilt) Extend(c *ledger.QuorumCertificate, known map[ledger.Hash]*ledger.Block) error {
+	var chain []*ledger.Block
+	for hash := c.Header; hash != r.final.Channel().Header; hash = known[hash].Header.Previous {
+		if known[hash] == nil || len(chain) == layout.MaxOpenedBlocks {
+			return fmt.Errorf("no source has the blocks from height %d to height %d", r.final.Channel().Height, c.Height)
+		}
+		chain = append(chain, known[hash])
+	}
+	st, blocks := r.final, [][]byte(nil)
+	for _, b := range slices.Backward(chain) {
+		x, err := state.Execute(st, b, r.n.facts)
+		if err != nil {
+			return fmt.Errorf("executing height %d: %w", b.Header.Height, err)
+		}
+		st, blocks = x.State, append(blocks, encodeBlock(b))
+	}
+	electors, after, err := setsOf(st)
+	if err != nil {
+		return err
+	}
+	c = c.Among(electors, after) // A source can add votes by other keys.
+	if err := c.Check(st.Channel().Channel, electors, after); err != nil {
+		return err
+	}
+	r.head, r.position, r.certificate, r.blocks = st, c.Position(), c, blocks
+	return nil
+}
+
+// CheckApproval returns an error unless a quorum of this channel's governance keys has signed tx. It ignores the expiry.
+func (r *Rebuilt) CheckApproval(tx *ledger.Parsed) error {
+	return refusalOr(r.head.CheckStatementSignatures(tx, r.n.facts))
+}
+
+// Seal creates a signer memory in which the member has sealed all logs below the given one, at the newest position. The
+// node then never signs in those logs again, so it need not know what it signed there. The caller must have checked
+// that a quorum approved r.Plan(log), and that the member has signed nothing in that log.
+func (r *Rebuilt) Seal(log uint64) error {
+	cfg := r.n.cfg
+	applied := layout.AppliedPlan{Plan: r.Plan(log), Blocks: r.blocks}
+	if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Continued), applied.Encode()); err != nil {
+		return err
+	}
+	s, err := cosign.Open(cosign.Config{FS: cfg.FS, Path: path.Join(cfg.Dir, layout.Signer), Channel: r.final.Channel().Channel, Inception: true})
+	if err != nil {
+		return err
+	}
+	_, err = s.Sign(commit.Sign{Promises: &commit.Promises{Sealed: log, Log: r.finalLog, Position: &r.position, Certificate: r.certificate}})
+	return errors.Join(err, s.Close())
+}

@@ -1,0 +1,41 @@
+package order
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+)
+
+// StoredBlocks returns the newest blocks in the directory of a stopped Raft engine, at most limit of them. It writes
+// nothing. The blocks are unverified, and need not have been committed.
+func StoredBlocks(dir string, limit int) (blocks [][]byte, err error) {
+	defer func() { // Bolt panics on a damaged file.
+		if why := recover(); why != nil {
+			err = fmt.Errorf("the Raft log in %s is damaged: %v", dir, why)
+		}
+	}()
+	db, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"), BoltOptions: &bbolt.Options{Timeout: time.Second, ReadOnly: true}})
+	if err != nil {
+		return nil, err
+	}
+	defer db.Close()
+	store := pieces{db}
+	index, err := store.LastIndex()
+	for ; err == nil && index > 0 && len(blocks) < limit; index-- {
+		var l raft.Log
+		if err = store.GetLog(index, &l); err == nil && l.Type == raft.LogCommand {
+			if block, no := entryBlock(l.Data); no == nil {
+				blocks = append(blocks, block)
+			}
+		}
+	}
+	if errors.Is(err, raft.ErrLogNotFound) {
+		err = nil // Earlier entries were compacted.
+	}
+	return blocks, err
+}
