@@ -44,7 +44,7 @@ func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate) (*Cl
 	if err := checkValidity(cert, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	return s.deviceClient(id, d)
+	return s.deviceClient(ctx, id, d)
 }
 
 // AuthenticateKey implements [Issuer].
@@ -57,7 +57,7 @@ func (s *Service) AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*C
 	if err != nil {
 		return nil, err
 	}
-	return s.deviceClient(id, d)
+	return s.deviceClient(ctx, id, d)
 }
 
 // authenticateOwn authenticates the holder of a certificate from this CA. It also checks the device, because a bulk
@@ -85,7 +85,7 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 		if err != nil {
 			return nil, err
 		}
-		if c, err = s.deviceClient(c.KeyID, d); err != nil {
+		if c, err = s.deviceClient(ctx, c.KeyID, d); err != nil {
 			return nil, err
 		}
 	}
@@ -149,15 +149,15 @@ func (s *Service) device(ctx context.Context, id ledger.Hash) (*client.Device, e
 	return d, s.checkAge(d.AsOf)
 }
 
-func (s *Service) deviceClient(key ledger.Hash, d *client.Device) (*Client, error) {
+func (s *Service) deviceClient(ctx context.Context, key ledger.Hash, d *client.Device) (*Client, error) {
 	if err := checkDevice(d, s.cfg.Operator, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	name, err := s.defaultCA().DeviceName(d.Vendor, d.Serial)
+	device, err := s.newDevice(ctx, d)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{KeyID: key, Device: &Device{KeyID: d.Key, Vendor: d.Vendor, Serial: d.Serial, DNSName: name, record: d}}, nil
+	return &Client{KeyID: key, Device: device}, nil
 }
 
 // checkDevice reports whether an operator may issue a certificate to a device.

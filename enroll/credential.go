@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
@@ -153,6 +154,7 @@ func (c *Credentials) Update(ctx context.Context, id string, settings Credential
 }
 
 func (s *CredentialSettings) save(t *store.Tx, id string) {
+	t.Fail(catalog.Use(t, s.Template))
 	data, _ := json.Marshal(s) // check has limited the year, so this cannot fail
 	if !t.Change(`UPDATE enroll_credentials SET settings = $2, label = $3, template = $4, uses = $5, expires = $6
 		WHERE id = $1 AND revoked = 0`, id, string(data), s.Label, s.Template, s.Uses, s.Expires.UnixMilli()) {

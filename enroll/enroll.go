@@ -15,6 +15,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -34,9 +35,12 @@ type Device struct {
 	KeyID   ledger.Hash // the id by which ledger operations name its identity key; see client.Device.Key
 	Vendor  string      // the vendor's short name on the ledger
 	Serial  string
-	DNSName string // the name that its operator certificates get, in the subdomain reserved for devices
+	DNSName string // the first DNS name that its operator certificates get
 
-	record *client.Device // the ledger's record at the time when the device authenticated
+	record  *client.Device    // the ledger's record at the time when the device authenticated
+	request authority.Request // its template and its row of the inventory at that time
+	names   []string          // all its DNS names, or nil if it has only DNSName
+	refusal error             // why its template gives it no certificate
 }
 
 // A Client is an authenticated requester.
@@ -80,8 +84,8 @@ type Request struct {
 	// DNS names or IP addresses. That client gets the common name if it is a host name or an IP address, and otherwise
 	// all names that the credential allows exactly.
 	CommonName string
-	// Template names a template of the CA: "server", "gateway", "nf" or "sepp". Empty means "nf" if Names has an
-	// NFInstanceID, and "server" otherwise.
+	// Template names a template of the CA: "server", "gateway", "nf", "sepp" or one of the operator's. Empty means "nf" if
+	// Names has an NFInstanceID, and "server" otherwise.
 	Template string
 	Names    Names
 	// PublicKey is the key to certify.
@@ -126,7 +130,7 @@ type Issuer interface {
 	// with reason.CredentialSpent.
 	AuthenticateCredential(ctx context.Context, id string, proves func(secret string) bool) (*Client, error)
 	// CheckNames reports whether Issue would accept a template and names. It refuses names outside the operator's
-	// namespaces and names in the subdomain reserved for devices.
+	// namespaces, names in the subdomain reserved for devices, and names that a device has.
 	CheckNames(ctx context.Context, template string, names Names) error
 	// Issue signs and publishes a certificate. If ctx ends after the request was journalled, Issue returns ErrPending.
 	// A refusal means that no client ever receives a certificate for the request.

@@ -61,7 +61,7 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 		err = s.authorizeSystem(ctx, o)
 	case c.Device != nil:
 		o.requester = c.KeyID
-		err = s.authorizeDevice(ctx, o, c.Device)
+		err = s.authorizeDevice(o, c.Device)
 	case c.Credential != "":
 		o.requester = c.KeyID
 		err = s.authorizeCredential(ctx, o, req)
@@ -72,8 +72,11 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.template, o.request.PublicKey = string(o.request.Template), req.PublicKey
+	o.template, o.request.PublicKey = o.request.Program.Name, req.PublicKey
 	if err := s.defaultCA().CheckKey(o.request); err != nil {
+		return nil, err
+	}
+	if o.claim, err = s.checkRequest(ctx, o.request); err != nil {
 		return nil, err
 	}
 	o.attribute(req)
@@ -94,24 +97,18 @@ func (e *entry) attribute(req Request) {
 	}
 }
 
-func (s *Service) authorizeSystem(ctx context.Context, o *order) error {
-	o.request = systemRequest(o.template, o.names)
-	return s.CheckNames(ctx, o.template, o.names)
+func (s *Service) authorizeSystem(ctx context.Context, o *order) (err error) {
+	o.request, err = s.systemRequest(ctx, o.template, o.names)
+	return err
 }
 
-func (s *Service) authorizeDevice(ctx context.Context, o *order, device *Device) error {
+func (s *Service) authorizeDevice(o *order, device *Device) error {
 	d := device.record
 	if d == nil {
 		return errors.New("enroll: the device was not authenticated by this service")
 	}
-	templates := authority.Templates()
-	i := slices.IndexFunc(templates, func(t authority.Template) bool { return t.IsDevice() && uint64(t.Profile()) == d.Profile })
-	if i < 0 {
-		return reason.New(reason.TemplateNotAllowed, "the identity has profile %d, which is not that of a device", d.Profile)
-	}
-	o.request = authority.Request{Template: templates[i], Vendor: d.Vendor, Serial: d.Serial}
-	o.names, o.device, o.deviceKey, o.seen = Names{}, d.ID, d.Key, d
-	return s.checkOwned(ctx, device.DNSName)
+	o.request, o.names, o.device, o.deviceKey, o.seen = device.request, Names{}, d.ID, d.Key, d
+	return device.refusal
 }
 
 // checkKeyOwner refuses a key that is the identity of another device, or that the device has replaced. Its lookup also
@@ -142,7 +139,7 @@ func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, e
 	seen := map[ledger.Hash]*client.Device{}
 	for i, o := range orders {
 		if refusals[i] == nil {
-			s.sign(o)
+			s.sign(ctx, o)
 			accepted, seen[o.device] = append(accepted, o.entry), o.seen
 		}
 	}
@@ -164,9 +161,13 @@ func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, e
 }
 
 // sign signs an order's certificate and sets the state that the journal is to record.
-func (s *Service) sign(o *order) {
+func (s *Service) sign(ctx context.Context, o *order) {
 	ca := s.defaultCA()
-	cert, err := ca.Sign(o.request)
+	var cert *x509.Certificate
+	err := s.catalog.CheckFree(ctx, o.claim) // Another holder may have asked for the same name meanwhile.
+	if err == nil {
+		cert, err = ca.Sign(o.request)
+	}
 	if err != nil {
 		s.cfg.Logger.Error("cannot sign a certificate", "request", o.id, "error", err)
 		code, refused := reason.CodeOf(err)

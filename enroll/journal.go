@@ -11,6 +11,7 @@ import (
 	"math/big"
 	"time"
 
+	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
@@ -53,6 +54,7 @@ type entry struct {
 	credentialUses    int64
 	confirmWithin     time.Duration
 	der               []byte
+	claim             catalog.Claim     // for journal.accept
 	cert              *x509.Certificate // der, if this process has signed it
 	issuer            ledger.Hash       // SHA-256 of the certificate of the CA that signed der
 	logIndex          uint64
@@ -103,6 +105,9 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 				refusals[i] = replayed()
 			} else {
 				refusals[i] = e.charge(t, revoked, now)
+			}
+			if refusals[i] == nil {
+				e.claim.Record(t, e.id)
 			}
 		}
 	})

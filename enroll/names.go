@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -27,29 +26,6 @@ type namespaceCache struct {
 	turn   chan struct{} // a lock for the fields below: it contains a value while a caller uses them
 	lists  [][]zone      // as several nodes report them, because a node can leave a namespace out
 	loaded time.Time
-}
-
-// CheckNames implements [Issuer].
-func (s *Service) CheckNames(ctx context.Context, template string, names Names) error {
-	req := systemRequest(template, names)
-	if req.Template.IsDevice() {
-		return reason.New(reason.TemplateNotAllowed, "template %q is only for devices", template)
-	}
-	if err := s.defaultCA().CheckNames(req); err != nil {
-		return err
-	}
-	return s.checkOwned(ctx, names.DNS...)
-}
-
-// systemRequest returns the signing request for one of the operator's own systems, without a key.
-func systemRequest(template string, names Names) authority.Request {
-	t := authority.Template(template)
-	if t == "" {
-		if t = authority.Server; names.NFInstanceID != "" {
-			t = authority.NF
-		}
-	}
-	return authority.Request{Template: t, DNSNames: names.DNS, IPs: names.IP, NFInstanceID: names.NFInstanceID, NFTypes: names.NFTypes}
 }
 
 func (s *Service) checkOwned(ctx context.Context, names ...string) error {

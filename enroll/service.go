@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/share"
@@ -75,6 +76,7 @@ type Service struct {
 	journal journal
 	purges  *store.Writer
 	names   namespaceCache
+	catalog *catalog.Catalog
 
 	credentials *Credentials
 
@@ -105,6 +107,7 @@ func New(cfg Config) (*Service, error) {
 	s := &Service{cfg: cfg, journal: journal{cfg.DB, cfg.Trail}, purges: store.NewWriter(cfg.DB)}
 	s.credentials = NewCredentials(CredentialsConfig{DB: cfg.DB, Secrets: cfg.Secrets, CheckNames: s.CheckNames, Hosts: cfg.Hosts, Now: cfg.Now})
 	s.names.turn = make(chan struct{}, 1)
+	s.catalog = catalog.New(catalog.Config{DB: cfg.DB, CA: s.defaultCA, Check: s.checkDraft, Now: cfg.Now})
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)
 	s.searches = newSearches()
@@ -119,6 +122,9 @@ func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.maintain(ctx) })
 	wg.Go(func() { s.follow(ctx) })
+	wg.Go(func() {
+		daemon.Every(ctx, s.cfg.Logger, "delete replaced rows of the inventory", time.Minute, s.catalog.Sweep)
+	})
 	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "purge the journal", time.Minute, s.Purge) })
 	wg.Wait()
 	s.requests.Stop()

@@ -271,7 +271,7 @@ func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 	case err != nil:
 	case kind.isNF() && (len(s.Country) != 1 || !slices.Equal(s.Organization, []string{a.cfg.HomeDomain})):
 		err = fmt.Errorf("a network function needs a country and the organization %s", a.cfg.HomeDomain)
-	case strings.Contains(name, ".") && !slices.Contains(d.DNSNames, name):
+	case (strings.Contains(name, ".") || name == "localhost") && !slices.Contains(d.DNSNames, name):
 		err = fmt.Errorf("the common name %q looks like a host name, so it must be among the DNS names", name)
 	case name != "" && slices.ContainsFunc(a.cfg.Chain, func(c *x509.Certificate) bool { return strings.EqualFold(c.Subject.CommonName, name) }):
 		err = fmt.Errorf("the common name %q is that of a CA", name)

@@ -3,15 +3,18 @@ package acme
 import (
 	"crypto/x509"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
 	identifierDNS = "dns"
+	identifierIP  = "ip"           // RFC 8738; only a credential's policy grants one, never a challenge
 	identifierNF  = "NfInstanceId" // 3GPP TS 33.310 Annex J
 
 	maxIdentifiers = 100
@@ -33,6 +36,10 @@ func normalizeIdentifiers(ids []identifier) ([]identifier, error) {
 		switch {
 		case id.Type == identifierDNS:
 			id.Value, err = normalizeDNSName(id.Value)
+		case id.Type == identifierIP:
+			if addr, _ := netip.ParseAddr(id.Value); !profile.PrivateAddress(addr) || addr.String() != id.Value {
+				err = reason.New(reason.NameNotAllowed, "%q is not a private IP address in its canonical form", id.Value)
+			}
 		case strings.EqualFold(id.Type, identifierNF):
 			id.Value, err = normalizeUUID(id.Value)
 			id.Type = identifierNF
@@ -41,7 +48,7 @@ func normalizeIdentifiers(ids []identifier) ([]identifier, error) {
 			}
 		default:
 			err = newProblem(http.StatusBadRequest, "unsupportedIdentifier", reason.RequestUnsupported,
-				"an identifier must have the type %s or %s, not %q", identifierDNS, identifierNF, id.Type)
+				"an identifier must have the type %s, %s or %s, not %q", identifierDNS, identifierIP, identifierNF, id.Type)
 		}
 		if err != nil {
 			return nil, err
@@ -84,8 +91,16 @@ func normalizeUUID(id string) (string, error) {
 // checkCSRNames checks that a CSR asks for exactly the names of an order (RFC 8555 section 7.4). The CSR may leave out
 // the NF instance id, because few tools can express it. A common name counts only if it looks like a DNS name.
 func checkCSRNames(csr *x509.CertificateRequest, names enroll.Names) error {
-	if len(csr.IPAddresses) > 0 || len(csr.EmailAddresses) > 0 {
-		return refuse(reason.ACMENamesDiffer, "the CSR has an IP address or an email address")
+	if len(csr.EmailAddresses) > 0 {
+		return refuse(reason.ACMENamesDiffer, "the CSR has an email address")
+	}
+	addresses := map[netip.Addr]bool{}
+	for _, ip := range csr.IPAddresses {
+		addr, _ := netip.AddrFromSlice(ip)
+		addresses[addr] = true
+	}
+	if len(addresses) != len(names.IP) || slices.ContainsFunc(names.IP, func(addr netip.Addr) bool { return !addresses[addr] }) {
+		return refuse(reason.ACMENamesDiffer, "the CSR has the IP addresses %v, but the order has %v", csr.IPAddresses, names.IP)
 	}
 	for _, uri := range csr.URIs {
 		if names.NFInstanceID == "" || !strings.EqualFold(uri.String(), "urn:uuid:"+names.NFInstanceID) {

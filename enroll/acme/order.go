@@ -5,8 +5,10 @@ import (
 	"context"
 	"crypto/rand"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
@@ -96,9 +98,13 @@ func (o *order) followAuthorizations() {
 func (o *order) names() enroll.Names {
 	names := enroll.Names{NFTypes: o.NFTypes}
 	for _, a := range o.Authorizations {
-		if a.Identifier.Type == identifierNF {
+		switch a.Identifier.Type {
+		case identifierNF:
 			names.NFInstanceID = a.Identifier.Value
-		} else {
+		case identifierIP:
+			addr, _ := netip.ParseAddr(a.Identifier.Value) // normalizeIdentifiers has checked it.
+			names.IP = append(names.IP, addr)
+		default:
 			names.DNS = append(names.DNS, a.Identifier.Value)
 		}
 	}
@@ -203,8 +209,13 @@ func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) 
 	if err != nil {
 		return nil, err
 	}
-	if name := client.Device.DNSName; names.NFInstanceID != "" || !slices.Equal(names.DNS, []string{name}) {
-		return nil, refuse(reason.NameNotAllowed, "this device can order only the name %s", name)
+	own, err := client.Device.DNSNames()
+	if err != nil {
+		return nil, err
+	}
+	foreign := func(name string) bool { return !slices.Contains(own, name) }
+	if names.NFInstanceID != "" || len(names.IP) > 0 || slices.ContainsFunc(names.DNS, foreign) {
+		return nil, refuse(reason.NameNotAllowed, "this device can order only %s", strings.Join(own, ", "))
 	}
 	return &enroll.Grant{Client: client, Names: names}, nil
 }

@@ -65,7 +65,7 @@ func classify(code reason.Code) (status int, kind string) {
 		return http.StatusBadRequest, "badCSR"
 	case reason.IssuanceLimitReached:
 		return http.StatusTooManyRequests, "rateLimited"
-	case reason.NameNotAllowed:
+	case reason.NameNotAllowed, reason.DeviceNameTaken:
 		return http.StatusBadRequest, "rejectedIdentifier"
 	case reason.CertificateAlreadyRevoked:
 		return http.StatusBadRequest, "alreadyRevoked"

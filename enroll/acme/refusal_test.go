@@ -117,7 +117,10 @@ func TestRefusals(t *testing.T) {
 		{"name outside the policy", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("mail.op-one.example") }},
 		{"device's name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("a." + enrolltest.DeviceDomain) }},
 		{"URL as a name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("evil.example/." + www) }},
-		{"IP address", 400, "unsupportedIdentifier", reason.RequestUnsupported, func(c *client) *reply {
+		{"email address", 400, "unsupportedIdentifier", reason.RequestUnsupported, func(c *client) *reply {
+			return c.post(newOrder, identifiers("email", "a@op-one.example"))
+		}},
+		{"public IP address", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply {
 			return c.post(newOrder, identifiers("ip", "192.0.2.1"))
 		}},
 		{"another's order", 404, "malformed", reason.ACMEResourceNotFound, func(c *client) *reply { return c.finalize(owner.order(www), www) }},

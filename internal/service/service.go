@@ -145,6 +145,8 @@ func (s *Service) startIssuer(ca *issuingCA, hosts func() []string) error {
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env)
 	mountCertificateSearch(env, issuer)
+	mountTemplates(env, issuer)
+	mountInventory(env, issuer.Catalog())
 	s.Go(issuer.Run)
 	return nil
 }

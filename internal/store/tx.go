@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 )
@@ -43,6 +44,12 @@ func Transact(ctx context.Context, db *sql.DB, f func(*Tx) error) error {
 
 // Context returns the context that was given to Transact.
 func (t *Tx) Context() context.Context { return t.ctx }
+
+// Err returns the first failure of a statement, or nil.
+func (t *Tx) Err() error { return t.err }
+
+// Fail treats err like the failure of a statement, unless it is nil.
+func (t *Tx) Fail(err error) { t.err = cmp.Or(t.err, err) }
 
 func (t *Tx) prepare(query string) (stmt *sql.Stmt, err error) {
 	if stmt = t.prepared[query]; stmt == nil {
