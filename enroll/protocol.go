@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"context"
+	"crypto/subtle"
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"errors"
@@ -11,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -34,6 +34,11 @@ func Explain(ctx context.Context, log *slog.Logger, err error) (reason.Code, str
 	return refusal.Code, fmt.Sprintf("%s (%d): %s", refusal.Code, refusal.Code, strings.ToValidUTF8(detail, "?"))
 }
 
+// Password returns the proof for [Issuer.AuthenticateCredential] of a client that sends the secret itself.
+func Password(sent string) func(secret string) bool {
+	return func(secret string) bool { return subtle.ConstantTimeCompare([]byte(secret), []byte(sent)) == 1 }
+}
+
 // Tags of the GeneralName choice (RFC 5280 section 4.2.1.6).
 const (
 	tagDNSName   = 2
@@ -41,10 +46,13 @@ const (
 	tagIPAddress = 7
 )
 
-// RequestedNames returns the names in the subject and the extensions of a PKCS #10 or CRMF request: DNS names, IP
-// addresses, and a network function's "urn:uuid:" URI and nfTypes (RFC 9310). It ignores other kinds of name. The common
-// name counts only if it is a DNS name and the request has no other DNS name or address.
-func RequestedNames(subject pkix.Name, extensions []pkix.Extension) (Names, error) {
+// ReadNames sets Names and CommonName from the subject and the extensions of a PKCS #10 or CRMF request. It reads DNS
+// names, IP addresses, and a network function's "urn:uuid:" URI and nfTypes (RFC 9310), and ignores other kinds of name.
+// It does nothing unless the request's Client has a credential, because no other client chooses its names.
+func (r *Request) ReadNames(subject pkix.Name, extensions []pkix.Extension) error {
+	if r.Client.Credential == "" {
+		return nil
+	}
 	var names Names
 	var alternatives []asn1.RawValue
 	for _, extension := range extensions {
@@ -57,7 +65,7 @@ func RequestedNames(subject pkix.Name, extensions []pkix.Extension) (Names, erro
 			rest, err = asn1.Unmarshal(extension.Value, &names.NFTypes)
 		}
 		if err != nil || len(rest) > 0 {
-			return Names{}, reason.New(reason.RequestMalformed, "the requested extension %v is not valid DER", extension.Id)
+			return reason.New(reason.RequestMalformed, "the requested extension %v is not valid DER", extension.Id)
 		}
 	}
 	for _, name := range alternatives {
@@ -72,8 +80,6 @@ func RequestedNames(subject pkix.Name, extensions []pkix.Extension) (Names, erro
 			names.NFInstanceID = id
 		}
 	}
-	if name := strings.ToLower(subject.CommonName); len(names.DNS)+len(names.IP) == 0 && profile.ValidDNSName(name) {
-		names.DNS = []string{name}
-	}
-	return names, nil
+	r.Names, r.CommonName = names, subject.CommonName
+	return nil
 }

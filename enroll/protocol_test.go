@@ -16,7 +16,7 @@ func alternativeNames(names ...asn1.RawValue) pkix.Extension {
 	return pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: der}
 }
 
-func TestRequestedNames(t *testing.T) {
+func TestReadNames(t *testing.T) {
 	name := func(tag int, value string) asn1.RawValue { return asn1.RawValue{Tag: tag, Bytes: []byte(value)} }
 	nfTypes := pkix.Extension{Id: asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 34}, Value: []byte("\x30\x05\x16\x03AMF")}
 	for _, tt := range []struct {
@@ -24,7 +24,6 @@ func TestRequestedNames(t *testing.T) {
 		extensions []pkix.Extension
 		want       Names
 	}{
-		{"GW.example", nil, Names{DNS: []string{"gw.example"}}},
 		{"my gateway", nil, Names{}},
 		{"gw.example", []pkix.Extension{alternativeNames(name(tagDNSName, "A.example"), name(tagDNSName, "a.example"),
 			name(tagIPAddress, "\x0a\x00\x00\x01"), name(1, "admin@example"))},
@@ -32,17 +31,20 @@ func TestRequestedNames(t *testing.T) {
 		{"", []pkix.Extension{alternativeNames(name(tagURI, "urn:uuid:ABC"), name(tagURI, "https://a.example")), nfTypes},
 			Names{NFInstanceID: "abc", NFTypes: []string{"AMF"}}},
 	} {
-		if got, err := RequestedNames(pkix.Name{CommonName: tt.commonName}, tt.extensions); err != nil || !reflect.DeepEqual(got, tt.want) {
-			t.Errorf("got %+v, %v; want %+v", got, err, tt.want)
+		req := Request{Client: &Client{Credential: "id"}}
+		err := req.ReadNames(pkix.Name{CommonName: tt.commonName}, tt.extensions)
+		if err != nil || !reflect.DeepEqual(req.Names, tt.want) || req.CommonName != tt.commonName {
+			t.Errorf("got %+v and %q, %v; want %+v", req.Names, req.CommonName, err, tt.want)
 		}
 	}
 }
 
-func FuzzRequestedNames(f *testing.F) {
+func FuzzReadNames(f *testing.F) {
 	f.Add(alternativeNames(asn1.RawValue{Tag: tagIPAddress, Bytes: []byte{10, 0, 0, 1}}).Value)
 	f.Fuzz(func(t *testing.T, value []byte) {
-		names, _ := RequestedNames(pkix.Name{}, []pkix.Extension{{Id: alternativeNames().Id, Value: value}})
-		for _, address := range names.IP {
+		req := Request{Client: &Client{Credential: "id"}}
+		_ = req.ReadNames(pkix.Name{}, []pkix.Extension{{Id: alternativeNames().Id, Value: value}})
+		for _, address := range req.Names.IP {
 			if !address.IsValid() {
 				t.Error("an address is not valid")
 			}

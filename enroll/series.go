@@ -38,7 +38,7 @@ func (s Series) Issue(ctx context.Context, req Request) (*Issued, error) {
 		return nil, err
 	}
 	// The state is a hash of what the request asks for, followed by its time.
-	asked := sha256.Sum256(fmt.Appendf(nil, "%x %x %q", req.Client.KeyID, key, req.Names))
+	asked := sha256.Sum256(fmt.Appendf(nil, "%x %x %q %q", req.Client.KeyID, key, req.Names, req.CommonName))
 	req.State = binary.BigEndian.AppendUint64(asked[:], uint64(s.Now.Unix()))
 	for n := 0; ctx.Err() == nil; n++ {
 		req.ID = s.id(n)

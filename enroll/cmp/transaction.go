@@ -53,7 +53,7 @@ func requestID(m *message) string { return "cmp/" + hex.EncodeToString(m.header.
 func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate, client *enroll.Client) *reply {
 	t := &transaction{Credential: client.Credential, NonceKey: randomBytes(16), ResponseType: bodyCP}
 	if signer != nil {
-		t.ClientKey, t.Credential = signer.RawSubjectPublicKeyInfo, ""
+		t.ClientKey = signer.RawSubjectPublicKeyInfo
 	}
 	switch m.Body.Tag {
 	case bodyIR:
@@ -80,10 +80,8 @@ func (s *server) issue(ctx context.Context, m *message, asked *keyRequest, t *tr
 		}
 	}
 	req := enroll.Request{ID: requestID(m), Client: client, PublicKey: asked.key, Evidence: m.der}
-	if t.Credential != "" {
-		if req.Names, err = enroll.RequestedNames(parseName(asked.subject), asked.extensions); err != nil {
-			return nil, err
-		}
+	if err := req.ReadNames(parseName(asked.subject), asked.extensions); err != nil {
+		return nil, err
 	}
 	if !t.ImplicitConfirm {
 		req.ConfirmWithin = s.ConfirmWithin

@@ -91,6 +91,9 @@ func leafTemplate(req enroll.Request, now time.Time) (*x509.Certificate, error) 
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	switch client := req.Client; {
 	case client == nil, client.Credential != "":
+		if len(req.Names.DNS) == 0 && req.CommonName != "" {
+			req.Names.DNS = []string{req.CommonName}
+		}
 		if err := checkNames(req.Template, req.Names); err != nil {
 			return nil, err
 		}

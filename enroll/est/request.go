@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
@@ -52,10 +51,8 @@ func (s *server) issue(ctx context.Context, r *http.Request, body []byte) (*x509
 		return nil, err
 	}
 	req := enroll.Request{Client: client, PublicKey: csr.PublicKey, Evidence: csr.Raw}
-	if client.Credential != "" {
-		if req.Names, err = enroll.RequestedNames(csr.Subject, csr.Extensions); err != nil {
-			return nil, err
-		}
+	if err := req.ReadNames(csr.Subject, csr.Extensions); err != nil {
+		return nil, err
 	}
 	name := fmt.Sprintf("est/%x", sha256.Sum256(slices.Concat(identity, csr.RawSubjectPublicKeyInfo)))
 	issued, err := enroll.Series{Issuer: s.Issuer, Name: name, Now: s.Now()}.Issue(ctx, req)
@@ -79,8 +76,6 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*enroll.Cli
 	if !hasPassword {
 		return nil, nil, reason.New(reason.ClientUnauthenticated, "the request needs a TLS client certificate or a password")
 	}
-	client, err := s.Issuer.AuthenticateCredential(ctx, id, func(secret string) bool {
-		return subtle.ConstantTimeCompare([]byte(secret), []byte(password)) == 1
-	})
+	client, err := s.Issuer.AuthenticateCredential(ctx, id, enroll.Password(password))
 	return client, []byte(id), err
 }

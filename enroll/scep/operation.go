@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"crypto/subtle"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -80,32 +78,25 @@ func (s *server) issue(ctx context.Context, m *message, ra RA) (*enroll.Issued, 
 		return nil, refusal
 	}
 	csr, challenge, ok := m.decrypt(ra)
-	if refusal == nil && ok {
-		return s.series(m).Issue(ctx, enroll.Request{Client: client, PublicKey: csr.PublicKey, Evidence: m.evidence(csr)})
-	}
-	if !ok || !bytes.Equal(csr.RawSubjectPublicKeyInfo, m.signer.RawSubjectPublicKeyInfo) || challenge == "" {
-		if refusal != nil && !m.selfIssued() {
+	ownKey := ok && bytes.Equal(csr.RawSubjectPublicKeyInfo, m.signer.RawSubjectPublicKeyInfo)
+	switch {
+	case refusal == nil && ok:
+	case ownKey && challenge != "":
+		id, password, _ := strings.Cut(challenge, ":")
+		if client, refusal = s.Issuer.AuthenticateCredential(ctx, id, enroll.Password(password)); refusal != nil {
 			return nil, refusal
 		}
+	case refusal != nil && !m.selfIssued():
+		return nil, refusal
+	default:
 		return nil, reason.New(reason.ClientUnauthenticated, "the envelope must be for the RA from GetCACert, and a new "+
 			"client's must have a PKCS #10 request for the signer's key with a challenge password")
 	}
-	id, password, _ := strings.Cut(challenge, ":")
-	client, err := s.Issuer.AuthenticateCredential(ctx, id, func(secret string) bool {
-		return subtle.ConstantTimeCompare([]byte(secret), []byte(password)) == 1
-	})
-	if err != nil {
+	// The journal keeps only a hash of the request, because the request has the challenge.
+	evidence := sha256.Sum256(slices.Concat(csr.Raw, m.nonce))
+	req := enroll.Request{Client: client, PublicKey: csr.PublicKey, Evidence: evidence[:]}
+	if err := req.ReadNames(csr.Subject, csr.Extensions); err != nil {
 		return nil, err
 	}
-	names, err := enroll.RequestedNames(csr.Subject, csr.Extensions)
-	if err != nil {
-		return nil, err
-	}
-	return s.series(m).Issue(ctx, enroll.Request{Client: client, Names: names, PublicKey: csr.PublicKey, Evidence: m.evidence(csr)})
-}
-
-// evidence returns a hash of a request and its nonce. The journal must not keep the request, which has the challenge.
-func (m *message) evidence(csr *x509.CertificateRequest) []byte {
-	sum := sha256.Sum256(slices.Concat(csr.Raw, m.nonce))
-	return sum[:]
+	return s.series(m).Issue(ctx, req)
 }

@@ -19,6 +19,7 @@ func (ca *issuingCA) mountSCEP(_ context.Context, env *component.Env) error {
 	if err != nil {
 		return err
 	}
+	env.ReplaceKeys["scep"] = keyring.Discard
 	// Some clients append /pkiclient.exe or /cgi-bin/pkiclient.exe to their URL, and some take only a host name.
 	for _, path := range []string{scep.Path, scep.Path + "/", "/cgi-bin/pkiclient.exe"} {
 		env.HTTP.Handle(path, handler)

@@ -110,7 +110,7 @@ func TestService(t *testing.T) {
 			{`"database"`, `"databse"`, "databse"},
 			{`"service.db"`, `""`, "database is missing"},
 			{`"https://`, `"http://`, "must be https://HOST"},
-			{`"database"`, `"disabled": ["scep"], "database"`, `no component "scep"`},
+			{`"database"`, `"disabled": ["ldap"], "database"`, `no component "ldap"`},
 			{`"crl_shards"`, `"crl_lifetime": "-1h", "crl_shards"`, "not a positive duration"},
 		} {
 			file := filepath.Join(t.TempDir(), "service.json")

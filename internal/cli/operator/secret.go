@@ -26,9 +26,9 @@ to every instance. If the command is interrupted, run it again. See docs/guides/
 	replace := callCommand(&cobra.Command{
 		Use:   "replace-signing-keys",
 		Short: "Replace all signing keys in the database after a leak",
-		Long: `Replace the keys that sign login tokens, offline credentials and ACME tokens, and the keys for fraud warnings. The old
-keys leave the JWKS and the ledger at once, so everything that they signed becomes invalid. Pairwise subject identifiers
-stay the same. The CA's key and the service key are not in the database, and do not change.`,
+		Long: `Replace the keys that sign login tokens, offline credentials and ACME tokens, the keys for fraud warnings, and the
+SCEP RA. The old keys leave the JWKS and the ledger at once, so everything that they signed becomes invalid. Pairwise
+subject identifiers stay the same. The CA's key and the service key are not in the database, and do not change.`,
 		Example: "  quorate serve secret replace-signing-keys",
 	}, service.SecretsPath+"replace-signing-keys", nil, nil, func(w io.Writer, r service.ReplacedKeys) error {
 		cli.PrintLine(w, "Replaced the keys of these components: %s.", strings.Join(r.Components, ", "))
