@@ -44,8 +44,8 @@ type Gateway struct {
 type part struct {
 	name string
 	// watch works until ctx ends or it fails. It calls working each time it has done its work.
-	watch func(ctx context.Context, working func()) error
-	err   atomic.Pointer[error] // points to nil while the part works
+	watch  func(ctx context.Context, working func()) error
+	report func(error) // sets the result of the part's readiness check
 }
 
 // Start opens the view and the listeners, and starts to follow the log. It succeeds even if no node is reachable.
@@ -71,9 +71,7 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 
 func (g *Gateway) addParts() error {
 	add := func(name string, watch func(context.Context, func()) error) {
-		p := &part{name: name, watch: watch}
-		p.err.Store(new(errors.New("it has not started yet")))
-		g.Check(name, func(context.Context) error { return *p.err.Load() })
+		p := &part{name: name, watch: watch, report: g.Reported(name)}
 		g.Go(func(ctx context.Context) { g.runPart(ctx, p) })
 	}
 	if g.cfg.Files != nil {
@@ -82,6 +80,7 @@ func (g *Gateway) addParts() error {
 			return err
 		}
 		add("files", w.watch)
+		g.CertificatesExpire("trust_store_ca", g.cfg.Path(g.cfg.Files.Bundle))
 	}
 	if g.cfg.StrongSwan != nil {
 		add("strongswan", g.watchStrongSwan)
@@ -113,6 +112,7 @@ func (g *Gateway) openView() error {
 	g.Go(policy.Run)
 	policy.Monitor(g.Daemon)
 	g.Follows(g.view)
+	g.WatchDisk(g.cfg.Path(g.cfg.State))
 	g.Check("view", func(context.Context) error {
 		return cmp.Or(g.view.Fresh(g.Now()), daemon.CheckRecent(g.view.AsOf(), g.Now()))
 	})
@@ -144,12 +144,12 @@ func (g *Gateway) runPart(ctx context.Context, p *part) {
 				g.Log.Info("working again", "part", p.name)
 			}
 			logged = ""
-			p.err.Store(new(error))
+			p.report(nil)
 		})
 		if ctx.Err() != nil {
 			return
 		}
-		p.err.Store(&err)
+		p.report(err)
 		if err.Error() != logged {
 			logged = err.Error()
 			g.Log.Warn("failed; trying again", "part", p.name, "error", err)

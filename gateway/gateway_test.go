@@ -119,7 +119,7 @@ func TestForwardAuthAndHook(t *testing.T) {
 	eventually(t, "it is healthy", func() bool { return strings.HasPrefix(g.monitor("/readyz"), "200") })
 	wantIn(t, g.ask(a.DER), "200 did:quorate:quorate.example:device:acme-cells:ACME-A acme-cells ACME-A")
 	eventually(t, "it has its own trust policy", func() bool { return g.file("state/renewed-policy") != "" })
-	wantIn(t, g.monitor("/metrics"), `quorate_trust_policy_expiry_timestamp_seconds{channel="main"}`)
+	wantIn(t, g.monitor("/metrics"), `quorate_expiry_timestamp_seconds{kind="trust_policy",name="main",renewal="automatic"}`)
 	wantIn(t, g.ask(old.DER), "403 peer-revoked")
 	wantIn(t, g.ask(nil), "403 peer-no-certificate")
 	forged := bytes.Clone(a.DER)

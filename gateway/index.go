@@ -38,7 +38,7 @@ func index(tx *mirror.Tx, e *mirror.Entry) error {
 	}
 	hash, notAfter := ledger.Sum(c.Raw), binary.BigEndian.AppendUint64(nil, uint64(c.NotAfter))
 	for _, identity := range slices.Concat([]string{subjectIdentity(c.Subject)}, c.DNSNames, c.Addresses()) {
-		if err := tx.Set(append(nameKey(identity), hash[:]...), notAfter); err != nil {
+		if err := tx.SetUntil(append(nameKey(identity), hash[:]...), notAfter, c.NotAfter); err != nil {
 			return err
 		}
 	}
@@ -101,7 +101,9 @@ func certificatesNamed(s *mirror.State, identity string, after time.Time) (out [
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, c)
+		if c != nil { // The view may have dropped it before its names.
+			out = append(out, c)
+		}
 	}
 	return out, nil
 }

@@ -2,18 +2,22 @@ package scenarios
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 )
 
 // An Endpoint holds the flags and the settings of an adapter that serves HTTP.
@@ -25,13 +29,45 @@ type Endpoint struct {
 	DeviceTLS bool `json:"-"`
 
 	Listen string `json:"-"`
+	// StateDir is the directory in which the adapter keeps data. It may be empty.
+	StateDir string `json:"-"`
 }
 
 // Check implements daemon.File. The file has only the settings that all daemons share.
 func (e *Endpoint) Check() error { return nil }
 
-// Flags adds --listen, --tls-cert, --tls-key and --config to a command, which fills e in before it runs.
+// DaemonFlags adds --monitor and --check to the command of an adapter that keeps running.
+func DaemonFlags(cmd *cobra.Command) {
+	cmd.Flags().String("monitor", "", daemon.MonitorUsage)
+	cmd.Flags().Bool("check", false, "only check the flags and the files, and exit with 2 if one is invalid")
+}
+
+// NewDaemon returns the daemon of a command that has DaemonFlags. The daemon is ready only while it reaches the ledger.
+// With --check, NewDaemon only checks the settings, and returns nil.
+func (s *Session) NewDaemon(settings daemon.Settings, log *slog.Logger) (*daemon.Daemon, error) {
+	settings.Monitor = cmp.Or(s.Cmd.Flag("monitor").Value.String(), settings.Monitor)
+	if check, _ := s.Cmd.Flags().GetBool("check"); check {
+		if err := errors.Join(settings.Validate(), settings.CheckFiles()); err != nil {
+			return nil, input.Usage(err)
+		}
+		return nil, s.Print(map[string]bool{"valid": true}, "The configuration is valid.")
+	}
+	d, err := daemon.New(settings, daemon.Options{Log: log})
+	if err != nil {
+		return nil, err
+	}
+	if s.policy != nil {
+		s.policy.Monitor(d)
+	}
+	d.Check("ledger", func(ctx context.Context) error {
+		return trustpolicy.CheckLedger(ctx, s.Client, d.Now(), daemon.MaxReadyAge)
+	})
+	return d, nil
+}
+
+// Flags adds DaemonFlags, --listen, --tls-cert, --tls-key and --config to a command, which fills e in before it runs.
 func (e *Endpoint) Flags(cmd *cobra.Command, listen string) {
+	DaemonFlags(cmd)
 	var files daemon.TLSFiles
 	cmd.Flags().StringVar(&e.Listen, "listen", listen, "the address to listen on")
 	cmd.Flags().StringVar(&files.Certificate, "tls-cert", "", "the server's certificate chain, in PEM")
@@ -56,13 +92,14 @@ func (s *Session) Serve(e Endpoint, h http.Handler) error {
 	if e.TLS == nil && e.DeviceTLS || e.TLS != nil && (e.TLS.Certificate == "" || e.TLS.Key == "") {
 		return input.Usage(errors.New("the server needs --tls-cert and --tls-key"))
 	}
-	d, err := daemon.New(e.Settings, daemon.Options{Log: s.Log(e)})
-	if err != nil {
+	if err := daemon.CheckAddress(e.Listen); err != nil && !strings.HasPrefix(e.Listen, "unix:") {
+		return input.Usage(fmt.Errorf("--listen: %w", err))
+	}
+	d, err := s.NewDaemon(e.Settings, s.Log(e))
+	if d == nil {
 		return err
 	}
-	if s.policy != nil {
-		s.policy.Monitor(d)
-	}
+	d.WatchDisk(e.StateDir)
 	config := d.TLSConfig()
 	if e.DeviceTLS {
 		config.ClientAuth = tls.RequireAnyClientCert

@@ -2,6 +2,7 @@ package slicing
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -13,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
@@ -42,7 +44,7 @@ type FollowerConfig struct {
 	Now    func() time.Time
 }
 
-// A Follower keeps a View current. Only its methods View, AsOf and Err are safe for concurrent use.
+// A Follower keeps a View current. Only its methods View, AsOf, Err and Monitor are safe for concurrent use.
 type Follower struct {
 	cfg     FollowerConfig
 	ledger  *mirror.Mirror
@@ -82,6 +84,16 @@ func (f *Follower) AsOf() time.Time { return f.View().AsOf }
 
 // Err returns why the last attempt to follow the log failed, or nil if it succeeded.
 func (f *Follower) Err() error { return f.ledger.Err() }
+
+// Monitor adds the follower's metrics and the readiness check "view" to a daemon.
+func (f *Follower) Monitor(d *daemon.Daemon) {
+	d.Follows(f)
+	d.WatchDisk(string(f.cfg.Store))
+	d.Expires(func(context.Context) []daemon.Expiry { return f.View().Expiries(d.Now()) })
+	d.Check("view", func(context.Context) error {
+		return cmp.Or(f.View().Fresh(d.Now()), daemon.CheckRecent(f.AsOf(), d.Now()))
+	})
+}
 
 // Update reads the log to its end once.
 func (f *Follower) Update(ctx context.Context) error {

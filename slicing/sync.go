@@ -115,6 +115,14 @@ func (s *Sync) Apply(ctx context.Context, v *View, now time.Time) (wrote bool, e
 	return wrote, nil
 }
 
+// HookErr returns an error while the hook has not succeeded since the files last changed.
+func (s *Sync) HookErr() error {
+	if s.pending {
+		return errors.New("the hook has not succeeded since the files changed")
+	}
+	return nil
+}
+
 // write removes files before it writes any, so that a full disk cannot keep a partner trusted.
 func (s *Sync) write(files map[string][]byte) error {
 	if err := os.MkdirAll(s.Dir, 0o755); err != nil {

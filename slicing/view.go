@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 )
@@ -135,6 +136,27 @@ func (v *View) sides(l *Link) (local, partner Party) {
 		return l.Home, l.Visited
 	}
 	return l.Visited, l.Home
+}
+
+// Expiries returns the end of each of the operator's links that has one, and of the anchors that its links depend on. Of
+// several anchors for one PLMN only the last counts, because it replaces the others.
+func (v *View) Expiries(now time.Time) (items []daemon.Expiry) {
+	anchors := map[PLMN]time.Time{}
+	for _, l := range v.Links {
+		if l.Terms == nil || l.State(now) == Ended {
+			continue
+		}
+		items = append(items, daemon.Expiry{Kind: "slice_link", Name: l.ID.String(), At: l.Terms.End})
+		for _, a := range v.Anchors {
+			if end := a.Chain[0].NotAfter; (a.party() == l.Home || a.party() == l.Visited) && end.After(anchors[a.PLMN]) {
+				anchors[a.PLMN] = end
+			}
+		}
+	}
+	for plmn, end := range anchors {
+		items = append(items, daemon.Expiry{Kind: "slice_anchor", Name: string(plmn), At: end})
+	}
+	return items
 }
 
 // party returns the side that the anchor speaks for. A link with an earlier owner of the PLMN has another Party.

@@ -52,6 +52,15 @@ func (i *Issuer) Run(ctx context.Context) {
 	})
 }
 
+// Quotas says how many entries of the status list are in use. It returns nil if the database fails.
+func (i *Issuer) Quotas(ctx context.Context) []daemon.Quota {
+	q := daemon.Quota{Kind: "status_list", Limit: uint64(i.cfg.ListSize)}
+	if i.cfg.DB.QueryRowContext(ctx, `SELECT count(*) FROM credentials`).Scan(&q.Used) != nil {
+		return nil
+	}
+	return []daemon.Quota{q}
+}
+
 // publish makes the ledger name the issuer's key and the database's status list. It sends no request if the ledger does
 // already, or if the issuer has no key.
 func (i *Issuer) publish(ctx context.Context) error {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -78,6 +79,21 @@ type Usage struct {
 	Sent     int64  `json:"sent"`     // to that operator
 	Answered int64  `json:"answered"` // for that operator
 	Quota    int64  `json:"quota"`    // the limit of Answered
+}
+
+// Quotas says how much of its quota each operator that has asked today has used. It returns nil if the database fails.
+func (s *Service) Quotas(ctx context.Context) []daemon.Quota {
+	quotas, err := store.Collect(ctx, s.cfg.DB, func(q *daemon.Quota) []any { return []any{&q.Kind, &q.Name, &q.Used} },
+		`SELECT 'match_daily', operator, answered FROM match_usage WHERE day = $1`, s.today())
+	for i := 0; i < len(quotas) && err == nil; i++ {
+		var limit int64
+		limit, err = s.quota(ctx, quotas[i].Name)
+		quotas[i].Limit = uint64(limit)
+	}
+	if err != nil {
+		return nil
+	}
+	return quotas
 }
 
 // usage returns today's counts for each other active operator.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+	"github.com/quorate-pki/quorate/internal/daemon"
 )
 
 // KeyIDPrefix starts the id of every token key. The rest is the key's thumbprint (RFC 7638).
@@ -37,8 +38,9 @@ type generation struct {
 // A keyRing has the published keys. The keys that sign come first.
 type keyRing struct {
 	private, public []jose.JSONWebKey
-	oldest          int64  // the number of its oldest generation
-	cookie          []byte // authenticates the sessions that browsers hold
+	oldest          int64     // the number of its oldest generation
+	cookie          []byte    // authenticates the sessions that browsers hold
+	until           time.Time // when the newest generation should stop signing
 }
 
 // newKeyRing returns the ring for generations in ascending order, and the number of the oldest one that it uses.
@@ -54,13 +56,18 @@ func newKeyRing(generations []generation, now time.Time) (ring *keyRing, oldest 
 	if active > 0 && now.Before(generations[active].activeFrom.Add(keyOverlap)) {
 		published, oldest = append(published, generations[active-1]), generations[active-1].number
 	}
-	ring = &keyRing{oldest: oldest}
+	ring = &keyRing{oldest: oldest, until: generations[len(generations)-1].activeFrom.Add(keyLifetime)}
 	for _, g := range published {
 		for _, key := range g.keys {
 			ring.private, ring.public = append(ring.private, key), append(ring.public, key.Public())
 		}
 	}
 	return ring, oldest
+}
+
+// Expiries returns the time by which the token keys should have been replaced.
+func (p *Provider) Expiries(context.Context) []daemon.Expiry {
+	return []daemon.Expiry{{Kind: "token_keys", At: p.keys.Load().until, Automatic: true}}
 }
 
 // signer returns the active key of an algorithm.

@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 )
@@ -44,8 +42,14 @@ func (d *Daemon) watchCertificate() error {
 		return input.Usage(fmt.Errorf("tls: %w", err))
 	}
 	d.certificate = c
-	d.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_tls_certificate_expiry_timestamp_seconds",
-		Help: "When the certificate of the setting tls expires."}, func() float64 { return float64(d.Certificate().Leaf.NotAfter.Unix()) }))
+	d.Expires(func(context.Context) (items []Expiry) {
+		for _, der := range d.Certificate().Certificate {
+			if c, err := x509.ParseCertificate(der); err == nil {
+				items = append(items, Expiry{Kind: "tls_certificate", Name: c.Subject.String(), At: c.NotAfter})
+			}
+		}
+		return items
+	})
 	d.Go(func(ctx context.Context) {
 		Every(ctx, d.Log, "load the new TLS certificate", reloadInterval, func(context.Context) error {
 			changed, err := c.reload()

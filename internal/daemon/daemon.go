@@ -48,7 +48,8 @@ type Daemon struct {
 	// MonitorAddr is the address of the monitor, or nil.
 	MonitorAddr net.Addr
 
-	expiries expiries
+	expiries, quotas, disks *listedGauge
+	failing                 *prometheus.GaugeVec // by the task of Every
 
 	settings    Settings
 	listen      func(address string) (net.Listener, error)
@@ -73,7 +74,7 @@ type Daemon struct {
 // New returns a daemon that has not started. It reads the TLS certificate and opens the monitor's address, if the
 // settings have them.
 func New(settings Settings, opts Options) (*Daemon, error) {
-	if err := settings.validate(); err != nil {
+	if err := settings.Validate(); err != nil {
 		return nil, err
 	}
 	d := &Daemon{Log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)), Now: opts.Now, Metrics: prometheus.NewRegistry(),
@@ -84,9 +85,11 @@ func New(settings Settings, opts Options) (*Daemon, error) {
 	if d.listen == nil {
 		d.listen = func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
 	}
-	d.proxies, _ = parseProxies(settings.TrustedProxies) // validate has parsed them
+	d.proxies, _ = parseProxies(settings.TrustedProxies) // Validate has parsed them
 	d.stopping, d.refuse = context.WithCancel(context.Background())
-	d.work, d.endWork = context.WithCancel(context.Background())
+	d.work, d.endWork = context.WithCancel(context.WithValue(context.Background(), daemonKey{}, d))
+	d.expiries, d.quotas, d.disks, d.failing = newExpiries(), newQuotas(), newDisks(), newFailingTasks()
+	d.Metrics.MustRegister(d.expiries, d.quotas, d.disks, d.failing)
 	d.readiness.stopping = d.stopping
 	d.traffic = newTrafficMetrics(d.Metrics)
 	d.Metrics.MustRegister(&d.readiness, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -236,5 +236,5 @@ func TestCertificateReloads(t *testing.T) {
 	}
 	os.WriteFile(s.Path("tls.key"), key, 0o600)
 	eventually(t, "the new certificate is in use", func() bool { return presented() == 2 })
-	wantIn(t, scrape(d), "quorate_tls_certificate_expiry_timestamp_seconds 2\n")
+	wantIn(t, scrape(d), `quorate_expiry_timestamp_seconds{kind="tls_certificate",name="",renewal="manual"} 2`+"\n")
 }

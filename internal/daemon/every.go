@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // After a failure, Every waits firstRetry. The pause doubles up to the interval, within these bounds.
@@ -14,19 +16,39 @@ const (
 	repeatedWarnings = 10 * time.Minute // between the warnings about a failure that lasts
 )
 
+// clockInterval is how soon Every notices that the daemon's clock has jumped.
+const clockInterval = 250 * time.Millisecond
+
+// daemonKey is the key of the Daemon in the context of its background work.
+type daemonKey struct{}
+
+func newFailingTasks() *prometheus.GaugeVec {
+	return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "quorate_task_failing",
+		Help: "1 while the last run of a repeated task has failed."}, []string{"task"})
+}
+
 // Every calls step at once, and again an interval after each call, until ctx ends. After a failure it retries within
 // 100 ms, and then backs off to the interval, but to no less than a second and no more than 15 seconds.
 //
 // Every logs the first failure of a series, a reminder every ten minutes, and the recovery. The text what completes the
 // sentence "cannot ...", as in "publish the status list".
+//
+// In the background work of a daemon, Every reports failures in the metric quorate_task_failing. It also ends a pause
+// once that has passed on the daemon's clock, because timers stand still while a machine is suspended.
 func Every(ctx context.Context, log *slog.Logger, what string, interval time.Duration, step func(context.Context) error) {
+	now, failing := time.Now, func(float64) {}
+	if d, ok := ctx.Value(daemonKey{}).(*Daemon); ok {
+		now, failing = d.Now, d.failing.WithLabelValues(what).Set
+	}
 	var retry time.Duration // 0 while step works
 	var warned time.Time
 	for {
+		began, wall := time.Now(), now().Round(0)
 		err := step(ctx)
 		if ctx.Err() != nil {
 			return
 		}
+		failing(oneIf(err != nil))
 		pause := interval
 		if err != nil {
 			if retry == 0 || time.Since(warned) >= repeatedWarnings {
@@ -39,8 +61,14 @@ func Every(ctx context.Context, log *slog.Logger, what string, interval time.Dur
 			log.Info("can " + what + " again")
 			retry = 0
 		}
-		if !sleep(ctx, pause) {
-			return
+		for due := time.Since(began) + pause; ; {
+			left := due - max(time.Since(began), now().Sub(wall))
+			if left <= 0 {
+				break
+			}
+			if !sleep(ctx, min(left, clockInterval)) {
+				return
+			}
 		}
 	}
 }

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -58,6 +60,15 @@ func (d *Daemon) Check(name string, run func(ctx context.Context) error) {
 	d.readiness.checks = append(d.readiness.checks, &check{name: name, run: run})
 }
 
+// Reported adds a check whose result the daemon's own work reports by calling the returned function. The check fails
+// until the first report.
+func (d *Daemon) Reported(name string) (report func(error)) {
+	var last atomic.Pointer[error]
+	last.Store(new(errors.New("it has not started yet")))
+	d.Check(name, func(context.Context) error { return *last.Load() })
+	return func(err error) { last.Store(&err) }
+}
+
 // Needs makes /readyz/COMPONENT run the named checks, in addition to any check that has the component's own name.
 func (d *Daemon) Needs(component string, checks ...string) {
 	d.readiness.mu.Lock()
@@ -68,11 +79,12 @@ func (d *Daemon) Needs(component string, checks ...string) {
 	d.readiness.needs[component] = append(d.readiness.needs[component], checks...)
 }
 
-// WaitReady returns once all checks pass. If ctx ends first, the error shows the checks.
-func (d *Daemon) WaitReady(ctx context.Context) error {
+// WaitReady returns once all checks pass, except those that it names. If ctx ends first, the error shows the checks.
+func (d *Daemon) WaitReady(ctx context.Context, except ...string) error {
 	for pause := 10 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
 		report, _ := d.readiness.report("", 0)
-		if report.Ready {
+		maps.DeleteFunc(report.Checks, func(name, result string) bool { return result == "ok" || slices.Contains(except, name) })
+		if len(report.Checks) == 0 {
 			return nil
 		}
 		if !sleep(ctx, pause) {

@@ -71,13 +71,14 @@ func ParseConfig(data []byte, dir string, cfg File) error {
 	}
 	s := cfg.settings()
 	s.Dir = dir
-	if err := s.validate(); err != nil {
+	if err := s.Validate(); err != nil {
 		return err
 	}
 	return cfg.Check()
 }
 
-func (s *Settings) validate() error {
+// Validate checks the settings without reading any file.
+func (s *Settings) Validate() error {
 	if _, ok := s.level(); !ok {
 		return fmt.Errorf("log: unknown level %q: use debug, info, warn or error", s.Log)
 	}
@@ -153,4 +154,20 @@ func (s *Settings) Logger(w io.Writer) *slog.Logger {
 		return slog.New(slog.NewJSONHandler(w, options))
 	}
 	return slog.New(slog.NewTextHandler(w, options))
+}
+
+// MonitorUsage is the help of the flag --monitor, which a daemon without a configuration file has.
+const MonitorUsage = "private host:port for /metrics, /healthz and /readyz"
+
+// Monitored returns a daemon that has not started, for a program whose only setting is the address of its monitor. The
+// address may be empty.
+func Monitored(address string, log *slog.Logger) (*Daemon, error) {
+	d, err := New(Settings{Monitor: address}, Options{Log: log})
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	if d.MonitorAddr != nil {
+		d.Log.Info("serving metrics and probes", "monitor", d.MonitorAddr.String())
+	}
+	return d, nil
 }

@@ -2,9 +2,7 @@ package server
 
 import (
 	"crypto/rand"
-	"net/http/httptest"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -62,20 +60,17 @@ func TestDelegationsTold(t *testing.T) {
 	told := func(after time.Duration, want string) {
 		t.Helper()
 		c.time = c.time.Add(after)
-		w := httptest.NewRecorder()
-		metricsOf(c.responder, c.now).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 		got, own := "nothing", 0.0
-		for line := range strings.Lines(w.Body.String()) {
-			name, value, _ := strings.Cut(strings.TrimSpace(line), "} ")
-			switch name {
-			case `quorate_responder_certificate_seconds{ca="CN=Operator CA"`:
-				got = value
-			case `quorate_responder_certificate_seconds{ca="CN=ca-a OCSP responder"`:
-				own, _ = strconv.ParseFloat(value, 64)
+		for _, e := range c.responder.expiries() {
+			switch left := e.At.Sub(c.time).Seconds(); e.Name {
+			case "CN=Operator CA":
+				got = strconv.FormatFloat(left, 'g', -1, 64)
+			case "CN=ca-a OCSP responder":
+				own = left
 			}
 		}
 		if got != want || own < 3*24*3600 {
-			t.Errorf("at %v the CA's ends in %s s, want %s, and the member's own in %v:\n%s", c.time, got, want, own, w.Body)
+			t.Errorf("at %v the CA's ends in %s s, want %s, and the member's own in %v", c.time, got, want, own)
 		}
 	}
 	told(0, "nothing")

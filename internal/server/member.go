@@ -147,7 +147,7 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	if m.Daemon, err = daemon.New(cfg.Settings, daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: health(m.Listeners.channels)}); err != nil {
 		return nil, err
 	}
-	m.Daemon.Metrics.MustRegister(collectors(m.Listeners.channels, m.Listeners.responders, cfg.Now)...)
+	m.monitor()
 	m.Daemon.Start()
 	if cfg.Peers != nil {
 		m.port = peer.NewPort(cfg.Now, cfg.Log)

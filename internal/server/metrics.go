@@ -134,42 +134,24 @@ func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prome
 	counted(ch, m.submits, map[string]*atomic.Uint64{"accepted": &s.Accepted, "refused": &s.Refused, "busy": &s.Busy, "late": &s.Late}, c.Name)
 }
 
-// responderMetrics exports the OCSP counters of all addresses and the remaining lifetime of their responder certificates.
+// responderMetrics exports the OCSP counters of all addresses.
 type responderMetrics struct {
 	responders func() []*responder // they share their counters
-	now        func() time.Time
-	ends       *prometheus.Desc
 	answered   *prometheus.Desc
 }
 
-func newResponderMetrics(responders func() []*responder, now func() time.Time) *responderMetrics {
-	return &responderMetrics{responders, now,
-		prometheus.NewDesc("quorate_responder_certificate_seconds", "Seconds until the OCSP responder certificate for a CA expires.", []string{"ca"}, nil),
-		prometheus.NewDesc("quorate_ocsp_answers_total", "OCSP answers, by outcome.", []string{"outcome"}, nil)}
+func newResponderMetrics(responders func() []*responder) *responderMetrics {
+	return &responderMetrics{responders, prometheus.NewDesc("quorate_ocsp_answers_total", "OCSP answers, by outcome.", []string{"outcome"}, nil)}
 }
 
 // Describe implements prometheus.Collector.
-func (m *responderMetrics) Describe(ch chan<- *prometheus.Desc) {
-	ch <- m.ends
-	ch <- m.answered
-}
+func (m *responderMetrics) Describe(ch chan<- *prometheus.Desc) { ch <- m.answered }
 
 // Collect implements prometheus.Collector.
 func (m *responderMetrics) Collect(ch chan<- prometheus.Metric) {
 	responders := m.responders()
 	if len(responders) == 0 {
 		return
-	}
-	earliest := map[string]time.Time{}
-	for _, r := range responders {
-		for ca, end := range r.expiries() {
-			if other, ok := earliest[ca]; !ok || end.Before(other) {
-				earliest[ca] = end
-			}
-		}
-	}
-	for ca, end := range earliest {
-		ch <- prometheus.MustNewConstMetric(m.ends, prometheus.GaugeValue, end.Sub(m.now()).Seconds(), ca)
 	}
 	a := responders[0].answered
 	counted(ch, m.answered, map[string]*atomic.Uint64{"good": &a.Good, "revoked": &a.Revoked, "unknown": &a.Unknown, "tryLater": &a.TryLater,
@@ -181,11 +163,6 @@ func counted(ch chan<- prometheus.Metric, d *prometheus.Desc, by map[string]*ato
 	for outcome, n := range by {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), append(labels[:len(labels):len(labels)], outcome)...)
 	}
-}
-
-// collectors returns the metrics of a member.
-func collectors(channels func() []*Channel, responders func() []*responder, now func() time.Time) []prometheus.Collector {
-	return []prometheus.Collector{newHealthMetrics(channels, now), newResponderMetrics(responders, now)}
 }
 
 // limitConcurrency limits a handler to total concurrent requests. One client may have a quarter of them.

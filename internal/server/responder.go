@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ocsp"
@@ -176,9 +177,9 @@ func (r *responder) refreshed() *loadedResponder {
 	return current
 }
 
-// expiries returns the earliest expiry of the responder certificates in use, by the name of their issuer.
-func (r *responder) expiries() map[string]time.Time {
-	current, out := r.refreshed(), map[string]time.Time{}
+// expiries returns the expiries of the responder certificates in use, by the name of their issuer.
+func (r *responder) expiries() (out []daemon.Expiry) {
+	current := r.refreshed()
 	ders := [][]byte{current.own}
 	for _, x := range current.issuers {
 		ders = append(ders, x.Responder)
@@ -188,10 +189,7 @@ func (r *responder) expiries() map[string]time.Time {
 		if err != nil {
 			continue // The CA has not issued one.
 		}
-		name := c.Issuer.String()
-		if end, ok := out[name]; !ok || c.NotAfter.Before(end) {
-			out[name] = c.NotAfter
-		}
+		out = append(out, daemon.Expiry{Kind: "ocsp_responder", Name: c.Issuer.String(), At: c.NotAfter, Automatic: true})
 	}
 	return out
 }

@@ -250,7 +250,7 @@ func TestAnswersCounted(t *testing.T) {
 	c.demand(false)
 	c.demand(false)
 	w := httptest.NewRecorder()
-	metricsOf(c.responder, c.now).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	metricsOf(c.responder).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	for _, want := range []string{`{outcome="good"} 0`, `{outcome="unauthorized"} 2`, `{outcome="unknown"} 4`} {
 		if !strings.Contains(w.Body.String(), "\nquorate_ocsp_answers_total"+want+"\n") {
 			t.Errorf("no %s in\n%s", want, w.Body)

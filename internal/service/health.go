@@ -3,29 +3,16 @@ package service
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // maxLedgerAge is how old the newest checkpoint may be for the service to use the ledger.
 const maxLedgerAge = 15 * time.Minute
-
-func checkLedger(ctx context.Context, c *client.Client, now time.Time) error {
-	_, checkpoint, err := c.Checkpoint(ctx)
-	if err != nil {
-		return errors.New("no node has a checkpoint that the trust policy accepts")
-	}
-	if age := now.Sub(time.Unix(int64(checkpoint.Time), 0)); age > maxLedgerAge {
-		return fmt.Errorf("the newest checkpoint is %s old", age.Round(time.Second))
-	}
-	return nil
-}
 
 // A meteredIssuer measures the requests for certificates.
 type meteredIssuer struct {

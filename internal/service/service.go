@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -63,6 +65,11 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := s.openAdminAPI(cfg); err != nil {
 		return err
 	}
+	s.watchServiceKey(cfg)
+	s.WatchDisk(cfg.Dir)
+	if source := cfg.databaseSource(); !strings.Contains(source, "://") {
+		s.WatchDisk(filepath.Dir(source))
+	}
 	if err := s.openMirror(cfg, ca); err != nil {
 		return err
 	}
@@ -106,7 +113,9 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	env.Ledger = policy.Client()
 	s.Go(policy.Run)
 	policy.Monitor(s.Daemon)
-	s.Check("ledger", func(ctx context.Context) error { return checkLedger(ctx, env.Ledger, env.Now()) })
+	s.Check("ledger", func(ctx context.Context) error {
+		return trustpolicy.CheckLedger(ctx, env.Ledger, env.Now(), maxLedgerAge)
+	})
 
 	if env.DB, err = servicedb.Open(ctx, cfg.databaseSource()); err != nil {
 		return err

@@ -14,13 +14,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"path"
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
@@ -142,11 +139,14 @@ func (k *Keeper) now() time.Time { return k.cfg.Client.Now() }
 // Monitor adds the policy's expiry to a daemon's metrics. It also adds the readiness check "policy", which fails once
 // the policy has expired.
 func (k *Keeper) Monitor(d *daemon.Daemon) {
-	for each := k; each != nil; each = each.further {
-		d.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_trust_policy_expiry_timestamp_seconds",
-			Help: "When the trust policy expires, unless it is renewed.", ConstLabels: prometheus.Labels{"channel": each.client.Name()}},
-			func() float64 { return cmp.Or(float64(each.Policy().Expires), math.Inf(1)) }))
-	}
+	d.Expires(func(context.Context) (items []daemon.Expiry) {
+		for each := k; each != nil; each = each.further {
+			if at := each.Policy().Expires; at != 0 {
+				items = append(items, daemon.Expiry{Kind: "trust_policy", Name: each.client.Name(), At: time.Unix(at, 0), Automatic: true})
+			}
+		}
+		return items
+	})
 	d.Check("policy", func(context.Context) error {
 		for each := k; each != nil; each = each.further {
 			if each.Policy().ExpiredAt(k.now().Unix()) { // The log has the details, which are not public.
@@ -319,4 +319,17 @@ func channelOf(p *tlog.Policy) string { return path.Base(path.Dir(p.Origin)) }
 func logOf(p *tlog.Policy) uint64 {
 	_, number, _ := tlog.LogNumber(p.Origin)
 	return number
+}
+
+// CheckLedger is a readiness check. It fails unless a node has a checkpoint that the client's trust policy accepts and
+// that is at most maxAge old.
+func CheckLedger(ctx context.Context, c *client.Client, now time.Time, maxAge time.Duration) error {
+	_, checkpoint, err := c.Checkpoint(ctx)
+	if err != nil {
+		return errors.New("no node has a checkpoint that the trust policy accepts")
+	}
+	if age := now.Sub(time.Unix(int64(checkpoint.Time), 0)); age > maxAge {
+		return fmt.Errorf("the newest checkpoint is %s old", age.Round(time.Second))
+	}
+	return nil
 }

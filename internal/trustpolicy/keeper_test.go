@@ -364,7 +364,7 @@ func TestWarnsAndExpires(t *testing.T) {
 	}
 	var exported float64
 	for _, family := range must(d.Metrics.Gather()) {
-		if family.GetName() == "quorate_trust_policy_expiry_timestamp_seconds" {
+		if family.GetName() == "quorate_expiry_timestamp_seconds" {
 			exported = family.Metric[0].Gauge.GetValue()
 		}
 	}

@@ -168,8 +168,11 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 	}
 	hash := ledger.Sum(p.Certificate)
 	err = errors.Join(tx.put(hashKey(keyCertificate, hash), record), tx.put(indexKey(keyIndex, e.Index), hash))
-	if err != nil || p.Profile == ledger.OperatorProfile || record.Device == nil {
+	if err != nil {
 		return err
+	}
+	if !record.isIdentity() {
+		return tx.expire(record.NotAfter, hashKey(keyCertificate, hash), indexKey(keyIndex, e.Index))
 	}
 	var d deviceRecord
 	if known, err := load(tx.batch, hashKey(keyDevice, *effects.Device), &d); err != nil {
@@ -219,10 +222,15 @@ func (tx *Tx) putDevice(d *deviceRecord, effects *ledger.Effects) error {
 }
 
 // setStatus changes the status of a publication or an activation, and notes the certificates that this concerns.
-func (tx *Tx) setStatus(index uint64, to standing) (err error) {
-	if tx.limited() {
-		if kept, err := get(tx.batch, indexKey(keyIndex, index)); kept == nil {
-			return err
+func (tx *Tx) setStatus(index uint64, to standing) error {
+	var hash ledger.Hash // of the certificate, or of the activation's device
+	published, err := load(tx.batch, indexKey(keyIndex, index), &hash)
+	if err != nil {
+		return err
+	}
+	if !published {
+		if activation, err := load(tx.batch, indexKey(keyActivation, index), &hash); !activation {
+			return err // The mirror does not keep this entry, or no longer does.
 		}
 	}
 	if to.Status == ledger.Good {
@@ -233,14 +241,11 @@ func (tx *Tx) setStatus(index uint64, to standing) (err error) {
 	if err != nil {
 		return err
 	}
-	var device ledger.Hash
-	if activation, err := load(tx.batch, indexKey(keyActivation, index), &device); err != nil {
-		return err
-	} else if !activation {
-		return tx.noteChange(to.Cause, index)
+	if published {
+		return errors.Join(tx.noteChange(to.Cause, index), tx.expireWith(hash, indexKey(keyStatus, index), indexKey(keyChange, to.Cause, index)))
 	}
 	var d deviceRecord
-	if err := loadNamed(tx.batch, hashKey(keyDevice, device), &d); err != nil {
+	if err := loadNamed(tx.batch, hashKey(keyDevice, hash), &d); err != nil {
 		return err
 	}
 	return tx.noteIdentities(&d, to.Cause)

@@ -3,7 +3,7 @@
 // A [Mirror] follows the log from its first entry, proves every entry against a checkpoint that a quorum cosigned, and
 // stores one small record for each certificate. Lookups never call a node. The mirror survives restarts, only ever
 // moves forward, and is reported as stale once it is older than a configured age. Its memory use does not grow with the
-// number of certificates.
+// number of certificates, and it forgets those that expired more than [Retention] ago.
 //
 // Other packages can keep their own records in the same database with a [Hook], so that a program reads the log once.
 package mirror
@@ -72,7 +72,8 @@ type Mirror struct {
 	issuers  []issuer
 	db       *pebble.DB
 	follower *follow.Follower
-	at       progress // as stored; only the sink uses it
+	at       progress  // as stored; only the sink uses it
+	pruned   time.Time // when expired records were last deleted; only the sink uses it
 
 	mu      sync.RWMutex
 	state   *State // nil after Close
@@ -246,6 +247,9 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	}
 	tx := &Tx{ctx: ctx, mirror: m, batch: m.db.NewIndexedBatch(), at: &next}
 	defer tx.batch.Close()
+	if err := m.prune(tx.batch, b.AsOf); err != nil {
+		return fmt.Errorf("deleting expired certificates: %w", err)
+	}
 	for _, event := range b.Events {
 		if err := tx.apply(event.Leaf, event.Entry); err != nil {
 			return fmt.Errorf("applying log entry %d: %w", event.Leaf, err)

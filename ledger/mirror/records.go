@@ -26,6 +26,7 @@ const (
 	keyActivation  = 'a' // index of an activation -> device hash
 	keyStatus      = 's' // index of a publication or an activation -> standing; absent while it is good
 	keyChange      = 'j' // index of an entry, then index of a publication that it changed -> nothing
+	keyExpiry      = 'e' // a certificate's notAfter in 8 bytes, then the key of a record to delete with it -> nothing
 	keyHook        = 'x' // a hook's name, a zero byte, then its key -> its value, as it is
 )
 

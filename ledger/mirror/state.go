@@ -113,7 +113,8 @@ func (s *State) LastBulkRevocation() uint64 {
 // to Tx.Organisation. It returns "" for any other.
 func (s *State) Organisation(id ledger.OrgID) string { return s.organisations[id] }
 
-// Lookup returns the certificate whose DER has this SHA-256, or nil if it is not published.
+// Lookup returns the certificate whose DER has this SHA-256, or nil if it is not published. It may also return nil
+// for a certificate that expired more than [Retention] ago.
 func (s *State) Lookup(hash ledger.Hash) (*Certificate, error) {
 	if c, ok := s.cache.certificates.Load(hash); ok && c.(*Certificate).Index < s.Size {
 		return c.(*Certificate), nil
@@ -267,7 +268,7 @@ func (s *State) Changes(from uint64) iter.Seq2[*Certificate, error] {
 			if err == nil {
 				c, err = s.readAt(r.Key[1:])
 			}
-			if (err != nil || c.Status == ledger.Revoked && c.cause >= from) && (!yield(c, err) || err != nil) {
+			if (err != nil || c != nil && c.Status == ledger.Revoked && c.cause >= from) && (!yield(c, err) || err != nil) {
 				return
 			}
 		}

@@ -108,6 +108,7 @@ certificate of a recipient's device. The gateway hashes the file again, and send
 		if *owner == "" {
 			return input.Usage(errors.New("--owner is missing"))
 		}
+		endpoint.StateDir = *store
 		return s.Serve(endpoint, NewGateway(Config{Ledger: s.Ledger, Owner: *owner, Store: *store, Log: s.Log(endpoint)}))
 	})
 }

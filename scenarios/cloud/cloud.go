@@ -78,6 +78,7 @@ commitment. The order itself stays in the directory --orders. Any address but th
 		if err != nil {
 			return err
 		}
+		endpoint.StateDir = *dir
 		return s.Serve(endpoint, portal)
 	})
 }

@@ -43,6 +43,8 @@ type Config struct {
 	Now func() time.Time
 	// Loaded, if set, is called whenever the broker has loaded a new list, with the number of devices that it admits.
 	Loaded func(devices int)
+	// Report receives the result of each update of the access control list. It may be nil.
+	Report func(error)
 }
 
 // A Bridge connects a mosquitto broker to the ledger. It submits the calls that devices publish, and keeps the broker's
@@ -144,8 +146,12 @@ func (b *Bridge) Run(ctx context.Context) {
 			return
 		case <-time.After(b.cfg.Interval):
 		}
-		if err := b.updateACL(ctx); err != nil && ctx.Err() == nil {
+		err := b.updateACL(ctx)
+		if err != nil && ctx.Err() == nil {
 			b.cfg.Log.Error("the access control list may be out of date", "err", err)
+		}
+		if b.cfg.Report != nil {
+			b.cfg.Report(err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/scenarios"
@@ -35,6 +37,7 @@ broker's machine until it is interrupted. See docs/guides/app/scenarios/iot.md f
 		Example: "  quorate scenario iot bridge --signer service.key --ca ca.pem --cert bridge.pem --key bridge.key \\\n" +
 			"    --acl /var/lib/mosquitto/quorate.acl --pid-file /run/mosquitto/mosquitto.pid",
 	}
+	scenarios.DaemonFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.signer, "signer", "", "the service key that submits the calls")
 	flags.StringVar(&f.broker, "broker", "localhost:8883", "host:port of the broker's TLS listener")
@@ -62,21 +65,31 @@ func (f *bridgeFlags) run(s *scenarios.Session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	ctx := s.Cmd.Context()
-	if cfg.Channel, err = s.Client.Channel(ctx); err != nil {
-		return err
-	}
 	cfg.Submitter, cfg.Ledger = &client.Caller{Client: s.Client, Signer: signer}, s.Ledger
 	cfg.Log = slog.New(slog.NewTextHandler(s.Cmd.ErrOrStderr(), nil))
 	if s.JSON {
 		cfg.Log = slog.New(slog.NewJSONHandler(s.Cmd.ErrOrStderr(), nil))
 	}
-	bridge, err := Connect(ctx, cfg)
-	if err != nil {
+	d, err := s.NewDaemon(daemon.Settings{}, cfg.Log)
+	if d == nil {
 		return err
 	}
-	bridge.Run(ctx)
-	return nil
+	d.CertificatesExpire("tls_certificate", f.cert)
+	d.CertificatesExpire("trust_store_ca", f.ca)
+	d.CertificatesExpire("trust_store_ca", f.brokerCA)
+	d.WatchDisk(filepath.Dir(f.acl))
+	cfg.Report = d.Reported("acl")
+	ctx := s.Cmd.Context()
+	var bridge *Bridge
+	if cfg.Channel, err = s.Client.Channel(ctx); err == nil {
+		bridge, err = Connect(ctx, cfg)
+	}
+	if err != nil {
+		return errors.Join(err, d.Stop())
+	}
+	d.Go(bridge.Run)
+	d.Start()
+	return d.Wait(ctx)
 }
 
 // config returns the part of the configuration that concerns the broker.

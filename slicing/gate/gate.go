@@ -6,7 +6,6 @@ package gate
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -105,10 +104,7 @@ func New(d *daemon.Daemon, cfg Config) (*Gate, error) {
 	g.decisions = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_slice_decisions_total",
 		Help: "Requests and refused connections, by reason. In observe-only mode most refusals are not enforced."}, []string{"subject", "reason"})
 	d.Metrics.MustRegister(g.decisions)
-	d.Follows(cfg.Follower)
-	d.Check("view", func(context.Context) error {
-		return cmp.Or(cfg.Follower.View().Fresh(d.Now()), daemon.CheckRecent(cfg.Follower.AsOf(), d.Now()))
-	})
+	cfg.Follower.Monitor(d)
 	d.Go(func(ctx context.Context) { cfg.Follower.Run(ctx, g.Enforce) })
 	d.OnClose(func() error {
 		g.upstream.CloseIdleConnections()

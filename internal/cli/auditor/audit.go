@@ -13,9 +13,12 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/audit"
@@ -45,6 +48,7 @@ type auditRun struct {
 	interval time.Duration
 	once     bool
 	report   string
+	monitor  string
 	json     bool
 }
 
@@ -86,6 +90,7 @@ With --once the command runs one round and prints the report. The exit code is 0
 	f.BoolVar(&a.once, "once", false, "run one round, print the report and exit")
 	f.BoolVar(&a.json, "json", false, "with --once: print the report as JSON")
 	f.StringVar(&a.report, "report", "", "write the report to this file after each round, as JSON if the name ends in .json")
+	f.StringVar(&a.monitor, "monitor", "", daemon.MonitorUsage)
 	f.IntVar(&a.cfg.Samples, "samples", 16, "number of certificates to check with each OCSP responder per round; 0 turns this off")
 	f.DurationVar(&a.cfg.MaxAge, "max-age", 10*time.Minute, "maximum age of cosignatures and OCSP responses")
 	f.DurationVar(&a.cfg.MaxLag, "max-lag", time.Minute, "how long a node may take to serve a new block")
@@ -127,15 +132,35 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 			_ = keeper.RenewDaily(ctx) // for the next run; an alarm announces the expiry
 		}
 	} else {
-		err = auditor.Run(ctx, a.interval, func() error {
-			a.renewPolicy(ctx, keeper, auditor)
-			return a.writeReport(auditor)
-		})
+		err = a.keepAuditing(ctx, keeper, auditor)
 	}
 	if err == nil && a.once {
 		err = a.finishRound(auditor, out)
 	}
 	return errors.Join(err, auditor.Close())
+}
+
+// keepAuditing runs rounds until ctx ends. The auditor is ready once it has finished a round.
+func (a *auditRun) keepAuditing(ctx context.Context, keeper *trustpolicy.Keeper, auditor *audit.Auditor) error {
+	d, err := daemon.Monitored(a.monitor, a.cfg.Log)
+	if err != nil {
+		return err
+	}
+	keeper.Monitor(d)
+	d.WatchDisk(a.cfg.Dir)
+	report, with := d.Reported("round"), promauto.With(d.Metrics)
+	alarms := with.NewGauge(prometheus.GaugeOpts{Name: "quorate_audit_open_alarms", Help: "Alarms of the auditor that are open."})
+	finished := with.NewGauge(prometheus.GaugeOpts{Name: "quorate_audit_round_timestamp_seconds",
+		Help: "When the auditor finished its last round, or 0."})
+	d.Start()
+	err = auditor.Run(ctx, a.interval, func() error {
+		alarms.Set(float64(len(auditor.OpenAlarms())))
+		finished.SetToCurrentTime()
+		report(nil)
+		a.renewPolicy(ctx, keeper, auditor)
+		return a.writeReport(auditor)
+	})
+	return errors.Join(err, d.Stop())
 }
 
 // maxSamples limits the number of requests to one OCSP responder in a round.

@@ -44,6 +44,8 @@ func runGate(cmd *cobra.Command, file *gate.File) error {
 	d.OnClose(follower.Close)
 	d.Go(f.policy.Run)
 	f.policy.Monitor(d)
+	d.CertificatesExpire("trust_store_ca", file.Path(file.InsideCA))
+	d.CertificatesExpire("trust_store_ca", file.Path(file.ObserveCA))
 	cfg := file.Config
 	cfg.Follower, cfg.Certificate = follower, d.Certificate
 	g, err := gate.New(d, cfg)

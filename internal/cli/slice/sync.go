@@ -1,6 +1,7 @@
 package slice
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/slicing"
 )
 
@@ -18,10 +20,10 @@ const hookTimeout = 30 * time.Second
 func newSync() *cobra.Command {
 	var f following
 	var s slicing.Sync
-	var hook string
+	var hook, monitor string
 	var once bool
 	cmd := &cobra.Command{
-		Use:   "sync --plmn PLMN --out DIR [--hook COMMAND] [--once]",
+		Use:   "sync --plmn PLMN --out DIR [--hook COMMAND] [--monitor ADDRESS | --once]",
 		Short: "Keep one CA file for each linked partner, for an existing SEPP or proxy",
 		Long: `Keep the file DIR/PLMN.pem for each partner that has an active link, and remove it when the last link stops.
 DIR/slices.json lists the anchors and this operator's links. Each file is replaced atomically.
@@ -58,19 +60,37 @@ not say that a certificate is revoked. "quorate slice gate" does both.`,
 				}
 				return follower.View().Fresh(time.Now())
 			}
-			follower.Run(cmd.Context(), func(v *slicing.View) {
-				if err := apply(v); err != nil {
-					f.log.Error("cannot apply the view", "error", err)
-				}
-			})
-			return nil
+			return f.keepApplying(follower, monitor, &s, apply)
 		},
 	}
 	f.flags(cmd)
 	cmd.Flags().StringVar(&s.Dir, "out", "", "directory of the CA files")
 	cmd.Flags().StringVar(&hook, "hook", "", "shell command to run after the files have changed")
+	cmd.Flags().StringVar(&monitor, "monitor", "", daemon.MonitorUsage)
 	cmd.Flags().BoolVar(&once, "once", false, "write the files once and exit")
 	return cmd
+}
+
+// keepApplying applies every view until the command is interrupted. The check "files" fails while that fails.
+func (f *following) keepApplying(follower *slicing.Follower, monitor string, s *slicing.Sync, apply func(*slicing.View) error) error {
+	d, err := daemon.Monitored(monitor, f.log)
+	if err != nil {
+		return err
+	}
+	f.policy.Monitor(d)
+	follower.Monitor(d)
+	report := d.Reported("files")
+	d.Go(func(ctx context.Context) {
+		follower.Run(ctx, func(v *slicing.View) {
+			err := apply(v)
+			if err != nil {
+				f.log.Error("cannot apply the view", "error", err)
+			}
+			report(cmp.Or(err, s.HookErr()))
+		})
+	})
+	d.Start()
+	return d.Wait(f.Cmd.Context())
 }
 
 func runHook(ctx context.Context, cmd *cobra.Command, command, dir string) error {

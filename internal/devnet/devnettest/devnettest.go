@@ -22,14 +22,21 @@ import (
 
 // A Net is a running consortium with the organisations that "quorate up" creates.
 type Net struct {
-	Dir    string   // has the layout of "quorate up --dir"
-	Policy string   // path of the trust policy
-	Nodes  []string // the members' URLs
-	Client *client.Client
+	Dir     string   // has the layout of "quorate up --dir"
+	Policy  string   // path of the trust policy
+	Nodes   []string // the members' URLs
+	Client  *client.Client
+	Members []*server.Member
 }
 
 // Start runs a new consortium until the test ends. One member is enough for most tests, and much faster than four.
 func Start(t testing.TB, members int) *Net {
+	t.Helper()
+	return StartWithClock(t, members, server.Clock)
+}
+
+// StartWithClock is like Start, with a clock for the members and the client. The clock must start at the real time.
+func StartWithClock(t testing.TB, members int, now func() time.Time) *Net {
 	t.Helper()
 	n := &Net{Dir: filepath.Join(t.TempDir(), "q")}
 	n.Policy = filepath.Join(n.Dir, bootstrap.PolicyName)
@@ -38,15 +45,16 @@ func Start(t testing.TB, members int) *Net {
 	check(t, bootstrap.Create(n.Dir, genesis, time.Now()))
 	consortium, err := devnet.Open(n.Dir, bootstrap.QuietLog())
 	check(t, err)
-	running, err := consortium.Start(context.Background(), "127.0.0.1:0")
+	consortium.Now = now
+	n.Members, err = consortium.Start(context.Background(), "127.0.0.1:0")
 	check(t, err)
-	t.Cleanup(func() { check(t, server.StopAll(running)) })
-	for _, m := range running {
+	t.Cleanup(func() { check(t, server.StopAll(n.Members)) })
+	for _, m := range n.Members {
 		n.Nodes = append(n.Nodes, m.URL)
 	}
 	policy, err := input.ReadPolicy(n.Policy)
 	check(t, err)
-	n.Client, err = client.New(client.Config{Nodes: n.Nodes, Policy: policy})
+	n.Client, err = client.New(client.Config{Nodes: n.Nodes, Policy: policy, Now: now})
 	check(t, err)
 	return n
 }

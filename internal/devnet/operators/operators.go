@@ -147,7 +147,8 @@ func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operato
 	if err != nil {
 		return nil, err
 	}
-	return &Operator{Service: s, Name: org.Name, Config: cfg}, s.WaitReady(ctx)
+	// The consortium must start even if an operator has revoked its service key or narrowed its rights.
+	return &Operator{Service: s, Name: org.Name, Config: cfg}, s.WaitReady(ctx, "service_key", "contract_rights")
 }
 
 // configure creates an operator's service, or updates the configuration of an earlier run. A service keeps its ports,

@@ -3,6 +3,7 @@ package subscriber
 
 import (
 	"context"
+	"crypto"
 	"fmt"
 	"io"
 	"net/http"
@@ -25,6 +26,7 @@ import (
 type Subscriber struct {
 	Number string
 	Phone  *phone.Client
+	Card   crypto.Signer // the login key that Phone uses
 }
 
 // Enrol generates a key on a software eSIM in memory, and enrols its owner with the operator that has this admin API and
@@ -46,7 +48,7 @@ func Enrol(ctx context.Context, api *admin.Client, issuer, number string, claims
 		return nil, err
 	}
 	client, err := phone.New(phone.Config{Issuer: issuer, Card: key})
-	return &Subscriber{Number: number, Phone: client}, err
+	return &Subscriber{Number: number, Phone: client, Card: key}, err
 }
 
 // EnrolAll sends enrolments in one request, and fails if the operator refuses any of them.

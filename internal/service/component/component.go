@@ -78,6 +78,8 @@ type Host interface {
 	Check(name string, check func(ctx context.Context) error)
 	// Expires adds things to the metric that lists everything that expires.
 	Expires(list func(ctx context.Context) []daemon.Expiry)
+	// Quotas adds quotas to the metric that says how much of each is used.
+	Quotas(list func(ctx context.Context) []daemon.Quota)
 	// OnClose registers a function that runs after all requests and background work have ended.
 	OnClose(release func() error)
 }

@@ -58,6 +58,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 			return input.Usage(err)
 		}
 		env.Go(issuer.Run)
+		env.Quotas(issuer.Quotas)
 		env.HTTP.Handle("GET "+StatusPath, issuer)
 		env.ReplaceKeys["credentials"] = issuer.ReplaceKey
 		issue := persons.Route(IssuePath, "offline-credential.issue", "Issue offline credentials to a subscriber.", false)

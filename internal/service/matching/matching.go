@@ -45,6 +45,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 			URL:       env.URL, Root: chain[len(chain)-1], Outbound: env.Outbound, MaxEntries: int64(settings.MaxEntries),
 			Logger: env.Logger, Now: env.Now})
 		env.Go(s.Run)
+		env.Quotas(s.Quotas)
 		env.HTTPS.Handle(match.Path, s.Handler())
 		env.ReplaceKeys["match"] = s.ReplaceKeys
 		mountAdmin(env, s)

@@ -67,6 +67,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 		}
 		env.Go(provider.Run)
 		env.Check(Name, dir.check)
+		env.Expires(provider.Expiries)
 		env.ReplaceKeys[Name] = provider.ReplaceKeys
 		mountAdmin(env.Admin, provider, subscribers.Service)
 		return env.Listen(s.Endpoint, provider)

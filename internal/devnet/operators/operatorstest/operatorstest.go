@@ -34,7 +34,13 @@ type Operator struct {
 // Start runs a new consortium and its services until the test ends. One member is enough for most tests.
 func Start(t testing.TB, members int) *Net {
 	t.Helper()
-	n := &Net{Net: devnettest.Start(t, members)}
+	return StartOn(t, devnettest.Start(t, members))
+}
+
+// StartOn runs the services of a consortium until the test ends.
+func StartOn(t testing.TB, consortium *devnettest.Net) *Net {
+	t.Helper()
+	n := &Net{Net: consortium}
 	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	running, err := operators.Start(t.Context(), n.Dir, n.Nodes, log)
 	check(t, err)

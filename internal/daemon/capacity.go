@@ -1,0 +1,46 @@
+package daemon
+
+import (
+	"context"
+	"math"
+)
+
+// A Quota is a limit beyond which requests are refused.
+type Quota struct {
+	Kind        string // in snake case, such as "organisation_daily"; docs/guides/runbook.md says how to raise each kind
+	Name        string // tells the quotas of one kind apart; it may be empty
+	Used, Limit uint64
+}
+
+func newQuotas() *listedGauge {
+	return newListedGauge("quorate_quota_used_ratio", "The part of a quota that is used, from 0 to 1.", math.Max, "kind", "name")
+}
+
+// Quotas adds quotas to the metric quorate_quota_used_ratio. Each scrape calls list. A quota of 0 is left out, because
+// it forbids something on purpose. Of several quotas with the same kind and name, the fullest counts.
+func (d *Daemon) Quotas(list func(ctx context.Context) []Quota) {
+	d.quotas.add(func(ctx context.Context) (samples []sample) {
+		for _, q := range list(ctx) {
+			if q.Limit > 0 {
+				samples = append(samples, sample{[3]string{q.Kind, q.Name}, min(float64(q.Used)/float64(q.Limit), 1)})
+			}
+		}
+		return samples
+	})
+}
+
+func newDisks() *listedGauge {
+	return newListedGauge("quorate_disk_bytes", "The available and the total space of the file system that has a state directory.",
+		math.Min, "path", "space")
+}
+
+// WatchDisk adds the file system of a directory to the metric quorate_disk_bytes, for as long as the directory exists.
+func (d *Daemon) WatchDisk(dir string) {
+	d.disks.add(func(context.Context) []sample {
+		available, total, err := diskSpace(dir)
+		if err != nil {
+			return nil
+		}
+		return []sample{{[3]string{dir, "available"}, available}, {[3]string{dir, "total"}, total}}
+	})
+}

@@ -1,0 +1,105 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/quota"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// A registry has the quotas and the expiries of a channel's organisations. Nodes report them, because a factory runs no
+// daemon. Each item is named CHANNEL/ORGANISATION, so that an organisation cannot add series by registering keys.
+type registry struct {
+	quotas   []daemon.Quota
+	expiries []daemon.Expiry
+}
+
+// monitor adds the member's quotas, expiries and disks to its metrics.
+func (m *Member) monitor() {
+	d := m.Daemon
+	d.Metrics.MustRegister(newHealthMetrics(m.Listeners.channels, d.Now), newResponderMetrics(m.Listeners.responders))
+	d.WatchDisk(m.cfg.Data)
+	d.WatchDisk(m.cfg.Channels)
+	d.Quotas(func(ctx context.Context) []daemon.Quota { return m.readRegistries(ctx).quotas })
+	d.Expires(func(ctx context.Context) []daemon.Expiry {
+		items := m.readRegistries(ctx).expiries
+		for _, r := range m.Listeners.responders() {
+			items = append(items, r.expiries()...)
+		}
+		return items
+	})
+}
+
+func (m *Member) readRegistries(ctx context.Context) (r registry) {
+	for _, c := range m.Listeners.channels() {
+		if n, _ := c.running(); n != nil {
+			if err := r.read(ctx, n, c.Name, m.cfg.Now()); err != nil && !errors.Is(err, ledger.ErrStopping) {
+				m.cfg.Log.Warn("cannot read the quotas and expiries for the metrics", "channel", c.Name, "err", err)
+			}
+		}
+	}
+	return r
+}
+
+// read adds the items of one channel. It leaves out what has expired or is revoked, because that stays on the ledger.
+func (r *registry) read(ctx context.Context, reader ledger.Reader, channel string, now time.Time) error {
+	get, orgs := ledger.RecordsOf(ctx, reader), map[ledger.OrgID]*ledger.OrgRecord{}
+	name := func(org *ledger.OrgRecord) string { return channel + "/" + org.Name }
+	add := func(quotas []daemon.Quota, err error) error {
+		r.quotas = append(r.quotas, quotas...)
+		return err
+	}
+	err := eachRecord(ctx, reader, ledger.RecordOrg, func(id []byte, org *ledger.OrgRecord) error {
+		if org.State != ledger.OrgActive {
+			return nil
+		}
+		orgs[ledger.OrgID(id)] = org
+		return add(quota.OfOrganisation(get, ledger.OrgID(id), org, name(org), now))
+	})
+	if err != nil {
+		return err
+	}
+	lastCA := map[*ledger.OrgRecord]int64{} // A CA that has a successor needs no attention.
+	err = eachRecord(ctx, reader, ledger.RecordCA, func(_ []byte, ca *ledger.CARecord) error {
+		if org := orgs[ca.Owner]; org != nil && ca.NotAfter > now.Unix() {
+			lastCA[org] = max(lastCA[org], ca.NotAfter)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for org, end := range lastCA {
+		r.expiries = append(r.expiries, daemon.Expiry{Kind: "registered_ca", Name: name(org), At: time.Unix(end, 0)})
+	}
+	return eachRecord(ctx, reader, ledger.RecordRegistry, func(id []byte, key *ledger.RegisteredKey) error {
+		org := orgs[key.Owner]
+		if org == nil || key.Line != nil && (key.Countersigned(org) || !key.Line.InForce(ledger.MillisOf(now))) {
+			return nil
+		}
+		if key.Line != nil && key.Line.Ends != 0 {
+			r.expiries = append(r.expiries, daemon.Expiry{Kind: "registered_key", Name: name(org), At: key.Line.Ends.Time()})
+		}
+		return add(quota.OfKey(get, ledger.Hash(id), key, name(org), now))
+	})
+}
+
+// eachRecord decodes all records of a kind.
+func eachRecord[T any](ctx context.Context, reader ledger.Reader, kind ledger.RecordKind, f func(key []byte, value *T) error) error {
+	for record, err := range reader.Records(ctx, kind, nil, nil) {
+		value := new(T)
+		if err == nil {
+			err = ledger.Decode(record.Value, value)
+		}
+		if err == nil {
+			err = f(record.Key, value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
