@@ -1,41 +1,94 @@
-# Prometheus alert rules for quorate serve, gateways, slice gates and scenario adapters. Add this file to rule_files.
+# Prometheus alert rules for every daemon, including a node. Add this file to rule_files.
+# Alerts that can wait for working hours have the label "severity: ticket". docs/guides/runbook.md explains each alert.
 groups:
   - name: quorate-daemons
-    rules:
-      - alert: QuorateTrustPolicyExpires
-        expr: quorate_trust_policy_expiry_timestamp_seconds - time() < 30 * 86400
-        for: 15m
-        labels:
-          severity: ticket
-        annotations:
-          summary: The trust policy of {{ $labels.instance }} expires within 30 days and is not being renewed
-          description: The daemon's log has the cause. See "Automatic renewal" in docs/guides/member/members.md.
-  # These alerts cover the service, the gateway and the slice gate, and the listeners of a node.
-  - name: quorate-frame
     rules:
       - alert: QuorateDown
         expr: up{job=~"quorate.*"} == 0
         for: 1m
         annotations:
           summary: The monitor of {{ $labels.job }} at {{ $labels.instance }} does not answer
-          description: Check that the daemon is running, and read its log.
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedown
       - alert: QuorateNotReady
-        expr: quorate_ready == 0
+        expr: quorate_ready{check!~"database|service_key|contract_rights|round"} == 0
         for: 2m
         annotations:
-          summary: The check {{ $labels.check }} fails at {{ $labels.instance }}
-          description: Read /readyz for the cause.
+          summary: "The check {{ $labels.check }} fails at {{ $labels.instance }}"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratenotready
       - alert: QuorateNotFollowing
         expr: quorate_log_following == 0 or time() - quorate_view_timestamp_seconds > 120
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} does not follow the log, so it misses revocations"
-          description: Its log has the cause. Check that it reaches the nodes of several members.
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratenotfollowing
+      - alert: QuorateExpiresSoon
+        expr: >-
+          quorate_expiry_timestamp_seconds{renewal="manual",kind!="tls_certificate"} - time() < 30 * 86400
+          or quorate_expiry_timestamp_seconds{kind="tls_certificate"} - time() < 14 * 86400
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateexpiressoon
+      - alert: QuorateExpiryImminent
+        expr: quorate_expiry_timestamp_seconds{renewal="manual",kind!~"registered_.*|enrolment_credential"} - time() < 3 * 86400
+        for: 15m
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} expires within three days or has expired"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateexpiryimminent
+      - alert: QuorateRenewalFailed
+        expr: >-
+          quorate_expiry_timestamp_seconds{renewal="automatic",kind="trust_policy"} - time() < 30 * 86400
+          or quorate_expiry_timestamp_seconds{renewal="automatic",kind=~".*responder.*"} - time() < 2 * 86400
+          or quorate_expiry_timestamp_seconds{renewal="automatic"} - time() < 6 * 3600
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} was not renewed, and expires in {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoraterenewalfailed
+      - alert: QuorateTaskFailing
+        expr: quorate_task_failing == 1
+        for: 30m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} cannot {{ $labels.task }}"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratetaskfailing
+      - alert: QuorateQuotaNearLimit
+        expr: quorate_quota_used_ratio > 0.8
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.name }} has used {{ $value | humanizePercentage }} of the quota {{ $labels.kind }}"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratequotanearlimit
+      - alert: QuorateQuotaExhausted
+        expr: quorate_quota_used_ratio{kind!="match_daily"} >= 1 unless on (job, instance) quorate_ok
+        annotations:
+          summary: "{{ $labels.instance }} has used up the quota {{ $labels.kind }}, so requests are refused"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratequotaexhausted
+      - alert: QuorateDiskLow
+        expr: quorate_disk_bytes{space="available"} / ignoring (space) quorate_disk_bytes{space="total"} < 0.15
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.path }} at {{ $labels.instance }} is free"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedisklow
+      - alert: QuorateDiskFull
+        expr: >-
+          quorate_disk_bytes{space="available"} < 256 * 1024 * 1024
+          or predict_linear(quorate_disk_bytes{space="available"}[1h], 4 * 3600) < 0
+        for: 10m
+        annotations:
+          summary: "The disk of {{ $labels.path }} at {{ $labels.instance }} is nearly full, or will be within four hours"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratediskfull
       - alert: QuorateConnectionsExhausted
         expr: increase(quorate_http_limited_total{limit="connections"}[5m]) > 0
         annotations:
           summary: "{{ $labels.listener }} at {{ $labels.instance }} refuses all new connections"
-          description: Raise limits.connections, or block the attackers at a firewall.
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateconnectionsexhausted
       - alert: QuorateClientsLimited
         expr: rate(quorate_http_limited_total{limit!="connections"}[5m]) > 0
         for: 30m
@@ -43,11 +96,42 @@ groups:
           severity: ticket
         annotations:
           summary: A client of {{ $labels.instance }} keeps reaching the limit {{ $labels.limit }}
-          description: If the client is your proxy, add it to trusted_proxies. If it is a large NAT, add it to limits.exempt.
-      - alert: QuorateTLSCertificateExpires
-        expr: quorate_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateclientslimited
+  - name: quorate-service
+    rules:
+      - alert: QuorateDatabaseDown
+        expr: quorate_ready{check="database"} == 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach its database"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedatabasedown
+      - alert: QuorateServiceKeyUnusable
+        expr: quorate_ready{check=~"service_key|contract_rights"} == 0
+        for: 1m
+        annotations:
+          summary: "The service key of {{ $labels.instance }} is revoked, has ended or lacks a right or a role"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateservicekeyunusable
+      - alert: QuorateIssuanceFails
+        expr: >-
+          sum without (result) (rate(quorate_service_issue_duration_seconds_count{result=~"failed|unavailable"}[5m]))
+          > 0.1 * sum without (result) (rate(quorate_service_issue_duration_seconds_count[5m]))
+        for: 5m
+        annotations:
+          summary: "More than 10% of the requests for certificates fail at {{ $labels.instance }}"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateissuancefails
+  - name: quorate-auditor
+    rules:
+      - alert: QuorateAuditAlarm
+        expr: quorate_audit_open_alarms > 0
+        for: 5m
+        annotations:
+          summary: "The auditor at {{ $labels.instance }} has {{ $value }} open alarms"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateauditalarm
+      - alert: QuorateAuditorBehind
+        expr: time() - quorate_audit_round_timestamp_seconds > 3600
+        for: 15m
         labels:
           severity: ticket
         annotations:
-          summary: The TLS certificate of {{ $labels.instance }} expires within two weeks
-          description: Replace the files that the setting tls names. The daemon needs no restart.
+          summary: "The auditor at {{ $labels.instance }} has not finished a round for an hour"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateauditorbehind

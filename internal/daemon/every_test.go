@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,5 +34,27 @@ func TestEvery(t *testing.T) {
 		if strings.Count(log.String(), "\n") != 2 {
 			t.Errorf("want two lines, got:\n%s", &log)
 		}
+	})
+}
+
+func TestEveryFollowsTheDaemon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ahead, runs atomic.Int64
+		d := must(New(Settings{}, Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}))
+		defer d.Stop()
+		d.Go(func(ctx context.Context) {
+			Every(ctx, d.Log, "renew", time.Hour, func(context.Context) error {
+				if runs.Add(1) > 1 {
+					return errors.New("no node answers")
+				}
+				return nil
+			})
+		})
+		d.Start()
+		time.Sleep(time.Minute)
+		wantIn(t, gather(d), `quorate_task_failing{task="renew"} 0`)
+		ahead.Store(int64(time.Hour)) // as after the machine was suspended
+		time.Sleep(time.Second)
+		wantIn(t, gather(d), `quorate_task_failing{task="renew"} 1`)
 	})
 }
