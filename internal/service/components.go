@@ -30,7 +30,7 @@ type namedComponent struct {
 // ca can use the CA's key.
 func components(ca *issuingCA) []namedComponent {
 	subscribers := new(persons.Component)
-	issuing, identity := []string{"ledger", "database", "service_key"}, []string{"ledger", "database", "persons", "service_key", "contract_rights"}
+	issuing, identity := []string{"ledger", "database", "service_key"}, []string{"ledger", "database", "persons"}
 	return []namedComponent{
 		{"certificates", ca.mountCertificates, nil},
 		{"crl", ca.mountCRLs, nil},
