@@ -81,8 +81,8 @@ type Request struct {
 	// Proven lists the DNS names and the NF instance id for which Account has passed a challenge.
 	Proven []string
 	// CommonName is the common name in the request's subject. It counts only for a client with a credential and without
-	// DNS names or IP addresses. That client gets the common name if it is a host name or an IP address, and otherwise
-	// all names that the credential allows exactly.
+	// DNS names. That client gets the common name if it is a host name, and otherwise all names that the credential allows
+	// exactly. A common name can also be an IP address.
 	CommonName string
 	// Template names a template of the CA: "server", "gateway", "nf", "sepp" or one of the operator's. Empty means "nf" if
 	// Names has an NFInstanceID, and "server" otherwise.

@@ -126,13 +126,8 @@ func (c *Credentials) Grant(ctx context.Context, id string, asked Names) (*Grant
 
 func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*Grant, error) {
 	g := &Grant{Client: cr.client(), Template: cr.Template}
-	if len(asked.DNS)+len(asked.IP) > authority.MaxDNSNames {
-		return nil, reason.New(reason.NameNotAllowed, "a certificate holds at most %d names", authority.MaxDNSNames)
-	}
-	for _, name := range asked.DNS {
-		if !isHostName(strings.TrimPrefix(strings.ToLower(name), "*.")) {
-			return nil, reason.New(reason.NameNotAllowed, "%.255q is not a host name", name)
-		}
+	if err := asked.checkForm(); err != nil {
+		return nil, err
 	}
 	for _, name := range asked.all() {
 		action := cr.Policy.decide(name)
@@ -176,6 +171,19 @@ func (c *Credentials) checkUnclaimed(ctx context.Context, name string) error {
 	return unavailable(err)
 }
 
+// checkForm bounds the work for a request, and keeps a DNS name from passing as an IP address.
+func (n Names) checkForm() error {
+	if len(n.DNS)+len(n.IP) > authority.MaxDNSNames {
+		return reason.New(reason.NameNotAllowed, "a certificate holds at most %d names", authority.MaxDNSNames)
+	}
+	for _, name := range n.DNS {
+		if !isHostName(strings.TrimPrefix(strings.ToLower(name), "*.")) {
+			return reason.New(reason.NameNotAllowed, "%.255q is not a host name", name)
+		}
+	}
+	return nil
+}
+
 // all returns the DNS names and IP addresses in canonical form, each once.
 func (n Names) all() (all []string) {
 	names := slices.Clone(n.DNS)
@@ -199,12 +207,14 @@ func (n *Names) add(name string) {
 	}
 }
 
-// implied returns the names of a request that has no alternative names. That is its common name if that is a host name
-// or an IP address. Otherwise it is every name that the policy allows exactly.
+// implied returns the names of a request that has no DNS name. It adds the common name if that is a host name or an IP
+// address. Unless it is a host name, it also adds every name that the policy allows exactly.
 func (c *Credential) implied(asked Names, commonName string) Names {
-	commonName = canonicalName(commonName)
+	commonName, asked.IP = canonicalName(commonName), slices.Clone(asked.IP)
 	if _, err := netip.ParseAddr(commonName); err == nil || isHostName(strings.TrimPrefix(commonName, "*.")) {
 		asked.add(commonName)
+	}
+	if len(asked.DNS) > 0 {
 		return asked
 	}
 	for _, r := range c.Policy {
@@ -222,7 +232,7 @@ func (s *Service) authorizeCredential(ctx context.Context, o *order, req Request
 		return err
 	}
 	if req.Account == "" {
-		if o.credentialUses = 1; len(req.Names.DNS)+len(req.Names.IP) == 0 {
+		if o.credentialUses = 1; len(req.Names.DNS) == 0 {
 			req.Names = credential.implied(req.Names, req.CommonName)
 		}
 	}

@@ -96,7 +96,7 @@ func (r *Rule) normalize() error {
 		return errors.New("there is no challenge for IP addresses")
 	case isIP && network != network.Masked():
 		return fmt.Errorf("%s has host bits; write %s or %s", r.Name, network.Masked(), network.Addr())
-	case isIP && !isPrivate(network):
+	case isIP && !profile.PrivateAddress(network.Addr()):
 		return fmt.Errorf("%s is not private, and public addresses have no owner on the ledger", r.Name)
 	}
 	_, err := policy.New(r.option())
@@ -182,13 +182,5 @@ func canonicalName(name string) string {
 // isHostName reports whether a name is a DNS name with several labels that cannot be mistaken for an IP address.
 func isHostName(name string) bool {
 	dot := strings.LastIndexByte(name, '.')
-	return dot > 0 && profile.ValidDNSName(name) && strings.Trim(name[dot+1:], "0123456789") != ""
-}
-
-// isPrivate reports whether a whole network is private (RFC 1918, RFC 4193 and RFC 6598).
-func isPrivate(network netip.Prefix) bool {
-	return slices.ContainsFunc([]string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"}, func(s string) bool {
-		private := netip.MustParsePrefix(s)
-		return private.Contains(network.Addr()) && network.Bits() >= private.Bits()
-	})
+	return profile.ValidDNSName(name) && strings.Trim(name[dot+1:], "0123456789") != ""
 }

@@ -127,11 +127,15 @@ func (f CertificateFilter) query(after string, limit int, now time.Time) (string
 	w.AndIf(hasTerm, searchTerm(f.Name))
 	w.AndIf(`credential <> '' AND credential = ?`, f.Credential)
 	w.AndIf(`account <> '' AND account = ?`, f.Account)
-	w.AndIf(`template = ?`, f.Template)
+	if f.Serial+f.Name+f.Device+f.Credential+f.Account == "" && f.Status != "revoked" {
+		w.AndIf(`template = ?`, f.Template)
+	} else { // SQLite would prefer the index of templates to a far more selective one.
+		w.AndIf(`template || '' = ?`, f.Template)
+	}
 	if !f.ExpiresBefore.IsZero() {
 		w.And(`not_after < ?`, before)
 	}
-	// With one lower bound, each page starts in the index where the previous one has ended.
+	// With this lower bound first, each page starts in the index where the previous one has ended.
 	return fmt.Sprintf(`SELECT id, certificate, template, device, credential, account, log_index, revoked, revoke_for
 		FROM enroll_requests WHERE not_after >= %d AND %s ORDER BY not_after, serial LIMIT %d`, from, &w, limit), w.Args, nil
 }

@@ -2,8 +2,10 @@ package service
 
 import (
 	"context"
+	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
@@ -79,7 +81,7 @@ func mountCredentials(env *component.Env) {
 		func(ctx context.Context, in enroll.CredentialSettings) (*enroll.Credential, error) {
 			credential, err := c.Add(ctx, in)
 			if err == nil {
-				admin.Target(ctx, "credential:"+credential.ID)
+				admin.Target(ctx, "credential:"+credential.ID, describeSettings(credential.CredentialSettings))
 			}
 			return credential, err
 		})
@@ -94,7 +96,7 @@ func mountCredentials(env *component.Env) {
 		})
 	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update", "Replace all settings of a credential.", true,
 		func(ctx context.Context, in CredentialUpdate) (*enroll.Credential, error) {
-			return c.Update(ctx, targetCredential(ctx, c, in.ID), in.CredentialSettings)
+			return c.Update(ctx, targetCredential(ctx, c, in.ID, describeSettings(in.CredentialSettings)), in.CredentialSettings)
 		})
 	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate", "Replace the secret of a credential.", true,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
@@ -102,7 +104,7 @@ func mountCredentials(env *component.Env) {
 		})
 	addCARoute(env, "enrolment/credentials/revoke", "enrolment-credential.revoke", "Revoke a credential and deactivate its accounts.", true,
 		func(ctx context.Context, in CredentialRevocation) (RevokedCredential, error) {
-			scheduled, err := c.Revoke(ctx, targetCredential(ctx, c, in.ID), in.Certificates)
+			scheduled, err := c.Revoke(ctx, targetCredential(ctx, c, in.ID, fmt.Sprint("certificates=", in.Certificates)), in.Certificates)
 			return RevokedCredential{in.ID, scheduled}, err
 		})
 	env.Expires(func(ctx context.Context) (list []daemon.Expiry) {
@@ -116,11 +118,21 @@ func mountCredentials(env *component.Env) {
 
 // targetCredential names a credential in the audit trail and returns its id. An unknown id is left out, because it may
 // be a secret that an admin has pasted by mistake.
-func targetCredential(ctx context.Context, c *enroll.Credentials, id string) string {
+func targetCredential(ctx context.Context, c *enroll.Credentials, id string, details ...string) string {
 	if _, err := c.Get(ctx, id); err == nil {
-		admin.Target(ctx, "credential:"+id)
+		admin.Target(ctx, "credential:"+id, details...)
 	}
 	return id
+}
+
+// describeSettings tells the audit trail what a credential grants. It leaves out the label, which may name a person.
+func describeSettings(s enroll.CredentialSettings) string {
+	var rules []string
+	for _, r := range s.Policy {
+		rules = append(rules, string(r.Action)+":"+r.Name)
+	}
+	return fmt.Sprintf("uses=%d expires=%s wildcards=%t template=%.64q nf=%.36q policy=%.500q", s.Uses, s.Expires.UTC().Format(time.RFC3339),
+		s.Wildcards, s.Template, s.NFInstanceID, strings.Join(rules, ","))
 }
 
 func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
@@ -165,11 +177,8 @@ func mountAccounts(env *component.Env, server *acme.Server) {
 		})
 	addCARoute(env, "acme/accounts/deactivate", "acme-account.deactivate", "Deactivate an ACME account.", true,
 		func(ctx context.Context, in IDRequest) (IDRequest, error) {
-			err := server.DeactivateAccount(ctx, in.ID)
-			if err == nil {
-				admin.Target(ctx, "acme-account:"+in.ID)
-			}
-			return in, err
+			admin.Target(ctx, fmt.Sprintf("acme-account:%.64s", url.PathEscape(in.ID)))
+			return in, server.DeactivateAccount(ctx, in.ID)
 		})
 }
 

@@ -64,7 +64,7 @@ func settingsFlags(f *pflag.FlagSet) func(*enroll.CredentialSettings) error {
 	f.StringSlice("allow", nil, "DNS name, pattern such as *.example.com, private IP address or network to grant; may be repeated")
 	f.StringSlice("challenge", nil, "DNS name or pattern to grant after an ACME challenge; may be repeated")
 	f.StringSlice("deny", nil, "name, pattern, address or network to refuse in any case; may be repeated")
-	file := f.String("policy", "", "file with one rule on each line, in place of --allow, --challenge and --deny")
+	file := f.String("name-policy", "", "file with one rule on each line, in place of --allow, --challenge and --deny")
 	f.BoolVar(&given.Wildcards, "wildcards", false, "let a pattern also grant the wildcard certificate")
 	f.StringVar(&given.Template, "template", "", "template of the certificates; default: server, or nf for a network function")
 	f.StringVar(&given.NFInstanceID, "nf-instance-id", "", "UUID of the network function")
@@ -101,7 +101,7 @@ func changePolicy(f *pflag.FlagSet, file string, p enroll.Policy) (enroll.Policy
 			continue
 		}
 		if file != "" {
-			return nil, input.Usage(fmt.Errorf("--policy and --%s exclude each other", action))
+			return nil, input.Usage(fmt.Errorf("--name-policy and --%s exclude each other", action))
 		}
 		names, _ := f.GetStringSlice(string(action))
 		p = append(slices.DeleteFunc(p, func(r enroll.Rule) bool { return r.Action == action }), enroll.Rules(action, names...)...)
