@@ -14,7 +14,9 @@ type CAs struct {
 	Default *authority.Authority
 	// Chains has the chain of every issuing CA, also of retired ones, by the SHA-256 of its certificate.
 	Chains map[ledger.Hash][]*x509.Certificate
-	Trust  Trust
+	// Cross has, by the same keys, the cross-certificates that lead from a CA's root to the other current roots.
+	Cross map[ledger.Hash][]*x509.Certificate
+	Trust Trust
 }
 
 // Trust has the CA certificates that the protocols give to a client that asks for them.

@@ -105,6 +105,8 @@ type Issued struct {
 	Certificate *x509.Certificate
 	// Chain has the CA that issued the certificate first and the root last.
 	Chain []*x509.Certificate
+	// Cross has the cross-certificates with which the certificate also verifies under the operator's other roots.
+	Cross []*x509.Certificate
 	// Requester is the request's Client.KeyID, or zero if it had no client.
 	Requester ledger.Hash
 	State     []byte

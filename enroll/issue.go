@@ -232,7 +232,8 @@ func (s *Service) outcomeOf(e *entry) (*Issued, error) {
 		}
 	}
 	out.Evidence = e.evidence
-	out.Chain, out.Revoked = s.cfg.CAs().Chains[e.issuer], e.revoked || e.revokeFor != 0
+	cas := s.cfg.CAs()
+	out.Chain, out.Cross, out.Revoked = cas.Chains[e.issuer], cas.Cross[e.issuer], e.revoked || e.revokeFor != 0
 	return out, nil
 }
 

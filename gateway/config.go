@@ -45,15 +45,19 @@ type ForwardAuthConfig struct {
 // FilesConfig configures the files for software that checks certificates by itself.
 type FilesConfig struct {
 	CAs    []CAConfig `json:"cas"`
-	Bundle string     `json:"bundle"`           // the PEM file that receives the CA certificates
+	Bundle string     `json:"bundle,omitempty"` // the PEM file that receives the CA certificates
+	CADir  string     `json:"ca_dir,omitempty"` // the directory that receives a PEM file for each CA certificate
 	CRLs   string     `json:"crls,omitempty"`   // the PEM file that receives the CRLs
 	Reload []string   `json:"reload,omitempty"` // a program and its arguments
 }
 
 // CAConfig names a CA to trust.
 type CAConfig struct {
-	Chain  string `json:"chain"`             // a PEM file with the issuing CA first and the root last
-	CRLURL string `json:"crl_url,omitempty"` // the directory of its CRL shards; required with FilesConfig.CRLs
+	Chain string `json:"chain"` // a PEM file with the issuing CA first and the root last
+	// Service is the HTTP URL of the operator's service, whose issuers and CRLs the gateway then follows. For any other
+	// CA, CRLURL is the directory of its CRL shards. FilesConfig.CRLs needs one of the two.
+	Service string `json:"service,omitempty"`
+	CRLURL  string `json:"crl_url,omitempty"`
 }
 
 // StrongSwanConfig configures the termination of IKE SAs.
@@ -127,15 +131,19 @@ func (c *FilesConfig) check() error {
 	if c == nil {
 		return nil
 	}
-	if len(c.CAs) == 0 || c.Bundle == "" || c.Bundle == c.CRLs {
-		return errors.New("files needs cas, and a bundle that is another file than crls")
+	if len(c.CAs) == 0 || c.Bundle+c.CADir == "" || c.Bundle != "" && c.Bundle == c.CRLs {
+		return errors.New("files needs cas, and ca_dir or a bundle that is another file than crls")
 	}
 	for i, ca := range c.CAs {
 		if ca.Chain == "" {
 			return fmt.Errorf("files.cas[%d].chain is missing", i)
 		}
-		if u, err := url.Parse(ca.CRLURL); c.CRLs != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-			return fmt.Errorf(`files.cas[%d].crl_url is %q; it must be a URL such as "http://pki.op-one.example/crl"`, i, ca.CRLURL)
+		if ca.Service != "" && ca.CRLURL != "" {
+			return fmt.Errorf("files.cas[%d] has both service and crl_url; remove crl_url", i)
+		}
+		raw := ca.Service + ca.CRLURL
+		if u, err := url.Parse(raw); c.CRLs+raw != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || ca.Service != "" && u.Path != "") {
+			return fmt.Errorf(`files.cas[%d] has the URL %q; it needs a service such as "http://pki.op-one.example", or a crl_url`, i, raw)
 		}
 	}
 	return nil

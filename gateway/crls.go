@@ -41,14 +41,14 @@ type crlShard struct {
 func newCRLSet(ca *x509.Certificate, url string, previous []byte) *crlSet {
 	s := &crlSet{ca: ca, layout: crl.Layout{BaseURL: url}, shards: map[string]*crlShard{}, etags: map[int]string{}}
 	for block, rest := pem.Decode(previous); block != nil; block, rest = pem.Decode(rest) {
-		_ = s.add(block.Bytes) // The file also has the CRLs of other CAs.
+		_ = s.add(block.Bytes, false) // The file also has the CRLs of other CAs.
 	}
 	return s
 }
 
 // add verifies a CRL and keeps it. To avoid needless reloads, it skips a CRL that has the same entries as the current one
-// until a quarter of that one's lifetime has passed.
-func (s *crlSet) add(der []byte) error {
+// until a quarter of that one's lifetime has passed, unless the CA's CRLs are rare, as a root's are.
+func (s *crlSet) add(der []byte, rare bool) error {
 	list, err := x509.ParseRevocationList(der)
 	if err == nil {
 		err = list.CheckSignatureFrom(s.ca)
@@ -70,7 +70,7 @@ func (s *crlSet) add(der []byte) error {
 		sameEntries := slices.EqualFunc(old.RevokedCertificateEntries, list.RevokedCertificateEntries,
 			func(a, b x509.RevocationListEntry) bool { return a.SerialNumber.Cmp(b.SerialNumber) == 0 })
 		young := list.ThisUpdate.Sub(old.ThisUpdate) < old.NextUpdate.Sub(old.ThisUpdate)/4
-		if list.Number.Cmp(old.Number) <= 0 || sameEntries && young && !old.provisional {
+		if list.Number.Cmp(old.Number) <= 0 || sameEntries && young && !old.provisional && !rare {
 			return nil
 		}
 	}
@@ -78,8 +78,8 @@ func (s *crlSet) add(der []byte) error {
 	return nil
 }
 
-// fetch asks for the shards in order, until one does not exist. It also fails if a CRL has expired.
-func (s *crlSet) fetch(ctx context.Context, client *http.Client, now time.Time) error {
+// fetch asks for the shards in order, until one does not exist.
+func (s *crlSet) fetch(ctx context.Context, client *http.Client) error {
 	for n := range crl.MaxShards {
 		found, err := s.fetchShard(ctx, client, n)
 		if err == nil && !found && n < max(len(s.shards), 1) {
@@ -92,9 +92,13 @@ func (s *crlSet) fetch(ctx context.Context, client *http.Client, now time.Time) 
 			break
 		}
 	}
+	return nil
+}
+
+func (s *crlSet) checkExpiry(now time.Time) error {
 	for _, shard := range s.shards {
 		if now.After(shard.NextUpdate) {
-			return fmt.Errorf("a CRL from %s expired at %s", s.layout.BaseURL, shard.NextUpdate.Format(time.RFC3339))
+			return fmt.Errorf("a CRL of %q expired at %s", s.ca.Subject, shard.NextUpdate.Format(time.RFC3339))
 		}
 	}
 	return nil
@@ -122,7 +126,7 @@ func (s *crlSet) fetchShard(ctx context.Context, client *http.Client, n int) (fo
 	case resp.StatusCode != http.StatusOK:
 		return false, fmt.Errorf("the server answered %s", resp.Status)
 	}
-	if err := s.add(der); err != nil {
+	if err := s.add(der, false); err != nil {
 		return false, err
 	}
 	s.etags[n] = resp.Header.Get("ETag")

@@ -9,10 +9,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -22,32 +23,23 @@ const filesInterval = 2 * time.Second
 
 // A fileWriter keeps the CA bundle and the CRL file current.
 type fileWriter struct {
-	g      *Gateway
-	cfg    *FilesConfig
-	chains [][]*x509.Certificate // one for each of cfg.CAs
-	crls   []*crlSet             // one for each of cfg.CAs, or none
+	g       *Gateway
+	cfg     *FilesConfig
+	sources []*caSource // one for each of cfg.CAs
 
-	checked bool // the CAs are known to be registered
+	checked bool // the gateway has warned about the configured CAs
 	loaded  bool // the reload command has succeeded since the files last changed
 }
 
-// newFileWriter reads the CAs' chains, and the CRLs of the previous run.
+// newFileWriter reads the CAs' chains.
 func newFileWriter(g *Gateway) (*fileWriter, error) {
 	w := &fileWriter{g: g, cfg: g.cfg.Files}
-	for _, ca := range w.cfg.CAs {
-		data, err := input.ReadSmall(g.cfg.Path(ca.Chain), 1<<20)
-		if err != nil {
+	for _, cfg := range w.cfg.CAs {
+		s := &caSource{cfg: cfg, crls: map[string]*crlSet{}}
+		if _, err := s.readPinned(g); err != nil {
 			return nil, err
 		}
-		chain, err := parseChain(data)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", ca.Chain, err)
-		}
-		w.chains = append(w.chains, chain)
-		if w.cfg.CRLs != "" {
-			previous, _ := os.ReadFile(g.cfg.Path(w.cfg.CRLs)) // The first run has none.
-			w.crls = append(w.crls, newCRLSet(chain[0], ca.CRLURL, previous))
-		}
+		w.sources = append(w.sources, s)
 	}
 	return w, nil
 }
@@ -59,18 +51,24 @@ func parseChain(data []byte) (chain []*x509.Certificate, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if !cert.IsCA {
-			return nil, reason.New(reason.TrustStoreNotCA, "%q is not a CA", cert.Subject)
-		}
-		if n := len(chain); n > 0 && chain[n-1].CheckSignatureFrom(cert) != nil {
-			return nil, fmt.Errorf("%q did not sign the certificate before it; put the issuing CA first and its root last", cert.Subject)
-		}
 		chain = append(chain, cert)
 	}
 	if len(chain) == 0 {
 		return nil, errors.New("the file has no certificate in PEM")
 	}
-	return chain, nil
+	return chain, checkChain(chain)
+}
+
+func checkChain(chain []*x509.Certificate) error {
+	for i, cert := range chain {
+		if !cert.IsCA {
+			return reason.New(reason.TrustStoreNotCA, "%q is not a CA", cert.Subject)
+		}
+		if i > 0 && chain[i-1].CheckSignatureFrom(cert) != nil {
+			return fmt.Errorf("%q did not sign the certificate before it; put the issuing CA first and its root last", cert.Subject)
+		}
+	}
+	return nil
 }
 
 // watch updates the files until that fails.
@@ -90,34 +88,39 @@ func (w *fileWriter) watch(ctx context.Context, working func()) error {
 
 // update writes the files that have changed, and then runs the reload command. A CA whose CRLs cannot be fetched keeps
 // its last ones and does not delay those of the others.
-func (w *fileWriter) update(ctx context.Context) error {
-	if !w.checked {
-		if err := w.g.view.Read(w.checkRegistered); err != nil {
-			return err
-		}
-		w.checked = true
+func (w *fileWriter) update(ctx context.Context) (fetchErr error) {
+	for _, s := range w.sources {
+		changed, err := s.readPinned(w.g)
+		w.checked, fetchErr = w.checked && !changed, errors.Join(fetchErr, err)
 	}
-	var bundle, crls []byte
-	for _, chain := range w.chains {
-		for _, cert := range chain {
-			bundle = append(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})...)
+	if err := w.checkRegistered(); err != nil {
+		return err
+	}
+	var certs []*x509.Certificate
+	var crls []byte
+	for _, s := range w.sources {
+		fetchErr = errors.Join(fetchErr, s.follow(ctx, w, w.owner))
+		for _, chain := range s.chains {
+			for i, cert := range chain {
+				known := slices.ContainsFunc(certs, cert.Equal)
+				if !known {
+					certs = append(certs, cert)
+				}
+				if w.cfg.CRLs == "" || known && i > 0 {
+					continue
+				}
+				set := s.crlSet(w.g, cert)
+				if i == 0 {
+					fetchErr = errors.Join(fetchErr, set.fetch(ctx, w.g.http))
+				}
+				crls, fetchErr = set.appendPEM(crls), errors.Join(fetchErr, set.checkExpiry(w.g.Now()))
+			}
 		}
 	}
-	var fetchErr error
-	for _, set := range w.crls {
-		fetchErr = errors.Join(fetchErr, set.fetch(ctx, w.g.http, w.g.Now()))
-		crls = set.appendPEM(crls)
+	if w.cfg.CRLs != "" && !w.hasIssuerCRL() {
+		return fetchErr
 	}
-	// The CRLs come first, so that a program that starts in between does not trust a CA without them.
-	if w.cfg.CRLs != "" {
-		if len(crls) == 0 {
-			return fetchErr
-		}
-		if err := w.write(w.cfg.CRLs, crls); err != nil {
-			return err
-		}
-	}
-	if err := w.write(w.cfg.Bundle, bundle); err != nil {
+	if err := w.writeAll(certs, crls); err != nil {
 		return err
 	}
 	w.g.filesWritten.Store(true)
@@ -130,40 +133,89 @@ func (w *fileWriter) update(ctx context.Context) error {
 	return fetchErr
 }
 
-// checkRegistered checks that each issuing CA is on the ledger, and warns about those of other organisations.
-func (w *fileWriter) checkRegistered(s *mirror.State) error {
-	owners := make([]string, len(w.chains))
-	for i, chain := range w.chains {
-		owner, err := s.Get(hookName, caKey(chain[0].Raw))
-		if err != nil {
-			return err
-		}
-		if owners[i] = string(owner); owner == nil {
-			return reason.New(reason.TrustStoreUnregistered, "%q in %s", chain[0].Subject, w.cfg.CAs[i].Chain)
+// hasIssuerCRL reports whether the gateway has a CRL of any issuing CA.
+func (w *fileWriter) hasIssuerCRL() bool {
+	return slices.ContainsFunc(w.sources, func(s *caSource) bool {
+		return slices.ContainsFunc(s.chains, func(chain []*x509.Certificate) bool { return len(s.crlSet(w.g, chain[0]).shards) > 0 })
+	})
+}
+
+// writeAll writes the files. The CRLs come first, so that a program that starts in between does not trust a CA without
+// them.
+func (w *fileWriter) writeAll(certs []*x509.Certificate, crls []byte) error {
+	type file struct {
+		name string
+		data []byte
+	}
+	files := []file{{w.cfg.CRLs, crls}, {w.cfg.Bundle, nil}}
+	var stale []string
+	if w.cfg.CADir != "" {
+		stale, _ = filepath.Glob(filepath.Join(w.g.cfg.Path(w.cfg.CADir), "quorate-*.pem"))
+	}
+	for _, cert := range certs {
+		text := ca.EncodeCertificate(cert.Raw)
+		if files[1].data = append(files[1].data, text...); w.cfg.CADir != "" {
+			name := filepath.Join(w.cfg.CADir, "quorate-"+ca.ID(cert)+".pem")
+			files, stale = append(files, file{name, text}), slices.DeleteFunc(stale, func(old string) bool { return old == w.g.cfg.Path(name) })
 		}
 	}
-	for i, owner := range owners {
-		if owner != w.g.cfg.Operator {
-			w.g.Log.Warn("the bundle has another organisation's CA, which will be trusted for every name, including yours",
-				"organisation", owner, "chain", w.cfg.CAs[i].Chain)
+	for _, f := range files {
+		if f.name == "" {
+			continue
+		}
+		changed, err := w.write(f.name, f.data)
+		if w.loaded = w.loaded && !changed; err != nil {
+			return err
+		}
+	}
+	for _, path := range stale {
+		w.loaded = false
+		if err := os.Remove(path); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
+// owner returns the short name of the organisation that has registered a CA, or "" if the view has none.
+func (w *fileWriter) owner(cert *x509.Certificate) string {
+	var name []byte
+	_ = w.g.view.Read(func(s *mirror.State) (err error) { // A CA is not trusted while the view fails.
+		name, err = s.Get(hookName, caKey(cert.Raw))
+		return err
+	})
+	return string(name)
+}
+
+// checkRegistered checks that each configured issuing CA is on the ledger, and warns about those of other organisations.
+func (w *fileWriter) checkRegistered() error {
+	for _, s := range w.sources {
+		if w.owner(s.pinned[0]) == "" {
+			return reason.New(reason.TrustStoreUnregistered, "%q in %s", s.pinned[0].Subject, s.cfg.Chain)
+		}
+	}
+	for _, s := range w.sources {
+		if owner := w.owner(s.pinned[0]); !w.checked && owner != w.g.cfg.Operator {
+			w.g.Log.Warn("the bundle has another organisation's CA, which will be trusted for every name, including yours",
+				"organisation", owner, "chain", s.cfg.Chain)
+		}
+	}
+	w.checked = true
+	return nil
+}
+
 // write replaces a file atomically, unless it has the content already. The umask decides who may read it.
-func (w *fileWriter) write(name string, data []byte) error {
+func (w *fileWriter) write(name string, data []byte) (changed bool, _ error) {
 	path := w.g.cfg.Path(name)
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
-		return nil
+		return false, nil
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
+		return false, err
 	}
-	w.loaded = false
 	if err := durable.WriteFile(path, data, 0o666); err != nil {
-		return err
+		return true, err
 	}
 	w.g.Log.Info("wrote a file", "path", path)
-	return nil
+	return true, nil
 }

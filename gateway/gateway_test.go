@@ -187,7 +187,7 @@ func TestFiles(t *testing.T) {
 		if mode.Load() == "foreign" {
 			source = n.OpTwo
 		}
-		resp := must(http.Get(source.Config.HTTP.URL + "/crl/" + path.Base(r.URL.Path)))
+		resp := must(http.Get(source.Config.HTTP.URL + ca.CRLPath(source.Env.Issuer.Chain()[0]) + "/" + path.Base(r.URL.Path)))
 		defer resp.Body.Close()
 		body := must(io.ReadAll(resp.Body))
 		if old, _ := first.LoadOrStore(r.URL.Path, body); mode.Load() == "replay" {

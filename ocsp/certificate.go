@@ -15,6 +15,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/crypto/cryptobyte"
+
+	quorateca "github.com/quorate-pki/quorate/ca"
 )
 
 const (
@@ -84,7 +86,8 @@ func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.Pu
 }
 
 // responderSubject returns the DER of the CA's subject with its common name replaced by name. The other attributes are
-// kept because clients apply the CA's name constraints to the responder certificate too.
+// kept because clients apply the CA's name constraints to the responder certificate too. If the CA's own
+// subject is outside these constraints, the result is in a permitted subtree instead.
 func responderSubject(ca *x509.Certificate, name string) ([]byte, error) {
 	var all, own []asn1.RawValue // relative distinguished names
 	if _, err := asn1.Unmarshal(ca.RawSubject, &all); err != nil {
@@ -102,7 +105,8 @@ func responderSubject(ca *x509.Certificate, name string) ([]byte, error) {
 		_, err := asn1.UnmarshalWithParams(rdn.FullBytes, &set, "set")
 		return err != nil || slices.ContainsFunc(set, func(a pkix.AttributeTypeAndValue) bool { return a.Type.Equal(commonName) })
 	})
-	return asn1.Marshal(append(all, own...))
+	subject, err := asn1.Marshal(append(all, own...))
+	return quorateca.PermittedSubject(subject, name, ca), err
 }
 
 var commonName = asn1.ObjectIdentifier{2, 5, 4, 3}

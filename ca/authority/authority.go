@@ -12,6 +12,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"errors"
 	"fmt"
 	"maps"
@@ -25,6 +26,7 @@ import (
 	casapi "github.com/smallstep/certificates/cas/apiv1"
 	"github.com/smallstep/certificates/cas/softcas"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
@@ -98,7 +100,8 @@ type Authority struct {
 	keyID    [32]byte  // of the issuing CA
 }
 
-// New returns an Authority. If the chain or the key is unfit, the error has the code reason.CANotUsable.
+// New returns an Authority. If the chain or the key is unfit, the error has the code reason.CANotUsable. A
+// chain that has expired is accepted, and signs nothing.
 func New(cfg Config) (*Authority, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -107,7 +110,7 @@ func New(cfg Config) (*Authority, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
-	if err := CheckChain(cfg.Chain, cfg.Key.Public(), cfg.Now()); err != nil {
+	if err := CheckChain(cfg.Chain, cfg.Key.Public(), LastValid(cfg.Chain, cfg.Now())); err != nil {
 		return nil, err
 	}
 	a := &Authority{cfg: cfg, notAfter: slices.MinFunc(cfg.Chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter}
@@ -198,6 +201,11 @@ func (a *Authority) SignListener(key crypto.PublicKey, hosts []string, validity 
 	cert := &x509.Certificate{SerialNumber: newSerial(), Subject: pkix.Name{Organization: []string{a.cfg.Organization}},
 		PublicKey: key, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		BasicConstraintsValid: true, IssuingCertificateURL: []string{a.cfg.IssuerURL}}
+	subject, err := asn1.Marshal(cert.Subject.ToRDNSequence())
+	if err != nil {
+		return nil, err
+	}
+	cert.RawSubject = ca.PermittedSubject(subject, "Enrolment service", a.cfg.Chain...)
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			cert.IPAddresses = append(cert.IPAddresses, ip)
@@ -233,6 +241,9 @@ func (a *Authority) sign(cert *x509.Certificate, validity time.Duration, limit t
 	res, err := a.cas.CreateCertificate(&casapi.CreateCertificateRequest{Template: cert, Lifetime: validity})
 	if err != nil {
 		return nil, fmt.Errorf("signing a certificate: %w", err)
+	}
+	if err := ca.CheckIssued(res.Certificate, a.cfg.Chain, a.cfg.Now()); err != nil {
+		return nil, err
 	}
 	return res.Certificate, nil
 }

@@ -12,8 +12,6 @@ import (
 	"fmt"
 	"time"
 
-	"go.step.sm/crypto/x509util"
-
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
@@ -30,6 +28,7 @@ type CAConfig struct {
 	Country      string        // two capital letters; optional
 	Now          time.Time     // the certificate is valid from five minutes earlier; not used by NewCSR
 	Validity     time.Duration // counted from Now; not used by NewCSR
+	BaseURL      string        // see Root.BaseURL; only for NewIssuingCA
 }
 
 func (cfg *CAConfig) subject() (pkix.Name, error) {
@@ -40,35 +39,23 @@ func (cfg *CAConfig) subject() (pkix.Name, error) {
 	return name, errors.Join(checkSubject(cfg.Organization, cfg.Country), checkAttribute("common name", cfg.CommonName))
 }
 
-// NewRoot creates a self-signed root that may have one level of CAs below it.
+// NewRoot creates a self-signed root. It sets no path length, so that it can later cross-certify its successor.
 func NewRoot(cfg CAConfig) (*x509.Certificate, error) {
-	return newCA(cfg, &x509.Certificate{KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, MaxPathLen: 1}, nil, cfg.Key)
+	return newCA(cfg, &x509.Certificate{KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, MaxPathLen: -1}, Root{Key: cfg.Key})
 }
 
 // NewIssuingCA creates a CA that may sign only end-entity certificates. It does not outlive its parent.
 func NewIssuingCA(cfg CAConfig, parent *x509.Certificate, parentKey crypto.Signer) (*x509.Certificate, error) {
-	return newCA(cfg, &x509.Certificate{KeyUsage: issuingUsage, MaxPathLenZero: true}, parent, parentKey)
+	return newCA(cfg, &x509.Certificate{KeyUsage: issuingUsage, MaxPathLenZero: true}, Root{parent, parentKey, cfg.BaseURL})
 }
 
-// newCA completes and signs a CA certificate. It is self-signed if parent is nil.
-func newCA(cfg CAConfig, template, parent *x509.Certificate, parentKey crypto.Signer) (cert *x509.Certificate, err error) {
+func newCA(cfg CAConfig, template *x509.Certificate, signer Root) (cert *x509.Certificate, err error) {
 	if template.Subject, err = cfg.subject(); err != nil {
 		return nil, err
 	}
-	if cfg.Now.IsZero() || cfg.Validity <= 0 {
-		return nil, errors.New("a CA certificate needs the current time and a positive validity")
-	}
-	if template.SubjectKeyId, err = x509util.GenerateSubjectKeyID(cfg.Key.Public()); err != nil {
-		return nil, fmt.Errorf("creating CA %q: %w", cfg.CommonName, err)
-	}
-	template.SerialNumber, template.IsCA, template.BasicConstraintsValid = newSerial(), true, true
-	template.NotBefore, template.NotAfter = cfg.Now.Add(-backdate), cfg.Now.Add(cfg.Validity)
-	if parent == nil {
-		parent = template
-	}
-	template.NotAfter, template.AuthorityKeyId = earlier(template.NotAfter, parent.NotAfter), parent.SubjectKeyId
-	if cert, err = x509util.CreateCertificate(template, parent, cfg.Key.Public(), parentKey); err != nil {
-		return nil, fmt.Errorf("creating CA %q: %w", cfg.CommonName, err)
+	template.PublicKey = cfg.Key.Public()
+	if cert, err = signer.certify(template, cfg.Now, cfg.Validity); err != nil {
+		return nil, err
 	}
 	if _, err := profile.ParseAuthority(cert.Raw); err != nil {
 		return nil, reason.New(reason.CANotUsable, "the ledger would refuse %q: %v", cert.Subject, err)
@@ -143,4 +130,12 @@ func signatureAlgorithm(key crypto.Signer) x509.SignatureAlgorithm {
 		return x509.SHA256WithRSA
 	}
 	return x509.UnknownSignatureAlgorithm
+}
+
+// LastValid returns t, or the first expiry in a chain if that is earlier.
+func LastValid(chain []*x509.Certificate, t time.Time) time.Time {
+	for _, cert := range chain {
+		t = earlier(t, cert.NotAfter)
+	}
+	return t
 }

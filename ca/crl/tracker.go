@@ -2,6 +2,7 @@ package crl
 
 import (
 	"cmp"
+	"crypto/x509"
 	"maps"
 	"math/big"
 	"slices"
@@ -16,6 +17,7 @@ import (
 // concurrent use.
 type Tracker struct {
 	mirror *mirror.Mirror
+	caKey  ledger.Hash // zero for all certificates in the mirror
 
 	mu      sync.Mutex
 	state   State
@@ -25,6 +27,13 @@ type Tracker struct {
 
 // NewTracker returns a Tracker for a mirror that is limited to one CA with [mirror.Config.CAs].
 func NewTracker(m *mirror.Mirror) *Tracker { return &Tracker{mirror: m, listed: map[uint64]Entry{}} }
+
+// NewTrackerOf returns a Tracker for one CA in a mirror that is limited with [mirror.Config.Owner].
+func NewTrackerOf(m *mirror.Mirror, ca *x509.Certificate) *Tracker {
+	t := NewTracker(m)
+	t.caKey = ledger.Sum(ca.RawSubjectPublicKeyInfo)
+	return t
+}
 
 // State returns the mirror's newest state. It is nil until the mirror has reached the end of the log for the first
 // time.
@@ -56,6 +65,9 @@ func (t *Tracker) update(s *mirror.State, asOf time.Time) error {
 		for c, err := range s.Changes(t.state.Size) {
 			if err != nil {
 				return err
+			}
+			if t.caKey != (ledger.Hash{}) && c.CAKey != t.caKey {
+				continue
 			}
 			if changed = true; c.Status == ledger.Good {
 				delete(t.listed, c.Index)

@@ -16,6 +16,7 @@ import (
 
 	xocsp "golang.org/x/crypto/ocsp"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ocsp"
@@ -35,6 +36,8 @@ type Config struct {
 	Nodes  []string          // the URLs that Client was created with, in the same order
 	CA     *x509.Certificate // a registered CA
 	Key    crypto.Signer     // the CA's key; nil if Issued is set
+	// Parents are the CA's issuers, as far as they are known. Their constraints apply to the responder certificates too.
+	Parents []*x509.Certificate
 	// Issued are responder certificates in DER that the CA issued elsewhere, for the keys that Members returns. If it is
 	// set, Renew installs them and issues none.
 	Issued [][]byte
@@ -99,6 +102,9 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := cfg.check(report.Certificates); err != nil {
+		return nil, err
+	}
 	for i, node := range nodes {
 		cert, err := offer(ctx, node, report.Certificates, i)
 		if err == nil {
@@ -111,6 +117,20 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 		cert.Installed = true
 	}
 	return report, nil
+}
+
+// check refuses certificates with which clients would reject every response.
+func (cfg *Config) check(certs []*Certificate) error {
+	for _, c := range certs {
+		cert, err := x509.ParseCertificate(c.DER)
+		if err == nil {
+			err = ca.CheckIssued(cert, append([]*x509.Certificate{cfg.CA}, cfg.Parents...), cfg.Now())
+		}
+		if err != nil {
+			return fmt.Errorf("the responder certificate of %s: %w", c.Member, err)
+		}
+	}
+	return nil
 }
 
 // Members returns the proved member set, whose responder keys need certificates. It uses Client, MaxAge and Now.

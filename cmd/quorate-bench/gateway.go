@@ -203,7 +203,7 @@ func (b *gatewayBench) startGateway(nodes []string) (*exec.Cmd, error) {
 		Operator: b.operator.Name, Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
 		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0"},
 		Files: &gateway.FilesConfig{Bundle: "ca.pem", CRLs: "crl.pem", Reload: []string{"cp", "crl.pem", loadedCRLs},
-			CAs: []gateway.CAConfig{{Chain: filepath.Join(service.Dir, service.CA.Chain), CRLURL: service.HTTP.URL + "/crl"}}}}
+			CAs: []gateway.CAConfig{{Chain: filepath.Join(service.Dir, service.CA.Chain), Service: service.HTTP.URL}}}}
 	if b.lab != nil {
 		cfg.StrongSwan = &gateway.StrongSwanConfig{Socket: b.lab.Gateway.Socket, Connections: []string{"cells"}}
 	}

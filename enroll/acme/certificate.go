@@ -46,6 +46,7 @@ func (s *Server) getCertificate(ctx context.Context, w http.ResponseWriter, r *r
 	if len(chain) > 1 { // certbot needs at least one CA certificate.
 		chain = chain[:len(chain)-1]
 	}
+	chain = slices.Concat(chain, issued.Cross) // for peers that trust another of the operator's roots
 	w.Header().Set("Content-Type", "application/pem-certificate-chain")
 	for _, cert := range append([]*x509.Certificate{issued.Certificate}, chain...) {
 		pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})

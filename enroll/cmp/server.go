@@ -307,7 +307,9 @@ func (s *server) encode(request *message, rep *reply) ([]byte, error) {
 // root, because OpenSSL takes the first issuer that it finds.
 func (s *server) linked(chain []*x509.Certificate) []*x509.Certificate {
 	for _, update := range s.Issuer.Trust().RootUpdates {
-		chain = slices.Insert(slices.Clone(chain), max(1, len(chain)-1), update.NewWithOld)
+		if !slices.ContainsFunc(chain, update.NewWithOld.Equal) {
+			chain = slices.Insert(slices.Clone(chain), max(1, len(chain)-1), update.NewWithOld)
+		}
 	}
 	return chain
 }

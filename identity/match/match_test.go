@@ -101,7 +101,7 @@ func newWorld(t *testing.T, ownerDB *sql.DB) *world {
 		l := w.ledger.Operator(name)
 		s := New(Config{DB: db, Secrets: secretstest.Open(t, db),
 			Ledger: l, Persons: must(person.New(person.Config{DB: db, Ledger: l, Consortium: "test"})),
-			Outbound: outbound.Loopback(), URL: server.URL, Root: server.Certificate(), Now: w.clock, Operators: func(context.Context) (names []string, _ error) {
+			Outbound: outbound.Loopback(), URL: server.URL, Root: server.Certificate, Now: w.clock, Operators: func(context.Context) (names []string, _ error) {
 				w.locked(func() { names = append(names, w.active...) })
 				return names, nil
 			}})

@@ -58,9 +58,9 @@ type Config struct {
 	Persons *person.Service
 	// Operators returns the short names of the active operators.
 	Operators func(context.Context) ([]string, error)
-	// URL is the https base URL of the listener that serves Handler, and Root verifies that listener's certificate.
+	// URL is the https base URL of the listener that serves Handler, and Root returns that listener's current root.
 	URL  string
-	Root *x509.Certificate
+	Root func() *x509.Certificate
 	// Outbound says where the other operators' URLs may lead.
 	Outbound outbound.Policy
 	// MaxEntries limits the list of each other operator, which stays in memory. The default is 4,000,000, or 96 MB.
@@ -268,7 +268,7 @@ func (s *Service) announce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	own := &member{URL: s.cfg.URL, Root: s.cfg.Root.Raw, Key: m.clientKey().Public().(ed25519.PublicKey)}
+	own := &member{URL: s.cfg.URL, Root: s.cfg.Root().Raw, Key: m.clientKey().Public().(ed25519.PublicKey)}
 	if old, err := s.member(s.cfg.Ledger.Operator()); err != nil || own.equal(old) {
 		return err
 	}

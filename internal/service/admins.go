@@ -111,7 +111,7 @@ func RecoverAdmin(ctx context.Context, cfg *Config, name string, now func() time
 	}
 	err = locally(ctx, cfg, now, audittrail.Event{Action: "admin.recover", Target: "admin:" + name}, func(c accounts.Config) error {
 		credential, err := accounts.New(c).Reset(ctx, name)
-		file = admin.File{URL: cfg.Admin.URL, CA: string(encodeChain(ca)), Token: credential.Token}
+		file = admin.File{URL: cfg.Admin.URL, CA: string(EncodeChain(ca)), Token: credential.Token}
 		return err
 	})
 	return file, err

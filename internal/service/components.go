@@ -2,8 +2,6 @@ package service
 
 import (
 	"context"
-	"crypto"
-	"crypto/x509"
 	"errors"
 	"net/url"
 
@@ -27,10 +25,10 @@ type namedComponent struct {
 }
 
 // components returns the parts of a service. A new one is one package and one line in this table. Only the methods of
-// ca can use the CA's key.
-func components(ca *issuingCA) []namedComponent {
+// ca can use the CAs' keys.
+func components(ca *issuingCAs) []namedComponent {
 	subscribers := new(persons.Component)
-	issuing, identity := []string{"ledger", "database", "service_key"}, []string{"ledger", "database", "persons"}
+	issuing, identity := []string{"ledger", "database", "issuers", "service_key"}, []string{"ledger", "database", "persons"}
 	return []namedComponent{
 		{"certificates", ca.mountCertificates, nil},
 		{"crl", ca.mountCRLs, nil},
@@ -84,28 +82,16 @@ func retryable[In, Out any](do func(context.Context, In) (Out, error)) func(cont
 	}
 }
 
-func (ca *issuingCA) mountCMP(_ context.Context, env *component.Env) error {
+func (c *issuingCAs) mountCMP(_ context.Context, env *component.Env) error {
 	u, err := url.Parse(env.URL)
 	if err != nil {
 		return err
 	}
 	// The delegate has the same kind of short-lived certificate as the listeners, but a key of its own.
-	own := &listenerCertificate{ca: ca, now: env.Now, log: env.Logger, hosts: []string{u.Hostname()}}
-	delegate := func() (crypto.Signer, []*x509.Certificate, error) {
-		cert, err := own.get()
-		if err != nil {
-			return nil, nil, err
-		}
-		return cert.PrivateKey.(crypto.Signer), append([]*x509.Certificate{cert.Leaf}, ca.Chain()...), nil
-	}
-	if _, _, err := delegate(); err != nil {
-		return err
-	}
-	handler, err := cmp.NewHandler(cmp.Config{Issuer: env.Issuer, Signer: ca.key, Chain: ca.Chain(), Delegate: delegate,
-		CRL: ownCRLs(env), Logger: env.Logger, Now: env.Now})
-	if err != nil {
-		return err
-	}
+	own := &listenerCertificate{issuers: c.Set, now: env.Now, log: env.Logger, hosts: []string{u.Hostname()}}
+	_, _ = own.get() // Signing now keeps the first stranger from causing it. The listener reports the same failures.
+	handler := &cmpHandler{issuers: c.Set, cfg: cmp.Config{Issuer: env.Issuer, Delegate: own.delegate,
+		CRL: ownCRLs(env), Logger: env.Logger, Now: env.Now}}
 	for _, path := range []string{cmp.Path, cmp.Path + "/"} {
 		env.HTTP.Handle(path, handler)
 		env.HTTPS.Handle(path, handler)

@@ -57,7 +57,8 @@ type LedgerConfig struct {
 	ServiceKey string   `json:"service_key"`
 }
 
-// CAConfig configures the issuing CA. See [authority.Config] for the fields that go into certificates.
+// CAConfig configures the issuing CAs. Chain and Key are the first one, and the database has the others.
+// See [authority.Config] for the fields that go into certificates.
 type CAConfig struct {
 	Chain        string                          `json:"chain"` // PEM, with the issuing CA first and the root last
 	Key          string                          `json:"key"`
@@ -128,7 +129,7 @@ func (c *Config) Check() error {
 
 // CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys.
 func (c *Config) CheckFiles() error {
-	if _, err := openCA(c, time.Now); err != nil {
+	if err := checkCA(c); err != nil {
 		return fmt.Errorf("ca: %w", err)
 	}
 	if _, err := keystore.Open(c.Path(c.Ledger.ServiceKey)); err != nil {

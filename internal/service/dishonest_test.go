@@ -2,6 +2,7 @@ package service_test
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -23,10 +24,12 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	quorateocsp "github.com/quorate-pki/quorate/ocsp"
 )
 
 // TestDishonestNode runs a service whose first node misbehaves at one path.
@@ -36,6 +39,7 @@ func TestDishonestNode(t *testing.T) {
 	device, issuer := n.Deliver(t, "ACME-1", op), op.Env.Issuer.Chain()[0]
 	enroller := &cmp.Client{URL: op.Env.HTTPURL + cmp.Path, Roots: op.Roots}
 	cert := must(enroller.Enroll(ctx, must(x509.ParseCertificate(device.DER)), device.Key, device.Key))
+	second := must(enroller.Enroll(ctx, must(x509.ParseCertificate(device.DER)), device.Key, devnettest.NewKey(t)))
 	request := must(ocsp.CreateRequest(cert, issuer, nil))
 	post := func(base string) []byte {
 		resp := must(op.HTTP.Post(base+"/ocsp", "application/ocsp-request", bytes.NewReader(request)))
@@ -63,6 +67,14 @@ func TestDishonestNode(t *testing.T) {
 		return nil
 	}
 	good := await(n.Nodes[0], ocsp.Good)
+	// A member can sign any status with its responder key. This key stands for one.
+	responderKey := devnettest.NewKey(t)
+	responder := must(x509.ParseCertificate(must(quorateocsp.DelegatedResponder(issuer, must(keystore.Open(op.Env.Path(op.Config.CA.Key))),
+		responderKey.Public(), "member", time.Now().Add(-time.Minute), time.Now().Add(time.Hour), rand.Reader))))
+	claim := func(status int) []byte {
+		return must(ocsp.CreateResponse(issuer, responder, ocsp.Response{Status: status, SerialNumber: cert.SerialNumber, Certificate: responder,
+			RevokedAt: time.Now(), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour)}, responderKey))
+	}
 	check(t, op.Env.Issuer.Revoke(ctx, nil, cert.SerialNumber, ocsp.Superseded))
 	for _, node := range n.Nodes {
 		await(node, ocsp.Revoked)
@@ -114,6 +126,37 @@ func TestDishonestNode(t *testing.T) {
 			}
 		})
 	}
+
+	cert = second
+	request = must(ocsp.CreateRequest(cert, issuer, nil))
+	for _, node := range n.Nodes {
+		await(node, ocsp.Good)
+	}
+	for name, status := range map[string]int{"false revocation": ocsp.Revoked, "false unknown": ocsp.Unknown} {
+		t.Run(name, func(t *testing.T) {
+			s := withFirstNode(t, "/ocsp", answer(claim(status)))
+			if status := statusIn(post(s.Env.HTTPURL)); status != ocsp.Good {
+				t.Errorf("the relay reports the status %d, want good", status)
+			}
+		})
+	}
+	t.Run("fresh revocation", func(t *testing.T) {
+		// Only the first node answers OCSP, so the relay must confirm the revocation on the log.
+		nodes := slices.Clone(n.Nodes)
+		for i := 1; i < len(nodes); i++ {
+			nodes[i] = "http://127.0.0.1:1"
+		}
+		cfg := *op.Config
+		cfg.Ledger.Nodes, cfg.Disabled = nodes, []string{"responders"}
+		s := must(service.Start(ctx, &cfg, daemon.Options{}))
+		defer func() { op.HTTP.CloseIdleConnections(); check(t, s.Stop()) }()
+		check(t, s.Env.Mirror.Sync(ctx))
+		check(t, s.Env.Issuer.Revoke(ctx, nil, cert.SerialNumber, ocsp.Superseded))
+		await(n.Nodes[0], ocsp.Revoked)
+		if status := statusIn(post(s.Env.HTTPURL)); status != ocsp.Revoked {
+			t.Errorf("the relay reports the status %d, want revoked", status)
+		}
+	})
 
 	empty := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"records": []}`) }
 	t.Run("denied namespaces", func(t *testing.T) {

@@ -16,12 +16,13 @@ const (
 	AdminName     = "admin.json"
 	SecretKeyName = "secret.key"
 	RootName      = "root.pem"
+	RootCRLName   = "root.crl"
 	ChainName     = "chain.pem"
 	CSRName       = "ca.csr"
 )
 
-// readChain reads the certificates in a PEM file.
-func readChain(path string) ([]*x509.Certificate, error) {
+// ReadChain reads the certificates in a PEM file.
+func ReadChain(path string) ([]*x509.Certificate, error) {
 	rest, err := input.ReadSmall(path, 1<<20)
 	if err != nil {
 		return nil, err
@@ -47,11 +48,33 @@ func readChain(path string) ([]*x509.Certificate, error) {
 	return chain, nil
 }
 
-func encodeChain(chain ...*x509.Certificate) (out []byte) {
+// EncodeChain returns certificates in PEM.
+func EncodeChain(chain ...*x509.Certificate) (out []byte) {
 	for _, cert := range chain {
 		out = append(out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})...)
 	}
 	return out
+}
+
+// ReadCRL reads a CRL in PEM or DER.
+func ReadCRL(path string) (*x509.RevocationList, error) {
+	data, err := input.ReadSmall(path, 1<<20)
+	if err != nil {
+		return nil, err
+	}
+	if block, _ := pem.Decode(data); block != nil {
+		data = block.Bytes
+	}
+	list, err := x509.ParseRevocationList(data)
+	if err != nil {
+		return nil, input.Usage(fmt.Errorf("%s is not a CRL: %w", path, err))
+	}
+	return list, nil
+}
+
+// EncodeCRL returns a CRL in PEM.
+func EncodeCRL(list *x509.RevocationList) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: list.Raw})
 }
 
 // writeJSON writes a file that only its owner can read.

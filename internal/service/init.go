@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"time"
@@ -20,15 +21,13 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/issuers"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 const (
-	year            = 365 * 24 * time.Hour
-	rootValidity    = 20 * year
-	issuerValidity  = 10 * year
 	defaultShards   = 16
 	maxOrganisation = 53 // characters, so that a CA's common name stays within 64
 )
@@ -92,16 +91,16 @@ func Init(ctx context.Context, ic InitConfig) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := newCA(in.cfg, chain, caKey, in.Now); err != nil {
+	if err := CheckIssuer(in.cfg, chain, caKey, in.Now); err != nil {
 		return nil, input.Usage(err)
 	}
 	serviceKey, err := in.key(in.cfg.Ledger.ServiceKey)
 	if err != nil {
 		return nil, err
 	}
-	root := encodeChain(chain[len(chain)-1])
+	root := EncodeChain(chain[len(chain)-1])
 	if err := errors.Join(durable.WriteFile(in.cfg.Path(RootName), root, 0o644),
-		durable.WriteFile(in.cfg.Path(ChainName), encodeChain(chain...), 0o644)); err != nil {
+		durable.WriteFile(in.cfg.Path(ChainName), EncodeChain(chain...), 0o644)); err != nil {
 		return nil, err
 	}
 	if err := in.registrar.register(ctx, chain[0], caKey, serviceKey); err != nil {
@@ -182,7 +181,11 @@ func (in *initializer) key(name string) (crypto.Signer, error) {
 	if err := os.MkdirAll(in.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	name = in.cfg.Path(name)
+	return EnsureKey(in.cfg.Path(name))
+}
+
+// EnsureKey opens a key by its path or KMS URI, and generates a P-256 key if it does not exist.
+func EnsureKey(name string) (crypto.Signer, error) {
 	if key, err := keystore.Open(name); err == nil {
 		return key, nil
 	}
@@ -196,10 +199,10 @@ func (in *initializer) key(name string) (crypto.Signer, error) {
 // chain returns the given chain, the one from an earlier attempt, or a new root and issuing CA.
 func (in *initializer) chain(caKey crypto.Signer) ([]*x509.Certificate, error) {
 	if in.Chain != "" {
-		return readChain(in.Chain)
+		return ReadChain(in.Chain)
 	}
 	if _, err := os.Stat(in.cfg.Path(ChainName)); err == nil {
-		return readChain(in.cfg.Path(ChainName))
+		return ReadChain(in.cfg.Path(ChainName))
 	}
 	if _, err := os.Stat(in.cfg.Path(CSRName)); err == nil {
 		return nil, input.Usage(fmt.Errorf("%s is waiting for its certificate; pass that with --chain, or delete the request",
@@ -209,20 +212,38 @@ func (in *initializer) chain(caKey crypto.Signer) ([]*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	root, err := authority.NewRoot(in.caConfig(rootKey, "Root CA", rootValidity))
+	root, err := authority.NewRoot(in.caConfig(rootKey, "Root CA", authority.RootValidity))
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	issuer, err := authority.NewIssuingCA(in.caConfig(caKey, "Issuing CA", issuerValidity), root, rootKey)
+	issuer, err := authority.NewIssuingCA(in.caConfig(caKey, "Issuing CA", authority.IssuerValidity), root, rootKey)
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	return []*x509.Certificate{issuer, root}, nil
+	list, err := authority.Root{Certificate: root, Key: rootKey}.SignCRL(nil, nil, 0, in.Now(), authority.RootCRLValidity)
+	if err != nil {
+		return nil, err
+	}
+	return []*x509.Certificate{issuer, root}, durable.WriteFile(in.cfg.Path(RootCRLName), EncodeCRL(list), 0o644)
+}
+
+// CheckIssuer checks that a chain belongs to a key and is valid now,
+// and that its constraints permit the service's TLS certificate.
+func CheckIssuer(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now func() time.Time) error {
+	if err := authority.CheckChain(chain, key.Public(), now()); err != nil {
+		return err
+	}
+	a, err := newAuthority(cfg, chain, key, now)
+	if err == nil {
+		u, _ := url.Parse(cfg.HTTPS.URL) // Config.Check has parsed it.
+		_, err = new(listenerCertificate).sign(&issuers.Issuer{Authority: a}, []string{u.Hostname()})
+	}
+	return err
 }
 
 func (in *initializer) caConfig(key crypto.Signer, kind string, validity time.Duration) authority.CAConfig {
 	return authority.CAConfig{Key: key, CommonName: in.cfg.CA.Organisation + " " + kind, Organization: in.cfg.CA.Organisation,
-		Country: in.Country, Now: in.Now(), Validity: validity}
+		Country: in.Country, Now: in.Now(), Validity: validity, BaseURL: in.HTTP.URL}
 }
 
 // finish writes the trust policy, creates the database with its first admin, and writes the configuration.

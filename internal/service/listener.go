@@ -5,6 +5,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -18,11 +19,14 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/issuers"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // listenerValidity is the lifetime of the service's TLS certificate. It is short because nobody can revoke it.
 const listenerValidity = 24 * time.Hour
+
+var errNoSigner = reason.New(reason.CANotUsable, "no issuer is valid; see docs/guides/operator/issuers.md")
 
 // A host implements component.Host.
 type host struct {
@@ -71,16 +75,34 @@ func (h *host) chooseCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, 
 	return h.certificate.get()
 }
 
-// A listenerCertificate is the service's TLS certificate. It is replaced, with a new key, after half of its life.
+// A listenerCertificate is the service's TLS certificate. It is replaced, with a new key, after half of its life and
+// when the issuers change.
 type listenerCertificate struct {
-	ca  *issuingCA
-	now func() time.Time
-	log *slog.Logger
+	issuers *issuers.Set
+	now     func() time.Time
+	log     *slog.Logger
 
 	mu      sync.Mutex
 	hosts   []string
 	current *tls.Certificate
+	path    []*x509.Certificate // of the last attempt to sign
 	renewAt time.Time
+}
+
+func (c *listenerCertificate) allHosts() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.hosts)
+}
+
+// pathOf returns the CA certificates that the service sends with its own: the signer's chain without the root, and the
+// cross-certificates for clients that trust another root.
+func pathOf(state *issuers.State) []*x509.Certificate {
+	if state.Signer == nil {
+		return nil
+	}
+	chain := state.Signer.Chain
+	return slices.Concat(chain[:max(len(chain)-1, 1)], state.Cross)
 }
 
 func (c *listenerCertificate) addHost(host string) {
@@ -94,13 +116,17 @@ func (c *listenerCertificate) addHost(host string) {
 func (c *listenerCertificate) get() (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := c.now()
-	if c.current != nil && now.Before(c.renewAt) {
+	now, state := c.now(), c.issuers.State()
+	path := pathOf(state)
+	if c.current != nil && now.Before(c.renewAt) && slices.EqualFunc(path, c.path, (*x509.Certificate).Equal) {
 		return c.current, nil
 	}
-	next, err := c.sign()
-	switch {
+	next, err := c.sign(state.Signer, c.hosts)
+	switch c.path = path; {
 	case err == nil:
+		for _, issuer := range path {
+			next.Certificate = append(next.Certificate, issuer.Raw)
+		}
 		c.current, c.renewAt = next, now.Add(listenerValidity/2)
 	case c.current == nil:
 		return nil, fmt.Errorf("signing the TLS certificate: %w", err)
@@ -111,19 +137,18 @@ func (c *listenerCertificate) get() (*tls.Certificate, error) {
 	return c.current, nil
 }
 
-func (c *listenerCertificate) sign() (*tls.Certificate, error) {
+// sign returns a new key with its certificate, but without the chain.
+func (c *listenerCertificate) sign(issuer *issuers.Issuer, hosts []string) (*tls.Certificate, error) {
+	if issuer == nil {
+		return nil, errNoSigner
+	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	leaf, err := c.ca.SignListener(key.Public(), c.hosts, listenerValidity)
+	leaf, err := issuer.Authority.SignListener(key.Public(), hosts, listenerValidity)
 	if err != nil {
 		return nil, err
 	}
-	cert := &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}
-	chain := c.ca.Chain()
-	for _, issuer := range chain[:len(chain)-1] {
-		cert.Certificate = append(cert.Certificate, issuer.Raw)
-	}
-	return cert, nil
+	return &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}, nil
 }

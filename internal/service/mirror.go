@@ -1,11 +1,9 @@
 package service
 
 import (
-	"crypto/x509"
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/internal/service/persons"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 )
@@ -14,18 +12,18 @@ import (
 const mirrorPause = 100 * time.Millisecond
 
 // openMirror opens the one copy of the log that the issuer and all components read.
-func (s *Service) openMirror(cfg *Config, ca *issuingCA) error {
+func (s *Service) openMirror(cfg *Config) error {
 	env := &s.Env
 	var hooks []mirror.Hook
 	if !slices.Contains(cfg.Disabled, "persons") {
 		hooks = append(hooks, persons.Hook())
 	}
 	m, err := mirror.Open(mirror.Config{Client: env.Ledger, Dir: env.Path("mirror"), MaxAge: maxLedgerAge,
-		CAs: []*x509.Certificate{ca.cert}, Hooks: hooks, Rebuild: true, Pause: mirrorPause, Log: env.Logger})
+		Owner: env.Organisation.ID, Hooks: hooks, Rebuild: true, Pause: mirrorPause, Log: env.Logger})
 	if err != nil {
 		return err
 	}
-	env.Mirror, ca.revoked = m, crl.NewTracker(m)
+	env.Mirror = m
 	s.OnClose(m.Close)
 	s.Go(m.Run)
 	s.Follows(m)

@@ -4,11 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	xocsp "golang.org/x/crypto/ocsp"
@@ -17,7 +18,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/service/issuers"
 	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 const (
@@ -31,8 +34,13 @@ const (
 	relayPace      = 50 * time.Millisecond
 	relayPerClient = 256 // including the requests that wait
 
+	catchUpTimeout = time.Second     // for the mirror to reach the node that reports something new
+	maxClockSkew   = 5 * time.Minute // as in OpenSSL
+
 	// renewalInterval is far shorter than the life of a responder certificate, so that a new member soon gets one.
 	renewalInterval = time.Hour
+	renewalPause    = 15 * time.Second // between two looks for an issuer that is due
+	prepareTimeout  = 20 * time.Second // for the renewal before an issuer becomes the default
 	// quickRetries is how often a renewal is repeated before the service is ready without all nodes. A node may be a
 	// block behind the CA's registration.
 	quickRetries = 4
@@ -41,16 +49,22 @@ const (
 // An ocspRelay passes OCSP requests on to the nodes. Certificates name the relay and not a node, so they outlive
 // changes of membership. The nodes sign the answers, so clients need not trust the relay.
 type ocspRelay struct {
-	nodes  []string
-	client *http.Client
-	state  *failover.Nodes
-	slots  *share.Slots
-	judge  *ocspJudge
+	nodes   []string
+	client  *http.Client
+	state   *failover.Nodes
+	slots   *share.Slots
+	judge   *ocspJudge
+	env     *component.Env
+	ledgers []*client.Client // one for each node
 }
 
-func (ca *issuingCA) mountOCSP(_ context.Context, env *component.Env) error {
-	relay := &ocspRelay{nodes: ca.cfg.Ledger.Nodes, state: failover.New(len(ca.cfg.Ledger.Nodes), 0),
-		client: newNodeClient(relayTimeout), judge: &ocspJudge{ca: ca.cert, revoked: ca.revoked, now: env.Now},
+func (c *issuingCAs) mountOCSP(_ context.Context, env *component.Env) error {
+	ledgers, err := env.Ledger.PerNode()
+	if err != nil {
+		return err
+	}
+	relay := &ocspRelay{nodes: c.cfg.Ledger.Nodes, state: failover.New(len(c.cfg.Ledger.Nodes), 0), env: env, ledgers: ledgers,
+		client: newNodeClient(relayTimeout), judge: &ocspJudge{cas: c, journal: env.Issuer, now: env.Now},
 		slots: share.NewSlots(relaySlots, relayPerClient).WithEviction(0, relayTimeout).WithPace(relayPace)}
 	env.OnClose(func() error { relay.client.CloseIdleConnections(); return nil })
 	env.HTTP.Handle(ocspPath, relay)
@@ -87,7 +101,8 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(answer.body) // The client may be gone.
 }
 
-// relay returns the first credible answer of a node. If there is none, it returns another answer without its header.
+// relay returns the first credible answer of a node, or an unconfirmed one that enough nodes give for one of them to be
+// honest. If there is none, it returns an error response.
 func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 	fallback := relayed{body: xocsp.TryLaterErrorResponse}
 	leave, err := o.slots.Occupy(r.Context(), share.Client(r.RemoteAddr), nil)
@@ -95,25 +110,45 @@ func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 		return fallback
 	}
 	defer leave()
-	serial := o.judge.subject(r, body)
+	q, denials := o.judge.question(r, body), 0
 	for a := range failover.Ask(r.Context(), o.state, 0, func(ctx context.Context, node int) (relayed, error) {
 		return o.ask(r.WithContext(ctx), o.nodes[node], body)
 	}) {
-		got := a.Value.body
-		if a.Err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse) {
+		switch got := a.Value.body; {
+		case a.Err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse):
+			continue
+		case bytes.Equal(got, xocsp.UnauthorizedErrorResponse), q != nil && bytes.Equal(got, xocsp.MalformedRequestErrorResponse):
+			fallback.body = got // Another node may have a responder certificate, or be more honest.
 			continue
 		}
-		// After "unauthorized", another node may have a responder certificate.
-		unauthorized := bytes.Equal(got, xocsp.UnauthorizedErrorResponse)
-		if !unauthorized && (serial == nil || o.judge.credible(got, serial)) {
+		v := credible
+		if q != nil {
+			v = o.verdict(r.Context(), a.Node, a.Value.body, q)
+		}
+		if v == unconfirmed {
+			denials++
+		}
+		if v == credible || v == unconfirmed && denials > o.env.Ledger.Trust().Policy().F() {
 			o.state.Prefer(a.Node)
 			return a.Value
 		}
-		if !unauthorized || bytes.Equal(fallback.body, xocsp.TryLaterErrorResponse) {
-			fallback.body = got
-		}
 	}
 	return fallback
+}
+
+// verdict judges a node's response. If that differs from the mirror, the node may just be ahead. The mirror then reads
+// the log up to the node's checkpoint, so that a revocation passes as soon as it is final.
+func (o *ocspRelay) verdict(ctx context.Context, node int, response []byte, q *question) verdict {
+	v := o.judge.judge(ctx, response, q)
+	if v == credible || v == invalid {
+		return v
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	if _, checkpoint, err := o.ledgers[node].Checkpoint(ctx); err != nil || o.env.Mirror.Await(ctx, checkpoint.Size) != nil {
+		return v
+	}
+	return o.judge.judge(ctx, response, q)
 }
 
 // relayed is a node's OCSP response.
@@ -144,33 +179,56 @@ func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (relayed, err
 	return relayed{resp.Header, answer}, err
 }
 
-// mountResponders keeps the nodes supplied with delegated OCSP responder certificates.
-func (ca *issuingCA) mountResponders(_ context.Context, env *component.Env) error {
-	var until atomic.Int64 // Unix seconds at which the newest installed certificate expires
-	expiry := func() time.Time { return time.Unix(until.Load(), 0) }
-	timestamp(env, "responder_expiry", "When the newest installed OCSP responder certificate expires.", expiry)
-	env.Check("responders", func(context.Context) error {
-		if env.Now().After(expiry()) {
+// mountResponders keeps the nodes supplied with delegated OCSP responder certificates for each issuer in use.
+func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) error {
+	inUse := func() []*issuers.Issuer {
+		return slices.DeleteFunc(slices.Clone(c.State().Issuers), func(i *issuers.Issuer) bool { return !i.Used() || i.Key == nil || !i.Serves(env.Now()) })
+	}
+	expiries := func(context.Context) (out []daemon.Expiry) {
+		for _, i := range inUse() {
+			if until := c.services(i).respondersUntil.Load(); until > 0 {
+				out = append(out, daemon.Expiry{Kind: "ocsp_responder", Name: i.ID, At: time.Unix(until, 0), Automatic: true})
+			}
+		}
+		return out
+	}
+	env.Expires(expiries)
+	// The instance that changes the default installs its certificates first, so the others need not wait for their own.
+	env.Check("responders", func(ctx context.Context) error {
+		if !slices.ContainsFunc(expiries(ctx), func(e daemon.Expiry) bool { return env.Now().Before(e.At) }) {
 			return errors.New("no node has accepted an OCSP responder certificate from this instance")
 		}
 		return nil
 	})
-	cfg := responders.Config{Client: env.Ledger, Nodes: ca.cfg.Ledger.Nodes, CA: ca.cert, Key: ca.key, Now: env.Now}
 	env.Go(func(ctx context.Context) {
-		failures := 0
-		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates", renewalInterval, func(ctx context.Context) error {
-			report, err := responders.Renew(ctx, cfg)
-			if err == nil {
-				err = report.Err()
-				if err == nil || failures >= quickRetries && len(report.Failures) < len(cfg.Nodes) {
-					until.Store(report.NotAfter.Unix())
+		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates", renewalPause, func(ctx context.Context) (failed error) {
+			for _, i := range inUse() {
+				if env.Now().Sub(time.Unix(c.services(i).renewed.Load(), 0)).Abs() >= renewalInterval {
+					_, err := c.renewResponders(ctx, i)
+					failed = errors.Join(failed, err)
 				}
 			}
-			if failures++; err == nil {
-				failures = 0
-			}
-			return err
+			return failed
 		})
 	})
 	return nil
+}
+
+// renewResponders installs new responder certificates of one issuer. The report is nil if it offered none to a node.
+func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*responders.Report, error) {
+	own, nodes := c.services(i), c.cfg.Ledger.Nodes
+	report, err := responders.Renew(ctx, responders.Config{Client: c.env.Ledger, Nodes: nodes, CA: i.Chain[0], Parents: i.Chain[1:],
+		Key: i.Key, Now: c.env.Now})
+	if err == nil {
+		if err = report.Err(); err == nil || own.failures.Load() >= quickRetries && len(report.Failures) < len(nodes) {
+			own.respondersUntil.Store(report.NotAfter.Unix())
+		}
+	}
+	if err != nil {
+		own.failures.Add(1)
+		return report, fmt.Errorf("issuer %s: %w", i.ID, err)
+	}
+	own.failures.Store(0)
+	own.renewed.Store(c.env.Now().Unix())
+	return report, nil
 }

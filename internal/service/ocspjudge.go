@@ -2,8 +2,13 @@ package service
 
 import (
 	"bytes"
+	"context"
+	"crypto"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/base64"
+	"errors"
 	"math/big"
 	"net/http"
 	"slices"
@@ -13,56 +18,166 @@ import (
 
 	xocsp "golang.org/x/crypto/ocsp"
 
-	"github.com/quorate-pki/quorate/ca/crl"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/service/issuers"
 )
 
 // An ocspJudge tells the relay when to ask another node. The relay stays with the node that answered last, so a node
-// that is behind or dishonest could otherwise hide a revocation from all clients, or deny them any valid answer.
+// that is behind or dishonest could otherwise hide a revocation from all clients, or deny a good certificate.
 type ocspJudge struct {
-	ca      *x509.Certificate
-	revoked *crl.Tracker
+	cas     *issuingCAs
+	journal enroll.Issuer
 	now     func() time.Time
-
-	responder atomic.Pointer[x509.Certificate] // the last one whose signature by the CA was verified
 }
 
-// subject returns the serial number of the first certificate in an OCSP request, or nil unless that names the CA.
-func (j *ocspJudge) subject(r *http.Request, der []byte) *big.Int {
+// A verdict says how far a response agrees with what the service knows.
+type verdict int
+
+const (
+	credible     verdict = iota
+	unconfirmed          // it denies a certificate, and the service can neither confirm nor refute that
+	contradicted         // the mirror or the journal knows better
+	invalid              // clients would reject it
+)
+
+// A certID names a certificate (RFC 6960 section 4.1.1).
+type certID struct {
+	Algorithm         pkix.AlgorithmIdentifier
+	NameHash, KeyHash []byte
+	Serial            *big.Int
+}
+
+func (a certID) equal(b certID) bool {
+	return a.Algorithm.Algorithm.Equal(b.Algorithm.Algorithm) && bytes.Equal(a.NameHash, b.NameHash) &&
+		bytes.Equal(a.KeyHash, b.KeyHash) && a.Serial.Cmp(b.Serial) == 0
+}
+
+// names reports whether a CA is the issuer in the id.
+func (a certID) names(ca *x509.Certificate) bool {
+	hash, ok := map[int]crypto.Hash{20: crypto.SHA1, 32: crypto.SHA256, 48: crypto.SHA384, 64: crypto.SHA512}[len(a.KeyHash)]
+	var spki struct {
+		Algorithm asn1.RawValue
+		Key       asn1.BitString
+	}
+	if _, err := asn1.Unmarshal(ca.RawSubjectPublicKeyInfo, &spki); err != nil || !ok {
+		return false
+	}
+	h := hash.New()
+	h.Write(spki.Key.Bytes)
+	return bytes.Equal(h.Sum(nil), a.KeyHash)
+}
+
+// A question is the part of a request that is about one of the service's issuers.
+type question struct {
+	issuer *issuers.Issuer
+	ids    []certID
+}
+
+// question returns what a request asks about the first of the service's issuers that it names, or nil. One response has
+// one signer, so it cannot answer for a second issuer.
+func (j *ocspJudge) question(r *http.Request, der []byte) *question {
 	if r.Method == http.MethodGet {
 		encoded := strings.TrimLeft(strings.TrimPrefix(r.URL.Path, ocspPath), "/")
 		der, _ = base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "=")) // A part of the request does not parse.
 	}
-	request, err := xocsp.ParseRequest(der)
-	if err != nil || !request.HashAlgorithm.Available() {
-		return nil
+	ids := requestedIDs(der)
+	for _, i := range j.cas.State().Issuers {
+		if own := slices.DeleteFunc(slices.Clone(ids), func(id certID) bool { return !id.names(i.Chain[0]) }); len(own) > 0 {
+			return &question{i, own}
+		}
 	}
-	name := request.HashAlgorithm.New()
-	name.Write(j.ca.RawSubject)
-	if !bytes.Equal(name.Sum(nil), request.IssuerNameHash) {
-		return nil
-	}
-	return request.SerialNumber
+	return nil
 }
 
-// credible reports whether a response about a certificate is current, is signed by a responder of the CA, and omits no
-// revocation that the service knows of.
-func (j *ocspJudge) credible(response []byte, serial *big.Int) bool {
-	answer, err := xocsp.ParseResponseForCert(response, &x509.Certificate{SerialNumber: serial}, nil)
-	if err != nil || !j.now().Before(answer.NextUpdate) || !j.authorised(answer.Certificate) {
-		return false
+// requestedIDs returns the certificates in an OCSP request, or none if it is malformed.
+func requestedIDs(der []byte) (ids []certID) {
+	var request struct {
+		TBS struct {
+			Version   int           `asn1:"optional,explicit,tag:0"`
+			Requestor asn1.RawValue `asn1:"optional,explicit,tag:1"`
+			List      []struct{ ID certID }
+		}
 	}
-	listed, _ := j.revoked.Lists(serial) // If the mirror fails, the nodes know more than the service.
-	return !listed || answer.Status == xocsp.Revoked
+	if _, err := asn1.Unmarshal(der, &request); err != nil {
+		return nil
+	}
+	for _, item := range request.TBS.List {
+		ids = append(ids, item.ID)
+	}
+	return ids
 }
 
-// authorised reports whether a certificate is that of a delegated responder of the CA (RFC 6960 section 4.2.2.2).
-func (j *ocspJudge) authorised(responder *x509.Certificate) bool {
-	if responder == nil || j.now().After(responder.NotAfter) || !slices.Contains(responder.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning) {
+// A singleResponse is the status of one certificate (RFC 6960 section 4.2.1).
+type singleResponse struct {
+	ID         certID
+	Status     asn1.RawValue // its tag is xocsp.Good, xocsp.Revoked or xocsp.Unknown
+	ThisUpdate time.Time     `asn1:"generalized"`
+	NextUpdate time.Time     `asn1:"generalized,explicit,tag:0,optional"`
+}
+
+// judge returns the worst verdict on the statuses that a response gives for a question. It reads all of them, because
+// a client may choose another than the first one that has the serial number.
+func (j *ocspJudge) judge(ctx context.Context, response []byte, q *question) verdict {
+	own := j.cas.services(q.issuer)
+	answer, err := xocsp.ParseResponseForCert(response, &x509.Certificate{SerialNumber: q.ids[0].Serial}, nil)
+	if err != nil || !authorised(answer.Certificate, q.issuer.Chain[0], &own.responder, j.now()) {
+		return invalid
+	}
+	var data struct {
+		Version               int `asn1:"optional,explicit,tag:0"`
+		Responder, ProducedAt asn1.RawValue
+		Responses             []singleResponse
+	}
+	if _, err := asn1.Unmarshal(answer.TBSResponseData, &data); err != nil {
+		return invalid
+	}
+	worst := credible
+	for _, id := range q.ids {
+		at := slices.IndexFunc(data.Responses, func(s singleResponse) bool { return s.ID.equal(id) })
+		if at < 0 {
+			return invalid
+		}
+		first := data.Responses[at]
+		if !j.now().Before(first.NextUpdate) || first.ThisUpdate.After(j.now().Add(maxClockSkew)) ||
+			slices.ContainsFunc(data.Responses, func(s singleResponse) bool {
+				return s.ID.Serial.Cmp(id.Serial) == 0 && s.ID.names(q.issuer.Chain[0]) && s.Status.Tag != first.Status.Tag
+			}) {
+			return invalid
+		}
+		listed, _ := own.revoked.Lists(id.Serial) // If the mirror fails, the nodes know more than the service.
+		worst = max(worst, j.status(ctx, first.Status.Tag, id.Serial, listed))
+	}
+	return worst
+}
+
+// status compares a status with the mirror, which lists the certificate or not, and with the journal.
+func (j *ocspJudge) status(ctx context.Context, status int, serial *big.Int, listed bool) verdict {
+	switch {
+	case listed && status != xocsp.Revoked:
+		return contradicted
+	case listed || status == xocsp.Good:
+		return credible
+	case status == xocsp.Revoked:
+		return unconfirmed
+	}
+	switch _, err := j.journal.Certificate(ctx, serial); {
+	case err == nil:
+		return contradicted
+	case errors.Is(err, enroll.ErrNotFound):
+		return credible
+	}
+	return unconfirmed
+}
+
+// authorised reports whether a certificate is that of a delegated responder of a CA (RFC 6960 section 4.2.2.2). known is
+// the last one whose signature was verified.
+func authorised(responder, ca *x509.Certificate, known *atomic.Pointer[x509.Certificate], now time.Time) bool {
+	if responder == nil || now.After(responder.NotAfter) || !slices.Contains(responder.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning) {
 		return false
 	}
-	if !responder.Equal(j.responder.Load()) && responder.CheckSignatureFrom(j.ca) != nil {
+	if !responder.Equal(known.Load()) && responder.CheckSignatureFrom(ca) != nil {
 		return false
 	}
-	j.responder.Store(responder)
+	known.Store(responder)
 	return true
 }

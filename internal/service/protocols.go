@@ -12,9 +12,9 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-func (ca *issuingCA) mountSCEP(_ context.Context, env *component.Env) error {
+func (ca *issuingCAs) mountSCEP(_ context.Context, env *component.Env) error {
 	keyring := scep.NewKeyring(scep.KeyringConfig{DB: env.DB, Secrets: env.Secrets, Now: env.Now,
-		CA: func() scep.Signer { return ca.Authority }})
+		CA: func() scep.Signer { return ca.State().CAs.Default }})
 	handler, err := scep.NewHandler(scep.Config{Issuer: env.Issuer, RAs: keyring.RAs, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/offer"
+	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -92,17 +94,37 @@ func (r *registrar) checkAdmins() error {
 	return nil
 }
 
-// register submits the registrations that the ledger lacks, in one transaction.
+// RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's namespaces, unless
+// that is done. admins and offer are as in [InitConfig].
+func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins []ledger.Signer,
+	offer func(*client.Client, ledger.OrgID, [][]byte) error) error {
+	policy := cfg.Path(trustpolicy.CopyName) // The service renews this copy, once it has run.
+	if _, err := os.Stat(policy); err != nil {
+		policy = cfg.Path(cfg.Ledger.Policy)
+	}
+	c, err := LedgerClient(cfg.Ledger.Nodes, policy, nil, time.Now)
+	if err != nil {
+		return err
+	}
+	r, err := newRegistrar(ctx, c, InitConfig{Organisation: cfg.Organisation.Name, Admins: admins, Offer: offer, Now: time.Now})
+	if err != nil {
+		return err
+	}
+	return r.register(ctx, ca, key, nil)
+}
+
+// register submits the registrations that the ledger lacks, in one transaction. The service key may be nil.
 func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, serviceKey crypto.Signer) error {
 	caBody, err := r.caRegistration(ctx, ca, caKey)
 	if err != nil {
 		return fmt.Errorf("registering the CA: %w", err)
 	}
-	keyBodies, err := r.keyRegistration(ctx, serviceKey)
-	if err != nil {
-		return fmt.Errorf("registering the service key: %w", err)
+	var bodies [][]byte
+	if serviceKey != nil {
+		if bodies, err = r.keyRegistration(ctx, serviceKey); err != nil {
+			return fmt.Errorf("registering the service key: %w", err)
+		}
 	}
-	bodies := keyBodies
 	if caBody != nil {
 		bodies = slices.Insert(bodies, 0, caBody)
 	}
@@ -117,7 +139,7 @@ func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, s
 	}
 	result, err := r.client.Operate(ctx, bodies, ledger.EachAlone, r.now(), r.admins...)
 	if err != nil {
-		return fmt.Errorf("registering the CA and the service key: %w", err)
+		return fmt.Errorf("submitting the registration: %w", err)
 	}
 	for i, v := range result.Verdicts {
 		if v.Code.OK() {

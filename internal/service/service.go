@@ -13,8 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
@@ -52,11 +50,7 @@ func Start(ctx context.Context, cfg *Config, opts daemon.Options) (*Service, err
 }
 
 func (s *Service) assemble(ctx context.Context, cfg *Config) error {
-	ca, err := openCA(cfg, s.Now)
-	if err != nil {
-		return fmt.Errorf("opening the CA: %w", err)
-	}
-	h := &host{Daemon: s.Daemon, certificate: &listenerCertificate{ca: ca, now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
+	h := &host{Daemon: s.Daemon, certificate: &listenerCertificate{now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
 	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
 		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux()}
 	if err := s.connect(ctx, cfg); err != nil {
@@ -70,8 +64,12 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if source := cfg.databaseSource(); !strings.Contains(source, "://") {
 		s.WatchDisk(filepath.Dir(source))
 	}
-	if err := s.openMirror(cfg, ca); err != nil {
+	if err := s.openMirror(cfg); err != nil {
 		return err
+	}
+	ca, err := s.openIssuers(ctx, cfg, h.certificate)
+	if err != nil {
+		return fmt.Errorf("opening the CA: %w", err)
 	}
 	if err := s.startIssuer(ca, h.ownHosts(cfg)); err != nil {
 		return err
@@ -90,7 +88,10 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := errors.Join(h.Listen(cfg.HTTPS, s.Env.HTTPS), h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP))); err != nil {
 		return err
 	}
-	_, err = h.certificate.get()
+	if _, err = h.certificate.get(); errors.Is(err, errNoSigner) {
+		s.Log.Error("cannot sign the TLS certificate", "error", err)
+		return nil // The admin API has its own certificate, so an admin can add an issuer.
+	}
 	return err
 }
 
@@ -139,17 +140,16 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	return nil
 }
 
-func (s *Service) startIssuer(ca *issuingCA, hosts func() []string) error {
+func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	env := &s.Env
 	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, Now: env.Now}
-	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: enroll.OneCA(ca.Authority), Ledger: env.Ledger,
+	cas := func() *enroll.CAs { return &ca.State().CAs }
+	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: cas, Ledger: env.Ledger,
 		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge, Secrets: env.Secrets, Hosts: hosts,
 		Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}
-	env.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "quorate_service_ca_signatures_total",
-		Help: "Signatures by the issuing CA's key."}, func() float64 { return float64(ca.key.signatures.Load()) }))
 	env.Issuer = meter(issuer, env.Metrics)
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env)

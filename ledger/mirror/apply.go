@@ -95,7 +95,9 @@ func (tx *Tx) apply(index uint64, raw []byte) (err error) {
 }
 
 // limited reports whether the mirror keeps only the certificates of some CAs.
-func (tx *Tx) limited() bool { return len(tx.mirror.issuers) > 0 }
+func (tx *Tx) limited() bool {
+	return len(tx.mirror.issuers) > 0 || tx.mirror.cfg.Owner != ledger.OrgID{}
+}
 
 // operation applies the effects that the members recorded for an operation.
 func (tx *Tx) operation(e *Entry) error {
@@ -134,14 +136,15 @@ func (tx *Tx) operation(e *Entry) error {
 
 // publish records a certificate. An identity certificate also creates or updates its device.
 func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
-	if tx.limited() && p.CA == nil {
+	owner, only := e.Op.Effects.Owner, tx.mirror.cfg.Owner
+	if tx.limited() && p.CA == nil || only != (ledger.OrgID{}) && owner != nil && *owner != only {
 		return nil
 	}
 	cert, err := p.Parse()
 	if err != nil {
 		return err
 	}
-	if tx.limited() && !slices.ContainsFunc(tx.mirror.issuers, func(i issuer) bool { return i.issued(cert, *p.CA) }) {
+	if len(tx.mirror.issuers) > 0 && !slices.ContainsFunc(tx.mirror.issuers, func(i issuer) bool { return i.issued(cert, *p.CA) }) {
 		return nil
 	}
 	e.Certificate = cert
@@ -158,7 +161,7 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 		Owner: *effects.Owner, CA: p.CA, Device: effects.Device, Serial: e.Certificate.DeviceSerial,
 		NotBefore: e.Certificate.NotBefore, NotAfter: e.Certificate.NotAfter, Number: cert.Serial}
 	if tx.limited() {
-		record.Device = nil
+		record.Device, record.CAKey = nil, effects.Voucher
 	}
 	if instance, ok := e.Certificate.Instance(); ok {
 		// The ledger ignores the instance id of a device, and the serial of a network function.

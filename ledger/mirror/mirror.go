@@ -45,6 +45,9 @@ type Config struct {
 	// with the same name and key. Such a mirror keeps no devices. It shows each certificate's own status, as a CRL
 	// does, so it is not suitable for admitting devices.
 	CAs []*x509.Certificate
+	// Owner, unless it is zero, limits the mirror in the same way to the certificates of all CAs of one organisation,
+	// including those that it registers later. Do not set both CAs and Owner.
+	Owner ledger.OrgID
 	// Hooks are optional.
 	Hooks []Hook
 	// Rebuild says what Open does with a directory that was built for other CAs or hooks, and so lacks records. If it
@@ -114,6 +117,9 @@ func (m *Mirror) load() error {
 	}
 	for _, i := range m.issuers {
 		parts = append(parts, fmt.Sprintf("CA %x", i.identity()))
+	}
+	if m.cfg.Owner != (ledger.OrgID{}) {
+		parts = append(parts, "CAs of "+m.cfg.Owner.String())
 	}
 	slices.Sort(parts)
 	contents := strings.Join(parts, "; ")

@@ -74,7 +74,8 @@ type certificateRecord struct {
 	Instance    string
 	NotBefore   int64
 	NotAfter    int64
-	Number      []byte // the content octets of the serial number
+	Number      []byte       // the content octets of the serial number
+	CAKey       *ledger.Hash // only in a limited mirror
 }
 
 type deviceRecord struct {

@@ -27,6 +27,7 @@ type Certificate struct {
 	Hash      ledger.Hash // SHA-256 of the DER
 	Index     uint64      // log index of the publication
 	CA        ledger.Hash // SHA-256 of the registered CA certificate that issued it; zero if it is self-issued
+	CAKey     ledger.Hash // SHA-256 of that CA's SPKI; set only if the mirror is limited by Config.CAs or Config.Owner
 	NotBefore time.Time
 	NotAfter  time.Time
 	// SerialNumber is the X.509 serial number.
@@ -136,6 +137,9 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 		NotBefore: time.Unix(r.NotBefore, 0).UTC(), NotAfter: time.Unix(r.NotAfter, 0).UTC()}
 	if r.CA != nil {
 		c.CA = *r.CA
+	}
+	if r.CAKey != nil {
+		c.CAKey = *r.CAKey
 	}
 	if r.Profile == ledger.OperatorProfile {
 		c.Operator, c.Profile = owner, OperatorProfile

@@ -24,7 +24,7 @@ even if no node is reachable.`,
 	}
 	cli.RunDaemon(cmd, service.ReadConfig, serve)
 	cmd.AddCommand(newTemplate(), newInventory())
-	cmd.AddCommand(newInit())
+	cmd.AddCommand(newInit(), newIssuer(), newRoot())
 	// Each noun has a file of its own and one line here. See frame.go.
 	cmd.AddCommand(newAdmin(), newSecret())
 	cmd.AddCommand(newEnrolmentCredential())

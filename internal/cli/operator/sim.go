@@ -104,8 +104,8 @@ func (f *approveFlags) run(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// issuers returns --issuer, or else the variables NAME_ISSUER that quorate up writes next to NAME_SERVICE.
-func issuers(flag string) (list []string) {
+// issuerURLs returns --issuer, or else the variables NAME_ISSUER that quorate up writes next to NAME_SERVICE.
+func issuerURLs(flag string) (list []string) {
 	if flag != "" {
 		return []string{flag}
 	}
@@ -121,7 +121,7 @@ func issuers(flag string) (list []string) {
 // homeOf returns a client for the operator that knows the card. The flag is the value of --issuer.
 func homeOf(ctx context.Context, flag string, key crypto.Signer) (*phone.Client, error) {
 	failure := input.Usage(errors.New("--issuer is needed, or the environment that quorate up writes"))
-	for i, issuer := range issuers(flag) {
+	for i, issuer := range issuerURLs(flag) {
 		client, err := phone.New(phone.Config{Issuer: issuer, Card: key})
 		if err != nil {
 			return nil, err

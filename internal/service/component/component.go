@@ -39,7 +39,7 @@ type Env struct {
 	// Secrets encrypts the secrets in DB.
 	Secrets *secrets.Store
 	Ledger  *client.Client
-	// Mirror is the service's only copy of the log. It has the issuing CA's certificates and the records of the hooks in
+	// Mirror is the service's only copy of the log. It has the operator's CAs' certificates and the records of the hooks in
 	// internal/service/mirror.go.
 	Mirror     *mirror.Mirror
 	ServiceKey ledger.Signer

@@ -4,6 +4,7 @@ package matching
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"fmt"
 	"net/http"
 	"time"
@@ -39,10 +40,13 @@ func Mount(subscribers *persons.Component) component.Mount {
 		if err := env.Decode(&settings); err != nil || subscribers.Service == nil {
 			return err
 		}
-		chain := env.Issuer.Chain()
+		root := func() *x509.Certificate {
+			chain := env.Issuer.Chain()
+			return chain[len(chain)-1]
+		}
 		s := match.New(match.Config{DB: env.DB, Secrets: env.Secrets, Ledger: subscribers.Ledger, Persons: subscribers.Service,
 			Operators: func(ctx context.Context) ([]string, error) { return registry.ActiveOperators(ctx, env.Ledger) },
-			URL:       env.URL, Root: chain[len(chain)-1], Outbound: env.Outbound, MaxEntries: int64(settings.MaxEntries),
+			URL:       env.URL, Root: root, Outbound: env.Outbound, MaxEntries: int64(settings.MaxEntries),
 			Logger: env.Logger, Now: env.Now})
 		env.Go(s.Run)
 		env.Quotas(s.Quotas)

@@ -1,0 +1,165 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const (
+	maxDirectory  = 1 << 20 // bytes
+	maxSuccessors = 32
+)
+
+// A caSource is one entry of files.cas. It follows the issuers of an operator's service, if the entry names one.
+//
+// The service's directory arrives over plain HTTP. The gateway therefore takes an issuer only if the ledger shows that it
+// belongs to the same organisation as the configured one, and if its root is the configured root or a successor that this
+// root has certified.
+type caSource struct {
+	cfg    CAConfig
+	pinned []*x509.Certificate   // from the file cfg.Chain
+	chains [][]*x509.Certificate // the issuers to trust
+	// crls has the CRLs of issuers and roots by ca.ID. It never forgets one, so that an older CRL cannot come back.
+	crls map[string]*crlSet
+}
+
+// readPinned reads the configured chain, and reports whether it has changed.
+func (s *caSource) readPinned(g *Gateway) (changed bool, _ error) {
+	data, err := input.ReadSmall(g.cfg.Path(s.cfg.Chain), 1<<20)
+	if err != nil {
+		return false, err
+	}
+	chain, err := parseChain(data)
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", s.cfg.Chain, err)
+	}
+	if changed = !slices.EqualFunc(chain, s.pinned, (*x509.Certificate).Equal); changed {
+		s.pinned, s.chains = chain, nil
+	}
+	return changed, nil
+}
+
+// crlSet returns the CRLs of a CA. A new set starts with those in the CRL file.
+func (s *caSource) crlSet(g *Gateway, cert *x509.Certificate) *crlSet {
+	id, url := ca.ID(cert), s.cfg.CRLURL
+	if s.cfg.Service != "" {
+		url = s.cfg.Service + ca.CRLPath(cert)
+	}
+	if s.crls[id] == nil {
+		previous, _ := os.ReadFile(g.cfg.Path(g.cfg.Files.CRLs)) // The first run has none.
+		s.crls[id] = newCRLSet(cert, url, previous)
+	}
+	return s.crls[id]
+}
+
+// follow updates the chains. After a failure they are the last ones that the gateway accepted, also in an earlier run, or
+// else the configured one. owner returns the organisation that has registered a CA, or "".
+func (s *caSource) follow(ctx context.Context, w *fileWriter, owner func(*x509.Certificate) string) error {
+	saved := filepath.Join(w.g.cfg.State, fmt.Sprintf("issuers-%.8x.json", [32]byte(ledger.Sum([]byte(s.cfg.Service)))))
+	if s.chains == nil {
+		s.chains = [][]*x509.Certificate{s.pinned}
+		if data, err := os.ReadFile(w.g.cfg.Path(saved)); err == nil && s.cfg.Service != "" {
+			_, _ = s.accept(w.g, data, owner) // It may belong to a root that is no longer configured.
+		}
+	}
+	if s.cfg.Service == "" {
+		return nil
+	}
+	data, err := fetchDirectory(ctx, w.g.http, s.cfg.Service+ca.DirectoryPath)
+	if err == nil {
+		data, err = s.accept(w.g, data, owner)
+	}
+	if err != nil {
+		return fmt.Errorf("fetching the issuers from %s: %w", s.cfg.Service, err)
+	}
+	_, err = w.write(saved, data)
+	return err
+}
+
+func fetchDirectory(ctx context.Context, client *http.Client, url string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("the server answered %s", resp.Status)
+	}
+	return io.ReadAll(io.LimitReader(resp.Body, maxDirectory))
+}
+
+// accept takes the trustworthy chains and the newer root CRLs from a directory, and returns the directory to save.
+func (s *caSource) accept(g *Gateway, data []byte, owner func(*x509.Certificate) string) ([]byte, error) {
+	var d ca.Directory
+	if err := json.Unmarshal(data, &d); err != nil {
+		return nil, err
+	}
+	var chains [][]*x509.Certificate
+	kept := ca.Directory{Chains: d.Chains, Successors: d.Successors}
+	for _, chain := range trustedChains(d, s.pinned, owner) {
+		root := s.crlSet(g, chain[len(chain)-1])
+		for _, der := range d.RootCRLs {
+			_ = root.add(der, true) // The others are those of other roots.
+		}
+		list := root.shards[""]
+		if list != nil && !slices.ContainsFunc(kept.RootCRLs, func(der []byte) bool { return bytes.Equal(der, list.Raw) }) {
+			kept.RootCRLs = append(kept.RootCRLs, list.Raw)
+		}
+		if list == nil || len(chain) == 1 || !slices.ContainsFunc(list.RevokedCertificateEntries,
+			func(e x509.RevocationListEntry) bool {
+				return e.SerialNumber.Cmp(chain[len(chain)-2].SerialNumber) == 0
+			}) {
+			chains = append(chains, chain)
+		}
+	}
+	if len(chains) == 0 {
+		return nil, errors.New("none is registered on the ledger and under the configured root or a successor of it")
+	}
+	s.chains = chains
+	return json.Marshal(kept)
+}
+
+// trustedChains returns the chains in a directory that follow from the configured one; see caSource.
+func trustedChains(d ca.Directory, pinned []*x509.Certificate, owner func(*x509.Certificate) string) (chains [][]*x509.Certificate) {
+	anchor := pinned[len(pinned)-1]
+	links, _ := x509.ParseCertificates(bytes.Join(d.Successors[:min(len(d.Successors), maxSuccessors)], nil))
+	certified := []*x509.Certificate{anchor}
+	for n := 0; n < len(certified); n++ {
+		for _, link := range links {
+			// An issuing CA must not pass as a successor of its root.
+			if link.IsCA && !link.MaxPathLenZero && !slices.Contains(certified, link) && link.CheckSignatureFrom(certified[n]) == nil {
+				certified = append(certified, link)
+			}
+		}
+	}
+	for _, ders := range d.Chains {
+		chain, _ := x509.ParseCertificates(bytes.Join(ders, nil))
+		if len(chain) == 0 || owner(chain[0]) == "" || owner(chain[0]) != owner(pinned[0]) || checkChain(chain) != nil {
+			continue
+		}
+		root := chain[len(chain)-1]
+		if root.Equal(anchor) || root.CheckSignatureFrom(root) == nil && slices.ContainsFunc(certified[1:], func(link *x509.Certificate) bool {
+			return bytes.Equal(link.RawSubject, root.RawSubject) && bytes.Equal(link.RawSubjectPublicKeyInfo, root.RawSubjectPublicKeyInfo)
+		}) {
+			chains = append(chains, chain)
+		}
+	}
+	return chains
+}

@@ -1,0 +1,160 @@
+package service_test
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
+	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/internal/service/issuers"
+	"github.com/quorate-pki/quorate/internal/store/servicedb"
+	"github.com/quorate-pki/quorate/internal/store/storetest"
+	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// newIssuer generates a key in a service's directory, and returns a chain for it that lasts an hour.
+func newIssuer(cfg *service.Config, key string, now time.Time) []*x509.Certificate {
+	root := must(service.ReadChain(cfg.Path(service.RootName)))[0]
+	return []*x509.Certificate{must(authority.NewIssuingCA(authority.CAConfig{Key: must(service.EnsureKey(cfg.Path(key))),
+		CommonName: key, Organization: "Operator One", Now: now, Validity: time.Hour},
+		root, must(keystore.Open(cfg.Path("root.key"))))), root}
+}
+
+func until(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// TestRotationWithTwoInstances changes the default issuer under load, while one instance gets the key late.
+func TestRotationWithTwoInstances(t *testing.T) {
+	testtier.Soak(t)
+	n, ctx := operatorstest.Start(t, 1), t.Context()
+	op := n.OpOne
+	check(t, op.Stop())
+	first := *op.Config
+	first.Database = storetest.Postgres(t)
+	second := first
+	second.Ledger.ServiceKey, second.Ledger.Policy = first.Path(first.Ledger.ServiceKey), first.Path(first.Ledger.Policy)
+	second.Dir, second.HTTP.Listen, second.HTTPS.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
+	second.Admin.Listen, second.Disabled, second.Components = "127.0.0.1:0", []string{"login"}, nil
+	share := func() {
+		for _, file := range must(os.ReadDir(first.Dir)) {
+			if file.Type().IsRegular() {
+				check(t, os.WriteFile(second.Path(file.Name()), must(os.ReadFile(first.Path(file.Name()))), 0o600))
+			}
+		}
+	}
+	share()
+	credential := must(service.RecoverAdmin(ctx, &first, "test", time.Now))
+	check(t, credential.Write(first.Path("test.json")))
+	api := must(admin.Open(first.Path("test.json")))
+	var instances []*service.Service
+	for _, cfg := range []*service.Config{&first, &second} {
+		s := must(service.Start(ctx, cfg, daemon.Options{}))
+		defer func() { check(t, s.Stop()) }()
+		check(t, s.WaitReady(ctx))
+		instances = append(instances, s)
+	}
+
+	load, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer func() { stop(); wg.Wait() }()
+	for _, s := range instances {
+		wg.Go(func() {
+			for tick := time.Tick(200 * time.Millisecond); load.Err() == nil; <-tick {
+				issued, err := s.Env.Issuer.Issue(ctx, enroll.Request{ID: "test/" + rand.Text(), Evidence: []byte("proof"),
+					Names: enroll.Names{DNS: []string{strings.ToLower(rand.Text()) + ".op-one.example"}}, PublicKey: devnettest.NewKey(t).Public()})
+				if err == nil {
+					err = issued.Certificate.CheckSignatureFrom(issued.Chain[0])
+				}
+				if err != nil {
+					t.Errorf("a request failed during the rotation: %v", err)
+				}
+			}
+		})
+	}
+
+	chain := newIssuer(&first, "ca-2.key", time.Now())
+	call := func(verb string, in any) reason.Code {
+		err := api.Call(ctx, "POST", "/admin/issuers/"+verb, in, nil)
+		code, refused := reason.CodeOf(err)
+		if !refused {
+			check(t, err)
+			return reason.Accepted
+		}
+		return code
+	}
+	add := issuers.NewIssuer{Chain: [][]byte{chain[0].Raw, chain[1].Raw}, Key: "pkcs11:id=1?pin-value=1234"}
+	if code := call("add", add); code != reason.BadRequest {
+		t.Errorf("a key with a PIN got %v", code)
+	}
+	add.Key = "ca-2.key"
+	if code := call("add", add); code != reason.Accepted {
+		t.Fatal(code)
+	}
+	check(t, service.RegisterIssuer(ctx, &first, chain[0], must(keystore.Open(first.Path(add.Key))), n.Admins(t, op.Name), nil))
+	change := issuers.IssuerChange{ID: ca.ID(chain[0])}
+	if code := call("default", change); code != reason.IssuerNotReady {
+		t.Fatalf("while an instance lacks the key, the change got %v", code)
+	}
+	share()
+	until(t, "the change is accepted", func() bool { return call("default", change) == reason.Accepted })
+	until(t, "the other instance follows", func() bool { return instances[1].Env.Issuer.Chain()[0].Equal(chain[0]) })
+	if code := call("retire", change); code != reason.IssuerInUse {
+		t.Errorf("retiring the default got %v", code)
+	}
+}
+
+// TestExpiredIssuer starts a service whose only issuer has expired, and replaces that issuer.
+func TestExpiredIssuer(t *testing.T) {
+	n, ctx := operatorstest.Start(t, 1), t.Context()
+	op := n.OpOne
+	check(t, op.Stop())
+	cfg := *op.Config
+	cfg.CA.Chain, cfg.CA.Key = "old.pem", "old.key"
+	check(t, os.WriteFile(cfg.Path(cfg.CA.Chain), service.EncodeChain(newIssuer(&cfg, "old.key", time.Now().Add(-2*time.Hour))...), 0o600))
+	db := must(servicedb.Open(ctx, cfg.Path(cfg.Database)))
+	must(db.ExecContext(ctx, `DELETE FROM issuers`))
+	check(t, db.Close())
+	s := must(service.Start(ctx, &cfg, daemon.Options{}))
+	defer func() { op.HTTP.CloseIdleConnections(); check(t, s.Stop()) }()
+	if status, body := fetch(t, op.HTTP, "GET", cfg.HTTP.URL+"/readyz"); status != 503 || !strings.Contains(body, "the default issuer") {
+		t.Errorf("/readyz: %d %s", status, body)
+	}
+	w := httptest.NewRecorder()
+	promhttp.HandlerFor(s.Metrics, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	for _, kind := range []string{"issuing_ca", "root_ca", "root_crl"} {
+		if !strings.Contains(w.Body.String(), `kind="`+kind+`"`) {
+			t.Errorf("the expiry metric lacks the kind %s", kind)
+		}
+	}
+
+	chain := newIssuer(&cfg, "ca-2.key", time.Now())
+	check(t, op.Admin.Call(ctx, "POST", "/admin/issuers/add", issuers.NewIssuer{Chain: [][]byte{chain[0].Raw, chain[1].Raw}, Key: "ca-2.key"}, nil))
+	check(t, service.RegisterIssuer(ctx, &cfg, chain[0], must(keystore.Open(cfg.Path("ca-2.key"))), n.Admins(t, op.Name), nil))
+	check(t, op.Admin.Call(ctx, "POST", "/admin/issuers/default", issuers.IssuerChange{ID: ca.ID(chain[0])}, nil))
+	if status, _ := fetch(t, op.HTTP, "GET", cfg.HTTPS.URL+"/healthz"); status != 200 {
+		t.Errorf("/healthz: %d", status)
+	}
+}
