@@ -90,8 +90,10 @@ func (s *Service) Purge(ctx context.Context) error {
 	}
 	before := min(s.cfg.Now().UnixMilli(), s.cfg.Mirror.AsOf().UnixMilli()) - s.cfg.Retention.Milliseconds()
 	drain := func(where string) error {
-		return s.purges.Drain(ctx, `DELETE FROM enroll_requests WHERE id IN (SELECT id FROM enroll_requests WHERE `+where+` LIMIT 200)`,
+		return s.purges.Drain(ctx, `DELETE FROM enroll_requests WHERE id IN (SELECT id FROM enroll_requests r WHERE `+where+` LIMIT 200)`,
 			before)
 	}
-	return errors.Join(drain(`not_after > 0 AND not_after < $1 AND state = 'published'`), drain(`refusal > 0 AND created < $1`))
+	// A request stays for as long as the one that it renewed, because it links a stolen key to the later renewals.
+	return errors.Join(drain(`refusal > 0 AND created < $1`), drain(`not_after > 0 AND not_after < $1 AND state = 'published'
+		AND NOT EXISTS (SELECT 1 FROM enroll_requests renewed WHERE renewed.id = r.parent)`))
 }

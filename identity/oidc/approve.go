@@ -160,10 +160,10 @@ func (p *Provider) answerFromPhone(ctx context.Context, a phone.Answer) (none st
 	case s.Method != methodQR && s.target != p.target(who.Phone):
 		return none, reason.New(reason.WrongPerson, "")
 	case a.Deny:
-		s.conclude(who.DID, "denied", "key="+a.KeyID)
+		s.conclude(who.DID, "denied", "method="+s.Method)
 		return none, p.deny(ctx, s)
 	case a.Code != s.Code:
-		s.conclude(who.DID, reason.Of(reason.WrongMatchingCode).Slug, "key="+a.KeyID)
+		s.conclude(who.DID, reason.Of(reason.WrongMatchingCode).Slug, "method="+s.Method)
 		return none, cmp.Or[error](p.deny(ctx, s), reason.New(reason.WrongMatchingCode, ""))
 	}
 	return none, p.approve(ctx, s, r, who, a)
@@ -205,7 +205,7 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	}
 	s.DID, s.target, s.sender, s.Offered = who.DID, "", "", nil
 	s.advance(stateApproved, now.Add(answerLifetime))
-	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" key="+a.KeyID)
+	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+s.Local.ACR)
 	return p.sessions.save(ctx, s)
 }
 

@@ -152,7 +152,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 	}
 	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), Keys: []Key{}}
 	if r.NoCard {
-		s.cfg.Trail.Record(tx, keyChange(result.DID, "person.enrol", ""))
+		s.cfg.Trail.Record(tx, keyChange(result.DID, "key.enrol", 1))
 		return storeRecord(ctx, tx, result.DID, record)
 	}
 	err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
@@ -164,7 +164,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 	if err != nil {
 		return nil, err
 	}
-	s.cfg.Trail.Record(tx, keyChange(result.DID, "person.enrol", r.Key().ID()))
+	s.cfg.Trail.Record(tx, keyChange(result.DID, "key.enrol", 1))
 	record.Keys, record.SIMChangedAt = []Key{{Key: r.Key(), AddedAt: s.now()}}, s.now()
 	return storeRecord(ctx, tx, result.DID, record)
 }

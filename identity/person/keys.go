@@ -80,7 +80,7 @@ func (s *Service) addKey(ctx context.Context, p *Person, n NewKey) (_ *Person, e
 	if key.Kind == login.Card {
 		p.SIMChangedAt = key.AddedAt
 	}
-	return s.replaceKeys(ctx, p, append(p.Keys, key), keyChange(p.DID, "person.add-key", key.ID()))
+	return s.replaceKeys(ctx, p, append(p.Keys, key), "key.add")
 }
 
 // endorse checks an endorsement and returns the chain of endorsements that leads to the added key.
@@ -117,33 +117,31 @@ func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, er
 		return nil, reason.New(reason.PersonKeyLimit, "add another key first")
 	}
 	others := slices.DeleteFunc(p.Keys, func(k Key) bool { return k.ID() == keyID })
-	if p, err = s.replaceKeys(ctx, p, others, keyChange(did, "person.remove-key", keyID)); err != nil {
+	if p, err = s.replaceKeys(ctx, p, others, "key.remove"); err != nil {
 		return nil, err
 	}
 	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, did)
 	return p, err
 }
 
-// keyChange returns the audit event of a change to a person's keys. It is recorded as "submitted" together with the
+// keyChange returns the audit event of a change to a person's keys. It is recorded as started together with the
 // person's new record, before the ledger sees it, so that no interruption can leave a change unrecorded.
-func keyChange(did, action, keyID string) audittrail.Event {
-	event := audittrail.Event{Action: action, Target: "person:" + did, Result: "submitted"}
-	if keyID != "" {
-		event.Detail = "key=" + keyID
-	}
-	return event
+// The event has that record's version but no key id, because it outlives the person's erasure.
+func keyChange(did, action string, version uint64) audittrail.Event {
+	return audittrail.Event{Action: action, Target: "person:" + did, Result: audittrail.Started, Detail: fmt.Sprint("version=", version)}
 }
 
 // replaceKeys publishes a person's record with other keys and without a link.
-func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key, change audittrail.Event) (*Person, error) {
+func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key, action string) (*Person, error) {
 	next := p.Record
 	next.Keys, next.KeyChangedAt, next.Link = keys, s.now(), nil
-	return s.publish(ctx, p, next, change)
+	return s.publish(ctx, p, next, action)
 }
 
 // publish makes next the person's record. The contract accepts only one of several concurrent versions.
-func (s *Service) publish(ctx context.Context, p *Person, next Record, change audittrail.Event) (*Person, error) {
+func (s *Service) publish(ctx context.Context, p *Person, next Record, action string) (*Person, error) {
 	next.Version = p.Version + 1
+	change := keyChange(p.DID, action, next.Version)
 	var commitment []byte
 	err := store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) (err error) {
 		s.cfg.Trail.Record(tx, change)

@@ -37,7 +37,7 @@ func (s *Service) NewLink(ctx context.Context, did string) (token string, expiry
 	token = idOf(did) + "-" + rand.Text()
 	hash, next := sha256.Sum256([]byte(token)), p.Record
 	next.Link = &Link{Hash: hash[:], Expiry: s.now().Add(LinkLifetime), Suspended: p.Status != login.Active}
-	if _, err := s.publish(ctx, p, next, keyChange(did, "person.add-link", "")); err != nil {
+	if _, err := s.publish(ctx, p, next, "key.invite"); err != nil {
 		return "", expiry, err
 	}
 	return token, next.Link.Expiry, nil

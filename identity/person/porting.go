@@ -199,7 +199,7 @@ func (s *Service) stageArrival(ctx context.Context, did string, r Record) (commi
 		if err := indexKey(ctx, tx, did, r.Keys[0].ID(), nil); err != nil {
 			return err
 		}
-		s.cfg.Trail.Record(tx, keyChange(did, "person.port-in", r.Keys[0].ID()))
+		s.cfg.Trail.Record(tx, keyChange(did, "key.port-in", r.Version))
 		commitment, err = storeRecord(ctx, tx, did, r)
 		return err
 	})

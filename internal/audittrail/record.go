@@ -13,8 +13,11 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// OK is the Result of an action that succeeded.
-const OK = "ok"
+// The results that are not the name of a reason code.
+const (
+	OK      = "ok"
+	Started = "started" // the action is about to happen, outside the transaction of its record
+)
 
 // maxField is the length in bytes at which each field of an Event is cut.
 const maxField = 1024

@@ -1,4 +1,13 @@
 // Package audittrail keeps the audit trail of an operator's service: who did what, to what, and with which result.
+//
+// A [Trail] writes records to SQL, in the transaction of their action, and to the log. The records of one process form a
+// hash chain. A chain is never continued by another process, so it depends on nothing in the state directory.
+//
+// A [Keeper] anchors the chains' heads on the ledger. All instances of a service share one value there, and each anchors
+// all chains. A database that lacks the newest anchor's records has been restored; see restore.go. [Verify] checks an
+// export against the history of that value, and does not trust the service.
+//
+// docs/guides/operator/audit.md says what this protects against.
 package audittrail
 
 import (
@@ -6,13 +15,14 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const sqlTimeout = 15 * time.Second
@@ -30,8 +40,8 @@ type Trail struct {
 	insert, begin, extend *sql.Stmt
 	writes                *store.Batcher[Event, struct{}]
 
-	appending sync.Mutex // held from a transaction's first record to its commit
-	head      Record     // the newest committed record of this process's chain, or zero
+	appending sync.Mutex             // held from a transaction's first record to its commit
+	head      atomic.Pointer[Record] // see newest; changed only under appending
 }
 
 // New returns a Trail. It needs only the database.
@@ -107,13 +117,23 @@ func (p *pending) Commit(tx *store.Tx) error {
 	return err
 }
 
+// newest returns the newest committed record of this process's chain, or the zero record.
+func (t *Trail) newest() Record { return *cmp.Or(t.head.Load(), &Record{}) }
+
+// abandon makes the next record begin a new chain.
+func (t *Trail) abandon() {
+	t.appending.Lock()
+	defer t.appending.Unlock()
+	t.head.Store(nil)
+}
+
 // commit appends events to this process's chain, and commits the transaction. The chain continues from the head in
 // memory, so a change to the database never becomes part of it.
 func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 	t.appending.Lock()
 	defer t.appending.Unlock()
 	ctx := context.WithoutCancel(tx.Context()) // The transaction ends with its context.
-	old := t.head
+	old := t.newest()
 	records := link(old, events, time.UnixMilli(t.cfg.Now().UnixMilli()))
 	head := records[len(records)-1]
 	move, args := t.begin, []any{head.Chain, head.Sequence, head.Hash[:], head.Time.UnixMilli()}
@@ -125,8 +145,7 @@ func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 		return nil, err
 	}
 	if !moved {
-		t.head = Record{}
-		return nil, errors.New("the database has lost records of the audit trail")
+		return nil, reason.New(reason.DatabaseRestored, "it has lost records of the audit trail")
 	}
 	insert := tx.StmtContext(ctx, t.insert)
 	for _, r := range records {
@@ -137,10 +156,10 @@ func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 		}
 	}
 	if err := tx.Commit(); err != nil {
-		t.head = Record{} // The commit may have happened, so the next record begins a new chain.
+		t.head.Store(nil) // The commit may have happened, so the next record begins a new chain.
 		return nil, err
 	}
-	t.head = head
+	t.head.Store(&head)
 	return records, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/identity/match"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
@@ -40,6 +41,7 @@ func standardContracts() []standardContract {
 		{consent.Contract, consent.Source, nil},
 		{credential.Contract, credential.Source, nil},
 		{match.Contract, match.Source, nil},
+		{audittrail.Contract, audittrail.Source, nil},
 	}
 }
 

@@ -46,25 +46,27 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 	env.Admin = admin.New(admin.Config{Authenticate: admins.Authenticate, Record: s.recordAdminEvent, Log: env.Logger})
 	admins.Mount(env.Admin)
 	s.mountSecrets()
+	s.addAuditRoutes()
 
 	cert, _, err := adminCertificate(cfg)
 	if err != nil {
 		return err
 	}
 	_, err = s.Listen(daemon.Listener{Name: "admin", Address: cfg.Admin.Listen, Private: true, Probes: true,
-		TLS: &tls.Config{Certificates: []tls.Certificate{cert}}}, env.Admin)
+		TLS: &tls.Config{Certificates: []tls.Certificate{cert}}}, guard(s.Keeper, true, env.Admin))
 	return err
 }
-
-// started is the result in the audit trail of a change that is about to happen.
-const started = "started"
 
 func (s *Service) recordAdminEvent(ctx context.Context, e admin.Event) error {
 	event := audittrail.Event{Actor: "admin:" + e.Admin, Action: e.Action, Target: e.Target, Detail: e.Detail, Result: audittrail.ResultOf(e.Err)}
 	if e.Started {
-		event.Result = started
+		event.Result = audittrail.Started
 	}
-	return s.Env.Trail.Write(ctx, event)
+	err := s.Env.Trail.Write(ctx, event)
+	if e.Revokes {
+		s.Keeper.Hurry(ctx)
+	}
+	return err
 }
 
 // adminCertificate returns a TLS certificate for the admin listener, and the CA that verifies it. Every call makes an
@@ -132,7 +134,7 @@ func locally(ctx context.Context, cfg *Config, now func() time.Time, event audit
 	if err != nil {
 		return err
 	}
-	event.Actor, event.Result = "local:unknown", started
+	event.Actor, event.Result = "local:unknown", audittrail.Started
 	if u, err := user.Current(); err == nil {
 		event.Actor = "local:" + u.Username
 	}

@@ -34,8 +34,9 @@ type Config struct {
 	HTTP         component.Endpoint `json:"http"`
 	Admin        AdminConfig        `json:"admin"`
 	// ExtraHosts are more names or IP addresses for the TLS certificate, besides the hosts of the https URLs.
-	ExtraHosts []string `json:"extra_hosts,omitempty"`
-	CA         CAConfig `json:"ca"`
+	ExtraHosts []string    `json:"extra_hosts,omitempty"`
+	CA         CAConfig    `json:"ca"`
+	Audit      AuditConfig `json:"audit,omitzero"`
 	// Outbound says where URLs from other parties may lead: ACME challenges and other operators' services.
 	Outbound outbound.Policy `json:"outbound,omitzero"`
 	// Disabled names the components that do not run.
@@ -124,7 +125,7 @@ func (c *Config) Check() error {
 		}
 	}
 	return cmp.Or(c.Outbound.Validate(), checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"),
-		checkAdminEndpoint(c.Admin.Endpoint))
+		checkAdminEndpoint(c.Admin.Endpoint), c.Audit.check())
 }
 
 // CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto"
+	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -153,6 +154,7 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 		Database: cmp.Or(ic.Database, "service.db"), SecretKey: SecretKeyName,
 		Ledger: LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
 		CA:     CAConfig{Chain: ChainName, Key: cmp.Or(ic.CAKey, "ca.key"), Country: ic.Country, CRLShards: defaultShards}}
+	cfg.Audit.Trail = rand.Text()[:12]
 	if _, err := os.Stat(cfg.Path(ConfigName)); err == nil {
 		return nil, input.Usage(fmt.Errorf("%s exists already; run quorate serve with it, or choose another directory", cfg.Path(ConfigName)))
 	}

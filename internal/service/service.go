@@ -32,6 +32,8 @@ type Service struct {
 	*daemon.Daemon
 	// Env is what the components got, without any settings. Tests and demos use it to reach the service's parts.
 	Env component.Env
+	// Keeper anchors the audit trail, and knows whether the database may be used.
+	Keeper *audittrail.Keeper
 }
 
 // Start starts a service. It does not need the ledger to be reachable; see [daemon.Daemon.WaitReady]. The context covers
@@ -56,6 +58,9 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := s.connect(ctx, cfg); err != nil {
 		return err
 	}
+	if err := s.keepTrail(ctx, cfg); err != nil {
+		return err
+	}
 	if err := s.openAdminAPI(cfg); err != nil {
 		return err
 	}
@@ -74,11 +79,15 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := s.startIssuer(ca, h.ownHosts(cfg)); err != nil {
 		return err
 	}
+	guarded := s.guardedEnv()
 	for _, c := range components(ca) {
 		if slices.Contains(cfg.Disabled, c.name) {
 			continue
 		}
 		env := s.Env
+		if slices.Contains(c.needs, "database") {
+			env, c.needs = guarded, append(slices.Clip(c.needs), "restore")
+		}
 		env.Settings, env.Logger = cfg.Components[c.name], s.Log.With("component", c.name)
 		if err := c.mount(ctx, &env); err != nil {
 			return fmt.Errorf("starting the component %s: %w", c.name, err)
@@ -146,7 +155,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	cas := func() *enroll.CAs { return &ca.State().CAs }
 	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: cas, Ledger: env.Ledger,
 		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge, Secrets: env.Secrets, Hosts: hosts,
-		Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+		Retention: retention(ca.cfg.Audit.JournalRetentionDays), Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}
@@ -156,7 +165,10 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	mountCertificateSearch(env, issuer)
 	mountTemplates(env, issuer)
 	mountInventory(env, issuer.Catalog())
-	s.Go(issuer.Run)
+	s.Go(func(ctx context.Context) {
+		s.Keeper.Wait(ctx)
+		issuer.Run(ctx)
+	})
 	return nil
 }
 

@@ -113,6 +113,14 @@ func testLogin(p *personTest) {
 		t.Errorf("got %+v", token)
 	}
 
+	for _, want := range []string{"flow=ciba method=phone", "flow=code home=op-two"} {
+		l.quorate("", 0, want, "serve", "audit", "list", "--actor", "person:did:", "--action", "person.login", "--target", "app:"+l.app.ID)
+	}
+	l.quorate("", 0, "flow=operator", "serve", "audit", "list", "--action", "person.login", "--service", p.OpTwo.AdminFile())
+	for _, action := range []string{"key.enrol", "key.invite", "key.add", "key.remove"} {
+		l.quorate("", 0, "person:did:", "serve", "audit", "list", "--actor", "admin:", "--action", action)
+	}
+
 	l.post("/bc-authorize", url.Values{"scope": {"openid"}, "login_hint": {"tel:" + carol}}) // This one stays unanswered.
 	l.quorate("", 0, "erased", "person", "erase", carol)
 	l.quorate("", 0, "erased", "person", "erase", dave, "--service", p.OpTwo.AdminFile())

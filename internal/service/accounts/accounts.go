@@ -127,6 +127,9 @@ func (s *Store) change(ctx context.Context, edit func(*list) error) error {
 	}
 }
 
+// RemoveAll removes every admin. After a restore, the list may have admins and tokens that were removed since the backup.
+func RemoveAll(tx *store.Tx) { tx.Change(`DELETE FROM admins`) }
+
 // Authenticate implements admin.Config.Authenticate. It counts bad tokens, and logs at most one a second.
 func (s *Store) Authenticate(r *http.Request) (context.Context, admin.Admin, error) {
 	var found account

@@ -36,7 +36,7 @@ func Open(ctx context.Context, source string) (*sql.DB, error) {
 		return nil, err
 	}
 	dialect := goose.DialectSQLite3
-	if isPostgres(source) {
+	if IsPostgres(source) {
 		dialect = goose.DialectPostgres
 	}
 	if err := migrate(ctx, db, dialect); err != nil {
@@ -48,7 +48,7 @@ func Open(ctx context.Context, source string) (*sql.DB, error) {
 // Connect is like Open, but leaves the schema as it is.
 func Connect(source string) (*sql.DB, error) {
 	open := openSQLite
-	if isPostgres(source) {
+	if IsPostgres(source) {
 		open = openPostgres
 	}
 	db, err := open(source)
@@ -58,7 +58,8 @@ func Connect(source string) (*sql.DB, error) {
 	return db, nil
 }
 
-func isPostgres(source string) bool {
+// IsPostgres reports whether a source names a PostgreSQL database.
+func IsPostgres(source string) bool {
 	return strings.HasPrefix(source, "postgres://") || strings.HasPrefix(source, "postgresql://")
 }
 

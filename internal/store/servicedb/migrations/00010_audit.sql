@@ -33,12 +33,13 @@ CREATE TABLE audit_anchors (
     keep_until BIGINT NOT NULL,
     PRIMARY KEY (chain, size)
 );
+CREATE INDEX audit_anchors_expiry ON audit_anchors (keep_until);
 
 -- What the database knows of the trail's value on the ledger. The table has one row.
 CREATE TABLE audit_state (
     trail     TEXT NOT NULL,   -- the trail's name, or empty before the first start
     anchor    BIGINT NOT NULL, -- the number of the newest anchor
-    accepted  BIGINT NOT NULL, -- when a restore was last accepted, in seconds as on the ledger
+    accepted  BIGINT NOT NULL, -- the number of the newest anchor that accepted a restore
     lost_from BIGINT NOT NULL, -- the period that is missing after a restore that nobody has accepted
     lost_to   BIGINT NOT NULL  -- 0 if there is no such restore
 );
