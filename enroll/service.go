@@ -125,7 +125,7 @@ func (s *Service) Run(ctx context.Context) {
 	wg.Go(func() {
 		daemon.Every(ctx, s.cfg.Logger, "delete replaced rows of the inventory", time.Minute, s.catalog.Sweep)
 	})
-	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "purge the journal", time.Minute, s.Purge) })
+	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "purge the journal", 10*time.Second, s.Purge) })
 	wg.Wait()
 	s.requests.Stop()
 	s.devices.Stop()

@@ -18,6 +18,7 @@ const (
 	anchorWait    = 3 * time.Second  // how long an admin's request or a stop waits for its anchor
 	refusedPause  = time.Minute      // after the ledger has refused an anchor
 	purgeMargin   = 24 * time.Hour   // lets an export that is in progress finish
+	purgeInterval = 10 * time.Second
 )
 
 // KeeperConfig configures a Keeper.
@@ -91,7 +92,7 @@ func once[Out any](f func(context.Context) (Out, error)) func(context.Context, [
 func (k *Keeper) Run(ctx context.Context) {
 	log := k.trail.cfg.Logger
 	var wg sync.WaitGroup
-	wg.Go(func() { daemon.Every(ctx, log, "purge the audit trail", time.Minute, k.Purge) })
+	wg.Go(func() { daemon.Every(ctx, log, "purge the audit trail", purgeInterval, k.Purge) })
 	wg.Go(func() {
 		daemon.Every(ctx, log, "check the database for a restore", time.Second, func(ctx context.Context) error {
 			_, err := k.inspections.Do(ctx, struct{}{})
