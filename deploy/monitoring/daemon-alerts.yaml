@@ -10,7 +10,7 @@ groups:
           summary: The monitor of {{ $labels.job }} at {{ $labels.instance }} does not answer
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedown
       - alert: QuorateNotReady
-        expr: quorate_ready{check!~"database|service_key|contract_rights|round"} == 0
+        expr: quorate_ready{check!~"database|service_key|contract_rights|restore|round"} == 0
         for: 2m
         annotations:
           summary: "The check {{ $labels.check }} fails at {{ $labels.instance }}"
@@ -105,6 +105,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach its database"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedatabasedown
+      - alert: QuorateDatabaseRestored
+        expr: quorate_service_database_restored == 1
+        annotations:
+          summary: "The database of {{ $labels.instance }} is older than its audit anchor, so the service refuses to serve"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedatabaserestored
+      - alert: QuorateDatabaseUnchecked
+        expr: quorate_service_database_unchecked == 1
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} refuses to serve until it has compared its database with the ledger"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedatabaseunchecked
+      - alert: QuorateAuditAnchorFails
+        expr: quorate_service_audit_anchor_failing == 1
+        for: 15m
+        annotations:
+          summary: "{{ $labels.instance }} cannot anchor its audit trail on the ledger"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateauditanchorfails
+      - alert: QuorateBadAdminTokens
+        expr: increase(quorate_service_admin_bad_tokens_total[15m]) > 10
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The admin API of {{ $labels.instance }} keeps getting requests without a valid token"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratebadadmintokens
       - alert: QuorateServiceKeyUnusable
         expr: quorate_ready{check=~"service_key|contract_rights"} == 0
         for: 1m

@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -43,9 +41,10 @@ func TestFourHundredDays(t *testing.T) {
 	}
 	person := w.newPerson()
 	w.OpOne.Config.CA.Validity = map[authority.Template]service.Duration{authority.SmallCell: service.Duration(20 * day)}
+	w.OpOne.Config.Audit.RetentionDays, w.OpOne.Config.Audit.JournalRetentionDays = 30, 30
 	w.start(daemon.Settings{})
 
-	manual := map[string]time.Time{} // when the metric first showed each thing that needs a person, by its series
+	manual := map[string]time.Time{} // the expiry of each thing that needs a person, by its series
 	var first, renewed *holder
 	var halfway map[string]int64
 	for passed := time.Duration(0); passed <= 400*day; passed += stride {
@@ -65,7 +64,11 @@ func TestFourHundredDays(t *testing.T) {
 		w.eventually("the person signs in", person.signIn)
 		w.eventually("everything has renewed itself", func() error { return w.checkExpiries(manual) })
 		if passed%(50*day) == 0 {
-			w.eventually("the gateway is ready", func() error { return ready(w.gateway.Daemon) })
+			var excused []string
+			if w.hasExpired(manual, "root_crl") { // Only the offline root can renew it.
+				excused = []string{"files"}
+			}
+			w.eventually("the gateway is ready", func() error { return ready(w.gateway.Daemon, excused...) })
 			w.eventually("the gateway's CRL file has the revocation", func() error { return w.checkCRLFile(lost) })
 			t.Logf("day %d", passed/day)
 		}
@@ -90,13 +93,27 @@ func TestFourHundredDays(t *testing.T) {
 		}
 		return err
 	})
-	t.Logf("needs a person: %q", slices.Sorted(maps.Keys(manual)))
+	for _, kind := range []string{"root_crl", "admin_credential"} {
+		if !w.hasExpired(manual, kind) {
+			t.Errorf("the metric did not announce the expiry of the %s; it had %v", kind, manual)
+		}
+	}
 }
 
-func ready(d *daemon.Daemon) error {
+// hasExpired reports whether the service announced the expiry of a kind of thing, and that time has passed.
+func (w *world) hasExpired(manual map[string]time.Time, kind string) bool {
+	for series, at := range manual {
+		if strings.HasPrefix(series, "service "+kind+" ") && at.Before(w.now()) {
+			return true
+		}
+	}
+	return false
+}
+
+func ready(d *daemon.Daemon, except ...string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // WaitReady then runs the checks once.
-	return d.WaitReady(ctx)
+	return d.WaitReady(ctx, except...)
 }
 
 // checkExpiries returns an error if anything that renews itself is about to expire, or if a background task fails. It
@@ -111,7 +128,7 @@ func (w *world) checkExpiries(manual map[string]time.Time) (err error) {
 					err = errors.Join(err, fmt.Errorf("%s expires in %v", series, at.Sub(now)))
 				}
 			} else if _, known := manual[series]; !known {
-				if manual[series] = now; at.Sub(now) < notice {
+				if manual[series] = at; at.Sub(now) < notice {
 					w.t.Errorf("%s first appeared %v before its expiry", series, at.Sub(now))
 				}
 			}

@@ -109,6 +109,14 @@ tests:
       - {series: 'quorate_http_limited_total{job="quorate-ClientsLimited",instance="good",limit="client_rate"}', values: '0x30 1+1x9'}
       - {series: 'quorate_ready{job="quorate-DatabaseDown",instance="bad",check="database"}', values: '0x40'}
       - {series: 'quorate_ready{job="quorate-DatabaseDown",instance="good",check="database"}', values: '1x40'}
+      - {series: 'quorate_service_database_restored{job="quorate-DatabaseRestored",instance="bad"}', values: '1x40'}
+      - {series: 'quorate_service_database_restored{job="quorate-DatabaseRestored",instance="good"}', values: '0x40'}
+      - {series: 'quorate_service_database_unchecked{job="quorate-DatabaseUnchecked",instance="bad"}', values: '1x40'}
+      - {series: 'quorate_service_database_unchecked{job="quorate-DatabaseUnchecked",instance="good"}', values: '1 0x39'}
+      - {series: 'quorate_service_audit_anchor_failing{job="quorate-AuditAnchorFails",instance="bad"}', values: '1x40'}
+      - {series: 'quorate_service_audit_anchor_failing{job="quorate-AuditAnchorFails",instance="good"}', values: '0x30 1x9'}
+      - {series: 'quorate_service_admin_bad_tokens_total{job="quorate-BadAdminTokens",instance="bad"}', values: '0+1x40'}
+      - {series: 'quorate_service_admin_bad_tokens_total{job="quorate-BadAdminTokens",instance="good"}', values: '0x35 3x4'}
       - {series: 'quorate_ready{job="quorate-ServiceKeyUnusable",instance="bad",check="service_key"}', values: '0x40'}
       - {series: 'quorate_ready{job="quorate-ServiceKeyUnusable",instance="good",check="service_key"}', values: '1x40'}
       - {series: 'quorate_ready{job="quorate-ServiceKeyUnusable",instance="bad",check="contract_rights"}', values: '0x40'}
@@ -195,6 +203,14 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateClientsLimited",alertstate="firing",job="quorate-ClientsLimited"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateDatabaseDown",alertstate="firing",job="quorate-DatabaseDown"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateDatabaseRestored",alertstate="firing",job="quorate-DatabaseRestored"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateDatabaseUnchecked",alertstate="firing",job="quorate-DatabaseUnchecked"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateAuditAnchorFails",alertstate="firing",job="quorate-AuditAnchorFails"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateBadAdminTokens",alertstate="firing",job="quorate-BadAdminTokens"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateServiceKeyUnusable",alertstate="firing",job="quorate-ServiceKeyUnusable"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 2}]}
