@@ -106,12 +106,16 @@ func adminCertificate(cfg *Config) (cert tls.Certificate, ca *x509.Certificate, 
 
 // RecoverAdmin gives an admin all roles and a new token, and returns their admin file. It adds the admin if necessary.
 // It needs the service's files instead of a credential, and works whether or not the service is running.
-func RecoverAdmin(ctx context.Context, cfg *Config, name string, now func() time.Time) (file admin.File, err error) {
+func RecoverAdmin(ctx context.Context, cfg *Config, name string, now func() time.Time) (admin.File, error) {
+	return resetAdmin(ctx, cfg, "admin.recover", name, now)
+}
+
+func resetAdmin(ctx context.Context, cfg *Config, action, name string, now func() time.Time) (file admin.File, err error) {
 	_, ca, err := adminCertificate(cfg)
 	if err != nil {
 		return file, err
 	}
-	err = locally(ctx, cfg, now, audittrail.Event{Action: "admin.recover", Target: "admin:" + name}, func(c accounts.Config) error {
+	err = locally(ctx, cfg, now, audittrail.Event{Action: action, Target: "admin:" + name}, func(c accounts.Config) error {
 		credential, err := accounts.New(c).Reset(ctx, name)
 		file = admin.File{URL: cfg.Admin.URL, CA: string(EncodeChain(ca)), Token: credential.Token}
 		return err

@@ -264,7 +264,7 @@ func (in *initializer) finish(ctx context.Context) error {
 	if _, err := in.key(in.cfg.Admin.Key); err != nil {
 		return err
 	}
-	file, err := RecoverAdmin(ctx, in.cfg, cmp.Or(in.FirstAdmin, "admin"), in.Now)
+	file, err := resetAdmin(ctx, in.cfg, "admin.add", cmp.Or(in.FirstAdmin, "admin"), in.Now)
 	if err != nil {
 		return fmt.Errorf("creating the first admin: %w", err)
 	}
