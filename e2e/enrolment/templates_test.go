@@ -49,18 +49,18 @@ func TestOwnTemplates(t *testing.T) {
 	s.run(`deliver 000001; mv 000001 A; quorate serve template render --device acme-cells/ACME-000001`, names...)
 	s.run(`quorate serve certificate list --json`, `^\[\]$`)
 	s.fails(`quorate serve template render --device acme-cells/ACME-000002`, `client-not-published`)
-	s.fails(`QUORATE_POLICY= quorate serve credential add --allow `+name, `device-name-taken`)
+	s.fails(`quorate serve credential add --allow `+name, `device-name-taken`)
 
 	s.run(`cmp_ir A; openssl x509 -in A/op.pem -noout -text`, names...)
 	s.eventually(`statuses A/op.pem`, good)
-	s.run(`quorate verify A/op.pem`, `verdict: good`)
+	s.run(`quorate status --save op.status --save-receipt op.receipt A/op.pem; quorate verify --status op.status --receipt op.receipt A/op.pem`)
 	s.run(`curl -fsSL --data-urlencode q@A/op.pem ${QUORATE_NODE%%,*}/console/main/search`, `(?s)spiffe://.*not endorsed.*10\.20\.0\.1\b`)
 	s.admittedByGateway("A/op.pem", `(?i)200 OK(?s:.*)X-Quorate-Serial: ACME-000001`)
 	s.run(`openssl cmp -cmd kur -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key -newkey A/new.key -certout kur.pem
 		openssl x509 -in kur.pem -noout -text`, names...)
 	const showAnswer = `; openssl base64 -d -in A/answer | openssl pkcs7 -inform DER -print_certs | openssl x509 -noout -text`
 	s.run(`est_post A`+showAnswer, names...)
-	s.run(`openssl x509 -x509toreq -copy_extensions copy -in kur.pem -key A/new.key -outform DER | openssl base64 |
+	s.run(`openssl x509 -x509toreq -copy_extensions copy -in kur.pem -key A/new.key |
 		curl -fsS --cacert $CA --cert kur.pem --key A/new.key -o A/answer -H 'Content-Type: application/pkcs10' --data-binary @- \
 		$URL/.well-known/est/simplereenroll`+showAnswer, names...)
 
@@ -83,6 +83,10 @@ func TestOwnTemplates(t *testing.T) {
 		t.Errorf("ordering a device's address: got %v, want device-name-taken", err)
 	}
 	s.fails(`quorate serve template remove web`, `template-in-use.*credential`)
+
+	// This import takes several requests.
+	s.run(`(echo vendor,serial,template,dns; seq -f 'acme-cells,S-%g,iot,' 2100) > many.csv; quorate serve inventory import --replace many.csv
+		quorate serve inventory list | grep -c acme-cells`, `imported 2,?100 rows\s+2100$`)
 }
 
 // background runs a script until the test ends.
@@ -101,7 +105,7 @@ func (s *shell) admittedByGateway(cert, pattern string) {
 }
 
 func (s *shell) addCredential(flags string) (c enroll.Credential) {
-	check(s.t, json.Unmarshal([]byte(s.run(`QUORATE_POLICY= quorate serve credential add --json `+flags)), &c))
+	check(s.t, json.Unmarshal([]byte(s.run(`quorate serve credential add --json `+flags)), &c))
 	return c
 }
 
