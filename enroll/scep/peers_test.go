@@ -69,13 +69,14 @@ func TestCertmonger(t *testing.T) {
 		export CERTMONGER_REQUESTS_DIR=$PWD/requests CERTMONGER_CAS_DIR=$PWD/cas CERTMONGER_TMPDIR=$PWD CERTMONGER_LOCAL_CA_DIR=$PWD
 		declare -p CERTMONGER_TMPDIR PATH URL NAME CHALLENGE > steps # certmonger clears the environment
 		cat >> steps <<-'END'
-			await() { for i in $(seq 100); do getcert list | grep -q "status: $1" && return; sleep 0.2; done; getcert list; exit 1; }
+			await() { for i in $(seq 200); do getcert $1 | grep -q $2 && return; sleep 0.2; done; getcert $1; exit 1; }
 			cd $CERTMONGER_TMPDIR
 			getcert add-scep-ca -c op -u $URL
+			await list-cas thumbprint
 			getcert request -c op -I gw -k $PWD/key.pem -f $PWD/cert.pem -N CN=$NAME -D $NAME -L $CHALLENGE
-			await CA_WORKING
+			await list CA_WORKING
 			getcert refresh -i gw
-			await MONITORING
+			await list MONITORING
 			cp cert.pem first.pem
 			getcert resubmit -i gw -w
 			getcert list
