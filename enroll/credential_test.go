@@ -246,6 +246,9 @@ func testCredentialSettings(f *fixture) {
 			t.Errorf("%q does not mention %s", err, detail)
 		}
 	}
+	sepp := allow("sepp.5gc.mnc001.mcc001.3gppnetwork.org")
+	sepp.Template = "sepp" // Its instance id comes later, in a token.
+	f.holder(sepp)
 	want := func(what string, found []*enroll.Credential, err error) {
 		t.Helper()
 		if err != nil || len(found) != 1 || found[0].ID != credential.ID || found[0].Secret != "" || !slices.Equal(found[0].Policy, settings.Policy) {

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/crypto/ocsp"
 
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
@@ -79,6 +80,19 @@ func TestService(t *testing.T) {
 			if spoil(&bad); bad.CheckFiles() == nil {
 				t.Errorf("fault %d was not found", i)
 			}
+		}
+	})
+
+	t.Run("expiring credentials", func(t *testing.T) {
+		for range 22 {
+			_, err := op.Env.Credentials.Add(t.Context(), enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, "www.op-one.example"),
+				Expires: time.Now().Add(time.Hour)})
+			check(t, err)
+		}
+		w := httptest.NewRecorder()
+		promhttp.HandlerFor(op.Metrics, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+		if n := strings.Count(w.Body.String(), `{kind="enrolment_credential"`); n != 20 {
+			t.Errorf("the metric shows %d credentials, want the first 20", n)
 		}
 	})
 
