@@ -1,6 +1,7 @@
 package enrolment
 
 import (
+	"encoding/json"
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/testtier"
@@ -141,5 +142,27 @@ func TestNameConstrainedCA(t *testing.T) {
 	s.fails(`cmp_ir A`, `chain-invalid`)
 	s.run(`quorate device new --org acme-cells --serial ACME-B --out B`)
 	s.fails(`(cp A/new.key B/; cmp_ir B)`, `client-not-published`) // OpenSSL has verified the delegate's signature.
+	service.stop()
+}
+
+// TestACMERenewalUnderNewRoot renews with lego, which trusts only the old root, and checks the chain under each root.
+func TestACMERenewalUnderNewRoot(t *testing.T) {
+	testtier.Soak(t)
+	testtier.Peer(t, "lego")
+	s, _ := newShell(t, "--members", "1", "--no-services")
+	s.useOwnService()
+	s.run(`quorate $INIT $OPERATOR`)
+	service := s.serve()
+	var credential struct{ ID, Secret string }
+	check(t, json.Unmarshal([]byte(s.run(`quorate serve credential add --allow segw.op-one.example --template gateway --json`)), &credential))
+	lego := `LEGO_CA_CERTIFICATES=$CA lego --server $URL/acme/directory --email ops@op-one.example --accept-tos --eab --kid=` +
+		credential.ID + ` --hmac=` + credential.Secret + ` --http -d segw.op-one.example `
+	s.run(lego + `run`)
+	s.run(rotation + `quorate serve root replace --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
+		quorate serve root install root-2.pem root-2-cross.pem root-2.crl
+		prepare 2 root-2; add 2 $OPERATOR; quorate serve issuer default $(id_of ca-2.pem)`)
+	s.run(lego+`renew --days 9999 --no-random-sleep; cert=.lego/certificates/segw.op-one.example.crt
+		for root in svc/root.pem root-2.pem; do openssl verify -CAfile $root -untrusted $cert $cert; done
+		openssl x509 -in $cert -noout -issuer`, `issuer=.*Issuing CA 2`)
 	service.stop()
 }
