@@ -45,7 +45,7 @@ type ForwardAuthConfig struct {
 // FilesConfig configures the files for software that checks certificates by itself.
 type FilesConfig struct {
 	CAs    []CAConfig `json:"cas"`
-	Bundle string     `json:"bundle,omitempty"` // the PEM file that receives the CA certificates
+	Bundle string     `json:"bundle"`           // the PEM file that receives the CA certificates
 	CADir  string     `json:"ca_dir,omitempty"` // the directory that receives a PEM file for each CA certificate
 	CRLs   string     `json:"crls,omitempty"`   // the PEM file that receives the CRLs
 	Reload []string   `json:"reload,omitempty"` // a program and its arguments
@@ -131,8 +131,8 @@ func (c *FilesConfig) check() error {
 	if c == nil {
 		return nil
 	}
-	if len(c.CAs) == 0 || c.Bundle+c.CADir == "" || c.Bundle != "" && c.Bundle == c.CRLs {
-		return errors.New("files needs cas, and ca_dir or a bundle that is another file than crls")
+	if len(c.CAs) == 0 || c.Bundle == "" || c.Bundle == c.CRLs {
+		return errors.New("files needs cas, and a bundle that is another file than crls")
 	}
 	for i, ca := range c.CAs {
 		if ca.Chain == "" {
