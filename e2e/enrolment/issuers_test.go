@@ -63,7 +63,8 @@ func TestIssuerRotation(t *testing.T) {
 		quorate serve root crl --root svc/root.pem --root-key svc/root.key --revoke ca-2.pem wrong.crl`)
 	s.fails(`quorate serve root install first.crl`, `root-crl-invalid`)
 	s.fails(`quorate serve root install wrong.crl`, `issuer-in-use`)
-	s.fails(`(`+rotation+`verify_all A/op.pem)`, `error 23 at 1 depth`)
+	s.fails(`(fetch svc/chain.pem '\.crl' | openssl crl -inform DER -out served.crl
+		openssl verify -crl_check -CRLfile served.crl -CAfile $CA svc/chain.pem)`, `certificate revoked`)
 
 	s.run(rotation + `quorate serve root replace --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
 		prepare 3 root-2; add 3 $OPERATOR`)

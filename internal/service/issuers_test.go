@@ -133,7 +133,7 @@ func TestExpiredIssuer(t *testing.T) {
 	check(t, op.Stop())
 	cfg := *op.Config
 	cfg.CA.Chain, cfg.CA.Key = "old.pem", "old.key"
-	check(t, os.WriteFile(cfg.Path(cfg.CA.Chain), service.EncodeChain(newIssuer(&cfg, "old.key", time.Now().Add(-2*time.Hour))...), 0o600))
+	check(t, os.WriteFile(cfg.Path(cfg.CA.Chain), service.EncodeChain(newIssuer(&cfg, "old.key", time.Now().Add(-61*time.Minute))...), 0o600))
 	db := must(servicedb.Open(ctx, cfg.Path(cfg.Database)))
 	must(db.ExecContext(ctx, `DELETE FROM issuers`))
 	check(t, db.Close())
