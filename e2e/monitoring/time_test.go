@@ -33,15 +33,17 @@ const (
 // TestFourHundredDays runs a consortium, a service and a gateway for 400 days. People act only on the first day.
 func TestFourHundredDays(t *testing.T) {
 	testtier.Soak(t)
-	w := newWorld(t, 4)
+	// The retention must be short from the start, because each audit anchor binds the later ones to its own.
+	w := newWorld(t, 4, func(cfg *service.Config) {
+		cfg.CA.Validity = map[authority.Template]service.Duration{authority.SmallCell: service.Duration(20 * day)}
+		cfg.Audit.RetentionDays, cfg.Audit.JournalRetentionDays = 30, 30
+	})
 	var devices []*holder
 	for i := range 8 {
 		d := w.Deliver(t, fmt.Sprint("ACME-", i), w.OpOne)
 		devices = append(devices, &holder{d.Key, must(x509.ParseCertificate(d.DER))})
 	}
 	person := w.newPerson()
-	w.OpOne.Config.CA.Validity = map[authority.Template]service.Duration{authority.SmallCell: service.Duration(20 * day)}
-	w.OpOne.Config.Audit.RetentionDays, w.OpOne.Config.Audit.JournalRetentionDays = 30, 30
 	w.start(daemon.Settings{})
 
 	manual := map[string]time.Time{} // the expiry of each thing that needs a person, by its series

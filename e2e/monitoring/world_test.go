@@ -30,9 +30,9 @@ type world struct {
 }
 
 // newWorld starts the consortium. Until start is called, the services run on the real clock.
-func newWorld(t *testing.T, members int) *world {
+func newWorld(t *testing.T, members int, adjust ...func(*service.Config)) *world {
 	w := &world{t: t, dir: t.TempDir()}
-	w.Net = operatorstest.StartOn(t, devnettest.StartWithClock(t, members, w.now))
+	w.Net = operatorstest.StartOn(t, devnettest.StartWithClock(t, members, w.now), adjust...)
 	return w
 }
 

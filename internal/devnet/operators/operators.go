@@ -74,15 +74,16 @@ func Variables(operators []*Operator) map[string]string {
 }
 
 // Start runs a service for each operator that has a service key in DIR/orgs and a DNS namespace, and waits until
-// all are ready. The first run creates the services. The result is in order of name.
-func Start(ctx context.Context, dir string, nodes []string, log *slog.Logger) ([]*Operator, error) {
+// all are ready. The first run creates the services. The result is in order of name. The functions in adjust may change
+// each configuration before its service starts.
+func Start(ctx context.Context, dir string, nodes []string, log *slog.Logger, adjust ...func(*service.Config)) ([]*Operator, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
-	l := launcher{dir: dir, policy: filepath.Join(dir, bootstrap.PolicyName), nodes: nodes, log: log}
+	l := launcher{dir: dir, policy: filepath.Join(dir, bootstrap.PolicyName), nodes: nodes, log: log, adjust: adjust}
 	orgs, err := l.operators(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing the operators: %w", err)
@@ -119,6 +120,7 @@ type launcher struct {
 	dir, policy string
 	nodes       []string
 	log         *slog.Logger
+	adjust      []func(*service.Config)
 }
 
 func (l *launcher) keyFile(org, name string) string { return filepath.Join(l.dir, "orgs", org, name) }
@@ -142,6 +144,9 @@ func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operato
 	cfg, err := l.configure(ctx, org, reserved)
 	if err != nil {
 		return nil, err
+	}
+	for _, adjust := range l.adjust {
+		adjust(cfg)
 	}
 	s, err := service.Start(ctx, cfg, daemon.Options{Log: l.log.With("operator", org.Name), Now: server.Clock, Listen: reserved.listen})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators"
+	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -38,11 +39,11 @@ func Start(t testing.TB, members int) *Net {
 }
 
 // StartOn runs the services of a consortium until the test ends.
-func StartOn(t testing.TB, consortium *devnettest.Net) *Net {
+func StartOn(t testing.TB, consortium *devnettest.Net, adjust ...func(*service.Config)) *Net {
 	t.Helper()
 	n := &Net{Net: consortium}
 	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	running, err := operators.Start(t.Context(), n.Dir, n.Nodes, log)
+	running, err := operators.Start(t.Context(), n.Dir, n.Nodes, log, adjust...)
 	check(t, err)
 	t.Cleanup(func() { check(t, operators.Stop(running)) })
 	n.OpOne, n.OpTwo = withClients(t, running[0]), withClients(t, running[1])
