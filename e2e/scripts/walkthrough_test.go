@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,12 +24,19 @@ func TestWalkThrough(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	w := &walkThrough{t: t, ctx: ctx, root: t.TempDir()}
+	w.follow(pageWithFreePorts(t, memberGuide))
+}
 
+const memberGuide = "../../docs/guides/member/README.md"
+
+// follow does what the page says.
+func (w *walkThrough) follow(page string) {
+	t := w.t
 	steps := regexp.MustCompile("(?ms)^```sh\n(.*?)^```" +
 		"|On ([a-z-]+), write `([^`]+)`.*?```json\n(.*?)```" +
 		"|^- Copy `([^`]+)` from ([a-z-]+) to `([^`]+)` on ([^.]+)")
 	written := 0
-	for _, m := range steps.FindAllStringSubmatch(pageWithFreePorts(t, "../../docs/guides/member/README.md"), -1) {
+	for _, m := range steps.FindAllStringSubmatch(page, -1) {
 		switch {
 		case m[1] != "":
 			w.runBlock(m[1])
@@ -76,6 +84,9 @@ type walkThrough struct {
 	commands    int    // commands taken from the page so far
 	index       string // log index of the proposal
 	fingerprint string // of the trust policy, as the first command printed it
+
+	enter   map[string][]string  // the words that run a command on a machine that has its own network
+	daemons map[string]*exec.Cmd // the last program that start ran on each machine
 }
 
 // dir returns the working directory of a machine.
@@ -123,8 +134,14 @@ func (w *walkThrough) runBlock(block string) {
 }
 
 func (w *walkThrough) command(machine, line string) *exec.Cmd {
-	cmd := exec.CommandContext(w.ctx, "sh", "-c", "exec "+line)
-	cmd.Dir = w.dir(machine)
+	return w.shell(w.ctx, machine, "exec "+line)
+}
+
+// shell returns a command that runs a script in a machine's directory.
+func (w *walkThrough) shell(ctx context.Context, machine, script string) *exec.Cmd {
+	words := slices.Concat(w.enter[machine], []string{"bash", "-euo", "pipefail", "-c", "cd \"$0\"; " + script, w.dir(machine)})
+	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
+	cmd.WaitDelay = time.Second
 	return cmd
 }
 
@@ -137,12 +154,22 @@ func (w *walkThrough) run(machine, line string) string {
 	return string(out)
 }
 
-// start runs a node until the test ends. Its output goes to the machine's log file.
+// start runs a daemon until the test ends. Its output goes to the machine's log file.
 func (w *walkThrough) start(machine, line string) {
-	cmd := w.command(machine, line+" >../"+machine+".log 2>&1")
+	log, err := os.OpenFile(filepath.Join(w.root, machine+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	defer log.Close()
+	cmd := w.command(machine, line)
+	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		w.t.Fatal(err)
 	}
+	if w.daemons == nil {
+		w.daemons = map[string]*exec.Cmd{}
+	}
+	w.daemons[machine] = cmd
 	w.t.Cleanup(func() { _ = cmd.Wait() }) // The test's context has ended by then, which kills the node.
 }
 
