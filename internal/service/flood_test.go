@@ -26,8 +26,10 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
+	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/service/credentials"
 	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/reason"
@@ -161,7 +163,7 @@ func flood(try attempt, honest func()) string {
 
 // TestFlood floods each public endpoint from one address, while a device enrols and a person signs in from another.
 func TestFlood(t *testing.T) {
-	n := operatorstest.Start(t, 1)
+	n := operatorstest.StartOn(t, devnettest.Start(t, 1), func(c *service.Config) { c.CA.Limits.Device = 100 })
 	op, ctx := n.OpOne, t.Context()
 	https, plain, issuer, f := op.Env.URL, op.Env.HTTPURL, op.Issuer(), newFlooder(t, op.Roots)
 
