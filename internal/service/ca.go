@@ -241,8 +241,9 @@ func (c *issuingCAs) mountCRLs(_ context.Context, env *component.Env) error {
 
 // serveShard serves one of an issuer's CRLs.
 func (c *issuingCAs) serveShard(w http.ResponseWriter, r *http.Request, lifetime time.Duration) {
-	i := c.State().Issuer(r.PathValue("issuer"))
-	if i == nil || !i.Serves(c.env.Now()) {
+	state := c.State()
+	i := state.Issuer(r.PathValue("issuer"))
+	if i == nil || !i.Serves(c.env.Now()) || !state.Endorsed(i) {
 		http.NotFound(w, r)
 		return
 	}

@@ -71,9 +71,9 @@ func TestDishonestNode(t *testing.T) {
 	responderKey := devnettest.NewKey(t)
 	responder := must(x509.ParseCertificate(must(quorateocsp.DelegatedResponder(issuer, must(keystore.Open(op.Env.Path(op.Config.CA.Key))),
 		responderKey.Public(), "member", time.Now().Add(-time.Minute), time.Now().Add(time.Hour), rand.Reader))))
-	claim := func(status int) []byte {
+	claim := func(status int, lasts time.Duration) []byte {
 		return must(ocsp.CreateResponse(issuer, responder, ocsp.Response{Status: status, SerialNumber: cert.SerialNumber, Certificate: responder,
-			RevokedAt: time.Now(), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour)}, responderKey))
+			RevokedAt: time.Now(), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(lasts)}, responderKey))
 	}
 	check(t, op.Env.Issuer.Revoke(ctx, nil, cert.SerialNumber, ocsp.Superseded))
 	for _, node := range n.Nodes {
@@ -134,12 +134,18 @@ func TestDishonestNode(t *testing.T) {
 	}
 	for name, status := range map[string]int{"false revocation": ocsp.Revoked, "false unknown": ocsp.Unknown} {
 		t.Run(name, func(t *testing.T) {
-			s := withFirstNode(t, "/ocsp", answer(claim(status)))
+			s := withFirstNode(t, "/ocsp", answer(claim(status, time.Hour)))
 			if status := statusIn(post(s.Env.HTTPURL)); status != ocsp.Good {
 				t.Errorf("the relay reports the status %d, want good", status)
 			}
 		})
 	}
+	t.Run("good for a week", func(t *testing.T) {
+		lasting := claim(ocsp.Good, 7*24*time.Hour)
+		if got := post(withFirstNode(t, "/ocsp", answer(lasting)).Env.HTTPURL); bytes.Equal(got, lasting) || statusIn(got) != ocsp.Good {
+			t.Error("the relay did not ask another node")
+		}
+	})
 	t.Run("fresh revocation", func(t *testing.T) {
 		// Only the first node answers OCSP, so the relay must confirm the revocation on the log.
 		nodes := slices.Clone(n.Nodes)

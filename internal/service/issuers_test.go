@@ -157,4 +157,20 @@ func TestExpiredIssuer(t *testing.T) {
 	if status, _ := fetch(t, op.HTTP, "GET", cfg.HTTPS.URL+"/healthz"); status != 200 {
 		t.Errorf("/healthz: %d", status)
 	}
+
+	// An admin adds an issuer for the root's key, under a root of their own.
+	ownKey, rootKey := devnettest.NewKey(t), must(keystore.Open(cfg.Path("root.key")))
+	own := must(authority.NewRoot(authority.CAConfig{Key: ownKey, CommonName: "own", Organization: "Operator One", Now: time.Now(),
+		Validity: 2 * time.Hour}))
+	twin := must(authority.NewIssuingCA(authority.CAConfig{Key: rootKey, CommonName: "twin", Organization: "Operator One", Now: time.Now(),
+		Validity: time.Hour}, own, ownKey))
+	for want, staged := range map[int]issuers.NewIssuer{404: {Chain: [][]byte{twin.Raw, own.Raw}, Key: "root.key"},
+		200: {Chain: [][]byte{newIssuer(&cfg, "ca-3.key", time.Now())[0].Raw, chain[1].Raw}, Key: "ca-3.key"}} {
+		var info issuers.IssuerInfo
+		check(t, op.Admin.Call(ctx, "POST", "/admin/issuers/add", staged, &info))
+		check(t, s.Env.Mirror.Await(ctx, must(n.Client.Head(ctx)).Size))
+		if status, _ := fetch(t, op.HTTP, "GET", cfg.HTTP.URL+"/crl/"+info.ID+"/0.crl"); status != want {
+			t.Errorf("the CRL that %s signs has the status %d, want %d", staged.Key, status, want)
+		}
+	}
 }

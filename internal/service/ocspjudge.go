@@ -139,6 +139,7 @@ func (j *ocspJudge) judge(ctx context.Context, response []byte, q *question) ver
 		}
 		first := data.Responses[at]
 		if !j.now().Before(first.NextUpdate) || first.ThisUpdate.After(j.now().Add(maxClockSkew)) ||
+			first.Status.Tag == xocsp.Good && first.NextUpdate.After(j.now().Add(maxGoodFor+maxClockSkew)) ||
 			slices.ContainsFunc(data.Responses, func(s singleResponse) bool {
 				return s.ID.Serial.Cmp(id.Serial) == 0 && s.ID.names(q.issuer.Chain[0]) && s.Status.Tag != first.Status.Tag
 			}) {
