@@ -16,46 +16,52 @@ import (
 // so a search sees every request that another instance accepted during the one before.
 const sweepPause = 2 * sqlTimeout
 
+// A report names a compromised key and the device whose certificate had it, or no device for a system. It does not touch
+// another device whose identity has that key. That device cannot change its key, and the certificate may have come from a
+// copy of its request.
+type report struct{ key, device string }
+
+func (r *report) columns() []any { return []any{&r.key, &r.device} }
+
 // recordCompromise lists the key of the certificate at a log index as compromised, and schedules the revocations that
 // follow from that.
 func recordCompromise(t *store.Tx, logIndex uint64, now time.Time) {
-	var key string
-	if found, _ := t.Row(`SELECT key_id FROM enroll_requests WHERE log_index = $1`, []any{int64(logIndex)}, &key); found &&
-		t.Change(`INSERT INTO enroll_compromised_keys (key_id, created, sweep_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
-			key, now.UnixMilli(), now.Add(sweepPause).UnixMilli()) {
-		sweep(t, key)
+	var r report
+	if found, _ := t.Row(`SELECT key_id, device FROM enroll_requests WHERE log_index = $1`, []any{int64(logIndex)}, r.columns()...); found &&
+		t.Change(`INSERT INTO enroll_compromised_keys (key_id, device, created, sweep_at) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+			r.key, r.device, now.UnixMilli(), now.Add(sweepPause).UnixMilli()) {
+		r.sweep(t)
 	}
 }
 
 // sweep schedules the revocation of a compromised key's certificates, of those that it has requested, and of all their
 // renewals. It reports whether it found any. The other keys may belong to the genuine device, so they are not listed as
 // compromised.
-func sweep(t *store.Tx, key string) bool {
+func (r report) sweep(t *store.Tx) bool {
 	return t.Change(`WITH RECURSIVE tainted (id) AS (
-			SELECT id FROM enroll_requests WHERE key_id = $1
-			UNION SELECT id FROM enroll_requests WHERE requester = $1
-				AND party IN (SELECT party FROM enroll_requests WHERE key_id = $1 AND device <> '')
+			SELECT id FROM enroll_requests WHERE key_id = $1 AND device = $4
+			UNION SELECT id FROM enroll_requests WHERE requester = $1 AND party = $5
 			UNION SELECT r.id FROM tainted JOIN enroll_requests r ON r.parent = tainted.id AND r.parent <> '')
 		UPDATE enroll_requests SET revoke_for = CASE WHEN key_id = $1 THEN CAST($2 AS BIGINT) ELSE CAST($3 AS BIGINT) END
 		WHERE id IN (SELECT id FROM tainted) AND revoked = 0 AND revoke_for = 0 AND refusal = 0`,
-		key, reasonKeyCompromise, reasonPrivilegeWithdrawn)
+		r.key, reasonKeyCompromise, reasonPrivilegeWithdrawn, r.device, devicePrefix+r.device)
 }
 
 // sweepAgain repeats the search for each compromised key until it finds nothing new.
 func (s *Service) sweepAgain(ctx context.Context) error {
 	now := s.cfg.Now()
-	keys, err := store.Collect(ctx, s.cfg.DB, store.Single[string],
-		`SELECT key_id FROM enroll_compromised_keys WHERE sweep_at > 0 AND sweep_at <= $1 LIMIT 256`, now.UnixMilli())
-	if err != nil || len(keys) == 0 {
+	reports, err := store.Collect(ctx, s.cfg.DB, (*report).columns,
+		`SELECT key_id, device FROM enroll_compromised_keys WHERE sweep_at > 0 AND sweep_at <= $1 LIMIT 256`, now.UnixMilli())
+	if err != nil || len(reports) == 0 {
 		return err
 	}
 	return s.journal.write(ctx, func(t *store.Tx) {
-		for _, key := range keys {
+		for _, r := range reports {
 			var next int64
-			if sweep(t, key) {
+			if r.sweep(t) {
 				next = now.Add(sweepPause).UnixMilli()
 			}
-			t.Change(`UPDATE enroll_compromised_keys SET sweep_at = $2 WHERE key_id = $1`, key, next)
+			t.Change(`UPDATE enroll_compromised_keys SET sweep_at = $3 WHERE key_id = $1 AND device = $2`, r.key, r.device, next)
 		}
 	})
 }
@@ -63,19 +69,25 @@ func (s *Service) sweepAgain(ctx context.Context) error {
 // checkKeys returns the refusal of a new request that involves a compromised key, or nil.
 //
 // It also keeps a device and any other party from sharing a key. A proof of possession can be copied from another
-// party's request, and the copier could then report that party's key as compromised.
+// party's request, and the copier could then report that party's key as compromised. For the same reason, a request
+// cannot take the id of a purged one that another party's renewals go back to.
 func (e *entry) checkKeys(t *store.Tx) error {
-	var compromised, shared, parentEnded int
-	_, err := t.Row(`SELECT (SELECT COUNT(*) FROM enroll_compromised_keys WHERE key_id IN ($1, $2)),
+	var compromised, shared, parentEnded, adopted int
+	_, err := t.Row(`SELECT (SELECT COUNT(*) FROM enroll_compromised_keys WHERE key_id IN ($1, $2) AND (key_id <> $5 OR device = $3)),
 		(SELECT COUNT(*) FROM (SELECT 1 FROM enroll_requests WHERE key_id = $1 AND device <> $3 AND refusal = 0 LIMIT 1) others),
-		(SELECT COUNT(*) FROM enroll_requests WHERE id = $4 AND (revoked > 0 OR revoke_for > 0))`,
-		[]any{hashText(e.key), hashText(e.requester), hashText(e.device), e.parent}, &compromised, &shared, &parentEnded)
+		(SELECT COUNT(*) FROM enroll_requests WHERE id = $4 AND (revoked > 0 OR revoke_for > 0)),
+		(SELECT COUNT(*) FROM enroll_requests WHERE parent = $6 AND parent <> '' AND party <> $7) +
+		(SELECT COUNT(*) FROM enroll_requests WHERE family = $6 AND family <> '' AND party <> $7)`,
+		[]any{hashText(e.key), hashText(e.requester), hashText(e.device), e.parent, hashText(e.identity), e.id, e.party},
+		&compromised, &shared, &parentEnded, &adopted)
 	switch {
 	case err != nil:
 		return unavailable(err)
+	case adopted > 0:
+		return replayed()
 	case compromised > 0:
 		return compromisedKey()
-	case shared > 0 && !e.certifiesIdentity:
+	case shared > 0 && e.key != e.identity:
 		return reason.New(reason.KeyNotAccepted, "the key has a certificate for another device or system; generate a new key")
 	case parentEnded > 0:
 		return reason.New(reason.ClientRevoked, "the certificate is being revoked")
@@ -83,9 +95,10 @@ func (e *entry) checkKeys(t *store.Tx) error {
 	return nil
 }
 
-// checkNotCompromised refuses a client whose key is listed as compromised.
-func (j journal) checkNotCompromised(ctx context.Context, key ledger.Hash) error {
-	found, err := store.Found(j.db.QueryRowContext(ctx, `SELECT 1 FROM enroll_compromised_keys WHERE key_id = $1`, hashText(key)), new(int))
+// checkNotCompromised refuses a device whose identity key is listed as compromised.
+func (j journal) checkNotCompromised(ctx context.Context, key, device ledger.Hash) error {
+	found, err := store.Found(j.db.QueryRowContext(ctx, `SELECT 1 FROM enroll_compromised_keys WHERE key_id = $1 AND device = $2`,
+		hashText(key), hashText(device)), new(int))
 	if found {
 		return compromisedKey()
 	}

@@ -2,6 +2,7 @@ package enroll_test
 
 import (
 	"crypto"
+	"crypto/elliptic"
 	"crypto/x509"
 	"testing"
 	"time"
@@ -16,7 +17,8 @@ import (
 func TestOneClientCannotHarmOthers(t *testing.T) {
 	t.Parallel()
 	run := func(t *testing.T, f *fixture) {
-		for _, test := range []func(*fixture){testCompromise, testRevokedBeforeTheReport, testRevocationRights, testFamilySize, testLimits} {
+		for _, test := range []func(*fixture){testCompromise, testRevokedBeforeTheReport, testRevocationRights, testCopiedRequests,
+			testReusedID, testFamilySize, testLimits} {
 			test(f)
 		}
 	}
@@ -107,9 +109,44 @@ func testRevocationRights(f *fixture) {
 			f.wantCode("a stolen key revokes", f.Revoke(ctx, f.authenticate(thief), target.SerialNumber, 0), reason.NotOwnCertificate)
 		}
 	}
+	f.wantCode("a stolen key reports its predecessor", f.Revoke(ctx, f.authenticate(ofThief), stolen.SerialNumber, ledger.KeyCompromise),
+		reason.RevocationReasonRefused)
 	copier := f.authenticate(f.device("ACME-4"))
 	f.wantCode("a copied request", second(f.Issue(ctx, f.requestFor(copier, genuine.PublicKey))), reason.KeyNotAccepted)
 	f.wantCode("the identity revokes", f.Revoke(ctx, f.authenticate(identity), ofThief.SerialNumber, 0), reason.Accepted)
+}
+
+// A party gets a certificate with a copy of another's request, and reports the key as compromised.
+func testCopiedRequests(f *fixture) {
+	ctx, victim := f.t.Context(), f.issue(f.request(nil, "a.op-one.example"))
+	ofAccount := func(key crypto.PublicKey, crlReason int) error {
+		req := f.requestFor(nil, key, "a.op-one.example")
+		req.Account = "copier"
+		return f.Revoke(ctx, &enroll.Client{Account: "copier"}, f.issue(req).SerialNumber, crlReason)
+	}
+	f.wantCode("an account reports a shared key", ofAccount(victim.PublicKey, ledger.KeyCompromise), reason.RevocationReasonRefused)
+	check(f.t, ofAccount(victim.PublicKey, ledger.Superseded))
+	check(f.t, ofAccount(newKey(f.t, elliptic.P256()), ledger.KeyCompromise))
+
+	key, copier := newKey(f.t, elliptic.P256()), f.authenticate(f.device("ACME-8"))
+	f.net.PublishUnproven(f.t, "bolt-sensors", "iot", "BOLT-9", key, "op-one")
+	device, err := f.AuthenticateKey(ctx, key)
+	check(f.t, err)
+	copied, own := f.issue(f.requestFor(copier, key)), f.issue(f.requestFor(device, key))
+	check(f.t, f.Revoke(ctx, copier, copied.SerialNumber, ledger.KeyCompromise))
+	f.next(own)
+	f.issue(f.request(device))
+}
+
+// A CMP client chooses the id of its request, and could take that of another's enrolment once it is purged.
+func testReusedID(f *fixture) {
+	ctx, enrolment := f.t.Context(), f.request(f.authenticate(f.device("ACME-10")))
+	f.next(f.issue(enrolment))
+	check(f.t, second(f.cfg.DB.ExecContext(ctx, `DELETE FROM enroll_requests WHERE id = $1`, enrolment.ID)))
+	req := f.request(f.authenticate(f.device("ACME-11")))
+	req.ID = enrolment.ID
+	f.wantCode("another party takes the id", second(f.Issue(ctx, req)), reason.RequestReplayed)
+	f.issue(enrolment)
 }
 
 func testFamilySize(f *fixture) {
@@ -150,6 +187,12 @@ func testLimits(f *fixture) {
 	refused("a fourth enrolment", f.request(f.authenticate(identity)))
 	f.wantCode("a replay", second(f.Issue(ctx, last)), reason.RequestReplayed)
 	f.next(f.device("ACME-7"))
+
+	_, holder := f.holder(allow("fleet.op-one.example"))
+	system := f.issue(f.request(holder))
+	check(f.t, second(f.cfg.DB.ExecContext(ctx, `UPDATE enroll_requests SET family = 'other' WHERE serial = $1`,
+		f.next(system).SerialNumber.Text(16)))) // as if another holder had used up the credential's limit
+	refused("a second renewal above the credential's limit", f.request(f.authenticate(f.next(system))))
 
 	ofAccount := func(id string) enroll.Request {
 		req := f.request(nil, "www.op-one.example")

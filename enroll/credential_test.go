@@ -176,8 +176,8 @@ func testGrantedNames(f *fixture) {
 	settings := allow(amf)
 	settings.NFInstanceID, settings.NFTypes, settings.Uses = instance, []string{"AMF"}, 10
 	_, nf := f.holder(settings)
-	narrow, _ := f.holder(allow("shop.op-one.example", "10.1.0.2"))
-	settings = allow("*.op-one.example", "gw.op-one.example", "10.1.0.0/16", "10.9.0.1", "*.web.op-one.example")
+	narrow, _ := f.holder(allow("shop.op-one.example", "10.1.0.2", "vault.east.op-one.example", "a.b.web.op-one.example"))
+	settings = allow("*.op-one.example", "gw.op-one.example", "10.1.0.0/16", "10.9.0.1", "*.web.op-one.example", "*.east.op-one.example")
 	settings.Policy = append(settings.Policy, enroll.Rules(enroll.Challenge, "*.lab.op-one.example")...)
 	settings.Uses, settings.Wildcards = 10, true
 	_, broad := f.holder(settings)
@@ -203,6 +203,7 @@ func testGrantedNames(f *fixture) {
 		{broad, "", dns("ca.op-one.example"), ""}, // the service itself
 		{broad, "", dns("*.op-one.example"), ""},
 		{broad, "", dns("shop.op-one.example"), ""}, // another credential's
+		{broad, "", dns("*.east.op-one.example"), ""},
 		{broad, "", ip("10.1.0.2"), ""},
 		{broad, "", enroll.Names{NFInstanceID: instance, NFTypes: []string{"AMF"}}, ""},
 		{broad, "", enroll.Names{NFInstanceID: "f" + instance[1:], NFTypes: []string{"AMF"}}, ""},

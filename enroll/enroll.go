@@ -53,6 +53,8 @@ type Client struct {
 	Certificate *x509.Certificate
 	// Credential is the id of the credential that the client authenticated with, or empty. KeyID is then a hash of it.
 	Credential string
+	// Account is the id of a system's ACME account. Only Revoke reads it.
+	Account string
 
 	own *entry // the request that produced Certificate
 }
@@ -114,6 +116,8 @@ type Issued struct {
 	Evidence []byte
 	// Revoked is set once the service knows that the certificate is revoked.
 	Revoked bool
+	// Unconfirmed is set while the service waits for Confirm.
+	Unconfirmed bool
 }
 
 // Issuer is the issuing path as the protocols see it. All methods are safe for concurrent use and may return
@@ -145,8 +149,9 @@ type Issuer interface {
 	// Certificate returns a published certificate of this CA by its serial number, or ErrNotFound.
 	Certificate(ctx context.Context, serial *big.Int) (*Issued, error)
 	// Revoke revokes a certificate of this CA with a CRLReason of RFC 5280 section 5.3.1, and returns once that is final.
-	// A device's identity key may revoke all its certificates. Any other key may revoke only its own and their
-	// predecessors. A nil client means that the protocol has authorised the revocation. A second revocation is
+	// A device's identity key and an ACME account may revoke all their certificates. Any other key may revoke only its own
+	// and their predecessors, and may report only itself as compromised.
+	// A nil client means that the protocol has authorised the revocation. A second revocation is
 	// reason.CertificateAlreadyRevoked. After keyCompromise, the service also revokes the key's other certificates and
 	// their renewals, and refuses the key for ever. With a nil client it does so even if the certificate was revoked before.
 	Revoke(ctx context.Context, client *Client, serial *big.Int, crlReason int) error

@@ -135,7 +135,7 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 			return nil, reason.New(reason.NameNotAllowed, "the policy of credential %s does not allow %s", cr.ID, name)
 		}
 		if !cr.Policy.lists(name) {
-			if err := c.checkUnclaimed(ctx, name); err != nil {
+			if err := c.checkUnclaimed(ctx, name, cr.ID); err != nil {
 				return nil, err
 			}
 		}
@@ -150,21 +150,27 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 		return nil, reason.New(reason.NameNotAllowed, "credential %s is for the NF instance %s", cr.ID, cr.NFInstanceID)
 	default:
 		g.Names.NFInstanceID, g.Names.NFTypes, g.Unproven = instance, asked.NFTypes, append(g.Unproven, instance)
-		return g, c.checkUnclaimed(ctx, instance)
+		return g, c.checkUnclaimed(ctx, instance, cr.ID)
 	}
 	return g, nil
 }
 
-// checkUnclaimed refuses a name that belongs to the service or that a credential lists exactly. Patterns, networks and
-// tokens do not reach such a name, so that a broad credential cannot impersonate the holder of a narrow one.
-func (c *Credentials) checkUnclaimed(ctx context.Context, name string) error {
+// checkUnclaimed refuses a name that belongs to the service or that a credential other than own lists exactly.
+// Patterns, wildcards, networks and tokens do not reach such a name, so that a broad credential cannot impersonate the
+// holder of a narrow one.
+func (c *Credentials) checkUnclaimed(ctx context.Context, name, own string) error {
 	if slices.ContainsFunc(c.cfg.Hosts(), func(host string) bool { return covers(name, canonicalName(host)) }) {
 		return reason.New(reason.NameNotAllowed, "a certificate for %s would be valid for the service itself", name)
 	}
 	var where store.Where
-	where.AndIf(`name = ? AND revoked = 0`, name)
-	claimed, err := store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM enroll_credential_names
-		JOIN enroll_credentials ON id = credential WHERE `+where.String()+` LIMIT 1`, where.Args...), new(int))
+	where.And(`id <> ? AND revoked = 0`, own)
+	if parent, isWildcard := strings.CutPrefix(name, "*"); isWildcard { // A host name has no character that LIKE interprets.
+		where.And(`name LIKE ? AND name NOT LIKE ?`, "%"+parent, "%.%"+parent)
+	} else {
+		where.AndIf(`name = ?`, name)
+	}
+	claimed, err := store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT name FROM enroll_credential_names
+		JOIN enroll_credentials ON id = credential WHERE `+where.String()+` LIMIT 1`, where.Args...), &name)
 	if claimed {
 		return reason.New(reason.NameNotAllowed, "another credential lists %s", name)
 	}

@@ -83,13 +83,16 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	return o, s.checkKeyOwner(ctx, o)
 }
 
+// devicePrefix starts the party of a device's requests.
+const devicePrefix = "device:"
+
 // attribute records whose limits an authorised request counts towards, and which certificate it renews.
 func (e *entry) attribute(req Request) {
 	switch c := req.Client; {
 	case c != nil && c.own != nil:
 		e.party, e.parent, e.family = c.own.party, c.own.id, cmp.Or(c.own.family, c.own.id)
 	case e.isDevice():
-		e.party = "device:" + hashText(e.device)
+		e.party = devicePrefix + hashText(e.device)
 	case req.Account != "":
 		e.party = "account:" + req.Account
 	case c != nil:
@@ -107,7 +110,7 @@ func (s *Service) authorizeDevice(o *order, device *Device) error {
 	if d == nil {
 		return errors.New("enroll: the device was not authenticated by this service")
 	}
-	o.request, o.names, o.device, o.deviceKey, o.seen = device.request, Names{}, d.ID, d.Key, d
+	o.request, o.names, o.device, o.deviceKey, o.identity, o.seen = device.request, Names{}, d.ID, d.Key, d.KeyID, d
 	return device.refusal
 }
 
@@ -115,7 +118,7 @@ func (s *Service) authorizeDevice(o *order, device *Device) error {
 // shows that the ledger is reachable, so that nothing is signed while it is down.
 func (s *Service) checkKeyOwner(ctx context.Context, o *order) error {
 	key, err := keyID(o.request.PublicKey)
-	if o.key, o.certifiesIdentity = key, o.seen != nil && key == o.seen.KeyID; err != nil || key == o.deviceKey {
+	if o.key = key; err != nil || key == o.deviceKey {
 		return err
 	}
 	owner, err := read(ctx, s.devices, key)
@@ -231,7 +234,7 @@ func (s *Service) outcomeOf(e *entry) (*Issued, error) {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
 	}
-	out.Evidence = e.evidence
+	out.Evidence, out.Unconfirmed = e.evidence, e.unconfirmed
 	cas := s.cfg.CAs()
 	out.Chain, out.Cross, out.Revoked = cas.Chains[e.issuer], cas.Cross[e.issuer], e.revoked || e.revokeFor != 0
 	return out, nil

@@ -46,7 +46,7 @@ type entry struct {
 	names             Names
 	device, deviceKey ledger.Hash
 	key               ledger.Hash
-	certifiesIdentity bool // for journal.accept: key is the device's identity key
+	identity          ledger.Hash // for journal.accept: the key id of the device's identity
 	party             string
 	parent, family    string
 	account           string
@@ -60,6 +60,7 @@ type entry struct {
 	logIndex          uint64
 	refusal           reason.Code
 	revoked           bool
+	unconfirmed       bool
 	revokeFor         uint64
 	recheck           bool // for journal.advance: the status may have changed since the publication
 }
@@ -228,7 +229,8 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
 	entries, err := store.Collect(ctx, j.db, newEntry, fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
 		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
-		revoke_for, issuer, key_id, party, family, account, credential, credential_uses FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
+		revoke_for, issuer, key_id, party, family, account, credential, credential_uses, confirm_by > 0
+		FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
 	return entries, unavailable(err)
 }
 
@@ -240,7 +242,7 @@ func newEntry(into **entry) []any {
 		store.JSON(&e.names),
 		(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
 		&e.revokeFor, (*hashColumn)(&e.issuer), (*hashColumn)(&e.key), &e.party, &e.family, &e.account, &e.credential,
-		&e.credentialUses}
+		&e.credentialUses, &e.unconfirmed}
 }
 
 // hashText returns a hash in hex, or an empty string for the zero hash.

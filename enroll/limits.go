@@ -71,7 +71,11 @@ func (e *entry) checkLimits(t *store.Tx, limits Limits, now time.Time) error {
 	if e.parent == "" {
 		return checkRate(t, `party = $3 AND family = ''`, e.party, limit, who+" has had %d certificates", now)
 	}
-	return cmp.Or(checkRate(t, `family = $3 AND family <> ''`, e.family, limits.Renewals, "this enrolment has had %d renewals", now),
+	const ofFamily, format = `family = $3 AND family <> ''`, "this enrolment has had %d renewals"
+	if !e.isDevice() && checkRate(t, ofFamily, e.family, 1, format, now) == nil {
+		return nil // Other holders of the credential cannot keep a system from renewing once a day.
+	}
+	return cmp.Or(checkRate(t, ofFamily, e.family, limits.Renewals, format, now),
 		checkRate(t, `party = $3 AND family <> ''`, e.party, limit, who+" has had %d renewals", now))
 }
 

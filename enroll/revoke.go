@@ -28,7 +28,7 @@ const (
 func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlReason int) error {
 	e, err := s.journal.bySerial(ctx, serial)
 	if err == nil && c != nil {
-		err = s.checkMayRevoke(ctx, c, e)
+		err = s.checkMayRevoke(ctx, c, e, crlReason)
 	}
 	switch {
 	case err != nil:
@@ -57,7 +57,10 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 
 // checkMayRevoke refuses a client that may not revoke a certificate. A certificate's key may be stolen, so it has no
 // say over the device's other certificates, and none at all once its certificate has expired.
-func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry) error {
+//
+// The reason keyCompromise also ends the key's other certificates and their renewals. A client may therefore give it
+// only if it has the key, or if all those certificates are its own.
+func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry, crlReason int) error {
 	if c.Certificate != nil {
 		if err := checkValidity(c.Certificate, s.cfg.Now()); err != nil {
 			return err
@@ -67,7 +70,16 @@ func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry) error
 	case c.KeyID == e.key:
 		return nil
 	case c.Device != nil && c.Device.record.ID == e.device && c.KeyID == c.Device.record.KeyID:
-		return s.journal.checkNotCompromised(ctx, c.KeyID)
+		return s.journal.checkNotCompromised(ctx, c.KeyID, e.device)
+	case c.Account != "" && c.Account == e.account:
+		row := s.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM enroll_requests WHERE key_id = $1 AND party <> $2 AND refusal = 0 LIMIT 1`,
+			hashText(e.key), e.party)
+		if shared, err := store.Found(row, new(int)); !shared || crlReason != reasonKeyCompromise {
+			return unavailable(err)
+		}
+		return reason.New(reason.RevocationReasonRefused, "another client has a certificate for this key; sign the request with the key")
+	case c.own != nil && crlReason == reasonKeyCompromise:
+		return reason.New(reason.RevocationReasonRefused, "to report another key as compromised, sign with that key or with the device's identity")
 	case c.own != nil:
 		row := s.cfg.DB.QueryRowContext(ctx, predecessors+`SELECT 1 FROM predecessors WHERE id = $2`, c.own.id, e.id)
 		if found, err := store.Found(row, new(int)); found || err != nil {

@@ -409,6 +409,11 @@ func TestUnconfirmedIsRevoked(t *testing.T) {
 	confirmed.ConfirmWithin, silent.ConfirmWithin = 5*time.Minute, 5*time.Minute
 	kept, lost := f.issue(confirmed), f.issue(silent)
 	check(t, f.Confirm(t.Context(), confirmed.ID))
+	for id, want := range map[string]bool{confirmed.ID: false, silent.ID: true} {
+		if issued, err := f.Result(t.Context(), id); err != nil || issued.Unconfirmed != want {
+			t.Errorf("request %s: got %+v, %v; want Unconfirmed = %t", id, issued, err, want)
+		}
+	}
 	f.ahead.Add(int64(6 * time.Minute))
 	f.eventually("the certificate is revoked", func() bool { return f.status(lost) == ledger.Revoked })
 	if f.status(kept) != ledger.Good {

@@ -87,6 +87,14 @@ func (s *Service) checkRequest(ctx context.Context, req authority.Request) (cata
 	if err != nil {
 		return catalog.Claim{}, err
 	}
+	// A template can derive a name from a serial number, which the vendor chooses.
+	if req.Template.IsDevice() && req.Program != s.defaultCA().Builtin(req.Template) {
+		for _, name := range d.DNSNames {
+			if err := s.credentials.checkUnclaimed(ctx, name, ""); err != nil {
+				return catalog.Claim{}, err
+			}
+		}
+	}
 	claim := s.catalog.ClaimOf(req, d)
 	return claim, refusedOrUnavailable(s.catalog.CheckFree(ctx, claim))
 }

@@ -58,6 +58,9 @@ func TestNoTwoHoldersShareAName(t *testing.T) {
 	check(t, f.Catalog().Add(ctx, authority.Definition{Name: "same", Kind: authority.SmallCell,
 		Text: `{"dnsNames": ["same.op-one.example"], "keyUsage": ["digitalSignature"], "extKeyUsage": ["clientAuth"]}`}, ""))
 	check(t, f.Catalog().SetDefault(ctx, "small-cell", "same"))
+	listing, _ := f.holder(allow("same.op-one.example"))
+	want("a name that a credential lists", second(f.Issue(ctx, f.request(f.authenticate(old)))), reason.NameNotAllowed)
+	check(t, second(f.Credentials().Revoke(ctx, listing.ID, false)))
 	var wg sync.WaitGroup
 	errs := make([]error, 2)
 	for i, req := range []enroll.Request{f.request(f.authenticate(old)), f.request(f.authenticate(spare))} {

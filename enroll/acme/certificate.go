@@ -103,8 +103,8 @@ func (r *request) attribute(ctx context.Context) context.Context {
 	return audittrail.WithActor(ctx, "acme-account:"+r.account.id)
 }
 
-// authorizeRevocation checks that the signer of a request may revoke a certificate. For a device's account and for the
-// certificate's key it returns the client instead, and leaves the decision to the issuer.
+// authorizeRevocation checks that the signer of a request may revoke a certificate. For the certificate's own account
+// and its key it returns the client instead, and leaves the decision to the issuer.
 func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509.Certificate, crlReason int) (*enroll.Client, error) {
 	if r.account == nil {
 		if !sameKey(r.key, cert.PublicKey) {
@@ -117,7 +117,7 @@ func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509
 	}
 	owner, err := s.db.owner(ctx, cert.SerialNumber.Text(16))
 	if err != nil || owner == r.account.id {
-		return nil, err
+		return &enroll.Client{Account: owner}, err
 	}
 	held, err := s.authorizedIdentifiers(ctx, r.account)
 	if err != nil {

@@ -259,6 +259,10 @@ func TestConfirmation(t *testing.T) {
 			} else if m.Body.Tag != bodyPKIConf {
 				t.Errorf("got %v, want pkiconf", statusOf(m).err())
 			}
+			if tt.confirmed { // The key may be stolen later.
+				wantRefusal(t, f.send(ir.then(ip, bodyCertConf, []certStatus{})), reason.RequestMalformed, badRequest)
+				f.send(ir.then(ip, bodyError, errorContent{}))
+			}
 			if r := f.issuer.Record(cert); r.Confirmed != tt.confirmed || r.Revoked != tt.revoked {
 				t.Errorf("confirmed = %v, revoked = %v; want %v, %v", r.Confirmed, r.Revoked, tt.confirmed, tt.revoked)
 			}

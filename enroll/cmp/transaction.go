@@ -157,7 +157,7 @@ func (s *server) resume(ctx context.Context, m *message) (*reply, error) {
 		return s.poll(ctx, m, t, issued, outcome)
 	case m.Body.Tag == bodyError:
 		// The client gives up, which rejects a certificate that awaits confirmation (RFC 9483 section 3.6.1).
-		if outcome == nil && !t.ImplicitConfirm {
+		if issued.Unconfirmed {
 			err = s.withdraw(ctx, issued)
 		}
 	case outcome != nil:
@@ -232,8 +232,12 @@ func (s *server) confirm(ctx context.Context, m *message, t *transaction, issued
 	return s.Issuer.Confirm(ctx, requestID(m))
 }
 
-// withdraw revokes a certificate that its client has rejected.
+// withdraw revokes a certificate that its client has rejected. That is possible only until the confirmation, because the
+// transaction's key may be stolen later, and other systems may have its secret.
 func (s *server) withdraw(ctx context.Context, issued *enroll.Issued) error {
+	if !issued.Unconfirmed && !issued.Revoked {
+		return refuse(badRequest, reason.RequestMalformed, "the certificate is confirmed; send an rr to revoke it")
+	}
 	err := s.Issuer.Revoke(ctx, nil, issued.Certificate.SerialNumber, cessationOfOperation)
 	if code, _ := reason.CodeOf(err); code == reason.CertificateAlreadyRevoked {
 		return nil

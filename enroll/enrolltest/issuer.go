@@ -192,7 +192,7 @@ func checkNames(template string, names enroll.Names) error {
 	return nil
 }
 
-// Issue signs a certificate that is valid for a day. It ignores ConfirmWithin.
+// Issue signs a certificate that is valid for a day. It never revokes one that is not confirmed.
 func (i *Issuer) Issue(_ context.Context, req enroll.Request) (*enroll.Issued, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -310,7 +310,7 @@ func (i *Issuer) outcome(r *Record) (*enroll.Issued, error) {
 	case r.Abandoned:
 		return out, reason.New(reason.RequestAbandoned, "the certificate was not published in time")
 	}
-	out.Evidence = r.Request.Evidence
+	out.Evidence, out.Unconfirmed = r.Request.Evidence, r.Request.ConfirmWithin > 0 && !r.Confirmed
 	out.Certificate, out.Chain, out.Revoked = r.Certificate, i.Chain(), r.Revoked
 	return out, nil
 }
@@ -326,5 +326,5 @@ func (r *Record) belongsTo(client *enroll.Client) bool {
 	if client.Device != nil {
 		return r.device() != nil && r.device().KeyID == client.Device.KeyID
 	}
-	return r.Certificate.Equal(client.Certificate)
+	return r.Certificate.Equal(client.Certificate) || client.Account != "" && client.Account == r.Request.Account
 }

@@ -47,9 +47,11 @@ CREATE INDEX enroll_family ON enroll_requests (family, created) WHERE family <> 
 
 -- Keys that the service never certifies or accepts again.
 CREATE TABLE enroll_compromised_keys (
-    key_id   TEXT PRIMARY KEY,
+    key_id   TEXT NOT NULL,
+    device   TEXT NOT NULL,   -- as in enroll_requests, for the certificate that was reported
     created  BIGINT NOT NULL,
-    sweep_at BIGINT NOT NULL  -- when to search for the key's certificates again; 0 once a search has found none
+    sweep_at BIGINT NOT NULL, -- when to search for the key's certificates again; 0 once a search has found none
+    PRIMARY KEY (key_id, device)
 );
 CREATE INDEX enroll_sweep ON enroll_compromised_keys (sweep_at) WHERE sweep_at > 0;
 
