@@ -58,7 +58,7 @@ type CredentialSettings struct {
 // (RFC 8555 section 7.3.4), a shared secret in CMP, a user name and password in EST, and a challenge in SCEP.
 type Credential struct {
 	ID string `json:"id"` // lower-case letters and digits
-	// Secret is set only by Add and Rotate. It has 44 letters and digits. ACME reads them as base64url.
+	// Secret is set only by Add and Rotate. It has 43 letters and digits. ACME reads them as base64url.
 	Secret string `json:"secret,omitempty"`
 	CredentialSettings
 	Status  string    `json:"status"`
@@ -124,7 +124,8 @@ func (c *Credentials) Rotate(ctx context.Context, id string) (*Credential, error
 
 // withNewSecret generates a secret, lets save store it, and returns the credential with it.
 func (c *Credentials) withNewSecret(ctx context.Context, id string, save func(t *store.Tx, encrypted []byte)) (*Credential, error) {
-	secret := (rand.Text() + rand.Text())[:44] // ACME decodes this to 33 bytes, and HS256 needs 32.
+	// In base64url this is exactly 32 bytes. HS256 needs that many, and dehydrated needs a multiple of 16.
+	secret := (rand.Text() + rand.Text())[:42] + "A"
 	encrypted, err := c.cfg.Secrets.Encrypt(ctx, c.cfg.DB, secretColumn, id, []byte(secret))
 	if err != nil {
 		return nil, unavailable(err)

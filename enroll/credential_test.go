@@ -132,7 +132,7 @@ func testCredentialLifecycle(f *fixture) {
 
 	rotated, err := credentials.Rotate(ctx, credential.ID)
 	check(t, err)
-	if key, err := base64.RawURLEncoding.DecodeString(rotated.Secret); err != nil || len(key) < 32 || rotated.Used != 1 {
+	if key, err := base64.RawURLEncoding.Strict().DecodeString(rotated.Secret); err != nil || len(key) != 32 || rotated.Used != 1 {
 		t.Errorf("the rotated credential is %+v", rotated)
 	}
 	_, err = f.present(credential.ID, credential.Secret)
