@@ -163,6 +163,8 @@ func writeCertificates(w http.ResponseWriter, r *http.Request, contentType strin
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Transfer-Encoding", "base64") // for clients that predate RFC 8951
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	// net/http would otherwise split a large body over two TLS records; see the package comment.
+	_ = http.NewResponseController(w).Flush()
 	w.Write(body)
 	return nil
 }

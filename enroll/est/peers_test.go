@@ -1,6 +1,7 @@
 package est
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"crypto"
@@ -8,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -81,6 +83,22 @@ func TestStrongSwan(t *testing.T) {
 	}
 	if n := issuer.Signed(); n != 2 {
 		t.Errorf("%d certificates were signed, want 2", n)
+	}
+}
+
+// TestLargeResponseFitsOneRecord checks what strongSwan needs to fetch the CA certificates after a root is replaced.
+func TestLargeResponseFitsOneRecord(t *testing.T) {
+	issuer, url := startServer(t)
+	for range 10 {
+		issuer.RootUpdates = append(issuer.RootUpdates, enroll.RootUpdate{NewWithNew: enrolltest.New(t).Root})
+	}
+	conn := must(tls.Dial("tcp", strings.TrimPrefix(url, "https://"), &tls.Config{InsecureSkipVerify: true}))
+	defer conn.Close()
+	must(conn.Write([]byte("GET " + Path + "/cacerts HTTP/1.1\r\nHost: localhost\r\n\r\n")))
+	record := make([]byte, 16<<10) // Each read returns one record.
+	res := must(http.ReadResponse(bufio.NewReader(bytes.NewReader(record[:must(conn.Read(record))])), nil))
+	if n := must(conn.Read(record)); n <= 4096 || int64(n) != res.ContentLength {
+		t.Errorf("the second record has %d of the body's %d bytes, want all and more than 4096", n, res.ContentLength)
 	}
 }
 
