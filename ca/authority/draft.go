@@ -293,8 +293,9 @@ func (d *Draft) addNFExtensions(req Request) (err error) {
 	return err
 }
 
-// Preview returns the certificate that Sign would return, after the checks of the ledger's profile. It does not use the
-// CA's key: a key that is then discarded makes the signature. Without a public key, it certifies a new P-256 key.
+// Preview returns the certificate that Sign would return, after the checks of the ledger's profile and of the chain's
+// constraints. It does not use the CA's key: a key that is then discarded makes the signature. Without a public key, it
+// certifies a new P-256 key.
 func (a *Authority) Preview(req Request) (*x509.Certificate, error) {
 	d, err := a.Draft(req)
 	if err != nil {
@@ -320,6 +321,11 @@ func (a *Authority) Preview(req Request) (*x509.Certificate, error) {
 	}
 	if err != nil {
 		return nil, d.Locate(`"subject"`, reason.New(reason.TemplateInvalid, "the ledger would refuse the certificate: %v", err))
+	}
+	chain, signer := a.Chain(), *a.cfg.Chain[0]
+	chain[0], signer.PublicKey = &signer, key.Public()
+	if err := ca.CheckIssued(cert, chain, a.cfg.Now()); err != nil {
+		return nil, d.Locate(`"subject"`, err)
 	}
 	return cert, nil
 }

@@ -4,7 +4,10 @@ import (
 	"crypto"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"time"
+
+	"github.com/quorate-pki/quorate/ca"
 )
 
 // SignRA signs the certificate of the service's SCEP registration authority, which has an RSA key (RFC 8894 section
@@ -12,8 +15,13 @@ import (
 // its extended key usage keeps TLS peers from accepting it. That usage is emailProtection, because OpenSSL accepts no
 // other for a signed or encrypted PKCS #7 message.
 func (a *Authority) SignRA(key crypto.PublicKey, validity time.Duration) (*x509.Certificate, error) {
+	const name = "SCEP RA"
+	subject, err := asn1.Marshal(pkix.Name{Organization: []string{a.cfg.Organization}, CommonName: name}.ToRDNSequence())
+	if err != nil {
+		return nil, err
+	}
 	return a.sign(&x509.Certificate{SerialNumber: newSerial(), PublicKey: key, BasicConstraintsValid: true,
-		Subject:     pkix.Name{Organization: []string{a.cfg.Organization}, CommonName: "SCEP RA"},
+		RawSubject:  ca.PermittedSubject(subject, name, a.cfg.Chain...),
 		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageEmailProtection}}, validity, time.Time{})
 }

@@ -274,8 +274,9 @@ func (c *Catalog) try(ctx context.Context, def authority.Definition, file string
 		}
 		_, err = c.cfg.CA().Preview(req)
 	}
-	// The function "fail" gives the code TemplateNotAllowed.
-	if code, _ := reason.CodeOf(err); err == nil || code == reason.TemplateNotAllowed || strings.Contains(strings.ToLower(err.Error()), unknown) {
+	// The function "fail" gives the code TemplateNotAllowed. The template may be meant for a later issuer with other constraints.
+	code, _ := reason.CodeOf(err)
+	if err == nil || code == reason.TemplateNotAllowed || code == reason.ChainInvalid || strings.Contains(strings.ToLower(err.Error()), unknown) {
 		return p, nil
 	}
 	return nil, restate(err, reason.TemplateInvalid, "")
