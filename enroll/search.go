@@ -44,6 +44,7 @@ type CertificateFilter struct {
 	Credential    string    `json:"credential,omitempty"`
 	Account       string    `json:"account,omitempty"`
 	Template      string    `json:"template,omitempty"`
+	Issuer        string    `json:"issuer,omitempty"` // the first 16 hex digits of the SHA-256 of the issuing CA's certificate
 	Status        string    `json:"status,omitempty"` // "valid", "expired" or "revoked", which includes "revoking"
 	ExpiresBefore time.Time `json:"expiresBefore,omitzero"`
 	ExpiresAfter  time.Time `json:"expiresAfter,omitzero"`
@@ -127,6 +128,7 @@ func (f CertificateFilter) query(after string, limit int, now time.Time) (string
 	w.AndIf(hasTerm, searchTerm(f.Name))
 	w.AndIf(`credential <> '' AND credential = ?`, f.Credential)
 	w.AndIf(`account <> '' AND account = ?`, f.Account)
+	w.AndIf(`substr(issuer, 1, 16) = ?`, f.Issuer)
 	if f.Serial+f.Name+f.Device+f.Credential+f.Account == "" && f.Status != "revoked" {
 		w.AndIf(`template = ?`, f.Template)
 	} else { // SQLite would prefer the index of templates to a far more selective one.

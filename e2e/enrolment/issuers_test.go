@@ -50,6 +50,8 @@ func TestIssuerRotation(t *testing.T) {
 		-H 'Content-Type: application/pkcs10' --data-binary @- $URL/.well-known/est/simplereenroll |
 		openssl base64 -d | openssl pkcs7 -inform DER -print_certs -noout`, `issuer=.*Issuing CA 2`)
 
+	s.run(rotation+`for filter in "" "--issuer $(id_of svc/chain.pem)"; do
+		quorate serve certificate list --device acme-cells/ACME-A $filter | grep -c valid; done | xargs`, `^3 1$`)
 	s.fails(`(`+rotation+`quorate serve issuer retire $(id_of svc/chain.pem))`, `issuer-in-use.*1 of its certificates`)
 	s.run(`openssl cmp -cmd rr -server $HTTP/.well-known/cmp -trusted $CA -cert A/cert.pem -key A/key.pem -extracerts A/cert.pem \
 		-oldcert A/op.pem -revreason 4`)
@@ -140,6 +142,8 @@ func TestNameConstrainedCA(t *testing.T) {
 	service := s.serve()
 	s.run(`curl -fsS --cacert $CA $URL/ca/root.pem; deliver A
 		openssl ocsp -CAfile chain.pem -issuer chain.pem -serial 1 -url $HTTP/ocsp`, `verify OK`)
+	s.run(`curl -fsS "$HTTP/scep?operation=GetCACert" | openssl pkcs7 -inform DER -print_certs -noout`, `O ?= ?Acme Cards, CN ?= ?SCEP RA`)
+	s.fails(`quorate serve template render server --dns www.op-one.example`, `chain-invalid`)
 	s.fails(`cmp_ir A`, `chain-invalid`)
 	s.run(`quorate device new --org acme-cells --serial ACME-B --out B`)
 	s.fails(`(cp A/new.key B/; cmp_ir B)`, `client-not-published`) // OpenSSL has verified the delegate's signature.

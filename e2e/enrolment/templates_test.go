@@ -37,6 +37,7 @@ func TestOwnTemplates(t *testing.T) {
 	s.run(`sed 's/"serverAuth"/"ocspSigning"/' ran.tpl > bad.tpl; sed 's/10.20.0.2/8.8.8.8/' cells.csv > bad.csv`)
 	s.fails(`quorate serve template add ran bad.tpl --kind small-cell`, `template-invalid.*bad\.tpl:\d+: extKeyUsage`)
 	s.fails(`quorate serve inventory import bad.csv`, `inventory-invalid.*bad\.csv:3: .*8\.8\.8\.8 is not a private address`)
+	s.fails(`sed -i '3s/acme-cells/acme-cels/' bad.csv; quorate serve inventory import bad.csv`, `bad\.csv:3: .*no organisation "acme-cels"`)
 	s.run(`quorate serve inventory list --json`, `^\[\]$`)
 	s.run(`quorate serve template show iot > copy.tpl; quorate serve template add copy copy.tpl --kind iot; quorate serve template remove copy
 		quorate serve template add ran ran.tpl --kind small-cell --validity 720h --keys p256,rsa3072

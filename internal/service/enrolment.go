@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"net/url"
 	"slices"
@@ -153,6 +154,13 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 	}
 	addCARoute(env, "certificates/list", "certificate.list", "Search the issued certificates, in the order of their expiry.", false,
 		func(ctx context.Context, in CertificateQuery) (admin.Page[enroll.Record], error) {
+			if strings.Contains(in.Device, "/") {
+				if id, err := deviceID(ctx, env, in.Device); err == nil {
+					in.Device = hex.EncodeToString(id[:])
+				} else if code, _ := reason.CodeOf(err); code != reason.ClientNotPublished { // A serial number may have a slash.
+					return admin.Page[enroll.Record]{}, err
+				}
+			}
 			found, err := issuer.Search(ctx, in.CertificateFilter, in.After, in.Size())
 			return admin.NewPage(in.PageRequest, found, enroll.Record.Cursor), err
 		})

@@ -102,6 +102,15 @@ func mountInventory(env *component.Env, c *catalog.Catalog) {
 	}
 	addCARoute(env, "inventory/import", "inventory.import", "Send the next rows of an import, or finish it.", false,
 		func(ctx context.Context, in catalog.Part) (catalog.Progress, error) {
+			known := map[string]bool{}
+			for _, row := range in.Rows {
+				if !known[row.Vendor] {
+					if err := checkVendor(ctx, env, row.Vendor, fmt.Sprintf("%s:%d", in.File, row.Line)); err != nil {
+						return catalog.Progress{}, err
+					}
+					known[row.Vendor] = true
+				}
+			}
 			progress, err := c.Advance(ctx, in)
 			admin.Target(ctx, fmt.Sprint("import:", progress.Import))
 			return progress, err
@@ -117,13 +126,25 @@ func mountInventory(env *component.Env, c *catalog.Catalog) {
 		})
 	addCARoute(env, "inventory/update", "inventory.update", "Change or add the row of a device.", false,
 		func(ctx context.Context, in catalog.RowChange) (catalog.Row, error) {
-			target(ctx, in.Device)
+			vendor, _, _ := strings.Cut(target(ctx, in.Device), "/")
+			if err := checkVendor(ctx, env, vendor, in.Device); err != nil {
+				return catalog.Row{}, err
+			}
 			return c.UpdateRow(ctx, in)
 		})
 	addCARoute(env, "inventory/remove", "inventory.remove", "Remove the row of a device.", false,
 		func(ctx context.Context, in DeviceName) (DeviceName, error) {
 			return in, c.RemoveRow(ctx, target(ctx, in.Device))
 		})
+}
+
+// checkVendor refuses a misspelt vendor, because its row would reserve names and never apply to a device.
+func checkVendor(ctx context.Context, env *component.Env, vendor, position string) error {
+	_, err := env.Ledger.Organisation(ctx, vendor)
+	if errors.Is(err, ledger.ErrNotFound) {
+		return reason.New(reason.InventoryInvalid, "%.200s: the ledger has no organisation %.64q", position, vendor)
+	}
+	return err
 }
 
 func render(ctx context.Context, env *component.Env, issuer *enroll.Service, in RenderRequest) (out Rendering, err error) {

@@ -232,13 +232,14 @@ in PEM. CMP and EST offer a new root at once, so that devices can fetch it befor
 	}, func(ctx context.Context, api *admin.Client, files []string) (roots admin.Page[issuers.RootInfo], _ error) {
 		var in issuers.RootMaterial
 		for _, file := range files {
-			if list, err := service.ReadCRL(file); err == nil {
+			list, notCRL := service.ReadCRL(file)
+			if notCRL == nil {
 				in.CRLs = append(in.CRLs, list.Raw)
 				continue
 			}
 			certs, err := service.ReadChain(file)
 			if err != nil {
-				return roots, fmt.Errorf("reading a CRL or certificates: %w", err)
+				return roots, fmt.Errorf("%w, and %w", notCRL, err)
 			}
 			for _, cert := range certs {
 				in.Certificates = append(in.Certificates, cert.Raw)
