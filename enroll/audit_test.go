@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testtier"
@@ -27,7 +28,7 @@ func TestRecordsAndRetentionOnPostgres(t *testing.T) {
 
 func testRecordsAndRetention(t *testing.T, f *fixture) {
 	ctx := t.Context()
-	trail, err := audittrail.New(ctx, audittrail.Config{DB: f.db})
+	trail, err := audittrail.New(ctx, audittrail.Config{DB: f.db, Secrets: secretstest.Open(t, f.db)})
 	check(t, err)
 	f.stop()
 	f.cfg.Trail, f.cfg.Retention = trail, time.Hour

@@ -199,7 +199,7 @@ func (s *Server) updateAccount(ctx context.Context, w http.ResponseWriter, r *re
 	if in.Status == statusDeactivated {
 		a.status, a.contact = statusDeactivated, nil
 	}
-	updated, err := s.db.updateAccount(ctx, a)
+	updated, err := s.db.updateAccount(ctx, a, true)
 	if err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
@@ -47,6 +48,8 @@ type Config struct {
 	DB *sql.DB
 	// Secrets encrypts the keys in DB.
 	Secrets *secrets.Store
+	// Trail records when an account is deactivated or changes its key. It may be nil.
+	Trail *audittrail.Trail
 	// BaseURL is the URL under which clients reach the service, such as "https://ca.op-one.example". The directory is
 	// at BaseURL + "/acme/directory". Instances that share a database have the same BaseURL.
 	BaseURL string
@@ -81,7 +84,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if u, err := url.Parse(cfg.BaseURL); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return nil, fmt.Errorf("acme: the base URL %q is not an absolute HTTP URL", cfg.BaseURL)
 	}
-	s := &Server{issuer: cfg.Issuer, credentials: cfg.Credentials, db: newDatabase(cfg.DB), secrets: cfg.Secrets,
+	s := &Server{issuer: cfg.Issuer, credentials: cfg.Credentials, db: newDatabase(cfg.DB, cfg.Trail), secrets: cfg.Secrets,
 		base: strings.TrimSuffix(cfg.BaseURL, "/"), network: cfg.Network, log: cfg.Logger, now: cfg.Now, mux: http.NewServeMux()}
 	if s.network.Dial == nil {
 		s.network.Dial = outbound.Policy{}.Dial

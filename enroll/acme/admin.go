@@ -59,6 +59,6 @@ func (s *Server) DeactivateAccount(ctx context.Context, id string) error {
 		return reason.New(reason.ACMEAccountUnknown, "there is no account %.64q", id)
 	}
 	a.status, a.contact = statusDeactivated, nil
-	_, err = s.db.updateAccount(ctx, a)
+	_, err = s.db.updateAccount(ctx, a, false)
 	return err
 }

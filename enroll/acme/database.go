@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 )
 
@@ -21,13 +22,23 @@ import (
 type database struct {
 	sql    *sql.DB
 	writer *store.Writer
+	trail  *audittrail.Trail
 }
 
-func newDatabase(db *sql.DB) *database { return &database{sql: db, writer: store.NewWriter(db)} }
+func newDatabase(db *sql.DB, trail *audittrail.Trail) *database {
+	return &database{sql: db, writer: store.NewWriter(db), trail: trail}
+}
 
 // exec runs a statement in a shared transaction and reports whether it changed a row.
 func (d *database) exec(ctx context.Context, query string, args ...any) (bool, error) {
 	changed, err := d.writer.Exec(ctx, query, args...)
+	return changed, unavailable(err)
+}
+
+// execRecorded is like exec, for a change of an account that a restore must not undo unnoticed.
+func (d *database) execRecorded(ctx context.Context, action string, a *account, query string, args ...any) (bool, error) {
+	event := audittrail.Event{Actor: "acme-account:" + a.id, Action: action, Target: "acme-account:" + a.id}
+	changed, err := d.writer.ExecThen(ctx, func(tx *store.Tx) { d.trail.Record(tx, event) }, query, args...)
 	return changed, unavailable(err)
 }
 
@@ -122,9 +133,12 @@ func scanAccount(row *sql.Row) (*account, error) {
 }
 
 // updateAccount stores an account's status and contacts, unless it is deactivated.
-func (d *database) updateAccount(ctx context.Context, a *account) (bool, error) {
-	return d.exec(ctx, `UPDATE acme_accounts SET status = $1, contact = $2 WHERE id = $3 AND status = 'valid'`,
-		a.status, toJSON(a.contact), a.id)
+func (d *database) updateAccount(ctx context.Context, a *account, byClient bool) (bool, error) {
+	const update = `UPDATE acme_accounts SET status = $1, contact = $2 WHERE id = $3 AND status = 'valid'`
+	if a.status == statusDeactivated && byClient {
+		return d.execRecorded(ctx, "acme-account.deactivate", a, update, a.status, toJSON(a.contact), a.id)
+	}
+	return d.exec(ctx, update, a.status, toJSON(a.contact), a.id)
 }
 
 // changeKey replaces an account's key, unless the account has changed or the new key has an account.
@@ -133,7 +147,7 @@ func (d *database) changeKey(ctx context.Context, a *account, key crypto.PublicK
 	if err != nil {
 		return false, err
 	}
-	return d.exec(ctx, `UPDATE acme_accounts SET thumbprint = $1, public_key = $2
+	return d.execRecorded(ctx, "acme-account.change-key", a, `UPDATE acme_accounts SET thumbprint = $1, public_key = $2
 		WHERE id = $3 AND thumbprint = $4 AND status = 'valid' AND NOT EXISTS (SELECT 1 FROM acme_accounts WHERE thumbprint = $1)`,
 		thumbprint(key), der, a.id, thumbprint(a.key))
 }

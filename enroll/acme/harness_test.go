@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
@@ -86,6 +87,7 @@ func newService(t testing.TB, dbs ...*sql.DB) *service {
 			Network: acme.Network{Dial: s.dial, LookupTXT: s.lookupTXT},
 			Logger:  slog.Default(),
 			Now:     now,
+			Trail:   must(audittrail.New(t.Context(), audittrail.Config{DB: db, Secrets: secretstest.Open(t, db)})),
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -24,7 +24,13 @@ import (
 // database.
 func TestDatabases(t *testing.T) {
 	run := func(t *testing.T, dbs ...*sql.DB) {
-		t.Run("acmez", func(t *testing.T) { testLifecycle(t, newService(t, dbs...)) })
+		t.Run("acmez", func(t *testing.T) {
+			testLifecycle(t, newService(t, dbs...))
+			var kinds int
+			if err := dbs[0].QueryRow(`SELECT count(DISTINCT action) FROM audit_records`).Scan(&kinds); kinds != 2 {
+				t.Errorf("the audit trail has %d kinds of records, want a key change and a deactivation: %v", kinds, err)
+			}
+		})
 		t.Run("parallel", func(t *testing.T) { testParallel(t, newService(t, dbs...)) })
 		t.Run("purge", func(t *testing.T) { testPurge(t, newService(t, dbs...)) })
 		t.Run("accounts", func(t *testing.T) { testAccounts(t, newService(t, dbs...)) })

@@ -181,7 +181,7 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	if who.Status != login.Active {
 		return reason.New(reason.PersonSuspended, "")
 	}
-	if err := checkConsent(r, a.Consent); err != nil {
+	if err := cmp.Or(checkConsent(r, a.Consent), p.sessions.countApproval(who.DID)); err != nil {
 		return err
 	}
 	now, key := p.cfg.Now(), who.Key(a.KeyID)

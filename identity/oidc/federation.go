@@ -207,6 +207,9 @@ func (p *Provider) welcomeBack(w http.ResponseWriter, r *http.Request, s *sessio
 	if ticket := r.FormValue("ticket"); ticket != "" {
 		s.Remote = &visit{Operator: r.FormValue("operator"), Ticket: ticket}
 		released, err := p.release(ctx, s, false)
+		if err == nil {
+			err = p.sessions.countApproval(released.DID)
+		}
 		if err != nil {
 			return err
 		}

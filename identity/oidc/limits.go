@@ -25,6 +25,10 @@ const (
 	maxAnonymous = 100_000
 	// freeShares is the number of addresses for which an address must leave as much room as it takes.
 	freeShares = 100
+
+	// maxApproved is how many logins one person completes at one instance within pageLifetime. The audit trail keeps each
+	// for years, so one subscriber could otherwise fill the database.
+	maxApproved = 200
 )
 
 // addressPrefix starts the sender of a request from a browser. Other senders have authenticated.
@@ -54,6 +58,19 @@ func (t *sessions) currentAllowance(ctx context.Context) (int, error) {
 		t.counted = now
 	}
 	return allowance(t.perAddress, t.anonymous), nil
+}
+
+// countApproval fails with reason.LoginFlood if a person has reached maxApproved.
+func (t *sessions) countApproval(did string) error {
+	t.approving.Lock()
+	defer t.approving.Unlock()
+	if period := t.now().Truncate(pageLifetime); !period.Equal(t.period) {
+		t.period, t.approvals = period, map[string]int{}
+	}
+	if t.approvals[did]++; t.approvals[did] > maxApproved {
+		return reason.New(reason.LoginFlood, "this person has signed in too often; wait ten minutes")
+	}
+	return nil
 }
 
 // insertWaiting stores a new request, given the columns that save has prepared. It fails with reason.AddressFlood or

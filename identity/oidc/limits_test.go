@@ -53,6 +53,26 @@ func TestOneAddressCannotLockOthersOut(t *testing.T) {
 	flood(aliceNumber).shows(t, http.StatusOK, `id="code"`)
 }
 
+func TestOnePersonCannotFloodTheTrail(t *testing.T) {
+	o, alice, shop := setup(t)
+	o.skip(o.sessions.now().Truncate(pageLifetime).Add(pageLifetime).Sub(o.sessions.now()))
+	newTab().open(shop.authorizeURL("openid")).enter(aliceNumber)
+	alice.approve()
+	if len(o.sessions.approvals) != 1 {
+		t.Fatalf("the approvals are %v", o.sessions.approvals)
+	}
+	for did := range o.sessions.approvals {
+		for range maxApproved - 1 {
+			must(0, o.sessions.countApproval(did))
+		}
+		expect(t, o.sessions.countApproval(did), reason.LoginFlood)
+		must(0, o.sessions.countApproval("another person"))
+		o.skip(pageLifetime)
+		must(0, o.sessions.countApproval(did))
+		break
+	}
+}
+
 func TestAllowance(t *testing.T) {
 	for perAddress, want := range map[int]int{defaultPerAddress: 900, maxAnonymous: 700} {
 		addresses, total := 0, 0

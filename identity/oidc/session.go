@@ -154,7 +154,14 @@ type sessions struct {
 	mu         sync.Mutex
 	anonymous  int       // the unapproved requests of all addresses
 	counted    time.Time // when they were counted
+
+	approving sync.Mutex
+	approvals map[string]int // by DID, since period began
+	period    time.Time
 }
+
+// EndSessions ends every login. After a restore, the database has codes and tokens that were used or revoked since.
+func EndSessions(tx *store.Tx) { tx.Change(`DELETE FROM oidc_sessions`) }
 
 // draft returns a session that is not stored yet.
 func (t *sessions) draft(f flow, a ask) *session {

@@ -50,6 +50,16 @@ type Anchor struct {
 	AsOf time.Time `json:"-"`
 }
 
+// size returns how many records of a chain the anchor covers, or 0 if it does not name the chain.
+func (a Anchor) size(chain string) (n int64) {
+	for _, h := range a.Heads {
+		if h.Chain == chain {
+			n = h.Size
+		}
+	}
+	return n
+}
+
 // A Head covers the records From+1 to Size of a chain. Hash and Time, in Unix milliseconds, are those of the last one.
 type Head struct {
 	Chain string `json:"chain"`
@@ -79,7 +89,8 @@ type Connection struct {
 
 func (c Connection) key() string { return c.Organisation + "/" + c.Trail }
 
-// Latest implements Ledger. One node cannot hide an anchor if the client can reach a quorum.
+// Latest implements Ledger. One node cannot hide the newest anchor if the client can reach a quorum. Otherwise it can
+// hide those of the last minute.
 func (c Connection) Latest(ctx context.Context) (a Anchor, _ error) {
 	wait, cancel := context.WithTimeout(ctx, quorumWait)
 	defer cancel()
@@ -88,10 +99,10 @@ func (c Connection) Latest(ctx context.Context) (a Anchor, _ error) {
 		nodes = c.Client
 	}
 	v, err := nodes.Get(ctx, Contract, c.key())
-	if code, _ := reason.CodeOf(err); code == reason.UnknownContract || errors.Is(err, ledger.ErrNotFound) {
-		return a, nil
-	}
 	if err != nil {
+		v, err = c.askEach(ctx, nodes)
+	}
+	if v == nil {
 		return a, err
 	}
 	encoded, err := contract.ValueToJSON(v.Value)
@@ -100,6 +111,29 @@ func (c Connection) Latest(ctx context.Context) (a Anchor, _ error) {
 	}
 	a.AsOf = v.AsOf
 	return a, json.Unmarshal(encoded, &a)
+}
+
+// askEach reads the trail's value from one node after another. Nothing proves that a value does not exist, so askEach
+// returns nil without an error only if no node has the value, and at least one honest node says so.
+func (c Connection) askEach(ctx context.Context, nodes *client.Client) (*client.Value, error) {
+	absent, failure := 0, errors.New("too few nodes answer")
+	for _, node := range nodes.Each() {
+		wait, cancel := context.WithTimeout(ctx, quorumWait)
+		v, err := node.Get(wait, Contract, c.key())
+		cancel()
+		switch code, _ := reason.CodeOf(err); {
+		case err == nil:
+			return v, nil
+		case code == reason.UnknownContract || errors.Is(err, ledger.ErrNotFound):
+			absent++
+		default:
+			failure = err
+		}
+	}
+	if absent >= len(nodes.Sources()) {
+		return nil, nil
+	}
+	return nil, failure
 }
 
 // History implements Ledger.

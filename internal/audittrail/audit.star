@@ -16,6 +16,7 @@ MAX_HEADS = 32
 MIN_RETENTION = 30 * DAY
 MAX_RETENTION = 11000 * DAY
 MAX_INTEGER = 1 << 53
+MAX_STEP = 1 << 20  # so that nobody can use up the numbers of a trail
 
 # A head covers the records from + 1 to size of a chain. The hash and the time, in milliseconds, are those of the last.
 HEAD = {"chain": str, "from": int, "size": int, "hash": bytes, "time": int}
@@ -34,7 +35,7 @@ def anchor(trail, previous, number, heads, retention, restored_to = None):
     require(len(heads) <= MAX_HEADS, BAD_ANCHOR, "there are too many heads")
     old = state.get(key, {"number": 0, "heads": [], "keep_until": 0, "accepted": 0})
     require(previous == old["number"], NOT_NEWEST, "the newest anchor has the number %d" % old["number"])
-    require(previous < number and number < MAX_INTEGER, BACKWARDS, "the number must grow")
+    require(previous < number and number <= previous + MAX_STEP, BACKWARDS, "the number must grow, by at most %d" % MAX_STEP)
     require(restored_to == None or 0 <= restored_to and restored_to < number, BAD_ANCHOR, "restored_to is no earlier anchor")
 
     sizes = {h["chain"]: h["size"] for h in old["heads"]} if restored_to == None else {}
@@ -75,6 +76,7 @@ def test_a_trail_only_moves_forward(t):
     add(t, one, 0, [head(0, 5)])
     refused(t, NOT_NEWEST, one, 0, 1)
     refused(t, BACKWARDS, one, 1, 1)
+    refused(t, BACKWARDS, one, 1, MAX_INTEGER - 1)
     refused(t, BACKWARDS, one, 1, 2, [head(4, 6)])
     refused(t, BAD_ANCHOR, one, 1, 2, retention = DAY)
     add(t, one, 1, [head(5, 6)], 30 * DAY)

@@ -3,8 +3,10 @@ package audittrail
 import (
 	"cmp"
 	"context"
+	"crypto/hmac"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -133,7 +135,7 @@ func (k *Keeper) Hurry(ctx context.Context) {
 func (k *Keeper) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), anchorWait)
 	defer cancel()
-	heads, err := k.unanchored(ctx)
+	heads, err := k.unanchored(ctx, k.current().latest)
 	if len(heads) > 0 && k.Err() == nil {
 		err = k.Anchor(ctx)
 	}
@@ -203,8 +205,10 @@ func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 		return false, reason.New(reason.RestoreNotPending, "the database is not older than the ledger")
 	case restored && !accept:
 		return false, nil // An anchor would make the database look current.
+	case accept:
+		latest.Heads = nil // The database may lack their records.
 	}
-	heads, err := k.unanchored(ctx)
+	heads, err := k.unanchored(ctx, latest)
 	if err != nil || len(heads) == 0 && !accept {
 		return false, err
 	}
@@ -221,8 +225,16 @@ func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 	if err := k.call(ctx, arguments); err != nil {
 		return false, err
 	}
-	_, _, err = k.compare(ctx)
-	return len(heads) == maxHeads, err
+	k.saw(Anchor{Heads: heads})
+	lost := s.anchor > latest.Number
+	if lost { // The chains of the lost anchors need new ones.
+		_, err = k.writer.Exec(ctx, `UPDATE audit_chains SET anchored = size - 1 WHERE anchored >= size AND time >= $1`,
+			time.Unix(latest.Time, 0).Add(-maxClockSkew).UnixMilli())
+	}
+	if err == nil {
+		_, _, err = k.compare(ctx)
+	}
+	return lost || len(heads) == maxHeads, err
 }
 
 // call submits an anchor. The log records every refusal, so call does not repeat one soon.
@@ -240,17 +252,44 @@ func (k *Keeper) call(ctx context.Context, arguments map[string]any) error {
 	return err
 }
 
-// unanchored returns the heads of the chains that have grown since their last anchor, newest first.
-func (k *Keeper) unanchored(ctx context.Context) ([]Head, error) {
-	own := k.trail.newest()
-	heads, err := store.Collect(ctx, k.reads, func(h *Head) []any { return []any{&h.Chain, &h.From, &h.Size, &h.Hash, &h.Time} },
-		`SELECT id, anchored, size, hash, time FROM audit_chains WHERE size > anchored ORDER BY time DESC LIMIT $1`, maxHeads)
-	for i, h := range heads {
-		if h.Chain == own.Chain && h.From < own.Sequence { // Nobody can have rewritten the head in memory.
-			heads[i].Size, heads[i].Hash, heads[i].Time = own.Sequence, own.Hash, own.Time.UnixMilli()
+// unanchored returns the heads of the chains that have grown since their last anchor, newest first. Whoever can write
+// to the database can neither add a head nor hold back that of this process.
+func (k *Keeper) unanchored(ctx context.Context, latest Anchor) (heads []Head, _ error) {
+	type row struct {
+		Head
+		mac []byte
+	}
+	own, covered := k.trail.newest(), k.current().own
+	rows, err := store.Collect(ctx, k.reads, func(r *row) []any { return []any{&r.Chain, &r.From, &r.Size, &r.Hash, &r.Time, &r.mac} },
+		`SELECT id, anchored, size, hash, time, mac FROM audit_chains WHERE size > anchored ORDER BY time DESC`)
+	mine := own.head()
+	for _, r := range rows {
+		switch {
+		case r.Chain == own.Chain:
+			mine.From = min(mine.From, r.From)
+		case hmac.Equal(r.mac, k.trail.mac(r.Head)):
+			heads = append(heads, r.Head)
+		default:
+			k.trail.cfg.Logger.Error("refusing to anchor a chain of the audit trail that the service has not written", "chain", r.Chain)
 		}
 	}
-	return heads, err
+	mine.From = max(mine.From, covered.size(own.Chain))
+	heads = slices.Insert(heads, 0, mine)
+	for i, h := range heads {
+		heads[i].From = max(h.From, latest.size(h.Chain))
+	}
+	heads = slices.DeleteFunc(heads, func(h Head) bool { return h.From >= h.Size })
+	return heads[:min(len(heads), maxHeads)], err
+}
+
+// saw remembers an anchor if it covers more of this process's chain than the earlier ones.
+func (k *Keeper) saw(a Anchor) {
+	chain := k.trail.newest().Chain
+	k.update(func(v *view) {
+		if a.size(chain) > v.own.size(chain) {
+			v.own = a
+		}
+	})
 }
 
 // note stores an anchor whose records the database has. It can be repeated.

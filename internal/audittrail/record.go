@@ -85,6 +85,11 @@ type Record struct {
 	Hash     Hash `json:"hash"`
 }
 
+// head returns the head of a chain that ends with r, and covers only r.
+func (r *Record) head() Head {
+	return Head{Chain: r.Chain, From: r.Sequence - 1, Size: r.Sequence, Hash: r.Hash, Time: r.Time.UnixMilli()}
+}
+
 // sum returns the hash of a record. docs/guides/operator/audit.md defines it.
 func (r *Record) sum() Hash {
 	b := append(make([]byte, 0, 512), "quorate audit record\n"...)

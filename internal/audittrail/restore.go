@@ -47,6 +47,7 @@ type state struct {
 type view struct {
 	compared bool   // whether the database was compared with the ledger since the start
 	latest   Anchor // the newest one that this instance has read
+	own      Anchor // the newest one that is known to cover this process's chain
 	state    state  // the last reading
 	// lostTo is the time of the newest record that this instance knows to be lost, or 0. Only an acceptance on the
 	// ledger clears it, so a change to the database cannot.
@@ -155,6 +156,7 @@ func (k *Keeper) compare(ctx context.Context) (Anchor, state, error) {
 	if err != nil {
 		return a, state{}, fmt.Errorf("reading the newest anchor: %w", err)
 	}
+	k.saw(a)
 	s, err := k.inspections.Do(ctx, struct{}{})
 	if err != nil {
 		return a, s, err

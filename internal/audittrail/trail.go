@@ -13,7 +13,9 @@ package audittrail
 import (
 	"cmp"
 	"context"
+	"crypto/hmac"
 	"crypto/rand"
+	"crypto/sha256"
 	"database/sql"
 	"fmt"
 	"log/slog"
@@ -22,6 +24,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,14 +32,16 @@ const sqlTimeout = 15 * time.Second
 
 // Config configures a Trail.
 type Config struct {
-	DB     *sql.DB          // from servicedb.Open; other instances may share it
-	Logger *slog.Logger     // receives every record; may be nil
-	Now    func() time.Time // the default is time.Now
+	DB      *sql.DB          // from servicedb.Open; other instances may share it
+	Secrets *secrets.Store   // has the key that authenticates the chains
+	Logger  *slog.Logger     // receives every record; may be nil
+	Now     func() time.Time // the default is time.Now
 }
 
 // A Trail is one process's access to the audit trail. It is safe for concurrent use. A nil Trail records nothing.
 type Trail struct {
 	cfg                   Config
+	key                   []byte
 	insert, begin, extend *sql.Stmt
 	writes                *store.Batcher[Event, struct{}]
 
@@ -52,12 +57,14 @@ func New(ctx context.Context, cfg Config) (*Trail, error) {
 	}
 	t := &Trail{cfg: cfg}
 	t.writes = store.NewBatcher(t.writeBatch)
-	var err1, err2, err3 error
+	var err1, err2, err3, err4 error
+	t.key, err4 = cfg.Secrets.Key(ctx, "audit-chains")
 	t.insert, err1 = cfg.DB.PrepareContext(ctx, `INSERT INTO audit_records (chain, sequence, time, actor, action, target, result,
 		detail, previous, hash) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`)
-	t.begin, err2 = cfg.DB.PrepareContext(ctx, `INSERT INTO audit_chains (id, size, hash, time) VALUES ($1, $2, $3, $4)`)
-	t.extend, err3 = cfg.DB.PrepareContext(ctx, `UPDATE audit_chains SET size = $2, hash = $3, time = $4 WHERE id = $1 AND hash = $5`)
-	if err := cmp.Or(err1, err2, err3); err != nil {
+	t.begin, err2 = cfg.DB.PrepareContext(ctx, `INSERT INTO audit_chains (id, size, hash, time, mac) VALUES ($1, $2, $3, $4, $5)`)
+	t.extend, err3 = cfg.DB.PrepareContext(ctx, `UPDATE audit_chains SET size = $2, hash = $3, time = $4, mac = $5
+		WHERE id = $1 AND hash = $6`)
+	if err := cmp.Or(err1, err2, err3, err4); err != nil {
 		return nil, fmt.Errorf("opening the audit trail: %w", err)
 	}
 	return t, nil
@@ -136,7 +143,7 @@ func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 	old := t.newest()
 	records := link(old, events, time.UnixMilli(t.cfg.Now().UnixMilli()))
 	head := records[len(records)-1]
-	move, args := t.begin, []any{head.Chain, head.Sequence, head.Hash[:], head.Time.UnixMilli()}
+	move, args := t.begin, []any{head.Chain, head.Sequence, head.Hash[:], head.Time.UnixMilli(), t.mac(head.head())}
 	if old.Sequence > 0 {
 		move, args = t.extend, append(args, old.Hash[:])
 	}
@@ -161,6 +168,13 @@ func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 	}
 	t.head.Store(&head)
 	return records, nil
+}
+
+// mac authenticates the head of a chain.
+func (t *Trail) mac(h Head) []byte {
+	mac := hmac.New(sha256.New, t.key)
+	fmt.Fprintf(mac, "%q %d %s %d", h.Chain, h.Size, h.Hash, h.Time)
+	return mac.Sum(nil)
 }
 
 // link returns the records that follow head. After the zero head, they begin a new chain.

@@ -56,6 +56,7 @@ func testTrail(t *testing.T, open func(*testing.T) *sql.DB) {
 		"transactions": testTransactions, "search": testSearch, "tampering": testTampering, "insider": testInsider,
 		"instances": testInstances, "retention": testRetention, "restore": testRestore, "restore while running": testRunningRestore,
 		"refused anchors": testRefusedAnchors, "a backup of a restored database": testMarkedBackup,
+		"a writer of the database": testWriter, "lost anchors": testLostAnchors,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, newWorld(t, open(t))) })
 	}
@@ -190,6 +191,47 @@ func testInsider(t *testing.T, w *world) {
 	w.advance(35 * day) // The insider's shorter retention does not apply to earlier records.
 	w.exec(`DELETE FROM audit_records`)
 	wantProblem(t, w.verify(a.export()), "records 1 to 3 were removed")
+}
+
+// Somebody who can write to the database, but has no keys, tries to change the trail before its anchor.
+func testWriter(t *testing.T, w *world) {
+	a, undo := w.start(), w.backUp()
+	for _, attack := range []struct{ before, after, want string }{
+		{`UPDATE audit_chains SET anchored = 1000`, `DELETE FROM audit_records WHERE sequence = 3`, "records 3 to 3 were removed"},
+		{`UPDATE audit_chains SET anchored = 2`, `DELETE FROM audit_records WHERE sequence < 3`, "records 1 to 2 were removed"},
+	} {
+		undo()
+		w.forget()
+		a = w.start()
+		a.write(3)
+		w.exec(attack.before)
+		a.anchor()
+		w.exec(attack.after)
+		wantProblem(t, w.verify(a.export()), attack.want)
+	}
+
+	forged := audittrail.Record{Chain: "FORGED", Sequence: 1, Time: w.now()}
+	hash := forged.Sum()
+	_, err1 := w.db.Exec(`INSERT INTO audit_records VALUES ('FORGED', 1, $1, '', '', '', '', '', $2, $3)`, w.now().UnixMilli(), forged.Previous[:], hash[:])
+	_, err2 := w.db.Exec(`INSERT INTO audit_chains SELECT 'FORGED', 1, $2, CAST($1 AS BIGINT), mac, 0 FROM audit_chains`, w.now().UnixMilli(), hash[:])
+	check(t, errors.Join(err1, err2))
+	a.write(6)
+	a.anchor()
+	wantProblem(t, w.verify(a.export()), `"FORGED": later anchors leave out`)
+}
+
+// The consortium continues from a copy of the log that lacks the last anchor of a process.
+func testLostAnchors(t *testing.T, w *world) {
+	a := w.start()
+	a.write(2)
+	a.anchor()
+	w.forget()
+	a = w.start()
+	a.write(10)
+	a.anchor()
+	if r := w.verify(a.export()); r.Err() != nil || r.Unanchored != 0 {
+		t.Errorf("got %+v", r)
+	}
 }
 
 func testInstances(t *testing.T, w *world) {

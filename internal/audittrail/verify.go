@@ -62,6 +62,8 @@ type Report struct {
 	ExpiredAt time.Time `json:"expired_at,omitzero"`
 	Gaps      []*Gap    `json:"gaps,omitempty"`
 	Problems  []string  `json:"problems,omitempty"` // at most the first 100
+
+	swept time.Time // of the newest anchor that is older than the export, and had room for all chains
 }
 
 // A Gap is a restore that the operator has accepted. The ledger proves its period, but not its cause.
@@ -97,7 +99,9 @@ type promise struct {
 type chainCheck struct {
 	promises  map[int64][]promise // by size
 	purgeable int64               // up to this sequence, records may be absent
-	retained  bool                // whether an anchor within its retention covers the chain
+	from      int64               // where the oldest promise begins; it comes from the database, and excuses nothing
+	anchored  int64               // where the furthest promise ends
+	skipped   bool                // whether an anchor has passed over one of the records
 	last      Record
 	tail      int64 // records since the last anchored one
 }
@@ -159,10 +163,13 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 		} else if report.AnchoredAt.IsZero() {
 			report.AnchoredAt = at
 		}
+		if due && len(a.Heads) < maxHeads && report.swept.IsZero() {
+			report.swept = at
+		}
 		if expired && report.ExpiredAt.IsZero() {
 			report.ExpiredAt = at
 		}
-		if expired && at.Add(maxClockSkew).Before(h.Oldest) {
+		if expired && at.Add(maxClockSkew).Before(h.Oldest) && traced(chains) {
 			break
 		}
 		for _, head := range a.Heads {
@@ -183,15 +190,22 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 	return chains, nil
 }
 
-// expect adds a promise. The expired ones come last.
+// expect adds a promise.
 func (c *chainCheck) expect(p promise, expired bool) {
 	c.promises[p.Size] = append(c.promises[p.Size], p)
-	switch {
-	case !expired && (!c.retained || p.From < c.purgeable):
-		c.retained, c.purgeable = true, p.From
-	case !c.retained:
+	if c.from, c.anchored = p.From, max(c.anchored, p.Size); expired {
 		c.purgeable = max(c.purgeable, p.Size)
 	}
+}
+
+// traced reports whether each chain has been followed back to its beginning, or to an anchor that has expired.
+func traced(chains map[string]*chainCheck) bool {
+	for _, c := range chains {
+		if c.from > c.purgeable {
+			return false
+		}
+	}
+	return true
 }
 
 // add checks the next record of a chain.
@@ -211,6 +225,10 @@ func (c *chainCheck) add(r Record, report *Report) {
 	}
 	if r.sum() != r.Hash {
 		report.problem(r.Chain, "record %d was edited", r.Sequence)
+	}
+	if r.Sequence > c.anchored && !c.skipped && r.Time.Add(maxClockSkew).Before(report.swept) {
+		c.skipped = true
+		report.problem(r.Chain, "later anchors leave out the records from %d on; they are forged, or the chain was changed", r.Sequence)
 	}
 	c.last, c.tail = r, c.tail+1
 	for _, p := range c.promises[r.Sequence] {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/contract/contracttest"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
@@ -62,6 +63,13 @@ func newWorld(t *testing.T, db *sql.DB) *world {
 	w.key = w.ledger.NewServiceKey("op")
 	w.ledger.Appoint(audittrail.Contract, w.key, contract.Role{Name: "identity", Organisation: "op"})
 	return w
+}
+
+// forget replaces the ledger with an empty one.
+func (w *world) forget() {
+	fresh := newWorld(w.t, w.db)
+	fresh.ledger.Time = w.now()
+	w.ledger, w.key, w.anchors = fresh.ledger, fresh.key, nil
 }
 
 func (w *world) now() time.Time {
@@ -126,7 +134,7 @@ type instance struct {
 }
 
 func (w *world) start() instance {
-	trail, err := audittrail.New(w.t.Context(), audittrail.Config{DB: w.db, Now: w.now})
+	trail, err := audittrail.New(w.t.Context(), audittrail.Config{DB: w.db, Secrets: secretstest.Open(w.t, w.db), Now: w.now})
 	check(w.t, err)
 	keeper, err := audittrail.NewKeeper(w.t.Context(), trail, audittrail.KeeperConfig{Ledger: w, Name: "main", Interval: time.Minute,
 		Retention: 40 * day, Shared: true, OnRestore: func(*store.Tx) { w.restores.Add(1) }})

@@ -29,6 +29,9 @@ import (
 // DefaultAdminAddress is where the admin API listens unless the operator chooses otherwise.
 const DefaultAdminAddress = "127.0.0.1:9443"
 
+// adminsVersionFile is accounts.Config.File, in the service's directory.
+const adminsVersionFile = "admins.version"
+
 // AdminConfig configures the listener of the admin API.
 type AdminConfig struct {
 	component.Endpoint
@@ -40,7 +43,8 @@ type AdminConfig struct {
 // openAdminAPI sets Env.Admin and opens its listener.
 func (s *Service) openAdminAPI(cfg *Config) error {
 	env := &s.Env
-	admins := accounts.New(accounts.Config{DB: env.DB, Secrets: env.Secrets, Logger: env.Logger, Now: env.Now})
+	admins := accounts.New(accounts.Config{DB: env.DB, Secrets: env.Secrets, File: cfg.Path(adminsVersionFile), Logger: env.Logger, Now: env.Now})
+	s.Go(admins.Run)
 	env.Metrics.MustRegister(admins.Metric())
 	env.Expires(admins.Expiries)
 	env.Admin = admin.New(admin.Config{Authenticate: admins.Authenticate, Record: s.recordAdminEvent, Log: env.Logger})
@@ -134,7 +138,7 @@ func locally(ctx context.Context, cfg *Config, now func() time.Time, event audit
 	if err != nil {
 		return err
 	}
-	trail, err := audittrail.New(ctx, audittrail.Config{DB: db, Now: now})
+	trail, err := audittrail.New(ctx, audittrail.Config{DB: db, Secrets: keys, Now: now})
 	if err != nil {
 		return err
 	}
@@ -145,7 +149,7 @@ func locally(ctx context.Context, cfg *Config, now func() time.Time, event audit
 	if err := trail.Write(ctx, event); err != nil {
 		return err
 	}
-	err = change(accounts.Config{DB: db, Secrets: keys, Logger: slog.New(slog.DiscardHandler), Now: now})
+	err = change(accounts.Config{DB: db, Secrets: keys, File: cfg.Path(adminsVersionFile), Logger: slog.New(slog.DiscardHandler), Now: now})
 	event.Result = audittrail.ResultOf(err)
 	return errors.Join(err, trail.Write(ctx, event))
 }

@@ -11,11 +11,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/service/accounts"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -66,7 +68,10 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 	s.Keeper, err = audittrail.NewKeeper(ctx, env.Trail, audittrail.KeeperConfig{Name: name,
 		Ledger:   audittrail.Connection{Client: env.Ledger, Signer: env.ServiceKey, Organisation: env.Organisation.Name, Trail: name},
 		Interval: cmp.Or(time.Duration(cfg.Audit.AnchorInterval), 5*time.Minute), Retention: retention(cfg.Audit.RetentionDays),
-		Shared: servicedb.IsPostgres(cfg.Database), OnRestore: accounts.RemoveAll})
+		Shared: servicedb.IsPostgres(cfg.Database), OnRestore: func(tx *store.Tx) {
+			accounts.RemoveAll(tx)
+			oidc.EndSessions(tx)
+		}})
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func componentNames() (names []string) {
 
 func mountACME(ctx context.Context, env *component.Env) error {
 	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, Credentials: env.Credentials, DB: env.DB, Secrets: env.Secrets, BaseURL: env.URL,
-		Network: acme.Network{Dial: env.Outbound.Dial}, Logger: env.Logger, Now: env.Now})
+		Trail: env.Trail, Network: acme.Network{Dial: env.Outbound.Dial}, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}

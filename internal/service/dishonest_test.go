@@ -21,15 +21,18 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	quorateocsp "github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestDishonestNode runs a service whose first node misbehaves at one path.
@@ -168,6 +171,25 @@ func TestDishonestNode(t *testing.T) {
 	t.Run("denied namespaces", func(t *testing.T) {
 		s := withFirstNode(t, fmt.Sprintf("/v1/main/records/%c", ledger.RecordNamespace), empty)
 		check(t, s.Env.Issuer.CheckNames(ctx, "", enroll.Names{DNS: []string{"www.op-one.example"}}))
+	})
+
+	t.Run("false anchor", func(t *testing.T) {
+		denier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			problem.Write(w, reason.New(reason.UnknownContract, ""))
+		}))
+		defer denier.Close()
+		forger := httptest.NewServer(answer([]byte("{}")))
+		defer forger.Close()
+		latest := func(trail string, nodes ...string) (audittrail.Anchor, error) {
+			c := must(client.New(client.Config{Nodes: nodes, Policy: n.Client.Trust().File()}))
+			return audittrail.Connection{Client: c, Organisation: "op-one", Trail: trail}.Latest(ctx)
+		}
+		if a, err := latest(op.Config.Audit.Trail, denier.URL, "http://127.0.0.1:1"); err == nil {
+			t.Errorf("one node has passed off %+v as the newest anchor, which would hide a restore", a)
+		}
+		if _, err := latest("new", append([]string{forger.URL}, n.Nodes[1:]...)...); err != nil {
+			t.Errorf("one node keeps a new service from starting: %v", err)
+		}
 	})
 
 	t.Run("denied holder", func(t *testing.T) {

@@ -131,10 +131,10 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		return err
 	}
 	s.OnClose(env.DB.Close)
-	if env.Trail, err = audittrail.New(ctx, audittrail.Config{DB: env.DB, Logger: env.Logger, Now: env.Now}); err != nil {
+	if env.Secrets, err = secrets.Open(ctx, secrets.Config{DB: env.DB, File: cfg.Path(cfg.SecretKey)}); err != nil {
 		return err
 	}
-	if env.Secrets, err = secrets.Open(ctx, secrets.Config{DB: env.DB, File: cfg.Path(cfg.SecretKey)}); err != nil {
+	if env.Trail, err = audittrail.New(ctx, audittrail.Config{DB: env.DB, Secrets: env.Secrets, Logger: env.Logger, Now: env.Now}); err != nil {
 		return err
 	}
 	s.Check("database", func(ctx context.Context) error {

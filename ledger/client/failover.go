@@ -60,6 +60,16 @@ func (c *Client) Sources() []*Client {
 	return sources
 }
 
+// Each returns a client for each node, which asks no other node.
+func (c *Client) Each() (clients []*Client) {
+	for _, node := range c.cfg.Nodes {
+		if one, err := c.only(node); err == nil { // New has accepted these settings before.
+			clients = append(clients, one)
+		}
+	}
+	return clients
+}
+
 // withFreshest is like withFailover, but also moves on if a result is old; see Config.MaxAge. A partitioned or
 // dishonest node can serve a valid old proof forever. If all results are too old, it returns the newest.
 func withFreshest[T any](c *Client, asOf func(T) time.Time, ask func() (T, error)) (T, error) {

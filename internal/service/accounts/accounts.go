@@ -12,7 +12,9 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,6 +23,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
@@ -34,8 +37,10 @@ const tokenPrefix = "quorate_admin_"
 type Config struct {
 	DB      *sql.DB // from servicedb.Open
 	Secrets *secrets.Store
-	Logger  *slog.Logger
-	Now     func() time.Time
+	// File keeps the highest version of the list outside the database, so that nobody can put an older list back.
+	File   string
+	Logger *slog.Logger
+	Now    func() time.Time
 }
 
 // A Store has the admins of a service. It is safe for concurrent use.
@@ -43,14 +48,28 @@ type Store struct {
 	cfg     Config
 	refused prometheus.Counter
 	logged  atomic.Int64 // the Unix second of the last log line about a bad token
-	newest  atomic.Int64 // the highest version of the list that this process has read
+	newest  atomic.Int64 // the highest version of the list that this instance has read
 }
 
 // New returns a store.
 func New(cfg Config) *Store {
-	return &Store{cfg: cfg, refused: prometheus.NewCounter(prometheus.CounterOpts{Name: "quorate_service_admin_bad_tokens_total",
+	s := &Store{cfg: cfg, refused: prometheus.NewCounter(prometheus.CounterOpts{Name: "quorate_service_admin_bad_tokens_total",
 		Help: "Requests to the admin API whose token was missing, unknown or expired."})}
+	saved, _ := os.ReadFile(cfg.File) // A new instance has no file.
+	version, _ := strconv.ParseInt(string(saved), 10, 64)
+	s.newest.Store(version)
+	return s
 }
+
+// Run reads the list every few seconds until ctx ends, so that this instance learns of the other instances' changes.
+func (s *Store) Run(ctx context.Context) {
+	daemon.Every(ctx, s.cfg.Logger, "read the list of admins", 5*time.Second, func(ctx context.Context) error {
+		_, _, err := s.read(ctx)
+		return err
+	})
+}
+
+var errOlderList = errors.New("an older list of admins has replaced the current one in the database; see quorate serve admin recover")
 
 // A list is the content of the table admins.
 type list struct {
@@ -89,26 +108,32 @@ func (s *Store) read(ctx context.Context) (l list, version int64, err error) {
 		return l, 0, err
 	}
 	if l.Version < seen {
-		return l, 0, errors.New("an older list of admins has replaced the current one in the database")
+		return list{}, version, errOlderList
 	}
-	for seen < l.Version && !s.newest.CompareAndSwap(seen, l.Version) {
-		seen = s.newest.Load()
+	for ; seen < l.Version; seen = s.newest.Load() {
+		if !s.newest.CompareAndSwap(seen, l.Version) {
+			continue
+		}
+		if err := durable.WriteFile(s.cfg.File, strconv.AppendInt(nil, l.Version, 10), 0o600); err != nil {
+			s.cfg.Logger.Warn("cannot save the version of the list of admins", "error", err)
+		}
 	}
 	return l, version, nil
 }
 
-// change applies edit to the list. It calls edit again if somebody else changed the list in the meantime.
+// change applies edit to the list. It calls edit again if somebody else changed the list in the meantime. An older
+// list counts as empty, so that Reset does not bring its admins back.
 func (s *Store) change(ctx context.Context, edit func(*list) error) error {
 	for {
 		l, version, err := s.read(ctx)
-		if err != nil {
+		if err != nil && !errors.Is(err, errOlderList) {
 			return err
 		}
 		if err := edit(&l); err != nil {
 			return err
 		}
 		slices.SortFunc(l.Accounts, func(a, b account) int { return strings.Compare(a.Name, b.Name) })
-		l.Version = max(l.Version+1, s.cfg.Now().UnixMilli()) // It also grows after the row was lost.
+		l.Version = max(s.newest.Load()+1, s.cfg.Now().UnixMilli()) // It also grows after the row was lost.
 		data, err := json.Marshal(l)
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -38,10 +39,14 @@ type instance struct {
 func newInstance(t *testing.T, db *sql.DB) *instance {
 	i := &instance{now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
 	log := slog.New(slog.NewTextHandler(&i.log, nil))
-	i.Store = New(Config{DB: db, Secrets: secretstest.Open(t, db), Logger: log, Now: func() time.Time { return i.now }})
-	i.api = admin.New(admin.Config{Authenticate: i.Authenticate, Record: func(context.Context, admin.Event) error { return nil }, Log: log})
-	i.Mount(i.api)
+	i.start(Config{DB: db, File: filepath.Join(t.TempDir(), "version"), Secrets: secretstest.Open(t, db), Logger: log, Now: func() time.Time { return i.now }})
 	return i
+}
+
+func (i *instance) start(cfg Config) {
+	i.Store = New(cfg)
+	i.api = admin.New(admin.Config{Authenticate: i.Authenticate, Record: func(context.Context, admin.Event) error { return nil }, Log: cfg.Logger})
+	i.Mount(i.api)
 }
 
 func (i *instance) post(token, verb, body string) string {
@@ -131,6 +136,15 @@ func TestWriterWithoutTheKey(t *testing.T) {
 		if answer := i.post(mallory, "show", ""); !strings.Contains(answer, "service-failed") {
 			t.Errorf("the list that is %s gives %s", name, answer)
 		}
+	}
+
+	must(db.Exec(`UPDATE admins SET list = $1`, before))
+	i.start(i.cfg)
+	if answer := i.post(mallory, "show", ""); !strings.Contains(answer, "service-failed") {
+		t.Errorf("after a restart, the older list gives %s", answer)
+	}
+	if answer := i.post(must(i.Reset(t.Context(), "root")).Token, "list", ""); strings.Contains(answer, "mallory") || !strings.Contains(answer, "root") {
+		t.Errorf("after a recovery, the admins are %s", answer)
 	}
 }
 

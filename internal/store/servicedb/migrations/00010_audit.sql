@@ -22,6 +22,7 @@ CREATE TABLE audit_chains (
     size     BIGINT NOT NULL,
     hash     BYTEA NOT NULL,
     time     BIGINT NOT NULL,          -- of the newest record
+    mac      BYTEA NOT NULL,           -- of the columns above, so that only the service can add or extend a chain
     anchored BIGINT NOT NULL DEFAULT 0 -- how many of the records the ledger covers
 );
 
