@@ -76,7 +76,7 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 	if err != nil {
 		return nil, err
 	}
-	if e.revokeFor != 0 {
+	if e.revokeFor != 0 || e.revoked { // The ledger may have lost the revocation; see repairJournal.
 		return nil, reason.New(reason.ClientRevoked, "the certificate is being revoked")
 	}
 	c := &Client{KeyID: ledger.Sum(cert.RawSubjectPublicKeyInfo)}

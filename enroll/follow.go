@@ -22,6 +22,12 @@ const (
 func (s *Service) follow(ctx context.Context) {
 	var next uint64 // log index of the first entry that this instance has not considered
 	daemon.Every(ctx, s.cfg.Logger, "record revocations", followPause, func(ctx context.Context) error {
+		if s.cfg.Mirror.AsOf().IsZero() {
+			return nil // The mirror has not reached the end of the log yet.
+		}
+		if err := s.cfg.Mirror.Once("repair the journal", func() error { return s.repairJournal(ctx) }); err != nil {
+			return err
+		}
 		return s.cfg.Mirror.Read(func(state *mirror.State) error {
 			if state.LastChange >= next {
 				if err := s.recordChanges(ctx, state); err != nil {

@@ -213,6 +213,21 @@ func (m *Mirror) Lookup(hash ledger.Hash, now time.Time) (c *Certificate, err er
 	return c, err
 }
 
+// Once calls f, unless a call with the same name has succeeded since the mirror was last empty. A person empties the
+// mirror after the channel has lost entries, so this is the place to correct what was derived from them.
+func (m *Mirror) Once(name string, f func() error) error {
+	return m.Read(func(*State) error {
+		key := append([]byte{keyOnce}, name...)
+		if done, err := get(m.db, key); done != nil || err != nil {
+			return err
+		}
+		if err := f(); err != nil {
+			return err
+		}
+		return m.db.Set(key, nil, pebble.Sync)
+	})
+}
+
 // Sync reads the log to its end once.
 func (m *Mirror) Sync(ctx context.Context) error { return m.follower.Sync(ctx) }
 

@@ -27,6 +27,7 @@ const (
 	keyStatus      = 's' // index of a publication or an activation -> standing; absent while it is good
 	keyChange      = 'j' // index of an entry, then index of a publication that it changed -> nothing
 	keyExpiry      = 'e' // a certificate's notAfter in 8 bytes, then the key of a record to delete with it -> nothing
+	keyOnce        = 'o' // the name of a task that Mirror.Once has completed -> nothing
 	keyHook        = 'x' // a hook's name, a zero byte, then its key -> its value, as it is
 )
 

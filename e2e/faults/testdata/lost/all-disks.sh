@@ -66,6 +66,11 @@ crash current
 audit
 enrol lost
 admits 9 lost
+openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out www.key
+quorate serve credential add --service service/admin.json --allow www.op.example --json >credential.json
+openssl cmp -cmd ir -server "http://${ADDRESS[11]}/.well-known/cmp" -ref "$(sed -n 's/.*"id": *"\([^"]*\)".*/\1/p' credential.json)" \
+	-secret "pass:$(sed -n 's/.*"secret": *"\([^"]*\)".*/\1/p' credential.json)" -newkey www.key -subject /CN=www.op.example -certout www.pem
+quorate serve certificate revoke --service service/admin.json "$(openssl x509 -in next/op.pem -noout -serial | cut -d= -f2)"
 lose_all
 gateway current 8
 publish last
@@ -82,6 +87,11 @@ spawn service quorate serve --config service/service.json
 admits 9 last
 serves 10
 enrol after
+
+# The service repeats what the ledger lost, as far as the ledger still accepts it.
+await says good quorate status www.pem
+await refuses 'verdict: revoked' quorate status next/op.pem
+refuses unknown quorate status lost/op.pem
 
 audit
 await quorate audit follow --dir new-copy --once
