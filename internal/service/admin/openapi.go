@@ -41,7 +41,7 @@ func (api *API) describe() object {
 		paths[path][strings.ToLower(method)] = described
 	}
 	return object{"openapi": "3.0.3", "info": object{"title": "Admin API of quorate serve", "version": "1"}, "paths": paths,
-		"security": []object{{"token": []string{}}},
+		"servers": []object{{"url": "/"}}, "security": []object{{"token": []string{}}},
 		"components": object{
 			"securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}},
 			"responses": object{"problem": object{"description": "A refusal or a failure, with its reason code.",
@@ -53,12 +53,14 @@ func schemaOf(t reflect.Type, outer []reflect.Type) object {
 	switch kind, pointer := t.Kind(), reflect.PointerTo(t); {
 	case kind == reflect.Pointer:
 		schema := schemaOf(t.Elem(), outer)
-		schema["nullable"] = true
+		if schema["type"] != nil { // OpenAPI 3.0.3 allows nullable only with a type.
+			schema["nullable"] = true
+		}
 		return schema
 	case t == reflect.TypeFor[time.Time]():
 		return object{"type": "string", "format": "date-time"}
 	case kind == reflect.Interface || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || slices.Contains(outer, t):
-		return object{"nullable": true} // any value
+		return object{} // any value
 	case kind == reflect.String || pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
 		return object{"type": "string"}
 	case kind == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
