@@ -49,15 +49,10 @@ func copied(channel string, s *source) Copied {
 }
 
 // Backup writes a backup of the channels to w. It only reads their directories, and their nodes may be running. It skips
-// a channel with one member, and a further channel that has no checkpoint yet. It fails with reason.BadCopy if the entries
-// do not match their checkpoint.
+// a further channel that has no checkpoint yet. It fails with reason.BadCopy if the entries do not match their checkpoint.
 func Backup(ctx context.Context, w io.Writer, channels []Channel) (done []Copied, err error) {
 	archive := zip.NewWriter(w)
 	for _, c := range channels {
-		if c.hasOneMember() {
-			done = append(done, Copied{Channel: c.Name, Skipped: "a channel with one member cannot be restored"})
-			continue
-		}
 		s := openDirectory(c.Data)
 		if s.note == nil && c.settings != "" {
 			done = append(done, Copied{Channel: c.Name, Skipped: "it has no checkpoint yet"})
@@ -165,7 +160,8 @@ func writeInto(dir string) writeFile {
 
 // Restore creates a member's data directories from a backup, after validating every block. It skips the channels that
 // have data, so it can be repeated after an interruption. A restored node signs nothing until a quorum has reported what
-// the member signed before. Restore fails with reason.BadCopy if the backup is damaged or from another consortium.
+// the member signed before, so the only member of a channel must also apply a plan. Restore fails with reason.BadCopy if
+// the backup is damaged or from another consortium.
 func Restore(ctx context.Context, c *server.Config, backup string) (done []Copied, err error) {
 	archive, err := openBackup(backup)
 	if err != nil {

@@ -65,8 +65,8 @@ func readFurther(c *server.Config, dir, name string) (Channel, error) {
 // scratch returns the directory in which new data is built, before it replaces c.Data.
 func (c Channel) scratch() string { return c.Data + bootstrap.RecoveringSuffix }
 
-// hasOneMember reports whether the channel has only one member. Such a channel cannot seal a log, and nobody else knows
-// what its member has signed, so it can never continue from a copy.
+// hasOneMember reports whether the channel has only one member. Such a channel cannot seal a log, so its plans continue
+// the same one.
 func (c Channel) hasOneMember() bool {
 	set, err := bootstrap.GenesisMembers(c.Genesis)
 	return err == nil && len(set.Members) == 1
@@ -74,9 +74,6 @@ func (c Channel) hasOneMember() bool {
 
 // rebuild validates a source's log into the scratch directory.
 func (c Channel) rebuild(ctx context.Context, s *source, rejoin bool) (*node.Rebuilt, error) {
-	if c.hasOneMember() {
-		return nil, bootstrap.ErrSoleMember
-	}
 	if err := os.RemoveAll(c.scratch()); err != nil {
 		return nil, err
 	}

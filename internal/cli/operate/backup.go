@@ -2,13 +2,11 @@ package operate
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
@@ -33,9 +31,6 @@ The backup has no private keys and no configuration file. See docs/guides/member
 		c, err := readConfig(config)
 		if err != nil {
 			return err
-		}
-		if c.SoleMember() {
-			return input.Usage(fmt.Errorf("a backup could not be restored: %w", bootstrap.ErrSoleMember))
 		}
 		channels, err := recovery.Channels(c)
 		if err != nil {
@@ -67,7 +62,8 @@ func newRestore() *cobra.Command {
 may be another member's. Then start the node while a quorum of the others is running. It signs nothing until they have
 reported what its keys signed after the backup, and it fetches the newer entries from them.
 
-First make sure that no other copy of the member is running. If a quorum has lost its data, use quorate recover plan.`,
+First make sure that no other copy of the member is running. If a quorum has lost its data, use quorate recover plan.
+The only member of a channel is a quorum.`,
 		Example: "  quorate node restore --config /etc/quorate/node.json /backups/ca-a.zip",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
@@ -77,15 +73,15 @@ First make sure that no other copy of the member is running. If a quorum has los
 		if err != nil {
 			return err
 		}
-		if c.SoleMember() {
-			return input.Usage(bootstrap.ErrSoleMember)
-		}
 		done, err := recovery.Restore(cmd.Context(), c, args[0])
 		if err == nil && !slices.ContainsFunc(done, func(x recovery.Copied) bool { return x.Skipped == "" }) {
 			err = input.Usage(errors.New("nothing was restored; move the existing data away first"))
 		}
 		if err != nil && *asJSON {
 			return err
+		}
+		if err == nil && c.SoleMember() {
+			cli.PrintLine(cmd.ErrOrStderr(), "No other member knows whether this backup is the newest. Run quorate recover plan before you start the node.")
 		}
 		return errors.Join(printCopied(cmd.OutOrStdout(), "restored", done, *asJSON), err)
 	}
