@@ -23,7 +23,7 @@ const (
 	publishingLease = 5 * time.Second // after this time, any instance sends a signed certificate again
 )
 
-// A state is the progress of a request. It only moves forward, by a conditional update.
+// A state is the progress of a request. It moves forward by a conditional update. Only repairJournal moves it back.
 type state string
 
 const (
