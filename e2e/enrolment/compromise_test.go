@@ -9,8 +9,10 @@ func TestStolenKey(t *testing.T) {
 	s.run(`deliver A; cmp_ir A; cp A/op.pem first.pem; cp A/new.key stolen.key
 		for key in thief.key A/new.key; do openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $key; done
 		cmp_ir A
-		` + ask + `-cmd kur -cert first.pem -key stolen.key -newkey thief.key -certout thief.pem
-		for i in $(seq 9); do ` + ask + `-cmd kur -cert thief.pem -key thief.key -certout thief.pem; done`)
+		` + ask + `-cmd kur -cert first.pem -key stolen.key -newkey thief.key -certout thief.pem`)
+	for range 9 { // A full family is refused until the service has revoked its superseded certificates.
+		s.eventually(ask+`-cmd kur -cert thief.pem -key thief.key -certout thief.pem`, `enrolled certificate`)
+	}
 	s.fails(ask+`-cmd kur -cert thief.pem -key thief.key -certout more.pem`, `(?s)systemUnavail.*issuance-limit-reached`)
 	s.fails(ask+`-cmd rr -cert thief.pem -key thief.key -oldcert A/op.pem`, `not-own-certificate`)
 	s.run(`deliver B; cmp_ir B`)
