@@ -91,7 +91,7 @@ func (c *issuingCAs) mountCMP(_ context.Context, env *component.Env) error {
 	own := &listenerCertificate{issuers: c.Set, now: env.Now, log: env.Logger, hosts: []string{u.Hostname()}}
 	_, _ = own.get() // Signing now keeps the first stranger from causing it. The listener reports the same failures.
 	handler := &cmpHandler{issuers: c.Set, cfg: cmp.Config{Issuer: env.Issuer, Delegate: own.delegate,
-		CRL: ownCRLs(env), Logger: env.Logger, Now: env.Now}}
+		CRL: ownCRLs(c.env.HTTP), Logger: env.Logger, Now: env.Now}}
 	for _, path := range []string{cmp.Path, cmp.Path + "/"} {
 		env.HTTP.Handle(path, handler)
 		env.HTTPS.Handle(path, handler)

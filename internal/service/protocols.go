@@ -29,12 +29,12 @@ func (ca *issuingCAs) mountSCEP(_ context.Context, env *component.Env) error {
 }
 
 // ownCRLs returns a function that reads one of the service's CRLs by its URL, without using the network.
-func ownCRLs(env *component.Env) func(context.Context, string) ([]byte, error) {
+func ownCRLs(routes http.Handler) func(context.Context, string) ([]byte, error) {
 	return func(ctx context.Context, url string) ([]byte, error) {
 		w := &bufferedResponse{header: http.Header{}}
 		r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
-		if err == nil && strings.HasSuffix(r.URL.Path, ".crl") {
-			env.HTTP.ServeHTTP(w, r)
+		if err == nil && strings.HasPrefix(r.URL.Path, "/crl/") {
+			routes.ServeHTTP(w, r)
 		}
 		switch {
 		case w.status == http.StatusServiceUnavailable:
