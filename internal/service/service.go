@@ -24,6 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/follow"
 )
 
 // A Service is a running service. Stopping it lets the requests in progress finish, ends the background work and closes
@@ -124,6 +125,9 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	s.Go(policy.Run)
 	policy.Monitor(s.Daemon)
 	s.Check("ledger", func(ctx context.Context) error {
+		if errors.Is(env.Mirror.Err(), follow.ErrAbandoned) {
+			return follow.ErrAbandoned // The log says how to reset the service.
+		}
 		return trustpolicy.CheckLedger(ctx, env.Ledger, env.Now(), maxLedgerAge)
 	})
 

@@ -69,3 +69,34 @@ func TestAbandoned(t *testing.T) {
 		})
 	}
 }
+
+// A dishonest survivor can show entries that the members have abandoned, but it cannot have them cosigned again.
+func TestAbandonedEntriesAreIgnored(t *testing.T) {
+	c, then := ledgertest.Found(1, 4), ledgertest.Start.Add(time.Minute)
+	now := then.Add(time.Hour)
+	abandoned, continued := ledgertest.NewChronicle(c), ledgertest.NewChronicle(c)
+	body := ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))
+	abandoned.Block(then, state.Direct{}, c.Tx(then, ledgertest.TxOptions{}, [][]byte{body}, "acme-cells/line"))
+	abandoned.Cosign(then, "ca-a", "ca-b", "ca-c")
+	continued.Reopen(5)
+	continued.Cosign(now, "ca-a", "ca-b", "ca-c")
+	var urls []string
+	for _, log := range []*ledgertest.Chronicle{abandoned, continued} {
+		node := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler)}))
+		defer node.Close()
+		urls = append(urls, node.URL)
+	}
+	nodes, err := client.New(client.Config{Nodes: urls, Policy: c.Policy(), MaxAge: time.Minute, Now: func() time.Time { return now }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = follow.Read(t.Context(), nodes, 0, func(b *follow.Batch) error {
+		if b.End.Log() != 5 {
+			t.Errorf("the follower stored entries of log %d", b.End.Log())
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
