@@ -200,6 +200,10 @@ func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
 		return nil, reason.New(reason.RequestUnsupported, "PKIBody type %d is not supported", m.Body.Tag)
 	}
 	cert, client, err := s.authenticate(ctx, m)
+	spend := func() {}
+	if err == nil && cert != nil { // A MAC costs the CA's key nothing.
+		spend, err = s.repeats.budget(client.KeyID, s.Now())
+	}
 	if err == nil {
 		err = s.repeats.admit(m, false)
 	}
@@ -208,15 +212,17 @@ func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
 	}
 	switch m.Body.Tag {
 	case bodyRR:
+		spend()
 		var status statusInfo
 		if err := s.revoke(ctx, m, client); err != nil {
 			status = s.rejection(ctx, err)
 		}
 		return &reply{bodyType: bodyRP, body: revRepContent{[]statusInfo{status}}}, nil
 	case bodyGenM:
+		spend()
 		return s.general(ctx, m, client)
 	}
-	return s.begin(ctx, m, cert, client), nil
+	return s.begin(ctx, m, cert, client, spend), nil
 }
 
 // authenticate identifies the sender of a transaction's first message. The certificate is nil if the message has a MAC.

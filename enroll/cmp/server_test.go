@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -327,6 +328,27 @@ func TestOldTransaction(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestRefusalsHaveABudget(t *testing.T) {
+	var now atomic.Int64
+	now.Store(time.Now().Unix())
+	f := newFixture(t, func(c *Config) { c.Now = func() time.Time { return time.Unix(now.Load(), 0) } })
+	server := httptest.NewServer(f.handler)
+	defer server.Close()
+	f.client.URL = server.URL + Path
+	device := f.issuer.AddDevice(enrolltest.Good)
+	for range maxUnissued {
+		d := newIR(device)
+		d.bodyType = bodyKUR // An identity cannot be updated.
+		if m := f.send(d); m.Body.Tag != bodyKUP || statusOf(m).granted() {
+			t.Fatalf("got body %d: %v", m.Body.Tag, statusOf(m).err())
+		}
+	}
+	wantRefusal(t, f.send(newIR(device)), reason.IssuanceLimitReached, systemUnavail)
+	certificateOf(f.send(newIR(f.issuer.AddDevice(enrolltest.Good))))
+	now.Add(60)
+	certificateOf(f.send(newIR(device)))
 }
 
 func TestCACertificates(t *testing.T) {

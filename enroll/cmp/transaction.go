@@ -50,7 +50,7 @@ func (t *transaction) sent(nonce []byte) bool {
 func requestID(m *message) string { return "cmp/" + hex.EncodeToString(m.header.TransactionID) }
 
 // begin answers an ir, cr, p10cr or kur from an authenticated client. The signer is nil if the message has a MAC.
-func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate, client *enroll.Client) *reply {
+func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate, client *enroll.Client, refused func()) *reply {
 	t := &transaction{Credential: client.Credential, NonceKey: randomBytes(16), ResponseType: bodyCP}
 	if signer != nil {
 		t.ClientKey = signer.RawSubjectPublicKeyInfo
@@ -67,6 +67,9 @@ func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate
 	var issued *enroll.Issued
 	if err == nil {
 		issued, err = s.issue(ctx, m, &asked, t, client)
+	}
+	if err != nil && !errors.Is(err, enroll.ErrPending) {
+		refused()
 	}
 	return s.certReply(ctx, t, &asked, issued, err)
 }

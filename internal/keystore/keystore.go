@@ -47,6 +47,21 @@ func Redact(name string) string {
 	return name
 }
 
+// Permitted reports whether a name that came over the network may be opened. A PKCS#11 URI loads a library and tries a
+// PIN, so it may differ from one of the trusted URIs only in id and object. Any other name is permitted.
+func Permitted(name string, trusted ...string) bool {
+	token := func(name string) string {
+		u, err := uri.Parse(name)
+		if err != nil || scheme(name) != "pkcs11" {
+			return ""
+		}
+		u.Values.Del("id")
+		u.Values.Del("object")
+		return u.Values.Encode() + "?" + u.RawQuery
+	}
+	return scheme(name) != "pkcs11" || token(name) != "" && slices.ContainsFunc(trusted, func(t string) bool { return token(t) == token(name) })
+}
+
 // Open returns an existing key. It refuses a file that other users can read.
 func Open(name string) (crypto.Signer, error) {
 	if scheme(name) == "pkcs11" {

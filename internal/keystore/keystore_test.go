@@ -55,3 +55,19 @@ func TestErrorsHideThePIN(t *testing.T) {
 		}
 	}
 }
+
+func TestPermitted(t *testing.T) {
+	const trusted = "pkcs11:module-path=/lib/hsm.so;token=q;id=01;object=ca?pin-source=/run/pin"
+	for name, want := range map[string]bool{
+		"ca-2.key": true,
+		"pkcs11:token=q;module-path=/lib/hsm.so;id=02;object=next?pin-source=/run/pin":        true,
+		"pkcs11:module-path=/tmp/evil.so;token=q;id=02?pin-source=/run/pin":                   false,
+		"pkcs11:module-path=/lib/hsm.so;token=q;id=02?pin-source=/etc/hostname":               false,
+		"PKCS11:module-path=/lib/hsm.so;token=q?pin-source=/run/pin&module-path=/tmp/evil.so": false,
+		"pkcs11:id=%zz": false,
+	} {
+		if got := keystore.Permitted(name, "ca.key", trusted); got != want {
+			t.Errorf("%s: got %t, want %t", name, got, want)
+		}
+	}
+}

@@ -63,6 +63,7 @@ type LedgerConfig struct {
 type CAConfig struct {
 	Chain        string                          `json:"chain"` // PEM, with the issuing CA first and the root last
 	Key          string                          `json:"key"`
+	Tokens       []string                        `json:"tokens,omitempty"` // PKCS#11 URIs of further tokens for issuers
 	Organisation string                          `json:"organisation"`
 	Country      string                          `json:"country,omitempty"`
 	DeviceDomain string                          `json:"device_domain"`

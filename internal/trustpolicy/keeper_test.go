@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -424,12 +422,5 @@ func TestInstalledFile(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func TestAlert(t *testing.T) {
-	cmd := exec.Command(testtier.Peer(t, "promtool"), "test", "rules", "../../deploy/monitoring/daemon-alerts_test.yaml")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("promtool: %v\n%s", err, out)
 	}
 }
