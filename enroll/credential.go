@@ -92,7 +92,7 @@ func NewCredentials(cfg CredentialsConfig) *Credentials {
 	if cfg.Hosts == nil {
 		cfg.Hosts = func() []string { return nil }
 	}
-	return &Credentials{cfg, journal{db: cfg.DB}}
+	return &Credentials{cfg, journal{db: cfg.DB, reads: store.NewStatements(cfg.DB)}}
 }
 
 // Add creates a credential and returns it with its secret.
@@ -335,7 +335,11 @@ func (c *Credentials) query(ctx context.Context, where *store.Where, order strin
 		*into = cr
 		return []any{&cr.ID, &cr.encrypted, store.JSON(&cr.CredentialSettings), &cr.Used, store.Millis(&cr.Created), store.Millis(&cr.Revoked)}
 	}
-	found, err := store.Collect(ctx, c.cfg.DB, columns, fmt.Sprintf(`SELECT id, secret, settings, used, created, revoked
+	var from store.Querier = c.cfg.DB
+	if limit == 1 { // Each enrolment reads one credential.
+		from = c.journal.reads
+	}
+	found, err := store.Collect(ctx, from, columns, fmt.Sprintf(`SELECT id, secret, settings, used, created, revoked
 		FROM enroll_credentials WHERE %s ORDER BY %s LIMIT %d`, where, order, limit), where.Args...)
 	for _, cr := range found {
 		if cr.Created, cr.Revoked = cr.Created.UTC(), cr.Revoked.UTC(); cr.Revoked.UnixMilli() == 0 {

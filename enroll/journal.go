@@ -70,6 +70,7 @@ func (e *entry) isDevice() bool { return e.device != ledger.Hash{} }
 // A journal stores requests in SQL. Its methods report every failure of the database as ErrUnavailable.
 type journal struct {
 	db    *sql.DB
+	reads *store.Statements
 	trail *audittrail.Trail
 }
 
@@ -227,7 +228,7 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 
 // list returns at most store.MaxBatch entries that meet a condition.
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
-	entries, err := store.Collect(ctx, j.db, newEntry, fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
+	entries, err := store.Collect(ctx, j.reads, newEntry, fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
 		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
 		revoke_for, issuer, key_id, party, family, account, credential, credential_uses, confirm_by > 0
 		FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)

@@ -104,7 +104,7 @@ func New(cfg Config) (*Service, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	s := &Service{cfg: cfg, journal: journal{cfg.DB, cfg.Trail}, purges: store.NewWriter(cfg.DB)}
+	s := &Service{cfg: cfg, journal: journal{cfg.DB, store.NewStatements(cfg.DB), cfg.Trail}, purges: store.NewWriter(cfg.DB)}
 	s.credentials = NewCredentials(CredentialsConfig{DB: cfg.DB, Secrets: cfg.Secrets, CheckNames: s.CheckNames, Hosts: cfg.Hosts, Now: cfg.Now})
 	s.names.turn = make(chan struct{}, 1)
 	s.catalog = catalog.New(catalog.Config{DB: cfg.DB, CA: s.defaultCA, Check: s.checkDraft, Now: cfg.Now})

@@ -65,7 +65,7 @@ func (claim Claim) Record(t *store.Tx, request string) {
 
 // certified is the condition that the row c of certified_names is in a certificate that may be valid at the time $1.
 const certified = `EXISTS (SELECT 1 FROM enroll_requests r WHERE r.id = c.request AND r.state <> 'refused' AND r.revoked = 0
-	AND (r.not_after = 0 OR r.not_after > $1))`
+	AND (r.not_after = 0 OR r.not_after > CAST($1 AS BIGINT)))` // Without the cast, SQLite plans the query again for each value.
 
 // reserved is the condition that the row o of inventory_names belongs to a row that counts.
 const reserved = `EXISTS (SELECT 1 FROM inventory v WHERE v.device = o.device AND v.import_id = o.import_id)`
