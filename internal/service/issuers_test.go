@@ -53,7 +53,8 @@ func TestRotationWithTwoInstances(t *testing.T) {
 	op := n.OpOne
 	check(t, op.Stop())
 	first := *op.Config
-	first.Database = storetest.Postgres(t)
+	// With the old trail's name, the empty database would count as a restored one.
+	first.Database, first.Audit.Trail = storetest.Postgres(t), "postgres"
 	second := first
 	second.Ledger.ServiceKey, second.Ledger.Policy = first.Path(first.Ledger.ServiceKey), first.Path(first.Ledger.Policy)
 	second.Dir, second.HTTP.Listen, second.HTTPS.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
