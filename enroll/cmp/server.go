@@ -56,7 +56,7 @@ type Config struct {
 	Delegate func() (crypto.Signer, []*x509.Certificate, error)
 	// CRL returns the DER CRL of a distribution point. A client chooses the URL. If CRL is nil, clients cannot ask for CRLs.
 	CRL func(ctx context.Context, url string) ([]byte, error)
-	// Wait is how long a request waits for the ledger. A client whose certificate is not published by then is told to
+	// Wait is how long a request waits for the ledger. After that time, the server asks the client to
 	// poll. The default is 10 seconds.
 	Wait time.Duration
 	// PollInterval is how long a client is told to wait between polls, in whole seconds. The default is 2 seconds.

@@ -49,7 +49,7 @@ type Config struct {
 	// RAs returns at least one RA. The first is given to clients, and Issuer's CA has signed it. The others still decrypt
 	// the requests of clients that fetched them earlier. See [Keyring.RAs].
 	RAs func(ctx context.Context) ([]RA, error)
-	// Wait is how long a request waits for the ledger. A client whose certificate is not published by then is told to
+	// Wait is how long a request waits for the ledger. After that time, the server asks the client to
 	// poll. The default is 10 seconds.
 	Wait time.Duration
 	// Now is the clock. The default is time.Now.

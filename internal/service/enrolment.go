@@ -70,7 +70,7 @@ type (
 	}
 )
 
-// addCARoute adds a route for the role ca. Its client is told to retry while the ledger or the database is unavailable.
+// addCARoute adds a route for the role ca. The route answers 503 while the ledger or the database is unavailable.
 func addCARoute[In, Out any](env *component.Env, path, action, summary string, revokes bool, do func(context.Context, In) (Out, error)) {
 	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/" + path, Role: admin.RoleCA, Action: action, Summary: summary,
 		Revokes: revokes}, retryable(do))

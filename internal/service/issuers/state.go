@@ -145,7 +145,7 @@ func (s *State) reach(i *Issuer) (cross []*x509.Certificate, roots []string) {
 	return cross, roots
 }
 
-// published returns the issuers that clients and gateways are told to trust.
+// published returns the issuers that the service lists for clients and gateways.
 func (s *State) published() []*Issuer {
 	return slices.DeleteFunc(slices.Clone(s.Issuers), func(i *Issuer) bool {
 		return !i.current(s.at) || !s.Root(i.rootID()).endorsed || !i.Used() && i.Err != nil
