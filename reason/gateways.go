@@ -11,6 +11,10 @@ const (
 	PeerDeactivated        Code = 956
 	TrustStoreNotCA        Code = 960
 	TrustStoreUnregistered Code = 961
+	PeerHandshakeFailed    Code = 962
+	PeerConnectionLimit    Code = 963
+	BackendUnreachable     Code = 964
+	ProxyNotAuthenticated  Code = 965
 )
 
 var gateways = []Reason{
@@ -23,4 +27,8 @@ var gateways = []Reason{
 	{PeerDeactivated, "peer-deactivated", "The holder's activation of the device is suspended or revoked."},
 	{TrustStoreNotCA, "trust-store-not-ca", "Only CA certificates belong in a trust store, because nothing there is checked for revocation. Use forward auth for self-issued certificates."},
 	{TrustStoreUnregistered, "trust-store-unregistered", "The first certificate of the chain is not a CA that is registered on the ledger."},
+	{PeerHandshakeFailed, "peer-handshake-failed", "The peer did not complete a TLS handshake with a client certificate in time."},
+	{PeerConnectionLimit, "peer-connection-limit", "The device opened more connections than the gateway allows, so the gateway closed its oldest one."},
+	{BackendUnreachable, "backend-unreachable", "The gateway admitted the peer, but could not connect to the service behind it."},
+	{ProxyNotAuthenticated, "proxy-not-authenticated", "The forward-auth request did not come from an authenticated proxy."},
 }
