@@ -18,6 +18,10 @@ const (
 	SliceMissing     Code = 1313
 	NoRouteToPLMN    Code = 1314
 	SEPPNotReachable Code = 1315
+	OperationUnknown Code = 1316
+	ResourceUnknown  Code = 1317
+	TooManyResources Code = 1318
+	AnswerWithheld   Code = 1319
 )
 
 var slicing = []Reason{
@@ -34,7 +38,11 @@ var slicing = []Reason{
 	{WrongPLMN, "wrong-plmn", "The request names a PLMN that is not its sender's or its receiver's."},
 	{PathNotLinked, "path-not-linked", "No active link permits this API in this direction."},
 	{SliceNotLinked, "slice-not-linked", "No single active link has this API and all slices that the request names."},
-	{SliceMissing, "slice-missing", "A request that creates a PDU session must name its slice."},
+	{SliceMissing, "slice-missing", "The operation must name its slice, and the request names none."},
 	{NoRouteToPLMN, "no-route-to-plmn", "The gate has no address for the PLMN that the request is for."},
 	{SEPPNotReachable, "sepp-not-reachable", "The gate could not pass the request on to the next SEPP."},
+	{OperationUnknown, "operation-unknown", "The gate does not know this operation, so it cannot tell which slice the request is for."},
+	{ResourceUnknown, "resource-unknown", "The gate has no record that this partner created the session or subscription."},
+	{TooManyResources, "too-many-resources", "The partner has as many sessions and subscriptions as the gate records for it."},
+	{AnswerWithheld, "answer-withheld", "The gate withheld the answer, because it could not attribute it to a linked slice."},
 }
