@@ -47,6 +47,14 @@ const AdminTokenRefused Code = 650
 // AddressRefused means that a URL from another party leads to an address that is not public.
 const AddressRefused Code = 655
 
+// Refusals that concern the devices of vendors outside the consortium.
+const (
+	NotOnDeliveryNote   Code = 656
+	ForeignChainRefused Code = 657
+	ForeignCRLRefused   Code = 658
+	ForeignCARefused    Code = 659
+)
+
 var enrolment = []Reason{
 	{RequestMalformed, "request-malformed", "The request does not follow its protocol."},
 	{RequestTooLarge, "request-too-large", "The request exceeds the service's size limit."},
@@ -83,4 +91,8 @@ var enrolment = []Reason{
 	{ACMEAlreadyReplaced, "acme-already-replaced", "Another order replaces this certificate already."},
 	{AdminTokenRefused, "admin-token-refused", "The admin's token is missing, unknown or expired. Check the file that --service names."},
 	{AddressRefused, "address-refused", "Another party's URL leads to an address that is not public. If that is intended, allow its network."},
+	{NotOnDeliveryNote, "not-on-delivery-note", "No delivery note of the device's foreign CA lists it. Import the note that does."},
+	{ForeignChainRefused, "foreign-chain-refused", "The device's certificate names a foreign CA, but has no valid chain to it or does not identify a device."},
+	{ForeignCRLRefused, "foreign-crl-refused", "The vendor's CRL is malformed, is not signed by its CA, or is older than the one that the service has."},
+	{ForeignCARefused, "foreign-ca-refused", "The foreign CA or its delivery note cannot be stored as given. The message names the value."},
 }

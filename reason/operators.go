@@ -9,6 +9,7 @@ const (
 	NotTheIssuer        Code = 284
 	NotTheDevice        Code = 285
 	IdentitySuspended   Code = 286
+	ForeignDevice       Code = 287
 )
 
 var operators = []Reason{
@@ -19,4 +20,5 @@ var operators = []Reason{
 	{NotTheIssuer, "not-the-issuer", "An operator certificate must be submitted by a service key of the operator that registered the CA."},
 	{NotTheDevice, "not-the-device", "The subject's serialNumber must be the device's serial, and must be absent if the certificate is not for a device."},
 	{IdentitySuspended, "identity-suspended", "The device or its activation is suspended. Resume that, and its operator certificates resume with it."},
+	{ForeignDevice, "foreign-device", "The device's vendor took no part in its publication, so it cannot be transferred or rekeyed. Its next operator enrols it again."},
 }
