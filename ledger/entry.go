@@ -52,8 +52,8 @@ const (
 	PossessionProof uint64 = 2 // a single-use signature over ProofMessage
 	// PossessionRequest means that the key of a CA-issued certificate signed the transaction, which cannot be replayed.
 	PossessionRequest uint64 = 4
-	// PossessionAttested means that the operator states that it checked an enrolment protocol's proof. The ledger has
-	// only the hash of that proof.
+	// PossessionAttested means that an operator states that it checked an enrolment protocol's proof, or that a line key
+	// states that it checked a certificate request. The ledger does not see that proof.
 	PossessionAttested uint64 = 5
 	// PossessionNone means that possession was not shown: a line key submitted a certificate that a CA issued.
 	PossessionNone uint64 = 6

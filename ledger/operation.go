@@ -36,6 +36,9 @@ type Publish struct {
 	// CA is the SHA-256 of the endorsing CA's certificate, or nil if a line key endorses the certificate. If CA is set,
 	// the certificate's own key or a line key of the CA's owner signs the transaction.
 	CA *Hash `cbor:"4,keyasint,omitempty"`
+	// Attested is the line key's statement that it verified a certificate request (RFC 2986) which the certificate's key
+	// signed. It requires CA. The ledger cannot check the statement, so the key stays unproven.
+	Attested bool `cbor:"5,keyasint,omitempty"`
 }
 
 // Action is the kind of a [StatusChange].
@@ -317,12 +320,16 @@ func parsePublish(raw []byte) *Publish {
 	p := &Publish{Profile: r.uint()}
 	r.expect(2)
 	p.Certificate = r.bytes()
-	if pairs == 3 {
+	if pairs >= 3 {
 		r.expect(4)
 		p.CA = new(Hash)
 		r.fixed(p.CA[:])
 	}
-	if !r.done() || len(p.Certificate) == 0 || pairs != 2 && pairs != 3 {
+	if p.Attested = pairs == 4; p.Attested {
+		r.expect(5)
+		r.expect(0xf5) // true
+	}
+	if !r.done() || len(p.Certificate) == 0 || pairs < 2 || pairs > 4 {
 		return nil
 	}
 	return p
@@ -336,6 +343,9 @@ func checkBody(args any) error {
 		}
 		if a.CA != nil && a.Commitment != nil {
 			return errors.New("a publication by commitment must not name a CA")
+		}
+		if a.Attested && a.CA == nil {
+			return errors.New("a publication that attests possession must name a CA")
 		}
 	case *StatusChange:
 		if a.Action < Revoke || a.Action > Resume || a.Scope < ScopeCertificate || a.Scope > ScopeCA {

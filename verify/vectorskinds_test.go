@@ -19,7 +19,7 @@ import (
 func operationSamples(der []byte) map[ledger.Op][]any {
 	h, proof := ledger.Hash{1}, make([]byte, 64)
 	return map[ledger.Op][]any{
-		ledger.OpPublish: {&ledger.Publish{Profile: 1, Certificate: der, CA: &h}, &ledger.Publish{Profile: 1, Commitment: &h}},
+		ledger.OpPublish: {&ledger.Publish{Profile: 1, Certificate: der, CA: &h, Attested: true}, &ledger.Publish{Profile: 1, Commitment: &h}},
 		ledger.OpStatus: {&ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: h, Leaf: new(uint64(1)),
 			Reason: ledger.Superseded, Invalidity: new(ledger.Millis(1)), Previous: new(uint64(1)), SPKI: []byte{1}}},
 		ledger.OpRekey: {&ledger.Rekey{Profile: 1, Certificate: der, Target: h, Previous: 1, Alg: -8, Proof: proof, SPKI: []byte{1},

@@ -37,7 +37,8 @@ type slice struct {
 	CA        []byte `cbor:"2,keyasint,omitempty"` // DER of the issuing CA's certificate; nil for self-issued certificates
 	Items     []Item `cbor:"3,keyasint,omitempty"`
 	Alg       int64  `cbor:"4,keyasint"`
-	Signature []byte `cbor:"5,keyasint"` // of the manifest
+	Signature []byte `cbor:"5,keyasint"`           // of the manifest
+	Attested  bool   `cbor:"9,keyasint,omitempty"` // see ledger.Publish.Attested
 }
 
 // caID returns the name of the slice's CA on the ledger, or nil.
@@ -53,7 +54,7 @@ func (s *slice) caID() *ledger.Hash {
 func (s *slice) digests() []ledger.Hash {
 	out, ca := make([]ledger.Hash, len(s.Items)), s.caID()
 	for i, it := range s.Items {
-		out[i] = ledger.Sum(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: ca}))
+		out[i] = ledger.Sum(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: ca, Attested: s.Attested}))
 	}
 	return out
 }
@@ -163,7 +164,7 @@ func (f *File) Transactions() (transactions [][][]byte, err error) {
 		}
 		bodies := [][]byte{ledger.EncodeBody(ledger.OpBatch, f.manifest(s))}
 		for _, it := range s.Items {
-			bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: s.caID()}))
+			bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: s.caID(), Attested: s.Attested}))
 		}
 		transactions = append(transactions, bodies)
 	}

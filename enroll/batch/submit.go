@@ -172,7 +172,7 @@ func (s *Submitter) publisher(f *File, part *slice) (*client.Publisher, []client
 		items[i] = client.Item{Name: it.Serial, DER: it.DER}
 	}
 	return &client.Publisher{Client: s.Client, Signer: s.Uploader, Countersigners: s.Countersigners, Profile: part.Profile,
-		CA: part.caID(), Manifest: f.manifest(part), Now: s.Now}, items
+		CA: part.caID(), Attested: part.Attested, Manifest: f.manifest(part), Now: s.Now}, items
 }
 
 // results converts the outcomes of a slice. It fails if the outcome of an item is not known.

@@ -82,9 +82,22 @@ func (w *Writer) Len() int { return w.count }
 
 // Add adds a certificate under a profile. ca is the DER of its issuer's certificate, or nil if it is self-issued.
 func (w *Writer) Add(it Item, profile uint64, ca []byte) error {
-	i := slices.IndexFunc(w.open, func(s *openSlice) bool { return s.Profile == profile && bytes.Equal(s.CA, ca) })
+	return w.add(it, slice{Profile: profile, CA: ca})
+}
+
+// AddAttested is like Add for a certificate that ca issued for a verified certificate request. The line key then attests
+// that the device possesses its key.
+func (w *Writer) AddAttested(it Item, profile uint64, ca []byte) error {
+	return w.add(it, slice{Profile: profile, CA: ca, Attested: true})
+}
+
+// add adds an item to the open slice that is like kind.
+func (w *Writer) add(it Item, kind slice) error {
+	i := slices.IndexFunc(w.open, func(s *openSlice) bool {
+		return s.Profile == kind.Profile && s.Attested == kind.Attested && bytes.Equal(s.CA, kind.CA)
+	})
 	if i < 0 {
-		i, w.open = len(w.open), append(w.open, &openSlice{slice: slice{Profile: profile, CA: ca}})
+		i, w.open = len(w.open), append(w.open, &openSlice{slice: kind})
 	}
 	s, size := w.open[i], len(it.DER)+itemOverhead
 	if len(s.Items) == maxSliceItems || s.size+size > maxSliceBytes {

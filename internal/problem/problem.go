@@ -36,7 +36,8 @@ func Status(c reason.Code) int {
 	case reason.EvidenceKnown:
 		return http.StatusConflict
 	case reason.Busy, reason.Stopping, reason.Diverged, reason.Halted, reason.Starting, reason.LedgerUnavailable,
-		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable, reason.DatabaseRestored:
+		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable, reason.DatabaseRestored,
+		reason.ClockWrong, reason.NotStored:
 		return http.StatusServiceUnavailable
 	case reason.RateLimited:
 		return http.StatusTooManyRequests
@@ -46,7 +47,7 @@ func Status(c reason.Code) int {
 		return http.StatusMethodNotAllowed
 	case reason.Timeout, reason.Held:
 		return http.StatusAccepted // resubmitting is safe; only Held guarantees that the request was stored
-	case reason.AdminTokenRefused:
+	case reason.AdminTokenRefused, reason.StationTokenRefused:
 		return http.StatusUnauthorized
 	case reason.Internal, reason.ServiceFailed:
 		return http.StatusInternalServerError

@@ -41,6 +41,8 @@ type Publisher struct {
 	// CA is the SHA-256 of the registered CA certificate that issued the certificates. Signer is then a line key of the
 	// CA's owner, or the key of the single certificate being published. If CA is nil, Signer is a line key.
 	CA *ledger.Hash
+	// Attested states that the line key verified a certificate request for each certificate. It requires CA.
+	Attested bool
 	// Manifest, if not nil, endorses exactly the items of the next call. Signer is then the uploader of that batch.
 	Manifest *ledger.Manifest
 	Whole    bool             // publish all items of a transaction or none
@@ -80,7 +82,7 @@ func (p *Publisher) transaction(channel ledger.Hash, items []Item, purpose ledge
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpBatch, p.Manifest))
 	}
 	for _, it := range items {
-		bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA}))
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA, Attested: p.Attested}))
 	}
 	return signed(tx, bodies, purpose, append(p.Countersigners[:len(p.Countersigners):len(p.Countersigners)], p.Signer)...)
 }

@@ -14,7 +14,8 @@ import (
 // that key. A CA's key never signs a transaction.
 //
 // If the device's key is not available, a line key of the CA's owner signs the transaction instead. The log entry then
-// records that possession was not proved, and the key gets a record that binds only that owner. See unproven.go.
+// records that possession was not shown, or that the line key attests it. In both cases the key gets a record that binds
+// only that owner. See unproven.go.
 
 // An endorser is the line key, CA or group of admins that takes responsibility for a publication.
 type endorser struct {
@@ -24,6 +25,7 @@ type endorser struct {
 	ca   *ledger.CARecord      // nil unless the endorser is a CA
 	// submitter is the line key that signed for a CA-issued certificate instead of the device, or nil.
 	submitter *ledger.LineKey
+	attests   bool // the submitter states that it checked the device's certificate request
 }
 
 // issuer returns the CA that a publication names, and checks that it may endorse the publication now with these
@@ -119,7 +121,7 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 		if no != nil {
 			return nil, no
 		}
-		v.submitter, cutOff = line.Line, cutOff || s.needsCountersignature(line)
+		v.submitter, v.attests, cutOff = line.Line, p.Attested, cutOff || s.needsCountersignature(line)
 	}
 	if others := uint64(len(signers) - 1); others > 0 && (!cutOff || admins != others) {
 		return nil, refuse(reason.New(reason.WrongSigners, "only a bulk-revoked key needs additional signers"))
@@ -154,8 +156,16 @@ func (v *endorser) recordEvidence(e *ledger.Effects, namespaces []ledger.OrgID) 
 		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionRequest
 	}
 	if v.submitter != nil {
-		e.Possession = ledger.PossessionNone
+		e.Possession = unprovenPossession(v.attests)
 	}
+}
+
+// unprovenPossession returns what the log records if a line key submits a CA-issued certificate.
+func unprovenPossession(attested bool) uint64 {
+	if attested {
+		return ledger.PossessionAttested
+	}
+	return ledger.PossessionNone
 }
 
 // signed verifies the certificate's signature with the CA's key or, if there is no CA, with the certificate's own key.

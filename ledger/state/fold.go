@@ -219,7 +219,7 @@ func (f *folder) publish(l *ledger.OpLeaf, p *ledger.Publish, x *Examined, at ui
 	if len(e.Runs) != 1 || e.Runs[0] != (ledger.Run{First: at, Count: 1, Status: ledger.Good}) {
 		return fmt.Errorf("%w: a publication must set only its own status, to good", ErrBadLeaves)
 	}
-	if err := f.checkEvidence(p, e, ledger.PossessionRequest, ledger.PossessionNone); err != nil {
+	if err := f.checkEvidence(p, e, ledger.PossessionRequest, unprovenPossession(p.Attested)); err != nil {
 		return err
 	}
 	if err := f.bind(l, p, cert, at); err != nil {

@@ -230,6 +230,7 @@ type Endorsement struct {
 	Key          ledger.Hash     // id of the line key or CA key; zero if the owner's admins endorse a rekey
 	CA           bool            // Key belongs to a CA
 	NoPossession bool            // with CA: a line key signed the transaction instead of the certificate's key
+	Attested     bool            // with NoPossession: see ledger.Publish.Attested
 	Line         *ledger.LineKey // the line key; for a CA or admins, only the owner and namespaces are set
 	Organisation *ledger.OrgRecord
 	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord // the records of Line's namespaces
@@ -240,7 +241,7 @@ func (v *Endorsement) recordEvidence(e *ledger.Effects, rekey bool, namespaces [
 	recordEvidence(e, v.Line.Owner, v.Key, namespaces)
 	switch {
 	case v.CA && v.NoPossession:
-		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionNone
+		e.Evidence, e.Possession = ledger.EvidenceChain, unprovenPossession(v.Attested)
 	case v.CA:
 		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionRequest
 	case v.Key == ledger.Hash{}:

@@ -49,7 +49,7 @@ func startsUnproven(known *ledger.KeyRecord, e *ledger.Effects) bool {
 	if known != nil {
 		return known.Unproven()
 	}
-	return e.Possession == ledger.PossessionNone
+	return e.Possession == ledger.PossessionNone || e.Possession == ledger.PossessionAttested
 }
 
 // newKeyRecord returns the empty record for the first publication of a key, and lists it if it is unproven.

@@ -106,14 +106,15 @@ const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: b
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
   { 7: hash, 8: row(uint(), many(uint(), 1, 16)) }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
-const published = table({ 1: uint() }, { 2: bstr(1, 16384), 3: hash, 4: hash });
+const published = table({ 1: uint() }, { 2: bstr(1, 16384), 3: hash, 4: hash, 5: flag });
 // operation matches an operation that has one of these operation numbers. either matches any of several types.
 const operation = (type, ...numbers) => (v) => Array.isArray(v) && v.length === 2 && numbers.some((n) => v[0] === BigInt(n)) && type(v[1]);
 const either = (...types) => (v) => types.some((t) => t(v));
 const rekeyed = table({ 1: uint(), 2: bstr(1, 16384), 3: hash, 4: uint(), 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 1024) }, { 7: bstr(1, 2048), 8: hash, 9: hash });
 const REKEY = operation(rekeyed, 3);
 const issued = table({ 1: hash, 2: bstr(1, 16384), 3: hash }, { 4: hash });
-const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) && !(v.has(3) && v.has(4)), 1), REKEY, operation(issued, 9));
+const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) && !(v.has(3) && v.has(4)) && (!v.has(5) || v.has(4)), 1),
+  REKEY, operation(issued, 9));
 const changed = table({ 1: uint(1, 3), 2: uint(1, 6), 3: hash, 5: uint() }, { 4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048) });
 const CHANGE = either(operation((v) => changed(v) && v.has(4) === (v.get(2) === 1n), 2), REKEY, operation((v) => issued(v) && v.has(4), 9),
   operation(table({ 1: hash, 2: uint(), 3: id }, { 4: hash }), 4), operation(table({ 1: hash, 2: uint() }, { 3: hash }), 6, 7));

@@ -78,8 +78,8 @@ def body(rule, *ops):
 REKEY = body(table({1: uint(), 2: bstr(1, 16384), 3: HASH, 4: uint(), 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 1024)}, {
     7: bstr(1, 2048), 8: HASH, 9: HASH}), 3)
 ISSUE = table({1: HASH, 2: bstr(1, 16384), 3: HASH}, {4: HASH})
-PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 16384), 3: HASH, 4: HASH})(v)
-    and (2 in v) != (3 in v) and not {3, 4} <= v.keys(), 1), REKEY, body(ISSUE, 9))
+PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 16384), 3: HASH, 4: HASH, 5: FLAG})(v)
+    and (2 in v) != (3 in v) and not {3, 4} <= v.keys() and (5 not in v or 4 in v), 1), REKEY, body(ISSUE, 9))
 CHANGE = either(body(lambda v: table({1: uint(1, 3), 2: uint(1, 6), 3: HASH, 5: uint()}, {
     4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048)})(v) and (4 in v) == (v[2] == 1), 2), REKEY, body(lambda v: ISSUE(v) and 4 in v, 9),
     body(table({1: HASH, 2: uint(), 3: ID}, {4: HASH}), 4), body(table({1: HASH, 2: uint()}, {3: HASH}), 6, 7))

@@ -290,7 +290,8 @@ func (t *trial) attempts(ctx context.Context, e wire.Event) (out []attempt, err 
 func endorserOf(p *ledger.Publish, e *ledger.Effects) endorser {
 	switch {
 	case p.CA != nil:
-		return endorser{ca: *p.CA, noPossession: e.Possession == ledger.PossessionNone}
+		attested := p.Attested && e.Possession == ledger.PossessionAttested
+		return endorser{ca: *p.CA, noPossession: attested || e.Possession == ledger.PossessionNone, attested: attested}
 	case e.Voucher != nil:
 		return endorser{line: *e.Voucher}
 	case e.Owner != nil:
