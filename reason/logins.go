@@ -13,6 +13,7 @@ const (
 	UntrustedOperator Code = 868
 	HomeUnavailable   Code = 869
 	AddressFlood      Code = 875
+	AppUnproved       Code = 876
 )
 
 // Refusals of an app's OAuth requests. They accompany the standard's error.
@@ -47,4 +48,5 @@ var logins = []Reason{
 	{LoginDenied, "login-denied", "The person did not approve the login."},
 	{LoginTooWeak, "login-too-weak", "The login does not have the authentication level (acr) that the app demands."},
 	{BadLogout, "bad-logout", "The logout request has an invalid ID token or an unregistered post-logout redirect URI."},
+	{AppUnproved, "app-unproved", "The app's site does not list the app in /.well-known/quorate-app."},
 }

@@ -21,20 +21,29 @@ const Contract = "apps"
 var Source string
 
 // work is the work limit of a call. It is enough for the longest id, name and origin.
-const work = 20_000
+const work = 40_000
 
-// An App is the public registration of an OAuth client.
+// Kinds of apps. Browser and native apps are public clients (RFC 6749, section 2.1): they have no credentials.
+const (
+	Server  = "server"  // runs on a server, and has a secret or keys
+	Browser = "browser" // runs in a web page
+	Native  = "native"  // runs on a phone or a desktop (RFC 8252)
+)
+
+// An App is the public registration of an OAuth client. Only its name can change.
 type App struct {
 	ID       string `json:"id"`       // the client id: 1 to 64 letters, digits, - and _
 	Name     string `json:"name"`     // one line of at most 100 bytes
 	Origin   string `json:"origin"`   // https://host[:port], or http:// on localhost or 127.0.0.1
+	Kind     string `json:"kind"`     // Server, Browser or Native
+	Sector   string `json:"sector"`   // the host from which subject identifiers derive (OpenID Connect Core, section 8.1)
 	Operator string `json:"operator"` // the operator that registered it; Register ignores this field
 }
 
-// Register registers an app for the calling operator, or changes its name and origin.
+// Register registers an app for the calling operator, or changes its name.
 func Register(ctx context.Context, l registry.Ledger, app App) error {
 	return registry.One(l.Call(ctx, registry.Call{Contract: Contract, Command: "register", Work: work,
-		Arguments: map[string]any{"id": app.ID, "name": app.Name, "origin": app.Origin}}))
+		Arguments: map[string]any{"id": app.ID, "name": app.Name, "origin": app.Origin, "kind": app.Kind, "sector": app.Sector}}))
 }
 
 // Remove removes one of the calling operator's apps.
@@ -44,21 +53,28 @@ func Remove(ctx context.Context, l registry.Ledger, id string) error {
 
 // Lookup returns any operator's app from the verified local copy, or reason.UnknownApp.
 func Lookup(l registry.Ledger, id string) (*App, error) {
+	app, removed, err := Find(l, id)
+	if removed {
+		return nil, reason.New(reason.UnknownApp, "%s was removed", id)
+	}
+	return app, err
+}
+
+// Find is like Lookup, but also returns an app that was removed.
+func Find(l registry.Ledger, id string) (app *App, removed bool, err error) {
 	value, err := l.Get(Contract, "app/"+id)
 	if err != nil {
-		return nil, err
+		return nil, false, err
+	}
+	if value == nil {
+		return nil, false, reason.New(reason.UnknownApp, "%.64q", id)
 	}
 	var entry struct {
 		App
 		Removed bool `json:"removed"`
 	}
-	if value != nil {
-		if err := cbor.Unmarshal(value, &entry); err != nil {
-			return nil, fmt.Errorf("decoding app %s: %w", id, err)
-		}
+	if err := cbor.Unmarshal(value, &entry); err != nil {
+		return nil, false, fmt.Errorf("decoding app %s: %w", id, err)
 	}
-	if value == nil || entry.Removed {
-		return nil, reason.New(reason.UnknownApp, "%.64q", id)
-	}
-	return &entry.App, nil
+	return &entry.App, entry.Removed, nil
 }

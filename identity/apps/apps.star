@@ -10,34 +10,47 @@ BAD_APP = 2
 OTHER_OPERATOR = 3
 UNKNOWN_APP = 4
 
+LOWER = "abcdefghijklmnopqrstuvwxyz"
+DIGITS = "0123456789"
+
 def operator():
     organisation = pki.organisation(require_submitter("identity"))
     require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can register apps")
     return organisation.name
 
+def consists_of(text, alphabet):
+    """Reports whether a text is not empty and has only these ASCII characters. Other scripts have look-alike letters."""
+    return text != "" and text.strip(alphabet) == ""
+
+def is_host(host):
+    return len(host) <= 192 and consists_of(host, LOWER + DIGITS + ".-") and "" not in host.split(".")
+
 def is_origin(origin):
     scheme, _, authority = origin.partition("://")
     host, colon, port = authority.partition(":")
-    if len(origin) > 200 or colon and not port.isdigit():
-        return False
-    if host != host.lower() or not host.replace(".", "").replace("-", "").isalnum():
+    if len(origin) > 200 or colon and not consists_of(port, DIGITS) or not is_host(host):
         return False
     return scheme == "https" or scheme == "http" and host in ("localhost", "127.0.0.1")
 
-def register(id, name, origin):
-    """Registers an app under its OAuth client id, or changes its name and origin."""
+def register(id, name, origin, kind, sector):
+    """Registers an app under its OAuth client id, or changes its name. Nothing else can change."""
     by = operator()
-    require(len(id) <= 64 and id.replace("-", "").replace("_", "").isalnum(), BAD_APP, "an id has 1 to 64 letters, digits, - and _")
+    require(len(id) <= 64 and consists_of(id, LOWER + LOWER.upper() + DIGITS + "-_"), BAD_APP, "an id has 1 to 64 letters, digits, - and _")
     require(name.strip() and len(name) <= 100 and len(name.splitlines()) == 1, BAD_APP, "a name is one line of 1 to 100 bytes")
-    require(is_origin(origin), BAD_APP, "an origin is https://host[:port] in lower case, or http:// on localhost")
+    require(is_origin(origin), BAD_APP, "an origin is https://host[:port] in lower-case ASCII, or http:// on localhost")
+    require(kind in ("server", "browser", "native"), BAD_APP, "a kind is server, browser or native")
+    require(is_host(sector), BAD_APP, "a sector is a host name in lower-case ASCII")
     old = state.get("app/" + id)
-    require(not old or old["operator"] == by, OTHER_OPERATOR, "another operator has registered this id")
-    state.put("app/" + id, {"id": id, "name": name, "origin": origin, "operator": by, "removed": False})
+    if old:
+        require(old["operator"] == by, OTHER_OPERATOR, "another operator has registered this id")
+        require(not old["removed"], UNKNOWN_APP, "the app was removed, and its id cannot be used again")
+        require([old["origin"], old["kind"], old["sector"]] == [origin, kind, sector], BAD_APP, "only an app's name can change")
+    state.put("app/" + id, {"id": id, "name": name, "origin": origin, "kind": kind, "sector": sector, "operator": by, "removed": False})
 
-command(register, id = str, name = str, origin = str)
+command(register, id = str, name = str, origin = str, kind = str, sector = str)
 
 def remove(id):
-    """Removes an app. Its id stays reserved, because people's consents and subject identifiers depend on it."""
+    """Removes an app. Its id stays reserved, because people's consents depend on it."""
     by = operator()
     app = require(state.get("app/" + id), UNKNOWN_APP, "there is no such app")
     require(app["operator"] == by, OTHER_OPERATOR, "another operator has registered this app")
@@ -56,20 +69,25 @@ def test_only_the_registering_operator_changes_an_app(t):
     t.organisation("op-one", "operator")
     t.organisation("op-two", "operator")
     one, two = t.service_key("op-one", "identity"), t.service_key("op-two", "identity")
-    shop = {"id": "shop", "name": "Shop", "origin": "https://shop.example"}
+    shop = {"id": "shop", "name": "Shop", "origin": "https://shop.example", "kind": "server", "sector": "shop.example"}
     t.refused(NOT_AN_OPERATOR, "register", t.service_key("vendor", "identity"), shop)
     t.call("register", one, shop)
     t.equal([app["operator"] for app in t.query("apps")], ["op-one"])
     t.refused(OTHER_OPERATOR, "register", two, shop)
+    t.call("register", one, dict(shop, name = "New name"))
+    for change in [{"origin": "https://bank.example"}, {"sector": "bank.example"}, {"kind": "native"}]:
+        t.refused(BAD_APP, "register", one, dict(shop, **change))
     t.refused(OTHER_OPERATOR, "remove", two, id = "shop")
     t.call("remove", one, id = "shop")
     t.equal(t.query("apps"), [])
     t.refused(OTHER_OPERATOR, "register", two, shop)
+    t.refused(UNKNOWN_APP, "register", one, shop)
 
 def test_origins(t):
     t.organisation("op-one", "operator")
     one = t.service_key("op-one", "identity")
-    for origin in ["https://a.example:8443", "http://localhost:3000"]:
-        t.call("register", one, id = "a", name = "A", origin = origin)
-    for origin in ["", "http://a.example", "https://a.example/", "https://a@b.example", "https://A.example", "https://a:b"]:
-        t.refused(BAD_APP, "register", one, id = "a", name = "A", origin = origin)
+    app = {"name": "A", "kind": "server", "sector": "a.example"}
+    for id, origin in [("a", "https://a.example:8443"), ("b", "http://localhost:3000")]:
+        t.call("register", one, dict(app, id = id, origin = origin))
+    for origin in ["", "http://a.example", "https://a.example/", "https://a@b.example", "https://A.example", "https://a:b", "https://b\u0430nk.example"]:
+        t.refused(BAD_APP, "register", one, dict(app, id = "c", origin = origin))

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
@@ -185,9 +186,17 @@ func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof boo
 	return r, err
 }
 
-// subject returns the pairwise identifier of a person at an app (OpenID Connect Core, section 8.1). Each person has a
-// secret of their own, so that nobody can compute their identifiers after erasure.
+// subject returns the pairwise identifier of a person in an app's sector (OpenID Connect Core, section 8.1). Each person
+// has a secret of their own, so that nobody can compute their identifiers after erasure.
 func (p *Provider) subject(ctx context.Context, did string, local bool, clientID string) (string, error) {
+	sector := accountClient
+	if clientID != accountClient {
+		app, err := apps.Lookup(p.cfg.Ledger, clientID)
+		if err != nil {
+			return "", err
+		}
+		sector = app.Sector
+	}
 	var secret []byte
 	read := func() error {
 		return p.reader.QueryRowContext(ctx, `SELECT secret FROM oidc_subjects WHERE did = $1`, did).Scan(&secret)
@@ -206,7 +215,7 @@ func (p *Provider) subject(ctx context.Context, did string, local bool, clientID
 	if err == nil {
 		secret, err = p.cfg.Secrets.Decrypt("oidc_subjects.secret", did, secret)
 	}
-	return keyedHash(secret, clientID), err
+	return keyedHash(secret, sector), err
 }
 
 func keyedHash(key []byte, text string) string {

@@ -27,16 +27,23 @@ const maxClientItems = 10
 // displayPattern matches a text that cannot break the layout of a page or a terminal.
 var displayPattern = regexp.MustCompile(`^[^\p{C}\p{Zl}\p{Zp}]*$`)
 
+var hostPattern = regexp.MustCompile(`^[a-z0-9-]+(\.[a-z0-9-]+)*$`)
+
 // A Registration describes an app.
 type Registration struct {
-	Name string `json:"name"` // shown to people; at most 100 bytes
-	// Origin is shown with the name. The default is the origin of the redirect URIs, which must all have this origin.
-	Origin       string   `json:"origin,omitempty"`
-	RedirectURIs []string `json:"redirect_uris,omitempty"`
-	CIBA         bool     `json:"ciba,omitempty"` // whether the app may start logins over the back channel
+	Name string `json:"name"`           // shown to people; at most 100 bytes
+	Kind string `json:"kind,omitempty"` // apps.Server, which is the default, apps.Browser or apps.Native
+	// Origin is the app's site. The default is the origin of the redirect URIs, which must all have this origin. A native
+	// app may also redirect to a private-use scheme or a loopback address.
+	Origin string `json:"origin,omitempty"`
+	// Sector is the host from which sub derives, so apps with one sector share their users. The default is Origin's host.
+	Sector                 string   `json:"sector,omitempty"`
+	RedirectURIs           []string `json:"redirect_uris,omitempty"`
+	PostLogoutRedirectURIs []string `json:"post_logout_redirect_uris,omitempty"`
+	CIBA                   bool     `json:"ciba,omitempty"` // whether the app may start logins over the back channel
 	// SIMSwap lets the app ask the SIM Swap API about any of the operator's numbers, without the person's consent.
 	SIMSwap bool `json:"sim_swap,omitempty"`
-	// JWKS has the app's public keys for private_key_jwt. An app without keys gets a client secret.
+	// JWKS has the app's public keys for private_key_jwt. A server app without keys gets a client secret.
 	JWKS *jose.JSONWebKeySet `json:"jwks,omitempty"`
 	// IDTokenAlg is RS256, which is the default, or ES256.
 	IDTokenAlg string `json:"id_token_signed_response_alg,omitempty"`
@@ -56,25 +63,66 @@ type clientRecord struct {
 	SecretHash []byte `json:"secret_hash,omitempty"`
 }
 
-// normalise fills in the defaults and checks the result.
-func (r *Registration) normalise() error {
-	r.IDTokenAlg = cmp.Or(r.IDTokenAlg, string(jose.RS256))
-	for _, uri := range r.RedirectURIs {
+// public reports whether the app is a public client, which has neither a secret nor keys.
+func (r *Registration) public() bool { return r.Kind != apps.Server }
+
+// listing returns the part of a registration that is on the ledger.
+func (r *Registration) listing(id, operator string) apps.App {
+	return apps.App{ID: id, Name: r.Name, Origin: r.Origin, Kind: r.Kind, Sector: r.Sector, Operator: operator}
+}
+
+// onDevice reports whether a URI leads to a program on the person's device: it has a private-use scheme (RFC 8252,
+// section 7.1) or a loopback address (section 7.3). The dot that such a scheme needs rules out javascript: and data:.
+func onDevice(u *url.URL) bool {
+	return strings.Contains(u.Scheme, ".") ||
+		u.Scheme == "http" && u.User == nil && slices.Contains([]string{"127.0.0.1", "::1", "localhost"}, u.Hostname())
+}
+
+// checkRedirects checks that the app's origin covers every address to which the provider may send a browser. It takes a
+// missing origin from the first of them.
+func (r *Registration) checkRedirects() error {
+	for _, uri := range slices.Concat(r.RedirectURIs, r.PostLogoutRedirectURIs) {
 		u, err := url.Parse(uri)
-		if err != nil || originOf(u) == "" || strings.Contains(uri, "#") || len(uri) > 1000 {
-			return reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost, and have no fragment", uri)
+		switch {
+		case err != nil || strings.Contains(uri, "#") || len(uri) > 1000:
+			return reason.New(reason.BadApp, "the redirect URI %.100q must be a URI of at most 1000 bytes without a fragment", uri)
+		case r.Kind == apps.Native && onDevice(u):
+			continue
+		case originOf(u) == "":
+			return reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost; "+
+				"a native app may also use a scheme such as com.example.shop", uri)
 		}
 		if r.Origin = cmp.Or(r.Origin, originOf(u)); r.Origin != originOf(u) {
-			return reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s", uri, r.Origin)
+			return reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s; "+
+				"register another app with the same sector for it", uri, r.Origin)
 		}
 	}
-	switch u, err := url.Parse(r.Origin); {
+	return nil
+}
+
+// normalise fills in the defaults and checks the result.
+func (r *Registration) normalise() error {
+	r.Kind, r.IDTokenAlg = cmp.Or(r.Kind, apps.Server), cmp.Or(r.IDTokenAlg, string(jose.RS256))
+	if err := r.checkRedirects(); err != nil {
+		return err
+	}
+	origin, err := url.Parse(r.Origin)
+	if err != nil || r.Origin == "" || originOf(origin) != r.Origin {
+		return reason.New(reason.BadApp, "the app needs an origin such as https://shop.example")
+	}
+	switch r.Sector = cmp.Or(r.Sector, origin.Hostname()); {
+	case !hostPattern.MatchString(origin.Hostname()) || !hostPattern.MatchString(r.Sector):
+		return reason.New(reason.BadApp, "the sector and the origin's host must be host names in lower-case ASCII")
+	case !slices.Contains([]string{apps.Server, apps.Browser, apps.Native}, r.Kind):
+		return reason.New(reason.BadApp, "the kind must be server, browser or native, not %.20q", r.Kind)
+	case r.public() && (r.CIBA || r.SIMSwap || r.JWKS != nil):
+		return reason.New(reason.BadApp, "a %s app cannot keep credentials, so it cannot have keys, CIBA or SIM Swap", r.Kind)
 	case strings.TrimSpace(r.Name) == "" || len(r.Name) > 100 || !displayPattern.MatchString(r.Name):
 		return reason.New(reason.BadApp, "the name must be one line of 1 to 100 bytes")
 	case len(r.RedirectURIs) > maxClientItems || len(r.RedirectURIs) == 0 && !r.CIBA && !r.SIMSwap:
 		return reason.New(reason.BadApp, "an app needs 1 to %d redirect URIs, CIBA or SIM Swap", maxClientItems)
-	case err != nil || r.Origin == "" || originOf(u) != r.Origin:
-		return reason.New(reason.BadApp, "an app without a redirect URI needs an origin such as https://shop.example")
+	case len(r.PostLogoutRedirectURIs) > maxClientItems:
+		return reason.New(reason.BadApp, "an app can have at most %d post-logout redirect URIs", maxClientItems)
 	case r.IDTokenAlg != string(jose.RS256) && r.IDTokenAlg != string(jose.ES256):
 		return reason.New(reason.BadApp, "ID tokens are signed with RS256 or ES256, not %.20q", r.IDTokenAlg)
 	case r.JWKS != nil && (len(r.JWKS.Keys) == 0 || len(r.JWKS.Keys) > maxClientItems ||
@@ -90,7 +138,7 @@ func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, er
 		return nil, err
 	}
 	c, record := &Client{ID: login.NewID(), Issuer: p.cfg.Issuer, Registration: r}, clientRecord{Registration: r}
-	if r.JWKS == nil {
+	if r.JWKS == nil && !r.public() {
 		c.Secret = rand.Text() + rand.Text()
 		record.SecretHash = digest(c.Secret)
 	}
@@ -104,7 +152,7 @@ func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, er
 	if err != nil {
 		return nil, fmt.Errorf("storing the app: %w", err)
 	}
-	if err := apps.Register(ctx, p.cfg.Ledger, apps.App{ID: c.ID, Name: r.Name, Origin: r.Origin}); err != nil {
+	if err := apps.Register(ctx, p.cfg.Ledger, r.listing(c.ID, p.cfg.Ledger.Operator())); err != nil {
 		return nil, fmt.Errorf("publishing the app: %w", err)
 	}
 	return c, nil

@@ -8,6 +8,7 @@ import (
 	"context"
 	"crypto/subtle"
 
+	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
@@ -35,7 +36,11 @@ func (p *Provider) discloseSubject(ctx context.Context, o disclosure.Opening) (a
 	if err := disclosure.Confirm(ctx, p.cfg.Ledger, r, p.cfg.Now()); err != nil {
 		return answer, err
 	}
-	did, secret, err := p.findSubject(ctx, r.App, o.Subject)
+	app, _, err := apps.Find(p.cfg.Ledger, r.App) // Removing an app does not hide its users.
+	if err != nil {
+		return answer, err
+	}
+	did, secret, err := p.findSubject(ctx, app.Sector, o.Subject)
 	if err != nil {
 		return answer, err
 	}
@@ -46,7 +51,7 @@ func (p *Provider) discloseSubject(ctx context.Context, o disclosure.Opening) (a
 	if entry.Status == login.Erased {
 		return answer, reason.New(reason.UnknownSubject, "")
 	}
-	// A client id has no slash, so this salt cannot be the sub at any app.
+	// A sector has no slash, so this salt cannot be the sub at any app.
 	referral := disclosure.Referral{ID: r.ID, DID: did, Salt: keyedHash(secret, "disclosure/"+r.ID)}
 	if err := disclosure.Refer(ctx, p.cfg.Ledger, r, entry.Operator, referral); err != nil {
 		return answer, err
@@ -59,9 +64,9 @@ func (p *Provider) discloseSubject(ctx context.Context, o disclosure.Opening) (a
 	return answer, err
 }
 
-// findSubject returns the person who has a sub at an app, and their pairwise secret. The database has no index for this
-// on purpose, so it tries the secret of every person who has signed in here.
-func (p *Provider) findSubject(ctx context.Context, clientID, sub string) (did string, secret []byte, err error) {
+// findSubject returns the person who has a sub in a sector, and their pairwise secret. The database has no index for
+// this on purpose, so it tries the secret of every person who has signed in here.
+func (p *Provider) findSubject(ctx context.Context, sector, sub string) (did string, secret []byte, err error) {
 	type row struct {
 		did    string
 		secret []byte
@@ -76,7 +81,7 @@ func (p *Provider) findSubject(ctx context.Context, clientID, sub string) (did s
 			if r.secret, err = p.cfg.Secrets.Decrypt("oidc_subjects.secret", r.did, r.secret); err != nil {
 				return "", nil, err
 			}
-			if subtle.ConstantTimeCompare([]byte(keyedHash(r.secret, clientID)), []byte(sub)) == 1 {
+			if subtle.ConstantTimeCompare([]byte(keyedHash(r.secret, sector)), []byte(sub)) == 1 {
 				return r.did, r.secret, nil
 			}
 			after = r.did

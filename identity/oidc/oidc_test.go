@@ -88,7 +88,7 @@ func TestCIBA(t *testing.T) {
 	tokens := shop.poll(started)
 	has(t, shop.claims(tokens), "phone_number", aliceNumber, "phone_number_verified", true)
 
-	other := o.register(Registration{IDTokenAlg: "ES256"})
+	other := o.register(Registration{IDTokenAlg: "ES256", RedirectURIs: []string{"https://other.example/cb"}})
 	if sub := other.claims(other.signIn(alice, aliceNumber, "openid"))["sub"]; sub == shop.claims(tokens)["sub"] {
 		t.Error("two apps see the same subject")
 	}
@@ -191,6 +191,14 @@ func TestBadRegistrations(t *testing.T) {
 		{Name: "Shop", RedirectURIs: []string{"http://shop.example/cb"}},
 		{Name: "Shop", RedirectURIs: []string{"https://shop.example/cb#x"}},
 		{Name: "Shop", RedirectURIs: uris, Origin: "https://bank.example"},
+		{Name: "Shop", RedirectURIs: uris, PostLogoutRedirectURIs: []string{"https://bank.example/"}},
+		{Name: "Shop", RedirectURIs: []string{"https://b\u0430nk.example/cb"}},
+		{Name: "Shop", RedirectURIs: uris, Sector: "disclosure/1"},
+		{Name: "Shop", RedirectURIs: uris, Kind: "robot"},
+		{Name: "Shop", RedirectURIs: uris, Kind: "browser", CIBA: true},
+		{Name: "Shop", RedirectURIs: []string{"com.example.shop:/cb"}, Origin: "https://shop.example"},
+		{Name: "Shop", RedirectURIs: []string{"com.example.shop:/cb"}, Kind: "native"},
+		{Name: "Shop", RedirectURIs: []string{"javascript:alert(1)"}, Origin: "https://shop.example", Kind: "native"},
 		{Name: "Shop", RedirectURIs: uris, IDTokenAlg: "none"},
 		{Name: "Shop", RedirectURIs: uris, JWKS: &jose.JSONWebKeySet{Keys: o.keys.Load().private}},
 	} {
