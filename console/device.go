@@ -201,6 +201,9 @@ func (r *request) certificateSection(title, class string, c *certificate) *secti
 	if uris := c.URIs(); len(uris) > 0 {
 		r.fact(s, "URIs", mono(strings.Join(uris, "\n")))
 	}
+	if zone := c.Zone(); zone != "" {
+		r.fact(s, "Zone (not endorsed)", mono(zone))
+	}
 	if addresses := c.Addresses(); len(addresses) > 0 {
 		r.fact(s, "Private IP addresses (not endorsed)", mono(strings.Join(addresses, "\n")))
 	}

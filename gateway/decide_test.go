@@ -63,6 +63,24 @@ func TestDecide(t *testing.T) {
 	}
 }
 
+func TestZones(t *testing.T) {
+	rules := Rules{{Zones: []string{"op-one:cn/beijing", "op-two:de"}}}
+	for claim, admitted := range map[string]bool{
+		"op-one:cn/beijing": true, "op-one:cn/beijing/haidian": true, "op-two:de/berlin": true,
+		"op-one:cn/beijing2": false, "op-one:cn": false, "op-one:": false, "op-two:cn/beijing": false, "op-one:de": false, ":": false,
+	} {
+		c := cell(func(c *mirror.Certificate) { c.Operator, c.Zone, _ = strings.Cut(claim, ":") })
+		if refusal := rules.Decide(c, noon); (refusal == nil) != admitted {
+			t.Errorf("%s: got the refusal %v", claim, refusal)
+		}
+	}
+	for _, entry := range []string{"cn/beijing", ":cn", "op-one:", "op-one:cn/", "op-one:CN"} {
+		if (Rules{{Zones: []string{entry}}}).Check() == nil {
+			t.Errorf("a rule with the zone %q was accepted", entry)
+		}
+	}
+}
+
 func TestDecideSA(t *testing.T) {
 	type certs = []*mirror.Certificate
 	rules, good := Rules{{Holders: []string{"op-one"}}}, cell(nil)

@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -18,6 +19,9 @@ type Rule struct {
 	Vendors  []string `json:"vendors,omitempty"`
 	// Holders also demands that the holder has not suspended or revoked its activation of the device.
 	Holders []string `json:"holders,omitempty"`
+	// Zones has entries such as "op-one:cn/beijing". Each matches the certificates that this operator issued for this
+	// zone or for a zone below it.
+	Zones []string `json:"zones,omitempty"`
 }
 
 // Rules admit the certificates that any of them admits.
@@ -26,11 +30,16 @@ type Rules []Rule
 // Check reports a rule that is empty or that names an unknown profile.
 func (rules Rules) Check() error {
 	for i, r := range rules {
-		if len(r.Profiles)+len(r.Vendors)+len(r.Holders) == 0 {
-			return fmt.Errorf("rules[%d] would admit everybody: give it profiles, vendors or holders", i)
+		if len(r.Profiles)+len(r.Vendors)+len(r.Holders)+len(r.Zones) == 0 {
+			return fmt.Errorf("rules[%d] would admit everybody: give it profiles, vendors, holders or zones", i)
 		}
 		if slices.Contains(r.Vendors, "") || slices.Contains(r.Holders, "") {
 			return fmt.Errorf("rules[%d] has an empty name", i)
+		}
+		for _, entry := range r.Zones {
+			if operator, zone, _ := strings.Cut(entry, ":"); operator == "" || !profile.ValidZone(zone) {
+				return fmt.Errorf("rules[%d] has the zone %q; write OPERATOR:ZONE, where ZONE is %s", i, entry, profile.ZoneSyntax)
+			}
 		}
 		for _, name := range r.Profiles {
 			if _, ok := profile.ByName(name); !ok && name != mirror.OperatorProfile {
@@ -64,12 +73,18 @@ func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 		}
 		code = reason.PeerDeactivated
 	}
-	return reason.New(code, "profile %s, vendor %q, holder %q", c.Profile, c.Vendor, c.Holder)
+	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q", c.Profile, c.Vendor, c.Holder, c.Zone)
 }
 
 // coversKind reports whether a certificate matches the rule in the facts that never change.
 func (r Rule) coversKind(c *mirror.Certificate) bool {
-	return matches(r.Profiles, c.Profile) && matches(r.Vendors, c.Vendor)
+	return matches(r.Profiles, c.Profile) && matches(r.Vendors, c.Vendor) && r.coversZone(c)
+}
+
+func (r Rule) coversZone(c *mirror.Certificate) bool {
+	return len(r.Zones) == 0 || slices.ContainsFunc(r.Zones, func(entry string) bool {
+		return strings.HasPrefix(c.Operator+":"+c.Zone+"/", entry+"/")
+	})
 }
 
 func matches(list []string, value string) bool { return len(list) == 0 || slices.Contains(list, value) }

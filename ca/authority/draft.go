@@ -9,6 +9,7 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/asn1"
 	"encoding/json"
 	"errors"
@@ -32,6 +33,10 @@ const (
 	AttributeDNS = "dns"
 	AttributeIP  = "ip"
 )
+
+// AttributeZone is the attribute of the inventory that has a device's zone. The CA puts it into the certificate whatever
+// the template says, and takes it from nowhere else.
+const AttributeZone = "zone"
 
 // A Draft is what a template makes of a request: a certificate without serial number, URLs and signature. The CA has
 // checked everything in it except who owns its names. Its NotAfter is zero unless it is to end early.
@@ -95,9 +100,34 @@ func (a *Authority) draft(req Request, key keyData) (*Draft, error) {
 		return nil, err
 	}
 	if req.Template.isNF() {
-		err = d.addNFExtensions(req)
+		return d, d.addNFExtensions(req)
 	}
-	return d, err
+	return d, d.addZone(req.Inventory[AttributeZone])
+}
+
+// zoneOID returns profile.ExtZone in the form of crypto/x509.
+func zoneOID() asn1.ObjectIdentifier { return asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 32473, 1, 2} }
+
+// addZone adds the extension with the device's zone, if the device has one.
+func (d *Draft) addZone(zone string) error {
+	if zone == "" {
+		return nil
+	}
+	if !profile.ValidZone(zone) {
+		return reason.New(reason.NameNotAllowed, "the zone %.200q is not %s", zone, profile.ZoneSyntax)
+	}
+	d.ExtraExtensions = append(d.ExtraExtensions, pkix.Extension{Id: zoneOID(), Value: profile.EncodeZone(zone)})
+	return nil
+}
+
+// ZoneOf returns the zone in a certificate, or "".
+func ZoneOf(cert *x509.Certificate) string {
+	for _, e := range cert.Extensions {
+		if e.Id.Equal(zoneOID()) {
+			return profile.DecodeZone(e.Value)
+		}
+	}
+	return ""
 }
 
 // keyData describes a public key to a template. The key itself has methods that compute without bound.

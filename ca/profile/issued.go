@@ -73,6 +73,8 @@ func (c *Certificate) issuedExtension(oid OID, critical bool, value *der) {
 	case extNetscapeType:
 		const caBits = 1<<5 | 1<<6 | 1<<7 // sslCA, emailCA, objCA
 		c.netscapeCA = value.flags()&caBits != 0
+	case ExtZone:
+		c.zone = value.rest
 	case extKeyUsage, extEKU, extSAN, extNFTypes:
 		c.extension(oid, critical, value)
 		return

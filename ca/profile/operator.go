@@ -35,7 +35,7 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 		SigAlgs:      allSigAlgs(),
 		MaxYears:     25,
 		Ahead:        hour,
-		Extensions:   append(usualExtensions(), extAIA, extCRLDP, extPolicies),
+		Extensions:   append(usualExtensions(), extAIA, extCRLDP, extPolicies, ExtZone),
 		KeyUsageMust: DigitalSignature,
 		KeyUsageMay:  KeyEncipherment | KeyAgreement,
 		EKUs:         []OID{EKUClientAuth, EKUServerAuth, EKUIPsecIKE, EKUIKEIntermediate},
@@ -50,6 +50,9 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 	}
 	if err := p.checkStrictly(c, int64(blockTime/1000), Grant{}); err != nil {
 		return nil, err
+	}
+	if slices.Contains(c.Extensions, ExtZone) && c.Zone() == "" {
+		return nil, reason.New(reason.ExtensionForm, "the zone must be a UTF8String with %s", ZoneSyntax)
 	}
 	// Some clients take a commonName for a host name, so it must not be a name whose ownership nobody checks.
 	if name := string(c.common); mayBeHost(name) && !slices.Contains(c.DNSNames, name) {

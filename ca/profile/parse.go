@@ -40,6 +40,7 @@ type Certificate struct {
 	sanCritical      bool
 	nfTypes          []byte // unparsed value of the extension; nil if absent
 	nfTypesCritical  bool
+	zone             []byte      // unparsed value of the extension; nil if absent
 	basicConstraints []byte      // whole DER; nil when absent
 	issued           bool        // parsed as a CA-issued certificate
 	authority        bool        // parsed as a CA certificate

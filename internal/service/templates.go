@@ -47,6 +47,7 @@ type (
 		DNSNames    []string  `json:"dns_names,omitempty"`
 		IPAddresses []string  `json:"ip_addresses,omitempty"`
 		URIs        []string  `json:"uris,omitempty"`
+		Zone        string    `json:"zone,omitempty"`
 		Policies    []string  `json:"policies,omitempty"`
 		Purposes    []string  `json:"purposes,omitempty"` // the extended key usages
 		NotAfter    time.Time `json:"not_after"`
@@ -173,6 +174,7 @@ func render(ctx context.Context, env *component.Env, issuer *enroll.Service, in 
 		return out, err
 	}
 	return Rendering{Subject: cert.Subject.String(), DNSNames: cert.DNSNames, IPAddresses: texts(cert.IPAddresses), URIs: texts(cert.URIs),
+		Zone:     authority.ZoneOf(cert),
 		Policies: texts(cert.Policies), Purposes: append(texts(cert.ExtKeyUsage), texts(cert.UnknownExtKeyUsage)...), NotAfter: cert.NotAfter}, nil
 }
 

@@ -160,6 +160,7 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 	record := certificateRecord{Publication: publication{e.Index, ledger.Encode(origin)}, Profile: p.Profile,
 		Owner: *effects.Owner, CA: p.CA, Device: effects.Device, Serial: e.Certificate.DeviceSerial,
 		NotBefore: e.Certificate.NotBefore, NotAfter: e.Certificate.NotAfter, Number: cert.Serial}
+	record.Zone = cert.Zone()
 	if tx.limited() {
 		record.Device, record.CAKey = nil, effects.Voucher
 	}

@@ -73,6 +73,7 @@ type certificateRecord struct {
 	Device      *ledger.Hash
 	Serial      string
 	Instance    string
+	Zone        string
 	NotBefore   int64
 	NotAfter    int64
 	Number      []byte       // the content octets of the serial number

@@ -41,6 +41,8 @@ type Certificate struct {
 
 	// Operator is the short name of the operator that issued it, or empty if it is not an operator certificate.
 	Operator string
+	// Zone is the zone to which that operator has assigned the device, such as "cn/beijing". It may be empty.
+	Zone string
 	// Profile is the name of the identity's profile, such as "small-cell", also for a device's operator certificate. It
 	// is OperatorProfile for an operator's own names.
 	Profile string
@@ -142,7 +144,7 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 		c.CAKey = *r.CAKey
 	}
 	if r.Profile == ledger.OperatorProfile {
-		c.Operator, c.Profile = owner, OperatorProfile
+		c.Operator, c.Profile, c.Zone = owner, OperatorProfile, r.Zone
 	} else {
 		c.Vendor, c.Profile = owner, profileName(r.Profile)
 	}

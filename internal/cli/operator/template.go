@@ -137,6 +137,7 @@ consortium's admission rules or check quotas.`,
 	}, func(w io.Writer, r service.Rendering) error {
 		list := func(values []string) string { return strings.Join(values, " ") }
 		return showFields(w, [][]string{{"subject", r.Subject}, {"DNS names", list(r.DNSNames)}, {"IP addresses", list(r.IPAddresses)},
-			{"URIs", list(r.URIs)}, {"policies", list(r.Policies)}, {"purposes", list(r.Purposes)}, {"not after", r.NotAfter.Format(time.RFC3339)}})
+			{"URIs", list(r.URIs)}, {"zone", r.Zone}, {"policies", list(r.Policies)}, {"purposes", list(r.Purposes)},
+			{"not after", r.NotAfter.Format(time.RFC3339)}})
 	})
 }
