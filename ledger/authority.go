@@ -3,12 +3,14 @@ package ledger
 import "fmt"
 
 // OpCA registers an organisation's own CA, which then endorses the certificates that it issues. Registering the same
-// certificate again replaces the CA's namespaces. A CA without namespaces no longer endorses certificates.
+// certificate again replaces the CA's namespaces and its Identifier. A CA without namespaces is retired: it no longer
+// endorses certificates.
 const OpCA Op = 78
 
 // Limits of registered CAs.
 const (
-	MaxCAs          = 1024 // CA certificates per organisation
+	MaxCAs          = 1024 // CA certificates per organisation that are not retired, expired or bulk-revoked
+	MaxCARecords    = 4096 // all CA certificates per organisation, because each stays in every member's memory
 	MaxCANamespaces = 16   // namespaces per CA
 )
 
@@ -20,6 +22,8 @@ type CA struct {
 	Alg         int64   `cbor:"3,keyasint"`           // COSE algorithm of the possession signature, or profile.NativeSignature
 	Possession  []byte  `cbor:"4,keyasint"`           // signature by the CA's key over CAMessage
 	Namespaces  []OrgID `cbor:"5,keyasint,omitempty"` // the owner's namespaces in which the CA may endorse names
+
+	Identifier Identifier `cbor:"10,keyasint,omitzero"` // what identifies the CA's devices
 }
 
 // CAContext is the domain separation prefix of [CAMessage].
@@ -40,7 +44,7 @@ func (a *CA) check() error {
 	case len(a.Namespaces) > MaxCANamespaces:
 		return fmt.Errorf("too many namespaces: %d", len(a.Namespaces))
 	}
-	return nil
+	return a.Identifier.Check()
 }
 
 // A CARecord describes a registered CA. Its key is the SHA-256 of the CA certificate, which is itself stored only in
@@ -56,4 +60,6 @@ type CARecord struct {
 	SPKI       []byte  `cbor:"8,keyasint,omitempty"`
 	KeyID      []byte  `cbor:"9,keyasint,omitempty"`  // content of its subjectKeyIdentifier
 	NotBefore  int64   `cbor:"10,keyasint,omitempty"` // seconds since 1970
+
+	Identifier Identifier `cbor:"15,keyasint,omitzero"`
 }

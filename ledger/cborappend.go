@@ -6,12 +6,13 @@ package ledger
 
 // Major types of CBOR (RFC 8949 section 3.1).
 const (
-	majorUint  byte = 0 << 5
-	majorBytes byte = 2 << 5
-	majorText  byte = 3 << 5
-	majorArray byte = 4 << 5
-	majorMap   byte = 5 << 5
-	simpleTrue byte = 7<<5 | 21 // the complete encoding of true
+	majorUint   byte = 0 << 5
+	majorBytes  byte = 2 << 5
+	majorText   byte = 3 << 5
+	majorArray  byte = 4 << 5
+	majorMap    byte = 5 << 5
+	simpleTrue  byte = 7<<5 | 21 // the complete encoding of true
+	simpleFalse byte = 7<<5 | 20
 )
 
 // appendHead appends a CBOR head in its shortest form (RFC 8949 section 4.2.1).
@@ -121,8 +122,10 @@ func (w *keyWire) append(b []byte) []byte {
 	}
 	if w.Use != nil {
 		pair(5)
-		b = appendBytes(appendUint(append(b, majorArray|7), w.Use.Leaf), w.Use.By[:])
-		b = w.Use.Standing.append(b)
+		b = appendBytes(appendUint(append(b, majorArray|8), w.Use.Leaf), w.Use.By[:])
+		if b = append(w.Use.Standing.append(b), simpleTrue); !w.Use.Independent {
+			b[len(b)-1] = simpleFalse
+		}
 	}
 	if w.Retired {
 		pair(6)
@@ -252,6 +255,10 @@ func (e *Effects) append(b []byte) []byte {
 	if e.Unproven {
 		pairs++
 		b = append(appendUint(b, 27), simpleTrue)
+	}
+	if e.Serial != "" {
+		pairs++
+		b = append(appendHead(appendUint(b, 28), majorText, uint64(len(e.Serial))), e.Serial...)
 	}
 	b[start] |= pairs
 	return b

@@ -119,6 +119,8 @@ type Effects struct {
 
 	// Unproven is set for a publication whose certificate is in an unproven KeyRecord. See [Effects.TargetOf].
 	Unproven bool `cbor:"27,keyasint,omitempty"`
+	// Serial is the device serial of a publication whose CA has an [Identifier]. See [Effects.SerialOf].
+	Serial string `cbor:"28,keyasint,omitempty"`
 }
 
 // A Run sets the status of Count consecutive log entries, starting at index First.

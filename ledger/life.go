@@ -53,6 +53,9 @@ type Claim struct {
 	Alg      int64  `cbor:"4,keyasint,omitempty"` // COSE algorithm of Proof
 	Proof    []byte `cbor:"5,keyasint,omitempty"` // signature by the device over ProofMessage for the operator
 	Attested *Hash  `cbor:"6,keyasint,omitempty"` // SHA-256 of the enrolment message that authenticated the device
+	// Independent frees the device's operator certificates from its vendor's decisions and from the expiry of its
+	// identity. It has no effect if the operator is also the device's owner.
+	Independent bool `cbor:"7,keyasint,omitempty"`
 }
 
 // Retire takes a device out of service permanently.

@@ -79,6 +79,12 @@ func (k *KeyRecord) Holder() OrgID {
 	return k.Custodian
 }
 
+// Independent reports whether the device has an independent activation that is not revoked. Its operator certificates
+// then follow that activation alone, and not the device's identity certificates.
+func (k *KeyRecord) Independent() bool {
+	return k.Use != nil && k.Use.Independent && k.Use.Status != Revoked
+}
+
 // LastEvent returns the log index that the device's next [LifeStep] must name as Previous. That is its last lifecycle
 // event or, if it has none, its first publication.
 func (k *KeyRecord) LastEvent() uint64 {
@@ -103,6 +109,7 @@ type Use struct {
 	Leaf uint64   // log index of the Claim
 	By   OrgID
 	Standing
+	Independent bool // see [Claim.Independent] and [KeyRecord.Independent]
 }
 
 // CertificateInfo describes one published certificate of a key.

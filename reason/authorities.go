@@ -23,7 +23,7 @@ var authorities = []Reason{
 	{CAPossession, "ca-possession", "The CA's key did not sign its own registration, or its signature does not verify."},
 	{CARegistered, "ca-registered", "This CA certificate is already registered with these namespaces."},
 	{CAOfAnotherOwner, "ca-of-another-owner", "This CA, or its key, is registered for another organisation."},
-	{TooManyCAs, "too-many-cas", "The organisation has reached its limit of CA certificates."},
+	{TooManyCAs, "too-many-cas", "The organisation has reached its limit of CA certificates. Retire those that it no longer uses."},
 	{CACutOff, "ca-cut-off", "This CA's key was permanently disabled by a bulk revocation. Generate a new key."},
 	{UnknownCA, "unknown-ca", "No registered CA has this key. Register its certificate first."},
 }

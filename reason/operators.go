@@ -10,6 +10,8 @@ const (
 	NotTheDevice        Code = 285
 	IdentitySuspended   Code = 286
 	ForeignDevice       Code = 287
+
+	ActivationIndependent Code = 294
 )
 
 var operators = []Reason{
@@ -21,4 +23,5 @@ var operators = []Reason{
 	{NotTheDevice, "not-the-device", "The subject's serialNumber must be the device's serial, and must be absent if the certificate is not for a device."},
 	{IdentitySuspended, "identity-suspended", "The device or its activation is suspended. Resume that, and its operator certificates resume with it."},
 	{ForeignDevice, "foreign-device", "The device's vendor took no part in its publication, so it cannot be transferred or rekeyed. Its next operator enrols it again."},
+	{ActivationIndependent, "activation-independent", "The operator activated this device independently of its vendor. The operator's admins must sign too, or first end the activation."},
 }

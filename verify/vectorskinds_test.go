@@ -82,7 +82,7 @@ func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effect
 		Custodian: &owner, Rules: 1, Authority: ledger.ByOwner, Members: []uint64{1}, Decision: ledger.Approved, Suspension: true,
 		Cuts:       []ledger.CutEffect{{Scope: ledger.ScopeOrganisation, Target: owner[:]}},
 		Call:       &ledger.CallEffect{Version: 1, Submitter: "op-one", Work: 1, Writes: 1, Result: der, Events: []ledger.CallEvent{{Name: "e"}}},
-		ServiceKey: &h, Unproven: true}
+		ServiceKey: &h, Unproven: true, Serial: "ACME-1"}
 }
 
 // epochSample returns an epoch with its optional fields set. It lists a number of suspended members.
@@ -135,6 +135,7 @@ func (s *suite) kinds() {
 	for name, effects := range map[string]map[uint64]any{
 		"unproven is false":         withKey(s.effects(), 27, false),
 		"unproven is 1":             withKey(s.effects(), 27, 1),
+		"an empty serial":           withKey(s.effects(), 28, ""),
 		"a submitter of bytes":      withKey(s.effects(), 22, call(2, []byte("op-one"))),
 		"a submitter that is wrong": withKey(s.effects(), 22, call(2, "\xff")),
 		"65,536 writes":             withKey(s.effects(), 22, call(4, 1<<16)),

@@ -1,5 +1,7 @@
 package profile
 
+import "slices"
+
 // This file provides certificate fields as strings for admission rules (docs/guides/member/rules.md). The strings are
 // part of the protocol.
 
@@ -49,6 +51,19 @@ func (c *Certificate) Attributes() []Attribute {
 		seen[a.oid] = true
 	}
 	return out
+}
+
+// AttributeValues returns the distinct, non-empty texts of one type of attribute in the subject. name is a short name
+// as in Attributes, or a dotted OID.
+func (c *Certificate) AttributeValues(name string) (values []string) {
+	_, all := (&der{rest: c.Subject, lax: true}).anyName()
+	for _, a := range all {
+		text, ok := a.text()
+		if ok && text != "" && (attributeName(a.oid) == name || a.oid.String() == name) && !slices.Contains(values, text) {
+			values = append(values, text)
+		}
+	}
+	return values
 }
 
 // Names returns the names of the bits that are set, in bit order (RFC 5280 section 4.2.1.3).

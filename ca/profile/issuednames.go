@@ -87,6 +87,13 @@ func (c *Certificate) SerialHasPrefix(prefix string) bool {
 	return strings.HasPrefix(c.DeviceSerial, prefix)
 }
 
+// WithSerial returns a copy of c that has another device serial.
+func (c *Certificate) WithSerial(serial string) *Certificate {
+	named := *c
+	named.DeviceSerial, named.serialFromHost = serial, false
+	return &named
+}
+
 // identify finds the host names and the device serial of a certificate that a CA issued.
 func (c *Certificate) identify(subject []attribute) error {
 	values := map[OID][]string{}

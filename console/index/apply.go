@@ -168,7 +168,7 @@ func Serial(cert *profile.Certificate, effects *ledger.Effects) (serial string, 
 	if id, ok := cert.Instance(); ok && *effects.Device == ledger.Device(*effects.Owner, ledger.DeviceInstance, id.String()) {
 		return id.String(), true
 	}
-	return cert.DeviceSerial, false
+	return effects.SerialOf(cert), false
 }
 
 // A certificateRow is a row of the table certificates.

@@ -36,7 +36,11 @@ func certificateOf(entry []byte) (*profile.Certificate, error) {
 	if err != nil || pub == nil {
 		return nil, errors.New("the log entry is not a publication")
 	}
-	return profile.Read(pub.Certificate)
+	cert, err := profile.Read(pub.Certificate)
+	if err != nil {
+		return nil, err
+	}
+	return cert.WithSerial(e.Op.Effects.SerialOf(cert)), nil
 }
 
 // DescribeNewKey reports whether the device of a revoked key now has another key, as a phrase that follows "the device". It

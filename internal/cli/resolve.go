@@ -14,7 +14,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
@@ -134,7 +133,7 @@ func (r *Resolver) owner(ctx context.Context, name string) (ledger.OrgID, error)
 // checkDevice checks that every certificate in a history has the given owner and serial.
 func checkDevice(history *client.VerifiedHistory, owner ledger.OrgID, kind uint8, serial string) error {
 	for _, c := range history.History.Certificates {
-		cert, err := profile.Read(ledger.PublishedIn(c.Publication.Entry))
+		cert, err := certificateOf(c.Publication.Entry)
 		if err != nil {
 			return err
 		}

@@ -222,6 +222,9 @@ func (d *Directory) authority(op *ledger.CA) (*Description, error) {
 	if len(op.Namespaces) == 0 {
 		x.add("namespace", "none; the CA endorses no new certificates")
 	}
+	if id := op.Identifier; id.Source != ledger.FromNames {
+		x.add("device id", "%s, with the serial prefix %q", id, id.Prefix)
+	}
 	return x, nil
 }
 

@@ -300,7 +300,7 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *wire.ProvedEn
 	if err != nil {
 		return err
 	}
-	d.ID, d.Key, d.Owner, d.Serial, d.Profile = *e.Device, key, *e.Owner, cert.DeviceSerial, pub.Profile
+	d.ID, d.Key, d.Owner, d.Serial, d.Profile = *e.Device, key, *e.Owner, e.SerialOf(cert), pub.Profile
 	d.KeyID = ledger.Sum(cert.SPKI)
 	d.Certificates = append(d.Certificates, DeviceCertificate{DER: reported.Certificate, Leaf: pub.Leaf, Status: status})
 	if status != ledger.Revoked && d.Status != ledger.Suspended {

@@ -166,7 +166,7 @@ func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
 			was, ok := p.registers(a.Leaf, 0, func(r wire.Registered) bool {
 				return r.CA != nil && r.CA.Certificate == id && r.CA.Key == hex.EncodeToString(a.Key[:]) && r.CA.Until.Unix() == a.NotAfter
 			}).(*ledger.CA)
-			if !ok || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) {
+			if !ok || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) || was.Identifier != a.Identifier {
 				return nil, untrusted("entry %d does not register CA certificate %s as reported", a.Leaf, id)
 			}
 			if err := p.cuts(ledger.ScopeCA, a.Key[:], a.Registered.Cuts); err != nil {

@@ -156,9 +156,9 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 		return err
 	}
 	origin := *effects
-	origin.Runs, origin.Namespaces, origin.Device, origin.Custodian, origin.Time = nil, nil, nil, nil, 0
+	origin.Runs, origin.Namespaces, origin.Device, origin.Custodian, origin.Time, origin.Serial = nil, nil, nil, nil, 0, ""
 	record := certificateRecord{Publication: publication{e.Index, ledger.Encode(origin)}, Profile: p.Profile,
-		Owner: *effects.Owner, CA: p.CA, Device: effects.Device, Serial: e.Certificate.DeviceSerial,
+		Owner: *effects.Owner, CA: p.CA, Device: effects.Device, Serial: effects.SerialOf(cert),
 		NotBefore: e.Certificate.NotBefore, NotAfter: e.Certificate.NotAfter, Number: cert.Serial}
 	record.Zone = cert.Zone()
 	if tx.limited() {

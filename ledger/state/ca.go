@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
@@ -29,7 +30,7 @@ func (val *validator) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effe
 	if err != nil {
 		return refuseError(err), nil
 	}
-	if no := s.registry.newCA(a, ca); no != nil {
+	if no := s.registry.newCA(a, ca, val.header.Time); no != nil {
 		return refuse(no), nil
 	}
 	if no, err := s.checkUnpublished(a.Owner, ca.SPKI); err != nil {
@@ -43,12 +44,13 @@ func (val *validator) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effe
 }
 
 // newCA checks the registration of a CA against the existing ones. A renewed certificate for the same key is registered
-// in addition to the old one. Registering the same certificate again changes the CA's namespaces.
-func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
+// in addition to the old one. Registering the same certificate again changes the CA's namespaces and its
+// identifier.
+func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis) *reason.Error {
 	id, old := ca.Key.ID(), r.cas[ledger.Sum(a.Certificate)]
 	owner, known := r.caKeys[id]
 	switch {
-	case old != nil && slices.Equal(old.Namespaces, a.Namespaces) && old.Owner == a.Owner:
+	case old != nil && slices.Equal(old.Namespaces, a.Namespaces) && old.Identifier == a.Identifier && old.Owner == a.Owner:
 		return reason.New(reason.CARegistered, "")
 	case known && owner != a.Owner:
 		return reason.New(reason.CAOfAnotherOwner, "key %x", id)
@@ -59,14 +61,8 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
 	case !ca.Key.VerifyPossession(a.Alg, ledger.CAMessage(a.Owner, a.Certificate), a.Possession):
 		return reason.New(reason.CAPossession, "")
 	}
-	own, since := 0, r.lastAdminReset(a.Owner)
-	for _, other := range r.cas {
-		if other.Owner == a.Owner && other.Leaf >= since {
-			own++
-		}
-	}
-	if own >= ledger.MaxCAs && old == nil {
-		return reason.New(reason.TooManyCAs, "%d", own)
+	if no := r.roomForCA(a, old, now); no != nil {
+		return no
 	}
 	for i, ns := range a.Namespaces {
 		if n := r.namespaces[ns]; n == nil || n.Owner != a.Owner || n.Ended != 0 {
@@ -77,6 +73,37 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority) *reason.Error {
 				return reason.New(reason.RegistrationForm, "namespace %x is listed twice", ns)
 			}
 		}
+	}
+	// Each publication checks its serial too. This check only reports a useless registration early.
+	rule, serials := a.Identifier, func(ns ledger.OrgID) bool {
+		n := r.namespaces[ns]
+		return n.Type == ledger.NamespaceSerial && strings.HasPrefix(a.Identifier.Prefix, n.Value)
+	}
+	if (rule.Prefix != "" || rule.Source > ledger.FromAttribute) && len(a.Namespaces) > 0 && !slices.ContainsFunc(a.Namespaces, serials) {
+		return reason.New(reason.SerialNotOwned, "the prefix %q lies in none of the CA's serial namespaces", rule.Prefix)
+	}
+	return nil
+}
+
+// roomForCA checks a registration against its owner's limits. old is the record that it replaces, or nil. The CAs from
+// before the members last replaced the owner's admin keys do not count.
+func (r *registry) roomForCA(a *ledger.CA, old *ledger.CARecord, now ledger.Millis) *reason.Error {
+	inUse := func(ca *ledger.CARecord) bool {
+		return ca != nil && len(ca.Namespaces) > 0 && ca.NotAfter >= int64(now/1000) && len(r.cuts(ca.Key[:])) == 0
+	}
+	all, active, since := 0, 0, r.lastAdminReset(a.Owner)
+	for _, other := range r.cas {
+		if other.Owner == a.Owner && other.Leaf >= since {
+			if all++; inUse(other) {
+				active++
+			}
+		}
+	}
+	switch {
+	case active >= ledger.MaxCAs && len(a.Namespaces) > 0 && !inUse(old):
+		return reason.New(reason.TooManyCAs, "%d are in use", active)
+	case all >= ledger.MaxCARecords && old == nil:
+		return reason.New(reason.TooManyCAs, "%d, including retired ones", all)
 	}
 	return nil
 }
@@ -89,7 +116,7 @@ func (f *folder) addCA(a *ledger.CA, at uint64) error {
 	}
 	id := ledger.Sum(a.Certificate)
 	rec := &ledger.CARecord{Owner: a.Owner, Key: ca.Key.ID(), Name: ca.Subject, KeyBits: ca.KeyBits, Namespaces: a.Namespaces, NotAfter: ca.NotAfter, Leaf: at}
-	rec.SPKI, rec.KeyID, rec.NotBefore = ca.SPKI, ca.KeyID(), ca.NotBefore
+	rec.SPKI, rec.KeyID, rec.NotBefore, rec.Identifier = ca.SPKI, ca.KeyID(), ca.NotBefore, a.Identifier
 	if k := f.st.registry.keys[rec.Key]; k == nil || k.Unproven {
 		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, Leaf: at})
 	}

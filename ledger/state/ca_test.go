@@ -115,11 +115,12 @@ func TestRegisterCA(t *testing.T) {
 		x.reload()
 	}
 	try(x.registration(acme, x.caOf("acme-ca", 2, func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(20, 0, 0) }), "acme-ca"), reason.Accepted, two...)
-	for i := range int64(ledger.MaxCAs - 2) {
+	for i := range int64(ledger.MaxCAs - 1) {
 		key := fmt.Sprintf("acme-ca-%d", i)
-		try(x.registration(acme, x.caOf(key, 1, nil), key), reason.Accepted, two...)
+		try(x.registration(acme, x.caOf(key, 1, nil), key, namespaces["ACME-"]), reason.Accepted, two...)
 	}
-	try(x.registration(acme, x.caOf("one-more", 1, nil), "one-more"), reason.TooManyCAs, two...)
+	oneMore := x.registration(acme, x.caOf("one-more", 1, nil), "one-more", namespaces["ACME-"])
+	try(oneMore, reason.TooManyCAs, two...)
 	try(x.registration(op, x.caOf("op-ca", 1, nil), "op-ca"), reason.Accepted, "op-one/admin-1")
 
 	id := ledger.Sum(der)

@@ -132,6 +132,20 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 	return v, nil
 }
 
+// identify returns the certificate with the device serial that its CA's identifier derives, and records that serial in
+// the effects. A network function keeps its instance id instead.
+func (v *endorser) identify(cert *profile.Certificate, profileID uint64, e *ledger.Effects) (*profile.Certificate, *outcome) {
+	if v.ca == nil || v.ca.Identifier.Source == ledger.FromNames || profileID == uint64(profile.NF) {
+		return cert, nil
+	}
+	serial, err := v.ca.Identifier.Serial(cert, v.ca.Key)
+	if err != nil {
+		return nil, refuseError(err)
+	}
+	e.Serial = serial
+	return cert.WithSerial(serial), nil
+}
+
 // quotaKey returns the id of the line key whose quota applies in addition to the organisation's, or nil. A CA has no
 // quota of its own.
 func (v *endorser) quotaKey() *ledger.Hash {

@@ -74,6 +74,9 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 	case known != nil:
 		return refuse(reason.New(reason.KeyPublishedBefore, "")), nil
 	}
+	if cert, no = v.identify(cert, a.Profile, e); no != nil {
+		return no, nil
+	}
 	prof, no := val.profile(pub, cert, org)
 	if no != nil {
 		return no, nil

@@ -321,7 +321,7 @@ func TestCAsAfterATheft(t *testing.T) {
 	acme := x.org("acme-cells")
 	register := func(n int, signers ...string) ledger.Verdict {
 		key := fmt.Sprintf("acme-ca-%d", n)
-		return x.one(caBody(x.registration(acme, x.caOf(key, 1, nil), key)), signers...)
+		return x.one(caBody(x.registration(acme, x.caOf(key, 1, nil), key, x.namespaces("acme-cells")[0])), signers...)
 	}
 	for n := range ledger.MaxCAs {
 		expect(t, register(n, adminOne, adminTwo), reason.Accepted)

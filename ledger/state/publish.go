@@ -31,6 +31,9 @@ func (val *validator) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined,
 	if no := alreadyPublished(known, cert, owner); no != nil {
 		return no, nil
 	}
+	if cert, no = v.identify(cert, p.Profile, e); no != nil {
+		return no, nil
+	}
 	prof, no := val.profile(p, cert, v.org)
 	if no != nil {
 		return no, nil

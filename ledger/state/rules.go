@@ -195,7 +195,7 @@ func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Pr
 	c := &ledger.Candidate{
 		Kind: kind, Time: e.Time, Size: len(cert.Raw), Profile: prof.Name, Organisation: org.Name, OrganisationID: e.Owner.String(), Roles: ledger.RoleNames(org.Roles),
 		NameEvidence: ledger.EvidenceName(e.Evidence), Possession: ledger.PossessionName(e.Possession),
-		Protection: ledger.ProtectionName(*e.Protection), Serial: hex.EncodeToString(cert.Serial), DeviceSerial: cert.DeviceSerial, DNSNames: cert.DNSNames,
+		Protection: ledger.ProtectionName(*e.Protection), Serial: hex.EncodeToString(cert.Serial), DeviceSerial: e.SerialOf(cert), DNSNames: cert.DNSNames,
 		NFTypes: cert.NFTypes(), KeyKind: cert.Key.Kind.String(), KeyBits: cert.Key.Bits, Signature: cert.SigAlg.String(),
 		NotBefore: 1000 * cert.NotBefore, NotAfter: 1000 * cert.NotAfter, NeverExpires: cert.NotAfter == profile.Latest, KeyUsage: cert.KeyUsage.Names(),
 	}

@@ -31,8 +31,9 @@ func newCA() *cobra.Command {
 // caForm holds the flags of "ca register" and "ca retire".
 type caForm struct {
 	signing.Flags
-	key        caPossession
-	namespaces []string
+	key              caPossession
+	namespaces       []string
+	deviceID, prefix string
 }
 
 // command completes a command that registers the CA certificate in its argument.
@@ -56,6 +57,10 @@ nobody can register somebody else's CA. docs/reference/profiles.md lists the req
 With --namespace, the CA endorses the certificates that it issues in those namespaces, and "quorate submit --ca" can
 publish them. Registering the same certificate again replaces its namespaces.
 
+A device's serial comes from the names in its certificate. If the CA's certificates share one subject or have none, as
+Matter, Android and TPM certificates do, say with --device-id what tells them apart. A change applies to later
+publications only.
+
 After the registration, nodes answer OCSP requests about the CA's certificates with "unauthorized" instead of
 "unknown", until you run "quorate ca responders". See docs/guides/gateway/ocsp.md.
 
@@ -65,6 +70,10 @@ If the command cannot open the CA's key, run it with --challenge, sign that file
 	})
 	cmd.Flags().StringArrayVar(&f.namespaces, "namespace", nil,
 		"a namespace in which the CA endorses certificates, as VALUE, TYPE:VALUE or an id; may be repeated")
+	cmd.Flags().StringVar(&f.deviceID, "device-id", "",
+		"what identifies a device: key, serial-number, subject:ATTRIBUTE or names (default: as registered before, or names)")
+	cmd.Flags().StringVar(&f.prefix, "serial-prefix", "",
+		"with --device-id, the text that begins each serial (default for key and serial-number: the CA's only serial namespace)")
 	return cmd
 }
 
@@ -140,15 +149,43 @@ func (f *caForm) run(cmd *cobra.Command, file string) error {
 // registration returns the operation that registers a certificate, without the CA's signature.
 func (f *caForm) registration(s *signing.Session, der []byte) (op ledger.CA, err error) {
 	op.Certificate = der
-	if op.Owner, err = s.Owner(); err != nil || len(f.namespaces) == 0 {
+	if op.Owner, err = s.Owner(); err != nil {
 		return op, err
 	}
 	all, err := s.Client.Namespaces(s.Ctx)
 	if err != nil {
 		return op, err
 	}
-	op.Namespaces, err = namespacesOf(all, op.Owner, f.namespaces)
+	if op.Namespaces, err = namespacesOf(all, op.Owner, f.namespaces); err != nil {
+		return op, err
+	}
+	serials := slices.DeleteFunc(all, func(n client.Namespace) bool {
+		return n.Type != ledger.NamespaceSerial || !slices.Contains(op.Namespaces, n.ID)
+	})
+	op.Identifier, err = f.identifier(s, ledger.Sum(der), serials)
 	return op, err
+}
+
+// identifier returns what identifies the CA's devices. serials are the CA's serial namespaces.
+func (f *caForm) identifier(s *signing.Session, certificate ledger.Hash, serials []client.Namespace) (ledger.Identifier, error) {
+	if f.deviceID == "" && f.prefix == "" {
+		registered, err := s.Client.Authorities(s.Ctx)
+		if i := slices.IndexFunc(registered, func(a client.Authority) bool { return a.ID == certificate }); i >= 0 {
+			return registered[i].Identifier, nil
+		}
+		return ledger.Identifier{}, err
+	}
+	id, err := ledger.ParseIdentifier(f.deviceID, f.prefix)
+	switch {
+	case err != nil:
+		return id, input.Usage(fmt.Errorf("--device-id: %w", err))
+	case id.Source <= ledger.FromAttribute || id.Prefix != "":
+	case len(serials) != 1:
+		return id, input.Usage(fmt.Errorf("the CA has %d serial namespaces; give one with --namespace, or choose with --serial-prefix", len(serials)))
+	default:
+		id.Prefix = serials[0].Value
+	}
+	return id, nil
 }
 
 func (f *caForm) print(cmd *cobra.Command, file string, cert *profile.Authority, owner ledger.OrgID, index uint64) error {
@@ -176,7 +213,7 @@ func (f *caForm) print(cmd *cobra.Command, file string, cert *profile.Authority,
 // caRefusal returns the offending value of a refused CA certificate, to follow the sentence of the code.
 func caRefusal(cert *profile.Authority, code reason.Code) string {
 	if code == reason.TooManyCAs {
-		return fmt.Sprintf(" Detail: the limit is %d", ledger.MaxCAs)
+		return fmt.Sprintf(" Detail: the limits are %d in use and %d in all", ledger.MaxCAs, ledger.MaxCARecords)
 	}
 	for _, err := range []error{cert.Check(uint64(time.Now().UnixMilli())), cert.CheckGrant(profile.Grant{})} {
 		if no, ok := errors.AsType[*reason.Error](err); ok && no.Code == code {

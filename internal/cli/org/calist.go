@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/spf13/cobra"
 )
 
@@ -30,6 +31,8 @@ type listedCA struct {
 	OwnerName      string      `json:"owner_name"`
 	Status         string      `json:"status"` // active, expired or revoked
 	NamespaceNames []string    `json:"namespace_names"`
+	DeviceID       string      `json:"device_id"` // as in ca register --device-id
+	SerialPrefix   string      `json:"serial_prefix,omitempty"`
 	Until          time.Time   `json:"until"`
 	Leaf           uint64      `json:"leaf"`
 	Revocation     *revocation `json:"cut_off,omitempty"`
@@ -50,13 +53,16 @@ func listCAs(l *listing) error {
 		}
 		x := listedCA{Certificate: fmt.Sprintf("%x", ca.ID), Key: fmt.Sprintf("%x", ca.Key), Owner: ca.Owner.String(), OwnerName: l.Name(ca.Owner),
 			Status: "active", NamespaceNames: namespaceNames(ca.Namespaces, namespaces), Until: time.Unix(ca.NotAfter, 0).UTC(), Leaf: ca.Leaf,
-			Revocation: l.keyRevocation(&ca.Registered)}
+			Revocation: l.keyRevocation(&ca.Registered), DeviceID: ca.Identifier.String(), SerialPrefix: ca.Identifier.Prefix}
 		slices.Sort(x.NamespaceNames)
 		var notes []string
 		if x.Revocation != nil {
 			x.Status, notes = "revoked", append(x.Revocation.notes(), countersignNote)
 		} else if l.now.After(x.Until) {
 			x.Status = "expired"
+		}
+		if ca.Identifier.Source != ledger.FromNames {
+			notes = append(notes, "devices identified by "+x.DeviceID)
 		}
 		l.add(x, x.Key, x.OwnerName, x.Status, strings.Join(x.NamespaceNames, ","), x.Until.Format(time.RFC3339), x.Leaf, strings.Join(notes, "; "))
 	}
