@@ -75,8 +75,8 @@ def test_only_the_registering_operator_changes_an_app(t):
     t.equal([app["operator"] for app in t.query("apps")], ["op-one"])
     t.refused(OTHER_OPERATOR, "register", two, shop)
     t.call("register", one, dict(shop, name = "New name"))
-    for change in [{"origin": "https://bank.example"}, {"sector": "bank.example"}, {"kind": "native"}]:
-        t.refused(BAD_APP, "register", one, dict(shop, **change))
+    for changed in [dict(shop, origin = "https://bank.example"), dict(shop, sector = "bank.example"), dict(shop, kind = "native")]:
+        t.refused(BAD_APP, "register", one, changed)
     t.refused(OTHER_OPERATOR, "remove", two, id = "shop")
     t.call("remove", one, id = "shop")
     t.equal(t.query("apps"), [])
