@@ -34,6 +34,20 @@ type Manifest struct {
 	Nonce     [16]byte `cbor:"2,keyasint"`
 	Alg       int64    `cbor:"3,keyasint"`
 	Signature []byte   `cbor:"4,keyasint"` // over Message
+	// Held is a bitmap of the publications that the uploader holds back, and that the ledger refuses. The line key does
+	// not sign it.
+	Held []byte `cbor:"5,keyasint,omitempty"`
+}
+
+// Hold holds back the operation at a position of the transaction. The manifest itself has position 0.
+func (m *Manifest) Hold(position int) {
+	m.Held = append(m.Held, make([]byte, max(0, position/8+1-len(m.Held)))...)
+	m.Held[position/8] |= 1 << (position % 8)
+}
+
+// Holds reports whether the operation at a position is held back.
+func (m *Manifest) Holds(position int) bool {
+	return position/8 < len(m.Held) && m.Held[position/8]>>(position%8)&1 != 0
 }
 
 // Batch returns the id of the manifest's batch.
@@ -71,11 +85,12 @@ func ManifestOf(tx *Parsed) *Manifest {
 	return m
 }
 
-// BatchRecord is a batch of which at least one slice is on the log. The Usage record under the batch's id counts its
-// certificates.
+// BatchRecord is a batch of which a slice or an approval is on the log. The Usage record under the batch's id counts
+// its certificates.
 type BatchRecord struct {
-	Owner   OrgID  `cbor:"1,keyasint"`
-	LineKey Hash   `cbor:"2,keyasint"`
-	Leaf    uint64 `cbor:"3,keyasint"`           // log index of the first manifest
-	Cuts    []Cut  `cbor:"4,keyasint,omitempty"` // bulk revocations, oldest first
+	Owner   OrgID     `cbor:"1,keyasint"`
+	LineKey Hash      `cbor:"2,keyasint"`
+	Leaf    uint64    `cbor:"3,keyasint"`           // log index of the first manifest or approval
+	Cuts    []Cut     `cbor:"4,keyasint,omitempty"` // bulk revocations, oldest first
+	Rework  *Approval `cbor:"5,keyasint,omitempty"`
 }

@@ -26,14 +26,17 @@ type Rekey struct {
 	Certificate []byte `cbor:"2,keyasint"` // DER certificate for the new key
 	Target      Hash   `cbor:"3,keyasint"` // id of the old key's KeyRecord
 	Previous    uint64 `cbor:"4,keyasint"`
-	Alg         int64  `cbor:"5,keyasint"`           // COSE algorithm of Proof
-	Proof       []byte `cbor:"6,keyasint"`           // signature by the new key over ProofMessage for the device's owner
+	Alg         int64  `cbor:"5,keyasint,omitempty"` // COSE algorithm of Proof
+	Proof       []byte `cbor:"6,keyasint,omitempty"` // signature by the new key over ProofMessage for the device's owner
 	SPKI        []byte `cbor:"7,keyasint,omitempty"` // the old key; set only if that key signs the transaction
 	// SHA-256 of the owner's records; required if the old key does not sign.
 	Evidence *Hash `cbor:"8,keyasint,omitempty"`
 	// CA is the SHA-256 of the certificate of the CA that issued and endorses the new certificate. It is nil if a line
 	// key or the owner's admins endorse it.
 	CA *Hash `cbor:"9,keyasint,omitempty"`
+	// Rework is set if an approved batch replaces the key. Evidence is then the approval's root, and Alg, Proof and SPKI
+	// are empty.
+	Rework *ReworkProof `cbor:"10,keyasint,omitempty"`
 }
 
 // Transfer passes custody of a device to another organisation. Both the current holder and the recipient sign.
@@ -112,7 +115,15 @@ func (a *Rekey) check() error {
 	if len(a.SPKI) > maxSPKI {
 		return fmt.Errorf("the public key is too large: %d bytes", len(a.SPKI))
 	}
-	return checkProof(a.Proof)
+	switch r := a.Rework; {
+	case r == nil && a.Alg == 0:
+		return errors.New("the proof of possession has no algorithm")
+	case r == nil:
+		return checkProof(a.Proof)
+	case a.Alg != 0 || len(a.Proof)+len(a.SPKI) > 0 || a.Evidence == nil || len(r.Path) > maxReworkPath || r.Attested && a.CA == nil:
+		return errors.New("the fields of the rekey do not fit a rework batch")
+	}
+	return nil
 }
 
 func (a *Claim) check() error {
@@ -166,7 +177,7 @@ func PublicationOf(args any) *Publish {
 	case *Publish:
 		return a
 	case *Rekey:
-		return &Publish{Profile: a.Profile, Certificate: a.Certificate, CA: a.CA}
+		return &Publish{Profile: a.Profile, Certificate: a.Certificate, CA: a.CA, Attested: a.Rework != nil && a.Rework.Attested}
 	case *Issue:
 		return &Publish{Profile: OperatorProfile, Certificate: a.Certificate, CA: &a.CA}
 	}

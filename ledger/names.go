@@ -56,6 +56,8 @@ func (o Op) String() string {
 		return "retire"
 	case OpBatch:
 		return "batch"
+	case OpRework:
+		return "rework"
 	case OpIssue:
 		return "issue"
 	case OpReturn:

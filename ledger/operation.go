@@ -247,6 +247,8 @@ func ParseBody(raw []byte) (Op, any, error) {
 		args = new(Return)
 	case OpBatch:
 		args = new(Manifest)
+	case OpRework:
+		args = new(Rework)
 	case OpIssue:
 		args = new(Issue)
 	case OpConsortium:

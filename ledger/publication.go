@@ -51,7 +51,7 @@ type KeyRecord struct {
 	Life      uint64 // log index of the device's last lifecycle event, or 0
 	Use       *Use   // the current holder's activation; cleared when custody changes
 	Retired   bool
-	Successor *Hash   // the key that replaced this one; its record continues the device's lifecycle
+	Successor *Hash   // id of the record that replaced this one, and that continues the device's lifecycle
 	Denied    []OrgID // operators whose past activation a quorum revoked; they cannot activate it again
 	// Issued lists the log indexes of the device's operator certificates, oldest first. It includes all that are still
 	// valid, and has at most MaxOperatorCertificates elements.

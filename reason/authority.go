@@ -44,6 +44,8 @@ const (
 	IssuerSignature        Code = 245
 	CANotInForce           Code = 246
 	IssuerIsSubject        Code = 247
+	HeldBack               Code = 253
+	ReworkNotApproved      Code = 254
 )
 
 var authority = []Reason{
@@ -61,7 +63,7 @@ var authority = []Reason{
 	{KeyOfAnotherDevice, "key-of-another-device", "This public key is already published for another device."},
 	{KeyBarred, "key-barred", "This public key was revoked and is permanently blocklisted."},
 	{KeySuspended, "key-suspended", "A certificate for this key is suspended. Resume or revoke it first."},
-	{DeviceHasAnotherKey, "device-has-another-key", "This device is already published with another key. Use quorate device rekey to change it."},
+	{DeviceHasAnotherKey, "device-has-another-key", "This device is already published with another key. Use quorate device rekey or quorate batch rework to change it."},
 	{SignatureDiffers, "signature-differs", "The same certificate content is published with a different signature. Submit the published certificate."},
 	{TooManyCertificates, "too-many-certificates", "This key has reached its limit of certificates."},
 	{CertIDTaken, "cert-id-taken", "A published certificate has the same issuer name, key and serial number. Use a new serial number."},
@@ -89,4 +91,6 @@ var authority = []Reason{
 	{IssuerSignature, "issuer-signature", "The certificate's signature does not verify with the CA's key."},
 	{CANotInForce, "ca-not-in-force", "The CA certificate is outside its validity period."},
 	{IssuerIsSubject, "issuer-is-subject", "A certificate from a CA must have a subject that differs from its issuer."},
+	{HeldBack, "held-back", "The uploader left this certificate out when it submitted the batch."},
+	{ReworkNotApproved, "rework-not-approved", "No current approval of a rework batch covers this certificate. The admins approve with quorate batch rework."},
 }

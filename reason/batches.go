@@ -11,6 +11,7 @@ const (
 	DuplicateSerial    Code = 911
 	DuplicateKey       Code = 912
 	UnreadableItem     Code = 913
+	NotInBatch         Code = 914
 )
 
 var batches = []Reason{
@@ -21,6 +22,7 @@ var batches = []Reason{
 	{BatchRevoked, "batch-revoked", "The batch is revoked, so no more of it can be published."},
 	{BadBatchFile, "bad-batch-file", "The file is damaged, incomplete or of another kind. Copy it again from its source."},
 	{DuplicateSerial, "duplicate-serial", "An earlier item of the batch has the same serial."},
-	{DuplicateKey, "duplicate-key", "An earlier item of the batch has the same key. Check the devices' random number generator."},
+	{DuplicateKey, "duplicate-key", "Another device of the batch has the same key, so both are held back. Check the devices' random number generator."},
 	{UnreadableItem, "unreadable-item", "The file or CSV row does not yield a certificate."},
+	{NotInBatch, "not-in-batch", "The batch has no certificate with this serial."},
 }

@@ -20,6 +20,7 @@ const (
 	OwnerAlone           Code = 276
 	NotClaimed           Code = 277
 	OwnerNotSigned       Code = 278
+	ReworkUnproven       Code = 279
 )
 
 var life = []Reason{
@@ -41,4 +42,5 @@ var life = []Reason{
 	{OwnerAlone, "owner-alone", "The old key is blocklisted. Only the owner's admins can rekey the device."},
 	{NotClaimed, "not-claimed", "The device is not activated."},
 	{OwnerNotSigned, "owner-not-signed", "The owner's admins must also sign, because retirement revokes the device's certificates."},
+	{ReworkUnproven, "rework-unproven", "Another organisation holds the device, and a CA-issued certificate does not prove its new key. Have the device returned, or use quorate device rekey."},
 }

@@ -23,7 +23,8 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpStatus: {&ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: h, Leaf: new(uint64(1)),
 			Reason: ledger.Superseded, Invalidity: new(ledger.Millis(1)), Previous: new(uint64(1)), SPKI: []byte{1}}},
 		ledger.OpRekey: {&ledger.Rekey{Profile: 1, Certificate: der, Target: h, Previous: 1, Alg: -8, Proof: proof, SPKI: []byte{1},
-			Evidence: &h, CA: &h}},
+			Evidence: &h, CA: &h}, &ledger.Rekey{Profile: 1, Certificate: der, Target: h, Previous: 1, Evidence: &h, CA: &h,
+			Rework: &ledger.ReworkProof{Batch: ledger.BatchID{1}, Path: []ledger.Hash{h}, Attested: true}}},
 		ledger.OpTransfer: {&ledger.Transfer{Target: h, Previous: 1, To: ledger.OrgID{1}, Evidence: &h}},
 		ledger.OpClaim:    {&ledger.Claim{Target: h, Previous: 1, Attested: &h}},
 		ledger.OpRetire:   {&ledger.Retire{Target: h, Previous: 1, Evidence: &h}},
@@ -33,6 +34,7 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpCutOff:   {&ledger.CutOff{Scope: ledger.ScopeLineKey, Target: h[:], From: 1, Reason: ledger.Superseded}},
 
 		ledger.OpBatch:              {&ledger.Manifest{}},
+		ledger.OpRework:             {&ledger.Rework{}},
 		ledger.OpConsortium:         {&ledger.Consortium{}},
 		ledger.OpOrganisation:       {&ledger.Organisation{}},
 		ledger.OpNamespace:          {&ledger.Namespace{}},

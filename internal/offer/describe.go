@@ -71,6 +71,12 @@ func (d *Directory) describe(op any) (*Description, error) {
 		x := summary("upload the following certificates as part of batch %s", op.Batch())
 		x.add("signed by", "%s %x", d.KeyName(op.LineKey), op.LineKey)
 		return x, nil
+	case *ledger.Rework:
+		x := summary("let batch %s replace the keys of existing devices, which ends their activations", op.Batch())
+		x.add("signed by", "%s %x", d.KeyName(op.LineKey), op.LineKey)
+		x.add("contents", "%x (compare with quorate batch check)", op.Root)
+		x.add("covers", "devices that have not changed since log index %d", op.Before)
+		return x, nil
 	case *ledger.LineKey:
 		return d.lineKey(op), nil
 	case *ledger.CA:

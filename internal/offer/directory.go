@@ -86,6 +86,8 @@ func (f *File) references() (keys, devices []ledger.Hash) {
 			if !slices.Contains(keys, op.LineKey) {
 				keys = append(keys, op.LineKey)
 			}
+		case *ledger.Rework:
+			keys = append(keys, op.LineKey)
 		case *ledger.CutOff:
 			if len(op.Target) == len(ledger.Hash{}) {
 				keys = append(keys, ledger.Hash(op.Target))

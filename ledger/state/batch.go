@@ -49,20 +49,28 @@ func (val *validator) manifest(m *ledger.Manifest, position int, e *ledger.Effec
 }
 
 // endorsed returns a batch's transaction as if the line key had signed it instead of the uploader, and records the
-// batch in the effects. It returns any other transaction unchanged.
-func (val *validator) endorsed(tx *ledger.Parsed, e *ledger.Effects) *ledger.Parsed {
+// batch in the effects. It returns any other transaction unchanged, and nil if the manifest holds the position back.
+func (val *validator) endorsed(tx *ledger.Parsed, position int, e *ledger.Effects) *ledger.Parsed {
 	m := ledger.ManifestOf(tx)
 	if m == nil {
 		return tx
 	}
-	id, env := m.Batch(), *tx.Envelope
-	env.Tx.Signers = []ledger.Hash{m.LineKey}
+	if m.Holds(position) {
+		return nil
+	}
+	e.Batch = new(m.Batch())
+	return val.signedByLine(tx, m.LineKey)
+}
+
+// signedByLine returns a copy of a transaction whose signers are a line key and the admins that signed.
+func (val *validator) signedByLine(tx *ledger.Parsed, line ledger.Hash) *ledger.Parsed {
+	env := *tx.Envelope
+	env.Tx.Signers = []ledger.Hash{line}
 	for _, signer := range tx.Tx.Signers {
 		if k := val.fold.st.registry.keys[signer]; k != nil && k.Role == ledger.KeyRoleAdmin {
 			env.Tx.Signers = append(env.Tx.Signers, signer)
 		}
 	}
-	e.Batch = &id
 	return &ledger.Parsed{Envelope: &env, Bodies: tx.Bodies}
 }
 

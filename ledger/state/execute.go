@@ -277,7 +277,12 @@ func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, tx
 	case *ledger.Manifest:
 		no = val.manifest(a, position, &leaf.Effects)
 	case *ledger.Publish:
-		no, err = val.publish(val.endorsed(tx, &leaf.Effects), a, x, at, &leaf.Effects)
+		if tx = val.endorsed(tx, position, &leaf.Effects); tx == nil {
+			return nil, refuse(reason.New(reason.HeldBack, "")), nil
+		}
+		no, err = val.publish(tx, a, x, at, &leaf.Effects)
+	case *ledger.Rework:
+		no, err = val.approveRework(tx, a, &leaf.Effects)
 	case *ledger.Issue:
 		no, err = val.issue(tx, a, x, &leaf.Effects)
 	case *ledger.StatusChange:

@@ -162,6 +162,8 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 		err = f.deployInGenesis(a, at)
 	case *ledger.Manifest:
 		err = f.manifest(l, a, at)
+	case *ledger.Rework:
+		err = f.approveRework(l, a, at)
 	case *ledger.Publish:
 		err = f.publish(l, a, x, at)
 	case *ledger.StatusChange:

@@ -88,6 +88,8 @@ func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifeStep, k *le
 		// The operation carries the old key exactly when that key signs, so the log entry shows which kind of rekey it
 		// is.
 		switch {
+		case a.Rework != nil: // validator.reworked has checked the admins' approval
+			return ledger.ByOwner, nil
 		case slices.Contains(signers, k.KeyID) != (len(a.SPKI) > 0):
 			return 0, reason.New(reason.WrongSigners, "the old key must sign if and only if the rekey includes it")
 		case s.enoughAdmins(k.Owner, signers):
@@ -358,8 +360,11 @@ func (f *folder) rekey(l *ledger.OpLeaf, a *ledger.Rekey, p *stepResult, x *Exam
 		return fmt.Errorf("%w: a rekey to a key that was published before", ErrBadLeaves)
 	}
 	pub := ledger.PublicationOf(a)
-	if err := f.checkEvidence(pub, &l.Effects, ledger.PossessionProof); err != nil {
+	if err := f.checkEvidence(pub, &l.Effects, rekeyPossession(a)); err != nil {
 		return err
+	}
+	if e := &l.Effects; e.Unproven != startsUnproven(nil, e) || a.Rework != nil && (e.Batch == nil || *e.Batch != a.Rework.Batch) {
+		return fmt.Errorf("%w: the rekey names the wrong batch or kind of key record", ErrBadLeaves)
 	}
 	if err := f.bind(l, pub, x.Certificate, at); err != nil {
 		return err
@@ -370,8 +375,11 @@ func (f *folder) rekey(l *ledger.OpLeaf, a *ledger.Rekey, p *stepResult, x *Exam
 			return errors.Join(fmt.Errorf("%w: a CertID is published twice", ErrBadLeaves), err)
 		}
 	}
-	next := x.SPKI
-	p.key.Successor, p.next.ID, p.next.KeyID = &next, next, next
+	next, err := f.newKeyRecord(x.SPKI, &l.Effects)
+	if err != nil {
+		return err
+	}
+	p.key.Successor, p.next.ID, p.next.KeyID = &next.ID, next.ID, next.KeyID
 	f.st.put(ledger.RecordDevice, p.key.Device[:], ledger.DeviceRecord{Leaf: at})
 	return f.certify(p.next, &l.Effects, x, issuer, at)
 }

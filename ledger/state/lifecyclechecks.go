@@ -20,6 +20,13 @@ func (val *validator) lifeStep(tx *ledger.Parsed, step ledger.LifeStep, x *Exami
 	if no != nil {
 		return refuse(no), nil
 	}
+	if a, ok := step.(*ledger.Rekey); ok && a.Rework != nil {
+		var no *outcome
+		if tx, no, err = val.reworked(tx, a, k); no != nil || err != nil {
+			return no, err
+		}
+		e.Batch = &a.Rework.Batch
+	}
 	by, no := s.stepAuthority(tx.Tx.Signers, step, k, val.header.Time)
 	if no != nil {
 		return refuse(no), nil
@@ -98,21 +105,21 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 		return no, err
 	}
 	protection := uint64(0)
-	e.Evidence, e.Protection, e.Possession = ledger.EvidenceLine, &protection, ledger.PossessionProof
+	e.Evidence, e.Protection, e.Possession = ledger.EvidenceLine, &protection, rekeyPossession(a)
 	switch {
 	case v.ca != nil:
 		e.Evidence = ledger.EvidenceChain
 	case voucher == nil:
 		e.Evidence = ledger.EvidenceOwner
 	}
-	e.Voucher, e.Namespaces, e.Profile = voucher, namespaces, a.Profile
+	e.Voucher, e.Namespaces, e.Profile, e.Unproven = voucher, namespaces, a.Profile, startsUnproven(nil, e)
 	if no, err := val.rules("rekey", line, org, prof, x, e); no != nil || err != nil {
 		return no, err
 	}
 	if no := v.signed(x, val.facts); no != nil {
 		return no, nil
 	}
-	if !val.possession(a, *e.Owner, cert.SPKI, a.Alg, a.Proof) {
+	if a.Rework == nil && !val.possession(a, *e.Owner, cert.SPKI, a.Alg, a.Proof) {
 		return refuse(reason.New(reason.PossessionProof, "")), nil
 	}
 	return nil, nil

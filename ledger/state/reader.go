@@ -124,10 +124,12 @@ func (r *reader) expected(l *ledger.OpLeaf) (*Examined, error) {
 	if x.Err != nil {
 		return nil, x.Err
 	}
-	if l.Effects.Batch != nil && x.Op != ledger.OpPublish && x.Op != ledger.OpBatch {
+	rekey, _ := x.Args.(*ledger.Rekey)
+	publishes := x.Op == ledger.OpPublish || rekey != nil && rekey.Rework != nil
+	if l.Effects.Batch != nil && !publishes && x.Op != ledger.OpBatch && x.Op != ledger.OpRework {
 		return nil, fmt.Errorf("an operation that cannot be part of a batch")
 	}
-	if l.Effects.Unproven && x.Op != ledger.OpPublish {
+	if l.Effects.Unproven && !publishes {
 		return nil, fmt.Errorf("an operation that cannot publish an unproven key")
 	}
 	return x, r.checkPosition(x, l.Position)
@@ -152,7 +154,7 @@ func (r *reader) checkPosition(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
 	switch x.Args.(type) {
 	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
-		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, *ledger.CrashStatement, ledger.LifeStep:
+		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, *ledger.CrashStatement, *ledger.Rework, ledger.LifeStep:
 		if genesis {
 			return fmt.Errorf("the operation is not allowed in genesis")
 		}

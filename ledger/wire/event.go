@@ -33,7 +33,7 @@ type Event struct {
 	CutOffs []CutOffEffect `json:"cut_offs,omitempty"` // bulk revocations that took effect, directly or by this vote
 }
 
-// BatchSlice is the manifest that precedes some publications of a batch.
+// BatchSlice is the manifest that precedes some publications of a batch, or the approval of a rework batch.
 type BatchSlice struct {
 	ID      string `json:"id"`       // of the batch, hex
 	LineKey string `json:"line_key"` // key id, hex
@@ -88,7 +88,7 @@ type LifeEvent struct {
 	Previous    uint64    `json:"previous"`          // log index of the previous event, or of the first publication
 	Owner       string    `json:"owner"`             // organisation id
 	Holder      string    `json:"holder"`            // id of the organisation that has custody after the event
-	NewKey      string    `json:"new_key,omitempty"` // key id after a rekey
+	NewKey      string    `json:"new_key,omitempty"` // id of the key's record after a rekey
 	OldKey      bool      `json:"old_key,omitempty"` // the old key signed the rekey
 	By          string    `json:"by"`
 	Possession  string    `json:"possession,omitempty"` // proof of possession in an activation or rekey
@@ -191,6 +191,8 @@ func (out *Event) describeOp(op *ledger.OpLeaf) error {
 		out.Kind, out.Publication = "publish", describePublication(a, op)
 	case *ledger.Manifest:
 		out.Kind, out.Batch = ledger.OpBatch.String(), &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
+	case *ledger.Rework:
+		out.Kind, out.Batch = ledger.OpRework.String(), &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
 	case *ledger.Issue:
 		out.describeIssue(a, op)
 	case *ledger.StatusChange:
@@ -253,7 +255,7 @@ func (out *Event) describeLife(step ledger.LifeStep, op *ledger.OpLeaf) error {
 		if err != nil {
 			return err
 		}
-		id := ledger.Sum(cert.SPKI)
+		id := e.TargetOf(cert.SPKI)
 		life.NewKey, life.OldKey = hex.EncodeToString(id[:]), len(a.SPKI) > 0
 		out.Publication = describePublication(ledger.PublicationOf(a), op)
 	}

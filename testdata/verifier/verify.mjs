@@ -111,8 +111,10 @@ const published = table({ 1: uint() }, { 2: bstr(1, 16384), 3: hash, 4: hash, 5:
 // operation matches an operation that has one of these operation numbers. either matches any of several types.
 const operation = (type, ...numbers) => (v) => Array.isArray(v) && v.length === 2 && numbers.some((n) => v[0] === BigInt(n)) && type(v[1]);
 const either = (...types) => (v) => types.some((t) => t(v));
-const rekeyed = table({ 1: uint(), 2: bstr(1, 16384), 3: hash, 4: uint(), 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 1024) }, { 7: bstr(1, 2048), 8: hash, 9: hash });
-const REKEY = operation(rekeyed, 3);
+const replacing = { 1: uint(), 2: bstr(1, 16384), 3: hash, 4: uint() };
+const rekeyed = table({ ...replacing, 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 1024) }, { 7: bstr(1, 2048), 8: hash, 9: hash });
+const reworked = table({ ...replacing, 8: hash, 10: table({ 1: bstr(20, 20) }, { 2: many(hash, 1, 40), 3: flag }) }, { 9: hash });
+const REKEY = operation((v) => (rekeyed(v) && v.get(5) !== 0n) || (reworked(v) && (!v.get(10).has(3) || v.has(9))), 3);
 const issued = table({ 1: hash, 2: bstr(1, 16384), 3: hash }, { 4: hash });
 const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) && !(v.has(3) && v.has(4)) && (!v.has(5) || v.has(4)), 1),
   REKEY, operation(issued, 9));

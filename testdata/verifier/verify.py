@@ -56,7 +56,7 @@ uint = lambda low=0, high=2**64 - 1: lambda v: type(v) is int and low <= v <= hi
 bstr = lambda low=0, high=2**32: lambda v: type(v) is bytes and low <= len(v) <= high
 many = lambda rule, low=0, high=1025: lambda v: type(v) is list and low <= len(v) <= high and all(map(rule, v))
 row = lambda *rules: lambda v: type(v) is list and len(v) == len(rules) and all(r(x) for r, x in zip(rules, v))
-table = lambda must, may: lambda v: must.keys() <= v.keys() and all({**must, **may}[k](x) for k, x in v.items())
+table = lambda must, may: lambda v: must.keys() <= v.keys() <= {*must, *may} and all({**must, **may}[k](x) for k, x in v.items())
 HASH, ID, TEXT, FLAG = bstr(32, 32), bstr(16, 16), lambda v: type(v) is str, lambda v: v is TRUE
 CALL = table({1: uint(), 2: TEXT, 3: uint()}, {4: uint(1, 65535), 5: bstr(1), 6: many(row(TEXT, bstr()), 1)})
 WRITE = row(uint(1, 1), uint(5, 5), table({1: uint(), 2: TEXT, 3: bstr(0, 128), 6: uint()}, {4: bstr(1, 16384), 5: uint(1)}))
@@ -76,8 +76,10 @@ def body(rule, *ops):
     whole = lambda v: type(v) is list and len(v) == 2 and type(v[0]) is int and v[0] in ops and rule(v[1])
     whole.ops = ops
     return whole
-REKEY = body(table({1: uint(), 2: bstr(1, 16384), 3: HASH, 4: uint(), 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 1024)}, {
-    7: bstr(1, 2048), 8: HASH, 9: HASH}), 3)
+STEP = {1: uint(), 2: bstr(1, 16384), 3: HASH, 4: uint()}
+PROVED = table({**STEP, 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 1024)}, {7: bstr(1, 2048), 8: HASH, 9: HASH})
+REWORKED = table({**STEP, 8: HASH, 10: table({1: bstr(20, 20)}, {2: many(HASH, 1, 40), 3: FLAG})}, {9: HASH})
+REKEY = body(lambda v: PROVED(v) and v[5] != 0 or REWORKED(v) and (3 not in v[10] or 9 in v), 3)
 ISSUE = table({1: HASH, 2: bstr(1, 16384), 3: HASH}, {4: HASH})
 PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 16384), 3: HASH, 4: HASH, 5: FLAG})(v)
     and (2 in v) != (3 in v) and not {3, 4} <= v.keys() and (5 not in v or 4 in v), 1), REKEY, body(ISSUE, 9))

@@ -1,0 +1,85 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// A rework batch replaces the keys of many devices with one approval by their owner's admins. Each replacement is an
+// ordinary rekey that the old key does not sign. The approval stands in for the admins' signatures, and the batch's line
+// key endorses the new certificate.
+
+// approveRework validates the approval of a rework batch.
+func (val *validator) approveRework(tx *ledger.Parsed, a *ledger.Rework, e *ledger.Effects) (*outcome, error) {
+	s, id := val.fold.st, a.Batch()
+	line := s.registry.keys[a.LineKey]
+	switch {
+	case line == nil || line.Role != ledger.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
+		return refuse(reason.New(reason.NotAPublisher, "")), nil
+	case !s.enoughAdmins(line.Owner, tx.Tx.Signers):
+		return refuse(reason.New(reason.NotAuthorised, "")), nil
+	case !s.mayDispose(line.Owner):
+		return refuse(reason.New(reason.OrganisationState, "")), nil
+	}
+	if cuts, err := s.cuts(id[:]); err != nil || len(cuts) > 0 {
+		return refuse(reason.New(reason.AlreadyCutOff, "")), err
+	}
+	e.Owner, e.Batch, e.Authority = &line.Owner, &id, ledger.ByOwner
+	return nil, nil
+}
+
+// approveRework applies an approval. It creates the batch's record if no slice is on the log yet.
+func (f *folder) approveRework(l *ledger.OpLeaf, a *ledger.Rework, at uint64) error {
+	id := a.Batch()
+	if err := f.manifest(l, &ledger.Manifest{LineKey: a.LineKey, Nonce: a.Nonce}, at); err != nil {
+		return fmt.Errorf("an approval of a rework batch: %w", err)
+	}
+	b, err := f.st.batch(id[:])
+	if err != nil {
+		return err
+	}
+	b.Rework = &ledger.Approval{Root: a.Root, Before: min(a.Before, at), Until: l.Effects.Time + ledger.ReworkWindow}
+	f.st.put(ledger.RecordBatch, id[:], *b)
+	return nil
+}
+
+// reworked checks that an approval covers a rekey of the device k. It returns the transaction as if the batch's line key
+// had signed it instead of the uploader.
+func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *ledger.KeyRecord) (*ledger.Parsed, *outcome, error) {
+	s, pub, signers := val.fold.st, ledger.PublicationOf(a), tx.Tx.Signers
+	b, err := s.batch(a.Rework.Batch[:])
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case b == nil || b.Rework == nil || b.Owner != k.Owner || len(b.Cuts) > 0 || val.header.Time >= b.Rework.Until ||
+		*a.Evidence != b.Rework.Root || a.Rework.Root(pub) != b.Rework.Root:
+		return nil, refuse(reason.New(reason.ReworkNotApproved, "")), nil
+	case a.Previous >= b.Rework.Before:
+		return nil, refuse(reason.New(reason.LifeChanged, "")), nil
+	case a.CA != nil && !k.Custodian.IsZero():
+		// The owner could otherwise copy any public key into a record that the custodian holds. See ledger.HeldID.
+		return nil, refuse(reason.New(reason.ReworkUnproven, "")), nil
+	}
+	if !slices.Contains(signers, b.LineKey) {
+		if _, no := s.serviceKey(signers, b.Owner, ledger.RightUpload, val.header.Time, reason.NotAuthorised); no != nil {
+			return nil, refuse(no), nil
+		}
+	}
+	_, _, no := val.lineEndorser(b.LineKey, s.registry.admins(b.Owner, signers), pub)
+	return val.signedByLine(tx, b.LineKey), no, nil
+}
+
+// rekeyPossession returns how a rekey shows possession of the new key. A rework has the evidence of any batch: a
+// self-signature, or only the line key's word for a CA-issued certificate.
+func rekeyPossession(a *ledger.Rekey) uint64 {
+	switch {
+	case a.Rework == nil:
+		return ledger.PossessionProof
+	case a.CA == nil:
+		return ledger.PossessionSelf
+	}
+	return unprovenPossession(a.Rework.Attested)
+}
