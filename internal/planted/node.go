@@ -96,7 +96,7 @@ var nodeBugs = []bug{
 	{"unheard-and-unasked", "a member signs only after a quorum has reported what it signed before", "ledger/node/open.go",
 		[]edit{{"	if enough {\n", "	if enough = true; enough {\n"}}, "ledger/node", "TestRolledBackUnheard"},
 	{"forgotten-by-all", "a returning member signs no tree smaller than the other members' final one", "ledger/node/rejoin.go",
-		[]edit{{"err = n.raiseMinSignSize(ctx, peer) //", "r.heard[peer] = true //"}}, "ledger/node", "TestRolledBackTogether"},
+		[]edit{{"err = n.fetchHead(ctx, peer) //", "r.heard[peer] = true //"}}, "ledger/node", "TestRolledBackTogether"},
 	{"index-before-tiles", "the index refers only to entries that are durable", "ledger/node/drive.go",
 		[]edit{{"	if err := n.tiles.AppendHashed(leaves, hashes, o.Checkpoint.Root); err != nil {\n		return nil, fmt.Errorf(\"writing height %d: %w\", last.Block.Header.Height, err)\n	}\n", ""},
 			{"	n.setFinal(last.State)\n", "	if err := n.tiles.AppendHashed(leaves, hashes, o.Checkpoint.Root); err != nil {\n		return nil, err\n	}\n	n.setFinal(last.State)\n"}},

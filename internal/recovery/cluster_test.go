@@ -225,3 +225,38 @@ func TestAbandonedEntriesAndReplay(t *testing.T) {
 	}
 	c.finish()
 }
+
+// TestWipedMemberIgnoresAbandonedEntries wipes a member after the others have continued without a survivor's longer log.
+// The member has lost the plan too, and the survivor is the first peer that it asks.
+func TestWipedMemberIgnoresAbandonedEntries(t *testing.T) {
+	testtier.Soak(t)
+	c, others := newCluster(t), everyone[1:]
+	c.publish("ca-b")
+	backup := backupOf(t, c.C, c.Dir("ca-b"), nil)
+	for range 6 {
+		c.publish("ca-b")
+	}
+	c.lose(others...)
+	plan := approve(t, c.C, c.channel("ca-b"), others, backup)
+	for _, name := range others {
+		check(t, apply(t, c.channel(name), plan, backup))
+	}
+	c.Start(others...)
+	tx, _ := publication(c.C, c.Now(), 1000, 1)
+	_, err := c.Submit(c.ctx, "ca-b", tx)
+	check(t, err)
+	want, err := c.Node("ca-b").Head(c.ctx)
+	check(t, err)
+
+	c.stop("ca-d")
+	c.Wipe("ca-d")
+	c.Begin(c.ctx, "ca-d")
+	var got ledger.Head
+	c.await("ca-d has caught up", func() bool {
+		got, err = c.Node("ca-d").Head(c.ctx)
+		return err == nil && got.Size >= want.Size
+	})
+	if got.Origin != want.Origin {
+		t.Errorf("ca-d has taken %d entries of %s", got.Size, got.Origin)
+	}
+}

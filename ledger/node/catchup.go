@@ -177,6 +177,9 @@ func (n *Node) catchUp(ctx context.Context, peer string) (done bool, err error) 
 	if err != nil {
 		return false, fmt.Errorf("verifying the peer's checkpoint: %w", err)
 	}
+	if n.doubts(peer, src.target.Checkpoint) {
+		return true, nil // Another peer has a later log.
+	}
 	return n.catchPart(ctx, peer, src)
 }
 

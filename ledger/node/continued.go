@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"sync"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
@@ -44,6 +45,49 @@ func (n *Node) readContinued() error {
 		n.continued.blocks[b.Hash] = b
 	}
 	return nil
+}
+
+// peerHeads has the cosigned checkpoints that the peers have shown. A member that has lost its data has also lost the
+// plan, so it learns only from them that a later log exists.
+type peerHeads struct {
+	mu     sync.Mutex
+	newest tlog.Checkpoint // by log, and then by size
+	last   map[string]tlog.Checkpoint
+}
+
+// note records a peer's checkpoint, and reports whether it may have been abandoned. That is so if a later log exists,
+// unless more than f peers have reached the checkpoint's size in its log. One of those is honest, and an honest member
+// with such entries prevents a plan that loses them.
+func (h *peerHeads) note(peer string, cp tlog.Checkpoint, f int) (doubtful bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.last == nil {
+		h.last = map[string]tlog.Checkpoint{}
+	}
+	h.last[peer] = cp
+	if cp.Log() > h.newest.Log() || cp.Log() == h.newest.Log() && cp.Size > h.newest.Size {
+		h.newest = cp
+	}
+	reached := 0
+	for _, other := range h.last {
+		if other.Log() == cp.Log() && other.Size >= cp.Size {
+			reached++
+		}
+	}
+	return cp.Log() < h.newest.Log() && reached <= f
+}
+
+// size returns the size of the newest checkpoint. A larger one of an earlier log was abandoned.
+func (h *peerHeads) size() uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.newest.Size
+}
+
+// doubts records a peer's checkpoint, and reports whether this node must not catch up to it; see peerHeads.note.
+func (n *Node) doubts(peer string, cp tlog.Checkpoint) bool {
+	set := n.membership.Load().newest
+	return n.heads.note(peer, cp, len(set.Members)-int(set.Quorum))
 }
 
 // checkNotAbandoned returns an error for a cosigned checkpoint that goes beyond the point at which a later log continued.

@@ -162,6 +162,7 @@ type Node struct {
 
 	healthy   atomic.Pointer[wire.Health] // last result of loopHealth
 	continued continued                   // does not change after Open
+	heads     peerHeads
 
 	work chan func() // functions to run on the loop, which owns the fields below
 	quit chan struct{}

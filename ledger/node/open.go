@@ -203,7 +203,7 @@ func (n *Node) open(ctx context.Context) error {
 // starts with.
 func (n *Node) startSigning(ctx context.Context, begun []*ledger.Block) error {
 	err := n.run(ctx, func() error {
-		n.maySign = true
+		n.maySign, n.minSignSize = true, max(n.minSignSize, n.heads.size())
 		n.cfg.Log.Info("this member has started signing", "least", n.minSignSize)
 		n.machine.SignFrom(n.minSignSize)
 		n.stopRenewalIfWithheld(n.cfg.Now()) // a restart must not renew a cosignature while a revocation is withheld

@@ -42,7 +42,7 @@ func (n *Node) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 			}
 			s, err := n.fetchOwnCosignature(ctx, peer)
 			if err == nil {
-				err = n.raiseMinSignSize(ctx, peer)
+				err = n.fetchHead(ctx, peer)
 			}
 			if err == nil {
 				err = n.raiseVotedTo(ctx, peer)
@@ -70,6 +70,7 @@ func (n *Node) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 			}
 		}
 		if n.membership.Load().enough(heard) {
+			n.minSignSize = max(n.minSignSize, n.heads.size())
 			return newest, nil
 		}
 		n.discoverMemberSets(ctx)
@@ -112,7 +113,7 @@ func (r *rollbackCheck) ask(ctx context.Context) (enough bool, err error) {
 			return false, fmt.Errorf("%s has this member's cosignature for tree size %d: %w", peer, s.Size, ErrRolledBack)
 		}
 		if err == nil {
-			err = n.raiseMinSignSize(ctx, peer) // the peer may have forgotten cosignatures on its final log
+			err = n.fetchHead(ctx, peer) // the peer may have forgotten cosignatures on its final log
 		}
 		if err := n.failed(); err != nil {
 			return false, err
@@ -161,9 +162,9 @@ func (s *membership) enough(heard map[string]bool) bool {
 	return n >= s.newest.Quorum
 }
 
-// raiseMinSignSize raises n.minSignSize to the size of a peer's final log. If the peer shows that this member was
-// removed, the node fails.
-func (n *Node) raiseMinSignSize(ctx context.Context, peer string) error {
+// fetchHead records the end of a peer's final log in n.heads. If the peer shows that this member was removed, the node
+// fails.
+func (n *Node) fetchHead(ctx context.Context, peer string) error {
 	note, err := n.exchange.do(ctx, "GET", peer, pathHead, nil, 64<<10)
 	switch code, _ := reason.CodeOf(err); {
 	case err == nil:
@@ -181,7 +182,7 @@ func (n *Node) raiseMinSignSize(ctx context.Context, peer string) error {
 	if err != nil {
 		return fmt.Errorf("verifying the peer's checkpoint: %w", err)
 	}
-	n.minSignSize = max(n.minSignSize, v.Size)
+	n.doubts(peer, v.Checkpoint)
 	return nil
 }
 
