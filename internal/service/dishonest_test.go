@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math/big"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -43,6 +44,7 @@ func TestDishonestNode(t *testing.T) {
 	enroller := &cmp.Client{URL: op.Env.HTTPURL + cmp.Path, Roots: op.Roots}
 	cert := must(enroller.Enroll(ctx, must(x509.ParseCertificate(device.DER)), device.Key, device.Key))
 	second := must(enroller.Enroll(ctx, must(x509.ParseCertificate(device.DER)), device.Key, devnettest.NewKey(t)))
+	third := must(enroller.Enroll(ctx, must(x509.ParseCertificate(device.DER)), device.Key, devnettest.NewKey(t)))
 	request := must(ocsp.CreateRequest(cert, issuer, nil))
 	post := func(base string) []byte {
 		resp := must(op.HTTP.Post(base+"/ocsp", "application/ocsp-request", bytes.NewReader(request)))
@@ -164,6 +166,25 @@ func TestDishonestNode(t *testing.T) {
 		await(n.Nodes[0], ocsp.Revoked)
 		if status := statusIn(post(s.Env.HTTPURL)); status != ocsp.Revoked {
 			t.Errorf("the relay reports the status %d, want revoked", status)
+		}
+	})
+
+	// The thief of a CA's key signs a certificate that it cannot publish, and one member vouches for it.
+	cert = &x509.Certificate{SerialNumber: big.NewInt(0xbad)}
+	request = must(ocsp.CreateRequest(cert, issuer, nil))
+	t.Run("never published", func(t *testing.T) {
+		s := withFirstNode(t, "/ocsp", answer(claim(ocsp.Good, time.Hour)))
+		if status := statusIn(post(s.Env.HTTPURL)); status != ocsp.Unknown {
+			t.Errorf("the relay reports the status %d, want unknown", status)
+		}
+	})
+	cert = third
+	request = must(ocsp.CreateRequest(cert, issuer, nil))
+	t.Run("published but not in the journal", func(t *testing.T) {
+		s := withFirstNode(t, "/ocsp", answer(claim(ocsp.Unknown, time.Hour)))
+		must(s.Env.DB.ExecContext(ctx, "DELETE FROM enroll_requests"))
+		if status := statusIn(post(s.Env.HTTPURL)); status != ocsp.Good {
+			t.Errorf("the relay reports the status %d, want good", status)
 		}
 	})
 

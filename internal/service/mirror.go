@@ -14,7 +14,7 @@ const mirrorPause = 100 * time.Millisecond
 // openMirror opens the one copy of the log that the issuer and all components read.
 func (s *Service) openMirror(cfg *Config) error {
 	env := &s.Env
-	var hooks []mirror.Hook
+	hooks := []mirror.Hook{{Name: serialsHook, Apply: recordSerial}}
 	if !slices.Contains(cfg.Disabled, "persons") {
 		hooks = append(hooks, persons.Hook())
 	}

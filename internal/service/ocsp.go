@@ -65,7 +65,7 @@ func (c *issuingCAs) mountOCSP(_ context.Context, env *component.Env) error {
 		return err
 	}
 	relay := &ocspRelay{nodes: c.cfg.Ledger.Nodes, state: failover.New(len(c.cfg.Ledger.Nodes), 0), env: env, ledgers: ledgers,
-		client: newNodeClient(relayTimeout), judge: &ocspJudge{cas: c, journal: env.Issuer, now: env.Now},
+		client: newNodeClient(relayTimeout), judge: &ocspJudge{cas: c, journal: env.Issuer, mirror: env.Mirror, now: env.Now},
 		slots: share.NewSlots(relaySlots, relayPerClient).WithEviction(0, relayTimeout).WithPace(relayPace)}
 	env.OnClose(func() error { relay.client.CloseIdleConnections(); return nil })
 	env.HTTP.Handle(ocspPath, relay)
@@ -111,7 +111,7 @@ func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 		return fallback
 	}
 	defer leave()
-	q, denials := o.judge.question(r, body), 0
+	q, claims := o.judge.question(r, body), map[string]int{}
 	for a := range failover.Ask(r.Context(), o.state, 0, func(ctx context.Context, node int) (relayed, error) {
 		return o.ask(r.WithContext(ctx), o.nodes[node], body)
 	}) {
@@ -122,14 +122,14 @@ func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 			fallback.body = got // Another node may have a responder certificate, or be more honest.
 			continue
 		}
-		v := credible
+		v, claim := credible, ""
 		if q != nil {
-			v = o.verdict(r.Context(), a.Node, a.Value.body, q)
+			v, claim = o.verdict(r.Context(), a.Node, a.Value.body, q)
 		}
 		if v == unconfirmed {
-			denials++
+			claims[claim]++
 		}
-		if v == credible || v == unconfirmed && denials > o.env.Ledger.Trust().Policy().F() {
+		if v == credible || v == unconfirmed && claims[claim] > o.env.Ledger.Trust().Policy().F() {
 			o.state.Prefer(a.Node)
 			return a.Value
 		}
@@ -139,15 +139,15 @@ func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 
 // verdict judges a node's response. If that differs from the mirror, the node may just be ahead. The mirror then reads
 // the log up to the node's checkpoint, so that a revocation passes as soon as it is final.
-func (o *ocspRelay) verdict(ctx context.Context, node int, response []byte, q *question) verdict {
-	v := o.judge.judge(ctx, response, q)
+func (o *ocspRelay) verdict(ctx context.Context, node int, response []byte, q *question) (verdict, string) {
+	v, claim := o.judge.judge(ctx, response, q)
 	if v == credible || v == invalid {
-		return v
+		return v, claim
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	if _, checkpoint, err := o.ledgers[node].Checkpoint(ctx); err != nil || o.env.Mirror.Await(ctx, checkpoint.Size) != nil {
-		return v
+		return v, claim
 	}
 	return o.judge.judge(ctx, response, q)
 }

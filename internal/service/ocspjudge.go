@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -12,6 +13,7 @@ import (
 	"math/big"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,6 +22,8 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/service/issuers"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // An ocspJudge tells the relay when to ask another node. The relay stays with the node that answered last, so a node
@@ -27,6 +31,7 @@ import (
 type ocspJudge struct {
 	cas     *issuingCAs
 	journal enroll.Issuer
+	mirror  *mirror.Mirror
 	now     func() time.Time
 }
 
@@ -35,7 +40,7 @@ type verdict int
 
 const (
 	credible     verdict = iota
-	unconfirmed          // it denies a certificate, and the service can neither confirm nor refute that
+	unconfirmed          // the service can neither confirm nor refute it
 	contradicted         // the mirror or the journal knows better
 	invalid              // clients would reject it
 )
@@ -116,12 +121,13 @@ type singleResponse struct {
 }
 
 // judge returns the worst verdict on the statuses that a response gives for a question. It reads all of them, because
-// a client may choose another than the first one that has the serial number.
-func (j *ocspJudge) judge(ctx context.Context, response []byte, q *question) verdict {
+// a client may choose another than the first one that has the serial number. The claim is equal for responses that give
+// the same statuses.
+func (j *ocspJudge) judge(ctx context.Context, response []byte, q *question) (worst verdict, claim string) {
 	own := j.cas.services(q.issuer)
 	answer, err := xocsp.ParseResponseForCert(response, &x509.Certificate{SerialNumber: q.ids[0].Serial}, nil)
 	if err != nil || !authorised(answer.Certificate, q.issuer.Chain[0], &own.responder, j.now()) {
-		return invalid
+		return invalid, ""
 	}
 	var data struct {
 		Version               int `asn1:"optional,explicit,tag:0"`
@@ -129,13 +135,12 @@ func (j *ocspJudge) judge(ctx context.Context, response []byte, q *question) ver
 		Responses             []singleResponse
 	}
 	if _, err := asn1.Unmarshal(answer.TBSResponseData, &data); err != nil {
-		return invalid
+		return invalid, ""
 	}
-	worst := credible
 	for _, id := range q.ids {
 		at := slices.IndexFunc(data.Responses, func(s singleResponse) bool { return s.ID.equal(id) })
 		if at < 0 {
-			return invalid
+			return invalid, ""
 		}
 		first := data.Responses[at]
 		if !j.now().Before(first.NextUpdate) || first.ThisUpdate.After(j.now().Add(maxClockSkew)) ||
@@ -143,31 +148,61 @@ func (j *ocspJudge) judge(ctx context.Context, response []byte, q *question) ver
 			slices.ContainsFunc(data.Responses, func(s singleResponse) bool {
 				return s.ID.Serial.Cmp(id.Serial) == 0 && s.ID.names(q.issuer.Chain[0]) && s.Status.Tag != first.Status.Tag
 			}) {
-			return invalid
+			return invalid, ""
 		}
 		listed, _ := own.revoked.Lists(id.Serial) // If the mirror fails, the nodes know more than the service.
-		worst = max(worst, j.status(ctx, first.Status.Tag, id.Serial, listed))
+		worst = max(worst, j.status(ctx, first.Status.Tag, q.issuer.Chain[0], id.Serial, listed))
+		claim += strconv.Itoa(first.Status.Tag) + " "
 	}
-	return worst
+	return worst, claim
 }
 
-// status compares a status with the mirror, which lists the certificate or not, and with the journal.
-func (j *ocspJudge) status(ctx context.Context, status int, serial *big.Int, listed bool) verdict {
+// status compares a status with the mirror, which lists the certificate as revoked or not, and with the journal.
+func (j *ocspJudge) status(ctx context.Context, status int, ca *x509.Certificate, serial *big.Int, listed bool) verdict {
 	switch {
 	case listed && status != xocsp.Revoked:
 		return contradicted
-	case listed || status == xocsp.Good:
+	case listed:
 		return credible
 	case status == xocsp.Revoked:
 		return unconfirmed
 	}
-	switch _, err := j.journal.Certificate(ctx, serial); {
-	case err == nil:
+	switch published, err := j.published(ctx, ca, serial); {
+	case err != nil || status == xocsp.Good && !published:
+		return unconfirmed // The mirror may be behind, and it forgets expired certificates.
+	case status != xocsp.Good && published:
 		return contradicted
-	case errors.Is(err, enroll.ErrNotFound):
-		return credible
 	}
-	return unconfirmed
+	return credible
+}
+
+// published reports whether the service knows that a certificate is on the log. The journal knows it before the mirror.
+func (j *ocspJudge) published(ctx context.Context, ca *x509.Certificate, serial *big.Int) (bool, error) {
+	var found []byte
+	err := j.mirror.Read(func(s *mirror.State) (err error) {
+		found, err = s.Get(serialsHook, serialKey(ledger.Sum(ca.RawSubjectPublicKeyInfo), serial))
+		return err
+	})
+	if found != nil {
+		return true, nil
+	}
+	issued, missing := j.journal.Certificate(ctx, serial)
+	if errors.Is(missing, enroll.ErrNotFound) {
+		return false, err
+	}
+	return missing == nil && bytes.Equal(issued.Certificate.AuthorityKeyId, ca.SubjectKeyId), cmp.Or(missing, err)
+}
+
+// serialsHook names the mirror's index of the serial numbers that the operator's CAs have published.
+const serialsHook = "serials"
+
+func serialKey(caKey ledger.Hash, serial *big.Int) []byte { return serial.Append(caKey[:], 16) }
+
+func recordSerial(tx *mirror.Tx, e *mirror.Entry) error {
+	if e.Certificate == nil || e.Op.Effects.Voucher == nil {
+		return nil
+	}
+	return tx.SetUntil(serialKey(*e.Op.Effects.Voucher, new(big.Int).SetBytes(e.Certificate.Serial)), []byte{1}, e.Certificate.NotAfter)
 }
 
 // authorised reports whether a certificate is that of a delegated responder of a CA (RFC 6960 section 4.2.2.2). known is
