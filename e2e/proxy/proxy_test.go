@@ -399,10 +399,9 @@ func TestProxyBreaksAnswers(t *testing.T) {
 					return body
 				}, func() {
 					code, out := w.run(w.proxy, v.command, v.args(w, about)...)
-					// Records that tell of no certificate send a command to ask for it by name, and what it is told
-					// then is proved. Whether a device goes on with another key is said beside the yes to its
-					// revocation.
-					beside := kind == "records" || kind == "history" && v.command == "revoke"
+					// Records, and the receipt that "history" reads, only help to find a certificate. Without them a
+					// command asks in another way, and verifies that answer. "revoke" reads the history only for a remark.
+					beside := kind == "records" || kind == "history" && v.command == "revoke" || kind == "receipts" && v.command == "history"
 					if code == cli.ExitYes && (!beside || !v.so(w, about, out)) {
 						t.Errorf("%s, %s %s: exit 0\n%s", v.name, kind, b.name, out)
 					}
