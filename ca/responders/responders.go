@@ -17,6 +17,7 @@ import (
 	xocsp "golang.org/x/crypto/ocsp"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ocsp"
@@ -45,7 +46,7 @@ type Config struct {
 	// revoke a responder certificate, so keep it short and call Renew well before half of it has passed.
 	Validity time.Duration
 	MaxAge   time.Duration    // how old the proof of the member set may be; zero means one hour
-	HTTP     *http.Client     // for the OCSP requests; nil means http.DefaultClient
+	HTTP     *http.Client     // for the OCSP requests; optional
 	Now      func() time.Time // nil means time.Now
 }
 
@@ -210,7 +211,7 @@ func (cfg *Config) confirm(ctx context.Context, node string, der []byte) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	raw, _, err := online.Ask(ctx, cmp.Or(cfg.HTTP, http.DefaultClient), strings.TrimRight(node, "/"), online.Question{Certificate: der, Issuer: cfg.CA.Raw})
+	raw, _, err := online.Ask(ctx, cmp.Or(cfg.HTTP, outbound.Named()), strings.TrimRight(node, "/"), online.Question{Certificate: der, Issuer: cfg.CA.Raw})
 	if len(raw) == 0 {
 		return err // an error that comes with an answer only says that the certificate is not published
 	}

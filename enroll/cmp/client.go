@@ -12,6 +12,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate-pki/quorate/internal/outbound"
 )
 
 // A Client requests certificates with ir and implicit confirmation. It is safe for concurrent use, and one Client can
@@ -21,7 +23,7 @@ type Client struct {
 	URL string
 	// Roots verify the certificate that signs the responses. They are required.
 	Roots *x509.CertPool
-	// HTTP sends the requests. The default is http.DefaultClient.
+	// HTTP sends the requests. It is optional.
 	HTTP *http.Client
 
 	server atomic.Pointer[x509.Certificate] // the last signer of a response that Roots verified
@@ -87,7 +89,7 @@ func (c *Client) exchange(ctx context.Context, der []byte) (*message, error) {
 	req.Header.Set("Content-Type", contentType)
 	client := c.HTTP
 	if client == nil {
-		client = http.DefaultClient
+		client = outbound.Named()
 	}
 	resp, err := client.Do(req)
 	if err != nil {

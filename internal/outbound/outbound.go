@@ -42,6 +42,10 @@ func New(cfg Config) *http.Client {
 	return WithoutRedirects(&http.Client{Transport: t, Timeout: cmp.Or(cfg.Timeout, 10*time.Second), CheckRedirect: cfg.Redirect})
 }
 
+// Named returns a client for a server that the user has named, at any address. It gives up after two minutes and follows
+// no redirect. All such clients share their connections, and use the environment's proxy.
+func Named() *http.Client { return WithoutRedirects(&http.Client{Timeout: 2 * time.Minute}) }
+
 // WithoutRedirects returns a client like c that does not follow redirects, unless c has its own rule for them. It is for
 // a server whose URL the user chose but which another party runs, such as a node. That party chooses the target of a
 // redirect, which may be an internal host.

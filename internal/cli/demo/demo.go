@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"time"
@@ -27,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/devnet"
 	"github.com/quorate-pki/quorate/internal/devnet/operators"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -300,7 +300,7 @@ func (d *demo) ask(i int) (*xocsp.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := http.Post(d.members[i].URL+"/ocsp", "application/ocsp-request", bytes.NewReader(req.Raw))
+	resp, err := outbound.Named().Post(d.members[i].URL+"/ocsp", "application/ocsp-request", bytes.NewReader(req.Raw))
 	if err != nil {
 		return nil, err
 	}

@@ -99,7 +99,7 @@ func inventoryAt(ctx context.Context, address string) (*console.Inventory, error
 	if err != nil {
 		return nil, err
 	}
-	resp, err := outbound.WithoutRedirects(http.DefaultClient).Do(req)
+	resp, err := outbound.Named().Do(req)
 	if err != nil {
 		return nil, err
 	}
