@@ -153,6 +153,10 @@ func (w *keyWire) append(b []byte) []byte {
 		pair(10)
 		b = appendBytes(b, w.KeyID[:])
 	}
+	if w.Foreign != "" {
+		pair(12)
+		b = append(b, Encode(w.Foreign)...)
+	}
 	b[start] |= pairs
 	return b
 }
@@ -259,6 +263,10 @@ func (e *Effects) append(b []byte) []byte {
 	if e.Serial != "" {
 		pairs++
 		b = append(appendHead(appendUint(b, 28), majorText, uint64(len(e.Serial))), e.Serial...)
+	}
+	if e.Foreign {
+		pairs++
+		b = append(appendUint(b, 29), simpleTrue)
 	}
 	b[start] |= pairs
 	return b

@@ -44,6 +44,8 @@ const (
 	EvidenceChain uint64 = 2 // issued by the owner's registered CA
 	EvidenceToken uint64 = 3 // signed by a single-use token key of the owner
 	EvidenceOwner uint64 = 4 // a rekey signed by the owner's admins
+	// EvidenceOperator means that only an operator vouches for a foreign device.
+	EvidenceOperator uint64 = 5
 )
 
 // Values of [Effects.Possession], which says how possession of the private key was proved.
@@ -121,6 +123,8 @@ type Effects struct {
 	Unproven bool `cbor:"27,keyasint,omitempty"`
 	// Serial is the device serial of a publication whose CA has an [Identifier]. See [Effects.SerialOf].
 	Serial string `cbor:"28,keyasint,omitempty"`
+	// Foreign is set for a foreign device and for its operator certificates: the device's vendor took no part.
+	Foreign bool `cbor:"29,keyasint,omitempty"`
 }
 
 // A Run sets the status of Count consecutive log entries, starting at index First.

@@ -51,8 +51,8 @@ func RecordID(seed Hash, position uint16) OrgID {
 // The transaction id cannot be used, because it covers the member set, which contains these record ids.
 func GenesisSeed(nonce [16]byte) Hash { return sha256.Sum256(nonce[:]) }
 
-// Device returns the hash that identifies a device: SHA-256(owner || kind || serial). kind is DeviceSerial or
-// DeviceInstance.
+// Device returns the hash that identifies a device: SHA-256(owner || kind || serial). kind is one of the constants
+// below.
 func Device(owner OrgID, kind uint8, serial string) Hash {
 	b := make([]byte, 0, 17+len(serial))
 	b = append(b, owner[:]...)
@@ -65,6 +65,7 @@ func Device(owner OrgID, kind uint8, serial string) Hash {
 const (
 	DeviceSerial   uint8 = 1 // the serial number of the certificate's subject
 	DeviceInstance uint8 = 2 // the instance id of a network function, 36 characters in lower case
+	DeviceForeign  uint8 = 3 // the name of a foreign device; the owner is its operator
 )
 
 // ParseHash parses a hash from 64 hexadecimal digits.

@@ -58,6 +58,8 @@ func (o Op) String() string {
 		return "batch"
 	case OpRework:
 		return "rework"
+	case OpForeign:
+		return "foreign"
 	case OpIssue:
 		return "issue"
 	case OpReturn:
@@ -120,6 +122,8 @@ func EvidenceName(n uint64) string {
 		return "chain"
 	case EvidenceToken:
 		return "token"
+	case EvidenceOperator:
+		return "operator"
 	case EvidenceOwner:
 		return "owner"
 	}

@@ -249,6 +249,8 @@ func ParseBody(raw []byte) (Op, any, error) {
 		args = new(Manifest)
 	case OpRework:
 		args = new(Rework)
+	case OpForeign:
+		args = new(Foreign)
 	case OpIssue:
 		args = new(Issue)
 	case OpConsortium:
@@ -371,6 +373,8 @@ func checkBody(args any) error {
 		if len(a.Text) == 0 || len(a.Text) > MaxSourcePart {
 			return fmt.Errorf("a part of a source has 1 to %d bytes", MaxSourcePart)
 		}
+	case *Foreign:
+		return a.check()
 	case *Issue:
 		return a.check()
 	case *Namespace:

@@ -40,7 +40,7 @@ type DeviceRecord struct {
 // A KeyRecord describes the certificates of one public key and the lifecycle of its device. [ReadKey] assembles it from
 // the key's stored record and its publication records.
 type KeyRecord struct {
-	ID           Hash // the id that operations name: KeyID, or an [UnprovenID]
+	ID           Hash // the id that operations name: KeyID, an [UnprovenID] or a [Foreign.ID]
 	KeyID        Hash // SHA-256(SPKI)
 	Owner        OrgID
 	Device       Hash
@@ -56,6 +56,9 @@ type KeyRecord struct {
 	// Issued lists the log indexes of the device's operator certificates, oldest first. It includes all that are still
 	// valid, and has at most MaxOperatorCertificates elements.
 	Issued []uint64
+	// Foreign is [Foreign.Vendor] for a foreign device, and otherwise empty. Certificates then lists the publications of
+	// the device, which have no certificate.
+	Foreign string
 }
 
 // Unproven reports whether the key was first published without proof of possession.
@@ -139,6 +142,7 @@ type keyWire struct {
 	Denied       []OrgID      `cbor:"8,keyasint,omitempty"`
 	Issued       []uint64     `cbor:"9,keyasint,omitempty"`
 	KeyID        *Hash        `cbor:"10,keyasint,omitempty"` // set only in an unproven record
+	Foreign      string       `cbor:"12,keyasint,omitempty"`
 }
 
 // statusWire is the stored status of a certificate. Cause and Since are 0 until the status first changes.
@@ -151,7 +155,7 @@ type statusWire struct {
 // Encode returns the key's stored record. The publication records are stored separately.
 func (k *KeyRecord) Encode() []byte {
 	w := keyWire{Custodian: k.Custodian, Barred: k.Barred, Certificates: make([]statusWire, len(k.Certificates)),
-		Life: k.Life, Use: k.Use, Retired: k.Retired, Successor: k.Successor, Denied: k.Denied, Issued: k.Issued}
+		Life: k.Life, Use: k.Use, Retired: k.Retired, Successor: k.Successor, Denied: k.Denied, Issued: k.Issued, Foreign: k.Foreign}
 	if k.Unproven() {
 		w.KeyID = &k.KeyID
 	}
@@ -231,7 +235,7 @@ func ReadKey(get GetRecord, key Hash) (*KeyRecord, error) {
 		return nil, err
 	}
 	k := &KeyRecord{ID: key, KeyID: key, Custodian: w.Custodian, Barred: w.Barred, Certificates: make([]CertificateInfo, len(w.Certificates)),
-		Life: w.Life, Use: w.Use, Retired: w.Retired, Successor: w.Successor, Denied: w.Denied, Issued: w.Issued}
+		Life: w.Life, Use: w.Use, Retired: w.Retired, Successor: w.Successor, Denied: w.Denied, Issued: w.Issued, Foreign: w.Foreign}
 	if w.KeyID != nil {
 		k.KeyID = *w.KeyID
 	}

@@ -56,6 +56,8 @@ type KeyUser struct {
 	// Newest is the log index of the organisation's newest operator certificate for the key that a report of compromise
 	// has not yet visited, or 0. Older ones are linked through OperatorCertificate.Previous.
 	Newest uint64
+	// Foreign is the id of the organisation's newest foreign KeyRecord for the key, or nil. The older ones are revoked.
+	Foreign *Hash
 }
 
 // ReadUnprovenKey returns the unproven uses of the key with the given key id. If there are none, Users is empty.

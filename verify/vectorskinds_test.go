@@ -33,6 +33,7 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpVote:     {&ledger.Vote{Proposal: 1, Choice: ledger.Approve, Digest: h, Signatures: []ledger.MemberSignature{{Key: h, Signature: proof}}}},
 		ledger.OpCutOff:   {&ledger.CutOff{Scope: ledger.ScopeLineKey, Target: h[:], From: 1, Reason: ledger.Superseded}},
 
+		ledger.OpForeign:            {&ledger.Foreign{}},
 		ledger.OpBatch:              {&ledger.Manifest{}},
 		ledger.OpRework:             {&ledger.Rework{}},
 		ledger.OpConsortium:         {&ledger.Consortium{}},
@@ -84,7 +85,7 @@ func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effect
 		Custodian: &owner, Rules: 1, Authority: ledger.ByOwner, Members: []uint64{1}, Decision: ledger.Approved, Suspension: true,
 		Cuts:       []ledger.CutEffect{{Scope: ledger.ScopeOrganisation, Target: owner[:]}},
 		Call:       &ledger.CallEffect{Version: 1, Submitter: "op-one", Work: 1, Writes: 1, Result: der, Events: []ledger.CallEvent{{Name: "e"}}},
-		ServiceKey: &h, Unproven: true, Serial: "ACME-1"}
+		ServiceKey: &h, Unproven: true, Foreign: true, Serial: "ACME-1"}
 }
 
 // epochSample returns an epoch with its optional fields set. It lists a number of suspended members.

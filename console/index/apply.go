@@ -100,6 +100,8 @@ func (w *writer) operation(op *ledger.OpLeaf, raw []byte) error {
 	switch a := args.(type) {
 	case *ledger.Publish, *ledger.Issue:
 		err = w.publish(ledger.PublicationOf(a), &op.Effects, false)
+	case *ledger.Foreign:
+		err = w.record(a.Identity(), a.Profile, &op.Effects, true)
 	case *ledger.Rekey:
 		err = w.publish(ledger.PublicationOf(a), &op.Effects, true)
 	case ledger.LifeStep:
@@ -129,6 +131,11 @@ func (w *writer) publish(p *ledger.Publish, effects *ledger.Effects, rekey bool)
 	if err != nil {
 		return err
 	}
+	return w.record(cert, p.Profile, effects, rekey)
+}
+
+// record is publish for a parsed certificate, or for the identity of a foreign device.
+func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *ledger.Effects, rekey bool) error {
 	if effects.Owner == nil {
 		return errors.New("the publication has no owner")
 	}
@@ -145,7 +152,7 @@ func (w *writer) publish(p *ledger.Publish, effects *ledger.Effects, rekey bool)
 	}
 	var device any // null for an operator certificate
 	var id uint64
-	if p.Profile != ledger.OperatorProfile && effects.Device != nil {
+	if profileID != ledger.OperatorProfile && effects.Device != nil {
 		if id, err = w.deviceFor(cert, effects); err != nil {
 			return err
 		}

@@ -366,7 +366,7 @@ func (w *walker) leaf(at uint64, raw []byte) error {
 		}
 	}
 	switch args.(type) {
-	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.StatusChange:
+	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.Foreign, *ledger.StatusChange:
 		return nil // Counted above. There may be millions.
 	case *ledger.Call, *ledger.Appoint, *ledger.Source:
 		return nil // re-executed, but too many to list

@@ -359,7 +359,7 @@ func (c *ledgerCopy) publishedFrom(at uint64) (uint64, bool, error) {
 	return 0, false, nil
 }
 
-// errClaim means that an entry is an activation, which has a status but no certificate.
+// errClaim means that an entry is an activation or a foreign device, which has a status but no certificate.
 var errClaim = errors.New("the entry is an activation")
 
 // sampled reads a published certificate and its status from the copy.

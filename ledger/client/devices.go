@@ -29,6 +29,11 @@ type Device struct {
 	Vendor  string // the owner's short name
 	Serial  string
 	Profile uint64 // of the newest identity certificate
+	// Foreign is set if the device's vendor took no part; see [ledger.Foreign]. Owner is then its operator, Vendor is the
+	// operator's name for the vendor, and Certificates lists its publications, without DER.
+	Foreign bool
+	// Restorable is set for a revoked foreign device that a service key may publish again.
+	Restorable bool
 
 	// Status is Suspended if any identity certificate is suspended, otherwise Good if any is good, otherwise Revoked.
 	// The key of a retired device and a key that a rekey replaced are Revoked. Expiry is not considered: see Valid.
@@ -57,7 +62,7 @@ func (d *Device) Certificate(der []byte) *DeviceCertificate {
 // Valid reports whether the device's status is good and one of its good certificates is within its validity period.
 func (d *Device) Valid(now time.Time) bool {
 	return d.Status == ledger.Good && slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool {
-		return c.Status == ledger.Good && verify.Validity(c.DER, now) == nil
+		return c.Status == ledger.Good && (d.Foreign || verify.Validity(c.DER, now) == nil)
 	})
 }
 
@@ -228,6 +233,9 @@ func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 		if out[i], err = proveDevice(trust, ids[i], &reported); err != nil {
 			return nil, err
 		}
+		if out[i].Foreign {
+			continue
+		}
 		if out[i].Vendor, err = c.organisationName(ctx, out[i].Owner); err != nil {
 			return nil, err
 		}
@@ -251,11 +259,15 @@ func (c *Client) organisationName(ctx context.Context, id ledger.OrgID) (string,
 func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceState) (*Device, error) {
 	d := &Device{Status: ledger.Revoked}
 	for i := range reported.Certificates {
-		if err := d.addCertificate(trust, &reported.Certificates[i]); err != nil {
+		add := d.addCertificate
+		if len(reported.Certificates[0].Certificate) == 0 {
+			add = d.addForeign
+		}
+		if err := add(trust, &reported.Certificates[i]); err != nil {
 			return nil, err
 		}
 	}
-	listed := slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool { return ledger.Sum(c.DER) == id })
+	listed := slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool { return !d.Foreign && ledger.Sum(c.DER) == id })
 	if id != d.Key && id != d.ID && !listed {
 		return nil, untrusted("asked for device %x, got another", id)
 	}
@@ -306,6 +318,27 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *wire.ProvedEn
 	if status != ledger.Revoked && d.Status != ledger.Suspended {
 		d.Status = status
 	}
+	return nil
+}
+
+// addForeign verifies a publication of a foreign device and its status. The newest one decides the device's status.
+func (d *Device) addForeign(trust tlog.NoteVerifier, reported *wire.ProvedEntry) error {
+	proof, _, entry, err := verify.Entry(trust, []byte(reported.Receipt), nil)
+	if err != nil {
+		return err
+	}
+	a, n := ledger.ForeignIn(entry), len(d.Certificates)
+	if a == nil || n > 0 && (a.ID() != d.Key || proof.Index <= d.Certificates[n-1].Leaf) {
+		return untrusted("entry %d does not publish this foreign device, or is out of order", proof.Index)
+	}
+	s, err := verify.Status(trust, []byte(reported.StatusProof), proof.Index)
+	if err != nil {
+		return err
+	}
+	*d = Device{ID: a.Device(), Key: a.ID(), KeyID: ledger.Sum(a.SPKI), Owner: a.Operator, Vendor: a.Vendor, Serial: a.Serial,
+		Profile: a.Profile, Foreign: true, Status: s.Status, AsOf: s.AsOf,
+		Restorable:   s.Status == ledger.Revoked && (s.By == ledger.ByLineKey || s.Cut != nil && s.Cut.Scope == ledger.ScopeLineKey),
+		Certificates: append(d.Certificates, DeviceCertificate{Leaf: proof.Index, Status: s.Status})}
 	return nil
 }
 

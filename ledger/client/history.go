@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"time"
 
@@ -225,6 +226,9 @@ func (l *VerifiedHistory) asOf(s *verify.Standing) {
 }
 
 func keyOf(entry []byte) (string, error) {
+	if a := ledger.ForeignIn(entry); a != nil {
+		return fmt.Sprintf("%x", a.ID()), nil
+	}
 	cert, err := profile.Read(ledger.PublishedIn(entry))
 	if err != nil {
 		return "", untrusted("%v", err)

@@ -33,6 +33,8 @@ type Issuance struct {
 	// Seen is the lookup of the device that the request was authorised with. It is optional. Without it, a device's first
 	// certificate costs a lookup and a second transaction.
 	Seen *Device
+	// Foreign, if not nil, is published before the certificate. Device must be its ID.
+	Foreign *ledger.Foreign
 }
 
 // Issue publishes operator certificates in as few transactions as possible, and returns their outcomes in the same
@@ -74,10 +76,10 @@ func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 	return out, nil
 }
 
-// activates reports whether an activation goes with the certificate.
+// activates reports whether an activation, or the publication of a foreign device, goes with the certificate.
 func (it *Issuance) activates() bool {
 	d := it.Seen
-	return d != nil && d.Key == it.Device && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked)
+	return it.Foreign != nil || d != nil && !d.Foreign && d.Key == it.Device && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked)
 }
 
 // issueAll splits the items into transactions and submits those one after another.
@@ -89,6 +91,9 @@ func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcom
 			more := 1
 			if items[n].activates() {
 				more = 2
+			}
+			if f := items[n].Foreign; f != nil {
+				size += len(f.SPKI) + len(f.Name())
 			}
 			operations, size = operations+more, size+more*perOperation+len(items[n].Certificate)
 			if n > 0 && (operations > ledger.MaxOperations || size > ledger.MaxSubmission) {
@@ -111,7 +116,10 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 	activation := map[ledger.Hash]int{} // position by device key
 	for _, it := range items {
 		if _, done := activation[it.Device]; it.activates() && !done {
-			activation[it.Device] = len(bodies)
+			if activation[it.Device] = len(bodies); it.Foreign != nil {
+				bodies = append(bodies, ledger.EncodeBody(ledger.OpForeign, it.Foreign))
+				continue
+			}
 			claim := ledger.Claim{Target: it.Device, Previous: it.Seen.LastEvent, Attested: &it.Evidence}
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpClaim, claim))
 		}
@@ -132,6 +140,8 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 		out[i] = Outcome{Item: Item{DER: items[i].Certificate}, Code: v.Code, Tx: res.Leaf}
 		if at, ok := activation[items[i].Device]; ok && v.Code == reason.NotClaimed && res.Verdicts[at].Code == reason.RightMissing {
 			out[i].Code = reason.RightMissing
+		} else if ok && v.Code == reason.UnknownTarget && items[i].Foreign != nil {
+			out[i].Code = res.Verdicts[at].Code // why the device is not published
 		}
 	}
 	return out, o.receipts(ctx, out, verdicts)
@@ -189,10 +199,10 @@ func (o *Operator) receipts(ctx context.Context, out []Outcome, verdicts []ledge
 	return nil
 }
 
-// A Revocation names an operator certificate to revoke.
+// A Revocation names an operator certificate or a foreign device to revoke.
 type Revocation struct {
 	Leaf   uint64
-	Key    ledger.Hash // SHA-256 of the certificate's SPKI
+	Key    ledger.Hash // SHA-256 of the certificate's SPKI, or the foreign device's Key
 	Reason uint64      // CRLReason of RFC 5280 section 5.3.1: 0, 1, 3, 4, 5 or 9
 }
 

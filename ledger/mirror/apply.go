@@ -109,6 +109,10 @@ func (tx *Tx) operation(e *Entry) error {
 		if err := tx.publish(e, p); err != nil {
 			return err
 		}
+	} else if a, ok := e.Args.(*ledger.Foreign); ok && !tx.limited() {
+		if err := tx.foreign(e, a); err != nil {
+			return err
+		}
 	} else if step, ok := e.Args.(ledger.LifeStep); ok && !tx.limited() {
 		if err := tx.lifeStep(e, step); err != nil {
 			return err
@@ -189,6 +193,19 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 	}
 	d.Profile, d.Identities = p.Profile, append(d.Identities, record.Publication)
 	return tx.putDevice(&d, effects)
+}
+
+// foreign records a foreign device. Its earlier publications are revoked, so the new one replaces them.
+func (tx *Tx) foreign(e *Entry, a *ledger.Foreign) error {
+	effects := &e.Op.Effects
+	origin := ledger.Encode(ledger.Effects{Owner: effects.Owner, Voucher: effects.Voucher})
+	if known, err := load(tx.batch, hashKey(keyDevice, a.Device()), new(deviceRecord)); err != nil {
+		return err
+	} else if known {
+		tx.at.LastChange = e.Index // Its operator certificates depend on it.
+	}
+	d := deviceRecord{Profile: a.Profile, Identities: []publication{{e.Index, origin}}, Foreign: a.Vendor}
+	return errors.Join(tx.put(indexKey(keyActivation, e.Index), effects.Device), tx.putDevice(&d, effects))
 }
 
 // lifeStep records a change of a device's holder or activation.

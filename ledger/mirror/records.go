@@ -23,7 +23,7 @@ const (
 	keyCertificate = 'c' // SHA-256 of the certificate -> certificateRecord
 	keyIndex       = 'i' // index of a publication -> SHA-256 of the certificate
 	keyDevice      = 'd' // device hash -> deviceRecord
-	keyActivation  = 'a' // index of an activation -> device hash
+	keyActivation  = 'a' // index of an activation or of a foreign device -> device hash
 	keyStatus      = 's' // index of a publication or an activation -> standing; absent while it is good
 	keyChange      = 'j' // index of an entry, then index of a publication that it changed -> nothing
 	keyExpiry      = 'e' // a certificate's notAfter in 8 bytes, then the key of a record to delete with it -> nothing
@@ -87,6 +87,7 @@ type deviceRecord struct {
 	Profile    uint64        // of its newest identity certificate
 	Identities []publication // the certificates over its current key
 	Activation uint64        // index of the holder's activation, or 0
+	Foreign    string        // ledger.Foreign.Vendor, or empty
 }
 
 // A standing is a status with the log entry that caused it.

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"math/big"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,6 +51,9 @@ type Certificate struct {
 	Serial  string // the device's serial or a network function's instance id; may be empty
 	Holder  string // short name of the organisation that holds the device, or whose own names these are
 	DID     string // of the device or network function, or else of the organisation
+	// Foreign is set if the device's vendor took no part. Vendor is then OPERATOR/NAME, with the operator's name for the
+	// vendor, and only that operator vouches for Vendor, Serial and Profile.
+	Foreign bool
 	// Activation is the status of the holder's activation of the device, or ledger.NoStatus if there is none.
 	Activation ledger.Status
 
@@ -162,6 +166,8 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 		c.Serial = r.Instance
 	}
 	switch {
+	case c.Foreign:
+		c.DID = ledger.FormatDID(s.Consortium, "foreign", append(strings.Split(c.Vendor, "/"), c.Serial)...)
 	case c.Vendor == "" || c.Serial == "":
 		c.DID = ledger.FormatDID(s.Consortium, "org", owner)
 	case r.Serial == "":
@@ -180,6 +186,9 @@ func (s *State) addDevice(c *Certificate, device ledger.Hash, own standing) (sta
 		return own, err
 	}
 	c.Vendor, c.Holder = s.organisations[d.Vendor], s.organisations[d.Holder]
+	if c.Foreign = d.Foreign != ""; c.Foreign {
+		c.Vendor += "/" + d.Foreign
+	}
 	if d.Activation != 0 {
 		activation, err := s.recorded(d.Activation)
 		if err != nil {

@@ -84,7 +84,7 @@ func (s *State) authorities(signers []ledger.Hash, k *ledger.KeyRecord, c *ledge
 	if !custodian.IsZero() && s.enoughAdmins(custodian, signers) {
 		out = append(out, ledger.ByCustodian)
 	}
-	if c.Leaf != nil && s.signedByEndorser(signers, k, *c.Leaf) {
+	if c.Leaf != nil && k.Foreign == "" && s.signedByEndorser(signers, k, *c.Leaf) {
 		out = append(out, ledger.ByLineKey)
 	}
 	if slices.Contains(signers, k.KeyID) {

@@ -283,6 +283,8 @@ func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, tx
 		no, err = val.publish(tx, a, x, at, &leaf.Effects)
 	case *ledger.Rework:
 		no, err = val.approveRework(tx, a, &leaf.Effects)
+	case *ledger.Foreign:
+		no, err = val.foreign(tx, a, at, &leaf.Effects)
 	case *ledger.Issue:
 		no, err = val.issue(tx, a, x, &leaf.Effects)
 	case *ledger.StatusChange:

@@ -166,6 +166,8 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 		err = f.approveRework(l, a, at)
 	case *ledger.Publish:
 		err = f.publish(l, a, x, at)
+	case *ledger.Foreign:
+		err = f.foreign(&l.Effects, a, at)
 	case *ledger.StatusChange:
 		err = f.statusChange(l, a, at)
 	case *ledger.Propose, *ledger.Vote, *ledger.Withdraw:
@@ -204,7 +206,7 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 // instead.
 func givesStatus(args any) bool {
 	switch args.(type) {
-	case *ledger.Publish, *ledger.StatusChange, ledger.LifeStep:
+	case *ledger.Publish, *ledger.Foreign, *ledger.StatusChange, ledger.LifeStep:
 		return true
 	}
 	return false
@@ -288,8 +290,13 @@ func (f *folder) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, is
 	if err := f.certIDs(cert, issuer, at); err != nil {
 		return err
 	}
+	return f.count(counted, e.Time, at)
+}
+
+// count counts the publication at a log index against the quotas of keys or organisations. The first is its endorser.
+func (f *folder) count(counted [][]byte, now ledger.Millis, at uint64) error {
 	for i, key := range counted {
-		u, err := f.st.usage(key, e.Time.Day())
+		u, err := f.st.usage(key, now.Day())
 		if err != nil {
 			return err
 		}

@@ -180,7 +180,7 @@ func hasCurrentCertificate(k *ledger.KeyRecord, now ledger.Millis) bool {
 
 // device describes the device of a key record at a time. It returns nil for a nil record.
 func (s *State) device(id ledger.Hash, k *ledger.KeyRecord, now ledger.Millis) *contract.Device {
-	if k == nil {
+	if k == nil || k.Foreign != "" { // A contract would take the operator of a foreign device for its vendor.
 		return nil
 	}
 	d := &contract.Device{ID: k.Device, KeyID: id, Vendor: s.organisationName(k.Owner), Holder: s.organisationName(k.Holder()),

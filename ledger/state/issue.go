@@ -61,7 +61,7 @@ func (val *validator) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *
 	v.recordEvidence(e, namespaces)
 	e.Possession, e.Profile, e.ServiceKey = ledger.PossessionAttested, ledger.OperatorProfile, &service
 	if device != nil {
-		e.Device = &device.Device
+		e.Device, e.Foreign = &device.Device, device.Foreign != ""
 	}
 	if no, err := val.rules("issue", v.line, v.org, prof, x, e); no != nil || err != nil {
 		return no, err
@@ -116,10 +116,12 @@ func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator le
 		code = reason.DeviceRetired
 	case k.Holder() != operator:
 		code = reason.NotTheHolder
-	case ledger.Device(k.Owner, ledger.DeviceSerial, cert.DeviceSerial) != k.Device:
+	case k.DeviceWith(cert.DeviceSerial) != k.Device:
 		code = reason.NotTheDevice
 	case identity != nil:
 		code = identity.Code
+	case k.Foreign != "": // It needs no activation.
+		return k, nil, nil
 	case activationRevoked(k):
 		code = reason.ActivationRevoked
 	case k.Use == nil || k.Use.Status == ledger.Revoked:

@@ -23,6 +23,8 @@ func (s *State) currentDevice(step ledger.LifeStep) (*ledger.KeyRecord, *reason.
 		return nil, nil, err
 	case k == nil:
 		return nil, reason.New(reason.UnknownTarget, ""), nil
+	case k.Foreign != "" && step.Op() != ledger.OpRetire:
+		return nil, reason.New(reason.ForeignDevice, ""), nil
 	case k.Successor != nil:
 		return nil, reason.New(reason.KeySuperseded, "by key %x", *k.Successor), nil
 	case k.Retired:
@@ -31,6 +33,11 @@ func (s *State) currentDevice(step ledger.LifeStep) (*ledger.KeyRecord, *reason.
 		return nil, reason.New(reason.LifeChanged, "by log entry %d", k.LastEvent()), nil
 	case len(keyIn(step)) > 0 && ledger.Sum(keyIn(step)) != k.KeyID:
 		return nil, reason.New(reason.BadBody, "the public key is not the target's"), nil
+	case k.Foreign != "": // Another key may have taken over the device's name.
+		var d ledger.DeviceRecord
+		if _, err := s.get(ledger.RecordDevice, k.Device[:], &d); err != nil || d.Leaf != k.Certificates[len(k.Certificates)-1].Leaf {
+			return nil, reason.New(reason.KeySuperseded, ""), err
+		}
 	}
 	return k, nil, nil
 }

@@ -151,9 +151,9 @@ func (f *folder) followDevice(args any, e *ledger.Effects, at uint64) (runs []le
 // activation, so the holder needs no check of its own.
 func deviceStatus(k *ledger.KeyRecord) ledger.Status {
 	switch identity := checkIdentityValid(k); {
-	case k.Use == nil || k.Use.Status == ledger.Revoked || identity != nil && identity.Code == reason.NoCertificateStands:
+	case k.Foreign == "" && (k.Use == nil || k.Use.Status == ledger.Revoked) || identity != nil && identity.Code == reason.NoCertificateStands:
 		return ledger.Revoked
-	case k.Use.Status == ledger.Suspended || identity != nil:
+	case identity != nil || k.Use != nil && k.Use.Status == ledger.Suspended:
 		return ledger.Suspended
 	}
 	return ledger.Good

@@ -153,7 +153,7 @@ func (r *reader) cutOffs(l *ledger.OpLeaf, x *Examined) error {
 func (r *reader) checkPosition(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
 	switch x.Args.(type) {
-	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
+	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.Foreign, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
 		*ledger.NamespaceChange, *ledger.CutOff, *ledger.Channel, *ledger.CA, *ledger.Finding, *ledger.CrashStatement, *ledger.Rework, ledger.LifeStep:
 		if genesis {
 			return fmt.Errorf("the operation is not allowed in genesis")

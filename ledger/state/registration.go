@@ -18,7 +18,8 @@ func (r *registry) organisation(id ledger.OrgID, o *ledger.Organisation) *reason
 	switch {
 	case r.orgs[id] != nil:
 		return reason.New(reason.RecordTaken, "organisation %x", id)
-	case !ledger.ValidName(o.Name) || len(o.LegalName) > 128 || o.Roles == 0 || o.Roles > 31:
+	case !ledger.ValidName(o.Name) || strings.HasPrefix(o.Name, ledger.ForeignPrefix) ||
+		len(o.LegalName) > 128 || o.Roles == 0 || o.Roles > 31:
 		return reason.New(reason.RegistrationForm, "organisation %q has an invalid name, legal name or roles", o.Name)
 	case len(o.AdminKeys) == 0 || len(o.AdminKeys) > 16 || o.AdminM == 0 || o.AdminM > uint64(len(o.AdminKeys)):
 		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d of %d admin keys", o.Name, o.AdminM, len(o.AdminKeys))

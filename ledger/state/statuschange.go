@@ -44,6 +44,9 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 	}
 	targets := targets(k, c)
 	by, no := s.authorise(tx.Tx.Signers, k, c)
+	if no != nil && s.serviceRevokes(tx.Tx.Signers, k, c, val.header.Time) {
+		by, no = ledger.ByLineKey, nil
+	}
 	if no != nil {
 		return no, nil
 	}
@@ -53,7 +56,7 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 	if c.Previous != nil && !slices.ContainsFunc(targets, func(t target) bool { return t.Cause == *c.Previous }) {
 		return refuse(reason.New(reason.StateChanged, "")), nil
 	}
-	if by == ledger.ByLineKey {
+	if by == ledger.ByLineKey && k.Foreign == "" {
 		if no, err := val.lineMaySuspend(certificateAt(k, *c.Leaf)); no != nil || err != nil {
 			return no, err
 		}
@@ -67,7 +70,7 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 	}
 	owner := k.Owner
 	e.Owner, e.Runs, e.Authority = &owner, runs, by
-	if by == ledger.ByLineKey {
+	if by == ledger.ByLineKey && k.Foreign == "" {
 		voucher := certificateAt(k, *c.Leaf).Voucher
 		e.Voucher = &voucher
 	}

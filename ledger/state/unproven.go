@@ -119,8 +119,8 @@ func (val *validator) compromiseElsewhere(key ledger.Hash, e *ledger.Effects) (*
 // blocklistEverywhere applies a key's report of its compromise to all records and operator certificates of the key, and
 // returns their status runs.
 //
-// One organisation cannot use up the limit maxBlocklisted to shield another's certificates. It has at most one
-// KeyRecord, which is far smaller than the limit, and the organisations' operator certificates are visited in turns.
+// One organisation cannot use up the limit maxBlocklisted to shield another's certificates. It has at most two
+// KeyRecords, which are far smaller than the limit, and the organisations' operator certificates are visited in turns.
 func (f *folder) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint64) ([]ledger.Run, error) {
 	u, err := f.st.unprovenKey(key)
 	if err != nil || len(u.Users) == 0 {
@@ -133,11 +133,17 @@ func (f *folder) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint6
 	}
 	left := maxBlocklisted
 	for ; u.Visited < uint64(len(u.Users)) && left > 0; u.Visited++ {
-		more, size, err := f.blocklistRecord(ledger.UnprovenID(u.Users[u.Visited].Owner, key), e, at)
-		if err != nil {
-			return nil, err
+		user := u.Users[u.Visited]
+		for _, id := range []*ledger.Hash{new(ledger.UnprovenID(user.Owner, key)), user.Foreign} {
+			if id == nil {
+				continue
+			}
+			more, size, err := f.blocklistRecord(*id, e, at)
+			if err != nil {
+				return nil, err
+			}
+			runs, left = append(runs, more...), left-size
 		}
-		runs, left = append(runs, more...), left-size
 	}
 	more, err := f.revokeInTurns(u.Users, left, standingBy(ledger.Revoked, compromiseOf(key), &e, at))
 	if err != nil {

@@ -64,6 +64,18 @@ type Publication struct {
 	Rules       uint64    `json:"rules"`                 // protocol version under which it was validated
 	Time        time.Time `json:"time"`                  // block time
 	Transaction uint64    `json:"transaction"`
+	// Foreign is set for a foreign device and for its operator certificates: the device's vendor took no part.
+	Foreign bool `json:"foreign,omitempty"`
+	// ForeignDevice is set if the entry publishes a foreign device. Certificate is then empty.
+	ForeignDevice *ForeignDevice `json:"foreign_device,omitempty"`
+}
+
+// ForeignDevice is what an operator says about a device whose vendor took no part.
+type ForeignDevice struct {
+	Name        string `json:"name"`        // VENDOR/SERIAL
+	Key         string `json:"key"`         // id of its key record
+	Certificate string `json:"certificate"` // SHA-256 of the vendor's certificate, hex
+	CA          string `json:"ca"`          // SHA-256 of the vendor's CA certificate, hex
 }
 
 // StatusChange describes the log entry of a revocation, suspension or resumption.
@@ -193,6 +205,11 @@ func (out *Event) describeOp(op *ledger.OpLeaf) error {
 		out.Kind, out.Batch = ledger.OpBatch.String(), &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
 	case *ledger.Rework:
 		out.Kind, out.Batch = ledger.OpRework.String(), &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
+	case *ledger.Foreign:
+		p := describePublication(&ledger.Publish{Profile: a.Profile}, op)
+		p.Certificate = ""
+		p.ForeignDevice = &ForeignDevice{a.Name(), fmt.Sprintf("%x", a.ID()), hex.EncodeToString(a.Certificate[:]), hex.EncodeToString(a.CA[:])}
+		out.Kind, out.Publication = ledger.OpForeign.String(), p
 	case *ledger.Issue:
 		out.describeIssue(a, op)
 	case *ledger.StatusChange:
@@ -289,7 +306,7 @@ func describePublication(p *ledger.Publish, op *ledger.OpLeaf) *Publication {
 	sum := sha256.Sum256(p.Certificate)
 	out := &Publication{Certificate: hex.EncodeToString(sum[:]), Profile: p.Profile, Namespaces: []string{},
 		Evidence: ledger.EvidenceName(e.Evidence), Possession: ledger.PossessionName(e.Possession), Protection: ledger.ProtectionName(0),
-		Rules: e.Rules, Time: jsonTime(e.Time), Transaction: op.Tx}
+		Rules: e.Rules, Time: jsonTime(e.Time), Transaction: op.Tx, Foreign: e.Foreign}
 	if e.Owner != nil {
 		out.Owner = e.Owner.String()
 	}

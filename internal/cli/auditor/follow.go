@@ -217,6 +217,8 @@ func eventLine(e wire.Event, name func(id string) string) string {
 		return line
 	case e.Batch != nil:
 		return fmt.Sprintf("%s %s  line key %s", head, e.Batch.ID, e.Batch.LineKey)
+	case e.Publication != nil && e.Publication.ForeignDevice != nil:
+		return fmt.Sprintf("%s %q  operator %s", head, e.Publication.ForeignDevice.Name, name(e.Publication.Owner))
 	case e.Publication != nil:
 		p := e.Publication
 		return fmt.Sprintf("%s %s  owner %s  endorser %s", head, p.Certificate, name(p.Owner), p.Voucher)

@@ -1,0 +1,160 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// This file publishes foreign devices; see ledger.Foreign. A foreign record has one entry for each publication, and only
+// the newest can be good. A service key may revoke that entry and publish the device again, so that its service can
+// follow the vendor's CRL and a stolen service key does no lasting damage.
+
+// foreign validates the publication of a foreign device.
+func (val *validator) foreign(tx *ledger.Parsed, a *ledger.Foreign, at uint64, e *ledger.Effects) (*outcome, error) {
+	s := val.fold.st
+	service, no := s.serviceKey(tx.Tx.Signers, a.Operator, ledger.RightActivate, val.header.Time, reason.NotAuthorised)
+	if no != nil {
+		return refuse(no), nil
+	}
+	org := s.registry.orgs[a.Operator]
+	switch _, known := knownProfile(a.Profile); {
+	case org.Roles&ledger.RoleOperator == 0:
+		return refuse(reason.New(reason.NotAnOperator, "")), nil
+	case org.State != ledger.OrgActive:
+		return refuse(reason.New(reason.OrganisationState, "")), nil
+	case !known:
+		return refuse(reason.New(reason.ProfileNotGranted, "%d is not known", a.Profile)), nil
+	}
+	if _, no, err := s.foreignRecord(a, val.header.Time); no != nil || err != nil {
+		return orRefuse(no, err)
+	}
+	if no, err := val.quota(&service, s.registry.keys[service], org); no != nil || err != nil {
+		return no, err
+	}
+	e.Owner, e.Voucher, e.Device, e.Profile = &a.Operator, &service, new(a.Device()), a.Profile
+	e.Evidence, e.Possession, e.Foreign = ledger.EvidenceOperator, ledger.PossessionAttested, true
+	e.Runs = []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
+	return nil, nil
+}
+
+// foreignRecord returns the record that takes the publication of a foreign device, or why there can be none. Apart from
+// the key's own report of a compromise, it considers only the same operator's foreign records.
+func (s *State) foreignRecord(a *ledger.Foreign, now ledger.Millis) (*ledger.KeyRecord, *reason.Error, error) {
+	key, device := ledger.Sum(a.SPKI), a.Device()
+	uses, err := s.unprovenKey(key)
+	if err != nil || uses.Barred {
+		return nil, reason.New(reason.KeyBarred, ""), err
+	}
+	if newest := userOf(&uses, a.Operator).Foreign; newest != nil {
+		if no, err := s.foreignKeyFree(*newest, device); no != nil || err != nil {
+			return nil, no, err
+		}
+	}
+	if no, err := s.foreignNameFree(device, key, now); no != nil || err != nil {
+		return nil, no, err
+	}
+	k, err := s.KeyRecord(a.ID())
+	switch {
+	case k == nil:
+		k = &ledger.KeyRecord{ID: a.ID(), KeyID: key, Owner: a.Operator, Device: device, Foreign: a.Vendor}
+	case k.Barred:
+		return nil, reason.New(reason.KeyBarred, ""), nil
+	case len(k.Certificates) >= ledger.MaxCertificatesPerKey:
+		return nil, reason.New(reason.TooManyCertificates, ""), nil
+	}
+	return k, nil, err
+}
+
+// foreignKeyFree checks that the operator's newest foreign record of a key allows another publication. It does if a
+// service key revoked it, or if the service key that published it was revoked in bulk.
+func (s *State) foreignKeyFree(id, device ledger.Hash) (*reason.Error, error) {
+	k, err := s.KeyRecord(id)
+	if err != nil {
+		return nil, err
+	}
+	var code reason.Code
+	switch last := k.Certificates[len(k.Certificates)-1]; {
+	case k.Retired:
+		code = reason.DeviceRetired
+	case k.Barred:
+		code = reason.KeyBarred
+	case last.Status != ledger.Revoked && k.Device == device:
+		code = reason.AlreadyClaimed
+	case last.Status != ledger.Revoked:
+		code = reason.KeyOfAnotherDevice
+	case last.Authority == ledger.ByLineKey ||
+		slices.ContainsFunc(s.registry.cuts(last.Voucher[:]), func(c ledger.Cut) bool { return c.Leaf == last.Cause }):
+		return nil, nil
+	default:
+		code = reason.AlreadyRevoked
+	}
+	return reason.New(code, ""), nil
+}
+
+// foreignNameFree checks that a foreign device is not retired, and that no other key still has its name or a live
+// operator certificate under it.
+func (s *State) foreignNameFree(device, key ledger.Hash, now ledger.Millis) (*reason.Error, error) {
+	var d ledger.DeviceRecord
+	if found, err := s.get(ledger.RecordDevice, device[:], &d); err != nil || !found {
+		return nil, err
+	}
+	p, err := ledger.ReadPublication(s.raw, d.Leaf)
+	if err != nil {
+		return nil, err
+	}
+	k, err := s.KeyRecord(p.Key)
+	switch {
+	case err != nil:
+		return nil, err
+	case k.Retired:
+		return reason.New(reason.DeviceRetired, ""), nil
+	case k.KeyID == key:
+		return nil, nil
+	case k.Certificates[len(k.Certificates)-1].Status != ledger.Revoked:
+		return reason.New(reason.DeviceHasAnotherKey, ""), nil
+	}
+	for _, leaf := range k.Issued {
+		if c, err := s.listed(leaf); err != nil || c.Status != ledger.Revoked && c.NotAfter >= int64(now/1000) {
+			return reason.New(reason.DeviceHasAnotherKey, ""), err
+		}
+	}
+	return nil, nil
+}
+
+// foreign applies the publication of a foreign device.
+func (f *folder) foreign(e *ledger.Effects, a *ledger.Foreign, at uint64) error {
+	k, no, err := f.st.foreignRecord(a, e.Time)
+	if no != nil || err != nil {
+		return orBadLeaves(no, err)
+	}
+	if !sameOrg(e.Owner, a.Operator) || e.Voucher == nil || e.Device == nil || *e.Device != k.Device || !e.Foreign ||
+		!slices.Equal(e.Runs, []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}) {
+		return fmt.Errorf("%w: the effects do not match the foreign device", ErrBadLeaves)
+	}
+	uses, err := f.st.unprovenKey(k.KeyID)
+	if err != nil {
+		return err
+	}
+	userOf(&uses, a.Operator).Foreign = &k.ID
+	k.Certificates = append(k.Certificates, ledger.CertificateInfo{Leaf: at, Published: e.Time,
+		Standing: ledger.Standing{Status: ledger.Good, Cause: at, Since: e.Time}})
+	rec := ledger.PublicationRecord{Leaf: at, Key: k.ID, Owner: k.Owner, Device: k.Device, Voucher: *e.Voucher, Published: e.Time,
+		NotAfter: notAfter(a.Identity())}
+	f.st.put(ledger.RecordUnprovenKey, k.KeyID[:], uses)
+	f.st.write(ledger.RecordKey, k.ID[:], k.Encode())
+	f.st.write(ledger.RecordDevice, k.Device[:], ledger.DeviceRecord{Leaf: at}.Encode())
+	f.st.write(ledger.RecordPublication, ledger.PublicationKey(at), rec.Encode())
+	return f.count([][]byte{e.Voucher[:], k.Owner[:]}, e.Time, at)
+}
+
+// serviceRevokes reports whether a status change is the revocation of a foreign device by its operator's service key.
+func (s *State) serviceRevokes(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange, now ledger.Millis) bool {
+	if k.Foreign == "" || c.Action != ledger.Revoke || c.Scope != ledger.ScopeCertificate || blocklists(c) {
+		return false
+	}
+	_, no := s.serviceKey(signers, k.Owner, ledger.RightActivate, now, reason.NotAuthorised)
+	return no == nil && slices.Contains(certificateReasons, c.Reason)
+}

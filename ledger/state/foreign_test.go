@@ -1,0 +1,125 @@
+package state_test
+
+import (
+	"crypto/x509"
+	"testing"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// foreign returns a foreign device of an operator whose key is device/KEY.
+func (x *operatorChain) foreign(operator, serial, key string) *ledger.Foreign {
+	return &ledger.Foreign{Operator: x.org(operator), Vendor: "foreign-chips", Serial: serial, Profile: 1, SPKI: x.c.SPKI("device/" + key)}
+}
+
+func (x *operatorChain) publishForeign(want reason.Code, a *ledger.Foreign, signers string) uint64 {
+	x.t.Helper()
+	return x.answered(want, ledger.EncodeBody(ledger.OpForeign, a), signers)
+}
+
+// issueForeign publishes an operator certificate for a foreign device, with a new key.
+func (x *operatorChain) issueForeign(want reason.Code, operator string, a *ledger.Foreign, serial string) {
+	x.t.Helper()
+	_, args, _ := ledger.ParseBody(x.request(operator, "", "new", func(c *x509.Certificate) { c.Subject.SerialNumber = serial }))
+	args.(*ledger.Issue).Device = new(a.ID())
+	if leaf := x.answered(want, ledger.EncodeBody(ledger.OpIssue, args), operator+"/service"); want == reason.Accepted {
+		x.issued = append(x.issued, leaf)
+	}
+}
+
+func changeForeign(a *ledger.Foreign, c ledger.StatusChange) []byte {
+	c.Target = a.ID()
+	return ledgertest.Change(c)
+}
+
+func TestForeignDeviceTakesNothingFromOthers(t *testing.T) {
+	x := startOperators(t, nil)
+	copied, early := x.foreign("op-two", "ACME-1", "ACME-1"), x.foreign("op-two", "ACME-2", "ACME-2")
+	for _, a := range []*ledger.Foreign{copied, early} {
+		x.publishForeign(reason.NotAuthorised, a, serviceOne)
+		x.publishForeign(reason.Accepted, a, "op-two/service")
+		x.issueForeign(reason.NotTheHolder, "op-one", a, a.Serial)
+		x.accepted(changeForeign(a, onKey(ledger.Revoke, ledger.KeyCompromise)), "op-two/admin-1")
+		x.publishForeign(reason.KeyBarred, a, "op-two/service")
+	}
+	x.mustIssue("ACME-1", "ACME-1")
+	x.publishForeign(reason.Accepted, x.foreign("op-one", "ACME-2", "ACME-2"), serviceOne)
+	if leaf := x.publish(x.c.Device("ACME-2", dns, 0)); x.status(leaf) != ledger.Good || x.status(x.identity) != ledger.Good {
+		t.Error("a foreign record has affected the vendor's own")
+	}
+	named := x.foreign("op-two", "ACME-3", "ACME-3")
+	named.Vendor = "acme-cells"
+	x.publishForeign(reason.BadBody, named, "op-two/service")
+}
+
+func TestForeignDeviceLifecycle(t *testing.T) {
+	x := startOperators(t, nil)
+	a := x.foreign("op-one", "OUT-1", "out")
+	leaf := x.publishForeign(reason.Accepted, a, serviceOne)
+	x.publishForeign(reason.AlreadyClaimed, a, serviceOne)
+	x.publishForeign(reason.KeyOfAnotherDevice, x.foreign("op-one", "OUT-2", "out"), serviceOne)
+	x.publishForeign(reason.DeviceHasAnotherKey, x.foreign("op-one", "OUT-1", "clone"), serviceOne)
+	x.issueForeign(reason.NotTheDevice, "op-one", a, "OUT-2")
+	x.issueForeign(reason.Accepted, "op-one", a, "OUT-1")
+	x.answered(reason.ForeignDevice, ledger.EncodeBody(ledger.OpClaim, ledger.Claim{Target: a.ID(), Previous: leaf, Attested: &ledger.Hash{1}}), one)
+
+	x.answered(reason.NotAuthorised, changeForeign(a, on(leaf, ledger.Suspend, onHold)), serviceOne)
+	x.accepted(changeForeign(a, on(leaf, ledger.Suspend, onHold)), one)
+	x.expect("suspended")
+	x.accepted(changeForeign(a, on(leaf, ledger.Resume, offHold)), one)
+	x.expect("good")
+
+	// A service key can undo what a service key did, and cannot blocklist the key.
+	x.answered(reason.NotAuthorised, changeForeign(a, on(leaf, ledger.Revoke, ledger.KeyCompromise)), serviceOne)
+	x.answered(reason.NotAuthorised, changeForeign(a, on(leaf, ledger.Revoke, ledger.PrivilegeWithdrawn)), "op-two/service")
+	x.accepted(changeForeign(a, on(leaf, ledger.Revoke, ledger.PrivilegeWithdrawn)), serviceOne)
+	x.issueForeign(reason.NoCertificateStands, "op-one", a, "OUT-1")
+	leaf = x.publishForeign(reason.Accepted, a, serviceOne)
+	x.issueForeign(reason.Accepted, "op-one", a, "OUT-1")
+	x.expect("revoked good")
+
+	// The admins' revocation is final for the key under any name, but a replacement board may take the serial.
+	x.accepted(changeForeign(a, on(leaf, ledger.Revoke, ledger.Cessation)), one)
+	x.expect("revoked revoked")
+	x.publishForeign(reason.AlreadyRevoked, a, serviceOne)
+	x.publishForeign(reason.AlreadyRevoked, x.foreign("op-one", "OUT-2", "out"), serviceOne)
+	b := x.foreign("op-one", "OUT-1", "replacement")
+	next := x.publishForeign(reason.Accepted, b, serviceOne)
+	x.answered(reason.KeySuperseded, ledger.EncodeBody(ledger.OpRetire, ledger.Retire{Target: a.ID(), Previous: x.foreignRecord(a).LastEvent()}), one)
+	x.accepted(ledger.EncodeBody(ledger.OpRetire, ledger.Retire{Target: b.ID(), Previous: next}), one)
+	x.publishForeign(reason.DeviceRetired, x.foreign("op-one", "OUT-1", "third"), serviceOne)
+}
+
+func (x *operatorChain) foreignRecord(a *ledger.Foreign) *ledger.KeyRecord {
+	k, err := x.head.KeyRecord(a.ID())
+	if err != nil || k == nil {
+		x.t.Fatalf("%s has no record (%v)", a.Name(), err)
+	}
+	return k
+}
+
+func TestKeyReportReachesForeignDevices(t *testing.T) {
+	x := startOperators(t, nil)
+	for _, operator := range []string{"op-one", "op-two"} {
+		a := x.foreign(operator, "OUT-1", "out")
+		x.publishForeign(reason.Accepted, a, operator+"/service")
+		x.issueForeign(reason.Accepted, operator, a, "OUT-1")
+	}
+	x.accepted(x.compromise("out", onKey(ledger.Revoke, ledger.KeyCompromise)), "device/out")
+	x.expect("revoked revoked")
+	x.publishForeign(reason.KeyBarred, x.foreign("op-one", "OUT-2", "out"), serviceOne)
+}
+
+func TestBulkRevocationOfTheServiceKeyReachesForeignDevices(t *testing.T) {
+	x := startOperators(t, nil)
+	a := x.foreign("op-one", "OUT-1", "out")
+	leaf := x.publishForeign(reason.Accepted, a, serviceOne)
+	key := ledger.Sum(x.c.SPKI(serviceOne))
+	x.accepted(ledger.EncodeBody(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeLineKey, Target: key[:], Reason: ledger.PrivilegeWithdrawn}), one)
+	if x.status(leaf) != ledger.Revoked || x.foreignRecord(a).Certificates[0].Status != ledger.Revoked {
+		t.Error("the foreign device is not revoked")
+	}
+	x.publishForeign(reason.ServiceKeyRevoked, a, serviceOne)
+}
