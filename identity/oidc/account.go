@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -25,6 +26,7 @@ func (p *Provider) mountAccount(mux *http.ServeMux) {
 	mux.Handle("GET /{$}", http.RedirectHandler(accountPath, http.StatusSeeOther))
 	mux.Handle("GET /account", p.page(p.showAccount))
 	mux.Handle("POST /account/sign-out", p.page(p.signOut))
+	mux.Handle("POST /account/end-session", p.page(p.endSession))
 	mux.Handle("POST /account/withdraw", p.page(p.withdraw))
 	mux.Handle("POST /account/remove-key", p.page(p.managing(p.removeKey)))
 	mux.Handle("POST /account/passkey/options", p.script(p.managing(p.beginRegistration)))
@@ -87,6 +89,9 @@ func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
 	if page.Apps, err = p.consentedApps(r, a); err != nil {
 		return err
 	}
+	if page.Browsers, err = p.browsersOf(r, a); err != nil {
+		return err
+	}
 	for _, k := range a.person.Keys {
 		key := pages.Key{ID: k.ID(), Kind: k.Kind, Name: k.Name, AddedAt: k.AddedAt, Current: k.ID() == a.key.ID()}
 		if k.CoolingOff(now) {
@@ -95,6 +100,47 @@ func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
 		page.Keys = append(page.Keys, key)
 	}
 	p.pages.Render(w, r, http.StatusOK, page)
+	return nil
+}
+
+// browsersOf lists the browsers in which a person is signed in, or from which an app still has tokens.
+func (p *Provider) browsersOf(r *http.Request, a *account) (list []pages.Browser, err error) {
+	all, err := p.sessions.of(r.Context(), a.person.DID)
+	for _, b := range all {
+		if b.Flow != flowBrowser || b.Local == nil || a.person.Key(b.Local.KeyID) == nil {
+			continue
+		}
+		entry := pages.Browser{ID: b.id, KeyKind: a.person.Key(b.Local.KeyID).Kind, SignedIn: time.Unix(b.Local.Time, 0),
+			Current: matches(b.Secret, cookie(r, p.siteCookie(sessionCookie)))}
+		for _, s := range all {
+			if s.Browser != b.id || p.sessions.expired(s) {
+				continue
+			}
+			if app, err := apps.Lookup(p.cfg.Ledger, s.Ask.ClientID); err == nil && !slices.Contains(entry.Origins, app.Origin) {
+				entry.Origins = append(entry.Origins, app.Origin)
+			}
+		}
+		if !p.sessions.expired(b) || len(entry.Origins) > 0 {
+			list = append(list, entry)
+		}
+	}
+	return list, err
+}
+
+// endSession signs one of the person's browsers out.
+func (p *Provider) endSession(w http.ResponseWriter, r *http.Request) error {
+	a, err := p.account(r)
+	if err != nil {
+		return err
+	}
+	b, err := p.sessions.get(r.Context(), r.PostFormValue("session"))
+	if err == nil && b.Flow == flowBrowser && b.DID == a.person.DID {
+		err = p.endBrowser(r.Context(), b, "by=account")
+	}
+	if err != nil && !is(err, reason.LoginNotPending) {
+		return err
+	}
+	http.Redirect(w, r, accountPath, http.StatusSeeOther)
 	return nil
 }
 
@@ -166,7 +212,10 @@ func (p *Provider) signOut(w http.ResponseWriter, r *http.Request) error {
 	if err != nil && !is(err, reason.LoginNotPending) {
 		return err
 	}
-	p.setCookie(w, p.accountCookie(), "", accountPath, -time.Second)
+	b, err := p.browser(r)
+	if err = cmp.Or(err, p.signOutBrowser(w, r, b)); err != nil {
+		return err
+	}
 	http.Redirect(w, r, accountPath, http.StatusSeeOther)
 	return nil
 }

@@ -186,6 +186,15 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	}
 	now, key := p.cfg.Now(), who.Key(a.KeyID)
 	s.Local = &approval{KeyID: a.KeyID, ACR: acrOf(key, now), Time: now.Unix()}
+	if s.Subject, err = p.subject(ctx, who.DID, true, s.Ask.ClientID); err != nil {
+		return err
+	}
+	if unmet := s.Ask.check(s.Subject, s.Local.ACR, s.Local.Time); unmet != nil {
+		s.Refusal, _ = reason.CodeOf(unmet)
+		s.Subject, s.Local = "", nil
+		s.conclude(who.DID, s.Refusal.String(), "method="+s.Method)
+		return cmp.Or(p.deny(ctx, s), unmet)
+	}
 	switch r.Kind {
 	case phone.AddKey:
 		err = p.addPasskey(ctx, s, who, login.Endorsement{By: key.Key, Version: s.NewKey.Version, Signature: a.Signature})
@@ -198,9 +207,6 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 		}
 	}
 	if err != nil {
-		return err
-	}
-	if s.Subject, err = p.subject(ctx, who.DID, true, s.Ask.ClientID); err != nil {
 		return err
 	}
 	s.DID, s.target, s.sender, s.Offered = who.DID, "", "", nil
@@ -234,18 +240,11 @@ func checkConsent(r *phone.Request, c *login.Consent) error {
 	return reason.New(reason.ApprovalMismatch, "the consent does not fit the request")
 }
 
-// recordConsent returns the id of a consent that covers a login. It writes to the ledger only if there is none yet.
+// recordConsent returns the id of a consent that covers a login. It writes to the ledger only if the person's choice is new.
 func (p *Provider) recordConsent(ctx context.Context, a *person.Authentication, c *login.Consent) (string, error) {
-	receipts, err := p.cfg.Persons.Consents(ctx, a.Person.DID, c.ClientID)
-	if err != nil {
-		return "", err
-	}
-	for _, receipt := range receipts {
-		old := receipt.Consent
-		if old.Purpose == c.Purpose && subset(c.Claims, old.Claims) && subset(grantedScopes(c.Scopes, c.Claims), old.Scopes) &&
-			p.cfg.Now().Add(grantLifetime(c.Scopes)).Unix() < old.Expiry {
-			return old.ID, nil
-		}
+	id, claims, err := p.rememberedConsent(ctx, a.Person, c.ClientID, c.Scopes)
+	if err != nil || id != "" && subset(claims, c.Claims) && subset(c.Claims, claims) {
+		return id, err
 	}
 	return c.ID, p.cfg.Persons.GiveConsent(ctx, a, *c)
 }

@@ -121,7 +121,8 @@ func TestPagesInChromium(t *testing.T) {
 	w := newWorld(t)
 	one, two := w.operator("op-one"), w.operator("op-two")
 	alice, bob := one.enrol(aliceNumber, "Alice"), two.enrol(bobNumber, "Bob")
-	shop := one.register(Registration{RedirectURIs: []string{callback.URL + "/cb"}})
+	shop := one.register(Registration{RedirectURIs: []string{callback.URL + "/cb"},
+		PostLogoutRedirectURIs: []string{callback.URL + "/?error=out"}})
 	open := func(address string) { run(c, chromedp.Navigate(address)) }
 	finish := func() object { return shop.redeem(c.read("#result", "innerText")) }
 
@@ -184,6 +185,14 @@ func TestPagesInChromium(t *testing.T) {
 	c.look("zh-6-other-operator", "#code", "op-two")
 	c.approve(bob)
 	has(t, shop.claims(finish()), "acr", ACRCard)
+
+	t.Log("again without an approval, by form_post; signing out of both operators")
+	open(shop.authorizeURL("openid") + "&response_mode=form_post")
+	has(t, shop.claims(finish()), "acr", ACRCard)
+	open(one.cfg.Issuer + logoutPath + "?" + form("client_id", shop.ID, "post_logout_redirect_uri", callback.URL+"/?error=out").Encode())
+	c.look("zh-6-logout", "#logout", "退出登录")
+	c.click("#logout")
+	c.read("#result", "id")
 	open(shop.authorizeURL("openid"))
 	c.click("#cancel")
 	if got := c.read("#result", "innerText"); got != "access_denied" {

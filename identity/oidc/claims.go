@@ -29,6 +29,8 @@ const (
 	ACRCoolingOff = "urn:quorate:acr:cooling-off" // a recent key of either kind that no earlier key endorsed
 )
 
+var acrValues = []string{ACRCard, ACRPasskey, ACRCoolingOff}
+
 const scopeOffline = "offline_access"
 
 // purposePattern matches the scopes that state a purpose, as in the CAMARA security profile.
@@ -42,7 +44,7 @@ type choice struct {
 
 var choices = []choice{
 	{"phone", "phone_number", []string{"phone_number_verified"}},
-	{"profile", "name", []string{"given_name", "family_name"}},
+	{"profile", "name", []string{"given_name", "family_name", "nickname", "preferred_username"}},
 	{"profile", "birthdate", nil},
 	{"profile", "gender", nil},
 	{"email", "email", []string{"email_verified"}},
@@ -117,6 +119,9 @@ func pick(attributes map[string]any, released []string) map[string]any {
 			}
 		}
 	}
+	if text, ok := picked["address"].(string); ok { // OpenID Connect Core, section 5.1.1, requires an object.
+		picked["address"] = map[string]any{"formatted": text}
+	}
 	return picked
 }
 
@@ -140,6 +145,9 @@ func (r *release) idToken() map[string]any {
 // release returns what an app may know about an approved session now. It fails with reason.LoginEnded if the person,
 // the key or the consent is no longer valid. It needs a node only if withProof is set and the person released a proof.
 func (p *Provider) release(ctx context.Context, s *session, withProof bool) (r *release, err error) {
+	if err := p.checkBrowser(ctx, s); err != nil {
+		return nil, err
+	}
 	if s.Remote != nil {
 		r, err = p.releaseFromHome(ctx, s, withProof)
 	} else {
@@ -158,7 +166,7 @@ func (p *Provider) approver(ctx context.Context, s *session) (*person.Person, *p
 		return nil, nil, err
 	}
 	key := who.Key(s.Local.KeyID)
-	if who.Status != login.Active || key == nil {
+	if who.Status != login.Active || key == nil || key.AddedAt.Unix() > s.Local.Time { // A removed key may have been added again.
 		return nil, nil, reason.New(reason.LoginEnded, "")
 	}
 	return who, key, nil

@@ -65,6 +65,7 @@ type referral struct {
 	ClientID  string   `json:"client_id"`
 	Scopes    []string `json:"scopes"`
 	Nonce     string   `json:"nonce,omitempty"`
+	Demand    demand   `json:"demand"`
 }
 
 // An inquiry asks the home operator for a release, which is the current data about a login.
@@ -144,7 +145,18 @@ func (p *Provider) refer(w http.ResponseWriter, r *http.Request, s *session) err
 	if err != nil {
 		return err
 	}
-	sealed, err := p.seal(typeReferral, home.Name, referral{s.id, s.Ask.ClientID, s.Ask.Scopes, s.Ask.Nonce})
+	return p.referTo(w, r, s, home, false)
+}
+
+// referTo sends the browser to a home operator. With silent, that operator sends it back unless its session counts.
+func (p *Provider) referTo(w http.ResponseWriter, r *http.Request, s *session, home *Operator, silent bool) error {
+	// The home operator must not learn the sub. It cannot tell whether its session is the right person's, so it asks again.
+	d := s.Ask.demand
+	d.Silent, d.Fresh, d.Subject = silent, d.Fresh || d.Subject != "" && !silent, ""
+	if silent && !s.Ask.Silent && len(d.Required) == 0 {
+		d.Required = d.Preferred // Otherwise the person gets the chance to use the preferred key.
+	}
+	sealed, err := p.seal(typeReferral, home.Name, referral{s.id, s.Ask.ClientID, s.Ask.Scopes, s.Ask.Nonce, d})
 	if err != nil {
 		return err
 	}
@@ -170,11 +182,13 @@ func (p *Provider) acceptReferral(w http.ResponseWriter, r *http.Request) error 
 	if app.Operator != from.Name {
 		return reason.New(reason.UntrustedOperator, "%s has not registered the app", from.Name)
 	}
-	if !login.ValidID(ref.RequestID) || len(ref.Scopes) > 16 || len(ref.Nonce) > 512 || slices.ContainsFunc(ref.Scopes, unknownScope) {
+	if !login.ValidID(ref.RequestID) || len(ref.Scopes) > 16 || len(ref.Nonce) > 512 || slices.ContainsFunc(ref.Scopes, unknownScope) ||
+		len(ref.Demand.Required)+len(ref.Demand.Preferred) > 2*len(acrValues) || ref.Demand.Subject != "" ||
+		!subset(slices.Concat(ref.Demand.Required, ref.Demand.Preferred), acrValues) {
 		return reason.New(reason.UntrustedOperator, "the referral is malformed")
 	}
-	return p.begin(w, r, p.sessions.draft(flowOperator, ask{ClientID: ref.ClientID, Scopes: ref.Scopes, Nonce: ref.Nonce,
-		Operator: from.Name, Issuer: from.Issuer, RequestID: ref.RequestID}), r.FormValue("ui_locales"))
+	return p.enter(w, r, p.sessions.draft(flowOperator, ask{ClientID: ref.ClientID, Scopes: ref.Scopes, Nonce: ref.Nonce,
+		Operator: from.Name, Issuer: from.Issuer, RequestID: ref.RequestID, demand: ref.Demand}), "")
 }
 
 func unknownScope(scope string) bool {
@@ -185,13 +199,13 @@ func unknownScope(scope string) bool {
 func (p *Provider) sendBack(w http.ResponseWriter, r *http.Request, s *session) error {
 	query := url.Values{"operator": {p.cfg.Ledger.Operator()}}
 	if s.State == stateApproved {
-		var ticket string
-		ticket, s.Secret = s.newToken()
-		s.advance(stateIssued, p.cfg.Now().Add(grantLifetime(s.Scopes)))
-		if err := p.sessions.save(r.Context(), s); err != nil {
+		ticket, err := p.issue(w, r, s, grantLifetime(s.Scopes))
+		if err != nil {
 			return err
 		}
 		query.Set("ticket", ticket)
+	} else if s.Refusal != 0 {
+		query.Set("reason", s.Refusal.String())
 	}
 	http.Redirect(w, r, s.Ask.Issuer+signInPath(s.Ask.RequestID)+"/return?"+query.Encode(), http.StatusSeeOther)
 	return nil
@@ -204,23 +218,42 @@ func (p *Provider) welcomeBack(w http.ResponseWriter, r *http.Request, s *sessio
 		return reason.New(reason.LoginNotPending, "")
 	}
 	s.State = stateDenied
-	if ticket := r.FormValue("ticket"); ticket != "" {
+	switch ticket, refusal := r.FormValue("ticket"), r.FormValue("reason"); {
+	case ticket != "":
 		s.Remote = &visit{Operator: r.FormValue("operator"), Ticket: ticket}
-		released, err := p.release(ctx, s, false)
-		if err == nil {
-			err = p.sessions.countApproval(released.DID)
-		}
-		if err != nil {
+		if err := p.approveVisitor(ctx, s); err != nil {
 			return err
 		}
-		if s.Subject, err = p.subject(ctx, released.DID, false, s.Ask.ClientID); err != nil {
-			return err
-		}
-		s.DID, s.Scopes = released.DID, grantedScopes(s.Ask.Scopes, released.Claims)
-		s.advance(stateApproved, p.cfg.Now().Add(answerLifetime))
-		s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator)
+	case refusal == reason.LoginTooWeak.String():
+		s.Refusal = reason.LoginTooWeak
+	case s.Ask.Silent:
+		s.Refusal = reason.ApprovalRequired
+	case refusal == reason.ApprovalRequired.String():
+		http.Redirect(w, r, signInPath(s.id), http.StatusSeeOther)
+		return nil
 	}
-	p.protocol.finish(w, r, s) // This stores the session together with the code.
+	return p.finish(w, r, s) // This stores the session together with the code.
+}
+
+// approveVisitor approves a session with its home operator's release, unless that falls short of the app's demand.
+func (p *Provider) approveVisitor(ctx context.Context, s *session) error {
+	released, err := p.release(ctx, s, false)
+	if err == nil {
+		err = p.sessions.countApproval(released.DID + " " + s.Ask.ClientID)
+	}
+	if err != nil {
+		return err
+	}
+	if s.Subject, err = p.subject(ctx, released.DID, false, s.Ask.ClientID); err != nil {
+		return err
+	}
+	if unmet := s.Ask.check(s.Subject, released.ACR, released.AuthTime); unmet != nil {
+		s.Refusal, _ = reason.CodeOf(unmet)
+		return nil
+	}
+	s.DID, s.Scopes, s.authTime = released.DID, grantedScopes(s.Ask.Scopes, released.Claims), released.AuthTime
+	s.advance(stateApproved, p.cfg.Now().Add(answerLifetime))
+	s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator)
 	return nil
 }
 

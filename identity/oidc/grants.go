@@ -3,14 +3,20 @@ package oidc
 // This file implements the library's storage interfaces. The library's sessions and grants are views of one session row.
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
-	"math"
+	"net/http"
 	"strings"
+	"time"
 
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
 	"github.com/luikyv/go-oidc/pkg/goidc"
 
 	"github.com/quorate-pki/quorate/identity/camara"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -20,10 +26,17 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 	if err != nil {
 		return nil, pr.protocolError(err)
 	}
+	x := exchangeOf(ctx)
+	if x.app, x.appID = record, id; record.public() && x.r.URL.Path == introspectionPath { // RFC 7662, section 2.1
+		return nil, goidc.ErrNotFound
+	}
 	c := &goidc.Client{ID: id, Secret: string(record.SecretHash), ClientMeta: goidc.ClientMeta{
-		RedirectURIs: record.RedirectURIs, ScopeIDs: pr.scopes, IDTokenSigAlg: goidc.SignatureAlgorithm(record.IDTokenAlg),
+		ScopeIDs: pr.scopes, IDTokenSigAlg: goidc.SignatureAlgorithm(record.IDTokenAlg),
 		GrantTypes:    []goidc.GrantType{goidc.GrantAuthorizationCode, goidc.GrantRefreshToken},
 		ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode}}}
+	if uri := x.form.Get("redirect_uri"); redirectsTo(record.Kind, record.RedirectURIs, uri) {
+		c.RedirectURIs = []string{uri}
+	}
 	if record.CIBA {
 		c.GrantTypes, c.CIBATokenDeliveryMode = append(c.GrantTypes, goidc.GrantCIBA), goidc.CIBADeliveryModePoll
 	}
@@ -31,7 +44,9 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 		c.GrantTypes = append(c.GrantTypes, goidc.GrantClientCredentials)
 	}
 	// Client libraries differ in where they put a secret by default, so both places work.
-	switch _, _, basic := exchangeOf(ctx).r.BasicAuth(); {
+	switch _, _, basic := x.r.BasicAuth(); {
+	case record.public():
+		c.TokenAuthnMethod = goidc.AuthnMethodNone
 	case record.JWKS != nil:
 		c.TokenAuthnMethod, c.JWKS = goidc.AuthnMethodPrivateKeyJWT, &goidc.JSONWebKeySet{Keys: record.JWKS.Keys}
 	case basic:
@@ -63,34 +78,32 @@ func (pr *protocol) expiry(s *session) int {
 	if pr.sessions.expired(s) {
 		return 1
 	}
-	return math.MaxInt
+	return int(time.Now().Add(s.Deadline.Sub(pr.cfg.Now())).Unix()) + 1
 }
 
 func parametersOf(s *session) goidc.AuthorizationParameters {
-	return goidc.AuthorizationParameters{RedirectURI: s.Ask.RedirectURI, ResponseMode: goidc.ResponseMode(s.Ask.ResponseMode),
-		ResponseType: goidc.ResponseTypeCode, State: s.Ask.State, Nonce: s.Ask.Nonce, CodeChallenge: s.Ask.CodeChallenge}
+	return goidc.AuthorizationParameters{RedirectURI: s.Ask.RedirectURI, Nonce: s.Ask.Nonce, CodeChallenge: s.Ask.CodeChallenge}
 }
 
 // SaveSession implements goidc.AuthManager. The provider stores its sessions itself.
 func (*protocol) SaveSession(context.Context, *goidc.AuthnSession) error { return nil }
 
-// Session implements goidc.AuthManager. It returns the session that finish passed in.
-func (pr *protocol) Session(ctx context.Context, _ string) (*goidc.AuthnSession, error) {
-	s := exchangeOf(ctx).session
-	if s == nil {
-		return nil, goidc.ErrNotFound
-	}
-	as := &goidc.AuthnSession{ID: s.id, PolicyID: policyID, ClientID: s.Ask.ClientID, Status: goidc.StatusPending,
-		ExpiresAt: pr.expiry(s), AuthorizationParameters: parametersOf(s)}
-	if s.State == stateDenied {
-		as.Status, as.ExpiresAt = goidc.StatusFailure, math.MaxInt
-	}
-	return as, nil
+// Session implements goidc.AuthManager. The library never resumes a login in a browser.
+func (*protocol) Session(context.Context, string) (*goidc.AuthnSession, error) {
+	return nil, goidc.ErrNotFound
 }
 
 // SessionByAuthReqID implements goidc.CIBAManager. The library calls it after GrantByAuthReqID has found no grant.
 func (pr *protocol) SessionByAuthReqID(ctx context.Context, _ string) (*goidc.AuthnSession, error) {
-	return pr.Session(ctx, "")
+	x := exchangeOf(ctx)
+	switch s := x.session; {
+	case s == nil || s.Ask.ClientID != x.appID:
+		return nil, goidc.ErrNotFound
+	case s.State == stateDenied: // CIBA has only this error for a denial.
+		return nil, goidc.WrapError(goidc.ErrorCodeAccessDenied, "", s.denial()).WithStatusCode(http.StatusBadRequest)
+	default:
+		return &goidc.AuthnSession{ID: s.id, ClientID: s.Ask.ClientID, Status: goidc.StatusPending, ExpiresAt: pr.expiry(s)}, nil
+	}
 }
 
 // grant returns the library's view of an approved session, and makes it the session of the exchange.
@@ -107,17 +120,55 @@ func (pr *protocol) grant(ctx context.Context, s *session) *goidc.Grant {
 
 // redeemable returns the grant for a token request. It fetches the release first, so that a temporary failure does not
 // use up the code.
-func (pr *protocol) redeemable(ctx context.Context, s *session) (_ *goidc.Grant, err error) {
+func (pr *protocol) redeemable(ctx context.Context, s *session) (*goidc.Grant, error) {
 	if s.State != stateRedeemed {
-		if exchangeOf(ctx).release, err = pr.release(ctx, s, true); err != nil {
-			return nil, pr.protocolError(err)
+		if err := pr.prepareTokens(ctx, s, true); err != nil {
+			return nil, err
 		}
 	}
 	g := pr.grant(ctx, s)
 	if !camara.VerifiesNumber(s.Scopes) {
 		g.RefreshToken, _ = s.newToken()
+		g.RefreshToken += rand.Text()
 	}
 	return g, nil
+}
+
+// prepareTokens finds the claims and the audience of the tokens for a session.
+func (pr *protocol) prepareTokens(ctx context.Context, s *session, withProof bool) (err error) {
+	x := exchangeOf(ctx)
+	if x.audience, err = resourcesOf(x.form, x.app.Origin, pr.cfg.Issuer); err != nil || s.Flow == flowClient {
+		return err
+	}
+	if len(x.audience) == 0 {
+		x.audience = s.Ask.Resources
+	}
+	if len(x.audience) == 0 {
+		x.audience = []string{x.app.Origin}
+	}
+	x.release, err = pr.release(ctx, s, withProof)
+	return pr.protocolError(err)
+}
+
+// familyOf returns the start of a refresh token, which all refresh tokens of one login share. It lets the provider
+// recognise every replaced token without storing it. The session's id would not do, because it is no secret.
+func familyOf(token string) string { return token[:min(len(token), idLength+secretLength)] }
+
+// nextRefreshToken returns the refresh token for the response to a refresh. Only a public client's token rotates
+// (RFC 9700, section 4.14.2), because another app's token is useless without its credentials.
+func nextRefreshToken(ctx context.Context) string {
+	x := exchangeOf(ctx)
+	if x.app.public() {
+		return familyOf(x.form.Get("refresh_token")) + rand.Text()
+	}
+	return x.form.Get("refresh_token")
+}
+
+// refuseReuse ends a session whose refresh token two parties have used. One of them must have stolen it.
+func (pr *protocol) refuseReuse(ctx context.Context, s *session) error {
+	s.outcome = &audittrail.Event{Actor: "app:" + s.Ask.ClientID, Action: "token.refresh", Target: "person:" + s.DID,
+		Result: reason.RefreshTokenReused.String()}
+	return pr.protocolError(cmp.Or[error](pr.sessions.delete(ctx, s), reason.New(reason.RefreshTokenReused, "")))
 }
 
 // GrantByAuthCode implements goidc.AuthManager.
@@ -148,25 +199,62 @@ func (pr *protocol) GrantByRefreshToken(ctx context.Context, token string) (*goi
 	if err != nil {
 		return nil, pr.protocolError(err)
 	}
-	if !matches(s.Refresh, token) {
+	switch x := exchangeOf(ctx); {
+	case !matches(s.Family, familyOf(token)) || s.Ask.ClientID != x.appID:
 		return nil, goidc.ErrNotFound
+	case x.r.URL.Path == tokenPath && !matches(s.Refresh, token):
+		return nil, pr.refuseReuse(ctx, s)
+	case x.r.URL.Path == introspectionPath:
+		if !matches(s.Refresh, token) {
+			return nil, goidc.ErrNotFound
+		}
+		err = pr.inspect(ctx, s)
 	}
-	return pr.grant(ctx, s), nil
+	return pr.grant(ctx, s), pr.protocolError(err)
 }
 
-// handleGrant fetches the release for a refresh, and drafts the session of a client credentials grant.
-func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *goidc.Grant) (err error) {
-	switch x := exchangeOf(ctx); kind {
-	case goidc.GrantRefreshToken:
-		x.release, err = pr.release(ctx, x.session, false)
-	case goidc.GrantClientCredentials:
+// handleGrant prepares the tokens of a refresh, and drafts the session of a client credentials grant.
+func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *goidc.Grant) error {
+	x := exchangeOf(ctx)
+	if kind == goidc.GrantClientCredentials {
 		if !twoLegged(strings.Fields(g.Scopes)) {
 			return goidc.NewError(goidc.ErrorCodeInvalidScope, "client_credentials allows the scopes of SIM Swap and one purpose")
 		}
 		x.session = pr.sessions.draft(flowClient, ask{ClientID: g.ClientID})
 		g.ID = x.session.id
 	}
-	return pr.protocolError(err)
+	return pr.prepareTokens(ctx, x.session, false)
+}
+
+// inspect fails with reason.LoginEnded unless a session's tokens are valid and the caller may know that. An app sees its
+// own tokens, and the server of a site also sees those of the site's browser and native apps.
+func (pr *protocol) inspect(ctx context.Context, s *session) error {
+	x := exchangeOf(ctx)
+	owner, err := pr.client(ctx, s.Ask.ClientID)
+	switch {
+	case err != nil:
+		return err
+	case x.r.URL.Path == userinfoPath && s.Flow == flowClient,
+		x.r.URL.Path == introspectionPath && x.appID != s.Ask.ClientID &&
+			(!owner.public() || owner.Origin != x.app.Origin || owner.Sector != x.app.Sector):
+		return reason.New(reason.LoginEnded, "")
+	case s.Flow != flowClient:
+		x.release, err = pr.release(ctx, s, false)
+	}
+	return err
+}
+
+// userinfo returns the claims within the scope of the request's access token, which a refresh may have narrowed.
+func (pr *protocol) userinfo(ctx context.Context, _ *goidc.Grant) map[string]any {
+	x := exchangeOf(ctx)
+	var claims struct {
+		Scope string `json:"scope"`
+	}
+	if token, err := jwt.ParseSigned(strings.Fields(x.r.Header.Get("Authorization"))[1], []jose.SignatureAlgorithm{jose.ES256}); err == nil {
+		_ = token.UnsafeClaimsWithoutVerification(&claims) // The library has verified the token.
+	}
+	x.release.Claims = intersect(x.release.Claims, claimsOf(strings.Fields(claims.Scope)))
+	return x.release.userinfo()
 }
 
 // Grant implements goidc.GrantManager. The library calls it with the id in a verified access token.
@@ -175,12 +263,8 @@ func (pr *protocol) Grant(ctx context.Context, id string) (*goidc.Grant, error) 
 	if err == nil && s.State != stateRedeemed {
 		err = reason.New(reason.LoginEnded, "")
 	}
-	if x := exchangeOf(ctx); err == nil && x.r.URL.Path == userinfoPath {
-		if s.Flow == flowClient {
-			err = reason.New(reason.LoginEnded, "")
-		} else if _, err = pr.client(ctx, s.Ask.ClientID); err == nil {
-			x.release, err = pr.release(ctx, s, false)
-		}
+	if path := exchangeOf(ctx).r.URL.Path; err == nil && (path == userinfoPath || path == introspectionPath) {
+		err = pr.inspect(ctx, s)
 	}
 	if err != nil {
 		return nil, pr.protocolError(err)
@@ -194,19 +278,25 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 	switch {
 	case g.RevokedAt != 0:
 		return pr.protocolError(pr.sessions.delete(ctx, s))
-	case s.State == stateRedeemed: // A refresh changes nothing.
+	case s.State == stateRedeemed && matches(s.Refresh, g.RefreshToken): // A refresh without rotation changes nothing.
 		return nil
+	case s.State == stateRedeemed:
+		s.Refresh = digest(g.RefreshToken)
+		err := pr.sessions.save(ctx, s)
+		if is(err, reason.LoginNotPending) { // Another request has just used the same token.
+			return pr.refuseReuse(ctx, s)
+		}
+		return pr.protocolError(err)
 	case s.Flow == flowClient:
 		s.advance(stateRedeemed, now.Add(tokenLifetime))
-	case g.AuthCodeConsumedAt != 0 || g.AuthReqIDConsumedAt != 0:
-		s.Refresh = digest(g.RefreshToken)
+	default:
+		if g.RefreshToken != "" {
+			s.Refresh, s.Family = digest(g.RefreshToken), digest(familyOf(g.RefreshToken))
+		}
 		if s.Local != nil {
 			s.Local.Signed = nil
 		}
 		s.advance(stateRedeemed, now.Add(grantLifetime(s.Scopes)))
-	default:
-		s.Secret = digest(g.AuthCode)
-		s.advance(stateIssued, now.Add(answerLifetime))
 	}
 	return pr.protocolError(pr.sessions.save(ctx, s))
 }

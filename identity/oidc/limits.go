@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,6 +30,8 @@ const (
 	// maxApproved is how many logins one person completes at one instance within pageLifetime. The audit trail keeps each
 	// for years, so one subscriber could otherwise fill the database.
 	maxApproved = 200
+	// maxKept is how many logins of one person to one app the provider keeps, and how many signed-in browsers.
+	maxKept = 100
 )
 
 // addressPrefix starts the sender of a request from a browser. Other senders have authenticated.
@@ -60,7 +63,7 @@ func (t *sessions) currentAllowance(ctx context.Context) (int, error) {
 	return allowance(t.perAddress, t.anonymous), nil
 }
 
-// countApproval fails with reason.LoginFlood if a person has reached maxApproved.
+// countApproval fails with reason.LoginFlood if a person, or a person at one app, has reached maxApproved.
 func (t *sessions) countApproval(did string) error {
 	t.approving.Lock()
 	defer t.approving.Unlock()
@@ -69,6 +72,28 @@ func (t *sessions) countApproval(did string) error {
 	}
 	if t.approvals[did]++; t.approvals[did] > maxApproved {
 		return reason.New(reason.LoginFlood, "this person has signed in too often; wait ten minutes")
+	}
+	return nil
+}
+
+// trim ends the oldest sessions beyond maxKept. One app's logins never displace those of another.
+func (t *sessions) trim(ctx context.Context) error {
+	dids, err := store.Collect(ctx, t.db, store.Single[string],
+		`SELECT did FROM oidc_sessions WHERE did IS NOT NULL GROUP BY did HAVING count(*) > $1`, maxKept)
+	if err != nil {
+		return err
+	}
+	for _, did := range dids {
+		list, err := t.of(ctx, did)
+		kept := map[string]int{}
+		for _, s := range list {
+			if kept[s.Ask.ClientID]++; kept[s.Ask.ClientID] > maxKept && err == nil {
+				err = t.delete(ctx, s)
+			}
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }

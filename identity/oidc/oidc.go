@@ -1,7 +1,7 @@
-// Package oidc is an operator's OpenID Connect provider. People approve each login with the key on their eSIM or with a
+// Package oidc is an operator's OpenID Connect provider. People approve a login with the key on their eSIM or with a
 // passkey, and subscribers of other operators sign in through their home operator.
 //
-// The library github.com/luikyv/go-oidc speaks the protocol to apps, and only protocol.go and grants.go use it. All state
+// The library github.com/luikyv/go-oidc speaks the protocol to apps; see protocol.go, authorize.go and grants.go. All state
 // is in SQL, where one row follows a login from the choice of a method to the end of its refresh token. Every change of
 // that row is conditional on its version, so each step happens once even if several instances share the database.
 //
@@ -49,6 +49,7 @@ const (
 	tokenLifetime   = 10 * time.Minute    // of access tokens and ID tokens
 	onlineLifetime  = 12 * time.Hour      // of a refresh token
 	offlineLifetime = 30 * 24 * time.Hour // of a refresh token with the scope offline_access
+	browserLifetime = 12 * time.Hour      // for which a login counts for further logins in its browser
 	accountLifetime = 15 * time.Minute    // of a visit to the account page
 )
 
@@ -141,6 +142,7 @@ func (p *Provider) routes() http.Handler {
 	mux.Handle("POST "+phone.RequestsPath, serveJSON(p, p.pending))
 	mux.Handle("POST "+phone.AnswersPath, serveJSON(p, p.answerFromPhone))
 	mux.Handle("POST "+releasePath, serveJSON(p, p.releaseToOperator))
+	mux.Handle("POST "+remoteLogoutPath, serveJSON(p, p.logoutForOperator))
 	mux.Handle("POST "+phone.IdentityPath, serveJSON(p, p.identify))
 	mux.Handle("POST "+portingPath, serveJSON(p, p.portOut))
 	mux.Handle("POST "+disclosure.Path, serveJSON(p, p.discloseSubject))
@@ -155,6 +157,8 @@ func (p *Provider) routes() http.Handler {
 	p.mountSignIn(browser)
 	p.mountAccount(browser)
 	p.mountLink(browser)
+	browser.Handle("GET "+logoutPath, p.page(p.logout))
+	browser.Handle("POST "+logoutPath+"/confirm", p.page(p.logout))
 	mux.Handle("/", http.NewCrossOriginProtection().Handler(browser))
 	return mux
 }
@@ -172,7 +176,7 @@ func (p *Provider) Run(ctx context.Context) {
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {
 		err := p.Maintain(ctx)
 		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
-			err, swept = p.forgetErasedVisitors(ctx), p.cfg.Now()
+			err, swept = errors.Join(p.forgetErasedVisitors(ctx), p.sessions.trim(ctx)), p.cfg.Now()
 		}
 		return err
 	})

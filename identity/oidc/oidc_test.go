@@ -71,6 +71,7 @@ func TestCodeFlow(t *testing.T) {
 
 			o.skip(onlineLifetime + time.Minute)
 			has(t, shop.refresh(tokens), "error", "invalid_grant")
+			o.skip(browserLifetime + answerLifetime)
 			expect(t, o.Maintain(t.Context()), reason.Accepted)
 			expect(t, o.forgetErasedVisitors(t.Context()), reason.Accepted)
 			if left := must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT id FROM oidc_sessions`)); len(left) > 0 {

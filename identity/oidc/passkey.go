@@ -115,7 +115,7 @@ func (p *Provider) finishAssertion(w http.ResponseWriter, r *http.Request, s *se
 		return err
 	}
 	answer.Consent = result.State
-	if err := p.approve(r.Context(), s, request, who, answer); err != nil {
+	if err := p.approve(r.Context(), s, request, who, answer); err != nil && s.State != stateDenied {
 		return err
 	}
 	return p.next(w, s)

@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -16,14 +18,17 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
-	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
 const (
-	discoveryPath = "/.well-known/openid-configuration"
-	userinfoPath  = "/userinfo"
+	discoveryPath     = "/.well-known/openid-configuration"
+	authorizePath     = "/authorize"
+	cibaPath          = "/bc-authorize"
+	tokenPath         = "/token"
+	introspectionPath = "/introspect"
+	userinfoPath      = "/userinfo"
 
 	// policyID names the library's only authentication policy.
 	policyID = "person"
@@ -39,13 +44,40 @@ type protocol struct {
 	discovery []byte
 }
 
-// An exchange is one request to the library. The library's callbacks find it in their context.
+// An exchange is one request to the library. The library's callbacks find it in their context. It is also the library's
+// response writer, and discards the response to a failed request, which report then answers.
 type exchange struct {
-	w http.ResponseWriter
-	r *http.Request
+	w    http.ResponseWriter
+	r    *http.Request
+	form url.Values // the parameters as the app sent them
+	err  error
+
+	appID string // the app that the request names, once it is known
+	app   *clientRecord
 	// session is the login that the request concerns, once it is known, and release is what the app may learn about it.
-	session *session
-	release *release
+	session  *session
+	release  *release
+	audience []string // of the access token
+}
+
+func (x *exchange) Header() http.Header {
+	if x.err != nil {
+		return http.Header{}
+	}
+	return x.w.Header()
+}
+
+func (x *exchange) WriteHeader(status int) {
+	if x.err == nil {
+		x.w.WriteHeader(status)
+	}
+}
+
+func (x *exchange) Write(data []byte) (int, error) {
+	if x.err != nil {
+		return len(data), nil
+	}
+	return x.w.Write(data)
 }
 
 type exchangeKey struct{}
@@ -89,19 +121,14 @@ func (pr *protocol) grantOptions() []provider.Option {
 		provider.WithAuthCodeGrant(provider.AuthCodeGrantConfig{Manager: pr, ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode}},
 			provider.WithAuthPolicies(goidc.NewPolicy(policyID, always, pr.authenticate)),
 			provider.WithPKCE([]goidc.CodeChallengeMethod{goidc.CodeChallengeMethodSHA256}),
-			provider.WithIssuerResponseParameter(),
-			provider.WithAuthCodeFunc(func(ctx context.Context) string {
-				code, _ := exchangeOf(ctx).session.newToken()
-				return code
-			})),
+			provider.WithIssuerResponseParameter(), provider.WithFormPostResponseMode(), provider.WithClaimsParameter()),
 		provider.WithCIBAGrant(provider.CIBAGrantConfig{Manager: pr, DeliveryModes: []goidc.CIBATokenDeliveryMode{goidc.CIBADeliveryModePoll}},
 			provider.WithCIBASessionHandler(pr.beginCIBA), provider.WithCIBAPollingInterval(1),
 			provider.WithCIBALifetime(int(answerLifetime.Seconds()))),
-		provider.WithRefreshTokenGrant(pr),
+		provider.WithRefreshTokenGrant(pr, provider.WithRefreshTokenRotation(), provider.WithRefreshTokenFunc(nextRefreshToken)),
 		provider.WithClientCredentialsGrant(),
 		provider.WithGrantHandler(pr.handleGrant),
-		provider.WithErrorRenderer(pr.renderError),
-		provider.WithErrorHandler(pr.noteError),
+		provider.WithErrorHandler(func(ctx context.Context, err error) { exchangeOf(ctx).err = err }),
 	}
 }
 
@@ -111,6 +138,7 @@ func (pr *protocol) clientOptions() []provider.Option {
 		provider.WithDCR(pr),
 		// No registration has a URL for the library to fetch. This keeps a future one away from http.DefaultClient.
 		provider.WithHTTPClientFunc(func(context.Context) *http.Client { return pr.web }),
+		provider.WithNoneAuthn(),
 		provider.WithSecretBasicAuthn(),
 		provider.WithSecretPostAuthn(),
 		provider.WithPrivateKeyJWTAuthn(goidc.SigAlgRS256, goidc.SigAlgPS256, goidc.SigAlgES256),
@@ -136,13 +164,18 @@ func (pr *protocol) tokenOptions() []provider.Option {
 			}
 			return goidc.NewJWTTokenOptions(goidc.SigAlgES256, lifetime)
 		}),
+		provider.WithTokenClaims(func(ctx context.Context, _ *goidc.Token, _ *goidc.Grant) map[string]any {
+			return map[string]any{"aud": slices.Compact(append([]string{pr.cfg.Issuer}, exchangeOf(ctx).audience...))}
+		}),
+		// The library would refuse a token that an app may not see, and so reveal that it is valid. See protocol.inspect.
+		provider.WithTokenIntrospection(func(context.Context, *goidc.Client, goidc.TokenInfo) bool { return true }),
 		provider.WithIDTokenLifetime(lifetime),
 		provider.WithACRs(ACRCard, ACRPasskey, ACRCoolingOff),
 		// The subject of a grant is pairwise already.
 		provider.WithSubjectIdentifiers([]goidc.SubIdentifierType{goidc.SubIdentifierPairwise},
 			provider.WithPairwiseSubjectFunc(func(_ context.Context, sub string, _ *goidc.Client) string { return sub })),
 		provider.WithIDTokenClaims(func(ctx context.Context, _ *goidc.Grant) map[string]any { return exchangeOf(ctx).release.idToken() }),
-		provider.WithUserInfoClaims(func(ctx context.Context, _ *goidc.Grant) map[string]any { return exchangeOf(ctx).release.userinfo() }),
+		provider.WithUserInfoClaims(pr.userinfo),
 		provider.WithTokenRevocation(func(context.Context, *goidc.Client) bool { return true },
 			provider.WithTokenRevocationRevokeGrantOnAccessToken()),
 	}
@@ -162,88 +195,106 @@ func (pr *protocol) describe() error {
 	}
 	var response capture
 	var document map[string]any
-	pr.serve(&response, r, nil)
+	pr.serve(&response, r)
 	if err := json.Unmarshal(response.Bytes(), &document); err != nil {
 		return fmt.Errorf("reading the discovery document: %w", err)
 	}
 	delete(document, "registration_endpoint")
 	document["scopes_supported"] = slices.DeleteFunc(strings.Fields(pr.scopes), func(id string) bool { return id == "dpv" })
 	document["ui_locales_supported"] = pages.Languages()
+	document["end_session_endpoint"] = pr.cfg.Issuer + logoutPath
+	document["request_parameter_supported"], document["request_uri_parameter_supported"] = false, false
+	document["prompt_values_supported"] = []string{"none", "login", "consent", "select_account"}
+	document["introspection_endpoint_auth_methods_supported"] = []goidc.AuthnMethod{goidc.AuthnMethodSecretBasic,
+		goidc.AuthnMethodSecretPost, goidc.AuthnMethodPrivateKeyJWT}
 	pr.discovery, err = json.Marshal(document)
 	return err
 }
 
 func (pr *protocol) mount(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+discoveryPath, func(w http.ResponseWriter, _ *http.Request) {
-		pr.reply(w, json.RawMessage(pr.discovery), nil)
-	})
-	for _, path := range []string{"/jwks", "/authorize", "/bc-authorize", "/token", "/revoke", userinfoPath} {
-		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { pr.serve(w, r, nil) })
+	mux.Handle(discoveryPath, anyOrigin(func(w http.ResponseWriter, _ *http.Request) { pr.reply(w, json.RawMessage(pr.discovery), nil) }))
+	for _, path := range []string{"/jwks", tokenPath, "/revoke", userinfoPath} {
+		mux.Handle(path, anyOrigin(pr.serve))
 	}
-}
-
-func (pr *protocol) serve(w http.ResponseWriter, r *http.Request, s *session) {
-	x := &exchange{w: w, session: s}
-	x.r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x))
-	pr.library.ServeHTTP(w, x.r)
-}
-
-// finish redirects the browser of an approved or denied session to the app. The caller has checked the browser.
-func (pr *protocol) finish(w http.ResponseWriter, r *http.Request, s *session) {
-	r = r.Clone(r.Context())
-	r.URL.Path, r.URL.RawPath = "/authorize/"+s.id, ""
-	pr.serve(w, r, s)
-}
-
-// askOf checks the parts of a request that the library leaves open.
-func askOf(as *goidc.AuthnSession) (ask, error) {
-	a := ask{ClientID: as.ClientID, Scopes: slices.Compact(slices.Sorted(strings.FieldsSeq(as.Scopes))), Nonce: as.Nonce,
-		Message: as.BindingMessage, RedirectURI: as.RedirectURI, ResponseMode: string(as.ResponseMode), State: as.State,
-		CodeChallenge: as.CodeChallenge}
-	switch {
-	case len(a.State) > 4096 || len(a.Nonce) > 512 || len(a.CodeChallenge) > 128:
-		return a, goidc.NewError(goidc.ErrorCodeInvalidRequest, "state, nonce or code_challenge is too long")
-	case a.Nonce == "" && slices.Contains(a.Scopes, phone.ProofClaim):
-		return a, goidc.NewError(goidc.ErrorCodeInvalidRequest, "the scope login_proof needs a nonce")
-	case len(a.Message) > 140 || !displayPattern.MatchString(a.Message):
-		return a, goidc.NewError("invalid_binding_message", "binding_message must be one line of at most 140 bytes")
-	case len(slices.DeleteFunc(slices.Clone(a.Scopes), purposePattern.MatchString)) < len(a.Scopes)-1:
-		return a, goidc.NewError(goidc.ErrorCodeInvalidScope, "a request can state only one purpose")
+	for _, pattern := range []string{"GET " + authorizePath, cibaPath, introspectionPath} {
+		mux.HandleFunc(pattern, pr.serve)
 	}
-	return a, nil
+	mux.HandleFunc("POST "+authorizePath, asGET)
+	mux.HandleFunc("POST "+logoutPath, asGET)
 }
 
-// authenticate hands a new authorization request to the sign-in pages, and reports their result when finish calls back.
-func (pr *protocol) authenticate(w http.ResponseWriter, r *http.Request, as *goidc.AuthnSession, _ *goidc.Client) (goidc.Status, error) {
-	if s := exchangeOf(r.Context()).session; s != nil {
-		if s.State != stateApproved {
-			return goidc.StatusFailure, goidc.NewError(goidc.ErrorCodeAccessDenied, "the person did not approve the login")
+// anyOrigin lets the scripts of any site call an endpoint (CORS). The endpoint must not read cookies.
+func anyOrigin(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+		w.Header().Set("Access-Control-Expose-Headers", "WWW-Authenticate")
+		if r.Method != http.MethodOptions {
+			h(w, r)
+			return
 		}
-		as.Subject, as.GrantedScopes = s.Subject, strings.Join(s.Scopes, " ")
-		return goidc.StatusSuccess, nil
+		w.Header().Set("Access-Control-Allow-Methods", "GET, POST")
+		w.Header().Set("Access-Control-Allow-Headers", "Authorization, *")
+		w.Header().Set("Access-Control-Max-Age", "7200")
+		w.WriteHeader(http.StatusNoContent)
 	}
-	a, err := askOf(as)
-	if err != nil {
-		return goidc.StatusFailure, err
+}
+
+func (pr *protocol) serve(w http.ResponseWriter, r *http.Request) {
+	x := &exchange{w: w}
+	x.r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x))
+	if x.r.ParseForm() != nil { // A dropped parameter could be a demand.
+		x.err = invalidRequest("the parameters are not URL-encoded, or exceed 64 KiB")
+	} else {
+		pr.prepare(x)
+		pr.library.ServeHTTP(x, x.r)
 	}
-	if as.Prompt == goidc.PromptTypeNone {
-		return goidc.StatusFailure, goidc.NewError(goidc.ErrorCodeLoginRequired, "every login needs the person's approval")
+	if x.err != nil {
+		pr.report(x)
 	}
-	s := pr.sessions.draft(flowCode, a)
-	if number := strings.TrimPrefix(as.LoginHint, "tel:"); phonePattern.MatchString(number) {
-		pr.setCookie(w, hintCookie, number, signInPath(s.id), pageLifetime)
+}
+
+// prepare keeps a request's parameters in the exchange, and removes those that the library would refuse needlessly.
+func (pr *protocol) prepare(x *exchange) {
+	r, form := x.r, x.r.PostForm
+	if r.Method != http.MethodPost {
+		form = r.Form
 	}
-	if err := pr.begin(w, r, s, r.FormValue("ui_locales")); err != nil {
-		return goidc.StatusFailure, pr.protocolError(err)
+	x.form = maps.Clone(form)
+	scopes := slices.DeleteFunc(strings.Fields(form.Get("scope")), unknownScope)
+	switch grant := goidc.GrantType(form.Get("grant_type")); {
+	case r.URL.Path == authorizePath || r.URL.Path == cibaPath:
+		form.Set("scope", strings.Join(scopes, " "))
+		for _, name := range ownParameters {
+			form.Del(name)
+		}
+		if r.Method != http.MethodPost {
+			r.URL = &url.URL{Path: r.URL.Path, RawQuery: form.Encode()}
+		}
+	case r.URL.Path == userinfoPath && r.PostForm.Has("access_token") && r.Header.Get("Authorization") == "":
+		r.Header = r.Header.Clone()
+		r.Header.Set("Authorization", "Bearer "+form.Get("access_token")) // RFC 6750, section 2.2
+	case grant == goidc.GrantRefreshToken && form.Has("scope"):
+		// Many clients repeat their first request's scopes, including those that the person declined.
+		if s, err := pr.sessions.named(r.Context(), form.Get("refresh_token")); err == nil {
+			scopes = slices.DeleteFunc(scopes, func(scope string) bool {
+				return slices.Contains(s.Ask.Scopes, scope) && !slices.Contains(s.Scopes, scope)
+			})
+		}
+		form.Set("scope", strings.Join(scopes, " "))
+	case grant != goidc.GrantClientCredentials:
+		form.Del("scope")
 	}
-	return goidc.StatusPending, nil
 }
 
 // beginCIBA sends a backchannel authentication request to the person's phone (CIBA Core 1.0, section 7).
 func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *goidc.Client) error {
-	a, err := askOf(as)
+	x := exchangeOf(ctx)
+	a, err := pr.askOf(as, x.form, x.app)
+	if err == nil && !a.allows(methodPhone) {
+		err = reason.New(reason.LoginTooWeak, "a login without a browser is not phishing-resistant")
+	}
 	if err != nil {
-		return err
+		return pr.protocolError(err)
 	}
 	number, ok := strings.CutPrefix(as.LoginHint, "tel:")
 	if !ok || !phonePattern.MatchString(number) {
@@ -260,46 +311,4 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	as.AuthReqID, s.Secret = s.newToken()
 	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
 	return pr.protocolError(pr.askPerson(ctx, s, methodPhone, number, claimsOf(a.Scopes)))
-}
-
-// errUnavailable marks a temporary failure, which the library may wrap in a permanent one.
-var errUnavailable = errors.New("temporarily unavailable")
-
-// protocolError maps an error of the provider to the library's errors.
-func (pr *protocol) protocolError(err error) error {
-	if err == nil {
-		return nil
-	}
-	switch refused := pr.refusal(err); refused.Code {
-	case reason.LoginNotPending, reason.LoginEnded, reason.UnknownApp, reason.UntrustedOperator:
-		return goidc.WrapError(goidc.ErrorCodeInvalidGrant, reason.Of(refused.Code).Sentence, goidc.ErrNotFound)
-	case reason.LoginFlood:
-		return goidc.NewError("slow_down", reason.Of(refused.Code).Sentence).WithStatusCode(http.StatusTooManyRequests)
-	default:
-		return goidc.WrapError("temporarily_unavailable", reason.Of(refused.Code).Sentence, errUnavailable).
-			WithStatusCode(http.StatusServiceUnavailable)
-	}
-}
-
-// renderError shows an error that cannot go to the app, such as an unregistered redirect URI.
-func (pr *protocol) renderError(w http.ResponseWriter, r *http.Request, err error) error {
-	status, page := http.StatusBadRequest, pages.Message{Topic: "bad-request"}
-	if e, ok := errors.AsType[goidc.Error](err); ok {
-		page.Detail = string(e.Code) + ": " + e.Description
-	}
-	if errors.Is(err, errUnavailable) {
-		status, page = http.StatusServiceUnavailable, pages.Message{Topic: "unavailable"}
-	}
-	pr.pages.Render(w, r, status, page)
-	return nil
-}
-
-// noteError adds the header that RFC 6750, section 3, requires to a refusal by userinfo.
-func (pr *protocol) noteError(ctx context.Context, err error) {
-	e, ok := errors.AsType[goidc.Error](err)
-	if !ok {
-		pr.cfg.Logger.Error("an OpenID Connect request failed", "error", err)
-	} else if e.Code == goidc.ErrorCodeInvalidToken {
-		exchangeOf(ctx).w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)
-	}
 }

@@ -211,7 +211,7 @@ func TestFloodOfRequests(t *testing.T) {
 	if n := len(must(alice.Pending(t.Context()))); n != maxUnapproved-1 {
 		t.Errorf("the phone has %d requests", n)
 	}
-	has(t, shop.ask(aliceNumber, "openid"), "error", "slow_down", "error_description", reason.Of(reason.LoginFlood).Sentence)
+	has(t, shop.ask(aliceNumber, "openid"), "error", "slow_down", "error_description", "login-flood: "+reason.Of(reason.LoginFlood).Sentence)
 	b := newTab().open(shop.authorizeURL("openid"))
 	b.enter(aliceNumber).shows(t, http.StatusTooManyRequests, "too many requests")
 	b.submit("start", "method", "qr").shows(t, http.StatusOK, "qr.png")

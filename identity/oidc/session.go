@@ -1,12 +1,14 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,6 +26,7 @@ const (
 	flowCIBA     flow = "ciba"     // an app, over the back channel
 	flowOperator flow = "operator" // another operator, for one of its apps
 	flowClient   flow = "client"   // an app, for itself and without a person
+	flowBrowser  flow = "browser"  // not a login, but the signed-in browser that remains of one; see signon.go
 	flowAccount  flow = "account"  // the account page
 	flowAddKey   flow = "add-key"  // the account page, to endorse a passkey
 )
@@ -50,12 +53,14 @@ const (
 
 // A session is one login. It holds secrets only as hashes, and neither attributes nor phone numbers.
 type session struct {
-	id      string
-	version int64
-	target  string // see Provider.target
-	sender  string // see limits.go
-	purgeAt time.Time
-	outcome *audittrail.Event // for the audit trail, with the next save
+	id        string
+	version   int64
+	target    string // see Provider.target
+	sender    string // see limits.go
+	purgeAt   time.Time
+	outcome   *audittrail.Event // for the audit trail, with the next save
+	companion *session          // a browser's session to store with the next save
+	authTime  int64             // as a visitor's home operator reported it
 
 	Flow     flow      `json:"flow"`
 	State    state     `json:"state"`
@@ -73,8 +78,13 @@ type session struct {
 	Local   *approval `json:"local,omitempty"`   // set for the operator's own subscriber
 	Remote  *visit    `json:"remote,omitempty"`  // set for another operator's subscriber
 
-	Secret  []byte `json:"secret,omitempty"`  // hash of the code, auth_req_id, ticket or account cookie
-	Refresh []byte `json:"refresh,omitempty"` // hash of the refresh token
+	Refusal reason.Code `json:"refusal,omitempty"` // why the session was denied, unless the person denied it
+	Browser string      `json:"browser,omitempty"` // the id of the session of the login's browser
+	Since   int64       `json:"since,omitempty"`   // in a browser's session: its first auth_time
+
+	Secret  []byte `json:"secret,omitempty"`  // hash of the code, auth_req_id, ticket or cookie
+	Refresh []byte `json:"refresh,omitempty"` // hash of the current refresh token
+	Family  []byte `json:"family,omitempty"`  // hash of its start; see familyOf
 
 	NumberChecked bool `json:"number_checked,omitempty"` // whether the app has used its one call of Number Verification
 
@@ -84,10 +94,12 @@ type session struct {
 
 // An ask holds the parameters of an app's authorization request.
 type ask struct {
-	ClientID string   `json:"client_id"`
-	Scopes   []string `json:"scopes,omitempty"`
-	Nonce    string   `json:"nonce,omitempty"`
-	Message  string   `json:"message,omitempty"` // binding_message
+	ClientID  string   `json:"client_id"`
+	Scopes    []string `json:"scopes,omitempty"`
+	Nonce     string   `json:"nonce,omitempty"`
+	Message   string   `json:"message,omitempty"` // binding_message
+	Resources []string `json:"resources,omitempty"`
+	demand
 
 	RedirectURI   string `json:"redirect_uri,omitempty"`
 	ResponseMode  string `json:"response_mode,omitempty"`
@@ -110,8 +122,10 @@ type approval struct {
 	Signed    *login.SignedApproval `json:"signed,omitempty"` // kept only for login_proof
 }
 
-// idLength is the length of a session's id, from login.NewID.
-const idLength = 32
+const (
+	idLength     = 32 // of a session's id, from login.NewID
+	secretLength = 26 // of the rest of a token, from rand.Text
+)
 
 // newToken returns a secret that names its session, and the hash to store. Tokens are alphanumeric, because clients
 // disagree about how to escape anything else.
@@ -136,6 +150,9 @@ func (s *session) advance(to state, deadline time.Time) {
 		s.purgeAt = deadline
 	}
 }
+
+// denial returns the reason why a session was denied.
+func (s *session) denial() error { return reason.New(cmp.Or(s.Refusal, reason.LoginDenied), "") }
 
 // conclude makes the next save record a person's answer in the audit trail.
 func (s *session) conclude(did, result, detail string) {
@@ -175,17 +192,41 @@ func (t *sessions) expired(s *session) bool { return !t.now().Before(s.Deadline)
 const insertSession = `INSERT INTO oidc_sessions (id, version, target, did, data, purge_at, sender)
 	SELECT $1, CAST($2 AS BIGINT) + 1, $3, $4, $5, CAST($6 AS BIGINT), $7 WHERE TRUE`
 
+// columns returns the arguments of insertSession.
+func (s *session) columns() ([]any, error) {
+	data, err := json.Marshal(s)
+	return []any{s.id, s.version, store.Nullable(s.target), store.Nullable(s.DID), string(data), s.purgeAt.UnixMilli(),
+		store.Nullable(s.sender)}, err
+}
+
+// sideEffects returns the function that writes a session's outcome and companion, or nil if it has neither.
+func (t *sessions) sideEffects(s *session) (_ func(*store.Tx), err error) {
+	var companion []any
+	if s.companion != nil {
+		companion, err = s.companion.columns()
+	} else if s.outcome == nil || t.trail == nil {
+		return nil, nil
+	}
+	return func(tx *store.Tx) {
+		if companion != nil { // An ended session has no DID, so it stays ended.
+			tx.Change(insertSession+` ON CONFLICT (id) DO UPDATE SET data = excluded.data, purge_at = excluded.purge_at
+				WHERE oidc_sessions.did = excluded.did`, companion...)
+		}
+		if s.outcome != nil {
+			t.trail.Record(tx, *s.outcome)
+		}
+	}, err
+}
+
 // save stores a draft or changes a session, unless another request has done so first (reason.LoginNotPending).
 func (t *sessions) save(ctx context.Context, s *session) error {
-	data, err := json.Marshal(s)
+	columns, err := s.columns()
 	if err != nil {
 		return err
 	}
-	columns := []any{s.id, s.version, store.Nullable(s.target), store.Nullable(s.DID), string(data), s.purgeAt.UnixMilli(),
-		store.Nullable(s.sender)}
-	var record func(*store.Tx)
-	if outcome := s.outcome; outcome != nil && t.trail != nil {
-		record = func(tx *store.Tx) { t.trail.Record(tx, *outcome) }
+	record, err := t.sideEffects(s)
+	if err != nil {
+		return err
 	}
 	saved := true
 	switch {
@@ -203,13 +244,17 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	if !saved {
 		return reason.New(reason.LoginNotPending, "")
 	}
-	s.version, s.outcome = s.version+1, nil
+	s.version, s.outcome, s.companion = s.version+1, nil, nil
 	return nil
 }
 
 // delete erases a session. Its id remains for as long as the browser's cookie could begin the session again.
 func (t *sessions) delete(ctx context.Context, s *session) error {
-	_, err := t.writer.Exec(ctx, `UPDATE oidc_sessions SET version = version + 1, target = NULL, sender = NULL, did = NULL,
+	record, err := t.sideEffects(s)
+	if err != nil {
+		return err
+	}
+	_, err = t.writer.ExecThen(ctx, record, `UPDATE oidc_sessions SET version = version + 1, target = NULL, sender = NULL, did = NULL,
 		data = $2, purge_at = $3 WHERE id = $1`, s.id, `{"state":"`+string(stateEnded)+`"}`, t.now().Add(pageLifetime).UnixMilli())
 	return err
 }
@@ -247,6 +292,13 @@ func (t *sessions) bySecret(ctx context.Context, f flow, token string) (*session
 // sentTo returns the unapproved sessions of a target, newest first.
 func (t *sessions) sentTo(ctx context.Context, target string) ([]*session, error) {
 	return store.Collect(ctx, t.db, newSession, selectSessions+`target = $2 ORDER BY purge_at DESC`, t.now().UnixMilli(), target)
+}
+
+// of returns the approved sessions of a person, newest first.
+func (t *sessions) of(ctx context.Context, did string) ([]*session, error) {
+	list, err := store.Collect(ctx, t.db, newSession, selectSessions+`did = $2`, t.now().UnixMilli(), did)
+	slices.SortFunc(list, func(a, b *session) int { return b.AskedAt.Compare(a.AskedAt) })
+	return list, err
 }
 
 // newSession allocates a session, and returns the destinations of the columns of selectSessions.

@@ -94,7 +94,7 @@ func cookie(r *http.Request, name string) string {
 	return ""
 }
 
-// setCookie sets a cookie, or deletes it if the lifetime is negative.
+// setCookie sets a cookie, or deletes it if the lifetime is negative. With a lifetime of 0, it ends with the browser.
 func (p *Provider) setCookie(w http.ResponseWriter, name, value, path string, lifetime time.Duration) {
 	http.SetCookie(w, &http.Cookie{Name: name, Value: value, Path: path, MaxAge: int(lifetime.Seconds()),
 		HttpOnly: true, Secure: p.secure, SameSite: http.SameSiteLaxMode})
@@ -120,7 +120,7 @@ func (p *Provider) frame(s *session) (pages.Login, error) {
 		return pages.Login{}, err
 	}
 	return pages.Login{Path: signInPath(s.id), AppName: app.Name, AppOrigin: app.Origin, Account: app.ID == accountClient,
-		AddKey: s.Flow == flowAddKey, Passkeys: p.passkeys != nil}, nil
+		AddKey: s.Flow == flowAddKey, Passkeys: p.passkeys != nil && s.Ask.allows(methodPasskey), Unverified: s.Ask.Unverified}, nil
 }
 
 // showSignIn shows the current step of a session, or sends the browser on once the person has answered.
@@ -146,8 +146,7 @@ func (p *Provider) conclude(w http.ResponseWriter, r *http.Request, s *session) 
 	case s.State == stateApproved && p.sessions.expired(s):
 		return reason.New(reason.LoginExpired, "")
 	case s.Flow == flowCode:
-		p.protocol.finish(w, r, s)
-		return nil
+		return p.finish(w, r, s)
 	case s.Flow == flowOperator:
 		return p.sendBack(w, r, s)
 	case s.Flow == flowAccount && s.State == stateApproved:
@@ -163,7 +162,8 @@ func (p *Provider) showMethods(w http.ResponseWriter, r *http.Request, s *sessio
 	if err != nil {
 		return err
 	}
-	page := pages.SignIn{Login: frame, Phone: number, Problem: problem}
+	page := pages.SignIn{Login: frame, Phone: number, Problem: problem, NoCard: !s.Ask.allows(methodPhone),
+		WantsPasskey: slices.Equal(s.Ask.Preferred, []string{ACRPasskey}) || !s.Ask.allows(methodPhone)}
 	if s.Flow == flowCode {
 		others, _ := p.others() // The operator's own subscribers can sign in without the list.
 		for _, o := range others {
@@ -184,6 +184,8 @@ func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) err
 	switch {
 	case method != methodPhone && method != methodQR && (method != methodPasskey || p.passkeys == nil):
 		return reason.New(reason.BadRequest, "")
+	case !s.Ask.allows(method):
+		return reason.New(reason.LoginTooWeak, "")
 	case method == methodPhone && !phonePattern.MatchString(number):
 		return p.showMethods(w, r, s, http.StatusBadRequest, r.PostFormValue("phone"), "bad-number")
 	}

@@ -21,7 +21,7 @@ import (
 var files embed.FS
 
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-	"form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
+	"frame-ancestors 'none'; base-uri 'none'"
 
 const languageCookie = "quorate-language"
 
@@ -35,6 +35,7 @@ type Login struct {
 	Account            bool // the login is for the account page
 	AddKey             bool // the person signs with an existing key to authorise a new passkey
 	Passkeys           bool // passkeys are available
+	Unverified         bool // any program on the device could be posing as the app
 }
 
 // SignIn offers the ways to sign in.
@@ -43,6 +44,9 @@ type SignIn struct {
 	Phone     string   // fills the field
 	Problem   string   // "bad-number", "flood" (too many requests for the number), "address-flood" or empty
 	Operators []string // names of the operators to which a visiting subscriber can switch
+
+	WantsPasskey bool // the app prefers or demands a passkey
+	NoCard       bool // the app does not accept the eSIM
 }
 
 // Consent lets the person decline claims.
@@ -76,7 +80,16 @@ type Account struct {
 	ReadOnly bool // the keys cannot be changed
 	Passkeys bool
 	Apps     []App
+	Browsers []Browser
 	Keys     []Key
+}
+
+// A Browser is a browser in which the person has signed in.
+type Browser struct {
+	ID, KeyKind string
+	SignedIn    time.Time
+	Origins     []string // of the apps that the person has used there
+	Current     bool     // it is the browser that shows the page
 }
 
 // An App is an app with the consents that the person has given to it.
@@ -115,6 +128,20 @@ type Message struct {
 	Next   string // an optional link
 }
 
+// FormPost posts an authorization response to an app (OAuth 2.0 Form Post Response Mode).
+type FormPost struct {
+	Action string
+	Fields map[string][]string
+}
+
+// Logout asks the person whether to sign out. Its form repeats the app's parameters.
+type Logout struct {
+	ClientID, RedirectURI, State string
+	Detail                       string // what is wrong with the app's request; it is not translated
+}
+
+func (FormPost) template() string            { return "form-post" }
+func (Logout) template() string              { return "logout" }
 func (SignIn) template() string              { return "signin" }
 func (Consent) template() string             { return "consent" }
 func (Waiting) template() string             { return "waiting" }
@@ -168,6 +195,7 @@ func New(operator string) (*Renderer, error) {
 			"t":        texts.format,
 			"purpose":  texts.purpose,
 			"date":     func(t time.Time) string { return t.UTC().Format(texts["date"]) },
+			"clock":    func(t time.Time) string { return t.UTC().Format("15:04 UTC") },
 			"initial":  func(name string) string { return strings.ToUpper(fmt.Sprintf("%.1s", strings.TrimSpace(name))) },
 		}).Parse(source)
 		if err != nil {
@@ -254,7 +282,12 @@ func (p *Renderer) Render(w http.ResponseWriter, r *http.Request, status int, pa
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")
 	h.Set("Content-Length", strconv.Itoa(body.Len()))
-	h.Set("Content-Security-Policy", contentSecurityPolicy)
+	switch page.(type) {
+	case FormPost, Logout: // Their forms lead to the app.
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
+	default:
+		h.Set("Content-Security-Policy", contentSecurityPolicy+"; form-action 'self'")
+	}
 	h.Set("Cache-Control", "no-store")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")

@@ -58,3 +58,5 @@ for (const button of document.querySelectorAll("[data-ceremony]")) {
 for (const form of document.querySelectorAll("[data-confirm]")) {
   form.addEventListener("submit", (event) => confirm(form.dataset.confirm) || event.preventDefault());
 }
+
+for (const form of document.querySelectorAll("[data-submit]")) form.submit();
