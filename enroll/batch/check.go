@@ -14,21 +14,31 @@ import (
 )
 
 // Check validates every item without a network: its encoding, its profile as of now, the strength of its key and its
-// signature. It also finds items that repeat the serial or the key of an earlier one. It cannot know the organisation's
-// namespaces, quotas and grants, nor what is published: see Submitter.DryRun.
+// signature. It also finds items that repeat the serial of an earlier one, and all devices that share a key. It cannot know
+// the organisation's namespaces, quotas and grants, nor what is published: see Submitter.DryRun.
 func (f *File) Check(ctx context.Context, now time.Time, sink Sink) error {
+	repeated, err := f.repeatedKeys(ctx, keysPerPass)
+	if err != nil {
+		return err
+	}
 	seen := newDuplicates()
 	work := func(_ context.Context, p place) ([]checked, error) {
 		s, err := f.slice(p)
 		if err != nil {
 			return nil, err
 		}
-		return s.check(now)
+		out, err := s.check(now)
+		for i := range out {
+			if repeated[p.first+i] {
+				out[i].Result = repeatedKey(s.Items[i])
+			}
+		}
+		return out, err
 	}
 	return pipeline(ctx, runtime.GOMAXPROCS(0), slices.Values(f.places), work, func(items []checked) error {
 		for _, it := range items {
-			if bySerial, byKey := seen.add(it.cert); it.Code == reason.Accepted {
-				it.markDuplicate(bySerial, byKey)
+			if bySerial, _ := seen.add(it.cert); it.Code == reason.Accepted && bySerial != 0 {
+				it.markDuplicate(bySerial)
 			}
 			if err := sink(it.Result); err != nil {
 				return err
@@ -79,14 +89,9 @@ func (s *slice) check(now time.Time) ([]checked, error) {
 	return out, nil
 }
 
-// markDuplicate refuses an item if earlier items, given by their numbers, have its serial or its key.
-func (r *Result) markDuplicate(bySerial, byKey uint32) {
-	switch {
-	case bySerial != 0:
-		r.Code, r.Detail = reason.DuplicateSerial, fmt.Sprintf("item %d has the same serial", bySerial)
-	case byKey != 0:
-		r.Code, r.Detail = reason.DuplicateKey, fmt.Sprintf("item %d has the same key", byKey)
-	}
+// markDuplicate refuses an item because the earlier item with the given number has its serial.
+func (r *Result) markDuplicate(earlier uint32) {
+	r.Code, r.Detail = reason.DuplicateSerial, fmt.Sprintf("item %d has the same serial", earlier)
 }
 
 // duplicates finds serials and keys that occur again.

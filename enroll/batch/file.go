@@ -2,6 +2,7 @@ package batch
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -69,8 +70,9 @@ type File struct {
 
 // A place is the position of a slice in its file.
 type place struct {
-	offset int64
-	digest ledger.Hash // of the frame
+	offset       int64
+	digest       ledger.Hash // of the frame
+	first, count int         // of its items, which are numbered from 0 in the whole file
 }
 
 // Open reads a whole batch file once and verifies its signature. r must stay open while the File is in use. A file that
@@ -120,7 +122,7 @@ func (f *File) index() (int64, error) {
 			return offset, nil
 		}
 		digest = ledger.Sum(frame)
-		f.places, f.count = append(f.places, place{offset, digest}), f.count+len(s.Items)
+		f.places, f.count = append(f.places, place{offset, digest, f.count, len(s.Items)}), f.count+len(s.Items)
 	}
 }
 
@@ -155,17 +157,25 @@ func (f *File) Items() iter.Seq2[Item, error] {
 }
 
 // Transactions returns the encoded operations of each transaction that publishes the batch. Unlike a Submitter, it holds
-// the whole batch in memory.
-func (f *File) Transactions() (transactions [][][]byte, err error) {
+// the whole batch in memory. The transactions hold back every device with a repeated key.
+func (f *File) Transactions(ctx context.Context) (transactions [][][]byte, err error) {
+	repeated, err := f.repeatedKeys(ctx, keysPerPass)
+	if err != nil {
+		return nil, err
+	}
 	for _, p := range f.places {
 		s, err := f.slice(p)
 		if err != nil {
 			return nil, err
 		}
-		bodies := [][]byte{ledger.EncodeBody(ledger.OpBatch, f.manifest(s))}
-		for _, it := range s.Items {
+		m, bodies := f.manifest(s), [][]byte{nil}
+		for i, it := range s.Items {
+			if repeated[p.first+i] {
+				m.Hold(1 + i)
+			}
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: s.caID(), Attested: s.Attested}))
 		}
+		bodies[0] = ledger.EncodeBody(ledger.OpBatch, m)
 		transactions = append(transactions, bodies)
 	}
 	return transactions, nil

@@ -217,7 +217,7 @@ func TestCheck(t *testing.T) {
 		[]Item{item("ACME-2", newKey()), item("ACME-3", shared), forged, weak, item("ACME-6", newKey())}))
 	var got tally
 	check(t, f.Check(t.Context(), time.Now(), got.add))
-	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-2 duplicate-serial", "ACME-3 duplicate-key",
+	got.expect(t, "ACME-1 duplicate-key", "ACME-2 accepted", "ACME-2 duplicate-serial", "ACME-3 duplicate-key",
 		"ACME-4 "+reason.SelfSignature.String(), "ACME-5 "+reason.KeyWeak.String(), "ACME-6 accepted")
 }
 

@@ -13,7 +13,7 @@ type Result struct {
 	// Code is reason.Accepted for success, and reason.AlreadyPublished for a certificate that is on the log but was not
 	// published as part of this batch. Any other code is a refusal.
 	Code   reason.Code
-	Detail string // the offending value, if known
+	Detail string // the offending value, if known, or a remark on a success
 	Leaf   uint64 // the index of the log entry, or 0
 }
 

@@ -29,23 +29,27 @@ type Submitter struct {
 }
 
 // Submit publishes a batch, verifies every receipt and appends the receipts to the file at receiptsPath. It returns the
-// quotas that were too small for the batch.
+// quotas that were too small for the batch. It holds back every device whose key another device of the batch has. If the
+// admins have approved the batch as a rework, it replaces the keys of the serials that exist.
 //
 // Submit may be interrupted at any point and called again. It skips the slices that the receipts file has in full, and
 // sends the others again, so that items which were refused get another chance. A certificate that an earlier run
 // published has the same result as one that this run publishes.
 func (s *Submitter) Submit(ctx context.Context, f *File, receiptsPath string, sink Sink) (short []Shortfall, err error) {
-	channel, err := s.Client.Channel(ctx)
+	u, err := f.newUpload(ctx, s)
+	if err == nil {
+		err = u.loadApproval(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
-	j, err := openJournal(receiptsPath, f.ID(), channel)
+	j, err := openJournal(receiptsPath, f.ID(), u.channel)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, j.close()) }()
 	var refused demand
-	work := func(ctx context.Context, p place) (*submitted, error) { return s.submitSlice(ctx, f, p, channel, j) }
+	work := func(ctx context.Context, p place) (*submitted, error) { return u.submitSlice(ctx, p, j) }
 	err = pipeline(ctx, inFlight, slices.Values(f.places), work, func(done *submitted) error {
 		if done.changed {
 			if err := j.append(&done.record); err != nil {
@@ -66,6 +70,35 @@ func (s *Submitter) Submit(ctx context.Context, f *File, receiptsPath string, si
 	return q.shortfalls(refused), err
 }
 
+// An upload is one run of a Submitter on one file.
+type upload struct {
+	*Submitter
+	f        *File
+	channel  ledger.Hash
+	owner    ledger.OrgID
+	repeated []bool // for each item, whether another device has its key
+
+	// These are the results of File.Contents if the batch is an approved rework.
+	root  ledger.Hash
+	paths [][]ledger.Hash
+}
+
+func (f *File) newUpload(ctx context.Context, s *Submitter) (u *upload, err error) {
+	u = &upload{Submitter: s, f: f}
+	if u.channel, err = s.Client.Channel(ctx); err != nil {
+		return nil, err
+	}
+	line, err := s.Client.RegisteredKey(ctx, f.LineKey())
+	if errors.Is(err, ledger.ErrNotFound) {
+		return nil, reason.New(reason.BatchSignerUnknown, "key %x", f.LineKey())
+	} else if err != nil {
+		return nil, err
+	}
+	u.owner = line.Owner
+	u.repeated, err = f.repeatedKeys(ctx, keysPerPass)
+	return u, err
+}
+
 // submitted is the outcome of a slice in this run.
 type submitted struct {
 	record
@@ -73,31 +106,28 @@ type submitted struct {
 	byCA    bool
 }
 
-func (s *Submitter) submitSlice(ctx context.Context, f *File, p place, channel ledger.Hash, j *journal) (*submitted, error) {
+func (u *upload) submitSlice(ctx context.Context, p place, j *journal) (*submitted, error) {
 	earlier, err := j.earlier(p.digest)
 	if err != nil {
 		return nil, err
 	}
-	if earlier != nil && !slices.ContainsFunc(earlier, func(r Result) bool { return !r.Code.OK() }) {
+	if earlier != nil && !slices.ContainsFunc(earlier, func(r Result) bool { return !r.Code.OK() }) &&
+		!slices.Contains(u.repeated[p.first:][:p.count], true) {
 		return &submitted{record: record{Results: earlier}}, nil
 	}
-	part, err := f.slice(p)
+	part, err := u.f.slice(p)
 	if err != nil {
 		return nil, err
 	}
-	publisher, items := s.publisher(f, part)
-	outcomes, err := publisher.Publish(ctx, channel, items)
+	outcomes, results, err := u.send(ctx, p, part, (*client.Publisher).Publish)
 	if err != nil {
 		return nil, err
 	}
-	done := &submitted{record: record{Slice: p.digest}, byCA: part.CA != nil}
-	if done.Results, err = results(ctx, f, publisher, outcomes); err != nil {
-		return nil, err
-	}
+	done := &submitted{record: record{Slice: p.digest, Results: results}, byCA: part.CA != nil}
 	if done.changed = !slices.Equal(done.Results, earlier); !done.changed {
 		return done, nil
 	}
-	receipts, trust := make([]Receipt, len(outcomes)), s.Client.Trust()
+	receipts, trust := make([]Receipt, len(outcomes)), u.Client.Trust()
 	for i, o := range outcomes {
 		if o.Found != nil {
 			receipts[i] = Receipt{Certificate: o.DER, Proof: trust.Portable(o.Found.Receipt)}
@@ -110,7 +140,10 @@ func (s *Submitter) submitSlice(ctx context.Context, f *File, p place, channel l
 // checks that need the whole batch: duplicates in different slices, and quotas. It returns the quotas that are too
 // small.
 func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall, error) {
-	channel, err := s.Client.Channel(ctx)
+	u, err := f.newUpload(ctx, s)
+	if err == nil {
+		err = u.loadApproval(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -120,12 +153,11 @@ func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall
 	}
 	var needed demand
 	seen, left := newDuplicates(), slices.Clone(q)
-	work := func(ctx context.Context, p place) ([]checked, error) { return s.trySlice(ctx, f, p, channel) }
-	err = pipeline(ctx, inFlight, slices.Values(f.places), work, func(items []checked) error {
+	err = pipeline(ctx, inFlight, slices.Values(f.places), u.trySlice, func(items []checked) error {
 		for _, it := range items {
 			// The ledger accepts a second certificate if it has both the serial and the key of the first.
-			if bySerial, byKey := seen.add(it.cert); bySerial != byKey {
-				it.markDuplicate(bySerial, byKey)
+			if bySerial, byKey := seen.add(it.cert); bySerial != 0 && bySerial != byKey {
+				it.markDuplicate(bySerial)
 			} else if it.cert != nil {
 				needed.add(it.cert.Issued())
 				it.Code, it.Detail = left.take(it.cert.Issued())
@@ -141,17 +173,12 @@ func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall
 
 // trySlice asks a node for a dry run of a slice. It parses the certificates that are new and would be published if the
 // quotas allowed.
-func (s *Submitter) trySlice(ctx context.Context, f *File, p place, channel ledger.Hash) ([]checked, error) {
-	part, err := f.slice(p)
+func (u *upload) trySlice(ctx context.Context, p place) ([]checked, error) {
+	part, err := u.f.slice(p)
 	if err != nil {
 		return nil, err
 	}
-	publisher, items := s.publisher(f, part)
-	outcomes, err := publisher.Try(ctx, channel, items)
-	if err != nil {
-		return nil, err
-	}
-	all, err := results(ctx, f, publisher, outcomes)
+	outcomes, all, err := u.send(ctx, p, part, (*client.Publisher).Try)
 	if err != nil {
 		return nil, err
 	}
@@ -166,13 +193,56 @@ func (s *Submitter) trySlice(ctx context.Context, f *File, p place, channel ledg
 	return out, nil
 }
 
-func (s *Submitter) publisher(f *File, part *slice) (*client.Publisher, []client.Item) {
-	items := make([]client.Item, len(part.Items))
-	for i, it := range part.Items {
-		items[i] = client.Item{Name: it.Serial, DER: it.DER}
+// A sendFunc is client.Publisher's method Publish or Try.
+type sendFunc func(*client.Publisher, context.Context, ledger.Hash, []client.Item) ([]client.Outcome, error)
+
+// send sends a slice under its manifest. The manifest holds back the items with a repeated key, and those that replace a
+// key. The latter follow as rekeys, in transactions of their own.
+func (u *upload) send(ctx context.Context, p place, part *slice, send sendFunc) ([]client.Outcome, []Result, error) {
+	bodies, err := u.rekeys(ctx, p, part)
+	if err != nil {
+		return nil, nil, err
 	}
-	return &client.Publisher{Client: s.Client, Signer: s.Uploader, Countersigners: s.Countersigners, Profile: part.Profile,
-		CA: part.caID(), Attested: part.Attested, Manifest: f.manifest(part), Now: s.Now}, items
+	publisher := &client.Publisher{Client: u.Client, Signer: u.Uploader, Countersigners: u.Countersigners, Profile: part.Profile,
+		CA: part.caID(), Attested: part.Attested, Manifest: u.f.manifest(part), Now: u.Now}
+	var items, rekeys []client.Item
+	var positions []int // of the rekeys in items
+	held, repeated := 0, u.repeated[p.first:]
+	for i, it := range part.Items {
+		if items = append(items, client.Item{Name: it.Serial, DER: it.DER}); repeated[i] || bodies[i] != nil {
+			publisher.Manifest.Hold(1 + i)
+			held++
+		}
+		if !repeated[i] && bodies[i] != nil {
+			rekeys, positions = append(rekeys, client.Item{Name: it.Serial, DER: it.DER, Body: bodies[i]}), append(positions, i)
+		}
+	}
+	outcomes := make([]client.Outcome, len(items))
+	if held < len(items) {
+		if outcomes, err = send(publisher, ctx, u.channel, items); err != nil {
+			return nil, nil, err
+		}
+	}
+	publisher.Manifest = nil
+	for _, group := range client.Batches(rekeys) {
+		some, err := send(publisher, ctx, u.channel, group)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, o := range some {
+			outcomes[positions[0]], positions = o, positions[1:]
+		}
+	}
+	out, err := results(ctx, u.f, publisher, outcomes)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, it := range part.Items {
+		if repeated[i] {
+			outcomes[i], out[i] = client.Outcome{Code: reason.DuplicateKey}, repeatedKey(it)
+		}
+	}
+	return outcomes, out, adviseRevocation(ctx, u.Client, u.owner, part.Items, out)
 }
 
 // results converts the outcomes of a slice. It fails if the outcome of an item is not known.

@@ -27,80 +27,36 @@ type OfferConfig struct {
 	Keys     []ledger.Signer // those of them that sign now
 	Expiry   time.Time       // the ledger accepts the offer in the 24 hours before this time
 	Evidence *ledger.Hash    // optional: the SHA-256 of a delivery note
+	Only     Selection       // optional: the serials to offer
 }
 
-// WriteOffer writes an offer file for the devices of a batch. The file is a sequence of ledger.Offer, one for each slice.
+// WriteOffer writes an offer file for the devices of a batch. The file is a sequence of ledger.Offer, one for each transaction.
 // A device that is not published, not good, or not held by From is reported to sink and left out.
 func WriteOffer(ctx context.Context, w io.Writer, f *File, cfg OfferConfig, sink Sink) error {
 	channel, err := cfg.Client.Channel(ctx)
 	if err != nil {
 		return err
 	}
-	work := func(ctx context.Context, p place) ([]offered, error) {
-		s, err := f.slice(p)
-		if err != nil {
-			return nil, err
-		}
-		return cfg.transfers(ctx, s.Items)
-	}
-	seen := newIndex()
-	return pipeline(ctx, inFlight, slices.Values(f.places), work, func(devices []offered) error {
-		var bodies [][]byte
-		for _, d := range devices {
-			if d.body != nil && seen.add(d.body, 1) != 0 {
-				continue // a second certificate of the same device
-			}
-			if d.body != nil {
-				bodies = append(bodies, d.body)
-			}
-			if err := sink(d.Result); err != nil {
-				return err
-			}
-		}
-		if len(bodies) == 0 {
-			return nil
-		}
+	send := func(bodies [][]byte) ([]ledger.Verdict, error) {
 		tx := ledger.Tx{Channel: channel, Expiry: ledger.MillisOf(cfg.Expiry)}
 		rand.Read(tx.Nonce[:])
-		return signAndWrite(w, ledger.NewOffer(tx, bodies, cfg.Signers), cfg.Keys)
-	})
+		return nil, signAndWrite(w, ledger.NewOffer(tx, bodies, cfg.Signers), cfg.Keys)
+	}
+	return changer{cfg.transfer, send}.run(ctx, cfg.Client, f, cfg.Only, sink)
 }
 
-// offered is a device's transfer operation, or the reason why the device cannot be transferred.
-type offered struct {
-	Result
-	body []byte
-}
-
-func (cfg *OfferConfig) transfers(ctx context.Context, items []Item) ([]offered, error) {
-	ders := make([][]byte, len(items))
-	for i, it := range items {
-		ders[i] = it.DER
+func (cfg *OfferConfig) transfer(d *client.Device, _ []byte) (x change) {
+	switch {
+	case d.Status == ledger.Revoked:
+		x.Code = reason.RevokedCertificate
+	case d.Status != ledger.Good:
+		x.Code = reason.SuspendedCert
+	case d.Holder != cfg.From:
+		x.Code, x.Detail = reason.NotTheHolder, "organisation "+d.Holder.String()+" holds it"
+	default:
+		x.body = ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: cfg.To, Evidence: cfg.Evidence})
 	}
-	var devices []*client.Device
-	err := cfg.Client.Retry(ctx, func() (err error) {
-		devices, err = cfg.Client.DevicesOf(ctx, ders)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	out := make([]offered, len(items))
-	for i, d := range devices {
-		switch out[i].Serial = items[i].Serial; {
-		case d == nil:
-			out[i].Code = reason.UnknownCertificate
-		case d.Status == ledger.Revoked:
-			out[i].Code = reason.RevokedCertificate
-		case d.Status != ledger.Good:
-			out[i].Code = reason.SuspendedCert
-		case d.Holder != cfg.From:
-			out[i].Code, out[i].Detail = reason.NotTheHolder, "organisation "+d.Holder.String()+" holds it"
-		default:
-			out[i].body = ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: cfg.To, Evidence: cfg.Evidence})
-		}
-	}
-	return out, nil
+	return x
 }
 
 func lookUp(ctx context.Context, c *client.Client, keys []ledger.Hash) (devices []*client.Device, err error) {

@@ -18,6 +18,7 @@ import (
 type Item struct {
 	Name string // for the caller's messages
 	DER  []byte
+	Body []byte // optional: an encoded operation that publishes DER, such as a rekey, to send instead of a publication
 }
 
 // Outcome is the result of publishing one item.
@@ -57,12 +58,13 @@ func Batches(items []Item) (out [][]Item) {
 	var run []Item
 	size := 1024 // envelope without digests
 	for _, it := range items {
-		if n := len(it.DER) + perItem; len(run) > 0 && (size+n > ledger.MaxSubmission || len(run) == ledger.MaxOperations) {
+		n := max(len(it.DER), len(it.Body)) + perItem
+		if len(run) > 0 && (size+n > ledger.MaxSubmission || len(run) == ledger.MaxOperations) {
 			out = append(out, run)
 			run, size = nil, 1024
 		}
 		run = append(run, it)
-		size += len(it.DER) + perItem
+		size += n
 	}
 	if len(run) > 0 {
 		out = append(out, run)
@@ -82,7 +84,10 @@ func (p *Publisher) transaction(channel ledger.Hash, items []Item, purpose ledge
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpBatch, p.Manifest))
 	}
 	for _, it := range items {
-		bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA, Attested: p.Attested}))
+		if it.Body == nil {
+			it.Body = ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA, Attested: p.Attested})
+		}
+		bodies = append(bodies, it.Body)
 	}
 	return signed(tx, bodies, purpose, append(p.Countersigners[:len(p.Countersigners):len(p.Countersigners)], p.Signer)...)
 }
@@ -297,7 +302,8 @@ func (p *Publisher) refused(ctx context.Context, items []Item, why error) ([]Out
 // unrelatedToCertificate reports whether a rejection has a cause other than the certificate itself.
 func unrelatedToCertificate(c reason.Code) bool {
 	switch c {
-	case reason.LineKeyNotInForce, reason.CANotInForce, reason.Countersignature, reason.OrganisationState, reason.NotApplied:
+	case reason.LineKeyNotInForce, reason.CANotInForce, reason.Countersignature, reason.OrganisationState, reason.NotApplied,
+		reason.KeySuperseded: // an interrupted run may have made this very rekey
 		return true
 	}
 	return false

@@ -112,12 +112,18 @@ and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --
 			}
 			return withBatch(args[0], func(f *batch.File) error {
 				cli.PrintLine(textOut(cmd), "batch %s  of %s (unverified)  signed by line key %x", f.ID(), f.Organisation(), f.LineKey())
+				contents, _, err := f.Contents()
+				if err != nil {
+					return err
+				}
+				cli.PrintLine(textOut(cmd), "contents %x", contents)
 				r, err := newReport(cmd, reportPath, "valid", f.Len())
 				if err != nil {
 					return err
 				}
 				defer r.close()
-				r.summary = summary{Batch: f.ID().String(), Organisation: f.Organisation(), LineKey: fmt.Sprintf("%x", f.LineKey())}
+				r.summary = summary{Batch: f.ID().String(), Organisation: f.Organisation(), LineKey: fmt.Sprintf("%x", f.LineKey()),
+					Contents: fmt.Sprintf("%x", contents)}
 				if err := f.Check(cmd.Context(), time.Now(), r.add); err != nil {
 					return err
 				}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -73,7 +71,8 @@ func (o *writing) write(cmd *cobra.Command, extend *batch.File, success string, 
 // making holds the flags of "batch make".
 type making struct {
 	writing
-	csv, serials, keys, kind, suffix string
+	listing
+	keys, kind, suffix               string
 	notBefore, notAfter              string
 	subject, country, hardware, home string
 	nfTypes, recipients              []string
@@ -99,9 +98,8 @@ exit code is then 1. No existing batch or archive is overwritten.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return m.run(cmd) },
 	}
 	m.flags(cmd)
+	m.listFlags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&m.csv, "csv", "", "CSV file with the serials, or - for standard input")
-	f.StringVar(&m.serials, "range", "", "range of serials, such as ACME-000001..ACME-100000")
 	f.StringVar(&m.keys, "keys", "", "the tar archive for the private keys")
 	f.StringArrayVar(&m.recipients, "encrypt-to", nil, "encrypt the archive to this age public key (age1...); may be repeated")
 	f.StringVar(&m.passphraseFile, "passphrase-file", "", "encrypt the archive with the first line of this file")
@@ -132,19 +130,10 @@ func (m *making) run(cmd *cobra.Command) error {
 	if err != nil {
 		return input.Usage(err)
 	}
-	source := cmd.InOrStdin()
-	if m.csv != "" && m.csv != "-" {
-		f, err := os.Open(m.csv)
-		if err != nil {
-			return input.Usage(err)
-		}
-		defer f.Close()
-		source = f
-	}
-	rows, err := m.rows(source)
-	if err != nil {
-		return input.Usage(err)
-	}
+	return m.withRows(cmd, func(rows *batch.Rows) error { return m.generate(cmd, rows, cfg, recipients) })
+}
+
+func (m *making) generate(cmd *cobra.Command, rows *batch.Rows, cfg batch.MakeConfig, recipients []age.Recipient) error {
 	keys, err := create(m.keys, 0o600)
 	if err != nil {
 		return err
@@ -161,16 +150,6 @@ func (m *making) run(cmd *cobra.Command) error {
 		cfg.KeyArchive = encrypted
 		return []*output{keys}, cmp.Or(batch.Make(cmd.Context(), w, rows, cfg, r.add), encrypted.Close())
 	})
-}
-
-func (m *making) rows(csv io.Reader) (*batch.Rows, error) {
-	switch {
-	case (m.csv == "") == (m.serials == ""):
-		return nil, errors.New("give either --csv or --range")
-	case m.csv != "":
-		return batch.ReadCSV(csv)
-	}
-	return batch.ParseRange(m.serials)
 }
 
 func (m *making) config() (cfg batch.MakeConfig, err error) {

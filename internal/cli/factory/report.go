@@ -36,16 +36,18 @@ type report struct {
 // A summary is the JSON output of a command that has a report. The command sets the fields that describe its files before
 // it calls finish.
 type summary struct {
-	Batch        string    `json:"batch,omitempty"` // the batch's id
-	Organisation string    `json:"organisation,omitempty"`
-	LineKey      string    `json:"line_key,omitempty"`
-	File         string    `json:"file,omitempty"` // the batch, receipts or offer file that was written
-	To           string    `json:"to,omitempty"`   // the recipient of an offer
-	Expires      time.Time `json:"expires,omitzero"`
-	Missing      []string  `json:"missing,omitempty"`    // the ids of the keys that have yet to sign an offer
-	Shortfalls   []string  `json:"shortfalls,omitempty"` // the quotas that are too small
-	Repeated     int       `json:"repeated,omitempty"`   // certificates that the batch already had
-	Ignored      int       `json:"ignored,omitempty"`    // files that are not certificates
+	Batch        string        `json:"batch,omitempty"` // the batch's id
+	Organisation string        `json:"organisation,omitempty"`
+	LineKey      string        `json:"line_key,omitempty"`
+	File         string        `json:"file,omitempty"` // the batch, receipts or offer file that was written
+	To           string        `json:"to,omitempty"`   // the recipient of an offer
+	Expires      time.Time     `json:"expires,omitzero"`
+	Missing      []string      `json:"missing,omitempty"`    // the ids of the keys that have yet to sign an offer
+	Shortfalls   []string      `json:"shortfalls,omitempty"` // the quotas that are too small
+	Repeated     int           `json:"repeated,omitempty"`   // certificates that the batch already had
+	Ignored      int           `json:"ignored,omitempty"`    // files that are not certificates
+	Contents     string        `json:"contents,omitempty"`   // the digest that an approval of a rework names
+	Rework       *batch.Review `json:"rework,omitempty"`
 
 	Result           string        `json:"result"` // what happened to the items that succeeded, such as "published"
 	Items            int           `json:"items"`
@@ -98,7 +100,7 @@ func newReport(cmd *cobra.Command, path, success string, total int) (*report, er
 // add is the report's batch.Sink.
 func (r *report) add(res batch.Result) error {
 	r.counts[res.Code]++
-	result, slug, message, leaf := r.success, "", "", ""
+	result, slug, message, leaf := r.success, "", res.Detail, ""
 	if res.Code != reason.Accepted {
 		row := reason.Of(res.Code)
 		result, slug, message = row.Slug, row.Slug, row.Sentence

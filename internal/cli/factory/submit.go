@@ -37,7 +37,8 @@ func newSubmit() *cobra.Command {
 batch's line key, or a service key of the same organisation with the upload right.
 
 A refused item does not stop the others, and the exit code is then 1. You can interrupt the command in any way and
-run it again: it continues from the receipts file, and tries the refused items again.
+run it again: it continues from the receipts file, and tries the refused items again. Devices that share a key are all held
+back. After "quorate batch rework", the batch replaces the keys of serials that exist.
 
 --dry-run publishes nothing. It counts the whole batch against the quotas, and says which of them is too small.
 
@@ -83,7 +84,7 @@ func (s *submitting) writeOffer(cmd *cobra.Command, f *batch.File) error {
 	if err != nil {
 		return err
 	}
-	transactions, err := f.Transactions()
+	transactions, err := f.Transactions(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -203,21 +204,34 @@ func extract(cmd *cobra.Command, path, dir string, serials []string) error {
 }
 
 func newRevoke() *cobra.Command {
-	var a signing.Flags
+	var a approving
+	var l listing
 	var why string
 	cmd := &cobra.Command{
-		Use:   "revoke --signer KEY... (BATCH | ID)",
-		Short: "Revoke all certificates of a batch",
+		Use:   "revoke --signer KEY... [--csv FILE | --range FIRST..LAST] [--dry-run] (BATCH | ID)",
+		Short: "Revoke the certificates of a batch, or some of them",
 		Long: `Revoke every certificate that was published in a batch, by one operation. The rest of the batch can no longer be
 submitted. This cannot be undone. The organisation's admins sign, or a quorum of the members.
 
-Name the batch by its file or its id. "quorate explain" shows the batch id of any of its certificates.`,
+Name the batch by its file or its id. "quorate explain" shows the batch id of any of its certificates.
+
+With --csv or --range, only those serials are revoked, and the command needs the batch file. A serial that is not in the
+batch or not published is reported, and the exit code is then 1. You can interrupt the command and run it again.`,
 		Example: "  quorate batch revoke --signer admin-1.key --signer admin-2.key lot.batch",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			code, err := input.Named("reason", why, input.BulkRevocationReasons)
 			if err != nil {
 				return err
+			}
+			only, err := l.selection(cmd)
+			switch err = cmp.Or(distinct(a.report, l.csv), err); {
+			case err != nil:
+				return err
+			case only != nil || a.dryRun:
+				return a.recall(cmd, args[0], only, code)
+			case a.report != "":
+				return input.Usage(errors.New("--report needs --csv, --range or --dry-run"))
 			}
 			id, err := ledger.ParseBatchID(args[0])
 			if err != nil {
@@ -236,8 +250,8 @@ Name the batch by its file or its id. "quorate explain" shows the batch id of an
 			return s.CutOff(ledger.CutOff{Scope: ledger.ScopeBatch, Target: id[:], Reason: code})
 		},
 	}
-	a.Add(cmd)
-	cli.JSONFlag(cmd)
+	a.approvalFlags(cmd)
+	l.listFlags(cmd)
 	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn", "RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	return cmd
 }

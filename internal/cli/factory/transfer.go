@@ -22,36 +22,38 @@ import (
 
 // transferring holds the flags of "batch transfer".
 type transferring struct {
-	signing.Flags
-	to, evidence, report string
-	service              bool
+	approving
+	listing
+	to, evidence string
+	service      bool
 }
 
 func newTransfer() *cobra.Command {
 	var t transferring
 	cmd := &cobra.Command{
-		Use:   "transfer --to ORG --signer KEY... --offer FILE [--service-key] BATCH",
-		Short: "Offer all devices of a batch to another organisation",
+		Use:   "transfer --to ORG --signer KEY... --offer FILE [--service-key] [--csv FILE | --range FIRST..LAST] [--dry-run] BATCH",
+		Short: "Offer the devices of a batch to another organisation",
 		Long: `Write one offer file for all devices of a batch, signed by the admins of the organisation that holds them. The recipient
 completes the transfer with "quorate batch accept". A device that is not published, not good or held by somebody
-else is left out, and the exit code is then 1.
+else is left out, and the exit code is then 1. With --csv or --range, only those serials are offered.
 
 An offer fixes its signers. By default the first admin keys of both sides must sign. Each admin can sign separately with
 "quorate sign".`,
 		Example: "  quorate batch transfer --to op-one --service-key --signer admin-1.key --signer admin-2.key --offer lot.offer lot.batch",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if t.to == "" || t.Offer == "" {
+			if t.to == "" || t.Offer == "" && !t.dryRun {
 				return input.Usage(errors.New("--to and --offer are required"))
 			}
-			if err := distinct(args[0], t.Offer, t.report); err != nil {
+			only, err := t.selection(cmd)
+			if err = cmp.Or(distinct(t.report, t.csv), err); err != nil {
 				return err
 			}
-			return withBatch(args[0], func(f *batch.File) error { return t.run(cmd, f) })
+			return t.with(cmd, args[0], "offered", len(only), func(f *batch.File, s *signing.Session, r *report) error { return t.run(cmd, f, only, s, r) })
 		},
 	}
-	t.Add(cmd)
-	reportFlags(cmd, &t.report)
+	t.approvalFlags(cmd)
+	t.listFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&t.to, "to", "", "short name of the recipient")
 	f.BoolVar(&t.service, "service-key", false, "the recipient's newest service key accepts, instead of its admins")
@@ -59,14 +61,17 @@ An offer fixes its signers. By default the first admin keys of both sides must s
 	return cmd
 }
 
-func (t *transferring) run(cmd *cobra.Command, f *batch.File) error {
-	s, err := t.Open(cmd)
-	if err != nil {
-		return err
-	}
+func (t *transferring) run(cmd *cobra.Command, f *batch.File, only batch.Selection, s *signing.Session, r *report) error {
 	cfg, err := t.config(s)
 	if err != nil {
 		return err
+	}
+	if cfg.Only = only; t.dryRun {
+		cfg.Keys = nil
+		if err := batch.WriteOffer(cmd.Context(), io.Discard, f, cfg, r.add); err != nil {
+			return err
+		}
+		return r.finish()
 	}
 	terms, err := s.Terms(ledger.EachAlone, cfg.From, cfg.To)
 	cfg.Signers, cfg.Expiry = terms.Signers, terms.Expiry
@@ -78,11 +83,6 @@ func (t *transferring) run(cmd *cobra.Command, f *batch.File) error {
 		return err
 	}
 	defer file.discard()
-	r, err := newReport(cmd, t.report, "offered", f.Len())
-	if err != nil {
-		return err
-	}
-	defer r.close()
 	if err := batch.WriteOffer(cmd.Context(), file, f, cfg, r.add); err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (t *transferring) run(cmd *cobra.Command, f *batch.File) error {
 		return err
 	}
 	if wantsJSON(cmd) {
-		r.summary.Batch, r.summary.File, r.summary.To = f.ID().String(), t.Offer, t.to
+		r.summary.File, r.summary.To = t.Offer, t.to
 		r.summary.Expires, r.summary.Missing = terms.Expiry.UTC(), hexIDs(without(terms.Signers, s.Keys))
 		return r.finish()
 	}

@@ -1,0 +1,164 @@
+package batch
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"math/big"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/keystore"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+func TestRepeatedKeysInSeveralPasses(t *testing.T) {
+	a, b, c := newKey(), newKey(), newKey()
+	f := open(encode(t, signedBy(newKey()), []Item{item("ACME-1", a), item("ACME-2", b), item("ACME-3", c)},
+		[]Item{item("ACME-2", b), {Serial: "junk", DER: []byte{1}}, {Serial: "more junk", DER: []byte{2}}}, []Item{item("ACME-1", a), item("ACME-4", a)}))
+	for _, perPass := range []int{1, 3, keysPerPass} {
+		got := must(f.repeatedKeys(t.Context(), perPass))
+		if want := []bool{true, false, false, false, false, false, true, true}; !slices.Equal(got, want) {
+			t.Errorf("%d keys in a pass: %v, want %v", perPass, got, want)
+		}
+	}
+}
+
+func TestSubmitHoldsBackSharedKeys(t *testing.T) {
+	x := newFactory(t)
+	twin, shipped, early, foreign := newKey(), newKey(), newKey(), newKey()
+	var got tally
+	must(x.Submit(t.Context(), open(encode(t, x.line, []Item{item("ACME-0", shipped)})), x.receipts+"0", got.add))
+	other, cfg := signedBy(must(keystore.Open(filepath.Join(x.Dir, "orgs", "other-cells", "line.key")))), template()
+	cfg.Serial, cfg.Key, cfg.DNSNames = "OTHER-1", foreign, []string{"a.other-cells.example"}
+	must((&Submitter{Client: x.Net.Client, Uploader: other.LineKey, Now: time.Now}).Submit(t.Context(),
+		open(encode(t, other, []Item{{DER: must(ca.SelfIssue(cfg))}})), x.receipts+"1", got.add))
+	first := open(encode(t, x.line, []Item{item("ACME-1", early)}))
+	must(x.Submit(t.Context(), first, x.receipts, got.add))
+	got.expect(t, "ACME-0 accepted", "OTHER-1 accepted", "ACME-1 accepted")
+
+	// The batch grows after its first slice was published.
+	x.line.Extend = first
+	held := item("ACME-2", twin)
+	f := open(encode(t, x.line, []Item{held, item("ACME-3", newKey()), item("ACME-4", shipped), item("ACME-5", foreign)},
+		[]Item{item("ACME-6", twin), item("ACME-7", early)}))
+	details := map[string]string{}
+	sink := func(r Result) error {
+		details[r.Serial] = r.Detail
+		return got.add(r)
+	}
+	want := []string{"ACME-1 duplicate-key", "ACME-2 duplicate-key", "ACME-3 accepted", "ACME-4 key-of-another-device",
+		"ACME-5 key-of-another-owner", "ACME-6 duplicate-key", "ACME-7 duplicate-key"}
+	must(x.DryRun(t.Context(), f, sink))
+	got.expect(t, want...)
+	must(x.Submit(t.Context(), f, x.receipts, sink))
+	got.expect(t, want...)
+	for serial, advice := range map[string]string{"ACME-1": "revoke.offer acme-cells/ACME-1", "ACME-7": "revoke.offer acme-cells/ACME-1",
+		"ACME-4": "revoke.offer acme-cells/ACME-0", "ACME-5": "other-cells/OTHER-1; tell other-cells"} {
+		if !strings.Contains(details[serial], advice) {
+			t.Errorf("%s: %q lacks %q", serial, details[serial], advice)
+		}
+	}
+	if _, err := x.Net.Client.DeviceOf(t.Context(), held.DER); !errors.Is(err, ledger.ErrNotFound) {
+		t.Errorf("the first board with a repeated key: %v", err)
+	}
+	if _, m, _ := ledger.ParseBody(must(f.Transactions(t.Context()))[1][0]); !m.(*ledger.Manifest).Holds(1) || m.(*ledger.Manifest).Holds(2) {
+		t.Errorf("an offer of the batch has the manifest %+v", m)
+	}
+
+	var file bytes.Buffer
+	check(t, f.Drop(t.Context(), &file, x.line.LineKey, Selection{"ACME-4": false, "ACME-6": false, "ACME-9": false}, got.add))
+	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-4 accepted", "ACME-6 accepted", "ACME-7 accepted", "ACME-9 "+reason.NotInBatch.String())
+	must(x.Submit(t.Context(), open(file.Bytes()), x.receipts, got.add))
+	got.expect(t, "ACME-3 accepted", "ACME-5 key-of-another-owner")
+}
+
+// issuedBatch returns a function that writes a batch with new keys and CA-issued certificates, one slice for each serial.
+func (x *factory) issuedBatch(t *testing.T) func(serials ...string) *File {
+	key := newKey()
+	root := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Acme CA"}, NotBefore: time.Now().Add(-time.Hour),
+		NotAfter: time.Now().AddDate(5, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	root = must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, root, root, key.Public(), key))))
+	line, signer := x.registration(t), signedBy(key).LineKey
+	x.administer(t, ledger.OpCA, ledger.CA{Owner: line.Owner, Certificate: root.Raw, Namespaces: line.Namespaces, Alg: signer.Alg(),
+		Possession: must(signer.SignCOSE(ledger.CAMessage(line.Owner, root.Raw)))})
+	return func(serials ...string) *File {
+		var file bytes.Buffer
+		w := must(NewWriter(&file, x.line))
+		for _, serial := range serials {
+			der := must(x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: pkix.Name{SerialNumber: serial}, NotBefore: root.NotBefore,
+				NotAfter: root.NotAfter, KeyUsage: x509.KeyUsageDigitalSignature, DNSNames: []string{"a.acme-cells.example"}}, root, newKey().Public(), key))
+			check(t, w.AddAttested(Item{Serial: serial, DER: der}, 1, root.Raw))
+			check(t, w.flush(w.open[0]))
+		}
+		check(t, w.Close())
+		return open(file.Bytes())
+	}
+}
+
+func TestRework(t *testing.T) {
+	x := newFactory(t)
+	c, ctx := x.Net.Client, t.Context()
+	selfIssued := func(serials ...string) *File {
+		return open(encode(t, x.line, items(serials[0]), items(serials[1:]...)))
+	}
+	for prefix, lot := range map[string]func(...string) *File{"ACME-S": selfIssued, "ACME-C": x.issuedBatch(t)} {
+		var got tally
+		a, b, fresh, receipts := prefix+"1", prefix+"2", prefix+"3", x.receipts+prefix
+		first, second, third := lot(a, b), lot(a, b, fresh), lot(a, b)
+		must(x.Submit(ctx, first, receipts+"1", got.add))
+		must(x.DryRun(ctx, second, got.add))
+		got.expect(t, a+" accepted", b+" accepted", a+" device-has-another-key", b+" device-has-another-key", fresh+" accepted")
+
+		review := must(second.Review(ctx, c, got.add))
+		if got.expect(t, a+" accepted", b+" accepted", fresh+" accepted"); review.Replaced != 2 {
+			t.Errorf("the review is %+v", review)
+		}
+		x.administer(t, ledger.OpRework, review.Approval)
+		x.administer(t, ledger.OpRework, must(third.Review(ctx, c, func(Result) error { return nil })).Approval)
+		must(x.DryRun(ctx, second, got.add))
+		got.expect(t, a+" accepted", b+" accepted", fresh+" accepted")
+		for range 2 { // The second run has lost its receipts.
+			must(x.Submit(ctx, second, receipts, got.add))
+			got.expect(t, a+" accepted", b+" accepted", fresh+" accepted")
+			check(t, FindReceipts(bytes.NewReader(must(os.ReadFile(receipts))), []string{a}, func(_ string, r Receipt) error {
+				if d := must(c.DeviceOf(ctx, r.Certificate)); d.Status != ledger.Good {
+					t.Errorf("%s is %s after the rework", a, d.Status)
+				}
+				_, err := verify.Receipt(c.Trust(), r.Proof, r.Certificate)
+				return err
+			}))
+			check(t, os.Remove(receipts))
+		}
+		must(x.Submit(ctx, third, receipts, got.add))
+		got.expect(t, a+" life-changed", b+" life-changed")
+
+		id := second.ID()
+		x.administer(t, ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeBatch, Target: id[:]})
+		for _, f := range []*File{first, second} {
+			for it := range f.Items() {
+				if d := must(c.DeviceOf(ctx, it.DER)); d.Status != ledger.Revoked {
+					t.Errorf("%s is %s after the recall", it.Serial, d.Status)
+				}
+			}
+		}
+	}
+}
+
+func TestSelectRefusesWhatItCannotRead(t *testing.T) {
+	if only, err := Select(must(ReadCSV(strings.NewReader("serial\nACME-1\n\"ACME-2\n")))); err == nil {
+		t.Errorf("a damaged list gives %v", only)
+	}
+	if only := must(Select(must(ReadCSV(strings.NewReader("serial\n"))))); only.take("ACME-1") {
+		t.Error("an empty list selects the whole batch")
+	}
+}

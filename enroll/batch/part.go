@@ -1,0 +1,205 @@
+package batch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// maxSelection bounds the memory of a Selection.
+const maxSelection = 1_000_000
+
+// A Selection names a part of a batch by serials, and notes which of them were found. It serves one call. A nil
+// Selection is the whole batch.
+type Selection map[string]bool
+
+// Select reads a Selection. It fails if any row is unreadable.
+func Select(rows *Rows) (Selection, error) {
+	only := Selection{}
+	for row := range rows.All {
+		if row.Err != nil {
+			return nil, fmt.Errorf("%s: %w", row.Serial, row.Err)
+		}
+		if only[row.Serial] = false; len(only) > maxSelection {
+			return nil, fmt.Errorf("the list has more than %d serials; divide it", maxSelection)
+		}
+	}
+	return only, rows.err
+}
+
+// take reports whether a serial is selected, and notes that the batch has it.
+func (only Selection) take(serial string) bool {
+	_, selected := only[serial]
+	if selected {
+		only[serial] = true
+	}
+	return selected || only == nil
+}
+
+// reportMissing reports the serials that take has not seen.
+func (only Selection) reportMissing(sink Sink) (err error) {
+	for _, serial := range slices.Sorted(maps.Keys(only)) {
+		if !only[serial] && err == nil {
+			err = sink(Result{Serial: serial, Code: reason.NotInBatch})
+		}
+	}
+	return err
+}
+
+// A change is the operation for one device, or only the reason why there is none.
+type change struct {
+	Result
+	body []byte
+}
+
+// A changer applies one kind of operation to devices of a batch.
+type changer struct {
+	// decide returns the change for the device that has the published certificate der.
+	decide func(d *client.Device, der []byte) change
+	// send receives the operations of one transaction. It returns their verdicts, or nil if it did not submit them.
+	send func(bodies [][]byte) ([]ledger.Verdict, error)
+}
+
+// run changes the selected devices, and reports each serial to sink.
+func (x changer) run(ctx context.Context, c *client.Client, f *File, only Selection, sink Sink) error {
+	var unreadable error
+	selected := func(yield func(Item) bool) {
+		for it, err := range f.Items() {
+			if unreadable = err; err != nil || only.take(it.Serial) && !yield(it) {
+				return
+			}
+		}
+	}
+	work := func(ctx context.Context, items []Item) ([]change, error) { return x.prepare(ctx, c, items) }
+	seen := newIndex()
+	err := pipeline(ctx, inFlight, chunks(selected, maxSliceItems), work, func(changes []change) error {
+		// Two certificates of one device may need only one operation.
+		return x.apply(slices.DeleteFunc(changes, func(d change) bool { return d.body != nil && seen.add(d.body, 1) != 0 }), sink)
+	})
+	if err = cmp.Or(err, unreadable); err != nil {
+		return err
+	}
+	return only.reportMissing(sink)
+}
+
+func (x changer) prepare(ctx context.Context, c *client.Client, items []Item) ([]change, error) {
+	ders := make([][]byte, len(items))
+	for i, it := range items {
+		ders[i] = it.DER
+	}
+	var devices []*client.Device
+	err := c.Retry(ctx, func() (err error) {
+		devices, err = c.DevicesOf(ctx, ders)
+		return err
+	})
+	out := make([]change, len(devices))
+	for i, d := range devices {
+		if out[i].Code = reason.UnknownCertificate; d != nil {
+			out[i] = x.decide(d, ders[i])
+		}
+		out[i].Serial = items[i].Serial
+	}
+	return out, err
+}
+
+func (x changer) apply(changes []change, sink Sink) (err error) {
+	var bodies [][]byte
+	var verdicts []ledger.Verdict
+	for _, d := range changes {
+		if d.body != nil {
+			bodies = append(bodies, d.body)
+		}
+	}
+	if len(bodies) > 0 {
+		verdicts, err = x.send(bodies)
+	}
+	for _, d := range changes {
+		if d.body != nil && len(verdicts) > 0 {
+			d.Code, d.Leaf, verdicts = verdicts[0].Code, verdicts[0].Leaf, verdicts[1:]
+		}
+		if err == nil {
+			err = sink(d.Result)
+		}
+	}
+	return err
+}
+
+// RecallConfig describes the revocation of a part of a batch.
+type RecallConfig struct {
+	Client *client.Client
+	Only   Selection
+	Reason uint64 // RFC 5280 section 5.3.1
+	// Send receives the operations of one transaction at a time. It returns their verdicts, or nil if it did not submit
+	// them.
+	Send func(bodies [][]byte) ([]ledger.Verdict, error)
+}
+
+// Recall revokes the certificates that a batch has for the selected serials. A certificate that is already revoked counts
+// as done, so Recall may be called again after an interruption.
+func Recall(ctx context.Context, f *File, cfg RecallConfig, sink Sink) error {
+	decide := func(d *client.Device, der []byte) change {
+		cert := d.Certificate(der)
+		if cert.Status == ledger.Revoked {
+			return change{Result: Result{Code: reason.AlreadyRevoked}}
+		}
+		return change{body: ledger.EncodeBody(ledger.OpStatus,
+			ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: d.Key, Leaf: &cert.Leaf, Reason: cfg.Reason})}
+	}
+	return changer{decide, cfg.Send}.run(ctx, cfg.Client, f, cfg.Only, func(r Result) error {
+		if r.Code == reason.AlreadyRevoked {
+			r.Code, r.Detail = reason.Accepted, "already revoked"
+		}
+		return sink(r)
+	})
+}
+
+// Drop writes a copy of the batch without the selected serials, and reports each to sink. The copy has the same id, and
+// line signs it. Drop also leaves out every device whose key is repeated, because the last of them would otherwise
+// look sound.
+func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only Selection, sink Sink) error {
+	repeated, err := f.repeatedKeys(ctx, keysPerPass)
+	if err != nil {
+		return err
+	}
+	w, err := NewWriter(out, WriterConfig{Organisation: f.Organisation(), LineKey: line, Extend: &File{header: f.header}})
+	if err != nil {
+		return err
+	}
+	for _, p := range f.places {
+		s, err := f.slice(p)
+		if err != nil {
+			return err
+		}
+		var kept []Item
+		var dropped []Result
+		for i, it := range s.Items {
+			if selected := only != nil && only.take(it.Serial); repeated[p.first+i] {
+				dropped = append(dropped, Result{Serial: it.Serial, Detail: "repeated " + repeatedKey(it).Detail})
+			} else if selected {
+				dropped = append(dropped, Result{Serial: it.Serial})
+			} else {
+				kept = append(kept, it)
+			}
+		}
+		if s.Items, w.count = kept, w.count+len(kept); dropped == nil {
+			err = w.frame(s) // unchanged, so that the receipts file still knows it
+		} else {
+			err = w.flush(&openSlice{slice: *s})
+		}
+		if err = cmp.Or(err, sink.all(dropped)); err != nil {
+			return err
+		}
+	}
+	if w.count == 0 {
+		return errors.New("the batch would be empty")
+	}
+	return cmp.Or(only.reportMissing(sink), w.Close())
+}

@@ -1,0 +1,162 @@
+package batch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// tree returns the root of the Merkle tree over the slice's publications, and the path of each.
+func (s *slice) tree() (ledger.Hash, [][]ledger.Hash) {
+	leaves := s.digests()
+	for i := range leaves {
+		leaves[i] = ledger.ReworkLeaf(leaves[i])
+	}
+	return ledger.ReworkTree(leaves)
+}
+
+// Contents returns the digest of the batch's certificates that an approval of a rework names, and the path from each
+// slice to it.
+func (f *File) Contents() (root ledger.Hash, paths [][]ledger.Hash, err error) {
+	roots := make([]ledger.Hash, max(1, len(f.places)))
+	for i, p := range f.places {
+		s, err := f.slice(p)
+		if err != nil {
+			return root, nil, err
+		}
+		roots[i], _ = s.tree()
+	}
+	root, paths = ledger.ReworkTree(roots)
+	return root, paths, nil
+}
+
+// replaced returns, for each item of a slice, the owner's device that has the item's serial and another key, or nil.
+func (s *slice) replaced(ctx context.Context, c *client.Client, owner ledger.OrgID) ([]*client.Device, error) {
+	var ca ledger.CARecord
+	if id := s.caID(); id != nil {
+		if _, err := ledger.RecordsOf(ctx, c).Into(ledger.RecordCA, id[:], &ca); err != nil {
+			return nil, err
+		}
+	}
+	ids := make([]ledger.Hash, len(s.Items))
+	for i, it := range s.Items {
+		cert, err := profile.Read(it.DER)
+		if err != nil {
+			continue
+		}
+		if instance, ok := cert.Instance(); ok && s.Profile == uint64(profile.NF) {
+			ids[i] = ledger.Device(owner, ledger.DeviceInstance, instance.String())
+		} else if serial, err := ca.Identifier.Serial(cert, ca.Key); err == nil {
+			ids[i] = ledger.Device(owner, ledger.DeviceSerial, serial)
+		}
+	}
+	devices, err := lookUp(ctx, c, ids)
+	for i, d := range devices {
+		if d != nil && d.KeyID == keyOf(s.Items[i].DER) {
+			devices[i] = nil
+		}
+	}
+	return devices, err
+}
+
+// A Review says what a batch would replace, for the admins who approve it as a rework.
+type Review struct {
+	Approval  ledger.Rework `json:"-"` // the operation that the admins sign
+	Owner     ledger.OrgID  `json:"-"`
+	Replaced  int           `json:"replaced"`  // devices that get a new key
+	Sold      int           `json:"sold"`      // those of them that another organisation holds
+	Activated int           `json:"activated"` // those of them that lose their activation
+}
+
+// Review looks up the devices whose keys the batch would replace, and reports each item to sink. It changes nothing. The
+// approval in its result covers a device only while it stays as Review found it.
+func (f *File) Review(ctx context.Context, c *client.Client, sink Sink) (*Review, error) {
+	u, err := f.newUpload(ctx, &Submitter{Client: c})
+	if err != nil {
+		return nil, err
+	}
+	r := &Review{Approval: ledger.Rework{LineKey: f.LineKey(), Nonce: f.header.Nonce}, Owner: u.owner}
+	if r.Approval.Root, _, err = f.Contents(); err != nil {
+		return nil, err
+	}
+	for _, p := range f.places {
+		s, err := f.slice(p)
+		if err != nil {
+			return nil, err
+		}
+		devices, err := s.replaced(ctx, c, u.owner)
+		if err != nil {
+			return nil, err
+		}
+		results := make([]Result, len(devices))
+		for i, d := range devices {
+			if results[i] = r.add(s.Items[i].Serial, d, s.CA != nil); u.repeated[p.first+i] {
+				results[i] = repeatedKey(s.Items[i])
+			}
+		}
+		if err := adviseRevocation(ctx, c, u.owner, s.Items, results); err != nil {
+			return nil, err
+		}
+		if err := sink.all(results); err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+// add counts an item that replaces the key of d, which may be nil.
+func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
+	if d == nil {
+		return Result{Serial: serial, Detail: "replaces no key"}
+	}
+	res := Result{Serial: serial, Detail: fmt.Sprintf("replaces key %x", d.KeyID)}
+	r.Replaced, r.Approval.Before = r.Replaced+1, max(r.Approval.Before, d.LastEvent+1)
+	if d.Holder != d.Owner {
+		r.Sold, res.Detail = r.Sold+1, res.Detail+"; organisation "+d.Holder.String()+" holds the device"
+		if byCA {
+			res.Code = reason.ReworkUnproven
+		}
+	}
+	if d.Activation == ledger.Good || d.Activation == ledger.Suspended {
+		r.Activated, res.Detail = r.Activated+1, res.Detail+"; its activation ends"
+	}
+	return res
+}
+
+// loadApproval prepares the upload of a batch that the admins have approved as a rework. It does nothing for other
+// batches.
+func (u *upload) loadApproval(ctx context.Context) (err error) {
+	var b ledger.BatchRecord
+	id := u.f.ID()
+	if _, err := ledger.RecordsOf(ctx, u.Client).Into(ledger.RecordBatch, id[:], &b); err != nil || b.Rework == nil {
+		return err
+	}
+	if u.root, u.paths, err = u.f.Contents(); err == nil && u.root != b.Rework.Root {
+		return reason.New(reason.ReworkNotApproved, "the admins approved the contents %x, but the file has %x", b.Rework.Root, u.root)
+	}
+	return err
+}
+
+// rekeys returns the operation that replaces a device's key for each item of a slice, or nil for an item that replaces
+// none.
+func (u *upload) rekeys(ctx context.Context, p place, s *slice) ([][]byte, error) {
+	bodies := make([][]byte, len(s.Items))
+	if u.paths == nil {
+		return bodies, nil
+	}
+	devices, err := s.replaced(ctx, u.Client, u.owner)
+	_, paths := s.tree()
+	above, id, ca := u.paths[slices.Index(u.f.places, p)], u.f.ID(), s.caID()
+	for i, d := range devices {
+		if d != nil {
+			bodies[i] = ledger.EncodeBody(ledger.OpRekey, ledger.Rekey{Profile: s.Profile, Certificate: s.Items[i].DER, CA: ca, Target: d.Key,
+				Previous: d.LastEvent, Evidence: &u.root, Rework: &ledger.ReworkProof{Batch: id, Path: slices.Concat(paths[i], above), Attested: s.Attested}})
+		}
+	}
+	return bodies, err
+}

@@ -1,0 +1,94 @@
+package batch
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/maphash"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// keysPerPass is the number of keys that the search for repeated keys holds at once, in 16 bytes each.
+const keysPerPass = 1 << 21
+
+// repeatedKeys reports for each item whether an item with another serial has the same key. It divides the keys by their
+// hash into groups of about perPass, and reads the file once for each group.
+func (f *File) repeatedKeys(ctx context.Context, perPass int) ([]bool, error) {
+	type use struct {
+		key          uint64
+		serial, item uint32
+	}
+	repeated, seed, passes := make([]bool, f.count), maphash.MakeSeed(), uint64(f.count/perPass+1)
+	uses := make([]use, 0, min(f.count, perPass))
+	for pass := range passes {
+		uses = uses[:0]
+		n := uint32(0)
+		for it, err := range f.Items() {
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return nil, err
+			}
+			id := keyOf(it.DER)
+			if key := maphash.Comparable(seed, id); id != (ledger.Hash{}) && key%passes == pass {
+				uses = append(uses, use{key, uint32(maphash.String(seed, it.Serial)), n})
+			}
+			n++
+		}
+		slices.SortFunc(uses, func(a, b use) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.serial, b.serial)) })
+		for first, end := 0, 0; first < len(uses); first = end {
+			for end < len(uses) && uses[end].key == uses[first].key {
+				end++
+			}
+			for _, u := range uses[first:end] {
+				repeated[u.item] = uses[first].serial != uses[end-1].serial
+			}
+		}
+	}
+	return repeated, nil
+}
+
+// keyOf returns the id of a DER certificate's key, or zero if the certificate does not parse.
+func keyOf(der []byte) ledger.Hash {
+	cert, err := profile.Read(der)
+	if err != nil {
+		return ledger.Hash{}
+	}
+	return ledger.Sum(cert.SPKI)
+}
+
+// repeatedKey returns the result of an item whose key another device of the batch has. The detail names the key, so that
+// a reader of the report can find the other devices.
+func repeatedKey(it Item) Result {
+	return Result{Serial: it.Serial, Code: reason.DuplicateKey, Detail: fmt.Sprintf("key %x", keyOf(it.DER))}
+}
+
+// adviseRevocation looks up the keys of the items that were refused because another device has their key. If such a
+// device is published and not revoked, it names the device in the result, with the command that revokes it.
+func adviseRevocation(ctx context.Context, c *client.Client, owner ledger.OrgID, items []Item, results []Result) error {
+	var ids []ledger.Hash
+	var refused []*Result
+	for i, r := range results {
+		switch r.Code {
+		case reason.DuplicateKey, reason.KeyOfAnotherDevice, reason.KeyOfAnotherOwner, reason.KeyPublishedBefore:
+			key := keyOf(items[i].DER)
+			ids, refused = append(ids, key, ledger.UnprovenID(owner, key)), append(refused, &results[i], &results[i])
+		}
+	}
+	devices, err := lookUp(ctx, c, ids)
+	for i, d := range devices {
+		if d == nil || d.Status == ledger.Revoked {
+			continue
+		}
+		name := d.Vendor + "/" + certifiedSerial(d.Certificates[0].DER, d.Serial)
+		advice := "revoke it with: quorate revoke --reason keyCompromise --offer revoke.offer " + name
+		if d.Owner != owner {
+			advice = "tell " + d.Vendor + ", or revoke the key with this board's key file: quorate revoke --signer key.pem"
+		}
+		refused[i].Detail = fmt.Sprintf("key %x is published for %s; %s", d.KeyID, name, advice)
+	}
+	return err
+}
