@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
@@ -38,13 +39,16 @@ func TestSubmitHoldsBackSharedKeys(t *testing.T) {
 	twin, shipped, early, foreign := newKey(), newKey(), newKey(), newKey()
 	var got tally
 	must(x.Submit(t.Context(), open(encode(t, x.line, []Item{item("ACME-0", shipped)})), x.receipts+"0", got.add))
-	other, cfg := signedBy(must(keystore.Open(filepath.Join(x.Dir, "orgs", "other-cells", "line.key")))), template()
-	cfg.Serial, cfg.Key, cfg.DNSNames = "OTHER-1", foreign, []string{"a.other-cells.example"}
-	must((&Submitter{Client: x.Net.Client, Uploader: other.LineKey, Now: time.Now}).Submit(t.Context(),
-		open(encode(t, other, []Item{{DER: must(ca.SelfIssue(cfg))}})), x.receipts+"1", got.add))
+	other, cfg := signedBy(must(keystore.Open(filepath.Join(x.Dir, "orgs", "bolt-sensors", "line.key")))), template()
+	cfg.Profile, _ = profile.ByName("iot")
+	cfg.Serial, cfg.Key = "BOLT-1", foreign
+	var bolt bytes.Buffer
+	w := must(NewWriter(&bolt, other))
+	check(t, errors.Join(w.Add(Item{DER: must(ca.SelfIssue(cfg))}, uint64(cfg.Profile.ID), nil), w.Close()))
+	must((&Submitter{Client: x.Net.Client, Uploader: other.LineKey, Now: time.Now}).Submit(t.Context(), open(bolt.Bytes()), x.receipts+"1", got.add))
 	first := open(encode(t, x.line, []Item{item("ACME-1", early)}))
 	must(x.Submit(t.Context(), first, x.receipts, got.add))
-	got.expect(t, "ACME-0 accepted", "OTHER-1 accepted", "ACME-1 accepted")
+	got.expect(t, "ACME-0 accepted", "BOLT-1 accepted", "ACME-1 accepted")
 
 	// The batch grows after its first slice was published.
 	x.line.Extend = first
@@ -63,7 +67,7 @@ func TestSubmitHoldsBackSharedKeys(t *testing.T) {
 	must(x.Submit(t.Context(), f, x.receipts, sink))
 	got.expect(t, want...)
 	for serial, advice := range map[string]string{"ACME-1": "revoke.offer acme-cells/ACME-1", "ACME-7": "revoke.offer acme-cells/ACME-1",
-		"ACME-4": "revoke.offer acme-cells/ACME-0", "ACME-5": "other-cells/OTHER-1; tell other-cells"} {
+		"ACME-4": "revoke.offer acme-cells/ACME-0", "ACME-5": "bolt-sensors/BOLT-1; tell bolt-sensors"} {
 		if !strings.Contains(details[serial], advice) {
 			t.Errorf("%s: %q lacks %q", serial, details[serial], advice)
 		}
