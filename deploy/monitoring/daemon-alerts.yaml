@@ -40,6 +40,7 @@ groups:
       - alert: QuorateRenewalFailed
         expr: >-
           quorate_expiry_timestamp_seconds{renewal="automatic",kind="trust_policy"} - time() < 30 * 86400
+          or quorate_expiry_timestamp_seconds{renewal="automatic",kind="app_proof"} - time() < 10 * 86400
           or quorate_expiry_timestamp_seconds{renewal="automatic",kind=~".*responder.*"} - time() < 2 * 86400
           or quorate_expiry_timestamp_seconds{renewal="automatic"} - time() < 6 * 3600
         for: 15m

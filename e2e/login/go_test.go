@@ -42,7 +42,7 @@ func (w *world) testGoOIDC(t *testing.T) {
 		check(t, userinfo.Claims(&released))
 		expectAttributes(t, string(released), attributes{Name: "Bob Wang"})
 		subjects[idToken.Subject], subjects[userinfo.Subject] = true, true
-		pin = w.checkProofs(t, idToken, login.Expected{Issuer: a.Issuer, ClientID: a.ID, Nonce: nonce, Pin: pin})
+		pin = w.checkProofs(t, idToken, login.Expected{Issuer: a.Issuer, ClientID: a.ID, Origin: a.Origin, Nonce: nonce, Pin: pin})
 	}
 	if len(subjects) != 1 {
 		t.Errorf("Bob has the subjects %v", subjects)

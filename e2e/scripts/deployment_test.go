@@ -128,7 +128,7 @@ func (d *deployment) startOperator() {
 	// The vendor's host also plays the devices, the app and the subscriber's phone.
 	d.send("op-one", "svc/root.pem", "new-cells")
 	d.must("instance-1", asAdmin+`quorate person enrol --phone +8613800000001 --card alice.card
-		quorate app register --name Shop --redirect https://shop.example/cb --ciba --json >app.json`)
+		quorate app register --name Shop --redirect https://shop.example/cb --exempt --ciba --json >app.json`)
 	d.must("switch", "mv ../instance-1/alice.card ../instance-1/app.json ../new-cells")
 }
 

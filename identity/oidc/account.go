@@ -154,13 +154,8 @@ func (p *Provider) consentedApps(r *http.Request, a *account) (list []pages.App,
 		c := receipt.Consent
 		i := slices.IndexFunc(list, func(app pages.App) bool { return app.ID == c.ClientID })
 		if i < 0 {
-			app, err := apps.Lookup(p.cfg.Ledger, c.ClientID)
-			if is(err, reason.UnknownApp) { // The operator has removed the app, but the consent can still be withdrawn.
-				app = &apps.App{Name: c.ClientID}
-			} else if err != nil {
-				return nil, err
-			}
-			i, list = len(list), append(list, pages.App{ID: c.ClientID, Name: app.Name, Origin: app.Origin})
+			signed := receipt.Approval // The app may have changed its name since.
+			i, list = len(list), append(list, pages.App{ID: c.ClientID, Name: signed.AppName, Origin: signed.AppOrigin})
 		}
 		list[i].Consents = append(list[i].Consents, pages.GrantedConsent{Purpose: c.Purpose, Claims: c.Claims,
 			From: time.Unix(c.IssuedAt, 0), Until: time.Unix(c.Expiry, 0)})

@@ -20,7 +20,7 @@ import (
 )
 
 // accountClient is the client id in approvals for the account page. No app can have it.
-const accountClient = "urn:quorate:account"
+const accountClient = phone.AccountClient
 
 var phonePattern = regexp.MustCompile(`^\+[1-9][0-9]{6,14}$`)
 
@@ -45,13 +45,13 @@ func (p *Provider) askPerson(ctx context.Context, s *session, method, number str
 	return p.sessions.save(ctx, s)
 }
 
-// app returns the app of a session as the ledger has it.
+// app returns the app of a session. Every page and every request to a phone takes its app from here.
 func (p *Provider) app(s *session) (*apps.App, error) {
 	if s.Ask.ClientID == accountClient {
 		name := p.cfg.Ledger.Operator()
 		return &apps.App{ID: accountClient, Name: name, Origin: p.cfg.Issuer, Operator: name}, nil
 	}
-	return apps.Lookup(p.cfg.Ledger, s.Ask.ClientID)
+	return p.provedApp(s.Ask.ClientID)
 }
 
 // request returns what a waiting session asks the person to sign.
@@ -66,9 +66,10 @@ func (p *Provider) request(s *session) (*phone.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &phone.Request{ID: s.id, Kind: phone.SignIn, App: *app, Purpose: purposeOf(s.Ask.Scopes), Message: s.Ask.Message,
+	r := &phone.Request{ID: s.id, Kind: phone.SignIn, Purpose: purposeOf(s.Ask.Scopes), Message: s.Ask.Message,
 		Code: s.Code, CreatedAt: s.AskedAt.Unix(),
 		Approval: login.Approval{Issuer: cmp.Or(s.Ask.Issuer, p.cfg.Issuer), ClientID: s.Ask.ClientID,
+			AppOrigin: app.Origin, AppName: app.Name,
 			RequestID: cmp.Or(s.Ask.RequestID, s.id), Nonce: s.Ask.Nonce, Scopes: s.Ask.Scopes, Claims: s.Offered,
 			// An app must have time to collect and check a login proof.
 			Expiry: s.Deadline.Add(answerLifetime).Unix()}}
@@ -125,7 +126,7 @@ func (p *Provider) pending(ctx context.Context, q phone.Query) ([]*phone.Request
 	for _, s := range list {
 		if r, err := p.request(s); err == nil {
 			requests = append(requests, r)
-		} else if !is(err, reason.LoginNotPending, reason.LoginExpired, reason.UnknownApp) {
+		} else if !is(err, reason.LoginNotPending, reason.LoginExpired, reason.UnknownApp, reason.AppUnproved) {
 			return nil, err
 		}
 	}

@@ -153,7 +153,7 @@ func (p *Provider) release(ctx context.Context, s *session, withProof bool) (r *
 	} else {
 		r, err = p.releaseLocally(ctx, s, withProof)
 	}
-	if is(err, reason.UnknownPerson, reason.RecordMismatch, reason.ConsentNotCurrent) {
+	if is(err, reason.UnknownPerson, reason.RecordMismatch, reason.ConsentNotCurrent, reason.UnknownApp) {
 		err = reason.New(reason.LoginEnded, "")
 	}
 	return r, err
@@ -173,6 +173,9 @@ func (p *Provider) approver(ctx context.Context, s *session) (*person.Person, *p
 }
 
 func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof bool) (*release, error) {
+	if _, err := p.provedApp(s.Ask.ClientID); err != nil {
+		return nil, err
+	}
 	who, key, err := p.approver(ctx, s)
 	if err != nil {
 		return nil, err

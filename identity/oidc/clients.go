@@ -3,22 +3,20 @@ package oidc
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/apps/site"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // maxClientItems limits the redirect URIs and the keys of an app.
@@ -43,6 +41,8 @@ type Registration struct {
 	CIBA                   bool     `json:"ciba,omitempty"` // whether the app may start logins over the back channel
 	// SIMSwap lets the app ask the SIM Swap API about any of the operator's numbers, without the person's consent.
 	SIMSwap bool `json:"sim_swap,omitempty"`
+	// Exempt lets the operator's own subscribers sign in without a proof by the app's site, as an intranet app needs.
+	Exempt bool `json:"exempt,omitempty"`
 	// JWKS has the app's public keys for private_key_jwt. A server app without keys gets a client secret.
 	JWKS *jose.JSONWebKeySet `json:"jwks,omitempty"`
 	// IDTokenAlg is RS256, which is the default, or ES256.
@@ -52,23 +52,29 @@ type Registration struct {
 // A Client is a registered app.
 type Client struct {
 	ID     string `json:"client_id"`
-	Secret string `json:"client_secret,omitempty"` // only RegisterApp returns it
+	Secret string `json:"client_secret,omitempty"` // only RegisterApp and RotateApp return it
 	Issuer string `json:"issuer"`
 	Registration
+	OverlapUntil time.Time          `json:"overlap_until,omitzero"` // when the last of its earlier credentials ends
+	Proof        site.Status        `json:"proof"`
+	Publish      []site.Publication `json:"publish,omitempty"` // what proves the app
 }
 
 // A clientRecord is a row of oidc_clients.
 type clientRecord struct {
 	Registration
-	SecretHash []byte `json:"secret_hash,omitempty"`
+	SecretHash []byte              `json:"secret_hash,omitempty"`
+	Retired    []retiredCredential `json:"retired,omitempty"`
+
+	stored string // the column from which the record was decoded
 }
 
 // public reports whether the app is a public client, which has neither a secret nor keys.
 func (r *Registration) public() bool { return r.Kind != apps.Server }
 
 // listing returns the part of a registration that is on the ledger.
-func (r *Registration) listing(id, operator string) apps.App {
-	return apps.App{ID: id, Name: r.Name, Origin: r.Origin, Kind: r.Kind, Sector: r.Sector, Operator: operator}
+func (p *Provider) listing(id string, r *clientRecord) *apps.App {
+	return &apps.App{ID: id, Name: r.Name, Origin: r.Origin, Kind: r.Kind, Sector: r.Sector, Operator: p.cfg.Ledger.Operator()}
 }
 
 // onDevice reports whether a URI leads to a program on the person's device: it has a private-use scheme (RFC 8252,
@@ -132,51 +138,30 @@ func (r *Registration) normalise() error {
 	return nil
 }
 
-// RegisterApp registers an app here and on the ledger. An unacceptable registration gives reason.BadApp.
-func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, error) {
-	if err := r.normalise(); err != nil {
-		return nil, err
-	}
-	c, record := &Client{ID: login.NewID(), Issuer: p.cfg.Issuer, Registration: r}, clientRecord{Registration: r}
-	if r.JWKS == nil && !r.public() {
-		c.Secret = rand.Text() + rand.Text()
-		record.SecretHash = digest(c.Secret)
-	}
-	encoded, err := json.Marshal(record)
-	if err != nil {
-		return nil, err
-	}
-	// A row counts only once the ledger has the app, so a failure after this statement leaves nothing usable behind.
-	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_clients (id, data, created_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
-		c.ID, string(encoded), p.cfg.Now().UnixMilli())
-	if err != nil {
-		return nil, fmt.Errorf("storing the app: %w", err)
-	}
-	if err := apps.Register(ctx, p.cfg.Ledger, r.listing(c.ID, p.cfg.Ledger.Operator())); err != nil {
-		return nil, fmt.Errorf("publishing the app: %w", err)
-	}
-	return c, nil
-}
-
-// Apps returns the operator's apps, oldest first.
-func (p *Provider) Apps(ctx context.Context) ([]Client, error) {
-	ids, err := store.Collect(ctx, p.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients ORDER BY created_at, id`)
-	if err != nil {
-		return nil, err
-	}
-	list := []Client{}
-	for _, id := range ids {
-		if record, err := p.client(ctx, id); err == nil {
-			list = append(list, Client{ID: id, Issuer: p.cfg.Issuer, Registration: record.Registration})
-		} else if !is(err, reason.UnknownApp) {
-			return nil, err
-		}
-	}
-	return list, nil
-}
-
-// client returns one of the operator's apps, or reason.UnknownApp unless both the database and the ledger have it.
+// client returns one of the operator's apps for a login or a token. It fails with reason.UnknownApp or reason.AppUnproved.
 func (p *Provider) client(ctx context.Context, id string) (*clientRecord, error) {
+	record, err := p.registered(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return record, p.sites.Require(p.listing(id, record))
+}
+
+// provedApp returns any operator's app if this operator may show it to its subscribers and release their data to it.
+func (p *Provider) provedApp(id string) (*apps.App, error) {
+	app, err := apps.Lookup(p.cfg.Ledger, id)
+	if err != nil {
+		return nil, err
+	}
+	if !displayPattern.MatchString(app.Name) { // The contract does not know the classes of Unicode.
+		return nil, reason.New(reason.AppUnproved, "the app's name has invisible characters")
+	}
+	return app, p.sites.Require(app)
+}
+
+// registered returns one of the operator's apps, or reason.UnknownApp unless both the database and the ledger have it.
+// It reads the row every time, so that a leaked secret stops working on all instances at once.
+func (p *Provider) registered(ctx context.Context, id string) (*clientRecord, error) {
 	app, err := apps.Lookup(p.cfg.Ledger, id)
 	if err != nil {
 		return nil, err
@@ -184,19 +169,23 @@ func (p *Provider) client(ctx context.Context, id string) (*clientRecord, error)
 	if app.Operator != p.cfg.Ledger.Operator() {
 		return nil, reason.New(reason.UnknownApp, "it is registered with %s", app.Operator)
 	}
-	if cached, ok := p.clients.Load(id); ok {
-		return cached.(*clientRecord), nil
-	}
-	var encoded []byte
-	if err := p.cfg.DB.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, id).Scan(&encoded); errors.Is(err, sql.ErrNoRows) {
-		return nil, reason.New(reason.UnknownApp, "")
-	} else if err != nil {
-		return nil, err
-	}
 	record := new(clientRecord)
-	if err := json.Unmarshal(encoded, record); err != nil {
+	found, err := store.Found(p.reader.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, id), &record.stored)
+	if err != nil || !found {
+		return nil, cmp.Or[error](err, reason.New(reason.UnknownApp, ""))
+	}
+	if err := json.Unmarshal([]byte(record.stored), record); err != nil {
 		return nil, fmt.Errorf("decoding app %s: %w", id, err)
 	}
-	p.clients.Store(id, record)
+	record.Name = app.Name
 	return record, nil
+}
+
+// isExempt implements site.Config.Exempt.
+func (p *Provider) isExempt(ctx context.Context, id string) (bool, error) {
+	record, err := p.registered(ctx, id)
+	if is(err, reason.UnknownApp) { // A restored database can lack an app that the ledger has.
+		return false, nil
+	}
+	return err == nil && record.Exempt, err
 }

@@ -107,7 +107,9 @@ func (pr *protocol) report(x *exchange) {
 			return
 		}
 		status, page := http.StatusBadRequest, pages.Message{Topic: "bad-request", Detail: string(e.Code) + ": " + e.Description}
-		if e.StatusCode() >= http.StatusInternalServerError {
+		if is(x.err, reason.AppUnproved) {
+			status, page = http.StatusForbidden, pages.Message{Topic: "unproved", Detail: reason.Of(reason.AppUnproved).Slug}
+		} else if e.StatusCode() >= http.StatusInternalServerError {
 			status, page.Topic = e.StatusCode(), "unavailable"
 		}
 		pr.pages.Render(x.w, x.r, status, page)

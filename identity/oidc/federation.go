@@ -283,7 +283,7 @@ func (p *Provider) releaseToOperator(ctx context.Context, in envelope) (out enve
 func (p *Provider) releaseFromHome(ctx context.Context, s *session, withProof bool) (*release, error) {
 	home, q := s.Remote.Operator, inquiry{Ticket: s.Remote.Ticket, WithProof: withProof, Challenge: login.NewID()}
 	var response releaseResponse
-	if err := p.askHome(ctx, home, question{releasePath, typeInquiry, typeRelease}, q, &response, reason.LoginEnded); err != nil {
+	if err := p.askHome(ctx, home, question{releasePath, typeInquiry, typeRelease}, q, &response, reason.LoginEnded, reason.AppUnproved); err != nil {
 		return nil, err
 	}
 	r := response.Release

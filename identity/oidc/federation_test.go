@@ -29,7 +29,7 @@ func TestAcrossOperators(t *testing.T) {
 	one, two, bob, shop := setupTwo(t)
 	signIn := func() object {
 		b := shop.atHome(newTab(), "openid profile phone").enter(bobNumber, "name")
-		if r := bob.request(); r.Approval.Issuer != one.cfg.Issuer || r.App.Name != "Demo shop" {
+		if r := bob.request(); r.Approval.Issuer != one.cfg.Issuer || r.Approval.AppName != "Demo shop" {
 			t.Errorf("the phone got %+v", r)
 		}
 		bob.approve()

@@ -30,7 +30,8 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 	if x.app, x.appID = record, id; record.public() && x.r.URL.Path == introspectionPath { // RFC 7662, section 2.1
 		return nil, goidc.ErrNotFound
 	}
-	c := &goidc.Client{ID: id, Secret: string(record.SecretHash), ClientMeta: goidc.ClientMeta{
+	hashes, keys := record.credentials(pr.cfg.Now())
+	c := &goidc.Client{ID: id, Secret: string(hashes), ClientMeta: goidc.ClientMeta{
 		ScopeIDs: pr.scopes, IDTokenSigAlg: goidc.SignatureAlgorithm(record.IDTokenAlg),
 		GrantTypes:    []goidc.GrantType{goidc.GrantAuthorizationCode, goidc.GrantRefreshToken},
 		ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode}}}
@@ -47,8 +48,8 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 	switch _, _, basic := x.r.BasicAuth(); {
 	case record.public():
 		c.TokenAuthnMethod = goidc.AuthnMethodNone
-	case record.JWKS != nil:
-		c.TokenAuthnMethod, c.JWKS = goidc.AuthnMethodPrivateKeyJWT, &goidc.JSONWebKeySet{Keys: record.JWKS.Keys}
+	case len(keys) > 0 && (len(hashes) == 0 || x.r.PostFormValue("client_assertion") != ""):
+		c.TokenAuthnMethod, c.JWKS = goidc.AuthnMethodPrivateKeyJWT, &goidc.JSONWebKeySet{Keys: keys}
 	case basic:
 		c.TokenAuthnMethod = goidc.AuthnMethodSecretBasic
 	default:

@@ -59,9 +59,10 @@ func expect(t testing.TB, err error, want reason.Code) {
 
 // A world is a ledger in memory, a clock and a directory of operators.
 type world struct {
-	t      testing.TB
-	ledger *registrytest.Consortium
-	ahead  atomic.Int64 // of the clock, in nanoseconds
+	t        testing.TB
+	ledger   *registrytest.Consortium
+	internet *http.Client // if it is nil, apps need no proof
+	ahead    atomic.Int64 // of the clock, in nanoseconds
 
 	mu        sync.Mutex
 	published map[string]Operator
@@ -107,7 +108,7 @@ func (w *world) operatorOn(name, database string) *operator {
 	o.Provider = must(New(ctx, Config{Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Secrets: secretstest.Open(w.t, db),
 		Ledger:  ledger,
 		Persons: must(person.New(person.Config{DB: db, Ledger: ledger, Consortium: "test", Now: w.now})), Directory: w,
-		Outbound: outbound.Loopback(), Now: w.now}))
+		Sites: w.internet, AcceptUncheckedApps: w.internet == nil, Outbound: outbound.Loopback(), Now: w.now}))
 	o.current.Store(o.Provider)
 	expect(w.t, o.Maintain(ctx), reason.Accepted)
 	return o

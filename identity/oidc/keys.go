@@ -65,9 +65,9 @@ func newKeyRing(generations []generation, now time.Time) (ring *keyRing, oldest 
 	return ring, oldest
 }
 
-// Expiries returns the time by which the token keys should have been replaced.
-func (p *Provider) Expiries(context.Context) []daemon.Expiry {
-	return []daemon.Expiry{{Kind: "token_keys", At: p.keys.Load().until, Automatic: true}}
+// Expiries returns the time by which the token keys should have been replaced, and when the proofs of apps lapse.
+func (p *Provider) Expiries(ctx context.Context) []daemon.Expiry {
+	return append(p.sites.Expiries(ctx), daemon.Expiry{Kind: "token_keys", At: p.keys.Load().until, Automatic: true})
 }
 
 // signer returns the active key of an algorithm.

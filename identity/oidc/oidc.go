@@ -26,6 +26,7 @@ import (
 
 	"github.com/go-webauthn/webauthn/webauthn"
 
+	"github.com/quorate-pki/quorate/identity/apps/site"
 	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
@@ -71,6 +72,11 @@ type Config struct {
 	// is 200. The address is that of http.Request.RemoteAddr.
 	MaxUnapproved int
 
+	// AcceptUncheckedApps is for development consortia. It accepts the apps whose sites cannot be read.
+	AcceptUncheckedApps bool
+	// Sites fetches the sites' lists of apps. The default follows Outbound.
+	Sites *http.Client
+
 	Trail    *audittrail.Trail // records every login; may be nil
 	Outbound outbound.Policy   // where the back channel to other operators may lead
 	Logger   *slog.Logger      // may be nil
@@ -95,7 +101,7 @@ type Provider struct {
 	targetKey []byte // hides phone numbers and addresses in the database
 	keys      atomic.Pointer[keyRing]
 	keyChecks *store.Batcher[struct{}, struct{}] // see noticeReplacement
-	clients   sync.Map                           // from id to *clientRecord; a client's row never changes
+	sites     *site.Checker
 }
 
 // New returns a provider. It needs only the database. The caller should also start Run.
@@ -116,6 +122,8 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
 	p.sessions = &sessions{db: p.reader, writer: p.writer, trail: cfg.Trail, now: cfg.Now,
 		perAddress: cmp.Or(cfg.MaxUnapproved, defaultPerAddress)}
+	p.sites = site.NewChecker(site.Config{DB: cfg.DB, Ledger: cfg.Ledger, Web: cmp.Or(cfg.Sites, p.web), Exempt: p.isExempt,
+		Development: cfg.AcceptUncheckedApps, Now: cfg.Now})
 	p.keyChecks = store.NewBatcher(p.noticeReplacement)
 	if p.targetKey, err = cfg.Secrets.Key(ctx, "oidc-target"); err != nil {
 		return nil, err
@@ -170,13 +178,16 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.handler.ServeHTTP(w, r)
 }
 
-// Run rotates the token keys, publishes them and deletes what has expired, until ctx ends.
+// Run rotates the token keys, publishes them, checks the sites of apps and deletes what has expired, until ctx ends.
 func (p *Provider) Run(ctx context.Context) {
+	var sites sync.WaitGroup // Slow sites must not delay the other work.
+	defer sites.Wait()
+	sites.Go(func() { daemon.Every(ctx, p.cfg.Logger, "check the sites of apps", time.Minute, p.sites.Maintain) })
 	var swept time.Time
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {
 		err := p.Maintain(ctx)
 		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
-			err, swept = errors.Join(p.forgetErasedVisitors(ctx), p.sessions.trim(ctx)), p.cfg.Now()
+			err, swept = errors.Join(p.forgetErasedVisitors(ctx), p.sessions.trim(ctx), p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
 		}
 		return err
 	})

@@ -44,7 +44,7 @@ func TestCodeFlow(t *testing.T) {
 			b.enter(aliceNumber, "name", "birthdate", "email")
 			o.restart()
 			r := alice.request()
-			if r.App.Origin != "https://shop.example" || strings.Join(r.Approval.Claims, " ") != "name birthdate" {
+			if r.Approval.AppOrigin != "https://shop.example" || strings.Join(r.Approval.Claims, " ") != "name birthdate" {
 				t.Fatalf("the phone got %+v", r)
 			}
 			choice := phone.Choice{Code: matchingCode.FindStringSubmatch(b.body)[1], Declined: []string{"birthdate"}}

@@ -146,7 +146,7 @@ func (pr *protocol) clientOptions() []provider.Option {
 		provider.WithJWTLeewayTime(30),
 		provider.WithJTIConsumer(pr.useAssertion),
 		provider.WithClientSecretVerifier(func(_ context.Context, hash, secret string) error {
-			if !matches([]byte(hash), secret) {
+			if !matchesAny([]byte(hash), secret) {
 				return errors.New("the client secret is wrong")
 			}
 			return nil

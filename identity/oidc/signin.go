@@ -56,6 +56,8 @@ func (p *Provider) page(h handler) http.Handler {
 		switch code {
 		case reason.LoginNotPending, reason.LoginExpired, reason.LoginEnded:
 			topic = "ended"
+		case reason.AppUnproved:
+			status, topic = http.StatusForbidden, "unproved"
 		case reason.WrongBrowser:
 			status, topic = http.StatusForbidden, "wrong-browser"
 		case reason.KeyCoolingOff, reason.PersonKeyLimit:

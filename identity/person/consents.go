@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/store"
@@ -98,4 +99,31 @@ func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
 		}
 		return []withdrawal{{kind: withdrawConsent, subject: id}}, err
 	})
+}
+
+// WithdrawFromRemovedApps withdraws all consents to apps that their operators have removed.
+func (s *Service) WithdrawFromRemovedApps(ctx context.Context) error {
+	ids, err := store.Collect(ctx, s.cfg.DB, store.Single[string], `SELECT DISTINCT client_id FROM person_consents WHERE withdrawn = 0`)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		// If the ledger's copy is stale, the next call finds the app.
+		for _, more, _ := apps.Find(s.cfg.Ledger, id); more; {
+			err := s.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+				list, err := store.Collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
+					`UPDATE person_consents SET withdrawn = 1
+					WHERE id IN (SELECT id FROM person_consents WHERE client_id = $1 AND withdrawn = 0 LIMIT 500) RETURNING id`, id)
+				more = len(list) > 0
+				return list, err
+			})
+			if err == nil { // Sending each batch keeps the queue short for urgent withdrawals.
+				err = s.flush(ctx)
+			}
+			if err != nil {
+				return fmt.Errorf("withdrawing the consents to a removed app: %w", err)
+			}
+		}
+	}
+	return nil
 }

@@ -223,8 +223,15 @@ func (s *Service) Prove(ctx context.Context, a *Authentication) (*login.Proof, e
 	if err != nil {
 		return nil, fmt.Errorf("fetching the ledger's proof: %w", err)
 	}
-	return &login.Proof{DID: a.Person.DID, SignedApproval: a.Signed, Opening: a.Person.open(a.Key),
-		Endorsements: a.Key.Endorsements, Evidence: *evidence}, nil
+	proof := &login.Proof{DID: a.Person.DID, SignedApproval: a.Signed, Opening: a.Person.open(a.Key),
+		Endorsements: a.Key.Endorsements, Evidence: *evidence}
+	for _, k := range a.Person.Keys {
+		if k.ID() != a.Key.ID() {
+			proof.OtherKeys = append(proof.OtherKeys, login.OtherKey{Key: k.Key, Salt: a.Person.open(&k).Salt,
+				CoolingOffUntil: k.CoolingOffUntil, Endorsements: k.Endorsements})
+		}
+	}
+	return proof, nil
 }
 
 func is(err error, code reason.Code) bool {

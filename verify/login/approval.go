@@ -14,6 +14,8 @@ import (
 type Approval struct {
 	Issuer    string   `json:"issuer"` // the OpenID Connect issuer that the app uses
 	ClientID  string   `json:"client_id"`
+	AppOrigin string   `json:"app_origin"`      // as the person saw it, such as https://shop.example
+	AppName   string   `json:"app_name"`        // as the person saw it
 	RequestID string   `json:"request_id"`      // the issuer accepts it once
 	Nonce     string   `json:"nonce,omitempty"` // chosen by the app
 	Scopes    []string `json:"scopes"`
@@ -24,7 +26,8 @@ type Approval struct {
 
 // Message returns the bytes that the person's key signs. The order of scopes and claims does not affect them.
 func (a *Approval) Message() []byte {
-	return message("quorate/person/approval/1\n", a.Issuer, a.ClientID, a.RequestID, a.Nonce, sorted(a.Scopes), sorted(a.Claims), a.Expiry, a.Consent)
+	return message("quorate/person/approval/1\n", a.Issuer, a.ClientID, a.AppOrigin, a.AppName, a.RequestID, a.Nonce,
+		sorted(a.Scopes), sorted(a.Claims), a.Expiry, a.Consent)
 }
 
 func sorted(names []string) []string { return slices.Sorted(slices.Values(names)) }

@@ -3,6 +3,7 @@ package login
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -16,6 +17,9 @@ const DefaultMaxAge = 5 * time.Minute
 // Expected describes the login that the app started.
 type Expected struct {
 	Issuer, ClientID string
+	// Origin is the app's registered origin, such as https://shop.example. It is required, because an operator could
+	// otherwise show the person another app.
+	Origin string
 	// Nonce is the fresh random value that the app sent with its request. It is required, because nothing else stops
 	// the operator from replaying an approval.
 	Nonce string
@@ -40,11 +44,14 @@ type Login struct {
 // reason.KeyChangeUnsigned. In both cases the rest of the proof is valid. An app that has confirmed the person in some
 // other way calls Check again without the pin.
 func Check(policy tlog.NoteVerifier, p *Proof, want Expected, now time.Time) (*Login, error) {
-	if want.Issuer == "" || want.ClientID == "" || want.Nonce == "" {
-		return nil, errors.New("checking a login proof requires the issuer, the client id and the nonce")
+	if want.Issuer == "" || want.ClientID == "" || want.Origin == "" || want.Nonce == "" {
+		return nil, errors.New("checking a login proof requires the issuer, the client id, the origin and the nonce")
 	}
 	if a := p.Approval; a.Issuer != want.Issuer || a.ClientID != want.ClientID || a.Nonce != want.Nonce {
 		return nil, reason.New(reason.ApprovalMismatch, "the issuer, client id or nonce differs")
+	}
+	if p.Approval.AppOrigin != want.Origin {
+		return nil, reason.New(reason.ApprovalMismatch, "the person approved a login to %.200q", p.Approval.AppOrigin)
 	}
 	if err := p.Verify(now); err != nil {
 		return nil, err
@@ -65,7 +72,7 @@ func Check(policy tlog.NoteVerifier, p *Proof, want Expected, now time.Time) (*L
 		if l.Pin, err = want.Pin.advance(p); err != nil {
 			return nil, err
 		}
-		l.KeyChanged = len(l.Pin.Keys) > len(want.Pin.Keys)
+		l.KeyChanged = !slices.Contains(want.Pin.Keys, p.Key.ID())
 	}
 	return l, nil
 }

@@ -40,8 +40,8 @@ func newCard() (crypto.Signer, Key) {
 
 // Apps in other languages build this message from docs/guides/operator/persons.md.
 func TestApprovalMessage(t *testing.T) {
-	a := Approval{Issuer: "i", ClientID: "c", RequestID: "r", Nonce: "n", Scopes: []string{"b", "a"}, Expiry: 256}
-	want := "quorate/person/approval/1\n" + string(must(hex.DecodeString("88"+"6169"+"6163"+"6172"+"616e"+"8261616162"+"80"+"190100"+"40")))
+	a := Approval{Issuer: "i", ClientID: "c", AppOrigin: "o", AppName: "a", RequestID: "r", Nonce: "n", Scopes: []string{"b", "a"}, Expiry: 256}
+	want := "quorate/person/approval/1\n" + string(must(hex.DecodeString("8a"+"6169"+"6163"+"616f"+"6161"+"6172"+"616e"+"8261616162"+"80"+"190100"+"40")))
 	if got := a.Message(); string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -146,6 +146,28 @@ func TestMalformedProof(t *testing.T) {
 	for _, data := range []string{"", "[]", "{}" + strings.Repeat(" ", MaxProof)} {
 		if _, err := ParseProof([]byte(data)); codeOf(err) != reason.BadLoginProof {
 			t.Errorf("%.10q: got %v, want bad-login-proof", data, err)
+		}
+	}
+}
+
+func TestPinDropsRemovedKeys(t *testing.T) {
+	a, keyA := newCard()
+	_, keyB := newCard()
+	_, keyC := newCard()
+	_, planted := newCard()
+	byA := func(key Key) []Endorsement { return []Endorsement{*must(Endorse(a, did, 1, key))} }
+	// The person has removed A, after it endorsed B and C. The proof still names A, but the commitment does not hold it.
+	p := &Proof{DID: did, SignedApproval: SignedApproval{Key: keyB}, Endorsements: byA(keyB),
+		OtherKeys: []OtherKey{{Key: keyA}, {Key: keyC, Endorsements: byA(keyC)}, {Key: planted}}}
+	p.Opening.Others = [][]byte{new(Opening).Digest(did, keyC), new(Opening).Digest(did, planted)}
+	pin := must(Pin{did, []string{keyA.ID()}}.advance(p))
+	if !slices.Equal(pin.Keys, []string{keyB.ID(), keyC.ID()}) {
+		t.Errorf("the pin has %v, want B and C", pin.Keys)
+	}
+	for _, key := range []Key{keyA, planted} {
+		_, err := pin.advance(&Proof{DID: did, SignedApproval: SignedApproval{Key: key}, Endorsements: byA(key)})
+		if codeOf(err) != reason.KeyChangeUnsigned {
+			t.Errorf("the removed key still counts: %v", err)
 		}
 	}
 }

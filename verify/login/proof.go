@@ -1,6 +1,7 @@
 package login
 
 import (
+	"bytes"
 	"encoding/json"
 	"slices"
 
@@ -27,6 +28,16 @@ type Proof struct {
 	// Endorsements lead to the key, oldest first. Each one endorses the key that made the next.
 	Endorsements []Endorsement `json:"endorsements,omitempty"`
 	Evidence     Evidence      `json:"evidence"` // of the person's entry on the ledger
+	// OtherKeys are the person's other current keys. They tell an app which of its pinned keys the person has removed.
+	OtherKeys []OtherKey `json:"other_keys,omitempty"`
+}
+
+// An OtherKey is a key whose digest is in Opening.Others. Its fields are as in Proof and Opening.
+type OtherKey struct {
+	Key             Key           `json:"key"`
+	Salt            []byte        `json:"salt"`
+	CoolingOffUntil int64         `json:"cooling_off_until,omitempty"`
+	Endorsements    []Endorsement `json:"endorsements,omitempty"`
 }
 
 // ParseProof decodes the JSON of a proof without checking it. The error has the code reason.BadLoginProof.
@@ -44,26 +55,37 @@ func ParseProof(data []byte) (*Proof, error) {
 // A Pin is what an app remembers about a person between logins.
 type Pin struct {
 	DID  string   `json:"did"`
-	Keys []string `json:"keys"` // the ids of the keys that the app has accepted, oldest first
+	Keys []string `json:"keys"` // the ids of the person's current keys that the app has accepted
 }
 
-// advance returns the pin with the proof's key. It fails unless that key is pinned or endorsed by a pinned key.
+// advance returns the pin after a login: those of the person's current keys that the old pin accepts. It fails unless
+// the proof's key is one of them. The caller has verified p.Opening.
 func (pin Pin) advance(p *Proof) (Pin, error) {
 	if pin.DID != p.DID {
 		return Pin{}, reason.New(reason.NotThePinnedPerson, "")
 	}
-	key := p.Key
-	if slices.Contains(pin.Keys, key.ID()) {
-		return pin, nil
+	if !pin.accepts(p.Key, p.Endorsements) {
+		return Pin{}, reason.New(reason.KeyChangeUnsigned, "no pinned key has endorsed key %.16s", p.Key.ID())
 	}
-	for _, e := range slices.Backward(p.Endorsements[max(0, len(p.Endorsements)-MaxEndorsements):]) {
-		if e.By.Verify(EndorsementMessage(p.DID, e.Version, key), e.Signature) != nil {
-			break
+	next := Pin{DID: pin.DID, Keys: []string{p.Key.ID()}}
+	for _, other := range p.OtherKeys[:min(len(p.OtherKeys), MaxKeys-1)] {
+		digest := (&Opening{Salt: other.Salt, CoolingOffUntil: other.CoolingOffUntil}).Digest(p.DID, other.Key)
+		current := slices.ContainsFunc(p.Opening.Others, func(d []byte) bool { return bytes.Equal(d, digest) })
+		// An endorsed key is pinned now, because its endorser may be gone when the person first uses it.
+		if current && pin.accepts(other.Key, other.Endorsements) {
+			next.Keys = append(next.Keys, other.Key.ID())
 		}
-		if slices.Contains(pin.Keys, e.By.ID()) {
-			return Pin{DID: pin.DID, Keys: append(slices.Clone(pin.Keys), p.Key.ID())}, nil
+	}
+	return next, nil
+}
+
+// accepts reports whether a key is pinned, or whether its endorsements lead to it from a pinned key.
+func (pin Pin) accepts(key Key, chain []Endorsement) bool {
+	for _, e := range slices.Backward(chain[max(0, len(chain)-MaxEndorsements):]) {
+		if slices.Contains(pin.Keys, key.ID()) || e.By.Verify(EndorsementMessage(pin.DID, e.Version, key), e.Signature) != nil {
+			break
 		}
 		key = e.By
 	}
-	return Pin{}, reason.New(reason.KeyChangeUnsigned, "no pinned key has endorsed key %.16s", p.Key.ID())
+	return slices.Contains(pin.Keys, key.ID())
 }

@@ -196,6 +196,7 @@ func New(operator string) (*Renderer, error) {
 			"purpose":  texts.purpose,
 			"date":     func(t time.Time) string { return t.UTC().Format(texts["date"]) },
 			"clock":    func(t time.Time) string { return t.UTC().Format("15:04 UTC") },
+			"host":     func(origin string) string { return origin[strings.LastIndex(origin, "/")+1:] },
 			"initial":  func(name string) string { return strings.ToUpper(fmt.Sprintf("%.1s", strings.TrimSpace(name))) },
 		}).Parse(source)
 		if err != nil {

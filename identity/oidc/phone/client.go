@@ -102,10 +102,10 @@ func (c *Client) Approve(ctx context.Context, r *Request, choice Choice) error {
 	return c.Send(ctx, answer)
 }
 
-// Sign returns the answer that approves a request. It refuses a request that would be shown as a login but would endorse
-// a key, because an operator could use that endorsement to get past the pins of apps.
+// Sign returns the answer that approves a request. It refuses a request that would be shown as one kind but signed as
+// another, because an operator could use that signature to get past the checks of apps.
 func (c *Client) Sign(r *Request, choice Choice) (a Answer, err error) {
-	if (r.Kind == AddKey) != (r.NewKey != nil) {
+	if (r.Kind == AddKey) != (r.NewKey != nil) || (r.Kind == SignIn) == (r.Approval.ClientID == AccountClient) {
 		return a, reason.New(reason.ApprovalMismatch, "the operator's request does not fit its kind")
 	}
 	a = Answer{RequestID: r.ID, Code: choice.Code, Consent: r.Consent(choice.Declined), KeyID: c.keyID}

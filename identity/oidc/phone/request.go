@@ -5,7 +5,6 @@ package phone
 import (
 	"slices"
 
-	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -25,6 +24,9 @@ const (
 	AddKey  = "add-key" // endorse a new passkey
 )
 
+// AccountClient is the client id in requests of the kinds Account and AddKey. No app can have it.
+const AccountClient = "urn:quorate:account"
+
 // ProofClaim is the name of the scope and claim that give an app the person's own signature. It reveals their DID and
 // key, so apps that receive it can link the person. A phone must say so.
 const ProofClaim = "login_proof"
@@ -34,15 +36,15 @@ const ConsentLifetime = 365 * 24 * 60 * 60
 
 // A Request asks a person for a signature. Times are Unix seconds.
 type Request struct {
-	ID      string   `json:"id"`
-	Kind    string   `json:"kind"`
-	App     apps.App `json:"app"`               // as it is on the ledger; the operator itself unless Kind is SignIn
-	Purpose string   `json:"purpose,omitempty"` // a scope such as dpv:FraudPreventionAndDetection
-	Message string   `json:"message,omitempty"` // the app's binding_message
+	ID      string `json:"id"`
+	Kind    string `json:"kind"`
+	Purpose string `json:"purpose,omitempty"` // a scope such as dpv:FraudPreventionAndDetection
+	Message string `json:"message,omitempty"` // the app's binding_message
 	// Code is the matching code that the browser shows, if any. A phone makes the person type it and does not show it.
 	Code      string `json:"code,omitempty"`
 	CreatedAt int64  `json:"created_at"`
-	// Approval is what the person signs. Its Claims are those on offer, and the person may decline any of them.
+	// Approval is what the person signs. A phone shows its AppOrigin first and then its AppName, which nobody has proved.
+	// Its Claims are those on offer, and the person may decline any of them.
 	Approval login.Approval `json:"approval"`
 	NewKey   *NewKey        `json:"new_key,omitempty"` // set if Kind is AddKey
 }

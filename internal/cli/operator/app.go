@@ -1,87 +1,188 @@
 package operator
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"strings"
+	"io"
+	"slices"
+	"time"
 
+	"github.com/go-jose/go-jose/v4"
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/signin"
 )
 
-const registerExample = `  quorate app register --name "Demo shop" --redirect http://localhost:3000/cb --ciba --json`
-
 func newApp() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "app",
-		Short:   "Apps that people sign in to with OpenID Connect",
-		Example: registerExample,
-		Args:    cli.Args(cobra.NoArgs),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newAppRegister(), newAppList())
-	return cmd
+	return noun("app", "Apps that people sign in to with OpenID Connect",
+		newAppRegister(), newAppList(), newAppShow(), newAppUpdate(), newAppRotate(), newAppRemove())
+}
+
+// changeableAppFlags adds the flags that "app register" and "app update" share.
+func changeableAppFlags(cmd *cobra.Command, r *oidc.Registration) {
+	cmd.Flags().StringVar(&r.Name, "name", "", "the name that people see below the app's host")
+	cmd.Flags().StringArrayVar(&r.RedirectURIs, "redirect", nil, "a redirect URI; may be repeated")
+	cmd.Flags().StringArrayVar(&r.PostLogoutRedirectURIs, "post-logout-redirect", nil, "where a logout may end; may be repeated")
+	cmd.Flags().BoolVar(&r.CIBA, "ciba", false, "let the app start logins over the back channel")
+	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
+	cmd.Flags().BoolVar(&r.Exempt, "exempt", false, "let your own subscribers sign in without a proof by the app's site")
+	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "", "the signature algorithm of ID tokens: RS256, the default, or ES256")
 }
 
 func newAppRegister() *cobra.Command {
-	var svc cli.Service
 	var r oidc.Registration
 	var jwks string
-	var asJSON bool
-	cmd := &cobra.Command{
-		Use:   "register --name NAME [--redirect URI]... [--ciba] [--sim-swap] [--jwks FILE] [--json]",
-		Short: "Register an app and print its credentials",
-		Long: `Register an app with the operator, and publish its name and origin on the ledger. The client secret is shown only
-once. An app with --jwks authenticates with private_key_jwt and gets no secret.`,
-		Example: registerExample,
-		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cli.Needs(map[string]string{"name": r.Name}); err != nil {
-				return err
-			}
-			if err := readKeySet(jwks, &r); err != nil {
-				return err
-			}
-			c, err := svc.Client()
-			if err != nil {
-				return err
-			}
-			var app oidc.Client
-			if err := c.Call(cmd.Context(), http.MethodPost, signin.AppsPath, r, &app); err != nil {
-				return err
-			}
-			if asJSON {
-				return cli.PrintJSON(cmd.OutOrStdout(), app)
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "issuer         %s\nclient_id      %s\n", app.Issuer, app.ID)
-			if app.Secret != "" {
-				fmt.Fprintf(cmd.OutOrStdout(), "client_secret  %s\n", app.Secret)
-			}
-			return nil
-		},
-	}
-	svc.Flags(cmd)
-	cmd.Flags().StringVar(&r.Name, "name", "", "the name that people see")
-	cmd.Flags().StringArrayVar(&r.RedirectURIs, "redirect", nil, "a redirect URI; may be repeated within one origin")
-	cmd.Flags().StringArrayVar(&r.PostLogoutRedirectURIs, "post-logout-redirect", nil, "where a logout may end; may be repeated")
+	cmd := callCommand(&cobra.Command{
+		Use:   "register --name NAME [--kind KIND] [--redirect URI]... [--origin ORIGIN] [--sector HOST] [--json]",
+		Short: "Register an app, and print its credentials and the file that its site must publish",
+		Long: `Register an app with the operator, and publish its name, kind, origin and sector on the ledger. People can sign in
+once the app's site serves the file that this command prints. The client secret is shown only once. An app with --jwks
+authenticates with private_key_jwt and gets no secret.
+
+All redirect URIs must have the app's origin. A native app may also use a private-use scheme or a loopback address.`,
+		Example: `  quorate app register --name "Demo shop" --redirect http://localhost:3000/cb --ciba --json`,
+	}, signin.AppsPath, &r, func([]string) error {
+		return cmp.Or(cli.Needs(map[string]string{"name": r.Name}), readKeySet(jwks, &r.JWKS))
+	}, showApp)
+	changeableAppFlags(cmd, &r)
 	cmd.Flags().StringVar(&r.Kind, "kind", "server", "server, browser or native; only a server app has credentials")
-	cmd.Flags().StringVar(&r.Sector, "sector", "", "the host from which sub derives; default: that of the origin")
 	cmd.Flags().StringVar(&r.Origin, "origin", "", "the app's origin, such as https://shop.example; default: that of --redirect")
-	cmd.Flags().BoolVar(&r.CIBA, "ciba", false, "let the app start logins over the back channel")
-	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
+	cmd.Flags().StringVar(&r.Sector, "sector", "", "the host from which sub derives; default: that of the origin")
 	cmd.Flags().StringVar(&jwks, "jwks", "", "a JWK set with the app's public keys")
-	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "RS256", "the signature algorithm of ID tokens: RS256 or ES256")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
-// readKeySet adds the keys in a file, if one is named, to a registration. It keeps private keys from being sent.
-func readKeySet(path string, r *oidc.Registration) error {
+func newAppList() *cobra.Command {
+	return listCommand(&cobra.Command{Use: "list [--json]", Short: "List the operator's apps", Example: "  quorate app list"},
+		signin.AppsPath+"/list", new(admin.PageRequest), []string{"CLIENT ID", "NAME", "KIND", "ORIGIN", "CIBA", "SIM SWAP", "PROOF"},
+		func(app oidc.Client) []any {
+			return []any{app.ID, app.Name, app.Kind, app.Origin, app.CIBA, app.SIMSwap, proofOf(app)}
+		})
+}
+
+func newAppShow() *cobra.Command {
+	var r signin.AppRequest
+	return callCommand(&cobra.Command{Use: "show CLIENT-ID [--json]", Args: cli.Args(cobra.ExactArgs(1)),
+		Short: "Show an app, and check the file that its site publishes", Example: "  quorate app show $CLIENT_ID",
+	}, signin.AppsPath+"/show", &r, func(args []string) error { r.ID = args[0]; return nil }, showApp)
+}
+
+func newAppUpdate() *cobra.Command {
+	var r oidc.Registration
+	var u oidc.Update
+	cmd := &cobra.Command{Use: "update CLIENT-ID [--name NAME] [--redirect URI]... [--json]", Args: cli.Args(cobra.ExactArgs(1)),
+		Short: "Change an app",
+		Long: `Change the settings whose flags are given. A list of URIs replaces the old list, and "" empties it. The app's site
+must list a new name first. An app's kind, origin and sector cannot change: register another app with the same sector.`,
+		Example: "  quorate app update $CLIENT_ID --redirect https://shop.example/callback --ciba=false"}
+	changeableAppFlags(cmd, &r)
+	uris := func(flag string, list []string) *[]string {
+		return ifGiven(cmd, flag, slices.DeleteFunc(list, func(uri string) bool { return uri == "" }))
+	}
+	return callCommand(cmd, signin.AppsPath+"/update", &u, func(args []string) error {
+		u = oidc.Update{ID: args[0], Name: r.Name, IDTokenAlg: r.IDTokenAlg, CIBA: ifGiven(cmd, "ciba", r.CIBA),
+			SIMSwap: ifGiven(cmd, "sim-swap", r.SIMSwap), Exempt: ifGiven(cmd, "exempt", r.Exempt),
+			RedirectURIs: uris("redirect", r.RedirectURIs), PostLogoutRedirectURIs: uris("post-logout-redirect", r.PostLogoutRedirectURIs)}
+		return nil
+	}, showApp)
+}
+
+// ifGiven returns the value of a flag, or nil if the command line does not have that flag.
+func ifGiven[T any](cmd *cobra.Command, flag string, value T) *T {
+	if !cmd.Flags().Changed(flag) {
+		return nil
+	}
+	return &value
+}
+
+func newAppRotate() *cobra.Command {
+	var r oidc.Rotation
+	var jwks string
+	var overlap time.Duration
+	cmd := callCommand(&cobra.Command{Use: "rotate CLIENT-ID [--overlap DURATION] [--jwks FILE] [--json]", Args: cli.Args(cobra.ExactArgs(1)),
+		Short: "Replace an app's secret or keys",
+		Long: `Give an app a new secret, or with --jwks new keys. Its client id, its tokens and its users stay. All earlier secrets
+and keys end after the overlap at the latest. After a leak, pass --overlap 0.`,
+		Example: "  quorate app rotate $CLIENT_ID --overlap 0",
+	}, signin.AppsPath+"/rotate", &r, func(args []string) error {
+		if overlap < 0 || overlap > oidc.MaxOverlap {
+			return input.Usage(fmt.Errorf("--overlap is %v, but must be from 0 to %v", overlap, oidc.MaxOverlap))
+		}
+		r.ID, r.Overlap = args[0], uint32(overlap.Seconds())
+		return readKeySet(jwks, &r.JWKS)
+	}, showApp)
+	cmd.Flags().StringVar(&jwks, "jwks", "", "a JWK set with the app's new public keys")
+	cmd.Flags().DurationVar(&overlap, "overlap", 24*time.Hour, "how long the earlier secrets and keys stay valid")
+	return cmd
+}
+
+func newAppRemove() *cobra.Command {
+	var r signin.AppRequest
+	return callCommand(&cobra.Command{Use: "remove CLIENT-ID [--json]", Args: cli.Args(cobra.ExactArgs(1)),
+		Short: "Remove an app for good",
+		Long: `Remove an app. Its credentials and tokens stop working, and every operator withdraws the consents to it. The client
+id is never used again. A new app with the same sector finds the same users, who must consent again.`,
+		Example: "  quorate app remove $CLIENT_ID",
+	}, signin.AppsPath+"/remove", &r, func(args []string) error { r.ID = args[0]; return nil },
+		func(w io.Writer, removed signin.AppRequest) error {
+			_, err := fmt.Fprintln(w, "removed", removed.ID)
+			return err
+		})
+}
+
+func proofOf(app oidc.Client) string {
+	switch {
+	case app.Exempt:
+		return "exempt, for your own subscribers only"
+	case app.Proof.Proved:
+		return "accepted until " + app.Proof.Until.Format(time.RFC3339)
+	}
+	return "missing, so nobody can sign in"
+}
+
+func showApp(w io.Writer, app oidc.Client) error {
+	line := func(label string, values ...string) {
+		for _, value := range values {
+			if value != "" {
+				fmt.Fprintf(w, "%-14s %s\n", label, cli.Printable(value))
+			}
+		}
+	}
+	line("issuer", app.Issuer)
+	line("client_id", app.ID)
+	line("client_secret", app.Secret)
+	line("name", app.Name)
+	line("kind", app.Kind)
+	line("origin", app.Origin)
+	line("sector", app.Sector)
+	line("redirect", app.RedirectURIs...)
+	line("after logout", app.PostLogoutRedirectURIs...)
+	line("options", fmt.Sprintf("ciba=%t sim-swap=%t jwks=%t id-token-alg=%s", app.CIBA, app.SIMSwap, app.JWKS != nil, app.IDTokenAlg))
+	if !app.OverlapUntil.IsZero() {
+		line("overlap until", app.OverlapUntil.Format(time.RFC3339))
+	}
+	line("proof", proofOf(app))
+	line("problem", app.Proof.Problem)
+	if app.Proof.Problem == "" {
+		return nil
+	}
+	for _, p := range app.Publish {
+		fmt.Fprintf(w, "\nPublish this at %s, or add it to the file there:\n", p.URL)
+		if err := cli.PrintJSON(w, p.File); err != nil {
+			return err
+		}
+	}
+	_, err := fmt.Fprintf(w, "\nThen check it with: quorate app show %s\n", app.ID)
+	return err
+}
+
+// readKeySet reads the keys in a file, if one is named. It keeps private keys from being sent.
+func readKeySet(path string, into **jose.JSONWebKeySet) error {
 	if path == "" {
 		return nil
 	}
@@ -89,45 +190,15 @@ func readKeySet(path string, r *oidc.Registration) error {
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(data, &r.JWKS); err != nil || r.JWKS == nil || len(r.JWKS.Keys) == 0 {
+	var set jose.JSONWebKeySet
+	if err := json.Unmarshal(data, &set); err != nil || len(set.Keys) == 0 {
 		return input.Usage(fmt.Errorf(`%s is not a JWK set of the form {"keys": [...]}`, path))
 	}
-	for i, key := range r.JWKS.Keys {
-		if r.JWKS.Keys[i] = key.Public(); !r.JWKS.Keys[i].Valid() {
+	for i, key := range set.Keys {
+		if set.Keys[i] = key.Public(); !set.Keys[i].Valid() {
 			return input.Usage(fmt.Errorf("key %d in %s has no public key", i+1, path))
 		}
 	}
+	*into = &set
 	return nil
-}
-
-func newAppList() *cobra.Command {
-	var svc cli.Service
-	var asJSON bool
-	cmd := &cobra.Command{
-		Use:     "list [--json]",
-		Short:   "List the operator's apps",
-		Example: "  quorate app list",
-		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := svc.Client()
-			if err != nil {
-				return err
-			}
-			var list []oidc.Client
-			if err := c.Call(cmd.Context(), http.MethodGet, signin.AppsPath, nil, &list); err != nil {
-				return err
-			}
-			if asJSON {
-				return cli.PrintJSON(cmd.OutOrStdout(), list)
-			}
-			table := cli.NewTable("CLIENT ID", "NAME", "ORIGIN", "CIBA", "SIM SWAP", "REDIRECT URIS")
-			for _, app := range list {
-				table.Add(app.ID, app.Name, app.Origin, app.CIBA, app.SIMSwap, strings.Join(app.RedirectURIs, " "))
-			}
-			return table.Print(cmd.OutOrStdout())
-		},
-	}
-	svc.Flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
-	return cmd
 }

@@ -72,7 +72,7 @@ func (l *loginTest) redeem(form url.Values, home string) (token idToken) {
 		l.t.Fatalf("the token endpoint answers %v", answer)
 	}
 	l.expect("decoding", json.Unmarshal(must(base64.RawURLEncoding.DecodeString(strings.Split(raw, ".")[1])), &token), reason.Accepted)
-	proved := must(login.Check(l.Client.Trust(), token.Proof, login.Expected{Issuer: l.app.Issuer, ClientID: l.app.ID, Nonce: "n"}, time.Now()))
+	proved := must(login.Check(l.Client.Trust(), token.Proof, login.Expected{Issuer: l.app.Issuer, ClientID: l.app.ID, Origin: l.app.Origin, Nonce: "n"}, time.Now()))
 	if proved.Operator != home {
 		l.t.Errorf("the proof names %s", proved.Operator)
 	}
@@ -82,6 +82,22 @@ func (l *loginTest) redeem(form url.Values, home string) (token idToken) {
 	l.expect("decoding", json.Unmarshal([]byte(body), &evidence), reason.Accepted)
 	l.expect(body, login.CheckConsent(l.Client.Trust(), token.Consent, &evidence, time.Now(), 0), reason.Accepted)
 	return token
+}
+
+// testAppCommands follows an app from its registration to its removal.
+func (l *loginTest) testAppCommands() {
+	out := l.quorate("", 0, `"operator": "op-one"`, "app", "register", "--name", "Mall", "--redirect", "https://mall.example/cb",
+		"--sector", "shop.example", "--post-logout-redirect", "https://mall.example/bye", "--ciba")
+	id := strings.Fields(out)[3]
+	l.quorate("", 0, "https://shop.example/.well-known/quorate-app cannot be read: the host is not a public name", "app", "show", id)
+	out = l.quorate("", 0, "ciba=true sim-swap=true", "app", "update", id, "--name", "Outlet", "--sim-swap", "--post-logout-redirect", "")
+	if !strings.Contains(out, "Outlet") || !strings.Contains(out, "/cb") || strings.Contains(out, "/bye") || strings.Contains(out, "client_secret") {
+		l.t.Errorf("the update prints:\n%s", out)
+	}
+	l.quorate("", 0, "overlap until", "app", "rotate", id)
+	l.quorate("", 0, "client_secret", "app", "rotate", id, "--overlap", "0")
+	l.quorate("", 0, "removed", "app", "remove", id)
+	l.quorate("", 1, "unknown-app", "app", "show", id)
 }
 
 func testLogin(p *personTest) {
@@ -99,6 +115,7 @@ func testLogin(p *personTest) {
 	registered := l.quorate("", 0, "client_secret", "app", "register", "--name", "Demo shop", "--redirect", "http://localhost:3000/cb", "--ciba", "--json")
 	p.expect("decoding", json.Unmarshal([]byte(registered), &l.app), reason.Accepted)
 	l.quorate("", 0, l.app.ID+"  Demo shop", "app", "list")
+	l.testAppCommands()
 	l.quorate("", 1, "no request is waiting", "sim", "approve", "--card", p.file("c.card"), "--yes", "--wait", "1ms")
 	l.quorate("", 0, "did:", "person", "enrol", "--phone", "+8613700000003", "--no-card")
 	l.quorate("", 0, l.app.Issuer+"/new-passkey#", "person", "passkey-link", "+8613700000003")

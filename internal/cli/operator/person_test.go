@@ -107,7 +107,7 @@ func (p *personTest) card(name string) crypto.Signer {
 }
 
 func (p *personTest) login(id, card string, consent []byte) (*person.Authentication, error) {
-	a := login.Approval{Issuer: "issuer", ClientID: "shop", RequestID: "1", Nonce: "nonce", Expiry: time.Now().Add(time.Hour).Unix(), Consent: consent}
+	a := login.Approval{Issuer: "issuer", ClientID: "shop", AppOrigin: "https://shop.example", RequestID: "1", Nonce: "nonce", Expiry: time.Now().Add(time.Hour).Unix(), Consent: consent}
 	key := p.card(card)
 	return p.service.Authenticate(p.t.Context(), id, login.SignedApproval{Approval: a, Key: must(login.CardKey(key)), Signature: must(login.Sign(key, a.Message()))})
 }
@@ -119,7 +119,7 @@ func (p *personTest) prove(id, card string) *login.Proof {
 }
 
 func (p *personTest) check(proof *login.Proof, pin *login.Pin) (*login.Login, error) {
-	return login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Nonce: "nonce", Pin: pin}, time.Now())
+	return login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "nonce", Pin: pin}, time.Now())
 }
 
 func (p *personTest) giveConsent(id, card string) *login.Consent {
@@ -239,8 +239,10 @@ func testLoginProof(p *personTest) {
 	if first.Operator != "op-one" || first.Pin.DID != id || first.KeyChanged || first.CoolingOff {
 		t.Errorf("got %+v", first)
 	}
-	p.expect("a replay", errOf(login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Nonce: "new"}, time.Now())), reason.ApprovalMismatch)
-	p.expect("old evidence", errOf(login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Nonce: "nonce"},
+	p.expect("a replay", errOf(login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "new"}, time.Now())), reason.ApprovalMismatch)
+	p.expect("an approval that the person gave to another site", errOf(login.Check(p.Client.Trust(), proof,
+		login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://bank.example", Nonce: "nonce"}, time.Now())), reason.ApprovalMismatch)
+	p.expect("old evidence", errOf(login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "nonce"},
 		time.Now().Add(10*time.Minute))), reason.Stale)
 
 	other := p.run(0, "did:", "enrol", "--phone", "+8613800000003", "--card", p.file("other.card"))
@@ -256,7 +258,11 @@ func testLoginProof(p *personTest) {
 	p.expect("an altered approval", errOf(p.check(&forged, nil)), reason.BadPersonSignature)
 
 	p.run(0, "", "add-key", phone, "--card", p.file("b.card"), "--endorse-with", p.file("a.card"))
+	both := must(p.check(p.prove(id, "b.card"), &first.Pin))
 	p.run(0, "", "remove-key", phone, "--id", first.Pin.Keys[0])
+	if len(both.Pin.Keys) != 2 || len(must(p.check(p.prove(id, "b.card"), &both.Pin)).Pin.Keys) != 1 {
+		t.Errorf("the pin does not follow the person's keys: %+v", both)
+	}
 	if second := must(p.check(p.prove(id, "b.card"), &first.Pin)); !second.KeyChanged {
 		t.Errorf("got %+v", second)
 	}

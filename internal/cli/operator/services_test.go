@@ -75,7 +75,7 @@ func (s *servicesTest) claims(tokens map[string]any) (token idToken) {
 }
 
 func (s *servicesTest) checkProof(token idToken, pin *login.Pin) *login.Login {
-	return must(login.Check(s.Client.Trust(), token.Proof, login.Expected{Issuer: s.app.Issuer, ClientID: s.app.ID, Nonce: "n", Pin: pin}, time.Now()))
+	return must(login.Check(s.Client.Trust(), token.Proof, login.Expected{Issuer: s.app.Issuer, ClientID: s.app.ID, Origin: s.app.Origin, Nonce: "n", Pin: pin}, time.Now()))
 }
 
 func (s *servicesTest) key(org, name string) string { return filepath.Join(s.Dir, "orgs", org, name) }

@@ -163,7 +163,8 @@ func describeRequest(out io.Writer, r *phone.Request) {
 			fmt.Fprintf(out, "%-8s %s\n", label, cli.Printable(value))
 		}
 	}
-	line("App", r.App.Name+" ("+r.App.Origin+")")
+	line("App", r.Approval.AppOrigin)
+	line("Name", r.Approval.AppName)
 	switch r.Kind {
 	case phone.Account:
 		line("Purpose", "open your account page")

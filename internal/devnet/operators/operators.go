@@ -194,7 +194,7 @@ func enableLogin(cfg *service.Config, reserved ports) error {
 	if cfg.Components == nil {
 		cfg.Components = map[string]json.RawMessage{}
 	}
-	cfg.Components[signin.Name], err = json.Marshal(signin.Settings{Endpoint: endpoint})
+	cfg.Components[signin.Name], err = json.Marshal(signin.Settings{Endpoint: endpoint, AcceptUncheckedApps: true})
 	return err
 }
 

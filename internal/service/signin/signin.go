@@ -20,7 +20,7 @@ import (
 // Name is the component's name in the configuration.
 const Name = "login"
 
-// AppsPath is the admin route of apps. POST takes an oidc.Registration and returns an oidc.Client. GET lists the clients.
+// AppsPath is the admin route that registers an app. The other routes of apps are below it.
 const AppsPath = "/admin/apps"
 
 // LinksPath is the admin route of passkey links. POST takes a persons.Request and returns an oidc.PasskeyLink.
@@ -39,6 +39,8 @@ type Settings struct {
 	Issuer string `json:"issuer,omitempty"`
 	// MaxUnapproved is as in oidc.Config.
 	MaxUnapproved uint32 `json:"max_unapproved,omitempty"`
+	// AcceptUncheckedApps is as in oidc.Config. Only a development consortium should set it.
+	AcceptUncheckedApps bool `json:"accept_unchecked_apps,omitempty"`
 }
 
 // IssuerURL returns the OpenID Connect issuer.
@@ -61,7 +63,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
 		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Secrets: env.Secrets, Persons: subscribers.Service,
 			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, MaxUnapproved: int(s.MaxUnapproved),
-			Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+			AcceptUncheckedApps: s.AcceptUncheckedApps, Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 		if err != nil {
 			return err
 		}
@@ -77,16 +79,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 // mountAdmin adds the admin routes. Without a provider, they explain how to switch login on.
 func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Service) {
 	on := provider != nil
-	add(api, on, admin.Route{Pattern: "POST " + AppsPath, Role: admin.RoleApps, Action: "app.register", Summary: "Register an app."},
-		func(ctx context.Context, r oidc.Registration) (*oidc.Client, error) {
-			app, err := provider.RegisterApp(ctx, r)
-			if err == nil {
-				admin.Target(ctx, "app:"+app.ID, "origin="+app.Origin)
-			}
-			return app, err
-		})
-	add(api, on, admin.Route{Pattern: "GET " + AppsPath, Role: admin.RoleApps, Action: "app.list", Summary: "List the apps."},
-		func(ctx context.Context, _ struct{}) ([]oidc.Client, error) { return provider.Apps(ctx) })
+	mountApps(api, provider)
 	add(api, on, persons.Route(LinksPath, "person.passkey-link", "Create a link with which a subscriber adds a passkey.", false),
 		func(ctx context.Context, r persons.Request) (*oidc.PasskeyLink, error) {
 			did, err := persons.Resolve(ctx, subscribers, r.Person)

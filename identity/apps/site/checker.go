@@ -1,0 +1,214 @@
+package site
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const (
+	proofLifetime = 14 * 24 * time.Hour // how long a file counts after it was last read
+	checkInterval = 24 * time.Hour      // between two checks, if the first succeeded
+	retryInterval = time.Hour           // between two checks, if the first failed
+	memoryTime    = time.Minute         // for which logins reuse a result
+	checkTimeout  = 30 * time.Second
+
+	// An operator can register any number of apps. These limits bound the requests that its apps cause in one instance.
+	loginChecks = 60 // per minute, for logins
+	roundChecks = 20 // per call of Maintain
+)
+
+// Config configures a Checker.
+type Config struct {
+	DB     *sql.DB // from servicedb.Open
+	Ledger registry.Ledger
+	Web    *http.Client // from outbound.New
+	// Exempt reports whether the operator has exempted one of its own apps from the proof.
+	Exempt func(ctx context.Context, id string) (bool, error)
+	// Development makes a file that cannot be read count as a proof.
+	Development bool
+	Now         func() time.Time
+}
+
+// A Checker decides which apps an operator shows. Its results are in the table app_proofs, which instances share.
+type Checker struct {
+	cfg      Config
+	inFlight singleflight.Group
+	accepted sync.Map // from an app's id to an acceptance
+
+	mu     sync.Mutex
+	minute time.Time      // when spent was last cleared
+	spent  map[string]int // the checks for logins, by the apps' operator
+}
+
+type acceptance struct {
+	name  string
+	until time.Time
+}
+
+// A Status is the result of the checks of an app under its current name.
+type Status struct {
+	Proved    bool      `json:"proved"`
+	Until     time.Time `json:"until,omitzero"` // when the proof lapses, unless a later check succeeds
+	CheckedAt time.Time `json:"checked_at,omitzero"`
+	Problem   string    `json:"problem,omitempty"` // why the last check failed
+}
+
+// NewChecker returns a checker. The caller should call Maintain every minute.
+func NewChecker(cfg Config) *Checker {
+	cfg.Web = outbound.WithoutRedirects(cfg.Web)
+	return &Checker{cfg: cfg, spent: map[string]int{}}
+}
+
+// Require returns reason.AppUnproved unless an app is proved or exempt. It reads the app's files if there is no recent
+// result. Concurrent calls share that work, which is why it has a timeout of its own and takes no context.
+func (c *Checker) Require(app *apps.App) error {
+	if a, ok := c.accepted.Load(app.ID); ok && a.(acceptance).name == app.Name && c.cfg.Now().Before(a.(acceptance).until) {
+		return nil
+	}
+	_, err, _ := c.inFlight.Do(app.ID+"/"+app.Name, func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
+		defer cancel()
+		if err := c.decide(ctx, app); err != nil {
+			return nil, err
+		}
+		c.accepted.Store(app.ID, acceptance{app.Name, c.cfg.Now().Add(memoryTime)})
+		return nil, nil
+	})
+	return err
+}
+
+func (c *Checker) decide(ctx context.Context, app *apps.App) error {
+	if exempt, err := c.exempt(ctx, app); exempt || err != nil {
+		return err
+	}
+	s, err := c.Status(ctx, app)
+	// An operator must not delay a withdrawal by registering more apps than Maintain can check.
+	if age := c.cfg.Now().Sub(s.CheckedAt); err == nil && (age > checkInterval+retryInterval || !s.Proved && age > memoryTime) {
+		if !c.spend(app.Operator) {
+			return reason.New(reason.AppUnproved, "too many apps of %s are waiting for a check; try again in a minute", app.Operator)
+		}
+		s, err = c.Check(ctx, app)
+	}
+	if err == nil && !s.Proved { // The problem may describe this operator's network, so only its admins see it.
+		return reason.New(reason.AppUnproved, "%s", app.Origin)
+	}
+	return err
+}
+
+func (c *Checker) exempt(ctx context.Context, app *apps.App) (bool, error) {
+	if app.Operator != c.cfg.Ledger.Operator() {
+		return false, nil
+	}
+	return c.cfg.Exempt(ctx, app.ID)
+}
+
+// spend reports whether a login may cause another check of an operator's apps.
+func (c *Checker) spend(operator string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now := c.cfg.Now(); now.Sub(c.minute) > time.Minute {
+		c.minute = now
+		clear(c.spent)
+	}
+	c.spent[operator]++
+	return c.spent[operator] <= loginChecks
+}
+
+// Status returns the stored result for an app. It sends no request.
+func (c *Checker) Status(ctx context.Context, app *apps.App) (s Status, err error) {
+	var until int64
+	_, err = store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT coalesce(valid_until, 0), checked_at, problem FROM app_proofs
+		WHERE id = $1 AND name = $2`, app.ID, app.Name), &until, store.Millis(&s.CheckedAt), &s.Problem)
+	if until > 0 {
+		s.Until = time.UnixMilli(until).UTC()
+	}
+	s.Proved = c.cfg.Now().Before(s.Until)
+	return s, err
+}
+
+// Check reads an app's files now, and stores and returns the result.
+func (c *Checker) Check(ctx context.Context, app *apps.App) (Status, error) {
+	now := c.cfg.Now()
+	problem, withdrawn := inspect(ctx, c.cfg.Web, app)
+	until, due := sql.NullInt64{Valid: withdrawn}, now.Add(retryInterval) // NULL keeps the earlier proof, and 0 ends it.
+	if problem == "" || c.cfg.Development && !withdrawn {
+		until, due = sql.NullInt64{Int64: now.Add(proofLifetime).UnixMilli(), Valid: true}, now.Add(checkInterval)
+	}
+	_, err := c.cfg.DB.ExecContext(ctx, `INSERT INTO app_proofs (id, name, operator, valid_until, checked_at, due_at, problem)
+		VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (id, name) DO UPDATE
+		SET valid_until = coalesce(excluded.valid_until, app_proofs.valid_until), checked_at = excluded.checked_at,
+		due_at = excluded.due_at, problem = excluded.problem WHERE app_proofs.checked_at <= excluded.checked_at`,
+		app.ID, app.Name, app.Operator, until, now.UnixMilli(), due.UnixMilli(), problem)
+	if err != nil {
+		return Status{}, fmt.Errorf("storing the check of app %s: %w", app.ID, err)
+	}
+	c.accepted.Delete(app.ID)
+	return c.Status(ctx, app)
+}
+
+// Maintain repeats the checks that are due.
+func (c *Checker) Maintain(ctx context.Context) error {
+	due, err := store.Collect(ctx, c.cfg.DB, func(a *apps.App) []any { return []any{&a.ID, &a.Name} },
+		`SELECT id, name FROM (SELECT id, name, row_number() OVER (PARTITION BY operator ORDER BY due_at) AS place
+		FROM app_proofs WHERE due_at <= $1) AS due WHERE place <= $2`, c.cfg.Now().UnixMilli(), roundChecks)
+	failures := make([]error, len(due))
+	var checks sync.WaitGroup
+	for i, row := range due {
+		checks.Go(func() { failures[i] = c.renew(ctx, row.ID, row.Name) })
+	}
+	checks.Wait()
+	return errors.Join(append(failures, err)...)
+}
+
+// renew checks an app again, or deletes a result that has no further use. The operator's own apps are checked even
+// without a proof, so that Expiries keeps reporting them.
+func (c *Checker) renew(ctx context.Context, id, name string) error {
+	app, removed, err := apps.Find(c.cfg.Ledger, id)
+	if err != nil {
+		return err
+	}
+	if !removed && app.Name == name {
+		exempt, err := c.exempt(ctx, app)
+		if err != nil {
+			return err
+		}
+		if !exempt {
+			if s, err := c.Check(ctx, app); err != nil || s.Proved || app.Operator == c.cfg.Ledger.Operator() {
+				return err
+			}
+		}
+	}
+	c.accepted.Delete(id)
+	_, err = c.cfg.DB.ExecContext(ctx, `DELETE FROM app_proofs WHERE id = $1 AND name = $2`, id, name)
+	return err
+}
+
+// Forget deletes the results for an app that was removed or exempted.
+func (c *Checker) Forget(ctx context.Context, id string) error {
+	c.accepted.Delete(id)
+	_, err := c.cfg.DB.ExecContext(ctx, `DELETE FROM app_proofs WHERE id = $1`, id)
+	return err
+}
+
+// Expiries returns the ten proofs of the operator's own apps that lapse first. A database failure has its own alert.
+func (c *Checker) Expiries(ctx context.Context) []daemon.Expiry {
+	list, _ := store.Collect(ctx, c.cfg.DB, func(e *daemon.Expiry) []any {
+		e.Kind, e.Automatic = "app_proof", true
+		return []any{&e.Name, store.Millis(&e.At)}
+	}, `SELECT id, valid_until FROM app_proofs WHERE operator = $1 AND valid_until > 0 ORDER BY valid_until LIMIT 10`, c.cfg.Ledger.Operator())
+	return list
+}

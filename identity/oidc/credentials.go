@@ -1,0 +1,105 @@
+package oidc
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/sha256"
+	"slices"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// MaxOverlap is the longest time for which an app's old credentials stay valid.
+const MaxOverlap = 30 * 24 * time.Hour
+
+// A retiredCredential is an app's earlier secret or key set.
+type retiredCredential struct {
+	SecretHash []byte              `json:"secret_hash,omitempty"`
+	JWKS       *jose.JSONWebKeySet `json:"jwks,omitempty"`
+	Until      time.Time           `json:"until"`
+}
+
+// credentials returns what authenticates the app now: the hashes of its secrets, concatenated, and its public keys.
+func (r *clientRecord) credentials(now time.Time) (hashes []byte, keys []jose.JSONWebKey) {
+	for i, c := range slices.Concat([]retiredCredential{{SecretHash: r.SecretHash, JWKS: r.JWKS}}, r.Retired) {
+		if i > 0 && !now.Before(c.Until) {
+			continue
+		}
+		if hashes = append(hashes, c.SecretHash...); c.JWKS != nil {
+			keys = append(keys, c.JWKS.Keys...)
+		}
+	}
+	return hashes, keys
+}
+
+// matchesAny reports whether a secret has one of the hashes that clientRecord.credentials returned.
+func matchesAny(hashes []byte, secret string) bool {
+	return slices.ContainsFunc(slices.Collect(slices.Chunk(hashes, sha256.Size)), func(h []byte) bool { return matches(h, secret) })
+}
+
+// newSecret gives a server app without keys a new secret, and returns it. Any other app has none.
+func (r *clientRecord) newSecret() (secret string) {
+	if r.SecretHash = nil; r.JWKS == nil && !r.public() {
+		secret = rand.Text() + rand.Text()
+		r.SecretHash = digest(secret)
+	}
+	return secret
+}
+
+// A Rotation replaces the credentials of a server app.
+type Rotation struct {
+	ID   string              `json:"client_id"`
+	JWKS *jose.JSONWebKeySet `json:"jwks,omitempty"` // the new public keys; without them, the app gets a new secret
+	// Overlap is how many seconds all earlier credentials stay valid at most. Zero ends them at once.
+	Overlap uint32 `json:"overlap_seconds"`
+}
+
+// RotateApp replaces an app's secret or keys. Its client id, its tokens and its users' sub stay the same.
+func (p *Provider) RotateApp(ctx context.Context, rotation Rotation) (*Client, error) {
+	var secret string
+	record, err := p.changeClient(ctx, rotation.ID, func(r *clientRecord) (err error) {
+		secret, err = r.rotate(rotation, p.cfg.Now())
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return p.describeClient(ctx, rotation.ID, record, secret)
+}
+
+func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, err error) {
+	overlap := time.Duration(rotation.Overlap) * time.Second
+	r.Retired = append(r.Retired, retiredCredential{r.SecretHash, r.JWKS, now.Add(overlap)})
+	for i, old := range r.Retired {
+		r.Retired[i].Until = now.Add(min(old.Until.Sub(now), overlap))
+	}
+	r.Retired = slices.DeleteFunc(r.Retired, func(c retiredCredential) bool { return !now.Before(c.Until) })
+	r.JWKS = rotation.JWKS
+	switch {
+	case r.public():
+		return "", reason.New(reason.BadApp, "a %s app has no secret and no keys", r.Kind)
+	case overlap > MaxOverlap:
+		return "", reason.New(reason.BadApp, "the overlap can be at most 30 days")
+	case len(r.Retired) > maxClientItems:
+		return "", reason.New(reason.BadApp, "%d earlier credentials are still valid; rotate without an overlap", maxClientItems)
+	}
+	if err := r.normalise(); err != nil {
+		return "", err
+	}
+	// The library tries only the first key that has an assertion's kid.
+	_, keys := r.credentials(now)
+	seen := map[string][]byte{}
+	for _, key := range keys {
+		thumbprint, _ := key.Thumbprint(crypto.SHA256) // The keys are valid.
+		if other, ok := seen[key.KeyID]; ok && !bytes.Equal(other, thumbprint) {
+			return "", reason.New(reason.BadApp, "two keys would have the kid %.64q; give the new key another kid", key.KeyID)
+		}
+		seen[key.KeyID] = thumbprint
+	}
+	return r.newSecret(), nil
+}
