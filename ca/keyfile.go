@@ -14,6 +14,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"runtime"
 	"strings"
 
 	"go.step.sm/crypto/pemutil"
@@ -98,7 +99,7 @@ func ReadSigner(path string) (crypto.Signer, error) { return ReadEncryptedSigner
 // can read.
 func ReadEncryptedSigner(path string, passphrase func() ([]byte, error)) (crypto.Signer, error) {
 	data, err := readFile(path, maxKeyFile, func(info fs.FileInfo) error {
-		if info.Mode().Perm()&0o077 != 0 {
+		if info.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" { // On Windows, every file has these bits.
 			return fmt.Errorf("%s may be read by others (mode %04o); chmod 600 it, or replace the key", path, info.Mode().Perm())
 		}
 		return nil

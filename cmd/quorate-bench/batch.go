@@ -44,6 +44,8 @@ func newBenchBatch() *cobra.Command {
   make    against generating a P-256 key and signing a certificate with crypto/x509, on all cores
   submit  from the file to verified receipts on disk, against the load of "quorate-bench publish", which fetches no
           receipts. That load runs before and after the batch.
+  station "quorate batch station" signs CSRs from 16 clients, stores them durably and uploads them meanwhile, against
+          the target of 1,000 requests a second
 
 Then restart the members, and report their disk, memory and restart time. A million devices need about 15 GB of disk.`,
 		Example: "  quorate-bench batch\n  quorate-bench batch --devices 1000000 --json",
@@ -80,6 +82,10 @@ type batchFigures struct {
 	PublishPerSecond float64 `json:"publish_per_second"`
 	SubmitRatio      float64 `json:"submit_ratio"`
 
+	StationPerSecond float64 `json:"station_per_second"`
+	StationRatio     float64 `json:"station_ratio"` // to the target
+	StationPeakMiB   float64 `json:"station_peak_mib"`
+
 	MakePeakMiB   float64 `json:"make_peak_mib"`
 	CheckPeakMiB  float64 `json:"check_peak_mib"`
 	SubmitPeakMiB float64 `json:"submit_peak_mib"`
@@ -105,6 +111,8 @@ func (r *batchFigures) table(out io.Writer) {
 	row("batch submit, to verified receipts on disk", "%.0f/s, at most %.0f MiB", r.SubmitPerSecond, r.SubmitPeakMiB)
 	row("the load of quorate-bench publish", "%.0f/s", r.PublishPerSecond)
 	row("ratio", "%.2f", r.SubmitRatio)
+	row("batch station, CSRs from 16 clients", "%.0f/s, at most %.0f MiB", r.StationPerSecond, r.StationPeakMiB)
+	row("ratio to the target of 1,000/s", "%.2f", r.StationRatio)
 	row("bytes per certificate", "%d in the batch, %d in the receipts, %d on a node's disk", r.BatchBytes, r.ReceiptsBytes, r.NodeDiskBytes)
 	row("memory per node", "%.0f MiB after the batch, %.0f MiB after a restart", r.NodeLoadedMiB, r.NodeRestartedMiB)
 	row("restart of all members", "%.2f s", r.RestartSeconds)
@@ -138,7 +146,7 @@ func (b *batchBench) run() (*batchFigures, error) {
 	}
 	r.RestartSeconds, r.NodeRestartedMiB = restart.Seconds, restart.MiB/float64(b.members)
 	r.BatchBytes, r.ReceiptsBytes = diskBytes(b.path("lot.batch"))/int64(b.count), diskBytes(b.path("lot.receipts"))/int64(b.count)
-	r.NodeDiskBytes = diskBytes(b.path("consortium", "nodes")) / int64(b.members*(b.count+b.serial))
+	r.NodeDiskBytes = diskBytes(b.path("consortium", "nodes")) / int64(b.members*(b.count+b.serial+min(b.count, benchCertificates)))
 	return r, nil
 }
 
@@ -213,7 +221,10 @@ func (b *batchBench) upload(r *batchFigures) error {
 	after, err := b.publishRate(min(b.count, benchCertificates))
 	r.SubmitPerSecond, r.SubmitPeakMiB, r.PublishPerSecond = float64(b.count)/submitted.Seconds, submitted.MiB, (before+after)/2
 	r.SubmitRatio = r.SubmitPerSecond / r.PublishPerSecond
-	return err
+	if err != nil {
+		return err
+	}
+	return b.station(r, urls)
 }
 
 // publishRate runs the load of "publish" with n certificates, and returns their number per second.

@@ -144,6 +144,21 @@ groups:
         annotations:
           summary: "More than 10% of the requests for certificates fail at {{ $labels.instance }}"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateissuancefails
+  - name: quorate-station
+    rules:
+      - alert: QuorateStationBacklog
+        expr: time() - (quorate_station_backlog_timestamp_seconds != 0) > 86400
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A certificate at the station {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for the ledger"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratestationbacklog
+      - alert: QuorateStationRejects
+        expr: quorate_station_certificates{state=~"refused|held|revoke"} > 0
+        annotations:
+          summary: "The station {{ $labels.instance }} has {{ $value }} certificates in the state {{ $labels.state }}"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratestationrejects
   - name: quorate-auditor
     rules:
       - alert: QuorateAuditAlarm

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/enroll/station"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/auditor"
 	"github.com/quorate-pki/quorate/internal/cli/scenario"
@@ -80,6 +81,10 @@ func TestMetrics(t *testing.T) {
 	}
 	w.eventually("the gateway is ready", func() error { return ready(w.gateway.Daemon) })
 	checks := "round"
+	line := must(station.Start(&station.Config{Listen: "127.0.0.1:0", State: t.TempDir(), Nodes: w.Nodes, Policy: w.Policy, SerialPrefix: "ACME-",
+		Organisation: "acme-cells", LineKey: filepath.Join(w.Dir, "orgs", "acme-cells", "line.key")}, daemon.Options{}))
+	exported += describe(line.Daemon)
+	check(t, line.Stop())
 	for name, d := range w.daemons() {
 		exported += describe(d)
 		if len(gauges(d, "quorate_disk_bytes")) == 0 || len(gauges(d, expiry)) == 0 {

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -28,6 +29,9 @@ type ImporterConfig struct {
 	Profile uint64
 	CAs     [][]byte // DER certificates of the registered CAs that issued some of the certificates; optional
 	Known   *File    // optional: certificates that it has are not added again
+	// Issuer, if not nil, signs certificate requests at the time Now. It must have the same profile.
+	Issuer *Issuer
+	Now    time.Time
 }
 
 // An Importer adds existing certificates to a batch. It reports each certificate to its sink, and also each file or PEM
@@ -35,18 +39,22 @@ type ImporterConfig struct {
 type Importer struct {
 	Ignored  int // files that are not meant to be certificates, such as keys and notes
 	Repeated int // certificates that the batch had already
+	Unsigned int // files of requests that were found in a directory or an archive, and skipped for lack of an Issuer
 
 	w       *Writer
 	sink    Sink
 	profile uint64
 	cas     []*profile.Authority
-	seen    map[[16]byte]struct{} // by the start of the SHA-256 of the DER
+	issuer  *Issuer
+	now     time.Time
+	seen    map[[16]byte]struct{} // by the start of the SHA-256 of a certificate or a deviceName
 	buffer  []byte
 }
 
 // NewImporter returns an Importer that adds to w.
 func NewImporter(w *Writer, cfg ImporterConfig, sink Sink) (*Importer, error) {
-	im := &Importer{w: w, sink: sink, profile: cfg.Profile, seen: map[[16]byte]struct{}{}, buffer: make([]byte, maxSingle)}
+	im := &Importer{w: w, sink: sink, profile: cfg.Profile, issuer: cfg.Issuer, now: cfg.Now,
+		seen: map[[16]byte]struct{}{}, buffer: make([]byte, maxSingle)}
 	for _, der := range cfg.CAs {
 		a, err := profile.ParseAuthority(der)
 		if err != nil {
@@ -59,7 +67,12 @@ func NewImporter(w *Writer, cfg ImporterConfig, sink Sink) (*Importer, error) {
 			if err != nil {
 				return nil, err
 			}
-			im.isNew(it.DER)
+			if im.isNew(it.DER); im.issuer == nil {
+				continue
+			}
+			if cert, err := profile.Read(it.DER); err == nil {
+				im.isNew(deviceName(cert.DeviceSerial, cert.SPKI))
+			}
 		}
 	}
 	return im, nil
@@ -138,15 +151,25 @@ func (im *Importer) stream(ctx context.Context, name string, r io.Reader, found 
 		return im.archive(ctx, name, tar.NewReader(bufio.NewReader(whole)), depth+1)
 	}
 	blocks := bytes.Count(head, []byte(pemBegin))
+	switch label, isRequest := requestLabel(head); {
+	case blocks > 0 || !isRequest && !strings.EqualFold(filepath.Ext(name), ".csr"):
+	case found && im.issuer == nil:
+		im.Unsigned++
+		return nil
+	case label == "":
+		return im.addRequest(name, head)
+	default:
+		return im.blocks(ctx, name, whole, label, im.addRequest)
+	}
 	if blocks > 0 && (n == maxSingle || blocks != bytes.Count(head, []byte(pemEnd))) {
-		return im.blocks(ctx, name, whole)
+		return im.blocks(ctx, name, whole, "CERTIFICATE", im.addBlock)
 	}
 	der, err := ca.DecodeCertificate(head)
 	switch {
 	case err == nil:
 		return im.add(name, der)
 	case blocks > 1:
-		return im.blocks(ctx, name, whole)
+		return im.blocks(ctx, name, whole, "CERTIFICATE", im.addBlock)
 	case found && blocks == 0 && errors.Is(err, ca.ErrNotCertificate):
 		im.Ignored++
 		return nil
@@ -156,7 +179,7 @@ func (im *Importer) stream(ctx context.Context, name string, r io.Reader, found 
 
 // isAccessory reports whether a file's name says that it is not a certificate.
 func isAccessory(name string) bool {
-	return slices.Contains([]string{".key", ".pub", ".csr", ".csv", ".json", ".log", ".md", ".txt", ".tlog-proof", ".batch", ".receipts", ".part"},
+	return slices.Contains([]string{".key", ".pub", ".csv", ".json", ".log", ".md", ".txt", ".tlog-proof", ".batch", ".receipts", ".part"},
 		strings.ToLower(filepath.Ext(name)))
 }
 
@@ -181,20 +204,15 @@ const (
 	pemEnd   = "-----END CERTIFICATE-----"
 )
 
-// blocks adds the certificates of a PEM stream. A damaged block does not affect the next one.
-func (im *Importer) blocks(ctx context.Context, name string, r io.Reader) error {
+// blocks passes the blocks of a PEM stream that have a label to add. A damaged block does not affect the next one.
+func (im *Importer) blocks(ctx context.Context, name string, r io.Reader, label string, add func(name string, block []byte) error) error {
 	s := bufio.NewScanner(r)
 	s.Buffer(nil, 2*maxSingle)
-	s.Split(splitCertificates)
+	s.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+		return splitBlocks(data, atEOF, "-----BEGIN "+label+"-----", "-----END "+label+"-----")
+	})
 	for n := 1; s.Scan() && ctx.Err() == nil; n++ {
-		block := fmt.Sprintf("%s:%d", name, n)
-		der, err := ca.DecodeCertificate(s.Bytes())
-		if err != nil {
-			err = im.sink(failure(block, err))
-		} else {
-			err = im.add(block, der)
-		}
-		if err != nil {
+		if err := add(fmt.Sprintf("%s:%d", name, n), s.Bytes()); err != nil {
 			return err
 		}
 	}
@@ -204,9 +222,18 @@ func (im *Importer) blocks(ctx context.Context, name string, r io.Reader) error 
 	return ctx.Err()
 }
 
-// splitCertificates is a bufio.SplitFunc. A token starts at a BEGIN line and stops after its END line or before the next
+// addBlock adds the certificate in a PEM block.
+func (im *Importer) addBlock(name string, block []byte) error {
+	der, err := ca.DecodeCertificate(block)
+	if err != nil {
+		return im.sink(failure(name, err))
+	}
+	return im.add(name, der)
+}
+
+// splitBlocks is like a bufio.SplitFunc. A token starts at a BEGIN line and stops after its END line or before the next
 // BEGIN line. An END line without a BEGIN line is a token too, so that it is reported.
-func splitCertificates(data []byte, atEOF bool) (advance int, token []byte, err error) {
+func splitBlocks(data []byte, atEOF bool, pemBegin, pemEnd string) (advance int, token []byte, err error) {
 	begin, end := bytes.Index(data, []byte(pemBegin)), bytes.Index(data, []byte(pemEnd))
 	if end >= 0 && (begin < 0 || end < begin) {
 		return end + len(pemEnd), []byte(pemEnd), nil

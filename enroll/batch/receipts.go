@@ -92,7 +92,7 @@ func (j *journal) resume(want []byte) error {
 		case err == io.EOF:
 			return nil
 		case errors.Is(err, errDamaged):
-			return j.f.Truncate(offset)
+			return os.Truncate(j.f.Name(), offset) // Windows does not truncate a file that is open for appending.
 		case err != nil:
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 )
 
 // WriteFile atomically replaces the named file with data. When it returns nil, the new content is durable. The file gets
@@ -71,6 +72,9 @@ func Create(name string, data []byte, perm fs.FileMode) error {
 
 // SyncDir makes a directory's entries durable.
 func SyncDir(dir string) error {
+	if runtime.GOOS == "windows" { // Windows refuses to sync a directory that is open for reading.
+		return nil
+	}
 	d, err := os.Open(dir)
 	if err != nil {
 		return err

@@ -131,6 +131,10 @@ tests:
       - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceFails",instance="good",result="refused"}', values: '0+50x40'}
       - {series: 'quorate_audit_open_alarms{job="quorate-AuditAlarm",instance="bad"}', values: '1x40'}
       - {series: 'quorate_audit_open_alarms{job="quorate-AuditAlarm",instance="good"}', values: '0x40'}
+      - {series: 'quorate_station_backlog_timestamp_seconds{job="quorate-StationBacklog",instance="bad"}', values: '-86400x40'}
+      - {series: 'quorate_station_backlog_timestamp_seconds{job="quorate-StationBacklog",instance="good"}', values: '-3600x40'}
+      - {series: 'quorate_station_certificates{job="quorate-StationRejects",instance="bad",state="revoke"}', values: '1x40'}
+      - {series: 'quorate_station_certificates{job="quorate-StationRejects",instance="good",state="batched"}', values: '900x40'}
       - {series: 'quorate_audit_round_timestamp_seconds{job="quorate-AuditorBehind",instance="bad"}', values: '-3600x40'}
       - {series: 'quorate_audit_round_timestamp_seconds{job="quorate-AuditorBehind",instance="good"}', values: '0+60x40'}
     promql_expr_test:
@@ -217,6 +221,10 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateServiceKeyUnusable",alertstate="firing",job="quorate-ServiceKeyUnusable"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 2}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateIssuanceFails",alertstate="firing",job="quorate-IssuanceFails"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateStationBacklog",alertstate="firing",job="quorate-StationBacklog"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateStationRejects",alertstate="firing",job="quorate-StationRejects"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateAuditAlarm",alertstate="firing",job="quorate-AuditAlarm"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}

@@ -18,16 +18,21 @@ import (
 func newAdd() *cobra.Command {
 	var o writing
 	var cas []string
+	var caKey, suffix string
 	cmd := &cobra.Command{
-		Use:   "add --org ORG --signer KEY --out FILE [--ca CERT]... SOURCE...",
-		Short: "Sign certificates that devices made as a batch",
+		Use:   "add --org ORG --signer KEY --out FILE [--ca CERT]... [--ca-key KEY] SOURCE...",
+		Short: "Sign the certificates or CSRs that devices made as a batch",
 		Long: `Sign existing certificates as a batch, so that the keys never leave the devices. This needs no network. A source is a
 certificate file, a PEM stream, a tar archive (also with gzip), a directory of those, or - for standard input.
+
+With --ca-key, the sources may also have certificate requests (CSRs). The first --ca issues a certificate for each, and
+the line key attests that the device has the key. "quorate batch receipt --out" extracts the published certificates.
 
 If the batch file exists, it is extended and keeps its id. A certificate that it already has is not added again.
 A damaged file is left out, and the exit code is then 1. Run "quorate batch check" to validate the certificates.`,
 		Example: `  quorate batch add --org acme-cells --signer line.key --out lot.batch certs/
-  quorate batch add --org acme-cells --signer line.key --out lot.batch --ca vendor-ca.pem fleet.tar.gz`,
+  quorate batch add --org acme-cells --signer line.key --out lot.batch --ca vendor-ca.pem fleet.tar.gz
+  quorate batch add --org acme-cells --signer line.key --out lot.batch --ca ca.pem --ca-key ca.key requests/`,
 		Args: cli.Args(cobra.MinimumNArgs(1)),
 		RunE: func(cmd *cobra.Command, sources []string) error {
 			if err := cmp.Or(cli.Needs(map[string]string{"org": o.org, "signer": o.signer, "out": o.out}), distinct(o.out, o.report)); err != nil {
@@ -37,13 +42,19 @@ A damaged file is left out, and the exit code is then 1. Run "quorate batch chec
 			if err != nil {
 				return err
 			}
-			cfg := batch.ImporterConfig{Profile: uint64(p.ID)}
+			cfg := batch.ImporterConfig{Now: time.Now(), Profile: uint64(p.ID)}
 			for _, path := range cas {
 				der, err := input.ReadCertificate(path)
 				if err != nil {
 					return err
 				}
 				cfg.CAs = append(cfg.CAs, der)
+			}
+			if caKey != "" {
+				issuer := batch.IssuerConfig{Profile: p, DNSSuffix: cmp.Or(suffix, o.org+".example")}
+				if cfg.Issuer, err = batch.OpenIssuer(cmp.Or(cas...), caKey, issuer); err != nil {
+					return input.Usage(fmt.Errorf("--ca and --ca-key: %w", err))
+				}
 			}
 			if _, err := os.Stat(o.out); errors.Is(err, fs.ErrNotExist) {
 				return o.add(cmd, cfg, sources)
@@ -58,6 +69,8 @@ A damaged file is left out, and the exit code is then 1. Run "quorate batch chec
 		},
 	}
 	o.flags(cmd)
+	cmd.Flags().StringVar(&caKey, "ca-key", "", "the key of the first --ca, which then signs certificate requests (CSRs): a file or a KMS URI")
+	cmd.Flags().StringVar(&suffix, "dns-suffix", "", "the domain in which CSRs may ask for names (default <org>.example)")
 	cmd.Flags().StringArrayVar(&cas, "ca", nil, "certificate of a registered CA that issued some of the certificates; may be repeated")
 	return cmd
 }
@@ -85,11 +98,14 @@ func (o *writing) add(cmd *cobra.Command, cfg batch.ImporterConfig, sources []st
 				return nil, err
 			}
 		}
-		r.summary.Repeated, r.summary.Ignored = im.Repeated, im.Ignored
+		r.summary.Repeated, r.summary.Ignored = im.Repeated, im.Ignored+im.Unsigned
 		return nil, cmd.Context().Err()
 	})
 	if im.Repeated > 0 {
 		fmt.Fprintf(textOut(cmd), "skipped %s that the batch already had\n", cli.Count(im.Repeated, "certificate"))
+	}
+	if im.Unsigned > 0 {
+		fmt.Fprintf(textOut(cmd), "skipped %s with certificate requests; pass --ca and --ca-key to sign them\n", cli.Count(im.Unsigned, "file"))
 	}
 	if im.Ignored > 0 {
 		fmt.Fprintf(textOut(cmd), "skipped %s of other kinds, such as keys and notes\n", cli.Count(im.Ignored, "file"))

@@ -26,7 +26,8 @@ submitted at any later time. See docs/guides/factory/README.md.`,
 			return input.Usage(fmt.Errorf("a command is missing; see %s --help", cmd.CommandPath()))
 		},
 	}
-	cmd.AddCommand(newMake(), newAdd(), newCheck(), newSubmit(), newReceipt(), newDrop(), newRework(), newRevoke(), newTransfer(), newAccept())
+	cmd.AddCommand(newMake(), newAdd(), newCheck(), newSubmit(), newReceipt(), newDrop(), newRework(), newRevoke(), newTransfer(), newAccept(),
+		newStation())
 	return cli.Group{Title: "Factories:", Commands: []*cobra.Command{cmd}}
 }
 

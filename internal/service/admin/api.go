@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/http"
@@ -73,6 +74,8 @@ type Config struct {
 	// Record stores an event durably. If it fails, the API neither makes a change nor answers a query.
 	Record func(context.Context, Event) error
 	Log    *slog.Logger
+	// Title and OpenAPIPath name the description of an API other than that of quorate serve.
+	Title, OpenAPIPath string
 }
 
 // An API is the handler of the admin API.
@@ -92,7 +95,7 @@ type operation struct {
 func New(cfg Config) *API {
 	api := &API{cfg: cfg, mux: http.NewServeMux()}
 	api.mux.HandleFunc("/", api.serveUnknown)
-	Add(api, Route{Pattern: "GET " + OpenAPIPath, Role: AnyRole, Action: "openapi.show", Summary: "Describe this API."},
+	Add(api, Route{Pattern: "GET " + cmp.Or(cfg.OpenAPIPath, OpenAPIPath), Role: AnyRole, Action: "openapi.show", Summary: "Describe this API."},
 		func(context.Context, struct{}) (object, error) { return api.describe(), nil })
 	return api
 }

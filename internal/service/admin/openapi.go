@@ -40,8 +40,8 @@ func (api *API) describe() object {
 		}
 		paths[path][strings.ToLower(method)] = described
 	}
-	return object{"openapi": "3.0.3", "info": object{"title": "Admin API of quorate serve", "version": "1"}, "paths": paths,
-		"servers": []object{{"url": "/"}}, "security": []object{{"token": []string{}}},
+	return object{"openapi": "3.0.3", "info": object{"title": cmp.Or(api.cfg.Title, "Admin API of quorate serve"), "version": "1"},
+		"paths": paths, "servers": []object{{"url": "/"}}, "security": []object{{"token": []string{}}},
 		"components": object{
 			"securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}},
 			"responses": object{"problem": object{"description": "A refusal or a failure, with its reason code.",

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/enroll/station"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/org"
+	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
+)
+
+const (
+	stationClients = 16
+	stationTarget  = 1000 // requests per second
+)
+
+// station sends CSRs to a station in a process of its own, which meanwhile uploads to the members.
+func (b *batchBench) station(r *batchFigures, nodes []string) error {
+	address, err := freeport.Find(1)
+	if err != nil {
+		return err
+	}
+	cfg := &station.Config{Listen: address[0], State: b.path("station"), Nodes: nodes, Policy: b.path("consortium", bootstrap.PolicyName),
+		Organisation: "acme-cells", LineKey: b.path("consortium", "orgs", "acme-cells", "line.key"), CA: b.path("ca.pem"), CAKey: b.path("ca.key"),
+		SerialPrefix: "ACME-", DNSSuffix: "acme-cells.example"}
+	clients, err := station.OpenClients(cfg)
+	if err != nil {
+		return err
+	}
+	client, addErr := clients.Add(b.ctx, "bench", station.RoleLine)
+	bodies, csrErr := stationRequests(min(b.count, benchCertificates))
+	self, selfErr := os.Executable()
+	if err := errors.Join(addErr, csrErr, selfErr, clients.Close(), b.registerCA(cfg), input.WritePrivateJSON(b.path("station.json"), cfg)); err != nil {
+		return err
+	}
+	web, url := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: stationClients}}, "http://"+cfg.Listen
+	p, err := startProcess(b.ctx, exec.Command(self, "step", "batch", "station", "--config", b.path("station.json")), web, url+"/readyz")
+	if err != nil {
+		return err
+	}
+	defer p.stop()
+	b.logf("sending %s to a station", cli.Count(len(bodies), "CSR"))
+	begin, g := time.Now(), new(errgroup.Group)
+	g.SetLimit(stationClients)
+	for _, body := range bodies {
+		g.Go(func() error {
+			req, _ := http.NewRequestWithContext(b.ctx, http.MethodPost, url+"/v1/certificates", bytes.NewReader(body)) // The URL is valid.
+			req.Header.Set("Authorization", "Bearer "+client[0].Token)
+			resp, err := web.Do(req)
+			if err != nil {
+				return err
+			}
+			defer resp.Body.Close()
+			if text, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != http.StatusOK {
+				return cmp.Or(err, fmt.Errorf("the station answered %s: %s", resp.Status, text))
+			}
+			return nil
+		})
+	}
+	err = g.Wait()
+	r.StationPerSecond, r.StationPeakMiB = float64(len(bodies))/time.Since(begin).Seconds(), p.peakMiB()
+	r.StationRatio = r.StationPerSecond / stationTarget
+	return err
+}
+
+// registerCA creates the CA that a station's configuration names, and registers it.
+func (b *batchBench) registerCA(cfg *station.Config) error {
+	key, err := keystore.Create(cfg.CAKey, profile.P256)
+	if err != nil {
+		return err
+	}
+	t := &x509.Certificate{Subject: pkix.Name{CommonName: "Acme line CA"}, NotBefore: b.begun.Add(-time.Hour), NotAfter: b.begun.AddDate(10, 0, 0),
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
+	if err = cmp.Or(err, ca.WriteCertificate(cfg.CA, der)); err != nil {
+		return err
+	}
+	admins := b.path("consortium", "orgs", "acme-cells", "admin-")
+	if code, output := cli.Execute(b.ctx, cli.NewRoot(org.Group()), "ca", "register", "--node", cfg.Nodes[0], "--policy", cfg.Policy,
+		"--namespace", cfg.SerialPrefix, "--namespace", cfg.DNSSuffix, "--key", cfg.CAKey,
+		"--signer", admins+"1.key", "--signer", admins+"2.key", cfg.CA); code != 0 {
+		return fmt.Errorf("registering a CA: %s", output)
+	}
+	return nil
+}
+
+// stationRequests returns the JSON bodies of n requests, each with a CSR for a new P-256 key.
+func stationRequests(n int) (bodies [][]byte, err error) {
+	for i := range n {
+		key, err := ca.GenerateKey(profile.P256, rand.Reader)
+		if err != nil {
+			return nil, err
+		}
+		csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{SerialNumber: fmt.Sprintf("ACME-S%08d", i)}}, key)
+		if err != nil {
+			return nil, err
+		}
+		body, _ := json.Marshal(map[string][]byte{"csr": csr}) // It cannot fail.
+		bodies = append(bodies, body)
+	}
+	return bodies, nil
+}

@@ -1,0 +1,83 @@
+package factory
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/enroll/station"
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/service/admin"
+)
+
+func newStation() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "station --config FILE",
+		Short: "Run an HTTP service that gives certificates to a production line",
+		Long: `Serve a JSON API for the line's software until Ctrl-C. The station signs a CSR with the vendor's registered CA, or
+accepts a self-issued certificate. It answers at once, also while no node is reachable. It closes batches by size or
+age, uploads them when it can, and keeps the receipts. See docs/guides/factory/station.md.`,
+		Example: "  quorate batch station --config station.json",
+	}
+	cli.RunDaemon(cmd, station.ReadConfig, func(cmd *cobra.Command, cfg *station.Config) error {
+		s, err := station.Start(cfg, daemon.Options{Log: cfg.Logger(cmd.ErrOrStderr())})
+		if err != nil {
+			return err
+		}
+		fmt.Fprintln(cmd.OutOrStdout(), "ready", s.Addr)
+		return s.Wait(cmd.Context())
+	})
+	clients := &cobra.Command{Use: "client", Short: "Manage the clients of a station, also while it runs", Args: cli.Args(cobra.NoArgs),
+		Example: "  quorate batch station client add --config station.json fixture-1", RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	var role string
+	add := clientCommand("add --config FILE NAME", "Add a client, and print its token",
+		func(c *station.Clients, ctx context.Context, name string) ([]station.Client, error) {
+			return c.Add(ctx, name, admin.Role(role))
+		})
+	add.Flags().StringVar(&role, "role", "line", "line, or supervisor, which may also retry and remove certificates")
+	clients.AddCommand(add, clientCommand("list --config FILE", "List the clients",
+		func(c *station.Clients, ctx context.Context, _ string) ([]station.Client, error) { return c.List(ctx) }),
+		clientCommand("rotate --config FILE NAME", "Replace a client's token, and print the new one", (*station.Clients).Rotate),
+		clientCommand("remove --config FILE NAME", "Remove a client", (*station.Clients).Remove))
+	cmd.AddCommand(clients)
+	return cmd
+}
+
+// clientCommand returns a command that passes its argument, if it has one, to run. It prints a new token, or else the
+// clients that run returns.
+func clientCommand(use, short string, run func(*station.Clients, context.Context, string) ([]station.Client, error)) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Args: cli.Args(cobra.ExactArgs(strings.Count(use, "NAME"))),
+		Example: "  quorate batch station client " + strings.NewReplacer("FILE", "station.json", "NAME", "fixture-1").Replace(use)}
+	path, asJSON := cmd.Flags().String("config", "", "the station's configuration file"), cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		cfg, err := station.ReadConfig(*path)
+		if err = cmp.Or(cli.Needs(map[string]string{"config": *path}), err); err != nil {
+			return err
+		}
+		store, err := station.OpenClients(cfg)
+		if err != nil {
+			return err
+		}
+		defer store.Close()
+		clients, err := run(store, cmd.Context(), cmp.Or(args...))
+		switch {
+		case err != nil:
+			return err
+		case *asJSON:
+			return cli.PrintJSON(cmd.OutOrStdout(), append([]station.Client{}, clients...))
+		case len(clients) == 1 && clients[0].Token != "":
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), clients[0].Token)
+			return err
+		}
+		table := cli.NewTable("NAME", "ROLE")
+		for _, c := range clients {
+			table.Add(c.Name, c.Role)
+		}
+		return table.Print(cmd.OutOrStdout())
+	}
+	return cmd
+}
