@@ -163,7 +163,9 @@ func (r *request) deviceSummary(d *device) {
 	s := r.add("Summary", "wide")
 	r.fact(s, "Owner", r.orgLink(d.Owner))
 	r.fact(s, "Holder", r.orgLink(d.Holder()))
-	if d.Use != nil {
+	if d.Independent() {
+		r.fact(s, "Activation", r.badge(d.Use.Status.String()).noting(r.T("%s, independent of the vendor", r.orgName(d.Use.By))))
+	} else if d.Use != nil {
 		r.fact(s, "Activation", r.badge(d.Use.Status.String()).noting(r.orgName(d.Use.By)))
 	} else {
 		r.fact(s, "Activation", text(r.T("not activated")))

@@ -38,10 +38,7 @@ func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate) (*Cl
 	if published == nil {
 		return nil, reason.New(reason.ClientNotPublished, "the key is published, but this certificate is not")
 	}
-	if err := checkStatus("the certificate", published.Status); err != nil {
-		return nil, err
-	}
-	if err := checkValidity(cert, s.cfg.Now()); err != nil {
+	if err := cmp.Or(checkStatus("the certificate", published.Status), checkValidity(cert, s.cfg.Now())); err != nil && !s.independent(d) {
 		return nil, err
 	}
 	return s.deviceClient(ctx, id, d)
@@ -150,7 +147,7 @@ func (s *Service) device(ctx context.Context, id ledger.Hash) (*client.Device, e
 }
 
 func (s *Service) deviceClient(ctx context.Context, key ledger.Hash, d *client.Device) (*Client, error) {
-	if err := checkDevice(d, s.cfg.Operator, s.cfg.Now()); err != nil {
+	if err := checkDevice(d, s.cfg.Operator, s.independent(d), s.cfg.Now()); err != nil {
 		return nil, err
 	}
 	device, err := s.newDevice(ctx, d)
@@ -161,12 +158,12 @@ func (s *Service) deviceClient(ctx context.Context, key ledger.Hash, d *client.D
 }
 
 // checkDevice reports whether an operator may issue a certificate to a device.
-func checkDevice(d *client.Device, operator ledger.OrgID, now time.Time) error {
-	if err := checkStatus("the device", d.Status); err != nil {
+func checkDevice(d *client.Device, operator ledger.OrgID, independent bool, now time.Time) error {
+	if err := checkStatus("the device", d.Status); err != nil && !independent {
 		return err
 	}
 	switch {
-	case !d.Valid(now):
+	case !d.Valid(now) && !independent:
 		return reason.New(reason.ClientExpired, "no identity certificate of device %s is valid now", d.Serial)
 	case d.Holder != operator:
 		return reason.New(reason.DeviceNotHeld, "another organisation holds device %s of %s", d.Serial, d.Vendor)

@@ -18,6 +18,10 @@ const (
 	maxRevocations = 1000                   // recorded in one SQL transaction
 )
 
+// markLive marks the certificates that are not revoked and not expired at $2, for a check as of the log index $1.
+const markLive = `UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
+	AND (state <> 'published' OR not_after > $2)`
+
 // follow records in the journal what the mirror says about the CA's certificates.
 func (s *Service) follow(ctx context.Context) {
 	var next uint64 // log index of the first entry that this instance has not considered
@@ -57,6 +61,23 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 			revoked = append(revoked, c)
 		}
 	}
+	var devices []ledger.Hash
+	for device, err := range state.HeldChanges(from) {
+		if err != nil {
+			return err
+		}
+		devices = append(devices, device)
+	}
+	for some := range slices.Chunk(devices, maxRevocations) {
+		err := s.journal.write(ctx, func(t *store.Tx) {
+			for _, device := range some {
+				t.Change(markLive+` AND party = $3`, int64(state.Size-1), s.cfg.Now().UnixMilli(), devicePrefix+hashText(device))
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
 	for ; len(revoked) > maxRevocations; revoked = revoked[maxRevocations:] { // Repeating these is harmless.
 		if err := s.journal.write(ctx, func(t *store.Tx) { s.markRevoked(t, revoked[:maxRevocations]) }); err != nil {
 			return err
@@ -66,8 +87,7 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 		s.markRevoked(t, revoked)
 		// A bulk revocation of devices leaves their operator certificates good, so every live one is checked again.
 		if bulk := state.LastBulkRevocation(); bulk > 0 && bulk >= from {
-			t.Change(`UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
-				AND (state <> 'published' OR not_after > $2)`, int64(bulk), s.cfg.Now().UnixMilli())
+			t.Change(markLive, int64(bulk), s.cfg.Now().UnixMilli())
 		}
 		t.Change(`INSERT INTO enroll_position (id, size) VALUES (1, $1)
 			ON CONFLICT (id) DO UPDATE SET size = $1 WHERE enroll_position.size < $1`, int64(state.Size))
@@ -86,10 +106,14 @@ func (s *Service) markRevoked(t *store.Tx, revoked []*mirror.Certificate) {
 }
 
 // recheckCertificates reads the status of the marked certificates and of their devices. It schedules the revocation of
-// each certificate whose device is revoked.
+// each certificate whose device is revoked. If the device's activation is independent, it records the vendor's decision
+// instead.
 func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 	var mark uint64
-	err := s.cfg.DB.QueryRowContext(ctx, `SELECT COALESCE(MAX(recheck), 0) FROM enroll_requests WHERE recheck > 0`).Scan(&mark)
+	err := s.cfg.Mirror.Read(func(state *mirror.State) error { // Another instance's mirror may be ahead.
+		return s.cfg.DB.QueryRowContext(ctx, `SELECT COALESCE(MAX(recheck), 0) FROM enroll_requests WHERE recheck > 0 AND recheck < $1`,
+			int64(state.Size)).Scan(&mark)
+	})
 	if err != nil || mark == 0 {
 		return 0, err
 	}
@@ -107,10 +131,11 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 			case statuses[e.logIndex].Status == ledger.Revoked:
 				s.journal.markRevoked(t, e.logIndex, e.target())
 				t.Change(setRevoked+`id = $1`, e.id) // This also ends the check of a certificate that was marked before.
-			case e.isDevice() && devices[e.device].Status == ledger.Revoked:
+			case e.isDevice() && devices[e.device].Status == ledger.Revoked && !s.independent(devices[e.device]):
 				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`, e.id, reasonPrivilegeWithdrawn)
 			default: // A mark from a later bulk revocation stays.
-				t.Change(`UPDATE enroll_requests SET recheck = 0 WHERE id = $1 AND recheck <= $2`, e.id, int64(mark))
+				t.Change(`UPDATE enroll_requests SET recheck = 0, vendor_status = $3 WHERE id = $1 AND recheck > 0 AND recheck <= $2`,
+					e.id, int64(mark), int64(vendorStatus(devices[e.device])))
 			}
 		}
 	})
@@ -141,7 +166,9 @@ func (s *Service) currentState(ctx context.Context, entries []*entry, at uint64)
 		if d == nil {
 			return nil, nil, fmt.Errorf("the node does not know device %x", ids[i])
 		}
-		devices[ids[i]] = d
+		if devices[ids[i]] = d; d.Independent {
+			indexes = append(indexes, d.ActivationLeaf)
+		}
 		for _, c := range d.Certificates {
 			indexes = append(indexes, c.Leaf)
 		}
@@ -150,11 +177,15 @@ func (s *Service) currentState(ctx context.Context, entries []*entry, at uint64)
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, d := range found {
-		for _, c := range d.Certificates {
-			if statuses[c.Leaf].Status != c.Status {
-				return nil, nil, fmt.Errorf("the node's record of device %x is out of date", d.ID)
-			}
+	for _, e := range entries {
+		d := devices[e.device]
+		if d == nil || statuses[e.logIndex].Status == ledger.Revoked {
+			continue
+		}
+		// The certificate would have ended with its activation, so a node cannot hide an independent one.
+		if d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked || d.Independent && statuses[d.ActivationLeaf].Status != d.Activation ||
+			slices.ContainsFunc(d.Certificates, func(c client.DeviceCertificate) bool { return statuses[c.Leaf].Status != c.Status }) {
+			return nil, nil, fmt.Errorf("the node's record of device %x is out of date", d.ID)
 		}
 	}
 	return statuses, devices, nil

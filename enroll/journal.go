@@ -204,7 +204,7 @@ func (j journal) confirm(ctx context.Context, ids []string) ([]bool, error) {
 }
 
 // setRevoked is the start of a statement that records a revocation which is on the ledger.
-const setRevoked = `UPDATE enroll_requests SET revoked = 1, revoke_for = 0, confirm_by = 0, recheck = 0 WHERE `
+const setRevoked = `UPDATE enroll_requests SET revoked = 1, revoke_for = 0, confirm_by = 0, recheck = 0, vendor_status = 0 WHERE `
 
 func (j journal) byID(ctx context.Context, id string) (*entry, error) {
 	return j.one(ctx, `id = $1`, id)

@@ -256,6 +256,9 @@ func (c *Cut) Covers(leaf uint64) bool { return c.From <= leaf && leaf < c.Leaf 
 //
 // A certificate that is already revoked keeps its cause and date, because its own revocation must have come first. For
 // any other certificate, the earliest bulk revocation that covers it becomes the cause.
+//
+// An activation is no longer independent once a later bulk revocation by a quorum covers the key's first certificate or
+// one from before the activation. The vendor can neither prevent nor cause that by publishing or revoking certificates.
 func (k *KeyRecord) CutOff(cuts func(target []byte) ([]Cut, error)) error {
 	owners, err := cuts(k.Owner[:])
 	if err != nil {
@@ -263,7 +266,8 @@ func (k *KeyRecord) CutOff(cuts func(target []byte) ([]Cut, error)) error {
 	}
 	for i := range k.Certificates {
 		t := &k.Certificates[i]
-		if t.Status == Revoked {
+		relied := k.Independent() && (i == 0 || t.Leaf < k.Use.Leaf)
+		if t.Status == Revoked && !relied {
 			continue
 		}
 		lines, err := cuts(t.Voucher[:])
@@ -279,12 +283,16 @@ func (k *KeyRecord) CutOff(cuts func(target []byte) ([]Cut, error)) error {
 		var first *Cut
 		for _, list := range [][]Cut{lines, owners, batch} {
 			for j := range list {
-				if c := &list[j]; c.Covers(t.Leaf) && (first == nil || c.Leaf < first.Leaf) {
+				c := &list[j]
+				if c.Covers(t.Leaf) && (first == nil || c.Leaf < first.Leaf) {
 					first = c
+				}
+				if relied && c.Covers(t.Leaf) && c.Authority == ByQuorum && c.Leaf > k.Use.Leaf {
+					k.overruled = true
 				}
 			}
 		}
-		if first != nil {
+		if first != nil && t.Status != Revoked {
 			t.Status, t.Cause, t.Since, t.Reason, t.Authority = Revoked, first.Leaf, first.Time, first.Reason, first.Authority
 		}
 	}

@@ -61,6 +61,9 @@ type Claim struct {
 	Independent bool `cbor:"7,keyasint,omitempty"`
 }
 
+// Frees reports whether the activation, which has the effects e, is independent of the device's vendor.
+func (a *Claim) Frees(e *Effects) bool { return a.Independent && e.Custodian != nil }
+
 // Retire takes a device out of service permanently.
 type Retire struct {
 	Target   Hash   `cbor:"1,keyasint"`

@@ -59,6 +59,8 @@ type KeyRecord struct {
 	// Foreign is [Foreign.Vendor] for a foreign device, and otherwise empty. Certificates then lists the publications of
 	// the device, which have no certificate.
 	Foreign string
+
+	overruled bool // set by CutOff: a quorum's bulk revocation has taken the activation's independence away
 }
 
 // Unproven reports whether the key was first published without proof of possession.
@@ -85,7 +87,7 @@ func (k *KeyRecord) Holder() OrgID {
 // Independent reports whether the device has an independent activation that is not revoked. Its operator certificates
 // then follow that activation alone, and not the device's identity certificates.
 func (k *KeyRecord) Independent() bool {
-	return k.Use != nil && k.Use.Independent && k.Use.Status != Revoked
+	return k.Use != nil && k.Use.Independent && k.Use.Status != Revoked && !k.overruled
 }
 
 // LastEvent returns the log index that the device's next [LifeStep] must name as Previous. That is its last lifecycle

@@ -60,7 +60,8 @@ func (d *Directory) describe(op any) (*Description, error) {
 	case *ledger.Retire:
 		return d.device(summary("retire %s permanently", d.DeviceName(op.Target)), op.Target, op.Evidence), nil
 	case *ledger.Claim:
-		return d.device(summary("activate %s", d.DeviceName(op.Target)), op.Target, op.Attested), nil
+		how := map[bool]string{true: " independently of its vendor"}[op.Independent]
+		return d.device(summary("activate %s%s", d.DeviceName(op.Target), how), op.Target, op.Attested), nil
 	case *ledger.Rekey:
 		x := d.device(summary("replace the key of %s", d.DeviceName(op.Target)), op.Target, op.Evidence)
 		return x, x.publication(op.Certificate, op.Profile, op.CA)

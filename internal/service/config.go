@@ -74,6 +74,9 @@ type CAConfig struct {
 	Validity     map[authority.Template]Duration `json:"validity,omitempty"`
 	Limits       enroll.Limits                   `json:"limits,omitzero"`
 	AllowRSA2048 bool                            `json:"allow_rsa_2048,omitempty"`
+
+	// IndependentActivations makes the activations of devices at their first enrolment independent of their vendors.
+	IndependentActivations bool `json:"independent_activations,omitempty"`
 }
 
 // A Duration is a positive time.Duration that JSON shows as a string such as "24h".

@@ -155,7 +155,7 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 
 func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	env := &s.Env
-	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, Now: env.Now}
+	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, Now: env.Now, Independent: ca.cfg.CA.IndependentActivations}
 	cas := func() *enroll.CAs { return &ca.State().CAs }
 	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: cas, Ledger: env.Ledger,
 		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge, Secrets: env.Secrets, Hosts: hosts,
@@ -167,6 +167,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env)
 	mountCertificateSearch(env, issuer)
+	mountVendorRevocations(env, issuer)
 	mountTemplates(env, issuer)
 	mountInventory(env, issuer.Catalog())
 	s.Go(func(ctx context.Context) {

@@ -28,7 +28,7 @@ type Device struct {
 	Holder  ledger.OrgID
 	Vendor  string // the owner's short name
 	Serial  string
-	Profile uint64 // of the newest identity certificate
+	Profile uint64 // of the newest identity certificate, or of the newest one before an independent activation
 	// Foreign is set if the device's vendor took no part; see [ledger.Foreign]. Owner is then its operator, Vendor is the
 	// operator's name for the vendor, and Certificates lists its publications, without DER.
 	Foreign bool
@@ -37,18 +37,23 @@ type Device struct {
 
 	// Status is Suspended if any identity certificate is suspended, otherwise Good if any is good, otherwise Revoked.
 	// The key of a retired device and a key that a rekey replaced are Revoked. Expiry is not considered: see Valid.
-	Status       ledger.Status
-	Certificates []DeviceCertificate // the identity certificates for the key, oldest first
-	Activation   ledger.Status       // of the holder's activation; NoStatus if there is none
-	LastEvent    uint64              // log index that the device's next lifecycle step must follow
-	AsOf         time.Time           // the time of the oldest status proof; the caller must check its age
+	Status         ledger.Status
+	Certificates   []DeviceCertificate // the identity certificates for the key, oldest first
+	Activation     ledger.Status       // of the holder's activation; NoStatus if there is none
+	ActivationLeaf uint64              // log index of that activation
+	// Independent says that the activation is not revoked and was made independent of the vendor. A quorum may have
+	// overruled that since; see mirror.State.Overruled.
+	Independent bool
+	LastEvent   uint64    // log index that the device's next lifecycle step must follow
+	AsOf        time.Time // the time of the oldest status proof; the caller must check its age
 }
 
 // A DeviceCertificate is a published identity certificate with its verified status.
 type DeviceCertificate struct {
-	DER    []byte
-	Leaf   uint64
-	Status ledger.Status
+	DER     []byte
+	Leaf    uint64
+	Status  ledger.Status
+	Effects ledger.Effects // of its publication
 }
 
 // Certificate returns the identity certificate with the given DER, or nil.
@@ -282,14 +287,21 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 	if reported.Activation == nil {
 		return d, nil
 	}
-	leaf, op, holder, err := d.event(trust, reported.Activation)
+	leaf, step, holder, err := d.event(trust, reported.Activation)
 	if err != nil {
 		return nil, err
 	}
-	if op != ledger.OpClaim || holder != d.Holder {
+	claim, ok := step.(*ledger.Claim)
+	if !ok || holder != d.Holder {
 		return nil, untrusted("entry %d is not the holder's activation", leaf)
 	}
 	d.Activation, err = d.status(trust, reported.Activation, leaf)
+	d.ActivationLeaf, d.Independent = leaf, claim.Independent && holder != d.Owner && d.Activation != ledger.Revoked
+	for i, c := range d.Certificates {
+		if d.Independent && (i == 0 || c.Leaf < leaf) {
+			d.Profile = c.Effects.Profile
+		}
+	}
 	return d, err
 }
 
@@ -314,7 +326,7 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *wire.ProvedEn
 	}
 	d.ID, d.Key, d.Owner, d.Serial, d.Profile = *e.Device, key, *e.Owner, e.SerialOf(cert), pub.Profile
 	d.KeyID = ledger.Sum(cert.SPKI)
-	d.Certificates = append(d.Certificates, DeviceCertificate{DER: reported.Certificate, Leaf: pub.Leaf, Status: status})
+	d.Certificates = append(d.Certificates, DeviceCertificate{DER: reported.Certificate, Leaf: pub.Leaf, Status: status, Effects: *e})
 	if status != ledger.Revoked && d.Status != ledger.Suspended {
 		d.Status = status
 	}
@@ -355,24 +367,24 @@ func (d *Device) status(trust tlog.NoteVerifier, reported *wire.ProvedEntry, lea
 }
 
 // event verifies a lifecycle event of the device, and returns the holder after it.
-func (d *Device) event(trust tlog.NoteVerifier, reported *wire.ProvedEntry) (leaf uint64, op ledger.Op, holder ledger.OrgID, err error) {
+func (d *Device) event(trust tlog.NoteVerifier, reported *wire.ProvedEntry) (leaf uint64, step any, holder ledger.OrgID, err error) {
 	proof, _, raw, err := verify.Entry(trust, []byte(reported.Receipt), reported.Certificate)
 	if err != nil {
-		return 0, 0, holder, err
+		return 0, nil, holder, err
 	}
 	e, err := ledger.ParseEntry(raw)
 	if err != nil || e.Op == nil {
-		return 0, 0, holder, untrusted("entry %d is not an operation", proof.Index)
+		return 0, nil, holder, untrusted("entry %d is not an operation", proof.Index)
 	}
-	op, args, _ := ledger.ParseBody(e.Op.Body)
+	_, args, _ := ledger.ParseBody(e.Op.Body)
 	effects := &e.Op.Effects
 	if _, ok := args.(ledger.LifeStep); !ok || effects.Device == nil || *effects.Device != d.ID {
-		return 0, 0, holder, untrusted("entry %d is not a lifecycle event of this device", proof.Index)
+		return 0, nil, holder, untrusted("entry %d is not a lifecycle event of this device", proof.Index)
 	}
 	if holder = d.Owner; effects.Custodian != nil {
 		holder = *effects.Custodian
 	}
-	return proof.Index, op, holder, nil
+	return proof.Index, args, holder, nil
 }
 
 // operatorCertificates verifies the operator certificates in a device's history, and their statuses.

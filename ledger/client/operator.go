@@ -20,6 +20,8 @@ type Operator struct {
 	Signer ledger.Signer // a service key with ledger.RightIssue, and with ledger.RightActivate to activate devices
 	CA     ledger.Hash   // SHA-256 of the DER of the registered CA certificate, for an Issuance that names none
 	Now    func() time.Time
+	// Independent makes the activations of Issue independent of the devices' vendors. See [ledger.Claim].
+	Independent bool
 
 	channel atomic.Pointer[ledger.Hash]
 }
@@ -120,7 +122,7 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 				bodies = append(bodies, ledger.EncodeBody(ledger.OpForeign, it.Foreign))
 				continue
 			}
-			claim := ledger.Claim{Target: it.Device, Previous: it.Seen.LastEvent, Attested: &it.Evidence}
+			claim := ledger.Claim{Target: it.Device, Previous: it.Seen.LastEvent, Attested: &it.Evidence, Independent: o.Independent}
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpClaim, claim))
 		}
 	}
@@ -204,6 +206,8 @@ type Revocation struct {
 	Leaf   uint64
 	Key    ledger.Hash // SHA-256 of the certificate's SPKI, or the foreign device's Key
 	Reason uint64      // CRLReason of RFC 5280 section 5.3.1: 0, 1, 3, 4, 5 or 9
+	// Activation says that Leaf is an independent activation of a revoked identity, and that Key is the Device.Key.
+	Activation bool
 }
 
 // Revoke revokes operator certificates that the service key issued, and returns the results in the same order. A Code
@@ -216,6 +220,9 @@ func (o *Operator) Revoke(ctx context.Context, items []Revocation) (out []Change
 		for i, r := range part {
 			changes[i] = StatusChange{Of: r.Leaf, StatusChange: ledger.StatusChange{Action: ledger.Revoke,
 				Scope: ledger.ScopeCertificate, Target: r.Key, Leaf: &r.Leaf, Reason: r.Reason}}
+			if r.Activation {
+				changes[i].Scope, changes[i].Leaf = ledger.ScopeCustody, nil
+			}
 		}
 		some, err := o.Client.Change(ctx, changes, o.Now(), o.Signer)
 		if err != nil {

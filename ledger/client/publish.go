@@ -449,8 +449,8 @@ func checkChanged(s *Standing, change ledger.StatusChange, at uint64) error {
 		}
 		return reason.New(reason.StateChanged, "accepted in entry %d, but the status is now %s because of entry %d", at, s.Status, s.Cause.Index)
 	case s.Cause != nil && s.Cause.Index == at:
-	case change.Scope == ledger.ScopeKey && (s.Status == want || s.Status == ledger.Revoked):
-		return nil // the change affected other certificates of the key; this one needed none
+	case change.Scope != ledger.ScopeCustody && (s.Status == want || s.Status == ledger.Revoked):
+		return nil // the change affected other certificates of the key, or an independent activation; this one needed none
 	default:
 		return untrusted("accepted in entry %d, but the status proof does not reflect it", at)
 	}

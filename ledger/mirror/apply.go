@@ -133,9 +133,13 @@ func (tx *Tx) operation(e *Entry) error {
 	}
 	if len(effects.Cuts) > 0 {
 		tx.at.LastChange = e.Index
-		tx.at.Cuts = append(slices.Clip(tx.at.Cuts), cut{e.Index, ledger.Effects{Time: effects.Time, Cuts: effects.Cuts}})
+		by := ledger.ByQuorum // a vote has enacted them
+		if _, direct := e.Args.(*ledger.CutOff); direct {
+			by = effects.Authority
+		}
+		tx.at.Cuts = append(slices.Clip(tx.at.Cuts), cut{e.Index, ledger.Effects{Time: effects.Time, Authority: by, Cuts: effects.Cuts}})
 	}
-	return nil
+	return tx.noteHeld(e)
 }
 
 // publish records a certificate. An identity certificate also creates or updates its device.
@@ -191,7 +195,10 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 	if _, rekey := e.Args.(*ledger.Rekey); rekey {
 		d.Identities = nil
 	}
-	d.Profile, d.Identities = p.Profile, append(d.Identities, record.Publication)
+	if !d.Independent || d.Identities == nil { // Gateways admit by profile, so the vendor alone must not change it.
+		d.Profile = p.Profile
+	}
+	d.Identities = append(d.Identities, record.Publication)
 	return tx.putDevice(&d, effects)
 }
 
@@ -218,14 +225,14 @@ func (tx *Tx) lifeStep(e *Entry, step ledger.LifeStep) error {
 	if err := loadNamed(tx.batch, hashKey(keyDevice, *effects.Device), &d); err != nil {
 		return err
 	}
-	switch step.(type) {
+	switch a := step.(type) {
 	case *ledger.Claim:
-		d.Activation = e.Index
+		d.Activation, d.Independent = e.Index, a.Frees(effects)
 		if err := tx.put(indexKey(keyActivation, e.Index), effects.Device); err != nil {
 			return err
 		}
 	case *ledger.Transfer, *ledger.Return:
-		d.Activation = 0
+		d.Activation, d.Independent = 0, false
 	}
 	return errors.Join(tx.putDevice(&d, effects), tx.noteIdentities(&d, e.Index))
 }
@@ -269,7 +276,8 @@ func (tx *Tx) setStatus(index uint64, to standing) error {
 	if err := loadNamed(tx.batch, hashKey(keyDevice, hash), &d); err != nil {
 		return err
 	}
-	return tx.noteIdentities(&d, to.Cause)
+	d.Independent = d.Independent && to.Status != ledger.Revoked
+	return errors.Join(tx.put(hashKey(keyDevice, hash), &d), tx.noteIdentities(&d, to.Cause))
 }
 
 // noteChange notes that a log entry changed the certificate that was published at an index.

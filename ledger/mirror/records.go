@@ -26,6 +26,7 @@ const (
 	keyActivation  = 'a' // index of an activation or of a foreign device -> device hash
 	keyStatus      = 's' // index of a publication or an activation -> standing; absent while it is good
 	keyChange      = 'j' // index of an entry, then index of a publication that it changed -> nothing
+	keyHeld        = 'h' // index of an entry -> hash of the device that it concerns; see State.HeldChanges
 	keyExpiry      = 'e' // a certificate's notAfter in 8 bytes, then the key of a record to delete with it -> nothing
 	keyOnce        = 'o' // the name of a task that Mirror.Once has completed -> nothing
 	keyHook        = 'x' // a hook's name, a zero byte, then its key -> its value, as it is
@@ -55,7 +56,7 @@ func (p *progress) asOf() time.Time {
 // certificates they cover.
 type cut struct {
 	Index   uint64
-	Effects ledger.Effects // only Time and Cuts
+	Effects ledger.Effects // only Time, Authority and Cuts
 }
 
 // A publication has what is needed to find a certificate's status.
@@ -81,13 +82,14 @@ type certificateRecord struct {
 }
 
 type deviceRecord struct {
-	_          struct{} `cbor:",toarray"`
-	Vendor     ledger.OrgID
-	Holder     ledger.OrgID
-	Profile    uint64        // of its newest identity certificate
-	Identities []publication // the certificates over its current key
-	Activation uint64        // index of the holder's activation, or 0
-	Foreign    string        // ledger.Foreign.Vendor, or empty
+	_           struct{} `cbor:",toarray"`
+	Vendor      ledger.OrgID
+	Holder      ledger.OrgID
+	Profile     uint64        // of its newest identity certificate
+	Identities  []publication // the certificates over its current key
+	Activation  uint64        // index of the holder's activation, or 0
+	Independent bool          // that activation is independent and not revoked
+	Foreign     string        // ledger.Foreign.Vendor, or empty
 }
 
 // A standing is a status with the log entry that caused it.

@@ -34,8 +34,8 @@ type Certificate struct {
 	// SerialNumber is the X.509 serial number.
 	SerialNumber *big.Int
 
-	// Status includes bulk revocations. An operator certificate is good only while its device's identity is good.
-	// Status does not consider the dates.
+	// Status includes bulk revocations. An operator certificate is good only while its device's identity is good,
+	// unless the device's activation is independent. Status does not consider the dates.
 	Status ledger.Status
 	Since  time.Time // when it was suspended or revoked; zero while it is good
 	Reason uint64    // why, as a CRLReason of RFC 5280 section 5.3.1
@@ -200,6 +200,9 @@ func (s *State) addDevice(c *Certificate, device ledger.Hash, own standing) (sta
 		return own, nil
 	}
 	c.Profile = profileName(d.Profile)
+	if independent, err := s.independent(&d); independent || err != nil {
+		return own, err
+	}
 	identity, err := s.identity(&d)
 	if identity.Status > own.Status {
 		own = identity

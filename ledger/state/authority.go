@@ -31,6 +31,7 @@ var rights = map[ledger.Authority]map[ledger.Scope]right{
 	},
 	ledger.ByLineKey: {
 		ledger.ScopeCertificate: {suspend: true},
+		ledger.ScopeCustody:     {revoke: activationReasons}, // only for the holder's service key; see State.adopts
 	},
 	ledger.ByCustodian: {
 		ledger.ScopeCertificate: {suspend: true, resume: true},

@@ -177,6 +177,9 @@ func (s *State) cutOffOwner(c *ledger.CutOff) (ledger.OrgID, *reason.Error, erro
 // because an owner can trigger it many times. The limit does not apply to a quorum, so that an owner cannot use it up.
 func (s *State) checkCutOffEffect(c *ledger.CutOff, by ledger.Authority) (*reason.Error, error) {
 	before, err := s.cuts(c.Target)
+	if by == ledger.ByQuorum { // Only a quorum's reaches independent activations, so it may repeat the owner's.
+		before = slices.DeleteFunc(slices.Clone(before), func(c ledger.Cut) bool { return c.Authority != by })
+	}
 	switch {
 	case err != nil:
 		return nil, err

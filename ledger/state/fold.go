@@ -417,10 +417,10 @@ func keepsQuorum(k *ledger.KeyRecord, t target, to ledger.Status) bool {
 		t.Status == ledger.Suspended && t.Authority == ledger.ByQuorum
 }
 
-// endsWithKey reports whether an activation ends only because its key is blocklisted. That is no decision against the
+// endsWithKey reports whether an activation ends only because its key is blocklisted, or its identity revoked. That is no decision against the
 // operator, so the operator may activate the device again once it has a new key.
 func endsWithKey(k *ledger.KeyRecord, t target, c *ledger.StatusChange) bool {
-	return k.Use != nil && t.Standing == &k.Use.Standing && blocklists(c)
+	return k.Use != nil && t.Standing == &k.Use.Standing && c.Action == ledger.Revoke && c.Scope != ledger.ScopeCustody
 }
 
 // changed records that the entry at log index at changed the status of other entries.

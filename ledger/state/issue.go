@@ -93,7 +93,7 @@ func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert
 }
 
 // enrolled returns the device that an operator certificate is for, or nil if it is for the operator's own names. The
-// device's identity must be valid, and the operator must have custody of the device and a valid activation.
+// operator must have custody of the device and a valid activation. Unless that is independent, the identity must be valid.
 func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID) (*ledger.KeyRecord, *reason.Error, error) {
 	if a.Device == nil {
 		if cert.DeviceSerial != "" {
@@ -109,7 +109,7 @@ func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator le
 		return nil, reason.New(reason.UnknownTarget, ""), nil
 	}
 	var code reason.Code
-	switch identity := checkIdentityValid(k); {
+	switch identity := checkIdentityFollowed(k); {
 	case k.Successor != nil:
 		code = reason.KeySuperseded
 	case k.Retired:
@@ -142,7 +142,10 @@ func (s *State) attestable(key ledger.Hash, operator ledger.OrgID, device *ledge
 	}
 	k, err := s.keyRecordFor(operator, key)
 	if err == nil && k == nil && device != nil {
-		k, err = s.keyRecordFor(device.Owner, key)
+		// The vendor could otherwise stop an independent device's renewals, by publishing their key as another device.
+		if k, err = s.keyRecordFor(device.Owner, key); k != nil && device.Independent() && k.Device != device.Device {
+			k = nil
+		}
 	}
 	switch {
 	case err != nil || k == nil:

@@ -95,6 +95,8 @@ func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifeStep, k *le
 		// The operation carries the old key exactly when that key signs, so the log entry shows which kind of rekey it
 		// is.
 		switch {
+		case k.Independent() && len(a.SPKI) == 0 && !holder:
+			return 0, reason.New(reason.ActivationIndependent, "")
 		case a.Rework != nil: // validator.reworked has checked the admins' approval
 			return ledger.ByOwner, nil
 		case slices.Contains(signers, k.KeyID) != (len(a.SPKI) > 0):
@@ -171,7 +173,7 @@ func (s *State) applyStep(step ledger.LifeStep, k *ledger.KeyRecord, by ledger.A
 		p.endUse(k, ended)
 		k.Custodian = ledger.OrgID{}
 	case *ledger.Claim:
-		return p, s.claim(p, at, now)
+		return p, s.claim(p, a, at, now)
 	case *ledger.Retire:
 		p.revoke(k, ended)
 		p.endUse(k, ended)
@@ -218,7 +220,7 @@ func recordDenial(k *ledger.KeyRecord, step ledger.LifeStep) {
 
 // claim activates a device for its holder. The activation's log entry has its own status, which is changed in the
 // custody scope.
-func (s *State) claim(p *stepResult, at uint64, now ledger.Millis) *reason.Error {
+func (s *State) claim(p *stepResult, a *ledger.Claim, at uint64, now ledger.Millis) *reason.Error {
 	k := p.key
 	holder := k.Holder()
 	switch org := s.registry.orgs[holder]; {
@@ -241,7 +243,8 @@ func (s *State) claim(p *stepResult, at uint64, now ledger.Millis) *reason.Error
 			return reason.New(reason.HigherAuthority, "revoked by log entry %d", use.Cause)
 		}
 	}
-	k.Use = &ledger.Use{Leaf: at, By: holder, Standing: ledger.Standing{Status: ledger.Good, Cause: at, Since: now}}
+	k.Use = &ledger.Use{Leaf: at, By: holder, Standing: ledger.Standing{Status: ledger.Good, Cause: at, Since: now},
+		Independent: a.Independent && holder != k.Owner}
 	p.runs = append(p.runs, ledger.Run{First: at, Count: 1, Status: ledger.Good})
 	return nil
 }

@@ -150,7 +150,7 @@ func (f *folder) followDevice(args any, e *ledger.Effects, at uint64) (runs []le
 // deviceStatus is the status that a device allows its operator certificates. Every change of holder ends the
 // activation, so the holder needs no check of its own.
 func deviceStatus(k *ledger.KeyRecord) ledger.Status {
-	switch identity := checkIdentityValid(k); {
+	switch identity := checkIdentityFollowed(k); {
 	case k.Foreign == "" && (k.Use == nil || k.Use.Status == ledger.Revoked) || identity != nil && identity.Code == reason.NoCertificateStands:
 		return ledger.Revoked
 	case identity != nil || k.Use != nil && k.Use.Status == ledger.Suspended:

@@ -42,21 +42,22 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 	if c.Scope == ledger.ScopeCustody && k.Use == nil {
 		return refuse(reason.New(reason.NotClaimed, "")), nil
 	}
-	targets := targets(k, c)
-	by, no := s.authorise(tx.Tx.Signers, k, c)
+	by, no := s.authorise(tx.Tx.Signers, k, c, val.header.Time)
 	if no != nil && s.serviceRevokes(tx.Tx.Signers, k, c, val.header.Time) {
 		by, no = ledger.ByLineKey, nil
 	}
 	if no != nil {
 		return no, nil
 	}
+	targets := affected(k, c, by, tx.Tx.Signers)
+	byEndorser := by == ledger.ByLineKey && c.Scope == ledger.ScopeCertificate && k.Foreign == ""
 	if no := s.mayResume(by, k, c); no != nil {
 		return no, nil
 	}
 	if c.Previous != nil && !slices.ContainsFunc(targets, func(t target) bool { return t.Cause == *c.Previous }) {
 		return refuse(reason.New(reason.StateChanged, "")), nil
 	}
-	if by == ledger.ByLineKey && k.Foreign == "" {
+	if byEndorser {
 		if no, err := val.lineMaySuspend(certificateAt(k, *c.Leaf)); no != nil || err != nil {
 			return no, err
 		}
@@ -70,7 +71,10 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 	}
 	owner := k.Owner
 	e.Owner, e.Runs, e.Authority = &owner, runs, by
-	if by == ledger.ByLineKey && k.Foreign == "" {
+	if k.Independent() { // The holder's service finds the vendor's decisions by these.
+		e.Device, e.Custodian = &k.Device, &k.Custodian
+	}
+	if byEndorser {
 		voucher := certificateAt(k, *c.Leaf).Voucher
 		e.Voucher = &voucher
 	}
@@ -104,7 +108,8 @@ type target struct {
 }
 
 // targets returns the entries that a status change applies to. Blocklisting a key affects all its certificates,
-// whichever one the request names. It also ends the activation, which that key proved.
+// whichever one the request names. It also ends the activation, which that key proved. An independent activation is
+// always listed, and the function affected decides whether the change reaches it.
 func targets(k *ledger.KeyRecord, c *ledger.StatusChange) []target {
 	var out []target
 	for i := range k.Certificates {
@@ -113,7 +118,7 @@ func targets(k *ledger.KeyRecord, c *ledger.StatusChange) []target {
 			out = append(out, target{t.Leaf, &t.Standing})
 		}
 	}
-	if k.Use != nil && (c.Scope == ledger.ScopeCustody || blocklists(c)) {
+	if k.Use != nil && (c.Scope == ledger.ScopeCustody || blocklists(c) || k.Independent()) {
 		out = append(out, target{k.Use.Leaf, &k.Use.Standing})
 	}
 	return out
@@ -130,8 +135,11 @@ func certificateAt(k *ledger.KeyRecord, leaf uint64) *ledger.CertificateInfo {
 }
 
 // authorise returns the signers' highest authority that may make the change.
-func (s *State) authorise(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange) (ledger.Authority, *outcome) {
+func (s *State) authorise(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange, now ledger.Millis) (ledger.Authority, *outcome) {
 	held := s.authorities(signers, k, c)
+	if s.adopts(signers, k, c, now) {
+		held = append(held, ledger.ByLineKey)
+	}
 	for _, by := range held {
 		if allows(by, c) {
 			return by, nil

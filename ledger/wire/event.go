@@ -94,14 +94,15 @@ type StatusChange struct {
 
 // LifeEvent describes the log entry of a step in a device's lifecycle.
 type LifeEvent struct {
-	Step        string    `json:"step"`              // rekey, transfer, claim, retire, return
-	Device      string    `json:"device"`            // device hash
-	Key         string    `json:"key"`               // id of the device's key record before the event
-	Previous    uint64    `json:"previous"`          // log index of the previous event, or of the first publication
-	Owner       string    `json:"owner"`             // organisation id
-	Holder      string    `json:"holder"`            // id of the organisation that has custody after the event
-	NewKey      string    `json:"new_key,omitempty"` // id of the key's record after a rekey
-	OldKey      bool      `json:"old_key,omitempty"` // the old key signed the rekey
+	Step        string    `json:"step"`                  // rekey, transfer, claim, retire, return
+	Device      string    `json:"device"`                // device hash
+	Key         string    `json:"key"`                   // id of the device's key record before the event
+	Previous    uint64    `json:"previous"`              // log index of the previous event, or of the first publication
+	Owner       string    `json:"owner"`                 // organisation id
+	Holder      string    `json:"holder"`                // id of the organisation that has custody after the event
+	NewKey      string    `json:"new_key,omitempty"`     // id of the key's record after a rekey
+	OldKey      bool      `json:"old_key,omitempty"`     // the old key signed the rekey
+	Independent bool      `json:"independent,omitempty"` // the activation is independent of the vendor
 	By          string    `json:"by"`
 	Possession  string    `json:"possession,omitempty"` // proof of possession in an activation or rekey
 	Evidence    string    `json:"evidence,omitempty"`   // SHA-256 of a document kept off the ledger, hex
@@ -261,7 +262,7 @@ func (out *Event) describeLife(step ledger.LifeStep, op *ledger.OpLeaf) error {
 	case *ledger.Transfer:
 		evidence = a.Evidence
 	case *ledger.Claim:
-		evidence = a.Attested
+		evidence, life.Independent = a.Attested, a.Frees(e)
 	case *ledger.Retire:
 		evidence = a.Evidence
 	case *ledger.Return:

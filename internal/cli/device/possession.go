@@ -79,6 +79,7 @@ func (p *possession) sign(message, spki []byte) (alg int64, sig []byte, done boo
 func newClaim() *cobra.Command {
 	var v lifeStep
 	var p possession
+	var independent bool
 	cmd := &cobra.Command{
 		Use:   "claim --node URL --policy FILE --signer KEY... (--device-key KEY | --challenge FILE | --proof FILE) CERT",
 		Short: "Activate a device",
@@ -88,6 +89,9 @@ valid only once, and only for that operator.
 If you cannot read the device's key, write a challenge with --challenge. Sign it on the device with quorate device prove
 or another tool, and pass the signature with --proof. To end an activation, run quorate revoke --scope custody.
 
+With --independent, the device's operator certificates no longer end when its vendor revokes it or when its identity
+expires. See docs/guides/operator/independent.md.
+
 ` + cli.DeviceNameHelp,
 		Example: `  quorate device claim --node http://127.0.0.1:8440 --policy q/policy --device-key dev1/key.pem \
     --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key dev1/cert.pem`,
@@ -96,15 +100,16 @@ or another tool, and pass the signature with --proof. To end an activation, run 
 			if p.given() != 1 {
 				return input.Usage(errors.New("give exactly one of --device-key, --challenge and --proof; see quorate device claim --help"))
 			}
-			return v.claim(cmd, files[0], &p)
+			return v.claim(cmd, files[0], &p, independent)
 		},
 	}
 	v.addFlags(cmd)
 	p.flags(cmd, "device-key", "the device's")
+	cmd.Flags().BoolVar(&independent, "independent", false, "keep the device's operator certificates independent of its vendor")
 	return cmd
 }
 
-func (v *lifeStep) claim(cmd *cobra.Command, file string, p *possession) error {
+func (v *lifeStep) claim(cmd *cobra.Command, file string, p *possession, independent bool) error {
 	if err := v.openFor(cmd, p); err != nil {
 		return err
 	}
@@ -115,7 +120,7 @@ func (v *lifeStep) claim(cmd *cobra.Command, file string, p *possession) error {
 	if d.spki == nil {
 		return reason.New(reason.KeySuperseded, "%s", file)
 	}
-	step := &ledger.Claim{Target: d.key, Previous: d.life.Next, SPKI: d.spki}
+	step := &ledger.Claim{Target: d.key, Previous: d.life.Next, SPKI: d.spki, Independent: independent}
 	message, err := v.message(step, d.life.Holder)
 	if err != nil {
 		return err

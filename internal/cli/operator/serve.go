@@ -29,6 +29,7 @@ even if no node is reachable.`,
 	cmd.AddCommand(newAdmin(), newSecret())
 	cmd.AddCommand(newEnrolmentCredential())
 	cmd.AddCommand(newCertificate())
+	cmd.AddCommand(newVendorRevocation())
 	cmd.AddCommand(newAudit(), newBackup(), newRestore())
 	return cmd
 }

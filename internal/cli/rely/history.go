@@ -208,6 +208,9 @@ func describeStep(names map[string]string, x *wire.LifeEvent) string {
 		if x.Possession == ledger.PossessionName(ledger.PossessionAttested) {
 			out = "by " + name(x.Holder) + ", which attests that the device proved its key"
 		}
+		if x.Independent {
+			out += ", independent of its vendor"
+		}
 	case "return":
 		out = "to " + name(x.Holder) + ", its owner, by " + x.By
 	case "retire":

@@ -30,6 +30,7 @@ CREATE TABLE enroll_requests (
     retry_at       BIGINT NOT NULL DEFAULT 0,  -- when any instance may take over unfinished work
     confirm_by     BIGINT NOT NULL DEFAULT 0,  -- deadline of an outstanding confirmation
     revoke_for     BIGINT NOT NULL DEFAULT 0,  -- CRLReason of a revocation that the service still has to submit
+    vendor_status  BIGINT NOT NULL DEFAULT 0,  -- ledger.Status of a suspended or revoked identity that the certificate outlives
     recheck        BIGINT NOT NULL DEFAULT 0   -- log index from which on the status has to be read again
 );
 CREATE UNIQUE INDEX enroll_serial ON enroll_requests (serial) WHERE serial IS NOT NULL;
@@ -40,6 +41,7 @@ CREATE INDEX enroll_revoke_for ON enroll_requests (revoke_for) WHERE revoke_for 
 CREATE INDEX enroll_expiry ON enroll_requests (not_after) WHERE not_after > 0;
 CREATE INDEX enroll_refused ON enroll_requests (created) WHERE refusal > 0;
 CREATE INDEX enroll_recheck ON enroll_requests (recheck) WHERE recheck > 0;
+CREATE INDEX enroll_vendor_status ON enroll_requests (device) WHERE vendor_status > 0;
 CREATE INDEX enroll_key ON enroll_requests (key_id);
 CREATE INDEX enroll_party ON enroll_requests (party, created);
 CREATE INDEX enroll_parent ON enroll_requests (parent) WHERE parent <> '';
