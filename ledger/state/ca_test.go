@@ -121,6 +121,9 @@ func TestRegisterCA(t *testing.T) {
 	}
 	oneMore := x.registration(acme, x.caOf("one-more", 1, nil), "one-more", namespaces["ACME-"])
 	try(oneMore, reason.TooManyCAs, two...)
+	try(x.registration(acme, x.caOf("acme-ca-0", 1, nil), "acme-ca-0"), reason.Accepted, two...) // This retires it.
+	try(oneMore, reason.Accepted, two...)
+	try(x.registration(acme, x.caOf("acme-ca-0", 1, nil), "acme-ca-0", namespaces["ACME-"]), reason.TooManyCAs, two...)
 	try(x.registration(op, x.caOf("op-ca", 1, nil), "op-ca"), reason.Accepted, "op-one/admin-1")
 
 	id := ledger.Sum(der)

@@ -422,7 +422,7 @@ func (h *history) life() []byte {
 		step = &ledger.Transfer{Target: target, Previous: previous, To: h.orgs[to]}
 		who = append(who, holders[to]...)
 	case 3, 4:
-		c := &ledger.Claim{Target: target, Previous: previous, SPKI: spki}
+		c := &ledger.Claim{Target: target, Previous: previous, SPKI: spki, Independent: previous%2 == 0}
 		c.Alg, c.Proof = h.c.Prove(c, key, h.orgs[holder])
 		step = c
 	case 5, 9, 10:
