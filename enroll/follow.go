@@ -183,7 +183,8 @@ func (s *Service) currentState(ctx context.Context, entries []*entry, at uint64)
 			continue
 		}
 		// The certificate would have ended with its activation, so a node cannot hide an independent one.
-		if d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked || d.Independent && statuses[d.ActivationLeaf].Status != d.Activation ||
+		inactive := !d.Foreign && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked)
+		if inactive || d.Independent && statuses[d.ActivationLeaf].Status != d.Activation ||
 			slices.ContainsFunc(d.Certificates, func(c client.DeviceCertificate) bool { return statuses[c.Leaf].Status != c.Status }) {
 			return nil, nil, fmt.Errorf("the node's record of device %x is out of date", d.ID)
 		}
