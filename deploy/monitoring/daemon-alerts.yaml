@@ -123,6 +123,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot anchor its audit trail on the ledger"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateauditanchorfails
+      - alert: QuorateVendorRevoked
+        # The operator may decide to keep the devices, so the alert ends a day after their number last grew.
+        expr: >-
+          quorate_service_vendor_revoked_devices > min_over_time(quorate_service_vendor_revoked_devices[1d])
+          or quorate_service_vendor_revoked_devices > 0 unless quorate_service_vendor_revoked_devices offset 1d
+        annotations:
+          summary: "{{ $labels.instance }} keeps {{ $value }} devices in service that their vendors have revoked or suspended"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratevendorrevoked
       - alert: QuorateBadAdminTokens
         expr: increase(quorate_service_admin_bad_tokens_total[15m]) > 10
         labels:

@@ -115,6 +115,8 @@ tests:
       - {series: 'quorate_service_database_restored{job="quorate-DatabaseRestored",instance="good"}', values: '0x40'}
       - {series: 'quorate_service_database_unchecked{job="quorate-DatabaseUnchecked",instance="bad"}', values: '1x40'}
       - {series: 'quorate_service_database_unchecked{job="quorate-DatabaseUnchecked",instance="good"}', values: '1 0x39'}
+      - {series: 'quorate_service_vendor_revoked_devices{job="quorate-VendorRevoked",instance="bad"}', values: '0x20 3x19'}
+      - {series: 'quorate_service_vendor_revoked_devices{job="quorate-VendorRevoked",instance="good"}', values: '3x20 0x19'}
       - {series: 'quorate_service_audit_anchor_failing{job="quorate-AuditAnchorFails",instance="bad"}', values: '1x40'}
       - {series: 'quorate_service_audit_anchor_failing{job="quorate-AuditAnchorFails",instance="good"}', values: '0x30 1x9'}
       - {series: 'quorate_service_admin_bad_tokens_total{job="quorate-BadAdminTokens",instance="bad"}', values: '0+1x40'}
@@ -213,6 +215,8 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateDatabaseRestored",alertstate="firing",job="quorate-DatabaseRestored"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateDatabaseUnchecked",alertstate="firing",job="quorate-DatabaseUnchecked"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateVendorRevoked",alertstate="firing",job="quorate-VendorRevoked"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateAuditAnchorFails",alertstate="firing",job="quorate-AuditAnchorFails"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
