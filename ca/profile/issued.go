@@ -40,6 +40,15 @@ func Read(raw []byte) (*Certificate, error) {
 // Issued reports whether the certificate was read as one that a CA issued.
 func (c *Certificate) Issued() bool { return c.issued }
 
+// extKeyAttestation is Android's key attestation extension.
+const extKeyAttestation OID = "\x2b\x06\x01\x04\x01\xd6\x79\x02\x01\x11" // 1.3.6.1.4.1.11129.2.1.17
+
+// SharesSerialNumber reports whether c is an Android key attestation. All of those have the serial number 1, so an OCSP
+// CertID cannot name one.
+func (c *Certificate) SharesSerialNumber() bool {
+	return bytes.Equal(c.Serial, []byte{1}) && slices.Contains(c.Extensions, extKeyAttestation)
+}
+
 // KeyID returns the CA's subjectKeyIdentifier, or nil if it has none.
 func (a *Authority) KeyID() []byte { return a.subjectKeyID }
 

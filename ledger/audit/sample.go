@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -147,6 +148,9 @@ func (r *round) sampleNode(ctx context.Context, n *node, s nodeCheckpoint, set *
 // checkOCSP requests one certificate's status from one responder, and checks the response.
 func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s nodeCheckpoint, set *ledger.MemberSet) error {
 	c, n := r.copy, tiles.n
+	if cert, err := profile.ParseIssued(x.der); err == nil && cert.SharesSerialNumber() {
+		return nil
+	}
 	raw, a, err := online.Ask(ctx, r.cfg.HTTP, n.secretURL, online.Question{Certificate: x.der, Issuer: x.issuer, Channel: r.cfg.Channel})
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -320,6 +320,9 @@ func sameOrg(e *ledger.OrgID, r ledger.OrgID) bool {
 // certIDs indexes a certificate under its OCSP CertIDs (RFC 6960 section 4.1.1). A self-issued certificate is its own
 // issuer.
 func (f *folder) certIDs(cert *profile.Certificate, issuer []byte, at uint64) error {
+	if cert.SharesSerialNumber() {
+		return nil // OCSP must not answer for one device with the status of another.
+	}
 	rec := ledger.CertIDRecord{Leaf: at}.Encode()
 	first := ledger.SerialKey(cert.Serial)
 	taken, err := f.st.raw(ledger.RecordCertID, first)

@@ -90,6 +90,21 @@ func TestIdentifierRefusals(t *testing.T) {
 	try("b", 2, reason.Accepted, "ACME-1")
 }
 
+func TestAndroidCertificatesShareSerialNumber(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	expect(t, x.identifiedBy("ca", ledger.Identifier{Source: ledger.FromKey, Prefix: "ACME-"}), reason.Accepted)
+	ca := x.caOf("ca", 1, nil)
+	for _, phone := range []string{"a", "b"} {
+		expect(t, x.one(byCA(x.issueBy(ca, "ca", phone, dns, func(c *x509.Certificate) {
+			c.SerialNumber, c.Subject = big.NewInt(1), pkix.Name{CommonName: "Android Keystore Key"}
+			c.ExtraExtensions = []pkix.Extension{{Id: []int{1, 3, 6, 1, 4, 1, 11129, 2, 1, 17}, Value: []byte{0x30, 0}}}
+		}), ca), "device/"+phone), reason.Accepted)
+	}
+	for range x.store.Records(ledger.RecordCertID, nil) {
+		t.Error("OCSP would answer for one of the phones")
+	}
+}
+
 // Retired CAs stay in every member's memory, so they have a limit of their own.
 func TestRetiredCAsAreBounded(t *testing.T) {
 	testtier.Soak(t)
