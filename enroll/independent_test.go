@@ -2,6 +2,7 @@ package enroll_test
 
 import (
 	"context"
+	"crypto/elliptic"
 	"crypto/x509"
 	"database/sql"
 	"fmt"
@@ -114,7 +115,13 @@ func testIndependentActivations(t *testing.T, db *sql.DB) {
 func TestIndependentIdentityExpires(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	ordinary, independent := f.device("ACME-1"), f.device("ACME-2")
+	expiring := func(serial string) *x509.Certificate {
+		d := f.net.PublishUnproven(t, "acme-cells", "small-cell", serial, newKey(t, elliptic.P256()), "op-one")
+		cert, err := x509.ParseCertificate(d.Certificates[0].DER)
+		check(t, err)
+		return cert
+	}
+	ordinary, independent := expiring("ACME-1"), expiring("ACME-2")
 	f.issue(f.request(f.authenticate(ordinary)))
 	f.activateIndependently()
 	f.issue(f.request(f.authenticate(independent)))
