@@ -1,11 +1,14 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +18,12 @@ import (
 
 // DefaultMaxAge is the default of Config.MaxAge.
 const DefaultMaxAge = 24 * time.Hour
+
+// The defaults of FilesConfig.ReloadInterval and TLSProxyConfig.DeviceConnections.
+const (
+	defaultReloadInterval    = "30s"
+	defaultDeviceConnections = 16
+)
 
 // minMaxAge leaves room for an idle ledger, whose members renew their cosignatures every 30 seconds.
 const minMaxAge = time.Minute
@@ -31,15 +40,36 @@ type Config struct {
 	Operator string   `json:"operator,omitempty"` // short name of the organisation that runs the gateway
 	Rules    Rules    `json:"rules,omitempty"`
 
+	TLSProxies  []TLSProxyConfig   `json:"tls_proxies,omitempty"`
 	ForwardAuth *ForwardAuthConfig `json:"forward_auth,omitempty"`
 	Files       *FilesConfig       `json:"files,omitempty"`
 	StrongSwan  *StrongSwanConfig  `json:"strongswan,omitempty"`
 	Hook        []string           `json:"hook,omitempty"` // a program and its arguments
+
+	file string // the absolute path from which ReadConfig read it
+}
+
+// TLSProxyConfig configures a listener that terminates mutual TLS in front of a TCP service. It presents Settings.TLS.
+type TLSProxyConfig struct {
+	Listen  string `json:"listen"`  // host:port
+	Backend string `json:"backend"` // host:port or "unix:PATH"
+	// ProxyProtocol passes the peer's address and identity on in a header of the PROXY protocol, version 2.
+	ProxyProtocol bool `json:"proxy_protocol,omitempty"`
+	// BackendTLS passes the peer's DID on as the common name of a client certificate. The backend must be local.
+	BackendTLS bool `json:"backend_tls,omitempty"`
+	// ALPN lists the application protocols that the backend speaks, such as "h2". Without it, none is negotiated.
+	ALPN []string `json:"alpn,omitempty"`
+	// DeviceConnections limits the open connections of one device. The default is 16.
+	DeviceConnections int `json:"device_connections,omitempty"`
 }
 
 // ForwardAuthConfig configures the endpoint that a proxy asks about each request.
 type ForwardAuthConfig struct {
-	Listen string `json:"listen"` // "unix:PATH", or a loopback IP address with a port
+	Listen string `json:"listen"` // "unix:PATH" or host:port; only a loopback address without ProxyCertificates
+	Format string `json:"format"` // how the proxy sends the certificate: nginx, caddy, traefik, envoy or rfc9440
+	// ProxyCertificates is a PEM file. With it, the listener presents Settings.TLS, and answers only clients that have the
+	// key of a certificate in the file.
+	ProxyCertificates string `json:"proxy_certificates,omitempty"`
 }
 
 // FilesConfig configures the files for software that checks certificates by itself.
@@ -49,6 +79,8 @@ type FilesConfig struct {
 	CADir  string     `json:"ca_dir,omitempty"` // the directory that receives a PEM file for each CA certificate
 	CRLs   string     `json:"crls,omitempty"`   // the PEM file that receives the CRLs
 	Reload []string   `json:"reload,omitempty"` // a program and its arguments
+	// ReloadInterval is the least time between two reloads. The default is "30s".
+	ReloadInterval string `json:"reload_interval,omitempty"`
 }
 
 // CAConfig names a CA to trust.
@@ -73,6 +105,7 @@ func ReadConfig(path string) (*Config, error) {
 	if err := daemon.ReadConfig(path, c); err != nil {
 		return nil, err
 	}
+	c.file = c.Path(filepath.Base(path))
 	return c, nil
 }
 
@@ -89,42 +122,81 @@ func (c *Config) maxAge() (time.Duration, error) {
 
 // Check implements daemon.File.
 func (c *Config) Check() error {
-	switch decides := c.ForwardAuth != nil || c.StrongSwan != nil || len(c.Hook) > 0; {
+	switch decides := len(c.TLSProxies) > 0 || c.ForwardAuth != nil || c.StrongSwan != nil || len(c.Hook) > 0; {
 	case len(c.Nodes) == 0 || c.Policy == "" || c.State == "":
 		return errors.New("nodes, policy and state are required")
 	case !decides && c.Files == nil:
-		return errors.New("there is nothing to do: add forward_auth, files, strongswan or hook")
+		return errors.New("there is nothing to do: add tls_proxies, forward_auth, files, strongswan or hook")
 	case decides && len(c.Rules) == 0:
 		return errors.New(`without rules the gateway admits nobody: add one, such as {"holders": ["op-one"]}`)
-	case c.ForwardAuth == nil && c.StrongSwan == nil && len(c.Hook) == 0 && len(c.Rules) > 0:
-		return errors.New("rules have no effect on files: remove them, or add forward_auth, strongswan or hook")
+	case !decides && len(c.Rules) > 0:
+		return errors.New("rules have no effect on files: remove them, or add tls_proxies, forward_auth, strongswan or hook")
 	case c.Operator == "" && (c.Files != nil || c.StrongSwan != nil):
 		return errors.New("operator is required with files and with strongswan")
 	case c.StrongSwan != nil && (c.StrongSwan.Socket == "" || len(c.StrongSwan.Connections) == 0):
 		return errors.New("strongswan.socket and strongswan.connections are required")
+	case (c.TLS != nil) != (len(c.TLSProxies) > 0 || c.ForwardAuth != nil && c.ForwardAuth.ProxyCertificates != ""):
+		return errors.New("tls is required with tls_proxies and with forward_auth.proxy_certificates, and has no effect otherwise")
+	}
+	for i, p := range c.TLSProxies {
+		if err := p.check(); err != nil {
+			return fmt.Errorf("tls_proxies[%d].%w", i, err)
+		}
 	}
 	_, err := c.maxAge()
 	return errors.Join(err, c.Rules.Check(), c.ForwardAuth.check(), c.Files.check())
 }
 
-// CheckFiles checks the nodes' URLs, the trust policy and the TLS certificate.
-func (c *Config) CheckFiles() error {
-	return errors.Join(c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes))
+// CheckFiles checks the nodes' URLs, the trust policy and the certificates for TLS.
+func (c *Config) CheckFiles() (err error) {
+	if c.ForwardAuth != nil && c.ForwardAuth.ProxyCertificates != "" {
+		_, err = readCertificates(c.Path(c.ForwardAuth.ProxyCertificates))
+	}
+	return errors.Join(err, c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes))
 }
 
 func (c *Config) policyCopy() string { return filepath.Join(c.Path(c.State), trustpolicy.CopyName) }
 
-func (c *ForwardAuthConfig) check() error {
-	if c == nil {
-		return nil
-	}
-	if path, ok := strings.CutPrefix(c.Listen, "unix:"); ok && path != "" {
-		return nil
-	}
-	if address, err := netip.ParseAddrPort(c.Listen); err != nil || !address.Addr().IsLoopback() {
-		return fmt.Errorf(`forward_auth.listen is %q; only the local proxy may reach it, so use "unix:PATH" or "127.0.0.1:PORT"`, c.Listen)
+// isLocal reports whether an address is a Unix socket, or a loopback IP address with a port.
+func isLocal(address string) bool {
+	path, unix := strings.CutPrefix(address, "unix:")
+	ip, err := netip.ParseAddrPort(address)
+	return unix && path != "" || err == nil && ip.Addr().IsLoopback()
+}
+
+func (c TLSProxyConfig) deviceConnections() int {
+	return cmp.Or(c.DeviceConnections, defaultDeviceConnections)
+}
+
+// check returns an error that starts with the name of the field.
+func (c TLSProxyConfig) check() error {
+	switch {
+	case daemon.CheckAddress(c.Listen) != nil:
+		return fmt.Errorf(`listen is %q; it must be host:port, such as ":8883"`, c.Listen)
+	case !isLocal(c.Backend) && daemon.CheckAddress(c.Backend) != nil:
+		return fmt.Errorf(`backend is %q; it must be host:port or "unix:PATH"`, c.Backend)
+	case !isLocal(c.Backend) && c.BackendTLS:
+		return fmt.Errorf(`backend is %q; backend_tls does not verify it, so use "unix:PATH" or "127.0.0.1:PORT"`, c.Backend)
+	case c.DeviceConnections < 0:
+		return fmt.Errorf("device_connections is %d; it must be positive", c.DeviceConnections)
 	}
 	return nil
+}
+
+func (c *ForwardAuthConfig) check() error {
+	switch {
+	case c == nil:
+	case formats()[c.Format].hash == nil:
+		return fmt.Errorf("forward_auth.format is %q; name the one that your proxy sends: %s", c.Format,
+			strings.Join(slices.Sorted(maps.Keys(formats())), ", "))
+	case !isLocal(c.Listen) && (c.ProxyCertificates == "" || daemon.CheckAddress(c.Listen) != nil):
+		return fmt.Errorf(`forward_auth.listen is %q; use "unix:PATH" or "127.0.0.1:PORT", or host:port with proxy_certificates`, c.Listen)
+	}
+	return nil
+}
+
+func (c *FilesConfig) reloadInterval() (time.Duration, error) {
+	return time.ParseDuration(cmp.Or(c.ReloadInterval, defaultReloadInterval))
 }
 
 func (c *FilesConfig) check() error {
@@ -133,6 +205,9 @@ func (c *FilesConfig) check() error {
 	}
 	if len(c.CAs) == 0 || c.Bundle == "" || c.Bundle == c.CRLs {
 		return errors.New("files needs cas, and a bundle that is another file than crls")
+	}
+	if d, err := c.reloadInterval(); err != nil || d < 0 {
+		return fmt.Errorf(`files.reload_interval is %q; it must be a duration, such as "30s"`, c.ReloadInterval)
 	}
 	for i, ca := range c.CAs {
 		if ca.Chain == "" {

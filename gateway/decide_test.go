@@ -3,6 +3,7 @@ package gateway
 import (
 	"encoding/base64"
 	"encoding/pem"
+	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/strongswan/govici/vici"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
@@ -112,6 +114,24 @@ func TestDecideSA(t *testing.T) {
 	}
 }
 
+// A cell that has renewed reconnects at once when the gateway ends the SA of its old certificate. The new SA must stay.
+func TestReconnectAfterRenewal(t *testing.T) {
+	type section = map[string]any
+	old := cell(func(c *mirror.Certificate) { c.Status, c.Since = ledger.Revoked, noon.Add(-100*time.Millisecond) })
+	sa := section{"uniqueid": "2", "remote-id": "cell", "state": "ESTABLISHED", "established": "0"}
+	history := saHistory{}
+	for _, content := range []section{{"up": "yes", "cells": sa}, {"cells": sa}} { // the event, and then a sweep
+		m, err := vici.MarshalMessage(content)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sas := history.read(m, []string{"cells"}, noon)
+		if refusal := (Rules{{Holders: []string{"op-one"}}}).decideSA(sas[0], []*mirror.Certificate{old, cell(nil)}, noon); refusal != nil {
+			t.Errorf("%v: %v", content, refusal)
+		}
+	}
+}
+
 // A peer with an unknown identity must not extend its grace period by rekeying.
 func TestRekeyKeepsTheAge(t *testing.T) {
 	type section = map[string]any
@@ -148,8 +168,13 @@ func TestRekeyKeepsTheAge(t *testing.T) {
 
 func TestConfigCheck(t *testing.T) {
 	for want, change := range map[string]func(*Config){
-		"":                      func(*Config) {},
-		"only the local proxy":  func(c *Config) { c.ForwardAuth.Listen = "0.0.0.0:8450" },
+		"":                        func(*Config) {},
+		"with proxy_certificates": func(c *Config) { c.ForwardAuth.Listen = "0.0.0.0:8450" },
+		"that your proxy sends":   func(c *Config) { c.ForwardAuth.Format = "" },
+		"tls is required":         func(c *Config) { c.ForwardAuth.ProxyCertificates = "proxies.pem" },
+		"does not verify it": func(c *Config) {
+			c.TLS, c.TLSProxies = new(daemon.TLSFiles), []TLSProxyConfig{{Listen: ":8883", Backend: "192.0.2.1:8883", BackendTLS: true}}
+		},
 		"admits nobody":         func(c *Config) { c.Rules = nil },
 		"would admit everybody": func(c *Config) { c.Rules = Rules{{}} },
 		"unknown profile":       func(c *Config) { c.Rules = Rules{{Profiles: []string{"smallcell"}}} },
@@ -159,7 +184,7 @@ func TestConfigCheck(t *testing.T) {
 		"crl_url":               func(c *Config) { c.Files = &FilesConfig{CAs: []CAConfig{{Chain: "c"}}, Bundle: "b", CRLs: "r"} },
 	} {
 		c := &Config{Nodes: []string{"http://node"}, Policy: "p", State: "s", Operator: "op-one",
-			Rules: Rules{{Vendors: []string{"acme"}}}, ForwardAuth: &ForwardAuthConfig{Listen: "[::1]:8450"}}
+			Rules: Rules{{Vendors: []string{"acme"}}}, ForwardAuth: &ForwardAuthConfig{Listen: "[::1]:8450", Format: "nginx"}}
 		change(c)
 		if err := c.Check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -167,25 +192,61 @@ func TestConfigCheck(t *testing.T) {
 	}
 }
 
-func FuzzCertificateHash(f *testing.F) {
-	for _, seed := range []string{"%", "%4", "%zz", "QUJD", "-----BEGIN%20CERTIFICATE-----%0A", strings.Repeat("\xfb\xff", 3000)} {
+// headerValues returns the value in which each kind of proxy sends a certificate.
+func headerValues(der []byte) map[string]string {
+	text, hash := base64.StdEncoding.EncodeToString(der), ledger.Sum(der)
+	return map[string]string{
+		"nginx":   url.PathEscape(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))),
+		"caddy":   text,
+		"traefik": text + ",QUJD",
+		"envoy":   fmt.Sprintf(`By=spiffe://proxy.example;Hash=%x;Subject="CN=a,O=b";DNS=a.example`, hash[:]),
+		"rfc9440": ":" + text + ":",
+	}
+}
+
+func TestAmbiguousHeaders(t *testing.T) {
+	own, victim := "Hash="+strings.Repeat("11", 32), "Hash="+strings.Repeat("22", 32)
+	nginx := headerValues([]byte("ABC"))["nginx"]
+	for format, values := range map[string][]string{
+		"nginx":   {"", "QUJD", nginx + nginx, nginx + "%4"},
+		"caddy":   {"", nginx, "QUJD,QUJD", "{http.request.tls.client.certificate_der_base64}"},
+		"traefik": {"", ",QUJD"},
+		"envoy":   {"", "Hash=11", victim + "," + own, "DNS=a;" + victim + ";" + own, own + ";URI=x://a;" + victim, `Subject="CN=` + victim + `"`},
+		"rfc9440": {"", ":", "::", "QUJD", ":QUJD", ":QUJD:, :QUJD:"},
+	} {
+		for _, value := range values {
+			if _, ok := formats()[format].hash(value); ok {
+				t.Errorf("%s: %q was accepted", format, value)
+			}
+		}
+	}
+}
+
+func FuzzFormats(f *testing.F) {
+	for _, seed := range []string{"%", "%4", "%zz", "QUJD", "Hash=", "-----BEGIN%20CERTIFICATE-----%0A", strings.Repeat("\xfb\xff", 3000)} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, data string) {
-		certificateHash([]string{data})
-		if data == "" {
-			return
-		}
-		escaped := url.PathEscape(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte(data)})))
-		for _, value := range []string{escaped, base64.StdEncoding.EncodeToString([]byte(data))} {
-			if hash, ok := certificateHash([]string{value}); !ok || hash != ledger.Sum([]byte(data)) {
-				t.Errorf("%q was not decoded", value)
-			}
-		}
-		for _, values := range [][]string{nil, {""}, {escaped, escaped}, {escaped + escaped}} {
-			if _, ok := certificateHash(values); ok {
-				t.Errorf("%q was accepted", values)
+		for name, format := range formats() {
+			format.hash(data)
+			value := headerValues([]byte(data))[name]
+			if hash, ok := format.hash(value); data != "" && (!ok || hash != ledger.Sum([]byte(data))) {
+				t.Errorf("%s: %q was not decoded", name, value)
 			}
 		}
 	})
+}
+
+func TestConnectionGroups(t *testing.T) {
+	var set connections
+	first, second, third, other := new(connection), new(connection), new(connection), new(connection)
+	if set.add("a", first, 2) != nil || set.add("b", other, 2) != nil || set.add("a", second, 2) != nil || set.add("a", third, 2) != first {
+		t.Error("the set did not give up exactly the oldest connection of the full group")
+	}
+	for _, c := range []*connection{first, second, third} {
+		set.remove("a", c)
+	}
+	if all := set.all(); len(all) != 1 || all[0] != other || len(set.groups) != 1 {
+		t.Errorf("the set keeps %v", set.groups)
+	}
 }

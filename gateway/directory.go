@@ -14,7 +14,6 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -38,12 +37,11 @@ type caSource struct {
 
 // readPinned reads the configured chain, and reports whether it has changed.
 func (s *caSource) readPinned(g *Gateway) (changed bool, _ error) {
-	data, err := input.ReadSmall(g.cfg.Path(s.cfg.Chain), 1<<20)
+	chain, err := readCertificates(g.cfg.Path(s.cfg.Chain))
 	if err != nil {
 		return false, err
 	}
-	chain, err := parseChain(data)
-	if err != nil {
+	if err := checkChain(chain); err != nil {
 		return false, fmt.Errorf("%s: %w", s.cfg.Chain, err)
 	}
 	if changed = !slices.EqualFunc(chain, s.pinned, (*x509.Certificate).Equal); changed {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -27,8 +28,9 @@ type fileWriter struct {
 	cfg     *FilesConfig
 	sources []*caSource // one for each of cfg.CAs
 
-	checked bool // the gateway has warned about the configured CAs
-	loaded  bool // the reload command has succeeded since the files last changed
+	checked  bool      // the gateway has warned about the configured CAs
+	loaded   bool      // the reload command has succeeded since the files last changed
+	reloaded time.Time // when it last succeeded
 }
 
 // newFileWriter reads the CAs' chains.
@@ -44,21 +46,26 @@ func newFileWriter(g *Gateway) (*fileWriter, error) {
 	return w, nil
 }
 
-// parseChain reads CA certificates in PEM, each of which is signed by the next.
-func parseChain(data []byte) (chain []*x509.Certificate, err error) {
+// readCertificates reads a PEM file that has at least one certificate.
+func readCertificates(path string) (certs []*x509.Certificate, err error) {
+	data, err := input.ReadSmall(path, 1<<20)
+	if err != nil {
+		return nil, err
+	}
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%s: %w", path, err)
 		}
-		chain = append(chain, cert)
+		certs = append(certs, cert)
 	}
-	if len(chain) == 0 {
-		return nil, errors.New("the file has no certificate in PEM")
+	if len(certs) == 0 {
+		return nil, fmt.Errorf("%s has no certificate in PEM", path)
 	}
-	return chain, checkChain(chain)
+	return certs, nil
 }
 
+// checkChain checks that each certificate is a CA's, and is signed by the next.
 func checkChain(chain []*x509.Certificate) error {
 	for i, cert := range chain {
 		if !cert.IsCA {
@@ -124,13 +131,21 @@ func (w *fileWriter) update(ctx context.Context) (fetchErr error) {
 		return err
 	}
 	w.g.filesWritten.Store(true)
-	if !w.loaded && len(w.cfg.Reload) > 0 {
-		if err := w.g.runCommand(ctx, w.cfg.Reload, nil); err != nil {
-			return errors.Join(err, fetchErr)
-		}
+	return errors.Join(w.reload(ctx), fetchErr)
+}
+
+// reload runs the reload command if the files have changed. Any device can change a CRL by revoking its own certificate,
+// so the changes within reload_interval of one reload wait, and share the next.
+func (w *fileWriter) reload(ctx context.Context) error {
+	interval, _ := w.cfg.reloadInterval() // Config.Check has parsed it.
+	if w.loaded || len(w.cfg.Reload) == 0 || w.g.Now().Sub(w.reloaded) < interval {
+		return nil
 	}
-	w.loaded = true
-	return fetchErr
+	if err := w.g.runCommand(ctx, w.cfg.Reload, nil); err != nil {
+		return err
+	}
+	w.loaded, w.reloaded = true, w.g.Now()
+	return nil
 }
 
 // hasIssuerCRL reports whether the gateway has a CRL of any issuing CA.

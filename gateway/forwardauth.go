@@ -2,54 +2,115 @@ package gateway
 
 import (
 	"bytes"
-	"encoding/base64"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/hex"
+	"fmt"
 	"net/http"
-	"strings"
+	"slices"
+	"sync/atomic"
+	"time"
 
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// The headers of forward auth, in the canonical form of net/http.
+// The response headers of forward auth, in the canonical form of net/http.
 const (
-	// HeaderCertificate is the request header with the certificate that the client used in its TLS handshake with the
-	// proxy. Its value is URL-encoded PEM, as nginx provides it, or the DER in base64.
-	HeaderCertificate = "X-Client-Certificate"
-
 	HeaderDID    = "X-Quorate-Did"    // of an admitted client
 	HeaderVendor = "X-Quorate-Vendor" // of an admitted client; empty for an operator's own names
 	HeaderSerial = "X-Quorate-Serial" // of an admitted client; may be empty
 	HeaderReason = "X-Quorate-Reason" // the slug of the reason for a refusal
 )
 
-// forwardAuth answers 200 to admit a client, 403 to refuse it, and 503 if the view is stale or unreadable. It ignores
+// remoteProxyConnections is the default limit for one address when strangers can reach forward auth.
+const remoteProxyConnections = 4096
+
+// forwardAuth is the endpoint that a proxy asks about each request.
+type forwardAuth struct {
+	g       *Gateway
+	format  format
+	proxies atomic.Pointer[[]*x509.Certificate] // nil if the listener is local and authenticates nobody
+}
+
+// listenForwardAuth opens the forward-auth listener.
+func (g *Gateway) listenForwardAuth() (err error) {
+	cfg := g.cfg.ForwardAuth
+	if cfg == nil {
+		return nil
+	}
+	f := &forwardAuth{g: g, format: formats()[cfg.Format]}
+	l := daemon.Listener{Name: "forward_auth", Address: cfg.Listen, Limits: daemon.ForOneClient(),
+		// The handler reads no body and writes none, and the proxy should be the one that closes an idle connection.
+		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout, s.IdleTimeout = 0, 0, 5*time.Minute }}
+	if cfg.ProxyCertificates != "" {
+		read := func(context.Context) error {
+			certs, err := readCertificates(g.cfg.Path(cfg.ProxyCertificates))
+			if err != nil {
+				return fmt.Errorf("forward_auth.proxy_certificates: %w", err)
+			}
+			f.proxies.Store(&certs)
+			return nil
+		}
+		if err := read(context.Background()); err != nil {
+			return err
+		}
+		g.Go(func(ctx context.Context) {
+			daemon.Every(ctx, g.Log, "read the proxies' certificates", rereadInterval, read)
+		})
+		l.TLS, l.Limits.ClientConnections = g.TLSConfig(), remoteProxyConnections
+		l.TLS.ClientAuth = tls.RequestClientCert
+	}
+	g.ForwardAuthAddr, err = g.Listen(l, f)
+	return err
+}
+
+// ServeHTTP answers 200 to admit a client, 403 to refuse it, and 503 if the view is stale or unreadable. It ignores
 // the method and the path, because proxies pass on those of the client's request.
-func (g *Gateway) forwardAuth(w http.ResponseWriter, r *http.Request) {
-	hash, ok := certificateHash(r.Header[HeaderCertificate])
+func (f *forwardAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !f.authenticates(r.TLS) {
+		w.Header().Set("Connection", "close")
+		f.refuse(w, reason.New(reason.ProxyNotAuthenticated, "its key is not in forward_auth.proxy_certificates"), "address", r.RemoteAddr)
+		return
+	}
+	var hash ledger.Hash
+	var ok bool
+	if values := r.Header[f.format.header]; len(values) == 1 {
+		hash, ok = f.format.hash(values[0])
+	}
 	if !ok {
-		g.refuse(w, http.StatusForbidden, reason.New(reason.PeerNoCertificate, ""))
+		f.refuse(w, reason.New(reason.PeerNoCertificate, ""), "header", f.format.header)
 		return
 	}
-	now := g.Now()
-	c, err := g.view.Lookup(hash, now)
-	if err != nil {
-		g.refuse(w, http.StatusServiceUnavailable, asRefusal(err), describe(hash, nil)...)
+	c, refusal := f.g.decide(hash)
+	if refusal != nil {
+		f.refuse(w, refusal, describe(hash, c)...)
 		return
 	}
-	if refusal := g.cfg.Rules.Decide(c, now); refusal != nil {
-		g.refuse(w, http.StatusForbidden, refusal, describe(hash, c)...)
-		return
-	}
-	g.metrics.admitted.Inc()
+	f.g.metrics.admitted.Inc()
 	h, values := w.Header(), []string{c.DID, c.Vendor, c.Serial}
 	h[HeaderDID], h[HeaderVendor], h[HeaderSerial] = values[0:1:1], values[1:2:2], values[2:3:3]
 }
 
-func (g *Gateway) refuse(w http.ResponseWriter, status int, refusal *reason.Error, attrs ...any) {
-	g.logRefusal("refused a request", "forward_auth", refusal, attrs...)
+// authenticates reports whether a connection is from one of the proxies. It compares keys and builds no chain, because
+// the CA of a proxy usually certifies devices too.
+func (f *forwardAuth) authenticates(state *tls.ConnectionState) bool {
+	proxies := f.proxies.Load()
+	return proxies == nil || len(state.PeerCertificates) > 0 && slices.ContainsFunc(*proxies, func(c *x509.Certificate) bool {
+		return bytes.Equal(c.RawSubjectPublicKeyInfo, state.PeerCertificates[0].RawSubjectPublicKeyInfo)
+	})
+}
+
+func (f *forwardAuth) refuse(w http.ResponseWriter, refusal *reason.Error, attrs ...any) {
+	f.g.logRefusal("refused a request", "forward_auth", refusal, attrs...)
 	w.Header().Set(HeaderReason, reason.Of(refusal.Code).Slug)
+	status := http.StatusForbidden
+	if slices.Contains([]reason.Code{reason.Stale, reason.FromTheFuture, reason.Internal}, refusal.Code) {
+		status = http.StatusServiceUnavailable
+	}
 	w.WriteHeader(status)
 }
 
@@ -60,36 +121,4 @@ func describe(hash ledger.Hash, c *mirror.Certificate) []any {
 		attrs = append(attrs, "did", c.DID)
 	}
 	return attrs
-}
-
-// certificateHash returns the SHA-256 of the one certificate in the values of HeaderCertificate. It does not parse the
-// certificate: all that the gateway knows about it comes from the ledger.
-func certificateHash(values []string) (hash ledger.Hash, ok bool) {
-	if len(values) != 1 {
-		return hash, false
-	}
-	var textBuffer, derBuffer [2048]byte // enough for most certificates, so that nothing is allocated
-	text := textBuffer[:0]
-	for rest := values[0]; ; rest = rest[2:] {
-		var plain string
-		var escaped bool
-		plain, rest, escaped = strings.Cut(rest, "%")
-		if text = append(text, plain...); !escaped {
-			break
-		}
-		var err error
-		if text, err = hex.AppendDecode(text, []byte(rest[:min(2, len(rest))])); err != nil || len(rest) < 2 {
-			return hash, false
-		}
-	}
-	if body, isPEM := bytes.CutPrefix(text, []byte("-----BEGIN CERTIFICATE-----")); isPEM {
-		if text, ok = bytes.CutSuffix(bytes.TrimSpace(body), []byte("-----END CERTIFICATE-----")); !ok {
-			return hash, false
-		}
-	}
-	der, err := base64.StdEncoding.AppendDecode(derBuffer[:0], text) // The decoder skips line breaks.
-	if err != nil || len(der) == 0 {
-		return hash, false
-	}
-	return ledger.Sum(der), true
 }

@@ -1,8 +1,9 @@
 // Package gateway makes unmodified proxies, VPN gateways and brokers enforce the ledger's revocations.
 //
 // A [Gateway] runs next to such a program and keeps a verified local view of the ledger (package view). From that view
-// and its [Rules], it answers a proxy's forward-auth requests, terminates strongSwan's IKE SAs, and runs a hook command.
-// For software that reads files, it also keeps a CA bundle and CRLs current. docs/guides/gateway has the recipes.
+// and its [Rules], it terminates mutual TLS for a TCP service, answers a proxy's forward-auth requests, terminates
+// strongSwan's IKE SAs, and runs a hook command. For software that reads files, it also keeps a CA bundle and CRLs
+// current. docs/guides/gateway has the recipes.
 package gateway
 
 import (
@@ -12,18 +13,22 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"reflect"
 	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
-	retryPause   = time.Second           // after a part has failed
-	pollInterval = 20 * time.Millisecond // while waiting for the gateway to become ready
+	retryPause     = time.Second           // after a part has failed
+	rereadInterval = time.Second           // for the rules and the proxies' certificates
+	pollInterval   = 20 * time.Millisecond // while waiting for the gateway to become ready
 )
 
 // A Gateway is a running "quorate gateway".
@@ -31,8 +36,11 @@ type Gateway struct {
 	*daemon.Daemon
 	// ForwardAuthAddr is the address of the forward-auth listener, or nil.
 	ForwardAuthAddr net.Addr
+	// TLSProxyAddrs are the addresses of the TLS proxies, in the order of the configuration.
+	TLSProxyAddrs []net.Addr
 
 	cfg          *Config
+	rules        atomic.Pointer[Rules] // the current ones; cfg has those of the start
 	started      time.Time
 	http         *http.Client // fetches CRLs
 	view         *mirror.Mirror
@@ -58,8 +66,12 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 		return nil, err
 	}
 	g := &Gateway{Daemon: d, cfg: cfg, started: d.Now(), http: &http.Client{Timeout: 30 * time.Second}}
+	g.rules.Store(new(cfg.Rules))
+	if cfg.file != "" {
+		d.Go(func(ctx context.Context) { daemon.Every(ctx, d.Log, "read the rules", rereadInterval, g.rereadRules) })
+	}
 	d.OnClose(func() error { g.http.CloseIdleConnections(); return nil })
-	for _, step := range []func() error{g.addParts, g.openView, g.listen} {
+	for _, step := range []func() error{g.addParts, g.openView, g.listenForwardAuth, g.listenTLSProxies} {
 		if err := step(); err != nil {
 			return nil, errors.Join(err, d.Stop())
 		}
@@ -119,16 +131,23 @@ func (g *Gateway) openView() error {
 	return nil
 }
 
-// listen opens the forward-auth listener.
-func (g *Gateway) listen() (err error) {
-	if g.cfg.ForwardAuth == nil {
-		return nil
+// decide looks a certificate up by the SHA-256 of its DER. It returns the certificate, which may be nil, and why the
+// gateway refuses it, or nil.
+func (g *Gateway) decide(hash ledger.Hash) (*mirror.Certificate, *reason.Error) {
+	now := g.Now()
+	c, err := g.view.Lookup(hash, now)
+	if err != nil {
+		return nil, asRefusal(err)
 	}
-	g.ForwardAuthAddr, err = g.Listen(daemon.Listener{Name: "forward_auth", Address: g.cfg.ForwardAuth.Listen, TLS: g.TLSConfig(),
-		Limits: daemon.ForOneClient(),
-		// The handler reads no body and writes none, and the proxy should be the one that closes an idle connection.
-		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout, s.IdleTimeout = 0, 0, 5*time.Minute },
-	}, http.HandlerFunc(g.forwardAuth))
+	return c, g.rules.Load().Decide(c, now)
+}
+
+// rereadRules takes the rules from the configuration file again, because a restart would close every connection.
+func (g *Gateway) rereadRules(context.Context) error {
+	cfg, err := ReadConfig(g.cfg.file)
+	if err == nil && !reflect.DeepEqual(&cfg.Rules, g.rules.Swap(&cfg.Rules)) {
+		g.Log.Info("using the changed rules")
+	}
 	return err
 }
 

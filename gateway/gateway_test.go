@@ -113,7 +113,7 @@ func TestForwardAuthAndHook(t *testing.T) {
 	revoke(t, n, old)
 	cfg := &gateway.Config{Settings: daemon.Settings{Dir: t.TempDir(), Monitor: "127.0.0.1:0"},
 		Nodes: n.Nodes, Policy: n.Policy, State: "state", MaxAge: "1h",
-		Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0"},
+		Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
 		Hook: []string{"false"}}
 	g := start(t, cfg)
 	eventually(t, "it is healthy", func() bool { return strings.HasPrefix(g.monitor("/readyz"), "200") })
@@ -199,7 +199,7 @@ func TestFiles(t *testing.T) {
 	t.Cleanup(crls.Close)
 	own := gateway.CAConfig{Chain: writePEM(t, issuer.Chain()...), CRLURL: crls.URL}
 	files := &gateway.FilesConfig{CAs: []gateway.CAConfig{own}, Bundle: "out/ca.pem", CRLs: "out/crl.pem",
-		Reload: []string{"cp", "out/crl.pem", "loaded.pem"}}
+		Reload: []string{"cp", "out/crl.pem", "loaded.pem"}, ReloadInterval: "1h"}
 	cfg := &gateway.Config{Settings: daemon.Settings{Dir: t.TempDir(), Monitor: "127.0.0.1:0"},
 		Nodes: n.Nodes, Policy: n.Policy, State: "state", Operator: "op-one", Files: files}
 	g := start(t, cfg)
@@ -219,6 +219,11 @@ func TestFiles(t *testing.T) {
 		t.Error("the bundle is not the operator's chain, or there is a warning")
 	}
 	revoke(t, n, device)
+	eventually(t, "the gateway has written new CRLs", func() bool { return g.file("out/crl.pem") != g.file("loaded.pem") })
+	if listed() {
+		t.Error("the gateway reloaded twice within reload_interval")
+	}
+	g.ahead.Store(int64(time.Hour))
 	eventually(t, "the loaded CRLs list the certificate", listed)
 
 	restart := func() { g.stop(); g = start(t, cfg) }

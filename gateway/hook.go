@@ -81,8 +81,9 @@ func (g *Gateway) notify(ctx context.Context, s *mirror.State, from uint64) erro
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-		refusal := g.cfg.Rules.Decide(c, g.Now())
-		if refusal == nil || !slices.ContainsFunc(g.cfg.Rules, func(r Rule) bool { return r.coversKind(c) }) {
+		rules := *g.rules.Load()
+		refusal := rules.Decide(c, g.Now())
+		if refusal == nil || !slices.ContainsFunc(rules, func(r Rule) bool { return r.coversKind(c) }) {
 			continue
 		}
 		notice := Notice{hex.EncodeToString(c.Hash[:]), c.DID, c.Vendor, c.Serial, reason.Of(refusal.Code).Slug}

@@ -18,9 +18,9 @@ type metrics struct {
 func newMetrics(registry prometheus.Registerer, v *mirror.Mirror) (m metrics) {
 	with := promauto.With(registry)
 	m.admitted = with.NewCounter(prometheus.CounterOpts{Name: "quorate_gateway_admitted_total",
-		Help: "Requests that forward auth admitted."})
+		Help: "Requests and connections that were admitted."})
 	m.refused = with.NewCounterVec(prometheus.CounterOpts{Name: "quorate_gateway_refused_total",
-		Help: "Requests that were refused and IKE SAs that were terminated."}, []string{"part", "reason"})
+		Help: "Requests, connections and IKE SAs that were refused or ended."}, []string{"part", "reason"})
 	with.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_gateway_view_entries",
 		Help: "Log entries that the view covers."}, func() (size float64) {
 		_ = v.Read(func(s *mirror.State) error { size = float64(s.Size); return nil })

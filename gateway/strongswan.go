@@ -35,7 +35,7 @@ const (
 type ikeSA struct {
 	id, connection string
 	identity       string    // the peer's IKE identity
-	established    time.Time // when the peer authenticated; up to a second before the true time
+	established    time.Time // when the peer authenticated; up to a second early if the gateway missed the event
 }
 
 // An saHistory remembers when the peer of each SA authenticated, by the SA's id.
@@ -46,9 +46,9 @@ type saHistory map[string]saTimes
 
 type saTimes struct{ established, seen time.Time }
 
-// note records an SA, and returns it with the earliest time that is known for it.
+// note records an SA, and returns it with the time that was first recorded for it.
 func (h saHistory) note(sa ikeSA, now time.Time) ikeSA {
-	if known, ok := h[sa.id]; ok && known.established.Before(sa.established) {
+	if known, ok := h[sa.id]; ok {
 		sa.established = known.established
 	}
 	h[sa.id] = saTimes{sa.established, now}
@@ -109,7 +109,12 @@ func (h saHistory) read(m *vici.Message, connections []string, now time.Time) (o
 			delete(h, sa.id)
 			sa.id = field(successor, "uniqueid")
 			out = append(out, h.note(sa, now))
-		case m.Get("up") == "yes" || state == "ESTABLISHED" || state == "REKEYING":
+		case m.Get("up") == "yes":
+			// The age in whole seconds could put a cell that reconnects at once before the revocation that ended its last SA.
+			sa := parseSA(section, connection, now)
+			sa.established = now
+			out = append(out, h.note(sa, now))
+		case state == "ESTABLISHED" || state == "REKEYING":
 			out = append(out, h.note(parseSA(section, connection, now), now))
 		}
 	}
@@ -146,9 +151,7 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 	defer ticker.Stop()
 	for due, swept := true, uint64(0); ; {
 		changed := g.view.Changed()
-		var last uint64
-		_ = g.view.Read(func(s *mirror.State) error { last = s.LastChange; return nil })
-		if due || last != swept {
+		if last := g.lastChange(); due || last != swept {
 			if err := g.sweep(ctx, session, history, last != swept); err != nil {
 				return err
 			}
@@ -166,7 +169,8 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 				return errors.New("charon closed the connection")
 			}
 			if event.Name == "ike-rekey" || event.Message.Get("up") == "yes" {
-				if err := g.enforce(ctx, session, history.read(event.Message, g.cfg.StrongSwan.Connections, g.Now())); err != nil {
+				received := g.Now().Add(-time.Since(event.Timestamp)) // The event may have waited for a sweep.
+				if err := g.enforce(ctx, session, history.read(event.Message, g.cfg.StrongSwan.Connections, received)); err != nil {
 					return err
 				}
 			}
@@ -241,7 +245,7 @@ func (g *Gateway) checkSA(sa ikeSA) (refusal *reason.Error, err error) {
 		certs, err := certificatesNamed(s, sa.identity, sa.established)
 		// Any organisation can publish a certificate with the same subject, so only the trusted issuers count.
 		certs = slices.DeleteFunc(certs, func(c *mirror.Certificate) bool { return !slices.Contains(issuers, cmp.Or(c.Operator, c.Vendor)) })
-		refusal = g.cfg.Rules.decideSA(sa, certs, now)
+		refusal = g.rules.Load().decideSA(sa, certs, now)
 		return err
 	})
 	return refusal, err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -27,8 +28,9 @@ import (
 // bench is a temporary consortium for a benchmark, preloaded with certificates.
 type bench struct {
 	members, preload int
-	filled           func(ders [][]byte) error // if not nil, receives each block of preloaded certificates
-	console          bool                      // runs the consoles, which would index the preloaded log during another measurement
+	filled           func(ders [][]byte) error           // if not nil, receives each block of preloaded certificates
+	generated        func(der []byte, key crypto.Signer) // if not nil, receives each new device, concurrently
+	console          bool                                // runs the consoles, which would index the preloaded log during another measurement
 
 	ctx    context.Context
 	dir    string
@@ -106,7 +108,9 @@ func (b *bench) devices(n int) ([][]byte, error) {
 					ders[i], err = ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells",
 						DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: b.begun.Truncate(time.Second), Rand: rand.Reader})
 				}
-				errs[w] = err
+				if errs[w] = err; err == nil && b.generated != nil {
+					b.generated(ders[i], key)
+				}
 			}
 		})
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"crypto/tls"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
@@ -15,6 +16,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"sync"
 	"text/tabwriter"
 	"time"
 
@@ -38,14 +41,18 @@ func newBenchGateway() *cobra.Command {
 	b := &gatewayBench{}
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:   "gateway [--members 4] [--preload 20000] [--samples 100] [--json]",
+		Use:   "gateway [--members 4] [--preload 20000] [--connections 10000] [--samples 100] [--json]",
 		Short: "How fast a gateway answers, and how soon it enforces a revocation",
 		Long: `Run a consortium, the operators' services and a gateway in a temporary directory. The gateway is a process of its own.
 
   rate        forward-auth answers for up to 10,000 certificates, against a bare HTTP handler in the same process
   revocation  from submitting the revocation of a device until forward auth refuses its operator certificate, until
-              strongSwan has closed its tunnel, and until the reload command has run on CRLs that list it
+              the TLS proxy has closed its connection, until strongSwan has closed its tunnel, and until the reload
+              command has run on CRLs that list it, with a reload_interval of 0
   memory      the gateway's peak resident memory, including the first reading of the log
+
+During the revocations, other devices hold --connections connections through the TLS proxy, and none of them may be
+closed. Each takes two file descriptors, so the benchmark opens fewer if "ulimit -Hn" is too low.
 
 The tunnel needs root and strongSwan (see .ci/peers), and is left out without them. To check the memory limit, pass
 --preload 1000000 --members 1, which takes several minutes.`,
@@ -57,6 +64,8 @@ The tunnel needs root and strongSwan (see .ci/peers), and is left out without th
 				return input.Usage(fmt.Errorf("--members must be from 1 to %d", ledger.MaxMembers))
 			case b.preload < 1 || b.preload > 20_000_000:
 				return input.Usage(errors.New("--preload must be from 1 to 20,000,000"))
+			case b.connections < 0:
+				return input.Usage(errors.New("--connections must not be negative"))
 			case b.samples < 1 || b.samples > 1000 || b.turns < 1:
 				return input.Usage(errors.New("--samples must be from 1 to 1,000, and --turns at least 1"))
 			}
@@ -68,6 +77,7 @@ The tunnel needs root and strongSwan (see .ci/peers), and is left out without th
 	}
 	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
 	cmd.Flags().IntVar(&b.preload, "preload", 20_000, "certificates on the ledger before the gateway starts")
+	cmd.Flags().IntVar(&b.connections, "connections", 10_000, "open connections of devices that are not revoked")
 	cmd.Flags().IntVar(&b.samples, "samples", 100, "devices to revoke")
 	cmd.Flags().IntVar(&b.turns, "turns", 7, "turns of the rate, one second each")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
@@ -93,7 +103,7 @@ func gatewayProcess(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if err = g.WaitReady(cmd.Context()); err == nil {
-		fmt.Fprintln(cmd.OutOrStdout(), g.ForwardAuthAddr, bare.Addr())
+		fmt.Fprintln(cmd.OutOrStdout(), g.ForwardAuthAddr, bare.Addr(), g.TLSProxyAddrs[0])
 		_, err = io.Copy(io.Discard, cmd.InOrStdin())
 	}
 	return errors.Join(err, g.Stop())
@@ -101,18 +111,20 @@ func gatewayProcess(cmd *cobra.Command, args []string) error {
 
 // gatewayFigures is what "quorate-bench gateway --json" prints.
 type gatewayFigures struct {
-	Members   int `json:"members"`
-	Cores     int `json:"cores"`
-	Preloaded int `json:"preloaded"`
-	Samples   int `json:"samples"`
+	Members     int `json:"members"`
+	Cores       int `json:"cores"`
+	Preloaded   int `json:"preloaded"`
+	Samples     int `json:"samples"`
+	Connections int `json:"open_connections"`
 
 	ForwardAuthPerSecond float64 `json:"forward_auth_per_second"`
 	BarePerSecond        float64 `json:"bare_per_second"`
 	Ratio                float64 `json:"ratio"`
 
-	Refused      distribution  `json:"revocation_to_refusal"`
-	TunnelClosed *distribution `json:"revocation_to_closed_tunnel"` // null without strongSwan
-	CRLReloaded  distribution  `json:"revocation_to_crl_reload"`
+	Refused          distribution  `json:"revocation_to_refusal"`
+	ConnectionClosed distribution  `json:"revocation_to_closed_connection"`
+	TunnelClosed     *distribution `json:"revocation_to_closed_tunnel"` // null without strongSwan
+	CRLReloaded      distribution  `json:"revocation_to_crl_reload"`
 
 	FirstSyncSeconds float64 `json:"first_sync_seconds"`
 	PeakResidentMiB  float64 `json:"peak_resident_mib"`
@@ -121,6 +133,7 @@ type gatewayFigures struct {
 func (r *gatewayFigures) table(out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "members, cores, preloaded, revocations\t%d, %d, %d, %d\n", r.Members, r.Cores, r.Preloaded, r.Samples)
+	fmt.Fprintf(w, "open connections\t%d\n", r.Connections)
 	fmt.Fprintf(w, "forward auth\t%.0f/s\nbare HTTP handler\t%.0f/s\nratio\t%.2f\n", r.ForwardAuthPerSecond, r.BarePerSecond, r.Ratio)
 	row := func(what string, d *distribution) {
 		if d != nil {
@@ -128,6 +141,7 @@ func (r *gatewayFigures) table(out io.Writer) {
 		}
 	}
 	row("refusal by forward auth", &r.Refused)
+	row("closed connection", &r.ConnectionClosed)
 	row("closed tunnel", r.TunnelClosed)
 	row("reloaded CRLs", &r.CRLReloaded)
 	fmt.Fprintf(w, "first reading of the log\t%.1f s\npeak resident memory\t%.0f MiB\n", r.FirstSyncSeconds, r.PeakResidentMiB)
@@ -136,15 +150,20 @@ func (r *gatewayFigures) table(out io.Writer) {
 
 type gatewayBench struct {
 	revokeBench
-	turns int
+	turns, connections int
 
-	requests   [][]byte // of forward auth, for preloaded certificates
-	operator   *operators.Operator
-	lab        *ipseclab.Lab // nil if the machine cannot run one
-	auth, bare string        // addresses in the gateway's process
+	identitiesMu sync.Mutex
+	identities   []tls.Certificate // of preloaded devices
+
+	requests          [][]byte // of forward auth, for preloaded certificates
+	operator          *operators.Operator
+	lab               *ipseclab.Lab // nil if the machine cannot run one
+	auth, bare, proxy string        // addresses in the gateway's process
 }
 
 func (b *gatewayBench) run() (r *gatewayFigures, err error) {
+	b.fitConnections()
+	b.generated = b.keepIdentity
 	seen, step := 0, max(1, b.preload/knownCertificates)
 	b.filled = func(ders [][]byte) error {
 		for _, der := range ders {
@@ -180,30 +199,51 @@ func (b *gatewayBench) run() (r *gatewayFigures, err error) {
 		return nil, err
 	}
 
-	r = &gatewayFigures{Members: b.members, Cores: runtime.NumCPU(), Preloaded: b.preload, Samples: b.samples}
+	r = &gatewayFigures{Members: b.members, Cores: runtime.NumCPU(), Preloaded: b.preload, Samples: b.samples, Connections: b.connections}
+	return r, b.measure(r, nodes, cells)
+}
+
+// measure starts the gateway and fills in the figures.
+func (b *gatewayBench) measure(r *gatewayFigures, nodes []string, cells []cell) error {
+	backend, err := b.startBackend()
+	if err != nil {
+		return err
+	}
+	defer backend.Close()
 	b.logf("starting the gateway")
 	begin := time.Now()
-	process, err := b.startGateway(nodes)
+	process, err := b.startGateway(nodes, backend.Addr().String())
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = process.Process.Kill(); _ = process.Wait() }()
 	r.FirstSyncSeconds = time.Since(begin).Seconds()
 	if err := b.rates(r); err != nil {
-		return nil, err
+		return err
+	}
+	bystanders, err := b.connectBystanders()
+	if err != nil {
+		return err
 	}
 	err = b.revokeCells(r, cells)
+	if slices.ContainsFunc(bystanders, func(closed <-chan time.Time) bool { return len(closed) > 0 }) {
+		err = errors.Join(err, errors.New("the gateway closed the connection of a device that is not revoked"))
+	}
 	r.PeakResidentMiB = memoryMiB(process.Process.Pid, "VmHWM")
-	return r, err
+	return err
 }
 
-func (b *gatewayBench) startGateway(nodes []string) (*exec.Cmd, error) {
+func (b *gatewayBench) startGateway(nodes []string, backend string) (*exec.Cmd, error) {
 	service := b.operator.Config
 	cfg := gateway.Config{Nodes: nodes, Policy: filepath.Join(b.consortium.Dir, bootstrap.PolicyName), State: "gateway",
 		Operator: b.operator.Name, Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
-		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0"},
-		Files: &gateway.FilesConfig{Bundle: "ca.pem", CRLs: "crl.pem", Reload: []string{"cp", "crl.pem", loadedCRLs},
+		TLSProxies: []gateway.TLSProxyConfig{{Listen: "127.0.0.1:0", Backend: backend, ProxyProtocol: true, BackendTLS: true,
+			DeviceConnections: b.connections + 1}},
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "nginx"},
+		Files: &gateway.FilesConfig{Bundle: "ca.pem", CRLs: "crl.pem", Reload: []string{"cp", "crl.pem", loadedCRLs}, ReloadInterval: "0s",
 			CAs: []gateway.CAConfig{{Chain: filepath.Join(service.Dir, service.CA.Chain), Service: service.HTTP.URL}}}}
+	cfg.TLS = &daemon.TLSFiles{Certificate: "own.crt", Key: "own.key"}
+	cfg.Limits = daemon.Limits{Connections: daemon.Unlimited, ClientConnections: daemon.Unlimited} // All clients have one address.
 	if b.lab != nil {
 		cfg.StrongSwan = &gateway.StrongSwanConfig{Socket: b.lab.Gateway.Socket, Connections: []string{"cells"}}
 	}
@@ -228,7 +268,7 @@ func (b *gatewayBench) startGateway(nodes []string) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := fmt.Fscanln(bufio.NewReader(out), &b.auth, &b.bare); err != nil {
+	if _, err := fmt.Fscanln(bufio.NewReader(out), &b.auth, &b.bare, &b.proxy); err != nil {
 		return nil, fmt.Errorf("the gateway did not start: %w", errors.Join(err, process.Process.Kill(), process.Wait()))
 	}
 	return process, nil

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
@@ -49,8 +50,8 @@ const (
 // A cell is an enrolled device.
 type cell struct {
 	name       string
-	cert       *x509.Certificate // its operator certificate
-	revocation []byte            // a transaction that revokes its identity
+	cert       tls.Certificate // its operator certificate
+	revocation []byte          // a transaction that revokes its identity
 }
 
 // enrolCells publishes a device for each sample, transfers it to the operator and issues its operator certificate.
@@ -112,21 +113,22 @@ func (b *gatewayBench) deliver(der []byte, leaf uint64, signers []ledger.Signer)
 }
 
 // issue issues a certificate for a new key. If there is a lab, it installs both in the directory of one of its hosts.
-func (b *gatewayBench) issue(req enroll.Request, host, name string) (*x509.Certificate, error) {
+func (b *gatewayBench) issue(req enroll.Request, host, name string) (pair tls.Certificate, _ error) {
 	key, err := ca.GenerateKey(profile.P256, rand.Reader)
 	if err != nil {
-		return nil, err
+		return pair, err
 	}
 	req.ID, req.PublicKey, req.Evidence = "bench/"+name, key.Public(), []byte(name)
 	issued, err := b.operator.Env.Issuer.Issue(b.ctx, req)
 	if err != nil {
-		return nil, err
+		return pair, err
 	}
+	pair = tls.Certificate{Certificate: [][]byte{issued.Certificate.Raw}, Leaf: issued.Certificate, PrivateKey: key}
 	if b.lab == nil {
-		return issued.Certificate, nil
+		return pair, nil
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(key)
-	return issued.Certificate, errors.Join(err,
+	return pair, errors.Join(err,
 		os.WriteFile(filepath.Join(b.dir, host, "private", name+".key"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600),
 		os.WriteFile(filepath.Join(b.dir, host, "x509", name+".pem"), certificatePEM(issued.Certificate.Raw), 0o600))
 }
@@ -164,23 +166,36 @@ func (b *gatewayBench) revokeCells(r *gatewayFigures, cells []cell) error {
 	go func() { listed <- b.watchCRLs(ctx, len(cells)) }()
 
 	var begins []time.Time
-	var refused, closed, reloaded []time.Duration
+	var refused, disconnected, closed, reloaded []time.Duration
 	for _, c := range cells {
+		if err := b.awaitStatus(ctx, c, http.StatusOK); err != nil {
+			return err
+		}
+		ended, err := b.connect(c.cert)
+		if err != nil {
+			return err
+		}
 		begin, refusal, down, err := b.revokeCell(ctx, c, events)
 		if err != nil {
 			return fmt.Errorf("revoking %s: %w", c.name, err)
+		}
+		select {
+		case at := <-ended:
+			disconnected = append(disconnected, at.Sub(begin))
+		case <-ctx.Done():
+			return fmt.Errorf("the connection of %s stays open: %w", c.name, ctx.Err())
 		}
 		begins, refused, closed = append(begins, begin), append(refused, refusal.Sub(begin)), append(closed, down.Sub(begin))
 	}
 	times := <-listed
 	for i, c := range cells {
-		at, ok := times[c.cert.SerialNumber.String()]
+		at, ok := times[c.cert.Leaf.SerialNumber.String()]
 		if !ok {
 			return fmt.Errorf("the CRLs do not list %s", c.name)
 		}
 		reloaded = append(reloaded, at.Sub(begins[i]))
 	}
-	r.Refused, r.CRLReloaded = distribute(refused), distribute(reloaded)
+	r.Refused, r.ConnectionClosed, r.CRLReloaded = distribute(refused), distribute(disconnected), distribute(reloaded)
 	if b.lab != nil {
 		r.TunnelClosed = new(distribute(closed))
 	}
@@ -192,9 +207,6 @@ func (b *gatewayBench) revokeCells(r *gatewayFigures, cells []cell) error {
 func (b *gatewayBench) revokeCell(ctx context.Context, c cell, events <-chan vici.Event) (begin, refused, closed time.Time, err error) {
 	if b.lab != nil {
 		_, err = b.lab.Cell.Run("swanctl", "--initiate", "--child", c.name, "--timeout", "30")
-	}
-	if err == nil {
-		err = b.awaitStatus(ctx, c, http.StatusOK)
 	}
 	if err != nil {
 		return begin, refused, closed, err
@@ -229,7 +241,7 @@ func (b *gatewayBench) awaitStatus(ctx context.Context, c cell, status int) erro
 	if err != nil {
 		return err
 	}
-	req.Header.Set(gateway.HeaderCertificate, base64.StdEncoding.EncodeToString(c.cert.Raw))
+	req.Header.Set(gateway.HeaderCertificate, base64.StdEncoding.EncodeToString(c.cert.Leaf.Raw))
 	for ; ; time.Sleep(2 * time.Millisecond) {
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {

@@ -100,7 +100,7 @@ func (s *shell) admittedByGateway(cert, pattern string) {
 	address, err := freeport.Find(1)
 	check(s.t, err)
 	s.background(`echo '{"nodes": ["'${QUORATE_NODE%%,*}'"], "policy": "'$QUORATE_POLICY'", "state": "gateway-state",
-		"rules": [{"holders": ["op-one"]}], "forward_auth": {"listen": "` + address[0] + `"}}' > gateway.json
+		"rules": [{"holders": ["op-one"]}], "forward_auth": {"format": "caddy", "listen": "` + address[0] + `"}}' > gateway.json
 		exec quorate gateway --config gateway.json`)
 	s.eventually(`curl -si http://`+address[0]+` -H "X-Client-Certificate: $(openssl x509 -in `+cert+` -outform DER | openssl base64 -A)"`, pattern)
 }

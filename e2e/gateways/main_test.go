@@ -60,7 +60,7 @@ install_files() {
 	mkdir -p etc/quorate/tls run/quorate-gateway
 	cp $QUORATE_POLICY etc/quorate/policy
 	curl -fsS $OP_ONE_HTTP/ca/chain.pem > etc/quorate/op-one-chain.pem
-	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=IP:127.0.0.1 \
+	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=IP:127.0.0.1,DNS:localhost \
 		-keyout etc/quorate/tls/own.key -out etc/quorate/tls/own.crt
 }
 `
@@ -122,7 +122,16 @@ func (s *site) install(recipe, name string) {
 	s.write(name, strings.NewReplacer(slices.Concat(s.replacements, []string{
 		"/etc/quorate", s.path("etc/quorate"), "/var/lib/", s.path("var/lib") + "/", "/run/", s.path("run") + "/",
 		"127.0.0.1:8451", "127.0.0.1:0", "listen 443", "listen 127.0.0.1:" + s.port, "bind :443", "bind 127.0.0.1:" + s.port,
-		"listener 8883", "listener " + s.port + " 127.0.0.1"})...).Replace(string(text)))
+		"https://:443", "https://:" + s.port, `"reload_interval": "30s"`, `"reload_interval": "1s"`})...).Replace(string(text)))
+}
+
+// replacePort lets a free port stand for one in the recipes, and returns it.
+func (s *site) replacePort(port string) string {
+	addresses, err := freeport.Find(1)
+	check(s.t, err)
+	_, free, _ := strings.Cut(addresses[0], ":")
+	s.replacements = append(s.replacements, port, free)
+	return free
 }
 
 // gateway runs "quorate gateway" with a recipe's configuration.
@@ -131,12 +140,20 @@ func (s *site) gateway(recipe string) {
 	s.quorate("gateway", "--config", "etc/quorate/gateway.json")
 }
 
-// application runs the server behind a proxy. It answers with the identity headers that it receives.
+// application runs the server behind a proxy. It answers with the identity headers that it receives. At /stream
+// it then keeps the response open.
 func (s *site) application() {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "welcome")
 		for _, name := range []string{"X-Quorate-DID", "X-Quorate-Vendor", "X-Quorate-Serial", "X-Client-Certificate"} {
 			fmt.Fprint(w, " ", r.Header.Values(name))
+		}
+		if r.Header.Get("X_Quorate_DID") != "" {
+			fmt.Fprint(w, " and a forged header")
+		}
+		if r.URL.Path == "/stream" {
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
 		}
 	}))
 	s.t.Cleanup(server.Close)

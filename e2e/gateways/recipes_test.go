@@ -50,7 +50,7 @@ func (s *site) checkDevices(c client) {
 // curl also sends forged identity headers, and the good device's certificate in $CLAIM.
 const curl = `: "${CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl base64 -A)}"
 	curl -sS --cacert etc/quorate/tls/own.crt ${CERT:+--cert $CERT --key $KEY} -H "X-Client-Certificate: $CLAIM" \
-		-H 'X-Quorate-DID: forged' -H 'X-Quorate-Vendor: forged' -H 'X-Quorate-Serial: forged' https://127.0.0.1:$PORT/`
+		-H 'X-Quorate-DID: forged' -H 'X_Quorate_DID: forged' -H 'X-Quorate-Vendor: forged' -H 'X-Quorate-Serial: forged' https://localhost:$PORT/`
 
 func TestNginxForwardAuth(t *testing.T) {
 	s := newOperatorSite(t, "nginx")
@@ -86,17 +86,63 @@ func TestHAProxy(t *testing.T) {
 		refused: `alert certificate revoked`, unknown: `alert unknown ca`})
 }
 
-func TestMosquitto(t *testing.T) {
+// checkForwardAuth checks a proxy that answers a refusal with the gateway's status and headers.
+func (s *site) checkForwardAuth() {
+	s.t.Helper()
+	// Each request has the good device's certificate in the header of every format. Any part of a chain is public too.
+	c := client{script: `CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl base64 -A)
+		cat $CERT GOOD/cert.pem > chain.pem; CERT=chain.pem
+		` + curl + ` -H "X-Forwarded-Tls-Client-Cert: $CLAIM" -H "Client-Cert: :$CLAIM:" -w '%{http_code} %header{x-quorate-reason}'`,
+		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] \[acme-cells\] \[ACME-\w+\] \[\S+\]200 ok$`,
+		refused:  `^403 peer-(revoked|suspended) ok$`, unknown: `^403 peer-not-published ok$`}
+	s.eventually(c.selfIssued("REVOKED"), strings.ReplaceAll(c.admitted, `\w+`, "REVOKED"))
+	s.expect("CERT=\n"+curl, `^curl: .* failed$`)
+	s.checkDevices(c)
+}
+
+func TestCaddy(t *testing.T) {
 	testtier.Soak(t)
-	s := newOperatorSite(t, "mosquitto")
-	s.gateway("mosquitto")
-	s.install("mosquitto/mosquitto.conf", "conf.d/devices.conf")
-	s.write("mosquitto.conf", "user root\ninclude_dir conf.d\n") // An ordinary user stays who they are.
-	s.daemon("HUP", "mosquitto -c mosquitto.conf")
-	// OpenSSL sends an MQTT CONNECT and a DISCONNECT, because mosquitto_pub does not show which TLS alert it received.
-	s.checkDevices(client{script: `printf '\x10\x0d\x00\x04MQTT\x04\x02\x00\x3c\x00\x01d\xe0\x00' |
-		openssl s_client -quiet -CAfile etc/quorate/tls/own.crt -cert $CERT -key $KEY -connect 127.0.0.1:$PORT | od -An -tx1`,
-		admitted: `20 02 00 00`, refused: `alert certificate revoked`, unknown: `alert unknown ca`})
+	s := newOperatorSite(t, "caddy")
+	s.replacePort("8450")
+	s.gateway("caddy")
+	s.install("caddy/Caddyfile", "devices.caddy")
+	s.write("Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n}\nimport devices.caddy\n")
+	s.background("env", "HOME="+s.dir, "caddy", "run")
+	s.checkForwardAuth()
+}
+
+func TestTraefik(t *testing.T) {
+	testtier.Soak(t)
+	traefik := testtier.CondaPeer(t, "/opt/proxies/bin/traefik")
+	s := newOperatorSite(t)
+	s.run(`cd etc/quorate/tls
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=traefik -keyout proxy.key -out proxy.crt`)
+	port := s.replacePort("8450")
+	s.gateway("traefik")
+	s.install("traefik/devices.yaml", "devices.yaml")
+	s.daemon("HUP", traefik+" --global.checkNewVersion=false --entryPoints.devices.address=127.0.0.1:$PORT --providers.file.filename=devices.yaml")
+	s.checkForwardAuth()
+	s.expect(`curl -si --cacert etc/quorate/tls/own.crt --cert GOOD/op.pem --key GOOD/op.key https://127.0.0.1:`+port, `proxy-not-authenticated`)
+}
+
+// TestOneDeviceCannotCauseReloads lets a device enrol and revoke again and again, with only its own keys.
+func TestOneDeviceCannotCauseReloads(t *testing.T) {
+	testtier.Soak(t)
+	s := newSite(t)
+	s.up("--members", "1")
+	s.replacements = append(s.replacements, `"reload_interval": "30s",`, "", `["systemctl", "reload", "haproxy"]`,
+		`["sh", "-c", "cd `+s.dir+`; cp etc/quorate/trust/crl.pem loaded.pem; date +%s >> reloads"]`)
+	s.run(`install_files; deliver A`)
+	s.gateway("haproxy")
+	s.eventually(`cat reloads`, `ok$`)
+	for range 4 {
+		serial := s.run(`enrol A >& /dev/null
+			openssl cmp -cmd rr -server $OP_ONE_HTTP/.well-known/cmp -trusted $OP_ONE_CA -cert A/op.pem -key A/op.key -oldcert A/op.pem >& /dev/null
+			openssl x509 -in A/op.pem -noout -serial | cut -d= -f2`)
+		s.eventually(`while openssl crl -noout -text; do :; done < etc/quorate/trust/crl.pem`, serial)
+	}
+	s.eventually(`cmp loaded.pem etc/quorate/trust/crl.pem`, `ok$`)
+	s.expect(`awk 'NR > 1 && $1 - last < 30 { print "two reloads within 30 seconds" } { last = $1 }' reloads`, `^ ok$`)
 }
 
 func TestFreeRADIUS(t *testing.T) {

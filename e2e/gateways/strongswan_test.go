@@ -6,19 +6,20 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/internal/ipseclab"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestStrongSwan takes small cells from the factory to an IPsec tunnel with the operator's security gateway, and then
-// withdraws them. The consortium runs in the security gateway's namespace.
-func TestStrongSwan(t *testing.T) {
+// newIPsecSite returns the site of a security gateway with enrolled cells, and the words that run a command on a cell. The
+// consortium runs in the security gateway's namespace.
+func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	testtier.Soak(t)
 	if err := ipseclab.Available(); err != nil {
 		testtier.Missing(t, "the IPsec lab ("+err.Error()+")")
 	}
-	s := newSite(t, "lego", "python3")
+	s = newSite(t, "lego", "python3")
 	lab, err := ipseclab.Start(s.dir)
 	check(t, err)
 	t.Cleanup(func() {
@@ -47,8 +48,56 @@ func TestStrongSwan(t *testing.T) {
 	s.gateway("strongswan")
 	s.write("www/index.html", "through the tunnel")
 	s.background("python3", "-m", "http.server", "--bind", ipseclab.CoreAddress, "--directory", "www", "8080")
+	return s, strings.Join(lab.Cell.Enter(), " ")
+}
 
-	onCell := strings.Join(lab.Cell.Enter(), " ")
+// TestCellRenews renews a cell's certificate by CMP and revokes the old one. Nobody initiates the tunnel again.
+func TestCellRenews(t *testing.T) {
+	s, onCell := newIPsecSite(t)
+	const cmp = `openssl cmp -server $OP_ONE_HTTP/.well-known/cmp -trusted $OP_ONE_CA -cert old.pem -key old.key `
+	renew := `mv GOOD/op.pem old.pem; mv GOOD/op.key old.key; openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out GOOD/op.key
+		` + cmp + `-cmd kur -newkey GOOD/op.key -certout GOOD/op.pem; `
+	load, revoke := `cp GOOD/op.pem cell/x509/cell.pem; cp GOOD/op.key cell/private/cell.key; `+onCell+` swanctl --load-all; `,
+		cmp+`-cmd rr -oldcert old.pem -revreason 4; `
+	traffic := onCell + ` curl -sS -m 0.5 http://` + ipseclab.CoreAddress + `:8080/`
+	// tunnel waits for a working tunnel other than the given one, and returns its id.
+	tunnel := func(old string) string {
+		t.Helper()
+		begin := time.Now()
+		s.eventually(`sas=$(swanctl --list-sas); [[ $sas = *ESTABLISHED* && $sas != *"`+old+` "* ]]; `+traffic, `^through the tunnel ok$`)
+		if took := time.Since(begin); took > 8*time.Second { // Dead peer detection would take minutes.
+			t.Errorf("the tunnel was back only after %v", took)
+		} else {
+			t.Logf("the tunnel works after %v", took)
+		}
+		return s.run(`swanctl --list-sas | grep -o '^cells: #[0-9]*,' | head -n 1`)
+	}
+	s.run(load)
+	id := tunnel("none")
+	s.run(renew + load)
+	id = tunnel(id)
+	s.run(revoke)
+	id = tunnel(id)
+
+	// The gateway ends the SA once more, in case strongSwan had not yet heard of the revocation. The next one lasts.
+	s.eventually(`[[ $(swanctl --list-sas) != *"`+id+` "* ]]`, `ok$`)
+	id = tunnel(id)
+	s.eventually(`swanctl --list-sas`, id+`.*established \d\ds ago`)
+
+	// A cell that revokes first is refused until it has loaded the new certificate.
+	s.run(renew + revoke)
+	s.eventually(`swanctl --list-sas`, `^ ok$`)
+	s.run(load)
+	tunnel(id)
+}
+
+// TestStrongSwan takes small cells from the factory to an IPsec tunnel with the operator's security gateway, and then
+// withdraws them.
+func TestStrongSwan(t *testing.T) {
+	s, onCell := newIPsecSite(t)
+	// This test initiates each tunnel itself, to see the result.
+	s.replacements = append(s.replacements, "_action = start", "_action = none")
+	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
 	c := client{script: onCell + ` swanctl --terminate --ike operator --force || true
 		cp $CERT cell/x509/cell.pem; cp $KEY cell/private/cell.key
 		` + onCell + ` swanctl --load-all --clear

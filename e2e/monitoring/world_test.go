@@ -51,7 +51,7 @@ func (w *world) start(settings daemon.Settings) {
 	w.t.Cleanup(func() { check(w.t, w.service.Stop()) })
 	settings.Dir = w.dir
 	w.gateway = must(gateway.Start(&gateway.Config{Settings: settings, Nodes: w.Nodes, Policy: w.Policy, State: "state", Operator: "op-one",
-		Rules: gateway.Rules{{Holders: []string{"op-one"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0"},
+		Rules: gateway.Rules{{Holders: []string{"op-one"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
 		Files: &gateway.FilesConfig{Bundle: "bundle.pem", CRLs: "crls.pem",
 			CAs: []gateway.CAConfig{{Chain: filepath.Join(cfg.Dir, service.ChainName), Service: cfg.HTTP.URL}}}}, options("gateway")))
 	w.t.Cleanup(func() { check(w.t, w.gateway.Stop()) })

@@ -135,7 +135,7 @@ func (d *deployment) startOperator() {
 func (d *deployment) startGateway() {
 	d.send("ca-a", "policy", "gateway")
 	d.must("gateway", `jq -n '{nodes: ("`+nodeURLs+`" | split(",")), policy: "policy", state: "state", rules: [{vendors: ["new-cells"]}],
-		forward_auth: {listen: "127.0.0.1:8450"}}' >gateway.json`)
+		forward_auth: {format: "caddy", listen: "127.0.0.1:8450"}}' >gateway.json`)
 	d.start("gateway", runGateway)
 	d.await("gateway", "ready")
 }

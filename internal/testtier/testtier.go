@@ -44,20 +44,24 @@ func Peer(t testing.TB, program string) string {
 	return path
 }
 
-// OpenSSL4 returns the path of the OpenSSL 4 that .ci/peers installs. Debian does not package it, so a test is skipped
-// without it even in CI, unless micromamba is there to install it.
+// OpenSSL4 returns the path of the OpenSSL 4 that .ci/peers installs; see [CondaPeer].
 func OpenSSL4(t testing.TB) string {
 	t.Helper()
-	if _, err := exec.LookPath("micromamba"); err == nil {
-		return Peer(t, openSSL4)
-	}
-	if _, err := exec.LookPath(openSSL4); err != nil {
-		t.Skipf("%s is not installed; .ci/peers needs micromamba to install it", openSSL4)
-	}
-	return openSSL4
+	return CondaPeer(t, "/opt/openssl4/bin/openssl")
 }
 
-const openSSL4 = "/opt/openssl4/bin/openssl"
+// CondaPeer is like Peer, for the path of a program that .ci/peers installs from conda-forge because Debian lacks it. A test
+// is skipped without it even in CI, unless micromamba is there to install it.
+func CondaPeer(t testing.TB, path string) string {
+	t.Helper()
+	if _, err := exec.LookPath("micromamba"); err == nil {
+		return Peer(t, path)
+	}
+	if _, err := exec.LookPath(path); err != nil {
+		t.Skipf("%s is not installed; .ci/peers needs micromamba to install it", path)
+	}
+	return path
+}
 
 // Missing skips the test because something that it needs is not installed. With CI=true it fails the test instead, so
 // that CI cannot pass by skipping.

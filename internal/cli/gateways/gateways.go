@@ -18,8 +18,9 @@ func New() *cobra.Command {
 		Use:   "gateway --config FILE",
 		Short: "Make nginx, strongSwan and others refuse revoked devices",
 		Long: `Run next to a proxy, a VPN gateway or a broker until Ctrl-C. The command follows the log and keeps a verified view
-of it on disk. Depending on the configuration, it answers forward-auth requests, writes a CA bundle and CRLs,
-terminates strongSwan's IKE SAs and runs a hook. docs/guides/gateway has the configuration and the recipes.
+of it on disk. Depending on the configuration, it terminates mutual TLS in front of a TCP service, answers forward-auth
+requests, writes a CA bundle and CRLs, terminates strongSwan's IKE SAs and runs a hook. docs/guides/gateway has the
+configuration and the recipes. A change to the rules in the file takes effect without a restart.
 
 The command prints "ready" once the view is fresh and the files are written. It starts even if no node is reachable,
 and uses the stored view until that is older than max_age. It logs each refusal to standard error.`,
@@ -39,6 +40,9 @@ func runGateway(cmd *cobra.Command, cfg *gateway.Config) error {
 		line := "ready"
 		if g.ForwardAuthAddr != nil {
 			line += " forward-auth " + g.ForwardAuthAddr.String()
+		}
+		for _, address := range g.TLSProxyAddrs {
+			line += " tls-proxy " + address.String()
 		}
 		if g.MonitorAddr != nil {
 			line += " monitor " + g.MonitorAddr.String()

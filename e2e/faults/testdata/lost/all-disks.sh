@@ -4,7 +4,7 @@
 gateway() {
 	cat >"$1.json" <<END
 {"nodes": ["${QUORATE_NODE//,/\", \"}"], "policy": "$QUORATE_POLICY", "state": "$1-state",
- "rules": [{"vendors": ["acme"]}], "forward_auth": {"listen": "${ADDRESS[$2]}"}}
+ "rules": [{"vendors": ["acme"]}], "forward_auth": {"format": "caddy", "listen": "${ADDRESS[$2]}"}}
 END
 	spawn "$1" quorate gateway --config "$1.json"
 }

@@ -1,0 +1,186 @@
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const (
+	handshakeTimeout  = 10 * time.Second       // with the peer, and again for connecting to the backend
+	alertTime         = 500 * time.Millisecond // for a refused peer to read the TLS alert
+	maxHandshakeBytes = 32 << 10               // that a peer may send before it is authenticated
+	// maxHandshakes limits the handshakes in progress. A further one ends the oldest, so that silent connections cannot
+	// use up the listener's limit.
+	maxHandshakes = 4096
+	// recheckInterval is how soon open connections follow what no log entry announces: expiry, new rules and a stale view.
+	recheckInterval = 500 * time.Millisecond
+)
+
+// A tlsProxy terminates mutual TLS in front of one backend. It keeps a connection open only while the gateway admits its
+// peer.
+type tlsProxy struct {
+	g          *Gateway
+	cfg        TLSProxyConfig
+	ca         *backendCA // nil unless cfg.BackendTLS is set
+	handshakes connections
+	open       connections // grouped by device
+}
+
+// listenTLSProxies opens the listeners of the TLS proxies.
+func (g *Gateway) listenTLSProxies() (err error) {
+	var ca *backendCA
+	for i, cfg := range g.cfg.TLSProxies {
+		p := &tlsProxy{g: g, cfg: cfg}
+		if cfg.BackendTLS {
+			if ca == nil {
+				if ca, err = openBackendCA(g.cfg.Path(g.cfg.State)); err != nil {
+					return fmt.Errorf("opening the CA for backend_tls: %w", err)
+				}
+			}
+			p.ca = ca
+		}
+		address, err := g.Accept(daemon.Listener{Name: fmt.Sprint("tls_proxy_", i), Address: cfg.Listen}, p.serve)
+		if err != nil {
+			return err
+		}
+		g.TLSProxyAddrs = append(g.TLSProxyAddrs, address)
+		g.Go(p.watch)
+	}
+	return nil
+}
+
+// serve handles a connection until it ends, and logs why if the gateway has ended it.
+func (p *tlsProxy) serve(_ *daemon.Port, raw net.Conn) {
+	ctx, end := context.WithCancelCause(p.g.Stopping())
+	// Closing the TLS connection instead would wait for a peer that does not read.
+	context.AfterFunc(ctx, func() { _ = raw.Close() })
+	c, message := &connection{end: end}, "refused a connection"
+	peer, err := p.handshake(ctx, c, raw)
+	if err == nil {
+		message, err = "closed a connection", p.forward(ctx, c, peer)
+	}
+	end(err) // An earlier cause stays.
+	cause, attrs := context.Cause(ctx), []any{"address", raw.RemoteAddr().String()}
+	if c.hash != (ledger.Hash{}) {
+		attrs = append(attrs, describe(c.hash, c.certificate)...)
+	}
+	if refusal, ok := errors.AsType[*reason.Error](cause); ok {
+		p.g.logRefusal(message, "tls_proxy", refusal, attrs...)
+	} else if !isDisconnection(cause) {
+		p.g.Log.Info(message, append(attrs, "error", cause)...)
+	}
+}
+
+// handshake authenticates the peer, and fills in the connection's certificate.
+func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (*tls.Conn, error) {
+	if oldest := p.handshakes.add("", c, maxHandshakes); oldest != nil {
+		oldest.end(reason.New(reason.PeerHandshakeFailed, "it is the oldest of %d handshakes in progress", maxHandshakes))
+	}
+	defer p.handshakes.remove("", c)
+	config := p.g.TLSConfig()
+	// The ledger takes the place of a chain. Without resumption, each connection proves that the peer still has the key.
+	config.ClientAuth, config.SessionTicketsDisabled, config.NextProtos = tls.RequireAnyClientCert, true, p.cfg.ALPN
+	// This check gives a refused peer a TLS alert. It runs before the peer has proved its key, so it must grant nothing.
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		var refusal *reason.Error
+		c.hash = ledger.Sum(state.PeerCertificates[0].Raw)
+		if c.certificate, refusal = p.g.decide(c.hash); refusal != nil {
+			return refusal
+		}
+		return nil
+	}
+	limited := &limitedConn{Conn: raw, left: maxHandshakeBytes}
+	peer := tls.Server(limited, config)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	err := peer.HandshakeContext(ctx)
+	// A load balancer's health check closes the connection without sending anything.
+	probe := limited.left == maxHandshakeBytes && isDisconnection(err)
+	if _, refused := reason.CodeOf(err); refused {
+		// Closing with unread data would reset the connection, and the peer might never see the alert.
+		_ = raw.SetReadDeadline(time.Now().Add(alertTime))
+		_, _ = io.Copy(io.Discard, limited)
+	} else if err != nil && !probe {
+		err = reason.New(reason.PeerHandshakeFailed, "%.200v", err)
+	}
+	limited.lifted = true
+	return peer, err
+}
+
+// A limitedConn fails once it has read a number of bytes, unless the limit is lifted.
+type limitedConn struct {
+	net.Conn
+	left   int
+	lifted bool
+}
+
+func (c *limitedConn) Read(b []byte) (int, error) {
+	if !c.lifted && c.left <= 0 {
+		return 0, fmt.Errorf("the handshake has more than %d bytes", maxHandshakeBytes)
+	}
+	n, err := c.Conn.Read(b)
+	c.left -= n
+	return n, err
+}
+
+// forward registers an authenticated connection, and relays it to the backend.
+func (p *tlsProxy) forward(ctx context.Context, c *connection, peer *tls.Conn) error {
+	device, limit := c.device(), p.cfg.deviceConnections()
+	// The oldest connection gives way, because it may be one that the device has lost.
+	if oldest := p.open.add(device, c, limit); oldest != nil {
+		oldest.end(reason.New(reason.PeerConnectionLimit, "device_connections is %d", limit))
+	}
+	defer p.open.remove(device, c)
+	// A change since the handshake's check is seen here, and any later one by watch.
+	if _, refusal := p.g.decide(c.hash); refusal != nil {
+		return refusal
+	}
+	backend, err := p.dial(ctx, c.certificate, peer)
+	if err != nil {
+		return reason.New(reason.BackendUnreachable, "%v", err)
+	}
+	p.g.metrics.admitted.Inc()
+	relay(peer, backend, c.end)
+	return io.EOF
+}
+
+// watch ends the open connections that the gateway no longer admits. It checks them all, because a log entry can concern
+// a certificate without naming it.
+func (p *tlsProxy) watch(ctx context.Context) {
+	ticker := time.NewTicker(recheckInterval)
+	defer ticker.Stop()
+	for due, checked := true, uint64(0); ; {
+		changed := p.g.view.Changed()
+		if last := p.g.lastChange(); due || last != checked {
+			due, checked = false, last
+			for _, c := range p.open.all() {
+				if _, refusal := p.g.decide(c.hash); refusal != nil {
+					c.end(refusal)
+				}
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-ticker.C:
+			due = true
+		}
+	}
+}
+
+// lastChange returns the log index of the newest entry that changed a certificate or its device.
+func (g *Gateway) lastChange() (index uint64) {
+	_ = g.view.Read(func(s *mirror.State) error { index = s.LastChange; return nil }) // It fails only after Stop.
+	return index
+}
