@@ -38,26 +38,29 @@ type ikeSA struct {
 	established    time.Time // when the peer authenticated; up to a second early if the gateway missed the event
 }
 
-// An saHistory remembers when the peer of each SA authenticated, by the SA's id.
+// An saHistory remembers the SAs and when their peers authenticated, by the SA's id.
 //
 // A peer can rekey its SA at any time without showing a certificate, and charon then reports a new SA with a new age.
 // Without the history, a peer that keeps rekeying would always seem to have just authenticated.
-type saHistory map[string]saTimes
+type saHistory map[string]seenSA
 
-type saTimes struct{ established, seen time.Time }
+type seenSA struct {
+	ikeSA
+	seen time.Time
+}
 
 // note records an SA, and returns it with the time that was first recorded for it.
 func (h saHistory) note(sa ikeSA, now time.Time) ikeSA {
 	if known, ok := h[sa.id]; ok {
 		sa.established = known.established
 	}
-	h[sa.id] = saTimes{sa.established, now}
+	h[sa.id] = seenSA{sa, now}
 	return sa
 }
 
 // forget drops the SAs that have not been seen for forgetTime.
 func (h saHistory) forget(now time.Time) {
-	maps.DeleteFunc(h, func(_ string, t saTimes) bool { return now.Sub(t.seen) > forgetTime })
+	maps.DeleteFunc(h, func(_ string, t seenSA) bool { return now.Sub(t.seen) > forgetTime })
 }
 
 // decideSA returns why an SA must end, or nil. certs are the unexpired certificates that have the peer's identity.
@@ -114,7 +117,7 @@ func (h saHistory) read(m *vici.Message, connections []string, now time.Time) (o
 			sa := parseSA(section, connection, now)
 			sa.established = now
 			out = append(out, h.note(sa, now))
-		case state == "ESTABLISHED" || state == "REKEYING":
+		case state == "ESTABLISHED" || state == "REKEYING" || state == "DELETING":
 			out = append(out, h.note(parseSA(section, connection, now), now))
 		}
 	}
@@ -168,11 +171,14 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 			if !ok {
 				return errors.New("charon closed the connection")
 			}
-			if event.Name == "ike-rekey" || event.Message.Get("up") == "yes" {
-				received := g.Now().Add(-time.Since(event.Timestamp)) // The event may have waited for a sweep.
-				if err := g.enforce(ctx, session, history.read(event.Message, g.cfg.StrongSwan.Connections, received)); err != nil {
-					return err
+			received := g.Now().Add(-time.Since(event.Timestamp)) // The event may have waited for a sweep.
+			sas := history.read(event.Message, g.cfg.StrongSwan.Connections, received)
+			if event.Name == "ike-updown" && event.Message.Get("up") != "yes" {
+				for _, sa := range sas {
+					delete(history, sa.id)
 				}
+			} else if err := g.enforce(ctx, session, history, sas); err != nil {
+				return err
 			}
 		}
 	}
@@ -187,24 +193,27 @@ func (g *Gateway) sweep(ctx context.Context, session *vici.Session, history saHi
 			return fmt.Errorf("flushing charon's cache: %w", err)
 		}
 	}
-	// Without noblock, one SA that waits for an OCSP response would delay all the others. The next sweep sees a busy SA.
+	// Without noblock, one SA that waits for an OCSP response would delay all the others.
 	request, err := vici.MarshalMessage(map[string]string{"noblock": "yes"})
 	if err != nil {
 		return err
 	}
-	var sas []ikeSA
 	for m, err := range session.CallStreaming(ctx, "list-sas", "list-sa", request) {
 		if err != nil {
 			return fmt.Errorf("listing the IKE SAs: %w", err)
 		}
-		sas = append(sas, history.read(m, g.cfg.StrongSwan.Connections, g.Now())...)
+		history.read(m, g.cfg.StrongSwan.Connections, g.Now())
 	}
 	history.forget(g.Now())
-	return g.enforce(ctx, session, sas)
+	var sas []ikeSA
+	for _, sa := range history { // It also has the SAs that are busy, which the list leaves out.
+		sas = append(sas, sa.ikeSA)
+	}
+	return g.enforce(ctx, session, history, sas)
 }
 
 // enforce terminates those of the SAs that are refused.
-func (g *Gateway) enforce(ctx context.Context, session *vici.Session, sas []ikeSA) error {
+func (g *Gateway) enforce(ctx context.Context, session *vici.Session, history saHistory, sas []ikeSA) error {
 	ctx, cancel := context.WithTimeout(ctx, viciTimeout)
 	defer cancel()
 	for _, sa := range sas {
@@ -221,10 +230,13 @@ func (g *Gateway) enforce(ctx context.Context, session *vici.Session, sas []ikeS
 			return err
 		}
 		// An error with an answer means that the SA has ended by itself.
-		if answer, err := session.Call(ctx, "terminate", request); answer == nil {
+		answer, err := session.Call(ctx, "terminate", request)
+		if answer == nil {
 			return fmt.Errorf("terminating IKE SA %s: %w", sa.id, err)
 		}
-		g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection, "identity", sa.identity)
+		if delete(history, sa.id); err == nil {
+			g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection, "identity", sa.identity)
+		}
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (b *gatewayBench) fitConnections() {
 	var files int
 	if _, err := fmt.Sscan(rest, &files); err == nil && 2*b.connections+otherFiles > files {
 		b.connections = max(0, files-otherFiles) / 2
-		b.logf("the limit of %d open files allows only %d connections; raise it with ulimit -n", files, b.connections)
+		fmt.Fprintf(b.log, "the limit of %d open files allows only %d connections; raise it with ulimit -n\n", files, b.connections)
 	}
 }
 

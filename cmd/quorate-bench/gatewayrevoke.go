@@ -5,11 +5,11 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"sync"
@@ -241,7 +241,7 @@ func (b *gatewayBench) awaitStatus(ctx context.Context, c cell, status int) erro
 	if err != nil {
 		return err
 	}
-	req.Header.Set(gateway.HeaderCertificate, base64.StdEncoding.EncodeToString(c.cert.Leaf.Raw))
+	req.Header.Set(gateway.HeaderCertificate, url.PathEscape(string(certificatePEM(c.cert.Leaf.Raw))))
 	for ; ; time.Sleep(2 * time.Millisecond) {
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
