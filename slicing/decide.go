@@ -4,10 +4,13 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -17,6 +20,25 @@ type Peer struct {
 	Hash     ledger.Hash // SHA-256 of its certificate
 	Networks []Network   // that its DNS names belong to
 	SEPP     bool        // its NF types include SEPP (RFC 9310)
+
+	found atomic.Pointer[lookup] // saves reading the database for each request
+}
+
+// A lookup is a peer's published certificate as of one view.
+type lookup struct {
+	view        *View
+	certificate *mirror.Certificate
+}
+
+func (p *Peer) certificate(v *View) (*mirror.Certificate, error) {
+	if l := p.found.Load(); l != nil && l.view == v {
+		return l.certificate, nil
+	}
+	c, err := v.Certificates.Lookup(p.Hash)
+	if c != nil && err == nil {
+		p.found.Store(&lookup{v, c})
+	}
+	return c, err
 }
 
 // NewPeer parses a chain. Only the first certificate counts: the members verified its signature when they published it,
@@ -99,11 +121,16 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 			return refusal(Refuse, reason.WrongPLMN, "%v", err)
 		}
 	}
-	if r.Kind == Creation && !r.sessionSlice {
-		return refusal(Refuse, reason.SliceMissing, "the body has no sNssai")
+	if d = r.attribute(peer); d.Verdict != Allow {
+		return d
 	}
 	// A SEPP may serve several PLMNs. Each pair of them that the request names needs a link of its own.
 	named, locals := theirs.named(peerPLMNs, r.Kind), ours.named(v.Local, r.Kind)
+	for _, p := range peerPLMNs {
+		if r.Resource != nil && r.Resource.Partner == p.Network() {
+			named = append(named, p)
+		}
+	}
 	if len(named) == 0 {
 		return v.authoriseEach(partners, locals, r, now)
 	}
@@ -115,6 +142,39 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 		}
 	}
 	return d
+}
+
+// attribute refuses a request if it does not show which slices it is for.
+func (r *Request) attribute(peer *Peer) Decision {
+	lacks := func(places string) bool {
+		return places != "" && !slices.ContainsFunc(strings.Fields(places), func(p string) bool { return slices.Contains(r.attributed, p) })
+	}
+	switch {
+	case r.Kind == Unknown:
+		return refusal(Refuse, reason.OperationUnknown, "the method and the path are neither a roaming operation nor a recorded callback")
+	case r.unsupported != "":
+		return refusal(Refuse, reason.OperationUnknown, "%s is not supported", r.unsupported)
+	case namesAPI(r.Prefix):
+		return refusal(Refuse, reason.OperationUnknown, "the path in %s names an API", HeaderTarget)
+	case (r.Kind == Use || r.Kind == Release) && (r.Resource == nil || !slices.Contains(peer.Networks, r.Resource.Partner)):
+		return refusal(Refuse, reason.ResourceUnknown, "nothing was created at this host and path under a link with the peer")
+	case lacks(r.operation.slice):
+		return refusal(Refuse, reason.SliceMissing, "no slice and no shared function is named in: %s", r.operation.slice)
+	case r.delegated && r.Resource == nil && lacks(delegatedSlice):
+		return refusal(Refuse, reason.SliceMissing, "the headers %s* name no slice and no shared function", headerDiscovery)
+	}
+	return Decision{Verdict: Allow}
+}
+
+// Linked returns a function that reports whether a slice has an active link from the same visited network to the same
+// home network as the given link.
+func (v *View) Linked(link *Link, now time.Time) func(Slice) bool {
+	_, partner := v.sides(link)
+	return func(slice Slice) bool {
+		return slices.ContainsFunc(v.links[route{partner, slice}], func(l *Link) bool {
+			return l.Home == link.Home && l.Visited == link.Visited && l.State(now) == Active
+		})
+	}
 }
 
 // authoriseEach requires a link for each of the operator's own PLMNs in locals, or for any if locals is empty.
@@ -141,7 +201,7 @@ func (v *View) authenticate(peer *Peer, now time.Time) (partners []Party, _ Deci
 	if !peer.SEPP || len(peer.Networks) == 0 {
 		return nil, refusal(Abort, reason.NotSEPP, "the certificate needs the NF type SEPP and a name below 3gppnetwork.org")
 	}
-	c, err := v.Certificates.Lookup(peer.Hash)
+	c, err := peer.certificate(v)
 	switch {
 	case err != nil:
 		return nil, refusal(Refuse, reason.SliceViewStale, "the view cannot be read")
@@ -183,21 +243,30 @@ func (v *View) connection(partners []Party, now time.Time) Decision {
 // own side of the link.
 func (v *View) authorise(partners []Party, own PLMN, r *Request, now time.Time) Decision {
 	// A release must pass after its slice has ended, and its token still names that slice.
-	closing := r.Kind == Release || r.Kind == Teardown
-	var wanted []Slice
-	if !closing {
-		wanted = slices.Concat(r.Slices, r.TokenSlices)
+	closing, wanted := r.closing(), slices.Clone(r.Slices)
+	var held []Slice
+	if r.Resource != nil {
+		held = r.Resource.Slices
+	}
+	if closing {
+		wanted = slices.DeleteFunc(wanted, func(s Slice) bool { return slices.Contains(held, s) })
+	} else {
+		wanted = slices.Concat(wanted, held, r.TokenSlices)
 	}
 	live := func(l *Link) bool { return l.State(now) == Active || closing && l.usable(now) }
 	hasPath := func(l *Link) bool {
 		local, _ := v.sides(l)
-		paths := l.Terms.ToVisited
-		if (local == l.Home) != r.Outbound {
-			paths = l.Terms.ToHome
+		// Only the visited network calls operations, and only the home network calls callbacks.
+		paths := l.Terms.ToHome
+		if r.Callback {
+			paths = l.Terms.ToVisited
+		}
+		if toHome := (local == l.Home) != r.Outbound; toHome == r.Callback {
+			paths = nil
 		}
 		// The SEPP may or may not put the prefix in front, so the link must have both paths.
 		return live(l) && (own == "" || own == local.PLMN) &&
-			(r.Kind.n32c() || covers(paths, r.Path)) && (r.Prefix == "" || covers(paths, r.Prefix+r.Path))
+			(r.Kind.N32c() || covers(paths, r.Path)) && (r.Prefix == "" || covers(paths, r.Prefix+r.Path))
 	}
 	permits := func(l *Link) bool {
 		return hasPath(l) && !slices.ContainsFunc(wanted, func(s Slice) bool { return !slices.Contains(l.Terms.Slices, s) })
@@ -232,7 +301,7 @@ func (v *View) authorise(partners []Party, own PLMN, r *Request, now time.Time) 
 // also has 3gpp-Sbi-Target-apiRoot.
 func (c Claims) named(plmns []PLMN, kind Kind) (named []PLMN) {
 	for _, p := range plmns {
-		if n := len(c.Networks); slices.Contains(c.PLMNs, p) || n > 0 && !kind.n32c() && c.Networks[n-1] == p.Network() {
+		if n := len(c.Networks); slices.Contains(c.PLMNs, p) || n > 0 && !kind.N32c() && c.Networks[n-1] == p.Network() {
 			named = append(named, p)
 		}
 	}
@@ -246,7 +315,7 @@ func (c Claims) within(plmns []PLMN) error {
 			return fmt.Errorf("the request names %s in the place of %v", p, plmns)
 		}
 	}
-	for _, n := range c.Networks {
+	for _, n := range slices.Concat(c.Networks, c.URIs) {
 		if !slices.ContainsFunc(plmns, func(p PLMN) bool { return p.Network() == n }) {
 			return fmt.Errorf("the request names a host outside the domain of %v", plmns)
 		}

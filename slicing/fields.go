@@ -1,8 +1,11 @@
 package slicing
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 )
@@ -10,21 +13,29 @@ import (
 // A field is a JSON member or a parameter that names a network or a slice.
 type field struct {
 	name string
-	read func(r *Request, value []byte) error
+	read func(r *Request, value []byte) error // nil if the gate cannot tell which slices the field selects
 }
 
 // The tables below map folded names to fields. The names are those of the OpenAPI files of 3GPP Release 18.
 var (
 	// bodyFields come from TS 29.502 (PDU sessions), TS 29.503 (registrations) and TS 29.509 (authentication).
-	// The last two rows are for an NRF that accepts a token request as JSON (TS 29.510).
+	// The last rows are for subscriptions at the NRF, and for one that accepts a token request as JSON (TS 29.510).
 	bodyFields = slices.Concat(
-		fields(readSessionSlice, "sNssai"),
-		fields(readSlices, "hplmnSnssai", "altSnssai", "altHplmnSnssai", "singleNssai"),
+		fields(readSlice, "sNssai", "hplmnSnssai", "altSnssai", "altHplmnSnssai", "singleNssai"),
 		fields(readFrom, "servingNetwork"),
 		fields(readFromName, "servingNetworkName"),
 		fields(readGUAMI, "guami"),
+		fields(readCallback, "vsmfPduSessionUri", "ismfPduSessionUri", "callbackReference", "deregCallbackUri",
+			"pcscfRestorationCallbackUri", "dataRestorationCallbackUri", "reauthNotifyCallbackUri", "nfStatusNotificationUri"),
+		fields(readIndication, "requestIndication"),
+		fields(readStatus, "statusInfo"),
+		fields(readContextFilter, "ueConSmfDataSubFilter"),
+		fields(readCondition, "subscrCond"),
 		fields(readSlices, "targetSnssaiList"),
-		fields(readFrom, "requesterPlmn", "requesterPlmnList"),
+		fields(readFrom, "requesterPlmn", "requesterPlmnList", "reqPlmnList"),
+		fields(readFunctions, "scope"),
+		fields(readNRF, "hnrfUri", "hnrfAccessTokenUri"),
+		fields(nil, "targetNsiList", "expectedUeBehaviourThresholds"),
 	).index()
 	// handshakeFields come from TS 29.573.
 	handshakeFields = slices.Concat(
@@ -33,13 +44,19 @@ var (
 		fields(readTo, "targetPlmnId"),
 		fields(readCapabilities, "supportedSecCapabilityList"),
 	).index()
-	// formFields come from TS 29.510 (discovery and token requests) and TS 29.503. The requester's own slices are not
-	// among them, because the terms list only the home network's.
+	// formFields come from TS 29.510 (discovery and token requests), TS 29.531 and TS 29.503. The requester's own
+	// slices are not among them, because the terms list only the home network's.
 	formFields = slices.Concat(
 		fields(readSlices, "snssais", "additional-snssais", "single-nssai", "targetSnssaiList"),
+		fields(readSlices, "snssai"), // not in the specifications, but Open5GS's NSSF acts on it
 		fields(readPLMNSlices, "plmn-specific-snssai-list"),
 		fields(readFrom, "requester-plmn-list", "requesterPlmn", "requesterPlmnList"),
 		fields(readTo, "target-plmn-list", "targetPlmn"),
+		fields(readSelection, "slice-info-request-for-pdu-session"),
+		fields(readFunctions, "target-nf-type", "scope"),
+		fields(readNRF, "hnrf-uri", "nrf-disc-uri", "hnrfAccessTokenUri"),
+		fields(nil, "complex-query", "nsi-list", "targetNsiList", "ml-analytics-info-list",
+			"slice-info-request-for-registration", "slice-info-request-for-ue-cu"),
 	).index()
 	// tokenFields come from TS 29.510.
 	tokenFields = slices.Concat(
@@ -66,8 +83,8 @@ func (list fieldList) index() map[string]field {
 	return table
 }
 
-// take reads the elements that a table lists.
-func (r *Request) take(table map[string]field, elements []element) error {
+// take reads the elements that a table lists. The place is "query", "body", "header" or "token".
+func (r *Request) take(place string, table map[string]field, elements []element) error {
 	for _, e := range elements {
 		f, known := table[fold(e.name)]
 		if !known {
@@ -76,8 +93,14 @@ func (r *Request) take(table map[string]field, elements []element) error {
 		if e.name != f.name {
 			return fmt.Errorf("%s is spelled in another case", f.name)
 		}
-		if err := f.read(r, e.value); err != nil {
+		before := len(r.Slices) + r.shared
+		if f.read == nil {
+			r.unsupported = f.name
+		} else if err := f.read(r, e.value); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
+		}
+		if len(r.Slices)+r.shared > before {
+			r.attributed = append(r.attributed, place+"."+f.name)
 		}
 	}
 	return nil
@@ -88,10 +111,100 @@ func readTo(r *Request, value []byte) error      { return appendEach(&r.To.PLMNs
 func readOffered(r *Request, value []byte) error { return appendEach(&r.Offered, value, plmnOf) }
 func readSlices(r *Request, value []byte) error  { return appendEach(&r.Slices, value, sliceOf) }
 
-// readSessionSlice reads the one slice in which a PDU session is created.
-func readSessionSlice(r *Request, value []byte) error {
+func readSlice(r *Request, value []byte) error {
 	slice, err := sliceOf(value)
-	r.Slices, r.sessionSlice = append(r.Slices, slice), true
+	r.Slices = append(r.Slices, slice)
+	return err
+}
+
+// readSelection reads a SliceInfoForPDUSession (3GPP TS 29.531 clause 6.1.6.2.11).
+func readSelection(r *Request, value []byte) error {
+	values, err := members(value, "sNssai", "homeSnssai", "roamingIndication")
+	if err == nil && values[1] != nil {
+		err = readSlice(r, values[1])
+	}
+	if err != nil {
+		return err
+	}
+	return readSlice(r, values[0])
+}
+
+func readContextFilter(r *Request, value []byte) error {
+	values, err := members(value, "snssaiList", "dnnList", "emergencyInd")
+	if err != nil || values[0] == nil {
+		return err
+	}
+	return readSlices(r, values[0])
+}
+
+// readCondition reads what a subscription at the NRF is for. A condition with several members attributes nothing,
+// because an NRF might act on any one of them.
+func readCondition(r *Request, value []byte) error {
+	condition, err := parseObject(value)
+	if len(condition) == 1 && condition[0].name == "snssaiList" {
+		return readSlices(r, condition[0].value)
+	}
+	if len(condition) == 1 && (condition[0].name == "nfType" || condition[0].name == "serviceName") {
+		return readFunctions(r, condition[0].value)
+	}
+	return err
+}
+
+// readFunctions reads an NF type, or service names that are separated by spaces.
+func readFunctions(r *Request, value []byte) error {
+	for name := range strings.SplitSeq(strings.Trim(string(value), `"`), " ") {
+		service, operation, _ := strings.Cut(name, ":") // a scope may name an operation of the service
+		if !slices.Contains(shared, service) || strings.Trim(operation, "abcdefghijklmnopqrstuvwxyz0123456789-_:") != "" {
+			return nil
+		}
+	}
+	r.shared++
+	return nil
+}
+
+// uriOf parses a URI, which is quoted in JSON and bare in a form.
+func uriOf(value []byte) (_ *url.URL, err error) {
+	text := string(value)
+	if strings.HasPrefix(text, `"`) && json.Valid(value) {
+		text, err = parseString(value)
+	}
+	u, errURL := url.Parse(text)
+	if err != nil || errURL != nil || u.User != nil || u.Fragment != "" || u.Path != "" && !cleanPath(u.Path) {
+		return nil, errors.New("it is not a plain URL")
+	}
+	return u, nil
+}
+
+// readCallback reads a URI that the receiver will call. It must be in the sender's network.
+func readCallback(r *Request, value []byte) error {
+	u, err := uriOf(value)
+	if err != nil {
+		return err
+	}
+	if kind := operationOf(http.MethodPost, u.Path).kind; kind != Unknown || u.Path == "" {
+		r.unsupported = "a callback without a path of its own"
+	}
+	r.From.URIs, r.Callbacks = append(r.From.URIs, NetworkOf(u.Hostname())), append(r.Callbacks, callbackAddress(*u))
+	return nil
+}
+
+// readNRF reads a URI to which an NRF forwards the request. It must be in the receiver's network.
+func readNRF(r *Request, value []byte) error {
+	u, err := uriOf(value)
+	if err == nil {
+		r.To.URIs = append(r.To.URIs, NetworkOf(u.Hostname()))
+	}
+	return err
+}
+
+func readIndication(r *Request, value []byte) error {
+	r.releasing = string(value) == `"UE_REQ_PDU_SES_REL"` || string(value) == `"NW_REQ_PDU_SES_REL"`
+	return nil
+}
+
+func readStatus(r *Request, value []byte) error {
+	status, err := parseObject(value)
+	r.released = slices.ContainsFunc(status, func(e element) bool { return e.name == "resourceStatus" && string(e.value) == `"RELEASED"` })
 	return err
 }
 

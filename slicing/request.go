@@ -28,20 +28,6 @@ const (
 // headerDiscovery starts the headers that an SCP turns into a discovery query (3GPP TS 29.500 clause 5.2.3.2.7).
 const headerDiscovery = "3gpp-Sbi-Discovery-"
 
-// A Kind is a class of requests that has a rule of its own.
-type Kind int
-
-const (
-	Ordinary  Kind = iota
-	Creation       // creates a PDU session, and must name a slice
-	Release        // releases a PDU session
-	Handshake      // belongs to N32-c, which every link permits
-	Teardown       // ends N32 by negotiating the capability NONE (3GPP TS 29.573 clause 5.2.2)
-)
-
-// n32c reports whether the request is for the SEPP itself.
-func (k Kind) n32c() bool { return k == Handshake || k == Teardown }
-
 // A Request holds what an HTTP request on N32 says about networks and slices. None of it is verified.
 type Request struct {
 	Outbound bool // the request goes to the peer; ParseRequest leaves it false
@@ -49,19 +35,34 @@ type Request struct {
 	Path     string
 	Prefix   string // the path in 3gpp-Sbi-Target-apiRoot, which the SEPP puts in front of Path
 
-	From, To    Claims  // about the sender's and the receiver's network
-	Offered     []PLMN  // the PLMNs that the sender represents in N32-c
-	Slices      []Slice // named in the query or the body
-	TokenSlices []Slice // named in the access token
+	URL url.URL // where the request ends up: the target's host, Prefix, Path and the query
 
+	From, To    Claims   // about the sender's and the receiver's network
+	Offered     []PLMN   // the PLMNs that the sender represents in N32-c
+	Slices      []Slice  // named in the query, the body or the headers of delegated discovery
+	TokenSlices []Slice  // named in the access token
+	Callbacks   []string // the addresses at which the sender wants to be called back
+
+	// Resource is the gate's record of what the request is for. ParseRequest leaves it nil.
+	Resource *Resource
+	Callback bool // the home network sends the request to a callback of Resource
+
+	method       string
+	operation    operation
 	capabilities []string
-	sessionSlice bool // the body has the member sNssai
+	attributed   []string // the places that name a slice or a shared function, such as "body.sNssai"
+	shared       int      // how often it names only shared functions
+	unsupported  string   // a place that selects slices in a way that the gate cannot follow
+	delegated    bool     // it has discovery headers and no target
+	releasing    bool     // its requestIndication asks for the release of a PDU session
+	released     bool     // its statusInfo says that a PDU session has ended
 }
 
 // Claims are the places in which a request names one side, by PLMN id or by host name.
 type Claims struct {
 	PLMNs    []PLMN
 	Networks []Network // 3gpp-Sbi-Target-apiRoot comes after the authority
+	URIs     []Network // of callbacks and other URIs in the query or the body
 }
 
 // ParseRequest reads a request whose body has been read already. It refuses anything that the receiver might read
@@ -70,7 +71,7 @@ func ParseRequest(h *http.Request, body []byte) (*Request, error) {
 	if len(body) > MaxBody {
 		return nil, reason.New(reason.SBITooLarge, "the body has more than %d bytes", MaxBody)
 	}
-	r := &Request{Path: h.URL.Path}
+	r := &Request{Path: h.URL.Path, method: h.Method, URL: url.URL{Host: h.Host, Path: h.URL.Path, RawQuery: h.URL.RawQuery}}
 	if err := r.parse(h, body); err != nil {
 		return nil, reason.New(reason.SBIMalformed, "%v", err)
 	}
@@ -81,8 +82,9 @@ func (r *Request) parse(h *http.Request, body []byte) error {
 	if !cleanPath(r.Path) || h.URL.RawPath != "" && strings.Count(h.URL.RawPath, "/") != strings.Count(r.Path, "/") {
 		return errors.New("the path is not in its simplest form")
 	}
-	r.Kind = kindOf(h.Method, r.Path)
-	if network := NetworkOf((&url.URL{Host: h.Host}).Hostname()); network != "" {
+	r.operation = operationOf(h.Method, r.Path)
+	r.Kind = r.operation.kind
+	if network := NetworkOf(r.URL.Hostname()); network != "" {
 		r.To.Networks = append(r.To.Networks, network)
 	} else if strings.Contains(strings.ToLower(h.Host), "3gppnetwork") {
 		return errors.New("the authority does not name one network")
@@ -90,7 +92,7 @@ func (r *Request) parse(h *http.Request, body []byte) error {
 	if err := r.parseHeader(h.Header); err != nil {
 		return err
 	}
-	if err := r.parseForm(h.URL.RawQuery); err != nil {
+	if err := r.parseForm("query", h.URL.RawQuery); err != nil {
 		return fmt.Errorf("query: %w", err)
 	}
 	if err := r.parseBody(h.Header.Get("Content-Type"), body); err != nil {
@@ -108,24 +110,19 @@ func cleanPath(p string) bool {
 	return strings.HasPrefix(p, "/") && path.Clean(p) == p && !strings.ContainsFunc(p, odd)
 }
 
-// kindOf classifies a request by 3GPP TS 29.502 clause 6.1.3 and TS 29.573 clause 6.1. It is generous in what it calls
-// a creation and strict in what it calls a release, because a release has more rights.
-func kindOf(method, p string) Kind {
-	sessions := func(name string) bool { return name == "pdu-sessions" || name == "sm-contexts" }
-	segments := strings.Split(p[1:], "/")
-	switch n := len(segments); {
-	case sessions(strings.ToLower(segments[n-1])):
-		return Creation
-	case segments[0] == "n32c-handshake":
-		return Handshake
-	case method == http.MethodPost && n == 5 && segments[0] == "nsmf-pdusession" && sessions(segments[2]) && segments[4] == "release":
-		return Release
+// checkEncoding refuses a header that leaves it open how to read the body.
+func checkEncoding(h http.Header) error {
+	if v := h["Content-Encoding"]; len(v) > 1 || v != nil && v[0] != "identity" {
+		return errors.New("a compressed body is not supported")
 	}
-	return Ordinary
+	if len(h["Content-Type"]) > 1 {
+		return errors.New("the header Content-Type occurs twice")
+	}
+	return nil
 }
 
 func (r *Request) parseHeader(h http.Header) error {
-	for _, name := range []string{HeaderTarget, HeaderOrigin, "Authorization", "Content-Type", "Content-Encoding"} {
+	for _, name := range []string{HeaderTarget, HeaderOrigin, "Authorization"} {
 		if len(h[name]) > 1 {
 			return fmt.Errorf("the header %s occurs twice", name)
 		}
@@ -133,8 +130,8 @@ func (r *Request) parseHeader(h http.Header) error {
 	if h["Connection"] != nil { // a proxy would remove the headers that it lists
 		return errors.New("HTTP/2 does not allow the header Connection")
 	}
-	if v := h["Content-Encoding"]; v != nil && v[0] != "identity" {
-		return errors.New("a compressed body is not supported")
+	if err := checkEncoding(h); err != nil {
+		return err
 	}
 	if v := h[HeaderTarget]; v != nil {
 		u, err := url.Parse(v[0])
@@ -143,6 +140,7 @@ func (r *Request) parseHeader(h http.Header) error {
 		}
 		r.To.Networks = append(r.To.Networks, NetworkOf(u.Hostname()))
 		r.Prefix = strings.TrimSuffix(u.Path, "/")
+		r.URL.Host, r.URL.Path = u.Host, r.Prefix+r.Path
 	}
 	if v := h[HeaderOrigin]; v != nil {
 		id, _, _ := strings.Cut(v[0], ";")
@@ -168,6 +166,7 @@ func (r *Request) parseDiscovery(h http.Header) error {
 		if !ok {
 			continue
 		}
+		r.delegated = h[HeaderTarget] == nil
 		f, known := formFields[fold(name)]
 		if !known {
 			continue
@@ -178,7 +177,7 @@ func (r *Request) parseDiscovery(h http.Header) error {
 		}
 		parameters = append(parameters, element{f.name, []byte(value)})
 	}
-	return r.take(formFields, parameters)
+	return r.take("header", formFields, parameters)
 }
 
 // parseToken reads the claims of an access token (3GPP TS 29.510 clause 6.3.5.2.4). The producer checks its signature.
@@ -196,11 +195,11 @@ func (r *Request) parseToken(authorization string) error {
 	if err != nil {
 		return err
 	}
-	return r.take(tokenFields, claims)
+	return r.take("token", tokenFields, claims)
 }
 
 // parseForm reads a query or a form.
-func (r *Request) parseForm(text string) error {
+func (r *Request) parseForm(place, text string) error {
 	if text == "" {
 		return nil
 	}
@@ -210,7 +209,7 @@ func (r *Request) parseForm(text string) error {
 	}
 	var parameters []element
 	for name, list := range values {
-		if strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' || r == '[' }) {
+		if strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("[&=%", r) }) {
 			return errors.New("a parameter's name has an unusual character")
 		}
 		f, known := formFields[fold(name)]
@@ -224,25 +223,59 @@ func (r *Request) parseForm(text string) error {
 			parameters = append(parameters, element{name, []byte(value)})
 		}
 	}
-	return r.take(formFields, parameters)
+	return r.take(place, formFields, parameters)
 }
 
 func (r *Request) parseBody(contentType string, body []byte) error {
 	if len(body) == 0 {
 		return nil
 	}
-	media, parameters, err := parseMediaType(contentType)
+	if r.Path == "/oauth2/token" && !startsWith(body, '{') {
+		if media, _, _ := parseMediaType(contentType); media == "application/x-www-form-urlencoded" {
+			return r.parseForm("body", string(body))
+		}
+	}
+	document, err := documentOf(contentType, body)
+	if err != nil {
+		return err
+	}
+	members, err := parseJSON(document)
 	switch {
 	case err != nil:
 		return err
-	case isJSON(media):
-		return r.parseDocument(body)
-	case media == "multipart/related":
-		return r.parseMultipart(parameters, body)
-	case media == "application/x-www-form-urlencoded" && strings.HasSuffix(r.Path, "/oauth2/token") && !startsWith(body, '{'):
-		return r.parseForm(string(body))
+	case !startsWith(document, '{'):
+		return r.parsePatch(members)
+	case r.Kind == Handshake:
+		return r.take("body", handshakeFields, members)
 	}
-	return errors.New("its content type is not supported on this path")
+	return r.take("body", bodyFields, members)
+}
+
+// parsePatch reads a JSON Patch. It may only prolong a subscription (3GPP TS 29.510 clause 5.2.2.5.6).
+func (r *Request) parsePatch(items []element) error {
+	for _, item := range items {
+		if values, err := members(item.value, "op", "path", "value"); err != nil || string(values[1]) != `"/validityTime"` {
+			r.unsupported = "a patch of anything but /validityTime"
+		}
+	}
+	return nil
+}
+
+// documentOf returns the JSON in a body.
+func documentOf(contentType string, body []byte) ([]byte, error) {
+	if contentType == "application/json" {
+		return body, nil
+	}
+	media, parameters, err := parseMediaType(contentType)
+	switch {
+	case err != nil:
+		return nil, err
+	case isJSON(media):
+		return body, nil
+	case media == "multipart/related":
+		return parseMultipart(parameters, body)
+	}
+	return nil, errors.New("its content type is not supported on this path")
 }
 
 func parseMediaType(text string) (media string, parameters map[string]string, err error) {
@@ -262,37 +295,26 @@ func isJSON(media string) bool {
 	return media == "application/json" || strings.HasSuffix(media, "+json")
 }
 
-func (r *Request) parseDocument(data []byte) error {
-	members, err := parseJSON(data)
-	if err != nil {
-		return err
-	}
-	if r.Kind == Handshake {
-		return r.take(handshakeFields, members)
-	}
-	return r.take(bodyFields, members)
-}
-
-// parseMultipart reads a JSON part that is followed by binary parts (3GPP TS 29.500 clause 6.1.2.4).
-func (r *Request) parseMultipart(parameters map[string]string, body []byte) error {
+// parseMultipart returns a JSON part that is followed by binary parts (3GPP TS 29.500 clause 6.1.2.4).
+func parseMultipart(parameters map[string]string, body []byte) (root []byte, _ error) {
 	// Some receivers take the boundary from the first line, and would find other parts in a preamble.
 	first, _, _ := bytes.Cut(bytes.TrimLeft(body, "\r\n"), []byte("\r\n"))
 	if string(first) != "--"+parameters["boundary"] {
-		return errors.New("it does not start with its multipart boundary")
+		return nil, errors.New("it does not start with its multipart boundary")
 	}
 	reader := multipart.NewReader(bytes.NewReader(body), parameters["boundary"])
 	for n := 0; ; n++ {
 		part, err := reader.NextRawPart()
 		// A lenient parser would also find parts at delimiters that this one skips.
 		if err == io.EOF && n > 0 && bytes.Count(body, []byte("--"+parameters["boundary"])) == n+1 {
-			return nil
+			return root, nil
 		}
 		var data []byte
 		if err == nil {
 			data, err = io.ReadAll(part)
 		}
 		if err != nil || len(part.Header["Content-Type"]) != 1 {
-			return errors.New("the multipart structure is broken")
+			return nil, errors.New("the multipart structure is broken")
 		}
 		// Some receivers search the whole header for a media type, including its parameters.
 		contentType := strings.ToLower(part.Header.Get("Content-Type"))
@@ -300,18 +322,16 @@ func (r *Request) parseMultipart(parameters map[string]string, body []byte) erro
 		start, named := parameters["start"]
 		switch encoding := part.Header.Get("Content-Transfer-Encoding"); {
 		case err != nil:
-			return err
+			return nil, err
 		case encoding != "" && encoding != "binary" && encoding != "8bit" || part.Header.Get("Content-Encoding") != "":
-			return errors.New("an encoded part is not supported")
+			return nil, errors.New("an encoded part is not supported")
 		case n > 0 && (strings.Contains(contentType, "json") || strings.Contains(contentType, "multipart/")):
-			return errors.New("only the first part may be JSON")
+			return nil, errors.New("only the first part may be JSON")
 		case n > 0:
 			continue
 		case !isJSON(media) || named && strings.Trim(start, "<>") != strings.Trim(part.Header.Get("Content-Id"), "<>"):
-			return errors.New("the first part must be the JSON root")
+			return nil, errors.New("the first part must be the JSON root")
 		}
-		if err := r.parseDocument(data); err != nil {
-			return err
-		}
+		root = data
 	}
 }

@@ -25,15 +25,19 @@ const (
 	nasPart  = "--b\r\nContent-Type: application/vnd.3gpp.5gnas\r\n\r\n\x2e\x00\xff\r\n"
 )
 
-// A message is a POST request. Its headers are separated by line breaks.
+// A message is a POST request, unless its target starts with another method. Its headers are separated by line breaks.
 type message struct{ target, headers, body string }
 
 func (m message) parse() (*Request, error) {
-	u, err := url.ParseRequestURI(m.target)
+	method, target, ok := strings.Cut(m.target, " ")
+	if !ok {
+		method, target = http.MethodPost, m.target
+	}
+	u, err := url.ParseRequestURI(target)
 	if err != nil {
 		return nil, reason.New(reason.SBIMalformed, "net/http refuses the target")
 	}
-	h := &http.Request{Method: http.MethodPost, URL: u, Host: u.Host, Header: http.Header{}}
+	h := &http.Request{Method: method, URL: u, Host: u.Host, Header: http.Header{}}
 	for line := range strings.Lines(m.headers) {
 		name, value, _ := strings.Cut(line, ":")
 		h.Header.Add(name, strings.TrimSpace(value))
@@ -47,55 +51,59 @@ func bearer(claims string) string {
 
 // wellFormed maps messages to their kind, senders, slices and token slices.
 var wellFormed = map[message]string{
-	{sessions, asJSON, video}:                                                                                   "1 [] [1-00000a] []",
-	{sessions, asParts, rootPart + nasPart + "--b--\r\n"}:                                                       "1 [] [1-00000a] []",
-	{sessions, asJSON, `{"s\u004essai":{"sst":1,"sd":"FFFFFF"},"x":[{},[]]}`}:                                   "1 [] [1] []",
-	{"/nsmf-pdusession/v1/PDU-Sessions", "", ""}:                                                                "1 [] [] []",
-	{sessions + "/5/release", bearer(`{"consumerPlmnId":` + plmn01 + `,"producerSnssaiList":[{"sst":2}]}`), ""}: "2 [001-01] [] [2]",
-	{`/nnrf-disc/v1/nf-instances?snssais=[{"sst":1},{"sst":2}]&requester-snssais=[{"sst":9}]`, "", ""}:          "0 [] [1 2] []",
-	{"/oauth2/token", asForm, "requesterPlmn=" + plmn01 + `&targetSnssaiList=[{"sst":3}]`}:                      "0 [001-01] [3] []",
-	{"/n32c-handshake/v1/exchange-capability", asJSON, `{"supportedSecCapabilityList":["NONE"]}`}:               "4 [] [] []",
-	{"/nudm-sdm/v2/nai-a%40b/am-data", HeaderOrigin + ": 001-01; src: SEPP-a", ""}:                              "0 [001-01] [] []",
+	{sessions, asJSON, video}:                                                                                   "2 [] [1-00000a] []",
+	{sessions, asParts, rootPart + nasPart + "--b--\r\n"}:                                                       "2 [] [1-00000a] []",
+	{sessions, asJSON, `{"s\u004essai":{"sst":1,"sd":"FFFFFF"},"x":[{},[]]}`}:                                   "2 [] [1] []",
+	{"/nsmf-pdusession/v1/PDU-Sessions", "", ""}:                                                                "0 [] [] []",
+	{sessions + "/5/release", bearer(`{"consumerPlmnId":` + plmn01 + `,"producerSnssaiList":[{"sst":2}]}`), ""}: "4 [001-01] [] [2]",
+	{`GET /nnrf-disc/v1/nf-instances?snssais=[{"sst":1},{"sst":2}]&requester-snssais=[{"sst":9}]`, "", ""}:      "1 [] [1 2] []",
+	{"/oauth2/token", asForm, "requesterPlmn=" + plmn01 + `&targetSnssaiList=[{"sst":3}]`}:                      "1 [001-01] [3] []",
+	{"/n32c-handshake/v1/exchange-capability", asJSON, `{"supportedSecCapabilityList":["NONE"]}`}:               "6 [] [] []",
+	{"GET /nudm-sdm/v2/nai-a%40b/am-data", HeaderOrigin + ": 001-01; src: SEPP-a", ""}:                          "1 [001-01] [] []",
 }
 
 var malformed = map[string]message{
-	"dot segment":          {"/nnrf-disc/../nudr-dr/v1", "", ""},
-	"encoded dot segment":  {"/nnrf-disc/%2e%2e/nudr-dr", "", ""},
-	"encoded twice":        {"/nnrf-disc/%252e%252e/nudr-dr", "", ""},
-	"encoded slash":        {"/nnrf-disc%2Fv1", "", ""},
-	"trailing slash":       {sessions + "/", asJSON, "{}"},
-	"path parameter":       {sessions + ";x", asJSON, "{}"},
-	"duplicate key":        {sessions, asJSON, `{"sNssai":{"sst":1},"sNssai":{"sst":2}}`},
-	"nested duplicate":     {sessions, asJSON, `{"a":[{"b":1,"B":2}]}`},
-	"case variant":         {sessions, asJSON, `{"snssai":{"sst":2}}`},
-	"long s":               {sessions, asJSON, `{"ſNssai":{"sst":2}}`},
-	"NUL in a key":         {sessions, asJSON, `{"sNssai\u0000":{"sst":2}}`},
-	"second document":      {sessions, asJSON, video + video},
-	"too deep":             {sessions, asJSON, strings.Repeat("[", 100) + strings.Repeat("]", 100)},
-	"wildcard slice":       {sessions, asJSON, `{"sNssai":{"sst":1,"wildcardSd":true}}`},
-	"SST as a float":       {sessions, asJSON, `{"sNssai":{"sst":1.0}}`},
-	"SST too large":        {sessions, asJSON, `{"sNssai":{"sst":257}}`},
-	"null slice":           {sessions, asJSON, `{"sNssai":null}`},
-	"no content type":      {sessions, "", video},
-	"JSON as a form":       {sessions, asForm, video},
-	"UTF-16":               {sessions, asJSON + "; charset=utf-16", video},
-	"compressed":           {sessions, asJSON + "\nContent-Encoding: gzip", video},
-	"unfinished multipart": {sessions, asParts, rootPart + nasPart},
-	"two JSON parts":       {sessions, asParts, rootPart + rootPart + "--b--\r\n"},
-	"binary root":          {sessions, asParts, nasPart + rootPart + "--b--\r\n"},
-	"part after the end":   {sessions, asParts, rootPart + "--b--\r\n" + rootPart + "--b--\r\n"},
-	"parts in a preamble":  {sessions, asParts, strings.ReplaceAll(rootPart+"--b--\r\n", "--b", "--c") + rootPart + "--b--\r\n"},
-	"two boundaries":       {sessions, `Content-Type: multipart/related; boundary = b; x="boundary=c"`, rootPart + "--b--\r\n"},
-	"disguised JSON part":  {sessions, asParts, rootPart + strings.Replace(rootPart, "application/json", `a/b; x="application/json"`, 1) + "--b--\r\n"},
-	"list as the slice":    {sessions, asJSON, `{"sNssai":[]}`},
-	"unclear authority":    {"https://a_b.5gc.mnc003.mcc001.3gppnetwork.org" + sessions, asJSON, video},
-	"another root":         {sessions, asParts + "; start=n1", rootPart + nasPart + "--b--\r\n"},
-	"duplicate parameter":  {`/nnrf-disc/v1/nf-instances?snssais={"sst":1}&snssais={"sst":2}`, "", ""},
-	"semicolon in a query": {`/nnrf-disc/v1/nf-instances?a=1;snssais={"sst":2}`, "", ""},
-	"garbled PLMN":         {"/oauth2/token", asForm, "requesterPlmn={001 01}"},
-	"two tokens":           {sessions, bearer("{}") + "\n" + bearer("{}"), ""},
-	"opaque token":         {sessions, "Authorization: Bearer abc", ""},
-	"user in the target":   {sessions, HeaderTarget + ": https://evil@smf.5gc.mnc002.mcc001.3gppnetwork.org", ""},
+	"dot segment":                {"/nnrf-disc/../nudr-dr/v1", "", ""},
+	"encoded dot segment":        {"/nnrf-disc/%2e%2e/nudr-dr", "", ""},
+	"encoded twice":              {"/nnrf-disc/%252e%252e/nudr-dr", "", ""},
+	"encoded slash":              {"/nnrf-disc%2Fv1", "", ""},
+	"trailing slash":             {sessions + "/", asJSON, "{}"},
+	"path parameter":             {sessions + ";x", asJSON, "{}"},
+	"duplicate key":              {sessions, asJSON, `{"sNssai":{"sst":1},"sNssai":{"sst":2}}`},
+	"nested duplicate":           {sessions, asJSON, `{"a":[{"b":1,"B":2}]}`},
+	"case variant":               {sessions, asJSON, `{"snssai":{"sst":2}}`},
+	"long s":                     {sessions, asJSON, `{"ſNssai":{"sst":2}}`},
+	"NUL in a key":               {sessions, asJSON, `{"sNssai\u0000":{"sst":2}}`},
+	"second document":            {sessions, asJSON, video + video},
+	"too deep":                   {sessions, asJSON, strings.Repeat("[", 100) + strings.Repeat("]", 100)},
+	"wildcard slice":             {sessions, asJSON, `{"sNssai":{"sst":1,"wildcardSd":true}}`},
+	"SST as a float":             {sessions, asJSON, `{"sNssai":{"sst":1.0}}`},
+	"SST too large":              {sessions, asJSON, `{"sNssai":{"sst":257}}`},
+	"null slice":                 {sessions, asJSON, `{"sNssai":null}`},
+	"no content type":            {sessions, "", video},
+	"JSON as a form":             {sessions, asForm, video},
+	"UTF-16":                     {sessions, asJSON + "; charset=utf-16", video},
+	"compressed":                 {sessions, asJSON + "\nContent-Encoding: gzip", video},
+	"unfinished multipart":       {sessions, asParts, rootPart + nasPart},
+	"two JSON parts":             {sessions, asParts, rootPart + rootPart + "--b--\r\n"},
+	"binary root":                {sessions, asParts, nasPart + rootPart + "--b--\r\n"},
+	"part after the end":         {sessions, asParts, rootPart + "--b--\r\n" + rootPart + "--b--\r\n"},
+	"parts in a preamble":        {sessions, asParts, strings.ReplaceAll(rootPart+"--b--\r\n", "--b", "--c") + rootPart + "--b--\r\n"},
+	"two boundaries":             {sessions, `Content-Type: multipart/related; boundary = b; x="boundary=c"`, rootPart + "--b--\r\n"},
+	"disguised JSON part":        {sessions, asParts, rootPart + strings.Replace(rootPart, "application/json", `a/b; x="application/json"`, 1) + "--b--\r\n"},
+	"list as the slice":          {sessions, asJSON, `{"sNssai":[]}`},
+	"unclear authority":          {"https://a_b.5gc.mnc003.mcc001.3gppnetwork.org" + sessions, asJSON, video},
+	"another root":               {sessions, asParts + "; start=n1", rootPart + nasPart + "--b--\r\n"},
+	"duplicate parameter":        {`/nnrf-disc/v1/nf-instances?snssais={"sst":1}&snssais={"sst":2}`, "", ""},
+	"semicolon in a query":       {`/nnrf-disc/v1/nf-instances?a=1;snssais={"sst":2}`, "", ""},
+	"garbled PLMN":               {"/oauth2/token", asForm, "requesterPlmn={001 01}"},
+	"SD range":                   {`GET /nnrf-disc/v1/nf-instances?snssais=[{"sst":1,"sd":"000001","sdRanges":[]}]`, "", ""},
+	"selection without a slice":  {`GET /x?slice-info-request-for-pdu-session={}`, "", ""},
+	"unclean callback":           {sessions, asJSON, `{"vsmfPduSessionUri":"http://smf/a/../b"}`},
+	"second parameter in a name": {"/x?a%26snssai=1", "", ""},
+	"two tokens":                 {sessions, bearer("{}") + "\n" + bearer("{}"), ""},
+	"opaque token":               {sessions, "Authorization: Bearer abc", ""},
+	"user in the target":         {sessions, HeaderTarget + ": https://evil@smf.5gc.mnc002.mcc001.3gppnetwork.org", ""},
 }
 
 func TestParseRequest(t *testing.T) {
@@ -135,7 +143,7 @@ func FuzzParseRequest(f *testing.F) {
 				SD  string
 			}
 		}
-		if err != nil || r.Kind != Creation || headers != asJSON || json.Unmarshal([]byte(body), &seen) != nil || seen.SNssai == nil {
+		if err != nil || r.Path != sessions || headers != asJSON || json.Unmarshal([]byte(body), &seen) != nil || seen.SNssai == nil {
 			return
 		}
 		slice, _ := ParseSlice(strings.TrimSuffix(fmt.Sprintf("%d-%s", seen.SNssai.SST, seen.SNssai.SD), "-"))

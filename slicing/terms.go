@@ -33,13 +33,13 @@ type Terms struct {
 	Contract string `json:"contract,omitempty"`
 }
 
-// DefaultTerms returns terms for home-routed roaming: discovery, tokens, authentication, subscriber data, PDU sessions
-// and their callbacks.
+// DefaultTerms returns terms for home-routed roaming: discovery, slice selection, tokens, authentication, subscriber
+// data and PDU sessions. Callbacks may have any path, because the gate passes only those that the visited network gave.
 func DefaultTerms(visited, home PLMN, homeSlices ...Slice) Terms {
 	return Terms{
 		Visited: visited, Home: home, Slices: homeSlices, DrainSeconds: 30,
-		ToHome:    []string{"/nnrf-disc", "/oauth2/token", "/nausf-auth", "/nudm-sdm", "/nudm-uecm", "/nsmf-pdusession"},
-		ToVisited: []string{"/nsmf-pdusession", "/nsmf-callback", "/namf-callback"},
+		ToHome:    []string{"/nnrf-disc", "/nnrf-nfm", "/nnssf-nsselection", "/oauth2/token", "/nausf-auth", "/nudm-sdm", "/nudm-uecm", "/nsmf-pdusession"},
+		ToVisited: []string{"/"},
 	}
 }
 

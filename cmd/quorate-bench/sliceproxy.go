@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/devnet/roaming"
+	"github.com/quorate-pki/quorate/slicing"
 	"github.com/quorate-pki/quorate/slicing/gate"
 )
 
@@ -66,6 +67,7 @@ func (b *sliceBench) startProxies() (stop func(), err error) {
 		State: string(b.home.Store), PLMNs: []string{string(b.home.PLMN)}, Listen: "127.0.0.1:0", Upstream: "http://" + core.Addr}
 	// All simulated partners have one address.
 	config.Limits = daemon.Limits{ClientConnections: 10_000, ClientRequests: 10_000, ClientRate: 1_000_000}
+	config.Partners = map[slicing.PLMN]gate.Partner{b.visited.PLMN: {MaxRecords: 1 << 40}} // no session is released
 	config.TLS = &daemon.TLSFiles{Certificate: certFile, Key: keyFile}
 	data, errJSON := json.Marshal(config)
 	if err = errors.Join(err, errJSON, os.WriteFile(filepath.Join(b.dir, "gate.json"), data, 0o600)); err == nil {

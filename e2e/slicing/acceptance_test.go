@@ -23,6 +23,7 @@ const (
 	factory = "1-000002"
 	// noHandshake matches what curl prints if it gets no HTTP answer.
 	noHandshake = ` 000$`
+	auth        = "/nausf-auth/v1/ue-authentications"
 	n32c        = "/n32c-handshake/v1/exchange-capability"
 )
 
@@ -41,6 +42,7 @@ func TestAcceptance(t *testing.T) {
 		run  func()
 	}{
 		{"a link opens the border", s.firstLink},
+		{"slice selection at the home NSSF", s.selection},
 		{"free5GC", s.free5GC},
 		{"impersonation", s.impersonation},
 		{"bad input", s.badInput},
@@ -75,11 +77,31 @@ func (s *story) firstLink() {
 	s.until(create("one", video), " 201$")
 	s.t.Logf("the first request passed %s after accept", time.Since(accepted))
 	s.run(create("one", factory), `"status":403.*"cause":"SLICE_NOT_LINKED".* 403$`)
-	s.run("call one /nudr-dr/v2/subscription-data", "PATH_NOT_LINKED")
+	s.run("call one /nudr-dr/v2/subscription-data", "OPERATION_UNKNOWN")
 	s.run(`call one /oauth2/token --data-urlencode 'requesterPlmn={"mcc":"001","mnc":"01"}' --data-urlencode 'targetSnssaiList=[{"sst":9}]'`, "SLICE_NOT_LINKED")
-	s.run("as two; quorate slice list --dir two; quorate slice explain --dir two --plmn $PLMN --path /nausf-auth/v1/x one.pem",
+	s.run("as two; quorate slice list --dir two; quorate slice explain --dir two --plmn $PLMN --method POST --path "+auth+" one.pem",
 		`001-01 +001-02 +active +1-000001`, "allow: link "+s.link[:12])
 	s.run("curl -sS "+s.home.await(s.t, `monitor=(\S+)`)+"/metrics", `reason="slice-not-linked",subject="request"} 2`)
+}
+
+// selection uses the default terms of the first link.
+func (s *story) selection() {
+	const choose = `call one /nnssf-nsselection/v2/network-slice-information -G -d nf-type=NSSF --data-urlencode ` +
+		`'slice-info-request-for-pdu-session={"sNssai":%s,"roamingIndication":"HOME_ROUTED_ROAMING"}'`
+	s.run(fmt.Sprintf(choose, `{"sst":1,"sd":"000001"}`), " 200$")
+	s.run(fmt.Sprintf(choose, `{"sst":2}`), "SLICE_NOT_LINKED.* 403$")
+}
+
+// session creates a session in the video slice, and returns a function that makes the script for an action on it.
+func (s *story) session(name string) func(action string) string {
+	var path string
+	eventually(s.t, "pdu-sessions/[0-9]", func() string {
+		path, _ = s.try(create(name, video) + ` -i | sed -n 's|^location: https://[^/]*\([-a-z0-9/]*\).*|\1|p'`)
+		return path
+	})
+	return func(action string) string {
+		return fmt.Sprintf("post %s %s/%s '{}' -H '%s: %s'", name, path, action, slicing.HeaderTarget, roaming.HomeSMF)
+	}
 }
 
 // free5GC is a soak test because it downloads and compiles the client.
@@ -120,8 +142,12 @@ func (s *story) impersonation() {
 	s.run(create("forged", video), noHandshake)
 
 	// A gate that has dialled operator three does not talk to operator two.
-	wrong := s.start(`as one; gate wrong one '"outbound": "127.0.0.1:0", "routes": {"001-03": "` + s.home.address + `"}'`)
-	s.run("curl -sS --http2-prior-knowledge -H 'Host: sepp.5gc.mnc003.mcc001.3gppnetwork.org' "+wrong.await(s.t, `outbound=(\S+)`)+n32c, "WRONG_PLMN")
+	// It learns of that partner without a restart.
+	wrong := s.start(`as one; gate wrong one '"outbound": "127.0.0.1:0", "partners": {}'`)
+	dial := "curl -sS --http2-prior-knowledge -H 'Host: sepp.5gc.mnc003.mcc001.3gppnetwork.org' " + wrong.await(s.t, `outbound=(\S+)`) + n32c
+	s.run(dial, "NO_ROUTE_TO_PLMN")
+	s.run(`sed -i 's/"partners": {}/"partners": {"001-03": {"address": "` + s.home.address + `"}}/' wrong.json`)
+	s.until(dial, "WRONG_PLMN")
 
 	// The control: with a merged CA file, the forged certificate passes.
 	s.stopLater("nginx")
@@ -136,9 +162,10 @@ func (s *story) badInput() {
 }
 
 func (s *story) observe() {
-	gate := s.homeGate("observer", "", `"observe_ca": "one-root.pem"`)
+	gate := s.homeGate("observer", "", `"partners": {"001-01": {"observe": true, "observe_ca": "one-root.pem"}}`)
 	s.run("sepp unpublished one 1")
 	s.run("GATE="+gate.address+"; "+create("one", factory)+"; "+create("unpublished", video)+"; "+create("forged", video), " 201.* 201.*"+noHandshake)
+	s.until("GATE="+gate.address+"; post three "+roaming.SessionsPath+` '{"sNssai":{"sst":9}}'`, "SLICE_NOT_LINKED")
 	gate.await(s.t, "would have refused a request.*slice-not-linked")
 }
 
@@ -176,7 +203,7 @@ func (s *story) twoSlices() {
 }
 
 func (s *story) lastLink() {
-	const release = "post one " + roaming.SessionsPath + "/5/release '{}'"
+	session := s.session("one")
 	config := s.tlsConfig("one")
 	config.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	s.open(config)
@@ -195,7 +222,8 @@ func (s *story) lastLink() {
 	// This link drains for the rest of the test.
 	s.run("id=$(link one " + video + " --drain 1h); as two; quorate slice end $LINK $id")
 	s.until(create("one", video), "LINK_STOPPED")
-	s.run(release, " 200$")
+	s.run(session("modify"), "LINK_STOPPED")
+	s.run(session("release"), " 200$")
 	s.run("post one "+n32c+` '{"supportedSecCapabilityList":["NONE"]}'`, " 200$")
 }
 
@@ -283,8 +311,10 @@ func (s *story) outage() {
 	s.up.stop()
 	s.write("q/env", must(os.ReadFile(s.path("env"))))
 	s.run(create("one-acme", video), " 201$")
+	session := s.session("one-acme")
 	s.home.stop()
 	s.home = s.homeGate("two", "")
+	s.run(session("modify"), " 200$")
 	s.run(create("one-acme", video), " 201$")
 	s.run("quorate slice suspend --local --dir two " + s.link)
 	s.until(create("one-acme", video), "LINK_STOPPED")

@@ -80,7 +80,7 @@ func newWorld(t *testing.T) *world {
 	}
 	w.run("cp one.chain gate-one.chain; cp one.key gate-one.key; cp two.chain gate-two.chain; cp two.key gate-two.key")
 	w.home = w.homeGate("two", "", `"monitor": "127.0.0.1:0"`)
-	w.visited = w.start(`as one; gate one gate-one '"outbound": "127.0.0.1:0", "routes": {"001-02": "` + w.home.address + `"}'`)
+	w.visited = w.start(`as one; gate one gate-one '"outbound": "127.0.0.1:0", "partners": {"001-02": {"address": "` + w.home.address + `"}}'`)
 	w.visited.address = w.visited.await(t, `outbound=(\S+)`)
 	return w
 }

@@ -2,16 +2,17 @@ package gate
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"path/filepath"
+	"reflect"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
-	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/slicing"
 )
@@ -29,21 +30,23 @@ type File struct {
 	MaxAge       string   `json:"max_age,omitempty"`       // such as "1h"
 	PLMNs        []string `json:"plmns"`                   // the operator's own
 
-	Listen    string            `json:"listen,omitempty"`
-	Upstream  string            `json:"upstream,omitempty"`
-	Outbound  string            `json:"outbound,omitempty"`
-	Routes    map[string]string `json:"routes,omitempty"`
-	InsideCA  string            `json:"inside_ca,omitempty"`
-	ObserveCA string            `json:"observe_ca,omitempty"`
+	Listen       string                   `json:"listen,omitempty"`
+	Upstream     string                   `json:"upstream,omitempty"`
+	UpstreamN32F string                   `json:"upstream_n32f,omitempty"`
+	Outbound     string                   `json:"outbound,omitempty"`
+	InsideCA     string                   `json:"inside_ca,omitempty"`
+	Partners     map[slicing.PLMN]Partner `json:"partners,omitempty"`
 
 	// Check derives these from the fields above. The caller adds the Follower and the Certificate to Config.
 	Config     Config        `json:"-"`
 	MaxViewAge time.Duration `json:"-"`
+
+	name string // of the file
 }
 
 // ReadConfig reads and checks a configuration file.
 func ReadConfig(path string) (*File, error) {
-	f := new(File)
+	f := &File{name: path}
 	if err := daemon.ReadConfig(path, f); err != nil {
 		return nil, err
 	}
@@ -71,13 +74,48 @@ func (f *File) Check() (err error) {
 	if err := f.checkSides(); err != nil {
 		return err
 	}
-	if f.Config.Inside, err = readPool(f.Path(f.InsideCA)); err != nil {
+	inside, err := readCAs(f.Path(f.InsideCA))
+	if err != nil {
 		return fmt.Errorf("inside_ca: %w", err)
 	}
-	if f.Config.Observe, err = readPool(f.Path(f.ObserveCA)); err != nil {
-		return fmt.Errorf("observe_ca: %w", err)
+	f.Config.Inside, f.Config.Records = poolOf(inside), filepath.Join(f.Path(f.State), "records")
+	return f.checkPartners()
+}
+
+// checkPartners checks each partner's settings, reads its CAs, and copies both to Config.
+func (f *File) checkPartners() (err error) {
+	f.Config.Partners = map[slicing.PLMN]Partner{}
+	for plmn, p := range f.Partners {
+		for _, address := range []string{p.Address, p.AddressN32F} {
+			if _, _, err := net.SplitHostPort(address); err != nil && (address != "" || p.Address == "" && p.AddressN32F != "") {
+				return fmt.Errorf("partners: %s: the address %q is not of the form HOST:PORT", plmn, address)
+			}
+		}
+		if p.CAs, err = readCAs(f.Path(p.ObserveCA)); err != nil {
+			return fmt.Errorf("partners: %s: observe_ca: %w", plmn, err)
+		}
+		if p.ObserveCA != "" && !p.Observe {
+			return fmt.Errorf("partners: %s: observe_ca needs observe", plmn)
+		}
+		f.Config.Partners[plmn] = p
 	}
 	return nil
+}
+
+// Watch reads the file once a second, and gives a gate the partners in it when they have changed. While the file is
+// invalid, the task fails and the gate keeps its partners.
+func (f *File) Watch(g *Gate) {
+	current := f.Config.Partners
+	reread := func(context.Context) error {
+		next, err := ReadConfig(f.name)
+		if err == nil && !reflect.DeepEqual(current, next.Config.Partners) {
+			current = next.Config.Partners
+			g.SetPartners(current)
+			g.daemon.Log.Info("using the changed partners", "partners", len(current))
+		}
+		return err
+	}
+	g.daemon.Go(func(ctx context.Context) { daemon.Every(ctx, g.daemon.Log, "read the partners", time.Second, reread) })
 }
 
 // CheckFiles checks the nodes' URLs, the trust policy and the TLS certificate.
@@ -87,45 +125,49 @@ func (f *File) CheckFiles() error {
 }
 
 // checkSides checks the addresses of the inbound and the outbound side, and copies them to Config.
-func (f *File) checkSides() error {
-	if (f.Listen == "") != (f.Upstream == "") || (f.Outbound == "") != (len(f.Routes) == 0) || f.Listen+f.Outbound == "" {
-		return errors.New("give listen with upstream, or outbound with routes, or both")
+func (f *File) checkSides() (err error) {
+	if (f.Listen == "") != (f.Upstream == "") || f.Upstream == "" && f.UpstreamN32F != "" || f.Listen+f.Outbound == "" {
+		return errors.New("give listen with upstream, or outbound, or both")
 	}
-	f.Config = Config{Listen: f.Listen, Outbound: f.Outbound, Routes: map[slicing.PLMN]string{}}
+	f.Config = Config{Listen: f.Listen, Outbound: f.Outbound}
 	for name, address := range map[string]string{"listen": f.Listen, "outbound": f.Outbound} {
 		if err := daemon.CheckAddress(address); address != "" && err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	if f.Upstream != "" {
-		u, err := url.Parse(f.Upstream)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || len(u.Path) > 1 {
-			return fmt.Errorf("upstream: %q is not a URL such as http://127.0.0.1:7777", f.Upstream)
-		}
-		f.Config.Upstream = u
+	if f.Config.Upstream, err = parseUpstream("upstream", f.Upstream); err == nil {
+		f.Config.UpstreamN32F, err = parseUpstream("upstream_n32f", f.UpstreamN32F)
 	}
-	for text, address := range f.Routes {
-		plmn, err := slicing.ParsePLMN(text)
-		if _, _, errAddress := net.SplitHostPort(address); err != nil || errAddress != nil {
-			return fmt.Errorf(`routes: %q: %q is not of the form "001-01": "HOST:PORT"`, text, address)
-		}
-		f.Config.Routes[plmn] = address
-	}
-	return nil
+	return err
 }
 
-// readPool reads CA certificates in PEM. It returns nil if no file is named.
-func readPool(file string) (*x509.CertPool, error) {
+// parseUpstream returns nil if the text is empty.
+func parseUpstream(field, text string) (*url.URL, error) {
+	if text == "" {
+		return nil, nil
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || len(u.Path) > 1 {
+		return nil, fmt.Errorf("%s: %q is not a URL such as http://127.0.0.1:7777", field, text)
+	}
+	return u, nil
+}
+
+// readCAs reads CA certificates. It returns nil if no file is named.
+func readCAs(file string) ([]*x509.Certificate, error) {
 	if file == "" {
 		return nil, nil
 	}
-	data, err := input.ReadSmall(file, 4<<20)
-	if err != nil {
-		return nil, err
+	return slicing.ReadChain(file)
+}
+
+// poolOf returns nil if there are no certificates.
+func poolOf(certificates []*x509.Certificate) (pool *x509.CertPool) {
+	for _, c := range certificates {
+		if pool == nil {
+			pool = x509.NewCertPool()
+		}
+		pool.AddCert(c)
 	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(data) {
-		return nil, fmt.Errorf("%s has no certificate in PEM", file)
-	}
-	return pool, nil
+	return pool
 }

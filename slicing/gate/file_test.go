@@ -11,7 +11,7 @@ import (
 func TestFile(t *testing.T) {
 	const good = `{"nodes": ["http://node"], "policy": "policy", "state": "slices", "plmns": ["001-02"],
 		"tls": {"certificate": "sepp.pem", "key": "sepp.key"},
-		"listen": ":443", "upstream": "http://sepp:7777", "outbound": "127.0.0.1:7778", "routes": {"001-01": "partner:443"}}`
+		"listen": ":443", "upstream": "http://sepp:7777", "outbound": "127.0.0.1:7778", "partners": {"001-01": {"address": "partner:443"}}}`
 	var file gate.File
 	if err := daemon.ParseConfig([]byte(good), t.TempDir(), &file); err != nil {
 		t.Fatal(err)
@@ -25,7 +25,11 @@ func TestFile(t *testing.T) {
 		{`"listen": ":443",`, ``, "give listen with upstream"},
 		{`":443"`, `"443"`, "listen: "},
 		{`http://sepp`, `ftp://sepp`, "upstream: "},
-		{`partner:443`, `partner`, "routes: "},
+		{`partner:443`, `partner`, "partners: 001-01: "},
+		{`"address"`, `"address_n32f"`, "partners: 001-01: "},
+		{`"address"`, `"observe": true, "observe_ca": "missing.pem", "address"`, "observe_ca: "},
+		{`"001-01"`, `"1-1"`, "is not a PLMN"},
+		{`"listen"`, `"upstream_n32f": "sepp", "listen"`, "upstream_n32f: "},
 		{`"listen"`, `"max_age": "0s", "listen"`, "max_age is"},
 		{`"listen"`, `"inside_ca": "missing.pem", "listen"`, "inside_ca: "},
 		{`"listen"`, `"trusted_proxies": {"10.0.0.1": "x-forwarded-for"}, "listen"`, "must use proxy-protocol"},

@@ -1,25 +1,24 @@
 // Package gate is an HTTP/2 proxy that enforces slice links in front of an operator's SEPP, for N32 in TLS mode.
 //
 // The gate ends the TLS connections with other operators in both directions. It asks [slicing.Decide] at each handshake,
-// for each request, and for each open connection whenever the view changes. It never calls a node to decide.
+// for each request, and for each open connection whenever the view changes. It never calls a node to decide. It records
+// the sessions and subscriptions that pass, and removes slices without a link from answers and callbacks.
 package gate
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
-	"io"
-	"log/slog"
+	"fmt"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"net/url"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -32,7 +31,7 @@ import (
 const (
 	handshakeTimeout = 10 * time.Second
 	readTimeout      = 30 * time.Second // for a request's body
-	answerTimeout    = time.Minute      // for the next SEPP's response header
+	answerTimeout    = time.Minute      // for the next SEPP's whole answer
 	idleTimeout      = time.Hour
 	grace            = time.Second     // between GOAWAY and closing the connection
 	stopGrace        = 5 * time.Second // the same, when the gate stops
@@ -51,13 +50,14 @@ type Config struct {
 	Certificate func() *tls.Certificate
 	// Upstream is the operator's own SEPP. The scheme http means HTTP/2 without TLS. Only Listen needs it.
 	Upstream *url.URL
+	// UpstreamN32F, if not nil, gets all requests except those of N32-c.
+	UpstreamN32F *url.URL
 	// Inside, if not nil, holds the CAs that verify the operator's own SEPP, as the upstream and as a client of Outbound.
 	Inside *x509.CertPool
-	// Routes maps each partner to the host and port of its SEPP. Only Outbound needs them.
-	Routes map[slicing.PLMN]string
-	// Observe, if not nil, makes the gate log and pass what it would refuse. The pool holds the CAs that the SEPP has
-	// trusted so far. A peer that neither they nor the ledger authenticate is still refused, and so is a malformed request.
-	Observe *x509.CertPool
+	// Partners are the first settings for each partner. [Gate.SetPartners] replaces them.
+	Partners map[slicing.PLMN]Partner
+	// Records is the directory in which the gate records sessions and subscriptions. Only one gate can use it.
+	Records string
 }
 
 // A Gate is safe for concurrent use.
@@ -68,8 +68,8 @@ type Gate struct {
 	daemon    *daemon.Daemon
 	cfg       Config
 	upstream  *http.Transport
-	routes    map[slicing.Network]*route
-	buffers   buffers
+	partners  atomic.Pointer[map[slicing.Network]partner]
+	records   *records
 	decisions *prometheus.CounterVec
 
 	mu          sync.Mutex
@@ -81,8 +81,10 @@ type Gate struct {
 type connection struct {
 	peer    *slicing.Peer
 	address string
-	legacy  bool             // the CAs of Config.Observe authenticate the peer
-	own     *tls.Certificate // the certificate that the gate presented
+	chain   []*x509.Certificate
+	usage   x509.ExtKeyUsage
+	legacy  atomic.Pointer[map[slicing.Network]partner] // the settings whose CAs have authenticated the peer
+	own     *tls.Certificate                            // the certificate that the gate presented
 
 	// GoAway refuses new requests, and closes the connection when the open ones end or the grace period does. It may
 	// block.
@@ -94,24 +96,34 @@ type connection struct {
 
 // New adds a gate's listeners, checks and background work to a daemon. The caller starts and stops the daemon.
 func New(d *daemon.Daemon, cfg Config) (*Gate, error) {
-	g := &Gate{daemon: d, cfg: cfg, routes: map[slicing.Network]*route{}, connections: map[*connection]struct{}{}}
-	g.upstream = &http.Transport{Protocols: http2Only(), ResponseHeaderTimeout: answerTimeout, DisableCompression: true,
+	records, err := openRecords(cfg.Records, d.Log)
+	if err != nil {
+		return nil, fmt.Errorf("opening the records of sessions: %w", err)
+	}
+	g := &Gate{daemon: d, cfg: cfg, records: records, connections: map[*connection]struct{}{}}
+	g.upstream = &http.Transport{Protocols: http2Only(), DisableCompression: true,
 		TLSHandshakeTimeout: handshakeTimeout, DialContext: dialer().DialContext, HTTP2: pings(),
 		TLSClientConfig: &tls.Config{RootCAs: cfg.Inside, GetClientCertificate: g.clientCertificate}}
-	for plmn, address := range cfg.Routes {
-		g.routes[plmn.Network()] = newRoute(g, plmn, address)
-	}
+	g.partners.Store(new(map[slicing.Network]partner))
+	g.SetPartners(cfg.Partners)
 	g.decisions = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_slice_decisions_total",
-		Help: "Requests and refused connections, by reason. In observe-only mode most refusals are not enforced."}, []string{"subject", "reason"})
+		Help: "Requests and refused connections, by reason. Most refusals of an observed partner are not enforced."}, []string{"subject", "reason"})
 	d.Metrics.MustRegister(g.decisions)
 	cfg.Follower.Monitor(d)
 	d.Go(func(ctx context.Context) { cfg.Follower.Run(ctx, g.Enforce) })
 	d.OnClose(func() error {
 		g.upstream.CloseIdleConnections()
-		for _, r := range g.routes {
-			r.close()
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		for c := range g.connections {
+			c.abort()
 		}
-		return nil
+		return records.db.Close()
+	})
+	d.Quotas(g.quotas)
+	d.Expires(g.expiries)
+	d.Go(func(ctx context.Context) {
+		daemon.Every(ctx, d.Log, "remove idle records", sweepPeriod, func(ctx context.Context) error { return records.sweep(ctx, d.Now()) })
 	})
 	return g, errors.Join(g.listenInbound(), g.listenOutbound())
 }
@@ -139,15 +151,7 @@ func (g *Gate) serverCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error)
 // admit decides on a handshake, and fills in who the peer is. TLS calls it through VerifyConnection, because it skips
 // VerifyPeerCertificate when it resumes a session.
 func (g *Gate) admit(c *connection, chain []*x509.Certificate, usage x509.ExtKeyUsage, dialled slicing.Network) error {
-	c.peer = slicing.NewPeer(chain)
-	if g.cfg.Observe != nil && len(chain) > 0 {
-		options := x509.VerifyOptions{Roots: g.cfg.Observe, Intermediates: x509.NewCertPool(), CurrentTime: g.daemon.Now(), KeyUsages: []x509.ExtKeyUsage{usage}}
-		for _, issuer := range chain[1:] {
-			options.Intermediates.AddCert(issuer)
-		}
-		_, err := chain[0].Verify(options)
-		c.legacy = err == nil
-	}
+	c.peer, c.chain, c.usage = slicing.NewPeer(chain), chain, usage
 	d := slicing.Decide(g.cfg.Follower.View(), c.peer, nil, g.daemon.Now())
 	if dialled != "" && !slices.Contains(c.peer.Networks, dialled) {
 		d = slicing.Decision{Verdict: slicing.Abort, Code: reason.WrongPLMN, Detail: "the peer's certificate has no name in " + dialled.Domain()}
@@ -161,34 +165,11 @@ func (g *Gate) admit(c *connection, chain []*x509.Certificate, usage x509.ExtKey
 	return d.Err()
 }
 
-// tolerates reports whether observe-only mode overrides a refusal.
-func (g *Gate) tolerates(c *connection, d slicing.Decision) bool {
-	return g.cfg.Observe != nil && (c.legacy || d.Verdict != slicing.Abort)
-}
-
-// decide decides on a request. It returns the partner's PLMN if a link allows the request.
-func (g *Gate) decide(c *connection, r *slicing.Request) (slicing.PLMN, error) {
-	d := slicing.Decide(g.cfg.Follower.View(), c.peer, r, g.daemon.Now())
-	if d.Verdict == slicing.Allow && !g.matchesN32c(c.peer, r) {
-		d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.WrongPLMN, Detail: "the certificate names a PLMN that the one of N32-c did not"}
-	}
-	if d.Verdict == slicing.Allow {
-		g.decisions.WithLabelValues("request", "accepted").Inc()
-		return d.Partner, nil
-	}
-	// The rest of the path may name a subscriber.
-	api, _, _ := strings.Cut(r.Path[1:], "/")
-	if g.report("request", c, d.Err(), !g.tolerates(c, d), "api", api[:min(len(api), 32)], "outbound", r.Outbound); g.tolerates(c, d) {
-		return "", nil
-	}
-	return "", d.Err()
-}
-
 // matchesN32c remembers the PLMNs in the certificate of an N32-c handshake. For any other request, it reports whether
 // the certificate names no more than those (3GPP TS 33.501 clause 13.1.2).
 func (g *Gate) matchesN32c(peer *slicing.Peer, r *slicing.Request) bool {
 	for _, n := range peer.Networks {
-		if r.Kind == slicing.Handshake || r.Kind == slicing.Teardown {
+		if r.Kind.N32c() {
 			g.n32c.Store(n, peer.Networks)
 		} else if named, ok := g.n32c.Load(n); ok {
 			if slices.ContainsFunc(peer.Networks, func(n slicing.Network) bool { return !slices.Contains(named.([]slicing.Network), n) }) {
@@ -247,66 +228,6 @@ func (g *Gate) Enforce(v *slicing.View) {
 	}
 }
 
-// read parses a request, and leaves its body in place to be passed on. If it returns nil, it has answered the request.
-func (g *Gate) read(w http.ResponseWriter, h *http.Request, c *connection) *slicing.Request {
-	var body bytes.Buffer
-	var err error
-	if h.ContentLength != 0 {
-		body.Grow(int(min(max(h.ContentLength, 0), 16<<10)) + bytes.MinRead)
-		_, err = body.ReadFrom(io.LimitReader(h.Body, slicing.MaxBody+1))
-	}
-	var r *slicing.Request
-	if err != nil {
-		err = reason.New(reason.SBIMalformed, "the body is incomplete")
-	} else {
-		r, err = slicing.ParseRequest(h, body.Bytes())
-	}
-	if err != nil {
-		g.report("request", c, err, true)
-		writeProblem(w, err)
-		return nil
-	}
-	h.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body.Bytes())), nil }
-	h.Body, _ = h.GetBody()
-	h.ContentLength, h.Trailer = int64(body.Len()), nil
-	return r
-}
-
-// proxy returns a handler that passes requests on unchanged.
-func (g *Gate) proxy(target *url.URL, transport http.RoundTripper) http.Handler {
-	return &httputil.ReverseProxy{
-		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out.URL.Scheme, r.Out.URL.Host = target.Scheme, target.Host
-		},
-		Transport:  transport,
-		BufferPool: &g.buffers,
-		ErrorLog:   slog.NewLogLogger(g.daemon.Log.Handler(), slog.LevelDebug),
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			if _, refused := reason.CodeOf(err); !refused {
-				if !errors.Is(err, context.Canceled) {
-					g.daemon.Log.Warn("cannot pass a request on", "to", target.Host, "error", err)
-				}
-				err = &reason.Error{Code: reason.SEPPNotReachable}
-			}
-			writeProblem(w, err)
-		},
-	}
-}
-
-// buffers implements httputil.BufferPool.
-type buffers struct{ pool sync.Pool }
-
-const bufferSize = 16 << 10
-
-func (b *buffers) Put(buffer []byte) { b.pool.Put((*[bufferSize]byte)(buffer)) }
-
-func (b *buffers) Get() []byte {
-	if buffer, ok := b.pool.Get().(*[bufferSize]byte); ok {
-		return buffer[:]
-	}
-	return make([]byte, bufferSize)
-}
-
 // A Problem is the body of a refusal: ProblemDetails of 3GPP TS 29.571 clause 5.2.4.1, with a reason code.
 type Problem struct {
 	Title  string      `json:"title"`
@@ -327,7 +248,13 @@ func writeProblem(w http.ResponseWriter, err error) {
 		p.Status = http.StatusBadRequest
 	case reason.SBITooLarge:
 		p.Status = http.StatusRequestEntityTooLarge
-	case reason.RateLimited:
+	case reason.ResourceUnknown:
+		p.Status = http.StatusNotFound // the sender then drops its own context
+	case reason.AnswerWithheld:
+		p.Status = http.StatusBadGateway
+	case reason.Internal:
+		p.Status = http.StatusInternalServerError
+	case reason.RateLimited, reason.TooManyResources:
 		p.Status = http.StatusTooManyRequests
 	case reason.SEPPNotReachable:
 		p.Status = http.StatusGatewayTimeout

@@ -37,7 +37,7 @@ func TestTwoGates(t *testing.T) {
 	upstream := &url.URL{Scheme: "http", Host: core.Addr}
 	far := must(home.StartGate(ctx, gate.Config{Upstream: upstream}))
 	defer far.Stop()
-	near := must(visited.StartGate(ctx, gate.Config{Upstream: upstream, Inside: visited.Roots(), Routes: map[slicing.PLMN]string{home.PLMN: far.Inbound}}))
+	near := must(visited.StartGate(ctx, gate.Config{Upstream: upstream, Inside: visited.Roots(), Partners: map[slicing.PLMN]gate.Partner{home.PLMN: {Address: far.Inbound}}}))
 	defer near.Stop()
 	as := func(o *roaming.Operator) *http.Transport {
 		transport := &http.Transport{Protocols: roaming.HTTP2(), TLSClientConfig: &tls.Config{
@@ -92,7 +92,7 @@ func TestNotReadyWithAnOldView(t *testing.T) {
 	follower := must(slicing.OpenFollower(slicing.FollowerConfig{Client: net.Client, Store: slicing.Store(t.TempDir()), Name: "gate",
 		MaxAge: slicing.DefaultMaxAge, Log: d.Log, Now: d.Now}))
 	d.OnClose(follower.Close)
-	must(gate.New(d, gate.Config{Follower: follower}))
+	must(gate.New(d, gate.Config{Follower: follower, Records: t.TempDir()}))
 	d.Start()
 	if err := d.WaitReady(t.Context()); err != nil {
 		t.Fatal(err)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/slicing"
 )
 
 // partnerRate is the default for one address's requests per second. One SEPP carries all of a partner's roaming.
@@ -29,11 +28,10 @@ func (g *Gate) listenInbound() (err error) {
 				return g.admit(c, s.PeerCertificates, x509.ExtKeyUsageClientAuth, "")
 			}}, nil
 	}}
-	next := g.proxy(g.cfg.Upstream, g.upstream)
 	l := daemon.Listener{Name: "listen", Address: g.cfg.Listen, Tune: tune, Limits: daemon.Limits{ClientConnections: 256, ClientRate: partnerRate},
 		Refuse: func(w http.ResponseWriter, _ *http.Request, refusal *reason.Error) { writeProblem(w, refusal) }}
 	g.InboundAddr, err = g.daemon.Accept(l, func(port *daemon.Port, conn net.Conn) {
-		g.serveConnection(g.daemon.Stopping(), port, tls.Server(conn, config), next)
+		g.serveConnection(g.daemon.Stopping(), port, tls.Server(conn, config))
 	})
 	return err
 }
@@ -41,7 +39,7 @@ func (g *Gate) listenInbound() (err error) {
 type connectionKey struct{}
 
 // serveConnection gives a connection an http.Server of its own, because net/http sends GOAWAY only for a whole server.
-func (g *Gate) serveConnection(ctx context.Context, port *daemon.Port, conn *tls.Conn, next http.Handler) {
+func (g *Gate) serveConnection(ctx context.Context, port *daemon.Port, conn *tls.Conn) {
 	defer conn.Close()
 	c := &connection{address: conn.RemoteAddr().String(), own: g.cfg.Certificate()}
 	handshake, cancel := context.WithTimeout(context.WithValue(ctx, connectionKey{}, c), handshakeTimeout)
@@ -50,20 +48,15 @@ func (g *Gate) serveConnection(ctx context.Context, port *daemon.Port, conn *tls
 		return
 	}
 	server := port.NewServer(http.HandlerFunc(func(w http.ResponseWriter, h *http.Request) {
-		r := g.read(w, h, c)
-		if r == nil {
+		x := g.read(w, h, c)
+		if x == nil {
 			return
 		}
-		partner, err := g.decide(c, r)
-		if err != nil {
-			writeProblem(w, err)
-			return
+		to := g.cfg.Upstream
+		if g.cfg.UpstreamN32F != nil && !x.request.Kind.N32c() {
+			to = g.cfg.UpstreamN32F
 		}
-		// The SEPP no longer sees the peer's certificate.
-		if partner != "" && h.Header[slicing.HeaderOrigin] == nil {
-			h.Header[slicing.HeaderOrigin] = []string{string(partner)}
-		}
-		next.ServeHTTP(w, h)
+		x.finish(w, x.pass(c, g.upstream, to))
 	}))
 	closed := make(chan struct{})
 	server.ConnState = func(_ net.Conn, state http.ConnState) {

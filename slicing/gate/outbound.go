@@ -37,13 +37,12 @@ func (g *Gate) listenOutbound() (err error) {
 	return err
 }
 
-type requestKey struct{}
-
 func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {
-	r := g.read(w, h, nil)
-	if r == nil {
+	x := g.read(w, h, nil)
+	if x == nil {
 		return
 	}
+	r := x.request
 	r.Outbound = true
 	// A SEPP that has the gate as its next hop may put the gate's own name into the authority.
 	own := func(n slicing.Network) bool {
@@ -52,13 +51,24 @@ func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {
 	if len(r.To.Networks) == 2 && own(r.To.Networks[0]) {
 		r.To.Networks, h.Host = r.To.Networks[1:], ""
 	}
-	if len(r.To.Networks) == 0 || g.routes[r.To.Networks[0]] == nil {
-		err := reason.New(reason.NoRouteToPLMN, "neither the authority nor 3gpp-Sbi-Target-apiRoot names a partner with a route")
-		g.report("request", nil, err, true, "outbound", true, "to", r.To.Networks)
-		writeProblem(w, err)
-		return
+	var to *route
+	if len(r.To.Networks) > 0 {
+		to = g.partner(r.To.Networks[0]).route(r.Kind)
 	}
-	g.routes[r.To.Networks[0]].proxy.ServeHTTP(w, h.WithContext(context.WithValue(h.Context(), requestKey{}, r)))
+	var err error
+	if to == nil {
+		err = reason.New(reason.NoRouteToPLMN, "neither the authority nor 3gpp-Sbi-Target-apiRoot names a partner with an address")
+		g.report("request", nil, err, true, "outbound", true, "to", r.To.Networks)
+	} else {
+		err = to.send(x)
+	}
+	for attempt := 1; attempt < 3 && err != nil && unprocessed(err); attempt++ {
+		err = to.send(x)
+	}
+	if err != nil { // a partner must not keep a session's record by being unreachable
+		err = errors.Join(err, x.forgetReleased())
+	}
+	x.finish(w, err)
 }
 
 // A route keeps the connections to one partner. It does not use http.Transport's pool, because each decision needs the
@@ -67,11 +77,11 @@ type route struct {
 	gate    *Gate
 	plmn    slicing.PLMN
 	address string
-	proxy   http.Handler
 	dialing chan struct{} // holds a token while a request dials
 
-	mu   sync.Mutex
-	open []*outbound
+	mu      sync.Mutex
+	open    []*outbound
+	retired bool // the partner has another address now
 }
 
 type outbound struct {
@@ -80,26 +90,7 @@ type outbound struct {
 	closing bool // guarded by route.mu
 }
 
-func newRoute(g *Gate, plmn slicing.PLMN, address string) *route {
-	r := &route{gate: g, plmn: plmn, address: address, dialing: make(chan struct{}, 1)}
-	r.proxy = g.proxy(&url.URL{Scheme: "https", Host: address}, r)
-	return r
-}
-
 func dialer() *net.Dialer { return &net.Dialer{Timeout: handshakeTimeout} }
-
-// RoundTrip implements http.RoundTripper for requests from serveOutbound.
-func (r *route) RoundTrip(h *http.Request) (*http.Response, error) {
-	for attempt := 1; ; attempt++ {
-		answer, err := r.send(h)
-		if err == nil || attempt == 3 || !unprocessed(err) {
-			return answer, err
-		}
-		if h = h.Clone(h.Context()); h.Body != nil {
-			h.Body, _ = h.GetBody() // it is in memory
-		}
-	}
-}
 
 // unprocessed reports whether the peer has certainly not acted on a request, which can therefore be sent again
 // (RFC 9113 section 8.7). http.Transport retries the same errors, but net/http does not export them.
@@ -108,16 +99,16 @@ func unprocessed(err error) bool {
 		func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 
-func (r *route) send(h *http.Request) (*http.Response, error) {
-	c, err := r.reserve(h.Context())
+func (r *route) send(x *exchange) error {
+	c, err := r.reserve(x.incoming.Context())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if _, err := r.gate.decide(&c.connection, h.Context().Value(requestKey{}).(*slicing.Request)); err != nil {
+	before := x.sent
+	if err = x.pass(&c.connection, c, &url.URL{Scheme: "https", Host: r.address}); x.sent == before {
 		c.Release()
-		return nil, err
 	}
-	return c.RoundTrip(h)
+	return err
 }
 
 // reserve returns a connection on which a stream is reserved. It opens one if all are busy.
@@ -142,7 +133,9 @@ func (r *route) reserve(ctx context.Context) (*outbound, error) {
 	r.gate.track(&c.connection)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.open = append(r.open, c)
+	if r.open = append(r.open, c); r.retired {
+		go c.retire(r.gate)
+	}
 	return c, err
 }
 
@@ -167,7 +160,7 @@ func (r *route) reserveOpen() *outbound {
 func (r *route) dial(ctx context.Context) (c *outbound, err error) {
 	c = &outbound{connection: connection{address: r.address, own: r.gate.cfg.Certificate()}}
 	transport := &http.Transport{Protocols: new(http.Protocols), HTTP2: pings(), DisableCompression: true, DialContext: dialer().DialContext,
-		TLSHandshakeTimeout: handshakeTimeout, ResponseHeaderTimeout: answerTimeout, MaxResponseHeaderBytes: maxHeader,
+		TLSHandshakeTimeout: handshakeTimeout, MaxResponseHeaderBytes: maxHeader,
 		TLSClientConfig: &tls.Config{
 			GetClientCertificate: r.gate.clientCertificate,
 			InsecureSkipVerify:   true, // VerifyConnection checks the certificate against the partner's anchors instead
@@ -195,10 +188,20 @@ func (r *route) dial(ctx context.Context) (c *outbound, err error) {
 	return c, nil
 }
 
-func (r *route) close() {
+// retire closes the route's connections once their requests have ended. The route may be nil.
+func (r *route) retire() {
+	if r == nil {
+		return
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.retired = true
 	for _, c := range r.open {
-		c.Close()
+		go c.retire(r.gate)
 	}
+}
+
+func (c *outbound) retire(g *Gate) {
+	c.goAway(answerTimeout)
+	g.forget(&c.connection)
 }

@@ -96,7 +96,7 @@ func (d *slicingDemo) run() (err error) {
 		{"op-one ends the video slice; ask again with the same token", then(d.change(&d.visited, slicing.End), video, 403)},
 		{"ask for a session in the factory slice", ask(factory, "", 201)},
 		{"op-two ends the factory slice; ask again", then(d.change(&d.home, slicing.End), factory, 403)},
-		{"release a remaining session within the drain time", ask(factory, "/5/release", 200)},
+		{"release a remaining session within the drain time", ask(factory, "/2/release", 200)},
 	}
 	for i, s := range steps {
 		fmt.Fprintf(d.out, "[%2d/%d] %s ... ", i+1, len(steps), s.what)
@@ -126,7 +126,7 @@ func (d *slicingDemo) startGates() (_ string, err error) {
 	if err != nil {
 		return "", err
 	}
-	visited, err := d.visited.StartGate(d.ctx, gate.Config{Upstream: upstream, Routes: map[slicing.PLMN]string{d.home.PLMN: home.Inbound}})
+	visited, err := d.visited.StartGate(d.ctx, gate.Config{Upstream: upstream, Partners: map[slicing.PLMN]gate.Partner{d.home.PLMN: {Address: home.Inbound}}})
 	if err != nil {
 		return "", errors.Join(err, home.Stop())
 	}

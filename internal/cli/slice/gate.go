@@ -21,8 +21,8 @@ func newGate() *cobra.Command {
 certificate, checks the path and the slices of every request, and closes connections when their last link has ended.
 
 Partners connect to the address "listen", and their requests go to "upstream". This operator's SEPP sends its own
-requests to "outbound", and they go to the route of the PLMN that they are for. The gate prints "ready" and its addresses
-when it accepts connections. It reads its certificate and key again when either file changes.
+requests to "outbound", and they go to the address of the partner that they are for. The gate prints "ready" and its
+addresses when it accepts connections. It reads its certificate, its key and "partners" again when they change.
 docs/guides/operator/slicing.md has an example of the configuration.`,
 		Example: "  quorate slice gate --config /etc/quorate/slice-gate.json",
 	}
@@ -45,13 +45,13 @@ func runGate(cmd *cobra.Command, file *gate.File) error {
 	d.Go(f.policy.Run)
 	f.policy.Monitor(d)
 	d.CertificatesExpire("trust_store_ca", file.Path(file.InsideCA))
-	d.CertificatesExpire("trust_store_ca", file.Path(file.ObserveCA))
 	cfg := file.Config
 	cfg.Follower, cfg.Certificate = follower, d.Certificate
 	g, err := gate.New(d, cfg)
 	if err != nil {
 		return errors.Join(err, d.Stop())
 	}
+	file.Watch(g)
 	d.Start()
 	ready := "ready"
 	for _, l := range []struct {

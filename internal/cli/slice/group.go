@@ -4,8 +4,6 @@ package slice
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -161,29 +159,4 @@ func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error)
 		f.log.Warn("using the stored view", "as_of", follower.View().AsOf, "error", err)
 	}
 	return follower, nil
-}
-
-// readChain reads the certificates in PEM files, in order.
-func readChain(files ...string) (chain []*x509.Certificate, err error) {
-	for _, file := range files {
-		data, err := input.ReadSmall(file, 4<<20)
-		if err != nil {
-			return nil, err
-		}
-		before := len(chain)
-		for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-			if block.Type != "CERTIFICATE" {
-				continue
-			}
-			c, err := x509.ParseCertificate(block.Bytes)
-			if err != nil {
-				return nil, input.Usage(fmt.Errorf("%s: %w", file, err))
-			}
-			chain = append(chain, c)
-		}
-		if len(chain) == before {
-			return nil, input.Usage(fmt.Errorf("%s has no certificate in PEM", file))
-		}
-	}
-	return chain, nil
 }

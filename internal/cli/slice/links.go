@@ -33,7 +33,7 @@ Add the certificates above the CA if partners use "quorate slice sync", because 
 			if err != nil {
 				return input.Usage(fmt.Errorf("--plmn: %w", err))
 			}
-			chain, err := readChain(files...)
+			chain, err := slicing.ReadChain(files...)
 			if err != nil {
 				return err
 			}

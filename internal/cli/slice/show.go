@@ -1,6 +1,7 @@
 package slice
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -77,6 +78,7 @@ func sliceList(t *slicing.Terms) string {
 type explainForm struct {
 	following
 	path, body, at string
+	method         string
 	headers        []string
 	outbound, json bool
 }
@@ -87,7 +89,8 @@ func newExplain() *cobra.Command {
 		Use:   "explain --plmn PLMN [--path PATH] [--body FILE] [--header HEADER]... CERT",
 		Short: "Say what the gate would do with a peer or a request, and why",
 		Long: `Run the gate's decision for the SEPP certificate in CERT. Without --path, the question is whether the handshake
-would succeed. With --body, the request is a POST of JSON. The exit code is 0 if the answer is "allow", and otherwise 1.`,
+would succeed. With --body, the request is a POST of JSON. The exit code is 0 if the answer is "allow", and otherwise 1.
+Only the running gate knows the sessions and subscriptions, so this command refuses requests for them.`,
 		Example: `  quorate slice explain --plmn 001-02 partner.pem
   quorate slice explain --plmn 001-02 --path /nsmf-pdusession/v1/pdu-sessions --body create.json partner.pem`,
 		Args: cli.Args(cobra.ExactArgs(1)),
@@ -96,6 +99,7 @@ would succeed. With --body, the request is a POST of JSON. The exit code is 0 if
 	f.flags(cmd)
 	x := cmd.Flags()
 	x.StringVar(&f.path, "path", "", "path and query of the request")
+	x.StringVar(&f.method, "method", "", "method of the request; default: POST with --body, and otherwise GET")
 	x.StringVar(&f.body, "body", "", "file with the request's body")
 	x.StringArrayVar(&f.headers, "header", nil, `header of the request, as "Name: value"; may be repeated`)
 	x.BoolVar(&f.outbound, "outbound", false, "the request goes to the peer")
@@ -126,6 +130,7 @@ func (f *explainForm) request() (*slicing.Request, error) {
 			h.Header.Set("Content-Type", "application/json")
 		}
 	}
+	h.Method = cmp.Or(f.method, h.Method)
 	r, err := slicing.ParseRequest(h, body)
 	if err == nil {
 		r.Outbound = f.outbound
@@ -134,7 +139,7 @@ func (f *explainForm) request() (*slicing.Request, error) {
 }
 
 func (f *explainForm) run(file string) error {
-	chain, err := readChain(file)
+	chain, err := slicing.ReadChain(file)
 	if err != nil {
 		return err
 	}

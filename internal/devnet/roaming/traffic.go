@@ -10,7 +10,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
@@ -21,10 +23,12 @@ import (
 // A Gate is an operator's running gate.
 type Gate struct {
 	*daemon.Daemon
+	*gate.Gate
 	Inbound, Outbound string // its addresses
 }
 
-// StartGate runs a gate on the loopback interface. It fills in the follower, the certificate and the addresses of cfg.
+// StartGate runs a gate on the loopback interface. It fills in the follower, the certificate, the addresses and the
+// directory of cfg.
 func (o *Operator) StartGate(ctx context.Context, cfg gate.Config) (*Gate, error) {
 	d, err := daemon.New(daemon.Settings{}, daemon.Options{})
 	if err != nil {
@@ -37,12 +41,13 @@ func (o *Operator) StartGate(ctx context.Context, cfg gate.Config) (*Gate, error
 	}
 	d.OnClose(cfg.Follower.Close)
 	cfg.Listen, cfg.Outbound, cfg.Certificate = "127.0.0.1:0", "127.0.0.1:0", func() *tls.Certificate { return o.Certificate }
+	cfg.Records = filepath.Join(string(o.Store), "records")
 	g, err := gate.New(d, cfg)
 	if err = errors.Join(err, cfg.Follower.Update(ctx)); err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
 	d.Start()
-	return &Gate{d, g.InboundAddr.String(), g.OutboundAddr.String()}, nil
+	return &Gate{d, g, g.InboundAddr.String(), g.OutboundAddr.String()}, nil
 }
 
 // HTTP2 returns the protocols of N32: HTTP/2, with or without TLS.
@@ -54,16 +59,18 @@ func HTTP2() *http.Protocols {
 }
 
 // StartCore runs a server that stands in for what is behind a gate. It answers every request with an empty JSON object,
-// over HTTP/2 without TLS, and with status 201 if the request creates a PDU session. The caller closes it.
+// over HTTP/2 without TLS. It numbers the PDU sessions that it is asked to create from 1. The caller closes it.
 func StartCore() (*http.Server, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
+	var sessions atomic.Int64
 	server := &http.Server{Addr: listener.Addr().String(), Protocols: HTTP2(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("Content-Type", "application/json")
 		if strings.HasSuffix(r.URL.Path, "/pdu-sessions") {
+			w.Header().Set("Location", fmt.Sprintf("%s%s/%d", HomeSMF, SessionsPath, sessions.Add(1)))
 			w.WriteHeader(http.StatusCreated)
 		}
 		_, _ = io.WriteString(w, "{}")
@@ -74,6 +81,9 @@ func StartCore() (*http.Server, error) {
 
 // SessionsPath is the path at which a home SMF creates PDU sessions.
 const SessionsPath = "/nsmf-pdusession/v1/pdu-sessions"
+
+// HomeSMF is the API root of the SMF in PLMN 001-02.
+const HomeSMF = "https://smf.5gc.mnc002.mcc001.3gppnetwork.org"
 
 // A Session is a request of PLMN 001-01 to create a PDU session in PLMN 001-02 (3GPP TS 29.502 clause 6.1.6.2.9).
 type Session struct {
@@ -105,7 +115,7 @@ func (s Session) Post(ctx context.Context, transport http.RoundTripper, url stri
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("Authorization", "Bearer "+s.Token)
-	r.Header.Set(slicing.HeaderTarget, "https://smf.5gc.mnc002.mcc001.3gppnetwork.org")
+	r.Header.Set(slicing.HeaderTarget, HomeSMF)
 	answer, err := transport.RoundTrip(r)
 	if err != nil {
 		return 0, "", err

@@ -1,0 +1,292 @@
+package gate
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/slicing"
+)
+
+const (
+	maxAnswer = 2 << 20 // bytes; an NRF sends no more (max-payload-size in 3GPP TS 29.510)
+	// maxCandidates limits how many of the resources that share a callback are tried for one request.
+	maxCandidates = 64
+)
+
+// An exchange is one request and its answer, in either direction.
+type exchange struct {
+	gate     *Gate
+	incoming *http.Request
+	body     []byte
+	request  *slicing.Request
+	sent     int // how often the request was handed to a connection
+
+	connection *connection
+	decision   slicing.Decision
+	observed   bool    // refusals are only logged
+	record     *record // of the resource that the request is for
+
+	answer     *http.Response
+	answerBody []byte
+}
+
+// read parses a request. If it returns nil, it has answered the request. The connection may be nil.
+func (g *Gate) read(w http.ResponseWriter, h *http.Request, c *connection) *exchange {
+	x := &exchange{gate: g, incoming: h}
+	var err error
+	if x.body, err = readBody(h.Body, h.ContentLength, slicing.MaxBody); err != nil {
+		err = reason.New(reason.SBIMalformed, "the body is incomplete")
+	} else {
+		x.request, err = slicing.ParseRequest(h, x.body)
+	}
+	if err != nil {
+		g.report("request", c, err, true)
+		writeProblem(w, err)
+		return nil
+	}
+	return x
+}
+
+// readBody reads at most limit+1 bytes. The length is the announced one, or -1.
+func readBody(from io.Reader, length, limit int64) ([]byte, error) {
+	body := bytes.NewBuffer(make([]byte, 0, min(max(length, 0), 16<<10)+bytes.MinRead))
+	_, err := body.ReadFrom(io.LimitReader(from, limit+1))
+	return body.Bytes(), err
+}
+
+// pass decides on the request, sends it to a SEPP, records what it has created or released, and filters the answer.
+func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL) (err error) {
+	g, r := x.gate, x.request
+	x.connection, x.observed = c, g.tolerates(c, slicing.Decision{})
+	if err := x.decide(); err != nil {
+		return err
+	}
+	if r.Callback {
+		if x.body, err = x.filter("request", reason.SliceNotLinked, x.incoming.Header, x.body); err != nil {
+			return err
+		}
+	}
+	var created *record
+	if r.Kind == slicing.Creation {
+		created = x.newRecord()
+		limit := g.partner(created.Partner).maxRecords()
+		if done := g.records.reserve(created, limit); done != nil {
+			defer done()
+		} else if created, err = nil, x.refuse("request", reason.New(reason.TooManyResources, "the limit is %d", limit)); err != nil {
+			return err
+		}
+	}
+	if err := x.send(transport, to); err != nil {
+		return err
+	}
+	if err := x.settle(created); err != nil {
+		return err
+	}
+	x.answerBody, err = x.filter("response", reason.AnswerWithheld, x.answer.Header, x.answerBody)
+	return err
+}
+
+// refuse logs a refusal, and returns it unless the partner is only observed.
+func (x *exchange) refuse(subject string, err error) error {
+	api, _, _ := strings.Cut(x.request.Path[1:], "/") // the rest of the path may name a subscriber
+	x.gate.report(subject, x.connection, err, !x.observed, "api", api[:min(len(api), 32)], "outbound", x.request.Outbound)
+	if x.observed {
+		return nil
+	}
+	return err
+}
+
+// decide finds the resource that the request is for, and asks slicing.Decide.
+func (x *exchange) decide() (err error) {
+	g, r, peer := x.gate, x.request, x.connection.peer
+	v, now, tried := g.cfg.Follower.View(), g.daemon.Now(), 0
+	if address := r.CallbackAddress(); address != "" {
+		err = g.records.each(callbackKey(r.Outbound, address), func(found *record) bool {
+			x.record, tried = found, tried+1
+			r.AttachCallback(&found.Resource)
+			return tried < maxCandidates && slicing.Decide(v, peer, r, now).Verdict != slicing.Allow
+		})
+	}
+	if err == nil && !r.Callback && (r.Kind == slicing.Use || r.Kind == slicing.Release) {
+		if x.record, err = g.records.get(resourceKey(r.Outbound, r.ResourceAddress())); x.record != nil {
+			r.Resource = &x.record.Resource
+		}
+	}
+	if err != nil {
+		return x.broken(err)
+	}
+	d := slicing.Decide(v, peer, r, now)
+	if d.Verdict == slicing.Allow && !g.matchesN32c(peer, r) {
+		d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.WrongPLMN, Detail: "the certificate names a PLMN that the one of N32-c did not"}
+	}
+	if x.decision = d; d.Verdict == slicing.Allow {
+		g.decisions.WithLabelValues("request", "accepted").Inc()
+		return nil
+	}
+	x.observed = g.tolerates(x.connection, d) && (x.record == nil || slices.Contains(peer.Networks, x.record.Partner))
+	return x.refuse("request", d.Err())
+}
+
+// broken logs a failure of the records, and returns the error for the sender. It returns nil if err is nil.
+func (x *exchange) broken(err error) error {
+	if err == nil {
+		return nil
+	}
+	x.gate.daemon.Log.Error("cannot use the records of sessions", "error", err)
+	return reason.New(reason.Internal, "the gate cannot use its records")
+}
+
+// filter removes the slices without a link from a body. It leaves the traffic of an observed partner unchanged.
+func (x *exchange) filter(subject string, code reason.Code, h http.Header, body []byte) ([]byte, error) {
+	if x.decision.Verdict != slicing.Allow {
+		return body, nil
+	}
+	if x.observed {
+		h = h.Clone()
+	}
+	linked := x.gate.cfg.Follower.View().Linked(x.decision.Link, x.gate.daemon.Now())
+	filtered, err := slicing.Filter(h, body, func(s slicing.Slice) bool {
+		return linked(s) || x.record != nil && x.record.Session && slices.Contains(x.record.Slices, s)
+	})
+	if err != nil {
+		return body, x.refuse(subject, reason.New(code, "%v", err))
+	}
+	if x.observed && !bytes.Equal(filtered, body) {
+		return body, x.refuse(subject, reason.New(code, "it names a slice without a link, which the gate would remove"))
+	}
+	return filtered, nil
+}
+
+// send hands the request to a connection, and reads the whole answer. It continues if the sender has gone, so that no
+// sender can hide a creation or a release from the gate.
+func (x *exchange) send(transport http.RoundTripper, to *url.URL) (err error) {
+	h, r := x.incoming, x.request
+	if !x.observed {
+		r.RemoveRouting(h.Header)
+	}
+	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "Trailer"} {
+		delete(h.Header, name)
+	}
+	if h.Header["User-Agent"] == nil {
+		h.Header["User-Agent"] = nil // net/http would add its own
+	}
+	if !r.Outbound && x.decision.Partner != "" && h.Header[slicing.HeaderOrigin] == nil { // the SEPP sees no certificate
+		h.Header[slicing.HeaderOrigin] = []string{string(x.decision.Partner)}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), answerTimeout)
+	defer cancel()
+	out := (&http.Request{Method: h.Method, Host: h.Host, Header: h.Header, ContentLength: int64(len(x.body)),
+		URL: &url.URL{Scheme: to.Scheme, Host: to.Host, Path: h.URL.Path, RawPath: h.URL.RawPath, RawQuery: h.URL.RawQuery}}).WithContext(ctx)
+	if body := x.body; len(body) > 0 {
+		out.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
+		out.Body, _ = out.GetBody()
+	}
+	x.sent++
+	if x.answer, err = transport.RoundTrip(out); err != nil {
+		return err
+	}
+	defer x.answer.Body.Close()
+	if x.answerBody, err = readBody(x.answer.Body, x.answer.ContentLength, maxAnswer); len(x.answerBody) > maxAnswer {
+		x.observed = false // the rest is unread
+		return x.refuse("response", reason.New(reason.AnswerWithheld, "it has more than %d bytes", maxAnswer))
+	}
+	return err
+}
+
+func (x *exchange) newRecord() *record {
+	owner, now := x.connection.peer.Networks[0], x.gate.daemon.Now()
+	if x.decision.Partner != "" {
+		owner = x.decision.Partner.Network()
+	}
+	return &record{Resource: x.request.Creates(owner), Callbacks: x.callbacks(), Created: now.UnixNano(), Used: now.Unix()}
+}
+
+func (x *exchange) callbacks() (keys [][]byte) {
+	for _, address := range x.request.Callbacks {
+		keys = append(keys, []byte(callbackKey(!x.request.Outbound, address)))
+	}
+	return keys
+}
+
+// settle brings the records in line with the answer, durably, before the sender sees it.
+func (x *exchange) settle(created *record) (err error) {
+	r, s, now := x.request, x.gate.records, x.gate.daemon.Now()
+	succeeded, moved := x.answer.StatusCode/100 == 2, !r.Callback && len(r.Callbacks) > 0
+	switch {
+	case created != nil && succeeded:
+		location := &r.URL
+		if x.incoming.Method != http.MethodPut {
+			location, err = r.URL.Parse(x.answer.Header.Get("Location"))
+		}
+		if err != nil || x.incoming.Method != http.MethodPut && location.Path == r.URL.Path ||
+			r.Outbound && !slices.Contains(x.connection.peer.Networks, slicing.NetworkOf(location.Hostname())) {
+			return x.refuse("response", reason.New(reason.AnswerWithheld, "its Location is missing, or outside the home network's domain"))
+		}
+		err = s.replace(resourceKey(r.Outbound, slicing.Address(location)), nil, created)
+	case x.record == nil || x.record.key == "":
+		return nil
+	case r.Kind == slicing.Release && !r.Callback && (succeeded || x.answer.StatusCode == http.StatusNotFound):
+		err = s.replace(x.record.key, x.record, nil)
+	case r.Kind == slicing.Release:
+		return x.forgetReleased()
+	case succeeded && (moved || now.Sub(time.Unix(x.record.Used, 0)) > 24*time.Hour):
+		next := *x.record
+		if next.Used = now.Unix(); moved {
+			next.Callbacks = x.callbacks()
+		}
+		err = s.replace(next.key, x.record, &next)
+	default:
+		return nil
+	}
+	return x.broken(errors.Join(err, s.sync()))
+}
+
+// forgetReleased closes the way to what the sender has ended on its own side. That does not depend on the answer,
+// because the sender may give the addresses to other sessions.
+func (x *exchange) forgetReleased() error {
+	r, s := x.request, x.gate.records
+	if r.Released() {
+		return x.broken(s.removeIf(context.Background(), callbackKey(r.Outbound, r.CallbackAddress()), func(found *record) bool {
+			return found.Session && (r.Outbound || found.Partner == x.record.Partner)
+		}))
+	}
+	if r.Kind != slicing.Release {
+		return nil
+	}
+	// The resource stays, so that the sender can try again, but its callbacks go.
+	old, err := s.get(resourceKey(r.Outbound, r.ResourceAddress()))
+	if old != nil && err == nil {
+		next := *old
+		next.Callbacks = nil
+		err = errors.Join(s.replace(old.key, old, &next), s.sync())
+	}
+	return x.broken(err)
+}
+
+// finish writes the answer, or else the error.
+func (x *exchange) finish(w http.ResponseWriter, err error) {
+	if err != nil {
+		if _, refused := reason.CodeOf(err); !refused {
+			x.gate.daemon.Log.Warn("cannot pass a request on", "outbound", x.request.Outbound, "error", err)
+			err = &reason.Error{Code: reason.SEPPNotReachable}
+		}
+		writeProblem(w, err)
+		return
+	}
+	maps.Copy(w.Header(), x.answer.Header)
+	if len(x.answerBody) > 0 {
+		w.Header().Set("Content-Length", strconv.Itoa(len(x.answerBody)))
+	}
+	w.WriteHeader(x.answer.StatusCode)
+	_, _ = w.Write(x.answerBody) // the sender may have gone
+}

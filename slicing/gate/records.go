@@ -1,0 +1,213 @@
+package gate
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+
+	"github.com/quorate-pki/quorate/slicing"
+)
+
+const (
+	maxIdle     = 90 * 24 * time.Hour // after which a record without requests is removed
+	sweepPeriod = 6 * time.Hour
+)
+
+// A key is the letter of a table and the hash of an address, which may name a subscriber. The table 'r' maps the key of
+// a resource to its record. In the table 'c', the key of each callback is followed by the key of its resource.
+type key string
+
+// resourceKey takes the direction of the request that created the resource.
+func resourceKey(outbound bool, address string) key { return keyOf("r", outbound, address) }
+
+// callbackKey takes the direction of the callback.
+func callbackKey(outbound bool, address string) key { return keyOf("c", outbound, address) }
+
+func keyOf(table string, outbound bool, address string) key {
+	sum, direction := sha256.Sum256([]byte(address)), "<"
+	if outbound {
+		direction = ">"
+	}
+	return key(table + direction + string(sum[:20]))
+}
+
+type record struct {
+	slicing.Resource
+	Callbacks [][]byte `json:"callbacks,omitempty"` // their keys
+	Created   int64    `json:"created"`             // Unix nanoseconds; a producer may use an address again
+	Used      int64    `json:"used"`                // Unix seconds, to within a day
+
+	key key // empty until the producer has answered
+}
+
+// records holds the resources that partners have created here, and those that the operator has created there.
+type records struct {
+	db *pebble.DB
+
+	mu      sync.Mutex // also orders the writes
+	counts  map[slicing.Network]uint64
+	pending map[key]*record // by callback, because a producer may call back before it answers
+}
+
+func openRecords(dir string, log *slog.Logger) (*records, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	options := &pebble.Options{Logger: databaseLog{log}, FormatMajorVersion: pebble.FormatNewest}
+	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+	db, err := pebble.Open(dir, options)
+	if err != nil {
+		return nil, err
+	}
+	s := &records{db: db, counts: map[slicing.Network]uint64{}, pending: map[key]*record{}}
+	if err := s.each("r", func(r *record) bool { s.counts[r.Partner]++; return true }); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	return s, nil
+}
+
+type databaseLog struct{ log *slog.Logger }
+
+func (l databaseLog) Infof(string, ...any)              {}
+func (l databaseLog) Errorf(format string, args ...any) { l.log.Error(fmt.Sprintf(format, args...)) }
+func (l databaseLog) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+
+func (s *records) usage() map[slicing.Network]uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.counts)
+}
+
+// get returns nil if there is no record.
+func (s *records) get(k key) (*record, error) {
+	value, closer, err := s.db.Get([]byte(k))
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer closer.Close()
+	r := &record{key: k}
+	return r, json.Unmarshal(value, r)
+}
+
+// each calls visit until it returns false: for all records if the prefix is "r", or else for those of a callback.
+func (s *records) each(prefix key, visit func(*record) bool) error {
+	s.mu.Lock()
+	pending := s.pending[prefix]
+	s.mu.Unlock()
+	if pending != nil && !visit(pending) {
+		return nil
+	}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte(prefix), UpperBound: []byte(prefix + "\xff")})
+	if err != nil {
+		return err
+	}
+	for ok := it.First(); ok; ok = it.Next() {
+		r := &record{key: key(it.Key())}
+		if prefix == "r" {
+			err = json.Unmarshal(it.Value(), r)
+		} else {
+			r, err = s.get(r.key[len(prefix):])
+		}
+		if err != nil || r != nil && !visit(r) {
+			break
+		}
+	}
+	return errors.Join(err, it.Close())
+}
+
+// reserve counts a record that is being created, and makes its callbacks known. The caller calls done when the record
+// is stored or given up. Done is nil if the partner has reached the limit.
+func (s *records) reserve(r *record, limit uint64) (done func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.counts[r.Partner] >= limit {
+		return nil
+	}
+	s.counts[r.Partner]++
+	for _, callback := range r.Callbacks {
+		s.pending[key(callback)] = r
+	}
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.counts[r.Partner]--
+		for _, callback := range r.Callbacks {
+			if s.pending[key(callback)] == r {
+				delete(s.pending, key(callback))
+			}
+		}
+	}
+}
+
+// replace stores next under a key, or deletes the key's record if next is nil. If expected is not nil, it does nothing
+// unless that is still the key's record. The change is durable only after sync.
+func (s *records) replace(k key, expected, next *record) (err error) {
+	var value []byte
+	if next != nil {
+		if value, err = json.Marshal(next); err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old, err := s.get(k)
+	if err != nil || expected != nil && (old == nil || old.Created != expected.Created) {
+		return err
+	}
+	b := s.db.NewBatch() // its methods fail only if it has an index
+	defer b.Close()
+	if old != nil {
+		_ = b.Delete([]byte(k), nil)
+		for _, callback := range old.Callbacks {
+			_ = b.Delete(slices.Concat(callback, []byte(k)), nil)
+		}
+	}
+	if next != nil {
+		_ = b.Set([]byte(k), value, nil)
+		for _, callback := range next.Callbacks {
+			_ = b.Set(slices.Concat(callback, []byte(k)), nil, nil)
+		}
+	}
+	if err := b.Commit(pebble.NoSync); err != nil {
+		return fmt.Errorf("writing a record: %w", err)
+	}
+	if old != nil {
+		s.counts[old.Partner]--
+	}
+	if next != nil {
+		s.counts[next.Partner]++
+	}
+	return nil
+}
+
+// sync makes all earlier changes durable. Concurrent calls share one write to the disk.
+func (s *records) sync() error { return s.db.LogData(nil, pebble.Sync) }
+
+// removeIf removes those records of a prefix for which stale returns true.
+func (s *records) removeIf(ctx context.Context, prefix key, stale func(*record) bool) (err error) {
+	errEach := s.each(prefix, func(r *record) bool {
+		if r.key != "" && stale(r) {
+			err = s.replace(r.key, r, nil)
+		}
+		return err == nil && ctx.Err() == nil
+	})
+	return errors.Join(err, errEach, s.sync())
+}
+
+// sweep removes the records whose release the gate has not seen.
+func (s *records) sweep(ctx context.Context, now time.Time) error {
+	return s.removeIf(ctx, "r", func(r *record) bool { return now.Sub(time.Unix(r.Used, 0)) > maxIdle })
+}

@@ -1,0 +1,89 @@
+package slicing
+
+import (
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+)
+
+// A Resource is a PDU session, a subscription or a registration that a visited network has created in a home network.
+// Later requests for it name no slice, so the gate records what it belongs to.
+type Resource struct {
+	Partner Network `json:"partner"`
+	Slices  []Slice `json:"slices,omitempty"`
+	Session bool    `json:"session,omitempty"` // it is a PDU session
+}
+
+// Address returns the form of a URL by which resources and callbacks are compared. It has no scheme and no query.
+func Address(u *url.URL) string {
+	host := strings.TrimSuffix(strings.ToLower(u.Hostname()), ".")
+	if port := u.Port(); port != "" && port != "80" && port != "443" {
+		host += ":" + port
+	}
+	return host + u.Path
+}
+
+// Creates returns the Resource that a Creation asks for.
+func (r *Request) Creates(partner Network) Resource {
+	return Resource{Partner: partner, Slices: r.Slices, Session: r.Path == sessionsPath}
+}
+
+// ResourceAddress returns the address of the Resource that a Use or a Release is for.
+func (r *Request) ResourceAddress() string {
+	if r.method == http.MethodPost { // the last segment names the action
+		return path.Dir(Address(&r.URL))
+	}
+	return Address(&r.URL)
+}
+
+// CallbackAddress returns the address that a Resource must have among its callbacks if the request is to be one. It
+// returns "" if the request cannot be a callback.
+func (r *Request) CallbackAddress() string {
+	if r.method != http.MethodPost || r.operation.kind != Unknown && r.operation.kind != Use {
+		return ""
+	}
+	return callbackAddress(r.URL)
+}
+
+// callbackAddress leaves out the actions that a home SMF appends (3GPP TS 29.502 clauses 5.2.2.8 and 5.2.2.13).
+func callbackAddress(u url.URL) string {
+	u.Path = strings.TrimSuffix(strings.TrimSuffix(u.Path, "/modify"), "/transfer-mt-data")
+	return Address(&u) + "?" + u.RawQuery
+}
+
+// AttachCallback makes the request a callback of a resource. A notification that a PDU session has ended is a Release.
+func (r *Request) AttachCallback(resource *Resource) {
+	r.Resource, r.Callback, r.Kind = resource, true, Use
+	if resource.Session && r.Released() {
+		r.Kind = Release
+	}
+}
+
+// Released reports whether the request has the form of a notification that a PDU session has ended (3GPP TS 29.502
+// clause 5.2.2.10).
+func (r *Request) Released() bool {
+	return r.released && r.CallbackAddress() == Address(&r.URL)+"?"+r.URL.RawQuery
+}
+
+// closing reports whether the request ends something, so that it passes after its link has stopped. Either side starts
+// the release of a PDU session by an update (3GPP TS 29.502 clause 5.2.2.8).
+func (r *Request) closing() bool {
+	return r.Kind == Release || r.Kind == Teardown ||
+		r.releasing && r.Resource != nil && r.Resource.Session && strings.HasSuffix(r.Path, "/modify")
+}
+
+// RemoveRouting removes the headers by which the sender could have an SCP or a producer act on something else than
+// the gate has checked, and the one that asks for a compressed answer.
+func (r *Request) RemoveRouting(h http.Header) {
+	for name := range h {
+		switch name {
+		case "3gpp-Sbi-Routing-Binding", "3gpp-Sbi-Nrf-Uri", "X-Http-Method-Override", "Accept-Encoding":
+			delete(h, name)
+		default:
+			if strings.HasPrefix(name, headerDiscovery) && (!r.delegated || r.Resource != nil) {
+				delete(h, name)
+			}
+		}
+	}
+}
