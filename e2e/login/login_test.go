@@ -32,7 +32,8 @@ type world struct {
 func TestClients(t *testing.T) {
 	w := &world{Net: operatorstest.Start(t, 1)}
 	var err error
-	w.alice, err = subscriber.Enrol(t.Context(), w.OpOne.Admin, w.OpOne.Issuer(), "+8613800000001", map[string]any{"name": "Alice Li"})
+	w.alice, err = subscriber.Enrol(t.Context(), w.OpOne.Admin, w.OpOne.Issuer(), "+8613800000001", map[string]any{"name": "Alice Li",
+		"nickname": "alice", "email": "alice@mail.example", "email_verified": true})
 	check(t, err)
 	w.bob, err = subscriber.Enrol(t.Context(), w.OpTwo.Admin, w.OpTwo.Issuer(), "+8613900000002", map[string]any{"name": "Bob Wang"})
 	check(t, err)
@@ -42,6 +43,10 @@ func TestClients(t *testing.T) {
 	t.Run("go-oidc", w.testGoOIDC)
 	t.Run("mod_auth_openidc", w.testApache)
 	t.Run("sample app", w.testShop)
+	t.Run("oidc-client-ts", w.testBrowserApp)
+	t.Run("native app", w.testNativeApp)
+	t.Run("oauth2-proxy", w.testOAuth2Proxy)
+	t.Run("Gitea", w.testGitea)
 }
 
 func check(t *testing.T, err error) {
@@ -63,11 +68,13 @@ func (a *app) env() []string {
 	return append(os.Environ(), "ISSUER="+a.Issuer, "CLIENT_ID="+a.ID, "CLIENT_SECRET="+a.Secret, "APP_URL="+a.url())
 }
 
-func (w *world) register(t *testing.T, r oidc.Registration) *app {
+func (w *world) register(t *testing.T, r oidc.Registration) *app { return w.registerAt(t, r, "/cb") }
+
+func (w *world) registerAt(t *testing.T, r oidc.Registration, callback string) *app {
 	addresses, err := freeport.Find(1)
 	check(t, err)
 	a := &app{address: addresses[0]}
-	r.Name, r.RedirectURIs = "Demo shop", []string{a.url() + "/cb"}
+	r.Name, r.RedirectURIs = "Demo shop", []string{a.url() + callback}
 	check(t, w.OpOne.Admin.Call(t.Context(), http.MethodPost, signin.AppsPath, r, &a.Client))
 	return a
 }
@@ -76,7 +83,7 @@ func (w *world) register(t *testing.T, r oidc.Registration) *app {
 func example(t *testing.T, name string) string {
 	guide, err := os.ReadFile("../../docs/guides/app/README.md")
 	check(t, err)
-	block := regexp.MustCompile("(?s)```\\w+\n((?://|#) " + regexp.QuoteMeta(name) + "\n.*?)```").FindSubmatch(guide)
+	block := regexp.MustCompile("(?s)```\\w+\n((?://|#|<!--) " + regexp.QuoteMeta(name) + "(?: -->)?\n.*?)```").FindSubmatch(guide)
 	if block == nil {
 		t.Fatalf("docs/guides/app/README.md has no example %s", name)
 	}

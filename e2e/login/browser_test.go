@@ -1,0 +1,172 @@
+package login
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
+	"github.com/quorate-pki/quorate/internal/service/signin"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+// A tab is a Chromium with an empty profile.
+type tab struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+func openTab(t *testing.T, address string) *tab {
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(testtier.Peer(t, "chromium")), chromedp.DisableGPU,
+		chromedp.WSURLReadTimeout(patience), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true))
+	if os.Geteuid() == 0 {
+		options = append(options, chromedp.NoSandbox)
+	}
+	ctx, cancel := chromedp.NewExecAllocator(context.Background(), options...)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewContext(ctx)
+	t.Cleanup(cancel)
+	_, err := chromedp.Run(ctx, chromedp.Navigate(address))
+	check(t, err)
+	return &tab{t, ctx}
+}
+
+// on waits until a loaded page has an element with a text, and returns the value of an expression in which e is that
+// element. It outlasts navigations.
+func (b *tab) on(selector, text, expression string) (value string) {
+	b.t.Helper()
+	script := fmt.Sprintf(`document.readyState != "complete" ? [] :
+		[...document.querySelectorAll(%q)].filter(e => e.textContent.includes(%q)).slice(0, 1).map(e => String(%s))`, selector, text, expression)
+	await(b.t, b.ctx, func() error {
+		if found, _ := chromedp.Run(b.ctx, chromedp.Evaluate[[]string](script)); len(found) > 0 {
+			value = found[0]
+			return nil
+		}
+		page, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string](`location.href + "\n" + document.body.innerText`))
+		return fmt.Errorf("there is no %s with %q in %s", selector, text, page)
+	})
+	return value
+}
+
+func (b *tab) click(selector string) {
+	b.t.Helper()
+	b.on(selector, "", "setTimeout(() => e.click())")
+}
+
+// signIn goes through the operator's pages and releases all claims.
+func (b *tab) signIn(who *subscriber.Subscriber) {
+	b.t.Helper()
+	b.on("#phone", "", fmt.Sprintf("e.value = %q", who.Number))
+	b.click("#by-phone")
+	b.click("#consent")
+	check(b.t, who.Approve(b.ctx, phone.Choice{Code: b.on("#code", "", "e.innerText")}))
+}
+
+func (w *world) testBrowserApp(t *testing.T) {
+	library, err := os.ReadFile("testdata/peer/node_modules/oidc-client-ts/dist/browser/oidc-client-ts.min.js")
+	if err != nil {
+		testtier.Missing(t, "npm's oidc-client-ts")
+	}
+	mux := http.NewServeMux()
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	var a oidc.Client
+	home := []string{server.URL + "/"}
+	check(t, w.OpOne.Admin.Call(t.Context(), http.MethodPost, signin.AppsPath,
+		oidc.Registration{Name: "Demo shop", Kind: apps.Browser, RedirectURIs: home, PostLogoutRedirectURIs: home}, &a))
+	registration, err := json.Marshal(a)
+	check(t, err)
+	for path, content := range map[string]string{"/{$}": "<!doctype html>" + example(t, "index.html"), "/app.json": string(registration),
+		"/node_modules/oidc-client-ts/dist/browser/oidc-client-ts.min.js": string(library)} {
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, content) })
+	}
+
+	b := openTab(t, server.URL)
+	b.on("#who", "nobody", "setTimeout(() => document.querySelector('#in').click())")
+	b.signIn(w.alice)
+	expectAttributes(t, b.on("#who", "Alice", "e.textContent"), attributes{Name: "Alice Li"})
+
+	t.Log("the library renews its tokens twice, so it uses a rotated refresh token")
+	b.on("#who", "", `(async () => {
+		const first = await manager.signinSilent(), second = await manager.signinSilent();
+		e.textContent = "rotated: " + (first.refresh_token != second.refresh_token);
+	})().catch(error => e.textContent = error)`)
+	b.on("#who", "rotated: true", "1")
+	b.click("#out")
+	b.on("#who", "nobody", "1")
+}
+
+func (w *world) testNativeApp(t *testing.T) {
+	a := new(app)
+	check(t, w.OpOne.Admin.Call(t.Context(), http.MethodPost, signin.AppsPath, oidc.Registration{Name: "Demo shop", Kind: apps.Native,
+		Origin: "https://shop.example", RedirectURIs: []string{"example.shop:/cb", "http://127.0.0.1/cb"}}, &a.Client))
+	cmd := node(t, a, "--input-type=module", "--eval", example(t, "native.mjs"))
+	stdout, write, err := os.Pipe()
+	check(t, err)
+	defer stdout.Close()
+	cmd.Stdout = write
+	start(t, cmd)
+	check(t, write.Close())
+	output := bufio.NewReader(stdout)
+	address, err := output.ReadString('\n')
+	check(t, err)
+	signIn(t, w.alice, subscriber.Visit{URL: strings.TrimSpace(address), Claims: []string{"name"}})
+	claims, err := io.ReadAll(output)
+	check(t, err)
+	expectAttributes(t, string(claims), attributes{Name: "Alice Li"})
+}
+
+// shell returns a command that runs an example of the guide, with the programs that .ci/peers installs for the soak.
+func shell(t *testing.T, a *app, dir, program, script string) *exec.Cmd {
+	cmd := exec.CommandContext(t.Context(), "bash", "-euc", script)
+	cmd.Dir, cmd.Stdout = dir, t.Output()
+	cmd.Env = append(a.env(), "HOME="+dir, "LISTEN="+a.address, "PATH="+os.Getenv("PATH")+":"+filepath.Dir(testtier.CondaPeer(t, "/opt/soak-peers/bin/"+program)))
+	return cmd
+}
+
+func (w *world) testOAuth2Proxy(t *testing.T) {
+	testtier.Soak(t)
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, "signed in: ", r.Header.Get("X-Forwarded-Email"))
+	}))
+	defer upstream.Close()
+	a := w.registerAt(t, oidc.Registration{}, "/oauth2/callback")
+	cmd := shell(t, a, t.TempDir(), "oauth2-proxy", example(t, "oauth2-proxy.sh"))
+	cmd.Env = append(cmd.Env, "UPSTREAM="+upstream.URL, "COOKIE_SECRET="+strings.Repeat("s", 32))
+	serve(t, a, cmd)
+	b := openTab(t, a.url())
+	b.click("button[type=submit]")
+	b.signIn(w.alice)
+	b.on("body", "signed in: alice@mail.example", "1")
+}
+
+func (w *world) testGitea(t *testing.T) {
+	testtier.Soak(t)
+	a, dir := w.registerAt(t, oidc.Registration{}, "/user/oauth2/quorate/callback"), t.TempDir()
+	host, port, err := net.SplitHostPort(a.address)
+	check(t, err)
+	check(t, os.MkdirAll(filepath.Join(dir, "custom/conf"), 0o700))
+	installation := fmt.Sprintf("I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = %s\nHTTP_PORT = %s\nROOT_URL = %s\nDISABLE_SSH = true\n"+
+		"[database]\nDB_TYPE = sqlite3\n[security]\nINSTALL_LOCK = true\n[log]\nLEVEL = Warn\n", host, port, a.url())
+	check(t, os.WriteFile(filepath.Join(dir, "custom/conf/app.ini"), []byte(installation+example(t, "app.ini")), 0o600))
+	serve(t, a, shell(t, a, dir, "gitea", "export GITEA_WORK_DIR=$PWD; gitea migrate\n"+example(t, "gitea.sh")+"exec gitea web"))
+	b := openTab(t, a.url()+"/user/login")
+	b.click(`a[href$="/user/oauth2/quorate"]`)
+	b.signIn(w.alice)
+	b.on(`#navbar a[href="/alice"]`, "", "1") // Gitea has created the account, named after the nickname.
+}
